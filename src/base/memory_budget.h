@@ -17,17 +17,32 @@ class MemoryBudget {
   // What every connection may hold, however little is left. Enough for health checks, keep-alives and small calls.
   static constexpr size_t kLeastShare = 256 << 10;
 
-  explicit MemoryBudget(size_t max_bytes) : max_bytes_(max_bytes) {}
+  // `max_extra_bytes`: how far stretch() may raise the limit.
+  explicit MemoryBudget(size_t max_bytes, size_t max_extra_bytes = 0)
+      : max_bytes_(max_bytes), max_extra_bytes_(max_extra_bytes) {}
+
+  // Raises the limit by the size of a long answer, unless it is already raised for a longer one.
+  void stretch(size_t answer_bytes) {
+    const size_t wanted = std::min(answer_bytes, max_extra_bytes_);
+    for (size_t extra = extra_.load(); extra < wanted && !extra_.compare_exchange_weak(extra, wanted);) {
+    }
+  }
+  // Lowers it again as far as memory was released. Call it now and then.
+  void relax() {
+    if (size_t extra = extra_.load(), now = used(); now < extra) extra_.compare_exchange_strong(extra, now);
+  }
+  // Whether an answer of this size can't be made even when nothing else is held.
+  bool never_fits(size_t answer_bytes) const { return answer_bytes > max_bytes_ + max_extra_bytes_; }
 
   size_t used() const { return used_.load(std::memory_order_relaxed); }
-  size_t max() const { return max_bytes_; }
+  size_t max() const { return max_bytes_ + extra_.load(std::memory_order_relaxed); }
   // Little is left, even after `freed_bytes` more are released.
-  bool is_short(size_t freed_bytes = 0) const { return used() >= max_bytes_ - max_bytes_ / 4 + freed_bytes; }
+  bool is_short(size_t freed_bytes = 0) const { return used() >= max() - max_bytes_ / 4 + freed_bytes; }
   // What one connection may hold now, and never more than `most`: a quarter of what is left, so that four connections
   // that take all they can leave something for a fifth.
   size_t share(size_t most) const {
     const size_t used = this->used();
-    const size_t left = used < max_bytes_ ? max_bytes_ - used : 0;
+    const size_t left = std::max(max(), used) - used;
     return std::min(most, std::max(left / 4, kLeastShare));
   }
 
@@ -35,6 +50,8 @@ class MemoryBudget {
   friend class MemoryAccount;
   friend class DrawnMemory;
   const size_t max_bytes_;
+  const size_t max_extra_bytes_;
+  std::atomic<size_t> extra_{0};
   std::atomic<size_t> used_{0};
 };
 

@@ -382,6 +382,8 @@ class LocalMember final : public Member, public MembershipObserver {
   void read_auth(CallPtr call, Done<Response> done, Answer answer);
 
   void compact_when_due();
+  // Any member may need this one's state, so its format is raised only when all can read the new one.
+  void look_at_versions_of_peers();
 
   // The worker: does what takes long and must not hold up a front end or the engine.
   void work();
@@ -394,6 +396,7 @@ class LocalMember final : public Member, public MembershipObserver {
   std::atomic<bool> begins_without_state_{false};
   std::atomic<uint64_t> term_{0};
   std::atomic<bool> stopped_{false};
+  std::atomic<bool> may_raise_format_{false};
 
   AutoCompaction auto_compaction_;  // the worker's
   enum class CompactionEnd : uint8_t { kNone, kDone, kFailed };
@@ -408,7 +411,7 @@ class LocalMember final : public Member, public MembershipObserver {
   std::mutex removal_mutex_;       // guards the three below
   std::optional<Status> removal_;  // this member was removed
   bool removal_proven_ = false;
-  int64_t removed_ms_ = 0;         // since when it is known
+  int64_t removed_ms_ = 0;  // since when it is known
   bool removal_told_ = false;
   Transfers transfers_;
   Leaderless leaderless_;

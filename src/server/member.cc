@@ -85,7 +85,7 @@ Status LocalMember::open() {
   log_options.sync = !options_.unsafe_no_fsync;
   // The core keeps the newest entries too (log_cache_bytes), and asks for older ones only.
   log_options.cache_bytes = std::min<size_t>(8 << 20, options_.log_cache_bytes);
-  log_options.memtable_bytes = 16 << 20;
+  log_options.memtable_bytes = options_.log_memtable_bytes;
   const auto disk_failed = [this](Status status) {
     if (!stopped_) failed_(std::move(status));
   };
@@ -105,6 +105,10 @@ Status LocalMember::open() {
   store_options.path = options_.data_dir + "/state";
   store_options.write_buffer_bytes = options_.write_buffer_bytes;
   store_options.block_cache_bytes = options_.block_cache_bytes;
+  store_options.recent_bytes = options_.recent_bytes;
+  store_options.head_cache_bytes = options_.head_cache_bytes;
+  store_options.read_cache_bytes = options_.read_cache_bytes;
+  store_options.may_raise_format = [this] { return may_raise_format_.load(); };
   store_options.compaction_batch = options_.compaction_batch;
   store_options.compaction_pause_ms = options_.compaction_pause_ms;
   store_options.disk_failed = disk_failed;
@@ -210,6 +214,7 @@ Status LocalMember::open() {
 
   KV_RETURN_IF_ERROR(backups_.start());
   KV_RETURN_IF_ERROR(start_scheduled_backups());
+  look_at_versions_of_peers();
   worker_ = std::thread([this] { work(); });
   start_corruption_check();
   if (options_.corrupt_check_at_start) KV_RETURN_IF_ERROR(corruption_.check_at_start(request_timeout_ms()));
@@ -419,6 +424,12 @@ void LocalMember::fill(ResponseHeader* header) const {
   if (header->revision() == 0) header->set_revision(store_->revision().value());
 }
 
+void LocalMember::look_at_versions_of_peers() {
+  const std::vector<raft::PeerStats> peers = transport_->stats();
+  const auto is_new = [](const raft::PeerStats& peer) { return peer.reads_state_format_2; };
+  may_raise_format_ = !options_.keep_data_format && std::all_of(peers.begin(), peers.end(), is_new);
+}
+
 void LocalMember::work() {
   name_this_thread("kvd-worker");
   std::vector<absl::AnyInvocable<void()>> jobs;
@@ -437,6 +448,7 @@ void LocalMember::work() {
     if (snapshot_sender_->needed_after()) snapshot_sender_->expire();
     look_after_space();
     stats_.sample(transport_->stats(), now_ms());
+    look_at_versions_of_peers();
     peer_table_.expire(now_ms());
     stop_if_removed();
     if (jobs.empty() && leader() != 0) introduce_until_known();

@@ -53,8 +53,9 @@ void LocalMember::serve_long_read(CallPtr call, std::unique_ptr<Request> request
       MemoryBudget* const budget = call->memory;
       DrawnMemory memory(budget);
       store::AnswerRoom room(store::kMaxAnswerBytes, [&] {
+        if (budget != nullptr) budget->stretch(2 * room.used());
         drawn = memory.resize(2 * room.used());
-        hopeless = !drawn && 2 * room.used() > budget->max();
+        hopeless = !drawn && budget->never_fits(2 * room.used());
         // An answer that has its memory must not be refused when it is sent, whatever others hold by then.
         if (drawn) call->memory = nullptr;
         return drawn && !call->cancelled();

@@ -5,6 +5,6 @@ kvd_library(kv_backup_file
   PRIVATE_DEPS OpenSSL::Crypto)
 
 kvd_library(kv_store
-  SOURCES auth/auth_changes.cc auth/auth_rights.cc auth/auth_state.cc batch.cc batch_nodes.cc change_source.cc check.cc checkpoint.cc mvcc/authors.cc mvcc/changes.cc mvcc/compaction.cc mvcc/compares.cc mvcc/counts.cc files/database.cc files/encoding.cc generation.cc mvcc/hash.cc mvcc/history.cc mvcc/housekeeper.cc keys/key_set.cc leases.cc nodes/node_records.cc nodes/node_tree.cc mvcc/range.cc range_cursor.cc files/rewrite.cc files/row_iterator.cc state_builder.cc state_reader.cc files/watched_files.cc store.cc store_metrics.cc mvcc/txn.cc mvcc/view.cc watch/watch_delivery.cc watch/watch_event.cc watch/watch_hub.cc watch/watch_hub_thread.cc files/waypoints.cc
+  SOURCES auth/auth_changes.cc auth/auth_rights.cc auth/auth_state.cc batch.cc batch_commit.cc batch_nodes.cc change_source.cc check.cc checkpoint.cc mvcc/authors.cc mvcc/changes.cc mvcc/compaction.cc mvcc/compares.cc mvcc/counts.cc files/database.cc files/encoding.cc generation.cc mvcc/hash.cc mvcc/head_cache.cc files/entry_tree.cc files/memtable.cc mvcc/history.cc mvcc/housekeeper.cc keys/key_set.cc leases.cc nodes/node_records.cc nodes/node_tree.cc mvcc/range.cc range_cursor.cc files/rewrite.cc files/row_iterator.cc state_builder.cc state_reader.cc files/watched_files.cc store.cc store_metrics.cc mvcc/txn.cc mvcc/view.cc watch/watch_delivery.cc watch/watch_event.cc watch/watch_hub.cc watch/watch_hub_thread.cc files/waypoints.cc
   DEPS kv_base kv_proto
-  PRIVATE_DEPS kvd_rocksdb absl::flat_hash_map absl::flat_hash_set absl::btree absl::function_ref absl::hash)
+  PRIVATE_DEPS kvd_rocksdb OpenSSL::Crypto absl::flat_hash_map absl::flat_hash_set absl::btree absl::function_ref absl::hash)

@@ -8,10 +8,6 @@
 namespace kv::store {
 namespace {
 
-// A batch with more changes than this adds no new deleted keys to the head cache: they would evict what others need,
-// and are rarely written again.
-constexpr size_t kMaxDeletedInCache = 4096;
-
 // The limit for values that one command copies. Must be the same on all members, or their states would differ.
 constexpr size_t kMaxCopiedBytes = 128 << 20;
 
@@ -20,9 +16,7 @@ constexpr size_t kMaxCopiedBytes = 128 << 20;
 // ---- BatchChanges ----
 
 void BatchChanges::add(std::string_view key, const Record& record) {
-  if (records_.empty() || records_.back().bytes().size() >= kRecordBytes || records_.back().count() >= kRecordChanges) {
-    records_.emplace_back();
-  }
+  if (records_.empty() || !records_.back().takes(record.value.size(), large_value_bytes_)) records_.emplace_back();
   const auto number = static_cast<uint32_t>(changes_.size());
   Place p;
   p.record = static_cast<uint32_t>(records_.size() - 1);
@@ -34,7 +28,6 @@ void BatchChanges::add(std::string_view key, const Record& record) {
   p.key_offset = static_cast<uint32_t>(records_.back().bytes().size() - rest.size());
   p.replaces = -1;
   changes_.push_back(p);
-  if (ascending_ && number > 0) ascending_ = key_of(number - 1) < key_of(number);
 
   const auto [it, added] = newest_.insert(Newest{number});
   if (!added) {
@@ -111,7 +104,7 @@ std::optional<Change> BatchChanges::find(Rev rev) const {
 void BatchChanges::sort_keys() {
   // Without changes there is nothing to sort yet, and a batch that only adds changes later does not pay for sorting.
   if (is_ordered_ || changes_.empty()) return;
-  for (const uint32_t change : newest_by_key()) ordered_.insert(ordered_.end(), Newest{change});
+  for (const uint32_t change : newest()) ordered_.insert(ordered_.end(), Newest{change});
   is_ordered_ = true;
 }
 
@@ -136,19 +129,14 @@ BatchChanges::KeyIterator BatchChanges::keys_before(const std::string_view* end)
   return it;
 }
 
-std::vector<uint32_t> BatchChanges::newest_by_key() const {
-  std::vector<uint32_t> numbers;
-  numbers.reserve(newest_.size());
-  if (ascending_) {
-    for (uint32_t i = 0; i < changes_.size(); ++i) numbers.push_back(i);
-    return numbers;
+std::vector<uint32_t> BatchChanges::newest() const {
+  constexpr uint32_t kReplaced = UINT32_MAX;
+  std::vector<uint32_t> numbers(changes_.size());
+  for (uint32_t i = 0; i < changes_.size(); ++i) {
+    numbers[i] = i;
+    if (changes_[i].replaces >= 0) numbers[static_cast<size_t>(changes_[i].replaces)] = kReplaced;
   }
-  if (is_ordered_) {
-    for (const Newest& n : ordered_) numbers.push_back(n.change);
-    return numbers;
-  }
-  for (const Newest& n : newest_) numbers.push_back(n.change);
-  std::sort(numbers.begin(), numbers.end(), [this](uint32_t a, uint32_t b) { return key_of(a) < key_of(b); });
+  std::erase(numbers, kReplaced);
   return numbers;
 }
 
@@ -157,6 +145,7 @@ std::vector<uint32_t> BatchChanges::newest_by_key() const {
 Batch::Batch(ApplyContext& context, Listener& listener)
     : context_(context),
       listener_(listener),
+      changes_(context.database->large_value_bytes()),
       leases_(*context.leases),
       auth_(*context.auth),
       nodes_(*context.database, nullptr),
@@ -165,14 +154,14 @@ Batch::Batch(ApplyContext& context, Listener& listener)
 
 bool Batch::lease_exists(int64_t lease) const { return leases_.find(lease).has_value(); }
 
-Result<bool> Batch::newest(std::string_view key, bool with_value, Record* record) {
+Result<bool> Batch::newest(std::string_view key, Values values, Record* record) {
   if (const std::optional<Change> change = changes_.find(key)) {
     *record = change->record;
     return true;
   }
-  if (!with_value) {
-    if (const Record* cached = context_.cache->find(key)) {
-      *record = *cached;
+  if (values == Values::kIgnored) {
+    if (const std::optional<std::string_view> cached = context_.cache->find(key)) {
+      KV_CHECK(decode_record(*cached, record), "written by a batch");
       return true;
     }
   }
@@ -181,15 +170,22 @@ Result<bool> Batch::newest(std::string_view key, bool with_value, Record* record
   if (s.IsNotFound()) return false;
   if (!s.ok()) return from_rocksdb(s, "state: reading head");
   if (!decode_record(kv::store::view(value_), record)) return damaged_head(key);
+  KV_RETURN_IF_ERROR(load_value(key, values, record));
   return true;
 }
 
-Result<bool> Batch::settle_in_batch(std::string_view key, Record* record, int64_t at) {
-  if (record->mod.main <= at) return !record->tombstone;
-  if (!history_) {
-    history_.emplace(history_files(), *context_.recent);
+HistoryCursor& Batch::history() { return history_ ? *history_ : history_.emplace(history_files(), *context_.recent); }
+
+Status Batch::load_value(std::string_view key, Values values, Record* record) {
+  return record->value_in_history && values == Values::kNeeded ? history().load_value(key, record) : Status();
+}
+
+Result<bool> Batch::settle_in_batch(std::string_view key, Record* record, int64_t at, Values values) {
+  if (record->mod.main <= at) {
+    KV_RETURN_IF_ERROR(load_value(key, values, record));
+    return !record->tombstone;
   }
-  return settle(key, record, at, compact_revision_, *history_, [this](Rev rev, Change* change) -> Result<bool> {
+  return settle(key, record, at, compact_revision_, history(), [this](Rev rev, Change* change) -> Result<bool> {
     if (rev.main <= context_.revision) return history_->find(rev, change);
     const std::optional<Change> found = changes_.find(rev);
     if (found) *change = *found;
@@ -197,13 +193,14 @@ Result<bool> Batch::settle_in_batch(std::string_view key, Record* record, int64_
   });
 }
 
-Result<bool> Batch::get(std::string_view key, int64_t at, Record* record) {
-  const Result<bool> found = newest(key, true, record);
+Result<bool> Batch::get(std::string_view key, int64_t at, Values values, Record* record) {
+  const Result<bool> found = newest(key, values, record);
   if (!found.ok() || !*found) return found;
-  return settle_in_batch(key, record, at);
+  return settle_in_batch(key, record, at, values);
 }
 
-Status Batch::scan_rows(const KeyRange& range, int64_t at, bool reverse, Visitor visit, AnswerRoom* room) {
+Status Batch::scan_rows(const KeyRange& range, int64_t at, bool reverse, Values values, Visitor visit,
+                        AnswerRoom* room) {
   HeadIterator head(*context_.database, nullptr, range, reverse);
   BatchChanges::KeyIterator batch =
       reverse ? changes_.keys_before(range.unbounded ? nullptr : &range.end) : changes_.keys_from(range.begin);
@@ -225,9 +222,10 @@ Status Batch::scan_rows(const KeyRange& range, int64_t at, bool reverse, Visitor
       key = head.key();
       KV_RETURN_IF_ERROR(head.record(&record));
     }
-    if (room != nullptr && !room->look(record.value.size())) return {};
-    const Result<bool> there = settle_in_batch(key, &record, at);
+    const size_t head_bytes = record.value.size();
+    const Result<bool> there = settle_in_batch(key, &record, at, values);
     if (!there.ok()) return there.status();
+    if (room != nullptr && !room->look(std::max(head_bytes, record.value.size()))) return {};
     if (*there && !visit(key, record)) return {};
     take_batch ? batch.next() : head.next();
   }
@@ -241,7 +239,7 @@ Result<int64_t> Batch::count_keys(const KeyRange& range, int64_t at, AnswerRoom*
       ++n;
       return true;
     };
-    KV_RETURN_IF_ERROR(scan_rows(part, at, false, add, room));
+    KV_RETURN_IF_ERROR(scan_rows(part, at, false, Values::kIgnored, add, room));
     return n;
   };
   // The counts are of the committed state: this batch's changes are added, or the changes since `at` are subtracted.
@@ -325,7 +323,7 @@ Status Batch::finish(Status status) {
 Status Batch::txn_put(const etcdserverpb::PutRequest& request, etcdserverpb::PutResponse* response) {
   Record before;
   const bool tell = request.prev_kv() && !room_.full();
-  const Result<bool> found = newest(request.key(), tell || request.ignore_value(), &before);
+  const Result<bool> found = newest(request.key(), values_if(tell || request.ignore_value()), &before);
   if (!found.ok()) return found.status();
   const bool exists = *found && !before.tombstone;
   if ((request.ignore_value() || request.ignore_lease()) && !exists) return key_not_found_error();
@@ -352,7 +350,7 @@ Status Batch::txn_put(const etcdserverpb::PutRequest& request, etcdserverpb::Put
 }
 
 // A transaction has room for tens of thousands of deletes, each of the whole key space.
-Status Batch::scan_undeleted(const KeyRange& range, Visitor visit) {
+Status Batch::scan_undeleted(const KeyRange& range, Values values, Visitor visit) {
   std::string from(range.begin);
   while (range.unbounded || from < range.end) {
     if (const KeySet::End* end = deleted_.end_after(from)) {
@@ -368,7 +366,7 @@ Status Batch::scan_undeleted(const KeyRange& range, Visitor visit) {
       part.end = *next;
       part.unbounded = false;
     }
-    KV_RETURN_IF_ERROR(scan(part, current_revision(), false, visit));
+    KV_RETURN_IF_ERROR(scan(part, current_revision(), false, values, visit));
     if (is_last) return {};
     from = *next;
   }
@@ -386,10 +384,11 @@ Status Batch::txn_delete_range(const etcdserverpb::DeleteRangeRequest& request,
   };
   Record tombstone;
   tombstone.tombstone = true;
+  const Values values = values_if(request.prev_kv() && !room_.full());
   int64_t deleted = 0;
   if (range.single) {
     Record before;
-    const Result<bool> found = newest(request.key(), request.prev_kv() && !room_.full(), &before);
+    const Result<bool> found = newest(request.key(), values, &before);
     if (!found.ok()) return found.status();
     if (*found && !before.tombstone) {
       take(request.key(), before);
@@ -406,7 +405,7 @@ Status Batch::txn_delete_range(const etcdserverpb::DeleteRangeRequest& request,
     };
     std::vector<Found> found;
     std::string keys;  // one after the other
-    KV_RETURN_IF_ERROR(scan_undeleted(range, [&](std::string_view key, const Record& record) {
+    KV_RETURN_IF_ERROR(scan_undeleted(range, values, [&](std::string_view key, const Record& record) {
       take(key, record);
       keys.append(key);
       found.push_back({keys.size(), record.mod, record.lease});
@@ -478,7 +477,7 @@ Status Batch::delete_keys_of(int64_t lease) {
   tombstone.tombstone = true;
   for (const std::string& key : *keys) {
     Record before;
-    const Result<bool> found = newest(key, false, &before);
+    const Result<bool> found = newest(key, Values::kIgnored, &before);
     if (!found.ok()) return found.status();
     if (*found && !before.tombstone && before.lease == lease) change(key, tombstone, &before);
   }
@@ -551,91 +550,6 @@ void Batch::put_record(std::string_view name, std::string_view value) {
 
 void Batch::delete_record(std::string_view name) {
   writes_.Delete(context_.database->meta(), slice(std::string(kMetaRecordPrefix).append(name)));
-}
-
-Status Batch::commit(uint64_t applied_index, uint64_t applied_term) {
-  KV_CHECK(!spent_, "a batch is committed once");
-  spent_ = true;
-  KV_RETURN_IF_ERROR(failure_);
-  Database& database = *context_.database;
-  // Ascending, so that each insert into the memtable starts its search at the last one's position.
-  const std::vector<uint32_t> newest_changes = changes_.newest_by_key();
-  for (const uint32_t i : newest_changes) {
-    const Change change = changes_.at(i);
-    writes_.Put(database.head(), slice(change.key), slice(change.encoded));
-  }
-  for (const uint32_t i : waypoints_) {
-    const Change change = changes_.at(i);
-    writes_.Put(database.waypoints(), waypoint_key(change.key, change.record.mod), rocksdb::Slice());
-  }
-  if (!authors_.empty()) {
-    const std::string key = author_key(authors_.last());
-    writes_.Put(database.waypoints(), key, authors_.finish());
-  }
-  leases_.write(database, &writes_, [this](std::string_view key) -> std::optional<int64_t> {
-    const std::optional<Change> change = changes_.find(key);
-    if (!change) return std::nullopt;
-    return change->record.lease;
-  });
-  std::vector<Rev> last_revs;
-  size_t end = 0;
-  for (HistoryBuilder& record : changes_.records()) {
-    end += record.count();
-    last_revs.push_back(changes_.at(end - 1).record.mod);
-  }
-  // From here on `changes_` must not be searched by revision. Finishing a record only appends to its bytes.
-  for (HistoryBuilder& record : changes_.records()) {
-    writes_.Put(database.history(), history_key(record.first()), record.finish());
-  }
-  const Applied applied{applied_index, applied_term, revision_};
-  writes_.Put(database.meta(), slice(kMetaApplied), encode_applied(applied));
-  if (compact_revision_ != context_.compact_revision) {
-    writes_.Put(database.meta(), slice(kMetaCompact), encode_int64(compact_revision_));
-  }
-  for (const auto* records : {&auth_.records(), &nodes_.changed()}) {
-    for (const auto& [name, value] : *records) {
-      if (value) {
-        put_record(name, *value);
-      } else {
-        delete_record(name);
-      }
-    }
-  }
-  // Rights are published before data: a reader that sees what this batch has written, and then checks who may see it,
-  // finds rights that are at least as new. If the write fails, the member stops.
-  if (auth_.changed()) {
-    auth_.publish();
-    listener_.rights_changed();
-  }
-  KV_RETURN_IF_ERROR(listener_.write(&writes_, changes_));
-  counted_.publish();
-
-  leases_.publish();
-  for (const uint32_t i : newest_changes) {
-    const Change change = changes_.at(i);
-    const bool add = !change.record.tombstone || newest_changes.size() <= kMaxDeletedInCache;
-    context_.cache->set(change.key, change.record, add);
-  }
-  // The ring is updated before the counts, and the counts before the revision: a reader that sees one finds the
-  // earlier ones at least as new.
-  bool counts_have_work;
-  {
-    std::vector<std::pair<std::string_view, int>> deltas;
-    for (size_t i = 0; i < changes_.size(); ++i) {
-      const Change change = changes_.at(i);
-      if (const int delta = count_delta(change.record)) deltas.emplace_back(change.key, delta);
-    }
-    for (size_t i = 0; i < changes_.records().size(); ++i) {
-      context_.recent->add({changes_.records()[i].first(), last_revs[i], changes_.records()[i].share_bytes()});
-    }
-    BlockCounts::Update update(*context_.counts);
-    for (const auto& [key, delta] : deltas) update.add(key, delta);
-    counts_have_work = update.finish(revision_);
-  }
-  context_.revision = revision_;
-  context_.compact_revision = compact_revision_;
-  listener_.committed(applied, compact_revision_, changes_.size(), counts_have_work);
-  return {};
 }
 
 }  // namespace kv::store

@@ -34,6 +34,7 @@ struct ApplyContext {
   RecentChanges* recent = nullptr;
   BlockCounts* counts = nullptr;
   HeadCache* cache = nullptr;
+  ReadCache* read_cache = nullptr;
   LeaseTable* leases = nullptr;
   AuthTable* auth = nullptr;
   NodeActions* node_actions = nullptr;
@@ -46,12 +47,8 @@ struct ApplyContext {
 // The changes of a batch, and a key's newest among them.
 class BatchChanges {
  public:
-  // A history record is closed when it reaches this size (the last change may exceed it) or has this many changes: when
-  // it is compacted, all of it is rewritten at once.
-  static constexpr size_t kRecordBytes = 64 << 10;
-  static constexpr size_t kRecordChanges = 256;
-
-  BatchChanges() : newest_(0, KeyHash{this}, KeyEqual{this}), ordered_(KeyLess{this}) {}
+  explicit BatchChanges(size_t large_value_bytes)
+      : large_value_bytes_(large_value_bytes), newest_(0, KeyHash{this}, KeyEqual{this}), ordered_(KeyLess{this}) {}
   BatchChanges(const BatchChanges&) = delete;
   BatchChanges& operator=(const BatchChanges&) = delete;
 
@@ -73,8 +70,10 @@ class BatchChanges {
   KeyIterator keys_before(const std::string_view* end);
 
   std::deque<HistoryBuilder>& records() { return records_; }
-  // Numbers of the newest change of each key, in the order of keys.
-  std::vector<uint32_t> newest_by_key() const;
+  // Whether head leaves out the record's value.
+  bool is_large(const Record& record) const { return record.value.size() >= large_value_bytes_; }
+  // The numbers of the newest change of each key, ascending.
+  std::vector<uint32_t> newest() const;
 
  private:
   struct Place {
@@ -123,11 +122,11 @@ class BatchChanges {
   void sort_keys();
   void add_ordered(uint32_t change);
 
+  const size_t large_value_bytes_;
   std::deque<HistoryBuilder> records_;
   std::vector<Place> changes_;
   absl::flat_hash_set<Newest, KeyHash, KeyEqual> newest_;
-  bool ascending_ = true;  // each change has a greater key than the one before: they are already in order
-  Ordered ordered_;        // the same as newest_, once the order was needed
+  Ordered ordered_;  // the same as newest_, once the order was needed
   bool is_ordered_ = false;
   std::optional<Ordered::const_iterator> last_ordered_;  // the last one added to it: the next mostly follows it
 
@@ -195,9 +194,9 @@ class Batch final : public ApplyBatch, private View, private TxnState {
   friend class BatchNodes;
 
   // View: the state with this batch's changes so far.
-  Result<bool> get(std::string_view key, int64_t at, Record* record) override;
-  Status scan(const KeyRange& range, int64_t at, bool reverse, Visitor visit) override {
-    return scan_rows(range, at, reverse, visit, nullptr);
+  Result<bool> get(std::string_view key, int64_t at, Values values, Record* record) override;
+  Status scan(const KeyRange& range, int64_t at, bool reverse, Values values, Visitor visit) override {
+    return scan_rows(range, at, reverse, values, visit, nullptr);
   }
   Result<int64_t> count(const KeyRange& range, int64_t at) override { return count_keys(range, at, nullptr); }
 
@@ -205,9 +204,11 @@ class Batch final : public ApplyBatch, private View, private TxnState {
   class AnswerView final : public View {
    public:
     explicit AnswerView(Batch& batch) : batch_(batch) {}
-    Result<bool> get(std::string_view key, int64_t at, Record* record) override { return batch_.get(key, at, record); }
-    Status scan(const KeyRange& range, int64_t at, bool reverse, Visitor visit) override {
-      return batch_.scan_rows(range, at, reverse, visit, &batch_.room_);
+    Result<bool> get(std::string_view key, int64_t at, Values values, Record* record) override {
+      return batch_.get(key, at, values, record);
+    }
+    Status scan(const KeyRange& range, int64_t at, bool reverse, Values values, Visitor visit) override {
+      return batch_.scan_rows(range, at, reverse, values, visit, &batch_.room_);
     }
     Result<int64_t> count(const KeyRange& range, int64_t at) override {
       return batch_.count_keys(range, at, &batch_.room_);
@@ -217,7 +218,7 @@ class Batch final : public ApplyBatch, private View, private TxnState {
     Batch& batch_;
   };
   // Both end early when `room`, which may be null, is full.
-  Status scan_rows(const KeyRange& range, int64_t at, bool reverse, Visitor visit, AnswerRoom* room);
+  Status scan_rows(const KeyRange& range, int64_t at, bool reverse, Values values, Visitor visit, AnswerRoom* room);
   Result<int64_t> count_keys(const KeyRange& range, int64_t at, AnswerRoom* room);
 
   // TxnState.
@@ -232,16 +233,18 @@ class Batch final : public ApplyBatch, private View, private TxnState {
   Status txn_delete_range(const etcdserverpb::DeleteRangeRequest& request,
                           etcdserverpb::DeleteRangeResponse* response) override;
 
-  // The key's newest record, tombstones included; false when there is none. Without `with_value` the value is left
-  // out, which mostly saves the read.
-  Result<bool> newest(std::string_view key, bool with_value, Record* record);
+  // The key's newest record, tombstones included; false when there is none.
+  Result<bool> newest(std::string_view key, Values values, Record* record);
   HistoryFiles history_files() const {
     return {*context_.database, nullptr, context_.compacted->load(std::memory_order_acquire)};
   }
-  Result<bool> settle_in_batch(std::string_view key, Record* record, int64_t at);
+  HistoryCursor& history();
+  // Fills in the value if it is needed and head lacks it.
+  Status load_value(std::string_view key, Values values, Record* record);
+  Result<bool> settle_in_batch(std::string_view key, Record* record, int64_t at, Values values);
   void change(std::string_view key, Record record, const Record* before);
   // Visits the keys of a range, without reading again what the current command has deleted.
-  Status scan_undeleted(const KeyRange& range, Visitor visit);
+  Status scan_undeleted(const KeyRange& range, Values values, Visitor visit);
   Status delete_keys_of(int64_t lease);
   // Deletes the record of the node that the lease was granted for, and the directory that is removed with the lease.
   Status delete_node_of(int64_t lease);
@@ -249,6 +252,14 @@ class Batch final : public ApplyBatch, private View, private TxnState {
   void undo();
   // Ends a command: its changes become one revision or, after an error, are undone.
   Status finish(Status status);
+
+  // The steps of commit(). `newest`: of BatchChanges.
+  void write_head(const std::vector<uint32_t>& newest);
+  void write_history();
+  void write_meta(const Applied& applied);
+  void update_caches(const std::vector<uint32_t>& newest);
+  // True when the housekeeper has work with the counts.
+  bool update_counts();
 
   ApplyContext& context_;
   Listener& listener_;
@@ -270,11 +281,12 @@ class Batch final : public ApplyBatch, private View, private TxnState {
   size_t bytes_ = 0;            // ... and those before it
   bool spent_ = false;
   size_t max_answer_bytes_ = SIZE_MAX;
-  AnswerRoom room_;          // of the current command, or the last one
+  AnswerRoom room_;  // of the current command, or the last one
   AnswerView answer_view_{*this};
-  OperationCounts counts_;   // of the current command
-  OperationCounts counted_;  // of the finished commands
-  mutable Status failure_;   // of a read of the state; commit() returns it
+  OperationCounts counts_;                      // of the current command
+  OperationCounts counted_;                     // of the finished commands
+  mutable Status failure_;                      // of a read of the state; commit() returns it
+  std::vector<RecentChanges::Entry> finished_;  // the history records, once they are written
   rocksdb::PinnableSlice value_;
   std::optional<HistoryCursor> history_;
 };

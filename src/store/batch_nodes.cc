@@ -13,13 +13,13 @@ class BatchNodes final : public NodeWriter {
 
   Result<std::optional<NodeFile>> file(const std::string& path) override {
     Record record;
-    const Result<bool> found = batch_.newest(path, true, &record);
+    const Result<bool> found = batch_.newest(path, Values::kNeeded, &record);
     if (!found.ok()) return found.status();
     if (!*found || record.tombstone) return std::optional<NodeFile>();
     return std::optional<NodeFile>(node_file(record));
   }
   Status files(const std::string& begin, const std::string& end, VisitFile visit) override {
-    return batch_.scan(KeyRange::of(begin, end), batch_.current_revision(), false,
+    return batch_.scan(KeyRange::of(begin, end), batch_.current_revision(), false, Values::kNeeded,
                        [&visit](std::string_view key, const Record& record) { return visit(key, node_file(record)); });
   }
   Result<std::optional<kvdpb::NodeDirectory>> directory(const std::string& path) override {
@@ -33,7 +33,7 @@ class BatchNodes final : public NodeWriter {
 
   Result<int64_t> put(const std::string& path, const std::string& value, int64_t lease) override {
     Record before;
-    const Result<bool> found = batch_.newest(path, false, &before);
+    const Result<bool> found = batch_.newest(path, Values::kIgnored, &before);
     if (!found.ok()) return found.status();
     Record record;
     record.value = value;
@@ -45,7 +45,7 @@ class BatchNodes final : public NodeWriter {
   }
   Status remove(const std::string& path) override {
     Record before;
-    const Result<bool> found = batch_.newest(path, false, &before);
+    const Result<bool> found = batch_.newest(path, Values::kIgnored, &before);
     if (!found.ok()) return found.status();
     if (!*found || before.tombstone) return {};
     Record tombstone;

@@ -13,13 +13,15 @@ Generation::Generation(const StoreOptions& options, const std::string& where, st
       database(std::move(opened)),
       recent(info.revision, options.recent_bytes),
       counts(info.revision, {options.keys_per_block, 256}),
-      cache(options.head_cache_bytes),
+      cache(options.head_cache_bytes, /*entry_bytes=*/48),
+      read_cache(options.read_cache_bytes),
       housekeeper({*database, guard, counts, recent, published, options.changes_per_checkpoint,
                    options.changes_per_compaction_step, options.compaction_batch, options.compaction_pause_ms}) {
   context.database = database.get();
   context.recent = &recent;
   context.counts = &counts;
   context.cache = &cache;
+  context.read_cache = &read_cache;
   context.leases = &leases;
   context.compacted = &published.compacted;
   context.revision = info.revision;

@@ -30,7 +30,7 @@ struct Generation {
   Status start();
 
   CommittedView view(bool with_snapshot) const {
-    return CommittedView(*database, recent, counts, published, with_snapshot);
+    return CommittedView(*database, recent, counts, published, with_snapshot, &read_cache);
   }
 
   // As they are now.
@@ -44,7 +44,8 @@ struct Generation {
   std::shared_ptr<const AuthState> auth;  // as it was opened; the store takes it when it is served
   RecentChanges recent;
   BlockCounts counts;
-  HeadCache cache;
+  HeadCache cache;  // the apply thread's: encoded records without values
+  mutable ReadCache read_cache;
   LeaseTable leases;
   HeadGuard guard;
   CommittedView::Published published;

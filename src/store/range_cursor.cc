@@ -38,15 +38,16 @@ class ViewCursor final : public RangeCursor {
     if (!next_key_.empty()) rest.begin = next_key_;
     size_t bytes = 0;
     bool more = false;
-    KV_RETURN_IF_ERROR(view_->scan(rest, at_, false, [&](std::string_view key, const Record& record) {
-      more = left_ == 0 || piece->kvs_size() >= max_keys || bytes >= max_bytes;
-      if (more) return false;
-      fill_key_value(key, record, with_value, piece->add_kvs());
-      if (request_.keys_only()) piece->mutable_kvs()->rbegin()->clear_value();
-      bytes += key.size() + record.value.size();
-      --left_;
-      return true;
-    }));
+    KV_RETURN_IF_ERROR(view_->scan(rest, at_, false, values_if(!request_.keys_only()),
+                                   [&](std::string_view key, const Record& record) {
+                                     more = left_ == 0 || piece->kvs_size() >= max_keys || bytes >= max_bytes;
+                                     if (more) return false;
+                                     fill_key_value(key, record, with_value, piece->add_kvs());
+                                     if (request_.keys_only()) piece->mutable_kvs()->rbegin()->clear_value();
+                                     bytes += key.size() + record.value.size();
+                                     --left_;
+                                     return true;
+                                   }));
     given_ += piece->kvs_size();
     if (more && left_ > 0) {
       next_key_ = piece->kvs(piece->kvs_size() - 1).key() + '\0';

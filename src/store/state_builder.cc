@@ -8,7 +8,6 @@
 #include <optional>
 #include <utility>
 
-#include "store/batch.h"
 #include "store/files/database.h"
 #include "store/files/errors.h"
 #include "store/files/row_iterator.h"
@@ -51,18 +50,23 @@ class Builder final : public StateBuilder {
     if (!before.ok()) return before.status();
     // As in the store, a compacted deletion is treated as if it had never existed.
     if (*before && !((*before)->deleted && (*before)->rev.main <= compact_revision_)) record.prev = (*before)->rev;
+    // Readers expect no gap within a revision of one record (read_compacted_record). etcd's compaction leaves gaps.
+    if (rev.sub != 0 && rev != Rev{newest_.main, newest_.sub + 1}) end_history();
     newest_ = rev;
 
-    if (history_ &&
-        (history_->bytes().size() >= BatchChanges::kRecordBytes || history_->count() >= BatchChanges::kRecordChanges))
-      end_history();
+    const size_t large_value_bytes = database_->large_value_bytes();
+    if (history_ && !history_->takes(record.value.size(), large_value_bytes)) end_history();
     if (!history_) history_.emplace();
     history_->add(kv.key(), record);
+    if (record.value.size() >= large_value_bytes) {
+      record = without_value(record);
+      if (!std::exchange(has_large_values_, true)) database_->raise_format(&batch_);
+    }
     std::string encoded;
     encode_record(record, &encoded);
     batch_.Put(database_->head(), kv.key(), encoded);
     if (!record.prev.none() && has_waypoint(rev))
-      batch_.Put(database_->waypoints(), waypoint_key(kv.key(), rev), rocksdb::Slice());
+      batch_.Put(database_->waypoints(), database_->waypoint_keys().row(kv.key(), rev), rocksdb::Slice());
     unwritten_[kv.key()] = {rev, deleted};
     return write_when_full();
   }
@@ -169,6 +173,7 @@ class Builder final : public StateBuilder {
   absl::flat_hash_map<std::string, Before> unwritten_;  // of keys in batch_
   std::optional<HistoryBuilder> history_;
   Rev newest_;
+  bool has_large_values_ = false;
   uint64_t grants_ = 0;
 };
 

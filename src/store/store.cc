@@ -89,13 +89,13 @@ class CommittedNodes final : public NodeReader {
 
   Result<std::optional<NodeFile>> file(const std::string& path) override {
     Record record;
-    const Result<bool> found = view_.get(path, view_.current(), &record);
+    const Result<bool> found = view_.get(path, view_.current(), Values::kNeeded, &record);
     if (!found.ok()) return found.status();
     if (!*found) return std::optional<NodeFile>();
     return std::optional<NodeFile>(node_file(record));
   }
   Status files(const std::string& begin, const std::string& end, VisitFile visit) override {
-    return view_.scan(KeyRange::of(begin, end), view_.current(), false,
+    return view_.scan(KeyRange::of(begin, end), view_.current(), false, Values::kNeeded,
                       [&visit](std::string_view key, const Record& record) { return visit(key, node_file(record)); });
   }
   Result<std::optional<kvdpb::NodeDirectory>> directory(const std::string& path) override {

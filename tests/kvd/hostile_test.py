@@ -26,7 +26,7 @@ from kvd_process import Member, Refused, Unreachable, b64, until
 KVD = os.path.abspath(sys.argv[1])
 SECONDS = 600 if os.environ.get("KVD_TEST_LONG") else 15
 MIB = 1 << 20
-BUDGET = 128 * MIB
+BUDGET = 128 * MIB  # for clients, who get half of --memory-budget
 # The memory of a member besides what it keeps for clients: its store's tables and caches, reads and backups
 # in progress, and what the allocator has not returned yet. 300 MiB were measured, after 15 seconds as well
 # as after a minute.
@@ -179,7 +179,7 @@ class Hostile(unittest.TestCase):
     def test_all_at_once_leave_the_member_its_memory_and_the_others_their_service(self):
         directory = tempfile.mkdtemp(prefix="kvd-hostile-")
         self.addCleanup(shutil.rmtree, directory)
-        member = Member(KVD, "m0", directory + "/data", directory + "/log", [f"--memory-budget={BUDGET}"])
+        member = Member(KVD, "m0", directory + "/data", directory + "/log", [f"--memory-budget={2 * BUDGET}"])
         self.addCleanup(member.end)
         member.start()
         until(member.serves)

@@ -21,8 +21,8 @@ class CountingView final : public View {
   std::map<std::string, Record, std::less<>> records;
   size_t read = 0;
 
-  Result<bool> get(std::string_view, int64_t, Record*) override { return false; }
-  Status scan(const KeyRange& range, int64_t, bool, Visitor visit) override {
+  Result<bool> get(std::string_view, int64_t, Values, Record*) override { return false; }
+  Status scan(const KeyRange& range, int64_t, bool, Values, Visitor visit) override {
     for (const auto& [key, record] : records) {
       if (!range.contains(key)) continue;
       ++read;

@@ -67,6 +67,8 @@ class TempStore {
     o.block_cache_bytes = 8 << 20;
     o.recent_bytes = 8 << 10;
     o.head_cache_bytes = 8 << 10;
+    o.read_cache_bytes = 16 << 10;
+    o.large_value_bytes = 30;
     o.keys_per_block = 4;
     o.changes_per_checkpoint = 200;
     o.changes_per_compaction_step = 50;

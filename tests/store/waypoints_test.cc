@@ -51,6 +51,13 @@ Rows rows(const Database& database) {
   return out;
 }
 
+WaypointKeys keys_of(TempStore& store) {
+  store.close();
+  WaypointKeys keys = Database::open(options_of(store)).value()->waypoint_keys();
+  store.open();
+  return keys;
+}
+
 Rows rows(TempStore& store) {
   store.close();
   Rows out = rows(*Database::open(options_of(store)).value());
@@ -129,17 +136,18 @@ TEST(Waypoints, Wrong_ones_make_no_wrong_answer) {
   const int64_t last = store->revision().value();
   std::map<int64_t, std::string> before;
   for (int64_t at = 1; at <= last; ++at) before[at] = store.list(kZero, kZero, at);
+  const WaypointKeys keys = keys_of(store);
   Rows wrong;
   Random random(2);
   for (int i = 0; i < 3000; ++i) {
     // Changes of other keys, and revisions that nothing has.
     const auto main = static_cast<int64_t>(2 + random.below(static_cast<uint64_t>(last) + 10));
     wrong.insert(
-        waypoint_key(key(static_cast<int>(random.below(kStoredKeys))), {main, static_cast<uint32_t>(random.below(2))}));
+        keys.row(key(static_cast<int>(random.below(kStoredKeys))), {main, static_cast<uint32_t>(random.below(2))}));
   }
   wrong.insert("");
   wrong.insert(std::string(8, 'x'));
-  wrong.insert(waypoint_key(key(0), {500, 0}) + "x");
+  wrong.insert(keys.row(key(0), {500, 0}) + "x");
   replace_rows(store, wrong);
   for (int64_t at = 1; at <= last; ++at) ASSERT_EQ(store.list(kZero, kZero, at), before[at]) << "at " << at;
 }
@@ -165,7 +173,8 @@ TEST(Waypoints, Belong_to_changes_of_history_and_to_all_that_should_have_one) {
   Rows expected;
   ASSERT_TRUE(scan_history({*database, nullptr, 0}, nullptr, 0, INT64_MAX, [&](const Change& change, std::string_view) {
                 const Record& r = change.record;
-                if (!r.prev.none() && has_waypoint(r.mod)) expected.insert(waypoint_key(change.key, r.mod));
+                if (!r.prev.none() && has_waypoint(r.mod))
+                  expected.insert(database->waypoint_keys().row(change.key, r.mod));
                 return true;
               }).ok());
   EXPECT_GT(expected.size(), 100u);
@@ -184,12 +193,17 @@ TEST(Waypoints, Go_with_the_history_that_is_compacted) {
   Rows expected;
   for (const std::string& row : before) {
     Rev rev;
-    for (int k = 0; k < kStoredKeys; ++k) {
-      if (decode_waypoint_key(row, key(k), &rev) && rev.main >= revision) expected.insert(row);
-    }
+    if (decode_waypoint_row(row, &rev) && rev.main >= revision) expected.insert(row);
   }
   EXPECT_LT(expected.size(), before.size());
   EXPECT_EQ(rows(store), expected);
+}
+
+TEST(Waypoints, Each_state_hashes_keys_in_its_own_way_and_keeps_it) {
+  TempStore one, other;
+  const std::string row = keys_of(one).row("key", {5, 0});
+  EXPECT_EQ(keys_of(one).row("key", {5, 0}), row);
+  EXPECT_NE(keys_of(other).row("key", {5, 0}), row);
 }
 
 TEST(Waypoints, Stand_at_one_change_in_sixteen_whatever_the_order_of_writes) {

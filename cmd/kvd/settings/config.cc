@@ -19,6 +19,7 @@
 #include "kvd/settings/help.h"
 #include "kvd/settings/lists.h"
 #include "kvd/settings/manual.h"
+#include "kvd/settings/memory_plan.h"
 #include "kvd/settings/problems.h"
 #include "server/member.h"
 #include "server/members/identity.h"
@@ -284,7 +285,6 @@ class Settings {
     member_.max_txn_ops = flags_.max_txn_ops;
     if (flags_.snapshot_count > 0) member_.snapshot_count = flags_.snapshot_count;
     member_.snapshot_catchup_entries = flags_.snapshot_catchup_entries;
-    member_.log_cache_bytes = flags_.log_cache_bytes;
     server_.max_concurrent_streams = flags_.max_concurrent_streams;
     member_.quota_bytes = flags_.quota_backend_bytes;
     member_.min_free_bytes = flags_.min_free_bytes;
@@ -337,9 +337,8 @@ class Settings {
     problems_.check(flags_.backup_schedule.empty() == flags_.backup_to.empty(),
                     "--backup-schedule and --backup-to need each other");
     if (!flags_.backup_schedule.empty()) {
-      auto schedule = kv::archive::Schedule::parse(flags_.backup_schedule, [](const std::string& text) {
-        return parse_duration_ms("backup-schedule", text);
-      });
+      auto schedule = kv::archive::Schedule::parse(
+          flags_.backup_schedule, [](const std::string& text) { return parse_duration_ms("backup-schedule", text); });
       if (schedule.ok())
         member_.backups = *std::move(schedule);
       else
@@ -399,14 +398,28 @@ class Settings {
     problems_.check(flags_.pipeline_threads == 0 || flags_.pipeline_threads == 1 || flags_.pipeline_threads == 3,
                     "--pipeline-threads must be 0, 1 or 3");
     problems_.check(flags_.io_threads >= 1 && flags_.io_threads <= 64, "--io-threads must be from 1 to 64");
-    problems_.check(flags_.memory_budget == 0 || flags_.memory_budget >= (16 << 20),
-                    "--memory-budget must be 0 or at least 16 MiB");
     member_.pipeline_threads = flags_.pipeline_threads;
     server_.io_threads = flags_.io_threads;
-    server_.memory_budget_bytes = flags_.memory_budget;
-    member_.write_buffer_bytes = flags_.write_buffer_bytes;
-    member_.block_cache_bytes = flags_.block_cache_bytes;
+    member_.keep_data_format = flags_.keep_data_format;
     member_.unsafe_no_fsync = flags_.unsafe_no_fsync;
+    take_memory();
+  }
+
+  void take_memory() {
+    const auto given_or = [](uint64_t given, size_t otherwise) { return given != 0 ? given : otherwise; };
+    const size_t budget = given_or(flags_.memory_budget, kDefaultMemoryBudget);
+    problems_.check(budget >= kLeastMemoryBudget, "--memory-budget must be 0 or at least 128 MiB (134217728)");
+    const MemoryPlan plan(std::max(budget, kLeastMemoryBudget));
+    server_.memory_budget_bytes = plan.clients;
+    // A client that etcd would answer must not be refused because of a limit that no operator has chosen.
+    server_.long_answers_exceed_budget = flags_.memory_budget == 0;
+    member_.write_buffer_bytes = given_or(flags_.write_buffer_bytes, plan.write_buffer);
+    member_.block_cache_bytes = given_or(flags_.block_cache_bytes, plan.block_cache);
+    member_.log_cache_bytes = given_or(flags_.log_cache_bytes, plan.log_cache);
+    member_.log_memtable_bytes = plan.log_memtable;
+    member_.recent_bytes = plan.recent;
+    member_.head_cache_bytes = plan.head_cache;
+    member_.read_cache_bytes = plan.read_cache;
   }
 
   const CLI::App& app_;

@@ -95,7 +95,7 @@ void declare(CLI::App& app, Flags& f) {
   add("Limits", "snapshot-count", f.snapshot_count,
       "log entries, with many requests each, after which the log is truncated; 0: the default");
   add_two("Limits", "snapshot-catchup-entries", "experimental-snapshot-catchup-entries", f.snapshot_catchup_entries,
-          "log entries to keep when the log is truncated, for members that are slightly behind");
+          "log entries to keep when the log is truncated, for members slightly behind; 0: by --memory-budget");
   add("Limits", "max-concurrent-streams", f.max_concurrent_streams,
       "maximum number of simultaneous calls on a connection");
   add_two("Limits", "watch-progress-notify-interval", "experimental-watch-progress-notify-interval",
@@ -217,15 +217,18 @@ void declare(CLI::App& app, Flags& f) {
   add_two("Tracing", "distributed-tracing-sampling-rate", "experimental-distributed-tracing-sampling-rate",
           f.tracing_sampling_rate, "calls in a million to trace; where the caller traces, it decides");
 
-  add("Tuning", "write-buffer-bytes", f.write_buffer_bytes, "bytes of state to keep in memory before they are flushed");
-  add("Tuning", "block-cache-bytes", f.block_cache_bytes, "size of the cache for state on disk");
+  add("Tuning", "write-buffer-bytes", f.write_buffer_bytes,
+      "bytes of state to keep in memory before they are flushed; 0: by --memory-budget");
+  add("Tuning", "block-cache-bytes", f.block_cache_bytes, "size of the cache for state on disk; 0: by --memory-budget");
   add("Tuning", "log-cache-bytes", f.log_cache_bytes,
-      "bytes of the newest log entries to keep in memory, for members that are slightly behind");
+      "bytes of the newest log entries to keep in memory, for members slightly behind; 0: by --memory-budget");
   add("Tuning", "pipeline-threads", f.pipeline_threads,
       "threads for log and state: 1, 3, or 0 to choose by the number of cores");
   add("Tuning", "io-threads", f.io_threads, "number of threads that serve client connections");
   add("Tuning", "memory-budget", f.memory_budget,
-      "maximum bytes in memory for clients' requests, answers and queues; 0: a quarter of the machine's memory");
+      "bytes of memory for caches, buffers and clients together; 0: 512 MiB, plus the largest answer under way");
+  add_bool("Tuning", "keep-data-format", f.keep_data_format,
+           "write only what kvd 0.1 can read, so that an upgrade can be undone; slower with large values");
   add_bool("Tuning", "unsafe-no-fsync", f.unsafe_no_fsync,
            "do not wait for the disk: a crash of the machine LOSES writes");
 }

@@ -37,7 +37,7 @@ struct Flags {
   uint64_t max_txn_ops = 128;
   uint64_t snapshot_count = 10'000;
   uint64_t snapshot_catchup_entries = 5'000;
-  uint64_t log_cache_bytes = 16 << 20;
+  uint64_t log_cache_bytes = 0;
   uint32_t max_concurrent_streams = 4096;
   std::string auth_token = "simple";
   int64_t auth_token_ttl = 300;
@@ -85,11 +85,12 @@ struct Flags {
   int64_t tracing_sampling_rate = 0;
   std::string config_file;
   bool record_authors = false;
-  uint64_t write_buffer_bytes = 64 << 20;
-  uint64_t block_cache_bytes = 32 << 20;
+  uint64_t write_buffer_bytes = 0;
+  uint64_t block_cache_bytes = 0;
   int pipeline_threads = 0;
   int io_threads = 1;
   uint64_t memory_budget = 0;
+  bool keep_data_format = false;
   bool unsafe_no_fsync = false;
   TlsFlags client_tls;
   TlsFlags peer_tls;

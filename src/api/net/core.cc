@@ -22,7 +22,8 @@ ServerCore::ServerCore(ServerOptions o, const CallTable& table, std::vector<Rout
     : options(std::move(o)),
       routes(std::move(r)),
       access(options.cors, options.host_whitelist),
-      memory(options.memory_budget_bytes > 0 ? options.memory_budget_bytes : machine_memory() / 4) {
+      memory(options.memory_budget_bytes > 0 ? options.memory_budget_bytes : machine_memory() / 4,
+             options.long_answers_exceed_budget ? machine_memory() / 4 : 0) {
   for (const auto& row : table.rows()) methods.emplace(row->path, method_of(*row, options.slow_unary_ms));
 }
 

@@ -12,7 +12,8 @@ namespace kv::api {
 
 void Relief::on_timer() {
   thread_.timers().set(*this, thread_.now_ms() + kEveryMs);
-  const MemoryBudget& memory = core_.memory;
+  MemoryBudget& memory = core_.memory;
+  memory.relax();
   const size_t most = core_.options.max_queued_bytes;
   // While connections have less than their full share, one may have to wait until another releases memory.
   const bool tight = memory.share(most) < most;

@@ -38,6 +38,7 @@ struct ServerOptions {
                                                 // again for unfinished requests. Beyond it, others wait
   size_t memory_budget_bytes = 0;               // for all connections together (memory_budget.h); 0: a quarter of the
                                                 // machine's memory
+  bool long_answers_exceed_budget = false;      // the budget grows by the longest one, up to a quarter of the machine's
   int64_t header_timeout_ms = 10000;            // from accept, or from a request's first byte, to its headers' end;
                                                 // the TLS handshake is part of it
   size_t max_handshakes = 1024;                 // TLS connections that have sent no byte inside TLS yet, per I/O

@@ -18,6 +18,7 @@
 #include "raft/log/log_store_check.h"
 #include "raft/log/log_store_record.h"
 #include "raft/log/log_store_synced.h"
+#include "raft/log/log_store_tables.h"
 #include "raft/log/log_store_tail.h"
 #include "raft/log/read_only_files.h"
 #include "raft/log/unsynced_files.h"
@@ -86,6 +87,7 @@ struct LogStore::Rep {
         files(file_system(o), o.path, o.memtable_bytes, o.prepare_files && !o.read_only),
         cache(o.cache_bytes) {}
   ~Rep() {
+    reaper.reset();
     db.reset();
     if (file_lock != nullptr) files.base->UnlockFile(file_lock, rocksdb::IOOptions(), nullptr).PermitUncheckedError();
   }
@@ -94,6 +96,7 @@ struct LogStore::Rep {
   Status open_read_only();
   Status load();
   Status load_entries();
+  Status copy_meta_records(rocksdb::WriteBatch& writes) const;
   Status commit(rocksdb::WriteBatch& batch, LogHead& next, bool sync);
   std::vector<Entry> read(Index from, Index to, size_t max_bytes, size_t& bytes) const;
 
@@ -105,6 +108,7 @@ struct LogStore::Rep {
   uint64_t loaded_bytes = 0;
 
   // Used by the writer alone.
+  std::optional<TableReaper> reaper;
   rocksdb::WriteBatch batch;
   bool unsynced = false;  // something was written since the last sync
   Status failure;         // the first error of a write; permanent
@@ -182,6 +186,7 @@ Status LogStore::Rep::open() {
     return damage(path, "it was read twice, with batches up to " + std::to_string(last_batch) + " and " +
                             std::to_string(head.batch));
   }
+  reaper.emplace(*db, head.last_index);
   return {};
 }
 
@@ -238,7 +243,6 @@ Status LogStore::Rep::load_entries() {
   const std::string upper = entry_key(Index(UINT64_MAX));
   const rocksdb::Slice upper_bound(upper);
   read.iterate_upper_bound = &upper_bound;
-  read.readahead_size = 1 << 20;
   read.fill_cache = false;
   const std::unique_ptr<rocksdb::Iterator> it(db->NewIterator(read));
   Index expected = snapshot.index + 1;
@@ -282,6 +286,7 @@ Status LogStore::Rep::commit(rocksdb::WriteBatch& writes, LogHead& next, bool sy
   if (status.ok()) status = db->Write(write, &writes);
   Status result = log_status(options.path, status);
   if (result.ok() && sync) result = synced->advance({next.batch, next.last_index});
+  if (result.ok()) reaper->wrote(writes.GetDataSize(), next.last_index);
   if (writes.GetDataSize() > kKeepBatchBytes) writes = rocksdb::WriteBatch();
   if (result.ok()) {
     unsynced = !sync;
@@ -346,6 +351,13 @@ Status LogStore::write(const std::optional<HardState>& hard_state, const std::ve
   return {};
 }
 
+Status LogStore::Rep::copy_meta_records(rocksdb::WriteBatch& writes) const {
+  const std::unique_ptr<rocksdb::Iterator> it(db->NewIterator(rocksdb::ReadOptions()));
+  for (it->Seek(meta_key("")); it->Valid(); it->Next())
+    KV_RETURN_IF_ERROR(log_status(options.path, writes.Put(it->key(), it->value())));
+  return log_status(options.path, it->status());
+}
+
 Status LogStore::truncate_prefix(const SnapshotMeta& meta) {
   Rep& rep = *rep_;
   if (!rep.failure.ok()) return rep.failure;
@@ -366,7 +378,9 @@ Status LogStore::truncate_prefix(const SnapshotMeta& meta) {
   rocksdb::Status status = batch.DeleteRange(entry_key(Index(0)), entry_key(end));
   if (status.ok()) status = batch.Put(snapshot_key(), encode_snapshot(meta));
   KV_CHECK(status.ok(), status.ToString());
+  KV_RETURN_IF_ERROR(rep.copy_meta_records(batch));
   KV_RETURN_IF_ERROR(rep.commit(batch, next, /*sync=*/true));
+  rep.reaper->truncated(meta.index);
   const std::lock_guard lock(rep.mutex);
   rep.head = next;
   rep.snapshot = meta;
@@ -466,6 +480,7 @@ std::vector<Entry> LogStore::Rep::read(Index from, Index to, size_t max_bytes, s
   const std::string upper = entry_key(to);
   const rocksdb::Slice upper_bound(upper);
   read_options.iterate_upper_bound = &upper_bound;
+  read_options.fill_cache = false;
   const std::unique_ptr<rocksdb::Iterator> it(db->NewIterator(read_options));
   Index expected = from;
   for (it->Seek(entry_key(from)); it->Valid(); it->Next(), ++expected) {

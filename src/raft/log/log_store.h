@@ -31,7 +31,7 @@ class LogStore final : public LogReader {
     // process, but not of the machine.
     bool sync = true;
     size_t cache_bytes = 64 << 20;
-    // At least two of these fill up before anything is written to a table; truncated entries never reach one.
+    // Each becomes a table. Up to three are in memory while the disk is slow.
     size_t memtable_bytes = 64 << 20;
     // Changes nothing in the directory and needs no write permission there; every write fails. Takes no lock: the
     // caller must keep a member from starting meanwhile. Everything that is not in a table yet is held in memory.

@@ -30,18 +30,19 @@ LogFiles::LogFiles(std::shared_ptr<rocksdb::FileSystem> b, const std::string& pa
   // Opening and closing write no tables: the write-ahead logs are kept and read again.
   options.avoid_flush_during_recovery = true;
   options.avoid_flush_during_shutdown = true;
-  // Entries are truncated soon after they are written. A flush merges at least two memtables, so that entries whose
-  // range has been deleted by then never reach a table.
   options.write_buffer_size = memtable_bytes;
-  options.min_write_buffer_number_to_merge = 2;
-  options.max_write_buffer_number = 5;
+  options.max_write_buffer_number = 3;
+  // Tables are never merged. They are deleted whole, oldest first (log_store_tables.h).
+  options.disable_auto_compactions = true;
   options.compression = rocksdb::kNoCompression;
   // One writer. (No memtable_insert_with_hint_prefix_extractor: RocksDB 7.8 keeps one map of hints for entries and
   // range deletions, which lie in different skip lists, and corrupts its memory when both occur.)
   options.allow_concurrent_memtable_write = false;
   options.enable_write_thread_adaptive_yield = false;
   rocksdb::BlockBasedTableOptions table;
-  table.block_cache = rocksdb::NewLRUCache(8 << 20);
+  table.block_cache = rocksdb::NewLRUCache(1 << 20);
+  // With it, a seek reads a block only of the table that has the entry, and not of every newer one.
+  table.index_type = rocksdb::BlockBasedTableOptions::kBinarySearchWithFirstKey;
   table.checksum = rocksdb::kXXH3;
   options.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
   options.max_background_jobs = 2;

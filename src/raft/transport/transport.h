@@ -50,6 +50,7 @@ struct RoundTrips {
 struct PeerStats {
   NodeId id;
   bool connected = false;
+  bool reads_state_format_2 = false;  // known only while it is connected
   uint64_t sent_bytes = 0;
   uint64_t received_bytes = 0;
   uint64_t sent_appends = 0;  // AppendEntries

@@ -69,6 +69,7 @@ PeerStats PeerLink::stats() const {
   PeerStats stats;
   stats.id = id_;
   stats.connected = protocol() != 0;
+  stats.reads_state_format_2 = protocol() >= kStateFormat2Protocol;
   stats.sent_bytes = sent_bytes_.load(std::memory_order_relaxed);
   stats.received_bytes = received_bytes_.load(std::memory_order_relaxed);
   stats.dropped_messages = dropped_.load(std::memory_order_relaxed);

@@ -16,12 +16,14 @@
 namespace kv::raft {
 
 inline constexpr uint16_t kOldestProtocol = 1;
-inline constexpr uint16_t kNewestProtocol = 3;
+inline constexpr uint16_t kNewestProtocol = 4;
 // From this version on, a stream may carry payload frames.
 inline constexpr uint16_t kPayloadProtocol = 2;
 // From this version on, a leader accepts a Forward only in its own term. Before, it could keep it and
 // pass it to the next leader.
 inline constexpr uint16_t kForwardInTermProtocol = 3;
+// From this version on, a member reads states of format 2. The frames are those of version 3.
+inline constexpr uint16_t kStateFormat2Protocol = 4;
 
 // What a dialling member sends first.
 struct Hello {

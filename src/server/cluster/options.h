@@ -92,6 +92,13 @@ struct MemberOptions {
 
   size_t write_buffer_bytes = 64 << 20;
   size_t block_cache_bytes = 32 << 20;
+  // As in store::StoreOptions and raft::LogStore::Options.
+  size_t recent_bytes = 8 << 20;
+  size_t head_cache_bytes = 8 << 20;
+  size_t read_cache_bytes = 8 << 20;
+  size_t log_memtable_bytes = 8 << 20;
+  // Writes nothing that the previous version can't read, unless the state already has such data.
+  bool keep_data_format = false;
 
   // How many threads one member's pipeline uses: 1 (log and apply on the engine's own thread), 3 (one each), or 0:
   // chosen by the number of cores. On two cores one thread is faster by a quarter (docs/design.md).

@@ -19,6 +19,7 @@
 #include "base/system/file_limit.h"
 #include "base/system/files.h"
 #include "store/files/errors.h"
+#include "store/files/memtable.h"
 #include "store/files/row_iterator.h"
 #include "store/files/watched_files.h"
 
@@ -31,7 +32,8 @@ constexpr uint64_t kLeastEntryBytes = 32;
 // The most that a memtable may hold, as a multiple of write_buffer_bytes.
 constexpr size_t kMemtableRoom = 4;
 
-constexpr int64_t kFormatVersion = 1;
+constexpr int64_t kFirstFormat = 1;
+constexpr int64_t kNewestFormat = 2;
 
 rocksdb::DBOptions db_options(const StoreOptions& o) {
   rocksdb::DBOptions db;
@@ -42,6 +44,8 @@ rocksdb::DBOptions db_options(const StoreOptions& o) {
   db.allow_concurrent_memtable_write = false;
   db.enable_write_thread_adaptive_yield = false;
   db.max_background_jobs = 3;
+  // Otherwise a reader that releases the last use of a table would delete its file.
+  db.avoid_unnecessary_blocking_io = true;
   db.bytes_per_sync = 1 << 20;
   // Half of the files that clients can't use; the raft log and the streams between members have the rest.
   db.max_open_files = static_cast<int>(std::min<size_t>(1000, files_kept_from_clients() / 2));
@@ -59,7 +63,8 @@ rocksdb::ColumnFamilyOptions family_options(const StoreOptions& o, const std::sh
   rocksdb::ColumnFamilyOptions cf;
   // Database::write() begins a flush of all families long before one of them would flush by itself.
   cf.write_buffer_size = kMemtableRoom * o.write_buffer_bytes;
-  cf.max_write_buffer_number = 4;
+  // One is filled while at most two wait for the disk. After that, writes wait.
+  cf.max_write_buffer_number = 3;
   cf.arena_block_size = std::clamp<size_t>(o.write_buffer_bytes / 64, 4 << 10, 1 << 20);
   cf.compression = rocksdb::kLZ4Compression;
   cf.level_compaction_dynamic_level_bytes = true;
@@ -71,6 +76,9 @@ rocksdb::ColumnFamilyOptions family_options(const StoreOptions& o, const std::sh
   table.format_version = 5;
   table.filter_policy.reset(rocksdb::NewBloomFilterPolicy(10));
   table.cache_index_and_filter_blocks = true;
+  // In pieces of a block's size: a get that misses the cache reads kilobytes, however large its table is.
+  table.index_type = rocksdb::BlockBasedTableOptions::kTwoLevelIndexSearch;
+  table.partition_filters = true;
   table.pin_l0_filter_and_index_blocks_in_cache = true;
   cf.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
   return cf;
@@ -127,19 +135,25 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
   KV_RETURN_IF_ERROR(check_not_orphaned(options.path));
 
   std::unique_ptr<Database> database(new Database());
-  const auto cache = rocksdb::NewLRUCache(options.block_cache_bytes);
+  const auto cache = rocksdb::NewLRUCache(options.block_cache_bytes, /*num_shard_bits=*/4);
   const rocksdb::ColumnFamilyOptions plain = family_options(options, cache);
   // Most gets ask for a key's newest record: a filter over whole keys shows that a memtable lacks the key without a
-  // search in the skip list, which is most of the cost of a get.
+  // search.
   rocksdb::ColumnFamilyOptions head = plain;
   head.memtable_whole_key_filtering = true;
   head.memtable_prefix_bloom_size_ratio = 0.02 / kMemtableRoom;
   // Reads of scattered keys miss a small cache, and would then decompress a block for each key: 40 % more CPU.
   head.compression = rocksdb::kNoCompression;
+  head.memtable_factory = tree_memtables();
+  // Each flush covers the whole key space, so merging it rewrites the whole next level.
+  head.level0_file_num_compaction_trigger = 8;
   rocksdb::ColumnFamilyOptions history = plain;
   // History is written in ascending order: each insert finds its place beside the one before.
   history.memtable_insert_with_hint_prefix_extractor.reset(rocksdb::NewFixedPrefixTransform(1));
+  // No scan passes its tombstones. Pushing them down early would rewrite the values that survive around them.
+  history.table_properties_collector_factories.clear();
   rocksdb::ColumnFamilyOptions waypoints = plain;
+  waypoints.memtable_factory = head.memtable_factory;
   waypoints.compaction_filter = database->waypoint_filter_.get();
   const std::vector<rocksdb::ColumnFamilyDescriptor> families = {{rocksdb::kDefaultColumnFamilyName, waypoints},
                                                                  {"head", head},
@@ -175,23 +189,50 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
         database->property(database->handles_[family], "rocksdb.cur-size-all-mem-tables");
   }
 
-  std::string bytes;
-  const Result<bool> found = database->get_meta(kMetaFormat, &bytes);
-  if (!found.ok()) return found.status();
-  int64_t format = kFormatVersion;
-  if (*found && (!decode_int64(bytes, &format) || format != kFormatVersion)) {
-    return Status(Code::kDataLoss, "state: " + options.path + ": format " + std::to_string(format) +
-                                       " is not known to this version, which knows " + std::to_string(kFormatVersion));
-  }
-  if (!*found && for_reading) {
-    return Status(Code::kDataLoss, "state: " + options.path + ": meta record \"format\" is missing");
-  }
-  if (!*found) {
-    rocksdb::WriteBatch batch;
-    batch.Put(database->meta(), slice(kMetaFormat), encode_int64(kFormatVersion));
-    KV_RETURN_IF_ERROR(database->write(&batch));
-  }
+  database->may_raise_format_ = options.may_raise_format;
+  database->large_value_bytes_ = options.large_value_bytes;
+  KV_RETURN_IF_ERROR(database->load_format(for_reading));
+  KV_RETURN_IF_ERROR(database->load_waypoint_keys(for_reading));
   return database;
+}
+
+Status Database::load_format(bool for_reading) {
+  std::string bytes;
+  const Result<bool> found = get_meta(kMetaFormat, &bytes);
+  if (!found.ok()) return found.status();
+  if (!*found) {
+    if (for_reading) return {Code::kDataLoss, "state: " + path() + ": meta record \"format\" is missing"};
+    rocksdb::WriteBatch batch;
+    batch.Put(meta(), slice(kMetaFormat), encode_int64(kFirstFormat));
+    return write(&batch);
+  }
+  int64_t format = 0;
+  if (!decode_int64(bytes, &format) || format < kFirstFormat || format > kNewestFormat) {
+    return {Code::kDataLoss, "state: " + path() + ": format " + std::to_string(format) +
+                                 " is not known to this version, which knows up to " + std::to_string(kNewestFormat)};
+  }
+  format_2_ = format == kNewestFormat;
+  return {};
+}
+
+void Database::raise_format(rocksdb::WriteBatch* batch) const {
+  // In every such batch: two threads write, and either may be the first.
+  batch->Put(meta(), slice(kMetaFormat), encode_int64(kNewestFormat));
+  format_2_ = true;
+}
+
+Status Database::load_waypoint_keys(bool for_reading) {
+  std::string secret;
+  const Result<bool> found = get_meta(kMetaWaypointSecret, &secret);
+  if (!found.ok()) return found.status();
+  if (!*found && !for_reading) {
+    secret = WaypointKeys::new_secret();
+    rocksdb::WriteBatch batch;
+    batch.Put(meta(), slice(kMetaWaypointSecret), secret);
+    KV_RETURN_IF_ERROR(write(&batch));
+  }
+  waypoint_keys_ = WaypointKeys(std::move(secret));
+  return {};
 }
 
 Database::~Database() {
@@ -232,6 +273,7 @@ Status Database::write_in_background(rocksdb::WriteBatch* batch, Wait wait) cons
   options.low_pri = true;
   options.no_slowdown = true;
   const rocksdb::Status s = db_->Write(options, batch);
+  if (s.ok()) return flush_when_full(*batch);
   if (!s.IsIncomplete()) return from_rocksdb(s, "state: writing");
   wait(std::chrono::milliseconds(batch->GetDataSize() * 1000 / kBackgroundBytesPerSecond));
   return write(batch);

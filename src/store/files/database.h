@@ -41,6 +41,14 @@ class Database {
   // RocksDB's default family: every database has it, so versions without waypoints can open a database that has them.
   rocksdb::ColumnFamilyHandle* waypoints() const { return handles_[kWaypoints]; }
 
+  const WaypointKeys& waypoint_keys() const { return waypoint_keys_; }
+
+  // Whether rows of format 2 may be written. A batch that has such a row must be passed to raise_format().
+  bool may_use_format_2() const { return format_2_.load() || !may_raise_format_ || may_raise_format_(); }
+  void raise_format(rocksdb::WriteBatch* batch) const;
+  // As in StoreOptions; SIZE_MAX while the state must keep format 1.
+  size_t large_value_bytes() const { return may_use_format_2() ? large_value_bytes_ : SIZE_MAX; }
+
   // Reads a single row (for several, use a RowIterator). Returns RocksDB's status, NotFound included; as of
   // `snapshot`, or as it is now.
   rocksdb::Status get(rocksdb::ColumnFamilyHandle* family, std::string_view row, rocksdb::PinnableSlice* value,
@@ -107,12 +115,19 @@ class Database {
 
   Database() = default;
   static Result<std::unique_ptr<Database>> open(const StoreOptions& options, bool for_reading);
+  // Both write their record of meta when a new state lacks it.
+  Status load_format(bool for_reading);
+  Status load_waypoint_keys(bool for_reading);
 
   const std::unique_ptr<WaypointFilter> waypoint_filter_ = std::make_unique<WaypointFilter>();  // outlives db_
   std::unique_ptr<rocksdb::Env> env_;  // null: RocksDB's own; outlives db_
   std::unique_ptr<rocksdb::DB> db_;
   rocksdb::ColumnFamilyHandle* handles_[kFamilies] = {};
   uint64_t empty_memtable_bytes_[kFamilies] = {};
+  WaypointKeys waypoint_keys_;
+  std::function<bool()> may_raise_format_;
+  mutable std::atomic<bool> format_2_{false};
+  size_t large_value_bytes_ = 0;
   bool flush_on_close_ = false;
   uint64_t flush_at_bytes_ = 0;
   mutable std::atomic<uint64_t> unflushed_{0};  // approximate bytes written since the last flush began
@@ -120,6 +135,7 @@ class Database {
 
 // Names in meta.
 constexpr std::string_view kMetaFormat = "format";
+constexpr std::string_view kMetaWaypointSecret = "waypoints.secret";
 constexpr std::string_view kMetaApplied = "applied";
 constexpr std::string_view kMetaCompact = "compact";         // the compact revision, durable before its effect
 constexpr std::string_view kMetaCompacted = "compact.done";  // history below this revision is compacted

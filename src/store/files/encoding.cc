@@ -13,7 +13,8 @@ static_assert(std::endian::native == std::endian::little, "fixed numbers are wri
 constexpr uint8_t kTombstone = 1 << 0;
 constexpr uint8_t kHasLease = 1 << 1;
 constexpr uint8_t kHasPrev = 1 << 2;
-constexpr uint8_t kKnownFlags = kTombstone | kHasLease | kHasPrev;
+constexpr uint8_t kValueInHistory = 1 << 3;
+constexpr uint8_t kKnownFlags = kTombstone | kHasLease | kHasPrev | kValueInHistory;
 
 constexpr char kHistoryFormat = 1;
 
@@ -64,6 +65,7 @@ void encode_record(const Record& r, std::string* out) {
   if (r.tombstone) flags |= kTombstone;
   if (r.lease != 0) flags |= kHasLease;
   if (!r.prev.none()) flags |= kHasPrev;
+  if (r.value_in_history) flags |= kValueInHistory;
   out->push_back(static_cast<char>(flags));
   put_varint(out, static_cast<uint64_t>(r.mod.main));
   put_varint(out, r.mod.sub);
@@ -103,7 +105,8 @@ bool decode_record(std::string_view bytes, Record* r) {
   r->version = static_cast<int64_t>(version);
   r->lease = static_cast<int64_t>(lease);
   r->value = bytes;
-  return true;
+  r->value_in_history = (flags & kValueInHistory) != 0;
+  return !r->value_in_history || bytes.empty();
 }
 
 bool decode_change(std::string_view bytes, Change* change) {
@@ -111,7 +114,7 @@ bool decode_change(std::string_view bytes, Change* change) {
   if (!get_varint(&bytes, &key_size) || key_size > bytes.size()) return false;
   change->key = bytes.substr(0, key_size);
   change->encoded = bytes.substr(key_size);
-  return decode_record(change->encoded, &change->record);
+  return decode_record(change->encoded, &change->record) && !change->record.value_in_history;
 }
 
 std::string history_key(Rev rev) {
@@ -131,6 +134,11 @@ bool decode_history_key(std::string_view bytes, Rev* rev) {
 
 HistoryBuilder::HistoryBuilder() { bytes_->push_back(kHistoryFormat); }
 
+bool HistoryBuilder::takes(size_t value_bytes, size_t large_value_bytes) const {
+  if (value_bytes >= large_value_bytes || (count() == 1 && bytes_->size() >= large_value_bytes)) return false;
+  return bytes_->size() < kMaxBytes && count() < kMaxChanges;
+}
+
 void HistoryBuilder::index(Rev mod) {
   if (index_.empty()) first_ = mod;
   const int64_t delta = mod.main - first_.main;
@@ -143,6 +151,9 @@ void HistoryBuilder::index(Rev mod) {
 HistoryBuilder::Place HistoryBuilder::add(std::string_view key, const Record& record) {
   index(record.mod);
   const size_t begin = bytes_->size();
+  // With room for the numbers and the index, a record of one change is never copied to make it longer.
+  constexpr size_t kAroundChange = 96;
+  if (count() == 1) bytes_->reserve(key.size() + record.value.size() + kAroundChange);
   put_varint(bytes_.get(), key.size());
   bytes_->append(key);
   encode_record(record, bytes_.get());

@@ -2,7 +2,7 @@
 // meta. docs/formats.md describes the same in prose.
 //
 // A Record says what a change made of a key. Its encoding is the value in `head`, and, with the key in front of it, one
-// change in `history`; so a change is encoded once and stored in both.
+// change in `history`; so a change is encoded once and stored in both. Only a large value is left out of head.
 #pragma once
 
 #include <cstdint>
@@ -28,6 +28,7 @@ struct Record {
   Rev prev;                // the key's change before this one; none when there is none, or only a tombstone at or
                            // below the compact revision of that time
   bool tombstone = false;  // the key was deleted; everything below is then empty
+  bool value_in_history = false;  // `value` is empty: the history record at `mod` begins with it
   int64_t create_revision = 0;
   int64_t version = 0;
   int64_t lease = 0;
@@ -37,6 +38,13 @@ struct Record {
 void encode_record(const Record& record, std::string* out);
 // False when the bytes are not a valid record. `value` points into `bytes`.
 [[nodiscard]] bool decode_record(std::string_view bytes, Record* record);
+
+// The record as head has it when its value is large.
+inline Record without_value(Record record) {
+  record.value = {};
+  record.value_in_history = true;
+  return record;
+}
 
 // A change in history: the key, then the record's encoding.
 struct Change {
@@ -60,7 +68,14 @@ class HistoryBuilder {
     uint32_t size = 0;
   };
 
+  // A record ends when it reaches this size (the last change may exceed it) or has this many changes.
+  static constexpr size_t kMaxBytes = 64 << 10;
+  static constexpr size_t kMaxChanges = 256;
+
   HistoryBuilder();
+  // Whether a change with a value of `value_bytes` may be added. A value of `large_value_bytes` or more has a record
+  // of its own, so that it is read and removed alone.
+  bool takes(size_t value_bytes, size_t large_value_bytes) const;
   Place add(std::string_view key, const Record& record);
   // Adds a change in the encoded form that another record had.
   void add_encoded(Rev mod, std::string_view change_bytes);

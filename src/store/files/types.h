@@ -32,6 +32,12 @@ struct StoreOptions {
   size_t block_cache_bytes = 256 << 20;
   size_t recent_bytes = 32 << 20;      // the newest changes, kept in memory for reads slightly in the past and watchers
   size_t head_cache_bytes = 32 << 20;  // what the apply thread caches of keys, without their values
+  size_t read_cache_bytes = 32 << 20;  // keys that were read one by one, with their values
+  // A value of this size or more is stored once, in history. A smaller one is in head too, which makes ranges quick.
+  size_t large_value_bytes = 4 << 10;
+  // Whether a state of format 1 may become one of format 2, which earlier versions can't read (docs/formats.md). Called
+  // for each batch, on any thread. Empty: it may.
+  std::function<bool()> may_raise_format;
   // Memory for counting: one small record per this many keys.
   size_t keys_per_block = 256;
   // How much history a restart may have to read, and one compaction step looks at.

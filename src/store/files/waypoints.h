@@ -19,6 +19,7 @@
 #include <cstdint>
 #include <string>
 #include <string_view>
+#include <utility>
 
 #include "store/files/encoding.h"
 
@@ -30,10 +31,22 @@ constexpr uint64_t kStepsPerWaypoint = 16;
 // Whether a change that has another before it gets one.
 bool has_waypoint(Rev rev);
 
-// The key's hash, which keeps its waypoints together in the order of revisions, and the revision.
-std::string waypoint_key(std::string_view key, Rev rev);
-// False when the bytes are not a waypoint of that key.
-[[nodiscard]] bool decode_waypoint_key(std::string_view bytes, std::string_view key, Rev* rev);
+// Names the rows of waypoints. Each state hashes keys with a secret of its own. Otherwise a client could choose keys
+// with equal hashes, and a reader of one would have to try the waypoints of all.
+class WaypointKeys {
+ public:
+  explicit WaypointKeys(std::string secret = {}) : secret_(std::move(secret)) {}
+  static std::string new_secret();
+
+  // The key's hash, which keeps its waypoints together in the order of revisions, and the revision. Any thread.
+  std::string row(std::string_view key, Rev rev) const;
+
+ private:
+  std::string secret_;
+};
+
+// False when the bytes do not name a waypoint.
+[[nodiscard]] bool decode_waypoint_row(std::string_view bytes, Rev* rev);
 
 // Drops the waypoints that history has been compacted beyond, whenever RocksDB rewrites them: no reader seeks them any
 // more, and this way nothing has to search for them to delete them.

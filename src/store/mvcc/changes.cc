@@ -61,7 +61,7 @@ class ChangeList {
   Status fill_from_key() {
     const int64_t newest = std::min(view_.current(), before_.sub > 0 ? before_.main : before_.main - 1);
     Record record;
-    const Result<bool> found = view_.get(range_.begin, newest, &record);
+    const Result<bool> found = view_.get(range_.begin, newest, Values::kNeeded, &record);
     if (!found.ok()) return found.status();
     if (record.mod.none() || record.mod.main > newest) return {};
     HistoryCursor history(view_.history_files(), recent_);

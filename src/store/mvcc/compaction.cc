@@ -1,6 +1,7 @@
 #include "store/mvcc/compaction.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "base/metrics.h"
 #include "store/files/errors.h"
@@ -13,44 +14,59 @@ namespace kv::store {
 namespace {
 
 constexpr size_t kTombstonesAtOnce = 64;
+constexpr size_t kBytesReadAtOnce = 4 << 20;
 
 Rev next_rev(Rev rev) { return {rev.main, rev.sub + 1}; }
 
-// The history records that begin in [from, until), as they are when it is made. No record crosses `from` where a
-// compaction has stopped: the rest of such a record became a separate record.
-class RecordScan {
- public:
-  RecordScan(const Database& database, Rev from, Rev until)
-      : rows_(database, database.history(), {history_key(from), history_key(until)}, {.fill_cache = false}) {
-    rows_.first();
-  }
-
-  // False at the end.
-  Result<bool> read(Rev* first, HistoryReader* reader) {
-    if (!rows_.valid()) {
-      KV_RETURN_IF_ERROR(rows_.status("state: compacting history"));
-      return false;
-    }
-    if (!decode_history_key(rows_.key(), first) || !reader->open(*first, rows_.value())) {
-      return damaged_history(*first);
-    }
-    return true;
-  }
-  void next() { rows_.next(); }
-
- private:
-  RowIterator rows_;
-};
-
 }  // namespace
+
+// Changes that are compacted together.
+struct Compaction::Window {
+  struct Row {
+    Rev first;
+    Rev last;
+  };
+  std::vector<Row> rows;     // the history records; the last may reach beyond `end`
+  std::vector<Rev> changes;  // ascending
+  std::vector<Rev> dead;     // ascending: their tombstones, and what they superseded
+  Rev end;                   // after the last change
+
+  bool has_dead(Rev first, Rev last) const {
+    const auto found = std::lower_bound(dead.begin(), dead.end(), first);
+    return found != dead.end() && *found <= last;
+  }
+};
 
 // Collects operations on history and writes them in small batches, each of complete records.
 class Compaction::Writer {
  public:
   Writer(const Database& database, const Limits& limits, const Hooks& hooks)
-      : database_(database), limits_(limits), hooks_(hooks) {}
+      : database_(database), limits_(limits), hooks_(hooks), authors_(database) {}
 
   rocksdb::WriteBatch& batch() { return batch_; }
+  AuthorKeeper& authors() { return authors_; }
+
+  // Whether a compacted record may hold the changes from `first` to `last`. If so, the caller leaves them in one.
+  bool keep_together(Rev first, Rev last) {
+    if (first == last) return true;
+    if (last.main - first.main >= kMaxCompactedSpan || !database_.may_use_format_2()) return false;
+    if (!std::exchange(format_raised_, true)) database_.raise_format(&batch_);
+    return true;
+  }
+
+  // Replaces a record by its runs of survivors. Its changes from the window's end on become one more record.
+  void split(const HistoryReader& record, const Window& window) {
+    const auto is_dead = [&](size_t i) { return window.has_dead(record.rev(i), record.rev(i)); };
+    const size_t count = record.lower_bound(window.end);
+    if (is_dead(0)) batch_.Delete(database_.history(), history_key(record.rev(0)));
+    for (size_t begin = 0, end = 0; begin < count; begin = end) {
+      end = begin + 1;
+      if (is_dead(begin)) continue;
+      while (end < count && !is_dead(end) && keep_together(record.rev(begin), record.rev(end))) ++end;
+      put(record, begin, end);
+    }
+    if (count < record.count()) put(record, count, record.count());
+  }
 
   // False when told to stop.
   Result<bool> write_if_full() {
@@ -67,10 +83,18 @@ class Compaction::Writer {
   }
 
  private:
+  void put(const HistoryReader& record, size_t begin, size_t end) {
+    HistoryBuilder part;
+    for (size_t i = begin; i < end; ++i) part.add_encoded(record.rev(i), record.change_bytes(i));
+    batch_.Put(database_.history(), history_key(record.rev(begin)), part.finish());
+  }
+
   const Database& database_;
   const Limits& limits_;
   const Hooks hooks_;
+  AuthorKeeper authors_;
   rocksdb::WriteBatch batch_;
+  bool format_raised_ = false;
 };
 
 Status Compaction::load() {
@@ -116,125 +140,118 @@ Status Compaction::remove_tombstones(std::vector<Tombstone>* tombstones) {
   return status;
 }
 
+// Tombstones leave head before history drops them; otherwise they would be unknown after a crash.
+Result<bool> Compaction::read_window(Rev from, Rev until, const Hooks& hooks, Window* window) {
+  // No record crosses `from`: where a window ends within one, the rest becomes a record of its own.
+  RowIterator rows(database_, database_.history(), {history_key(from), history_key(until)}, {.fill_cache = false});
+  std::vector<Tombstone> tombstones;
+  size_t bytes_read = 0;
+  for (rows.first(); rows.valid() && window->changes.size() < limits.changes_per_window; rows.next()) {
+    Rev first;
+    HistoryReader record;
+    if (!decode_history_key(rows.key(), &first) || !record.open(first, rows.value())) return damaged_history(first);
+    window->rows.push_back({first, record.rev(record.count() - 1)});
+    bytes_read += rows.value().size();
+    for (size_t i = 0; i < record.count() && record.rev(i) < until; ++i) {
+      Change change;
+      if (!record.change(i, &change)) return damaged_history(first);
+      window->changes.push_back(change.record.mod);
+      if (!change.record.prev.none()) window->dead.push_back(change.record.prev);
+      if (change.record.tombstone) {
+        window->dead.push_back(change.record.mod);
+        tombstones.push_back({std::string(change.key), change.record.mod});
+      }
+      if (tombstones.size() < kTombstonesAtOnce && bytes_read < kBytesReadAtOnce) continue;
+      bytes_read = 0;
+      KV_RETURN_IF_ERROR(remove_tombstones(&tombstones));
+      if (!hooks.pause()) return false;
+    }
+  }
+  KV_RETURN_IF_ERROR(rows.status("state: compacting history"));
+  KV_RETURN_IF_ERROR(remove_tombstones(&tombstones));
+  window->end = rows.valid() ? next_rev(window->changes.back()) : until;
+  std::sort(window->dead.begin(), window->dead.end());
+  window->dead.erase(std::unique(window->dead.begin(), window->dead.end()), window->dead.end());
+  return true;
+}
+
+Result<bool> Compaction::remove_below(const Window& window, Writer& writer) {
+  rocksdb::PinnableSlice bytes;
+  Rev split_until;
+  for (const Rev rev : window.dead) {
+    if (rev >= done_) break;
+    writer.authors().drop(rev, &writer.batch());
+    if (rev <= split_until) continue;
+    Rev first;
+    const Result<bool> found = read_compacted_record(database_, nullptr, rev, &first, &bytes);
+    if (!found.ok()) return found;
+    if (!*found) continue;
+    HistoryReader record;
+    if (!record.open(first, view(bytes))) return damaged_history(first);
+    const Rev last = record.rev(record.count() - 1);
+    if (last < rev) continue;
+    writer.split(record, window);
+    split_until = last;
+    if (const Result<bool> go_on = writer.write_if_full(); !go_on.ok() || !*go_on) return go_on;
+  }
+  // The next window may have to read these records.
+  return writer.write();
+}
+
+Result<bool> Compaction::remove_within(const Window& window, Writer& writer) {
+  rocksdb::PinnableSlice bytes;
+  auto change = window.changes.begin();
+  for (const auto& [first, last] : window.rows) {
+    for (; change != window.changes.end() && *change <= last; ++change) {
+      if (!window.has_dead(*change, *change)) KV_RETURN_IF_ERROR(writer.authors().keep(*change, &writer.batch()));
+    }
+    const bool has_dead = window.has_dead(first, last);
+    if (has_dead && first == last) {
+      writer.batch().Delete(database_.history(), history_key(first));
+    } else if (has_dead || last >= window.end || !writer.keep_together(first, last)) {
+      KV_RETURN_IF_ERROR(
+          from_rocksdb(database_.get(database_.history(), history_key(first), &bytes), "state: compacting history"));
+      HistoryReader record;
+      if (!record.open(first, view(bytes))) return damaged_history(first);
+      writer.split(record, window);
+    }
+    if (const Result<bool> go_on = writer.write_if_full(); !go_on.ok() || !*go_on) return go_on;
+  }
+  return true;
+}
+
+// Changes are removed in ascending order, and so before the changes that name them. Wherever this is interrupted, the
+// remaining work can still be found.
 Result<bool> Compaction::run(int64_t revision, Hooks hooks) {
+  static Counter& removed =
+      Metrics::global().counter("etcd_debugging_mvcc_db_compaction_keys_total", "Total number of db keys compacted.");
   Writer writer(database_, limits, hooks);
-  AuthorKeeper authors(database_);
   const Rev target{revision, 0};
+  const auto stops = [](const Result<bool>& step) { return !step.ok() || !*step; };
 
   while (done_ < target) {
-    // First pass over the window: finds what its changes superseded, and the tombstones to remove from head. The
-    // tombstones must be removed before history drops them; otherwise they would be unknown after a crash.
-    std::vector<Rev> superseded;
-    std::vector<Tombstone> tombstones;
-    Rev end = done_;
-    bool full = false;
-    {
-      RecordScan scan(database_, done_, target);
-      Rev first;
-      HistoryReader reader;
-      size_t seen = 0;
-      for (; !full; scan.next()) {
-        const Result<bool> more = scan.read(&first, &reader);
-        if (!more.ok()) return more.status();
-        if (!*more) break;
-        for (size_t i = reader.lower_bound(done_); i < reader.count() && reader.rev(i) < target; ++i) {
-          Change change;
-          if (!reader.change(i, &change)) return damaged_history(first);
-          ++seen;
-          if (!change.record.prev.none()) superseded.push_back(change.record.prev);
-          if (change.record.tombstone) tombstones.push_back({std::string(change.key), change.record.mod});
-          end = next_rev(change.record.mod);
-          if (tombstones.size() >= kTombstonesAtOnce) {
-            KV_RETURN_IF_ERROR(remove_tombstones(&tombstones));
-            if (!hooks.pause()) return false;
-          }
-        }
-        full = seen >= limits.changes_per_window;
-      }
-      KV_RETURN_IF_ERROR(remove_tombstones(&tombstones));
-      if (!full) end = target;
-    }
-    std::sort(superseded.begin(), superseded.end());
-
-    // Below the window there is one record per change, so superseded changes are removed without being read. They are
-    // removed before the changes that name them; the same holds within the window, which is processed in ascending
-    // order. So wherever this is interrupted, the remaining work can still be found.
-    for (const Rev rev : superseded) {
-      if (rev >= done_) break;
-      writer.batch().Delete(database_.history(), history_key(rev));
-      authors.drop(rev, &writer.batch());
-      const Result<bool> go_on = writer.write_if_full();
-      if (!go_on.ok() || !*go_on) return go_on;
-    }
-    {
-      RecordScan scan(database_, done_, end);
-      Rev first;
-      HistoryReader reader;
-      for (;; scan.next()) {
-        const Result<bool> more = scan.read(&first, &reader);
-        if (!more.ok()) return more.status();
-        if (!*more) break;
-        bool first_survives = false;
-        HistoryBuilder rest;
-        for (size_t i = 0; i < reader.count(); ++i) {
-          const Rev rev = reader.rev(i);
-          const std::string_view bytes = reader.change_bytes(i);
-          if (rev >= end) {
-            rest.add_encoded(rev, bytes);
-            continue;
-          }
-          Change change;
-          if (!decode_change(bytes, &change)) return damaged_history(first);
-          if (change.record.tombstone || std::binary_search(superseded.begin(), superseded.end(), rev)) continue;
-          KV_RETURN_IF_ERROR(authors.keep(rev, &writer.batch()));
-          if (i == 0) first_survives = true;
-          if (reader.count() == 1) continue;  // it already has its own record
-          HistoryBuilder alone;
-          alone.add_encoded(rev, bytes);
-          writer.batch().Put(database_.history(), history_key(rev), alone.finish());
-        }
-        if (!first_survives) writer.batch().Delete(database_.history(), history_key(first));
-        if (rest.count() > 0) writer.batch().Put(database_.history(), history_key(rest.first()), rest.finish());
-        const Result<bool> go_on = writer.write_if_full();
-        if (!go_on.ok() || !*go_on) return go_on;
-      }
-    }
-    writer.batch().Put(database_.meta(), slice(kMetaCompacted), history_key(end));
+    Window window;
+    if (auto step = read_window(done_, target, hooks, &window); stops(step)) return step;
+    if (auto step = remove_below(window, writer); stops(step)) return step;
+    if (auto step = remove_within(window, writer); stops(step)) return step;
+    writer.batch().Put(database_.meta(), slice(kMetaCompacted), history_key(window.end));
     const Result<bool> go_on = writer.write();
     if (!go_on.ok()) return go_on;
-    done_ = end;
-    static Counter& removed =
-        Metrics::global().counter("etcd_debugging_mvcc_db_compaction_keys_total", "Total number of db keys compacted.");
-    removed.add(superseded.size());
-    hooks.passed(end.main);
+    done_ = window.end;
+    removed.add(window.dead.size());
+    hooks.passed(done_.main);
     if (!*go_on) return false;
   }
 
   // The changes at the compact revision itself stay, and supersede what was before.
-  std::vector<Tombstone> tombstones;
-  RecordScan scan(database_, target, {revision + 1, 0});
-  Rev first;
-  HistoryReader reader;
-  for (;; scan.next()) {
-    const Result<bool> more = scan.read(&first, &reader);
-    if (!more.ok()) return more.status();
-    if (!*more) break;
-    for (size_t i = reader.lower_bound(target); i < reader.count() && reader.rev(i).main == revision; ++i) {
-      Change change;
-      if (!reader.change(i, &change)) return damaged_history(first);
-      const Rev prev = change.record.prev;
-      if (!prev.none() && prev < target) {
-        writer.batch().Delete(database_.history(), history_key(prev));
-        authors.drop(prev, &writer.batch());
-      }
-      if (change.record.tombstone) tombstones.push_back({std::string(change.key), change.record.mod});
-      if (tombstones.size() >= kTombstonesAtOnce) KV_RETURN_IF_ERROR(remove_tombstones(&tombstones));
-      const Result<bool> go_on = writer.write_if_full();
-      if (!go_on.ok() || !*go_on) return go_on;
-    }
+  const Rev after{revision + 1, 0};
+  for (Rev from = target; from < after;) {
+    Window window;
+    if (auto step = read_window(from, after, hooks, &window); stops(step)) return step;
+    if (auto step = remove_below(window, writer); stops(step)) return step;
+    from = window.end;
   }
-  KV_RETURN_IF_ERROR(remove_tombstones(&tombstones));
-  return writer.write();
+  return true;
 }
 
 }  // namespace kv::store

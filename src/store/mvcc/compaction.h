@@ -5,9 +5,11 @@
 // below it is removed from head.
 //
 // How it works: each change names the one it replaced (`prev`), so a single pass over the changes since the last
-// compaction finds everything that became superseded, without reading keys that did not change. What remains of a
-// batch's record is written as one record per change, so that it can be removed later without being read. So each
-// change is written at most twice and removed once.
+// compaction finds everything that became superseded, without reading keys that did not change. Only the records that
+// lose a change are written: each run of survivors becomes a record. So the writes are at most two for each removed
+// change, and a large value, which has a record of its own, is never written again.
+//
+// A state that must keep format 1 gets a record for each survivor instead.
 #pragma once
 
 #include <absl/functional/function_ref.h>
@@ -78,7 +80,15 @@ class Compaction {
     Rev mod;
   };
   class Writer;
+  struct Window;
 
+  // The steps of run(). Each returns false when `pause` stopped it.
+  // Reads changes from `from` until `until` or the window's limit, and removes their tombstones from head.
+  Result<bool> read_window(Rev from, Rev until, const Hooks& hooks, Window* window);
+  // Removes the superseded changes that an earlier window left in history.
+  Result<bool> remove_below(const Window& window, Writer& writer);
+  // Removes the window's own changes that are superseded or are tombstones.
+  Result<bool> remove_within(const Window& window, Writer& writer);
   Status remove_tombstones(std::vector<Tombstone>* tombstones);
 
   const Database& database_;

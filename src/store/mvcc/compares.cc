@@ -108,7 +108,9 @@ class RangeCompares::Pass {
 
   Status run(View& view, const KeyRange& range, int64_t at) {
     if (undecided_ == 0) return {};
-    KV_RETURN_IF_ERROR(view.scan(range, at, false, [this](std::string_view key, const Record& record) {
+    const Values values =
+        values_if(std::any_of(next_, last_, [](const Condition& c) { return c.compare->target() == Compare::VALUE; }));
+    KV_RETURN_IF_ERROR(view.scan(range, at, false, values, [this](std::string_view key, const Record& record) {
       while (next_ != last_ && next_->range.begin <= key) begin();
       while (!ends_.empty() && ends_.begin()->first <= key) {
         end(ends_.begin()->second);

@@ -69,8 +69,9 @@ Result<HashResult> hash_key_space(const Database& database, CommittedView& view,
   const std::string zero("\0", 1);
   const KeyRange all = KeyRange::of(zero, zero);
   const auto add_keys_at = [&](Seed seed, int64_t at) {
-    KV_RETURN_IF_ERROR(view.scan(
-        all, at, false, [&](std::string_view key, const Record& record) { return summer.add(seed, key, record); }));
+    KV_RETURN_IF_ERROR(view.scan(all, at, false, Values::kNeeded, [&](std::string_view key, const Record& record) {
+      return summer.add(seed, key, record);
+    }));
     return summer.status();
   };
   // What a reader at the compact revision sees, each change since, and what a reader at the revision itself sees:

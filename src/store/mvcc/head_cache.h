@@ -1,87 +1,84 @@
-// A cache of keys' newest records for the apply thread, so that it need not ask RocksDB: everything but the
-// value. A put needs it for create_revision, version and the chain of history, and a get from RocksDB would cost
-// as much as the rest of the put.
-//
-// Bounded by a number of bytes: memory does not grow with the number of keys. Not thread-safe.
+// Caches of keys' newest records. A get from RocksDB costs more than all the rest of a put or a read.
 #pragma once
 
-#include <absl/container/flat_hash_map.h>
-
+#include <array>
 #include <cstddef>
+#include <cstdint>
+#include <cstdlib>
+#include <deque>
 #include <memory>
+#include <mutex>
+#include <optional>
 #include <string>
 #include <string_view>
-#include <vector>
-
-#include "store/files/encoding.h"
 
 namespace kv::store {
 
+// A map of byte strings that forgets its oldest entries. They lie one after the other in a ring, and a table of small
+// buckets points into it (the cache mode of MICA: Lim et al., NSDI 2014). So an entry costs no allocation, and keys
+// with chosen hashes can only displace each other.
+//
+// It takes at most `max_bytes`, and only the pages that it has used. Not thread-safe.
 class HeadCache {
  public:
-  explicit HeadCache(size_t max_bytes) : max_bytes_(max_bytes) {}
+  // `entry_bytes`: the size of a typical key with its value. It decides how large the table is.
+  HeadCache(size_t max_bytes, size_t entry_bytes);
 
-  // A record without its value; null when the cache doesn't know the key. Valid until the next call.
-  const Record* find(std::string_view key) {
-    const auto it = entries_.find(key);
-    if (it == entries_.end()) return nullptr;
-    it->second->used = true;
-    return &it->second->record;
-  }
-
-  // Sets the key's newest record. A key that the cache does not know is added only if `add`.
-  void set(std::string_view key, const Record& record, bool add = true) {
-    const auto it = entries_.find(key);
-    if (it != entries_.end()) {
-      assign(*it->second, record);
-      it->second->used = true;
-      return;
-    }
-    if (!add || key.size() > max_bytes_ / 64) return;
-    auto entry = std::make_unique<Entry>();
-    entry->key = key;
-    assign(*entry, record);
-    bytes_ += cost(*entry);
-    Entry* const added = entry.get();
-    ring_.push_back(std::move(entry));
-    entries_.emplace(std::string_view(added->key), added);
-    while (bytes_ > max_bytes_) evict();
-  }
-
-  size_t size() const { return entries_.size(); }
+  // Valid until the next call of set().
+  std::optional<std::string_view> find(std::string_view key) const;
+  // Replaces the key's entry. One that is too large for this cache is left out.
+  void set(std::string_view key, std::string_view value);
+  void erase(std::string_view key);
 
  private:
+  // A slot has 8 bits of the key's hash, and the entry's position: the bytes that the ring had taken before it.
+  using Slot = uint64_t;
+  using Bucket = std::array<Slot, 8>;
   struct Entry {
-    std::string key;
-    Record record;
-    bool used = false;
+    std::string_view key;
+    std::string_view value;
+  };
+  struct Free {
+    void operator()(void* memory) const { std::free(memory); }
   };
 
-  static void assign(Entry& entry, const Record& record) {
-    entry.record = record;
-    entry.record.value = {};
-  }
-  // The entry, its pointers, and its share of the hash table.
-  static size_t cost(const Entry& e) { return sizeof(Entry) + (e.key.size() > 15 ? e.key.size() + 1 : 0) + 64; }
+  Bucket& bucket(uint64_t hash) const { return buckets_[(hash >> 8) % bucket_count_]; }
+  Entry entry_at(Slot slot) const;
+  // Null when the cache lacks the key.
+  Slot* slot_of(std::string_view key, uint64_t hash) const;
 
-  // Second chance (the clock algorithm): the hand skips what was used since its last pass.
-  void evict() {
-    while (ring_[hand_]->used) {
-      ring_[hand_]->used = false;
-      hand_ = (hand_ + 1) % ring_.size();
-    }
-    bytes_ -= cost(*ring_[hand_]);
-    entries_.erase(ring_[hand_]->key);
-    std::swap(ring_[hand_], ring_.back());
-    ring_.pop_back();
-    if (hand_ >= ring_.size()) hand_ = 0;
-  }
+  const size_t bucket_count_;
+  const size_t ring_bytes_;
+  const std::unique_ptr<Bucket[], Free> buckets_;
+  const std::unique_ptr<char[], Free> ring_;
+  uint64_t end_;  // the next entry's position; starts so high that a slot of 0 counts as overwritten
+};
 
-  const size_t max_bytes_;
-  size_t bytes_ = 0;
-  size_t hand_ = 0;
-  std::vector<std::unique_ptr<Entry>> ring_;
-  absl::flat_hash_map<std::string_view, Entry*> entries_;  // views into the entries
+// Encoded records, with their values, of keys that were read. Any thread.
+//
+// A commit erases its keys after the database has them and before its revision is published. So a record that is found
+// here was the newest at a time when the revision that the reader knows was already published.
+class ReadCache {
+ public:
+  explicit ReadCache(size_t max_bytes);
+
+  // False: the caller reads the database, and passes what it found to add() with `*ticket`.
+  bool find(std::string_view key, std::string* record, uint64_t* ticket);
+  // Does nothing if the key may have changed since the ticket was given.
+  void add(std::string_view key, std::string_view record, uint64_t ticket);
+  void erase(std::string_view key);
+
+ private:
+  struct alignas(64) Shard {
+    explicit Shard(size_t max_bytes);
+    std::mutex mutex;  // guards all below
+    uint64_t erased = 0;
+    bool used = false;
+    HeadCache cache;
+  };
+  Shard& shard_of(std::string_view key);
+
+  std::deque<Shard> shards_;
 };
 
 }  // namespace kv::store

@@ -9,6 +9,8 @@ namespace {
 
 constexpr uint32_t kWaypointsPerWrite = 256;
 
+size_t memory_of(const RecentChanges::Entry& entry) { return entry.bytes->capacity() + 2 * sizeof entry; }
+
 }  // namespace
 
 Status damaged_history(Rev first) {
@@ -18,10 +20,10 @@ Status damaged_history(Rev first) {
 
 void RecentChanges::add(Entry entry) {
   const std::lock_guard lock(mutex_);
-  bytes_ += entry.bytes->size();
+  bytes_ += memory_of(entry);
   entries_.push_back(std::move(entry));
   while (bytes_ > max_bytes_ && !entries_.empty()) {
-    bytes_ -= entries_.front().bytes->size();
+    bytes_ -= memory_of(entries_.front());
     // A transaction may span several records: once its first is gone, all of it counts as gone.
     since_ = entries_.front().last.main;
     entries_.pop_front();
@@ -68,19 +70,48 @@ RowRange HistoryFiles::rows(Rev from, int64_t upto) const {
   return range;
 }
 
-Result<bool> HistoryCursor::find(Rev rev, Change* change) {
+Result<bool> read_compacted_record(const Database& database, const rocksdb::Snapshot* snapshot, Rev rev, Rev* first,
+                                   rocksdb::PinnableSlice* bytes) {
+  // A get uses the bloom filters, and steps over no tombstones.
+  *first = rev;
+  const rocksdb::Status s = database.get(database.history(), history_key(rev), bytes, snapshot);
+  if (s.ok()) return true;
+  if (!s.IsNotFound()) return from_rocksdb(s, "state: reading history");
+
+  constexpr auto kMaxChanges = static_cast<uint32_t>(HistoryBuilder::kMaxChanges);
+  const Rev earliest = rev.sub >= kMaxChanges ? Rev{rev.main, rev.sub - kMaxChanges}
+                                              : Rev{std::max<int64_t>(rev.main - kMaxCompactedSpan, 0), 0};
+  // Includes `rev`: without a snapshot, a compaction may have split its record since the get.
+  RowIterator rows(database, database.history(), {history_key(earliest), history_key({rev.main, rev.sub + 1})},
+                   {.snapshot = snapshot});
+  rows.seek_back(history_key(rev));
+  if (!rows.valid()) {
+    KV_RETURN_IF_ERROR(rows.status("state: reading history"));
+    return false;
+  }
+  if (!decode_history_key(rows.key(), first)) return damaged_history(rev);
+  bytes->PinSelf(slice(rows.value()));
+  return true;
+}
+
+Status HistoryCursor::load_value(std::string_view key, Record* record) {
+  Change change;
+  const Result<bool> found = find(record->mod, true, &change);
+  if (!found.ok()) return found.status();
+  if (!*found || change.key != key) return damaged_history(record->mod);
+  *record = change.record;
+  return {};
+}
+
+Result<bool> HistoryCursor::find(Rev rev, bool begins_record, Change* change) {
   Rev first;
   std::string_view bytes;
   pinned_ = recent_.find(rev, &first);
   if (pinned_) {
     bytes = *pinned_;
-  } else if (rev.main < files_.compacted) {
-    // A single record: a get uses the bloom filters, and steps over no tombstones.
-    const Database& database = files_.database;
-    const rocksdb::Status s = database.get(database.history(), history_key(rev), &value_, files_.snapshot);
-    if (s.IsNotFound()) return false;
-    if (!s.ok()) return from_rocksdb(s, "state: reading history");
-    first = rev;
+  } else if (begins_record || rev.main <= files_.compacted) {
+    const Result<bool> found = read_compacted_record(files_.database, files_.snapshot, rev, &first, &value_);
+    if (!found.ok() || !*found) return found;
     bytes = view(value_);
   } else {
     if (!rows_) {
@@ -104,11 +135,12 @@ Result<bool> HistoryCursor::find(Rev rev, Change* change) {
 }
 
 Result<bool> HistoryCursor::find_after(std::string_view key, int64_t at, Rev before, Change* change) {
+  const WaypointKeys& keys = files_.database.waypoint_keys();
   RowIterator waypoints(files_.database, files_.database.waypoints(),
-                        {waypoint_key(key, {at + 1, 0}), waypoint_key(key, before)}, {.snapshot = files_.snapshot});
+                        {keys.row(key, {at + 1, 0}), keys.row(key, before)}, {.snapshot = files_.snapshot});
   for (waypoints.first(); waypoints.valid(); waypoints.next()) {
     Rev rev;
-    if (!decode_waypoint_key(waypoints.key(), key, &rev)) continue;
+    if (!decode_waypoint_row(waypoints.key(), &rev)) continue;
     const Result<bool> found = find(rev, change);
     if (!found.ok()) return found;
     // Otherwise the waypoint is wrong: it belongs to another key with the same hash, or is left from a
@@ -120,7 +152,7 @@ Result<bool> HistoryCursor::find_after(std::string_view key, int64_t at, Rev bef
 }
 
 void HistoryCursor::missing_waypoint(std::string_view key, Rev rev) {
-  missing_.Put(files_.database.waypoints(), waypoint_key(key, rev), rocksdb::Slice());
+  missing_.Put(files_.database.waypoints(), files_.database.waypoint_keys().row(key, rev), rocksdb::Slice());
   if (missing_.Count() >= kWaypointsPerWrite) lay_missing();
 }
 

@@ -1,5 +1,6 @@
 // History: every change since the compact revision, by revision. One record holds the changes of one batch (a
-// large batch takes several), or, below the compact revision, one change.
+// large batch takes several). A large value has a record of its own. Below the compact revision, a record holds changes
+// that followed each other and have all survived.
 //
 // The newest records are also in a ring in memory, which serves reads slightly in the past and watchers that keep up.
 #pragma once
@@ -57,13 +58,21 @@ class RecentChanges {
 struct HistoryFiles {
   const Database& database;
   const rocksdb::Snapshot* snapshot;  // null: as they are when they are read
-  // Below this revision history is compacted: one record per change. Read before the snapshot was taken.
+  // Below this revision history is compacted. Read before the snapshot was taken.
   int64_t compacted;
 
   // The rows that contain the changes from `from` up to the main revision `upto`. The change at `from` may be
   // in the row before its own.
   RowRange rows(Rev from, int64_t upto) const;
 };
+
+// The main revisions in a record of compacted history differ by less than this. So the search for a change that was
+// removed ends soon, and does not step over the tombstones of all that was removed before it.
+inline constexpr int64_t kMaxCompactedSpan = 256;
+
+// Reads the only record of compacted history that can hold `rev`. False when there is none.
+Result<bool> read_compacted_record(const Database& database, const rocksdb::Snapshot* snapshot, Rev rev, Rev* first,
+                                   rocksdb::PinnableSlice* bytes);
 
 // Finds single changes. One per request or batch; not thread-safe.
 class HistoryCursor {
@@ -74,7 +83,10 @@ class HistoryCursor {
   ~HistoryCursor() { lay_missing(); }
 
   // The change at `rev`; false when history doesn't have it (any more). Valid until the next call.
-  Result<bool> find(Rev rev, Change* change);
+  Result<bool> find(Rev rev, Change* change) { return find(rev, false, change); }
+
+  // Fills in the value of a record with `value_in_history`. DataLoss when history lacks it. Valid until the next call.
+  Status load_value(std::string_view key, Record* record);
 
   // The earliest change of the key after the revision `at` that a waypoint leads to; false when none does, or only to
   // `before` or later. Valid until the next call.
@@ -83,6 +95,8 @@ class HistoryCursor {
   void missing_waypoint(std::string_view key, Rev rev);
 
  private:
+  // `begins_record`: the change is known to be the first of its record.
+  Result<bool> find(Rev rev, bool begins_record, Change* change);
   void lay_missing();
 
   const HistoryFiles files_;

@@ -196,11 +196,12 @@ Status Housekeeper::cut_blocks() {
     {
       CommittedView view(parts_.database, parts_.recent, parts_.counts, parts_.published, true);
       revision = view.current();
-      KV_RETURN_IF_ERROR(view.scan(key_range(*range), revision, false, [&](std::string_view key, const Record&) {
-        if (pieces.back().keys >= parts_.counts.keys_per_block()) pieces.push_back({std::string(key), 0});
-        ++pieces.back().keys;
-        return !stopping();
-      }));
+      KV_RETURN_IF_ERROR(
+          view.scan(key_range(*range), revision, false, Values::kIgnored, [&](std::string_view key, const Record&) {
+            if (pieces.back().keys >= parts_.counts.keys_per_block()) pieces.push_back({std::string(key), 0});
+            ++pieces.back().keys;
+            return !stopping();
+          }));
       if (stopping()) return {};
     }
     if (pieces.size() > 1 && pieces.back().keys < parts_.counts.merge_below()) {

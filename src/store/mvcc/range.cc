@@ -55,7 +55,7 @@ void sort_by_target(const RangeRequest& r, RangeResponse* response) {
 Status answer_single(View& view, int64_t at, const RangeRequest& request, bool with_value, AnswerRoom& room,
                      RangeResponse* response) {
   Record record;
-  const Result<bool> found = view.get(request.key(), at, &record);
+  const Result<bool> found = view.get(request.key(), at, values_if(with_value && !request.count_only()), &record);
   if (!found.ok()) return found.status();
   if (!*found) return {};
   response->set_count(1);
@@ -113,17 +113,18 @@ Status answer_range(View& view, int64_t current, int64_t compact_revision, const
   const int64_t limit = request.limit() > 0 ? request.limit() : INT64_MAX;
   int64_t seen = 0;
   bool exhausted = true;
-  KV_RETURN_IF_ERROR(view.scan(range, at, reverse, [&](std::string_view key, const Record& record) {
-    ++seen;
-    if (!passes_filters(request, record)) return true;
-    if (!room.take(key.size() + (fast_keys_only ? 0 : record.value.size()))) return false;
-    fill_key_value(key, record, !fast_keys_only, response->add_kvs());
-    if (cut_scan && response->kvs_size() > limit) {
-      exhausted = false;
-      return false;
-    }
-    return true;
-  }));
+  KV_RETURN_IF_ERROR(
+      view.scan(range, at, reverse, values_if(!fast_keys_only), [&](std::string_view key, const Record& record) {
+        ++seen;
+        if (!passes_filters(request, record)) return true;
+        if (!room.take(key.size() + (fast_keys_only ? 0 : record.value.size()))) return false;
+        fill_key_value(key, record, !fast_keys_only, response->add_kvs());
+        if (cut_scan && response->kvs_size() > limit) {
+          exhausted = false;
+          return false;
+        }
+        return true;
+      }));
   if (room.full()) return {};
 
   if (request.sort_target() != RangeRequest::KEY) sort_by_target(request, response);

@@ -24,7 +24,8 @@ const auto& chosen_ops(const TxnRequest& request, bool succeeded) {
 
 Result<bool> holds(TxnState& state, const Compare& compare) {
   Record record;
-  const Result<bool> found = state.view().get(compare.key(), state.current_revision(), &record);
+  const Result<bool> found =
+      state.view().get(compare.key(), state.current_revision(), values_if(compare.target() == Compare::VALUE), &record);
   if (!found.ok()) return found;
   return *found ? holds(compare, record) : holds_without_keys(compare);
 }
@@ -128,7 +129,7 @@ Status check_put(TxnState& state, const etcdserverpb::PutRequest& request) {
   if (request.lease() != 0 && !state.lease_exists(request.lease())) return lease_not_found_error();
   if (!request.ignore_value() && !request.ignore_lease()) return {};
   Record record;
-  const Result<bool> found = state.view().get(request.key(), state.current_revision(), &record);
+  const Result<bool> found = state.view().get(request.key(), state.current_revision(), Values::kIgnored, &record);
   if (!found.ok()) return found.status();
   return *found ? Status() : key_not_found_error();
 }

@@ -27,8 +27,12 @@ Status HeadIterator::record(Record* record) const {
 }
 
 CommittedView::CommittedView(const Database& database, const RecentChanges& recent, const BlockCounts& counts,
-                             const Published& published, bool with_snapshot)
-    : database_(database), recent_(recent), counts_(counts), published_(published) {
+                             const Published& published, bool with_snapshot, ReadCache* cache)
+    : database_(database),
+      recent_(recent),
+      counts_(counts),
+      published_(published),
+      cache_(with_snapshot ? nullptr : cache) {
   do {
     if (snapshot_ != nullptr) database_.release(snapshot_);
     // Everything up to this revision is visible to all later reads. What they find may be newer;
@@ -46,36 +50,55 @@ CommittedView::~CommittedView() {
   if (snapshot_ != nullptr) database_.release(snapshot_);
 }
 
-Result<bool> CommittedView::settle_committed(std::string_view key, Record* record, int64_t at) {
-  if (record->mod.main <= at) return !record->tombstone;
-  if (snapshot_ == nullptr) return commit_came_between();
+Result<bool> CommittedView::settle_committed(std::string_view key, Record* record, int64_t at, Values values) {
+  const bool lacks_value = record->value_in_history && values == Values::kNeeded;
+  if (record->mod.main <= at && !lacks_value) return !record->tombstone;
   if (!history_) history_.emplace(history_files(), recent_);
+  if (record->mod.main <= at) {
+    const Status loaded = history_->load_value(key, record);
+    if (loaded.ok()) return true;
+    // Without a snapshot, the value may have been replaced and compacted meanwhile.
+    return snapshot_ == nullptr ? commit_came_between() : loaded;
+  }
+  if (snapshot_ == nullptr) return commit_came_between();
   return settle(key, record, at, compact_revision_, *history_,
                 [this](Rev rev, Change* change) { return history_->find(rev, change); });
 }
 
-Result<bool> CommittedView::get(std::string_view key, int64_t at, Record* record) {
-  const rocksdb::Status s = database_.get(database_.head(), key, &value_, snapshot_);
-  if (s.IsNotFound()) {
-    // The key may have existed at current(), and its tombstone may already be gone.
-    const bool unsure = snapshot_ == nullptr && published_.compact_revision.load(std::memory_order_acquire) > current_;
-    if (unsure) return commit_came_between();
-    return false;
+Result<bool> CommittedView::newest(std::string_view key, Record* record) {
+  uint64_t ticket = 0;
+  if (cache_ != nullptr && cache_->find(key, value_.GetSelf(), &ticket)) {
+    KV_CHECK(decode_record(*value_.GetSelf(), record), "it was decoded before it was cached");
+    return true;
   }
+  const rocksdb::Status s = database_.get(database_.head(), key, &value_, snapshot_);
+  if (s.IsNotFound()) return false;
   if (!s.ok()) return from_rocksdb(s, "state: reading head");
   if (!decode_record(view(value_), record)) return damaged_head(key);
-  return settle_committed(key, record, at);
+  if (cache_ != nullptr) cache_->add(key, view(value_), ticket);
+  return true;
 }
 
-Status CommittedView::scan(const KeyRange& range, int64_t at, bool reverse, Visitor visit) {
+Result<bool> CommittedView::get(std::string_view key, int64_t at, Values values, Record* record) {
+  const Result<bool> found = newest(key, record);
+  if (!found.ok()) return found;
+  if (*found) return settle_committed(key, record, at, values);
+  // The key may have existed at current(), and its tombstone may already be gone.
+  const bool unsure = snapshot_ == nullptr && published_.compact_revision.load(std::memory_order_acquire) > current_;
+  if (unsure) return commit_came_between();
+  return false;
+}
+
+Status CommittedView::scan(const KeyRange& range, int64_t at, bool reverse, Values values, Visitor visit) {
   KV_CHECK(snapshot_ != nullptr, "a scan needs a snapshot");
   HeadIterator it(database_, snapshot_, range, reverse);
   for (; it.valid(); it.next()) {
     Record record;
     KV_RETURN_IF_ERROR(it.record(&record));
-    if (!look(record.value.size())) return {};
-    const Result<bool> there = settle_committed(it.key(), &record, at);
+    const size_t head_bytes = record.value.size();
+    const Result<bool> there = settle_committed(it.key(), &record, at, values);
     if (!there.ok()) return there.status();
+    if (!look(std::max(head_bytes, record.value.size()))) return {};
     if (*there && !visit(it.key(), record)) return {};
   }
   return it.status();
@@ -83,7 +106,7 @@ Status CommittedView::scan(const KeyRange& range, int64_t at, bool reverse, Visi
 
 Result<int64_t> CommittedView::count_by_walking(const KeyRange& range, int64_t at) {
   int64_t n = 0;
-  KV_RETURN_IF_ERROR(scan(range, at, false, [&n](std::string_view, const Record&) {
+  KV_RETURN_IF_ERROR(scan(range, at, false, Values::kIgnored, [&n](std::string_view, const Record&) {
     ++n;
     return true;
   }));

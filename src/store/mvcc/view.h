@@ -20,9 +20,14 @@
 #include "store/keys/key_range.h"
 #include "store/mvcc/answer_room.h"
 #include "store/mvcc/counts.h"
+#include "store/mvcc/head_cache.h"
 #include "store/mvcc/history.h"
 
 namespace kv::store {
+
+// Whether a reader looks at values. If it does not, they may be left empty, which saves reading the large ones.
+enum class Values : bool { kIgnored, kNeeded };
+inline Values values_if(bool needed) { return needed ? Values::kNeeded : Values::kIgnored; }
 
 // Views return only keys that exist; tombstones tell them that a key does not.
 class View {
@@ -32,9 +37,9 @@ class View {
   virtual ~View() = default;
 
   // False when there is no such key. `record` is valid until the next call.
-  virtual Result<bool> get(std::string_view key, int64_t at, Record* record) = 0;
+  virtual Result<bool> get(std::string_view key, int64_t at, Values values, Record* record) = 0;
   // In ascending or descending order of keys, until `visit` returns false. `range` is not single.
-  virtual Status scan(const KeyRange& range, int64_t at, bool reverse, Visitor visit) = 0;
+  virtual Status scan(const KeyRange& range, int64_t at, bool reverse, Values values, Visitor visit) = 0;
   // The number of keys in `range`, which is not single.
   virtual Result<int64_t> count(const KeyRange& range, int64_t at) = 0;
 
@@ -84,9 +89,9 @@ class CommittedView final : public View {
   };
 
   // Without a snapshot it costs least and serves one call of get(), at current() only. It returns kAborted when a
-  // commit happened in between; the caller must then ask again.
+  // commit happened in between; the caller must then ask again. Only such a view uses `cache`.
   CommittedView(const Database& database, const RecentChanges& recent, const BlockCounts& counts,
-                const Published& published, bool with_snapshot);
+                const Published& published, bool with_snapshot, ReadCache* cache = nullptr);
   ~CommittedView() override;
 
   int64_t current() const { return current_; }
@@ -98,19 +103,22 @@ class CommittedView final : public View {
   // deleted, or did not exist yet. Both end early when the room is full, and their results must then not be used.
   void count_looks(AnswerRoom* room) { room_ = room; }
 
-  Result<bool> get(std::string_view key, int64_t at, Record* record) override;
-  Status scan(const KeyRange& range, int64_t at, bool reverse, Visitor visit) override;
+  Result<bool> get(std::string_view key, int64_t at, Values values, Record* record) override;
+  Status scan(const KeyRange& range, int64_t at, bool reverse, Values values, Visitor visit) override;
   Result<int64_t> count(const KeyRange& range, int64_t at) override;
 
  private:
   bool look(size_t value_bytes) { return room_ == nullptr || room_->look(value_bytes); }
-  Result<bool> settle_committed(std::string_view key, Record* record, int64_t at);
+  // Reads the key's newest record, which may be a tombstone. False when head has none.
+  Result<bool> newest(std::string_view key, Record* record);
+  Result<bool> settle_committed(std::string_view key, Record* record, int64_t at, Values values);
   Result<int64_t> count_by_walking(const KeyRange& range, int64_t at);
 
   const Database& database_;
   const RecentChanges& recent_;
   const BlockCounts& counts_;
   const Published& published_;
+  ReadCache* const cache_;
   AnswerRoom* room_ = nullptr;
   const rocksdb::Snapshot* snapshot_ = nullptr;
   int64_t current_ = 0;

@@ -1,0 +1,42 @@
+// How --memory-budget is divided. Half is for clients (base/memory_budget.h). The other half is for the program itself
+// and for buffers and caches, each of which enforces its own size.
+#pragma once
+
+#include <algorithm>
+#include <cstddef>
+
+namespace kvd {
+
+inline constexpr size_t kDefaultMemoryBudget = 512 << 20;
+inline constexpr size_t kLeastMemoryBudget = 128 << 20;
+
+// All in bytes.
+struct MemoryPlan {
+  static constexpr size_t kProgram = 40 << 20;  // code, stacks, and what the allocator keeps
+  static constexpr size_t kMemtables = 3;       // of the state and of the log, while the disk is slow
+
+  // `budget` is at least kLeastMemoryBudget.
+  explicit constexpr MemoryPlan(size_t budget) : clients(budget / 2) {
+    const size_t storage = budget - clients - kProgram;
+    const size_t part = storage / 27;
+    // Larger memtables would only make a restart slower. Smaller ones would cut the log into too many files.
+    write_buffer = std::min<size_t>(4 * part, 128 << 20);
+    log_memtable = std::clamp<size_t>(part, 2 << 20, 32 << 20);
+    const size_t caches = storage - kMemtables * (write_buffer + log_memtable);
+    log_cache = recent = caches / 24;
+    head_cache = caches / 4;
+    block_cache = caches / 6;
+    read_cache = caches - log_cache - recent - head_cache - block_cache;
+  }
+
+  size_t clients;
+  size_t write_buffer = 0;
+  size_t log_memtable = 0;
+  size_t log_cache = 0;
+  size_t recent = 0;
+  size_t head_cache = 0;
+  size_t block_cache = 0;
+  size_t read_cache = 0;
+};
+
+}  // namespace kvd
