@@ -1,8 +1,8 @@
 # What has no thread and does no I/O but through the store: the simulator drives it as it is.
 kvd_library(kv_server_core
-  SOURCES apply/alarms.cc apply/applier.cc apply/command_rights.cc leases/lease_calls.cc leases/lessor.cc cluster/member_changes.cc members/identity.cc members/reconfiguration.cc replica/log_truncation.cc replica/log_write.cc members/membership.cc call/peer_calls.cc call/pending_calls.cc replica/proposal_queue.cc replica/read_queue.cc replica/replica.cc apply/space_cost.cc
+  SOURCES apply/alarms.cc apply/applier.cc apply/commands.cc leases/lease_calls.cc leases/lessor.cc cluster/member_changes.cc members/identity.cc members/reconfiguration.cc replica/log_truncation.cc replica/log_write.cc members/membership.cc call/peer_calls.cc call/pending_calls.cc replica/proposal_queue.cc replica/read_queue.cc replica/replica.cc apply/request_shape.cc
   DEPS kv_base kv_proto kv_raft_core kv_store absl::any_invocable
-  PRIVATE_DEPS OpenSSL::Crypto)
+  PRIVATE_DEPS OpenSSL::Crypto absl::strings)
 
 # What is done with a member's data directory and no member: backups made cold, restores. Without network, for kvctl.
 kvd_library(kv_server_offline

@@ -18,8 +18,8 @@
 #include "kvdpb/command.pb.h"
 #include "raft/transport/transport.h"
 #include "server/apply/alarms.h"
+#include "server/apply/commands.h"
 #include "server/apply/slow_calls.h"
-#include "server/apply/space_cost.h"
 #include "server/auth/authorizer.h"
 #include "server/auth/known_logins.h"
 #include "server/auth/login_limit.h"
@@ -275,6 +275,9 @@ class LocalMember final : public Member, public MembershipObserver {
   void read_txn(CallPtr call, std::unique_ptr<TxnRequest> request, Done<TxnResponse> done);
 
   void keep_alive(CallPtr call, std::unique_ptr<LeaseKeepAliveRequest> request, Done<LeaseKeepAliveResponse> done);
+  // Checks the caller's rights to what the leader answers.
+  void time_to_live_if_permitted(CallPtr call, std::unique_ptr<LeaseTimeToLiveRequest> request,
+                                 Done<LeaseTimeToLiveResponse> done);
   void time_to_live(CallPtr call, std::unique_ptr<LeaseTimeToLiveRequest> request, Done<LeaseTimeToLiveResponse> done);
   void ask_leader(CallPtr call, kvdpb::PeerRequest question, LeaseThread::Done done);
 
@@ -320,7 +323,7 @@ class LocalMember final : public Member, public MembershipObserver {
   // Adds the author and the time (--record-authors).
   static void sign(const CallContext& call, kvdpb::Command* command);
 
-  // Proposes a command of the member itself. No caller waits for it, and it needs no right (command_rights.h).
+  // Proposes a command of the member itself. No caller waits for it, and it needs no right (commands.h).
   void propose_own(kvdpb::Command&& command) {
     command.set_origin(id_);
     command.set_by_member(true);

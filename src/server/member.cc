@@ -134,7 +134,7 @@ Status LocalMember::open() {
       log_warning("renaming this member", {{"old_name", member.name()}, {"name", options_.name}});
   }
   auto authorizer = Authorizer::make(
-      {options_.auth_token, options_.auth_token_ttl_ms}, *store_, Clock::system(),
+      {options_.auth_token, options_.auth_token_ttl_ms, cluster_id_}, *store_, Clock::system(),
       [this](const std::function<void(const Status&)>& ready) {
         Engine::ReadReady confirmed = [ready](const Status& s) { ready(s); };
         if (const Status s = engine_->read(confirmed); !s.ok()) ready(s);
@@ -292,6 +292,7 @@ void LocalMember::make_engine(const raft::Configuration& configuration, bool tak
   engine.initial.hard_state = log_->hard_state();
   engine.initial.configuration = configuration;
   engine.initial.applied = raft::Index(store_->applied_index());
+  engine.log_bytes = log_->loaded_bytes();
   engine.tick_ms = options_.heartbeat_interval_ms;
   engine.pipeline_threads = pipeline_threads(options_);
   engine.request_timeout_ms = request_timeout_ms();

@@ -1,5 +1,5 @@
 // Users and roles: logins, changes and rights. Changes are commands of the log, and are checked when they are applied
-// (server/apply/command_rights.h). Passwords are hashed before, and never go into the log.
+// (server/apply/commands.h). Passwords are hashed before, and never go into the log.
 #include <algorithm>
 
 #include "base/log.h"

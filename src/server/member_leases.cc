@@ -54,6 +54,21 @@ void LocalMember::keep_alive(CallPtr call, std::unique_ptr<LeaseKeepAliveRequest
 
 void LocalMember::lease_time_to_live(CallPtr call, std::unique_ptr<LeaseTimeToLiveRequest> request,
                                      Done<LeaseTimeToLiveResponse> done) {
+  if (!request->keys() || !store_->auth_enabled())
+    return time_to_live_if_permitted(std::move(call), std::move(request), std::move(done));
+  // A lease may have millions of keys. The leader must not read them for a caller who will be refused.
+  CallContext& context = *call;
+  engine_->read_for(context, [this, call = std::move(call), request = std::move(request),
+                              done = std::move(done)](Status status) mutable {
+    const auto may_read = [&](const store::Rights& rights) { return rights.permit_to_read_lease(request->id()); };
+    if (status.ok()) status = read_permitted(*call, may_read, [] { return Status(); });
+    if (!status.ok()) return done(std::move(status), {});
+    time_to_live_if_permitted(std::move(call), std::move(request), std::move(done));
+  });
+}
+
+void LocalMember::time_to_live_if_permitted(CallPtr call, std::unique_ptr<LeaseTimeToLiveRequest> request,
+                                            Done<LeaseTimeToLiveResponse> done) {
   const bool keys = request->keys();
   if (!keys && !store_->auth_enabled()) return time_to_live(std::move(call), std::move(request), std::move(done));
   // The leader names the keys. This member checks the rights once it has everything committed: at least as new.

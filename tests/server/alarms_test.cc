@@ -5,7 +5,7 @@
 
 #include "fixture.h"
 #include "server/apply/applier.h"
-#include "server/apply/space_cost.h"
+#include "server/apply/commands.h"
 #include "server/call/errors.h"
 #include "server/members/membership.h"
 
@@ -299,6 +299,20 @@ TEST_F(AlarmsTest, A_cluster_that_follows_another_one_does_only_what_that_one_di
   EXPECT_TRUE(apply(expiry).ok());
   EXPECT_TRUE(store_->lease(5).has_value());
   EXPECT_TRUE(apply(put()).ok());
+}
+
+TEST(Commands, Every_case_has_a_complete_row) {
+  const auto* cases = kvdpb::Command::descriptor()->FindOneofByName("request");
+  for (int i = 0; i < cases->field_count(); ++i) {
+    kvdpb::Command command;
+    kvdpb::Command::GetReflection()->MutableMessage(&command, cases->field(i));
+    if (command.has_repeated_change()) continue;  // an envelope
+    const CommandRow* const row = row_of(command);
+    ASSERT_NE(row, nullptr) << cases->field(i)->name();
+    EXPECT_NE(row->apply, nullptr) << cases->field(i)->name();
+    EXPECT_EQ(row->permit != nullptr, row->needs == CommandRow::Needs::kKeys) << cases->field(i)->name();
+  }
+  EXPECT_EQ(row_of(kvdpb::Command()), nullptr);
 }
 
 }  // namespace

@@ -570,6 +570,17 @@ TEST_F(JwtTest, A_token_without_signature_or_with_another_algorithm_is_none) {
     EXPECT_FALSE(rs->check(bad, kNow));
 }
 
+TEST_F(JwtTest, A_token_of_another_cluster_is_refused) {
+  write("shared.key", std::string(64, 'k'));
+  const auto of = [&](uint64_t cluster) {
+    return Jwt::make("sign-method=HS256,priv-key=" + file("shared.key"), cluster).value();
+  };
+  const std::string token = of(1)->sign({"alice", 7}, kNow).value();
+  EXPECT_TRUE(of(1)->check(token, kNow));
+  EXPECT_FALSE(of(2)->check(token, kNow));
+  EXPECT_TRUE(of(2)->check(of(0)->sign({"alice", 7}, kNow).value(), kNow)) << "etcd's tokens name no cluster";
+}
+
 TEST_F(JwtTest, With_the_public_key_alone_tokens_are_checked_and_not_made) {
   write_keys("p256", EVP_EC_gen("P-256"));
   const auto both = make("sign-method=ES256,priv-key=" + file("p256.key"));

@@ -84,6 +84,19 @@ TEST_F(LongReadsTest, One_of_a_connection_at_a_time_and_the_next_when_its_client
   ASSERT_TRUE(eventually([&] { return done().size() == 4; }));
 }
 
+TEST_F(LongReadsTest, A_host_with_many_connections_gets_one_turn_like_any_other) {
+  std::promise<void> all_there;
+  reads_.add(std::make_shared<Client>(9), [there = all_there.get_future()](const Status&) { there.wait(); });
+  for (uint64_t connection = 1; connection <= 4; ++connection) {
+    const auto client = std::make_shared<Client>(connection);
+    client->peer = (connection < 4 ? "192.0.2.1:" : "192.0.2.2:") + std::to_string(connection);
+    add(client, std::to_string(connection));
+  }
+  all_there.set_value();
+  ASSERT_TRUE(eventually([&] { return done().size() == 4; }));
+  EXPECT_EQ(done(), (std::vector<std::string>{"1", "4", "2", "3"}));
+}
+
 TEST_F(LongReadsTest, A_client_that_goes_away_does_not_hold_up_its_other_reads) {
   const auto one = std::make_shared<Client>(1);
   add_together(one, {"a", "b", "c"});

@@ -6,6 +6,8 @@
 
 #include "fixture.h"
 
+#include "server/apply/commands.h"
+
 namespace kv::server {
 namespace {
 

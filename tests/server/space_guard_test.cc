@@ -2,7 +2,7 @@
 
 #include <gtest/gtest.h>
 
-#include "server/apply/space_cost.h"
+#include "server/apply/commands.h"
 #include "server/members/downgrade.h"
 
 namespace kv::server {

@@ -7,7 +7,7 @@
 
 #include "base/check.h"
 #include "base/log.h"
-#include "server/apply/space_cost.h"
+#include "server/apply/commands.h"
 #include "server/call/errors.h"
 
 namespace kv::server {
@@ -20,22 +20,6 @@ constexpr std::string_view kByDisk = "disk";
 
 std::string name_of(etcdserverpb::AlarmType type) {
   return type == kDiskShort ? "DISK_SHORT" : etcdserverpb::AlarmType_Name(type);
-}
-
-// What a cluster that follows another one does only after that one: all but what concerns its own members and space.
-bool changes_what_is_followed(const kvdpb::Command& command) {
-  using Command = kvdpb::Command;
-  switch (command.request_case()) {
-    case Command::kCompact:
-    case Command::kMemberAttributes:
-    case Command::kMemberUpdate:
-    case Command::kClusterVersion:
-    case Command::kDowngradeTarget:
-    case Command::kAlarm:
-    case Command::kDiskAlarm:
-    case Command::kAuthToken: return false;
-    default: return true;
-  }
 }
 
 AlarmMember alarm_member(int type, uint64_t member) {
@@ -144,22 +128,12 @@ void Alarms::apply(const kvdpb::DiskAlarm& alarm, store::ApplyBatch& batch) {
 }
 
 Status Alarms::refuses(const kvdpb::Command& command) const {
-  using Command = kvdpb::Command;
+  const CommandRow* const row = row_of(command);
+  KV_CHECK(row != nullptr, "a command without a row in the table of commands");
   if (command.at_revision() != 0 && !following()) return errors::not_following();
-  if (command.at_revision() == 0 && following() && changes_what_is_followed(command)) return errors::following();
-  if (corrupt_.load(std::memory_order_relaxed)) {
-    switch (command.request_case()) {
-      case Command::kPut:
-      case Command::kDeleteRange:
-      case Command::kTxn:
-      case Command::kNode:
-      case Command::kCompact:
-      case Command::kLeaseGrant:
-      case Command::kLeaseRevoke:
-      case Command::kLeaseExpiry: return errors::corrupt();
-      default: break;
-    }
-  }
+  if (command.at_revision() == 0 && following() && (row->refused_by & CommandRow::kFollowing))
+    return errors::following();
+  if (corrupt_.load(std::memory_order_relaxed) && (row->refused_by & CommandRow::kCorrupt)) return errors::corrupt();
   if (nospace_.load(std::memory_order_relaxed) && space_cost(command) > 0) return errors::no_space();
   return {};
 }

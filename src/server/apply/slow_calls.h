@@ -44,9 +44,4 @@ class SlowCalls final : public ApplyTimer {
   Told applies_, ranges_, txns_;
 };
 
-// As etcd prints them: `key:"a" range_end:"b" limit:10`, `put:<key:"a" value_size:5 >`. Keys are cut at 128 bytes.
-std::string shape_of(const etcdserverpb::RangeRequest& request);
-std::string shape_of(const etcdserverpb::TxnRequest& request);
-std::string shape_of(const kvdpb::Command& command);
-
 }  // namespace kv::server

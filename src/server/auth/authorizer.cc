@@ -21,7 +21,7 @@ Result<std::unique_ptr<Authorizer>> Authorizer::make(const TokenOptions& options
   std::unique_ptr<Jwt> jwt;
   const std::string_view kind = options.kind;
   if (kind.starts_with("jwt,")) {
-    auto made = Jwt::make(kind.substr(4));
+    auto made = Jwt::make(kind.substr(4), options.cluster_id);
     if (!made.ok()) return made.status();
     jwt = *std::move(made);
   } else if (kind != "simple") {

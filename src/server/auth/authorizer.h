@@ -20,6 +20,7 @@ namespace kv::server {
 struct TokenOptions {
   std::string kind = "simple";  // --auth-token: "simple", or "jwt," and its options
   int64_t simple_ttl_ms = 300'000;
+  uint64_t cluster_id = 0;  // signed tokens name it
 };
 
 // Any thread.

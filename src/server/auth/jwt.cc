@@ -19,6 +19,8 @@
 
 #include "server/auth/secret.h"
 
+#include "base/log.h"
+
 namespace kv::server {
 namespace {
 
@@ -249,10 +251,10 @@ struct Jwt::Key {
   }
 };
 
-Jwt::Jwt(std::unique_ptr<Key> key) : key_(std::move(key)) {}
+Jwt::Jwt(std::unique_ptr<Key> key, std::string cluster) : key_(std::move(key)), cluster_(std::move(cluster)) {}
 Jwt::~Jwt() = default;
 
-Result<std::unique_ptr<Jwt>> Jwt::make(std::string_view options) {
+Result<std::unique_ptr<Jwt>> Jwt::make(std::string_view options, uint64_t cluster_id) {
   std::map<std::string, std::string, std::less<>> given;
   while (!options.empty()) {
     const size_t end = std::min(options.find(','), options.size());
@@ -312,14 +314,15 @@ Result<std::unique_ptr<Jwt>> Jwt::make(std::string_view options) {
   }
   nlohmann::ordered_json head{{"alg", key->algorithm->name}, {"typ", "JWT"}};
   key->head = base64url(head.dump());
-  return std::unique_ptr<Jwt>(new Jwt(std::move(key)));
+  return std::unique_ptr<Jwt>(new Jwt(std::move(key), cluster_id != 0 ? hex_id(cluster_id) : ""));
 }
 
 Result<std::string> Jwt::sign(const store::Identity& identity, int64_t now_s) const {
   if (key_->algorithm->family != Family::kHmac && !key_->private_key)
     return Status(Code::kUnknown, "auth: token signing attempted with verify-only key");
-  const nlohmann::ordered_json claims{
+  nlohmann::ordered_json claims{
       {"exp", now_s + key_->ttl_s}, {"revision", identity.revision}, {"username", identity.user}};
+  if (!cluster_.empty()) claims["cluster"] = cluster_;
   const std::string text =
       key_->head + "." + base64url(claims.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace));
   const auto signature = key_->signature_of(text);
@@ -343,6 +346,7 @@ std::optional<store::Identity> Jwt::check(std::string_view token, int64_t now_s)
 
   const auto claims = nlohmann::json::parse(*body, nullptr, false);
   if (!claims.is_object()) return std::nullopt;
+  if (claims.value("cluster", nlohmann::json(cluster_)) != cluster_) return std::nullopt;
   const auto user = claims.find("username");
   const auto revision = claims.find("revision");
   const auto exp = claims.find("exp");

@@ -1,6 +1,10 @@
 // `--auth-token jwt,...`: signed tokens that name their user, so every member with the public key can check them and
 // none has to store them (RFC 7519, 7515, 7518). Claims are etcd's: username, revision, exp.
 //
+// One more claim names the cluster. A restored cluster has a new id, and so refuses the tokens of the old one: their
+// revisions lie in its future, and no new password would end them. Tokens without the claim are accepted, as etcd's
+// are.
+//
 // Only the algorithm named by the flag counts. A token that names another, or "none", is invalid, however it is signed.
 #pragma once
 
@@ -22,18 +26,19 @@ class Jwt {
   // sign-method=RS256|RS384|RS512|PS256|PS384|PS512|ES256|ES384|ES512|EdDSA|HS256|HS384|HS512, priv-key=FILE,
   // pub-key=FILE, ttl=5m. With only a public key, tokens can be checked but not issued. HS needs its one key as
   // priv-key. InvalidArgument with a human-readable text.
-  static Result<std::unique_ptr<Jwt>> make(std::string_view options);
+  static Result<std::unique_ptr<Jwt>> make(std::string_view options, uint64_t cluster_id = 0);
   ~Jwt();
 
   // Internal "auth: token signing attempted with verify-only key" without the private key.
   Result<std::string> sign(const store::Identity& identity, int64_t now_s) const;
-  // nullopt: not signed by our key with our algorithm, expired, or without the claims.
+  // nullopt: not signed by our key with our algorithm, expired, for another cluster, or without the claims.
   std::optional<store::Identity> check(std::string_view token, int64_t now_s) const;
 
  private:
   struct Key;
-  explicit Jwt(std::unique_ptr<Key> key);
+  Jwt(std::unique_ptr<Key> key, std::string cluster);
   const std::unique_ptr<Key> key_;
+  const std::string cluster_;  // its id in hex; empty: not known
 };
 
 }  // namespace kv::server

@@ -13,6 +13,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/system/network.h"
 #include "base/system/thread.h"
 
 namespace kv::server {
@@ -48,6 +49,7 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
     Head head;
     Read read;
     Clock::time_point since = Clock::now();
+    std::string host = network_of(read.call->peer);
 
     // While the memory for clients is short, a read waits for other calls to free theirs. Not forever: what is left may
     // still be enough for this one.
@@ -94,6 +96,7 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
       {
         Ready taken = std::move(*next);
         ready_.erase(next);
+        std::stable_partition(ready_.begin(), ready_.end(), [&](const Ready& r) { return r.host != taken.host; });
         lock.unlock();
         taken.read.work(Status());
       }

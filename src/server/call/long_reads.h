@@ -2,7 +2,8 @@
 // long its answer is.
 //
 // A connection's reads run one after the other, each when its client has room for the answer. So however many are
-// requested, memory holds at most one long answer per thread, and one waiting for each client. Connections take turns.
+// requested, memory holds at most one long answer per thread, and one waiting for each client. Hosts take turns,
+// and so do the connections of one host.
 // While the memory for clients is short, the next read waits some seconds for other calls to free theirs.
 #pragma once
 
