@@ -72,7 +72,7 @@ inline StoreOptions crash_options(const std::string& path) {
   o.write_buffer_bytes = 256 << 10;  // so that a flush is always in progress
   o.block_cache_bytes = 4 << 20;
   o.recent_bytes = 16 << 10;
-  o.large_value_bytes = 30;
+  o.large_value_bytes = 400;
   o.head_cache_bytes = 16 << 10;
   o.keys_per_block = 4;
   o.changes_per_checkpoint = 500;

@@ -8,6 +8,7 @@
 #include <boost/asio/ip/address.hpp>
 #include <charconv>
 #include <set>
+#include <thread>
 
 #include "archive/place.h"
 #include "kvd/settings/command_line.h"
@@ -397,9 +398,10 @@ class Settings {
   void take_tuning() {
     problems_.check(flags_.pipeline_threads == 0 || flags_.pipeline_threads == 1 || flags_.pipeline_threads == 3,
                     "--pipeline-threads must be 0, 1 or 3");
-    problems_.check(flags_.io_threads >= 1 && flags_.io_threads <= 64, "--io-threads must be from 1 to 64");
+    problems_.check(flags_.io_threads >= 0 && flags_.io_threads <= 64, "--io-threads must be from 0 to 64");
     member_.pipeline_threads = flags_.pipeline_threads;
-    server_.io_threads = flags_.io_threads;
+    const auto cores = static_cast<int>(std::thread::hardware_concurrency());
+    server_.io_threads = flags_.io_threads != 0 ? flags_.io_threads : std::clamp(cores / 4, 1, 8);
     member_.keep_data_format = flags_.keep_data_format;
     member_.unsafe_no_fsync = flags_.unsafe_no_fsync;
     take_memory();

@@ -224,7 +224,8 @@ void declare(CLI::App& app, Flags& f) {
       "bytes of the newest log entries to keep in memory, for members slightly behind; 0: by --memory-budget");
   add("Tuning", "pipeline-threads", f.pipeline_threads,
       "threads for log and state: 1, 3, or 0 to choose by the number of cores");
-  add("Tuning", "io-threads", f.io_threads, "number of threads that serve client connections");
+  add("Tuning", "io-threads", f.io_threads,
+      "threads that serve client connections; 0: one for every four cores, 1 to 8");
   add("Tuning", "memory-budget", f.memory_budget,
       "bytes of memory for caches, buffers and clients together; 0: 512 MiB, plus the largest answer under way");
   add_bool("Tuning", "keep-data-format", f.keep_data_format,

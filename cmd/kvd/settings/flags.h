@@ -88,7 +88,7 @@ struct Flags {
   uint64_t write_buffer_bytes = 0;
   uint64_t block_cache_bytes = 0;
   int pipeline_threads = 0;
-  int io_threads = 1;
+  int io_threads = 0;
   uint64_t memory_budget = 0;
   bool keep_data_format = false;
   bool unsafe_no_fsync = false;

@@ -156,15 +156,17 @@ class AsioTransport final : public Transport, public Inbound::Host {
   }
 
   void send(std::vector<Message> messages) override {
-    bool flush = false;
+    std::vector<std::shared_ptr<PeerLink>> to_write;
     {
       const std::lock_guard lock(mutex_);
       for (Message& message : messages) {
         if (const auto found = links_.find(message.to); found != links_.end()) {
-          flush = found->second->push(std::move(message)) || flush;
+          if (found->second->push(std::move(message))) to_write.push_back(found->second);
         }
       }
     }
+    bool flush = false;
+    for (const auto& link : to_write) flush |= !link->write_at_once();
     // One post covers everything that is sent before the I/O thread runs it.
     if (flush && !flush_posted_.exchange(true)) asio::post(io_, [this] { flush_links(); });
   }

@@ -1,5 +1,7 @@
 #include "raft/transport/transport_link.h"
 
+#include <sys/socket.h>
+
 #include <algorithm>
 #include <boost/asio/buffer.hpp>
 #include <boost/asio/connect.hpp>
@@ -19,6 +21,8 @@ namespace {
 // While the first dial after add_peer() or after a loss is under way, the peer may answer in a moment, so messages wait
 // for it, up to this limit.
 constexpr size_t kOptimisticQueueBytes = 1 << 20;
+// Copying more than this into the kernel takes the sender longer than waking another thread.
+constexpr size_t kMaxBytesAtOnce = 32 << 10;
 
 int64_t now_ms() { return Clock::system().monotonic_ms(); }
 
@@ -52,6 +56,27 @@ bool PeerLink::push(Message&& message) {
   if (std::holds_alternative<AppendRequest>(message.body)) ++sent_appends_;
   waiting_.push_back(std::move(message));
   return waiting_.size() == 1;
+}
+
+bool PeerLink::write_at_once() {
+  const std::lock_guard lock(mutex_);
+  const size_t max_bytes = std::min(kMaxBytesAtOnce, context_.options.max_frame_bytes / 2);
+  if (idle_socket_ < 0 || tell_ || lost_since_told_ || !waiting_payloads_.empty() || queued_bytes_ > max_bytes)
+    return false;
+  Gather frames;
+  for (const Message& message : waiting_) append_message_frame(message, frames_sent_++, frames);
+  std::vector<Gather::Piece> pieces;
+  frames.pieces(pieces);
+  for (const Gather::Piece& piece : pieces) unsent_.append(piece.data, piece.size);
+  waiting_.clear();
+  // After an error, the transport's thread tries the same bytes and reports it.
+  const auto sent = static_cast<size_t>(
+      std::max<ssize_t>(::send(idle_socket_, unsent_.data(), unsent_.size(), MSG_DONTWAIT | MSG_NOSIGNAL), 0));
+  sent_bytes_.fetch_add(sent, std::memory_order_relaxed);
+  unsent_.erase(0, sent);
+  queued_bytes_ = unsent_.size();
+  if (!unsent_.empty()) idle_socket_ = -1;
+  return unsent_.empty();
 }
 
 PeerLink::Queued PeerLink::push_payload(std::string&& payload) {
@@ -259,6 +284,11 @@ void PeerLink::tell_unreachable() {
 
 // Handlers of the old stream see another generation and do nothing.
 void PeerLink::reset_stream() {
+  {
+    const std::lock_guard lock(mutex_);
+    idle_socket_ = -1;
+    unsent_.clear();
+  }
   ++generation_;
   timer_.cancel();
   socket_.close();
@@ -299,15 +329,17 @@ void PeerLink::flush() {
 // Encodes everything in the queue and starts to write it.
 void PeerLink::write() {
   batch_.clear();
+  gather_.clear();
   {
     const std::lock_guard lock(mutex_);
+    idle_socket_ = -1;
+    if (!unsent_.empty()) gather_.append(std::exchange(unsent_, {}));
     batch_.swap(waiting_);
     payload_batch_.swap(waiting_payloads_);
     // All of queued_bytes_ is now in the batch: nothing was being written.
     gather_bytes_ = queued_bytes_;
     gather_payload_bytes_ = payload_bytes_;
   }
-  gather_.clear();
   for (const Message& message : batch_) {
     const Gather::Mark start = gather_.mark();
     const size_t body = append_message_frame(message, frames_sent_, gather_);
@@ -349,6 +381,7 @@ void PeerLink::write_rest() {
       payload_bytes_ -= gather_payload_bytes_;
       gather_payload_bytes_ = 0;
       more = !waiting_.empty() || !waiting_payloads_.empty();
+      if (socket_.is_plain()) idle_socket_ = socket_.tcp().native_handle();
       if (queued_bytes_ < queue_limit_ / 2 && !lost_since_told_) told_ = false;
       if (queued_bytes_ < queue_limit_ / 2 && lost_since_told_) {
         // The queue was full and has space again: the messages dropped meanwhile left a gap.

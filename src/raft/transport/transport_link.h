@@ -47,6 +47,9 @@ class PeerLink : public std::enable_shared_from_this<PeerLink> {
 
   // Any thread. Queues or drops; true when the transport's thread should flush().
   bool push(Message&& message);
+  // Any thread. Writes a few short messages that wait on an idle stream without TLS, which saves waking the transport's
+  // thread. Never blocks. False: that thread must still flush().
+  bool write_at_once();
   enum class Queued : uint8_t { kRefused, kYes, kFlush };
   Queued push_payload(std::string&& payload);
   void add_received(uint64_t bytes, uint64_t appends) {
@@ -104,7 +107,7 @@ class PeerLink : public std::enable_shared_from_this<PeerLink> {
   std::string hello_;
   char read_buffer_[256];
   size_t read_size_ = 0;
-  uint64_t frames_sent_ = 0;
+  uint64_t frames_sent_ = 0;  // guarded by mutex_ while idle_socket_ is set
   uint64_t frames_read_ = 0;
   bool writing_ = false;
   // One ping at a time: due, then on its way, then answered.
@@ -124,6 +127,8 @@ class PeerLink : public std::enable_shared_from_this<PeerLink> {
   std::array<boost::asio::const_buffer, 64> iov_;
 
   mutable std::mutex mutex_;  // guards what follows
+  int idle_socket_ = -1;      // of a plain stream that the transport's thread is not writing to
+  std::string unsent_;        // what the kernel did not take from write_at_once()
   std::vector<Message> waiting_;
   size_t queued_bytes_ = 0;  // waiting and being written
   size_t queue_limit_;

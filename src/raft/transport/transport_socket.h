@@ -28,6 +28,7 @@ class PeerSocket {
   explicit PeerSocket(Tcp::socket socket) : socket_(std::move(socket)) {}
 
   Tcp::socket& tcp() { return socket_; }
+  bool is_plain() const { return !stream_; }
   // Uses TLS from now on; the first read or write does the handshake. The socket must be connected.
   void accept_tls(tls::Context& context);
   void dial_tls(tls::Context& context, const std::string& host);

@@ -9,6 +9,7 @@
 #include <deque>
 
 #include "base/log.h"
+#include "base/system/waker.h"
 #include "kvdpb/command.pb.h"
 #include "kvdpb/peer.pb.h"
 #include "server/apply/commands.h"
@@ -231,6 +232,7 @@ Status Applier::apply_batch(const CommittedEntry** next, const CommittedEntry* e
     for (etcdserverpb::Member& member : members(store_)) *response->add_members() = std::move(member);
   if (timer_ != nullptr) timer_->applied(began_ms, first, part.index != 0 ? e + 1 : e);
 
+  const Waker::Burst burst;
   std::vector<Completion> completions = calls_.take(numbers);
   for (size_t i = 0; i < completions.size(); ++i) {
     if (!completions[i]) continue;

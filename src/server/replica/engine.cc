@@ -10,6 +10,7 @@
 #include "base/log.h"
 #include "base/metrics.h"
 #include "base/system/thread.h"
+#include "base/system/waker.h"
 #include "server/apply/long_commands.h"
 #include "server/call/errors.h"
 #include "server/replica/stages.h"
@@ -86,9 +87,9 @@ class Engine::Loop final : private Replica::Driver {
       if (arrivals_.reads.size() + replica_.reads_waiting() >= options_.max_waiting_reads)
         return errors::too_many_requests();
       arrivals_.reads.push_back(std::move(ready));
-      if (!arm_locked()) return {};
+      if (!sleeping_) return {};
     }
-    wake_.notify_one();
+    waker_.wake();
     return {};
   }
 
@@ -147,17 +148,18 @@ class Engine::Loop final : private Replica::Driver {
       const std::lock_guard lock(mutex_);
       if (closed_) return false;
       put(arrivals_);
-      if (!arm_locked()) return true;
+      if (!sleeping_) return true;
     }
-    wake_.notify_one();
+    waker_.wake();
     return true;
   }
 
-  // True when the sleeping engine must be woken.
-  bool arm_locked() {
-    const bool was = sleeping_;
-    sleeping_ = false;
-    return was;
+  void wake_if_asleep() {
+    {
+      const std::lock_guard lock(mutex_);
+      if (arrivals_.empty() || !std::exchange(sleeping_, false)) return;
+    }
+    wake_.notify_one();
   }
 
   // ---- the engine's thread ----
@@ -360,6 +362,7 @@ class Engine::Loop final : private Replica::Driver {
   Arrivals arrivals_;
   bool closed_ = false;
   bool sleeping_ = false;
+  const Waker waker_{[this] { wake_if_asleep(); }};
 
   // The engine's thread only, from here on.
   Replica replica_;

@@ -1,5 +1,7 @@
 #include "server/replica/proposal_queue.h"
 
+#include <google/protobuf/io/coded_stream.h>
+
 #include <algorithm>
 #include <iterator>
 #include <string_view>
@@ -24,12 +26,17 @@ void ProposalQueue::add(std::string&& command, uint64_t call, int64_t expires_ms
 }
 
 size_t ProposalQueue::join(std::string& batch, size_t max_bytes) const {
+  using google::protobuf::io::CodedOutputStream;
   size_t count = 0;
-  for (const Proposal& proposal : waiting_) {
-    if (!batch.empty() && batch.size() + proposal.command.size() > max_bytes) break;
-    append_command(batch, proposal.command);
-    ++count;
+  size_t bytes = batch.size();
+  for (; count < waiting_.size(); ++count) {
+    const size_t size = waiting_[count].command.size();
+    if (bytes > 0 && bytes + size > max_bytes) break;
+    bytes += 1 + CodedOutputStream::VarintSize64(size) + size;
   }
+  // The entry stays in the log's caches, which count its size and not its capacity.
+  batch.reserve(bytes);
+  for (size_t i = 0; i < count; ++i) append_command(batch, waiting_[i].command);
   return count;
 }
 

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/metrics.h"
+#include "base/system/waker.h"
 #include "server/call/errors.h"
 
 namespace kv::server {
@@ -49,6 +50,7 @@ std::optional<uint64_t> ReadQueue::ask_again() {
 }
 
 void ReadQueue::serve(raft::Index applied) {
+  const Waker::Burst burst;
   while (!confirmed_.empty() && confirmed_.begin()->first <= applied) {
     auto node = confirmed_.extract(confirmed_.begin());
     finish(std::move(node.mapped()), Status());

@@ -154,6 +154,7 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
   history.table_properties_collector_factories.clear();
   rocksdb::ColumnFamilyOptions waypoints = plain;
   waypoints.memtable_factory = head.memtable_factory;
+  waypoints.level0_file_num_compaction_trigger = head.level0_file_num_compaction_trigger;
   waypoints.compaction_filter = database->waypoint_filter_.get();
   const std::vector<rocksdb::ColumnFamilyDescriptor> families = {{rocksdb::kDefaultColumnFamilyName, waypoints},
                                                                  {"head", head},

@@ -2,6 +2,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/system/waker.h"
 #include "store/change_source.h"
 #include "store/watch/watch_hub.h"
 #include "store/watch/watch_state.h"
@@ -109,6 +110,7 @@ Status WatchHub::add_event(Group& group, const Change& change, Predecessors& pre
 }
 
 void WatchHub::flush() {
+  const Waker::Burst burst;
   for (Group* const group : touched_) {
     WatchSlice slice;
     slice.all = std::move(group->pending);

@@ -34,6 +34,7 @@ WatchHubThread::WatchHubThread(const ChangeSource& source, const WatchHubOptions
       }) {}
 
 int64_t WatchHubThread::untold_revisions() const {
+  if (unwatched_.load()) return 0;
   const int64_t told = told_.load(std::memory_order_acquire);  // read first, because it follows the other
   return source_.revision() - told;
 }
@@ -44,15 +45,18 @@ bool WatchHubThread::post(Work work) {
     if (stopped_) return false;
     work_.push_back(std::move(work));
   }
-  committed();
+  wake();
   return true;
 }
 
 void WatchHubThread::committed() {
-  if (state_.exchange(kNews, std::memory_order_acq_rel) == kAsleep) wake();
+  // Either the hub sees this commit when it has woken, or this sees that it has.
+  std::atomic_thread_fence(std::memory_order_seq_cst);
+  if (!unwatched_.load()) wake();
 }
 
 void WatchHubThread::wake() {
+  if (state_.exchange(kNews, std::memory_order_acq_rel) != kAsleep) return;
   // The lock makes sure that the hub is either asleep or has not looked yet.
   { const std::lock_guard lock(mutex_); }
   woken_.notify_one();
@@ -97,7 +101,11 @@ void WatchHubThread::run() {
     const bool more = hub_.step(clock_.monotonic_ms());
     told_.store(hub_.cursor(), std::memory_order_release);
     publish(hub_.counts());
-    if (!more) sleep(hub_.next_ms());
+    if (more) continue;
+    unwatched_.store(hub_.counts().streams == 0);
+    sleep(hub_.next_ms());
+    unwatched_.store(false);
+    std::atomic_thread_fence(std::memory_order_seq_cst);
   }
   hub_.end(reason_);
   // Posted work that was not run may own resources of its callers; they are released before the thread ends.

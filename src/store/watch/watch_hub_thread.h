@@ -49,7 +49,7 @@ class WatchHubThread final : public CommitListener {
   enum State : int { kIdle, kNews, kAsleep };
 
   void run();
-  void wake();
+  void wake();  // if it sleeps
   // Sleeps until there is news or work, or until the hub wants a step.
   void sleep(int64_t until_ms);
 
@@ -59,6 +59,7 @@ class WatchHubThread final : public CommitListener {
   std::atomic<uint64_t> rights_{0};
   WatchHub hub_;  // the thread's own
   std::atomic<int> state_{kIdle};
+  std::atomic<bool> unwatched_{false};  // it sleeps and has no stream: commits need not wake it
 
   std::mutex mutex_;  // guards all below
   std::condition_variable woken_;

@@ -45,7 +45,7 @@ void StoreStateMachine::open() {
   options.recent_bytes = world_.options->recent_bytes;
   options.head_cache_bytes = 64 << 10;
   options.read_cache_bytes = 64 << 10;
-  options.large_value_bytes = 12;  // so that both kinds of values occur
+  options.large_value_bytes = 30;  // so that both kinds of values occur
   options.keys_per_block = 8;
   options.changes_per_checkpoint = 50;
   options.changes_per_compaction_step = world_.options->changes_per_compaction_step;

@@ -66,15 +66,22 @@ void IoThread::stop() {
 }
 
 void IoThread::post(Work work) {
-  bool wake = false;
   {
     const std::lock_guard lock(mutex_);
     if (closed_) return;
     inbox_.push_back(std::move(work));
-    wake = !std::exchange(woken_, true);
+    if (woken_) return;
+  }
+  waker_.wake();
+}
+
+void IoThread::wake_for_inbox() {
+  {
+    const std::lock_guard lock(mutex_);
+    if (inbox_.empty() || std::exchange(woken_, true)) return;
   }
   // The handler itself does nothing: run() looks into the inbox after whatever it ran.
-  if (wake) asio::post(context_, [] {});
+  asio::post(context_, [] {});
 }
 
 void IoThread::refresh_now() { now_ms_ = Clock::system().monotonic_ms(); }
@@ -170,14 +177,17 @@ void IoThread::run() {
   current_ = this;
   const auto guard = asio::make_work_guard(context_);
   while (!stopping_) {
-    context_.run_one();
-    for (int i = 1; i < kHandlersPerTurn && context_.poll_one() != 0; ++i) {
+    {
+      // No wake-up is held back while this thread sleeps: it sleeps only before the first handler.
+      const Waker::Burst burst;
+      context_.run_one();
+      for (int i = 1; i < kHandlersPerTurn && context_.poll_one() != 0; ++i) {
+      }
+      refresh_now();
+      run_inbox();
+      timers_.fire(now_ms_);
+      serve_line();
     }
-    refresh_now();
-    run_inbox();
-    timers_.fire(now_ms_);
-    serve_line();
-
     writing_.swap(dirty_);
     for (const auto& member : writing_) {
       member->dirty_ = false;

@@ -20,6 +20,7 @@
 
 #include "accept/by_origin.h"
 #include "api/net/io/timer_wheel.h"
+#include "base/system/waker.h"
 
 namespace kv::api {
 
@@ -102,6 +103,7 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
  private:
   void run();
   void run_inbox();
+  void wake_for_inbox();
   void serve_line();
   void arm_timer();
 
@@ -137,6 +139,8 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   bool closed_ = false;
 
   std::thread thread_;
+
+  const Waker waker_{[this] { wake_for_inbox(); }};  // last, so that it ends before what it uses
 };
 
 }  // namespace kv::api
