@@ -52,5 +52,20 @@ TEST(StreamRoom, Its_limit_follows_the_budget) {
   EXPECT_TRUE(room.add(-1));
 }
 
+TEST(MemoryBudget, Grows_for_one_long_answer_only_and_shrinks_after_it) {
+  MemoryBudget budget(100, 1000);
+  DrawnMemory first(&budget), second(&budget);
+  budget.stretch(500);
+  ASSERT_TRUE(first.resize(500));
+  EXPECT_FALSE(budget.is_short());
+  budget.stretch(400);
+  EXPECT_FALSE(second.resize(400));
+  ASSERT_TRUE(first.resize(0));
+  budget.relax();
+  EXPECT_EQ(budget.max(), 100u);
+  budget.stretch(5000);
+  EXPECT_EQ(budget.max(), 1100u);
+}
+
 }  // namespace
 }  // namespace kv::api

@@ -333,5 +333,31 @@ TEST_F(LogStoreTest, Readers_may_read_while_the_writer_writes) {
   reader.join();
 }
 
+TEST(LogTables, Go_with_their_entries_and_take_nothing_else_with_them) {
+  TempDir directory;
+  LogStore::Options options = log_options(directory / "log");
+  options.memtable_bytes = 256 << 10;
+  options.cache_bytes = 0;
+  options.sync = false;
+  auto log = open_log(options);
+  ASSERT_TRUE(log->put_meta("identity", "kept").ok());
+  LogModel model;
+  Random random(5);
+  // Some 35 MB, with replaced suffixes and installed snapshots.
+  for (int i = 1; i <= 1500; ++i) {
+    const LogStep step = random_step(random, model, 16 << 10);
+    ASSERT_TRUE(apply(step, *log).ok());
+    apply(step, model);
+    if (i % 150 != 0) continue;
+    log.reset();
+    log = open_log(options);
+    ASSERT_TRUE(log && same(model_of(*log), model)) << "after step " << i;
+  }
+  ASSERT_TRUE(log->truncate_prefix({model.last() + 1, model.last_term() + 1, {{NodeId(1)}}}).ok());
+  log.reset();
+  EXPECT_LE(files_with(options.path, ".sst").size(), 3u);
+  EXPECT_EQ(open_log(options)->get_meta("identity").value(), "kept");
+}
+
 }  // namespace
 }  // namespace kv::raft

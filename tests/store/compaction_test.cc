@@ -6,6 +6,7 @@
 #include "model.h"
 #include "random_requests.h"
 #include "store/mvcc/history.h"
+#include "store/state_builder.h"
 #include "temp_store.h"
 
 namespace kv::store {
@@ -22,16 +23,21 @@ struct Contents {
   std::set<std::string> live;             // in head
   std::map<Rev, std::string> history;     // revision -> key, "-key" for a tombstone
   size_t history_records = 0;
+  size_t head_bytes = 0;
+  int64_t format = 0;
 
   static Contents of(const std::string& path) {
     StoreOptions options;
     options.path = path;
     const auto database = Database::open(options).value();
     Contents c;
+    std::string format;
+    EXPECT_TRUE(database->get_meta(kMetaFormat, &format).value() && decode_int64(format, &c.format));
     RowIterator head(*database, database->head(), RowRange::all());
     for (head.first(); head.valid(); head.next()) {
       Record r;
       EXPECT_TRUE(decode_record(head.value(), &r));
+      c.head_bytes += head.value().size();
       if (r.tombstone) {
         c.tombstones[std::string(head.key())] = r.mod;
       } else {
@@ -70,6 +76,88 @@ Contents contents(TempStore& store) {
   Contents c = Contents::of(store.path());
   store.open();
   return c;
+}
+
+StoreOptions in_format_1() {
+  StoreOptions options = TempStore::small();
+  options.may_raise_format = [] { return false; };
+  return options;
+}
+
+// The keys k0 to k199 in one batch, and so in one record.
+void put_together(TempStore& s) {
+  const auto put_all = [](ApplyBatch& batch, etcdserverpb::PutResponse* r) {
+    for (int i = 0; i < 200; ++i) KV_RETURN_IF_ERROR(batch.put(put_request("k" + std::to_string(i), "old"), r));
+    return Status();
+  };
+  ASSERT_TRUE(s.apply<etcdserverpb::PutResponse>(put_all).ok());
+}
+
+int64_t compact_all(TempStore& s) {
+  const int64_t revision = s.put("mark", "");
+  EXPECT_TRUE(s.compact(revision).ok() && s.wait_compacted(revision).ok());
+  return revision;
+}
+
+TEST(Compaction, Splits_a_record_only_where_it_removes_a_change) {
+  TempStore s;
+  put_together(s);
+  compact_all(s);
+  EXPECT_EQ(contents(s).history_records, 2u) << "the batch, and the mark";
+  s.put("k100", "new");
+  const int64_t compacted = compact_all(s);
+  EXPECT_EQ(contents(s).history_records, 4u);
+  EXPECT_EQ(contents(s).history.size(), 201u);
+  s.del("k", "l");
+  for (int i = 0; i < 200; ++i) EXPECT_EQ(s.get("k" + std::to_string(i), compacted), i == 100 ? "new" : "old") << i;
+}
+
+TEST(Compaction, A_large_value_is_stored_once_and_outlives_it) {
+  TempStore s;
+  const std::string large(1 << 20, 'x');
+  s.put("large", large);
+  compact_all(s);
+  EXPECT_LT(contents(s).head_bytes, 100u);
+  EXPECT_EQ(contents(s).format, 2);
+  EXPECT_TRUE(s.get("large") == large);
+  EXPECT_TRUE(s.list("l", "m") == "large=" + large);
+}
+
+TEST(Compaction, A_state_keeps_format_1_until_it_may_raise_it_and_hashes_the_same) {
+  TempStore old(in_format_1()), raised;
+  for (TempStore* s : {&old, &raised}) {
+    put_together(*s);
+    s->put("large", std::string(5000, 'x'));
+    compact_all(*s);
+  }
+  const Contents c = contents(old);
+  EXPECT_EQ(c.format, 1);
+  EXPECT_EQ(c.history_records, c.history.size());
+  EXPECT_GT(c.head_bytes, 5000u);
+  EXPECT_EQ(old->hash_kv(0, {}).value().hash, raised->hash_kv(0, {}).value().hash);
+}
+
+TEST(Compaction, Changes_between_the_gaps_that_etcd_left_are_still_found) {
+  TempStore s;
+  s.close();
+  std::filesystem::remove_all(s.path());
+  const auto builder = StateBuilder::create(s.path(), 2000).value();
+  const std::vector<Rev> revs = {{2, 0}, {2, 900}, {3, 700}, {4, 0}, {259, 0}, {260, 0}, {1000, 0}};
+  for (size_t i = 0; i < revs.size(); ++i) {
+    mvccpb::KeyValue kv;
+    kv.set_key("k" + std::to_string(i));
+    kv.set_create_revision(revs[i].main);
+    kv.set_mod_revision(revs[i].main);
+    kv.set_version(1);
+    ASSERT_TRUE(builder->add(revs[i], kv, false).ok());
+  }
+  ASSERT_TRUE(builder->finish({1, 1, 2000}).ok());
+  s.open();
+  ASSERT_TRUE(s.wait_compacted(2000).ok());
+  s.del("k", "l");
+  EXPECT_EQ(s.list("k", "l", 2000), "k0= k1= k2= k3= k4= k5= k6=");
+  compact_all(s);
+  EXPECT_EQ(contents(s).history.size(), 1u);
 }
 
 TEST(Compaction, Keeps_the_newest_of_each_key_below_and_everything_from_the_revision_on) {
@@ -209,7 +297,7 @@ TEST(Compaction, Removing_tombstones_never_takes_a_put_with_it) {
 // RocksDB delays background writes itself when it is behind, and aborted on one of more than 100 KB: a member with
 // values of a few kilobytes crashed while history was compacted, and again at each start.
 TEST(Compaction, Goes_on_slowly_with_large_values_while_RocksDB_is_behind) {
-  TempStore s;
+  TempStore s(in_format_1());
   const std::string large(300 << 10, 'x');
   etcdserverpb::PutResponse r;
   const auto batch = s->begin();
@@ -222,7 +310,7 @@ TEST(Compaction, Goes_on_slowly_with_large_values_while_RocksDB_is_behind) {
   const int64_t last = s.put("c", "last");
   s.close();
 
-  StoreOptions options = TempStore::small();
+  StoreOptions options = in_format_1();
   options.path = s.path();
   const auto database = Database::open(options).value();
   std::chrono::milliseconds waited{0};
