@@ -50,6 +50,9 @@ class Member:
 
     def call(self, path, body, timeout=60):
         """The answer of the JSON gateway, or Failed."""
+        return json.loads(self.call_for_bytes(path, body, timeout))
+
+    def call_for_bytes(self, path, body, timeout=60):
         connection = http.client.HTTPConnection("127.0.0.1", self.client, timeout=timeout)
         try:
             connection.request("POST", path, json.dumps(body))
@@ -57,7 +60,7 @@ class Member:
             content = answer.read()
             if answer.status != 200:
                 raise Failed(f"{self.name}: {path}: {answer.status} {content[:200]!r}")
-            return json.loads(content)
+            return content
         except (OSError, http.client.HTTPException, ValueError) as error:
             raise Failed(f"{self.name}: {path}: {error}") from error
         finally:
@@ -73,6 +76,13 @@ class Member:
     def leads(self):
         status = self.call("/v3/maintenance/status", {}, timeout=5)
         return status.get("leader") == status["header"]["member_id"]
+
+    def cpu_s(self):
+        user, system = Path(f"/proc/{self.process.pid}/stat").read_text().rpartition(")")[2].split()[11:13]
+        return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
+
+    def forget_most_memory(self):
+        Path(f"/proc/{self.process.pid}/clear_refs").write_text("5")
 
     def memory_mib(self):
         """Resident memory now, and the most that it ever was."""
@@ -100,11 +110,11 @@ class Cluster:
             raise
         return self
 
-    def wait_until_serves(self, member):
+    def wait_until_serves(self, member, patience_s=READY_TIMEOUT_S):
         """Returns how many seconds it took."""
         started = time.monotonic()
         while not member.serves():
-            if member.process.poll() is not None or time.monotonic() - started > READY_TIMEOUT_S:
+            if member.process.poll() is not None or time.monotonic() - started > patience_s:
                 raise Failed(f"{member.program} does not serve:\n{member.log.read_text(errors='replace')[-2000:]}")
             time.sleep(0.005)
         return time.monotonic() - started
@@ -144,4 +154,5 @@ class Cluster:
 
 
 def disk_bytes(directory):
-    return sum(os.lstat(os.path.join(path, name)).st_blocks * 512 for path, _, names in os.walk(directory) for name in names)
+    # du counts hard links once. It complains about files that go meanwhile, and still prints the sum.
+    return int(subprocess.run(["du", "-sB1", directory], capture_output=True).stdout.split()[0])

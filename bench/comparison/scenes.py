@@ -13,6 +13,7 @@ import time
 from dataclasses import dataclass
 
 from comparison.cluster import Failed, b64
+from comparison.host import kubernetes_client
 
 
 @dataclass(frozen=True)
@@ -37,6 +38,14 @@ def generate(cluster, options, kind, *arguments):
         raise Failed(f"{cluster.members[0].program}: kvd_load {kind}: {done.stderr.strip()}")
     if done.stderr:
         print(f"{cluster.members[0].program}: {kind}: {done.stderr.strip()}", file=sys.stderr, flush=True)
+    return json.loads(done.stdout)
+
+
+def as_kubernetes(member, step, *flags):
+    """Runs bench/kubernetes and returns its report."""
+    done = subprocess.run([kubernetes_client(), f"-endpoint={member.address}", *flags, step], capture_output=True, text=True)
+    if done.returncode != 0:
+        raise Failed(f"{member.program}: {step}: {done.stderr.strip()}")
     return json.loads(done.stdout)
 
 
@@ -130,7 +139,7 @@ class ManyKeys:
         everything = {"key": b64("l/"), "range_end": b64("l0")}
 
         def asked(times, **more):
-            return median_ms(times, lambda: member.call("/v3/kv/range", everything | more))
+            return median_ms(times, lambda: member.call_for_bytes("/v3/kv/range", everything | more))
 
         figures = {"memory": memory, "memory at most": most, "count of all": asked(9, count_only=True),
                    "limit 1 of all": asked(9, limit="1"), "page of 500": asked(9, limit="500"),
@@ -165,8 +174,37 @@ class LargeValues:
         return {"memory": memory, "filling": filling, "writing over": write(2)}
 
 
+class Kubernetes:
+    """A lone member under the calls of an API server: objects of 2 KB are created, listed in pages, and watched."""
+
+    members = 1
+
+    def __init__(self, objects):
+        self.objects = objects
+        self.name = f"{objects:,} Kubernetes objects"
+
+    def rows(self):
+        steps = ("create: CPU", "whole list: CPU", "50 watchers of the last tenth: CPU")
+        return [*((step, Row("CPU", "ms", 3.33)) for step in steps), ("memory", Row("memory", "MiB", 2))]
+
+    def run(self, cluster, options):
+        member = cluster.members[0]
+
+        def cpu_ms(step, objects, *flags):
+            before = member.cpu_s()
+            as_kubernetes(member, step, f"-objects={objects}", *flags)
+            return (member.cpu_s() - before) * 1000
+
+        create = cpu_ms("create", self.objects, "-callers=32")
+        whole_list = statistics.mean(cpu_ms("list", self.objects) for _ in range(5))
+        memory, _ = member.memory_mib()
+        tenth = self.objects // 10
+        watch = cpu_ms("watch", tenth, "-callers=50", f"-from={self.objects + 2 - tenth}")
+        return dict(zip((name for name, _ in self.rows()), (create, whole_list, watch, memory)))
+
+
 class LostLeader:
-    """How long the clients of another member wait for their next write when the leader is killed or hangs."""
+    """How long the clients of another member wait for their next write when the leader is killed, stops or hangs."""
 
     members = 3
 
@@ -199,6 +237,9 @@ def scenes(options):
         chosen.append(ManyKeys(options.puts))
     if options.gigabytes:
         chosen.append(LargeValues(options.gigabytes))
+    if options.objects:
+        chosen.append(Kubernetes(options.objects))
     if 3 in options.members:
-        chosen += [LostLeader(signal.SIGKILL, "leader killed"), LostLeader(signal.SIGSTOP, "leader stopped")]
+        chosen += [LostLeader(signal.SIGKILL, "leader killed"), LostLeader(signal.SIGTERM, "leader stopped"),
+                   LostLeader(signal.SIGSTOP, "leader frozen")]
     return chosen
