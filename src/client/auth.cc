@@ -1,5 +1,7 @@
 #include "client/auth.h"
 
+#include <absl/strings/escaping.h>
+
 #include <utility>
 
 #include "client/connection/calls.h"
@@ -103,6 +105,14 @@ Result<AuthResponse> Auth::user_change_password(std::string_view name, std::stri
   pb::AuthUserChangePasswordRequest request;
   request.set_name(std::string(name));
   request.set_password(std::string(password));
+  return change(*calls_, call, request, &Stub::UserChangePassword);
+}
+
+Result<AuthResponse> Auth::user_set_password_hash(std::string_view name, std::string_view hash,
+                                                  const CallOptions& call) {
+  pb::AuthUserChangePasswordRequest request;
+  request.set_name(std::string(name));
+  request.set_hashedpassword(absl::Base64Escape({hash.data(), hash.size()}));
   return change(*calls_, call, request, &Stub::UserChangePassword);
 }
 

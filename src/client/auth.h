@@ -61,6 +61,10 @@ class Auth {
   Result<NamesResponse> user_list(const CallOptions& call = {});
   Result<AuthResponse> user_change_password(std::string_view name, std::string_view password,
                                             const CallOptions& call = {});
+  // Sets a password by its bcrypt hash ("$2a$10$..."). Only for etcd 3.5 and newer: kvd refuses it, and etcd 3.4
+  // sets an empty password instead.
+  Result<AuthResponse> user_set_password_hash(std::string_view name, std::string_view hash,
+                                              const CallOptions& call = {});
   Result<AuthResponse> user_grant_role(std::string_view user, std::string_view role, const CallOptions& call = {});
   Result<AuthResponse> user_revoke_role(std::string_view user, std::string_view role, const CallOptions& call = {});
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""kvctl migrate: clients of etcd go on with kvd, at the same revisions, while they write."""
+"""kvctl migrate: clients of etcd go on with kvd, at the same revisions, while they write. And back."""
 import json
 import os
 import shutil
@@ -9,11 +9,16 @@ import sys
 import tempfile
 import threading
 import unittest
+import urllib.request
 
-from kvd_process import free_port, until
+from kvd_process import b64, free_port, until
 
 KVD, KVCTL, BUILT = (os.path.abspath(sys.argv.pop(1)) for _ in range(3))
 SOURCES = [program for program in (shutil.which("etcd"), os.path.join(BUILT, "etcd"), KVD) if program and os.path.exists(program)]
+LONG = bool(os.environ.get("KVD_TEST_LONG"))
+# Each etcd with the program that restores its backups.
+ETCDS = [pair for pair in (("etcd", "etcdctl"), (os.path.join(BUILT, "etcd"), os.path.join(BUILT, "etcdutl")))
+         if shutil.which(pair[0])]
 
 
 class Migrate(unittest.TestCase):
@@ -46,7 +51,8 @@ class Migrate(unittest.TestCase):
         process = self.run_in_background(
             [program, f"--name={name}", f"--data-dir={self.path(name)}", f"--listen-client-urls={urls[0]}",
              f"--advertise-client-urls={urls[0]}", f"--listen-peer-urls={urls[1]}",
-             f"--initial-advertise-peer-urls={urls[1]}", f"--initial-cluster={name}={urls[1]}"], name + ".log")
+             f"--initial-advertise-peer-urls={urls[1]}", f"--initial-cluster={name}={urls[1]}", "--bcrypt-cost=4"],
+            name + ".log")
         endpoint = f"127.0.0.1:{client}"
         until(lambda: "revision" in (answer := self.ctl(endpoint, "get", "x", "-w", "json", check=False)).stdout or
               "user name is empty" in answer.stderr, what=f"{name} serves")
@@ -157,6 +163,138 @@ class Migrate(unittest.TestCase):
         self.ctl(target, "auth", "enable")
         self.assertEqual(self.ctl(target, "get", "key/0", "--print-value-only", user="alice:secret").stdout, "new\n")
         self.assertIn("permission denied", self.ctl(target, "get", "kept", user="alice:secret", check=False).stderr)
+
+    def back_to(self, etcd, source, *flags):
+        """Restores etcd from a backup of `source`. Returns the command that migrates, and etcd's ports."""
+        ports = free_port(), free_port()
+        peer = f"http://127.0.0.1:{ports[1]}"
+        for command in (["etcdctl", "--endpoints", source, *flags, "snapshot", "save", self.path("base.db")],
+                        [etcd[1], "snapshot", "restore", self.path("base.db"), "--name=etcd", f"--data-dir={self.path('etcd')}",
+                         f"--initial-cluster=etcd={peer}", f"--initial-advertise-peer-urls={peer}"]):
+            subprocess.run(command, check=True, capture_output=True, timeout=60, env={**os.environ, "ETCDCTL_API": "3"})
+        return [KVCTL, "migrate", "--from", source, "--to", f"127.0.0.1:{ports[0]}", "--to-etcd", *flags], ports
+
+    def test_clients_go_back_to_etcd(self):
+        for etcd in ETCDS if LONG else ETCDS[-1:]:
+            with self.subTest(etcd[0]):
+                self.clients_go_back(etcd)
+            self.doCleanups()
+            self.setUp()
+
+    def clients_go_back(self, etcd):
+        source, _ = self.start(KVD, "kvd")
+        root = "root:toor"
+
+        def old(*arguments, **options):
+            return self.ctl(source, *arguments, user=root, **options).stdout
+
+        def make_directory(name):
+            """A revision without an event."""
+            urllib.request.urlopen(urllib.request.Request(f"http://{source}/v2/keys/{name}", b"dir=true", method="PUT",
+                                   headers={"Authorization": "Basic cm9vdDp0b29y"}), timeout=30).close()
+
+        def caught_up():
+            self.assertIsNone(following.poll(), self.log("migrate"))
+            return self.revision(target, root) == self.revision(source, root)
+
+        for command in ("put key/0 x", "put key/0 y", "compact 3", "user add root:toor", "user add alice:first", "auth enable"):
+            self.ctl(source, *command.split())
+        short = old("lease", "grant", "15").split()[1]
+        old("put", "short", "x", "--lease", short)
+        self.run_in_background([KVCTL, "--endpoints", source, "--user", root, "lease", "keep-alive", short], "alive")
+        make_directory("last-in-the-backup")
+        migrate, ports = self.back_to(etcd, source, "--user", root)
+        following = self.run_in_background(migrate, "migrate")
+        target, process = self.start(etcd[0], "etcd", ports)
+
+        # Revisions with more operations and bytes than etcd takes: a lease's keys between others, a range, and many ranges.
+        kept, ended = (old("lease", "grant", "4000").split()[1] for _ in range(2))
+        old("put", "kept", "x", "--lease", kept)
+        for first in range(0, 400, 100):
+            old("txn", text="\n" + "".join(f"put many/{i:03}{'k' * 10_000} x{f' --lease={ended}' if i % 2 else ''}\n"
+                                           for i in range(first, first + 100)) + "\n\n")
+        old("lease", "revoke", ended)
+        make_directory("between")
+        old("txn", text="\ndel many/0 many/2\nput many/2 x\ndel many/20 many/39\n\n\n")
+        groups = [{"request_txn": {"success": [{"request_put": {"key": b64(f"nested/{i}/{j}")}} for j in range(50)]}}
+                  for i in range(4)]
+        urllib.request.urlopen(urllib.request.Request(f"http://{source}/v3/kv/txn", json.dumps({"success": groups}).encode(),
+                               headers={"Authorization": "Basic cm9vdDp0b29y"}), timeout=30).close()
+        make_directory("at-the-end")
+        until(caught_up, what="etcd is up to date")
+        before_writer = self.revision(source, root)
+        for command in ("role add reader", "role grant-permission reader --prefix=true read key/", "user grant-role alice reader"):
+            old(*command.split())
+        readers = ["alice:first"]
+        if etcd[0] != "etcd":  # 3.4 takes no hashes
+            readers = ["alice:second", "bob:word"]
+            old("user", "passwd", "alice", "--interactive=false", text="second\n")
+            old("user", "add", "bob:word")
+            old("user", "grant-role", "bob", "reader")
+
+        accepted = []
+        stop = threading.Event()
+
+        def write():
+            while not stop.is_set() and (answer := old("put", "key/0", str(len(accepted)), "-w", "json", check=False)):
+                accepted.append(json.loads(answer)["header"]["revision"])
+
+        writer = threading.Thread(target=write)
+        writer.start()
+        self.addCleanup(writer.join)
+        self.addCleanup(stop.set)
+        until(lambda: len(accepted) > 2, what="a client writes")
+        if LONG:
+            process.kill()
+            process.wait()
+            self.start(etcd[0], "etcd", ports)
+            left = []
+
+            def renewed():
+                left.append(json.loads(self.ctl(target, "lease", "timetolive", short, "-w", "json", user=root).stdout)["ttl"])
+                return left[-1] > min(left)
+
+            until(renewed, what="the lease is kept alive in etcd")
+        cut = subprocess.run([*migrate, "--cut-over"], capture_output=True, text=True, timeout=120)
+        stop.set()
+        writer.join()
+        self.assertEqual(cut.returncode, 0, cut.stderr)
+        last = accepted[-1]
+        self.assertEqual(self.revision(target, root), last, "every accepted write has moved")
+        self.assertEqual(set(self.ctl(target, "lease", "list", user=root).stdout.split()[3:]), {short, kept})
+        self.assertIn("corrupt", self.ctl(source, "put", "key/0", "lost", user=root, check=False).stderr)
+        self.assertEqual(following.wait(timeout=60), 0, self.log("migrate"))
+        for revision in range(3, last + 1) if LONG else (3, before_writer - 4, before_writer, last):
+            self.assertTrue(self.everything(target, revision, root) == self.everything(source, revision, root), f"at {revision}")
+        self.ctl(target, "put", "key/0", "new", user=root)
+        for reader in readers:
+            self.assertEqual(self.ctl(target, "get", "key/0", "--print-value-only", user=reader).stdout, "new\n")
+            self.assertIn("permission denied", self.ctl(target, "get", "kept", user=reader, check=False).stderr)
+        self.assertIn("has taken over", subprocess.run(migrate, capture_output=True, text=True, timeout=60).stdout)
+
+    def test_kvd_goes_on_if_etcd_cannot_be_a_copy(self):
+        source, _ = self.start(KVD, "kvd")
+        self.ctl(source, "put", "a", "1")
+        migrate, ports = self.back_to(ETCDS[0], source)
+        target, _ = self.start(ETCDS[0][0], "etcd", ports)
+
+        def refused():
+            done = subprocess.run([*migrate, "--cut-over"], capture_output=True, text=True, timeout=60)
+            self.assertNotEqual(done.returncode, 0)
+            return done.stderr
+
+        following = self.run_in_background(migrate, "migrate")
+        self.ctl(source, "user", "add", "alice:secret")
+        self.assertIn("3.4 can't be given the new password", refused())
+        self.ctl(source, "put", "a", "2")
+        until(lambda: self.revision(target) == 3, what="the first run goes on")
+        # The same revision and the same number of keys.
+        self.ctl(target, "put", "a", "stranger")
+        self.ctl(source, "put", "a", "3")
+        self.assertNotEqual(following.wait(timeout=60), 0)
+        self.assertIn("not a copy", self.log("migrate"))
+        self.assertIn('differ at the key "a"', refused())
+        self.ctl(source, "put", "a", "4")
 
     def test_only_a_copy_can_follow(self):
         source, _ = self.start(KVD, "other")

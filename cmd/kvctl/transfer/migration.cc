@@ -8,6 +8,7 @@
 #include <thread>
 #include <utility>
 
+#include "kvctl/transfer/repeater.h"
 #include "kvctl/transfer/snapshot_file.h"
 #include "kvctl/transfer/user_copy.h"
 #include "server/call/errors.h"
@@ -19,6 +20,7 @@ namespace {
 using std::chrono::steady_clock;
 
 constexpr std::chrono::seconds kLook{1};
+constexpr std::chrono::milliseconds kAskAgain{200};
 constexpr std::chrono::seconds kMatchLeases{10};
 constexpr std::chrono::seconds kClosedMax{30};
 // For a lease that ended before its TTL could be read. Its keys' deletion is about to arrive.
@@ -43,36 +45,39 @@ Status compacted() {
           "the source has compacted changes that the destination lacks: restore it from a newer backup"};
 }
 
-Status not_a_copy(const std::string& why) {
-  return {Code::kFailedPrecondition, "the destination is not a copy of the source: " + why};
+// Only a backup has the hashes of passwords.
+Result<server::EtcdUsers> users_of(Client& cluster, const std::string& folder, const std::stop_token& stop) {
+  const std::string path = folder + "/kvctl-migrate-" + std::to_string(::getpid()) + ".db";
+  SnapshotFile file(path);
+  KV_RETURN_IF_ERROR(file.open());
+  client::CallOptions call;
+  call.metadata.emplace_back("kvd-backup-format", "0");  // etcd's, also from kvd
+  KV_RETURN_IF_ERROR(
+      cluster.snapshot([&](const client::SnapshotPart& part) { return file.add(part.bytes); }, call, stop));
+  KV_RETURN_IF_ERROR(file.finish());
+  auto users = server::read_etcd_users(path);
+  std::error_code ignored;
+  std::filesystem::remove(path, ignored);
+  return users;
+}
+
+bool has_no_users_or_roles(client::Auth& cluster, const client::CallOptions& call) {
+  const auto users = cluster.user_list(call), roles = cluster.role_list(call);
+  return users.ok() && users->names.empty() && roles.ok() && roles->names.empty();
 }
 
 }  // namespace
 
-Migration::Migration(Side from, Side to, std::string folder, client::CallOptions call)
+Migration::Migration(Side from, Side to, Options options, client::CallOptions call)
     : from_(std::move(from)),
       to_(std::move(to)),
-      folder_(std::move(folder)),
+      options_(std::move(options)),
       call_(std::move(call)),
-      closed_(new_closed()) {}
-
-client::CallOptions Migration::at_any_revision() const {
-  client::CallOptions call = call_;
-  call.metadata.emplace_back("at-revision", "-1");
-  return call;
-}
+      closed_(new_closed()),
+      destination_(options_.to_etcd ? restored_etcd(*from_.client, *to_.client, options_.cuts_over, call_)
+                                    : following_kvd(*to_.client, call_)) {}
 
 // ---- beginning ----
-
-Result<bool> Migration::follows() {
-  Status failure;
-  for (const std::string& endpoint : to_.client->endpoints()) {
-    const auto status = to_.client->status(endpoint, call_);
-    if (status.ok()) return std::ranges::count(status->errors, server::errors::following().text()) > 0;
-    failure = status.status();
-  }
-  return failure;
-}
 
 Result<bool> Migration::source_is_closed() {
   const auto alarms = from_.client->alarm_list(call_);
@@ -96,7 +101,7 @@ Status Migration::compare(int64_t revision, int64_t* keys) {
 }
 
 Result<Migration::Start> Migration::begin() {
-  const auto follower = follows();
+  const auto follower = destination_->follows();
   if (!follower.ok()) return follower.status();
   if (!*follower) {
     const auto closed = source_is_closed();
@@ -104,10 +109,22 @@ Result<Migration::Start> Migration::begin() {
     if (*closed) return Start::kIsOver;
     return Status(Code::kFailedPrecondition, "the destination does not follow another cluster");
   }
-  const auto there = from_.client->get("x", {.count_only = true}, call_);
-  if (!there.ok()) return there.status();
+  if (!options_.to_etcd) KV_RETURN_IF_ERROR(find_position());  // etcd need not run yet
+  return Start::kFollows;
+}
+
+// Checks that the destination is a copy, and watches the source from its revision on.
+Status Migration::find_position() {
+  const auto follower = destination_->follows();
+  if (!follower.ok()) return follower.status();
+  if (!*follower) return server::errors::not_following();
+  // In this order, because another run may be writing.
   const auto here = to_.client->get("x", {.count_only = true}, call_);
   if (!here.ok()) return here.status();
+  const auto there = from_.client->get("x", {.count_only = true}, call_);
+  if (!there.ok()) return there.status();
+  if (here->header.cluster_id == there->header.cluster_id && options_.to_etcd)
+    return {Code::kFailedPrecondition, "--from and --to name the same cluster"};
   newest_ = there->header.revision;
   const int64_t revision = here->header.revision;
   if (revision > newest_) {
@@ -116,35 +133,66 @@ Result<Migration::Start> Migration::begin() {
   }
   int64_t keys = 0;
   KV_RETURN_IF_ERROR(compare(revision, &keys));
-  const auto leases = to_.client->lease_list(call_);
-  if (!leases.ok()) return leases.status();
-  leases_ = {leases->ids.begin(), leases->ids.end()};
-  const auto users = to_.auth->status(call_);
-  if (!users.ok()) return users.status();
-  users_revision_ = users->revision;
-  const auto those = from_.auth->user_list(call_), these = to_.auth->user_list(call_);
-  users_unsure_ = those.ok() && these.ok() && those->names != these->names;
-  repeater_.emplace(*to_.client, revision, call_);
+  KV_RETURN_IF_ERROR(destination_->begin_at(revision));
+  KV_RETURN_IF_ERROR(list_leases());
+  users_unsure_ = true;
+  if (!options_.to_etcd) {
+    const auto users = to_.auth->status(call_);
+    if (!users.ok()) return users.status();
+    users_revision_ = users->revision;
+    const auto those = from_.auth->user_list(call_), these = to_.auth->user_list(call_);
+    users_unsure_ = those.ok() && these.ok() && those->names != these->names;
+  }
+  added_ = revision;
   watcher_.emplace(from_.client->watch(kFirstKey, {.range_end = client::unbounded(), .start_revision = revision + 1}));
-  return Start::kFollows;
+  return {};
+}
+
+// False: another run has the turn.
+Result<bool> Migration::get_ready() {
+  auto turn = destination_->take_turn();
+  if (!turn.ok()) return turn;
+  if (!*turn) watcher_.reset();
+  if (*turn && !watcher_) KV_RETURN_IF_ERROR(find_position());
+  return turn;
 }
 
 // ---- following ----
 
+// A revision without events shows only in the watch's progress. Old versions of etcd report that too early.
+Result<client::WatchResponse> Migration::next_changes(steady_clock::time_point deadline) {
+  while (options_.to_etcd && behind() > 0 && steady_clock::now() < deadline) {
+    watcher_->request_progress();
+    auto next = watcher_->next({.deadline = steady_clock::now() + kPause, .stop = call_.stop});
+    if (!nothing_yet(next, *watcher_)) return next;
+  }
+  return watcher_->next({.deadline = deadline, .stop = call_.stop});
+}
+
 Status Migration::step() {
+  const auto ready = get_ready();
+  if (!ready.ok() && !may_pass(ready.status())) return ready.status();
+  waits_ = !ready.ok() ? ready.status().text() : *ready ? "" : "another run of this command writes to the destination";
+  if (!waits_.empty()) {
+    std::this_thread::sleep_for(kAskAgain);
+    return look();
+  }
   const auto begin = steady_clock::now();
   auto next = watcher_->next({.deadline = begin, .stop = call_.stop});
   if (nothing_yet(next, *watcher_)) {
-    KV_RETURN_IF_ERROR(repeater_->finish());
+    KV_RETURN_IF_ERROR(destination_->finish());
     if (begin - leases_matched_ > kMatchLeases) {
       if (Status failed = match_leases(); !failed.ok() && !may_pass(failed)) return failed;
     }
-    next = watcher_->next({.deadline = begin + kLook, .stop = call_.stop});
+    next = next_changes(begin + kLook);
   }
   if (begin - looked_ >= kLook) KV_RETURN_IF_ERROR(look());
   if (nothing_yet(next, *watcher_)) return {};
-  if (next.ok()) return repeat(*next);
-  return next.status().code() == Code::kOutOfRange ? compacted() : next.status();
+  if (!next.ok()) return next.status().code() == Code::kOutOfRange ? compacted() : next.status();
+  Status repeated = repeat(*next);
+  if (repeated != turn_lost()) return repeated;
+  waits_ = repeated.text();
+  return {};
 }
 
 // A cluster that does not answer may come back.
@@ -153,40 +201,48 @@ Status Migration::look() {
   const auto there = from_.client->get("x", {.count_only = true}, call_);
   if (!there.ok() && !may_pass(there.status())) return there.status();
   if (there.ok()) newest_ = there->header.revision;
-  const auto follower = follows();
+  const auto follower = destination_->follows();
   if (!follower.ok()) return may_pass(follower.status()) ? Status() : follower.status();
   return *follower ? Status() : server::errors::not_following();
 }
 
+Status Migration::skip_to(int64_t revision) {
+  while (added_ < revision) KV_RETURN_IF_ERROR(destination_->add(++added_, {}));
+  return {};
+}
+
 // A response has all changes of a revision.
 Status Migration::repeat(const client::WatchResponse& changes) {
-  const std::vector<client::Event>& events = changes.events;
-  for (size_t i = 0; i < events.size();) {
-    const int64_t revision = events[i].kv.mod_revision;
-    std::vector<client::Op> ops;
-    size_t bytes = 0;
-    for (; i < events.size() && events[i].kv.mod_revision == revision; ++i) {
-      const client::KeyValue& kv = events[i].kv;
-      bytes += kv.key.size() + kv.value.size();
-      if (events[i].type == client::EventType::kDelete) {
-        ops.push_back(client::remove_op(kv.key));
-      } else {
-        KV_RETURN_IF_ERROR(learn_lease(kv.lease));
-        ops.push_back(client::put_op(kv.key, kv.value, {.lease = kv.lease}));
-      }
-    }
-    KV_RETURN_IF_ERROR(repeater_->add(revision, client::Txn().then(std::move(ops)), bytes));
+  if (changes.progress()) return options_.to_etcd ? skip_to(changes.header.revision) : Status();
+  for (std::span<const client::Event> rest = changes.events; !rest.empty();) {
+    const int64_t revision = rest.front().kv.mod_revision;
+    KV_RETURN_IF_ERROR(skip_to(revision - 1));
+    size_t count = 0;
+    for (; count < rest.size() && rest[count].kv.mod_revision == revision; ++count)
+      KV_RETURN_IF_ERROR(learn_lease(rest[count].kv.lease));
+    KV_RETURN_IF_ERROR(destination_->add(revision, rest.first(count)));
+    added_ = revision;
+    rest = rest.subspan(count);
   }
   return {};
 }
 
 // ---- leases ----
 
+Status Migration::list_leases() {
+  const auto leases = to_.client->lease_list(call_);
+  if (!leases.ok()) return leases.status();
+  leases_ = {leases->ids.begin(), leases->ids.end()};
+  std::erase_if(leases_, [this](int64_t id) { return destination_->uses_lease(id); });
+  return {};
+}
+
 Status Migration::grant(int64_t id) {
   const auto there = from_.client->lease_time_to_live(id, false, call_);
   if (!there.ok() && there.status().code() != Code::kNotFound) return there.status();
   const bool known = there.ok() && there->granted_ttl > std::chrono::seconds::zero();
-  const auto granted = to_.client->lease_grant(known ? there->granted_ttl : kEndedLeaseTtl, id, at_any_revision());
+  const auto granted =
+      to_.client->lease_grant(known ? there->granted_ttl : kEndedLeaseTtl, id, destination_->change_call());
   if (!granted.ok() && !granted.status().text().ends_with("lease already exists")) return granted.status();
   leases_.insert(id);
   return {};
@@ -209,6 +265,7 @@ Status Migration::match_leases() {
   const auto there = from_.client->lease_list(call_);
   if (!there.ok()) return there.status();
   if (there->header.revision > revision()) return {};  // its keys' deletions may not have arrived
+  KV_RETURN_IF_ERROR(list_leases());
   const std::set<int64_t> known(there->ids.begin(), there->ids.end());
   for (const int64_t id : known) KV_RETURN_IF_ERROR(learn_lease(id));
   for (auto it = leases_.begin(); it != leases_.end();) {
@@ -217,7 +274,7 @@ Status Migration::match_leases() {
     const auto here = to_.client->lease_time_to_live(id, true, call_);
     if (!here.ok() && here.status().code() != Code::kNotFound) return here.status();
     if (here.ok() && !here->keys.empty()) continue;
-    const auto revoked = to_.client->lease_revoke(id, at_any_revision());
+    const auto revoked = to_.client->lease_revoke(id, destination_->change_call());
     if (!revoked.ok() && revoked.status().code() != Code::kNotFound) return revoked.status();
     leases_.erase(id);
   }
@@ -231,29 +288,19 @@ Status Migration::match_users() {
   const auto there = from_.auth->status(call_);
   if (there.ok() && there->revision == users_revision_ && !std::exchange(users_unsure_, false)) return {};
   if (!there.ok() && there.status().code() != Code::kUnimplemented) return there.status();
-  if (!there.ok()) {  // etcd 3.4 can't say whether they have changed
-    const auto those = from_.auth->user_list(call_), these = to_.auth->user_list(call_);
-    if (those.ok() && those->names.empty() && these.ok() && these->names.empty()) return {};
-  }
-  KV_RETURN_IF_ERROR(copy_users());
+  // etcd 3.4 can't say whether they have changed.
+  if (!has_no_users_or_roles(*from_.auth, call_) || !has_no_users_or_roles(*to_.auth, call_))
+    KV_RETURN_IF_ERROR(copy_users());
   if (there.ok()) users_revision_ = there->revision;
   return {};
 }
 
-// Only a backup has the hashes of passwords.
 Status Migration::copy_users() {
-  const std::string path = folder_ + "/kvctl-migrate-" + std::to_string(::getpid()) + ".db";
-  SnapshotFile file(path);
-  KV_RETURN_IF_ERROR(file.open());
-  client::CallOptions call;
-  call.metadata.emplace_back("kvd-backup-format", "0");  // etcd's, also from kvd
-  KV_RETURN_IF_ERROR(
-      from_.client->snapshot([&](const client::SnapshotPart& part) { return file.add(part.bytes); }, call, call_.stop));
-  KV_RETURN_IF_ERROR(file.finish());
-  const auto users = server::read_etcd_users(path);
-  std::error_code ignored;
-  std::filesystem::remove(path, ignored);
-  return users.ok() ? kvctl::copy_users(*users, *to_.auth, at_any_revision()) : users.status();
+  const auto wanted = users_of(*from_.client, options_.folder, call_.stop);
+  if (!wanted.ok()) return wanted.status();
+  const auto present = users_of(*to_.client, options_.folder, call_.stop);
+  if (!present.ok()) return present.status();
+  return kvctl::copy_users(*wanted, *present, options_.to_etcd, *to_.auth, destination_->change_call());
 }
 
 // ---- cutting over ----
@@ -263,7 +310,8 @@ Result<Migration::CutOver> Migration::cut_over() {
   // That may have taken a while.
   looked_ = {};
   do KV_RETURN_IF_ERROR(step());
-  while (behind() > kNearly && !call_.stop.stop_requested());
+  while ((!waits_.empty() || behind() > kNearly) && !call_.stop.stop_requested());
+  if (call_.stop.stop_requested()) return Status(Code::kCanceled, "interrupted");
   const auto begin = steady_clock::now();
   auto done = finish_closed();
   if (!done.ok() && !opened_) return reopen_source(done.status());
@@ -281,9 +329,9 @@ Result<Migration::CutOver> Migration::finish_closed() {
   newest_ = last->header.revision;
   const auto give_up = steady_clock::now() + kClosedMax;
   while (true) {
-    KV_RETURN_IF_ERROR(repeater_->finish());
+    KV_RETURN_IF_ERROR(destination_->finish());
     if (behind() == 0) break;
-    const auto next = watcher_->next({.deadline = give_up, .stop = call_.stop});
+    const auto next = next_changes(give_up);
     if (!next.ok()) return next.status();
     KV_RETURN_IF_ERROR(repeat(*next));
   }
@@ -293,6 +341,7 @@ Result<Migration::CutOver> Migration::finish_closed() {
     return Status(Code::kAborted, "users of the source were changed at the last moment");
   CutOver done{.revision = newest_};
   KV_RETURN_IF_ERROR(compare(newest_, &done.keys));
+  KV_RETURN_IF_ERROR(destination_->prepare_to_open());
   const auto still_closed = source_is_closed();
   if (!still_closed.ok()) return still_closed.status();
   if (!*still_closed) return Status(Code::kAborted, "the source was opened to writes again meanwhile");
@@ -303,10 +352,10 @@ Result<Migration::CutOver> Migration::finish_closed() {
 // A request that fails may still take effect later. So from here on only the destination may ever accept writes.
 Status Migration::open_destination() {
   opened_ = true;
-  const auto ended = to_.client->alarm_disarm(kFollows, {.timeout = kClosedMax, .retry = client::Retry::kIdempotent});
-  if (ended.ok()) return {};
-  return {ended.status().code(), "the destination did not confirm that it accepts writes (" + ended.status().text() +
-                                     "); the source stays closed: run the command again"};
+  const Status opened = destination_->open({.timeout = kClosedMax, .retry = client::Retry::kIdempotent});
+  if (opened.ok()) return {};
+  return {opened.code(),
+          "the cut-over was not confirmed (" + opened.text() + "); the source stays closed: run the command again"};
 }
 
 Status Migration::reopen_source(const Status& why) {
@@ -314,7 +363,7 @@ Status Migration::reopen_source(const Status& why) {
   const auto by_others = source_is_closed();
   if (reopened.ok() && by_others.ok() && !*by_others)
     return {why.code(), why.text() + "; the source accepts writes again"};
-  const auto follower = follows();
+  const auto follower = destination_->follows();
   if (follower.ok() && !*follower)
     return {why.code(), "another run of this command has cut over: the source stays closed"};
   return {why.code(), why.text() + "; the source is still closed: `kvctl alarm disarm` opens it"};

@@ -4,6 +4,8 @@
 // else can change it, and its leases do not expire. Every change of the source is repeated there, with the same
 // revision. To cut over, the source is closed to writes, what is left is repeated and compared, and the destination is
 // opened. So at no moment do both accept writes.
+//
+// The destination may also be etcd, which can't refuse other writes. They end the migration (restored_etcd.cc).
 #pragma once
 
 #include <algorithm>
@@ -17,7 +19,7 @@
 
 #include "client/auth.h"
 #include "client/client.h"
-#include "kvctl/transfer/repeater.h"
+#include "kvctl/transfer/destination.h"
 
 namespace kv::kvctl {
 
@@ -25,23 +27,27 @@ class Migration {
  public:
   // With so few changes missing, the source is closed for a fraction of a second.
   static constexpr int64_t kNearly = 500;
-  // To disarm it lets the destination take over.
-  static constexpr client::Alarm kFollows{.member_id = 0, .type = client::AlarmType::kFollowing};
 
   struct Side {
     std::unique_ptr<Client> client;
     std::unique_ptr<client::Auth> auth;
   };
-  // `folder`: where a backup of the source may be stored for a moment, if its users have changed.
-  Migration(Side from, Side to, std::string folder, client::CallOptions call);
+  struct Options {
+    std::string folder;  // where a backup may be stored for a moment, if users have changed
+    bool to_etcd = false;
+    bool cuts_over = false;  // the caller is going to call cut_over()
+  };
+  Migration(Side from, Side to, Options options, client::CallOptions call);
 
   enum class Start : uint8_t { kFollows, kIsOver };
-  // Checks that the destination is a copy that follows, and finds where to go on. kIsOver: it has taken over already.
+  // Checks that the destination follows. kIsOver: it has taken over already.
   Result<Start> begin();
   // Repeats what has changed, for about a second or until there is nothing more.
   Status step();
 
-  int64_t revision() const { return repeater_->revision(); }
+  // Why the last step repeated nothing: a cluster did not answer, or another run has the turn. Empty: it does not wait.
+  const std::string& waits() const { return waits_; }
+  int64_t revision() const { return destination_->revision(); }
   // Revisions of the source that the destination lacks, as of the last step.
   int64_t behind() const { return std::max<int64_t>(newest_ - revision(), 0); }
 
@@ -54,7 +60,11 @@ class Migration {
   Result<CutOver> cut_over();
 
  private:
-  Result<bool> follows();
+  Status find_position();
+  Result<bool> get_ready();
+  Status list_leases();
+  Status skip_to(int64_t revision);
+  Result<client::WatchResponse> next_changes(std::chrono::steady_clock::time_point deadline);
   Result<bool> source_is_closed();
   Status compare(int64_t revision, int64_t* keys);
   Status look();
@@ -67,15 +77,16 @@ class Migration {
   Status reopen_source(const Status& why);
   Result<CutOver> finish_closed();
   Status open_destination();
-  client::CallOptions at_any_revision() const;
 
   const Side from_;
   const Side to_;
-  const std::string folder_;
+  const Options options_;
   const client::CallOptions call_;
   const client::Alarm closed_;  // with which this run closes the source
-  std::optional<Repeater> repeater_;
-  std::optional<client::Watcher> watcher_;
+  const std::unique_ptr<Destination> destination_;
+  std::optional<client::Watcher> watcher_;  // none: the position must be found first
+  std::string waits_;
+  int64_t added_ = 0;   // the last revision that was given to the destination
   int64_t newest_ = 0;  // the source's revision, as of `looked_`
   std::chrono::steady_clock::time_point looked_{};
   std::set<int64_t> leases_;  // that the destination has

@@ -1,6 +1,7 @@
 #include "kvctl/transfer/user_copy.h"
 
 #include <algorithm>
+#include <random>
 #include <string>
 #include <vector>
 
@@ -34,19 +35,40 @@ Status match_role(const EtcdUsers::Role& role, bool exists, Auth& to, const Call
   return {};
 }
 
-Status match_user(const EtcdUsers::User& user, bool exists, Auth& to, const CallOptions& call) {
-  if (exists && user.no_password) {
-    // No call takes a password away.
+Status set_password_in_etcd(const EtcdUsers::User& user, bool exists, Auth& to, const CallOptions& call) {
+  // etcd 3.4, which lacks this call, would overlook the hash and set an empty password.
+  const Status newer = to.status(call).status();
+  if (newer.code() == Code::kUnimplemented) {
+    return {Code::kFailedPrecondition,
+            "etcd 3.4 can't be given the new password of the user " + user.name + ": restore it from a newer backup"};
+  }
+  KV_RETURN_IF_ERROR(newer);
+  if (!exists) {
+    // etcd takes no hash for a new user. The first password must not be guessed meanwhile.
+    std::random_device random;
+    std::string unknown;
+    for (int i = 0; i < 6; ++i) unknown += std::to_string(random());
+    KV_RETURN_IF_ERROR(to.user_add(user.name, unknown, call).status());
+  }
+  return to.user_set_password_hash(user.name, user.password_hash, call).status();
+}
+
+// `present`: null for a new user.
+Status match_password(const EtcdUsers::User& user, const EtcdUsers::User* present, bool to_etcd, Auth& to,
+                      const CallOptions& call) {
+  if (present != nullptr && present->no_password != user.no_password) {
+    // No call changes whether a user has a password.
     KV_RETURN_IF_ERROR(to.user_delete(user.name, call).status());
-    exists = false;
+    present = nullptr;
   }
-  if (!exists && user.no_password) {
-    KV_RETURN_IF_ERROR(to.user_add_without_password(user.name, call).status());
-  } else if (!exists) {
-    KV_RETURN_IF_ERROR(to.user_add(user.name, user.password_hash, call).status());
-  } else if (!user.no_password) {
-    KV_RETURN_IF_ERROR(to.user_change_password(user.name, user.password_hash, call).status());
-  }
+  if (present != nullptr && (user.no_password || present->password_hash == user.password_hash)) return {};
+  if (user.no_password) return to.user_add_without_password(user.name, call).status();
+  if (to_etcd) return set_password_in_etcd(user, present != nullptr, to, call);
+  if (present == nullptr) return to.user_add(user.name, user.password_hash, call).status();
+  return to.user_change_password(user.name, user.password_hash, call).status();
+}
+
+Status match_roles_of(const EtcdUsers::User& user, Auth& to, const CallOptions& call) {
   const auto has = to.user_get(user.name, call);
   if (!has.ok()) return has.status();
   for (const std::string& role : has->names) {
@@ -61,28 +83,26 @@ Status match_user(const EtcdUsers::User& user, bool exists, Auth& to, const Call
 }
 
 template <typename Named>
-bool names(const std::vector<Named>& all, const std::string& name) {
-  return std::ranges::count(all, name, &Named::name) > 0;
+const Named* find_named(const std::vector<Named>& all, const std::string& name) {
+  const auto found = std::ranges::find(all, name, &Named::name);
+  return found == all.end() ? nullptr : &*found;
 }
 
 }  // namespace
 
-Status copy_users(const EtcdUsers& from, Auth& to, const CallOptions& call) {
-  const auto state = to.status(call);
-  if (!state.ok()) return state.status();
-  if (state->enabled && !from.enabled) KV_RETURN_IF_ERROR(to.disable(call).status());
-  const auto roles = to.role_list(call), users = to.user_list(call);
-  if (!roles.ok()) return roles.status();
-  if (!users.ok()) return users.status();
-  for (const std::string& name : users->names)
-    if (!names(from.users, name)) KV_RETURN_IF_ERROR(to.user_delete(name, call).status());
-  for (const std::string& name : roles->names)
-    if (!names(from.roles, name)) KV_RETURN_IF_ERROR(to.role_delete(name, call).status());
+Status copy_users(const EtcdUsers& from, const EtcdUsers& present, bool to_etcd, Auth& to, const CallOptions& call) {
+  if (present.enabled && !from.enabled) KV_RETURN_IF_ERROR(to.disable(call).status());
+  for (const EtcdUsers::User& user : present.users)
+    if (!find_named(from.users, user.name)) KV_RETURN_IF_ERROR(to.user_delete(user.name, call).status());
+  for (const EtcdUsers::Role& role : present.roles)
+    if (!find_named(from.roles, role.name)) KV_RETURN_IF_ERROR(to.role_delete(role.name, call).status());
   for (const EtcdUsers::Role& role : from.roles)
-    KV_RETURN_IF_ERROR(match_role(role, std::ranges::count(roles->names, role.name) > 0, to, call));
-  for (const EtcdUsers::User& user : from.users)
-    KV_RETURN_IF_ERROR(match_user(user, std::ranges::count(users->names, user.name) > 0, to, call));
-  return !state->enabled && from.enabled ? to.enable(call).status() : Status();
+    KV_RETURN_IF_ERROR(match_role(role, find_named(present.roles, role.name) != nullptr, to, call));
+  for (const EtcdUsers::User& user : from.users) {
+    KV_RETURN_IF_ERROR(match_password(user, find_named(present.users, user.name), to_etcd, to, call));
+    KV_RETURN_IF_ERROR(match_roles_of(user, to, call));
+  }
+  return !present.enabled && from.enabled ? to.enable(call).status() : Status();
 }
 
 }  // namespace kv::kvctl

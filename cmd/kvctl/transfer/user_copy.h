@@ -6,7 +6,9 @@
 
 namespace kv::kvctl {
 
-// `to` must follow another cluster: then it takes the hashes of passwords in their place. `call` is for its changes.
-Status copy_users(const server::EtcdUsers& from, client::Auth& to, const client::CallOptions& call);
+// `present`: what `to` has now. It is etcd, or a kvd that follows another cluster: both take the hashes of passwords.
+// `call` is for its changes. FailedPrecondition if etcd 3.4 would need a new password.
+Status copy_users(const server::EtcdUsers& from, const server::EtcdUsers& present, bool to_etcd, client::Auth& to,
+                  const client::CallOptions& call);
 
 }  // namespace kv::kvctl

@@ -80,7 +80,7 @@ Rows lease_rows(const std::vector<store::Lease>& leases) {
     kvdpb::EtcdLease message;
     message.set_id(lease.id);
     message.set_ttl_s(lease.ttl_s);
-    message.set_remaining_s(lease.remaining_s);
+    // The remaining time is left out. Without its gate LeaseCheckpoint, etcd would renew the lease for only that long.
     rows.emplace_back(big_endian(static_cast<uint64_t>(lease.id)), message.SerializeAsString());
   }
   return rows;

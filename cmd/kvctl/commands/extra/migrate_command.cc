@@ -20,6 +20,7 @@ constexpr const char* kIsOver = "The destination has taken over.\n";
 struct MigrateFlags {
   std::vector<std::string> from;
   std::vector<std::string> to;
+  bool to_etcd = false;
   bool cut_over = false;
   bool without_source = false;
   std::string cacert;
@@ -39,10 +40,16 @@ void take_if_given(const std::string& given, std::string& value) {
   if (!given.empty()) value = given;
 }
 
-Exit migrate_failed(const Status& status) {
+Exit migrate_failed(const Status& status, const MigrateFlags& flags) {
   Exit exit = failed(status);
   if (status.text().find("does not follow") != std::string::npos) {
-    exit.hint = "Restore it from a backup of the source: kvctl snapshot restore backup.db --follow ...";
+    exit.hint =
+        "Restore it from a backup of the source: kvctl snapshot restore backup.db --follow ... If it is etcd, add "
+        "--to-etcd.";
+  } else if (flags.to_etcd && status.text().find("not a copy") != std::string::npos) {
+    exit.hint = "A client may have written to etcd, or a lease has expired there. Restore it from a new backup.";
+  } else if (flags.to_etcd && status == server::errors::corrupt()) {
+    exit.hint = "etcd has the alarm CORRUPT, perhaps from the move to kvd. Restore it from a new backup.";
   } else if (status.text().find("too large") != std::string::npos ||
              status.text().find("larger than max") != std::string::npos) {
     exit.hint = "Start the destination with a larger --max-request-bytes, and run the command again.";
@@ -73,7 +80,7 @@ class Line {
 
 Exit cut_over(const Context& context, Migration& migration, const MigrateFlags& flags) {
   const auto done = migration.cut_over();
-  if (!done.ok()) return migrate_failed(done.status());
+  if (!done.ok()) return migrate_failed(done.status(), flags);
   context.out << "Cut over at revision " << done->revision << ": " << done->keys << " keys. Writes were refused for "
               << done->closed.count() << " ms.\n"
               << "Give your clients the endpoints " << join(flags.to, ",") << ", then stop the old cluster.\n";
@@ -82,16 +89,22 @@ Exit cut_over(const Context& context, Migration& migration, const MigrateFlags& 
 
 Exit follow(const Context& context, Migration& migration, const MigrateFlags& flags, const Signals& signals) {
   Line line(context);
-  bool told = false;
+  bool told = false, waited = false;
   while (!signals.received()) {
     const Status status = migration.step();
     if (signals.received()) break;
     if (!status.ok()) {
       line.clear();
-      if (status != server::errors::not_following()) return migrate_failed(status);
+      if (status != server::errors::not_following()) return migrate_failed(status, flags);
       context.out << kIsOver;
       return {};
     }
+    if (!migration.waits().empty()) {
+      line.clear();
+      if (!std::exchange(waited, true)) context.err << "Waiting: " << migration.waits() << "\n" << std::flush;
+      continue;
+    }
+    waited = false;
     line.show(migration);
     if (migration.behind() > Migration::kNearly) continue;
     if (flags.cut_over) {
@@ -101,18 +114,20 @@ Exit follow(const Context& context, Migration& migration, const MigrateFlags& fl
     if (std::exchange(told, true)) continue;
     line.clear();
     context.out << "The destination is up to date, and follows. To move your clients, run this again with --cut-over.\n"
+                << (flags.to_etcd ? "Leave this run going meanwhile: it keeps the leases in etcd alive.\n" : "")
                 << std::flush;
   }
   line.clear();
   return {kExitError, "interrupted at revision " + std::to_string(migration.revision()),
-          "Run the command again to go on from there."};
+          flags.to_etcd ? "Run the command again before a lease expires in etcd."
+                        : "Run the command again to go on from there."};
 }
 
 // The old cluster is lost.
 Exit take_over(const Context& context, const MigrateFlags& flags) {
   auto client = context.client_for(flags.to);
   if (auto* exit = std::get_if<Exit>(&client)) return std::move(*exit);
-  const auto opened = std::get<0>(client)->alarm_disarm(Migration::kFollows, context.call_options());
+  const auto opened = std::get<0>(client)->alarm_disarm(kFollowingAlarm, context.call_options());
   if (!opened.ok()) return failed(opened.status());
   if (opened->alarms.empty()) return {kExitError, "the cluster does not follow another one"};
   context.out << "The cluster accepts writes now, from revision " << opened->header.revision << " on.\n";
@@ -121,6 +136,8 @@ Exit take_over(const Context& context, const MigrateFlags& flags) {
 
 Exit run_migrate(const Context& context, const MigrateFlags& flags, const Arguments& arguments) {
   if (!arguments.empty()) return bad_args("migrate takes no arguments");
+  if (flags.without_source && flags.to_etcd)
+    return bad_args("etcd needs no --without-source", "Stop the migration: etcd accepts writes already.");
   if (flags.without_source && flags.from.empty() && !flags.to.empty()) return take_over(context, flags);
   if (flags.without_source) return bad_args("--without-source needs --to, and no --from");
   if (flags.from.empty() || flags.to.empty()) {
@@ -142,9 +159,11 @@ Exit run_migrate(const Context& context, const MigrateFlags& flags, const Argume
 
   client::CallOptions call = context.call_options();
   call.stop = signals.token();
-  Migration migration(*std::move(from), *std::move(to), temporary_folder(), std::move(call));
+  Migration migration(*std::move(from), *std::move(to),
+                      {.folder = temporary_folder(), .to_etcd = flags.to_etcd, .cuts_over = flags.cut_over},
+                      std::move(call));
   const auto begun = migration.begin();
-  if (!begun.ok()) return migrate_failed(begun.status());
+  if (!begun.ok()) return migrate_failed(begun.status(), flags);
   if (*begun == Migration::Start::kIsOver) {
     context.out << kIsOver;
     return {};
@@ -155,12 +174,13 @@ Exit run_migrate(const Context& context, const MigrateFlags& flags, const Argume
 }  // namespace
 
 void add_migrate_command(Command& root, Context& context) {
-  auto migrate = make_command("migrate", "--from <endpoints> --to <endpoints> [--cut-over]",
-                              "Moves from etcd to kvd while clients go on",
+  auto migrate = make_command("migrate", "--from <endpoints> --to <endpoints> [--to-etcd] [--cut-over]",
+                              "Moves from etcd to kvd, or back, while clients go on",
                               "  kvctl --endpoints etcd1:2379 snapshot save base.db\n"
                               "  kvctl snapshot restore base.db --follow --name m1 --data-dir /var/lib/kvd ...\n"
                               "  kvctl migrate --from etcd1:2379 --to kvd1:2379\n"
-                              "  kvctl migrate --from etcd1:2379 --to kvd1:2379 --cut-over");
+                              "  kvctl migrate --from etcd1:2379 --to kvd1:2379 --cut-over\n"
+                              "  kvctl migrate --from kvd1:2379 --to etcd1:2379 --to-etcd");
   migrate->description =
       "Repeats every change of a cluster in use, of etcd 3.4 or newer or of kvd, in a cluster of kvd that was "
       "restored\n"
@@ -169,11 +189,15 @@ void add_migrate_command(Command& root, Context& context) {
       "With --cut-over, once nearly nothing is missing: closes the old cluster to writes (by the alarm CORRUPT, which\n"
       "'kvctl alarm disarm' ends), repeats the rest, compares both, and opens the new one. Clients then need only new\n"
       "endpoints, and their watches go on by revision. After an error the old cluster is open again.\n\n"
+      "With --to-etcd, the new cluster is etcd, made by 'etcdctl snapshot save' from kvd and 'etcdutl snapshot\n"
+      "restore'. Start this command first and etcd second, and leave it running until a second run has cut over: it\n"
+      "keeps the leases in etcd alive. Any other write to etcd ends the migration, and kvd goes on.\n\n"
       "--user, --cacert, --cert and --key are for both clusters.";
   migrate->group = kToolsGroup;
   const auto flags = std::make_shared<MigrateFlags>();
   migrate->flags.add("from", flags->from, "endpoints of the old cluster");
   migrate->flags.add("to", flags->to, "endpoints of the new cluster");
+  migrate->flags.add("to-etcd", flags->to_etcd, "the new cluster is etcd, restored from a backup of kvd");
   migrate->flags.add("cut-over", flags->cut_over, "have the new cluster take over as soon as it is up to date");
   migrate->flags.add("without-source", flags->without_source,
                      "the old cluster is lost: have the new one take over with what it has");

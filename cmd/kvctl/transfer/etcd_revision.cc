@@ -1,0 +1,105 @@
+#include "kvctl/transfer/etcd_revision.h"
+
+#include <algorithm>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "kvctl/transfer/destination.h"
+
+namespace kv::kvctl {
+namespace {
+
+using Events = std::span<const client::Event>;
+
+// etcd's defaults allow this much.
+constexpr size_t kEtcdOpsMax = 128;
+constexpr size_t kEtcdBytesMax = 1 << 20;
+
+bool is_deletion(const client::Event& event) { return event.type == client::EventType::kDelete; }
+
+// etcd makes no revision without a change. So a key is put and deleted at once, which it allows in nested transactions.
+client::Txn empty_revision() {
+  constexpr std::string_view kKey = "\xffkvctl-migrate";
+  return client::Txn().then({client::txn_op(client::Txn().then({client::put_op(kKey, "")})),
+                             client::txn_op(client::Txn().then({client::remove_op(kKey)}))});
+}
+
+// etcd adds up the lengths of lists that are inside each other, so four levels of 32 hold a million operations.
+std::vector<client::Op> nested(std::vector<client::Op> ops) {
+  constexpr size_t kWidth = kEtcdOpsMax / 4;
+  if (ops.size() <= kEtcdOpsMax) return ops;
+  while (ops.size() > kWidth) {
+    std::vector<client::Op> groups;
+    for (size_t i = 0; i < ops.size(); i += kWidth) {
+      const auto group = std::span(ops).subspan(i, std::min(kWidth, ops.size() - i));
+      groups.push_back(client::txn_op(client::Txn().then({group.begin(), group.end()})));
+    }
+    ops = std::move(groups);
+  }
+  return ops;
+}
+
+// Sets the lease of `plan`, if the events delete exactly the keys of one.
+Status find_revoked_lease(Client& etcd, Events events, const client::CallOptions& call, EtcdRevision* plan) {
+  if (!std::ranges::all_of(events, is_deletion)) return {};
+  const auto first = etcd.get(events.front().kv.key, {}, call);
+  if (!first.ok() || first->kvs.empty() || first->kvs.front().lease == 0) return first.status();
+  auto lease = etcd.lease_time_to_live(first->kvs.front().lease, true, call);
+  if (!lease.ok()) return lease.status();
+  std::ranges::sort(lease->keys);
+  const auto same = [](const std::string& key, const client::Event& event) { return key == event.kv.key; };
+  if (std::equal(lease->keys.begin(), lease->keys.end(), events.begin(), events.end(), same))
+    *plan = {.revoked_lease = lease->id, .its_ttl = lease->granted_ttl};
+  return {};
+}
+
+// How many events at the front of `rest` one operation can make: deletions with no other key between them. etcd refuses
+// a range that covers a key which is put.
+Result<size_t> run_length(Client& etcd, Events rest, Events all, const client::CallOptions& call) {
+  if (!is_deletion(rest.front())) return size_t{1};
+  const std::string& first = rest.front().kv.key;
+  const std::string* next_put = nullptr;
+  for (const client::Event& event : all)
+    if (!is_deletion(event) && event.kv.key > first && (!next_put || event.kv.key < *next_put))
+      next_put = &event.kv.key;
+  size_t least = 1, most = 1;
+  while (most < rest.size() && is_deletion(rest[most]) && rest[most].kv.key > rest[most - 1].kv.key &&
+         (!next_put || rest[most].kv.key < *next_put))
+    ++most;
+  for (size_t tried = most; least < most; tried = (least + most + 1) / 2) {
+    const auto keys = etcd.get(first, {.range_end = rest[tried - 1].kv.key + '\0', .count_only = true}, call);
+    if (!keys.ok()) return keys.status();
+    if (static_cast<size_t>(keys->count) == tried)
+      least = tried;
+    else
+      most = tried - 1;
+  }
+  return least;
+}
+
+}  // namespace
+
+Result<EtcdRevision> plan_revision(Client& etcd, int64_t revision, Events events, const client::CallOptions& call) {
+  if (events.empty()) return EtcdRevision{.txn = empty_revision()};
+  EtcdRevision plan;
+  const bool large = events.size() > kEtcdOpsMax || bytes_of(events) > kEtcdBytesMax;
+  if (large) KV_RETURN_IF_ERROR(find_revoked_lease(etcd, events, call, &plan));
+  if (plan.revoked_lease != 0) return plan;
+  std::vector<client::Op> ops;
+  for (Events rest = events; !rest.empty();) {
+    const auto length = large && ops.size() < kEtcdOpsMax ? run_length(etcd, rest, events, call) : Result<size_t>(1);
+    if (!length.ok()) return length.status();
+    ops.push_back(*length == 1
+                      ? op_of(rest.front())
+                      : client::remove_op(rest.front().kv.key, {.range_end = rest[*length - 1].kv.key + '\0'}));
+    rest = rest.subspan(*length);
+  }
+  const std::string& key = events.front().kv.key;
+  plan.txn.when({client::compare_mod_revision(key, client::Comparison::kLess, revision)});
+  if (is_deletion(events.front())) plan.txn.when({client::compare_version(key, client::Comparison::kGreater, 0)});
+  plan.txn.then(nested(std::move(ops)));
+  return plan;
+}
+
+}  // namespace kv::kvctl

@@ -1,0 +1,23 @@
+// The one request that makes a given revision in etcd. etcd limits the operations and bytes of a transaction, but one
+// revision may have deleted any number of keys.
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+#include <span>
+
+#include "client/client.h"
+
+namespace kv::kvctl {
+
+struct EtcdRevision {
+  client::Txn txn{};
+  int64_t revoked_lease = 0;  // not 0: revoke this lease instead
+  std::chrono::seconds its_ttl{0};
+};
+
+// `etcd` is at the revision before, and is only read. With events, the transaction does nothing if it arrives twice.
+Result<EtcdRevision> plan_revision(Client& etcd, int64_t revision, std::span<const client::Event> events,
+                                   const client::CallOptions& call);
+
+}  // namespace kv::kvctl

@@ -1,0 +1,73 @@
+#include <algorithm>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "kvctl/transfer/destination.h"
+#include "kvctl/transfer/repeater.h"
+#include "server/call/errors.h"
+
+namespace kv::kvctl {
+namespace {
+
+class FollowingKvd final : public Destination {
+ public:
+  FollowingKvd(Client& kvd, client::CallOptions call) : kvd_(kvd), call_(std::move(call)) {}
+
+  Result<bool> follows() override {
+    Status failure;
+    for (const std::string& endpoint : kvd_.endpoints()) {
+      const auto status = kvd_.status(endpoint, call_);
+      if (status.ok()) return std::ranges::count(status->errors, server::errors::following().text()) > 0;
+      failure = status.status();
+    }
+    return failure;
+  }
+
+  // The cluster takes each revision once, however many runs send it.
+  Result<bool> take_turn() override { return true; }
+
+  Status begin_at(int64_t revision) override {
+    repeater_.emplace(kvd_, revision, call_);
+    return {};
+  }
+
+  Status add(int64_t revision, std::span<const client::Event> events) override {
+    if (events.empty()) {
+      return {
+          Code::kFailedPrecondition,
+          "revision " + std::to_string(revision) +
+              " changed only directories of /v2, which can't be repeated: restore the destination from a newer backup"};
+    }
+    std::vector<client::Op> ops;
+    for (const client::Event& event : events) ops.push_back(op_of(event));
+    return repeater_->add(revision, client::Txn().then(std::move(ops)), bytes_of(events));
+  }
+
+  Status finish() override { return repeater_->finish(); }
+  int64_t revision() const override { return repeater_ ? repeater_->revision() : 0; }
+
+  client::CallOptions change_call() const override {
+    client::CallOptions call = call_;
+    call.metadata.emplace_back("at-revision", "-1");
+    return call;
+  }
+
+  bool uses_lease(int64_t) const override { return false; }
+  Status prepare_to_open() override { return {}; }
+  Status open(const client::CallOptions& call) override { return kvd_.alarm_disarm(kFollowingAlarm, call).status(); }
+
+ private:
+  Client& kvd_;
+  const client::CallOptions call_;
+  std::optional<Repeater> repeater_;
+};
+
+}  // namespace
+
+std::unique_ptr<Destination> following_kvd(Client& destination, client::CallOptions call) {
+  return std::make_unique<FollowingKvd>(destination, std::move(call));
+}
+
+}  // namespace kv::kvctl
