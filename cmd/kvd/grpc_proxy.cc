@@ -59,7 +59,6 @@ struct ProxyFlags {
   // Of etcd's command lines, without an effect here.
   std::string unused;
   bool unused_switch = false;
-  // These would change which keys clients see.
   std::string name_space;
   std::string leasing_prefix;
 };
@@ -78,6 +77,7 @@ void declare_proxy(CLI::App& start, ProxyFlags& f) {
   add("--resolver-prefix", f.resolver_prefix,
       "key below which proxies register, so that clients are told of all of them");
   add("--resolver-ttl", f.resolver_ttl, "seconds for which a proxy that has died is still found there");
+  add("--namespace", f.name_space, "prefix to add to all keys: clients see only the keys below it");
   add("--cert", f.cert, "certificate for connecting to the members");
   add("--key", f.key, "the key of --cert");
   add("--cacert", f.cacert, "CA certificates with which to verify the members");
@@ -104,7 +104,6 @@ void declare_proxy(CLI::App& start, ProxyFlags& f) {
   for (const char* name : {"--insecure-discovery", "--permit-without-stream", "--enable-pprof",
                            "--experimental-serializable-ordering", "--experimental-enable-grpc-logging"})
     start.add_flag(name, f.unused_switch)->group("");
-  start.add_option("--namespace", f.name_space)->group("");
   start.add_option("--experimental-leasing-prefix", f.leasing_prefix)->group("");
 }
 
@@ -135,6 +134,7 @@ Result<Proxy::Options> proxy_options(const ProxyFlags& f) {
   }
   cluster.send_bytes_max = std::numeric_limits<int32_t>::max();
   options.advertise_client_url = f.advertise_client_url;
+  options.key_prefix = f.name_space;
   options.resolver_prefix = f.resolver_prefix;
   options.resolver_ttl_s = f.resolver_ttl;
   return options;
@@ -184,8 +184,8 @@ std::vector<kv::api::Route> ops_routes(Proxy& proxy) {
 }
 
 Status serve(const ProxyFlags& flags) {
-  if (!flags.name_space.empty() || !flags.leasing_prefix.empty())
-    return kv::invalid_argument("--namespace and --experimental-leasing-prefix are not supported by kvd");
+  if (!flags.leasing_prefix.empty())
+    return kv::invalid_argument("--experimental-leasing-prefix is not supported by kvd");
   // Blocked before any thread is made, so that only this one receives them.
   sigset_t stops;
   sigemptyset(&stops);

@@ -15,6 +15,7 @@
 #include "base/metrics.h"
 #include "client/registry.h"
 #include "etcdserverpb/rpc.pb.h"
+#include "proxy/key_prefix.h"
 #include "proxy/range_cache.h"
 #include "proxy/shared_watches.h"
 #include "proxy/tunnel.h"
@@ -60,15 +61,15 @@ const Message& prototype(const google::protobuf::Descriptor* type) {
 
 class ClusterProxy final : public Proxy {
  public:
-  ClusterProxy(std::unique_ptr<Upstream> upstream, std::unique_ptr<Client> client, std::string advertise_client_url,
+  ClusterProxy(std::unique_ptr<Upstream> upstream, std::unique_ptr<Client> client, const Options& options,
                std::unique_ptr<client::Registration> registration, std::unique_ptr<client::Resolver> proxies)
       : client_(std::move(client)),
-        advertise_client_url_(std::move(advertise_client_url)),
+        advertise_client_url_(options.advertise_client_url),
         registration_(std::move(registration)),
         proxies_(std::move(proxies)),
         watches_(*client_, [this](const CallPtr& call, const auto& watch, auto then) { ask(call, watch, then); }),
         upstream_(std::move(upstream)) {
-    for (const MethodDescriptor* method : all_methods()) table_.add(row_of(*method));
+    for (const MethodDescriptor* method : all_methods()) table_.add(below_prefix(row_of(*method), options.key_prefix));
     api::add_health(table_, [] { return true; });
     api::add_reflection(table_);
   }
@@ -263,9 +264,8 @@ Result<std::unique_ptr<Proxy>> Proxy::create(const Options& options) {
     registration = *std::move(registered);
     proxies = *std::move(resolver);
   }
-  return std::unique_ptr<Proxy>(std::make_unique<ClusterProxy>(*std::move(upstream), *std::move(client),
-                                                               options.advertise_client_url, std::move(registration),
-                                                               std::move(proxies)));
+  return std::unique_ptr<Proxy>(std::make_unique<ClusterProxy>(*std::move(upstream), *std::move(client), options,
+                                                               std::move(registration), std::move(proxies)));
 }
 
 }  // namespace kv::proxy

@@ -20,6 +20,8 @@ class Proxy {
     // Where proxies register themselves, so that clients are told of all of them. Empty: nowhere.
     std::string resolver_prefix{};
     int64_t resolver_ttl_s = 0;
+    // Clients see only the keys below it, and see them without it. Empty: all keys.
+    std::string key_prefix{};
   };
   // Connects to nothing yet, unless it registers itself. Errors as client::Client::create() and Registration::create().
   static Result<std::unique_ptr<Proxy>> create(const Options& options);

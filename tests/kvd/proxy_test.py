@@ -13,7 +13,7 @@ from concurrent import futures
 
 import grpc
 
-from kvd_process import Member, free_port, until
+from kvd_process import Member, b64, free_port, until
 
 KVD, KVCTL = (os.path.abspath(sys.argv.pop(1)) for _ in range(2))
 
@@ -100,6 +100,31 @@ class Proxy(unittest.TestCase):
         self.assertEqual(self.metric("etcd_grpc_proxy_watchers_coalescing_total"), 5)
         proxy.terminate()
         self.assertEqual(proxy.wait(timeout=20), 0)
+
+    def test_a_namespace_shows_only_its_own_keys(self):
+        member = self.member()
+        self.proxy(member, "--namespace=ns/")
+        lease = self.ctl("lease", "grant", "300").split()[1]
+        member.call("/v3/kv/put", {"key": b64("a"), "value": b64("outside"), "lease": int(lease, 16)})
+        member.put("ns0", "outside")
+        self.ctl("put", "b", "1", "--lease", lease)
+        self.assertEqual(member.get("ns/b"), "1")
+        self.assertIn("keys([b])", self.ctl("lease", "timetolive", lease, "--keys"))
+        self.assertIn("keepalived", self.ctl("lease", "keep-alive", "--once", lease))
+        self.assertRegex(self.ctl("txn", text='value("b") = "1"\n\nput b 2\nget b\n\n\n'), r"(?s)SUCCESS.*\nb\n2\n")
+        for consistency in "lss":
+            self.assertEqual(self.ctl("get", "", "--from-key", f"--consistency={consistency}"), "b\n2\n")
+        self.assertEqual(self.ctl("del", "", "--from-key", "--prev-kv"), "1\nb\n2\n")
+        self.assertEqual((member.get("a"), member.get("ns0")), ("outside", "outside"))
+        with open(os.path.join(self.directory, "watch"), "w") as file:
+            watch = subprocess.Popen([KVCTL, "--endpoints", self.at, "watch", "", "--prefix", "--rev=1"], stdout=file)
+        self.addCleanup(watch.wait)
+        self.addCleanup(watch.kill)
+        until(lambda: self.read("watch") == "PUT\nb\n1\nPUT\nb\n2\nDELETE\nb\n\n", what="the events")
+        with urllib.request.urlopen(f"http://{self.at}/v3/lock/lock", f'{{"name":"{b64("lock")}","lease":{int(lease, 16)}}}'.encode(),
+                                    timeout=30) as answer:
+            self.assertIn(b64(f"lock/{int(lease, 16):x}"), answer.read().decode())
+        self.assertEqual(member.get(f"ns/lock/{int(lease, 16):x}"), "")
 
     def read(self, name):
         with open(os.path.join(self.directory, name)) as file:
