@@ -31,23 +31,21 @@ class ViewCursor final : public RangeCursor {
       AnswerRoom room;
       return answer_range(*view_, view_->current(), view_->compact_revision(), request_, room, piece);
     }
+    if (request_.sort_target() != RangeRequest::KEY) return sorted(piece);
     piece->Clear();
-    // As Range does; a target without an order sorts nothing here, since no piece knows the others.
-    const bool with_value = !request_.keys_only() || request_.sort_target() == RangeRequest::VALUE;
     KeyRange rest = range_;
     if (!next_key_.empty()) rest.begin = next_key_;
     size_t bytes = 0;
     bool more = false;
-    KV_RETURN_IF_ERROR(view_->scan(rest, at_, false, values_if(!request_.keys_only()),
-                                   [&](std::string_view key, const Record& record) {
-                                     more = left_ == 0 || piece->kvs_size() >= max_keys || bytes >= max_bytes;
-                                     if (more) return false;
-                                     fill_key_value(key, record, with_value, piece->add_kvs());
-                                     if (request_.keys_only()) piece->mutable_kvs()->rbegin()->clear_value();
-                                     bytes += key.size() + record.value.size();
-                                     --left_;
-                                     return true;
-                                   }));
+    const Values values = values_if(!request_.keys_only());
+    KV_RETURN_IF_ERROR(view_->scan(rest, at_, false, values, [&](std::string_view key, const Record& record) {
+      more = left_ == 0 || piece->kvs_size() >= max_keys || bytes >= max_bytes;
+      if (more) return false;
+      fill_key_value(key, record, !request_.keys_only(), piece->add_kvs());
+      bytes += key.size() + record.value.size();
+      --left_;
+      return true;
+    }));
     given_ += piece->kvs_size();
     if (more && left_ > 0) {
       next_key_ = piece->kvs(piece->kvs_size() - 1).key() + '\0';
@@ -65,6 +63,15 @@ class ViewCursor final : public RangeCursor {
   }
 
  private:
+  // Sorting needs all keys at once, so there is one piece: the answer of Range.
+  Status sorted(RangeResponse* piece) {
+    done_ = true;
+    AnswerRoom room(16 << 20);
+    KV_RETURN_IF_ERROR(answer_range(*view_, view_->current(), view_->compact_revision(), request_, room, piece));
+    if (!room.full()) return {};
+    return {Code::kResourceExhausted, "RangeStream sorts at most 16 MiB: ask without a sort target, or use Range"};
+  }
+
   const std::unique_ptr<CommittedView> view_;
   const RangeRequest request_;
   const KeyRange range_;  // of request_'s bytes

@@ -161,6 +161,8 @@ class EtcdSnapshot(unittest.TestCase):
         end()
         copied = os.path.join(self.path("etcd"), "member", "snap", "db")
         self.assertIn("--skip-hash-check", self.restore(copied).stderr)
+        subprocess.run(["gzip", "-k", file], check=True)
+        self.assertIn("compressed with gzip", self.restore(file + ".gz").stderr)
         with open(file, "r+b") as damaged:
             damaged.seek(os.path.getsize(file) // 2)
             damaged.write(b"\xff" * 100)

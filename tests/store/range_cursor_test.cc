@@ -85,6 +85,21 @@ TEST(RangeCursorTest, A_piece_ends_once_it_has_its_bytes) {
   EXPECT_EQ(piece.count(), 20);
 }
 
+TEST(RangeCursorTest, A_target_without_an_order_sorts_the_whole_range_up_to_a_limit) {
+  TempStore store;
+  for (uint64_t i = 30; i > 0; --i) store.put(key_of(i), "v");
+  RangeRequest request = range_request(kZero, kZero);
+  request.set_sort_target(RangeRequest::MOD);
+  auto cursor = *store->open_range(request);
+  RangeResponse piece;
+  ASSERT_TRUE(cursor->next(10, 100, &piece).ok());
+  EXPECT_TRUE(cursor->done());
+  EXPECT_EQ(piece.kvs(0).key(), key_of(30));
+  EXPECT_TRUE(MessageDifferencer::Equals(piece, store.range(request).value()));
+  for (uint64_t i = 0; i < 17; ++i) store.put(key_of(i), std::string(1 << 20, 'v'));
+  EXPECT_EQ((*store->open_range(request))->next(10, 100, &piece).code(), Code::kResourceExhausted);
+}
+
 TEST(RangeCursorTest, What_range_refuses_and_what_only_the_stream_does) {
   TempStore store;
   for (int i = 0; i < 5; ++i) store.put("a", std::to_string(i));
@@ -97,7 +112,7 @@ TEST(RangeCursorTest, What_range_refuses_and_what_only_the_stream_does) {
   EXPECT_EQ(check_stream(range_request("")).text(), "etcdserver: key is not provided");
   RangeRequest request = range_request("a");
   request.set_sort_target(RangeRequest::VALUE);
-  EXPECT_TRUE(check_stream(request).ok()) << "no order asks for no sorting";
+  EXPECT_TRUE(check_stream(request).ok()) << "a target alone is accepted, as in etcd";
   request.set_sort_order(RangeRequest::ASCEND);
   EXPECT_EQ(check_stream(request), Status(Code::kUnimplemented, "RangeStream does not support custom sort orders"));
   request.set_sort_target(RangeRequest::KEY);

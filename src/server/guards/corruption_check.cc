@@ -104,10 +104,28 @@ void CorruptionCheck::hash(int64_t revision, Histogram& seconds, Hashed done) {
   auto shared = std::make_shared<Hashed>(std::move(done));
   const bool taken = push([this, revision, &seconds, shared](bool stopped) {
     if (stopped) return (*shared)(errors::stopped());
-    (*shared)(hash_now(
-        revision, [this](size_t) { return sleep(0); }, seconds));
+    const auto hashed = hash_now(
+        revision, [this](size_t) { return sleep(0); }, seconds);
+    if (!hashed.ok()) return (*shared)(hashed.status());
+    (*shared)(as_before_compaction(revision, *hashed));
   });
   if (!taken) (*shared)(sleep(0) ? errors::too_many_requests() : errors::stopped());
+}
+
+// etcd hashes during each compaction. kvd's compaction does not read all keys, so it keeps what clients were told.
+store::HashResult CorruptionCheck::as_before_compaction(int64_t asked, const store::HashResult& now) {
+  constexpr size_t kAnswersKept = 10;
+  if (now.hash_revision > now.compact_revision) {
+    answered_[now.hash_revision] = now;
+    if (answered_.size() > kAnswersKept) answered_.erase(answered_.begin());
+    return now;
+  }
+  store::HashResult answer = now;
+  if (const auto before = answered_.find(asked); before != answered_.end()) {
+    answer.hash = before->second.hash;
+    answer.compact_revision = before->second.compact_revision;
+  }
+  return answer;
 }
 
 Result<store::HashResult> CorruptionCheck::hash_now(int64_t revision, const store::HashPace& pace,

@@ -15,6 +15,7 @@
 #include <condition_variable>
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <mutex>
 #include <optional>
 #include <thread>
@@ -67,7 +68,8 @@ class CorruptionCheck {
   // Ends all waiting calls with "etcdserver: server stopped", and joins.
   void stop();
 
-  // The store's hash, made on another thread at full speed. Any thread.
+  // The store's hash, made on another thread at full speed. Any thread. The answers for the ten highest revisions
+  // that were asked for are repeated once history is compacted to exactly that revision, as in etcd.
   using Hashed = absl::AnyInvocable<void(Result<store::HashResult>)>;
   void hash(int64_t revision, Hashed done);
   void hash_all(Hashed done);
@@ -90,6 +92,7 @@ class CorruptionCheck {
   void hash(int64_t revision, Histogram& seconds, Hashed done);
   // The store's hash, timed.
   Result<store::HashResult> hash_now(int64_t revision, const store::HashPace& pace, Histogram& seconds) const;
+  store::HashResult as_before_compaction(int64_t asked, const store::HashResult& now);
   void work();
   void watch();
   // Lets a hash continue at the bounded rate; false once it must stop.
@@ -103,6 +106,7 @@ class CorruptionCheck {
   const Options options_;
   Ports ports_;
   Inbox<Job> jobs_;
+  std::map<int64_t, store::HashResult> answered_;  // by revision; the worker's own
   std::thread worker_;
   std::thread watcher_;
   std::mutex mutex_;  // guards stopping_

@@ -67,6 +67,8 @@ Status BackupFile::read_at(uint64_t offset, size_t bytes, std::string* out) cons
 Status BackupFile::read_head() {
   std::string head;
   KV_RETURN_IF_ERROR(read_at(0, static_cast<size_t>(std::min<uint64_t>(size_bytes_, kHeaderBytes)), &head));
+  if (head.starts_with("\x1f\x8b"))
+    return {Code::kInvalidArgument, path_ + " is compressed with gzip: unpack it first, with gunzip"};
   const size_t magic = std::min(head.size(), kBackupMagic.size());
   if (head.substr(0, magic) != kBackupMagic.substr(0, magic) || magic == 0)
     return {Code::kInvalidArgument, path_ + " is not a backup of kvd"};

@@ -3,11 +3,23 @@
 #include <algorithm>
 
 #include "base/log.h"
+#include "base/metrics.h"
+#include "base/stopwatch.h"
 #include "base/system/thread.h"
 #include "store/files/errors.h"
 
 namespace kv::store {
 namespace {
+
+void observe_compaction(double seconds) {
+  Metrics& metrics = Metrics::global();
+  metrics
+      .histogram("etcd_debugging_mvcc_db_compaction_total_duration_milliseconds", "How long compactions took.",
+                 Histogram::exponential(100, 2, 14))
+      .observe(seconds * 1000);
+  metrics.gauge("etcd_debugging_mvcc_db_compaction_last", "The Unix time of the last compaction.")
+      .set(std::chrono::duration<double>(std::chrono::system_clock::now().time_since_epoch()).count());
+}
 
 using namespace std::chrono_literals;
 
@@ -133,7 +145,9 @@ void Housekeeper::run() {
       const auto pause = [this] { return pause_compaction(); };
       const auto below = [this](int64_t revision) { passed(revision); };
       const auto wait = [this](std::chrono::milliseconds time) { give_way(time); };
+      const Stopwatch compacting;
       compacted(target, s.ok() ? compaction_.run(target, {pause, below, wait}) : Result<bool>(s));
+      observe_compaction(compacting.seconds());
     }
     lock.lock();
   }
