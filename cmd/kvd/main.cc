@@ -16,6 +16,7 @@
 #include "base/system/file_limit.h"
 #include "base/url.h"
 #include "discovery.h"
+#include "discovery_service.h"
 #include "disk_wait.h"
 #include "embed/port_reservation.h"
 #include "embed/serving_member.h"
@@ -33,6 +34,7 @@ using kv::embed::PortReservation;
 
 constexpr int64_t kDrainMs = 300;     // calls in flight may end
 constexpr int64_t kHandOverMs = 500;  // leadership may move
+constexpr int64_t kAskDiscoveryMs = 250;
 
 // The member was removed from its cluster: it is no use to start it again. A service manager can be configured
 // for this code.
@@ -118,6 +120,36 @@ void log_start(const kvd::Config& config) {
                                   {"config_file", config.given.file}});
 }
 
+// These flags mean nothing to a member that has data, as in etcd. A new member must not ignore them: it would start a
+// cluster of its own, and take the writes of clients.
+kv::Status find_first_members(kvd::Config& config, const sigset_t& stops) {
+  const std::string& data_dir = config.member.data_dir;
+  const bool has_service = !config.discovery_service.endpoints.empty();
+  if (kv::server::has_log(data_dir) || kv::server::is_etcd_data(data_dir)) {
+    for (const auto& [flag, given] :
+         {std::pair("--discovery", config.v2_discovery), std::pair("--proxy", config.v2_proxy),
+          std::pair("--discovery-endpoints", has_service)}) {
+      if (given) kv::log_warning(std::string(flag) + " has no effect: this member has data, and knows its cluster");
+    }
+    return {};
+  }
+  if (config.v2_proxy) {
+    return kv::invalid_argument("--proxy is not supported by kvd, and there is no member's data in " + data_dir +
+                                ": use `kvd gateway start --endpoints ...`, which passes /v2 on too");
+  }
+  if (config.v2_discovery) {
+    return kv::invalid_argument(
+        "--discovery is not supported by kvd for a new member: use --initial-cluster, --discovery-srv or "
+        "--discovery-endpoints");
+  }
+  if (has_service) {
+    const auto pause = [&stops] { return wait_for_signal(stops, kAskDiscoveryMs) == 0; };
+    return kvd::ask_discovery_service(config.discovery_service, pause, &config.member);
+  }
+  if (config.discovery_srv.empty()) return {};
+  return kvd::discover_members(config.discovery_srv, config.discovery_srv_name, &config.member);
+}
+
 int run(kvd::Config config, char* const* argv) {
   // Blocked before any thread is made, so that only this thread receives them.
   const sigset_t stops = stop_signals();
@@ -134,10 +166,10 @@ int run(kvd::Config config, char* const* argv) {
   if (const kv::Status usable = kv::server::check_data_directory(config.member.data_dir); !usable.ok())
     return complain(usable);
 
-  const std::string& data_dir = config.member.data_dir;
-  if (!config.discovery_srv.empty() && !kv::server::has_log(data_dir) && !kv::server::is_etcd_data(data_dir)) {
-    const kv::Status found = kvd::discover_members(config.discovery_srv, config.discovery_srv_name, &config.member);
-    if (!found.ok()) return complain(found);
+  if (const kv::Status found = find_first_members(config, stops); !found.ok()) {
+    if (found.code() != kv::Code::kCanceled) return complain(found);
+    kv::log_info(found.text());
+    return 0;
   }
 
   // Clients must not use up the files that the member needs.

@@ -223,6 +223,13 @@ Status LocalMember::open() {
   // A lone member has no others to wait for.
   if (configuration->voters.size() == 1 && configuration->voters[0] == raft::NodeId(id_))
     engine_->run([](raft::Core& core) { core.campaign(); });
+  // Two ticks remain, and the random part of the timeout. Without pre-vote, a member that returns could depose a leader
+  // that has not reached it yet.
+  if (options_.initial_election_tick_advance && options_.pre_vote && configuration->voters.size() > 1) {
+    engine_->run([ticks = options_.election_timeout_ms / options_.heartbeat_interval_ms - 2](raft::Core& core) {
+      for (int64_t i = 0; i < ticks && !core.leader(); ++i) core.tick();
+    });
+  }
   log_info("member started", {{"name", options_.name},
                               {"member", hex_id(id_)},
                               {"cluster", hex_id(cluster_id_)},

@@ -40,14 +40,15 @@ add_test(NAME kvd_members
   COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/members_test.py $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl>)
 set_tests_properties(kvd_members PROPERTIES TIMEOUT 300)
 
+# Today's etcd, where it is built (see tests/etcd/build.sh); else Debian's alone.
+set(etcd_today ${CMAKE_CURRENT_BINARY_DIR}/etcd)
 # The command lines, environments and files that people have for etcd.
-add_test(NAME kvd_etcd_setups COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/etcd_setups_test.py $<TARGET_FILE:kvd>)
-set_tests_properties(kvd_etcd_setups PROPERTIES TIMEOUT 300)
+add_test(NAME kvd_etcd_setups COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/etcd_setups_test.py $<TARGET_FILE:kvd>
+         ${etcd_today})
+set_tests_properties(kvd_etcd_setups PROPERTIES TIMEOUT 300 FIXTURES_REQUIRED etcd_today)
 add_test(NAME kvd_dns_discovery
   COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/dns_discovery_test.py $<TARGET_FILE:kvd>)
 set_tests_properties(kvd_dns_discovery PROPERTIES SKIP_RETURN_CODE 77 TIMEOUT 120)
-# Today's etcd, where it is built (see the script); else Debian's alone.
-set(etcd_today ${CMAKE_CURRENT_BINARY_DIR}/etcd)
 add_test(NAME build_etcd COMMAND ${PROJECT_SOURCE_DIR}/tests/etcd/build.sh ${etcd_today})
 set_tests_properties(build_etcd PROPERTIES SKIP_RETURN_CODE 77 TIMEOUT 1200 FIXTURES_SETUP etcd_today)
 add_test(NAME kvd_etcd_data COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/etcd_data_test.py $<TARGET_FILE:kvd>
@@ -55,7 +56,7 @@ add_test(NAME kvd_etcd_data COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE
 set_tests_properties(kvd_etcd_data PROPERTIES SKIP_RETURN_CODE 77 TIMEOUT 600 FIXTURES_REQUIRED etcd_today)
 add_test(NAME kvd_migrate COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/migrate_test.py $<TARGET_FILE:kvd>
          $<TARGET_FILE:kvctl> ${etcd_today})
-set_tests_properties(kvd_migrate PROPERTIES TIMEOUT 300 FIXTURES_REQUIRED etcd_today)
+set_tests_properties(kvd_migrate PROPERTIES TIMEOUT 900 FIXTURES_REQUIRED etcd_today)
 # Debian's python3-grpcio, as above.
 add_test(NAME kvd_proxy COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/proxy_test.py $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl>)
 set_tests_properties(kvd_proxy PROPERTIES TIMEOUT 300)

@@ -73,7 +73,14 @@ class Cluster:
                 self.processes.pop(name).wait(timeout=60)
 
     def serves(self, user=None):
-        until(lambda: ctl(self.endpoints, "get", "ready?", check=False, user=user).returncode == 0, what="service", seconds=60)
+        def ask():
+            return ctl(self.endpoints, "get", "ready?", check=False, user=user)
+
+        try:
+            until(lambda: ask().returncode == 0, what="service", seconds=60)
+        except AssertionError as error:
+            logs = "".join(f"\n{name}:\n{self.log(name)[-2000:]}" for name in self.names)
+            raise AssertionError(f"{error}: {ask().stderr}{logs}") from None
 
 
 def everything(endpoints, revision):
@@ -245,6 +252,58 @@ class EtcdData(unittest.TestCase):
         self.assertIn("denied", ctl(at, "put", "key/1", "1", user=alice, check=False).stderr)
         if program == ETCDS.get("today"):
             self.assertIn("denied", ctl(at, "get", "key/1", user="bob:word", check=False).stderr)
+
+    def test_a_learner_an_alarm_and_a_torn_tail(self):
+        for name, program in ETCDS.items():
+            with self.subTest(name):
+                self.learner_alarm_and_torn_tail(program)
+
+    def learner_alarm_and_torn_tail(self, program):
+        cluster = self.cluster(2)
+        voter, learner = cluster.endpoints.split(",")
+        cluster.start(program, ["m0"], [f"--initial-cluster=m0={cluster.peers['m0']}", "--quota-backend-bytes=500000"])
+        until(lambda: ctl(voter, "put", "a", "1", user=None, check=False).returncode == 0, what="the voter serves")
+        ctl(voter, "member", "add", "m1", "--learner", f"--peer-urls={cluster.peers['m1']}", user=None)
+        cluster.start(program, ["m1"], ["--initial-cluster-state=existing"])
+
+        def learner_has(value):
+            return ctl(learner, "get", "a", "--consistency=s", "--print-value-only", user=None, check=False).stdout == value
+
+        until(lambda: learner_has("1\n"), what="the learner serves")
+        self.assertIn("space exceeded", ctl(voter, "put", "large", text="x" * 600_000, user=None, check=False).stderr)
+        before = [ctl(voter, what, "list", user=None).stdout for what in ("member", "alarm")]
+        self.assertRegex("".join(before), r"(?s), true\n.*NOSPACE")
+        cluster.stop(number=signal.SIGTERM)
+        # A record of 4096 bytes, of which only the first sectors have reached the disk.
+        wal = os.path.join(cluster.data("m0"), "member", "wal")
+        with open(os.path.join(wal, max(n for n in os.listdir(wal) if n.endswith(".wal"))), "r+b") as log:
+            while length := int.from_bytes(log.read(8)[:7], "little"):
+                log.seek(length + -length % 8, os.SEEK_CUR)
+            log.seek(-8, os.SEEK_CUR)
+            log.write((4096).to_bytes(8, "little"))
+            log.write(b"x" * (1024 - log.tell() % 512))
+
+        cluster.start(KVD)
+        until(lambda: ctl(voter, "get", "a", user=None, check=False).returncode == 0, what="kvd serves")
+        self.assertEqual([ctl(voter, what, "list", user=None).stdout for what in ("member", "alarm")], before)
+        self.assertIn("space exceeded", ctl(voter, "put", "a", "2", user=None, check=False).stderr)
+        ctl(voter, "alarm", "disarm", user=None)
+        ctl(voter, "put", "a", "2", user=None)
+        until(lambda: learner_has("2\n"), what="the learner follows")
+        cluster.stop()
+
+    def test_etcds_default_directory_is_found(self):
+        cluster = self.cluster(1)
+        cluster.start(list(ETCDS.values())[-1], flags=[f"--data-dir={cluster.data('m0.etcd')}"])
+        cluster.serves()
+        ctl(cluster.endpoints, "put", "a", "1", user=None)
+        for _ in range(2):
+            cluster.stop(number=signal.SIGTERM)
+            cluster.processes["m0"] = subprocess.Popen(
+                [KVD, "--name=m0", f"--listen-client-urls={cluster.clients['m0']}", f"--listen-peer-urls={cluster.peers['m0']}",
+                 "--discovery=https://discovery.invalid/token"], cwd=cluster.directory, stderr=subprocess.DEVNULL)
+            cluster.serves()
+            self.assertEqual(ctl(cluster.endpoints, "get", "a", "--print-value-only", user=None).stdout, "1\n")
 
     def test_etcd_that_has_written_nothing_yet_is_told(self):
         program = list(ETCDS.values())[-1]

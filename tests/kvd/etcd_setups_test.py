@@ -10,13 +10,14 @@ import ssl
 import subprocess
 import sys
 import tempfile
+import time
 import unittest
 import urllib.request
 
 from certificates import Authority
-from kvd_process import free_port, until
+from kvd_process import Member, cluster, free_port, until
 
-KVD = os.path.abspath(sys.argv.pop(1))
+KVD, BUILT = (os.path.abspath(sys.argv.pop(1)) for _ in range(2))
 
 # The flags that `etcd --help` of 3.7.1 lists and Debian's does not.
 NEWER_FLAGS = """
@@ -32,10 +33,9 @@ peer-skip-client-san-verification watch-progress-notify-interval warning-apply-d
 bootstrap-defrag-threshold-megabytes max-learners compaction-sleep-interval downgrade-check-time snapshot-catchup-entries
 unsafe-no-fsync experimental-compact-hash-check-enabled experimental-distributed-tracing-address experimental-max-learners
 experimental-memory-mlock experimental-snapshot-catchup-entries experimental-txn-mode-write-with-shared-buffer
+experimental-set-member-localaddr log-output
 """.split()
 
-# Each refers to a discovery service, which kvd does not support, so it must not start.
-REFUSED = {"discovery", "discovery-endpoints"}
 STATIC_POD = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "deploy", "kubernetes", "static-pod.yaml")
 
 
@@ -75,8 +75,10 @@ class EtcdSetups(unittest.TestCase):
             return None
 
     def test_every_flag_of_etcd_is_known(self):
-        text = subprocess.run(["etcd", "--help"], capture_output=True, text=True, timeout=20)
-        flags = set(re.findall(r"^  --([a-z0-9-]+)", text.stdout + text.stderr, re.MULTILINE))
+        flags = set()
+        for etcd in filter(shutil.which, ("etcd", os.path.join(BUILT, "etcd"))):
+            text = subprocess.run([etcd, "--help"], capture_output=True, text=True, timeout=20)
+            flags.update(re.findall(r"^  --([a-z0-9-]+)", text.stdout + text.stderr, re.MULTILINE))
         self.assertGreater(len(flags), 70)
         for flag in sorted(flags | set(NEWER_FLAGS)):
             done = subprocess.run([KVD, f"--{flag}=", "--version"], capture_output=True, text=True, timeout=20)
@@ -84,8 +86,86 @@ class EtcdSetups(unittest.TestCase):
             done = subprocess.run([KVD, f"--{flag}=no such value", "--name="], capture_output=True, text=True, timeout=20,
                                   env={"KVD_LISTEN_PEER_URLS": "none: so it does not start"})
             self.assertNotIn("unknown flag", done.stderr)
-            if flag in REFUSED:
-                self.assertIn("is not supported by kvd", done.stderr)
+
+    def member(self, name, *flags):
+        member = Member(KVD, name, os.path.join(self.directory, name), os.path.join(self.directory, name + ".log"), flags)
+        self.addCleanup(member.end)
+        return member.start()
+
+    def test_discovery_and_proxy_of_etcd_2_stop_only_a_new_member(self):
+        flags = "--discovery=https://discovery.invalid/token", "--proxy=on"
+        for number, flag in enumerate(flags):
+            new = self.member(f"new{number}", flag)
+            self.assertEqual(new.process.wait(timeout=60), 1)
+            self.assertIn("is not supported by kvd", new.log())
+            self.assertFalse(os.path.exists(new.data_dir))
+        old = self.member("old")
+        until(old.serves)
+        old.put("a", "1")
+        old.end()
+        old.flags = flags
+        until(old.start().serves)
+        self.assertEqual(old.get("a"), "1")
+        self.assertEqual(old.log().count("has no effect: this member has data"), 2)
+
+    def test_members_find_each_other_by_a_discovery_service(self):
+        service = self.member("service")
+        until(service.serves)
+        flags = f"--discovery-endpoints=http://127.0.0.1:{service.client}", "--discovery-token=t", "--discovery-user=u:secret"
+
+        def refusal(name, *more):
+            member = self.member(name, *flags, *more)
+            self.assertEqual(member.process.wait(timeout=60), 1)
+            return member.log()
+
+        self.assertIn("must hold the number of members", refusal("early"))
+        service.put("/_etcd/registry/t/_config/size", "2")
+        first = self.member("first", *flags)
+        until(lambda: "1 of 2 members" in first.log())
+        first.process.terminate()
+        self.assertEqual(first.process.wait(timeout=60), 0)
+        first.start()
+        self.assertIn("the same --name", refusal("twin", "--name=first"))
+        second = self.member("second", *flags)
+        until(lambda: first.serves() and second.serves())
+        first.put("a", "1")
+        self.assertEqual(second.get("a"), "1")
+        self.assertIn("the cluster is full", refusal("late"))
+        self.assertNotIn("secret", first.log() + self.get(f"http://127.0.0.1:{first.client}/debug/vars"))
+        service.end()
+        first.end()
+        until(first.start().serves, what="a start without the service")
+
+    def test_the_first_election_comes_sooner_with_tick_advance(self):
+        """Without it, no member may stand before a whole timeout has passed. With it, that is a matter of chance."""
+
+        def elects_within_a_timeout(advance):
+            members = cluster(KVD, tempfile.mkdtemp(dir=self.directory), 3,
+                              flags=["--election-timeout=3000", f"--initial-election-tick-advance={advance}"])
+            deadline = time.monotonic() + 2.8
+            try:
+                for member in members:
+                    member.start()
+                until(lambda: time.monotonic() > deadline or any("ready to serve" in member.log() for member in members))
+                return time.monotonic() <= deadline
+            finally:
+                for member in members:
+                    member.end()
+
+        self.assertFalse(elects_within_a_timeout("false"))
+        until(lambda: elects_within_a_timeout("true"), what="an early election")
+
+    def test_a_hash_is_the_same_after_its_revision_is_compacted(self):
+        member = self.member("m")
+        until(member.serves)
+        for revision in (5, 9):
+            for i in range(5):
+                member.put("a", str(i))
+            before = member.call("/v3/maintenance/hashkv", {"revision": revision})
+            member.call("/v3/kv/compaction", {"revision": revision, "physical": True})
+            self.assertEqual(member.call("/v3/maintenance/hashkv", {"revision": revision}), before)
+            self.assertEqual(member.call("/v3/maintenance/hashkv", {})["compact_revision"], str(revision))
+        until(lambda: "db_compaction_total_duration_milliseconds_count 2" in self.get(f"http://127.0.0.1:{member.client}/metrics"))
 
     def put_and_get(self, url, **options):
         """By the JSON gateway."""
@@ -231,6 +311,21 @@ proxy: 'off'
 client-transport-security:
   cert-file:
   client-cert-auth: false
+  allowed-cn:
+peer-transport-security:
+socket-options:
+  reuse-address: true
+discovery-config:
+  token:
+  client:
+    dial-timeout: 2000000000
+    secure:
+      insecure-transport: true
+grpc-keepalive-min-time: 5000000000
+max-request-bytes: 104857600
+max-concurrent-streams: 4294967295
+compaction-batch-limit: 0
+feature-gates: StopGRPCServiceOnDefrag=true
 log-level: panic
 log-outputs: [stderr]
 force-new-cluster: false

@@ -81,12 +81,13 @@ TEST(Config, Feature_gates_are_read_as_etcd_reads_them) {
   EXPECT_EQ(error_of({"--feature-gates=LeaseCheckpoint"}), "--feature-gates: missing bool value for LeaseCheckpoint");
   EXPECT_EQ(error_of({"--feature-gates=LeaseCheckpoint=yes"}),
             "--feature-gates: invalid value of LeaseCheckpoint=yes: must be true or false");
-  EXPECT_EQ(
-      error_of({"--feature-gates=StopGRPCServiceOnDefrag=true"}),
-      "--feature-gates: StopGRPCServiceOnDefrag=true enables StopGRPCServiceOnDefrag, which kvd does not support: "
-      "clients are served while a member defragments");
-  EXPECT_NE(error_of({"--feature-gates=AllAlpha=true"}).find("AllAlpha=true enables SetMemberLocalAddr"),
-            std::string::npos);
+  const auto lacking = parse_args({"--feature-gates=StopGRPCServiceOnDefrag=true"});
+  ASSERT_TRUE(lacking.ok()) << lacking.status().text();
+  EXPECT_EQ(std::ranges::count(lacking->warnings,
+                               "--feature-gates: StopGRPCServiceOnDefrag has no effect in kvd: clients are served "
+                               "while a member defragments"),
+            1);
+  EXPECT_TRUE(parse_args({"--feature-gates=AllAlpha=true"}).ok());
   EXPECT_EQ(error_of({"--feature-gates=InitialCorruptCheck=false", "--experimental-initial-corrupt-check"}),
             "--experimental-initial-corrupt-check and --feature-gates contradict each other");
 }

@@ -76,7 +76,7 @@ std::optional<std::string> read_command_line(CLI::App& app, Arguments arguments,
   // Go's flags, which etcd's users know, may begin with one dash or two.
   for (std::string& argument : arguments)
     if (argument.size() > 2 && argument[0] == '-' && argument[1] != '-') argument.insert(0, "-");
-  take_unused_flags(&arguments, warnings, problems);
+  take_unused_flags(&arguments, warnings);
   try {
     try {
       parse_into(app, arguments);

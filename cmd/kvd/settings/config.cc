@@ -7,6 +7,7 @@
 #include <algorithm>
 #include <boost/asio/ip/address.hpp>
 #include <charconv>
+#include <filesystem>
 #include <set>
 #include <thread>
 
@@ -66,7 +67,9 @@ std::string newly_set(const Options& options, std::set<const CLI::Option*>* know
   std::string out;
   for (const CLI::Option* option : options) {
     if (option->count() == 0 || !known->insert(option).second) continue;
-    out += (out.empty() ? "--" : " --") + option->get_lnames().front() + "=" + option->results().back();
+    const std::string& name = option->get_lnames().front();
+    const bool secret = name == "discovery-password" || name == "discovery-user" || name == "discovery";
+    out += (out.empty() ? "--" : " --") + name + "=" + (secret ? "(hidden)" : option->results().back());
   }
   return out;
 }
@@ -144,18 +147,21 @@ Status log_files(const Flags& f, kv::LogFiles* out) {
 // Turns the flags into a Config, part by part.
 class Settings {
  public:
-  Settings(const CLI::App& app, const Flags& flags, Config* config, Problems* problems)
+  Settings(const CLI::App& app, const Flags& flags, Config* config, std::vector<std::string>* warnings,
+           Problems* problems)
       : app_(app),
         flags_(flags),
         config_(*config),
         member_(config->member),
         server_(config->server),
+        warnings_(*warnings),
         problems_(*problems) {}
 
   void take_all() {
     take_features();
     take_urls();
     take_cluster();
+    take_discovery();
     take_tls();
     take_timing();
     take_limits();
@@ -203,6 +209,7 @@ class Settings {
       if (gate.name == "CompactHashCheck") gate.on = flags_.compact_hash_check;
       if (gate.name.starts_with("LeaseCheckpoint")) gate.on = flags_.lease_checkpoint;
     }
+    warnings_.insert(warnings_.end(), gates.warnings.begin(), gates.warnings.end());
     config_.features = std::move(gates.all);
   }
 
@@ -227,9 +234,34 @@ class Settings {
     server_.reuse_port = member_.reuse_port = flags_.socket_reuse_port;
   }
 
+  // An etcd without --data-dir has its data in NAME.etcd. kvd must not start empty beside it.
+  std::string default_data_dir() const {
+    const std::string own = given("--name") ? flags_.name + ".kvd" : "kvd.data";
+    const std::string etcds = (given("--name") ? flags_.name : "default") + ".etcd";
+    std::error_code ignored;
+    return !std::filesystem::exists(own, ignored) && std::filesystem::exists(etcds, ignored) ? etcds : own;
+  }
+
+  void take_discovery() {
+    config_.v2_discovery = !flags_.v2_discovery.empty();
+    choose("proxy", flags_.v2_proxy, "off, on or readonly", {{"off", false}, {"on", true}, {"readonly", true}},
+           &config_.v2_proxy);
+    DiscoveryService& service = config_.discovery_service = flags_.discovery_service;
+    service.endpoints = comma_list(flags_.discovery_endpoints);
+    if (service.endpoints.empty() && service.token.empty()) return;
+    problems_.check(!service.endpoints.empty() && !service.token.empty(),
+                    "--discovery-endpoints and --discovery-token need each other");
+    problems_.check(flags_.initial_cluster.empty() && flags_.discovery_srv.empty(),
+                    "give only one of --initial-cluster, --discovery-srv and --discovery-endpoints");
+    if (const size_t colon = service.user.find(':'); colon != std::string::npos && service.password.empty()) {
+      service.password = service.user.substr(colon + 1);
+      service.user.resize(colon);
+    }
+  }
+
   void take_cluster() {
     member_.name = flags_.name;
-    member_.data_dir = !flags_.data_dir.empty() ? flags_.data_dir : given("--name") ? flags_.name + ".kvd" : "kvd.data";
+    member_.data_dir = !flags_.data_dir.empty() ? flags_.data_dir : default_data_dir();
     problems_.check(!member_.name.empty(), "--name must not be empty");
     member_.log_dir = flags_.wal_dir;
     config_.discovery_srv = flags_.discovery_srv;
@@ -269,6 +301,7 @@ class Settings {
     member_.heartbeat_interval_ms = flags_.heartbeat_interval;
     member_.election_timeout_ms = flags_.election_timeout;
     member_.pre_vote = flags_.pre_vote;
+    member_.initial_election_tick_advance = flags_.initial_election_tick_advance;
     member_.lease_checkpoints = flags_.lease_checkpoint;
     server_.keepalive_min_time_ms = duration("grpc-keepalive-min-time", flags_.grpc_keepalive_min_time);
     server_.keepalive_interval_ms = duration("grpc-keepalive-interval", flags_.grpc_keepalive_interval);
@@ -279,8 +312,11 @@ class Settings {
   }
 
   void take_limits() {
-    problems_.check(flags_.max_request_bytes >= 1024 && flags_.max_request_bytes <= (64u << 20),
-                    "--max-request-bytes must be from 1024 to 67108864");
+    problems_.check(flags_.max_request_bytes >= 1024, "--max-request-bytes must be at least 1024");
+    if (constexpr size_t kMost = 64 << 20; flags_.max_request_bytes > kMost) {
+      warnings_.push_back("--max-request-bytes is lowered to " + std::to_string(kMost) + ", the most that kvd takes");
+      flags_.max_request_bytes = kMost;
+    }
     member_.max_request_bytes = flags_.max_request_bytes;
     server_.max_request_bytes = flags_.max_request_bytes + 512 * 1024;  // etcd's allowance for what gRPC adds
     member_.max_txn_ops = flags_.max_txn_ops;
@@ -354,9 +390,9 @@ class Settings {
   void take_history() {
     member_.auto_compaction =
         problems_.take(parse_auto_compaction(flags_.auto_compaction_mode, flags_.auto_compaction_retention));
-    problems_.check(flags_.compaction_batch_limit >= 1, "--compaction-batch-limit must be at least 1");
     member_.record_authors = flags_.record_authors;
-    member_.compaction_batch = flags_.compaction_batch_limit;
+    member_.compaction_batch =
+        flags_.compaction_batch_limit > 0 ? flags_.compaction_batch_limit : Flags().compaction_batch_limit;
     if (!flags_.compaction_sleep_interval.empty())
       member_.compaction_pause_ms = duration("compaction-sleep-interval", flags_.compaction_sleep_interval);
   }
@@ -429,6 +465,7 @@ class Settings {
   Config& config_;
   kv::server::MemberOptions& member_;
   kv::api::ServerOptions& server_;
+  std::vector<std::string>& warnings_;
   Problems& problems_;
 };
 
@@ -462,7 +499,7 @@ Result<Parsed> parse(int argc, const char* const* argv) {
   given.variables = newly_set(app.get_options(), &known);
   if (!flags.config_file.empty()) read_file(app, flags.config_file, &parsed.warnings, &problems);
   given.file = newly_set(app.get_options(), &known);
-  Settings(app, flags, &parsed.config, &problems).take_all();
+  Settings(app, flags, &parsed.config, &parsed.warnings, &problems).take_all();
   KV_RETURN_IF_ERROR(problems.status());
   return parsed;
 }

@@ -11,6 +11,7 @@
 #include "api/ui/console.h"
 #include "base/log.h"
 #include "base/status.h"
+#include "kvd/settings/discovery_setup.h"
 #include "kvd/settings/feature_gates.h"
 #include "kvd/settings/tls_setup.h"
 #include "server/cluster/options.h"
@@ -45,6 +46,10 @@ struct Config {
   // Where DNS names the first members; empty: they are in `member`.
   std::string discovery_srv;
   std::string discovery_srv_name;
+  DiscoveryService discovery_service;
+  // --discovery and --proxy of etcd 2 were given. Only a member that has data can start with them.
+  bool v2_discovery = false;
+  bool v2_proxy = false;
   // Addresses that serve only metrics and health.
   std::vector<std::string> listen_metrics_urls;
   TracingSetup tracing;

@@ -3,6 +3,8 @@
 #include <yaml-cpp/yaml.h>
 
 #include <CLI/CLI.hpp>
+#include <functional>
+#include <optional>
 
 #include "kvd/settings/etcd_flags.h"
 #include "kvd/settings/unknown_flag.h"
@@ -12,22 +14,39 @@ namespace {
 
 using kv::Status;
 
+// etcd's file has some settings in maps. Returns what their flags begin with; nullopt if `name` is not such a map.
+std::optional<std::string> prefix_of_map(const std::string& name) {
+  if (name == "client-transport-security") return "";
+  if (name == "peer-transport-security") return "peer-";
+  if (name == "socket-options") return "socket-";
+  if (name == "discovery-config" || name == "discovery-client" || name == "discovery-secure" ||
+      name == "discovery-auth")
+    return "discovery-";
+  return std::nullopt;
+}
+
 // The flag for a name in one of those maps.
-std::string transport_flag(bool client, const std::string& name) {
-  if (name == "allowed-cn" || name == "allowed-hostname") return (client ? "client-cert-" : "peer-cert-") + name;
-  return (client ? "" : "peer-") + name;
+std::string flag_in_map(const std::string& prefix, const std::string& name) {
+  if (name == "allowed-cn" || name == "allowed-hostname") return (prefix.empty() ? "client-" : prefix) + "cert-" + name;
+  return prefix + (name == "username" ? "user" : name);
+}
+
+// etcd's file has durations as numbers of nanoseconds. Two older settings are milliseconds, like their flags.
+bool is_nanoseconds(const std::string& name, const std::string& value) {
+  if (name == "heartbeat-interval" || name == "election-timeout") return false;
+  return value.find_first_not_of("0123456789") == std::string::npos &&
+         (name.ends_with("-time") || name.ends_with("-interval") || name.ends_with("-timeout") ||
+          name.ends_with("-duration"));
 }
 
 Status set_flag(CLI::App& app, const std::string& name, const YAML::Node& node, std::vector<std::string>* warnings) {
   CLI::Option* option = app.get_option_no_throw("--" + name);
-  if (!option) {
-    const auto unused = unused_flag(name, node.IsScalar() ? node.as<std::string>() : "");
-    if (!unused.ok()) return unused.status();
-    if (*unused) {
-      if (!node.IsNull()) warnings->push_back("--config-file: " + **unused);
-      return {};
-    }
+  if (const auto unused = unused_flag(name)) {
+    if (!node.IsNull()) warnings->push_back("--config-file: " + *unused);
+    return {};
   }
+  // Templates may have this key without a value. With one it would restrict clients, and must not be ignored.
+  if (name == "client-cert-allowed-cn" && !node.IsScalar() && node.size() == 0) return {};
   if (!option || name == "config-file" || name == "help" || name == "version")
     return kv::invalid_argument(unknown_flag(app, name));
   // A key without a value, as in many templates, counts as not given.
@@ -41,6 +60,7 @@ Status set_flag(CLI::App& app, const std::string& name, const YAML::Node& node, 
     return kv::invalid_argument(name + " must be a value or a list of values");
   }
   if (value.empty()) return {};
+  if (is_nanoseconds(name, value)) value += "ns";
   try {
     option->add_result(value);
     option->run_callback();
@@ -54,8 +74,15 @@ Status set_flag(CLI::App& app, const std::string& name, const YAML::Node& node, 
 
 void read_file(CLI::App& app, const std::string& path, std::vector<std::string>* warnings, Problems* problems) {
   const auto wrong = [&](const std::string& text) { problems->add("--config-file: " + path + ": " + text); };
-  const auto set = [&](const std::string& name, const YAML::Node& node) {
-    if (const Status status = set_flag(app, name, node, warnings); !status.ok()) wrong(status.text());
+  // An alias can make a map contain itself, so the depth has a limit.
+  const std::function<void(const std::string&, const YAML::Node&, int)> set = [&](const std::string& name,
+                                                                                  const YAML::Node& node, int depth) {
+    if (const auto prefix = prefix_of_map(name); prefix && depth < 3 && (node.IsMap() || node.IsNull())) {
+      for (const auto& inner : node)
+        set(flag_in_map(*prefix, inner.first.as<std::string>("")), inner.second, depth + 1);
+    } else if (const Status status = set_flag(app, name, node, warnings); !status.ok()) {
+      wrong(status.text());
+    }
   };
   YAML::Node root;
   try {
@@ -67,16 +94,7 @@ void read_file(CLI::App& app, const std::string& path, std::vector<std::string>*
   }
   if (root.IsNull()) return;
   if (!root.IsMap()) return problems->add("--config-file: " + path + " must contain `flag: value` lines");
-  for (const auto& entry : root) {
-    const auto name = entry.first.as<std::string>("");
-    // etcd's file has two separate maps for TLS.
-    const bool client = name == "client-transport-security";
-    if (entry.second.IsMap() && (client || name == "peer-transport-security")) {
-      for (const auto& inner : entry.second) set(transport_flag(client, inner.first.as<std::string>("")), inner.second);
-    } else {
-      set(name, entry.second);
-    }
-  }
+  for (const auto& entry : root) set(entry.first.as<std::string>(""), entry.second, 0);
 }
 
 }  // namespace kvd

@@ -50,13 +50,8 @@ void read_environment(CLI::App& app, const char* const* environment, std::vector
     const std::string prefix = of_etcd ? "ETCD_" : "KVD_";
     const std::string flag = flag_of(variable, prefix);
     CLI::Option* option = app.get_option_no_throw("--" + flag);
-    const auto without_use = unused_flag(flag, value);
-    if (!without_use.ok()) {
-      problems->add(variable + ": " + without_use.status().text());
-      continue;
-    }
-    if (*without_use) {
-      if (!value.empty()) warnings->push_back(variable + ": " + **without_use);
+    if (const auto without_use = unused_flag(flag)) {
+      if (!value.empty()) warnings->push_back(variable + ": " + *without_use);
       continue;
     }
     if (option == nullptr || flag == "help" || flag == "version") {

@@ -6,10 +6,6 @@
 namespace kvd {
 namespace {
 
-using kv::Code;
-using kv::Result;
-using kv::Status;
-
 struct Unused {
   std::string_view name;
   bool is_switch;  // may stand without a value
@@ -20,7 +16,8 @@ constexpr std::string_view kOwnFiles = "kvd stores its files differently";
 constexpr std::string_view kAlways = "kvd always does this";
 constexpr std::string_view kNoV2Store = "/v2 and v3 share the same keys";
 constexpr std::string_view kNoProxy = "kvd can't run as this kind of proxy";
-constexpr std::string_view kNoDiscovery = "--initial-cluster or --discovery-srv lists the members";
+constexpr std::string_view kNoDiscovery = "it belongs to etcd 2's discovery";
+constexpr std::string_view kWaits = "kvd asks the discovery service until it answers";
 
 // Those of 3.5 and 3.6 also have "experimental-" before their names.
 constexpr auto kUnused = std::to_array<Unused>({
@@ -29,36 +26,25 @@ constexpr auto kUnused = std::to_array<Unused>({
     {"backend-bbolt-freelist-type", false, kOwnFiles},
     {"bootstrap-defrag-threshold-megabytes", false, kOwnFiles},
     {"debug", true, "--log-level debug does this"},
-    {"discovery", false, kNoDiscovery},
-    {"discovery-cacert", false, kNoDiscovery},
-    {"discovery-cert", false, kNoDiscovery},
-    {"discovery-dial-timeout", false, kNoDiscovery},
-    {"discovery-endpoints", false, kNoDiscovery},
+    {"discovery-dial-timeout", false, kWaits},
     {"discovery-fallback", false, kNoDiscovery},
-    {"discovery-insecure-skip-tls-verify", true, kNoDiscovery},
-    {"discovery-insecure-transport", true, kNoDiscovery},
-    {"discovery-keepalive-time", false, kNoDiscovery},
-    {"discovery-keepalive-timeout", false, kNoDiscovery},
-    {"discovery-key", false, kNoDiscovery},
-    {"discovery-password", false, kNoDiscovery},
+    {"discovery-keepalive-time", false, kWaits},
+    {"discovery-keepalive-timeout", false, kWaits},
     {"discovery-proxy", false, kNoDiscovery},
-    {"discovery-request-timeout", false, kNoDiscovery},
-    {"discovery-token", false, kNoDiscovery},
-    {"discovery-user", false, kNoDiscovery},
+    {"discovery-request-timeout", false, kWaits},
     {"downgrade-check-time", false, kAlways},
     {"enable-grpc-gateway", true, kAlways},
     {"enable-lease-checkpoint-persist", true, kAlways},
     {"enable-pprof", true, "pprof is only for programs in Go"},
     {"enable-v2", true, kNoV2Store},
     {"enable-v2v3", false, kNoV2Store},
-    {"initial-election-tick-advance", true, "elections are fast without it"},
+    {"grpc-additional-server-options", false, "it is only for programs in Go"},
     {"log-package-levels", false, "--log-level applies to everything"},
     {"logger", false, "kvd has one logger"},
     {"max-snapshots", false, kOwnFiles},
     {"max-wals", false, kOwnFiles},
     {"memory-mlock", true, "kvd does not lock its memory"},
     {"metrics", false, "all metrics are always available"},
-    {"proxy", false, kNoProxy},
     {"proxy-dial-timeout", false, kNoProxy},
     {"proxy-failure-wait", false, kNoProxy},
     {"proxy-read-timeout", false, kNoProxy},
@@ -66,6 +52,8 @@ constexpr auto kUnused = std::to_array<Unused>({
     {"proxy-write-timeout", false, kNoProxy},
     {"raft-read-timeout", false, "--election-timeout determines this"},
     {"raft-write-timeout", false, "--election-timeout determines this"},
+    {"set-member-localaddr", true, "the system chooses the address from which a member connects"},
+    {"skip-client-san-verification", true, "it is only for peers"},
     {"socket-reuse-address", true, kAlways},
     {"stop-grpc-service-on-defrag", true, "clients are served while a member defragments"},
     {"txn-mode-write-with-shared-buffer", true, kOwnFiles},
@@ -80,24 +68,15 @@ const Unused* find(std::string_view flag) {
   return found != kUnused.end() && found->name == flag ? &*found : nullptr;
 }
 
-// It would do harm to start alone instead of with the others, or as a member instead of a proxy.
-bool must_not_be_ignored(std::string_view flag, std::string_view value) {
-  if (flag == "proxy") return value != "off";
-  return flag == "discovery" || flag == "discovery-endpoints";
-}
-
 }  // namespace
 
-Result<std::optional<std::string>> unused_flag(std::string_view flag, std::string_view value) {
+std::optional<std::string> unused_flag(std::string_view flag) {
   const Unused* unused = find(flag);
-  if (unused == nullptr) return std::optional<std::string>();
-  const std::string name = "--" + std::string(flag);
-  if (!value.empty() && must_not_be_ignored(unused->name, value))
-    return Status(Code::kInvalidArgument, name + " is not supported by kvd: " + std::string(unused->why));
-  return std::optional(name + " has no effect in kvd: " + std::string(unused->why));
+  if (unused == nullptr) return std::nullopt;
+  return "--" + std::string(flag) + " has no effect in kvd: " + std::string(unused->why);
 }
 
-void take_unused_flags(std::vector<std::string>* arguments, std::vector<std::string>* warnings, Problems* problems) {
+void take_unused_flags(std::vector<std::string>* arguments, std::vector<std::string>* warnings) {
   std::vector<std::string> kept;
   for (size_t i = 0; i < arguments->size(); ++i) {
     std::string& argument = (*arguments)[i];
@@ -118,10 +97,7 @@ void take_unused_flags(std::vector<std::string>* arguments, std::vector<std::str
       continue;
     }
     if (next_is_value) ++i;
-    if (unused == nullptr) continue;
-    const auto sentence = unused_flag(flag, value);
-    problems->add(sentence.status());
-    if (sentence.ok() && !empty) warnings->push_back(**sentence);
+    if (unused != nullptr && !empty) warnings->push_back(*unused_flag(flag));
   }
   *arguments = std::move(kept);
 }

@@ -7,17 +7,13 @@
 #include <string_view>
 #include <vector>
 
-#include "base/status.h"
-#include "kvd/settings/problems.h"
-
 namespace kvd {
 
-// For such a flag, without its dashes: a sentence that says why it is not used. InvalidArgument when `value` asks for a
-// feature that kvd lacks and that must not be ignored. nullopt for any other name.
-kv::Result<std::optional<std::string>> unused_flag(std::string_view flag, std::string_view value);
+// For such a flag, without its dashes: a sentence that says why it is not used. nullopt for any other name.
+std::optional<std::string> unused_flag(std::string_view flag);
 
 // Removes these flags and their values from a command line, and every flag with an empty value: like etcd, kvd treats
 // it as not given. Adds the sentences to `warnings`. Each argument begins with two dashes if it is a flag.
-void take_unused_flags(std::vector<std::string>* arguments, std::vector<std::string>* warnings, Problems* problems);
+void take_unused_flags(std::vector<std::string>* arguments, std::vector<std::string>* warnings);
 
 }  // namespace kvd

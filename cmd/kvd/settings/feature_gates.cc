@@ -81,9 +81,11 @@ kv::Result<FeatureGates> parse_feature_gates(const std::string& text) {
     // The gate's own value overrides the one for all gates of its stage.
     auto said = given->find(std::string_view(known.name));
     if (said == given->end()) said = given->find(std::string_view(known.beta ? "AllBeta" : "AllAlpha"));
-    const bool on = said == given->end() ? known.on : said->second;
+    bool on = said == given->end() ? known.on : said->second;
     if (on && known.not_here != nullptr) {
-      return bad_gates(said->first + "=true enables " + known.name + ", which kvd does not support: " + known.not_here);
+      gates.warnings.push_back("--feature-gates: " + std::string(known.name) +
+                               " has no effect in kvd: " + known.not_here);
+      on = false;
     }
     gates.all.push_back({known.name, known.beta ? "BETA" : "ALPHA", on});
     if (said == given->end()) continue;

@@ -1,6 +1,6 @@
 // --feature-gates, as etcd reads it: "InitialCorruptCheck=true,CompactHashCheck=false". In kvd a gate stands for a
-// flag, or for something that kvd always does. A gate that would switch on something that kvd lacks is refused
-// with the reason.
+// flag, or for something that kvd always does. A gate that would switch on something that kvd lacks stays off,
+// with a warning.
 #pragma once
 
 #include <optional>
@@ -24,6 +24,7 @@ struct FeatureGates {
   std::optional<bool> lease_checkpoint;
   // All gates that etcd has, by name, with their values.
   std::vector<FeatureGate> all;
+  std::vector<std::string> warnings;  // sentences for the log
 };
 
 // InvalidArgument, with etcd's text if etcd refuses it too.

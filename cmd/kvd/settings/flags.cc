@@ -50,7 +50,8 @@ void declare(CLI::App& app, Flags& f) {
                                         const std::string& help) { add_two_bool(group, flag, "", value, help); };
   add("Member", "name", f.name, "name of this member, unique in the cluster");
   add("Member", "data-dir", f.data_dir,
-      "directory for all data; if not given, kvd.data, or NAME.kvd if --name is given");
+      "directory for all data; if not given, kvd.data, or NAME.kvd if --name is given, or etcd's NAME.etcd if only "
+      "that exists");
   add("Member", "listen-client-urls", f.listen_client_urls, "URLs on which to serve clients, separated by commas");
   add("Member", "advertise-client-urls", f.advertise_client_urls,
       "client URLs to show in the member list; if not given, --listen-client-urls");
@@ -74,6 +75,21 @@ void declare(CLI::App& app, Flags& f) {
       "new, or existing to join a cluster after `kvctl member add`");
   add("Cluster", "discovery-srv", f.discovery_srv, "domain whose DNS SRV records name the initial members");
   add("Cluster", "discovery-srv-name", f.discovery_srv_name, "NAME in these records: _etcd-server-NAME._tcp.DOMAIN");
+  DiscoveryService& service = f.discovery_service;
+  add("Cluster", "discovery-endpoints", f.discovery_endpoints,
+      "another cluster, in which the initial members register to find each other");
+  add("Cluster", "discovery-token", service.token, "the name of the new cluster there");
+  add("Cluster", "discovery-cacert", service.cacert, "CA certificates with which to verify --discovery-endpoints");
+  add("Cluster", "discovery-cert", service.cert, "client certificate for --discovery-endpoints");
+  add("Cluster", "discovery-key", service.key, "the key of --discovery-cert");
+  add_bool("Cluster", "discovery-insecure-transport", service.insecure_transport,
+           "no TLS for --discovery-endpoints that have no scheme");
+  add_bool("Cluster", "discovery-insecure-skip-tls-verify", service.insecure_skip_tls_verify,
+           "don't verify the certificates of --discovery-endpoints");
+  add("Cluster", "discovery-user", service.user, "NAME or NAME:PASSWORD for --discovery-endpoints");
+  add("Cluster", "discovery-password", service.password, "the password of --discovery-user");
+  add("Cluster", "discovery", f.v2_discovery, "etcd 2's discovery: ignored by a member with data, otherwise refused");
+  add("Cluster", "proxy", f.v2_proxy, "etcd 2's proxy: ignored by a member with data, otherwise refused");
   add_bool("Cluster", "strict-reconfig-check", f.strict_reconfig_check,
            "refuse member changes that would cost the quorum");
   add_two("Cluster", "max-learners", "experimental-max-learners", f.max_learners,
@@ -83,6 +99,8 @@ void declare(CLI::App& app, Flags& f) {
   add("Cluster", "heartbeat-interval", f.heartbeat_interval, "milliseconds between a leader's heartbeats");
   add("Cluster", "election-timeout", f.election_timeout, "milliseconds without a leader before an election starts");
   add_bool("Cluster", "pre-vote", f.pre_vote, "before an election, ask the other members whether it can be won");
+  add_bool("Cluster", "initial-election-tick-advance", f.initial_election_tick_advance,
+           "shorten the wait for the first election after a start; needs --pre-vote");
 
   add_bool("Cluster", "experimental-enable-lease-checkpoint", f.lease_checkpoint,
            "record the remaining time of leases, so that a new leader does not extend them");
@@ -193,7 +211,8 @@ void declare(CLI::App& app, Flags& f) {
   add("TLS", "self-signed-cert-validity", f.tls.self_signed_years, "years for which a generated certificate is valid");
 
   add("Logging", "log-level", f.log_level, "debug, info, warn or error");
-  add("Logging", "log-outputs", f.log_outputs, "where to log: stderr, stdout or files, separated by commas");
+  add_two("Logging", "log-outputs", "log-output", f.log_outputs,
+          "where to log: stderr, stdout or files, separated by commas");
   add_bool("Logging", "enable-log-rotation", f.log_rotation, "start a new log file when one is full");
   add("Logging", "log-rotation-config-json", f.log_rotation_config,
       "MB per log file, and number of old files to keep (0: 1,000), as in {\"maxsize\": 100, \"maxbackups\": 5}");

@@ -5,6 +5,7 @@
 #include <string>
 
 #include "api/audit/audit_rules.h"
+#include "kvd/settings/discovery_setup.h"
 #include "kvd/settings/tls_setup.h"
 
 namespace CLI {
@@ -26,9 +27,14 @@ struct Flags {
   std::string initial_cluster_state = "new";
   std::string discovery_srv;
   std::string discovery_srv_name;
+  std::string discovery_endpoints;
+  DiscoveryService discovery_service;
+  std::string v2_discovery;
+  std::string v2_proxy = "off";
   int64_t heartbeat_interval = 100;
   int64_t election_timeout = 1000;
   bool pre_vote = true;
+  bool initial_election_tick_advance = true;
   bool strict_reconfig_check = true;
   uint64_t max_learners = 1;
   bool force_new_cluster = false;

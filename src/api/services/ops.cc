@@ -40,7 +40,13 @@ std::string metrics_text() {
 std::vector<std::string> command_line() {
   std::ifstream file("/proc/self/cmdline", std::ios::binary);
   std::vector<std::string> arguments;
-  for (std::string argument; std::getline(file, argument, '\0');) arguments.push_back(argument);
+  // Any caller may read this, and the flags for discovery hold passwords and tokens.
+  bool hide_next = false;
+  for (std::string argument; std::getline(file, argument, '\0');) {
+    const bool secret = argument.starts_with("--discovery") || argument.starts_with("-discovery");
+    if (!secret && !(hide_next && !argument.starts_with("--"))) arguments.push_back(argument);
+    hide_next = secret && argument.find('=') == std::string::npos;
+  }
   return arguments;
 }
 

@@ -44,6 +44,8 @@ struct MemberOptions {
   int64_t heartbeat_interval_ms = 100;
   int64_t election_timeout_ms = 1000;
   bool pre_vote = true;
+  // The first election after a start comes nearly one election timeout sooner. Needs pre_vote.
+  bool initial_election_tick_advance = false;
 
   // When the raft log is truncated, and how much of it is kept (server/replica/log_truncation.h).
   uint64_t snapshot_count = 10'000;
