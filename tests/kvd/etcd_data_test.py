@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """The members of an etcd cluster are stopped, and kvd is started on their directories with the same flags."""
 import hashlib
+import itertools
 import json
 import os
 import shutil
@@ -88,6 +89,14 @@ def everything(endpoints, revision):
     return answer.get("kvs", []), answer.get("count", 0)
 
 
+def token_for_a_short_id(cluster):
+    """etcd stores members under their ids as text. With this token, that order is not the order of the numbers."""
+    for token in itertools.count():
+        ids = [int(hashlib.sha1(f"{url}{token}".encode()).hexdigest()[:16], 16) for url in cluster.peers.values()]
+        if sorted(ids) != sorted(ids, key=hex):
+            return token
+
+
 def newest(endpoints):
     return json.loads(ctl(endpoints, "get", "none", "-w", "json").stdout)["header"]["revision"]
 
@@ -110,7 +119,7 @@ class EtcdData(unittest.TestCase):
     def three_members_go_on(self, program):
         cluster = self.cluster(3)
         at = cluster.endpoints
-        cluster.start(program)
+        cluster.start(program, flags=[f"--initial-cluster-token={token_for_a_short_id(cluster)}"])
         cluster.serves()
         for i in range(40):
             ctl(at, "put", f"key/{i % 7}", f"value {i}", user=None)

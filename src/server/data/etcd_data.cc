@@ -71,6 +71,8 @@ Status read_members(const store::BoltFile& file, Cluster* cluster) {
 
 Status read_meta(const store::BoltFile& file, Cluster* cluster) {
   raft::Configuration& configuration = cluster->configuration;
+  // A configuration lists ids in ascending order. etcd's keys are ids as text, without leading zeros.
+  std::ranges::sort(cluster->members, {}, [](const etcdserverpb::Member& member) { return member.id(); });
   for (const etcdserverpb::Member& member : cluster->members)
     (member.islearner() ? configuration.learners : configuration.voters).emplace_back(member.id());
   // Since 3.5 the database has Raft's own configuration.
