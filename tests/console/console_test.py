@@ -127,6 +127,42 @@ class Console(unittest.TestCase):
             page.see("main", shown)
         self.assertEqual(page.complaints, [])
 
+    def test_search_export_leases_locks_colours_and_a_phone(self):
+        member = Member(KVD, "s", os.path.join(self.directory, "s"), os.path.join(self.directory, "s.log"),
+                        flags=["--unsafe-no-fsync"]).start()
+        self.addCleanup(member.end)
+        until(member.serves)
+        member.put("/a/b", "a needle in it")
+        member.put("/c", "hay")
+        for lease in (0x11, 0x12):
+            member.call("/v3/lease/grant", {"ID": lease, "TTL": 1000})
+            member.call("/v3/kv/put", {"key": b64(f"deploy/{lease:x}"), "lease": lease})
+        page, origin = self.page, f"http://127.0.0.1:{member.client}/"
+        page.open(origin + "ui/#/folder//a/")
+        page.see("button", "Export JSON")
+        page.run("HTMLAnchorElement.prototype.click = () => {}; URL.createObjectURL = (blob) => { window.saved = blob; }; 0")
+        page.click("button", "Export JSON")
+        self.assertEqual(json.loads(page.wait("window.saved?.text()"))["keys"], [{"key": "/a/b", "value": "a needle in it"}])
+        page.click("button", "Search")
+        page.type("NEEDLE")
+        page.press("Enter")
+        page.see(".found mark", "needle")
+        page.see(".search", "1 match in 4 of 4 keys")
+
+        background = "getComputedStyle(document.body).backgroundColor"
+        page.colours("light")
+        light = page.run(background)
+        page.colours("dark")
+        page.wait(f"{background} !== '{light}'")
+        page.resize(375, 700)
+        for view, shown in (("Leases", "deploy/12"), ("Locks", "1 waiting"), ("Cluster", "leader"), ("Keys", "deploy/")):
+            page.click("nav a", view)
+            page.see("main", shown)
+            page.wait("document.documentElement.scrollWidth <= 375")
+        asked = page.run("performance.getEntriesByType('resource').map((one) => one.name)")
+        self.assertEqual({url[:len(origin)] for url in asked}, {origin})
+        self.assertEqual((page.run("document.cookie"), page.complaints), ("", []))
+
     def test_read_only_it_offers_no_changes(self):
         member = Member(KVD, "r", os.path.join(self.directory, "r"), os.path.join(self.directory, "r.log"),
                         flags=["--unsafe-no-fsync", "--ui=read-only"]).start()
