@@ -1,7 +1,7 @@
 # Three members on one Docker host, each with a volume of its own:
 #
 #   docker compose -f deploy/docker-compose.yml up -d --build        (or docker-compose, the older tool)
-#   docker compose -f deploy/docker-compose.yml exec kvd1 kvctl endpoint status --cluster -w table
+#   docker compose -f deploy/docker-compose.yml exec kvd1 kvctl endpoint status --cluster
 #
 # For trying out and for tests: one host is one point of failure. Three hosts: deploy/three-hosts.
 # Variables: KVD_IMAGE (its name), KVD_BASE and KVD_PACKAGE (see the Dockerfile), KVD_PORT_1 ... 3 (on the host).

@@ -34,6 +34,29 @@ groups:
           summary: "scheduled backups are missing"
           description: "The newest one is older than two intervals. The leader's log says why."
 
+      - alert: KvdLogNotArchived
+        expr: max(kvd_backup_log_interval_seconds{job="kvd"}) > 0 and time() - max(kvd_backup_log_last_success_timestamp_seconds{job="kvd"}) > 2 * max(kvd_backup_log_interval_seconds{job="kvd"}) + 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "the newest changes are not archived"
+          description: "A restore would lose them. The leader's log says why."
+
+      - alert: KvdGapInArchivedLog
+        expr: increase(kvd_backup_log_gaps_total{job="kvd"}[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "changes had left the log of {{ $labels.instance }} before they were archived"
+          description: "The time from there to the next backup can't be restored."
+
+      - alert: KvdCertificateExpires
+        expr: kvd_tls_certificate_expiry_timestamp_seconds{job="kvd"} - time() < 14 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "the {{ $labels.listener }} certificate of {{ $labels.instance }} expires within 14 days"
+          description: "Put a new one in the same place. The member reads it without a restart."
+
       - alert: KvdManyLeaderChanges
         expr: increase(etcd_server_leader_changes_seen_total{job="kvd"}[15m]) >= 4
         labels: {severity: warning}

@@ -8,6 +8,7 @@
 #include <chrono>
 #include <cstring>
 #include <filesystem>
+#include <random>
 
 #include "base/system/files.h"
 
@@ -78,9 +79,10 @@ class DirectoryPlace final : public Place {
 
   Status write(const Name& name, uint64_t size_bytes, Give give) override {
     KV_RETURN_IF_ERROR(make_private_directory(path_));
-    remove_unfinished();
+    if (!name.is_log()) remove_unfinished();
     KV_RETURN_IF_ERROR(check_room(size_bytes));
-    const std::string unfinished = path_ + "/" + name.text() + ".part";
+    // An old leader and a new one may write the same file.
+    const std::string unfinished = path_ + "/" + name.text() + "~" + hex8(std::random_device()()) + ".part";
     Status status = write_file(unfinished, give);
     if (status.ok()) status = rename_durably(unfinished, path_ + "/" + name.text());
     if (!status.ok()) ::unlink(unfinished.c_str());
@@ -106,7 +108,7 @@ class DirectoryPlace final : public Place {
     std::error_code error;
     const std::filesystem::space_info space = std::filesystem::space(path_, error);
     if (error || space.available >= size_bytes + space.capacity / kReserve) return {};
-    return {Code::kResourceExhausted, path_ + ": a backup of " + std::to_string(size_bytes >> 20) +
+    return {Code::kResourceExhausted, path_ + ": a file of " + std::to_string(size_bytes >> 20) +
                                           " MiB would leave less than a tenth of the disk free"};
   }
   // A process that was killed leaves the backup that it was writing.
@@ -116,7 +118,8 @@ class DirectoryPlace final : public Place {
     std::vector<std::string> names;
     (void)list_directory(path_, &names);
     for (const std::string& text : names) {
-      if (!text.ends_with(kEnd) || !Name::parse(text.substr(0, text.size() - kEnd.size()))) continue;
+      if (!text.ends_with(kEnd) || !Name::parse(text.substr(0, std::min(text.find('~'), text.size() - kEnd.size()))))
+        continue;
       std::error_code error;
       const auto written = std::filesystem::last_write_time(path_ + "/" + text, error);
       if (!error && std::filesystem::file_time_type::clock::now() - written > kAge)

@@ -36,7 +36,7 @@ Status Place::read_checked(const Name& name, Take take) {
   unsigned char sum[EVP_MAX_MD_SIZE];
   EVP_DigestFinal_ex(hash.get(), sum, nullptr);
   if (last == std::string_view(reinterpret_cast<const char*>(sum), kSumBytes)) return {};
-  return {Code::kDataLoss, "the backup " + name.text() + " is damaged: its SHA-256 does not match"};
+  return {Code::kDataLoss, name.text() + " is damaged: its SHA-256 does not match"};
 }
 
 }  // namespace kv::archive

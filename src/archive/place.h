@@ -26,7 +26,7 @@ class Place {
   static Result<std::unique_ptr<Place>> at(const std::string& where);
   virtual ~Place() = default;
 
-  // The backups of all clusters, the oldest first. Other files are left out, and so are unfinished ones.
+  // The backups and the archived log of all clusters, the oldest first. Other files and unfinished ones are left out.
   virtual Result<std::vector<Stored>> list() = 0;
   // Gives the next bytes; empty: that was all.
   using Give = absl::FunctionRef<Status(std::string* bytes)>;

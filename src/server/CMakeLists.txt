@@ -4,10 +4,10 @@ kvd_library(kv_server_core
   DEPS kv_base kv_proto kv_raft_core kv_store absl::any_invocable
   PRIVATE_DEPS OpenSSL::Crypto absl::strings)
 
-# What is done with a member's data directory and no member: backups made cold, restores. Without network, for kvctl.
+# What is done with a member's data directory and no member: backups made cold, restores. Also for kvctl.
 kvd_library(kv_server_offline
-  SOURCES data/backup_checkpoint.cc data/cold_state.cc data/data_directory.cc data/etcd_backup.cc data/etcd_data.cc data/etcd_log.cc data/etcd_snapshot.cc cluster/first_members.cc data/known_commit.cc data/restore.cc snapshots/snapshot_files.cc
-  DEPS kv_server_core kv_base kv_proto kv_raft_core kv_raft_log kv_store kv_backup_file
+  SOURCES data/backup_checkpoint.cc data/cold_state.cc data/data_directory.cc data/etcd_backup.cc data/etcd_data.cc data/etcd_log.cc data/etcd_snapshot.cc cluster/first_members.cc data/known_commit.cc data/restore.cc snapshots/snapshot_files.cc data/log_file.cc data/log_replay.cc
+  DEPS kv_server_core kv_base kv_proto kv_raft_core kv_raft_log kv_store kv_backup_file kv_archive
   PRIVATE_DEPS OpenSSL::Crypto nlohmann_json::nlohmann_json)
 
 kvd_library(kv_server
@@ -17,6 +17,6 @@ kvd_library(kv_server
           member_auth.cc member_cluster.cc member_guards.cc member_keys.cc member_leases.cc member_maintenance.cc
           member_metrics.cc member_nodes.cc member_stats.cc
           recipes/own_watch.cc auth/passwords.cc streams/range_stream.cc auth/simple_tokens.cc apply/slow_calls.cc
-          snapshots/snapshot_metrics.cc snapshots/snapshot_receiver.cc snapshots/snapshot_sender.cc guards/space_guard.cc call/transfers.cc recipes/turn.cc cluster/unused_flags.cc streams/watch_stream.cc
+          snapshots/snapshot_metrics.cc snapshots/snapshot_receiver.cc snapshots/snapshot_sender.cc guards/space_guard.cc call/transfers.cc recipes/turn.cc cluster/unused_flags.cc streams/watch_stream.cc data/log_archiver.cc members/quorum_report.cc
   DEPS kv_server_core kv_server_offline kv_base kv_proto kv_raft_core kv_raft_log kv_raft_transport kv_store kv_archive absl::any_invocable
   PRIVATE_DEPS OpenSSL::Crypto crypt nlohmann_json::nlohmann_json absl::strings)

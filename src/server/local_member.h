@@ -41,6 +41,7 @@
 #include "server/member_metrics.h"
 #include "server/members/membership.h"
 #include "server/members/peer_table.h"
+#include "server/members/quorum_report.h"
 #include "server/replica/engine.h"
 #include "server/snapshots/snapshot_receiver.h"
 #include "server/snapshots/snapshot_sender.h"
@@ -149,6 +150,7 @@ class LocalMember final : public Member, public MembershipObserver {
   uint64_t leader() const override { return engine_->soft_state().leader.value(); }
   std::string cluster_version() const override { return store_->record(kClusterVersionRecord).value_or("not_decided"); }
 
+  std::string why_no_leader() const override;
   void check_health(bool serializable, std::function<void(Status)> done) override;
 
   bool was_removed(uint64_t id) const override { return removed_members(*store_).contains(id); }
@@ -239,6 +241,9 @@ class LocalMember final : public Member, public MembershipObserver {
   void tell_of_room();
   bool others_are_a_quorum() const;
   void yield_leadership();
+  // The worker's checks: they log a lasting lack of a leader, and a jump of the wall clock.
+  void look_after_quorum();
+  void look_at_clock();
   // A compaction leaves space that can be freed. While the alarm is raised, it is freed at once.
   void free_space_after_compaction();
   // Refuses reads while this member is known to be corrupt. Reads that do not ask the leader are also refused while it
@@ -418,6 +423,8 @@ class LocalMember final : public Member, public MembershipObserver {
   bool removal_told_ = false;
   Transfers transfers_;
   Leaderless leaderless_;
+  QuorumReport quorum_report_;
+  std::optional<int64_t> clock_offset_ms_;  // wall clock minus monotonic clock; the worker's
   Defragmenter defragmenter_;
   Backups backups_;
   ScheduledBackups scheduled_backups_;

@@ -330,7 +330,10 @@ void LocalMember::make_engine(const raft::Configuration& configuration, bool tak
       introduce_until_known();
     });
   };
-  ports.snapshots_need_after = [this] { return snapshot_sender_->needed_after(); };
+  ports.snapshots_need_after = [this] {
+    const auto sent = snapshot_sender_->needed_after(), archived = scheduled_backups_.needed_after();
+    return !sent || (archived && *archived < *sent) ? archived : sent;
+  };
   ports.flush_state = [this] { flush_soon(); };
   engine_ = std::make_unique<Engine>(engine, std::move(ports), term_);
 }
@@ -455,6 +458,8 @@ void LocalMember::work() {
     leaderless_.expire(now_ms());
     if (snapshot_sender_->needed_after()) snapshot_sender_->expire();
     look_after_space();
+    look_after_quorum();
+    look_at_clock();
     stats_.sample(transport_->stats(), now_ms());
     look_at_versions_of_peers();
     peer_table_.expire(now_ms());

@@ -118,6 +118,8 @@ class Member {
   virtual uint64_t applied_index() const = 0;  // of the last entry of the log that it has applied
   // For streams that ask for a leader (CallContext::has_leader): tells when there has been none for a while.
   virtual Leaderless& leaderless() = 0;
+  // For people, while leader() is 0: which members are missing, and which is ahead.
+  virtual std::string why_no_leader() const = 0;
   virtual std::string cluster_version() const = 0;
   // Ok when it could answer a linearizable read now, for which it asks a quorum. With `serializable`: when it has read
   // from its own state, whether or not there is a leader.

@@ -53,14 +53,59 @@ void LocalMember::check_health(bool serializable, std::function<void(Status)> do
   if (const Status refused = engine_->read(ready); !refused.ok()) done(refused);
 }
 
+std::string LocalMember::why_no_leader() const {
+  std::set<uint64_t> reached{id_};
+  for (const raft::PeerStats& peer : transport_->stats())
+    if (peer.connected) reached.insert(peer.id.value());
+  return quorum_report_.text(members(*store_), reached);
+}
+
+void LocalMember::look_after_quorum() {
+  if (leader() != 0 || stopped_) return quorum_report_.clear();
+  quorum_report_.heard(id_, engine_->commit_index());
+  for (const raft::PeerStats& peer : transport_->stats()) {
+    if (!peer.connected) continue;
+    ask_status(peer.id.value(), [this, id = peer.id.value()](Status status, StatusResponse&& response) {
+      if (status.ok()) quorum_report_.heard(id, response.raftindex());
+    });
+  }
+  if (const std::string why = why_no_leader(); quorum_report_.due(why, now_ms(), 2 * options_.election_timeout_ms))
+    log_warning("waiting for a majority", {{"reason", why}, {"members", listed(members(*store_))}});
+}
+
+void LocalMember::look_at_clock() {
+  constexpr int64_t kJumpMs = 2000;
+  const int64_t before_ms = now_ms();
+  const int64_t offset_ms = Clock::system().wall_ms() - before_ms;
+  // The thread was held up between the two readings.
+  if (now_ms() - before_ms > kJumpMs / 4) return;
+  const int64_t jump_ms = offset_ms - std::exchange(clock_offset_ms_, offset_ms).value_or(offset_ms);
+  if (std::abs(jump_ms) >= kJumpMs)
+    log_warning("the clock has jumped: this affects the times of changes and backups, but not leases",
+                {{"by_ms", jump_ms}});
+}
+
 Status LocalMember::start_scheduled_backups() {
+  const auto leads_in = [this]() -> uint64_t {
+    const uint64_t term = store_->applied_term();
+    return engine_->soft_state().role == raft::Role::kLeader && term == term_ ? term : 0;
+  };
+  const auto propose_in = [this](uint64_t term, std::string batch) {
+    engine_->run([term, data = std::make_shared<const std::string>(std::move(batch))](raft::Core& core) {
+      if (core.is_leader() && core.term().value() == term) (void)core.propose(data);
+    });
+  };
   return scheduled_backups_.start(
       options_.backups,
-      {.leads = [this] { return engine_->soft_state().role == raft::Role::kLeader; },
+      {.leads_in = leads_in,
+       .commit_index = [this] { return engine_->commit_index(); },
+       .propose = propose_in,
        .checkpoint = [this](const std::string& path) { return checkpoint_for_backup(*store_, path, cluster_id_, id_); },
        .directory = options_.data_dir + "/backup",
        .cluster_id = cluster_id_,
-       .revision = [this] { return store_->revision().value(); },
+       .leaves_timeline = options_.force_new_cluster,
+       .state = store_.get(),
+       .log = log_.get(),
        .clock = &Clock::system()});
 }
 

@@ -4,11 +4,14 @@
 
 #include <algorithm>
 #include <array>
+#include <ctime>
+#include <map>
 #include <mutex>
 #include <utility>
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/metrics.h"
 #include "tls/cipher_suites.h"
 #include "tls/files.h"
 #include "tls/handle.h"
@@ -18,6 +21,7 @@
 namespace kv::tls {
 namespace {
 
+constexpr int64_t kExpiresSoonHours = 14 * 24;
 constexpr long kMaxChainBytes = 64 << 10;
 constexpr size_t kReadAheadBytes = 64 << 10;  // several records per system call
 
@@ -30,6 +34,12 @@ struct Material {
   SslContextPtr dialling;
   Rules rules;
 };
+
+// Seconds since 1970.
+std::time_t end_of(const X509* certificate) {
+  std::tm parts{};
+  return ASN1_TIME_to_tm(X509_get0_notAfter(certificate), &parts) == 1 ? ::timegm(&parts) : 0;
+}
 
 // Chooses among the protocols that we speak, in our order. `wire` is our list as ALPN writes it.
 int choose_protocol(SSL*, const unsigned char** out, unsigned char* out_size, const unsigned char* offered,
@@ -75,6 +85,14 @@ class FileContext final : public Context {
 
   bool asks_for_certificate() const override { return !options_.trusted_ca_file.empty() || options_.client_cert_auth; }
   const Options& options() const override { return options_; }
+
+  const std::string& name() const { return name_; }
+  // When the first of the own certificates expires. Reads renewed files, even if no connection has asked for them.
+  std::time_t expiry() {
+    const auto material = current();
+    return std::min(end_of(SSL_CTX_get0_certificate(material->accepting.get())),
+                    end_of(SSL_CTX_get0_certificate(material->dialling.get())));
+  }
 
  private:
   using Stamps = std::array<FileStamp, 6>;
@@ -233,6 +251,10 @@ class FileContext final : public Context {
     if (X509_cmp_current_time(X509_get0_notAfter(chain->front().get())) < 0) {
       log_warning("the TLS certificate has expired",
                   {{"listener", name_}, {"file", cert_file}, {"subject", subject_of(chain->front().get())}});
+    } else if (const int64_t hours = (end_of(chain->front().get()) - std::time(nullptr)) / 3600;
+               hours < kExpiresSoonHours) {
+      log_warning("the TLS certificate expires soon",
+                  {{"listener", name_}, {"file", cert_file}, {"hours_left", hours}});
     }
     return {};
   }
@@ -271,11 +293,38 @@ class FileContext final : public Context {
   int64_t looked_ms_ = 0;
 };
 
+// The metric of all contexts that are alive.
+class ExpiryMetric {
+ public:
+  void add(const std::shared_ptr<FileContext>& context) {
+    const std::lock_guard lock(mutex_);
+    contexts_[context->name()] = context;
+  }
+
+ private:
+  std::vector<Sample> read() {
+    const std::lock_guard lock(mutex_);
+    std::vector<Sample> samples;
+    for (const auto& [name, weak] : contexts_)
+      if (const auto context = weak.lock())
+        samples.push_back({{{"listener", name}}, static_cast<double>(context->expiry())});
+    return samples;
+  }
+
+  std::mutex mutex_;  // guards the next
+  std::map<std::string, std::weak_ptr<FileContext>> contexts_;
+  const std::shared_ptr<void> handle_ = Metrics::global().collect("kvd_tls_certificate_expiry_timestamp_seconds",
+                                                                  "When the certificate of a listener expires.",
+                                                                  SampleType::kGauge, [this] { return read(); });
+};
+
 }  // namespace
 
 Result<std::shared_ptr<Context>> Context::create(const Options& options, std::string name) {
   auto made = std::make_shared<FileContext>(options, std::move(name));
   KV_RETURN_IF_ERROR(made->open());
+  static ExpiryMetric metric;
+  metric.add(made);
   return std::shared_ptr<Context>(std::move(made));
 }
 

@@ -143,12 +143,12 @@ class Processes:
 def start_kvd(kvd, processes, folder):
     ports = free_ports(6)
     clients, peers = ports[:3], ports[3:]
-    cluster = ",".join(f"m{i}=http://127.0.0.1:{peers[i]}" for i in range(3))
+    cluster = ",".join(f"m{i}=https://127.0.0.1:{peers[i]}" for i in range(3))
     for i in range(3):
-        processes.start([kvd, f"--name=m{i}", f"--data-dir={folder}/m{i}",
+        processes.start([kvd, f"--name=m{i}", f"--data-dir={folder}/m{i}", "--peer-auto-tls",
                          f"--listen-client-urls=http://127.0.0.1:{clients[i]}",
-                         f"--listen-peer-urls=http://127.0.0.1:{peers[i]}",
-                         f"--initial-advertise-peer-urls=http://127.0.0.1:{peers[i]}",
+                         f"--listen-peer-urls=https://127.0.0.1:{peers[i]}",
+                         f"--initial-advertise-peer-urls=https://127.0.0.1:{peers[i]}",
                          f"--initial-cluster={cluster}", "--initial-cluster-token=metrics"], f"m{i}")
     urls = [f"http://127.0.0.1:{port}" for port in clients]
     for url in urls:

@@ -4,6 +4,7 @@
 import argparse
 import json
 import os
+import pathlib
 import re
 import signal
 import subprocess
@@ -124,6 +125,18 @@ def majority_lost(kvctl, cluster):
     seen, code = kvctl.on_terminal("member", "list", "--dial-timeout", "1s")
     check("members can be listed all the same", code == 0 and row_of(seen, "m1")[1] == "down" and
           row_of(seen, "m4")[1:4] == ["up", "no", "leader"], seen)
+    why = "only 2 of 4 members can be reached, and a majority is 3; missing: m1, m2; ahead among the rest: m"
+    log, deadline = pathlib.Path(cluster.folder, "m3.log"), time.monotonic() + 60
+    while why not in log.read_text() and time.monotonic() < deadline:
+        time.sleep(0.05)
+    check("the log says it (E6, J1)", why in log.read_text(), log.read_text())
+    seen, _ = kvctl.on_terminal("put", "a", "b", "--command-timeout", "1m", keys="\x03", until=why)
+    check("a put says at once what /health says", "Waiting for a leader: " + why in seen and "Error" not in seen, seen)
+    # kvctl waits only half a second for /health, which a busy machine may exceed.
+    for what, args in (("a script gets the cause too", ["get", "a"]),
+                       ("doctor says it although no user can log in", ["doctor", "--user=root:secret"])):
+        tries = (kvctl.piped(*args, "--command-timeout=200ms", "--dial-timeout=200ms") for _ in range(20))
+        check(what, any("only 2 of 4 members" in done.stdout + done.stderr for done in tries))
 
 
 def main():

@@ -120,6 +120,10 @@ TEST(Doctor, Sees_that_scheduled_backups_are_missing) {
   EXPECT_EQ(said(sample), "soon no-backup: the last two scheduled backups are missing\n");
   sample.members[1].metrics["kvd_backup_last_success_timestamp_seconds"] = 1e12;
   EXPECT_EQ(said(sample), "");
+  sample.members[0].metrics["kvd_backup_log_interval_seconds"] = 10;
+  EXPECT_EQ(said(sample), "soon log-not-archived: the newest changes are not archived, so a restore would lose them\n");
+  sample.members[1].metrics["kvd_backup_log_last_success_timestamp_seconds"] = 1e12;
+  EXPECT_EQ(said(sample), "");
 }
 
 TEST(Doctor, Sees_members_that_never_started_and_endpoints_of_another_cluster) {

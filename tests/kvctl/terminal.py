@@ -182,6 +182,18 @@ def small_helps(kvctl):
     lease = json.loads(kvctl.piped("get", "/s/brief", "-w", "json").stdout)["kvs"][0]["lease"]
     left = kvctl.piped("lease", "timetolive", f"{lease:x}").stdout
     check("the key's lease has the TTL", "granted with TTL(1000s)" in left, left)
+    done = kvctl.piped("top", "--once", "--interval", "100ms")
+    check("top counts leases (D1)", re.search(r", \d+ leases?, ", done.stdout), done)
+    kv = json.loads(kvctl.piped("get", "/s/brief", "-w", "json", "--plain").stdout)["kvs"][0]
+    check("--plain shows text as text (Q2)", (kv["key"], kv["value"]) == ("/s/brief", "x"), kv)
+    kvctl.piped("put", "/s/bytes", b"\xff")
+    done = kvctl.piped("txn", "-w", "json", "--plain", stdin="\ndel --prev-kv /s/bytes\n\n\n")
+    check("and other bytes in base64", '"key":"/s/bytes"' in done.stdout and '"value_base64":"/w=="' in done.stdout, done)
+    seen, _ = kvctl.on_terminal("watch", "/s/brief", f"--rev={kv['mod_revision']}", keys="\x03", until="/s/brief")
+    check("a watch shows revisions (L2)", f"PUT at revision {kv['mod_revision']}\n" in ESCAPE.sub("", seen), seen)
+    seen, _ = kvctl.on_terminal("endpoint", "status", "-w", "table", columns=80)
+    check("-w table fits (B3)", "RAFT TERM" in seen and max(map(len, ESCAPE.sub("", seen).splitlines())) <= 80, seen)
+    check("export -w yaml", kvctl.piped("export", "/s/", "-w", "yaml").stdout.startswith("kvctl_export: 1\n"))
     check("revoking it deletes the key", kvctl.piped("lease", "revoke", f"{lease:x}").returncode == 0 and
           kvctl.piped("get", "/s/brief").stdout == "")
     check("--ttl and --lease exclude each other", kvctl.piped("put", "--ttl", "5", "--lease", "1", "a", "b").returncode == 128)

@@ -19,6 +19,14 @@ TEST(TimeText, Durations_and_times_say_since_when) {
     EXPECT_FALSE(parse_since(wrong, kNowMs)) << wrong;
 }
 
+TEST(TimeText, A_time_may_have_a_fraction_and_a_zone) {
+  EXPECT_EQ(parse_time(utc_time(kNowMs)), kNowMs);
+  EXPECT_EQ(parse_time("2025-12-21 18:55:14.123999+01:30"), kNowMs);
+  EXPECT_EQ(parse_time("2025-12-21T17:25:14.1Z"), kNowMs - 23);
+  for (const char* wrong : {"1h", "2025-02-30", "2025-12-21 17:25.5", "2025-12-21 17:25 CET"})
+    EXPECT_FALSE(parse_time(wrong)) << wrong;
+}
+
 TEST(TimeText, Programs_get_UTC) { EXPECT_EQ(utc_time(kNowMs), "2025-12-21T17:25:14.123Z"); }
 
 }  // namespace

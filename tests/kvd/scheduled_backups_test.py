@@ -4,62 +4,20 @@
 usage: scheduled_backups_test.py KVD KVCTL
 """
 import os
-import re
-import shutil
 import subprocess
-import sys
-import tempfile
 import unittest
-import urllib.request
 
-from kvd_process import Member, cluster, until
+from backup_case import KVD, BackupCase, metric
+from kvd_process import cluster, until
 from s3_server import S3Server
 
-KVD, KVCTL = (os.path.abspath(sys.argv.pop(1)) for _ in range(2))
 
-
-def metric(member, name):
-    with urllib.request.urlopen(f"http://127.0.0.1:{member.client}/metrics", timeout=10) as answer:
-        found = re.search(rf"^{re.escape(name)} (\S+)$", answer.read().decode(), re.M)
-    return float(found[1]) if found else None
-
-
-class ScheduledBackups(unittest.TestCase):
-    def setUp(self):
-        self.directory = tempfile.mkdtemp(prefix="kvd-scheduled-")
-        self.addCleanup(shutil.rmtree, self.directory)
-
-    def path(self, name):
-        return os.path.join(self.directory, name)
-
-    def start(self, name, *flags, env=None):
-        member = Member(KVD, name, self.path(name), self.path(f"{name}.log"), env=env, flags=["--unsafe-no-fsync", *flags])
-        self.addCleanup(member.end)
-        member.start()
-        until(member.serves)
-        return member
-
-    def kvctl(self, *args, **env):
-        return subprocess.run([KVCTL, *args], capture_output=True, text=True, timeout=60, check=False,
-                              env={**os.environ, "TMPDIR": self.directory, **env})
-
-    def restored(self, place, key, **env):
-        """The value of a key in a member that is made from the newest backup."""
-        data = tempfile.mkdtemp(dir=self.directory)
-        done = self.kvctl("snapshot", "restore", "--latest", place, "--data-dir", data, **env)
-        self.assertEqual(done.returncode, 0, done.stderr)
-        member = Member(KVD, "default", data, data + ".log", flags=["--unsafe-no-fsync"])
-        self.addCleanup(member.end)
-        member.start()
-        until(member.serves)
-        value = member.get(key)
-        member.end()
-        return value
-
+class ScheduledBackups(BackupCase):
     def test_one_member_of_three_makes_them_and_the_next_leader_goes_on(self):
         place = self.path("backups")
         members = cluster(KVD, self.directory, 3,
-                          flags=["--unsafe-no-fsync", "--backup-schedule=every 1s keep 2", f"--backup-to={place}"])
+                          flags=["--unsafe-no-fsync", "--backup-schedule=every 1s keep 2", f"--backup-to={place}",
+                                 "--backup-log-interval=0"])
         for member in members:
             self.addCleanup(member.end)
             member.start()
@@ -94,7 +52,8 @@ class ScheduledBackups(unittest.TestCase):
         until(lambda: any("partNumber=2" in request for request in s3.requests))
         until(lambda: self.restored("s3://bucket/a b", "k", **env) == "large")
         listed = self.kvctl("snapshot", "list", "s3://bucket/a b", **env).stdout
-        self.assertRegex(listed, r"(?m)^TIME +SIZE +CLUSTER +NAME\n.*kvd-[0-9a-f]{16}-\d{8}T\d{6}Z-r\d+\.backup$")
+        self.assertRegex(listed, r"(?m)^TIME +SIZE +REVISION +TIMELINE +NAME\n"
+                                 r".*kvd-[0-9a-f]{16}-\d{8}T\d{6}Z-r\d+-t[0-9a-f]{8}-i\d+-[0-9a-f]{8}\.backup$")
         self.assertEqual([name for name in os.listdir(self.directory) if name.endswith(".backup")], [])
 
         # One that is damaged on its way is noticed, and not kept.
@@ -109,6 +68,8 @@ class ScheduledBackups(unittest.TestCase):
 
     def test_what_can_not_work_is_refused_at_the_start(self):
         for flags, why in ((["--backup-schedule=every 1h"], "need each other"),
+                           (["--backup-log-interval=1s"], "needs --backup-schedule"),
+                           (["--backup-log-interval=1ms"], "from 100ms to 1h"),
                            (["--backup-schedule=hourly", "--backup-to=x"], "is not a schedule"),
                            (["--backup-schedule=every 1h keep 0", "--backup-to=x"], "is not a schedule"),
                            (["--backup-schedule=every 1h", "--backup-to=ftp://x/y"], "neither a directory nor s3"),

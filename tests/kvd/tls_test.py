@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """TLS as a user sees it: stock etcdctl and curl, certificates that change, and clients that must be refused."""
 import os
+import re
 import select
 import shutil
 import signal
@@ -8,8 +9,10 @@ import socket
 import ssl
 import stat
 import subprocess
+import time
 import unittest
 
+from kvd_process import cluster, until
 from tls_case import KVD, KVCTL, PATIENCE_S, TlsCase, eventually, free_ports
 
 
@@ -111,6 +114,25 @@ class Tls(TlsCase):
         self.assertIn("500 succeeded, 0 failed", done.stdout, done.stderr)
 
     # ---- certificates that change ----
+
+    def test_the_end_of_a_certificate_is_a_metric_that_follows_a_renewal(self):
+        """O1. No connection uses the certificate."""
+        files = self.ca.issue("ending", expired=True)
+        url = f"http://127.0.0.1:{free_ports(1)[0]}"
+        self.start(cert_file=files[0], key_file=files[1], listen_metrics_urls=url)
+
+        def end():
+            page = self.curl(url + "/metrics").stdout
+            return float(re.search(r"^kvd_tls_certificate_expiry_timestamp_seconds\{.*\} (\S+)$", page, re.M)[1])
+
+        self.assertTrue(0 < end() < time.time())
+        self.ca.issue("ending")
+        self.assertTrue(eventually(lambda: end() > time.time()))
+
+    def test_kvctl_without_a_certificate_is_told_to_give_one(self):
+        """H3"""
+        done = self.etcdctl(self.serve_known(), "get", "a", "--dial-timeout=2s", tool=KVCTL)
+        self.assertIn("--cert ", done.stderr)
 
     def test_a_watch_lives_through_a_rotation(self):
         files = self.ca.issue("rotating")
@@ -216,6 +238,30 @@ class Tls(TlsCase):
         self.assertTrue(eventually(lambda: "certificate revoked" in self.said(logs[0])), self.said(logs[0]))
         self.assertFalse(self.has(ports[2], "YmFy"))
         self.assertNotIn("connected to a peer", self.said(logs[2]))
+
+    def test_peers_move_from_http_to_https_as_the_runbook_says(self):
+        """H5"""
+        members = cluster(KVD, self.directory, 3, flags=["--unsafe-no-fsync"])
+        urls = {member: f"https://127.0.0.1:{port}" for member, port in zip(members, free_ports(3))}
+        for member in members:
+            self.addCleanup(member.start().end)
+        until(lambda: all(member.serves() for member in members))
+
+        def restart(member, listen):
+            member.end(signal.SIGTERM)
+            members[members.index(member) - 1].put("k", listen, timeout=60)
+            member.flags += [*self.peer_flags(self.server), f"--listen-peer-urls={listen}"]
+            until(member.start().serves)
+            self.assertEqual(member.get("k"), listen)
+
+        for member in members:
+            restart(member, f"http://127.0.0.1:{member.peer},{urls[member]}")
+        for member in members:
+            own = member.call("/v3/maintenance/status", {})["header"]["member_id"]
+            member.call("/v3/cluster/member/update", {"ID": own, "peerURLs": [urls[member]]}, timeout=60)
+            until(lambda: all(member.serves() for member in members))
+        for member in members:
+            restart(member, urls[member])
 
     def test_peer_auto_tls_makes_a_cluster(self):
         ports, logs = self.cluster(lambda i: ["--peer-auto-tls"])

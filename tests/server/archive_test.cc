@@ -5,6 +5,7 @@
 #include "archive/place.h"
 #include "archive/s3_signature.h"
 #include "archive/schedule.h"
+#include "archive/timeline.h"
 #include "fixture.h"
 
 namespace kv::archive {
@@ -24,6 +25,38 @@ TEST(Archive, A_name_is_read_as_it_was_written) {
         "kvd-cdf818194e3a8c32-20251221T170514Z-r.backup", "kvd-cdf818194e3a8c32-20251221T170514Z.backup"}) {
     EXPECT_FALSE(Name::parse(other)) << other;
   }
+}
+
+TEST(Archive, A_name_says_which_entries_of_which_timeline_a_file_has) {
+  const std::string start = "kvd-cdf818194e3a8c32-20251221T170514Z-r4";
+  const auto log = Name::parse(start + "-t000000ab-i7-19-0000cdef.log");
+  ASSERT_TRUE(log);
+  EXPECT_EQ(std::tuple(log->timeline, log->first_index, log->index, log->fingerprint),
+            std::tuple(0xabu, 7u, 19u, 0xcdefu));
+  for (const char* end : {".log", "-t000000ab-i20-19-0000cdef.log", "-t000000ab-i0-19-0000cdef.log",
+                          "-t000000ab-i7-19-0000cdef.backup", "-t00000000-i19-0000cdef.backup", "-t"})
+    EXPECT_FALSE(Name::parse(start + end)) << end;
+}
+
+TEST(Archive, The_log_is_kept_from_the_oldest_backup_on_and_its_gaps_are_seen) {
+  const auto file = [](uint64_t first, uint64_t last, uint32_t timeline = 1) {
+    return Stored{{.time_ms = static_cast<int64_t>(last), .timeline = timeline, .first_index = first, .index = last}};
+  };
+  const auto all = timelines_of({file(0, 50), file(0, 10), file(0, 20), file(11, 15), file(13, 14), file(14, 21),
+                                 file(22, 30), file(32, 60), file(31, 31, 2)});
+  ASSERT_EQ(all.size(), 2u);
+  std::vector<uint64_t> ends;
+  for (const auto& span : all[0].spans()) ends.insert(ends.end(), {span.from.index, span.to.index});
+  EXPECT_THAT(ends, testing::ElementsAre(10, 30, 50, 60));
+  const auto expired = [&](size_t keep, int64_t latest_ms) {
+    std::vector<uint64_t> indexes;
+    for (const Name& name : all[0].expired(keep, latest_ms)) indexes.push_back(name.index);
+    return indexes;
+  };
+  EXPECT_THAT(expired(2, 100), testing::ElementsAre(10, 15, 14));
+  EXPECT_THAT(expired(1, 40), testing::ElementsAre(10, 15, 14));
+  EXPECT_THAT(expired(0, 100), testing::IsEmpty());
+  EXPECT_THAT(expired(4, 100), testing::IsEmpty());
 }
 
 TEST(Archive, A_schedule_says_how_often_and_how_many) {

@@ -365,15 +365,21 @@ class Examination {
 
   // What members know about the cluster's own backups (--backup-schedule). False: there is no schedule.
   bool scheduled_backups() {
-    double interval_s = 0, last_s = 0;
+    double interval_s = 0, last_s = 0, log_interval_s = 0, log_last_s = 0;
     for (const MemberSample& member : sample_.members) {
       interval_s = std::max(interval_s, metric(member, "kvd_backup_interval_seconds").value_or(0));
+      log_interval_s = std::max(log_interval_s, metric(member, "kvd_backup_log_interval_seconds").value_or(0));
+      log_last_s = std::max(log_last_s, metric(member, "kvd_backup_log_last_success_timestamp_seconds").value_or(0));
       last_s = std::max(last_s, metric(member, "kvd_backup_last_success_timestamp_seconds").value_or(0));
     }
     if (interval_s == 0) return false;
     if (static_cast<double>(now_) - last_s > 2 * interval_s) {
       add(Urgency::kSoon, "no-backup", "the last two scheduled backups are missing",
           "The leader's log says why: look for \"scheduled backup failed\".");
+    }
+    if (log_interval_s > 0 && last_s > 0 && static_cast<double>(now_) - log_last_s > 2 * log_interval_s + 60) {
+      add(Urgency::kSoon, "log-not-archived", "the newest changes are not archived, so a restore would lose them",
+          "The leader's log says why: look for \"failed to archive the log\".");
     }
     return true;
   }

@@ -84,6 +84,9 @@ void clean_up(Client& client, const Context& context, const CheckFlags& flags) {
       return;
     }
     context.out << "Compacted with revision " << removed->header.revision << '\n';
+  } else {
+    context.tell("The keys are deleted, but their history stays. To remove all history: kvctl compaction " +
+                 std::to_string(removed->header.revision));
   }
   if (!flags.auto_defragment) return;
   for (const std::string& endpoint : context.globals.endpoints) {

@@ -2,6 +2,7 @@
 
 #include <memory>
 #include <ostream>
+#include <set>
 #include <utility>
 
 #include "kvctl/cluster/cause.h"
@@ -24,6 +25,15 @@ Command* command_called(const Command& parent, std::string_view name) {
     if (child->name == name) return child.get();
   }
   return nullptr;
+}
+
+// Other commands work without a leader, report on it themselves, or own the screen.
+bool waits_for_leader(const Command& command) {
+  static const std::set<std::string_view> names = {
+      "get",       "put",        "del",      "txn",      "watch", "lease", "lock",   "elect",
+      "semaphore", "compaction", "tree",     "history",  "log",   "diff",  "search", "stats",
+      "export",    "import",     "register", "template", "user",  "role",  "auth",   "alarm"};
+  return names.contains(command.name);
 }
 
 // "kvctl help get" is "kvctl get --help".
@@ -165,7 +175,11 @@ int run_kvctl(const std::vector<std::string>& args, Context& context, const Vari
       return ended(bad_feature("unknown --color " + context.globals.color, "Use auto, always or never."));
     }
   }
+  std::jthread notice;
+  if (context.err_terminal.is_terminal && waits_for_leader(*read.line.path[1]))
+    notice = tell_while_waiting(context.globals);
   const Exit exit = command.run(read.line.arguments);
+  notice = {};
   // A new user may only want to see the commands.
   if (alone && exit.code != kExitOk) print_help({.path = {&root}}, context.out);
   return ended(exit);

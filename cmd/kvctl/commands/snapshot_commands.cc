@@ -1,5 +1,6 @@
 // snapshot save, status and restore, and hashkv of files on disk: the commands of etcdctl and etcdutl.
 #include <unistd.h>
+#include <yaml-cpp/yaml.h>
 
 #include <cctype>
 #include <cstdlib>
@@ -14,6 +15,7 @@
 #include "kvctl/session/signals.h"
 #include "kvctl/text/go_format.h"
 #include "kvctl/text/progress.h"
+#include "kvctl/text/time_text.h"
 #include "kvctl/transfer/kept_backups.h"
 #include "kvctl/transfer/snapshot_file.h"
 #include "server/data/backup_checkpoint.h"
@@ -209,8 +211,29 @@ struct RestoreFlags {
   bool mark_compacted = false;
   bool follow = false;
   bool latest = false;
+  std::string to_time;
+  int64_t to_revision = 0;
   std::string of_cluster;
+  std::string timeline;
+  std::string config_file;
 };
+
+Result<server::RestorePoint> point_of(const RestoreFlags& flags, const Flags& given) {
+  if (flags.latest + given.changed("to-time") + given.changed("to-revision") > 1)
+    return invalid_argument("give only one of --latest, --to-time and --to-revision");
+  server::RestorePoint point;
+  if (given.changed("to-revision")) {
+    if (flags.to_revision < 1) return invalid_argument("--to-revision must be at least 1");
+    point.revision = flags.to_revision;
+  }
+  if (given.changed("to-time")) {
+    point.time_ms = parse_time(flags.to_time);
+    if (!point.time_ms)
+      return invalid_argument("--to-time: " + go_quote(flags.to_time) +
+                              " is not a time: write \"2026-12-21 17:05:14\", or 2026-12-21T17:05:14.250Z");
+  }
+  return point;
+}
 
 // A member is restored with the flags that it will be started with, and these are often variables: kvd's, or etcd's,
 // which kvd reads if its own are not set. True when there is one.
@@ -226,13 +249,32 @@ bool take_from_environment(const std::string& flag, std::string* value) {
   return false;
 }
 
-RestoreFlags completed(RestoreFlags flags, const Flags& given, bool* named) {
-  *named = given.changed("name") || take_from_environment("name", &flags.name);
-  for (const auto& [flag, value] :
-       {std::pair("data-dir", &flags.data_dir), std::pair("initial-cluster", &flags.initial_cluster),
-        std::pair("initial-cluster-token", &flags.initial_cluster_token),
-        std::pair("initial-advertise-peer-urls", &flags.initial_advertise_peer_urls)}) {
-    if (!given.changed(flag)) (void)take_from_environment(flag, value);
+// The same for kvd's configuration file. Throws YAML::Exception.
+bool take_from_file(const YAML::Node& file, const std::string& flag, std::string* value) {
+  const YAML::Node found = file[flag];
+  if (!found || found.IsNull()) return false;
+  const std::string text =
+      found.IsSequence() ? join(found.as<std::vector<std::string>>(), ",") : found.as<std::string>();
+  if (!text.empty()) *value = text;
+  return !text.empty();
+}
+
+// As in kvd, a flag overrides a variable, and a variable overrides the file.
+Result<RestoreFlags> completed(RestoreFlags flags, const Flags& given, bool* named) {
+  try {
+    const YAML::Node file =
+        flags.config_file.empty() ? YAML::Node(YAML::NodeType::Map) : YAML::LoadFile(flags.config_file);
+    const auto take = [&](const std::string& flag, std::string* value) {
+      return given.changed(flag) || take_from_environment(flag, value) || take_from_file(file, flag, value);
+    };
+    *named = take("name", &flags.name);
+    take("data-dir", &flags.data_dir);
+    take("initial-cluster", &flags.initial_cluster);
+    take("initial-cluster-token", &flags.initial_cluster_token);
+    if (!take("initial-advertise-peer-urls", &flags.initial_advertise_peer_urls))
+      take_from_file(file, "listen-peer-urls", &flags.initial_advertise_peer_urls);
+  } catch (const std::exception& error) {
+    return invalid_argument("--config-file " + flags.config_file + " can't be read: " + error.what());
   }
   return flags;
 }
@@ -240,16 +282,18 @@ RestoreFlags completed(RestoreFlags flags, const Flags& given, bool* named) {
 Exit run_restore(const Context& context, const Arguments& arguments, const RestoreFlags& typed, const Flags& given) {
   if (arguments.size() != 1) return bad_args("snapshot restore requires exactly one argument");
   bool named = false;
-  const RestoreFlags flags = completed(typed, given, &named);
+  const auto all_flags = completed(typed, given, &named);
+  if (!all_flags.ok()) return bad_args(all_flags.status().text());
+  const RestoreFlags& flags = *all_flags;
   server::RestoreOptions options;
   options.backup = arguments[0];
-  std::unique_ptr<LocalBackup> newest;
-  if (flags.latest) {
-    auto found = newest_backup(context, arguments[0], flags.of_cluster);
-    if (auto* exit = std::get_if<Exit>(&found)) return std::move(*exit);
-    newest = std::get<0>(std::move(found));
-    options.backup = newest->path();
-  }
+  const auto point = point_of(flags, given);
+  if (!point.ok()) return bad_args(point.status().text());
+  const bool kept = flags.latest || point->time_ms || point->revision;
+  std::error_code ignored;
+  if (!kept && (arguments[0].starts_with("s3://") || std::filesystem::is_directory(arguments[0], ignored) ||
+                !flags.timeline.empty() || !flags.of_cluster.empty()))
+    return bad_args("a restore from scheduled backups needs --latest, --to-time or --to-revision");
   // The same default as in kvd.
   options.data_dir = !flags.data_dir.empty() ? flags.data_dir : named ? flags.name + ".kvd" : "kvd.data";
   options.name = flags.name;
@@ -266,7 +310,8 @@ Exit run_restore(const Context& context, const Arguments& arguments, const Resto
   options.bump_revision = flags.bump_revision;
   options.mark_compacted = flags.mark_compacted;
   options.follow = flags.follow;
-  const auto restored = server::restore(options);
+  const auto restored = kept ? restore_kept(context, {arguments[0], flags.of_cluster, flags.timeline, *point}, options)
+                             : server::restore(options);
   if (!restored.ok()) {
     return file_error(restored.status(),
                       restored.status().code() == Code::kInvalidArgument ? kExitBadArgs : kExitError);
@@ -309,13 +354,15 @@ std::unique_ptr<Command> restore_command(Context& context) {
       "it is empty.\n\n"
       "The backup may be etcd's: a file from 'etcdctl snapshot save', or with --skip-hash-check a copy of its\n"
       "database. Keys keep their revisions.\n\n"
-      "With --latest, the argument is the place where kvd keeps its scheduled backups (--backup-to): a directory, or\n"
-      "s3://BUCKET/PREFIX, from which the newest one is fetched into $TMPDIR first.";
+      "With --latest, --to-time or --to-revision, the argument is the place of the scheduled backups (--backup-to): a\n"
+      "directory, or s3://BUCKET/PREFIX. The archived log is applied to the last backup before that point. A backup\n"
+      "from S3 is fetched into $TMPDIR first. 'kvctl snapshot list' shows what can be restored.";
   restore->examples =
       "  kvctl snapshot restore backup.db --name m1 --data-dir /var/lib/kvd \\\n"
       "    --initial-cluster m1=http://10.0.0.1:2380,m2=http://10.0.0.2:2380,m3=http://10.0.0.3:2380 \\\n"
       "    --initial-advertise-peer-urls http://10.0.0.1:2380\n"
-      "  kvctl snapshot restore --latest s3://backups/kvd --data-dir /var/lib/kvd";
+      "  kvctl snapshot restore --latest s3://backups/kvd --data-dir /var/lib/kvd\n"
+      "  kvctl snapshot restore --to-time '2026-12-21 17:05' /backups/kvd --config-file m1.yml";
   auto flags = std::make_shared<RestoreFlags>();
   Flags& f = restore->flags;
   f.add("data-dir", flags->data_dir, "directory to create (default: kvd.data, or NAME.kvd if --name is given)");
@@ -329,8 +376,12 @@ std::unique_ptr<Command> restore_command(Context& context) {
   f.add("mark-compacted", flags->mark_compacted,
         "mark all revisions up to the increased one as compacted (required with --bump-revision)");
   f.add("follow", flags->follow, "the new cluster follows the old one until 'kvctl migrate' cuts over");
-  f.add("latest", flags->latest, "restore the newest backup in this directory or s3://BUCKET/PREFIX");
-  f.add("of-cluster", flags->of_cluster, "with --latest: the id of the cluster, if there are backups of several");
+  f.add("latest", flags->latest, "restore the newest state in this directory or s3://BUCKET/PREFIX");
+  f.add("to-time", flags->to_time, "restore the state of this time, which is local unless it ends in Z or +01:00");
+  f.add("to-revision", flags->to_revision, "restore the state of this revision");
+  f.add("timeline", flags->timeline, "the timeline to restore, if several clusters have backups in the place");
+  f.add("of-cluster", flags->of_cluster, "chooses the timeline by the id of its cluster");
+  f.add("config-file", flags->config_file, "kvd's configuration file, for the name, directory and first members");
   const Command* const self = restore.get();
   restore->run = [&context, flags, self](const Arguments& arguments) {
     return run_restore(context, arguments, *flags, self->flags);
@@ -366,12 +417,15 @@ void add_snapshot_commands(Command& root, Context& context) {
                            "  kvctl snapshot list /backups/kvd\n"
                            "  kvctl snapshot list s3://backups/kvd");
   list->description =
-      "Lists the backups that kvd has made by its schedule (--backup-to), the newest first. For a bucket, the\n"
-      "credentials are read from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.";
-  list->run = [&context](const Arguments& arguments) -> Exit {
+      "Lists the backups that kvd has made by its schedule (--backup-to), the newest first, and the times that\n"
+      "the archived log can restore. For a bucket, the credentials are read from\n"
+      "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.";
+  auto verify = std::make_shared<bool>(false);
+  list->flags.add("verify", *verify, "read every file, and fail if one is damaged or the log has a gap");
+  list->run = [&context, verify](const Arguments& arguments) -> Exit {
     if (arguments.size() != 1) return bad_args("snapshot list takes one place", "kvctl snapshot list /backups/kvd");
     if (auto refused = only_simple_or_json(context)) return *refused;
-    return list_backups(context, arguments[0]);
+    return list_backups(context, arguments[0], *verify);
   };
 
   snapshot->children.push_back(save_command(root, context));
@@ -379,6 +433,12 @@ void add_snapshot_commands(Command& root, Context& context) {
   snapshot->children.push_back(std::move(status));
   snapshot->children.push_back(restore_command(context));
   root.children.push_back(std::move(snapshot));
+
+  auto restore = restore_command(context);
+  restore->summary = "Short for 'snapshot restore'";
+  restore->examples = "  kvctl restore --latest s3://backups/kvd --data-dir /var/lib/kvd";
+  restore->group = kMaintenanceGroup;
+  root.children.push_back(std::move(restore));
 
   auto hashkv = std::make_unique<Command>();
   hashkv->name = "hashkv";

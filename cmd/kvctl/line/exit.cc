@@ -25,6 +25,9 @@ constexpr Hint kHints[] = {
      "The server accepted the connection and closed it. If it uses TLS, write https:// before the endpoint, and give "
      "--cacert FILE (and --cert and --key if it requires a certificate)."},
     {"ertificate required", "The server requires a client certificate: give --cert FILE and --key FILE."},
+    {"Endpoint read failed",
+     "The server closed the connection. With TLS, it may require a client certificate (--cert FILE and --key FILE), or "
+     "have refused yours as unknown, expired or revoked: its log says which."},
     {"can be reached", kReach},
     {"can't be reached", kReach},
     {"context deadline exceeded",
@@ -37,7 +40,8 @@ constexpr Hint kHints[] = {
     {"key is not provided", "A key can't be empty. Use --prefix with '' for all keys."},
     {"database space exceeded",
      "1. remove old history: kvctl compaction REVISION (kvctl endpoint status -w json shows the newest); 2. free its "
-     "space: kvctl defrag --cluster; 3. allow writes again: kvctl alarm disarm."},
+     "space: kvctl defrag --cluster; 3. allow writes again: kvctl alarm disarm. If a disk is full, make room there "
+     "instead: 'kvctl doctor' says which it is."},
     {"user name is empty",
      "The cluster requires a user: give --user NAME (kvctl asks for the password) or --user NAME:PASSWORD."},
     {"invalid user ID or password", "The user name or the password is wrong: try again with --user NAME:PASSWORD."},

@@ -74,7 +74,8 @@ void GetFlags::declare(Flags& flags) {
 
 std::variant<client::GetOp, Exit> GetFlags::request(const std::vector<std::string>& arguments) const {
   if (arguments.empty()) {
-    return bad_args("get command needs one argument as key and an optional argument as range_end");
+    return bad_args("get command needs one argument as key and an optional argument as range_end",
+                    "For all keys: kvctl get --prefix '' --keys-only");
   }
   if (prefix && from_key) return bad_args(kPrefixAndFromKey);
   if (keys_only && count_only) {

@@ -15,6 +15,7 @@
 #include <cstdlib>
 #include <cstring>
 #include <memory>
+#include <nlohmann/json.hpp>
 #include <utility>
 
 #include "client/connection/address.h"
@@ -244,6 +245,23 @@ std::string kvd_version_in(std::string_view metrics) {
   return std::string(text_after(metrics, "\nkvd_build_info{version=\"", "\""));
 }
 
+// The whole answer, with its head. `asked_s`: when the request was sent.
+Result<std::string> http_get(const std::string& endpoint, const std::string& path, const client::TlsOptions& tls,
+                             std::chrono::milliseconds limit, double* asked_s) {
+  const auto place = place_of(endpoint, tls);
+  if (!place.ok()) return place.status();
+  Connection connection(Clock::now() + limit);
+  if (Status status = connection.connect(place->host, place->port); !status.ok()) return status;
+  if (place->secure) {
+    if (Status status = connection.secure(place->host, tls); !status.ok()) return status;
+  }
+  // HTTP/1.0: no chunks, and the end of the connection is the end of the answer.
+  const std::string request = "GET " + path + " HTTP/1.0\r\nHost: " + place->target + "\r\nConnection: close\r\n\r\n";
+  *asked_s = wall_clock_s();
+  if (Status status = connection.write(request); !status.ok()) return status;
+  return connection.read_all();
+}
+
 }  // namespace
 
 Metrics parse_metrics(std::string_view text) {
@@ -263,18 +281,8 @@ Metrics parse_metrics(std::string_view text) {
 
 Result<MetricsPage> read_metrics(const std::string& endpoint, const client::TlsOptions& tls,
                                  std::chrono::milliseconds limit) {
-  const auto place = place_of(endpoint, tls);
-  if (!place.ok()) return place.status();
-  Connection connection(Clock::now() + limit);
-  if (Status status = connection.connect(place->host, place->port); !status.ok()) return status;
-  if (place->secure) {
-    if (Status status = connection.secure(place->host, tls); !status.ok()) return status;
-  }
-  // HTTP/1.0: no chunks, and the end of the connection is the end of the answer.
-  const std::string request = "GET /metrics HTTP/1.0\r\nHost: " + place->target + "\r\nConnection: close\r\n\r\n";
-  const double asked_s = wall_clock_s();
-  if (Status status = connection.write(request); !status.ok()) return status;
-  const auto answer = connection.read_all();
+  double asked_s = 0;
+  const auto answer = http_get(endpoint, "/metrics", tls, limit, &asked_s);
   if (!answer.ok()) return answer.status();
   const double answered_s = wall_clock_s();
   const std::string_view text = *answer;
@@ -290,6 +298,16 @@ Result<MetricsPage> read_metrics(const std::string& endpoint, const client::TlsO
     page.clock_ahead_s = static_cast<double>(*date) + 0.5 - (asked_s + answered_s) / 2;
   }
   return page;
+}
+
+Result<std::string> read_why_no_leader(const std::string& endpoint, const client::TlsOptions& tls,
+                                       std::chrono::milliseconds limit) {
+  double asked_s = 0;
+  const auto answer = http_get(endpoint, "/health?exclude=NOSPACE&exclude=CORRUPT", tls, limit, &asked_s);
+  if (!answer.ok()) return answer;
+  const auto body = nlohmann::json::parse(text_after(*answer, "\r\n\r\n", "\n"), nullptr, /*allow_exceptions=*/false);
+  const auto detail = body.find("detail");
+  return detail != body.end() && detail->is_string() ? detail->get<std::string>() : std::string();
 }
 
 std::optional<std::time_t> certificate_end(const std::string& endpoint, const client::TlsOptions& tls,

@@ -30,6 +30,11 @@ struct MetricsPage {
 Result<MetricsPage> read_metrics(const std::string& endpoint, const client::TlsOptions& tls,
                                  std::chrono::milliseconds limit);
 
+// What the endpoint's /health says about its lack of a leader; empty if it has one, or is not kvd. This needs no login,
+// which a cluster without a majority can't give.
+Result<std::string> read_why_no_leader(const std::string& endpoint, const client::TlsOptions& tls,
+                                       std::chrono::milliseconds limit);
+
 // When the certificate of an endpoint expires, also when it is not valid. Nullopt without TLS, or without an answer.
 std::optional<std::time_t> certificate_end(const std::string& endpoint, const client::TlsOptions& tls,
                                            std::chrono::milliseconds limit);

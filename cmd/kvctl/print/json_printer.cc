@@ -1,13 +1,16 @@
 // JSON as Go's encoding/json makes it from etcd's messages: bytes in base64, numbers as numbers, fields in the order
 // of the .proto files, empty ones left out.
+#include <algorithm>
 #include <optional>
 #include <ostream>
 #include <utility>
 #include <variant>
 
+#include "base/utf8.h"
 #include "kvctl/print/printer.h"
 #include "kvctl/text/go_format.h"
 #include "kvctl/text/json_object.h"
+#include "kvctl/text/json_text.h"
 
 namespace kv::kvctl {
 namespace {
@@ -22,71 +25,77 @@ std::optional<std::string> header(const client::ResponseHeader& from) {
   return o.done();
 }
 
-std::string key_value(const client::KeyValue& from) {
+void add_bytes(JsonObject& o, const std::string& name, const std::string& bytes, bool plain) {
+  if (!plain) return o.bytes(name, bytes);
+  is_utf8(bytes) ? o.raw(name, json_string(bytes)) : o.bytes(name + "_base64", bytes);
+}
+
+std::string key_value(const client::KeyValue& from, bool plain) {
   JsonObject o;
-  o.bytes("key", from.key);
+  add_bytes(o, "key", from.key, plain);
   o.number("create_revision", from.create_revision);
   o.number("mod_revision", from.mod_revision);
   o.number("version", from.version);
-  o.bytes("value", from.value);
+  add_bytes(o, "value", from.value, plain);
   o.number("lease", from.lease);
   return o.done();
 }
 
-std::string json(const client::GetResponse& from) {
+std::string json(const client::GetResponse& from, bool plain) {
   JsonObject o;
   o.optional("header", header(from.header));
-  o.list("kvs", from.kvs, key_value);
+  o.list("kvs", from.kvs, [plain](const auto& one) { return key_value(one, plain); });
   o.boolean("more", from.more);
   o.number("count", from.count);
   return o.done();
 }
 
-std::string json(const client::PutResponse& from) {
+std::string json(const client::PutResponse& from, bool plain) {
   JsonObject o;
   o.optional("header", header(from.header));
-  if (from.prev_kv) o.raw("prev_kv", key_value(*from.prev_kv));
+  if (from.prev_kv) o.raw("prev_kv", key_value(*from.prev_kv, plain));
   return o.done();
 }
 
-std::string json(const client::RemoveResponse& from) {
+std::string json(const client::RemoveResponse& from, bool plain) {
   JsonObject o;
   o.optional("header", header(from.header));
   o.number("deleted", from.deleted);
-  o.list("prev_kvs", from.prev_kvs, key_value);
+  o.list("prev_kvs", from.prev_kvs, [plain](const auto& one) { return key_value(one, plain); });
   return o.done();
 }
 
-std::string json(const client::TxnResponse& from);
+std::string json(const client::TxnResponse& from, bool plain);
 
-std::string op_response(const client::OpResponse& from) {
+std::string op_response(const client::OpResponse& from, bool plain) {
   JsonObject answer;
-  if (const auto* got = std::get_if<client::GetResponse>(&from.answer)) answer.raw("response_range", json(*got));
-  if (const auto* done = std::get_if<client::PutResponse>(&from.answer)) answer.raw("response_put", json(*done));
+  if (const auto* got = std::get_if<client::GetResponse>(&from.answer)) answer.raw("response_range", json(*got, plain));
+  if (const auto* done = std::get_if<client::PutResponse>(&from.answer)) answer.raw("response_put", json(*done, plain));
   if (const auto* removed = std::get_if<client::RemoveResponse>(&from.answer)) {
-    answer.raw("response_delete_range", json(*removed));
+    answer.raw("response_delete_range", json(*removed, plain));
   }
-  if (const auto* nested = std::get_if<client::TxnResponse>(&from.answer)) answer.raw("response_txn", json(*nested));
+  if (const auto* nested = std::get_if<client::TxnResponse>(&from.answer))
+    answer.raw("response_txn", json(*nested, plain));
   JsonObject o;
   o.raw("Response", std::move(answer).done());
   return o.done();
 }
 
-std::string json(const client::TxnResponse& from) {
+std::string json(const client::TxnResponse& from, bool plain) {
   JsonObject o;
   o.optional("header", header(from.header));
   o.boolean("succeeded", from.succeeded);
-  o.list("responses", from.responses, op_response);
+  o.list("responses", from.responses, [plain](const auto& one) { return op_response(one, plain); });
   return o.done();
 }
 
 // clientv3's own structs have no JSON names: fields keep their Go names, and no field is left out.
-std::string json(const WatchAnswer& from) {
-  const auto event = [](const client::Event& e) {
+std::string json(const WatchAnswer& from, bool plain) {
+  const auto event = [plain](const client::Event& e) {
     JsonObject o;
     o.number("type", static_cast<int>(e.type));
-    o.raw("kv", key_value(e.kv));
-    if (e.prev_kv) o.raw("prev_kv", key_value(*e.prev_kv));
+    o.raw("kv", key_value(e.kv, plain));
+    if (e.prev_kv) o.raw("prev_kv", key_value(*e.prev_kv, plain));
     return o.done();
   };
   JsonObject o;
@@ -130,13 +139,16 @@ std::string json(const client::LeaseKeepAliveResponse& from) {
   return o.done();
 }
 
-std::string json(const client::LeaseTimeToLiveResponse& from) {
+std::string json(const client::LeaseTimeToLiveResponse& from, bool plain) {
   JsonObject o = with_header(from.header);
   o.raw("id", std::to_string(from.id));
   o.raw("ttl", std::to_string(from.ttl.count()));
   o.raw("granted-ttl", std::to_string(from.granted_ttl.count()));
-  const auto quoted = [](const std::string& key) { return '"' + base64(key) + '"'; };
-  o.raw("keys", from.keys.empty() ? "null" : JsonObject::array(from.keys, quoted));
+  const bool as_text = plain && std::ranges::all_of(from.keys, is_utf8);
+  const auto quoted = [as_text](const std::string& key) {
+    return as_text ? json_string(key) : '"' + base64(key) + '"';
+  };
+  o.raw(plain && !as_text ? "keys_base64" : "keys", from.keys.empty() ? "null" : JsonObject::array(from.keys, quoted));
   return o.done();
 }
 
@@ -260,19 +272,19 @@ std::string endpoint_health(const EndpointHealth& from) {
 
 class JsonPrinter final : public Printer {
  public:
-  JsonPrinter(bool with_hex, std::ostream& out) : hex_(with_hex), out_(out) {}
+  JsonPrinter(bool with_hex, std::ostream& out, bool plain) : hex_(with_hex), plain_(plain), out_(out) {}
 
   bool can_print(Printed) const override { return true; }
-  void get(const client::GetResponse& response) override { out_ << json(response) << '\n'; }
-  void put(const client::PutResponse& response) override { out_ << json(response) << '\n'; }
-  void remove(const client::RemoveResponse& response) override { out_ << json(response) << '\n'; }
-  void txn(const client::TxnResponse& response) override { out_ << json(response) << '\n'; }
-  void watch(const WatchAnswer& answer) override { out_ << json(answer) << '\n'; }
+  void get(const client::GetResponse& response) override { out_ << json(response, plain_) << '\n'; }
+  void put(const client::PutResponse& response) override { out_ << json(response, plain_) << '\n'; }
+  void remove(const client::RemoveResponse& response) override { out_ << json(response, plain_) << '\n'; }
+  void txn(const client::TxnResponse& response) override { out_ << json(response, plain_) << '\n'; }
+  void watch(const WatchAnswer& answer) override { out_ << json(answer, plain_) << '\n'; }
   void lease_grant(const client::LeaseGrantResponse& response) override { out_ << json(response) << '\n'; }
   void lease_revoke(int64_t, const client::LeaseRevokeResponse& response) override { out_ << json(response) << '\n'; }
   void lease_keep_alive(const client::LeaseKeepAliveResponse& response) override { out_ << json(response) << '\n'; }
   void lease_time_to_live(const client::LeaseTimeToLiveResponse& response, bool) override {
-    out_ << json(response) << '\n';
+    out_ << json(response, plain_) << '\n';
   }
   void lease_list(const client::LeaseListResponse& response) override { out_ << json(response) << '\n'; }
   void members(const client::MemberListResponse& response) override {
@@ -327,13 +339,14 @@ class JsonPrinter final : public Printer {
   }
 
   const bool hex_;
+  const bool plain_;
   std::ostream& out_;
 };
 
 }  // namespace
 
-std::unique_ptr<Printer> make_json_printer(bool hex, std::ostream& out) {
-  return std::make_unique<JsonPrinter>(hex, out);
+std::unique_ptr<Printer> make_json_printer(bool hex, std::ostream& out, bool plain) {
+  return std::make_unique<JsonPrinter>(hex, out, plain);
 }
 
 }  // namespace kv::kvctl

@@ -118,9 +118,11 @@ std::unique_ptr<Printer> make_printer(std::string_view format, bool hex, std::os
 
 std::unique_ptr<Printer> make_simple_printer(bool hex, std::ostream& out, std::ostream& err);
 std::unique_ptr<Printer> make_fields_printer(bool hex, std::ostream& out);
-std::unique_ptr<Printer> make_json_printer(bool hex, std::ostream& out);
+// `plain`: keys and values as json_bytes() writes them.
+std::unique_ptr<Printer> make_json_printer(bool hex, std::ostream& out, bool plain = false);
 std::unique_ptr<Printer> make_protobuf_printer(std::ostream& out);
-std::unique_ptr<Printer> make_table_printer(std::ostream& out);
+// A table that is wider than the terminal loses its frame, and is made to fit.
+std::unique_ptr<Printer> make_table_printer(std::ostream& out, const Terminal& terminal = {});
 // The printer for a terminal when the user has chosen no format.
 std::unique_ptr<Printer> make_terminal_printer(bool hex, std::ostream& out, std::ostream& err,
                                                const Terminal& terminal);

@@ -44,7 +44,9 @@ void SimplePrinter::txn(const client::TxnResponse& response) {
 void SimplePrinter::watch(const WatchAnswer& answer) {
   for (const auto& event : answer.response.events) {
     const bool deleted = event.type == client::EventType::kDelete;
-    out_ << (deleted ? paint_(Style::kBad, "DELETE") : paint_(Style::kGood, "PUT")) << '\n';
+    out_ << (deleted ? paint_(Style::kBad, "DELETE") : paint_(Style::kGood, "PUT"));
+    if (with_revisions_) out_ << paint_(Style::kFaint, " at revision " + std::to_string(event.kv.mod_revision));
+    out_ << '\n';
     if (event.prev_kv) key_value(*event.prev_kv);
     key_value(event.kv);
   }

@@ -49,6 +49,7 @@ class SimplePrinter : public Printer {
   std::ostream& err_;
   const Paint paint_;
   bool keys_only_ = false;
+  bool with_revisions_ = false;  // of the events of a watch
 
  private:
   void key_value(const client::KeyValue& kv);

@@ -32,7 +32,9 @@ Style style_of(std::string_view heading, std::string_view cell) {
 class TerminalPrinter final : public SimplePrinter {
  public:
   TerminalPrinter(bool hex, std::ostream& out, std::ostream& err, const Terminal& terminal)
-      : SimplePrinter(hex, out, err, Paint(terminal)), terminal_(terminal) {}
+      : SimplePrinter(hex, out, err, Paint(terminal)), terminal_(terminal) {
+    with_revisions_ = true;
+  }
 
   void set_keys_only() override { keys_only_ = true; }
 

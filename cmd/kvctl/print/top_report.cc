@@ -24,6 +24,7 @@ constexpr std::initializer_list<const char*> kTxns = {"etcd_mvcc_txn_total", "et
 constexpr std::initializer_list<const char*> kEvents = {"etcd_debugging_mvcc_events_total"};
 constexpr std::initializer_list<const char*> kWatches = {"etcd_debugging_mvcc_watcher_total"};
 constexpr std::initializer_list<const char*> kClients = {"kvd_client_connections"};
+constexpr std::initializer_list<const char*> kLeases = {"kvd_leases"};
 
 std::optional<double> value_of(const MemberSample& sample, std::initializer_list<const char*> names) {
   for (const char* name : names) {
@@ -151,6 +152,9 @@ std::string top_text(const ClusterSample* before, const ClusterSample& now, cons
   out << '\n' << "revision " << summary.revision;
   if (summary.revisions_per_s) out << ", " << per_s(summary.revisions_per_s) << " per second";
   out << ", ";
+  double leases = 0;
+  for (const MemberSample& member : now.members) leases = std::max(leases, value_of(member, kLeases).value_or(0));
+  if (leases > 0) out << whole(leases) << (leases == 1 ? " lease, " : " leases, ");
   if (!now.alarms) {
     out << "alarms unknown";
   } else if (now.alarms->empty()) {
@@ -268,6 +272,7 @@ std::string top_json(const ClusterSample* before, const ClusterSample& now) {
     optional("events_per_s", rate_of(old, sample, kEvents));
     optional("watches", value_of(sample, kWatches));
     optional("clients", value_of(sample, kClients));
+    if (const auto leases = value_of(sample, kLeases)) optional("leases", leases);
     if (!sample.metrics_error.empty()) out << ",\"metrics_error\":" << json_string(printable(sample.metrics_error));
     if (!status.errors.empty()) {
       out << ",\"errors\":[";

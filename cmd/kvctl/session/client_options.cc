@@ -8,7 +8,16 @@
 #include "kvctl/text/text.h"
 
 namespace kv::kvctl {
-namespace {}  // namespace
+
+client::TlsOptions tls_options(const Globals& globals) {
+  client::TlsOptions tls;
+  tls.ca_file = globals.cacert;
+  tls.cert_file = globals.cert;
+  tls.key_file = globals.key;
+  tls.always = !globals.insecure_transport;
+  tls.insecure_skip_verify = globals.insecure_skip_tls_verify;
+  return tls;
+}
 
 std::variant<ClientOptions, Exit> client_options(const Context& context, std::vector<std::string> endpoints) {
   const Globals& globals = context.globals;
@@ -27,11 +36,7 @@ std::variant<ClientOptions, Exit> client_options(const Context& context, std::ve
   options.keepalive_timeout = to_ms(globals.keepalive_timeout);
   if (globals.request_bytes_max > 0) options.send_bytes_max = static_cast<size_t>(globals.request_bytes_max);
   if (globals.receive_bytes_max > 0) options.receive_bytes_max = static_cast<size_t>(globals.receive_bytes_max);
-  options.tls.ca_file = globals.cacert;
-  options.tls.cert_file = globals.cert;
-  options.tls.key_file = globals.key;
-  options.tls.always = !globals.insecure_transport;
-  options.tls.insecure_skip_verify = globals.insecure_skip_tls_verify;
+  options.tls = tls_options(globals);
   options.token = globals.token;
   if (!globals.token.empty()) return options;
   options.user = globals.user;

@@ -14,4 +14,7 @@ namespace kv::kvctl {
 // --user without a password asks for it at the terminal, as etcdctl does.
 std::variant<ClientOptions, Exit> client_options(const Context& context, std::vector<std::string> endpoints);
 
+// The part of them that is about TLS.
+client::TlsOptions tls_options(const Globals& globals);
+
 }  // namespace kv::kvctl

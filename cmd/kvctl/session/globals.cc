@@ -14,6 +14,7 @@ void Globals::declare(Flags& flags) {
   flags.add("endpoints", endpoints, "endpoints to use; if one fails, the next is tried");
   flags.add("write-out,w", write_out, "output format: simple, fields, json, protobuf or table");
   flags.add("hex", hex, "print bytes as hexadecimal escapes");
+  flags.add("plain", plain, "with -w json: print keys and values as text where they are text, not in base64");
   flags.add("dial-timeout", dial_timeout, "timeout for connecting to an endpoint");
   flags.add("command-timeout", command_timeout, "timeout for the whole command");
   flags.add("keepalive-time", keepalive_time, "ping an idle connection this often (at least 10s)");
@@ -91,6 +92,8 @@ bool Context::ask(std::string_view question) const {
 
 std::variant<std::unique_ptr<Printer>, Exit> Context::printer() const {
   if (for_people()) return make_terminal_printer(globals.hex, out, err, out_terminal);
+  if (globals.write_out == "json") return make_json_printer(globals.hex, out, globals.plain);
+  if (globals.write_out == "table") return make_table_printer(out, out_terminal);
   auto made = make_printer(globals.write_out, globals.hex, out, err);
   if (made) return made;
   return bad_feature("unsupported output format", "The formats are simple, fields, json, protobuf and table.");

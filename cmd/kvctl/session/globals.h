@@ -23,6 +23,7 @@ struct Globals {
   std::vector<std::string> endpoints = {"127.0.0.1:2379"};
   std::string write_out = "simple";
   bool hex = false;
+  bool plain = false;
   std::chrono::nanoseconds dial_timeout = std::chrono::seconds(2);
   std::chrono::nanoseconds command_timeout = std::chrono::seconds(5);
   std::chrono::nanoseconds keepalive_time = std::chrono::seconds(2);

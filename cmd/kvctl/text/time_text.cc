@@ -45,16 +45,27 @@ std::optional<int64_t> parse_since(std::string_view text, int64_t now_ms) {
     if (ms < 0 || ms > now_ms) return std::nullopt;
     return now_ms - ms;
   }
+  return parse_time(text);
+}
+
+std::optional<int64_t> parse_time(std::string_view text) {
   std::string time(text);
   std::replace(time.begin(), time.end(), 'T', ' ');
-  for (const char* format : {"%Y-%m-%d %H:%M:%S", "%Y-%m-%d %H:%M", "%Y-%m-%d"}) {
-    std::tm parts{};
-    const char* end = ::strptime(time.c_str(), format, &parts);
+  for (const std::string_view format : {"%Y-%m-%d %H:%M:%S", "%Y-%m-%d %H:%M", "%Y-%m-%d"}) {
+    std::tm parts{}, zone{};
+    const char* end = ::strptime(time.c_str(), format.data(), &parts);
+    if (end == nullptr) continue;
+    int64_t ms = 0;
+    if (format.ends_with('S') && *end == '.')
+      for (int worth = 100; *++end >= '0' && *end <= '9'; worth /= 10) ms += (*end - '0') * worth;
+    const bool local = *end == '\0';
+    if (!local) end = ::strptime(end, "%z", &zone);
     if (end == nullptr || *end != '\0') continue;
     parts.tm_isdst = -1;
-    const std::time_t seconds = std::mktime(&parts);
-    if (seconds < 0) return std::nullopt;
-    return static_cast<int64_t>(seconds) * 1000;
+    const int day = parts.tm_mday;
+    const std::time_t seconds = local ? std::mktime(&parts) : ::timegm(&parts) - zone.tm_gmtoff;
+    if (seconds < 0 || parts.tm_mday != day) return std::nullopt;
+    return static_cast<int64_t>(seconds) * 1000 + ms;
   }
   return std::nullopt;
 }

@@ -11,8 +11,11 @@ namespace kv::kvctl {
 std::string local_time(int64_t ms);  // 2026-12-21 17:05:14, in the zone of $TZ
 std::string utc_time(int64_t ms);    // 2026-12-21T17:05:14.123Z, for programs
 
-// What --since takes: a duration before `now_ms` (90s, 2h30m, 3d), or a time as local_time() writes it, which may end
-// after the day or the minute, or with a T in place of the space. nullopt for anything else.
+// A time as local_time() or utc_time() writes it. It may end after the day or the minute. It is local unless Z or an
+// offset such as +01:00 follows. nullopt for anything else, also for a day that its month does not have.
+std::optional<int64_t> parse_time(std::string_view text);
+
+// What --since takes: a duration before `now_ms` (90s, 2h30m, 3d), or what parse_time() takes.
 std::optional<int64_t> parse_since(std::string_view text, int64_t now_ms);
 
 }  // namespace kv::kvctl

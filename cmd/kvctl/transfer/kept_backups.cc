@@ -4,7 +4,6 @@
 
 #include <algorithm>
 #include <iostream>
-#include <set>
 #include <vector>
 
 #include "kvctl/print/terminal_table.h"
@@ -21,88 +20,184 @@ Exit place_error(const Status& status) {
   return {status.code() == Code::kInvalidArgument ? kExitBadArgs : kExitError, status.text()};
 }
 
-Exit no_backup(const std::string& place) {
-  return {kExitError, "there is no backup in " + place, "kvd makes them with --backup-schedule and --backup-to."};
+Status no_backup(const std::string& place) {
+  return {Code::kFailedPrecondition,
+          "there is no backup in " + place + ": kvd makes them with --backup-schedule and --backup-to"};
+}
+
+// A backup that was fetched. It is removed with this object.
+struct FetchedBackup {
+  ~FetchedBackup() {
+    if (!path.empty()) ::unlink(path.c_str());
+  }
+
+  Status fetch(const Context& context, archive::Place& place, const archive::Stored& backup) {
+    path = temporary_folder() + "/" + std::to_string(::getpid()) + "-" + backup.name.text();
+    SnapshotFile file(path);
+    KV_RETURN_IF_ERROR(file.open());
+    Progress progress(context.err, &context.err == &std::cerr && ::isatty(STDERR_FILENO) == 1, "Fetching");
+    const Status fetched = place.read(backup.name, [&](std::string_view bytes) -> Status {
+      KV_RETURN_IF_ERROR(file.add(bytes));
+      progress.show(file.bytes(), backup.bytes);
+      return {};
+    });
+    progress.end();
+    return fetched.ok() ? file.finish() : fetched;
+  }
+
+  std::string path;
+};
+
+std::string moment(int64_t time_ms, int64_t revision) {
+  return local_time(time_ms) + " (revision " + std::to_string(revision) + ")";
+}
+
+// Leading zeros may be left out.
+bool id_matches(const std::string& typed, uint64_t id) {
+  return typed.empty() || typed.substr(std::min(typed.find_first_not_of('0'), typed.size() - 1)) == hex(id);
+}
+
+Result<archive::Timeline> choose_timeline(archive::Place& place, const BackupChoice& choice,
+                                          const std::optional<archive::Name>& named) {
+  const auto stored = place.list();
+  if (!stored.ok()) return stored.status();
+  std::vector<archive::Timeline> all = archive::timelines_of(*stored);
+  for (archive::Timeline& timeline : all)
+    std::erase_if(timeline.backups,
+                  [&](const archive::Stored& one) { return named && one.name.text() != named->text(); });
+  std::erase_if(all, [](const archive::Timeline& timeline) { return timeline.backups.empty(); });
+  if (all.empty()) return no_backup(choice.place);
+  std::string offer;
+  for (const archive::Timeline& timeline : all) {
+    const archive::Name end = timeline.spans().back().to;
+    offer += "\n  --timeline " + archive::hex8(timeline.id) + "  up to " + moment(end.time_ms, end.revision);
+  }
+  std::erase_if(all, [&](const archive::Timeline& timeline) {
+    return !id_matches(choice.cluster, timeline.cluster_id) || !id_matches(choice.timeline, timeline.id);
+  });
+  if (all.size() != 1) {
+    return Status(Code::kFailedPrecondition,
+                  choice.place + (all.empty() ? " has no such backups" : " has backups of several clusters") +
+                      ". Choose one of these:" + offer);
+  }
+  if (!std::ranges::is_sorted(all[0].backups, {}, [](const archive::Stored& one) { return one.name.revision; })) {
+    return Status(Code::kFailedPrecondition,
+                  "the revision goes back from one backup to the next, so two clusters made them. Choose with 'kvctl "
+                  "snapshot list', and name the backup: --latest " +
+                      choice.place + "/NAME");
+  }
+  return std::move(all[0]);
+}
+
+Result<server::Restored> restore_once(const Context& context, const BackupChoice& choice,
+                                      server::RestoreOptions options) {
+  const size_t slash = choice.place.rfind('/');
+  const auto named = archive::Name::parse(choice.place.substr(slash + 1));
+  const std::string folder = !named ? choice.place : slash == std::string::npos ? "." : choice.place.substr(0, slash);
+  const auto place = archive::Place::at(folder);
+  if (!place.ok()) return place.status();
+  const auto timeline = choose_timeline(**place, choice, named);
+  if (!timeline.ok()) return timeline.status();
+  const archive::Stored* const backup = server::backup_before(*timeline, choice.point);
+  if (backup == nullptr) {
+    const archive::Name& oldest = timeline->backups.front().name;
+    return Status(Code::kOutOfRange,
+                  "the earliest state that can be restored is that of " + moment(oldest.before_ms(), oldest.revision));
+  }
+  context.err << "Starting from the backup of " << moment(backup->name.time_ms, backup->name.revision) << '\n';
+  FetchedBackup fetched;
+  if (folder.starts_with("s3://")) KV_RETURN_IF_ERROR(fetched.fetch(context, **place, *backup));
+  options.backup = fetched.path.empty() ? folder + "/" + backup->name.text() : fetched.path;
+  const server::LogReplay replay{.place = place->get(), .timeline = &*timeline, .point = choice.point};
+  if (!named || choice.point.time_ms || choice.point.revision) options.replay = &replay;
+  return server::restore(options);
+}
+
+// Returns the number of gaps.
+size_t print_spans(const archive::Timeline& timeline, std::ostream& out) {
+  if (timeline.log.empty()) return 0;
+  uint64_t bytes = 0, archived = 0;
+  for (const archive::Stored& file : timeline.log) {
+    bytes += file.bytes;
+    archived = std::max(archived, file.name.index);
+  }
+  out << "\nThe log of timeline " << archive::hex8(timeline.id) << " (" << human_bytes(bytes)
+      << ") restores any moment\n";
+  const auto spans = timeline.spans();
+  if (spans.empty()) out << "  after a backup, but there is no backup\n";
+  size_t gaps = spans.empty() ? 1 : 0;
+  for (const auto& [from, to] : spans) {
+    out << "  from " << moment(from.before_ms(), from.revision) << " to "
+        << moment(std::max(to.time_ms, from.before_ms()), to.revision) << '\n';
+    // The newest backup may be ahead of the log for a moment.
+    if (to.index >= archived) continue;
+    out << "  gap: the log is missing from entry " << to.index + 1 << '\n';
+    ++gaps;
+  }
+  return gaps;
+}
+
+// Leaves out the files that can't be restored, and returns their number.
+size_t drop_damaged(const Context& context, archive::Place& place, std::vector<archive::Stored>* stored) {
+  size_t damaged = 0;
+  std::erase_if(*stored, [&](const archive::Stored& one) {
+    const Status read = one.name.is_log() ? server::read_log_file(place, one).status()
+                                          : place.read_checked(one.name, [](std::string_view) { return Status(); });
+    // The cluster may have removed an old file meanwhile.
+    if (read.ok() || read.code() == Code::kNotFound) return false;
+    context.err << read.text() << '\n';
+    ++damaged;
+    return true;
+  });
+  return damaged;
 }
 
 }  // namespace
 
-LocalBackup::~LocalBackup() {
-  if (fetched_) ::unlink(path_.c_str());
+Result<server::Restored> restore_kept(const Context& context, const BackupChoice& choice,
+                                      const server::RestoreOptions& options) {
+  // A running cluster may remove a file after it was listed.
+  for (int tries_left = 2;; --tries_left) {
+    auto restored = restore_once(context, choice, options);
+    if (restored.ok() || restored.status().code() != Code::kNotFound || tries_left == 0) return restored;
+  }
 }
 
-std::variant<std::unique_ptr<LocalBackup>, Exit> newest_backup(const Context& context, const std::string& where,
-                                                               const std::string& cluster) {
-  // One that is named, or all that are there.
-  const size_t slash = where.rfind('/');
-  const auto named = slash == where.npos ? std::nullopt : archive::Name::parse(where.substr(slash + 1));
-  const std::string folder = named ? where.substr(0, slash) : where;
-  auto place = archive::Place::at(folder);
-  if (!place.ok()) return place_error(place.status());
-  auto stored = (*place)->list();
-  if (!stored.ok()) return place_error(stored.status());
-  if (named) std::erase_if(*stored, [&](const archive::Stored& one) { return one.name.text() != named->text(); });
-  std::set<std::string> clusters;
-  for (const archive::Stored& one : *stored) clusters.insert(hex(one.name.cluster_id));
-  if (!cluster.empty()) {
-    std::erase_if(*stored, [&](const archive::Stored& one) { return hex(one.name.cluster_id) != cluster; });
-  } else if (clusters.size() > 1) {
-    return Exit{kExitError, where + " has backups of several clusters: " + join(clusters, ", "),
-                "Choose one with --of-cluster."};
-  }
-  if (stored->empty()) return no_backup(where);
-  const archive::Stored& newest = stored->back();
-  const auto revision_of = [](const archive::Stored& one) { return one.name.revision; };
-  const archive::Stored& highest = *std::ranges::max_element(*stored, {}, revision_of);
-  if (!std::ranges::is_sorted(*stored, {}, revision_of)) {
-    return Exit{kExitError,
-                folder +
-                    " has backups of more than one history: the revision went back from one to the next. Two clusters "
-                    "keep their backups there, or one has lost its data",
-                "Choose with 'kvctl snapshot list', and name the backup: kvctl snapshot restore --latest " + folder +
-                    "/" + highest.name.text()};
-  }
-  context.err << "The newest backup is " << newest.name.text() << ", made " << local_time(newest.name.time_ms) << '\n';
-  if (!where.starts_with("s3://")) return std::make_unique<LocalBackup>(folder + "/" + newest.name.text(), false);
-
-  const std::string path = temporary_folder() + "/" + newest.name.text();
-  SnapshotFile file(path);
-  if (const Status opened = file.open(); !opened.ok()) return place_error(opened);
-  Progress progress(context.err, &context.err == &std::cerr && ::isatty(STDERR_FILENO) == 1, "Fetching");
-  Status fetched = (*place)->read(newest.name, [&](std::string_view bytes) -> Status {
-    KV_RETURN_IF_ERROR(file.add(bytes));
-    progress.show(file.bytes(), newest.bytes);
-    return {};
-  });
-  progress.end();
-  if (fetched.ok()) fetched = file.finish();
-  if (!fetched.ok()) return place_error(fetched);
-  return std::make_unique<LocalBackup>(path, true);
-}
-
-Exit list_backups(const Context& context, const std::string& where) {
+Exit list_backups(const Context& context, const std::string& where, bool verify) {
   auto place = archive::Place::at(where);
   if (!place.ok()) return place_error(place.status());
   auto stored = (*place)->list();
   if (!stored.ok()) return place_error(stored.status());
+  const bool json = context.globals.write_out == "json";
+  if (stored->empty() && (verify || !json)) return place_error(no_backup(where));
+  const size_t damaged = verify ? drop_damaged(context, **place, &*stored) : 0;
   std::reverse(stored->begin(), stored->end());
-  if (context.globals.write_out == "json") {
-    for (const archive::Stored& one : *stored) {
-      context.out << "{\"name\":" << json_string(one.name.text()) << ",\"time\":\"" << utc_time(one.name.time_ms)
-                  << "\",\"cluster\":\"" << hex(one.name.cluster_id) << "\",\"bytes\":" << one.bytes << "}\n";
-    }
-    return {};
-  }
-  if (stored->empty()) return no_backup(where);
-  Rows table{{"time", "size", "cluster", "name"}, {}};
-  for (const archive::Stored& one : *stored) {
-    table.rows.push_back(
-        {local_time(one.name.time_ms), human_bytes(one.bytes), hex(one.name.cluster_id), one.name.text()});
+  Rows table{{"time", "size", "revision", "timeline", "name"}, {}};
+  for (const auto& [name, bytes] : *stored) {
+    if (name.is_log()) continue;
+    table.rows.push_back({local_time(name.time_ms), human_bytes(bytes), std::to_string(name.revision),
+                          archive::hex8(name.timeline), name.text()});
+    if (!json) continue;
+    context.out << "{\"name\":" << json_string(name.text()) << ",\"time\":\"" << utc_time(name.time_ms)
+                << "\",\"cluster\":\"" << hex(name.cluster_id) << "\",\"timeline\":\"" << archive::hex8(name.timeline)
+                << "\",\"revision\":" << name.revision << ",\"bytes\":" << bytes << "}\n";
   }
   Terminal terminal = context.out_terminal;
   if (!terminal.is_terminal) terminal.columns = SIZE_MAX;
-  context.out << terminal_table(table, terminal);
-  return {};
+  // A name that is broken over lines can't be copied.
+  constexpr size_t kColumnsWithNames = 140;
+  if (terminal.columns < kColumnsWithNames) {
+    table.heading.pop_back();
+    for (auto& row : table.rows) row.pop_back();
+  }
+  if (!json) context.out << terminal_table(table, terminal);
+  size_t gaps = 0;
+  if (!json || verify)
+    for (const archive::Timeline& timeline : archive::timelines_of(*stored))
+      gaps += print_spans(timeline, json ? context.err : context.out);
+  if (!verify || damaged + gaps == 0) return {};
+  return {kExitError,
+          "files that can't be restored: " + std::to_string(damaged) + "; gaps in the log: " + std::to_string(gaps)};
 }
 
 }  // namespace kv::kvctl

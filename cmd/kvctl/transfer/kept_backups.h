@@ -1,37 +1,29 @@
-// The backups that kvd has made by its schedule (--backup-to): which there are, and the newest of them as a file.
+// The backups and the log that kvd keeps in the place of --backup-to: what is there, and the restore from it.
 #pragma once
 
-#include <memory>
-#include <ostream>
 #include <string>
-#include <variant>
 
-#include "archive/place.h"
 #include "kvctl/session/globals.h"
+#include "server/data/log_replay.h"
+#include "server/data/restore.h"
 
 namespace kv::kvctl {
 
-// A backup as a local file. One that was fetched is removed with this object.
-class LocalBackup {
- public:
-  LocalBackup(std::string path, bool fetched) : path_(std::move(path)), fetched_(fetched) {}
-  ~LocalBackup();
-  LocalBackup(const LocalBackup&) = delete;
-  LocalBackup& operator=(const LocalBackup&) = delete;
-
-  const std::string& path() const { return path_; }
-
- private:
-  const std::string path_;
-  const bool fetched_;
+struct BackupChoice {
+  // A directory or s3://BUCKET/PREFIX. A further /NAME names the backup; without a point, no log is applied to it.
+  std::string place{};
+  // Hexadecimal ids; empty: any. Exactly one timeline must match.
+  std::string cluster{};
+  std::string timeline{};
+  server::RestorePoint point{};
 };
 
-// The newest backup in `place`, a directory or s3://BUCKET/PREFIX, or the one that a further /NAME names. If it has
-// backups of several clusters, `cluster` must name one. A backup from S3 is fetched into $TMPDIR.
-std::variant<std::unique_ptr<LocalBackup>, Exit> newest_backup(const Context& context, const std::string& place,
-                                                               const std::string& cluster);
+// server::restore() of the chosen backup and the log after it. A backup from S3 is fetched into $TMPDIR.
+Result<server::Restored> restore_kept(const Context& context, const BackupChoice& choice,
+                                      const server::RestoreOptions& options);
 
-// Lists them, the newest first.
-Exit list_backups(const Context& context, const std::string& place);
+// Lists the backups, the newest first, and what the log can restore. `verify`: also reads every file, and fails if one
+// is damaged or missing.
+Exit list_backups(const Context& context, const std::string& place, bool verify);
 
 }  // namespace kv::kvctl

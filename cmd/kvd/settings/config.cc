@@ -373,6 +373,11 @@ class Settings {
   void take_backups() {
     problems_.check(flags_.backup_schedule.empty() == flags_.backup_to.empty(),
                     "--backup-schedule and --backup-to need each other");
+    const int64_t log_ms = duration("backup-log-interval", flags_.backup_log_interval);
+    problems_.check(log_ms == 0 || (log_ms >= 100 && log_ms <= 3'600'000),
+                    "--backup-log-interval must be from 100ms to 1h, or 0");
+    problems_.check(log_ms == 0 || !given("--backup-log-interval") || !flags_.backup_to.empty(),
+                    "--backup-log-interval needs --backup-schedule and --backup-to");
     if (!flags_.backup_schedule.empty()) {
       auto schedule = kv::archive::Schedule::parse(
           flags_.backup_schedule, [](const std::string& text) { return parse_duration_ms("backup-schedule", text); });
@@ -381,6 +386,7 @@ class Settings {
       else
         problems_.add("--backup-schedule: " + schedule.status().text());
       member_.backups.to = flags_.backup_to;
+      member_.backups.log_interval_ms = log_ms;
     }
     if (flags_.backup_to.empty()) return;
     if (const auto place = kv::archive::Place::at(flags_.backup_to); !place.ok())
@@ -390,7 +396,8 @@ class Settings {
   void take_history() {
     member_.auto_compaction =
         problems_.take(parse_auto_compaction(flags_.auto_compaction_mode, flags_.auto_compaction_retention));
-    member_.record_authors = flags_.record_authors;
+    // A restore to a time needs the time of each change.
+    member_.record_authors = flags_.record_authors || member_.backups.log_interval_ms > 0;
     member_.compaction_batch =
         flags_.compaction_batch_limit > 0 ? flags_.compaction_batch_limit : Flags().compaction_batch_limit;
     if (!flags_.compaction_sleep_interval.empty())

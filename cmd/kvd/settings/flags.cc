@@ -143,6 +143,8 @@ void declare(CLI::App& app, Flags& f) {
       "when the leader makes backups, and how many to keep: \"every 1h keep 48\"");
   add("Backups", "backup-to", f.backup_to,
       "where: a directory that all members share, or s3://BUCKET/PREFIX, with credentials from AWS_* variables");
+  add("Backups", "backup-log-interval", f.backup_log_interval,
+      "how often changes are archived there, for a restore to any time; implies --record-authors; 0: never");
 
   add("History", "auto-compaction-mode", f.auto_compaction_mode,
       "periodic or revision: what --auto-compaction-retention means");

@@ -66,6 +66,7 @@ struct Flags {
   int64_t min_free_bytes = -1;
   std::string backup_schedule;
   std::string backup_to;
+  std::string backup_log_interval = "10s";
   bool initial_corrupt_check = false;
   std::string corrupt_check_time = "0";
   bool compact_hash_check = false;

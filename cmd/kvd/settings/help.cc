@@ -51,7 +51,8 @@ class HelpFormatter final : public CLI::Formatter {
   std::string make_footer(const CLI::App* app) const override {
     std::string member(kMemberOfThree);
     for (size_t at = 0; (at = member.find('\n', at)) != member.npos; at += 3) member.replace(at, 1, "\n  ");
-    return app->get_footer() + "\n\nExamples:\n  kvd\n  " + member + "\n\nMore: man kvd, and the pages in docs/.\n";
+    return wrapped(app->get_footer(), width_) + "\n\nExamples:\n  kvd\n  " + member +
+           "\n\nMore: man kvd, and the pages in docs/.\n";
   }
 
  private:

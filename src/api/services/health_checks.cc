@@ -183,13 +183,15 @@ HealthMetrics& health_metrics() {
   return metrics;
 }
 
-void answer_health(Reply& reply, const std::string& reason) {
+// `reason` is etcd's text, which programs compare. `detail` is for people.
+void answer_health(Reply& reply, const std::string& reason, const std::string& detail = "") {
   (reason.empty() ? health_metrics().successes : health_metrics().failures).add();
   HttpResponse response;
   response.status = reason.empty() ? 200 : 503;
   response.content_type = "application/json";
-  const nlohmann::ordered_json body = {{"health", reason.empty() ? "true" : "false"}, {"reason", reason}};
-  response.body = body.dump() + "\n";
+  nlohmann::ordered_json body = {{"health", reason.empty() ? "true" : "false"}, {"reason", reason}};
+  if (!detail.empty()) body["detail"] = detail;
+  response.body = body.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace) + "\n";
   reply(std::move(response));
 }
 
@@ -200,7 +202,7 @@ void health(Member& member, const HttpRequest& request, Reply reply) {
     const std::string name = AlarmType_Name(alarm.alarm());
     if (!excluded.contains(name)) return answer_health(reply, "ALARM " + name);
   }
-  if (!serializable && member.leader() == 0) return answer_health(reply, "RAFT NO LEADER");
+  if (!serializable && member.leader() == 0) return answer_health(reply, "RAFT NO LEADER", member.why_no_leader());
   auto shared = std::make_shared<Reply>(std::move(reply));
   member.check_health(serializable, [shared](const Status& read) {
     answer_health(*shared, read.ok() ? "" : "RANGE ERROR:" + std::string(read.text()));

@@ -29,18 +29,6 @@ constexpr size_t kMaxBatchBytes = 4 << 20;
 // How much a batch may write before it is committed, if necessary in the middle of an entry. An entry joins the
 // commands of many callers, and a command of a few bytes can rewrite a stored megabyte.
 constexpr size_t kMaxWrittenBytes = 16 << 20;
-// How far a partly applied entry was applied: its index, and the number of commands.
-constexpr const char* kPartRecord = "applied/part";
-
-// Front ends accept messages nested as deeply as protobuf parses by default (100). Here they are nested in two more, so
-// the deepest ones need a higher limit. Without it a transaction of 49 levels would stop every member.
-bool parse(const std::string& bytes, kvdpb::Batch* out) {
-  if (out->ParseFromString(bytes)) return true;
-  google::protobuf::io::CodedInputStream in(reinterpret_cast<const uint8_t*>(bytes.data()),
-                                            static_cast<int>(bytes.size()));
-  in.SetRecursionLimit(110);
-  return out->ParseFromCodedStream(&in) && in.ConsumedEntireMessage();
-}
 
 // Returns what the change carries besides raft's own part.
 kvdpb::MemberChange apply_configuration(const CommittedEntry& e, MemberRecords& members) {
@@ -100,6 +88,16 @@ class ValueAnswers {
 
 }  // namespace
 
+// Front ends accept messages nested as deeply as protobuf parses by default (100). Here they are nested in two more, so
+// the deepest ones need a higher limit. Without it a transaction of 49 levels would stop every member.
+bool parse_batch(const std::string& bytes, kvdpb::Batch* out) {
+  if (out->ParseFromString(bytes)) return true;
+  google::protobuf::io::CodedInputStream in(reinterpret_cast<const uint8_t*>(bytes.data()),
+                                            static_cast<int>(bytes.size()));
+  in.SetRecursionLimit(110);
+  return out->ParseFromCodedStream(&in) && in.ConsumedEntireMessage();
+}
+
 struct Applier::Answer {
   Status status;
   Message* response;
@@ -138,7 +136,7 @@ Status Applier::apply(const std::vector<CommittedEntry>& entries) {
   const CommittedEntry* next = entries.data();
   const CommittedEntry* const end = next + entries.size();
   while (next != end && next->entry.index.value() <= store_.applied_index()) ++next;
-  while (next != end) KV_RETURN_IF_ERROR(apply_batch(&next, end));
+  while (next != end && !stopped_) KV_RETURN_IF_ERROR(apply_batch(&next, end));
   return {};
 }
 
@@ -182,7 +180,7 @@ Status Applier::apply_batch(const CommittedEntry** next, const CommittedEntry* e
     }
     if (e->entry.type != raft::EntryType::kCommand) continue;
     auto* commands = Arena::CreateMessage<kvdpb::Batch>(&arena);
-    if (!parse(*e->entry.data, commands))
+    if (!parse_batch(*e->entry.data, commands))
       return {Code::kDataLoss,
               "log entry " + to_string(e->entry.index) + " does not contain a valid batch of commands"};
     for (int i = before.index == e->entry.index.value() ? before.commands : 0; i < commands->commands_size(); ++i) {
@@ -197,6 +195,11 @@ Status Applier::apply_batch(const CommittedEntry** next, const CommittedEntry* e
       if (row == nullptr)
         return {Code::kUnimplemented, "log entry " + to_string(e->entry.index) +
                                           " contains a command of a newer version: upgrade this member"};
+      if (stop_before_ && stop_before_(command, batch->revision())) {
+        stopped_ = true;
+        part = {e->entry.index.value(), i};
+        break;
+      }
       const bool with_values = row->returns_values != nullptr && row->returns_values(command);
       round.entry = &e->entry;
       round.arena =

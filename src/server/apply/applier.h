@@ -6,6 +6,7 @@
 #pragma once
 
 #include <atomic>
+#include <functional>
 #include <memory>
 #include <vector>
 
@@ -16,6 +17,16 @@
 #include "store/store.h"
 
 namespace kv::server {
+
+// How far a partly applied entry was applied: its index, and the number of commands.
+inline constexpr const char* kPartRecord = "applied/part";
+// The timeline of the cluster's backups (archive/timeline.h). It is proposed as the name of the member kWholeCluster.
+// Older versions ignore that command; a new kind of command would stop them.
+inline constexpr const char* kTimelineRecord = "timeline";
+inline constexpr uint64_t kWholeCluster = 0;
+
+// Parses the data of an entry of commands. False: it is not valid.
+bool parse_batch(const std::string& bytes, kvdpb::Batch* out);
 
 // A committed entry. A configuration change also has the configuration that raft has switched to.
 struct CommittedEntry {
@@ -80,6 +91,13 @@ class Applier {
   // that it has taken effect.
   void limit_answers(size_t max_bytes) { max_answer_bytes_ = max_bytes; }
 
+  // For a restore. Once `stop` returns true, neither that command nor a later one is applied. It also gets the revision
+  // before the command.
+  void stop_before(std::function<bool(const kvdpb::Command&, int64_t)> stop) { stop_before_ = std::move(stop); }
+  bool stopped() const { return stopped_; }
+  // How many commands of the entry after the store's applied index are applied.
+  uint64_t commands_of_next() const { return static_cast<uint64_t>(part_.commands); }
+
   // Applies consecutive entries. Entries at or below the store's applied index are skipped, so replay after a restart
   // is harmless. An error means that the store failed, and the member must stop.
   Status apply(const std::vector<CommittedEntry>& entries);
@@ -115,6 +133,8 @@ class Applier {
   ApplyTimer* timer_ = nullptr;
   size_t max_answer_bytes_ = 128 << 20;
   Part part_;
+  std::function<bool(const kvdpb::Command&, int64_t)> stop_before_;
+  bool stopped_ = false;
 };
 
 }  // namespace kv::server

@@ -149,6 +149,10 @@ Status apply_lease_checkpoints(const Command& command, Round& round) {
 
 Status apply_member_attributes(const Command& command, Round& round) {
   const kvdpb::MemberAttributes& attributes = command.member_attributes();
+  if (attributes.id() == kWholeCluster) {
+    round.batch.put_record(kTimelineRecord, attributes.name());
+    return {};
+  }
   auto member = round.members.find(attributes.id());
   // A member that was removed in the meantime stays removed.
   if (!member) return {};

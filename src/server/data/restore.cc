@@ -14,9 +14,11 @@
 #include "base/system/files.h"
 #include "raft/log/log_store.h"
 #include "server/apply/alarms.h"
+#include "server/apply/applier.h"
 #include "server/cluster/first_members.h"
 #include "server/data/data_directory.h"
 #include "server/data/etcd_snapshot.h"
+#include "server/data/log_replay.h"
 #include "server/members/identity.h"
 #include "server/members/membership.h"
 #include "store/backup/backup_file.h"
@@ -144,8 +146,13 @@ class Workplace {
 // The old cluster's records in the state, by the prefixes of their names. Users, roles and the cluster's
 // version are kept.
 std::vector<std::string> records_of_the_old_cluster() {
-  return {std::string(kMemberPrefix), std::string(kConfigurationRecord), std::string(kRemovedPrefix),
-          std::string(kAlarmPrefix), std::string(kDowngradeRecord)};
+  return {std::string(kMemberPrefix),
+          std::string(kConfigurationRecord),
+          std::string(kRemovedPrefix),
+          std::string(kAlarmPrefix),
+          std::string(kDowngradeRecord),
+          kTimelineRecord,
+          kPartRecord};
 }
 
 // A log that begins after the restored state, and holds this member's identity.
@@ -164,13 +171,7 @@ Status make_log(const std::string& path, const kvdpb::Bootstrap& bootstrap, cons
   return (*log)->write(hard_state, {}, true);
 }
 
-// How far the old cluster had got.
-struct UnpackedState {
-  uint64_t applied_index = 0;
-  uint64_t applied_term = 0;
-};
-
-Result<UnpackedState> unpack_ours(const RestoreOptions& options, Workplace& place, const std::string& state) {
+Result<LogPosition> unpack_ours(const RestoreOptions& options, Workplace& place, const std::string& state) {
   auto backup = store::BackupFile::open(options.backup);
   if (!backup.ok()) return backup.status();
   KV_RETURN_IF_ERROR(place.open());
@@ -191,10 +192,11 @@ Result<UnpackedState> unpack_ours(const RestoreOptions& options, Workplace& plac
                       " and revision " + std::to_string(info.revision) + ", but the state in it says " +
                       std::to_string(found->applied_index) + " and " + std::to_string(found->revision));
   }
-  return UnpackedState{info.applied_index, info.applied_term};
+  if (options.replay != nullptr) return options.replay->apply_to(state);
+  return LogPosition{info.applied_index, info.applied_term};
 }
 
-Result<UnpackedState> unpack_etcds(const RestoreOptions& options, Workplace& place, const std::string& state) {
+Result<LogPosition> unpack_etcds(const RestoreOptions& options, Workplace& place, const std::string& state) {
   std::error_code error;
   const uint64_t bytes = fs::file_size(options.backup, error);
   if (error) return Status(Code::kInternal, options.backup + ": " + error.message());
@@ -203,7 +205,7 @@ Result<UnpackedState> unpack_etcds(const RestoreOptions& options, Workplace& pla
   const auto converted =
       convert_etcd_snapshot(options.backup, state, {.skip_hash_check = options.skip_hash_check, .records = {}});
   if (!converted.ok()) return converted.status();
-  return UnpackedState{converted->applied_index, converted->applied_term};
+  return LogPosition{converted->applied_index, converted->applied_term};
 }
 
 Status check(const RestoreOptions& options) {
@@ -243,6 +245,8 @@ Result<Restored> restore(const RestoreOptions& options) {
   // another backup may take this member for one of theirs: it would bring them a state that lacks their writes.
   bootstrap->set_cluster_id(cluster_id(
       {bootstrap->cluster_id(), meta.index.value(), meta.term.value(), static_cast<uint64_t>(options.bump_revision)}));
+  // Two points in time may lie within one entry.
+  if (unpacked->commands > 0) bootstrap->set_cluster_id(cluster_id({bootstrap->cluster_id(), unpacked->commands}));
   store::Rewrite change;
   change.applied_index = meta.index.value();
   change.applied_term = meta.term.value();

@@ -18,6 +18,8 @@
 
 namespace kv::server {
 
+struct LogReplay;
+
 struct RestoreOptions {
   std::string backup;  // the file: kvd's, or etcd's (server/data/etcd_snapshot.h)
   std::string data_dir;
@@ -33,6 +35,8 @@ struct RestoreOptions {
   bool mark_compacted = false;
   // The new cluster begins as a follower of the old one: see server/apply/alarms.h.
   bool follow = false;
+  // The archived log to apply to the backup (server/data/log_replay.h, which names its errors); null: none.
+  const LogReplay* replay = nullptr;
 };
 
 struct Restored {

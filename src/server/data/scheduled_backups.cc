@@ -2,7 +2,9 @@
 
 #include <algorithm>
 #include <chrono>
+#include <cstdlib>
 #include <filesystem>
+#include <random>
 #include <utility>
 #include <vector>
 
@@ -11,13 +13,15 @@
 #include "base/stopwatch.h"
 #include "base/system/files.h"
 #include "base/system/thread.h"
+#include "server/apply/applier.h"
 
 namespace kv::server {
 namespace {
 
-constexpr int64_t kLookMs = 1000;        // how often a member that does not lead looks whether it does
+constexpr int64_t kLookMs = 250;         // how often a member looks whether it leads, and whether a backup is due
 constexpr int64_t kTryAgainMs = 60'000;  // after a failure, or sooner where backups are frequent
 constexpr size_t kPieceBytes = 1 << 20;
+constexpr std::chrono::seconds kLastFileTime{2};
 
 struct BackupMetrics {
   Gauge& interval;
@@ -44,34 +48,42 @@ BackupMetrics& backup_metrics() {
   return made;
 }
 
-void tell_newest(const std::vector<archive::Stored>& stored) {
-  if (stored.empty()) return;
-  backup_metrics().last_success.set(static_cast<double>(stored.back().name.time_ms) / 1000);
-  backup_metrics().last_bytes.set(static_cast<double>(stored.back().bytes));
+uint32_t timeline_in(const store::Store& state) {
+  return static_cast<uint32_t>(std::strtoul(state.record(kTimelineRecord).value_or("").c_str(), nullptr, 16));
 }
+
+uint32_t draw_timeline() { return std::max<uint32_t>(std::random_device()(), 1); }
 
 }  // namespace
 
 Status ScheduledBackups::start(const archive::Schedule& schedule, Ports ports) {
   backup_metrics().interval.set(static_cast<double>(schedule.interval_ms) / 1000);
+  LogArchiver::show_metrics(schedule);
   if (schedule.interval_ms == 0) return {};
   auto place = archive::Place::at(schedule.to);
   if (!place.ok()) return place.status();
   place_ = *std::move(place);
   schedule_ = schedule;
   ports_ = std::move(ports);
+  // The log has a Place of its own: it is written while a backup is on its way, and after that was cancelled.
+  auto for_log = archive::Place::at(schedule.to);
+  if (!for_log.ok()) return for_log.status();
+  archiver_ = std::make_unique<LogArchiver>(schedule_, *std::move(for_log), *ports_.log, *ports_.state, *ports_.clock);
   thread_ = std::thread([this] { run(); });
   return {};
 }
 
 void ScheduledBackups::stop() {
+  if (!thread_.joinable()) return;
   {
-    const std::lock_guard lock(mutex_);
+    std::unique_lock lock(mutex_);
     stopping_ = true;
+    place_->cancel();
+    changed_.notify_all();
+    changed_.wait_for(lock, kLastFileTime, [this] { return finished_; });
   }
-  changed_.notify_all();
-  if (place_) place_->cancel();
-  if (thread_.joinable()) thread_.join();
+  archiver_->cancel();
+  thread_.join();
 }
 
 bool ScheduledBackups::stopping() {
@@ -79,68 +91,130 @@ bool ScheduledBackups::stopping() {
   return stopping_;
 }
 
+Status ScheduledBackups::go_on() {
+  if (stopping()) return {Code::kCanceled, "the member stops"};
+  archiver_->work();
+  return {};
+}
+
 void ScheduledBackups::run() {
   name_this_thread("kvd-schedule");
   for (;;) {
-    int64_t wait_ms = kLookMs;
-    if (ports_.leads()) {
-      const auto next = look();
-      if (next.ok()) {
-        wait_ms = std::min(*next, kLookMs);
-      } else if (!stopping()) {
-        backup_metrics().failed.add();
-        wait_ms = std::min(kTryAgainMs, schedule_.interval_ms);
-        log_error("scheduled backup failed",
-                  {{"to", schedule_.to}, {"error", next.status().text()}, {"next_try_in_ms", wait_ms}});
-      }
-    }
+    const std::chrono::milliseconds wait(step());
     std::unique_lock lock(mutex_);
-    if (changed_.wait_for(lock, std::chrono::milliseconds(wait_ms), [this] { return stopping_; })) return;
+    if (changed_.wait_for(lock, wait, [this] { return stopping_; })) break;
   }
+  archiver_->finish();
+  const std::lock_guard lock(mutex_);
+  finished_ = true;
+  changed_.notify_all();
 }
 
-Result<std::vector<archive::Stored>> ScheduledBackups::own() {
+int64_t ScheduledBackups::step() {
+  const uint64_t term = ports_.leads_in();
+  const uint32_t timeline = term == 0 ? 0 : timeline_in(*ports_.state);
+  if (term == 0 || term != tenure_.term || timeline != tenure_.timeline) {
+    archiver_->stand_by();
+    tenure_ = {.term = term, .timeline = timeline};
+    if (term == 0) return kLookMs;
+    if (std::exchange(ports_.leaves_timeline, false)) left_timeline_ = timeline;
+    if (timeline == 0 || timeline == left_timeline_) {
+      tenure_.proposed = draw_timeline();
+    } else {
+      log_info("this member makes the backups", {{"to", schedule_.to}, {"timeline", archive::hex8(timeline)}});
+    }
+  }
+  if (tenure_.proposed != 0) {
+    propose_timeline();
+    return kLookMs;
+  }
+  // The clock may have been set back.
+  const int64_t left_ms = tenure_.next_ms - ports_.clock->wall_ms();
+  const bool due = left_ms <= 0 || left_ms > 2 * schedule_.interval_ms;
+  const bool gap = archiver_->lost_up_to() > tenure_.backed_up;
+  if (due || (gap && tenure_.may_close_gap)) {
+    tenure_.may_close_gap = !gap;
+    if (const Status status = look(gap); !status.ok() && tenure_.proposed == 0 && !stopping()) {
+      backup_metrics().failed.add();
+      const int64_t wait_ms = std::min(kTryAgainMs, schedule_.interval_ms);
+      tenure_.next_ms = ports_.clock->wall_ms() + wait_ms;
+      log_error("scheduled backup failed",
+                {{"to", schedule_.to}, {"error", status.text()}, {"next_try_in_ms", wait_ms}});
+    }
+  }
+  return std::min(kLookMs, archiver_->work());
+}
+
+void ScheduledBackups::propose_timeline() {
+  kvdpb::Batch batch;
+  kvdpb::Command& command = *batch.add_commands();
+  command.set_by_member(true);
+  command.mutable_member_attributes()->set_id(kWholeCluster);
+  command.mutable_member_attributes()->set_name(archive::hex8(tenure_.proposed));
+  ports_.propose(tenure_.term, batch.SerializeAsString());
+}
+
+Result<archive::Timeline> ScheduledBackups::own_timeline() {
   auto stored = place_->list();
-  if (!stored.ok()) return stored;
-  // One from the far future was made by a clock that was wrong. It neither counts nor goes.
-  const int64_t latest_ms = ports_.clock->wall_ms() + schedule_.interval_ms;
-  std::erase_if(*stored, [&](const archive::Stored& one) {
-    return one.name.cluster_id != ports_.cluster_id || one.name.time_ms > latest_ms;
-  });
-  return stored;
-}
-
-Result<int64_t> ScheduledBackups::look() {
-  const int64_t now_ms = ports_.clock->wall_ms();
-  if (now_ms < next_ms_ && next_ms_ - now_ms <= 2 * schedule_.interval_ms) return next_ms_ - now_ms;
-  const auto stored = own();
   if (!stored.ok()) return stored.status();
-  tell_newest(*stored);
-  // One that is ahead of this cluster is of another history.
-  const bool recent = !stored->empty() && now_ms - stored->back().name.time_ms < schedule_.interval_ms &&
-                      stored->back().name.revision <= ports_.revision();
-  if (recent) {
-    next_ms_ = stored->back().name.time_ms + schedule_.interval_ms;
-    return next_ms_ - now_ms;
+  std::erase_if(*stored, [&](const archive::Stored& one) {
+    return one.name.cluster_id != ports_.cluster_id || one.name.timeline != tenure_.timeline;
+  });
+  // A copy of a data directory has the timeline of the original, but other entries. A leader that was replaced and does
+  // not know it yet may come to the same conclusion, but it can't commit a new timeline.
+  for (const archive::Stored& one : *stored) {
+    const uint32_t own = archiver_->fingerprint_at(one.name.index);
+    const bool differs = own != 0 && one.name.fingerprint != 0 && own != one.name.fingerprint;
+    if (!differs && one.name.index <= ports_.commit_index()) continue;
+    log_warning("the backups have changes that this member does not have: proposing a new timeline",
+                {{"to", schedule_.to}, {"name", one.name.text()}});
+    archiver_->stand_by();
+    tenure_.proposed = draw_timeline();
+    return Status(Code::kAborted, "another cluster has written to this timeline");
   }
-  const int64_t time_ms = now_ms / 1000 * 1000;
-  KV_RETURN_IF_ERROR(make(time_ms));
-  next_ms_ = time_ms + schedule_.interval_ms;
-  const auto kept = own();
-  if (!kept.ok()) return kept.status();
-  tell_newest(*kept);
-  KV_RETURN_IF_ERROR(remove_old(*kept));
-  return std::max<int64_t>(next_ms_ - ports_.clock->wall_ms(), 0);
+  if (stored->empty()) return archive::Timeline();
+  return std::move(archive::timelines_of(*stored).front());
 }
 
-Status ScheduledBackups::make(int64_t time_ms) {
+int64_t ScheduledBackups::note_newest(const archive::Timeline& timeline) {
+  archiver_->resume(timeline);
+  // One from the far future was made by a clock that was wrong.
+  const int64_t latest_ms = ports_.clock->wall_ms() + schedule_.interval_ms;
+  const auto newest = std::find_if(timeline.backups.rbegin(), timeline.backups.rend(),
+                                   [&](const archive::Stored& one) { return one.name.time_ms <= latest_ms; });
+  if (newest == timeline.backups.rend()) return 0;
+  backup_metrics().last_success.set(static_cast<double>(newest->name.time_ms) / 1000);
+  backup_metrics().last_bytes.set(static_cast<double>(newest->bytes));
+  tenure_.backed_up = newest->name.index;
+  return newest->name.time_ms;
+}
+
+Status ScheduledBackups::look(bool extra) {
+  const auto before = own_timeline();
+  if (!before.ok()) return before.status();
+  tenure_.next_ms = note_newest(*before) + schedule_.interval_ms;
+  const int64_t now_ms = ports_.clock->wall_ms();
+  if (!extra && now_ms < tenure_.next_ms) return {};
+  KV_RETURN_IF_ERROR(make());
+  tenure_.next_ms = now_ms / 1000 * 1000 + schedule_.interval_ms;
+  const auto after = own_timeline();
+  if (!after.ok()) return after.status();
+  note_newest(*after);
+  for (const archive::Name& name : after->expired(schedule_.keep, ports_.clock->wall_ms() + schedule_.interval_ms)) {
+    KV_RETURN_IF_ERROR(go_on());
+    KV_RETURN_IF_ERROR(place_->remove(name));
+  }
+  return {};
+}
+
+Status ScheduledBackups::make() {
   const Stopwatch watch;
   KV_RETURN_IF_ERROR(make_private_directory(ports_.directory));
   const std::string checkpoint = ports_.directory + "/scheduled";
   std::error_code ignored;
   std::filesystem::remove_all(checkpoint, ignored);
   archive::Name name;
-  Status status = write_and_check(time_ms, checkpoint, &name);
+  Status status = write_and_check(checkpoint, &name);
   std::filesystem::remove_all(checkpoint, ignored);
   if (!status.ok()) return status;
   backup_metrics().made.add();
@@ -150,22 +224,26 @@ Status ScheduledBackups::make(int64_t time_ms) {
   return {};
 }
 
-Status ScheduledBackups::write_and_check(int64_t time_ms, const std::string& checkpoint, archive::Name* named) {
+Status ScheduledBackups::write_and_check(const std::string& checkpoint, archive::Name* named) {
   const auto info = ports_.checkpoint(checkpoint);
   if (!info.ok()) return info.status();
-  const archive::Name name = *named = {ports_.cluster_id, time_ms, info->revision};
+  const archive::Name name = *named = {.cluster_id = ports_.cluster_id,
+                                       .time_ms = info->created_ms / 1000 * 1000,
+                                       .revision = info->revision,
+                                       .timeline = tenure_.timeline,
+                                       .index = info->applied_index,
+                                       .fingerprint = archiver_->fingerprint_at(info->applied_index)};
   auto backup = store::BackupEncoder::open(checkpoint, *info);
   if (!backup.ok()) return backup.status();
-  const auto going_on = [this] { return stopping() ? Status(Code::kCanceled, "the member stops") : Status(); };
   const auto read = [&](std::string* bytes) {
-    Status status = going_on();
+    Status status = go_on();
     return status.ok() ? (*backup)->read(kPieceBytes, bytes) : status;
   };
   KV_RETURN_IF_ERROR(place_->write(name, (*backup)->size_bytes(), read));
   uint64_t read_bytes = 0;
   Status checked = place_->read_checked(name, [&](std::string_view bytes) {
     read_bytes += bytes.size();
-    return going_on();
+    return go_on();
   });
   if (checked.ok() && read_bytes != (*backup)->size_bytes()) {
     checked = {Code::kDataLoss, "the backup " + name.text() + " has another size than what was written"};
@@ -173,23 +251,6 @@ Status ScheduledBackups::write_and_check(int64_t time_ms, const std::string& che
   // A backup that can't be restored must not be found by someone who needs one.
   if (!checked.ok() && checked.code() != Code::kCanceled) (void)place_->remove(name);
   return checked;
-}
-
-Status ScheduledBackups::remove_old(const std::vector<archive::Stored>& stored) {
-  if (schedule_.keep == 0) return {};
-  size_t kept = 0;
-  int64_t revision = INT64_MAX;
-  for (size_t i = stored.size(); i > 0; --i) {
-    const archive::Stored& one = stored[i - 1];
-    if (one.name.revision > revision) {
-      log_warning("older backups have a higher revision than newer ones, so they are kept: remove them by hand",
-                  {{"to", schedule_.to}, {"newest_of_them", one.name.text()}});
-      return {};
-    }
-    revision = one.name.revision;
-    if (++kept > schedule_.keep) KV_RETURN_IF_ERROR(place_->remove(one.name));
-  }
-  return {};
 }
 
 }  // namespace kv::server

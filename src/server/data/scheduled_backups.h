@@ -1,9 +1,9 @@
 // Backups that the cluster makes by itself: --backup-schedule "every 1h keep 48" --backup-to PLACE.
 //
-// The leader makes them, so that there is one at a time, and the place itself says when the last one was made: no state
-// is shared, and a new leader goes on where the old one stopped. Each backup is read again after it was written, and
-// counts only if it is whole. Old ones are removed after that, but never those of a state that was lost: a cluster that
-// is created again with the same settings has the same id.
+// The leader makes them, so that there is one at a time, and archives the log in between (log_archiver.h). The place
+// itself says how far that has come, so a new leader goes on where the old one stopped. Each backup is read again after
+// it was written, and counts only if it is whole. Old files are removed after that, but only those of the cluster's own
+// timeline (archive/timeline.h).
 #pragma once
 
 #include <condition_variable>
@@ -19,6 +19,7 @@
 #include "archive/schedule.h"
 #include "base/clock.h"
 #include "base/status.h"
+#include "server/data/log_archiver.h"
 #include "store/backup/backup_file.h"
 
 namespace kv::server {
@@ -26,12 +27,18 @@ namespace kv::server {
 class ScheduledBackups {
  public:
   struct Ports {
-    std::function<bool()> leads;
+    // The term in which this member leads, once it has applied an entry of that term; else 0.
+    std::function<uint64_t()> leads_in;
+    std::function<uint64_t()> commit_index;
+    // Proposes a serialized kvdpb::Batch, if this member still leads in that term.
+    std::function<void(uint64_t term, std::string batch)> propose;
     // Makes a checkpoint of the state at a path that does not exist, and says what is in it.
     std::function<Result<store::BackupInfo>(const std::string&)> checkpoint;
     std::string directory;  // for the checkpoint; created if needed
     uint64_t cluster_id = 0;
-    std::function<int64_t()> revision;  // of the state
+    bool leaves_timeline = false;  // the cluster that this member was part of may have come further
+    const store::Store* state = nullptr;
+    const raft::LogReader* log = nullptr;
     const Clock* clock = nullptr;
   };
 
@@ -42,25 +49,47 @@ class ScheduledBackups {
 
   // InvalidArgument for a place that can't be one. Without an interval, nothing starts.
   Status start(const archive::Schedule& schedule, Ports ports);
-  // Breaks off a backup that is being made.
+  // Breaks off a backup that is being made. Archives the rest of the log, for two seconds at most.
   void stop();
+  // The raft log should keep the entries after this one. Any thread, after start().
+  std::optional<raft::Index> needed_after() const { return archiver_ ? archiver_->needed_after() : std::nullopt; }
 
  private:
+  // What holds while this member leads in one term, on one timeline.
+  struct Tenure {
+    uint64_t term = 0;
+    uint32_t timeline = 0;
+    uint32_t proposed = 0;       // the timeline that is to replace it
+    int64_t next_ms = 0;         // when to look at the place again, by the wall clock
+    uint64_t backed_up = 0;      // the index of the newest backup
+    bool may_close_gap = false;  // by an extra backup; once an interval, or these would push all others out
+  };
+
   void run();
-  // Makes a backup if it is time for one; returns after how many milliseconds to look again.
-  Result<int64_t> look();
-  Status make(int64_t time_ms);
-  Status write_and_check(int64_t time_ms, const std::string& checkpoint, archive::Name* name);
-  Status remove_old(const std::vector<archive::Stored>& stored);
-  Result<std::vector<archive::Stored>> own();
+  // Does what is due; returns after how many milliseconds to call it again.
+  int64_t step();
+  void propose_timeline();
+  // Makes a backup if it is time for one, or if `extra`.
+  Status look(bool extra);
+  Status make();
+  Status write_and_check(const std::string& checkpoint, archive::Name* name);
+  // Aborted if another cluster has written to it; this cluster then leaves it.
+  Result<archive::Timeline> own_timeline();
+  // Returns the time of the newest backup; 0: there is none.
+  int64_t note_newest(const archive::Timeline& timeline);
+  // Called between the steps of long work, so that the log does not wait for its end. Canceled: the member stops.
+  Status go_on();
   bool stopping();
 
   archive::Schedule schedule_;
   Ports ports_;
   std::unique_ptr<archive::Place> place_;
-  int64_t next_ms_ = 0;  // when a backup is due, by the wall clock; the thread's own
-  std::mutex mutex_;     // guards the next
+  std::unique_ptr<LogArchiver> archiver_;
+  Tenure tenure_;               // the thread's own, like the next
+  uint32_t left_timeline_ = 0;  // must not be continued after --force-new-cluster
+  std::mutex mutex_;            // guards the next two
   bool stopping_ = false;
+  bool finished_ = false;
   std::condition_variable changed_;
   std::thread thread_;
 };

@@ -4,6 +4,7 @@
 #include <ostream>
 #include <utility>
 
+#include "kvctl/cluster/cause.h"
 #include "kvctl/cluster/findings.h"
 #include "kvctl/cluster/sampler.h"
 #include "kvctl/commands/commands.h"
@@ -82,7 +83,14 @@ Exit run_doctor(const Context& context, const Arguments& arguments) {
   const ClusterSample sample = std::get<0>(sampler)->take();
   std::optional<std::time_t> own_end;
   if (!context.globals.cert.empty()) own_end = certificate_end(context.globals.cert);
-  const std::vector<Finding> findings = findings_of(sample, std::time(nullptr), own_end);
+  std::vector<Finding> findings = findings_of(sample, std::time(nullptr), own_end);
+  // Without a majority no user can log in, so members that run may seem to be down.
+  if (const std::string why = answering(sample) == 0 ? why_no_leader(context.globals).value_or("") : ""; !why.empty()) {
+    std::erase_if(findings, [](const Finding& finding) { return finding.what == "unreachable"; });
+    findings.insert(findings.begin(),
+                    {Urgency::kNow, "no-quorum", why,
+                     "Start the missing members; logins fail until then. See \"Lost majority\" in docs/runbook.md."});
+  }
   if (format == "json") {
     print_findings_json(context, sample, findings);
   } else {

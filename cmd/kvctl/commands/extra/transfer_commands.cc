@@ -97,7 +97,7 @@ Exit run_export(const Context& context, const ExportFlags& flags, const Argument
   const bool to_file = !flags.output.empty() && flags.output != "-";
   auto format = flags.format.empty() ? format_of_file(flags.output) : format_named(flags.format);
   if (!format && !flags.format.empty()) return bad_feature("unknown format " + flags.format, "Use json or yaml.");
-  if (!format) format = DumpFormat::kJson;
+  if (!format) format = format_named(context.globals.write_out).value_or(DumpFormat::kJson);
   const Signals signals;
   auto made = context.client();
   if (auto* exit = std::get_if<Exit>(&made)) return std::move(*exit);
