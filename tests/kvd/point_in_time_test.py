@@ -101,8 +101,16 @@ class PointInTime(BackupCase):
         self.assertEqual([member.get("k") for member in members], ["good"] * 3)
         self.assertEqual(members[0].call("/v3/auth/user/list", {})["users"], ["alice"])
         self.assertEqual(members[0].call("/v3/lease/leases", {})["leases"], [{"ID": "7"}])
-        until(lambda: len(self.files("*.backup")) > 1)
+        until(lambda: any(metric(m, "kvd_backup_log_last_success_timestamp_seconds") for m in members))
         self.assertIn("several clusters", self.refused("--latest"))
+
+        # A leader that loses its majority archives what it has.
+        leader = until(lambda: [m for m in members if metric(m, "etcd_server_is_leader") and
+                                metric(m, "kvd_backup_log_last_success_timestamp_seconds")])[0]
+        last = put(leader, "last")
+        for member in set(members) - {leader}:
+            member.end()
+        until(lambda: self.files(f"*-r{last}-t{self.timeline(leader)}-*.log"))
 
     def test_gaps_and_damage_are_named(self):
         member = self.start("m", *self.flags())

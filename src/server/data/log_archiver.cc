@@ -82,7 +82,9 @@ int64_t LogArchiver::work() {
 }
 
 void LogArchiver::finish() {
-  for (due_ms_ = 0; last_ && due_ms_ == 0 && !cancelled_;) work();
+  // A newer leader may have sent a snapshot. That is no gap in the archive.
+  if (!last_ || last_->index + 1 < log_.first_index().value()) return;
+  for (due_ms_ = 0; due_ms_ == 0 && !cancelled_;) work();
 }
 
 Result<bool> LogArchiver::write_next() {

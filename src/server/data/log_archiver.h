@@ -32,7 +32,7 @@ class LogArchiver {
   void stand_by();
   // Writes the next file if one is due. Logs and counts a failure. Returns the milliseconds until the next is due.
   int64_t work();
-  // Writes everything that is applied, because the member stops.
+  // Writes everything that is applied, because the member stops or no longer leads.
   void finish();
   // The log was cut up to this entry before it was archived; 0: that has not happened.
   uint64_t lost_up_to() const { return lost_up_to_; }

@@ -114,6 +114,8 @@ int64_t ScheduledBackups::step() {
   const uint64_t term = ports_.leads_in();
   const uint32_t timeline = term == 0 ? 0 : timeline_in(*ports_.state);
   if (term == 0 || term != tenure_.term || timeline != tenure_.timeline) {
+    // There may be no next leader: the majority is lost, or the cluster is being stopped.
+    if (term == 0) archiver_->finish();
     archiver_->stand_by();
     tenure_ = {.term = term, .timeline = timeline};
     if (term == 0) return kLookMs;
