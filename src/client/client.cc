@@ -152,7 +152,7 @@ Result<ChangesResponse> Client::changes(std::string_view key, const ChangesOptio
   request.set_range_end(space_->range_end(options.range_end));
   request.set_before_revision(options.before_revision);
   request.set_before_sub(options.before_sub);
-  request.set_since_ms(options.since_ms);
+  request.set_since_ms(options.since.time_since_epoch().count());
   request.set_limit(options.limit);
   request.set_keys_only(options.keys_only);
   kvdpb::ChangesResponse response;

@@ -170,7 +170,7 @@ ChangesResponse from_proto(kvdpb::ChangesResponse&& from) {
   for (kvdpb::Change& change : *from.mutable_changes()) {
     to.changes.push_back({.kv = key_value(std::move(*change.mutable_kv())),
                           .deleted = change.deleted(),
-                          .time_ms = change.time_ms(),
+                          .time = WallTime(std::chrono::milliseconds(change.time_ms())),
                           .author = std::move(*change.mutable_author())});
   }
   return to;

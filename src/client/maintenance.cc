@@ -20,8 +20,8 @@ constexpr auto kPatience = std::chrono::hours(24 * 365);
 
 AnsweredCall from_proto(kvdpb::Call&& from) {
   return {.method = std::move(*from.mutable_method()),
-          .time_ms = from.time_ms(),
-          .took_us = from.took_us(),
+          .time = WallTime(std::chrono::milliseconds(from.time_ms())),
+          .took = std::chrono::microseconds(from.took_us()),
           .author = std::move(*from.mutable_author()),
           .address = std::move(*from.mutable_address()),
           .key = std::move(*from.mutable_key()),
@@ -38,7 +38,9 @@ Result<SlowCallsResponse> Client::slow_calls(std::string_view endpoint, int64_t 
   KV_RETURN_IF_ERROR(calls_->run_on("SlowCalls", endpoint, call, [&](Endpoint& e, grpc::ClientContext& context) {
     return kvdpb::Activity::NewStub(e.channel)->SlowCalls(&context, request, &response);
   }));
-  SlowCallsResponse slow{.header = from_proto(response.header()), .calls = {}, .threshold_ms = response.threshold_ms()};
+  SlowCallsResponse slow{.header = from_proto(response.header()),
+                         .calls = {},
+                         .threshold = std::chrono::milliseconds(response.threshold_ms())};
   for (kvdpb::Call& one : *response.mutable_calls()) slow.calls.push_back(from_proto(std::move(one)));
   return slow;
 }

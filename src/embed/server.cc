@@ -83,11 +83,11 @@ server::MemberOptions member_options(const ServerOptions& from) {
   to.initial_cluster = from.initial_cluster;
   if (to.initial_cluster.empty()) to.initial_cluster = {{from.name, {from.peer_url}}};
   to.must_exist = from.join_existing;
-  to.heartbeat_interval_ms = from.heartbeat_interval_ms;
-  to.election_timeout_ms = from.election_timeout_ms;
+  to.heartbeat_interval_ms = from.heartbeat_interval.count();
+  to.election_timeout_ms = from.election_timeout.count();
   to.write_buffer_bytes = from.write_buffer_bytes;
   to.block_cache_bytes = from.block_cache_bytes;
-  to.auth_token_ttl_ms = from.auth_token_ttl_ms;
+  to.auth_token_ttl_ms = from.auth_token_ttl.count();
   to.bcrypt_cost = from.bcrypt_cost;
   to.unsafe_no_fsync = from.unsafe_no_fsync;
   return to;

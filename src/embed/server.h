@@ -50,11 +50,11 @@ struct ServerOptions {
   std::map<std::string, std::vector<std::string>> initial_cluster{};
   bool join_existing = false;  // this member was added to the cluster (Client::member_add): never start a new one
 
-  int64_t heartbeat_interval_ms = 100;
-  int64_t election_timeout_ms = 1000;
+  std::chrono::milliseconds heartbeat_interval{100};
+  std::chrono::milliseconds election_timeout{1000};
   size_t write_buffer_bytes = 16 << 20;
   size_t block_cache_bytes = 32 << 20;
-  int64_t auth_token_ttl_ms = 300'000;  // of an unused token
+  std::chrono::milliseconds auth_token_ttl{300'000};  // of an unused token
   int bcrypt_cost = 10;                 // 4 to 31
   // Don't wait for the disk: faster, for tests. A crash of the machine LOSES writes, and Raft guarantees nothing for a
   // cluster with such a member.

@@ -4,6 +4,7 @@
 // id is not 0, so 0 says "none" for both.
 #pragma once
 
+#include <chrono>
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -148,11 +149,14 @@ struct HashKvResponse {
   int64_t hash_revision = 0;
 };
 
+// A time by the clock of a member. WallTime() is "none".
+using WallTime = std::chrono::sys_time<std::chrono::milliseconds>;
+
 struct ChangesOptions {
   std::string range_end{};      // empty: the one key
   int64_t before_revision = 0;  // only changes before this one; 0: up to now
   int64_t before_sub = 0;
-  int64_t since_ms = 0;  // only changes known to be this new, in milliseconds since 1970; 0: all
+  WallTime since{};      // only changes known to be this new; none: all
   int64_t limit = 0;     // 0: as many as fit into an answer
   bool keys_only = false;
 };
@@ -161,7 +165,7 @@ struct ChangesOptions {
 struct Change {
   KeyValue kv{};  // of a deletion: key and mod_revision
   bool deleted = false;
-  int64_t time_ms = 0;  // since 1970; 0: not recorded
+  WallTime time{};  // none: not recorded
   std::string author{};
 };
 
@@ -178,8 +182,8 @@ struct ChangesResponse {
 // A call that a member has answered.
 struct AnsweredCall {
   std::string method{};  // "/etcdserverpb.KV/Put"
-  int64_t time_ms = 0;   // when it ended, since 1970
-  int64_t took_us = 0;
+  WallTime time{};       // when it ended
+  std::chrono::microseconds took{0};
   std::string author{};   // a user, a certificate's name, or an address
   std::string address{};  // of the client
   std::string key{};      // of a transaction, the first one
@@ -190,7 +194,7 @@ struct AnsweredCall {
 struct SlowCallsResponse {
   ResponseHeader header{};
   std::vector<AnsweredCall> calls{};  // the newest first
-  int64_t threshold_ms = 0;           // what takes longer is slow; 0: nothing is remembered
+  std::chrono::milliseconds threshold{0};  // what takes longer is slow; 0: nothing is remembered
 };
 
 // A piece of a backup; lives as long as the callback that gets it.

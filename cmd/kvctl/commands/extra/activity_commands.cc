@@ -45,12 +45,12 @@ std::string took_text(int64_t us) {
 }
 
 void print_json(const AnsweredCall& call, const std::string& endpoint, std::ostream& out) {
-  out << "{\"time\":\"" << utc_time(call.time_ms) << "\",\"endpoint\":" << json_string(endpoint)
+  out << "{\"time\":\"" << utc_time(call.time) << "\",\"endpoint\":" << json_string(endpoint)
       << ",\"call\":" << json_string(call.method) << ',' << json_bytes("author", call.author)
       << ",\"address\":" << json_string(call.address);
   if (!call.key.empty()) out << ',' << json_bytes("key", call.key);
   if (!call.range_end.empty()) out << ',' << json_bytes("range_end", call.range_end);
-  out << ",\"took_us\":" << call.took_us << ",\"result\":\"" << code_name(call.code) << "\"}\n";
+  out << ",\"took_us\":" << call.took.count() << ",\"result\":\"" << code_name(call.code) << "\"}\n";
 }
 
 // ---- monitor ----
@@ -75,7 +75,7 @@ class MonitorWriter {
   bool write(const std::string& endpoint, const std::vector<AnsweredCall>& calls, int64_t dropped, int64_t min_us) {
     const std::lock_guard lock(mutex_);
     for (const AnsweredCall& call : calls) {
-      if (call.took_us < min_us) continue;
+      if (call.took.count() < min_us) continue;
       json_ ? print_json(call, endpoint, out_) : line(call, endpoint);
     }
     if (dropped > 0) err_ << dropped << " calls are not shown: there were too many.\n";
@@ -84,11 +84,11 @@ class MonitorWriter {
 
  private:
   void line(const AnsweredCall& call, const std::string& endpoint) {
-    std::string text = local_time(call.time_ms).substr(11);
+    std::string text = local_time(call.time).substr(11);
     if (several_) text += ' ' + endpoint;
     text += ' ' + paint_(Style::kGood, printable(call.author)) + ' ' + std::string(call_name(call.method));
     if (!call.key.empty()) text += ' ' + paint_(Style::kKey, printable(keys_text(call)));
-    text += ' ' + paint_(Style::kFaint, took_text(call.took_us));
+    text += ' ' + paint_(Style::kFaint, took_text(call.took.count()));
     if (call.code != Code::kOk) text += ' ' + paint_(Style::kBad, code_name(call.code));
     out_ << text << '\n';
   }
@@ -163,11 +163,11 @@ Exit run_slowlog(const Context& context, const SlowlogFlags& flags, const Argume
       continue;
     }
     ++answered;
-    threshold_ms = std::max(threshold_ms, slow->threshold_ms);
+    threshold_ms = std::max(threshold_ms, slow->threshold.count());
     for (AnsweredCall& call : slow->calls) calls.emplace_back(std::move(call), endpoint);
   }
   if (answered == 0) return refused(last);
-  std::ranges::stable_sort(calls, std::greater(), [](const auto& call) { return call.first.time_ms; });
+  std::ranges::stable_sort(calls, std::greater(), [](const auto& call) { return call.first.time; });
   if (flags.limit > 0 && calls.size() > static_cast<size_t>(flags.limit))
     calls.resize(static_cast<size_t>(flags.limit));
   if (context.globals.write_out == "json") {
@@ -176,7 +176,7 @@ Exit run_slowlog(const Context& context, const SlowlogFlags& flags, const Argume
   }
   Rows table{{"time", "endpoint", "took", "call", "key", "by", "result"}, {}};
   for (const auto& [call, endpoint] : calls) {
-    table.rows.push_back({local_time(call.time_ms), endpoint, took_text(call.took_us),
+    table.rows.push_back({local_time(call.time), endpoint, took_text(call.took.count()),
                           std::string(call_name(call.method)), keys_text(call), call.author,
                           call.code == Code::kOk ? "" : std::string(code_name(call.code))});
   }

@@ -104,7 +104,7 @@ class DiffWriter {
     std::string text = std::string(sign) + ' ' + printable(kv->key) + "  (revision " +
                        std::to_string(kv->mod_revision) + ", version " + std::to_string(kv->version);
     if (const auto change = change_to(*kv))
-      text += ", " + local_time(change->time_ms) + " by " + printable(change->author);
+      text += ", " + local_time(change->time) + " by " + printable(change->author);
     return text + ')';
   }
   // The change that gave the key this value, if the cluster records authors.
@@ -116,7 +116,7 @@ class DiffWriter {
       authors_ = false;
       return std::nullopt;
     }
-    if (found->changes.empty() || found->changes[0].time_ms == 0) return std::nullopt;
+    if (found->changes.empty() || found->changes[0].time == client::WallTime()) return std::nullopt;
     return std::move(found->changes[0]);
   }
   void json(const KeyValue* before, const KeyValue* after) {
@@ -128,7 +128,7 @@ class DiffWriter {
       if (!names_only_) {
         out_ << ',' << json_bytes("value", kv->value);
         if (const auto change = change_to(*kv)) {
-          out_ << ",\"time\":\"" << utc_time(change->time_ms) << "\"," << json_bytes("author", change->author);
+          out_ << ",\"time\":\"" << utc_time(change->time) << "\"," << json_bytes("author", change->author);
         }
       }
       out_ << '}';

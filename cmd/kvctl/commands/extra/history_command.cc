@@ -54,8 +54,8 @@ Style change_style(std::string_view, std::string_view cell) {
 
 void print_json(const Change& change, bool with_key, std::ostream& out) {
   out << "{\"revision\":" << change.kv.mod_revision;
-  if (change.time_ms != 0) {
-    out << ",\"time\":\"" << utc_time(change.time_ms) << "\"," << json_bytes("author", change.author);
+  if (change.time != client::WallTime()) {
+    out << ",\"time\":\"" << utc_time(change.time) << "\"," << json_bytes("author", change.author);
   }
   out << ",\"what\":\"" << what_happened(change) << '"';
   if (with_key) out << ',' << json_bytes("key", change.kv.key);
@@ -89,13 +89,13 @@ Rows history_table(const std::vector<Change>& changes) {
   Rows table{{"revision", "version", "what", "time", "by", "lease", "value"}, {}};
   bool times = false, leases = false;
   for (const Change& change : changes) {
-    times = times || change.time_ms != 0;
+    times = times || change.time != client::WallTime();
     leases = leases || change.kv.lease != 0;
     table.rows.push_back({std::to_string(change.kv.mod_revision),
                           change.deleted ? "-" : std::to_string(change.kv.version), what_happened(change),
-                          change.time_ms == 0 ? "-" : local_time(change.time_ms),
-                          change.time_ms == 0 ? "-" : change.author, change.kv.lease == 0 ? "" : hex16(change.kv.lease),
-                          change.kv.value});
+                          change.time == client::WallTime() ? "-" : local_time(change.time),
+                          change.time == client::WallTime() ? "-" : change.author,
+                          change.kv.lease == 0 ? "" : hex16(change.kv.lease), change.kv.value});
   }
   if (!leases) erase_column(table, 5);
   if (!times) {
@@ -136,7 +136,7 @@ Exit run_history(const Context& context, const HistoryFlags& flags, const Argume
   }
   print_table(context, history_table(changes), {});
   if (begin > 1) context.err << "Changes before revision " << begin << " have been compacted.\n";
-  if (history->authors_since_revision == 0 && changes.back().time_ms == 0) {
+  if (history->authors_since_revision == 0 && changes.back().time == client::WallTime()) {
     context.tell(std::string("Times and authors are not recorded. ") + kHowToRecord);
   }
   return {};
@@ -163,7 +163,7 @@ Exit run_log(const Context& context, const LogFlags& flags, const Arguments& arg
       return bad_args("bad --since " + go_quote(flags.since),
                       "Write a duration (90s, 2h30m, 3d) or a local time (\"2026-12-21 17:05\").");
     }
-    options.since_ms = std::max<int64_t>(*since, 1);
+    options.since = client::WallTime(std::chrono::milliseconds(std::max<int64_t>(*since, 1)));
   }
   auto made = context.client();
   if (auto* exit = std::get_if<Exit>(&made)) return std::move(*exit);
@@ -178,7 +178,7 @@ Exit run_log(const Context& context, const LogFlags& flags, const Arguments& arg
     return {kExitError, "this server has no log of changes", "Only kvd has one. For one key: kvctl history KEY"};
   }
   if (!log.ok()) return failed(log.status());
-  if (options.since_ms > 0 && log->authors_since_revision == 0 && log->changes.empty()) {
+  if (options.since != client::WallTime() && log->authors_since_revision == 0 && log->changes.empty()) {
     return {kExitError, "the times of changes are not recorded", kHowToRecord};
   }
   if (context.globals.write_out == "json") {
@@ -189,15 +189,15 @@ Exit run_log(const Context& context, const LogFlags& flags, const Arguments& arg
   Rows table{{"revision", "time", "by", "what", "key", "value"}, {}};
   for (const Change& change : log->changes) {
     table.rows.push_back({std::to_string(change.kv.mod_revision),
-                          change.time_ms == 0 ? "-" : local_time(change.time_ms),
-                          change.time_ms == 0 ? "-" : change.author, what_happened(change), change.kv.key,
+                          change.time == client::WallTime() ? "-" : local_time(change.time),
+                          change.time == client::WallTime() ? "-" : change.author, what_happened(change), change.kv.key,
                           cut_to(printable(change.kv.value.substr(0, 4 * kValueColumns)), kValueColumns)});
   }
   if (!table.rows.empty()) print_table(context, table, {.droppable = {"value"}});
   if (table.rows.empty()) context.tell("no changes");
   if (log->next_revision != 0) {
     context.tell("There are older changes: --limit 0 shows all.");
-  } else if (log->complete_since_revision > 1 && options.since_ms == 0) {
+  } else if (log->complete_since_revision > 1 && options.since == client::WallTime()) {
     context.err << "Changes before revision " << log->complete_since_revision << " have been compacted.\n";
   }
   if (log->authors_since_revision == 0) {
