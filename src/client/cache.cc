@@ -118,7 +118,10 @@ void Cache::compare(const Wait& wait) const {
 Result<Cache::State> Cache::load(int64_t& revision, const std::stop_token& stop) const {
   State state;
   CallOptions call = options_.call;
-  if (stop.stop_possible()) call.stop = stop;
+  if (stop.stop_possible()) {  // on the cache's thread
+    call.stop = stop;
+    call.deadline = steady_clock::time_point::max();
+  }
   Range range(*client_, prefix_.empty() ? unbounded() : prefix_, {.range_end = prefix_end(prefix_), .call = call});
   for (const KeyValue& kv : range) state.emplace_hint(state.end(), kv.key, kv);
   if (!range.status().ok()) return range.status();

@@ -49,7 +49,8 @@ struct CacheOptions {
   // Called when the cache is no longer kept current, with the reason, and with an ok Status when it is again.
   std::function<void(const Status&)> on_status{};
 
-  CallOptions call{};                          // for each page that is read
+  // For each page that is read. Its deadline and its stop end only create(): the cache may have to read again later.
+  CallOptions call{};
   size_t buffer_bytes_max = 16 * 1024 * 1024;  // of changes that wait for on_change, as in WatchOptions
 };
 

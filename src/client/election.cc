@@ -108,7 +108,7 @@ Status Election::campaign(std::string_view value, const Wait& wait) {
   header_ = place->header;
 
   Status status;
-  if (place->value && *place->value != value) status = proclaim(value);
+  if (place->value && *place->value != value) status = proclaim(value, call_within(while_alive));
   if (status.ok() && !place->first) {
     status = wait_for_turn(session_->client(), prefix_, revision_, while_alive);
     if (status.ok()) {
@@ -127,11 +127,11 @@ Status Election::campaign(std::string_view value, const Wait& wait) {
   return session_->lost() ? session_expired("election") : status;
 }
 
-Status Election::proclaim(std::string_view value) {
+Status Election::proclaim(std::string_view value, const CallOptions& call) {
   if (key_.empty()) return not_leader();
   Txn txn;
   txn.when({is_leader()}).then({put_op(key_, value, {.lease = session_->lease()})});
-  const auto done = session_->client().commit(txn);
+  const auto done = session_->client().commit(txn, call);
   if (!done.ok()) return done.status();
   if (!done->succeeded) {
     clear();
@@ -164,7 +164,7 @@ namespace {
 Status lead_once(Client& client, std::string_view name, std::string_view me,
                  const std::function<void(const Leadership&, std::stop_token)>& body, const std::stop_token& stop,
                  const LeadOptions& options, const std::function<void()>& elected) {
-  const auto session = Session::create(client, {.ttl = options.ttl});
+  const auto session = Session::create(client, {.ttl = options.ttl, .call = {.stop = stop}});
   if (!session.ok()) return session.status();
   Election election(**session, name);
   KV_RETURN_IF_ERROR(election.campaign(me, {.stop = stop}));

@@ -90,7 +90,7 @@ class Election {
   // session is expired".
   Status campaign(std::string_view value, const Wait& wait = {});
   // Changes our value as the leader. FailedPrecondition "election: not leader" when we don't lead (any more).
-  Status proclaim(std::string_view value);
+  Status proclaim(std::string_view value, const CallOptions& call = {});
   // Ends our leadership, if we have it. While members fail it keeps trying, until the session is lost. After an error
   // we may still lead: call it again, or close the session.
   Status resign(const Wait& wait = {});

@@ -78,8 +78,11 @@ Status clean_up(Client& client, const std::function<Status(const Wait&)>& work, 
   const auto begin = steady_clock::now();
   const auto left = std::min<steady_clock::duration>(calls.options().clean_up_timeout - calls.wasted.load(), most);
   if (left.count() <= 0) return Status(Code::kDeadlineExceeded, "the cluster has not answered for too long");
+  const uint64_t successes = calls.successes;
   const Status status = work({.deadline = begin + left});
-  if (worth_repeating(status)) calls.wasted = calls.wasted.load() + (steady_clock::now() - begin);
+  // Work may end well without an answer: a lock is released when its session is lost.
+  if (worth_repeating(status) || calls.successes == successes)
+    calls.wasted = calls.wasted.load() + (steady_clock::now() - begin);
   return status;
 }
 
@@ -118,7 +121,7 @@ struct HeldKey::State {
   static void look(const std::shared_ptr<State>& self, int64_t revision, const Status& why) {
     if (why.code() == Code::kPermissionDenied) return;
     if (why.code() == Code::kOutOfRange) {
-      const auto got = self->client->get(self->key);
+      const auto got = self->client->get(self->key, {.stop = self->lost.get_token()});
       if (got.ok() && !got->kvs.empty() && got->kvs.front().create_revision <= revision) {
         return watch(self, got->header.revision);
       }

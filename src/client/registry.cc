@@ -84,7 +84,7 @@ Result<std::unique_ptr<Registration>> Registration::create(const Client& client,
   if (!value.ok()) return value.status();
   std::string key = prefix_of(service) + (endpoint.id.empty() ? endpoint.address : endpoint.id);
   std::unique_ptr<Registration> made(new Registration(client, std::move(key), *std::move(value), std::move(options)));
-  if (const Status put = made->put({}); !put.ok()) return put;
+  if (const Status put = made->put(made->options_.call); !put.ok()) return put;
   made->thread_ = std::jthread([at = made.get()](const std::stop_token& stop) {
     name_this_thread("kv-registration");
     at->keep(stop);
@@ -182,7 +182,7 @@ void Registration::set(const Status& status) {
 Result<std::unique_ptr<Resolver>> Resolver::create(const Client& client, std::string_view service,
                                                    ResolverOptions options) {
   std::unique_ptr<Resolver> made(new Resolver(prefix_of(service)));
-  CacheOptions cache{.on_status = std::move(options.on_status)};
+  CacheOptions cache{.on_status = std::move(options.on_status), .call = std::move(options.call)};
   if (options.on_change) {
     cache.on_change = [prefix = made->prefix_, tell = std::move(options.on_change)](
                           const Cache& at, const std::vector<Event>&) { tell(endpoints_in(at, prefix)); };

@@ -43,8 +43,9 @@ Result<std::vector<ServiceEndpoint>> resolve(Client& client, std::string_view se
 struct RegistrationOptions {
   std::chrono::seconds ttl{10};  // how long the endpoint is still found after this program dies
   // Called when the endpoint is no longer registered, with the reason, and with an ok Status when it is again. Runs on
-  // the registration's thread, and must not destroy the registration.
+  // the registration's thread, and must not destroy the registration. An exception that leaves it ends the program.
   std::function<void(const Status&)> on_status{};
+  CallOptions call{};  // for the calls of create()
 };
 
 // Keeps an endpoint registered for as long as this object lives, by a lease. The endpoint is registered again when its
@@ -102,6 +103,7 @@ struct ResolverOptions {
   std::function<void(const std::vector<ServiceEndpoint>&)> on_change{};
   // As CacheOptions::on_status.
   std::function<void(const Status&)> on_status{};
+  CallOptions call{};  // as CacheOptions::call
 };
 
 // Always knows the registered endpoints of a service. It is built on Cache.

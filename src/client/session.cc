@@ -12,7 +12,7 @@ Result<std::shared_ptr<Session>> Session::create(Client& client, const SessionOp
   int64_t lease = options.lease;
   std::chrono::seconds ttl = options.ttl;
   if (lease == 0) {
-    const auto granted = client.lease_grant(options.ttl);
+    const auto granted = client.lease_grant(options.ttl, 0, options.call);
     if (!granted.ok()) return granted.status();
     lease = granted->id;
     ttl = granted->ttl;
@@ -25,7 +25,10 @@ Session::Session(Client& client, int64_t lease, std::chrono::seconds ttl)
       alive_(client_->keep_alive(
           lease, {.ttl = ttl, .on_alive = [this](const LeaseKeepAliveResponse&) { remove_left_places(); }})) {}
 
-Session::~Session() { (void)close(); }
+Session::~Session() {
+  ending_.request_stop();
+  (void)close();
+}
 
 Status Session::close() {
   if (!revokes_.exchange(false) || lost()) return {};
@@ -74,7 +77,7 @@ void Session::remove_left_places() {
     }
   }
   for (auto& [name, place] : left) {
-    const bool removed = client_->remove(place).ok();
+    const bool removed = client_->remove(place, {.stop = ending_.get_token()}).ok();
     end_turn(name, removed ? std::string() : std::move(place));
   }
 }

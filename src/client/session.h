@@ -23,6 +23,7 @@ namespace kv::client {
 struct SessionOptions {
   std::chrono::seconds ttl{60};  // how long others have to wait after this program dies
   int64_t lease = 0;             // an existing lease; 0: a new one
+  CallOptions call{};            // for the call of create() that grants the lease
 };
 
 class Lock;
@@ -70,6 +71,7 @@ class Session : public std::enable_shared_from_this<Session> {
 
   const std::unique_ptr<Client> client_;
   std::atomic<bool> revokes_{true};
+  std::stop_source ending_{};  // ends the calls of the callback, which the destructor waits for
   std::mutex mutex_{};  // guards the two below
   std::condition_variable_any turn_ended_{};
   std::map<std::string, Turn> turns_{};  // by name

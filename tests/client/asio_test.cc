@@ -2,6 +2,7 @@
 
 #include <gtest/gtest.h>
 
+#include <boost/asio/bind_cancellation_slot.hpp>
 #include <boost/asio/bind_executor.hpp>
 #include <boost/asio/co_spawn.hpp>
 #include <boost/asio/detached.hpp>
@@ -52,6 +53,23 @@ TEST_F(ClientAsio, Other_completion_tokens_work_too) {
              asio::bind_executor(io, [&](Result<GetResponse> got) { count = got.ok() ? got->count : -1; }));
   io.run();
   EXPECT_EQ(count, 1);
+}
+
+TEST_F(ClientAsio, Cancellation_ends_the_call_that_a_coroutine_awaits) {
+  const std::chrono::minutes long_time(1);
+  const auto nowhere = *Client::create(
+      {.endpoints = {"unix:" + server_->data_dir() + "/none"}, .dial_timeout = long_time, .call_timeout = long_time});
+  asio::io_context io;
+  asio::cancellation_signal cancel;
+  Status answer;
+  const auto work = [&](AsioClient client) -> asio::awaitable<void> {
+    asio::post(io, [&] { cancel.emit(asio::cancellation_type::terminal); });
+    const auto got = co_await client.get("a");
+    answer = got.status();
+  };
+  asio::co_spawn(io, work(AsioClient(*nowhere)), asio::bind_cancellation_slot(cancel.slot(), asio::detached));
+  io.run();
+  EXPECT_EQ(answer.code(), Code::kCanceled);
 }
 
 }  // namespace

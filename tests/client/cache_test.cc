@@ -118,18 +118,26 @@ TEST_F(ClientCache, Reads_everything_anew_when_the_history_that_it_needs_is_comp
   std::promise<void> release;
   std::future<void> released = release.get_future();
   std::vector<std::string> told;
-  const auto cached = cache({.on_change =
-                                 [&](const Cache&, const std::vector<Event>& events) {
-                                   if (told.empty()) {
-                                     stuck.set_value();
-                                     released.wait();
-                                   }
-                                   for (const Event& event : events) {
-                                     const char* sign = event.type == EventType::kDelete ? "-" : "+";
-                                     told.push_back(sign + event.kv.key.substr(prefix_.size()));
-                                   }
-                                 },
-                             .buffer_bytes_max = 1});
+  CacheOptions options{.on_change =
+                           [&](const Cache&, const std::vector<Event>& events) {
+                             if (told.empty()) {
+                               stuck.set_value();
+                               released.wait();
+                             }
+                             for (const Event& event : events) {
+                               const char* sign = event.type == EventType::kDelete ? "-" : "+";
+                               told.push_back(sign + event.kv.key.substr(prefix_.size()));
+                             }
+                           },
+                       .buffer_bytes_max = 1};
+  // The deadline of create() is over when the cache reads again. A busy machine may need a later one.
+  std::unique_ptr<Cache> cached;
+  for (std::chrono::milliseconds time(100); cached == nullptr && time < seconds(60); time *= 2) {
+    options.call.deadline = at_most(time).deadline;
+    if (auto made = Cache::create(*client_, prefix_, options); made.ok()) cached = *std::move(made);
+  }
+  ASSERT_NE(cached, nullptr);
+  std::this_thread::sleep_until(options.call.deadline);
   // The first change blocks the cache, the next one fills its buffer, so the watch is paused before the others.
   put("first", "1");
   ASSERT_EQ(stuck.get_future().wait_for(seconds(60)), std::future_status::ready);

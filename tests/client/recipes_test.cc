@@ -3,11 +3,15 @@
 #include <gtest/gtest.h>
 
 #include <atomic>
+#include <csignal>
 #include <future>
 #include <thread>
 
+#include "client/c/kv.h"
 #include "client/election.h"
 #include "client/mutex.h"
+#include "client/queue.h"
+#include "client/registry.h"
 #include "client/servers.h"
 #include "client/session.h"
 
@@ -292,6 +296,96 @@ TEST_P(ClientRecipes, Closed_session_frees_at_once) {
   }
 }
 
+// A member that is stopped by freeze(), and a client whose calls would wait for it longer than a test may take.
+class FrozenCluster : public ClientRecipes {
+ protected:
+  void freeze() {
+    ASSERT_TRUE(client_->get("connected").ok());
+    servers_.cluster.process(0).signal(SIGSTOP);
+    // The threads of a process don't stop all at once.
+    while (client_->get("connected", {.timeout = 200ms}).ok()) {
+    }
+    frozen_at_ = std::chrono::steady_clock::now();
+  }
+  void TearDown() override {
+    EXPECT_LT(std::chrono::steady_clock::now() - frozen_at_, kPatience);
+    servers_.cluster.process(0).kill();
+  }
+
+  // A token that gets its stop request a moment after the next call has begun.
+  std::stop_token soon() {
+    std::stop_source stop;
+    stopper_ = std::jthread([this, stop, before = calls_.load()](const std::stop_token& over) mutable {
+      while (calls_ == before && !over.stop_requested()) std::this_thread::sleep_for(10ms);
+      stop.request_stop();
+    });
+    return stop.get_token();
+  }
+
+  Servers servers_{GetParam(), 1};
+  std::atomic<int> calls_{0};
+  std::unique_ptr<Client> client_ = *Client::create({.endpoints = {servers_.cluster.endpoint(0)},
+                                                     .dial_timeout = 2 * kPatience,
+                                                     .call_timeout = 2 * kPatience,
+                                                     .clean_up_timeout = 1s,
+                                                     .keepalive_time = 0ms,
+                                                     .on_call = [this](CallStart&) { return ++calls_, CallEnd(); }});
+  std::chrono::steady_clock::time_point frozen_at_;
+  std::jthread stopper_;
+};
+
+TEST_P(FrozenCluster, Stop_and_deadline_reach_the_calls_of_every_recipe) {
+  const auto mine = session(*client_, 600s);
+  Election election(*mine, "election");
+  ASSERT_EQ(election.campaign("first"), Status());
+  freeze();
+  EXPECT_EQ(Session::create(*client_, {.call = {.stop = soon()}}).status().code(), Code::kCanceled);
+  EXPECT_EQ(Resolver::create(*client_, "mail", {.call = {.stop = soon()}}).status().code(), Code::kCanceled);
+  EXPECT_EQ(Registration::create(*client_, "mail", {.address = "a:1"}, {.call = {.stop = soon()}}).status().code(),
+            Code::kCanceled);
+  EXPECT_EQ(election.proclaim("second", {.stop = soon()}).code(), Code::kCanceled);
+  EXPECT_EQ(acquire(*mine, "lock", {.stop = soon()}).status().code(), Code::kCanceled);
+  const auto never = [](const Leadership&, std::stop_token) { FAIL() << "elected without a cluster"; };
+  EXPECT_EQ(lead(*client_, "job", "me", never, soon()).code(), Code::kCanceled);
+
+  const std::string endpoint = servers_.cluster.endpoint(0);
+  kv_options options = KV_OPTIONS_INIT;
+  options.endpoints = endpoint.c_str();
+  options.dial_timeout_ms = options.call_timeout_ms = 2 * kPatience / 1ms;
+  kv_client* in_c = nullptr;
+  ASSERT_EQ(kv_open(&options, &in_c, nullptr), KV_OK);
+  kv_lock* lock = nullptr;
+  EXPECT_NE(kv_lock_acquire(in_c, "lock", 4, 0, 100, &lock, nullptr), KV_OK);
+  kv_close(in_c);
+}
+
+// Forty destructors have something to send. A second for each would be more than TearDown() allows.
+TEST_P(FrozenCluster, Destructors_share_the_time_that_the_program_gives_them) {
+  std::vector<std::shared_ptr<void>> things;
+  for (int i = 0; i < 10; ++i) {
+    const std::string name = std::to_string(i);
+    const auto mine = session(*client_, 600s);
+    const auto election = std::make_shared<Election>(*mine, "election" + name);
+    ASSERT_EQ(election->campaign("me"), Status());
+    things.push_back(election);
+    things.push_back(std::make_shared<Lock>(*acquire(*mine, "lock" + name)));
+    things.push_back(*Registration::create(*client_, "mail", {.address = name}, {.ttl = 600s}));
+  }
+  things.push_back(*Resolver::create(*client_, "mail"));
+  freeze();
+  things.clear();
+  client_.reset();
+}
+
+// So ends the release of a lock whose session is lost meanwhile.
+TEST(ClientCleanUp, Wait_that_ends_well_without_an_answer_uses_the_time_up_too) {
+  const auto client = *Client::create({.clean_up_timeout = 10ms});
+  const auto in_vain = [](const Wait& wait) { return std::this_thread::sleep_until(wait.deadline), Status(); };
+  EXPECT_EQ(clean_up(*client, in_vain), Status());
+  EXPECT_EQ(clean_up(*client, in_vain).code(), Code::kDeadlineExceeded);
+}
+
+INSTANTIATE_TEST_SUITE_P(Servers, FrozenCluster, kinds(), [](const auto& i) { return i.param; });
 INSTANTIATE_TEST_SUITE_P(Servers, ClientRecipes, kinds(), [](const auto& i) { return i.param; });
 
 }  // namespace

@@ -126,6 +126,13 @@ TEST(ClientRenewal, Next_connection_uses_renewed_certificates) {
        .tls = {.ca_file = file("ca.pem"), .cert_file = file("client.pem"), .key_file = file("client-key.pem")}});
   ASSERT_TRUE(client.ok()) << client.status().to_string();
   ASSERT_EQ((*client)->put("a", "1").status(), Status());
+  const auto plain = *Client::create({.endpoints = {"http" + url.substr(5)}, .dial_timeout = 100ms});
+  std::string said;
+  const Wait wait = at_most(kPatience);
+  while (said.find("https://") == said.npos && std::chrono::steady_clock::now() < wait.deadline) {
+    said = plain->get("a").status().text();
+  }
+  EXPECT_NE(said.find("https://"), said.npos) << "a wrong scheme gets no hint: " << said;
   server.reset();
   issue();  // by another authority: nothing of before is worth anything
   server = start(url);

@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include <atomic>
+#include <stdexcept>
 #include <thread>
 #include <vector>
 
@@ -173,6 +174,15 @@ TEST_F(ClientStm, Body_that_fails_writes_nothing) {
     return no;
   });
   EXPECT_EQ(done.status(), no);
+  EXPECT_EQ(value_of("a"), "(none)");
+}
+
+TEST_F(ClientStm, Exception_of_the_body_reaches_the_caller_and_nothing_is_written) {
+  const auto body = [&](Stm& stm) -> Status {
+    stm.put(key("a"), "1");
+    throw std::runtime_error("no");
+  };
+  EXPECT_THROW((void)transact(*client_, body), std::runtime_error);
   EXPECT_EQ(value_of("a"), "(none)");
 }
 

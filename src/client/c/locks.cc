@@ -70,16 +70,17 @@ GetResponse all_found(TxnResponse&& answer) {
 
 // Takes `*lock` by `take`, with a session of its own.
 template <typename Take>
-kv_code hold(kv_client* client, int64_t ttl_s, kv_lock** lock, kv_error* error, Take&& take) {
+kv_code hold(kv_client* client, int64_t ttl_s, int64_t timeout_ms, kv_lock** lock, kv_error* error, Take&& take) {
   return guarded(error, [&]() -> Status {
     if (client == nullptr) return missing("client");
     if (lock == nullptr) return missing("lock");
-    SessionOptions options;
+    const Wait wait = within(timeout_ms);
+    SessionOptions options{.call = {.deadline = wait.deadline}};
     if (ttl_s > 0) options.ttl = std::chrono::seconds(ttl_s);
     auto session = Session::create(*client->client, options);
     if (!session.ok()) return session.status();
     auto made = std::make_unique<kv_lock>(kv_lock{*std::move(session)});
-    KV_RETURN_IF_ERROR(take(*made));
+    KV_RETURN_IF_ERROR(take(*made, wait));
     *lock = made.release();
     return {};
   });
@@ -148,8 +149,8 @@ kv_code kv_txn_commit(kv_client* client, const kv_txn* txn, int* succeeded, int6
 
 kv_code kv_lock_acquire(kv_client* client, const char* name, size_t name_size, int64_t ttl_s, int64_t timeout_ms,
                         kv_lock** lock, kv_error* error) {
-  return hold(client, ttl_s, lock, error, [&](kv_lock& made) -> Status {
-    auto got = acquire(*made.session, bytes(name, name_size), within(timeout_ms));
+  return hold(client, ttl_s, timeout_ms, lock, error, [&](kv_lock& made, const Wait& wait) -> Status {
+    auto got = acquire(*made.session, bytes(name, name_size), wait);
     if (!got.ok()) return got.status();
     made.held.emplace<Lock>(*std::move(got));
     return {};
@@ -158,9 +159,9 @@ kv_code kv_lock_acquire(kv_client* client, const char* name, size_t name_size, i
 
 kv_code kv_election_win(kv_client* client, const char* name, size_t name_size, const char* value, size_t value_size,
                         int64_t ttl_s, int64_t timeout_ms, kv_lock** lock, kv_error* error) {
-  return hold(client, ttl_s, lock, error, [&](kv_lock& made) -> Status {
+  return hold(client, ttl_s, timeout_ms, lock, error, [&](kv_lock& made, const Wait& wait) -> Status {
     auto& election = made.held.emplace<2>(std::make_unique<Election>(*made.session, bytes(name, name_size)));
-    return election->campaign(bytes(value, value_size), within(timeout_ms));
+    return election->campaign(bytes(value, value_size), wait);
   });
 }
 

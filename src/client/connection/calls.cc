@@ -122,6 +122,7 @@ bool Calls::try_again(History& history, const Status& status, Endpoint& endpoint
   if (cut_off && history.last.text().starts_with("etcdserver: ")) return false;
   history.last = explained(status, endpoint, history.repeat);
   if (status.ok()) {
+    successes.fetch_add(1, std::memory_order_relaxed);
     if (wasted.load().count() != 0) wasted = steady_clock::duration(0);
     return false;
   }

@@ -96,6 +96,7 @@ class Calls {
 
   // The time that destructors have waited in vain since a call last succeeded: see clean_up() in queue.h.
   std::atomic<std::chrono::steady_clock::duration> wasted{std::chrono::steady_clock::duration(0)};
+  std::atomic<uint64_t> successes{0};  // of calls
 
   const ClientOptions& options() const { return options_; }
   size_t endpoint_count() const { return endpoints_.size(); }
