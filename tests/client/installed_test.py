@@ -51,15 +51,18 @@ class Prefix:
             if strange:
                 sys.exit(f"{header} includes {strange}")
 
-    def compile_headers(self):
-        """Each header compiles by itself, without a warning, with g++ and every clang++ here, in C++20 and C++23."""
+    def compile_headers(self, *patterns):
+        """Each header compiles by itself, without a warning, with g++ and every clang++ here, in C++20 and C++23.
+        Without KVD_TEST_LONG, one compiler gets each header by itself, and the others get all in one file."""
         compilers = [self.options.cxx, *filter(shutil.which, ("clang++", *(f"clang++-{n}" for n in range(15, 30))))]
-        headers = sorted(set(self.path.glob("include/kv/client/**/*.h")) - set(self.for_asio()))
-        every = self.place / "every.h"
-        every.write_text("".join(f"#include <{h.relative_to(self.path / 'include')}>\n" for h in headers))
-        jobs = [(compilers[-1], "c++20", h) for h in headers]
-        jobs += [(self.options.cxx, "c++20", h) for h in self.for_asio()]
-        jobs += [(cxx, std, every) for cxx in compilers for std in ("c++20", "c++2b")]
+        headers = sorted(h for pattern in patterns for h in self.path.glob(f"include/kv/{pattern}"))
+        if os.environ.get("KVD_TEST_LONG"):
+            jobs, for_all = [], headers
+        else:
+            every = self.place / "every.h"
+            every.write_text("".join(f"#include <{h.relative_to(self.path / 'include')}>\n" for h in headers))
+            jobs, for_all = [(compilers[-1], "c++20", h) for h in headers], [every]
+        jobs += [(cxx, std, h) for cxx in compilers for std in ("c++20", "c++2b") for h in for_all]
 
         def compile_one(job):
             cxx, standard, header = job
@@ -70,7 +73,7 @@ class Prefix:
             list(pool.map(compile_one, jobs))
         print(f"{len(headers)} headers compile by themselves, with {' '.join(compilers)}")
         said = run(self.options.cxx, "-std=c++17", "-fsyntax-only", "-x", "c++", "-I", self.path / "include",
-                   headers[0], fails=True)
+                   self.path / "include/kv/client/async.h", fails=True)
         if "needs C++20" not in next(line for line in said.split("\n") if "error" in line):
             sys.exit(f"An older C++ gets another message:\n{said}")
 
@@ -96,7 +99,7 @@ class Prefix:
 def client(prefix, options):
     source = TESTS / "client/installed"
     prefix.check_headers()
-    prefix.compile_headers()
+    prefix.compile_headers("**/*.h")
     prefix.configure(source)
     prefix.build()
     prefix.configure(source / "c", "c")
@@ -114,6 +117,7 @@ def server(prefix, options):
         sys.exit(f"find_package() says nothing of the component that is missing:\n{said}")
     prefix.install("embed")
     prefix.check_headers()
+    prefix.compile_headers("embed/*.h", "base/log.h")
     prefix.configure(source)
     prefix.build()
     prefix.compile("kv-server", [options.cxx, "-std=c++20"], source / "program.cc", "-o", prefix.place / "pc")
