@@ -53,6 +53,9 @@ if(KVD_SANITIZE)
   if(KVD_SANITIZE MATCHES "thread")
     # g++ 12 warns about every std::atomic_thread_fence in Asio under tsan; the warning is not about our code.
     add_compile_options(-Wno-tsan)
+    # gRPC must find the functions of tests/tsan_suppressions.cc, also in a program that links only libkv.so.
+    add_link_options(LINKER:--export-dynamic-symbol=grpc_call_start_batch
+                     LINKER:--export-dynamic-symbol=grpc_completion_queue_next)
   endif()
 endif()
 

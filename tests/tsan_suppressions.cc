@@ -1,15 +1,28 @@
-// Debian's librocksdb is not built with the thread sanitizer, which therefore sees its memory but not the fences and
-// atomics that order it. Reports with a frame inside the library mean nothing; those without one are ours.
-//
-// The library's frame is missing where the sanitizer has forgotten the stack of an older write. Only the
-// store's decoders and the copy into the answer read RocksDB's bytes without calling it; they touch nothing
-// else that is shared.
-//
-// The same applies to Debian's libgrpc. Two kinds of code look unordered from there: the writes before an operation is
-// handed to its queue, and the work of the queue's thread at the operation's end (gRPC's own templates, and the
-// decoding of the answer). In a blocking call, which waits in Pluck, the caller is that thread; for others it is
-// AsyncNextInternal. From the moment when the queue hands the operation's tag to our thread we tell the sanitizer
-// ourselves (client/connection/poller.cc).
+// What the thread sanitizer must know about Debian's libraries, which are built without it. It sees some of their
+// memory, but not the fences and atomics that order it. tests/client/planted_race_test.cc checks that races in a
+// program and around its calls are still reported.
+#include <dlfcn.h>
+#include <grpc/grpc.h>
+#include <sanitizer/tsan_interface.h>
+
+// gRPC orders the start of an operation before its end. These two stand in for gRPC's functions, and tell the sanitizer
+// of that order and no other.
+grpc_call_error grpc_call_start_batch(grpc_call* call, const grpc_op* ops, size_t count, void* tag, void* reserved) {
+  static const auto real = reinterpret_cast<decltype(&grpc_call_start_batch)>(dlsym(RTLD_NEXT, __func__));
+  if (tag != nullptr) __tsan_release(tag);
+  return real(call, ops, count, tag, reserved);
+}
+
+grpc_event grpc_completion_queue_next(grpc_completion_queue* queue, gpr_timespec deadline, void* reserved) {
+  static const auto real = reinterpret_cast<decltype(&grpc_completion_queue_next)>(dlsym(RTLD_NEXT, __func__));
+  const grpc_event event = real(queue, deadline, reserved);
+  if (event.type == GRPC_OP_COMPLETE && event.tag != nullptr) __tsan_acquire(event.tag);
+  return event;
+}
+
+// Reports with a frame inside librocksdb or gRPC's core mean nothing: these libraries use the program's copies of
+// std::string and other templates for their own data. CallOpClientRecvStatus copies the text of an error, which gRPC's
+// core may have made on any thread.
 //
 // The sanitizer does see what libgrpc and the parts of Abseil that it calls do inside malloc, memcpy, epoll_wait, ...,
 // and takes each hand-over between gRPC's own threads for a race. Those calls are suppressed by the library that makes
@@ -21,15 +34,19 @@
 extern "C" const char* __tsan_default_suppressions();
 extern "C" const char* __tsan_default_suppressions() {
   return "race:librocksdb\n"
+#if defined(KVD_BUSY_STORE)
+         // RocksDB's frame is missing where the sanitizer has forgotten the stack of an older write. Only these
+         // functions read RocksDB's bytes without calling it; they touch nothing else that is shared.
          "race:kv::store::decode_record\n"
          "race:kv::store::decode_change\n"
          "race:kv::store::HistoryReader::\n"
          "race:kv::store::fill_key_value\n"
-         "race:grpc::CompletionQueue::AsyncNextInternal\n"
-         "race:grpc::CompletionQueue::Pluck\n"
+#endif
+         "race:libgrpc.so\n"
+         "race:grpc::internal::CallOpClientRecvStatus::FinishOp\n"
+         "race:etcdserverpb::*::Service::Service()\n"
          "called_from_lib:libgrpc.so\n"
          "called_from_lib:libgrpc++.so\n"
-         "race:etcdserverpb::*::Service::Service()\n"
          "called_from_lib:libgpr.so\n"
          "called_from_lib:libupb.so\n"
          "called_from_lib:libcares.so\n"

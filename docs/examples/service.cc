@@ -74,7 +74,7 @@ int main(int argc, char** argv) {
   const auto all = Resolver::create(**client, "services/mail",
                                     {.on_change = [](const auto& endpoints) { say(endpoints.size(), " instances"); }});
   if (!all.ok()) return std::cerr << all.status().text() << '\n', 1;
-  say((*all)->endpoints().size(), " instances");
+  say("begins with ", (*all)->endpoints().size());
 
   std::stop_source stop;
   std::thread job([&] {

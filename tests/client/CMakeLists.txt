@@ -36,6 +36,11 @@ foreach(name asio async cache lock namespace range registry renewal semaphore st
 endforeach()
 target_link_libraries(client_renewal_test PRIVATE kv_test_authority)
 
+if(KVD_SANITIZE MATCHES "thread")
+  kvd_test(client_planted_race_test SOURCES planted_race_test.cc DEPS kv_client kv_harness)
+  target_compile_definitions(client_planted_race_test PRIVATE KVD_BINARY="${kvd_path}")
+endif()
+
 # The C interface, from C.
 add_library(client_c_program OBJECT c_interface.c)
 set_target_properties(client_c_program PROPERTIES C_STANDARD 99 C_EXTENSIONS OFF)
@@ -47,7 +52,8 @@ kvd_test(client_c_interface_test
 
 # The programs of docs/examples, built and run as the documentation says.
 set(examples "")
-foreach(name keys async range namespace watch lease session mutex election semaphore stm cache registry work_queue server service)
+foreach(name keys async range namespace watch lease session mutex election semaphore stm cache registry work_queue server
+             failover_test service)
   add_executable(example_${name} ${CMAKE_SOURCE_DIR}/docs/examples/${name}.cc)
   target_link_libraries(example_${name} PRIVATE kvd_options kv_client)
   target_include_directories(example_${name} PRIVATE ${CMAKE_BINARY_DIR}/include)
@@ -58,10 +64,19 @@ foreach(name keys async range namespace watch lease session mutex election semap
 endforeach()
 list(POP_BACK examples)  # example_service runs until it is told to end: see faults_test.py
 target_link_libraries(example_server PRIVATE kv_embed)
-add_executable(example_c ${CMAKE_SOURCE_DIR}/docs/examples/c.c)
-target_compile_options(example_c PRIVATE -Wall -Wextra -Wpedantic -Werror)
-target_include_directories(example_c PRIVATE ${CMAKE_BINARY_DIR}/include)
-target_link_libraries(example_c PRIVATE kv_shared)
+target_link_libraries(example_failover_test PRIVATE kv_embed)
+foreach(name c counter)
+  add_executable(example_${name} ${CMAKE_SOURCE_DIR}/docs/examples/${name}.c)
+  target_compile_options(example_${name} PRIVATE -Wall -Wextra -Wpedantic -Werror)
+  target_include_directories(example_${name} PRIVATE ${CMAKE_BINARY_DIR}/include)
+  target_link_libraries(example_${name} PRIVATE kv_shared)
+  if(KVD_SANITIZE)
+    set_target_properties(example_${name} PROPERTIES LINKER_LANGUAGE CXX)  # the library needs the sanitizers' C++ parts
+  endif()
+  if(KVD_SANITIZE MATCHES "thread")
+    target_sources(example_${name} PRIVATE ${CMAKE_SOURCE_DIR}/tests/tsan_suppressions.cc)
+  endif()
+endforeach()
 list(APPEND examples c=$<TARGET_FILE:example_c>)
 find_package(Python3 REQUIRED COMPONENTS Interpreter)
 if(NOT KVD_SANITIZE)
@@ -76,10 +91,10 @@ client_examples(etcd etcd)
 if(TARGET kvd)
   client_examples(kvd $<TARGET_FILE:kvd> ${for_bindings})
 endif()
-if(TARGET kvd AND TARGET kvctl AND NOT KVD_SANITIZE)
+if(TARGET kvd AND TARGET kvctl)
   add_test(NAME client_faults
     COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/faults_test.py --kvd $<TARGET_FILE:kvd>
-      --kvctl $<TARGET_FILE:kvctl> --library $<TARGET_FILE:kv_shared> --service $<TARGET_FILE:example_service>
+      --kvctl $<TARGET_FILE:kvctl> --counter $<TARGET_FILE:example_counter> --service $<TARGET_FILE:example_service>
       --work-queue $<TARGET_FILE:example_work_queue>)
   set_tests_properties(client_faults PROPERTIES TIMEOUT 1200)
 endif()

@@ -58,7 +58,7 @@ def etcdctl(endpoint, *args):
 
 
 def run(*argv, **more):
-    return subprocess.run(argv, check=True, capture_output=True, text=True, timeout=TIMEOUT_S, **more).stdout
+    return subprocess.run(argv, check=True, stdout=subprocess.PIPE, text=True, timeout=4 * TIMEOUT_S, **more).stdout
 
 
 def expect(name, got, wanted):
@@ -98,6 +98,7 @@ PRINTS = {
     "semaphore": (["host-17"], "reboots: host-17\n2 permits, 0 waiting\ndone\n"),
     "work_queue": (["20"], "20 jobs done\n"),
     "server": (None, "m1 has hello\nstopped\n"),
+    "failover_test": (None, "passed\n"),
 }
 
 FROM_ENVIRONMENT = ("work_queue",)

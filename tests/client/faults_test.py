@@ -1,16 +1,20 @@
 #!/usr/bin/env python3
 """Runs the long-lived programs of docs/examples against three members with TLS and users, while members freeze and die,
-ports drop everything, a password changes and certificates are renewed. At the end nothing may be lost, done twice or
-done out of order. One round of faults takes some seconds; with KVD_TEST_LONG there are ten minutes of them.
+ports drop everything, a password changes and certificates are renewed. After each fault every program must work again.
+At the end nothing may be lost, done twice or done out of order. One round of faults takes some 40 s; with
+KVD_TEST_LONG there are ten minutes of them. A sanitizer's report fails the test by the program's exit code.
 
-    faults_test.py --kvd KVD --kvctl KVCTL --library LIBKV --service EXAMPLE_SERVICE --work-queue EXAMPLE_WORK_QUEUE
+    faults_test.py --kvd KVD --kvctl KVCTL --counter PROGRAM --service PROGRAM --work-queue PROGRAM
 """
 import argparse
 import asyncio
+import base64
 import contextlib
+import json
 import os
 import pathlib
 import random
+import re
 import signal
 import subprocess
 import sys
@@ -19,14 +23,14 @@ import threading
 import time
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-sys.path[:0] = [str(ROOT / "tests/kvd"), str(ROOT / "tests/harness"), str(ROOT / "docs/examples/python")]
+sys.path[:0] = [str(ROOT / "tests/kvd"), str(ROOT / "tests/harness")]
 from certificates import Authority  # noqa: E402
 from kvd_process import until  # noqa: E402
 from ports import free_port  # noqa: E402
 
 LONG_S = 600
 PATIENCE_S = 180
-PATIENT = {"dial_timeout_ms": PATIENCE_S * 1000, "call_timeout_ms": PATIENCE_S * 1000}
+SERVICES = ("one", "two")
 
 
 class Port:
@@ -125,16 +129,19 @@ class Cluster:
                  f"--trusted-ca-file={self.path('ca.pem')}", "--bcrypt-cost=4", "--unsafe-no-fsync"],
                 stdout=log, stderr=log, stdin=subprocess.DEVNULL)
 
+    def kvctl_argv(self, *command):
+        return [self.options.kvctl, f"--endpoints={self.endpoints}", f"--cacert={self.path('ca.pem')}",
+                f"--cert={self.path('client.pem')}", f"--key={self.path('client-key.pem')}", "--user=root:root", *command]
+
     def kvctl(self, *command, typed=""):
-        said = ""
+        said = printed = ""
 
         def succeeds():
-            nonlocal said
-            done = subprocess.run(
-                [self.options.kvctl, f"--endpoints={self.endpoints}", f"--cacert={self.path('ca.pem')}",
-                 f"--cert={self.path('client.pem')}", f"--key={self.path('client-key.pem')}", "--user=root:root",
-                 *command], input=typed, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
-            said = done.stderr
+            nonlocal said, printed
+            done = subprocess.run(self.kvctl_argv(*command), input=typed, capture_output=True, text=True,
+                                  timeout=PATIENCE_S, check=False)
+            said, printed = done.stderr, done.stdout
+            check("Sanitizer" not in said, "a sanitizer has a report")
             # A second attempt finds what the first has done.
             return done.returncode == 0 or "already" in said
 
@@ -142,36 +149,48 @@ class Cluster:
             until(succeeds, PATIENCE_S, f"kvctl {' '.join(command)}")
         except AssertionError as error:
             raise AssertionError(f"{error}: {said}") from None
+        return printed
+
+    def list(self, prefix):
+        return json.loads(self.kvctl("get", "--prefix", prefix, "-w", "json")).get("kvs", [])
+
+    def number(self, key):
+        return int(self.kvctl("get", key, "--print-value-only") or 0)
+
+    def output(self, program):
+        return pathlib.Path(self.path(program)).read_text(encoding="utf-8")
 
     def environment(self):
         return {**os.environ, "KV_ENDPOINTS": self.endpoints, "KV_CA": self.path("ca.pem"),
                 "KV_CERT": self.path("client.pem"), "KV_KEY": self.path("client-key.pem"), "KV_USER": "worker",
                 "KV_PASSWORD_FILE": self.path("password")}
 
-    # The faults. Each returns when it is over; programs may need longer to recover.
+    # The faults. Each returns when it is over; programs may need longer to recover. A program uses one member at
+    # a time, so a fault visits all members in turn: no program escapes it.
 
     def faults(self):
         return [self.freeze, self.kill, self.drop_port, self.change_password, self.renew_certificates]
 
     def freeze(self, dice):
         """SIGSTOP: the member's connections look healthy."""
-        process = dice.choice(self.processes)
-        process.send_signal(signal.SIGSTOP)
-        time.sleep(dice.uniform(2, 4))
-        process.send_signal(signal.SIGCONT)
+        for process in dice.sample(self.processes, 3):
+            process.send_signal(signal.SIGSTOP)
+            time.sleep(dice.uniform(2, 4))
+            process.send_signal(signal.SIGCONT)
 
     def kill(self, dice):
-        i = dice.randrange(3)
-        self.processes[i].kill()
-        self.processes[i].wait()
-        time.sleep(dice.uniform(0, 1))
-        self.start(i)
+        for i in dice.sample(range(3), 3):
+            check(self.processes[i].poll() is None, f"m{i} has ended by itself")
+            self.processes[i].kill()
+            self.processes[i].wait()
+            time.sleep(dice.uniform(0, 1))
+            self.start(i)
 
     def drop_port(self, dice):
-        port = dice.choice(self.ports)
-        port.close()
-        time.sleep(dice.uniform(2, 4))
-        port.open()
+        for port in dice.sample(self.ports, 3):
+            port.close()
+            time.sleep(dice.uniform(2, 4))
+            port.open()
 
     def change_password(self, dice):
         """The programs learn of it later than the cluster."""
@@ -188,51 +207,62 @@ class Cluster:
             port.open()
 
 
-def connect(kv, cluster, **options):
-    return kv.Client(cluster.endpoints, ca_file=cluster.path("ca.pem"), cert_file=cluster.path("client.pem"),
-                     key_file=cluster.path("client-key.pem"), **options)
-
-
-def count_visits(kv, cluster, stop, counts):
-    """A program that uses the C interface: adds to a counter, and keeps account of what it knows."""
-    with connect(kv, cluster, user="worker", password_file=cluster.path("password")) as client:
-        while not stop.wait(0.05):
-            try:
-                seen = client.get("/visits")
-                value, revision = (int(seen.value), seen.mod_revision) if seen else (0, 0)
-            except kv.Error:
-                continue
-            try:
-                counts["sure"] += client.compare_and_swap("/visits", revision, str(value + 1))
-            except kv.Error:
-                counts["unsure"] += 1
-
-
 def check(holds, message):
     if not holds:
         raise AssertionError(message)
 
 
-def check_queue(client, said):
+def wait_for_all_to_work(cluster, running, turn):
+    """Each program does something new: counters grow, and the services see a new configuration and other backends."""
+    def eventually(condition, what):
+        def holds():
+            for name, process in running.items():
+                check(process.poll() is None, f"{name} ended with {process.returncode}")
+            return condition() or time.sleep(0.2)
+        until(holds, PATIENCE_S, what)
+
+    def jobs_done():
+        return json.loads(cluster.kvctl("get", "--prefix", "/queue/done/", "--limit=1", "-w", "json")).get("count", 0)
+
+    counters = {"the queue": jobs_done, "the elected job": lambda: cluster.number("/mail/job/steps"),
+                "the program in C": lambda: cluster.number("/visits")}
+    before = {name: count() for name, count in counters.items()}
+    for name, count in counters.items():
+        eventually(lambda: count() > before[name], f"progress of {name}")
+    eventually(lambda: all("begins with" in cluster.output(name) for name in SERVICES), "the start of the services")
+    cluster.kvctl("put", f"services/mail/other{turn}", '{"Addr":"10.0.1.1:25"}')
+    for name in SERVICES:
+        eventually(lambda: re.findall(r"(\d+) instances", cluster.output(name))[-1:] == [str(len(SERVICES) + turn)],
+                   f"the list of backends in {name}")
+    cluster.kvctl("put", "/config/mail/turn", str(turn))
+    for name in SERVICES:
+        eventually(lambda: f"/config/mail/turn is {turn}\n" in cluster.output(name), f"the new configuration in {name}")
+
+
+def check_queue(cluster):
     """Every job was done once, and in its order."""
-    check(not client.list("/queue/jobs/"), "jobs were left")
-    done = client.list("/queue/done/")
-    numbers = [int(pair.key.rsplit(b"/", 1)[1]) for pair in done]
-    check(numbers == list(range(1, len(done) + 1)), f"lost: {set(range(1, max(numbers) + 1)) - set(numbers)}")
-    check(all(pair.version == 1 for pair in done), "a job was done twice")
-    order = [pair.mod_revision for pair in done]
+    check(not cluster.list("/queue/jobs/"), "jobs were left")
+    done, said = cluster.list("/queue/done/"), cluster.output("queue")
+    numbers = [int(base64.b64decode(pair["key"]).rsplit(b"/", 1)[1]) for pair in done]
+    added = range(1, cluster.number("/queue/last") + 1)
+    check(numbers == list(added), f"lost: {set(added) - set(numbers)}")
+    check(all(pair["version"] == 1 for pair in done), "a job was done twice")
+    order = [pair["mod_revision"] for pair in done]
     check(order == sorted(order), "jobs were done out of order")
     check(said.endswith("jobs done\n") and abs(int(said.split()[0]) - len(done)) <= 1, f"the queue said {said!r}")
     return len(done)
 
 
-def check_job(client):
+def check_job(cluster):
     """No step of the elected job was done twice or left out, whoever led."""
-    last = int(client.get("/mail/job/steps").value)
-    watch, steps = client.watch("/mail/job/steps", 1), []
-    while not steps or steps[-1] < last:
-        steps += [int(event.kv.value) for event in watch.next(timeout=PATIENCE_S)]
-    watch.close()
+    last, steps = cluster.number("/mail/job/steps"), []
+    with subprocess.Popen(cluster.kvctl_argv("watch", "/mail/job/steps", "--rev=1"), stdout=subprocess.PIPE) as watch:
+        for line in watch.stdout:
+            if line.strip().isdigit():
+                steps.append(int(line))
+                if steps[-1] >= last:
+                    break
+        watch.kill()
     check(steps == list(range(1, last + 1)), "steps of the elected job were repeated or skipped")
     return last
 
@@ -246,56 +276,39 @@ def end(process, name):
 
 
 def run(options, directory):
-    os.environ["KV_LIBRARY"] = options.library
-    import kv  # pylint: disable=import-outside-toplevel
     seed = options.seed or random.SystemRandom().randrange(10**6)
     print(f"seed {seed}", flush=True)
     dice = random.Random(seed)
     cluster = Cluster(options, directory)
     programs = {"queue": [options.work_queue, "1000000000"], "one": [options.service, "10.0.0.1:25"],
-                "two": [options.service, "10.0.0.2:25"]}
+                "two": [options.service, "10.0.0.2:25"], "counter": [options.counter]}
     running = {}
-    stop, counts = threading.Event(), {"sure": 0, "unsure": 0}
-    visitor = threading.Thread(target=count_visits, args=(kv, cluster, stop, counts))
-    rounds = 0
+    rounds, turn = 0, 1
     try:
         cluster.begin()
         for name, argv in programs.items():
             with open(cluster.path(name), "wb") as output:
                 running[name] = subprocess.Popen(argv, env=cluster.environment(), stdout=output,
                                                  stdin=subprocess.DEVNULL)
-        visitor.start()
-        with connect(kv, cluster, user="root", password="root", **PATIENT) as client:
-            until(lambda: len(client.list("services/mail/")) == 2 and client.list("/queue/done/", limit=1), PATIENCE_S,
-                  "the beginning of all programs")
+        wait_for_all_to_work(cluster, running, turn)
         begin = time.monotonic()
         while rounds == 0 or time.monotonic() - begin < options.seconds:
             for fault in dice.sample(cluster.faults(), 5):
                 print(f"{time.monotonic() - begin:6.1f} s: {fault.__name__}", flush=True)
                 fault(dice)
-                time.sleep(dice.uniform(0.2, 1))
-                for name, process in running.items():
-                    check(process.poll() is None, f"{name} ended with {process.returncode}")
+                turn += 1
+                wait_for_all_to_work(cluster, running, turn)
             rounds += 1
-            cluster.kvctl("put", "/config/mail/round", str(rounds))
-        stop.set()
-        visitor.join()
-        with connect(kv, cluster, user="root", password="root", **PATIENT) as client:
-            until(lambda: len(client.list("services/mail/")) == 2, PATIENCE_S, "the registration of both instances")
-            for name in ("one", "two"):
-                until(lambda name=name: f"/config/mail/round is {rounds}\n" in pathlib.Path(
-                    cluster.path(name)).read_text(encoding="utf-8"), PATIENCE_S, "the new configuration")
-            end(running["queue"], "queue")
-            slowest = max(end(running[name], name) for name in ("one", "two"))
-            check(not client.list("services/mail/"), "an instance that has ended is still registered")
-            jobs = check_queue(client, pathlib.Path(cluster.path("queue")).read_text(encoding="utf-8"))
-            steps = check_job(client)
-            visits = int(client.get("/visits").value)
-            check(counts["sure"] <= visits <= counts["sure"] + counts["unsure"], f"{visits} visits, but {counts}")
+        end(running["queue"], "queue")
+        end(running["counter"], "counter")
+        slowest = max(end(running[name], name) for name in SERVICES)
+        check(not cluster.list("services/mail/10."), "an instance that has ended is still registered")
+        jobs, steps, visits = check_queue(cluster), check_job(cluster), cluster.number("/visits")
+        sure, unsure = map(int, re.findall(r"\d+", cluster.output("counter")))
+        check(sure <= visits <= sure + unsure, f"{visits} visits, but {sure} sure and {unsure} unsure")
         print(f"{rounds} rounds of faults: {jobs} jobs in order, {steps} steps by one leader at a time, {visits} "
-              f"visits ({counts['unsure']} unsure); the services ended within {slowest:.1f} s")
+              f"visits ({unsure} unsure); the services ended within {slowest:.1f} s")
     finally:
-        stop.set()
         for process in filter(None, [*running.values(), *cluster.processes]):
             process.kill()
             process.wait()
@@ -303,7 +316,7 @@ def run(options, directory):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    for name in ("kvd", "kvctl", "library", "service", "work-queue"):
+    for name in ("kvd", "kvctl", "counter", "service", "work-queue"):
         parser.add_argument(f"--{name}", required=True)
     parser.add_argument("--seed", type=int)
     parser.add_argument("--seconds", type=float, default=LONG_S if os.environ.get("KVD_TEST_LONG") else 0)

@@ -2,21 +2,7 @@
 
 #include "base/system/thread.h"
 
-#if defined(__SANITIZE_THREAD__)
-extern "C" void __tsan_acquire(void* address);
-extern "C" void __tsan_release(void* address);
-#endif
-
 namespace kv::client {
-
-// gRPC's queue orders writes before an operation and what runs at its end. But Debian's libgrpc is not built with the
-// thread sanitizer, which has to be told of that order.
-void* Poller::tag(Done& done) {
-#if defined(__SANITIZE_THREAD__)
-  __tsan_release(&done);
-#endif
-  return &done;
-}
 
 Poller::Poller()
     : thread_([this] {
@@ -24,13 +10,9 @@ Poller::Poller()
         void* tag = nullptr;
         bool ok = false;
         while (queue_.Next(&tag, &ok)) {
-#if defined(__SANITIZE_THREAD__)
-          __tsan_acquire(tag);
-#endif
           (*static_cast<Done*>(tag))(ok);
         }
-      }) {
-}
+      }) {}
 
 Poller::~Poller() {
   {

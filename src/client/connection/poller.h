@@ -27,7 +27,7 @@ class Poller {
   grpc::CompletionQueue* queue() { return &queue_; }
   // The tag for an operation on the queue. `done` runs when the operation ends, and sees everything that the caller
   // wrote before this call. It must live until then.
-  static void* tag(Done& done);
+  static void* tag(Done& done) { return &done; }
   void stream_begins();
   void stream_ends();
 
