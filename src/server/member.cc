@@ -6,6 +6,7 @@
 
 #include "base/log.h"
 #include "base/metrics.h"
+#include "base/system/file_limit.h"
 #include "base/system/files.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/first_members.h"
@@ -214,7 +215,6 @@ Status LocalMember::open() {
 
   KV_RETURN_IF_ERROR(backups_.start());
   KV_RETURN_IF_ERROR(start_scheduled_backups());
-  look_at_versions_of_peers();
   worker_ = std::thread([this] { work(); });
   start_corruption_check();
   if (options_.corrupt_check_at_start) KV_RETURN_IF_ERROR(corruption_.check_at_start(request_timeout_ms()));
@@ -306,6 +306,9 @@ void LocalMember::make_engine(const raft::Configuration& configuration, bool tak
   engine.core.max_cached_bytes = options_.log_cache_bytes;
   engine.truncation.snapshot_count = options_.snapshot_count;
   engine.truncation.catchup_entries = options_.snapshot_catchup_entries;
+  // Each table of the log is an open file.
+  engine.truncation.held_bytes = std::clamp<uint64_t>(files_kept_from_clients() / 3 * options_.log_memtable_bytes,
+                                                      engine.truncation.catchup_bytes, engine.truncation.held_bytes);
 
   Engine::Ports ports;
   ports.log = log_.get();
@@ -437,8 +440,13 @@ void LocalMember::fill(ResponseHeader* header) const {
 
 void LocalMember::look_at_versions_of_peers() {
   const std::vector<raft::PeerStats> peers = transport_->stats();
-  const auto is_new = [](const raft::PeerStats& peer) { return peer.reads_state_format_2; };
-  may_raise_format_ = !options_.keep_data_format && std::all_of(peers.begin(), peers.end(), is_new);
+  const std::vector<etcdserverpb::Member> all = members(*store_);  // empty while this member joins
+  const auto is_new = [&](const etcdserverpb::Member& member) {
+    return member.id() == id_ || std::any_of(peers.begin(), peers.end(), [&](const raft::PeerStats& peer) {
+             return peer.id.value() == member.id() && peer.reads_state_format_2;
+           });
+  };
+  may_raise_format_ = !options_.keep_data_format && !all.empty() && std::all_of(all.begin(), all.end(), is_new);
 }
 
 void LocalMember::work() {

@@ -270,6 +270,8 @@ void LocalMember::free_space_after_compaction() {
   store_->wait_compacted(compacted, [this](const Status& status) {
     if (!status.ok()) return;
     (void)heavy_work_.push([this] {
+      // Rewriting tables takes space first. On a disk that is nearly full, RocksDB decides what is worth it.
+      if (!alarms_.raised(id_, kDiskShort) && !alarms_.raised_by_disk(id_)) return defragmenter_.run([](Status) {});
       if (const Status flushed = store_->flush(); !flushed.ok())
         log_warning("failed to flush the state after a compaction", {{"error", flushed.text()}});
     });

@@ -2,6 +2,8 @@
 #include <algorithm>
 
 #include "base/log.h"
+#include "base/metrics.h"
+#include "base/stopwatch.h"
 #include "server/call/author.h"
 #include "server/local_member.h"
 #include "server/streams/range_stream.h"
@@ -21,7 +23,16 @@ bool walks_history(const TxnRequest& request) {
 
 // A single value is copied however large it is, without a limit.
 Status read(const store::Store& state, const RangeRequest& request, RangeResponse* response, store::AnswerRoom* room) {
-  return state.range(request, response, request.range_end().empty() ? nullptr : room);
+  static const auto series = [](const char* success) {
+    return &Metrics::global().histogram("etcd_server_range_duration_seconds",
+                                        "How long the store took to read a range.",
+                                        Histogram::exponential(0.0001, 2, 20), {{"success", success}});
+  };
+  static Histogram* const seconds[] = {series("false"), series("true")};
+  const Stopwatch reading;
+  Status status = state.range(request, response, request.range_end().empty() ? nullptr : room);
+  seconds[status.ok()]->observe(reading.seconds());
+  return status;
 }
 Status read(const store::Store& state, const TxnRequest& request, TxnResponse* response, store::AnswerRoom* room) {
   return state.txn(request, response, room);

@@ -13,6 +13,7 @@
 
 #include "store/auth/auth_changes.h"
 #include "store/files/encoding.h"
+#include "store/files/store_metrics.h"
 #include "store/keys/key_set.h"
 #include "store/leases.h"
 #include "store/mvcc/authors.h"
@@ -24,7 +25,6 @@
 #include "store/nodes/node_counts.h"
 #include "store/nodes/node_records.h"
 #include "store/store.h"
-#include "store/store_metrics.h"
 
 namespace kv::store {
 

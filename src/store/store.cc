@@ -13,6 +13,7 @@
 #include "store/checkpoint.h"
 #include "store/files/database.h"
 #include "store/files/errors.h"
+#include "store/files/store_metrics.h"
 #include "store/generation.h"
 #include "store/mvcc/changes.h"
 #include "store/mvcc/hash.h"
@@ -21,7 +22,6 @@
 #include "store/nodes/node_records.h"
 #include "store/nodes/node_tree.h"
 #include "store/range_cursor.h"
-#include "store/store_metrics.h"
 
 namespace kv::store {
 namespace {

@@ -20,6 +20,8 @@ if(TARGET kvd AND TARGET kvctl AND NOT KVD_SANITIZE)
       --kvd $<TARGET_FILE:kvd> --kvctl $<TARGET_FILE:kvctl>)
   set_tests_properties(deploy_image PROPERTIES TIMEOUT 300 SKIP_RETURN_CODE 77 LABELS deploy)
 endif()
+add_test(NAME deploy_release COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/release_test.py ${CMAKE_SOURCE_DIR})
+set_tests_properties(deploy_release PROPERTIES TIMEOUT 4500 SKIP_RETURN_CODE 77 LABELS long)
 add_test(NAME deploy_chart
   COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/chart_test.py ${CMAKE_SOURCE_DIR})
 set_tests_properties(deploy_chart PROPERTIES TIMEOUT 900 SKIP_RETURN_CODE 77 LABELS deploy)

@@ -246,6 +246,9 @@ def sums(kvctl):
           first)
     check("another --sort is refused", kvctl.piped("stats", "--sort", "x").returncode == 4)
     kvctl.piped("del", "--prefix", "/n/")
+    history = kvctl.piped("stats", "/n/b", "--history", "-w", "json")
+    sums = json.loads(history.stdout)
+    check("history has old values and deleted keys", (sums["keys"], sums["bytes"], sums["writes"]) == (1, 19, 4), history)
 
 
 def diffs_and_history(kvctl):

@@ -181,6 +181,12 @@ class Tls(TlsCase):
             self.assertEqual(self.etcdctl(port, "put", "a", "1", who=self.alice).stdout, "OK\n")
         self.assertIn("certificate revoked", self.said())
 
+    def test_only_clients_with_an_allowed_common_name_are_served(self):
+        bob = self.ca.issue("bob", cn="bob", hosts=())
+        port = self.serve_known(client_cert_allowed_cn="carol,alice")
+        self.assertEqual(self.curl(f"https://localhost:{port}/version", who=self.alice).returncode, 0)
+        self.assertNotEqual(self.curl(f"https://localhost:{port}/version", who=bob).returncode, 0)
+
     # ---- certificates of its own ----
 
     def test_auto_tls_works_with_curl_k_and_hides_its_key(self):

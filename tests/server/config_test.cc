@@ -47,6 +47,23 @@ TEST(Config, No_flag_at_all_is_a_working_single_member) {
   EXPECT_EQ(parsed->config.member.advertise_client_urls, std::vector<std::string>{"http://localhost:2379"});
 }
 
+TEST(Config, The_memory_budget_covers_clients_buffers_and_caches) {
+  for (const auto& [flag, bytes] : {std::pair<const char*, size_t>{"--memory-budget=0", 512 << 20},
+                                    {"--memory-budget=128MiB", 128 << 20},
+                                    {"--memory-budget=16GB", 16'000'000'000}}) {
+    const auto parsed = parse_args({flag});
+    ASSERT_TRUE(parsed.ok()) << parsed.status().text();
+    const auto& m = parsed->config.member;
+    const size_t sum = parsed->config.server.memory_budget_bytes + 3 * (m.write_buffer_bytes + m.log_memtable_bytes) +
+                       m.block_cache_bytes + m.log_cache_bytes + m.recent_bytes + m.head_cache_bytes +
+                       m.read_cache_bytes;
+    EXPECT_EQ(sum, bytes - (40 << 20)) << flag;
+    EXPECT_LT(m.read_cache_bytes, bytes / 2) << flag;
+  }
+  for (const char* bad : {"--memory-budget=1MiB", "--memory-budget=1XB", "--memory-budget=99999999999TiB"})
+    EXPECT_NE(error_of({bad}), "") << bad;
+}
+
 TEST(Config, Given_urls_replace_the_defaults) {
   const auto parsed = parse_args({"--listen-client-urls=http://127.0.0.1:1", "--listen-peer-urls=http://127.0.0.1:2"});
   ASSERT_TRUE(parsed.ok()) << parsed.status().text();

@@ -5,8 +5,8 @@
 namespace kv::kvctl {
 namespace {
 
-void add_to(KeySums& sums, uint64_t key_bytes, uint64_t value_bytes, uint64_t writes) {
-  ++sums.keys;
+void add_to(KeySums& sums, uint64_t key_bytes, uint64_t value_bytes, uint64_t writes, bool is_new) {
+  if (is_new) ++sums.keys;
   sums.bytes += key_bytes + value_bytes;
   sums.writes += writes;
   sums.largest = std::max(sums.largest, value_bytes);
@@ -14,8 +14,8 @@ void add_to(KeySums& sums, uint64_t key_bytes, uint64_t value_bytes, uint64_t wr
 
 }  // namespace
 
-void KeySizes::add(std::string_view key, uint64_t key_bytes, uint64_t value_bytes, uint64_t writes) {
-  add_to(all_, key_bytes, value_bytes, writes);
+void KeySizes::add(std::string_view key, uint64_t key_bytes, uint64_t value_bytes, uint64_t writes, bool is_new) {
+  add_to(all_, key_bytes, value_bytes, writes, is_new);
   size_t end = 0;  // of the folder at this depth
   for (size_t depth = 1; depth <= kDepthMax; ++depth) {
     const size_t slash = end == key.npos ? key.npos : key.find('/', end);
@@ -33,7 +33,7 @@ void KeySizes::add(std::string_view key, uint64_t key_bytes, uint64_t value_byte
       }
       folder = level.folders.emplace(name, KeySums{.name = std::string(name)}).first;
     }
-    add_to(folder->second, key_bytes, value_bytes, writes);
+    add_to(folder->second, key_bytes, value_bytes, writes, is_new);
   }
 }
 

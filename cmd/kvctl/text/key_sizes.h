@@ -25,8 +25,8 @@ class KeySizes {
   // `depth` counts folders below the root. 0: the first depth at which there is more than one.
   explicit KeySizes(size_t depth) : depth_(depth > kDepthMax ? kDepthMax : depth) {}
 
-  // `key` is without the part above the root.
-  void add(std::string_view key, uint64_t key_bytes, uint64_t value_bytes, uint64_t writes);
+  // `key` is without the part above the root. It counts as a key only if `is_new`.
+  void add(std::string_view key, uint64_t key_bytes, uint64_t value_bytes, uint64_t writes, bool is_new = true);
 
   const KeySums& all() const { return all_; }
   std::vector<KeySums> folders() const;

@@ -338,12 +338,13 @@ class Settings {
   void take_users() {
     problems_.check(flags_.auth_token_ttl >= 1 && flags_.auth_token_ttl <= 1'000'000'000,
                     "--auth-token-ttl must be from 1 to 1000000000 s");
-    problems_.check(flags_.bcrypt_cost >= 4 && flags_.bcrypt_cost <= 31, "--bcrypt-cost must be from 4 to 31");
     problems_.check(flags_.auth_min_password_length >= 1 && flags_.auth_min_password_length <= 72,
                     "--auth-min-password-length must be from 1 to 72");
     member_.auth_token = flags_.auth_token;
     member_.auth_token_ttl_ms = flags_.auth_token_ttl * 1000;
-    member_.bcrypt_cost = flags_.bcrypt_cost;
+    const bool is_cost = flags_.bcrypt_cost >= 4 && flags_.bcrypt_cost <= 31;
+    if (!is_cost) warnings_.push_back("--bcrypt-cost is not from 4 to 31: using the default, as etcd does");
+    member_.bcrypt_cost = is_cost ? flags_.bcrypt_cost : Flags().bcrypt_cost;
     member_.auth_min_password_bytes = static_cast<size_t>(flags_.auth_min_password_length);
   }
 
@@ -453,7 +454,7 @@ class Settings {
   void take_memory() {
     const auto given_or = [](uint64_t given, size_t otherwise) { return given != 0 ? given : otherwise; };
     const size_t budget = given_or(flags_.memory_budget, kDefaultMemoryBudget);
-    problems_.check(budget >= kLeastMemoryBudget, "--memory-budget must be 0 or at least 128 MiB (134217728)");
+    problems_.check(budget >= kLeastMemoryBudget, "--memory-budget must be 0 or at least 128MiB");
     const MemoryPlan plan(std::max(budget, kLeastMemoryBudget));
     server_.memory_budget_bytes = plan.clients;
     // A client that etcd would answer must not be refused because of a limit that no operator has chosen.

@@ -45,8 +45,6 @@ Status set_flag(CLI::App& app, const std::string& name, const YAML::Node& node, 
     if (!node.IsNull()) warnings->push_back("--config-file: " + *unused);
     return {};
   }
-  // Templates may have this key without a value. With one it would restrict clients, and must not be ignored.
-  if (name == "client-cert-allowed-cn" && !node.IsScalar() && node.size() == 0) return {};
   if (!option || name == "config-file" || name == "help" || name == "version")
     return kv::invalid_argument(unknown_flag(app, name));
   // A key without a value, as in many templates, counts as not given.

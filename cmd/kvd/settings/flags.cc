@@ -1,6 +1,7 @@
 #include "kvd/settings/flags.h"
 
 #include <CLI/CLI.hpp>
+#include <charconv>
 #include <functional>
 #include <type_traits>
 
@@ -21,6 +22,18 @@ std::function<std::string(const std::string&)> must_be_number(const std::string&
   };
 }
 
+// "8GiB" and "8GB" as a number of bytes. Any other text stays as it is.
+std::string in_bytes(std::string text) {
+  uint64_t number = 0;
+  const auto [unit, error] = std::from_chars(text.data(), text.data() + text.size(), number);
+  constexpr std::pair<std::string_view, uint64_t> kUnits[] = {
+      {"kB", 1000},     {"KB", 1000},     {"MB", 1'000'000}, {"GB", 1'000'000'000},     {"TB", 1'000'000'000'000},
+      {"KiB", 1 << 10}, {"MiB", 1 << 20}, {"GiB", 1 << 30},  {"TiB", uint64_t{1} << 40}};
+  for (const auto& [name, bytes] : kUnits)
+    if (error == std::errc() && name == unit && number <= INT64_MAX / bytes) return std::to_string(number * bytes);
+  return text;
+}
+
 }  // namespace
 
 void declare(CLI::App& app, Flags& f) {
@@ -34,6 +47,7 @@ void declare(CLI::App& app, Flags& f) {
                                     ->take_last();
     using Value = std::remove_reference_t<decltype(value)>;
     if constexpr (std::is_integral_v<Value>) option->check(must_be_number<Value>(help));
+    if (flag.ends_with("-bytes") || flag == "memory-budget") option->transform(in_bytes);
   };
   const auto add = [&add_two](const std::string& group, const std::string& flag, auto& value, const std::string& help) {
     add_two(group, flag, "", value, help);
@@ -180,6 +194,8 @@ void declare(CLI::App& app, Flags& f) {
   add_bool("Client TLS", "client-cert-auth", f.client_tls.client_cert_auth,
            "the same, and take the user of a gRPC call from the certificate's CN");
   add("Client TLS", "client-crl-file", f.client_tls.crl_file, "list of revoked client certificates");
+  add("Client TLS", "client-cert-allowed-cn", f.client_tls.allowed_cn,
+      "common names, separated by commas; a client's certificate must have one");
   add("Client TLS", "client-cert-allowed-hostname", f.client_tls.allowed_hostname,
       "host names, separated by commas, one of which a client's certificate must have");
   add_bool("Client TLS", "auto-tls", f.client_tls.automatic, "without --cert-file: generate a self-signed certificate");

@@ -91,7 +91,8 @@ Result<TlsSetup> tls_setup(const std::string& prefix, const TlsFlags& flags, con
                             "trusted-ca-file: without it, no client is asked for a certificate");
   }
   if (!flags.allowed_cn.empty() && !flags.allowed_hostname.empty()) {
-    return invalid_argument("--peer-cert-allowed-cn and --peer-cert-allowed-hostname are mutually exclusive");
+    const std::string allowed = (prefix.empty() ? "--client-" : flag) + "cert-allowed-";
+    return invalid_argument(allowed + "cn and " + allowed + "hostname are mutually exclusive");
   }
   o.cert_file = flags.cert_file;
   o.key_file = flags.key_file;

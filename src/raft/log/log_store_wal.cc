@@ -13,6 +13,7 @@
 #include "base/check.h"
 #include "base/checksum.h"
 #include "base/metrics.h"
+#include "base/stopwatch.h"
 #include "base/system/thread.h"
 
 namespace kv::raft {
@@ -60,7 +61,10 @@ uint64_t frame_checksum(const FrameHeader& header, uint64_t body_checksum) {
 }
 
 // Records one sync of a frame of this many bytes, under etcd's metric names. (etcd counts the bytes in a gauge.)
-void observe_sync(double seconds, size_t bytes) {
+void observe_sync(double write_seconds, double seconds, size_t bytes) {
+  static Histogram& writes = Metrics::global().histogram("etcd_disk_wal_write_duration_seconds",
+                                                         "How long the last write before a sync of the log took.",
+                                                         Histogram::exponential(0.001, 2, 14));
   static Histogram& syncs = Metrics::global().histogram("etcd_disk_wal_fsync_duration_seconds",
                                                         "The latency distributions of fsync called by WAL.",
                                                         Histogram::exponential(0.001, 2, 14));
@@ -68,6 +72,7 @@ void observe_sync(double seconds, size_t bytes) {
   static const auto shown =
       Metrics::global().gauge_callback("etcd_disk_wal_write_bytes_total", "Total number of bytes written in WAL.",
                                        [] { return static_cast<double>(written.value()); });
+  writes.observe(write_seconds);
   syncs.observe(seconds);
   written.add(bytes);
 }
@@ -137,10 +142,11 @@ class WalWritableFile final : public FSWritableFile {
     header_.length = static_cast<uint32_t>(length_);
     header_.checksum = frame_checksum(header_, XXH3_64bits_digest(&body_state_));
     std::memcpy(buffer_.data(), &header_, sizeof header_);
+    const Stopwatch writing;
     if (IOStatus s = file_->Write(offset_, buffer_, options, debug); !s.ok()) return fail(s);
-    const auto begin = std::chrono::steady_clock::now();
+    const double write_seconds = writing.seconds();
     if (IOStatus s = file_->Sync(options, debug); !s.ok()) return fail(s);
-    observe_sync(std::chrono::duration<double>(std::chrono::steady_clock::now() - begin).count(), length_);
+    observe_sync(write_seconds, writing.seconds() - write_seconds, length_);
     offset_ = aligned(offset_ + sizeof(FrameHeader) + length_);
     ++header_.number;
     start_frame();

@@ -34,6 +34,7 @@ store::StoreOptions store_options(const std::string& path) {
   options.path = path;
   options.create_if_missing = false;
   options.block_cache_bytes = 64 << 20;
+  options.may_raise_format = [] { return false; };  // only a member knows the versions of its peers
   return options;
 }
 

@@ -133,6 +133,7 @@ Result<LogPosition> LogReplay::apply_to(const std::string& state) const {
   options.path = state;
   options.create_if_missing = false;
   options.block_cache_bytes = 64 << 20;
+  options.may_raise_format = [] { return false; };  // only a member knows the versions of its peers
   auto opened = store::Store::open(options);
   if (!opened.ok()) return opened.status();
   Replayer replayer(*this, **opened);

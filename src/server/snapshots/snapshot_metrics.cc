@@ -17,6 +17,9 @@ SnapshotMetrics make_snapshot_metrics() {
       .save_seconds =
           metrics.histogram("etcd_snap_db_save_total_duration_seconds",
                             "The total latency distributions of v3 snapshot save", Histogram::exponential(0.1, 2, 10)),
+      .place_seconds = metrics.histogram("etcd_snap_fsync_duration_seconds",
+                                         "How long it took to put a fetched state durably in its place.",
+                                         Histogram::exponential(0.001, 2, 14)),
       .sync_seconds = metrics.histogram("etcd_snap_db_fsync_duration_seconds",
                                         "The latency distributions of fsyncing .snap.db file",
                                         Histogram::exponential(0.001, 2, 14)),

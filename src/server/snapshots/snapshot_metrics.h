@@ -9,9 +9,10 @@ namespace kv::server {
 
 // One set for the process, made at first use.
 struct SnapshotMetrics {
-  Histogram& copy_seconds;  // making the copy of the state that others fetch
-  Histogram& save_seconds;  // fetching one, until it is in place on disk
-  Histogram& sync_seconds;  // syncing one of its files
+  Histogram& copy_seconds;   // making the copy of the state that others fetch
+  Histogram& save_seconds;   // fetching one, until it is in place on disk
+  Histogram& place_seconds;  // checking, syncing and renaming it
+  Histogram& sync_seconds;   // syncing one of its files
 };
 const SnapshotMetrics& snapshot_metrics();
 

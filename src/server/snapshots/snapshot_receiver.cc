@@ -75,7 +75,9 @@ Result<FetchedState> SnapshotReceiver::work_off(const Offer& offer) {
   // The state is not in place yet: whatever goes wrong, the leader may offer again.
   const auto again = [](const Status& why) { return Status(Code::kUnavailable, why.text()); };
   if (const Status received = receive(offer, incoming); !received.ok()) return again(received);
+  const Stopwatch placing;
   auto placed = incoming.finish();
+  snapshot_metrics().place_seconds.observe(placing.seconds());
   if (!placed.ok()) {
     // It is not known whether it was renamed (a failed sync is not retried). The next start will find out.
     return placed.status().code() == Code::kDataLoss ? again(placed.status()) : placed.status();

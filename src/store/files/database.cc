@@ -16,11 +16,13 @@
 
 #include "base/log.h"
 #include "base/rocksdb_log.h"
+#include "base/stopwatch.h"
 #include "base/system/file_limit.h"
 #include "base/system/files.h"
 #include "store/files/errors.h"
 #include "store/files/memtable.h"
 #include "store/files/row_iterator.h"
+#include "store/files/store_metrics.h"
 #include "store/files/watched_files.h"
 
 namespace kv::store {
@@ -249,6 +251,16 @@ Database::~Database() {
   if (!s.ok()) log_error("state: failed to close", {{"error", s.ToString()}});
 }
 
+const rocksdb::Snapshot* Database::take_snapshot() const {
+  store_metrics().open_snapshots.add(1);
+  return db_->GetSnapshot();
+}
+
+void Database::release(const rocksdb::Snapshot* snapshot) const {
+  db_->ReleaseSnapshot(snapshot);
+  store_metrics().open_snapshots.add(-1);
+}
+
 Status Database::write(rocksdb::WriteBatch* batch) const {
   rocksdb::WriteOptions options;
   options.disableWAL = true;
@@ -273,7 +285,9 @@ Status Database::write_in_background(rocksdb::WriteBatch* batch, Wait wait) cons
   // and its rate limiter accepts no request above 100 KB: an assertion ends the process, and one value can be larger.
   options.low_pri = true;
   options.no_slowdown = true;
+  const Stopwatch writing;
   const rocksdb::Status s = db_->Write(options, batch);
+  store_metrics().compaction_write_ms.observe(writing.seconds() * 1000);
   if (s.ok()) return flush_when_full(*batch);
   if (!s.IsIncomplete()) return from_rocksdb(s, "state: writing");
   wait(std::chrono::milliseconds(batch->GetDataSize() * 1000 / kBackgroundBytesPerSecond));

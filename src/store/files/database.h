@@ -55,8 +55,8 @@ class Database {
                       const rocksdb::Snapshot* snapshot = nullptr) const;
 
   // The caller must release it.
-  const rocksdb::Snapshot* take_snapshot() const { return db_->GetSnapshot(); }
-  void release(const rocksdb::Snapshot* snapshot) const { db_->ReleaseSnapshot(snapshot); }
+  const rocksdb::Snapshot* take_snapshot() const;
+  void release(const rocksdb::Snapshot* snapshot) const;
 
   // Without WAL.
   Status write(rocksdb::WriteBatch* batch) const;

@@ -14,6 +14,7 @@ namespace kv::store {
 namespace {
 
 constexpr size_t kTombstonesAtOnce = 64;
+constexpr size_t kSearchesAtOnce = 1024;
 constexpr size_t kBytesReadAtOnce = 4 << 20;
 
 Rev next_rev(Rev rev) { return {rev.main, rev.sub + 1}; }
@@ -69,6 +70,7 @@ class Compaction::Writer {
   }
 
   // False when told to stop.
+  bool pause() const { return hooks_.pause(); }
   Result<bool> write_if_full() {
     const bool full = static_cast<size_t>(batch_.Count()) >= limits_.operations_per_write ||
                       batch_.GetDataSize() >= limits_.bytes_per_write;
@@ -177,13 +179,16 @@ Result<bool> Compaction::read_window(Rev from, Rev until, const Hooks& hooks, Wi
 
 Result<bool> Compaction::remove_below(const Window& window, Writer& writer) {
   rocksdb::PinnableSlice bytes;
-  Rev split_until;
+  Rev next;  // the records that begin before it are dealt with, so no tombstone is stepped over twice
+  size_t searches = 0;
   for (const Rev rev : window.dead) {
     if (rev >= done_) break;
     writer.authors().drop(rev, &writer.batch());
-    if (rev <= split_until) continue;
+    if (rev < next) continue;
+    if (++searches % kSearchesAtOnce == 0 && !writer.pause()) return false;
     Rev first;
-    const Result<bool> found = read_compacted_record(database_, nullptr, rev, &first, &bytes);
+    const Result<bool> found =
+        read_compacted_record(database_, nullptr, rev, &first, &bytes, std::exchange(next, next_rev(rev)));
     if (!found.ok()) return found;
     if (!*found) continue;
     HistoryReader record;
@@ -191,7 +196,7 @@ Result<bool> Compaction::remove_below(const Window& window, Writer& writer) {
     const Rev last = record.rev(record.count() - 1);
     if (last < rev) continue;
     writer.split(record, window);
-    split_until = last;
+    next = next_rev(last);
     if (const Result<bool> go_on = writer.write_if_full(); !go_on.ok() || !*go_on) return go_on;
   }
   // The next window may have to read these records.

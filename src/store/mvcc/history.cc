@@ -71,7 +71,7 @@ RowRange HistoryFiles::rows(Rev from, int64_t upto) const {
 }
 
 Result<bool> read_compacted_record(const Database& database, const rocksdb::Snapshot* snapshot, Rev rev, Rev* first,
-                                   rocksdb::PinnableSlice* bytes) {
+                                   rocksdb::PinnableSlice* bytes, Rev not_before) {
   // A get uses the bloom filters, and steps over no tombstones.
   *first = rev;
   const rocksdb::Status s = database.get(database.history(), history_key(rev), bytes, snapshot);
@@ -82,7 +82,8 @@ Result<bool> read_compacted_record(const Database& database, const rocksdb::Snap
   const Rev earliest = rev.sub >= kMaxChanges ? Rev{rev.main, rev.sub - kMaxChanges}
                                               : Rev{std::max<int64_t>(rev.main - kMaxCompactedSpan, 0), 0};
   // Includes `rev`: without a snapshot, a compaction may have split its record since the get.
-  RowIterator rows(database, database.history(), {history_key(earliest), history_key({rev.main, rev.sub + 1})},
+  RowIterator rows(database, database.history(),
+                   {history_key(std::max(earliest, not_before)), history_key({rev.main, rev.sub + 1})},
                    {.snapshot = snapshot});
   rows.seek_back(history_key(rev));
   if (!rows.valid()) {

@@ -71,8 +71,9 @@ struct HistoryFiles {
 inline constexpr int64_t kMaxCompactedSpan = 256;
 
 // Reads the only record of compacted history that can hold `rev`. False when there is none.
+// `not_before`: the caller knows that it begins no earlier.
 Result<bool> read_compacted_record(const Database& database, const rocksdb::Snapshot* snapshot, Rev rev, Rev* first,
-                                   rocksdb::PinnableSlice* bytes);
+                                   rocksdb::PinnableSlice* bytes, Rev not_before = {});
 
 // Finds single changes. One per request or batch; not thread-safe.
 class HistoryCursor {

@@ -4,11 +4,24 @@
 #include <chrono>
 
 #include "base/metrics.h"
+#include "base/stopwatch.h"
 #include "base/system/thread.h"
 #include "store/change_source.h"
 
 namespace kv::store {
 namespace {
+
+// etcd times the loop that serves one stream. Here one loop serves all.
+struct LoopMetrics {
+  static Histogram& seconds(const std::string& name, const std::string& help) {
+    return Metrics::global().histogram("etcd_debugging_server_watch_send_loop_" + name + "_seconds", help,
+                                       Histogram::exponential(0.001, 2, 14));
+  }
+  Histogram& requests = seconds("control_stream_duration", "How long the hub took for the requests that waited.");
+  Histogram& events = seconds("watch_stream_duration", "How long a step of the hub took that sent events.");
+  Histogram& per_event = seconds("watch_stream_duration_per_event", "The same for each of its events.");
+  Histogram& progress = seconds("progress_duration", "How long a step took in which progress was due.");
+};
 
 void publish(const WatchHub::Counts& counts) {
   static Gauge& streams =
@@ -87,6 +100,7 @@ void WatchHubThread::sleep(int64_t until_ms) {
 
 void WatchHubThread::run() {
   name_this_thread("kvd-watch");
+  const LoopMetrics metrics;
   std::vector<Work> work;
   while (true) {
     // From here on what is committed or posted is either seen below or stops sleep().
@@ -96,9 +110,21 @@ void WatchHubThread::run() {
       if (stopped_) break;
       work.swap(work_);
     }
+    const Stopwatch serving;
     for (Work& w : work) w(hub_);
+    if (!work.empty()) metrics.requests.observe(serving.seconds());
     work.clear();
-    const bool more = hub_.step(clock_.monotonic_ms());
+
+    const Stopwatch stepping;
+    const int64_t now_ms = clock_.monotonic_ms();
+    const bool progress_is_due = hub_.next_ms() <= now_ms;
+    const uint64_t events_before = hub_.counts().events;
+    const bool more = hub_.step(now_ms);
+    if (progress_is_due) metrics.progress.observe(stepping.seconds());
+    if (const uint64_t events = hub_.counts().events - events_before) {
+      metrics.events.observe(stepping.seconds());
+      metrics.per_event.observe(stepping.seconds() / static_cast<double>(events));
+    }
     told_.store(hub_.cursor(), std::memory_order_release);
     publish(hub_.counts());
     if (more) continue;

@@ -22,6 +22,7 @@ struct StatsFlags {
   int64_t depth = 0;
   int64_t limit = 20;
   int64_t rev = 0;
+  bool history = false;
 };
 
 using SumsField = uint64_t KeySums::*;
@@ -80,6 +81,28 @@ void print_stats_json(const Context& context, const std::string& root, const Key
   context.out << "]}\n";
 }
 
+// Adds every change since the last compaction as a write, and each one that created a key as a key. Returns the
+// revision.
+Result<int64_t> add_history(const Context& context, Client& client, const KeyRange& range, size_t root_bytes,
+                            const Signals& signals, KeySizes* sizes) {
+  const auto& [key, range_end] = range;
+  client::ChangesOptions options{.range_end = range_end};
+  int64_t revision = 0;
+  do {
+    if (signals.received()) return Status(Code::kCanceled, "interrupted");
+    const auto part = client.changes(key, options, context.call_options());
+    if (!part.ok()) return part.status();
+    if (revision == 0) revision = part->header.revision;
+    for (const client::Change& change : part->changes) {
+      const client::KeyValue& kv = change.kv;
+      sizes->add(std::string_view(kv.key).substr(root_bytes), kv.key.size(), kv.value.size(), 1, kv.version == 1);
+    }
+    options.before_revision = part->next_revision;
+    options.before_sub = part->next_sub;
+  } while (options.before_revision != 0);
+  return revision;
+}
+
 Exit run_stats(const Context& context, const StatsFlags& flags, const Arguments& arguments) {
   if (arguments.size() > 1 || (!arguments.empty() && !flags.prefix.empty())) {
     return bad_args("stats takes at most one prefix", "kvctl stats /services/");
@@ -89,6 +112,7 @@ Exit run_stats(const Context& context, const StatsFlags& flags, const Arguments&
                     "0 takes the first level with more than one folder.");
   }
   if (flags.limit < 0) return bad_args("--limit must not be negative", "0 prints every folder.");
+  if (flags.history && flags.rev != 0) return bad_args("--history and --rev exclude each other", "History ends now.");
   const SumsField field = field_of(flags.sort);
   if (field == nullptr) return bad_feature("unknown --sort " + flags.sort, "It takes size, keys or writes.");
   const std::string& format = context.globals.write_out;
@@ -104,7 +128,12 @@ Exit run_stats(const Context& context, const StatsFlags& flags, const Arguments&
   const KeyRange range = prefix_range(prefix);
   KeyPages pages(client, range, flags.rev, context.call_options());
   KeySizes sizes(static_cast<size_t>(flags.depth));
-  {
+  int64_t revision = 0;
+  if (flags.history) {
+    const Result<int64_t> read = add_history(context, client, range, root.size(), signals, &sizes);
+    if (!read.ok()) return read_failed(client, range, read.status(), context.call_options());
+    revision = *read;
+  } else {
     Progress progress(context.err, true, "Reading", Progress::Unit::kKeys);
     for (KeyCursor keys(pages);;) {
       const auto next = keys.next();
@@ -116,14 +145,15 @@ Exit run_stats(const Context& context, const StatsFlags& flags, const Arguments&
       if (signals.received()) return {kExitError, "interrupted"};
       if (context.err_terminal.is_terminal) progress.show(sizes.all().keys, static_cast<uint64_t>(pages.count()));
     }
+    revision = pages.revision();
   }
   std::vector<KeySums> folders = sizes.folders();
   std::stable_sort(folders.begin(), folders.end(),
                    [field](const KeySums& a, const KeySums& b) { return a.*field > b.*field; });
   if (format == "json") {
-    print_stats_json(context, root, sizes, folders, pages.revision());
+    print_stats_json(context, root, sizes, folders, revision);
   } else {
-    print_stats(context, root, sizes, std::move(folders), flags.limit, pages.revision());
+    print_stats(context, root, sizes, std::move(folders), flags.limit, revision);
   }
   return {};
 }
@@ -140,7 +170,9 @@ void add_stats_command(Command& root, Context& context) {
       "Reads all keys, or those with a prefix, and adds them up by folder: how many keys, the bytes of their names "
       "and\n"
       "values, and how often they were written since they were created, which is what makes history grow. Old values\n"
-      "and deleted keys don't count as bytes.";
+      "and deleted keys don't count as bytes.\n\n"
+      "With --history it adds up the changes since the last compaction instead: how many keys they created, their\n"
+      "bytes, and their number. Only kvd can answer that.";
   stats->group = kKeysGroup;
   const auto flags = std::make_shared<StatsFlags>();
   stats->flags.add("prefix", flags->prefix, "the same as the argument");
@@ -148,6 +180,7 @@ void add_stats_command(Command& root, Context& context) {
   stats->flags.add("depth", flags->depth, "levels of folders (0: the first with more than one folder)");
   stats->flags.add("limit", flags->limit, "folders to print (0: all)");
   stats->flags.add("rev", flags->rev, "count what there was at this revision (0: now)");
+  stats->flags.add("history", flags->history, "add up the changes since the last compaction instead");
   stats->run = [&context, flags](const Arguments& arguments) { return run_stats(context, *flags, arguments); };
   root.children.push_back(std::move(stats));
 }

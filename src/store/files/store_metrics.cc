@@ -1,4 +1,4 @@
-#include "store/store_metrics.h"
+#include "store/files/store_metrics.h"
 
 #include <memory>
 #include <string>
@@ -18,6 +18,11 @@ StoreMetrics make_metrics() {
       .commit_seconds = metrics.histogram("etcd_disk_backend_commit_duration_seconds",
                                           "The latency distributions of commit called by backend.",
                                           Histogram::exponential(0.001, 2, 14)),
+      .compaction_write_ms =
+          metrics.histogram("etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds",
+                            "How long one write of a compaction took.", Histogram::exponential(1, 2, 13)),
+      .open_snapshots =
+          metrics.gauge("etcd_mvcc_db_open_read_transactions", "Reads that hold a snapshot of the state."),
   };
 }
 

@@ -13,7 +13,9 @@ struct StoreMetrics {
   Counter& deletes;
   Counter& ranges;
   Counter& txns;
-  Histogram& commit_seconds;  // handing one batch to RocksDB
+  Histogram& commit_seconds;       // handing one batch to RocksDB
+  Histogram& compaction_write_ms;  // the same for a compaction; commits wait meanwhile
+  Gauge& open_snapshots;
 };
 
 const StoreMetrics& store_metrics();
