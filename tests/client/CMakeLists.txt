@@ -34,6 +34,9 @@ endforeach()
 foreach(name asio async cache lock namespace range registry renewal semaphore stm)
   kvd_test(client_${name}_test SOURCES ${name}_test.cc DEPS kv_client kv_embed)
 endforeach()
+if(KVD_SANITIZE MATCHES "undefined" AND CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
+  target_compile_options(client_asio_test PRIVATE -fno-sanitize=function)  # with it, clang 14 can't compile a coroutine
+endif()
 target_link_libraries(client_renewal_test PRIVATE kv_test_authority)
 
 if(KVD_SANITIZE MATCHES "thread")
