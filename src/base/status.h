@@ -8,6 +8,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <type_traits>
 #include <utility>
 #include <variant>
 
@@ -52,6 +53,7 @@ class [[nodiscard]] Status {
   std::string to_string() const;
 
   bool operator==(const Status&) const = default;
+  bool operator==(Code code) const { return code_ == code; }
 
  private:
   Code code_ = Code::kOk;
@@ -68,6 +70,8 @@ class [[nodiscard]] Result {
   }
 
   bool ok() const { return std::holds_alternative<T>(state_); }
+  // As ok(). A Result<bool> doesn't have it: a reader would take it for the value.
+  explicit operator bool() const requires(!std::is_same_v<T, bool>) { return ok(); }
   Status status() const { return ok() ? Status() : std::get<Status>(state_); }
 
   T& value() & {
@@ -84,6 +88,8 @@ class [[nodiscard]] Result {
     KV_CHECK(ok(), status().to_string());
     return std::get<T>(std::move(state_));
   }
+  T value_or(T otherwise) const& { return ok() ? value() : otherwise; }
+  T value_or(T otherwise) && { return ok() ? std::move(*this).value() : std::move(otherwise); }
   T& operator*() & { return value(); }
   const T& operator*() const& { return value(); }
   T operator*() && { return std::move(*this).value(); }

@@ -52,6 +52,18 @@ TEST(Status, Codes_have_grpcs_numbers_and_names) {
   EXPECT_EQ(code_name(static_cast<Code>(200)), "Unknown");
 }
 
+TEST(Result, Can_be_asked_like_an_optional) {
+  const Result<int> zero = 0, none = invalid_argument("no");
+  EXPECT_TRUE(zero);
+  EXPECT_FALSE(none);
+  EXPECT_EQ(zero.value_or(7), 0);
+  EXPECT_EQ(none.value_or(7), 7);
+  EXPECT_EQ(*Result(std::make_unique<int>(1)).value_or(nullptr), 1);
+  EXPECT_TRUE(none.status() == Code::kInvalidArgument);
+  EXPECT_TRUE(none.status() != Code::kNotFound);
+  static_assert(!std::is_constructible_v<bool, Result<bool>>);
+}
+
 TEST(Result, Holds_a_value_or_says_why_there_is_none) {
   Result<int> value = 7;
   EXPECT_TRUE(value.ok());
