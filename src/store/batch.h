@@ -165,6 +165,7 @@ class Batch final : public ApplyBatch, private View, private TxnState {
   void limit_answer(size_t max_bytes) override { max_answer_bytes_ = max_bytes; }
   const AnswerRoom& answer_room() const override { return room_; }
   void sign(std::string_view author, int64_t time_ms) override { author_ = {author, time_ms}; }
+  void prefetch(std::span<const std::string_view> keys) override { context_.cache->prefetch(keys); }
 
   Status put(const etcdserverpb::PutRequest& request, etcdserverpb::PutResponse* response) override;
   Status delete_range(const etcdserverpb::DeleteRangeRequest& request,

@@ -14,6 +14,7 @@
 #include <functional>
 #include <memory>
 #include <optional>
+#include <span>
 #include <string>
 #include <vector>
 
@@ -52,6 +53,8 @@ class ApplyBatch : public LeaseHoldings {
   // Who makes the changes of the next commands, and when (in milliseconds since 1970; 0: not known). Nothing but
   // Store::list_changes() depends on it. `author` must live until the last of these commands was applied.
   virtual void sign(std::string_view author, int64_t time_ms) = 0;
+  // A hint that these keys are about to be written. Their lookups then wait for memory together, not one by one.
+  virtual void prefetch(std::span<const std::string_view> keys) = 0;
 
   virtual Status put(const etcdserverpb::PutRequest& request, etcdserverpb::PutResponse* response) = 0;
   virtual Status delete_range(const etcdserverpb::DeleteRangeRequest& request,

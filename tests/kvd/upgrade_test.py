@@ -93,6 +93,30 @@ class Upgrade(unittest.TestCase):
     def test_and_back(self):
         self.go(NEW, OLD)
 
+    def test_an_old_member_fetches_large_values_from_new_ones(self):
+        directory = tempfile.mkdtemp(prefix="kvd-upgrade-")
+        self.addCleanup(shutil.rmtree, directory)
+        short_log = ["--snapshot-count=20", "--snapshot-catchup-entries=2", "--log-cache-bytes=4096"]
+        old, *others = cluster(NEW, directory, 3, flags=short_log)
+        old.program = OLD
+        for m in (old, *others):
+            self.addCleanup(m.end)
+            m.start()
+        for m in (old, *others):
+            until(m.serves, what=f"{m.name} to serve")
+        large = "x" * 10_000
+
+        def catches_up_by_snapshot():
+            old.end(signal.SIGTERM)
+            for _ in range(1000):
+                others[0].put("large", large)
+            old.start()
+            until(old.serves, what="the old member to catch up")
+            return "snapshot installed" in old.log()
+
+        until(catches_up_by_snapshot, what="a snapshot")
+        self.assertEqual(old.get("large"), large)
+
     def test_each_reads_the_history_that_the_other_has_written(self):
         directory = tempfile.mkdtemp(prefix="kvd-upgrade-")
         self.addCleanup(shutil.rmtree, directory)

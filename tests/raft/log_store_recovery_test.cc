@@ -26,6 +26,11 @@ class LogRecovery : public ::testing::Test {
     ASSERT_TRUE(log_->write(state, entries, true).ok());
     model_.write(state, entries);
   }
+  // A restart begins a write-ahead log, and writes no table.
+  void begin_next_file() {
+    log_.reset();
+    log_ = open_log(options_);
+  }
   // Small batches of every kind that matters.
   void write_samples(uint64_t count) {
     for (uint64_t i = 0; i < count; ++i) {
@@ -246,9 +251,8 @@ TEST_F(LogRecovery, After_a_clean_stop_the_loss_of_the_last_write_is_found_witho
 TEST_F(LogRecovery, Missing_and_cut_files_are_found) {
   // Two write-ahead logs, and nothing in a table yet.
   begin(64 << 10, false);
-  while (files_with(options_.path, ".log").size() < 2) {
-    write(std::nullopt, {make_entry(model_.last().value() + 1, 1, std::string(5000, 'a'))});
-  }
+  for (uint64_t index = 1; index <= 5; ++index) write(std::nullopt, {make_entry(index, 1, std::string(5000, 'a'))});
+  begin_next_file();
   write_samples(4);
   crash();
   ASSERT_EQ(recover_with(content_, Mark::kLast), Outcome::kWhole);
@@ -279,9 +283,8 @@ TEST_F(LogRecovery, Missing_and_cut_files_are_found) {
 TEST_F(LogRecovery, A_missing_file_without_entries_is_found) {
   begin(64 << 10, false);
   ASSERT_TRUE(log_->put_meta("name", "value").ok());
-  for (uint64_t term = 1; files_with(options_.path, ".log").size() < 2; ++term) {
-    write(HardState{Term(term), NodeId(1), Index(0)}, {});
-  }
+  for (uint64_t term = 1; term <= 2; ++term) write(HardState{Term(term), NodeId(1), Index(0)}, {});
+  begin_next_file();
   write_samples(4);
   crash();
   const auto wals = files_with(image_, ".log");

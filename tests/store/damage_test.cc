@@ -15,6 +15,9 @@ namespace fs = std::filesystem;
 class DamageTest : public testing::Test {
  protected:
   void SetUp() override {
+    // With the values in head, a range does not read all tables.
+    store_.options.large_value_bytes = StoreOptions().large_value_bytes;
+    store_.reopen();
     for (int i = 0; i < 400; ++i)
       store_.put("key" + std::to_string(i), std::string(300, static_cast<char>('a' + i % 26)));
     ASSERT_TRUE(store_->flush().ok());

@@ -30,6 +30,10 @@ class StreamCall final : public ServerStream, public std::enable_shared_from_thi
 
  private:
   bool one_request() const { return call_.method.row->kind == Kind::kServerStream; }
+  // `line` ends with its line feed.
+  std::string framed(std::string line) const {
+    return as_events_ ? "data: " + std::move(line) + "\n" : std::move(line);
+  }
 
   // On the I/O thread, as all below.
   void on_body(std::string_view piece);
@@ -46,6 +50,8 @@ class StreamCall final : public ServerStream, public std::enable_shared_from_thi
 
   const HttpCall call_;
   const CallPtr context_;
+  // Server-Sent Events, which proxies pass on without waiting for more.
+  const bool as_events_ = call_.exchange->request().header("accept") == "text/event-stream";
 
   // Owned by the I/O thread.
   JsonSplitter input_;
@@ -154,12 +160,13 @@ void StreamCall::resume_reading() {
 bool StreamCall::write(const google::protobuf::Message& response) {
   std::string line = "{\"result\":";
   append_json(response, line);
-  line += "}\n";
+  line = framed(std::move(line) + "}\n");
   call_.method.sent->add();
   const std::lock_guard lock(mutex_);
   if (finished_) return false;
   if (std::exchange(started_, true)) return call_.exchange->write(std::move(line));
   HttpResponse head = json_head(*context_);
+  if (as_events_) head.content_type = "text/event-stream";
   head.body = std::move(line);
   return call_.exchange->start(std::move(head));
 }
@@ -173,7 +180,7 @@ void StreamCall::finish(Status status) {
     if (!status.ok()) only.body = stream_error(status);
     return call_.exchange->respond(std::move(only));
   }
-  if (!status.ok()) call_.exchange->write(stream_error(status));
+  if (!status.ok()) call_.exchange->write(framed(stream_error(status)));
   call_.exchange->finish();
 }
 

@@ -30,6 +30,13 @@ constexpr size_t kMaxBatchBytes = 4 << 20;
 // commands of many callers, and a command of a few bytes can rewrite a stored megabyte.
 constexpr size_t kMaxWrittenBytes = 16 << 20;
 
+std::vector<std::string_view> keys_of_puts(const kvdpb::Batch& batch) {
+  std::vector<std::string_view> keys;
+  for (const Command& command : batch.commands())
+    if (command.has_put()) keys.push_back(command.put().key());
+  return keys;
+}
+
 // Returns what the change carries besides raft's own part.
 kvdpb::MemberChange apply_configuration(const CommittedEntry& e, MemberRecords& members) {
   members.set_configuration(*e.configuration);
@@ -183,6 +190,7 @@ Status Applier::apply_batch(const CommittedEntry** next, const CommittedEntry* e
     if (!parse_batch(*e->entry.data, commands))
       return {Code::kDataLoss,
               "log entry " + to_string(e->entry.index) + " does not contain a valid batch of commands"};
+    batch->prefetch(keys_of_puts(*commands));
     for (int i = before.index == e->entry.index.value() ? before.commands : 0; i < commands->commands_size(); ++i) {
       if (is_full()) {
         part = {e->entry.index.value(), i};

@@ -6,6 +6,7 @@
 #include <rocksdb/table.h>
 #include <rocksdb/utilities/checkpoint.h>
 #include <rocksdb/utilities/table_properties_collectors.h>
+#include <rocksdb/version.h>
 #include <sys/stat.h>
 
 #include <algorithm>
@@ -48,6 +49,9 @@ rocksdb::DBOptions db_options(const StoreOptions& o) {
   db.max_background_jobs = 3;
   // Otherwise a reader that releases the last use of a table would delete its file.
   db.avoid_unnecessary_blocking_io = true;
+  // Nothing is ingested. But without this, RocksDB 7 writes each table of history a second time, only to set its
+  // sequence numbers to zero. Later versions may keep tombstones for ever with it.
+  db.allow_ingest_behind = ROCKSDB_MAJOR == 7;
   db.bytes_per_sync = 1 << 20;
   // Half of the files that clients can't use; the raft log and the streams between members have the rest.
   db.max_open_files = static_cast<int>(std::min<size_t>(1000, files_kept_from_clients() / 2));

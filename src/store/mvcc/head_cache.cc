@@ -84,6 +84,15 @@ void HeadCache::erase(std::string_view key) {
   if (Slot* const slot = slot_of(key, checksum(key))) *slot = 0;
 }
 
+void HeadCache::prefetch(std::span<const std::string_view> keys) const {
+  for (const std::string_view key : keys) __builtin_prefetch(&bucket(checksum(key)));
+  for (const std::string_view key : keys) {
+    const uint64_t hash = checksum(key);
+    for (const Slot slot : bucket(hash))
+      if (((slot ^ hash) & kTagMask) == 0) __builtin_prefetch(ring_.get() + (slot >> kTagBits) % ring_bytes_);
+  }
+}
+
 ReadCache::Shard::Shard(size_t max_bytes) : cache(max_bytes, kTypicalReadBytes) {}
 
 ReadCache::ReadCache(size_t max_bytes) {

@@ -9,6 +9,7 @@
 #include <memory>
 #include <mutex>
 #include <optional>
+#include <span>
 #include <string>
 #include <string_view>
 
@@ -29,6 +30,8 @@ class HeadCache {
   // Replaces the key's entry. One that is too large for this cache is left out.
   void set(std::string_view key, std::string_view value);
   void erase(std::string_view key);
+  // Starts to load what find() will read into the CPU's cache.
+  void prefetch(std::span<const std::string_view> keys) const;
 
  private:
   // A slot has 8 bits of the key's hash, and the entry's position: the bytes that the ring had taken before it.

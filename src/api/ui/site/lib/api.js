@@ -35,18 +35,18 @@ export const session = {
   onRefused: () => {}, // a login is needed
 };
 
-function options(body, signal, metadata) {
-  const headers = { 'Content-Type': 'application/json' };
+function options(body, signal, metadata, accept = 'application/json') {
+  const headers = { 'Content-Type': 'application/json', Accept: accept };
   const token = sessionStorage.getItem(kTokenName);
   if (token) headers.Authorization = token;
   for (const [name, value] of Object.entries(metadata ?? {})) headers[`Grpc-Metadata-${name}`] = value;
   return { method: 'POST', headers, body, signal, cache: 'no-store' };
 }
 
-async function send(path, body, signal, metadata) {
+async function send(path, body, signal, metadata, accept) {
   let response;
   try {
-    response = await fetch(new URL(path, gateway), options(body, signal, metadata));
+    response = await fetch(new URL(path, gateway), options(body, signal, metadata, accept));
   } catch (error) {
     if (error.name === 'AbortError') throw error;
     throw new ApiError('The server can’t be reached', 14, 0);
@@ -68,7 +68,9 @@ export async function call(path, request = {}, { signal, metadata } = {}) {
 
 // The results of a streaming call, as they arrive. Ends when the server ends the stream; `signal` stops it.
 export async function* stream(path, requests, signal) {
-  const response = await send(path, requests.map((request) => JSON.stringify(request)).join('\n'), signal);
+  // Server-Sent Events, read by fetch: an EventSource can't send the token in a header.
+  const body = requests.map((request) => JSON.stringify(request)).join('\n');
+  const response = await send(path, body, signal, {}, 'text/event-stream');
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   let rest = '';
   try {
@@ -78,8 +80,8 @@ export async function* stream(path, requests, signal) {
       const lines = (rest + value).split('\n');
       rest = lines.pop();
       for (const line of lines) {
-        if (!line) continue;
-        const { result, error } = JSON.parse(line);
+        if (!line.startsWith('data:')) continue;
+        const { result, error } = JSON.parse(line.slice('data:'.length));
         if (error) throw refused(new ApiError(error.message, error.code, error.http_code));
         yield result;
       }
