@@ -161,9 +161,12 @@ class RocksStore final : public Store, public Batch::Listener {
       stats.bytes_on_disk += database.property(family, "rocksdb.total-sst-files-size");
       stats.bytes_in_use += database.property(family, "rocksdb.estimate-live-data-size");
     }
+    const uint64_t flushing = database.flushing_bytes();  // first: a flush may end meanwhile
     stats.bytes_in_memory = database.unflushed_bytes();
     stats.bytes_on_disk += stats.bytes_in_memory;
     stats.bytes_in_use = std::min(stats.bytes_in_use + stats.bytes_in_memory, stats.bytes_on_disk);
+    // Otherwise these bytes would count against the free space twice, and raise an alarm that ends with the flush.
+    stats.bytes_in_memory -= std::min(stats.bytes_in_memory, flushing);
     return stats;
   }
 

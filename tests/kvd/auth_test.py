@@ -114,7 +114,7 @@ class Users(unittest.TestCase):
         directory = tempfile.mkdtemp(prefix="kvd-auth-")
         self.addCleanup(shutil.rmtree, directory)
         for flag in ("--auth-token=basic", "--auth-token=jwt", "--auth-token=jwt,sign-method=none",
-                     f"--auth-token=jwt,sign-method=ES256,priv-key={key}", "--bcrypt-cost=3", "--bcrypt-cost=32",
+                     f"--auth-token=jwt,sign-method=ES256,priv-key={key}",
                      "--auth-token-ttl=0", "--auth-min-password-length=73"):
             done = subprocess.run([cli_test.KVD, flag, f"--data-dir={directory}/data",
                                    f"--listen-peer-urls=http://127.0.0.1:{free_port()}",

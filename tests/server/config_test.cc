@@ -64,6 +64,15 @@ TEST(Config, The_memory_budget_covers_clients_buffers_and_caches) {
     EXPECT_NE(error_of({bad}), "") << bad;
 }
 
+TEST(Config, An_impossible_bcrypt_cost_becomes_the_default_as_in_etcd) {
+  for (const char* flag : {"--bcrypt-cost=3", "--bcrypt-cost=32"}) {
+    const auto parsed = parse_args({flag});
+    ASSERT_TRUE(parsed.ok()) << parsed.status().text();
+    EXPECT_EQ(parsed->config.member.bcrypt_cost, 10);
+    EXPECT_EQ(parsed->warnings.size(), 1u);
+  }
+}
+
 TEST(Config, Given_urls_replace_the_defaults) {
   const auto parsed = parse_args({"--listen-client-urls=http://127.0.0.1:1", "--listen-peer-urls=http://127.0.0.1:2"});
   ASSERT_TRUE(parsed.ok()) << parsed.status().text();

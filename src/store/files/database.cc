@@ -2,6 +2,7 @@
 
 #include <rocksdb/cache.h>
 #include <rocksdb/filter_policy.h>
+#include <rocksdb/listener.h>
 #include <rocksdb/slice_transform.h>
 #include <rocksdb/table.h>
 #include <rocksdb/utilities/checkpoint.h>
@@ -13,6 +14,8 @@
 #include <cerrno>
 #include <cstring>
 #include <filesystem>
+#include <map>
+#include <mutex>
 #include <vector>
 
 #include "base/log.h"
@@ -120,6 +123,36 @@ Status check_not_orphaned(const std::string& path) {
 
 }  // namespace
 
+// The tables that flushes are writing. RocksDB's own numbers show a table only when its flush is complete.
+class Database::FlushTables final : public rocksdb::EventListener {
+ public:
+  void OnTableFileCreationStarted(const rocksdb::TableFileCreationBriefInfo& table) override {
+    if (table.reason != rocksdb::TableFileCreationReason::kFlush) return;
+    const std::lock_guard lock(mutex_);
+    paths_.emplace(table.job_id, table.file_path);
+  }
+  void OnFlushCompleted(rocksdb::DB*, const rocksdb::FlushJobInfo& flush) override {
+    const std::lock_guard lock(mutex_);
+    paths_.erase(paths_.begin(), paths_.upper_bound(flush.job_id));
+  }
+
+  uint64_t bytes() const {
+    const std::lock_guard lock(mutex_);
+    uint64_t sum = 0;
+    for (const auto& [job, path] : paths_) {
+      struct stat file {};
+      if (::stat(path.c_str(), &file) == 0) sum += static_cast<uint64_t>(file.st_size);
+    }
+    return sum;
+  }
+
+ private:
+  mutable std::mutex mutex_;  // guards paths_
+  std::multimap<int, std::string> paths_;
+};
+
+uint64_t Database::flushing_bytes() const { return flush_tables_->bytes(); }
+
 Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options) { return open(options, false); }
 
 Result<std::unique_ptr<Database>> Database::open_for_reading(const std::string& path) {
@@ -171,6 +204,8 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
   std::vector<rocksdb::ColumnFamilyHandle*> handles;
   rocksdb::DB* db = nullptr;
   rocksdb::DBOptions db_opts = db_options(options);
+  database->flush_tables_ = std::make_shared<FlushTables>();
+  db_opts.listeners.push_back(database->flush_tables_);
   if (options.disk_failed) {
     database->env_ = rocksdb::NewCompositeEnv(
         watch_files(rocksdb::FileSystem::Default(), options.path, "state: writing", options.disk_failed));

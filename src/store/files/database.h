@@ -96,6 +96,8 @@ class Database {
   // What the memtables of all families take beyond empty ones. (An empty one has a filter of a megabyte, for example,
   // which takes nothing on disk.)
   uint64_t unflushed_bytes() const;
+  // How much of that a running flush has already written to its tables.
+  uint64_t flushing_bytes() const;
 
   // See Store::defragment().
   Status defragment(std::atomic<bool>& cancel) const;
@@ -113,6 +115,8 @@ class Database {
 
   enum Family { kWaypoints, kHead, kHistory, kMeta, kLease, kFamilies };
 
+  class FlushTables;
+
   Database() = default;
   static Result<std::unique_ptr<Database>> open(const StoreOptions& options, bool for_reading);
   // Both write their record of meta when a new state lacks it.
@@ -121,6 +125,7 @@ class Database {
 
   const std::unique_ptr<WaypointFilter> waypoint_filter_ = std::make_unique<WaypointFilter>();  // outlives db_
   std::unique_ptr<rocksdb::Env> env_;  // null: RocksDB's own; outlives db_
+  std::shared_ptr<FlushTables> flush_tables_;
   std::unique_ptr<rocksdb::DB> db_;
   rocksdb::ColumnFamilyHandle* handles_[kFamilies] = {};
   uint64_t empty_memtable_bytes_[kFamilies] = {};
