@@ -42,7 +42,7 @@ get_target_property(libraries RocksDB::rocksdb INTERFACE_LINK_LIBRARIES)
 set_property(TARGET RocksDB::rocksdb-shared APPEND PROPERTY INTERFACE_LINK_LIBRARIES ${libraries})
 
 # Those that are linked by their bare names.
-foreach(name crypt re2)
+foreach(name crypt re2 ncursesw tinfo)
   find_library(KVD_${name}_ARCHIVE lib${name}.a REQUIRED)
   add_library(${name} STATIC IMPORTED)
   set_target_properties(${name} PROPERTIES IMPORTED_LOCATION ${KVD_${name}_ARCHIVE})
