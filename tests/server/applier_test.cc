@@ -20,7 +20,8 @@ constexpr uint64_t kOther = 8;
 class ApplierTest : public testing::Test {
  protected:
   ApplierTest() {
-    auto opened = store::Store::open({.path = directory_.path() + "/state"});
+    // Without the ring of recent changes every value comes from RocksDB, where bytes_read() counts it.
+    auto opened = store::Store::open({.path = directory_.path() + "/state", .recent_bytes = 0});
     EXPECT_TRUE(opened.ok()) << opened.status().to_string();
     store_ = std::move(*opened);
     applier_ = std::make_unique<Applier>(*store_, calls_, kSelf, 1234, term_);
