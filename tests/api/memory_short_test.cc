@@ -28,8 +28,10 @@ class MemoryShort : public testing::Test {
     ASSERT_TRUE(member.ok()) << member.status().to_string();
     member_ = *std::move(member);
     api::add_kv(table_, *member_);
-    auto server = api::Server::listen({.listen_urls = {"http://127.0.0.1:0"}, .memory_budget_bytes = kBudget}, table_,
-                                      api::gateway_routes(table_, {.max_request_bytes = 2 << 20}));
+    api::ServerOptions options{.listen_urls = {"http://127.0.0.1:0"}, .memory_budget_bytes = kBudget};
+    // Hoarders must give way because memory is short, not because their time has run out.
+    options.stall_timeout_ms = options.body_timeout_ms = 3'600'000;
+    auto server = api::Server::listen(options, table_, api::gateway_routes(table_, {.max_request_bytes = 2 << 20}));
     ASSERT_TRUE(server.ok()) << server.status().to_string();
     server_ = *std::move(server);
     server_->start();
@@ -62,15 +64,20 @@ class MemoryShort : public testing::Test {
     return request;
   }
   // A client that reads gets everything that is stored. While the other clients' answers are ended one by one, it
-  // may be told to retry.
+  // may be told to retry. All their answers are made first, which takes seconds each with sanitizers.
   void expect_answer() {
-    grpc::ClientContext call;
-    call.set_deadline(std::chrono::system_clock::now() + std::chrono::seconds(60));
-    RangeResponse response;
+    constexpr int kPatienceSeconds = 240;
     const auto channel = grpc::CreateCustomChannel("127.0.0.1:" + std::to_string(port()),
                                                    grpc::InsecureChannelCredentials(), unlimited());
-    const grpc::Status status = KV::NewStub(channel)->Range(&call, all(), &response);
-    EXPECT_TRUE(status.ok()) << status.error_message();
+    RangeResponse response;
+    grpc::Status status;
+    const auto read = [&] {
+      grpc::ClientContext call;
+      call.set_deadline(std::chrono::system_clock::now() + std::chrono::seconds(kPatienceSeconds));
+      status = KV::NewStub(channel)->Range(&call, all(), &response);
+      return status.ok();
+    };
+    EXPECT_TRUE(server::eventually(read, kPatienceSeconds)) << status.error_message();
     EXPECT_EQ(response.kvs_size(), static_cast<int>(kKeys));
   }
   static grpc::ChannelArguments unlimited() {
