@@ -79,28 +79,47 @@ void append_sample(std::string_view name, std::string_view suffix, const MetricL
 void append_histogram(std::string_view name, const MetricLabels& labels, const Histogram& histogram, std::string& out) {
   uint64_t cumulative = 0;
   for (size_t i = 0; i < histogram.buckets.size(); ++i) {
-    cumulative += histogram.buckets[i].load(std::memory_order_relaxed);
+    cumulative += histogram.buckets[i].value();
     const double bound = i < histogram.bounds.size() ? histogram.bounds[i] : INFINITY;
     append_sample(name, "_bucket", labels, static_cast<double>(cumulative), out, &bound);
   }
-  const auto sum = static_cast<double>(histogram.sum_micro.load(std::memory_order_relaxed)) / 1e6;
+  const auto sum = static_cast<double>(histogram.sum_micro.value()) / 1e6;
   append_sample(name, "_sum", labels, sum, out);
   append_sample(name, "_count", labels, static_cast<double>(cumulative), out);
 }
 
 }  // namespace
 
+Counter::Counter() {
+  struct alignas(kCacheLineBytes) Table {
+    std::atomic<uint64_t> cells[kStripes * kColumns];
+    Table* older;  // keeps all tables reachable
+  };
+  static std::mutex mutex;  // guards both below
+  static Table* newest = nullptr;
+  static size_t counters = 0;
+  const std::lock_guard lock(mutex);
+  if (counters % kColumns == 0) newest = new Table{.older = newest};
+  cells_ = &newest->cells[counters++ % kColumns];
+}
+
+uint64_t Counter::value() const {
+  uint64_t sum = 0;
+  for (size_t row = 0; row < kStripes; ++row) sum += cells_[row * kColumns].load(std::memory_order_relaxed);
+  return sum;
+}
+
 Histogram::Histogram(std::vector<double> b) : bounds(std::move(b)), buckets(bounds.size() + 1) {}
 
 void Histogram::observe(double v) {
   const auto place = std::lower_bound(bounds.begin(), bounds.end(), v) - bounds.begin();
-  buckets[static_cast<size_t>(place)].fetch_add(1, std::memory_order_relaxed);
-  if (v > 0) sum_micro.fetch_add(static_cast<uint64_t>(v * 1e6), std::memory_order_relaxed);
+  buckets[static_cast<size_t>(place)].add();
+  if (v > 0) sum_micro.add(static_cast<uint64_t>(v * 1e6));
 }
 
 uint64_t Histogram::count() const {
   uint64_t sum = 0;
-  for (const auto& bucket : buckets) sum += bucket.load(std::memory_order_relaxed);
+  for (const auto& bucket : buckets) sum += bucket.value();
   return sum;
 }
 

@@ -13,16 +13,24 @@
 #include <mutex>
 #include <string>
 #include <vector>
+#include "base/system/stripes.h"
 
 namespace kv {
 
+// Each thread adds to a cell of its own (stripes.h). A counter's 128 bytes are never released.
 class Counter {
  public:
-  void add(uint64_t n = 1) { value_.fetch_add(n, std::memory_order_relaxed); }
-  uint64_t value() const { return value_.load(std::memory_order_relaxed); }
+  Counter();
+  Counter(const Counter&) = delete;
+  Counter& operator=(const Counter&) = delete;
+
+  void add(uint64_t n = 1) { cells_[this_threads_stripe() * kColumns].fetch_add(n, std::memory_order_relaxed); }
+  uint64_t value() const;
 
  private:
-  std::atomic<uint64_t> value_{0};
+  // Counters are the columns of a table that has a row for each stripe.
+  static constexpr size_t kColumns = 512;
+  std::atomic<uint64_t>* cells_;
 };
 
 class Gauge {
@@ -43,8 +51,8 @@ class Histogram {
   uint64_t count() const;
 
   const std::vector<double> bounds;
-  std::vector<std::atomic<uint64_t>> buckets;  // bounds.size() + 1, each its own count, not cumulative
-  std::atomic<uint64_t> sum_micro{0};          // the sum in millionths of the unit
+  std::vector<Counter> buckets;  // bounds.size() + 1, each its own count, not cumulative
+  Counter sum_micro;             // the sum in millionths of the unit
 
   // `count` bounds, the first `start`, each `factor` times the one before. etcd's disk histograms: 0.001, 2, 14.
   static std::vector<double> exponential(double start, double factor, int count);

@@ -10,11 +10,13 @@
 #include <vector>
 
 #include "base/status.h"
+#include "base/system/stripes.h"
 #include "store/mvcc/history.h"
 
 namespace kv::store {
 
-class CurrentGeneration;
+// The generation that is served now, for all threads except the apply thread.
+using CurrentGeneration = ReadMostly<struct Generation>;
 struct Generation;
 
 // A replaced state (Store::install) is visible here only as a larger revision and a ring that does not reach back: the

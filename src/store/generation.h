@@ -54,26 +54,6 @@ struct Generation {
   bool replaced = false;    // set before the last owner releases it
 };
 
-// The generation that is served now, for all threads except the apply thread.
-class CurrentGeneration {
- public:
-  // Keeps it alive. Any thread.
-  std::shared_ptr<Generation> get() const {
-    const std::lock_guard lock(mutex_);
-    return generation_;
-  }
-  // Returns the previous one.
-  std::shared_ptr<Generation> exchange(std::shared_ptr<Generation> generation) {
-    const std::lock_guard lock(mutex_);
-    std::swap(generation, generation_);
-    return generation;
-  }
-
- private:
-  mutable std::mutex mutex_;  // guards all below
-  std::shared_ptr<Generation> generation_;
-};
-
 // Closes generations that were replaced and removes their directories, on its own thread: the last reader, which may be
 // any thread, must not wait for the disk. The thread starts when the first one is replaced.
 class GenerationReaper {

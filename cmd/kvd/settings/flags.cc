@@ -262,7 +262,7 @@ void declare(CLI::App& app, Flags& f) {
   add("Tuning", "pipeline-threads", f.pipeline_threads,
       "threads for log and state: 1, 3, or 0 to choose by the number of cores");
   add("Tuning", "io-threads", f.io_threads,
-      "threads that serve client connections; 0: one for every four cores, 1 to 8");
+      "threads that serve client connections; 0: one for every two cores, 1 to 8");
   add("Tuning", "memory-budget", f.memory_budget,
       "bytes of memory for caches, buffers and clients together; 0: 512 MiB, plus the largest answer under way");
   add_bool("Tuning", "keep-data-format", f.keep_data_format,

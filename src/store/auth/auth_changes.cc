@@ -157,7 +157,7 @@ Result<std::shared_ptr<const AuthState>> AuthTable::read(const Records& records)
 void AuthTable::publish(std::shared_ptr<const AuthState> state) {
   // A reader that finds it enabled also finds an enabled state. One that still finds it disabled uses the old state.
   const bool enabled = state->enabled();
-  state_.store(std::move(state), std::memory_order_release);
+  state_.exchange(state);
   enabled_.store(enabled, std::memory_order_release);
 }
 

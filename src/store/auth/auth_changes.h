@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "base/status.h"
+#include "base/system/stripes.h"
 #include "etcdserverpb/rpc.pb.h"
 #include "store/auth/auth_state.h"
 
@@ -38,11 +39,11 @@ class AuthTable {
 
   // Every call checks this first, so it must cost nothing while authentication is off.
   bool enabled() const { return enabled_.load(std::memory_order_acquire); }
-  std::shared_ptr<const AuthState> state() const { return state_.load(std::memory_order_acquire); }
+  std::shared_ptr<const AuthState> state() const { return state_.get(); }
 
  private:
   std::atomic<bool> enabled_{false};
-  std::atomic<std::shared_ptr<const AuthState>> state_{std::make_shared<const AuthState>()};
+  ReadMostly<const AuthState> state_{std::make_shared<const AuthState>()};
 };
 
 // The changes of one batch. Each call answers as etcd does, errors included; one that returns an error has changed

@@ -1,0 +1,2 @@
+add_executable(shared_state_bench shared_state_bench.cc)
+target_link_libraries(shared_state_bench PRIVATE kv_base benchmark::benchmark)
