@@ -8,6 +8,7 @@
 #include <set>
 #include <string>
 
+#include <thread>
 #include "api/json/paths.h"
 #include "api/net_fixture.h"
 #include "api/websocket_client.h"
@@ -558,6 +559,29 @@ TEST_F(GatewayTest, Calls_are_counted_with_those_of_grpc) {
   serve();
   post(kRange, R"({"key":"Zm9v"})");
   EXPECT_EQ(handled("etcdserverpb.KV", "Range", "unary", "OK"), before + 1);
+}
+
+TEST_F(GatewayTest, A_long_encoded_response_is_converted_apart_and_keeps_its_place) {
+  serve();
+  RawPeer peer(port());
+  peer.send(kWatchHead + chunk("{}"));
+  const auto open = watching();
+  etcdserverpb::WatchResponse events;
+  for (int i = 0; i < 300; ++i) events.add_events()->mutable_kv()->set_value(std::string(1000, 'v'));
+  const std::string shared = events.SerializeAsString();
+  std::atomic<std::thread::id> released_by;
+  std::shared_ptr<const void> owner(&shared, [&](const void*) { released_by = std::this_thread::get_id(); });
+  open->stream->write_encoded(events.default_instance(), event(1).SerializeAsString(), std::move(owner), shared);
+  open->stream->write(event(2));
+  std::atomic<bool> drained = false;
+  open->stream->on_drained(1, [&] { drained = true; });
+  open->stream->finish({Code::kUnavailable, "the end"});
+
+  const std::string all = peer.receive_until("the end");
+  EXPECT_LT(all.find(R"("watch_id":"1","events":)"), all.find(R"("watch_id":"2")"));
+  EXPECT_LT(all.find(R"("watch_id":"2")"), all.find("the end"));
+  EXPECT_TRUE(eventually([&] { return drained && released_by.load() != std::thread::id(); }));
+  EXPECT_NE(released_by.load(), std::this_thread::get_id());
 }
 
 }  // namespace

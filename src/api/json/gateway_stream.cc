@@ -11,6 +11,9 @@
 namespace kv::api {
 namespace {
 
+// Encoded responses come from the thread that serves all watchers. Longer ones than this are converted elsewhere.
+constexpr size_t kConvertAtOnceBytes = 256 << 10;
+
 class StreamCall final : public ServerStream, public std::enable_shared_from_this<StreamCall> {
  public:
   explicit StreamCall(const HttpCall& call) : call_(call), context_(std::make_shared<ExchangeCall>(call.exchange)) {}
@@ -20,11 +23,14 @@ class StreamCall final : public ServerStream, public std::enable_shared_from_thi
   // ServerStream
   const CallPtr& call() const override { return context_; }
   bool write(const google::protobuf::Message& response) override;
+  bool write_encoded(const google::protobuf::Message& prototype, std::string_view own,
+                     std::shared_ptr<const void> owner, std::string_view shared) override;
   void finish(Status status) override;
-  size_t queued_bytes() const override { return call_.exchange->queued_bytes(); }
-  void on_drained(size_t below_bytes, absl::AnyInvocable<void()> ready) override {
-    call_.exchange->on_drained(below_bytes, std::move(ready));
+  size_t queued_bytes() const override {
+    const size_t deferred = deferred_bytes_;  // first: they move from here to the exchange
+    return deferred + call_.exchange->queued_bytes();
   }
+  void on_drained(size_t below_bytes, absl::AnyInvocable<void()> ready) override;
   void pause_reading() override { paused_.store(true, std::memory_order_relaxed); }
   void resume_reading() override;
 
@@ -34,6 +40,13 @@ class StreamCall final : public ServerStream, public std::enable_shared_from_thi
   std::string framed(std::string line) const {
     return as_events_ ? "data: " + std::move(line) + "\n" : std::move(line);
   }
+
+  // Runs a step of the output on the parse thread, after those deferred before. It counts as `bytes` queued till then.
+  void defer(size_t bytes, absl::AnyInvocable<void()> step);
+  bool defers() const { return deferred_bytes_ > 0; }
+  std::string line_of(const google::protobuf::Message& response) const;
+  bool write_now(std::string line);
+  void finish_now(const Status& status);
 
   // On the I/O thread, as all below.
   void on_body(std::string_view piece);
@@ -62,6 +75,7 @@ class StreamCall final : public ServerStream, public std::enable_shared_from_thi
   bool reading_ = false;  // read_values() is on the stack
 
   std::atomic<bool> paused_{false};
+  std::atomic<size_t> deferred_bytes_{0};
   const CallTimer timer_;
   std::atomic<bool> counted_{false};
   std::mutex mutex_;  // guards both below, and the order of what is written
@@ -157,10 +171,55 @@ void StreamCall::resume_reading() {
 
 // ---- Output
 
-bool StreamCall::write(const google::protobuf::Message& response) {
+void StreamCall::defer(size_t bytes, absl::AnyInvocable<void()> step) {
+  deferred_bytes_ += bytes;
+  call_.exchange->read_apart([self = shared_from_this(), bytes, step = std::move(step)]() mutable {
+    step();
+    self->deferred_bytes_ -= bytes;
+  });
+}
+
+std::string StreamCall::line_of(const google::protobuf::Message& response) const {
   std::string line = "{\"result\":";
   append_json(response, line);
-  line = framed(std::move(line) + "}\n");
+  return framed(std::move(line) + "}\n");
+}
+
+bool StreamCall::write(const google::protobuf::Message& response) {
+  std::string line = line_of(response);
+  if (!defers()) return write_now(std::move(line));
+  const size_t bytes = line.size();
+  defer(bytes, [this, line = std::move(line)]() mutable { write_now(std::move(line)); });
+  return !context_->cancelled();
+}
+
+bool StreamCall::write_encoded(const google::protobuf::Message& prototype, std::string_view own,
+                               std::shared_ptr<const void> owner, std::string_view shared) {
+  // Without memory to wait in, it goes to the connection at once, which is closed if it holds too much.
+  auto memory = shared.size() > kConvertAtOnceBytes ? std::make_unique<DrawnMemory>(context_->memory) : nullptr;
+  if (!memory || !memory->resize(shared.size())) return ServerStream::write_encoded(prototype, own, nullptr, shared);
+  defer(shared.size(),
+        [this, &prototype, own = std::string(own), owner = std::move(owner), shared, memory = std::move(memory)] {
+          if (context_->cancelled()) return;
+          const MessagePtr response(prototype.New());
+          if (!parse_pieces(own, shared, response.get()))
+            return finish_now({Code::kInternal, "a response can't be decoded"});
+          write_now(line_of(*response));
+        });
+  return !context_->cancelled();
+}
+
+void StreamCall::on_drained(size_t below_bytes, absl::AnyInvocable<void()> ready) {
+  if (!defers()) return call_.exchange->on_drained(below_bytes, std::move(ready));
+  defer(0, [this, below_bytes, ready = std::move(ready)]() mutable { on_drained(below_bytes, std::move(ready)); });
+}
+
+void StreamCall::finish(Status status) {
+  if (!defers()) return finish_now(status);
+  defer(1, [this, status = std::move(status)] { finish_now(status); });
+}
+
+bool StreamCall::write_now(std::string line) {
   call_.method.sent->add();
   const std::lock_guard lock(mutex_);
   if (finished_) return false;
@@ -171,7 +230,7 @@ bool StreamCall::write(const google::protobuf::Message& response) {
   return call_.exchange->start(std::move(head));
 }
 
-void StreamCall::finish(Status status) {
+void StreamCall::finish_now(const Status& status) {
   const std::lock_guard lock(mutex_);
   if (std::exchange(finished_, true)) return;
   count(status.code());
@@ -187,7 +246,7 @@ void StreamCall::finish(Status status) {
 // ---- The end
 
 void StreamCall::fail(const Status& status) {
-  finish(status);
+  finish_now(status);
   cancel_handler();
 }
 
