@@ -54,6 +54,13 @@ void Core::State::on(const Message& message, const ReadIndexRequest& request) {
     send(message.from, ReadIndexReply{.id = request.id, .index = Index(0)});
     return;
   }
+  // The follower was still in this term after its reads had begun, and so is this member. If the two are a quorum, no
+  // later leader was elected before those reads. A round of heartbeats would prove no more.
+  const bool confirmed = quorum_of(configuration_, [&](NodeId id) { return id == options_.id || id == message.from; });
+  if (confirmed && hard_.commit >= leader->term_start) {
+    send(message.from, ReadIndexReply{.id = request.id, .index = hard_.commit});
+    return;
+  }
   leader->reads.add({request.id, message.from});
 }
 
