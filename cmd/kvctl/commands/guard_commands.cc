@@ -45,6 +45,11 @@ Exit run_downgrade(const Context& context, client::DowngradeAction action, const
                      : action == DowngradeAction::kEnable ? "enable"
                                                           : "cancel",
                      *response);
+  if (context.for_people() && action != DowngradeAction::kCancel) {
+    context.err << "On kvd, a downgrade only changes the etcd version that the cluster reports.\n"
+                   "To go back to an earlier kvd, replace the program on one member after the other.\n"
+                   "To go back to etcd, see kvctl migrate --to-etcd.\n";
+  }
   return {};
 }
 
@@ -109,11 +114,10 @@ void add_guard_commands(Command& root, Context& context) {
   root.children.push_back(std::move(alarm));
 
   using client::DowngradeAction;
-  auto downgrade =
-      make_command("downgrade", "<command>", "Prepares the cluster for a downgrade to the previous version",
-                   "  kvctl downgrade validate 3.5\n"
-                   "  kvctl downgrade enable 3.5",
-                   {});
+  auto downgrade = make_command("downgrade", "<command>", "Lowers the etcd version that the cluster reports",
+                                "  kvctl downgrade validate 3.5\n"
+                                "  kvctl downgrade enable 3.5",
+                                {});
   downgrade->group = kMaintenanceGroup;
   const auto add = [&](std::string name, std::string arguments, std::string summary, std::string examples,
                        DowngradeAction action) {
