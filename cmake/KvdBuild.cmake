@@ -1,10 +1,12 @@
-# How every target of the house is built: ccache where present, warnings as errors, sanitizers by
-# preset, and two verbs, kvd_library() and kvd_test(), so that a room's CMakeLists.txt is a list of files.
+# How every target is built: ccache where present, warnings as errors, sanitizers by
+# preset, and two verbs, kvd_library() and kvd_test(), so that a folder's CMakeLists.txt is a list of files.
 
 if(NOT CMAKE_BUILD_TYPE)
   set(CMAKE_BUILD_TYPE Release CACHE STRING "" FORCE)
 endif()
 set(CMAKE_CXX_FLAGS_RELEASE "-O2 -g1")  # KV_CHECK stays on in every build, and so does assert()
+# For a first look (scripts/up): it compiles in half the time.
+set(CMAKE_CXX_FLAGS_QUICK "-Og -Wno-maybe-uninitialized")
 # Optimising code with checks in it takes longer than running it unoptimised.
 set(CMAKE_CXX_FLAGS_SANITIZE "-O0 -g1")
 
@@ -64,7 +66,7 @@ if(KVD_SANITIZE)
   endif()
 endif()
 
-# kvd_library(NAME SOURCES a.cc ... DEPS targets ...): a static library of the house.
+# kvd_library(NAME SOURCES a.cc ... DEPS targets ...): a static library.
 function(kvd_library name)
   cmake_parse_arguments(ARG "" "" "SOURCES;DEPS;PRIVATE_DEPS" ${ARGN})
   add_library(${name} STATIC ${ARG_SOURCES})
@@ -86,6 +88,10 @@ function(kvd_test name)
   endif()
   if(NOT ARG_LABEL)
     get_filename_component(ARG_LABEL ${CMAKE_CURRENT_SOURCE_DIR} NAME)
+  endif()
+  # The code under test is optimised. Optimising the tests too takes longer than running them, except in the simulator.
+  if(NOT ARG_LABEL STREQUAL "sim")
+    target_compile_options(${name} PRIVATE "$<$<AND:$<CONFIG:Release>,$<CXX_COMPILER_ID:GNU>>:-Og;-Wno-maybe-uninitialized>")
   endif()
   if(KVD_SANITIZE)
     # Starting a program with the checks in it takes longer than most tests, so each process runs a third of them.
