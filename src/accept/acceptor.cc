@@ -11,6 +11,8 @@
 #include <cstring>
 #include <utility>
 
+#include <sys/stat.h>
+#include <sys/un.h>
 #include "base/log.h"
 
 namespace kv {
@@ -35,6 +37,24 @@ bool is_certain_ipv6(const StreamProtocol::endpoint& endpoint) {
          !IN6_IS_ADDR_UNSPECIFIED(&reinterpret_cast<const sockaddr_in6&>(address).sin6_addr);
 }
 
+// Empty unless it is a Unix socket.
+std::string file_of(const StreamProtocol::endpoint& endpoint) {
+  const sockaddr& address = address_of(endpoint);
+  return address.sa_family == AF_UNIX ? reinterpret_cast<const sockaddr_un&>(address).sun_path : "";
+}
+
+// A Unix socket's file stays when its process is killed, and then nothing can listen there.
+bool is_abandoned(const StreamProtocol::endpoint& endpoint) {
+  struct stat found {};
+  if (::lstat(file_of(endpoint).c_str(), &found) != 0 || !S_ISSOCK(found.st_mode)) return false;
+  const int fd = ::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+  if (fd < 0) return false;
+  const bool refused =
+      ::connect(fd, endpoint.data(), static_cast<socklen_t>(endpoint.size())) != 0 && errno == ECONNREFUSED;
+  ::close(fd);
+  return refused;
+}
+
 bool is_shortage(int error) { return error == EMFILE || error == ENFILE || error == ENOBUFS || error == ENOMEM; }
 
 }  // namespace
@@ -46,6 +66,26 @@ uint16_t port_of(const StreamProtocol::endpoint& endpoint) {
   return 0;
 }
 
+std::string remote_name(StreamProtocol::socket& socket) {
+  error_code error;
+  const auto peer = socket.remote_endpoint(error);
+  if (error) return {};
+  if (peer.protocol().family() == AF_UNIX) {
+    ucred process{};
+    socklen_t size = sizeof process;
+    (void)::getsockopt(socket.native_handle(), SOL_SOCKET, SO_PEERCRED, &process, &size);
+    return "unix:" + std::to_string(process.pid);
+  }
+  boost::asio::ip::tcp::endpoint tcp;
+  std::memcpy(tcp.data(), peer.data(), std::min(peer.size(), tcp.capacity()));
+  const std::string port = std::to_string(tcp.port());
+  if (tcp.address().is_v4()) return tcp.address().to_string() + ":" + port;
+  const auto v6 = tcp.address().to_v6();
+  if (v6.is_v4_mapped())
+    return boost::asio::ip::make_address_v4(boost::asio::ip::v4_mapped, v6).to_string() + ":" + port;
+  return "[" + v6.to_string() + "]:" + port;
+}
+
 Accepted::~Accepted() {
   if (socket_ >= 0) ::close(socket_);
 }
@@ -55,20 +95,12 @@ bool Accepted::has_given_up() const {
   return ::poll(&asked, 1, 0) == 1;
 }
 
-template <typename Protocol>
-typename Protocol::socket Accepted::hand_over(boost::asio::io_context& context, const Protocol& protocol) {
-  typename Protocol::socket socket(context);
+StreamProtocol::socket Accepted::move_to(boost::asio::io_context& context) && {
+  StreamProtocol::socket socket(context);
   error_code error;
-  socket.assign(protocol, socket_, error);
+  socket.assign(protocol_, socket_, error);
   if (!error) socket_ = -1;
   return socket;
-}
-
-StreamProtocol::socket Accepted::move_to(boost::asio::io_context& context) && { return hand_over(context, protocol_); }
-
-boost::asio::ip::tcp::socket Accepted::move_to_tcp(boost::asio::io_context& context) && {
-  using Tcp = boost::asio::ip::tcp;
-  return hand_over(context, protocol_.family() == AF_INET6 ? Tcp::v6() : Tcp::v4());
 }
 
 Acceptor::Acceptor(boost::asio::io_context& context, Options options, Admit admit)
@@ -84,11 +116,15 @@ error_code Acceptor::listen(const StreamProtocol::endpoint& endpoint) {
   error_code error;
   if (acceptor_.open(endpoint.protocol(), error)) return error;
   if (acceptor_.set_option(boost::asio::socket_base::reuse_address(true), error)) return error;
+  const std::string file = file_of(endpoint);
+  if (!file.empty() && is_abandoned(endpoint)) ::unlink(file.c_str());
   const int on = 1;
-  if (options_.reuse_port && ::setsockopt(acceptor_.native_handle(), SOL_SOCKET, SO_REUSEPORT, &on, sizeof on) != 0)
+  if (options_.reuse_port && file.empty() &&
+      ::setsockopt(acceptor_.native_handle(), SOL_SOCKET, SO_REUSEPORT, &on, sizeof on) != 0)
     return error_code(errno, boost::system::system_category());
   if (is_certain_ipv6(endpoint) && acceptor_.set_option(boost::asio::ip::v6_only(true), error)) return error;
   if (acceptor_.bind(endpoint, error)) return error;
+  socket_file_ = file;
   if (acceptor_.listen(kBacklog, error)) return error;
   if (acceptor_.non_blocking(true, error)) return error;
   port_ = port_of(acceptor_.local_endpoint(error));
@@ -97,6 +133,8 @@ error_code Acceptor::listen(const StreamProtocol::endpoint& endpoint) {
 
 void Acceptor::close() {
   error_code ignored;
+  // Once: by the next time, another process may listen there.
+  if (!socket_file_.empty()) ::unlink(std::exchange(socket_file_, {}).c_str());
   acceptor_.close(ignored);
   accept_timer_.cancel();
   admit_timer_.cancel();

@@ -16,6 +16,7 @@
 #include <functional>
 #include <utility>
 
+#include <string>
 #include "accept/by_origin.h"
 #include "base/log_limit.h"
 #include "base/pace.h"
@@ -27,6 +28,9 @@ using StreamProtocol = boost::asio::generic::stream_protocol;
 
 // 0 for a Unix socket.
 uint16_t port_of(const StreamProtocol::endpoint& endpoint);
+
+// The other end, for logs: "192.0.2.1:51234", "[2001:db8::1]:51234", or "unix:" and a process id. Empty if it has left.
+std::string remote_name(StreamProtocol::socket& socket);
 
 // A connected socket, which is closed with this object unless move_to() was called.
 class Accepted {
@@ -43,13 +47,8 @@ class Accepted {
   bool has_given_up() const;
   // Not open when there is no memory for it. Any thread.
   StreamProtocol::socket move_to(boost::asio::io_context& context) &&;
-  // Call only for a connection from a TCP port.
-  boost::asio::ip::tcp::socket move_to_tcp(boost::asio::io_context& context) &&;
 
  private:
-  template <typename Protocol>
-  typename Protocol::socket hand_over(boost::asio::io_context& context, const Protocol& protocol);
-
   int socket_;
   StreamProtocol protocol_;
   Origin origin_;
@@ -75,7 +74,8 @@ class Acceptor {
   Acceptor(const Acceptor&) = delete;
   Acceptor& operator=(const Acceptor&) = delete;
 
-  // [::] accepts IPv4 as well, any other IPv6 address does not.
+  // [::] accepts IPv4 as well, any other IPv6 address does not. The file of a Unix socket is replaced if no process
+  // listens there, and close() removes it.
   boost::system::error_code listen(const StreamProtocol::endpoint& endpoint);
   // 0 for a Unix socket.
   uint16_t port() const { return port_; }
@@ -105,6 +105,7 @@ class Acceptor {
   size_t turn_ = 0;                 // whose it is, of these two
   bool resting_ = false;
   uint16_t port_ = 0;
+  std::string socket_file_;  // while it listens on a Unix socket
   LogLimit failed_log_;
   LogLimit refused_log_;
 };

@@ -1,5 +1,6 @@
 #include "base/url.h"
 
+#include <sys/un.h>
 #include <charconv>
 
 namespace kv {
@@ -54,6 +55,15 @@ Result<Url> parse_url(std::string_view text) {
     return invalid_argument("URL " + shown + ": port must be a number from 0 to 65535");
   url.port = static_cast<uint16_t>(number);
   return url;
+}
+
+Status check_url(std::string_view text) {
+  constexpr size_t kMaxPathBytes = sizeof(sockaddr_un::sun_path) - 1;
+  const auto path = socket_path(text);
+  if (!path) return parse_url(text).status();
+  if (path->size() <= kMaxPathBytes && path->find('\0') == std::string::npos) return {};
+  return invalid_argument("URL \"" + std::string(text) + "\": the path of a socket has at most " +
+                          std::to_string(kMaxPathBytes) + " bytes, and none of them is zero");
 }
 
 }  // namespace kv

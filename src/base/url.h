@@ -28,4 +28,7 @@ Result<Url> parse_url(std::string_view text);
 // It may be relative. nullopt for any other URL.
 std::optional<std::string> socket_path(std::string_view url);
 
+// Ok for a URL that parse_url() accepts, and for that of a Unix socket whose path the system can take.
+Status check_url(std::string_view text);
+
 }  // namespace kv

@@ -14,7 +14,6 @@ namespace {
 using kv::SrvRecord;
 using kv::server::MemberOptions;
 using kv::server::parse_url_list;
-using kv::server::UrlsFor;
 
 SrvRecord record(const std::string& host, uint16_t port) { return {.port = port, .host = host}; }
 
@@ -50,14 +49,14 @@ TEST(Discovery, Records_of_other_members_alone_are_an_error) {
   EXPECT_TRUE(options.initial_cluster.empty());
 }
 
-TEST(UrlLists, A_slash_at_the_end_does_not_count_and_only_clients_have_sockets) {
+TEST(UrlLists, A_slash_at_the_end_does_not_count_and_sockets_have_paths) {
   EXPECT_EQ(*parse_url_list("http://a:1/,http://b:2"), (std::vector<std::string>{"http://a:1", "http://b:2"}));
   EXPECT_EQ(kv::server::parse_initial_cluster("m=http://a:1/")->at("m"), std::vector<std::string>{"http://a:1"});
   const char* const sockets = "unix:///run/kvd.sock:0,unixs://relative,http://a:1/";
-  EXPECT_EQ(*parse_url_list(sockets, UrlsFor::kClients),
+  EXPECT_EQ(*parse_url_list(sockets),
             (std::vector<std::string>{"unix:///run/kvd.sock:0", "unixs://relative", "http://a:1"}));
-  EXPECT_FALSE(parse_url_list(sockets).ok());
-  EXPECT_FALSE(parse_url_list("unix://", UrlsFor::kClients).ok());
+  EXPECT_FALSE(parse_url_list("unix://" + std::string(108, 'a')).ok());
+  EXPECT_FALSE(parse_url_list("unix://").ok());
 }
 
 }  // namespace

@@ -5,6 +5,7 @@ import json
 import os
 import re
 import shutil
+import signal
 import socket
 import ssl
 import subprocess
@@ -254,6 +255,26 @@ class EtcdSetups(unittest.TestCase):
         connection.sock.connect(path)
         connection.request("POST", "/v3/kv/range", '{"key":"YQ=="}')
         self.assertIn(b'"value":"Yg=="', connection.getresponse().read())
+
+    def test_members_talk_over_unix_sockets(self):
+        peers = {"a": "unix://localhost:2380", "b": f"unixs://{self.directory}/b.sock"}
+        clients = {"a": self.client, "b": self.metrics}
+
+        def start(name, *names):
+            self.log = os.path.join(self.directory, name + ".log")
+            self.start(f"--name={name}", f"--listen-client-urls={clients[name]}", f"--listen-peer-urls={peers[name]}",
+                       "--initial-cluster=" + ",".join(f"{one}={peers[one]}" for one in names), "--peer-auto-tls",
+                       "--initial-cluster-state=" + ("existing" if names[1:] else "new"), health=clients[name])
+
+        start("a", "a")
+        added = json.dumps({"peerURLs": [peers["b"]]}).encode()
+        urllib.request.urlopen(self.client + "/v3/cluster/member/add", added, timeout=60).close()
+        for end in signal.SIGKILL, signal.SIGTERM:  # the first leaves the socket's file behind
+            start("b", "a", "b")
+            self.put_and_get(clients["b"])
+            self.process.send_signal(end)
+            self.process.wait(timeout=60)
+        self.assertNotIn("b.sock", os.listdir(self.directory))
 
     def test_gateway_passes_connections_to_a_member_that_is_up(self):
         self.start(f"--listen-client-urls={self.client}", f"--listen-peer-urls={self.peer}", f"--data-dir={self.data}")

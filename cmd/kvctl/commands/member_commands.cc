@@ -36,6 +36,10 @@ std::variant<Arguments, Exit> peer_urls(const std::string& list) {
     const size_t comma = std::min(list.find(',', from), list.size());
     const std::string url(trimmed(std::string_view(list).substr(from, comma - from)));
     from = comma + 1;
+    if (socket_path(url)) {
+      urls.push_back(url);
+      continue;
+    }
     const size_t scheme = url.find("://");
     const std::string kind = scheme == std::string::npos ? "" : url.substr(0, scheme);
     if (kind != "http" && kind != "https") {

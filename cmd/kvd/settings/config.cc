@@ -82,14 +82,9 @@ bool is_address(const std::string& host) {
 
 bool is_wildcard(const std::string& host) { return host == "0.0.0.0" || host == "::"; }
 
-// Only clients can be served on Unix sockets.
-kv::server::UrlsFor users_of(const std::string& flag) {
-  return flag.find("peer") != std::string::npos ? kv::server::UrlsFor::kPeers : kv::server::UrlsFor::kClients;
-}
-
 // The addresses that a list of URLs names, checked; "localhost" listens on 127.0.0.1.
 Status listen_urls(const std::string& flag, const std::string& text, std::vector<std::string>* out) {
-  const auto urls = kv::server::parse_url_list(text, users_of(flag));
+  const auto urls = kv::server::parse_url_list(text);
   if (!urls.ok()) return invalid_argument("--" + flag + ": " + urls.status().text());
   out->clear();
   for (const std::string& text_url : *urls) {
@@ -110,7 +105,7 @@ Status listen_urls(const std::string& flag, const std::string& text, std::vector
 Status advertised_urls(const std::string& flag, bool given, const std::string& text, const std::string& listen_flag,
                        bool listen_given, const std::string& listen_text, std::vector<std::string>* out) {
   const bool derive = !given && listen_given;
-  auto urls = kv::server::parse_url_list(derive ? listen_text : text, users_of(flag));
+  auto urls = kv::server::parse_url_list(derive ? listen_text : text);
   if (!urls.ok() && derive) return {};  // reported as the other flag's
   if (!urls.ok()) return invalid_argument("--" + flag + ": " + urls.status().text());
   for (const std::string& url : *urls) {
@@ -445,7 +440,7 @@ class Settings {
     problems_.check(flags_.io_threads >= 0 && flags_.io_threads <= 64, "--io-threads must be from 0 to 64");
     member_.pipeline_threads = flags_.pipeline_threads;
     const auto cores = static_cast<int>(std::thread::hardware_concurrency());
-    server_.io_threads = flags_.io_threads != 0 ? flags_.io_threads : std::clamp(cores / 4, 1, 8);
+    server_.io_threads = flags_.io_threads != 0 ? flags_.io_threads : std::clamp(cores / 2, 1, 8);
     member_.keep_data_format = flags_.keep_data_format;
     member_.unsafe_no_fsync = flags_.unsafe_no_fsync;
     take_memory();

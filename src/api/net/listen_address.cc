@@ -1,15 +1,8 @@
 #include "api/net/listen_address.h"
 
-#include <sys/socket.h>
-#include <sys/stat.h>
-#include <sys/un.h>
-#include <unistd.h>
-
 #include <algorithm>
 #include <boost/asio/ip/tcp.hpp>
 #include <boost/asio/local/stream_protocol.hpp>
-#include <cerrno>
-#include <cstring>
 
 #include "accept/acceptor.h"
 #include "base/url.h"
@@ -20,14 +13,9 @@ namespace {
 namespace asio = boost::asio;
 using asio::ip::tcp;
 
-constexpr size_t kMaxSocketPath = sizeof(sockaddr_un::sun_path) - 1;
-
 Result<ListenAddress> socket_address(const std::string& text, const std::string& path) {
-  if (path.size() > kMaxSocketPath) {
-    return invalid_argument("listen URL \"" + text + "\": the path of a socket has at most " +
-                            std::to_string(kMaxSocketPath) + " bytes");
-  }
-  ListenAddress address{.url = text, .endpoint = asio::local::stream_protocol::endpoint(path), .socket_path = path};
+  if (const Status bad = check_url(text); !bad.ok()) return Status(bad.code(), "listen " + bad.text());
+  ListenAddress address{.url = text, .endpoint = asio::local::stream_protocol::endpoint(path)};
   address.secure = text.starts_with("unixs:");
   address.plain = !address.secure;
   return address;
@@ -65,20 +53,6 @@ Result<std::vector<ListenAddress>> listen_addresses(const std::vector<std::strin
     }
   }
   return addresses;
-}
-
-void remove_abandoned_socket(const std::string& path) {
-  struct stat found {};
-  if (::lstat(path.c_str(), &found) != 0 || !S_ISSOCK(found.st_mode)) return;
-  const int fd = ::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-  if (fd < 0) return;
-  sockaddr_un address{};
-  address.sun_family = AF_UNIX;
-  path.copy(address.sun_path, kMaxSocketPath);
-  const bool refused =
-      ::connect(fd, reinterpret_cast<const sockaddr*>(&address), sizeof address) != 0 && errno == ECONNREFUSED;
-  ::close(fd);
-  if (refused) ::unlink(path.c_str());
 }
 
 }  // namespace kv::api

@@ -15,14 +15,9 @@ struct ListenAddress {
   bool plain = false;
   bool secure = false;
   boost::asio::generic::stream_protocol::endpoint endpoint;
-  std::string socket_path;  // of a Unix socket
 };
 
 // InvalidArgument for an invalid URL.
 Result<std::vector<ListenAddress>> listen_addresses(const std::vector<std::string>& urls);
-
-// A Unix socket's file stays when its process is killed, and then nothing can listen there. Removes such a file, and
-// nothing else: a socket on which a process listens stays.
-void remove_abandoned_socket(const std::string& path);
 
 }  // namespace kv::api

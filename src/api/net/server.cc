@@ -64,9 +64,8 @@ class NetServer final : public Server {
 
   const std::shared_ptr<ServerCore> core_;
   std::vector<std::shared_ptr<IoThread>> threads_;
-  std::vector<std::unique_ptr<Relief>> reliefs_;  // one for each of these
+  std::vector<std::unique_ptr<Relief>> reliefs_;      // one for each of these
   std::vector<std::unique_ptr<Acceptor>> acceptors_;  // on the first thread
-  std::vector<std::string> socket_paths_;             // of the Unix sockets among them
   size_t next_ = 0;
   bool started_ = false;
   bool stopped_ = false;
@@ -117,7 +116,7 @@ Status NetServer::listen(const ListenAddress& address) {
   const int handshakes = kHandshakesPerSecond * static_cast<int>(threads_.size());
   Acceptor::Options options{
       .max_waiting = std::clamp<size_t>(core_->options.max_connections / kWaitingPart, kLeastWaiting, kMaxWaiting),
-      .reuse_port = core_->options.reuse_port && address.socket_path.empty(),
+      .reuse_port = core_->options.reuse_port,
       .pace = Pace(std::chrono::nanoseconds(std::chrono::seconds(1)) / handshakes, handshakes),
       // The health checks of the machine itself get through, however many networks take part in a flood.
       .is_preferred = [](const Origin& origin) { return origin.is_loopback() || origin.is_unix(); }};
@@ -125,11 +124,9 @@ Status NetServer::listen(const ListenAddress& address) {
                                              [this, plain = address.plain, secure = address.secure](Accepted accepted) {
                                                return admit(std::move(accepted), plain, secure);
                                              });
-  if (!address.socket_path.empty()) remove_abandoned_socket(address.socket_path);
   if (const error_code error = acceptor->listen(address.endpoint))
     return {Code::kUnavailable, "listen on " + address.url + ": " + error.message()};
   acceptors_.push_back(std::move(acceptor));
-  if (!address.socket_path.empty()) socket_paths_.push_back(address.socket_path);
   return {};
 }
 
@@ -180,8 +177,6 @@ void NetServer::drain(int64_t grace_ms) {
 
 void NetServer::stop_accepting() {
   for (const auto& acceptor : acceptors_) acceptor->close();
-  // Once: by the next time, another process may listen there.
-  for (const std::string& path : std::exchange(socket_paths_, {})) ::unlink(path.c_str());
 }
 
 void NetServer::stop() {

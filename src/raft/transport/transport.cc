@@ -238,7 +238,7 @@ class AsioTransport final : public Transport, public Inbound::Host {
   // See Acceptor::Admit.
   bool take_in(Accepted accepted, bool secure) {
     const Origin origin = accepted.origin();
-    asio::ip::tcp::socket socket = std::move(accepted).move_to_tcp(io_);
+    StreamProtocol::socket socket = std::move(accepted).move_to(io_);
     if (!socket.is_open()) return false;
     if (!strangers_.empty() && strangers_.size() >= options_.max_strangers) {
       // An honest one says hello at once.
@@ -275,7 +275,7 @@ class AsioTransport final : public Transport, public Inbound::Host {
       streams_.erase(old);
       if (payloads_.broken) payloads_.broken(hello.sender);
     }
-    if (!knows(hello.sender) && !learn(hello)) return Welcome::kTooMany;
+    if (!knows(hello.sender) && !learn(hello, connection.origin())) return Welcome::kTooMany;
     const auto self = connection.shared_from_this();
     strangers_.remove(self);
     streams_.emplace(hello.sender, self);
@@ -306,13 +306,15 @@ class AsioTransport final : public Transport, public Inbound::Host {
   }
 
   // A member that this one does not know yet: accepted, and answered at the URLs in its hello.
-  bool learn(const Hello& hello) {
+  bool learn(const Hello& hello, const Origin& origin) {
     size_t learned = 0;
     for (const auto& link : all_links()) learned += link->learned ? 1 : 0;
     if (learned >= kMaxLearned) return false;
     std::vector<HostPort> addresses;
     for (const std::string& url : split_urls(hello.urls)) {
-      if (const auto place = parse_peer_url(url); place.ok()) addresses.push_back(*place);
+      const auto place = parse_peer_url(url);
+      // A host in the network must not make this member write to a socket of this machine.
+      if (place.ok() && (place->socket_file.empty() || origin.is_unix())) addresses.push_back(*place);
     }
     log_info("a member that is not in the member list yet has connected",
              {{"peer", hex_id(hello.sender.value())}, {"urls", hello.urls}});

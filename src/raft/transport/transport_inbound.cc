@@ -23,13 +23,12 @@ constexpr std::string_view kHttpGet = "GET ";
 
 }  // namespace
 
-Inbound::Inbound(Host& host, asio::ip::tcp::socket socket, const Origin& origin, int64_t now_ms, tls::Context* tls)
+Inbound::Inbound(Host& host, StreamProtocol::socket socket, const Origin& origin, int64_t now_ms, tls::Context* tls)
     : host_(host), socket_(std::move(socket)), origin_(origin), accepted_ms_(now_ms), last_read_ms_(now_ms) {
   error_code ignored;
-  const auto remote = socket_.tcp().remote_endpoint(ignored);
-  address_ = remote.address().to_string() + ":" + std::to_string(remote.port());
-  socket_.tcp().set_option(asio::ip::tcp::no_delay(true), ignored);
-  socket_.tcp().set_option(asio::socket_base::keep_alive(true), ignored);
+  address_ = remote_name(socket_.lowest_layer());
+  socket_.lowest_layer().set_option(asio::ip::tcp::no_delay(true), ignored);
+  socket_.lowest_layer().set_option(asio::socket_base::keep_alive(true), ignored);
   if (tls != nullptr) socket_.accept_tls(*tls);
 }
 

@@ -35,7 +35,7 @@ class Inbound : public std::enable_shared_from_this<Inbound> {
   };
 
   // Uses TLS when `tls` is not null.
-  Inbound(Host& host, boost::asio::ip::tcp::socket socket, const Origin& origin, int64_t now_ms, tls::Context* tls);
+  Inbound(Host& host, StreamProtocol::socket socket, const Origin& origin, int64_t now_ms, tls::Context* tls);
 
   void start();
   // Closes without calling Host::closed().

@@ -130,7 +130,7 @@ void PeerLink::dial() {
   state_ = State::kConnecting;
   const uint64_t generation = generation_;
   const HostPort place = addresses_[next_address_++ % addresses_.size()];
-  address_ = place.host + ":" + std::to_string(place.port);
+  address_ = place.socket_file.empty() ? place.host + ":" + std::to_string(place.port) : place.socket_file;
   timer_.expires_after(std::chrono::milliseconds(context_.options.hello_timeout_ms));
   timer_.async_wait([self = shared_from_this(), generation](const error_code& error) {
     if (!error && generation == self->generation_) self->fail("no answer in time");
@@ -142,10 +142,10 @@ void PeerLink::dial() {
   });
 }
 
-void PeerLink::connect(const HostPort& place, const std::vector<tcp::endpoint>& endpoints) {
+void PeerLink::connect(const HostPort& place, const NameLookup::Endpoints& endpoints) {
   if (place.secure && !context_.options.tls) return fail("its URL is https, and this member has no peer certificate");
   asio::async_connect(
-      socket_.tcp(), endpoints,
+      socket_.lowest_layer(), endpoints,
       [self = shared_from_this(), generation = generation_, place](const error_code& error, const auto&) {
         if (generation != self->generation_) return;
         if (error) return self->fail(error.message());
@@ -156,8 +156,8 @@ void PeerLink::connect(const HostPort& place, const std::vector<tcp::endpoint>& 
 
 void PeerLink::say_hello() {
   error_code ignored;
-  socket_.tcp().set_option(tcp::no_delay(true), ignored);
-  socket_.tcp().set_option(asio::socket_base::keep_alive(true), ignored);
+  socket_.lowest_layer().set_option(tcp::no_delay(true), ignored);
+  socket_.lowest_layer().set_option(asio::socket_base::keep_alive(true), ignored);
   Hello hello;
   hello.cluster_id = context_.options.cluster_id;
   hello.sender = context_.options.id;
@@ -210,10 +210,7 @@ void PeerLink::established(uint16_t protocol) {
   failures_ = 0;
   last_failure_.clear();
   timer_.cancel();
-  error_code ignored;
-  const auto remote = socket_.tcp().remote_endpoint(ignored);
-  log_info("connected to a peer", {{"peer", hex_id(id_.value())},
-                                   {"address", remote.address().to_string() + ":" + std::to_string(remote.port())}});
+  log_info("connected to a peer", {{"peer", hex_id(id_.value())}, {"address", remote_name(socket_.lowest_layer())}});
   bool tell;
   {
     const std::lock_guard lock(mutex_);
@@ -381,7 +378,7 @@ void PeerLink::write_rest() {
       payload_bytes_ -= gather_payload_bytes_;
       gather_payload_bytes_ = 0;
       more = !waiting_.empty() || !waiting_payloads_.empty();
-      if (socket_.is_plain()) idle_socket_ = socket_.tcp().native_handle();
+      if (socket_.is_plain()) idle_socket_ = socket_.lowest_layer().native_handle();
       if (queued_bytes_ < queue_limit_ / 2 && !lost_since_told_) told_ = false;
       if (queued_bytes_ < queue_limit_ / 2 && lost_since_told_) {
         // The queue was full and has space again: the messages dropped meanwhile left a gap.

@@ -77,7 +77,7 @@ class PeerLink : public std::enable_shared_from_this<PeerLink> {
   enum class State : uint8_t { kIdle, kConnecting, kConnected, kWaiting, kClosed };
 
   void dial();
-  void connect(const HostPort& place, const std::vector<tcp::endpoint>& endpoints);
+  void connect(const HostPort& place, const NameLookup::Endpoints& endpoints);
   void say_hello();
   void read_reply(size_t have);
   void established(uint16_t protocol);

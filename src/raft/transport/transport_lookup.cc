@@ -3,8 +3,8 @@
 #include <netdb.h>
 
 #include <boost/asio/ip/address.hpp>
+#include <boost/asio/local/stream_protocol.hpp>
 #include <boost/asio/post.hpp>
-#include <cstring>
 #include <mutex>
 #include <thread>
 
@@ -29,9 +29,9 @@ void NameLookup::start(const HostPort& place, std::function<void(Endpoints)> don
   const uint64_t number = next_++;
   waiting_.emplace(number, std::move(done));
   boost::system::error_code error;
-  const auto address = asio::ip::make_address(place.host, error);
-  if (!error) {
-    asio::post(*mailbox_->io, [this, number, found = Endpoints{{address, place.port}}] { deliver(number, found); });
+  asio::ip::make_address(place.host, error);
+  if (!error || !place.socket_file.empty()) {  // no name server is asked
+    asio::post(*mailbox_->io, [this, number, found = resolve(place)] { deliver(number, found); });
     return;
   }
   std::thread([this, mailbox = mailbox_, place, number] {
@@ -49,19 +49,14 @@ void NameLookup::deliver(uint64_t number, const Endpoints& found) {
 }
 
 NameLookup::Endpoints NameLookup::resolve(const HostPort& place) {
+  if (!place.socket_file.empty()) return {asio::local::stream_protocol::endpoint(place.socket_file)};
   addrinfo hints{};
   hints.ai_family = AF_UNSPEC;
   hints.ai_socktype = SOCK_STREAM;
   addrinfo* list = nullptr;
   Endpoints found;
   if (getaddrinfo(place.host.c_str(), std::to_string(place.port).c_str(), &hints, &list) != 0) return found;
-  for (const addrinfo* at = list; at != nullptr; at = at->ai_next) {
-    asio::ip::tcp::endpoint endpoint;
-    if (at->ai_addrlen > endpoint.capacity()) continue;
-    std::memcpy(endpoint.data(), at->ai_addr, at->ai_addrlen);
-    endpoint.resize(at->ai_addrlen);
-    found.push_back(endpoint);
-  }
+  for (const addrinfo* at = list; at != nullptr; at = at->ai_next) found.emplace_back(at->ai_addr, at->ai_addrlen);
   freeaddrinfo(list);
   return found;
 }

@@ -2,8 +2,8 @@
 // runs on a thread that is never joined: stopping the transport stays quick.
 #pragma once
 
+#include <boost/asio/generic/stream_protocol.hpp>
 #include <boost/asio/io_context.hpp>
-#include <boost/asio/ip/tcp.hpp>
 #include <cstdint>
 #include <functional>
 #include <map>
@@ -16,7 +16,7 @@ namespace kv::raft {
 
 class NameLookup {
  public:
-  using Endpoints = std::vector<boost::asio::ip::tcp::endpoint>;
+  using Endpoints = std::vector<boost::asio::generic::stream_protocol::endpoint>;
   // `io` must outlive this object, which belongs to the thread that runs `io`.
   explicit NameLookup(boost::asio::io_context& io);
   ~NameLookup();

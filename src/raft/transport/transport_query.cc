@@ -31,7 +31,7 @@ class Query {
   }
 
   Result<std::string> run(const NameLookup::Endpoints& endpoints) {
-    asio::async_connect(socket_.tcp(), endpoints, [this](const error_code& error, const auto&) {
+    asio::async_connect(socket_.lowest_layer(), endpoints, [this](const error_code& error, const auto&) {
       if (over_) return;
       if (error) return end(Status(Code::kUnavailable, error.message()));
       if (tls_ != nullptr) socket_.dial_tls(*tls_, place_.host);

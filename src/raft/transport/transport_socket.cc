@@ -38,7 +38,8 @@ void PeerSocket::wait_for(const tls::Outcome& outcome, Done done, absl::AnyInvoc
   using State = tls::Outcome::State;
   if (outcome.state == State::kClosed) return finish(std::move(done), asio::error::eof, 0);
   if (outcome.state == State::kFailed) return finish(std::move(done), asio::error::connection_aborted, 0);
-  const auto direction = outcome.state == State::kWantRead ? Tcp::socket::wait_read : Tcp::socket::wait_write;
+  const auto direction =
+      outcome.state == State::kWantRead ? asio::socket_base::wait_read : asio::socket_base::wait_write;
   // `done` keeps this object's owner alive.
   socket_.async_wait(direction,
                      [this, epoch = epoch_, done = std::move(done), go_on = std::move(go_on)](Error error) mutable {

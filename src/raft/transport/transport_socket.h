@@ -1,4 +1,4 @@
-// The socket of a peer stream: plain TCP, or TLS on it. Plain traffic goes straight to Asio, and costs no more than
+// The socket of a peer stream: TCP or Unix, plain or TLS. Plain traffic goes straight to Asio, and costs no more than
 // without this class. Internal to the transport; lives on the transport's thread.
 #pragma once
 
@@ -13,21 +13,21 @@
 #include <utility>
 #include <vector>
 
+#include "accept/acceptor.h"
 #include "tls/context.h"
 
 namespace kv::raft {
 
 class PeerSocket {
  public:
-  using Tcp = boost::asio::ip::tcp;
   using Error = boost::system::error_code;
   // The signature of Asio's read and write handlers. Like them, it must keep this socket's owner alive.
   using Done = absl::AnyInvocable<void(const Error&, size_t)>;
 
   explicit PeerSocket(boost::asio::io_context& io) : socket_(io) {}
-  explicit PeerSocket(Tcp::socket socket) : socket_(std::move(socket)) {}
+  explicit PeerSocket(StreamProtocol::socket socket) : socket_(std::move(socket)) {}
 
-  Tcp::socket& tcp() { return socket_; }
+  StreamProtocol::socket& lowest_layer() { return socket_; }
   bool is_plain() const { return !stream_; }
   // Uses TLS from now on; the first read or write does the handshake. The socket must be connected.
   void accept_tls(tls::Context& context);
@@ -70,7 +70,7 @@ class PeerSocket {
   void wait_for(const tls::Outcome& outcome, Done done, absl::AnyInvocable<void(Done)> go_on);
   void finish(Done done, const Error& error, size_t bytes);
 
-  Tcp::socket socket_;
+  StreamProtocol::socket socket_;
   std::unique_ptr<tls::Stream> stream_;  // null: plain
   uint64_t epoch_ = 0;                   // counts calls of close(): waits from an earlier epoch are cancelled
   std::string staged_;                   // what TLS is writing; unchanged until it is written

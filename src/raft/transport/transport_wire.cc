@@ -179,8 +179,10 @@ std::optional<uint64_t> read_small_body(std::string_view body) {
 }
 
 Result<HostPort> parse_peer_url(std::string_view url) {
+  if (const Status bad = check_url(url); !bad.ok()) return Status(bad.code(), "peer " + bad.text());
+  if (const auto path = socket_path(url))
+    return HostPort{.host = "localhost", .secure = url.starts_with("unixs:"), .socket_file = *path};
   auto parsed = parse_url(url);
-  if (!parsed.ok()) return Status(parsed.status().code(), "peer " + parsed.status().text());
   return HostPort{.host = std::move(parsed->host), .port = parsed->port, .secure = parsed->secure()};
 }
 

@@ -104,10 +104,11 @@ std::optional<uint64_t> read_small_body(std::string_view body);
 struct HostPort {
   std::string host;  // without the brackets of an IPv6 address
   uint16_t port = 0;
-  bool secure = false;  // https
+  bool secure = false;        // https, unixs
+  std::string socket_file{};  // of a Unix socket; its host is "localhost"
 };
-// "http://host:port", "https://host:port", "http://[::1]:2380", with or without a slash at the end. InvalidArgument
-// says what is wrong.
+// "http://host:port", "https://host:port", "http://[::1]:2380", with or without a slash at the end; or "unix://path",
+// "unixs://path". InvalidArgument says what is wrong.
 Result<HostPort> parse_peer_url(std::string_view url);
 std::vector<std::string> split_urls(std::string_view joined);
 std::string join_urls(const std::vector<std::string>& urls);

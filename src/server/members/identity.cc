@@ -31,17 +31,16 @@ std::vector<std::string_view> split_list(std::string_view text) {
 
 // "http://a:1/" is the same URL as "http://a:1". Members compare URLs as texts, and clients append paths to them.
 std::string without_slash(std::string_view url) {
-  return std::string(url.substr(0, url.size() - (url.ends_with('/') ? 1 : 0)));
+  return std::string(url.substr(0, url.size() - (url.ends_with('/') && !socket_path(url) ? 1 : 0)));
 }
 
 }  // namespace
 
-Result<std::vector<std::string>> parse_url_list(std::string_view text, UrlsFor whom) {
+Result<std::vector<std::string>> parse_url_list(std::string_view text) {
   std::vector<std::string> urls;
   for (const std::string_view part : split_list(text)) {
-    const bool socket = whom == UrlsFor::kClients && socket_path(part);
-    if (const auto url = parse_url(part); !socket && !url.ok()) return url.status();
-    urls.push_back(socket ? std::string(part) : without_slash(part));
+    KV_RETURN_IF_ERROR(check_url(part));
+    urls.push_back(without_slash(part));
   }
   if (urls.empty()) return invalid_argument("a list of URLs is empty");
   return urls;
@@ -53,7 +52,7 @@ Result<std::map<std::string, std::vector<std::string>>> parse_initial_cluster(st
     const size_t equals = part.find('=');
     if (equals == std::string_view::npos) return invalid_argument("\"" + std::string(part) + "\" is not NAME=URL");
     const std::string_view url = part.substr(equals + 1);
-    if (const auto parsed = parse_url(url); !parsed.ok()) return parsed.status();
+    KV_RETURN_IF_ERROR(check_url(url));
     members[std::string(equals == 0 ? part : part.substr(0, equals))].push_back(without_slash(url));
   }
   if (members.empty()) return invalid_argument("the list of members is empty");

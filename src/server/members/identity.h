@@ -13,10 +13,8 @@
 
 namespace kv::server {
 
-// "http://a:1,http://b:2": each checked by parse_url, and without a slash at its end. Those for clients may also name a
-// Unix socket (socket_path).
-enum class UrlsFor : uint8_t { kPeers, kClients };
-Result<std::vector<std::string>> parse_url_list(std::string_view text, UrlsFor whom = UrlsFor::kPeers);
+// "http://a:1,http://b:2": each checked by check_url, and without a slash at its end.
+Result<std::vector<std::string>> parse_url_list(std::string_view text);
 
 // "m1=http://a:2380,m2=http://b:2380,m2=http://c:2380": a name may appear several times.
 // "=http://d:2380" is a member without a name: `member add` lists a member this way that was added but has not started.

@@ -79,7 +79,7 @@ const Row* ClusterView::find(uint64_t id) const {
 }
 
 Status check_peer_urls(const std::vector<std::string>& urls) {
-  const auto sound = [](const std::string& url) { return parse_url(url).ok() && url.back() != '/'; };
+  const auto sound = [](const std::string& url) { return check_url(url).ok() && url.back() != '/'; };
   if (urls.empty() || !std::all_of(urls.begin(), urls.end(), sound)) return errors::bad_member_urls();
   return {};
 }

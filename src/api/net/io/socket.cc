@@ -9,6 +9,7 @@
 #include <cstring>
 #include <utility>
 
+#include "accept/acceptor.h"
 #include "tls/context.h"
 #include "tls/refusals.h"
 #include "tls/stream.h"
@@ -19,25 +20,6 @@ namespace {
 namespace asio = boost::asio;
 using boost::system::error_code;
 
-std::string name_of(StreamSocket& socket) {
-  error_code error;
-  const auto peer = socket.remote_endpoint(error);
-  if (error) return {};
-  if (peer.protocol().family() == AF_UNIX) {
-    ucred process{};
-    socklen_t size = sizeof process;
-    (void)::getsockopt(socket.native_handle(), SOL_SOCKET, SO_PEERCRED, &process, &size);
-    return "unix:" + std::to_string(process.pid);
-  }
-  asio::ip::tcp::endpoint tcp;
-  std::memcpy(tcp.data(), peer.data(), std::min(peer.size(), tcp.capacity()));
-  const std::string port = std::to_string(tcp.port());
-  if (tcp.address().is_v4()) return tcp.address().to_string() + ":" + port;
-  const auto v6 = tcp.address().to_v6();
-  if (v6.is_v4_mapped()) return asio::ip::make_address_v4(asio::ip::v4_mapped, v6).to_string() + ":" + port;
-  return "[" + v6.to_string() + "]:" + port;
-}
-
 class PlainSocket : public Socket {
  public:
   explicit PlainSocket(StreamSocket socket) : socket_(std::move(socket)) {
@@ -47,7 +29,7 @@ class PlainSocket : public Socket {
     socket_.set_option(asio::ip::tcp::no_delay(true), ignored);
     // Detects clients whose machine has disappeared, on connections that send nothing.
     socket_.set_option(asio::socket_base::keep_alive(true), ignored);
-    peer_ = name_of(socket_);
+    peer_ = remote_name(socket_);
   }
 
   Transfer read(char* into, size_t room) override {
