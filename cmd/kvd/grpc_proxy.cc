@@ -98,13 +98,18 @@ void declare_proxy(CLI::App& start, ProxyFlags& f) {
   add("--grpc-keepalive-interval", f.keepalive_interval, "ping connections that have been idle for this long");
   add("--grpc-keepalive-timeout", f.keepalive_timeout, "close a connection if a ping is not answered for this long");
   start.add_flag("--debug", f.debug, "log more");
+  start.add_option("--experimental-leasing-prefix", f.leasing_prefix)->group("")->take_last();
+}
+
+std::vector<const CLI::Option*> declare_without_effect(CLI::App& start, ProxyFlags& f) {
+  std::vector<const CLI::Option*> options;
   for (const char* name :
        {"--endpoints-auto-sync-interval", "--dial-keepalive-time", "--dial-keepalive-timeout", "--max-recv-bytes"})
-    start.add_option(name, f.unused)->group("")->take_last();
+    options.push_back(start.add_option(name, f.unused)->group("")->take_last());
   for (const char* name : {"--insecure-discovery", "--permit-without-stream", "--enable-pprof",
                            "--experimental-serializable-ordering", "--experimental-enable-grpc-logging"})
-    start.add_flag(name, f.unused_switch)->group("");
-  start.add_option("--experimental-leasing-prefix", f.leasing_prefix)->group("");
+    options.push_back(start.add_flag(name, f.unused_switch)->group(""));
+  return options;
 }
 
 Result<Proxy::Options> proxy_options(const ProxyFlags& f) {
@@ -184,8 +189,11 @@ std::vector<kv::api::Route> ops_routes(Proxy& proxy) {
 }
 
 Status serve(const ProxyFlags& flags) {
-  if (!flags.leasing_prefix.empty())
-    return kv::invalid_argument("--experimental-leasing-prefix is not supported by kvd");
+  if (!flags.leasing_prefix.empty()) {
+    kv::log_warning(
+        "--experimental-leasing-prefix has no effect in kvd: linearizable reads always ask the cluster. "
+        "Stop etcd's proxies with this prefix: they would not notice writes through this one");
+  }
   // Blocked before any thread is made, so that only this one receives them.
   sigset_t stops;
   sigemptyset(&stops);
@@ -236,7 +244,12 @@ int run_grpc_proxy(int argc, const char* const* argv) {
   app.require_subcommand(1);
   CLI::App& start = *app.add_subcommand("start", "start the proxy");
   declare_proxy(start, flags);
-  return run_start(app, start, argc, argv, [&flags] { return serve(flags); });
+  const auto without_effect = declare_without_effect(start, flags);
+  return run_start(app, start, argc, argv, [&] {
+    for (const CLI::Option* option : without_effect)
+      if (option->count() > 0) kv::log_warning("--" + option->get_lnames().front() + " has no effect in kvd");
+    return serve(flags);
+  });
 }
 
 }  // namespace kvd

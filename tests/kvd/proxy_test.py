@@ -101,6 +101,15 @@ class Proxy(unittest.TestCase):
         proxy.terminate()
         self.assertEqual(proxy.wait(timeout=20), 0)
 
+    def test_flags_without_an_effect_are_named_in_the_log(self):
+        member = self.member()
+        self.proxy(member, "--experimental-leasing-prefix=leases/", "--experimental-serializable-ordering")
+        for flag in "--experimental-leasing-prefix", "--experimental-serializable-ordering":
+            until(lambda flag=flag: f"{flag} has no effect" in self.read("proxy.log"), what=flag)
+        for value in "12":
+            member.put("a", value)
+            self.assertEqual(self.ctl("get", "a", "--print-value-only"), value + "\n")
+
     def test_a_namespace_shows_only_its_own_keys(self):
         member = self.member()
         self.proxy(member, "--namespace=ns/")
