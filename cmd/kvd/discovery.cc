@@ -84,4 +84,13 @@ Status discover_members(const std::string& domain, const std::string& service_na
   return take_members(https, http, options);
 }
 
+std::vector<std::string> discover_peer_urls(const std::string& domain, const std::string& service_name) {
+  std::vector<std::string> urls;
+  for (const bool tls : {true, false}) {
+    for (const SrvRecord& record : kv::look_up_srv(record_name(tls, service_name, domain)))
+      urls.push_back((tls ? "https://" : "http://") + record.host + ":" + std::to_string(record.port));
+  }
+  return urls;
+}
+
 }  // namespace kvd

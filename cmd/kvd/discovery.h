@@ -22,4 +22,7 @@ kv::Status take_members(std::span<const kv::SrvRecord> https, std::span<const kv
 kv::Status discover_members(const std::string& domain, const std::string& service_name,
                             kv::server::MemberOptions* options);
 
+// The peer URLs in these records, for a process that is no member.
+std::vector<std::string> discover_peer_urls(const std::string& domain, const std::string& service_name);
+
 }  // namespace kvd

@@ -1,20 +1,29 @@
 #include "gateway.h"
 
 #include <CLI/CLI.hpp>
+#include <algorithm>
 #include <array>
 #include <boost/asio/as_tuple.hpp>
 #include <boost/asio/co_spawn.hpp>
 #include <boost/asio/connect.hpp>
 #include <boost/asio/detached.hpp>
+#include <boost/asio/executor_work_guard.hpp>
 #include <boost/asio/experimental/awaitable_operators.hpp>
 #include <boost/asio/io_context.hpp>
 #include <boost/asio/ip/tcp.hpp>
-#include <boost/asio/signal_set.hpp>
+#include <boost/asio/post.hpp>
+#include <boost/asio/read_until.hpp>
 #include <boost/asio/steady_timer.hpp>
 #include <boost/asio/use_awaitable.hpp>
 #include <boost/asio/write.hpp>
+#include <cctype>
 #include <chrono>
+#include <csignal>
+#include <memory>
+#include <sstream>
 #include <string>
+#include <string_view>
+#include <thread>
 #include <utility>
 #include <vector>
 
@@ -41,6 +50,7 @@ using namespace asio::experimental::awaitable_operators;
 constexpr auto kAwait = asio::as_tuple(asio::use_awaitable);  // errors come as values
 constexpr std::chrono::seconds kDialTimeout{5};
 constexpr std::chrono::milliseconds kAcceptPause{100};  // when there are no file descriptors left
+constexpr std::chrono::seconds kHeadTimeout{30};
 constexpr size_t kFilesKept = 32;
 constexpr size_t kPieceBytes = 16 << 10;
 
@@ -59,16 +69,39 @@ Result<Member> parse_member(const std::string& text) {
   return Member{.host = url->host, .port = std::to_string(url->port)};
 }
 
-std::string name_of(const Member& member) { return member.host + ":" + member.port; }
+std::string name_of(const Member& member) {
+  const bool ipv6 = member.host.find(':') != std::string::npos;
+  return (ipv6 ? "[" + member.host + "]" : member.host) + ":" + member.port;
+}
+
+// The request that a read-only proxy sends for `head`; empty if that is no GET. Only known headers pass, because a GET
+// that becomes a WebSocket can write.
+std::string plain_get(const std::string& head) {
+  if (!head.starts_with("GET ")) return "";
+  std::string out;
+  std::istringstream lines(head);
+  for (std::string line; std::getline(lines, line);) {
+    std::erase(line, '\r');
+    std::string name = line.substr(0, line.find(':'));
+    for (char& c : name) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
+    if (out.empty() || name == "host" || name == "authorization" || name == "accept" || name == "origin")
+      out += line + "\r\n";
+  }
+  return out + "Connection: close\r\n\r\n";
+}
 
 // Everything runs on the thread of `io`.
 class Gateway {
  public:
-  Gateway(std::vector<Member> members, std::chrono::milliseconds retry_delay)
-      : members_(std::move(members)), retry_delay_(retry_delay), most_(kv::raise_file_limit()) {}
+  Gateway(const GatewaySetup& setup, std::vector<tcp::endpoint> own)
+      : retry_delay_(setup.retry_delay_ms),
+        only_get_(setup.only_get),
+        most_(kv::raise_file_limit()),
+        own_(std::move(own)) {}
+
+  void set_members(const std::vector<Member>& members) { members_ = std::make_shared<std::vector<Member>>(members); }
 
   awaitable<void> accept(tcp::acceptor acceptor) {
-    own_ = acceptor.local_endpoint();
     asio::steady_timer pause(acceptor.get_executor());
     while (true) {
       if (2 * connections_ + kFilesKept < most_) {
@@ -87,7 +120,9 @@ class Gateway {
   awaitable<void> serve(tcp::socket client) {
     ++connections_;
     tcp::socket member(client.get_executor());
-    if (co_await dial_any(member)) {
+    if (only_get_) {
+      co_await serve_one_get(client, member);
+    } else if (co_await dial_any(member)) {
       error_code ignored;
       client.set_option(tcp::no_delay(true), ignored);
       member.set_option(tcp::no_delay(true), ignored);
@@ -98,11 +133,46 @@ class Gateway {
     --connections_;
   }
 
+  awaitable<void> serve_one_get(tcp::socket& client, tcp::socket& member) {
+    static constexpr std::string_view kEndOfHead = "\r\n\r\n";
+    static constexpr std::string_view kRefusal =
+        "HTTP/1.1 501 Not Implemented\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
+    std::string head;
+    asio::steady_timer timer(client.get_executor(), kHeadTimeout);
+    co_await (asio::async_read_until(client, asio::dynamic_buffer(head, kPieceBytes), kEndOfHead, kAwait) ||
+              timer.async_wait(kAwait));
+    const size_t size = head.find(kEndOfHead);
+    if (size == std::string::npos) co_return;
+    const std::string request = plain_get(head.substr(0, size));
+    if (request.empty()) {
+      co_await asio::async_write(client, asio::buffer(kRefusal), kAwait);
+      // Closing with an unread body would reset the connection, and the client might lose the answer.
+      error_code ignored;
+      client.shutdown(tcp::socket::shutdown_send, ignored);
+      co_await (discard(client) || timer.async_wait(kAwait));
+      co_return;
+    }
+    const bool connected = co_await dial_any(member);
+    if (!connected) co_return;
+    co_await asio::async_write(member, asio::buffer(request), kAwait);
+    co_await (copy(member, client) || discard(client));
+  }
+
+  // Until `from` ends.
+  static awaitable<void> discard(tcp::socket& from) {
+    std::array<char, kPieceBytes> piece;
+    while (true) {
+      const auto [error, size] = co_await from.async_read_some(asio::buffer(piece), kAwait);
+      if (error) co_return;
+    }
+  }
+
   awaitable<bool> dial_any(tcp::socket& socket) {
+    const auto members = members_;  // the list may be replaced while this waits
     const size_t first = next_++;
     for (const bool also_down : {false, true}) {
-      for (size_t i = 0; i < members_.size(); ++i) {
-        Member& member = members_[(first + i) % members_.size()];
+      for (size_t i = 0; i < members->size(); ++i) {
+        Member& member = (*members)[(first + i) % members->size()];
         const bool down = steady_clock::now() < member.down_until;
         if (down != also_down || member.is_gateway) continue;
         const error_code error = co_await dial(member, socket);
@@ -137,8 +207,9 @@ class Gateway {
     error_code error;
     const tcp::endpoint there = socket.remote_endpoint(error);
     const bool on_this_machine = there.address() == socket.local_endpoint(error).address();
-    return on_this_machine && there.port() == own_.port() &&
-           (own_.address().is_unspecified() || own_.address() == there.address());
+    return on_this_machine && std::ranges::any_of(own_, [&there](const tcp::endpoint& own) {
+             return there.port() == own.port() && (own.address().is_unspecified() || own.address() == there.address());
+           });
   }
 
   // Until `from` ends. An error ends both directions.
@@ -159,10 +230,11 @@ class Gateway {
     to.close(ignored);
   }
 
-  std::vector<Member> members_;
+  std::shared_ptr<std::vector<Member>> members_;
   const std::chrono::milliseconds retry_delay_;
+  const bool only_get_;
   const size_t most_;  // files that this process may have open
-  tcp::endpoint own_;
+  const std::vector<tcp::endpoint> own_;
   size_t next_ = 0;
   size_t connections_ = 0;
 };
@@ -206,28 +278,75 @@ Status serve(const GatewayFlags& flags) {
   const auto own = parse_member(flags.listen_addr);
   if (!own.ok()) return kv::invalid_argument("--listen-addr must be an address and a port, as in 127.0.0.1:23790");
 
-  asio::io_context io;
-  error_code error;
-  const auto addresses = tcp::resolver(io).resolve(own->host, own->port, tcp::resolver::passive, error);
-  tcp::acceptor acceptor(io);
-  if (!error) acceptor.open(addresses.begin()->endpoint().protocol(), error);
-  if (!error) acceptor.set_option(tcp::acceptor::reuse_address(true), error);
-  if (!error) acceptor.bind(addresses.begin()->endpoint(), error);
-  if (!error) acceptor.listen(asio::socket_base::max_listen_connections, error);
-  if (error) return Status(kv::Code::kUnavailable, "can't listen on " + flags.listen_addr + ": " + error.message());
+  std::vector<std::string> endpoints;
+  for (const Member& member : *members) endpoints.push_back(name_of(member));
+  // Blocked before any thread is made, so that only this one receives them.
+  sigset_t stops;
+  sigemptyset(&stops);
+  sigaddset(&stops, SIGTERM);
+  sigaddset(&stops, SIGINT);
+  pthread_sigmask(SIG_BLOCK, &stops, nullptr);
+  const GatewaySetup setup{.listen = {flags.listen_addr}, .retry_delay_ms = *delay_ms};
+  return run_gateway_during(setup, [&](const SetEndpoints& set_endpoints) {
+    set_endpoints(endpoints);
+    int number = 0;
+    while (sigwait(&stops, &number) != 0) {
+    }
+  });
+}
 
-  std::string names;
-  for (const Member& member : *members) names += (names.empty() ? "" : ",") + name_of(member);
-  kv::log_info("ready to proxy client requests", {{"listen_addr", flags.listen_addr}, {"endpoints", names}});
-  Gateway gateway(*std::move(members), std::chrono::milliseconds(*delay_ms));
-  asio::signal_set signals(io, SIGINT, SIGTERM);
-  signals.async_wait([&io](const error_code&, int) { io.stop(); });
-  asio::co_spawn(io, gateway.accept(std::move(acceptor)), asio::detached);
-  io.run();
+Status listen_at(const std::string& address, tcp::acceptor& acceptor) {
+  const auto own = parse_member(address);
+  if (!own.ok()) return own.status();
+  error_code error;
+  const auto found =
+      tcp::resolver(acceptor.get_executor()).resolve(own->host, own->port, tcp::resolver::passive, error);
+  // IPv4 comes first, as in etcd: clients expect "localhost" at 127.0.0.1.
+  auto at = std::find_if(found.begin(), found.end(), [](const auto& one) { return one.endpoint().address().is_v4(); });
+  if (at == found.end()) at = found.begin();
+  if (!error) acceptor.open(at->endpoint().protocol(), error);
+  if (!error) acceptor.set_option(tcp::acceptor::reuse_address(true), error);
+  if (!error) acceptor.bind(at->endpoint(), error);
+  if (!error) acceptor.listen(asio::socket_base::max_listen_connections, error);
+  if (error) return Status(kv::Code::kUnavailable, "can't listen on " + address + ": " + error.message());
   return {};
 }
 
 }  // namespace
+
+Status run_gateway_during(const GatewaySetup& setup, const std::function<void(const SetEndpoints&)>& work) {
+  asio::io_context io;
+  std::vector<tcp::acceptor> acceptors;
+  std::vector<tcp::endpoint> own;
+  std::string addresses;
+  for (const std::string& address : setup.listen) {
+    KV_RETURN_IF_ERROR(listen_at(address, acceptors.emplace_back(io)));
+    own.push_back(acceptors.back().local_endpoint());
+    addresses += (addresses.empty() ? "" : ",") + address;
+  }
+  Gateway gateway(setup, std::move(own));
+  const auto busy = asio::make_work_guard(io);
+  std::thread thread([&io] { io.run(); });
+  work([&](const std::vector<std::string>& endpoints) {
+    std::vector<Member> members;
+    std::string names;
+    for (const std::string& endpoint : endpoints) {
+      const auto member = parse_member(endpoint);
+      if (!member.ok()) continue;
+      members.push_back(*member);
+      names += (names.empty() ? "" : ",") + name_of(*member);
+    }
+    asio::post(io, [&io, &gateway, &acceptors, members] {
+      gateway.set_members(members);
+      for (tcp::acceptor& acceptor : acceptors) asio::co_spawn(io, gateway.accept(std::move(acceptor)), asio::detached);
+      acceptors.clear();
+    });
+    kv::log_info("ready to proxy client requests", {{"listen_addr", addresses}, {"endpoints", names}});
+  });
+  io.stop();
+  thread.join();
+  return {};
+}
 
 int run_gateway(int argc, const char* const* argv) {
   GatewayFlags flags;

@@ -3,7 +3,27 @@
 // connections, so TLS is between the program and the member.
 #pragma once
 
+#include <cstdint>
+#include <functional>
+#include <string>
+#include <vector>
+
+#include "base/status.h"
+
 namespace kvd {
+
+// Addresses are "host:port", or URLs.
+struct GatewaySetup {
+  std::vector<std::string> listen;
+  int64_t retry_delay_ms = 0;  // how long a member that could not be reached is left out
+  bool only_get = false;       // a connection carries one GET of plain HTTP/1, and nothing else
+};
+
+// Names the members that new connections go to. Clients wait until the first call.
+using SetEndpoints = std::function<void(const std::vector<std::string>&)>;
+
+// Runs a gateway on another thread, until `work` returns.
+kv::Status run_gateway_during(const GatewaySetup& setup, const std::function<void(const SetEndpoints&)>& work);
 
 // `argv` begins with "gateway". Returns the process's exit code, after SIGTERM or SIGINT.
 int run_gateway(int argc, const char* const* argv);

@@ -27,14 +27,18 @@
 #include "server/data/etcd_data.h"
 #include "service_manager.h"
 #include "trace_export.h"
+#include "v2_discovery.h"
+#include "v2_proxy.h"
 
 namespace {
 
 using kv::embed::PortReservation;
+using ProxyMode = kvd::V2Proxy::Mode;
 
 constexpr int64_t kDrainMs = 300;     // calls in flight may end
 constexpr int64_t kHandOverMs = 500;  // leadership may move
 constexpr int64_t kAskDiscoveryMs = 250;
+constexpr int64_t kAskV2DiscoveryMs = 1000;  // the service may be a public one
 
 // The member was removed from its cluster: it is no use to start it again. A service manager can be configured
 // for this code.
@@ -120,28 +124,60 @@ void log_start(const kvd::Config& config) {
                                   {"config_file", config.given.file}});
 }
 
+bool has_member_data(const std::string& data_dir) {
+  return kv::server::has_log(data_dir) || kv::server::is_etcd_data(data_dir);
+}
+
+// As in etcd, the data directory counts more than the flag.
+bool is_proxy(const kvd::Config& config) {
+  const std::string& data_dir = config.member.data_dir;
+  return (config.v2_proxy.mode != ProxyMode::kOff || kvd::is_proxy_directory(data_dir)) && !has_member_data(data_dir);
+}
+
+int run_as_proxy(const kvd::Config& config, const sigset_t& signals) {
+  const int64_t watchdog_ms = kvd::watchdog_interval_ms();
+  const kv::Status ended = kvd::run_v2_proxy(config, [&](int64_t ms) {
+    if (watchdog_ms > 0) kvd::tell_service_manager("WATCHDOG=1");
+    return wait_for_stop(config, signals, watchdog_ms > 0 ? std::min(ms, watchdog_ms) : ms) == 0;
+  });
+  if (!ended.ok() && ended.code() != kv::Code::kCanceled) return complain(ended);
+  kv::log_info("stopped");
+  return 0;
+}
+
+// May turn `config` into that of a proxy.
+kv::Status find_by_v2_discovery(kvd::Config& config, const sigset_t& stops) {
+  if (!config.member.initial_cluster.empty() || !config.discovery_srv.empty() ||
+      !config.discovery_service.endpoints.empty())
+    return kv::invalid_argument(
+        "give only one of --initial-cluster, --discovery, --discovery-srv and --discovery-endpoints");
+  const auto pause = [&stops] { return wait_for_signal(stops, kAskV2DiscoveryMs) == 0; };
+  const auto found = kvd::ask_v2_discovery(config.v2_discovery, &config.member, pause);
+  if (!found.ok()) return found.status();
+  config.member.initial_cluster = found->members;
+  config.member.initial_cluster_token = config.v2_discovery;
+  if (found->has_self) return {};
+  if (!config.v2_proxy.if_cluster_is_full)
+    return kv::invalid_argument("--discovery: the cluster is full: use `kvctl member add`");
+  kv::log_warning("--discovery: the cluster is full, so this process becomes its proxy (--discovery-fallback)");
+  config.v2_proxy.mode = ProxyMode::kOn;
+  return {};
+}
+
 // These flags mean nothing to a member that has data, as in etcd. A new member must not ignore them: it would start a
 // cluster of its own, and take the writes of clients.
 kv::Status find_first_members(kvd::Config& config, const sigset_t& stops) {
   const std::string& data_dir = config.member.data_dir;
   const bool has_service = !config.discovery_service.endpoints.empty();
-  if (kv::server::has_log(data_dir) || kv::server::is_etcd_data(data_dir)) {
-    for (const auto& [flag, given] :
-         {std::pair("--discovery", config.v2_discovery), std::pair("--proxy", config.v2_proxy),
-          std::pair("--discovery-endpoints", has_service)}) {
+  if (has_member_data(data_dir)) {
+    for (const auto& [flag, given] : {std::pair("--discovery", !config.v2_discovery.empty()),
+                                      std::pair("--proxy", config.v2_proxy.mode != ProxyMode::kOff),
+                                      std::pair("--discovery-endpoints", has_service)}) {
       if (given) kv::log_warning(std::string(flag) + " has no effect: this member has data, and knows its cluster");
     }
     return {};
   }
-  if (config.v2_proxy) {
-    return kv::invalid_argument("--proxy is not supported by kvd, and there is no member's data in " + data_dir +
-                                ": use `kvd gateway start --endpoints ...`, which passes /v2 on too");
-  }
-  if (config.v2_discovery) {
-    return kv::invalid_argument(
-        "--discovery is not supported by kvd for a new member: use --initial-cluster, --discovery-srv or "
-        "--discovery-endpoints");
-  }
+  if (!config.v2_discovery.empty()) return find_by_v2_discovery(config, stops);
   if (has_service) {
     const auto pause = [&stops] { return wait_for_signal(stops, kAskDiscoveryMs) == 0; };
     return kvd::ask_discovery_service(config.discovery_service, pause, &config.member);
@@ -160,6 +196,7 @@ int run(kvd::Config config, char* const* argv) {
   std::signal(SIGPIPE, SIG_IGN);
 
   log_start(config);
+  if (is_proxy(config)) return run_as_proxy(config, signals);
   auto ports = reserve_ports(config);
   if (!ports.ok()) return complain(ports.status());
   // Checked before anything is created in it, including certificates.
@@ -170,6 +207,10 @@ int run(kvd::Config config, char* const* argv) {
     if (found.code() != kv::Code::kCanceled) return complain(found);
     kv::log_info(found.text());
     return 0;
+  }
+  if (is_proxy(config)) {  // discovery found the cluster full
+    ports->clear();
+    return run_as_proxy(config, signals);
   }
 
   // Clients must not use up the files that the member needs.

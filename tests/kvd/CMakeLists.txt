@@ -51,6 +51,9 @@ set_tests_properties(kvd_etcd_setups PROPERTIES TIMEOUT 300 FIXTURES_REQUIRED et
 add_test(NAME kvd_dns_discovery
   COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/dns_discovery_test.py $<TARGET_FILE:kvd>)
 set_tests_properties(kvd_dns_discovery PROPERTIES SKIP_RETURN_CODE 77 TIMEOUT 120)
+add_test(NAME kvd_v2_discovery
+  COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/v2_discovery_test.py $<TARGET_FILE:kvd>)
+set_tests_properties(kvd_v2_discovery PROPERTIES TIMEOUT 300)
 add_test(NAME build_etcd COMMAND ${PROJECT_SOURCE_DIR}/tests/etcd/build.sh ${etcd_today})
 set_tests_properties(build_etcd PROPERTIES SKIP_RETURN_CODE 77 TIMEOUT 1200 FIXTURES_SETUP etcd_today)
 add_test(NAME kvd_etcd_data COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/etcd_data_test.py $<TARGET_FILE:kvd>

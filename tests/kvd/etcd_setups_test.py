@@ -93,13 +93,8 @@ class EtcdSetups(unittest.TestCase):
         self.addCleanup(member.end)
         return member.start()
 
-    def test_discovery_and_proxy_of_etcd_2_stop_only_a_new_member(self):
+    def test_a_member_with_data_ignores_discovery_and_proxy_of_etcd_2(self):
         flags = "--discovery=https://discovery.invalid/token", "--proxy=on"
-        for number, flag in enumerate(flags):
-            new = self.member(f"new{number}", flag)
-            self.assertEqual(new.process.wait(timeout=60), 1)
-            self.assertIn("is not supported by kvd", new.log())
-            self.assertFalse(os.path.exists(new.data_dir))
         old = self.member("old")
         until(old.serves)
         old.put("a", "1")

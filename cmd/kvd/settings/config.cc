@@ -238,9 +238,15 @@ class Settings {
   }
 
   void take_discovery() {
-    config_.v2_discovery = !flags_.v2_discovery.empty();
-    choose("proxy", flags_.v2_proxy, "off, on or readonly", {{"off", false}, {"on", true}, {"readonly", true}},
-           &config_.v2_proxy);
+    config_.v2_discovery = flags_.v2_discovery;
+    V2Proxy& proxy = config_.v2_proxy;
+    choose("proxy", flags_.v2_proxy, "off, on or readonly",
+           {{"off", V2Proxy::Mode::kOff}, {"on", V2Proxy::Mode::kOn}, {"readonly", V2Proxy::Mode::kReadOnly}},
+           &proxy.mode);
+    choose("discovery-fallback", flags_.discovery_fallback, "proxy or exit", {{"proxy", true}, {"exit", false}},
+           &proxy.if_cluster_is_full);
+    proxy.failure_wait_ms = flags_.proxy_failure_wait;
+    proxy.refresh_interval_ms = std::max<int64_t>(flags_.proxy_refresh_interval, 100);
     DiscoveryService& service = config_.discovery_service = flags_.discovery_service;
     service.endpoints = comma_list(flags_.discovery_endpoints);
     if (service.endpoints.empty() && service.token.empty()) return;

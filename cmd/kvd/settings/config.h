@@ -33,6 +33,14 @@ struct TracingSetup {
   uint32_t sampled_per_million = 0;
 };
 
+// etcd 2's proxy. A member that has data ignores this.
+struct V2Proxy {
+  enum class Mode : uint8_t { kOff, kOn, kReadOnly } mode = Mode::kOff;
+  bool if_cluster_is_full = true;  // --discovery-fallback
+  int64_t failure_wait_ms = 0;
+  int64_t refresh_interval_ms = 0;
+};
+
 struct Config {
   kv::server::MemberOptions member;
   kv::api::ServerOptions server;
@@ -47,9 +55,8 @@ struct Config {
   std::string discovery_srv;
   std::string discovery_srv_name;
   DiscoveryService discovery_service;
-  // --discovery and --proxy of etcd 2 were given. Only a member that has data can start with them.
-  bool v2_discovery = false;
-  bool v2_proxy = false;
+  std::string v2_discovery;  // the URL; empty: there is none
+  V2Proxy v2_proxy;
   // Addresses that serve only metrics and health.
   std::vector<std::string> listen_metrics_urls;
   TracingSetup tracing;

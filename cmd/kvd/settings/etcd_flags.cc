@@ -15,8 +15,7 @@ struct Unused {
 constexpr std::string_view kOwnFiles = "kvd stores its files differently";
 constexpr std::string_view kAlways = "kvd always does this";
 constexpr std::string_view kNoV2Store = "/v2 and v3 share the same keys";
-constexpr std::string_view kNoProxy = "kvd can't run as this kind of proxy";
-constexpr std::string_view kNoDiscovery = "it belongs to etcd 2's discovery";
+constexpr std::string_view kFixedLimits = "kvd's proxy has fixed time limits";
 constexpr std::string_view kWaits = "kvd asks the discovery service until it answers";
 
 // Those of 3.5 and 3.6 also have "experimental-" before their names.
@@ -27,10 +26,9 @@ constexpr auto kUnused = std::to_array<Unused>({
     {"bootstrap-defrag-threshold-megabytes", false, kOwnFiles},
     {"debug", true, "--log-level debug does this"},
     {"discovery-dial-timeout", false, kWaits},
-    {"discovery-fallback", false, kNoDiscovery},
     {"discovery-keepalive-time", false, kWaits},
     {"discovery-keepalive-timeout", false, kWaits},
-    {"discovery-proxy", false, kNoDiscovery},
+    {"discovery-proxy", false, "kvd connects to the discovery service directly"},
     {"discovery-request-timeout", false, kWaits},
     {"downgrade-check-time", false, kAlways},
     {"enable-grpc-gateway", true, kAlways},
@@ -45,11 +43,9 @@ constexpr auto kUnused = std::to_array<Unused>({
     {"max-wals", false, kOwnFiles},
     {"memory-mlock", true, "kvd does not lock its memory"},
     {"metrics", false, "all metrics are always available"},
-    {"proxy-dial-timeout", false, kNoProxy},
-    {"proxy-failure-wait", false, kNoProxy},
-    {"proxy-read-timeout", false, kNoProxy},
-    {"proxy-refresh-interval", false, kNoProxy},
-    {"proxy-write-timeout", false, kNoProxy},
+    {"proxy-dial-timeout", false, kFixedLimits},
+    {"proxy-read-timeout", false, kFixedLimits},
+    {"proxy-write-timeout", false, kFixedLimits},
     {"raft-read-timeout", false, "--election-timeout determines this"},
     {"raft-write-timeout", false, "--election-timeout determines this"},
     {"set-member-localaddr", true, "the system chooses the address from which a member connects"},

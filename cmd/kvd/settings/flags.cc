@@ -102,8 +102,12 @@ void declare(CLI::App& app, Flags& f) {
            "don't verify the certificates of --discovery-endpoints");
   add("Cluster", "discovery-user", service.user, "NAME or NAME:PASSWORD for --discovery-endpoints");
   add("Cluster", "discovery-password", service.password, "the password of --discovery-user");
-  add("Cluster", "discovery", f.v2_discovery, "etcd 2's discovery: ignored by a member with data, otherwise refused");
-  add("Cluster", "proxy", f.v2_proxy, "etcd 2's proxy: ignored by a member with data, otherwise refused");
+  add("Cluster", "discovery", f.v2_discovery, "URL of etcd 2's discovery, where the initial members register");
+  add("Cluster", "discovery-fallback", f.discovery_fallback, "what to do if that cluster is full: proxy or exit");
+  add("Cluster", "proxy", f.v2_proxy, "be etcd 2's proxy instead of a member: off, on or readonly");
+  add("Cluster", "proxy-failure-wait", f.proxy_failure_wait, "milliseconds for which the proxy avoids a failed member");
+  add("Cluster", "proxy-refresh-interval", f.proxy_refresh_interval,
+      "milliseconds until it asks for the members again");
   add_bool("Cluster", "strict-reconfig-check", f.strict_reconfig_check,
            "refuse member changes that would cost the quorum");
   add_two("Cluster", "max-learners", "experimental-max-learners", f.max_learners,

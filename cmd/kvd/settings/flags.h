@@ -30,7 +30,10 @@ struct Flags {
   std::string discovery_endpoints;
   DiscoveryService discovery_service;
   std::string v2_discovery;
+  std::string discovery_fallback = "proxy";
   std::string v2_proxy = "off";
+  uint32_t proxy_failure_wait = 5000;
+  uint32_t proxy_refresh_interval = 30000;
   int64_t heartbeat_interval = 100;
   int64_t election_timeout = 1000;
   bool pre_vote = true;
