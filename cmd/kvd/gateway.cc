@@ -353,7 +353,10 @@ int run_gateway(int argc, const char* const* argv) {
   CLI::App app("A TCP proxy to the members of a cluster, for programs that know one address only", "kvd gateway");
   app.require_subcommand(1);
   CLI::App& start = *app.add_subcommand("start", "start the proxy");
-  start.add_option("--endpoints", flags.endpoints, "members as host:port, separated by commas")->capture_default_str();
+  start.option_defaults()->take_last();
+  start.add_option("--endpoints", flags.endpoints, "members as host:port, separated by commas")
+      ->capture_default_str()
+      ->join(',');
   start.add_option("--listen-addr", flags.listen_addr, "where to listen for clients")->capture_default_str();
   start.add_option("--retry-delay", flags.retry_delay, "how long a member that could not be reached is left out")
       ->capture_default_str();

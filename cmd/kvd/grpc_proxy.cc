@@ -68,6 +68,7 @@ void declare_proxy(CLI::App& start, ProxyFlags& f) {
     start.add_option(name, value, help)->capture_default_str()->take_last();
   };
   add("--endpoints", f.endpoints, "members of the cluster as host:port, separated by commas");
+  start.get_option("--endpoints")->join(',');
   add("--listen-addr", f.listen_addr, "where to listen for clients");
   add("--advertise-client-url", f.advertise_client_url,
       "address that clients are told in place of the members'; empty: they are told the members'");
@@ -148,7 +149,8 @@ Result<Proxy::Options> proxy_options(const ProxyFlags& f) {
 Result<kv::api::ServerOptions> server_options(const ProxyFlags& f) {
   kv::api::ServerOptions options;
   const bool secure = f.tls.automatic || !f.tls.cert_file.empty();
-  options.listen_urls = {(secure ? "https://" : "http://") + f.listen_addr};
+  const std::string address = (f.listen_addr.starts_with(':') ? "0.0.0.0" : "") + f.listen_addr;
+  options.listen_urls = {(secure ? "https://" : "http://") + address};
   const auto setup = tls_setup("", f.tls, f.shared_tls, options.listen_urls, {});
   if (!setup.ok()) return setup.status();
   auto with_protocols = *setup;

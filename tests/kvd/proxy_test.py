@@ -110,6 +110,19 @@ class Proxy(unittest.TestCase):
             member.put("a", value)
             self.assertEqual(self.ctl("get", "a", "--print-value-only"), value + "\n")
 
+    def test_endpoints_add_up_and_the_last_of_other_flags_counts(self):
+        member = self.member()
+        for command, host in ("gateway", "127.0.0.1"), ("grpc-proxy", ""):
+            port = free_port()
+            self.at = f"127.0.0.1:{port}"
+            process = subprocess.Popen(
+                [KVD, command, "start", f"--endpoints=127.0.0.1:{member.client}", f"--endpoints=127.0.0.1:{free_port()}",
+                 "--listen-addr=wrong", f"--listen-addr={host}:{port}"], cwd=self.directory)
+            self.addCleanup(process.wait)
+            self.addCleanup(process.kill)
+            until(lambda process=process: process.poll() is not None or "true" in self.page("/health"), what=command)
+            self.assertIsNone(process.poll())
+
     def test_a_namespace_shows_only_its_own_keys(self):
         member = self.member()
         self.proxy(member, "--namespace=ns/")
