@@ -301,6 +301,24 @@ class EtcdData(unittest.TestCase):
         until(lambda: learner_has("2\n"), what="the learner follows")
         cluster.stop()
 
+    def test_what_etcd_wrote_after_going_back_is_not_dropped(self):
+        cluster = self.cluster(1)
+        etcd, data = list(ETCDS.values())[-1], cluster.data("m0")
+        for program, value in (etcd, "first"), (KVD, "kvd"), (etcd, "etcd"):
+            cluster.start(program)
+            cluster.serves()
+            ctl(cluster.endpoints, "put", "a", value, user=None)
+            cluster.stop(number=signal.SIGTERM)
+        cluster.start(KVD)
+        self.assertEqual(cluster.processes["m0"].wait(timeout=60), 1)
+        self.assertIn("etcd has run on", cluster.log("m0"))
+        for value, away in ("kvd", ["member"]), ("etcd", ["log", "state"]):
+            copy = shutil.copytree(data, cluster.data(value), ignore=shutil.ignore_patterns(*away))
+            cluster.start(KVD, flags=[f"--data-dir={copy}"])
+            cluster.serves()
+            self.assertEqual(ctl(cluster.endpoints, "get", "a", "--print-value-only", user=None).stdout, value + "\n")
+            cluster.stop()
+
     def test_etcds_default_directory_is_found(self):
         cluster = self.cluster(1)
         cluster.start(list(ETCDS.values())[-1], flags=[f"--data-dir={cluster.data('m0.etcd')}"])

@@ -10,6 +10,7 @@
 #include <filesystem>
 #include <nlohmann/json.hpp>
 
+#include "base/checksum.h"
 #include "base/log.h"
 #include "base/system/files.h"
 #include "raft/log/log_store.h"
@@ -150,6 +151,18 @@ Status make_log(const std::string& path, const EtcdLog& etcd, const Cluster& clu
   return (*log)->write(hard_state, etcd.entries, /*sync=*/true);
 }
 
+// In the log's directory, so that it comes and goes with the log.
+constexpr const char* kEtcdMarkFile = "/ETCD_MARK";
+
+// The first two pages of the database count its transactions, and etcd commits one whenever it starts. Unlike the
+// file's time, they stay the same in a copy.
+Result<std::string> mark_of_database(const std::string& database) {
+  constexpr size_t kLargestPageBytes = 64 << 10;
+  std::string head;
+  KV_RETURN_IF_ERROR(read_file_part(database, 0, 2 * kLargestPageBytes, &head));
+  return std::to_string(checksum(head)) + "\n";
+}
+
 // Where things are made until everything is complete.
 struct Places {
   std::string state;
@@ -178,6 +191,9 @@ Status convert(const std::string& database, const std::string& wal, const Places
       {.skip_hash_check = true, .applied_term = log->applied_term.value(), .records = std::move(cluster.records)});
   if (!converted.ok()) return converted.status();
   KV_RETURN_IF_ERROR(make_log(places.log, *log, cluster, applied));
+  const auto mark = mark_of_database(database);
+  if (!mark.ok()) return mark.status();
+  KV_RETURN_IF_ERROR(write_file_durably(places.log + kEtcdMarkFile, *mark));
   log_info("read etcd's data",
            {{"revision", converted->revision}, {"applied_index", applied.value()}, {"entries", log->entries.size()}});
   KV_RETURN_IF_ERROR(sync_tree(places.state));
@@ -234,6 +250,21 @@ Status take_over_etcd_data(const std::string& data_dir, const std::string& wal_d
   KV_RETURN_IF_ERROR(clear());
   log_info("converted etcd's data; the original files are unchanged", {{"directory", data_dir + "/member"}});
   return {};
+}
+
+Status check_etcd_has_not_run(const std::string& data_dir) {
+  const std::string database = data_dir + "/member/snap/db", file = data_dir + "/log" + kEtcdMarkFile;
+  if (!is_there(database) || !is_there(file)) return {};
+  std::string then;
+  KV_RETURN_IF_ERROR(read_file(file, &then));
+  const auto now = mark_of_database(database);
+  if (!now.ok()) return now.status();
+  if (*now == then) return {};
+  return {Code::kInvalidArgument,
+          "etcd has run on " + data_dir +
+              " since kvd converted it, so their data may differ. To go on with etcd's data, move log and state out of "
+              "that "
+              "directory, and log out of --wal-dir, on all members. To go on with kvd's, move member out of it"};
 }
 
 }  // namespace kv::server
