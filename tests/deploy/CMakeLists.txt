@@ -28,3 +28,6 @@ set_tests_properties(deploy_chart PROPERTIES TIMEOUT 900 SKIP_RETURN_CODE 77 LAB
 add_test(NAME deploy_files
   COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/files_test.py --source ${CMAKE_SOURCE_DIR})
 set_tests_properties(deploy_files PROPERTIES TIMEOUT 300 LABELS deploy)
+add_test(NAME deploy_alerts
+  COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/alerts_test.py ${CMAKE_CURRENT_BINARY_DIR}/prometheus)
+set_tests_properties(deploy_alerts PROPERTIES TIMEOUT 300 SKIP_RETURN_CODE 77 LABELS deploy)
