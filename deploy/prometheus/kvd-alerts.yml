@@ -26,6 +26,14 @@ groups:
           summary: "{{ $labels.instance }} knows no leader"
           description: "It can neither write nor read linearizably. Either no majority is running, or this member can't reach it."
 
+      - alert: KvdAlarm
+        expr: max by (server_id, alarm_type) (etcd_debugging_server_alarms{job="kvd"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "member {{ $labels.server_id }} has the alarm {{ $labels.alarm_type }}"
+          description: "Writes are refused, or will be after the next failure. kvctl doctor names the cause."
+
       - alert: KvdNoRecentBackup
         expr: max(kvd_backup_interval_seconds{job="kvd"}) > 0 and time() - max(kvd_backup_last_success_timestamp_seconds{job="kvd"}) > 2 * max(kvd_backup_interval_seconds{job="kvd"})
         for: 5m
@@ -111,6 +119,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} drops messages to {{ $labels.To }}"
           description: "The peer is unreachable or too slow."
+
+      - alert: KvdDiskNearlyFull
+        expr: kvd_disk_free_bytes{job="kvd"} < 3 * kvd_disk_min_free_bytes{job="kvd"}
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "the disk of {{ $labels.instance }} has {{ $value | humanize1024 }}B left"
+          description: "Below --min-free-bytes the member raises an alarm. Make room on that disk."
 
       - alert: KvdSpaceRunsOut
         expr: etcd_mvcc_db_total_size_in_bytes{job="kvd"} / etcd_server_quota_backend_bytes{job="kvd"} > 0.9

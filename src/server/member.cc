@@ -212,6 +212,8 @@ Status LocalMember::open() {
                                                                     .calls = calls_,
                                                                     .term = term_,
                                                                     .watches = *watch_parts_.hub,
+                                                                    .alarms = alarms_,
+                                                                    .space = space_,
                                                                     .quota_bytes = options_.quota_bytes});
 
   KV_RETURN_IF_ERROR(backups_.start());

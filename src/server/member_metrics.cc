@@ -1,6 +1,7 @@
 #include "server/member_metrics.h"
 
 #include <filesystem>
+#include <map>
 #include <system_error>
 #include <utility>
 
@@ -22,11 +23,27 @@ std::vector<std::shared_ptr<void>> process_metrics() { return serve_process_metr
 
 constexpr int64_t kStatsKeptMs = 10;
 
+// 1 for each alarm of the cluster. This member's own are 0 until they are raised, so that the metric always exists.
+Samples alarm_samples(const Alarms& alarms, uint64_t self) {
+  Samples samples;
+  for (const etcdserverpb::AlarmType type : {etcdserverpb::NOSPACE, etcdserverpb::CORRUPT}) {
+    std::map<uint64_t, double> raised;
+    raised[self] = 0;
+    for (const etcdserverpb::AlarmMember& alarm : alarms.list(type)) raised[alarm.memberid()] = 1;
+    for (const auto& [id, value] : raised) {
+      const MetricLabels labels{{"server_id", hex_id(id)}, {"alarm_type", etcdserverpb::AlarmType_Name(type)}};
+      samples.push_back({.labels = labels, .value = value});
+    }
+  }
+  return samples;
+}
+
 }  // namespace
 
 MemberMetrics::MemberMetrics(const Sources& sources) : sources_(sources), handles_(process_metrics()) {
   serve_consensus();
   serve_store();
+  serve_guards();
   serve_versions();
   serve_peers();
   // Shown from the start, even before any of it has happened.
@@ -101,6 +118,16 @@ double MemberMetrics::quota_bytes() {
   const auto space = std::filesystem::space(sources_.data_dir, error);
   const auto used = static_cast<double>(stats().bytes_on_disk);
   return error ? used : used + static_cast<double>(space.available);
+}
+
+void MemberMetrics::serve_guards() {
+  const Sources& s = sources_;
+  handles_.push_back(Metrics::global().collect("etcd_debugging_server_alarms", "1 for each alarm of the cluster.",
+                                               SampleType::kGauge, [&s] { return alarm_samples(s.alarms, s.id); }));
+  gauge("kvd_disk_free_bytes", "Free space on the disk of the data directory.",
+        [&s] { return static_cast<double>(disk_room(s.data_dir).value_or(DiskRoom{}).free_bytes); });
+  gauge("kvd_disk_min_free_bytes", "With less free space the member raises an alarm. 0: it does not watch its disk.",
+        [&s] { return static_cast<double>(s.space.reserve_bytes()); });
 }
 
 void MemberMetrics::serve_versions() {

@@ -13,7 +13,9 @@
 
 #include "raft/transport/transport.h"
 #include "raft/types.h"
+#include "server/apply/alarms.h"
 #include "server/call/pending_calls.h"
+#include "server/guards/space_guard.h"
 #include "server/replica/engine.h"
 #include "store/store.h"
 #include "store/watch/watch_hub_thread.h"
@@ -33,6 +35,8 @@ class MemberMetrics {
     const PendingCalls& calls;
     const std::atomic<uint64_t>& term;
     const store::WatchHubThread& watches;
+    const Alarms& alarms;
+    const SpaceGuard& space;
     // --quota-backend-bytes; 0: there is none.
     int64_t quota_bytes = 0;
   };
@@ -42,6 +46,7 @@ class MemberMetrics {
   void gauge(const std::string& name, const std::string& help, std::function<double()> read);
   void serve_consensus();
   void serve_store();
+  void serve_guards();
   void serve_versions();
   void serve_peers();
   // The store's, cached just long enough that one reading of the metrics computes them once.

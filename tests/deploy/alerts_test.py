@@ -50,6 +50,7 @@ CASES = {
     "KvdMemberDown": (up, [1, 1, 0], [1, 1, 1]),
     "KvdMajorityAtRisk": (up, [1, 1, 1, 0, 0], [1, 1, 1, 1, 0]),
     "KvdNoLeader": (lambda v: series("etcd_server_has_leader", v), 0, 1),
+    "KvdAlarm": (lambda v: series("etcd_debugging_server_alarms", v, server_id="5", alarm_type="CORRUPT"), 1, 0),
     "KvdNoRecentBackup": (lambda v: backups("kvd_backup", v), 0, 60),
     "KvdLogNotArchived": (lambda v: backups("kvd_backup_log", v), 0, 60),
     "KvdGapInArchivedLog": (lambda v: series("kvd_backup_log_gaps_total", 1, v), 1, 0),
@@ -61,6 +62,7 @@ CASES = {
     "KvdSlowPeers": (lambda v: took("etcd_network_peer_round_trip_time_seconds", v), 1, 0.1),
     "KvdPeerLost": (lambda v: series("etcd_network_active_peers", v), 0, 1),
     "KvdDroppedPeerMessages": (lambda v: series("etcd_network_peer_sent_failures_total", 0, v), 600, 10),
+    "KvdDiskNearlyFull": (lambda v: series("kvd_disk_free_bytes", v) + series("kvd_disk_min_free_bytes", 100), 250, 350),
     "KvdSpaceRunsOut": (size, 950, 850),
     "KvdSpaceWillRunOut": (lambda v: size(100, v), 5, 1),
     "KvdManyFailedCalls": (lambda v: series("grpc_server_handled_total", 0, 90, grpc_code="OK") +

@@ -236,6 +236,17 @@ def check_maintenance(url):
              lambda: metrics_of(url).value("etcd_debugging_mvcc_pending_events_total") == 0)
 
 
+def check_alarms(url):
+    """An alarm shows as long as it lasts, and so does the space that is left before one."""
+    name = "etcd_debugging_server_alarms"
+    for kind in ("NOSPACE", "CORRUPT"):
+        for action, value in (("ACTIVATE", 1), ("DEACTIVATE", 0)):
+            fetch(url + "/v3/maintenance/alarm", json.dumps({"action": action, "memberID": "171", "alarm": kind}).encode())
+            now = metrics_of(url)
+            assert now.value(name) == now.value(name, server_id="ab", alarm_type=kind) == value, now.samples.get(name)
+    assert now.value("kvd_disk_free_bytes") > now.value("kvd_disk_min_free_bytes") > 0
+
+
 def check_readiness(urls, processes):
     """/livez and /readyz answer as etcd does; a member without a majority is live but not ready."""
     url = urls[0]
@@ -312,6 +323,7 @@ def main():
                      lambda: metrics_of(urls[0]).value("etcd_network_peer_round_trip_time_seconds_count") >= 2)
             check_values(urls)
             check_maintenance(urls[0])
+            check_alarms(urls[0])
             fetch(urls[0] + "/livez")
             exposition = metrics_of(urls[0])
             wrong = compare(exposition, "kvd", required=True)
