@@ -15,8 +15,8 @@ groups:
         for: 3m
         labels: {severity: critical}
         annotations:
-          summary: "one more lost member stops the cluster"
-          description: "{{ $value }} members answer, which is only just a majority: bring the others back, or replace them."
+          summary: "the cluster has no member to spare"
+          description: "{{ $value }} members answer, which is a bare majority or less: bring the others back, or replace them."
 
       - alert: KvdNoLeader
         expr: etcd_server_has_leader{job="kvd"} == 0
