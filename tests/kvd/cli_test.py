@@ -83,6 +83,11 @@ class Cli(unittest.TestCase):
         self.assertEqual(self.refused("--data-dri=x"), "kvd: unknown flag --data-dri; did you mean --data-dir?")
         self.assertEqual(os.listdir(self.directory), [], "nothing may be made before the flags are known to be right")
 
+    def test_last_of_a_repeated_key_in_the_file_counts(self):
+        with open(os.path.join(self.directory, "kvd.yml"), "w") as file:
+            file.write("name: first\nname: last\n")
+        self.start(*self.flags(), "--config-file=kvd.yml").wait_for("member started name=last")
+
     def test_wrong_url_is_named(self):
         self.assertIn("localhost:2379", self.refused("--listen-client-urls=localhost:2379"))
 

@@ -4,6 +4,7 @@
 
 #include <CLI/CLI.hpp>
 #include <functional>
+#include <map>
 #include <optional>
 
 #include "kvd/settings/etcd_flags.h"
@@ -68,6 +69,16 @@ Status set_flag(CLI::App& app, const std::string& name, const YAML::Node& node, 
   return {};
 }
 
+// Of a repeated key only the last counts, as in etcd: people change a setting by appending a line.
+void for_each_entry(const YAML::Node& map, const std::function<void(const std::string&, const YAML::Node&)>& visit) {
+  std::map<std::string, int> left;
+  for (const auto& entry : map) ++left[entry.first.as<std::string>("")];
+  for (const auto& entry : map) {
+    const auto name = entry.first.as<std::string>("");
+    if (--left[name] == 0) visit(name, entry.second);
+  }
+}
+
 }  // namespace
 
 void read_file(CLI::App& app, const std::string& path, std::vector<std::string>* warnings, Problems* problems) {
@@ -76,8 +87,9 @@ void read_file(CLI::App& app, const std::string& path, std::vector<std::string>*
   const std::function<void(const std::string&, const YAML::Node&, int)> set = [&](const std::string& name,
                                                                                   const YAML::Node& node, int depth) {
     if (const auto prefix = prefix_of_map(name); prefix && depth < 3 && (node.IsMap() || node.IsNull())) {
-      for (const auto& inner : node)
-        set(flag_in_map(*prefix, inner.first.as<std::string>("")), inner.second, depth + 1);
+      for_each_entry(node, [&](const std::string& inner, const YAML::Node& value) {
+        set(flag_in_map(*prefix, inner), value, depth + 1);
+      });
     } else if (const Status status = set_flag(app, name, node, warnings); !status.ok()) {
       wrong(status.text());
     }
@@ -92,7 +104,7 @@ void read_file(CLI::App& app, const std::string& path, std::vector<std::string>*
   }
   if (root.IsNull()) return;
   if (!root.IsMap()) return problems->add("--config-file: " + path + " must contain `flag: value` lines");
-  for (const auto& entry : root) set(entry.first.as<std::string>(""), entry.second, 0);
+  for_each_entry(root, [&](const std::string& name, const YAML::Node& node) { set(name, node, 0); });
 }
 
 }  // namespace kvd
