@@ -137,6 +137,12 @@ TEST_F(CommandLineTest, Slips_get_a_suggestion) {
   EXPECT_NE(read({"get", "-5"}).error->hint.find("goes after '--'"), std::string::npos);
 }
 
+TEST(ExitTest, A_refused_certificate_may_have_expired) {
+  const Exit exit = failed(Status{Code::kUnavailable, "SSL routines::certificate verify failed"});
+  EXPECT_NE(exit.hint.find("expired"), std::string::npos);
+  EXPECT_NE(exit.hint.find("--cacert"), std::string::npos);
+}
+
 TEST_F(CommandLineTest, Help_names_what_there_is) {
   auto line = read({"get", "-h"});
   EXPECT_TRUE(line.line.help);

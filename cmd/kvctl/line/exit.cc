@@ -18,7 +18,8 @@ constexpr std::string_view kReach =
 constexpr Hint kHints[] = {
     {"wrong version number", "The port does not use TLS: write http:// before the endpoint, or no scheme."},
     {"certificate verify failed",
-     "The server's certificate isn't signed by a known CA: give its CA with --cacert FILE."},
+     "The server's certificate has expired (kvctl doctor checks that), or it isn't signed by a known CA: "
+     "give its CA with --cacert FILE."},
     {"Hostname Verification Check failed",
      "The server's certificate is for other hosts: use a host name from the certificate in the endpoint."},
     {"Socket closed",
