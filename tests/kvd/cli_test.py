@@ -109,6 +109,12 @@ class Cli(unittest.TestCase):
             self.assertIn(str(port), self.refused(*self.flags(**{"listen-client-urls": url})))
             self.assertIn(str(port), self.refused(*self.flags(**{"listen-peer-urls": url})))
 
+    def test_console_can_be_turned_off(self):
+        self.start(*self.flags(ui="off")).wait_for("ready to serve client requests")
+        with self.assertRaisesRegex(OSError, "404"):
+            self.get("/ui/")
+        self.assertNotIn("/ui/", self.get("/"))
+
     def test_second_member_on_one_directory_is_refused(self):
         first = self.start(*self.flags())
         first.wait_for("ready to serve client requests")
