@@ -31,3 +31,8 @@ set_tests_properties(deploy_files PROPERTIES TIMEOUT 300 LABELS deploy)
 add_test(NAME deploy_alerts
   COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/alerts_test.py ${CMAKE_CURRENT_BINARY_DIR}/prometheus)
 set_tests_properties(deploy_alerts PROPERTIES TIMEOUT 300 SKIP_RETURN_CODE 77 LABELS deploy)
+if(TARGET kvd AND TARGET kvctl)
+  add_test(NAME readme_tour
+    COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/tour_test.py $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl>)
+  set_tests_properties(readme_tour PROPERTIES TIMEOUT 300 SKIP_RETURN_CODE 77 LABELS deploy)
+endif()
