@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include "server/call/errors.h"
+#include "server/cluster/member_changes.h"
 
 namespace kv::server {
 namespace {
@@ -240,6 +241,24 @@ TEST(Reconfiguration, No_accepted_change_loses_the_quorum) {
     }
   }
   EXPECT_GT(accepted, 100u);
+}
+
+// Found by the simulator: the first attempt still waited on the leader, and was made after the client's refusal.
+TEST(MemberChanges, Overload_does_not_refuse_a_change_that_was_asked_for_before) {
+  PendingCalls calls(1, 1, 1);
+  MemberChanges changes({.max_waiting = 1}, {}, calls);
+  MemberChanges::Work work;
+  for (int i = 0; i < 2; ++i) {  // the first one waits, the second finds no room for that
+    auto question = std::make_unique<MemberChanges::Question>();
+    question->attempts = 2;
+    kvdpb::PeerResponse busy;
+    busy.set_code(static_cast<int32_t>(errors::too_many_requests().code()));
+    busy.set_text(errors::too_many_requests().text());
+    changes.leader_answered(std::move(question), Status(), std::move(busy), 0, &work);
+  }
+  EXPECT_TRUE(work.confirm.empty());
+  ASSERT_EQ(work.end.size(), 1u);
+  EXPECT_EQ(work.end[0].status, errors::timed_out());
 }
 
 }  // namespace

@@ -150,6 +150,9 @@ void MemberChanges::leader_answered(QuestionPtr question, const Status& way, kvd
   if (answer.code() != 0) {
     const bool known = answer.code() > 0 && answer.code() <= static_cast<int32_t>(Code::kUnauthenticated);
     Status refused(known ? static_cast<Code>(answer.code()) : Code::kInternal, answer.text());
+    // A busy leader has not looked at the change, and may still have an earlier attempt to decide.
+    if (question->attempts > 1 && refused == errors::too_many_requests())
+      return wait(std::move(question), now_ms, work);
     auto& end = question->attempts == 1 ? work->end : work->confirm;
     return end.push_back({std::move(question), std::move(refused), {}});
   }
@@ -167,8 +170,11 @@ void MemberChanges::refusal_confirmed(End&& refused, const Status& read, Work* w
 
 void MemberChanges::wait(QuestionPtr question, int64_t now_ms, Work* work) {
   if (stopped_) return work->end.push_back({std::move(question), errors::stopped(), {}});
-  if (waiting_.size() >= options_.max_waiting)
-    return work->end.push_back({std::move(question), errors::too_many_requests(), {}});
+  if (waiting_.size() >= options_.max_waiting) {
+    // Once a leader was asked, the outcome is unknown.
+    const Status status = question->attempts == 0 ? errors::too_many_requests() : errors::timed_out();
+    return work->end.push_back({std::move(question), status, {}});
+  }
   question->retry_ms = now_ms + kAgainMs;
   waiting_.push_back(std::move(question));
 }
