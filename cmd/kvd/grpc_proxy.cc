@@ -47,6 +47,7 @@ struct ProxyFlags {
   std::string keepalive_min_time = "5s";
   std::string keepalive_interval = "2h";
   std::string keepalive_timeout = "20s";
+  size_t memory_budget = 0;
   bool debug = false;
 
   std::string cert;
@@ -98,6 +99,8 @@ void declare_proxy(CLI::App& start, ProxyFlags& f) {
   add("--grpc-keepalive-min-time", f.keepalive_min_time, "disconnect clients that ping more often than this");
   add("--grpc-keepalive-interval", f.keepalive_interval, "ping connections that have been idle for this long");
   add("--grpc-keepalive-timeout", f.keepalive_timeout, "close a connection if a ping is not answered for this long");
+  add("--memory-budget", f.memory_budget,
+      "bytes of memory for clients and their watches; 0: a quarter of the machine's");
   start.add_flag("--debug", f.debug, "log more");
   start.add_option("--experimental-leasing-prefix", f.leasing_prefix)->group("")->take_last();
 }
@@ -159,6 +162,7 @@ Result<kv::api::ServerOptions> server_options(const ProxyFlags& f) {
   if (!tls.ok()) return tls.status();
   options.tls = *std::move(tls);
   options.max_request_bytes = f.max_send_bytes + 512 * 1024;
+  options.memory_budget_bytes = f.memory_budget;
   options.max_concurrent_streams = f.max_concurrent_streams;
   const size_t files = kv::raise_file_limit();
   options.max_connections = std::min(options.max_connections, std::max<size_t>(1, files / 2));

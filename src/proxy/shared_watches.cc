@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/metrics.h"
+#include "server/call/errors.h"
 
 namespace kv::proxy {
 namespace {
@@ -51,6 +52,13 @@ std::string encode(const std::vector<client::Event>& events, int64_t from) {
   return response.SerializeAsString();
 }
 
+// A watch's keys are kept several times, here and in the client.
+size_t memory_bytes(const WatchCreateRequest& request) { return 1024 + 8 * request.ByteSizeLong(); }
+
+void read_next_request(const std::shared_ptr<api::ServerStream>& stream) {
+  stream->on_drained(kQueuedBytesMax, [stream] { stream->resume_reading(); });
+}
+
 }  // namespace
 
 // A client's stream.
@@ -73,9 +81,13 @@ struct SharedWatches::Watch {
 struct SharedWatches::Group {
   uint64_t id;
   Keys keys;
-  int64_t told;  // everything up to this revision
+  int64_t told;          // everything up to this revision
+  int64_t caught_up_at;  // the cluster's revision when the group began
   std::set<std::shared_ptr<Watch>> watches{};
   std::unique_ptr<client::Watcher> watcher{};
+
+  // Whether a watch may join that needs everything from revision `next` on.
+  bool takes(int64_t next) const { return told + 1 == next || (told < next && told >= caught_up_at); }
 };
 
 void SharedWatches::stop() {
@@ -83,6 +95,7 @@ void SharedWatches::stop() {
   // The thread has ended, so this one owns its state.
   groups_.clear();
   by_keys_.clear();
+  memory_.reset();
 }
 
 void SharedWatches::serve(std::shared_ptr<api::ServerStream> stream) {
@@ -90,6 +103,7 @@ void SharedWatches::serve(std::shared_ptr<api::ServerStream> stream) {
   auto caller = std::make_shared<Caller>(Caller{.stream = std::move(stream)});
   in.on_request = [this, caller](const api::MessagePtr& message) {
     auto request = std::make_shared<etcdserverpb::WatchRequest>(static_cast<etcdserverpb::WatchRequest&>(*message));
+    caller->stream->pause_reading();
     loop_.post([this, caller, request] { take(caller, *request); });
   };
   // A client that sends no more may still read, as with etcd: nothing happens at its half-close.
@@ -98,9 +112,10 @@ void SharedWatches::serve(std::shared_ptr<api::ServerStream> stream) {
 
 void SharedWatches::take(const std::shared_ptr<Caller>& caller, const etcdserverpb::WatchRequest& request) {
   if (caller->over) return;
-  if (request.has_create_request()) create(caller, request.create_request());
+  if (request.has_create_request()) return create(caller, request.create_request());
   if (request.has_cancel_request()) cancel(caller, request.cancel_request().watch_id());
   if (request.has_progress_request()) tell_progress(caller);
+  read_next_request(caller->stream);
 }
 
 void SharedWatches::create(const std::shared_ptr<Caller>& caller, WatchCreateRequest request) {
@@ -112,43 +127,54 @@ void SharedWatches::create(const std::shared_ptr<Caller>& caller, WatchCreateReq
   // etcd's rule: the empty key stands for the smallest one.
   if (request.key().empty()) request.set_key(std::string(1, '\0'));
   const auto watch = std::make_shared<Watch>(Watch{.caller = caller, .id = id, .wanted = request});
-  const bool taken = !caller->watches.emplace(id, watch).second;
-  ask_(caller->stream->call(), request,
-       [this, caller, watch, taken](const Status& status, const ResponseHeader& header) {
-         loop_.post([this, caller, watch, taken, status, header] {
-           if (caller->over) return;
-           // A cancelled watch's id may have been given to another one meanwhile.
-           const auto found = caller->watches.find(watch->id);
-           const bool is_there = found != caller->watches.end() && found->second == watch;
-           WatchResponse response;
-           *response.mutable_header() = header;
-           response.set_created(true);
-           response.set_watch_id(taken || !status.ok() ? -1 : watch->id);
-           if (taken || !status.ok()) {
-             response.set_canceled(true);
-             response.set_cancel_reason(taken ? "mvcc: duplicate watch ID provided on the WatchStream"
-                                              : "rpc error: code = " + std::string(code_name(status.code())) +
-                                                    " desc = " + status.text());
-             if (!taken && is_there) caller->watches.erase(watch->id);
-             caller->stream->write(response);
-             return;
-           }
-           if (!is_there) return;  // cancelled
-           caller->stream->write(response);
-           watch->next = watch->wanted.start_revision() > 0 ? watch->wanted.start_revision() : header.revision() + 1;
-           WatchCreateRequest keys = watch->wanted;
-           keys.clear_start_revision();
-           keys.clear_watch_id();
-           keys.clear_fragment();
-           watch->keys = keys.SerializeAsString();
-           join(watch);
-         });
-       });
+  ask_(caller->stream->call(), request, [this, caller, watch](const Status& status, const ResponseHeader& header) {
+    loop_.post([this, caller, watch, status, header] {
+      if (caller->over) return;
+      created(*caller, watch, status, header);
+      read_next_request(caller->stream);
+    });
+  });
+}
+
+void SharedWatches::created(Caller& caller, const std::shared_ptr<Watch>& watch, Status status,
+                            const ResponseHeader& header) {
+  if (!memory_) memory_.emplace(caller.stream->call()->memory);
+  const bool taken = caller.watches.contains(watch->id);
+  if (status.ok() && !taken && !memory_->resize(memory_->held() + memory_bytes(watch->wanted)))
+    status = server::errors::too_many_requests();
+  WatchResponse response;
+  *response.mutable_header() = header;
+  response.set_created(true);
+  response.set_canceled(taken || !status.ok());
+  response.set_watch_id(response.canceled() ? -1 : watch->id);
+  if (taken) {
+    response.set_cancel_reason("mvcc: duplicate watch ID provided on the WatchStream");
+  } else if (!status.ok()) {
+    response.set_cancel_reason("rpc error: code = " + std::string(code_name(status.code())) +
+                               " desc = " + status.text());
+  }
+  caller.stream->write(response);
+  if (response.canceled()) return;
+  caller.watches.emplace(watch->id, watch);
+  newest_ = header.revision();
+  watch->next = watch->wanted.start_revision() > 0 ? watch->wanted.start_revision() : header.revision() + 1;
+  WatchCreateRequest keys = watch->wanted;
+  keys.clear_start_revision();
+  keys.clear_watch_id();
+  keys.clear_fragment();
+  watch->keys = keys.SerializeAsString();
+  join(watch);
+}
+
+void SharedWatches::remove(Caller& caller, std::shared_ptr<Watch> watch) {
+  leave_group(watch);
+  caller.watches.erase(watch->id);
+  (void)memory_->resize(memory_->held() - memory_bytes(watch->wanted));
 }
 
 void SharedWatches::join(const std::shared_ptr<Watch>& watch) {
   std::set<uint64_t>& equal = by_keys_[watch->keys];
-  const auto found = std::ranges::find_if(equal, [&](uint64_t id) { return groups_.at(id)->told < watch->next; });
+  const auto found = std::ranges::find_if(equal, [&](uint64_t id) { return groups_.at(id)->takes(watch->next); });
   if (found != equal.end()) {
     watch->group = *found;
     groups_.at(*found)->watches.insert(watch);
@@ -156,7 +182,8 @@ void SharedWatches::join(const std::shared_ptr<Watch>& watch) {
     return;
   }
   const uint64_t id = ++last_group_;
-  auto group = std::make_unique<Group>(Group{.id = id, .keys = watch->keys, .told = watch->next - 1});
+  auto group =
+      std::make_unique<Group>(Group{.id = id, .keys = watch->keys, .told = watch->next - 1, .caught_up_at = newest_});
   group->watches.insert(watch);
   watch->group = id;
   equal.insert(id);
@@ -193,18 +220,17 @@ void SharedWatches::leave_group(const std::shared_ptr<Watch>& watch) {
 void SharedWatches::cancel(const std::shared_ptr<Caller>& caller, int64_t id) {
   const auto found = caller->watches.find(id);
   if (found == caller->watches.end()) return;
-  leave_group(found->second);
   WatchResponse response;
   response.mutable_header()->set_revision(found->second->next - 1);
   response.set_watch_id(id);
   response.set_canceled(true);
-  caller->watches.erase(found);
+  remove(*caller, found->second);
   caller->stream->write(response);
 }
 
 void SharedWatches::leave(const std::shared_ptr<Caller>& caller) {
   caller->over = true;
-  for (const auto& [id, watch] : std::exchange(caller->watches, {})) leave_group(watch);
+  while (!caller->watches.empty()) remove(*caller, caller->watches.begin()->second);
 }
 
 // What every watch of the stream has been told. The cluster is asked how far it is, for the next such question.
@@ -233,6 +259,7 @@ void SharedWatches::deliver(uint64_t group_id, const client::WatchResponse& resp
       Metrics::global().counter("etcd_grpc_proxy_events_coalescing_total", "Total number of events coalescing");
   joined.add(response.events.size() * (group.watches.size() - 1));
   group.told = std::max(group.told, told);
+  newest_ = std::max(newest_, response.header.revision);
   const auto watches = group.watches;  // one that is too slow leaves
   for (const std::shared_ptr<Watch>& watch : watches) send(watch, response, all);
   if (groups_.contains(group_id)) merge(group);
@@ -267,7 +294,7 @@ void SharedWatches::send(const std::shared_ptr<Watch>& watch, const client::Watc
 void SharedWatches::merge(Group& group) {
   for (const uint64_t id : by_keys_.at(group.keys)) {
     Group& other = *groups_.at(id);
-    if (id == group.id || other.told > group.told) continue;
+    if (id == group.id || !other.takes(group.told + 1)) continue;
     const auto moving = std::exchange(group.watches, {});
     for (const std::shared_ptr<Watch>& watch : moving) {
       watch->group = id;
@@ -285,17 +312,21 @@ void SharedWatches::end(uint64_t group_id, const client::WatchEnd& why) {
   const auto found = groups_.find(group_id);
   if (found == groups_.end()) return;
   const auto watches = found->second->watches;
+  for (const std::shared_ptr<Watch>& watch : watches) leave_group(watch);
   for (const std::shared_ptr<Watch>& watch : watches) {
-    leave_group(watch);
     const auto caller = watch->caller.lock();
     if (!caller) continue;
+    if (why.compact_revision != 0 && watch->next > why.compact_revision) {
+      join(watch);  // it needs nothing of what is gone
+      continue;
+    }
     WatchResponse response;
     *response.mutable_header() = to_proto(why.header);
     response.set_watch_id(watch->id);
     response.set_canceled(true);
     response.set_compact_revision(why.compact_revision);
     if (why.compact_revision == 0) response.set_cancel_reason(why.status.text());
-    caller->watches.erase(watch->id);
+    remove(*caller, watch);
     caller->stream->write(response);
   }
 }

@@ -3,9 +3,10 @@
 // Each watch has its own next revision. A group is one watch of the cluster, and has told its watches everything up to
 // some revision. A watch joins a group that has not passed the watch's next revision; what it has seen already is left
 // out. A watch that needs older changes gets a group of its own, which joins another one as soon as it has caught up.
+// Until then the cluster may end it as compacted, so it takes no watch that begins later.
 //
 // A client that reads slowly leaves its group, and comes back when it has read what was sent. The others do not wait
-// for it.
+// for it. A client's requests are read one at a time, and only while it reads the responses.
 #pragma once
 
 #include <cstdint>
@@ -16,6 +17,7 @@
 #include <string>
 #include <vector>
 
+#include <optional>
 #include "api/call_table.h"
 #include "client/client.h"
 #include "client/connection/loop.h"
@@ -47,6 +49,9 @@ class SharedWatches {
   // All below on the loop's thread.
   void take(const std::shared_ptr<Caller>& caller, const etcdserverpb::WatchRequest& request);
   void create(const std::shared_ptr<Caller>& caller, etcdserverpb::WatchCreateRequest request);
+  void created(Caller& caller, const std::shared_ptr<Watch>& watch, Status status,
+               const etcdserverpb::ResponseHeader& header);
+  void remove(Caller& caller, std::shared_ptr<Watch> watch);
   void cancel(const std::shared_ptr<Caller>& caller, int64_t id);
   void tell_progress(const std::shared_ptr<Caller>& caller);
   void leave(const std::shared_ptr<Caller>& caller);
@@ -63,6 +68,8 @@ class SharedWatches {
   std::map<uint64_t, std::unique_ptr<Group>> groups_;
   std::map<Keys, std::set<uint64_t>> by_keys_;
   uint64_t last_group_ = 0;
+  int64_t newest_ = 0;                 // the cluster's revision, as last heard
+  std::optional<DrawnMemory> memory_;  // of all watches
   client::Loop loop_{"kvd-proxy-watch"};
 };
 

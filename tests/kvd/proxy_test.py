@@ -13,6 +13,7 @@ from concurrent import futures
 
 import grpc
 
+from json_stream import JsonStream
 from kvd_process import Member, b64, free_port, until
 
 KVD, KVCTL = (os.path.abspath(sys.argv.pop(1)) for _ in range(2))
@@ -57,6 +58,38 @@ class Proxy(unittest.TestCase):
         if check:
             self.assertEqual(done.returncode, 0, f"{arguments}: {done.stderr}")
         return done.stdout if check else done.stderr
+
+    def stream(self):
+        return self.enterContext(JsonStream(int(self.at.split(":")[1])))
+
+    def test_a_compacted_watch_takes_no_other_with_it(self):
+        member = self.member()
+        self.proxy(member)
+        for _ in range(3):
+            revision = member.put("a", "1")["header"]["revision"]
+        self.ctl("compaction", revision)
+        late, healthy = self.stream(), self.stream()
+        for key in "bcdefghijk":
+            late.send({"create_request": {"key": b64(key), "start_revision": 1}})
+            healthy.send({"create_request": {"key": b64(key)}})
+            self.assertTrue(late.result()["created"] and healthy.result()["created"])
+            self.assertEqual(late.result()["compact_revision"], revision)
+            member.put(key, "1")
+            self.assertIn("events", healthy.result())
+
+    def test_watches_count_against_the_memory_for_clients(self):
+        self.proxy(self.member(), f"--memory-budget={1 << 28}")
+        stream = self.stream()
+
+        def watch():
+            stream.send({"create_request": {"key": b64("k" * 1_000_000)}})
+            return stream.result().get("cancel_reason", "")
+
+        self.assertTrue(any("too many requests" in watch() for _ in range(200)))
+        for number in range(3):
+            stream.send({"cancel_request": {"watch_id": number}})
+            stream.result()
+        self.assertEqual(watch(), "")
 
     def test_calls_watches_and_the_cache(self):
         member = self.member()

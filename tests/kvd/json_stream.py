@@ -1,0 +1,25 @@
+"""A streaming call of the JSON gateway on a socket, for tests that decide what is sent and what is read."""
+import json
+import socket
+
+
+class JsonStream:
+    def __init__(self, port, path="/v3/watch"):
+        self.socket = socket.create_connection(("127.0.0.1", port), timeout=120)
+        self.socket.sendall(f"POST {path} HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n".encode())
+        self.lines = self.socket.makefile("rb")
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.lines.close()
+        self.socket.close()
+
+    def send(self, message):
+        """A dictionary, or bytes. No bytes end the request."""
+        data = json.dumps(message).encode() if isinstance(message, dict) else message
+        self.socket.sendall(b"%x\r\n%s\r\n" % (len(data), data))
+
+    def result(self):
+        return json.loads(next(line for line in self.lines if line.startswith(b"{")))["result"]
