@@ -22,11 +22,26 @@ void describe_range(const Message& message, bool, CallSubject* subject) {
   const auto& request = static_cast<const Request&>(message);
   subject->key = request.key();
   subject->range_end = request.range_end();
+  if constexpr (requires { request.prev_kv(); }) subject->also_reads = request.prev_kv();
 }
 
 template <typename Request>
 void describe_key(const Message& message, bool, CallSubject* subject) {
-  subject->key = static_cast<const Request&>(message).key();
+  const auto& request = static_cast<const Request&>(message);
+  subject->key = request.key();
+  if constexpr (requires { request.prev_kv(); }) subject->also_reads = request.prev_kv();
+}
+
+template <typename Request>
+void describe_leader_key(const Message& message, bool, CallSubject* subject) {
+  subject->key = static_cast<const Request&>(message).leader().key();
+}
+
+// The leader is one of the keys below the election's name.
+void describe_election(const Message& message, bool, CallSubject* subject) {
+  const std::string& name = static_cast<const v3electionpb::LeaderRequest&>(message).name();
+  subject->key = name + '/';
+  subject->range_end = name + '0';
 }
 
 template <typename Request>
@@ -75,7 +90,7 @@ void add_keys(const Ops& ops, bool whole, CallSubject* subject) {
     if (op.has_request_delete_range())
       add_key(op.request_delete_range().key(), op.request_delete_range().range_end(), subject);
     if (op.has_request_txn()) add_keys(op.request_txn(), whole, subject);
-    subject->also_reads |= op.has_request_range();
+    subject->also_reads |= op.has_request_range() || op.request_put().prev_kv() || op.request_delete_range().prev_kv();
   }
 }
 
@@ -112,6 +127,9 @@ Describe describe_for(const Message& prototype) {
   if (is(v3lockpb::LockRequest::descriptor())) return describe_name<v3lockpb::LockRequest>;
   if (is(v3lockpb::UnlockRequest::descriptor())) return describe_key<v3lockpb::UnlockRequest>;
   if (is(v3electionpb::CampaignRequest::descriptor())) return describe_name<v3electionpb::CampaignRequest>;
+  if (is(v3electionpb::ProclaimRequest::descriptor())) return describe_leader_key<v3electionpb::ProclaimRequest>;
+  if (is(v3electionpb::ResignRequest::descriptor())) return describe_leader_key<v3electionpb::ResignRequest>;
+  if (is(v3electionpb::LeaderRequest::descriptor())) return describe_election;
   if (is(AuthenticateRequest::descriptor())) return describe_name<AuthenticateRequest>;
   if (is(AuthUserAddRequest::descriptor())) return describe_name<AuthUserAddRequest>;
   if (is(AuthUserDeleteRequest::descriptor())) return describe_name<AuthUserDeleteRequest>;

@@ -11,6 +11,7 @@
 
 #include "api/audit/audit_log.h"
 #include "api/call_table.h"
+#include "v3electionpb/v3election.pb.h"
 
 namespace kv::api {
 namespace {
@@ -94,6 +95,31 @@ TEST(AuditLog, Writes_a_line_of_JSON_for_a_call) {
     "took_us":7})"));
   std::filesystem::remove_all(folder);
   EXPECT_FALSE(AuditLog::open({.target = folder + "/none/log", .rules = AuditRules::parse("all").value()}).ok());
+}
+
+TEST(AuditRules, Every_call_that_returns_a_value_is_a_read_of_its_key) {
+  const auto audited = [](const google::protobuf::Message& request, Deed deed) {
+    const auto call = call_for("");
+    if (const Describe describe = describe_for(request)) describe(request, /*whole=*/true, &call->subject);
+    return AuditRules::parse("read:/secret/")
+        .value()
+        .want({.method = "/x/Y", .deed = deed, .call = *call, .code = Code::kOk});
+  };
+  etcdserverpb::TxnRequest txn;
+  etcdserverpb::PutRequest& put = *txn.add_success()->mutable_request_put();
+  put.set_key("/secret/a");
+  etcdserverpb::DeleteRangeRequest deletion;
+  deletion.set_key("/secret/a");
+  for (const bool prev_kv : {false, true}) {
+    put.set_prev_kv(prev_kv);
+    deletion.set_prev_kv(prev_kv);
+    EXPECT_EQ(audited(put, Deed::kWrite), prev_kv);
+    EXPECT_EQ(audited(txn, Deed::kWrite), prev_kv);
+    EXPECT_EQ(audited(deletion, Deed::kWrite), prev_kv);
+  }
+  v3electionpb::LeaderRequest leader;
+  leader.set_name("/secret");
+  EXPECT_TRUE(audited(leader, Deed::kRead));
 }
 
 }  // namespace

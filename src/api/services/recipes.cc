@@ -41,6 +41,9 @@ void add_election(CallTable& table, server::Elections& elections) {
         stream->on_request = [&elections, weak = std::weak_ptr(stream)](MessagePtr message) {
           const auto self = weak.lock();
           if (!self) return;
+          const Describe describe = describe_for(*message);
+          describe(*message, /*whole=*/false, &self->call()->subject);
+          self->call()->described.store(true, std::memory_order_release);
           elections.observe(self->call(), static_cast<const LeaderRequest&>(*message),
                             std::make_shared<StreamSink<LeaderResponse>>(self));
         };
