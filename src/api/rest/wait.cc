@@ -153,7 +153,9 @@ class Wait : public std::enable_shared_from_this<Wait> {
 
   void on_response(const Status& status, const WatchResponse* response) {
     if (!status.ok() || response == nullptr || response->canceled()) return exchange_->break_off();
-    for (const mvccpb::Event& event : response->events()) {
+    const auto end = response->events().end();
+    for (auto at = response->events().begin(); at != end; ++at) {
+      const mvccpb::Event& event = *at;
       const store::NodeAction action = member_.node_action(event.kv().mod_revision());
       if (!request_.stream && removes_directory(event, action)) {
         if (!concerns_removed(event.kv().key(), action.path)) continue;
@@ -161,7 +163,12 @@ class Wait : public std::enable_shared_from_this<Wait> {
         return exchange_->finish();
       }
       if (!concerns(event.kv().key()) || action.action == store::kRefreshAction) continue;
-      if (!exchange_->write(text_of(event, action))) return;
+      // A browser resumes after the last id that it got. So only a revision's last event has the revision as its id.
+      const auto next =
+          std::find_if(at + 1, end, [this](const mvccpb::Event& one) { return concerns(one.kv().key()); });
+      const int64_t revision = event.kv().mod_revision();
+      const bool is_last = next == end || next->kv().mod_revision() != revision;
+      if (!exchange_->write(text_of(event, action, is_last ? revision : revision - 1))) return;
       if (!request_.stream) return exchange_->finish();
     }
   }
@@ -216,7 +223,7 @@ class Wait : public std::enable_shared_from_this<Wait> {
     return true;
   }
 
-  std::string text_of(const mvccpb::Event& event, const store::NodeAction& action) const {
+  std::string text_of(const mvccpb::Event& event, const store::NodeAction& action, int64_t id) const {
     kvdpb::NodeResponse response;
     const bool deleted = event.type() == mvccpb::Event::DELETE;
     response.set_action(!action.action.empty() ? action.action : deleted ? "delete" : "set");
@@ -236,7 +243,7 @@ class Wait : public std::enable_shared_from_this<Wait> {
       if (response.has_prev_node())
         set_expiry(action.prev_expires_at_ms, action.done_at_ms, response.mutable_prev_node());
     }
-    return framed(node_answer(response), response.action(), event.kv().mod_revision());
+    return framed(node_answer(response), response.action(), id);
   }
 
   std::string framed(std::string json, const std::string& action, int64_t revision) const {

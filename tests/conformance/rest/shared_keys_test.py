@@ -288,6 +288,17 @@ class FriendlyTest(SharedTest):
         self.assertTrue(watch.wait(lambda lines, done: len(data(lines)) == 2, SECONDS), watch.state())
         self.assertEqual(["one", "two"], data(watch.state()[0]))
 
+    def test_a_browser_that_resumes_within_a_revision_misses_nothing(self):
+        watch = self.watch(self.root, "recursive=true", "\r\nAccept: text/event-stream")
+        self.grpc.transaction([], [self.grpc.transactions.put(self.key + end, "v") for end in "ab"], [])
+        revision = self.grpc.get(self.key + "a")[1].mod_revision
+
+        def ids(lines):
+            return [int(line[3:]) for line in lines if line.startswith(b"id:")]
+
+        self.assertTrue(watch.wait(lambda lines, done: len(ids(lines)) == 2, SECONDS), watch.state())
+        self.assertEqual([revision - 1, revision], ids(watch.state()[0]))
+
 
 class AnyMemberTest(SharedTest):
     members = 3
