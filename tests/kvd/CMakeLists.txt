@@ -25,6 +25,8 @@ set_tests_properties(kvd_disk_full PROPERTIES TIMEOUT 300)
 if(NOT KVD_SANITIZE)
   add_test(NAME kvd_hostile COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/hostile_test.py $<TARGET_FILE:kvd>)
   set_tests_properties(kvd_hostile PROPERTIES TIMEOUT 1200 RUN_SERIAL ON)
+  add_test(NAME kvd_costly_requests COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/costly_requests_test.py $<TARGET_FILE:kvd>)
+  set_tests_properties(kvd_costly_requests PROPERTIES TIMEOUT 600)
   add_library(kvd_fault_shim MODULE fault_shim.cc)
   target_link_libraries(kvd_fault_shim PRIVATE ${CMAKE_DL_LIBS})
   add_test(NAME kvd_io_error COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/io_error_test.py

@@ -150,6 +150,7 @@ std::optional<Service> read_service(const Zone& zone, std::string_view key, cons
   Service service;
   service.name = zone.domain;
   std::string_view rest = key.substr(std::min(zone.prefix.size(), key.size()));
+  rest = rest.substr(0, kMaxNameBytes);  // too long for a name either way
   while (!rest.empty()) {
     const std::string_view label = rest.substr(0, rest.find('/'));
     rest.remove_prefix(std::min(label.size() + 1, rest.size()));

@@ -6,6 +6,7 @@
 #include "api/json/http_call.h"
 #include "api/json/json_reader.h"
 #include "api/json/json_writer.h"
+#include "base/free_memory.h"
 #include "server/call/errors.h"
 
 namespace kv::api {
@@ -153,10 +154,10 @@ void StreamCall::tell_half_close() {
 
 // While the handler has paused reading, received data is kept, and no more is read from the client.
 void StreamCall::account_for_input() {
-  if (half_close_told_ || context_->cancelled()) input_ = {};
+  if (half_close_told_ || context_->cancelled()) free_memory(input_);
   if (paused_.load(std::memory_order_relaxed)) call_.exchange->pause_reading();
-  const ptrdiff_t change = static_cast<ptrdiff_t>(input_.buffered()) - static_cast<ptrdiff_t>(held_input_);
-  held_input_ = input_.buffered();
+  const ptrdiff_t change = static_cast<ptrdiff_t>(input_.held()) - static_cast<ptrdiff_t>(held_input_);
+  held_input_ = input_.held();
   if (!call_.exchange->hold_body(change)) fail(body_too_large(held_input_));
 }
 

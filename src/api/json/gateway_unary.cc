@@ -7,6 +7,7 @@
 #include "api/json/json_writer.h"
 #include "api/outcome.h"
 #include "base/check.h"
+#include "base/free_memory.h"
 #include "server/call/errors.h"
 
 namespace kv::api {
@@ -67,11 +68,11 @@ class UnaryCall final : public CallContext, public std::enable_shared_from_this<
     const bool held = call_.exchange->hold_body(static_cast<ptrdiff_t>(piece.size()));
     if (held && body_.size() <= call_.max_body_bytes()) return;
     if (body_.size() <= call_.max_body_bytes()) {
-      body_ = {};
+      free_memory(body_);
       return answer(server::errors::too_many_requests());
     }
     const Status status = body_too_large(call_.max_body_bytes());
-    body_ = {};
+    free_memory(body_);
     count(status.code());
     HttpResponse response = json_error(status);
     response.status = 413;
@@ -102,7 +103,7 @@ class UnaryCall final : public CallContext, public std::enable_shared_from_this<
     const Row& row = *call_.method.row;
     MessagePtr request(row.request_prototype->New());
     if (const Status bad = read_first_json(body_, *request); !bad.ok()) return answer(bad);
-    body_ = {};
+    free_memory(body_);
     const size_t bytes = request->ByteSizeLong();
     if (bytes > call_.max_request_bytes) return answer(message_too_large(bytes, call_.max_request_bytes));
     call_.method.received->add();

@@ -35,6 +35,8 @@ class JsonSplitter {
   bool last(std::string_view& value);
   // Bytes that have not been returned yet.
   size_t buffered() const { return text_.size() - start_; }
+  // Those, and the returned ones that are still in memory.
+  size_t held() const { return text_.size(); }
 
  private:
   void drop_given();

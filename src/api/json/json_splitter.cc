@@ -3,6 +3,9 @@
 namespace kv::api {
 namespace {
 
+// A stream must not keep the memory of its longest message.
+constexpr size_t kKeptBytes = 4 << 10;
+
 bool is_space(char c) { return c == ' ' || c == '\t' || c == '\n' || c == '\r'; }
 
 }  // namespace
@@ -10,6 +13,7 @@ bool is_space(char c) { return c == ' ' || c == '\t' || c == '\n' || c == '\r'; 
 void JsonSplitter::drop_given() {
   if (given_ == 0 || given_ < text_.size() / 2) return;  // each byte is usually moved once
   text_.erase(0, given_);
+  if (text_.capacity() > kKeptBytes) text_.shrink_to_fit();
   at_ -= given_;
   start_ -= given_;
   given_ = 0;
@@ -60,8 +64,7 @@ bool JsonSplitter::next(std::string_view& value) {
   }
   if (!begun_) {  // white space alone
     text_.clear();
-    // Otherwise a stream keeps the memory of its longest message.
-    if (text_.capacity() > (4 << 10)) text_.shrink_to_fit();
+    if (text_.capacity() > kKeptBytes) text_.shrink_to_fit();
     start_ = at_ = given_ = 0;
   }
   return false;

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cstring>
 #include <utility>
+#include "base/free_memory.h"
 
 namespace kv::api {
 namespace {
@@ -298,7 +299,7 @@ void GrpcStreamCall::let_go(bool tell_handler) {
   Timer::cancel();
   over_.store(true, std::memory_order_release);
   context_->cancel();
-  backlog_ = {};
+  free_memory(backlog_);
   // The callbacks hold the handler's state, which holds this. The one that may be on the stack stays until
   // on_closed().
   auto tell = std::exchange(on_cancel, nullptr);

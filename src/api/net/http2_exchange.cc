@@ -10,6 +10,7 @@
 #include "api/net/http_exchange.h"
 #include "api/net/io/timer_wheel.h"
 #include "api/net/router.h"
+#include "base/free_memory.h"
 
 namespace kv::api {
 namespace {
@@ -90,7 +91,7 @@ class Http2Exchange final : public Http2Stream, public OpenExchange, private Tim
     Timer::cancel();
     const auto last = std::move(self_);
     sending_.clear();
-    if (waits_for_room_) backlog_ = {};
+    if (waits_for_room_) free_memory(backlog_);
     close();
   }
 

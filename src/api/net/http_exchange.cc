@@ -6,6 +6,7 @@
 
 #include "api/net/router.h"
 #include "base/check.h"
+#include "base/free_memory.h"
 
 namespace kv::api {
 namespace {
@@ -50,7 +51,7 @@ class Collector : public std::enable_shared_from_this<Collector> {
   void refuse_length() { refuse(plain_error(413, "request body is too large")); }
   void refuse(HttpResponse response) {
     refused_ = true;
-    body_ = {};
+    free_memory(body_);
     exchange_->respond(std::move(response));
   }
 

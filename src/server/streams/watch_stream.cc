@@ -72,10 +72,7 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
 
   void request(const WatchRequest& request) {
     switch (request.request_union_case()) {
-      case WatchRequest::kCreateRequest:
-        return ask([spec = spec_of(request.create_request())](WatchHub& hub, WatchHub::Stream* stream) mutable {
-          hub.create(stream, std::move(spec));
-        });
+      case WatchRequest::kCreateRequest: return create(spec_of(request.create_request()));
       case WatchRequest::kCancelRequest:
         return ask([id = request.cancel_request().watch_id()](WatchHub& hub, WatchHub::Stream* stream) {
           hub.cancel(stream, id);
@@ -187,6 +184,19 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
   }
 
  private:
+  // The request waits for as long as its client does not read. For short ones, kWaitingMax is limit enough.
+  void create(WatchSpec spec) {
+    constexpr size_t kShortBytes = 512;
+    std::shared_ptr<DrawnMemory> memory;
+    if (const size_t bytes = spec.key.size() + spec.range_end.size(); bytes > kShortBytes) {
+      memory = std::make_shared<DrawnMemory>(call_->memory);
+      if (!memory->resize(bytes)) return close(errors::too_many_requests());
+    }
+    ask([spec = std::move(spec), memory = std::move(memory)](WatchHub& hub, WatchHub::Stream* stream) mutable {
+      hub.create(stream, std::move(spec), std::move(memory));
+    });
+  }
+
   template <typename Request>
   void ask(Request request) {
     posted_.fetch_add(1);

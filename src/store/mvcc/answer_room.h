@@ -64,6 +64,7 @@ class AnswerRoom {
     bytes += kOverheadBytes;
     full_ = full_ || bytes > max_bytes_ - used_;
     if (!full_) used_ += bytes;
+    looks_unasked_ += bytes / kBytesPerLook;  // keys can be long too
     return !full_;
   }
   // Nothing that is read from now on is added to the answer.
@@ -77,7 +78,7 @@ class AnswerRoom {
   static constexpr size_t kOverheadBytes = 160;
   static constexpr size_t kLooksBetweenQuestions = 1024;
   static constexpr size_t kMaxCommandLooks = 4 << 20;  // some seconds
-  static constexpr size_t kBytesPerLook = 1024;  // reading them takes about as long as the step to the next key
+  static constexpr size_t kBytesPerLook = 1024;        // reading them takes about as long as the step to the next key
 
   size_t max_bytes_ = SIZE_MAX;
   size_t used_ = 0;

@@ -92,6 +92,25 @@ bool holds_without_keys(const Compare& compare) {
   return compare.target() != Compare::VALUE && holds(compare, Record());
 }
 
+void KeyCompares::add(const TxnRequest& request) {
+  for (const Compare& compare : request.compare())
+    if (compare.range_end().empty()) undecided_[compare.key()].push_back(&compare);
+}
+
+Result<bool> KeyCompares::holds(const Compare& compare, View& view, int64_t at) {
+  if (const auto known = decided_.find(&compare); known != decided_.end()) return known->second;
+  std::vector<const Compare*> all;
+  if (auto added = undecided_.extract(compare.key())) all = std::move(added.mapped());
+  const auto of_value = [](const Compare* one) { return one->target() == Compare::VALUE; };
+  Record record;
+  const Result<bool> found =
+      view.get(compare.key(), at, values_if(of_value(&compare) || std::ranges::any_of(all, of_value)), &record);
+  if (!found.ok()) return found;
+  const auto decide = [&](const Compare& one) { return *found ? store::holds(one, record) : holds_without_keys(one); };
+  for (const Compare* const one : all) decided_.emplace(one, decide(*one));
+  return decide(compare);
+}
+
 // Reads the keys of ranges that overlap, in order. A compare is active from the first key of its range to its end.
 class RangeCompares::Pass {
  public:

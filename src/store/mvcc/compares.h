@@ -9,6 +9,8 @@
 #include <unordered_map>
 #include <vector>
 
+#include <map>
+#include <string_view>
 #include "base/status.h"
 #include "etcdserverpb/rpc.pb.h"
 #include "store/keys/key_range.h"
@@ -21,6 +23,19 @@ bool holds(const etcdserverpb::Compare& compare, const Record& record);
 // Whether it holds where there is no key: it is then made with an empty record, but no value equals or differs from one
 // that isn't there.
 bool holds_without_keys(const etcdserverpb::Compare& compare);
+
+// The compares of single keys in nested transactions: all those of one key are decided by one read.
+class KeyCompares {
+ public:
+  // As in RangeCompares.
+  void add(const etcdserverpb::TxnRequest& request);
+  // Whether `compare` holds at revision `at`. One that was not added is decided by a read of its own.
+  Result<bool> holds(const etcdserverpb::Compare& compare, View& view, int64_t at);
+
+ private:
+  std::map<std::string_view, std::vector<const etcdserverpb::Compare*>> undecided_;  // by key
+  std::unordered_map<const etcdserverpb::Compare*, bool> decided_;
+};
 
 class RangeCompares {
  public:

@@ -57,7 +57,7 @@ Status answer_single(View& view, int64_t at, const RangeRequest& request, bool w
   Record record;
   const Result<bool> found = view.get(request.key(), at, values_if(with_value && !request.count_only()), &record);
   if (!found.ok()) return found.status();
-  if (!*found) return {};
+  if (!*found || !room.look(record.value.size())) return {};
   response->set_count(1);
   if (!request.count_only() && passes_filters(request, record) &&
       room.take(request.key().size() + record.value.size())) {

@@ -22,38 +22,36 @@ const auto& chosen_ops(const TxnRequest& request, bool succeeded) {
   return succeeded ? request.success() : request.failure();
 }
 
-Result<bool> holds(TxnState& state, const Compare& compare) {
-  Record record;
-  const Result<bool> found =
-      state.view().get(compare.key(), state.current_revision(), values_if(compare.target() == Compare::VALUE), &record);
-  if (!found.ok()) return found;
-  return *found ? holds(compare, record) : holds_without_keys(compare);
-}
+struct Compares {
+  KeyCompares keys;
+  RangeCompares ranges;
+};
 
 // Single keys are looked at first, because that costs little.
-Result<bool> all_hold(TxnState& state, const TxnRequest& request, RangeCompares& ranges) {
+Result<bool> all_hold(TxnState& state, const TxnRequest& request, Compares& compares) {
   for (const Compare& compare : request.compare()) {
     if (!compare.range_end().empty()) continue;
-    const Result<bool> result = holds(state, compare);
+    const Result<bool> result = compares.keys.holds(compare, state.view(), state.current_revision());
     if (!result.ok() || !*result) return result;
   }
-  return ranges.hold(request, state.view(), state.current_revision());
+  return compares.ranges.hold(request, state.view(), state.current_revision());
 }
 
-void add_all(const TxnRequest& request, RangeCompares* ranges) {
-  ranges->add(request);
+void add_all(const TxnRequest& request, Compares* compares) {
+  compares->keys.add(request);
+  compares->ranges.add(request);
   for (const auto* ops : {&request.success(), &request.failure()}) {
     for (const RequestOp& op : *ops)
-      if (op.has_request_txn()) add_all(op.request_txn(), ranges);
+      if (op.has_request_txn()) add_all(op.request_txn(), compares);
   }
 }
 
-Status choose_path(TxnState& state, const TxnRequest& request, RangeCompares& ranges, Path* path) {
-  const Result<bool> succeeded = all_hold(state, request, ranges);
+Status choose_path(TxnState& state, const TxnRequest& request, Compares& compares, Path* path) {
+  const Result<bool> succeeded = all_hold(state, request, compares);
   if (!succeeded.ok()) return succeeded.status();
   path->push_back(*succeeded);
   for (const RequestOp& op : chosen_ops(request, *succeeded)) {
-    if (op.has_request_txn()) KV_RETURN_IF_ERROR(choose_path(state, op.request_txn(), ranges, path));
+    if (op.has_request_txn()) KV_RETURN_IF_ERROR(choose_path(state, op.request_txn(), compares, path));
   }
   return {};
 }
@@ -61,8 +59,8 @@ Status choose_path(TxnState& state, const TxnRequest& request, RangeCompares& ra
 // Reads the keys that are compared at most twice: for the transaction itself, and for all that are nested in the chosen
 // branch.
 Status choose_outer_path(TxnState& state, const TxnRequest& request, Path* path) {
-  RangeCompares outer, nested;
-  outer.add(request);
+  Compares outer, nested;
+  outer.ranges.add(request);  // its single keys are few
   const Result<bool> succeeded = all_hold(state, request, outer);
   if (!succeeded.ok()) return succeeded.status();
   path->push_back(*succeeded);

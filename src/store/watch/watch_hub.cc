@@ -93,8 +93,11 @@ void WatchHub::ask(Stream& stream, Request request) {
   stream.held.push_back(std::move(request));
 }
 
-void WatchHub::create(Stream* stream, WatchSpec spec) {
-  ask(*stream, [this, stream, spec = std::move(spec)]() mutable { do_create(*stream, std::move(spec)); });
+void WatchHub::create(Stream* stream, WatchSpec spec, std::shared_ptr<void> memory) {
+  ask(*stream, [this, stream, spec = std::move(spec), memory = std::move(memory)]() mutable {
+    memory.reset();
+    do_create(*stream, std::move(spec));
+  });
 }
 
 void WatchHub::cancel(Stream* stream, int64_t watch_id) {

@@ -118,7 +118,8 @@ class WatchHub {
   Stream* open(std::shared_ptr<WatchSink> sink, int64_t now_ms);
   // Ends all its watchers without a response, and releases the sink.
   void close(Stream* stream);
-  void create(Stream* stream, WatchSpec spec);
+  // `memory` is released when the request no longer waits.
+  void create(Stream* stream, WatchSpec spec, std::shared_ptr<void> memory = nullptr);
   // A watcher that does not exist (any more) gets no answer, as in etcd.
   void cancel(Stream* stream, int64_t watch_id);
   // Answered by progress(kNoWatch) once all watchers of the stream are synced; not at all when there are none.

@@ -1,0 +1,91 @@
+#!/usr/bin/env python3
+"""Requests that once cost a member far more memory or time than their client. hostile_test.py has attacks in crowds.
+
+usage: costly_requests_test.py KVD
+"""
+import contextlib
+import os
+import re
+import socket
+import sys
+import tempfile
+import unittest
+from pathlib import Path
+
+from json_stream import JsonStream
+from kvd_process import Member, Refused, b64, free_port, until
+
+KVD = os.path.abspath(sys.argv.pop(1))
+BUDGET_MIB = 128
+LARGE = os.urandom(700_000).hex()
+
+
+class CostlyRequests(unittest.TestCase):
+    def setUp(self):
+        directory = self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-costly-"))
+        self.dns = free_port()
+        flags = [f"--memory-budget={BUDGET_MIB}MiB", f"--listen-dns=127.0.0.1:{self.dns}"]
+        self.member = Member(KVD, "m", directory + "/m", directory + "/log", flags).start()
+        self.addCleanup(self.member.end)
+        until(self.member.serves)
+        self.proc = Path(f"/proc/{self.member.process.pid}")
+
+    def stream(self):
+        return self.enterContext(JsonStream(self.member.client))
+
+    def expect_little_memory(self):
+        self.member.put("still", "serves", timeout=60)
+        peak_mib = int(re.search(r"VmHWM:\s*(\d+)", (self.proc / "status").read_text())[1]) >> 10
+        self.assertLess(peak_mib, 2 * BUDGET_MIB)
+
+    def cpu_seconds(self):
+        return sum(map(int, (self.proc / "stat").read_text().split()[13:15])) / os.sysconf("SC_CLK_TCK")
+
+    def test_a_stream_keeps_nothing_of_a_long_message_when_the_next_has_begun(self):
+        for _ in range(150):
+            stream = self.stream()
+            stream.send(b'{"create_request":{}' + b" " * 2_500_000 + b"}{")
+            stream.result()
+        self.expect_little_memory()
+
+    def test_watches_that_wait_for_their_client_count_against_the_budget(self):
+        streams = [self.stream() for _ in range(4)]
+        for stream in streams:
+            stream.send({"create_request": {"key": b64("k")}})
+            stream.result()
+        for _ in range(10):  # these events fill each stream
+            self.member.put("k", LARGE, timeout=60)
+        for stream in streams:
+            stream.socket.settimeout(2)
+            with contextlib.suppress(OSError):
+                for _ in range(60):
+                    stream.send({"create_request": {"key": b64(LARGE)}})
+        self.expect_little_memory()
+
+    def test_single_keys_of_a_transaction_count_against_the_budget(self):
+        self.member.put("k", LARGE, timeout=60)
+        with self.assertRaisesRegex(Refused, "memory"):
+            self.member.call("/v3/kv/txn", {"success": [{"request_range": {"key": b64("k")}}] * 128}, timeout=120)
+        self.expect_little_memory()
+
+    def test_nested_compares_read_their_key_once(self):
+        self.member.put("k", LARGE, timeout=60)
+        for _ in range(30):  # so that the value has to come from the files
+            self.member.put("other", LARGE, timeout=60)
+        txn = {"compare": [{"key": b64("k"), "target": 3, "result": 3}] * 60}
+        for _ in range(2):
+            txn = {"success": [{"request_txn": txn}] * 30}
+        before = self.cpu_seconds()
+        self.member.call("/v3/kv/txn", txn, timeout=120)
+        self.assertLess(self.cpu_seconds() - before, 2)
+
+    def test_a_key_of_a_million_labels_does_not_stop_dns(self):
+        self.member.put("/services/web/" + "/" * 1_000_000, "192.0.2.7:80", timeout=60)
+        with socket.socket(type=socket.SOCK_DGRAM) as asker:
+            asker.settimeout(30)
+            asker.sendto(b"id\0\0\0\1\0\0\0\0\0\0\3web\3kvd\5local\0\0\1\0\1", ("127.0.0.1", self.dns))
+            self.assertIn(socket.inet_aton("192.0.2.7"), asker.recv(512))
+
+
+if __name__ == "__main__":
+    unittest.main()
