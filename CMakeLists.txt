@@ -14,6 +14,7 @@ set(CMAKE_ARCHIVE_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/lib)
 option(KVD_BUILD_TESTS "Build the tests" ON)
 option(KVD_BUILD_BENCH "Build the benchmarks" ON)
 option(KVD_PORTABLE "Link every library but glibc into kvd and kvctl, for other distributions" OFF)
+set(KVD_SKIP_TESTS "" CACHE STRING "Folders of tests/ to leave out, e.g. api;server")
 set(KVD_SANITIZE "" CACHE STRING "Sanitizers to build with, e.g. address,undefined or thread")
 
 list(APPEND CMAKE_MODULE_PATH ${CMAKE_SOURCE_DIR}/cmake)

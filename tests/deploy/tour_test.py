@@ -37,8 +37,8 @@ class Tour:
     def __init__(self, place, kvd, kvctl):
         self.place, self.jobs = place, []
         self.env = {**os.environ, "KVD": kvd, "KVCTL": kvctl, "HOME": str(place), "no_proxy": "127.0.0.1"}
-        (place / "build/release/bin").mkdir(parents=True)
-        (place / "build/release/bin/kvctl").symlink_to(kvctl)
+        (place / "build/quick/bin").mkdir(parents=True)
+        (place / "build/quick/bin/kvctl").symlink_to(kvctl)
         self.settings = "shopt -s expand_aliases\n"
 
     def run(self, command):
