@@ -7,6 +7,7 @@ usage: upgrade_test.py OLD NEW [unittest's arguments]
 Not part of ctest: it needs the binary of another version, as in docs/operations.md ("Upgrade").
 """
 import os
+import re
 import shutil
 import signal
 import sys
@@ -112,7 +113,7 @@ class Upgrade(unittest.TestCase):
                 others[0].put("large", large)
             old.start()
             until(old.serves, what="the old member to catch up")
-            return "snapshot installed" in old.log()
+            return re.search("snapshot (is )?installed", old.log())
 
         until(catches_up_by_snapshot, what="a snapshot")
         self.assertEqual(old.get("large"), large)
