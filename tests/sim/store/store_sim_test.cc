@@ -53,7 +53,7 @@ TEST(StoreSimulation, Same_seed_gives_the_same_run) {
 // What is never reached is never tested.
 TEST(StoreSimulation, Reaches_what_it_is_for) {
   RunStats sum;
-  for (uint64_t seed = 1; seed <= 30; ++seed) {
+  for (uint64_t seed = 1; seed <= 36; ++seed) {
     const Finding finding = run_in_child(run_of(seed), false);
     ASSERT_FALSE(finding.failed) << finding.text;
     const RunStats& s = finding.stats;
