@@ -1,9 +1,9 @@
-// What all I/O threads write for every call, in one place and striped (base/system/stripes.h), by one thread and by one
+// What all I/O threads write for every call, in one place and striped (base/stripes.h), by one thread and by one
 // on each core. State scales if the CPU time of an operation stays the same.
 #include <benchmark/benchmark.h>
 
 #include "base/metrics.h"
-#include "base/system/stripes.h"
+#include "base/stripes.h"
 
 namespace kv {
 namespace {

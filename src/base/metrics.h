@@ -13,7 +13,7 @@
 #include <mutex>
 #include <string>
 #include <vector>
-#include "base/system/stripes.h"
+#include "base/stripes.h"
 
 namespace kv {
 

@@ -10,7 +10,7 @@
 #include <vector>
 
 #include "base/status.h"
-#include "base/system/stripes.h"
+#include "base/stripes.h"
 #include "store/mvcc/history.h"
 
 namespace kv::store {

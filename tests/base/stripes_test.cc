@@ -1,4 +1,4 @@
-#include "base/system/stripes.h"
+#include "base/stripes.h"
 
 #include <gtest/gtest.h>
 

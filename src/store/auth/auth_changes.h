@@ -12,7 +12,7 @@
 #include <vector>
 
 #include "base/status.h"
-#include "base/system/stripes.h"
+#include "base/stripes.h"
 #include "etcdserverpb/rpc.pb.h"
 #include "store/auth/auth_state.h"
 
