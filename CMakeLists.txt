@@ -1,7 +1,7 @@
 cmake_minimum_required(VERSION 3.25)
 project(kvd VERSION 0.1.0 LANGUAGES C CXX
         DESCRIPTION "A Raft-replicated key-value store that speaks etcd's API")
-# When that version was begun; at the foot of the manual pages.
+# The date on which that version was started, for the footer of the manual pages.
 set(KVD_VERSION_DATE 2026-11-25)
 
 set(CMAKE_CXX_STANDARD 20)

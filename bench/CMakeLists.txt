@@ -1,4 +1,4 @@
-# One file a tool, so that tools can grow side by side.
+# One file per tool.
 file(GLOB parts CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*.cmake)
 foreach(part ${parts})
   include(${part})

@@ -1,4 +1,4 @@
-# Run at install time, with `source`, `include` and `headers` set: copies the faces of libraries.
+# Run at install time, with `source`, `include` and `headers` set: copies the public headers of the libraries.
 set(needs "#pragma once
 
 #if __cplusplus < 202002L

@@ -1,5 +1,5 @@
 # How every target is built: ccache where present, warnings as errors, sanitizers by
-# preset, and two verbs, kvd_library() and kvd_test(), so that a folder's CMakeLists.txt is a list of files.
+# preset, and two functions, kvd_library() and kvd_test(), so that a folder's CMakeLists.txt is a list of files.
 
 if(NOT CMAKE_BUILD_TYPE)
   set(CMAKE_BUILD_TYPE Release CACHE STRING "" FORCE)
@@ -25,7 +25,7 @@ endif()
 option(CMAKE_UNITY_BUILD "Compile the sources of a target in groups" ON)
 set(CMAKE_UNITY_BUILD_BATCH_SIZE 10 CACHE STRING "Sources in a group; 0: all of a target")
 if(CMAKE_UNITY_BUILD AND CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
-  # A class may have members of types that its own source alone knows. g++ takes a group's sources for headers.
+  # A class may have members whose types are local to its source. g++ treats the sources of a group as headers.
   add_compile_options($<$<COMPILE_LANGUAGE:CXX>:-Wno-subobject-linkage>)
 endif()
 
@@ -49,11 +49,11 @@ if(KVD_SANITIZE)
   # libFuzzer needs to know which code an input reaches (tests/fuzz).
   if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang" AND KVD_SANITIZE MATCHES "address")
     set(KVD_FUZZ ON)
-    # In a group of sources it takes the names of one for those of another.
+    # In a group of sources, it confuses the names of one source with those of another.
     target_compile_options(kvd_options INTERFACE -Wno-shadow)
     add_compile_options(-fsanitize=fuzzer-no-link)
   endif()
-  # With the code of the sanitizers in between, g++ 12 misunderstands Boost's headers.
+  # With the sanitizers' instrumentation, g++ 12 gives false warnings in Boost's headers.
   if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
     add_compile_options(-Wno-array-bounds -Wno-maybe-uninitialized -Wno-stringop-overflow)
   endif()

@@ -1,11 +1,11 @@
-# The client library for programs elsewhere: `cmake --install BUILD --component client --prefix DIR` puts the headers
+# The client library for external programs: `cmake --install BUILD --component client --prefix DIR` puts the headers
 # under include/kv/, libkv_client.a for C++, libkv.so for C, a CMake package (find_package(kv) with kv::client and kv::kv)
-# and kv-client.pc and kv.pc there. It is no part of a plain `cmake --install`, which installs the programs.
+# and kv-client.pc and kv.pc there. It is not part of a plain `cmake --install`, which installs the programs.
 include(GNUInstallDirs)
 include(CMakePackageConfigHelpers)
 
-# One archive has all of the house that the client needs; of src/base that is very little, and without what the rest of
-# it brings along.
+# One archive holds all modules that the client needs. It takes only a small part of src/base, without the dependencies
+# of the rest.
 add_library(kv_client_base OBJECT ${CMAKE_SOURCE_DIR}/src/base/status.cc ${CMAKE_SOURCE_DIR}/src/base/system/thread.cc)
 target_link_libraries(kv_client_base PRIVATE kvd_options)
 set(client_objects
@@ -19,7 +19,7 @@ set_target_properties(kv_client_archive PROPERTIES
 target_compile_features(kv_client_archive INTERFACE cxx_std_20)
 target_link_libraries(kv_client_archive INTERFACE ${client_deps})
 
-# The C interface alone is seen from outside.
+# Only the C interface is exported.
 add_library(kv_shared SHARED ${client_objects})
 set_target_properties(kv_shared PROPERTIES
   LINKER_LANGUAGE CXX OUTPUT_NAME kv EXPORT_NAME kv VERSION ${PROJECT_VERSION} SOVERSION ${PROJECT_VERSION_MAJOR}
@@ -30,7 +30,7 @@ foreach(dep ${client_deps})
 endforeach()
 target_link_options(kv_shared PRIVATE -Wl,--version-script=${CMAKE_SOURCE_DIR}/cmake/kv.map)
 
-# <kv/client/client.h> and <kv/kv.h> in the build tree too, so that examples read as programs elsewhere do.
+# <kv/client/client.h> and <kv/kv.h> in the build tree too, so that examples look like external programs.
 file(MAKE_DIRECTORY ${CMAKE_BINARY_DIR}/include/kv)
 foreach(room base client embed)
   file(CREATE_LINK ${CMAKE_SOURCE_DIR}/src/${room} ${CMAKE_BINARY_DIR}/include/kv/${room} SYMBOLIC)
@@ -48,7 +48,7 @@ foreach(set kvClientTargets kvCTargets)
   install(EXPORT ${set} NAMESPACE kv:: DESTINATION ${CMAKE_INSTALL_LIBDIR}/cmake/kv ${client_install})
 endforeach()
 
-# What the installed headers include is found under kv/ and collides with nobody's "base/" or "client/".
+# The installed headers find their includes under kv/, so they don't collide with a user's "base/" or "client/".
 set(headers base/check.h base/status.h)
 foreach(name asio/coroutines async auth cache client connection/options election lease model/txn model/types model/wait mutex range
              registry semaphore session stm watch)
@@ -61,7 +61,7 @@ set(headers \"${ARGN}\")" COMPONENT ${component} EXCLUDE_FROM_ALL)
   install(SCRIPT ${CMAKE_SOURCE_DIR}/cmake/InstallHeaders.cmake COMPONENT ${component} EXCLUDE_FROM_ALL)
 endfunction()
 kvd_install_headers(client ${headers})
-# That of the C interface includes nothing of ours.
+# The header of the C interface includes none of our other headers.
 install(FILES ${CMAKE_SOURCE_DIR}/src/client/c/kv.h DESTINATION ${CMAKE_INSTALL_INCLUDEDIR}/kv ${client_install})
 
 set(package ${CMAKE_BINARY_DIR}/package)

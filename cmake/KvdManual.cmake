@@ -1,6 +1,6 @@
-# kvd_manual(TARGET SECTION): has the program write its manual page as soon as it is linked, so that there never is one
-# without the other, and installs it compressed, as Debian wants it: without the time, so that the same tree gives the
-# same package.
+# kvd_manual(TARGET SECTION): has the program write its manual page as soon as it is linked, so that the two always
+# match. The page is installed compressed, as Debian requires, and without a timestamp, so that the package is
+# reproducible.
 include(GNUInstallDirs)
 find_program(KVD_GZIP gzip REQUIRED)
 

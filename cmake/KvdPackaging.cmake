@@ -1,7 +1,7 @@
 # `cmake --install` and the .deb (`cpack -G DEB` in the build folder). Only what exists is installed, so that a tree
 # without the daemon still configures.
 include(GNUInstallDirs)
-# The package needs the two programs, not the tests: whoever makes it has built what it wants in it.
+# The package needs the two programs, not the tests. Build them before running cpack.
 set(CMAKE_SKIP_INSTALL_ALL_DEPENDENCY TRUE)
 
 foreach(program kvd kvctl)
@@ -11,14 +11,14 @@ foreach(program kvd kvctl)
 endforeach()
 install(FILES ${CMAKE_SOURCE_DIR}/LICENSE ${CMAKE_SOURCE_DIR}/README.md ${CMAKE_SOURCE_DIR}/deploy/debian/copyright
   DESTINATION ${CMAKE_INSTALL_DOCDIR} OPTIONAL)
-# Debian wants a package's changes in it, compressed.
+# Debian requires a compressed changelog in each package.
 configure_file(${CMAKE_SOURCE_DIR}/deploy/debian/changelog.in ${CMAKE_BINARY_DIR}/debian/changelog @ONLY)
 file(ARCHIVE_CREATE OUTPUT ${CMAKE_BINARY_DIR}/debian/changelog.gz PATHS ${CMAKE_BINARY_DIR}/debian/changelog
   FORMAT raw COMPRESSION GZip COMPRESSION_LEVEL 9)
 install(FILES ${CMAKE_BINARY_DIR}/debian/changelog.gz DESTINATION ${CMAKE_INSTALL_DOCDIR})
 install(DIRECTORY ${CMAKE_SOURCE_DIR}/docs/examples ${CMAKE_SOURCE_DIR}/deploy DESTINATION ${CMAKE_INSTALL_DOCDIR}
   PATTERN debian EXCLUDE)
-# Installed and not enabled: a member begins to serve when its owner says so.
+# Installed but not enabled: the operator decides when a member starts.
 install(FILES ${CMAKE_SOURCE_DIR}/deploy/kvd.service DESTINATION lib/systemd/system)
 
 set(CPACK_GENERATOR DEB)

@@ -1,9 +1,9 @@
-# kv::Server for programs elsewhere: `cmake --install BUILD --component embed --prefix DIR` puts its header, libkv_server.a
-# and kv-server.pc beside what the component `client` has put there (KvdClientPackage.cmake), and find_package(kv) then has
-# the component `server` with kv::server. What both need is in the client's archive alone, so that a program that links
-# both has it once.
+# kv::Server for external programs: `cmake --install BUILD --component embed --prefix DIR` puts its header,
+# libkv_server.a and kv-server.pc beside what the component `client` has put there (KvdClientPackage.cmake), and
+# find_package(kv) then has the component `server` with kv::server. What both need is in the client's archive alone, so
+# that a program that links both has it once.
 add_library(kv_server_archive STATIC
-  # Of src/base the client's archive has these two.
+  # The client's archive already has these two sources of src/base.
   "$<FILTER:$<TARGET_OBJECTS:kv_base>,EXCLUDE,/(status|thread)[.]cc[.]o$>")
 foreach(room kv_proto kv_archive kv_accept kv_tls kv_raft_core kv_raft_codec kv_raft_log kv_raft_transport kv_backup_file kv_store kv_server_core
     kv_server_offline kv_server kv_call_table kv_door_proto kv_api_net kv_api_json kv_api_rest kv_api_dns kv_api_services kv_api_ui kv_embed)

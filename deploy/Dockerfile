@@ -9,7 +9,7 @@ ARG BASE=debian:bookworm-slim
 
 FROM ${BASE} AS package
 ARG PACKAGE=
-# Lets whoever built with it find what this stage leaves behind.
+# Lets the user find the images that this stage leaves behind.
 LABEL kvd.package=${PACKAGE}
 WORKDIR /src
 COPY . .
@@ -26,7 +26,7 @@ RUN if [ -n "$PACKAGE" ]; then \
 FROM ${BASE}
 COPY --from=package /kvd.deb /tmp/kvd.deb
 # A user of its own, with a fixed number so that volumes keep their owner from image to image. The programs are run once:
-# a package that does not name what it needs makes no image.
+# the build fails if the package lacks a dependency.
 RUN apt-get -qq update && \
     DEBIAN_FRONTEND=noninteractive apt-get -qq install -y --no-install-recommends /tmp/kvd.deb && \
     kvd --version && kvctl version && \

@@ -34,7 +34,7 @@ foreach(p ${grpc_protos})
 endforeach()
 add_library(kv_proto_grpc STATIC ${grpc_sources})
 target_link_libraries(kv_proto_grpc PUBLIC kv_proto gRPC::grpc++)
-# protoc gives what is in each file the same names.
+# protoc uses the same internal names in every file.
 set_source_files_properties(${sources} ${grpc_sources} PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 
 # The client's own copy of etcd's messages. A program may have these messages from elsewhere too, such as another etcd

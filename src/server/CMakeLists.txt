@@ -1,10 +1,10 @@
-# What has no thread and does no I/O but through the store: the simulator drives it as it is.
+# Code that has no threads and does I/O only through the store. The simulator runs it unchanged.
 kvd_library(kv_server_core
   SOURCES apply/alarms.cc apply/applier.cc apply/commands.cc leases/lease_calls.cc leases/lessor.cc cluster/member_changes.cc members/identity.cc members/reconfiguration.cc replica/log_truncation.cc replica/log_write.cc members/membership.cc call/peer_calls.cc call/pending_calls.cc replica/proposal_queue.cc replica/read_queue.cc replica/replica.cc apply/request_shape.cc
   DEPS kv_base kv_proto kv_raft_core kv_store absl::any_invocable
   PRIVATE_DEPS OpenSSL::Crypto absl::strings)
 
-# What is done with a member's data directory and no member: backups made cold, restores. Also for kvctl.
+# Work on a data directory without a running member: offline backups and restores. kvctl uses it too.
 kvd_library(kv_server_offline
   SOURCES data/backup_checkpoint.cc data/cold_state.cc data/data_directory.cc data/etcd_backup.cc data/etcd_data.cc data/etcd_log.cc data/etcd_snapshot.cc cluster/first_members.cc data/known_commit.cc data/restore.cc snapshots/snapshot_files.cc data/log_file.cc data/log_replay.cc
   DEPS kv_server_core kv_base kv_proto kv_raft_core kv_raft_log kv_store kv_backup_file kv_archive

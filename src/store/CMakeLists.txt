@@ -1,4 +1,4 @@
-# The format of backups: without RocksDB, so that whoever only checks or receives one does not load it.
+# The format of backups. It does not link RocksDB, which a program that only checks or receives a backup does not need.
 kvd_library(kv_backup_file
   SOURCES backup/backup_bytes.cc backup/backup_encoder.cc backup/backup_reader.cc backup/bolt_encoder.cc backup/bolt_file.cc
   DEPS kv_base absl::function_ref

@@ -208,7 +208,7 @@ class Store : public LeaseHoldings {
   virtual const NodeCounts& node_counts() const = 0;
 
   // A hash over everything that a reader could see at revisions (compact_revision, revision] (0: the current one): the
-  // same on every member that is at that revision, however far its background compaction has come.
+  // same on every member that is at that revision, however far its background compaction has progressed.
   virtual Result<HashResult> hash_kv(int64_t revision, const HashPace& pace = {}) const = 0;
 
   // All leases, by id; one; and the keys attached to one, in order (none when there is no such lease).

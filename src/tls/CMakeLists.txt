@@ -1,4 +1,4 @@
-# The only room that links libssl.
+# The only module that links libssl.
 kvd_library(kv_tls
   SOURCES cipher_suites.cc context.cc files.cc refusals.cc self_signed.cc stream.cc verify.cc
   DEPS kv_base

@@ -7,12 +7,12 @@ kvd_test(api_net_test
 kvd_test(api_tls_test
   SOURCES net_fixture.cc raw_peer.cc tls_peer.cc tls_test.cc
   DEPS kv_test_service kv_api_json kv_test_authority kv_tls PkgConfig::nghttp2 OpenSSL::SSL)
-# Every call through every door, as every kind of caller.
+# Every call through every front end, as every kind of caller.
 kvd_test(api_auth_test
   SOURCES auth_doors.cc auth_walk_test.cc auth_advisories_test.cc
   DEPS kv_api_services kv_api_json kv_api_net kv_server kv_proto gRPC::grpc++
   TIMEOUT 300)
-# With a member behind the doors.
+# With a member behind the front ends.
 kvd_test(api_member_test
   SOURCES lease_stream_test.cc memory_short_test.cc range_stream_test.cc raw_peer.cc rest_test.cc
   DEPS kv_api_json kv_api_rest kv_api_services kv_api_net kv_server kv_proto_grpc gRPC::grpc++ PkgConfig::nghttp2)

@@ -7,7 +7,7 @@ function(chaos_test name)
   set_tests_properties(chaos.${name} PROPERTIES LABELS chaos TIMEOUT 1200 RUN_SERIAL TRUE)
 endfunction()
 
-# The check itself: a write that never happened is missed.
+# Tests the checker: it must report a write that never happened as missing.
 if(KVD_ETCD)
   chaos_test(A_lost_write_is_noticed kills --binary ${KVD_ETCD} --rounds 1 --plant)
   set_tests_properties(chaos.A_lost_write_is_noticed PROPERTIES

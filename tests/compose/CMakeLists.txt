@@ -1,5 +1,5 @@
-# The containers: deploy/'s image from the programs of this build, three of it, and what happens to them. Skipped,
-# and counted as that, where no Docker engine answers.
+# Builds deploy/'s image from the programs of this build, and tests a cluster of three containers. Reported as skipped
+# if no Docker engine answers.
 find_package(Python3 REQUIRED COMPONENTS Interpreter)
 if(TARGET kvd AND TARGET kvctl)
   add_test(NAME compose

@@ -1,4 +1,4 @@
-# Power failures: see README.md. A sanitizer's runtime must be loaded first, before what the recorder puts between.
+# Power failures: see README.md. Not with sanitizers: their runtime must be loaded before the preloaded recorder.
 if(TARGET kvd AND TARGET kvctl AND NOT KVD_SANITIZE)
   find_package(Python3 REQUIRED COMPONENTS Interpreter)
   add_library(crash_recorder MODULE recorder.cc)
@@ -9,7 +9,7 @@ if(TARGET kvd AND TARGET kvctl AND NOT KVD_SANITIZE)
     add_test(NAME crash.${scenario} COMMAND ${run} ${scenario})
     set_tests_properties(crash.${scenario} PROPERTIES TIMEOUT 3600)
   endforeach()
-  # A member that never syncs its log must be found out.
+  # A member that never syncs its log must be detected.
   add_test(NAME crash.unsynced_log_is_noticed COMMAND ${run} lone --unsynced)
   set_tests_properties(crash.unsynced_log_is_noticed PROPERTIES TIMEOUT 600 WILL_FAIL ON)
 endif()

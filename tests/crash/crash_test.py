@@ -4,7 +4,7 @@
 usage: crash_test.py KVD KVCTL RECORDER [lone|fetch|restore ...] [--points N] [--seed N] [--keep]
 
   lone     a member that flushes, compacts, truncates its log and rewrites its state all the time, over three runs
-  fetch    a member that was down for so long that it must fetch another member's state
+  fetch    a member that has fallen too far behind and must fetch another member's state
   restore  kvctl snapshot restore
 
 recorder.cc records what the process does to its files, and disk.py computes from that what is left after a crash. The

@@ -7,7 +7,7 @@ if(TARGET kvd)
       --source ${CMAKE_SOURCE_DIR})
   set_tests_properties(metrics_names PROPERTIES TIMEOUT 300 LABELS deploy)
 endif()
-# The package, in containers with systemd. Skipped, and counted as that, where there can be none.
+# The package, in containers with systemd. Reported as skipped where such containers can't run.
 if(TARGET kvd AND TARGET kvctl AND NOT KVD_SANITIZE)
   add_test(NAME deploy_package
     COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/package_test.py

@@ -30,7 +30,7 @@ if(TARGET kvd)
   kvctl_golden(golden_streams kvd --server $<TARGET_FILE:kvd>)
   kvctl_golden(golden_auth kvd --server $<TARGET_FILE:kvd>)
   kvctl_golden(golden_check kvd --server $<TARGET_FILE:kvd>)
-  # A sanitizer's runtime must be loaded first, before what slows the disk down, and takes memory of its own.
+  # A sanitizer's runtime must be loaded before the library that slows the disk down, and it uses extra memory.
   set(slow_disk)
   if(NOT KVD_SANITIZE)
     add_library(kvctl_slow_disk MODULE slow_disk.cc)

@@ -21,7 +21,7 @@ set_tests_properties(kvd_file_limit PROPERTIES TIMEOUT 120)
 add_test(NAME kvd_disk_full COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/disk_full_test.py
          $<TARGET_FILE:kvd>)
 set_tests_properties(kvd_disk_full PROPERTIES TIMEOUT 300)
-# A sanitizer's runtime must be loaded first, before what the shim puts between; and it takes memory of its own.
+# A sanitizer's runtime must be loaded before the preloaded shim, and it uses extra memory.
 if(NOT KVD_SANITIZE)
   add_test(NAME kvd_hostile COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/hostile_test.py $<TARGET_FILE:kvd>)
   set_tests_properties(kvd_hostile PROPERTIES TIMEOUT 1200 RUN_SERIAL ON)

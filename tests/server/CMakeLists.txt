@@ -26,7 +26,7 @@ kvd_test(snapshot_test
   TIMEOUT 300)
 target_compile_definitions(snapshot_test PRIVATE KVD_MEMBER_CHILD="$<TARGET_FILE:member_child>")
 add_dependencies(snapshot_test member_child)
-# Alarms, room, corruption: what keeps a member from harm.
+# A member's guards: alarms, disk space and corruption checks.
 kvd_test(guards_test
   SOURCES alarms_test.cc corruption_check_test.cc guards_member_test.cc slow_calls_test.cc space_guard_test.cc
   DEPS kv_server)

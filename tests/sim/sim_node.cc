@@ -596,7 +596,7 @@ void SimNode::apply(std::vector<CommittedEntry>&& entries) {
                                                                   " after " + to_string(handed_out_));
     }
     handed_out_ = index;
-    // Who asked for a change that is made, and gets no answer, asks again.
+    // An operator who gets no answer asks again, even if the change was made.
     if (committed.configuration && core().is_leader()) world_->weak_moment(*this, 3);
     if (broken_ != Break::kApplyUnpersisted) to_apply_.push_back(std::move(committed));
   }

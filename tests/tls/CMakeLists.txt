@@ -1,4 +1,4 @@
-# Certificates for the tests of all rooms.
+# Certificates for the tests of all modules.
 add_library(kv_test_authority STATIC authority.cc)
 target_link_libraries(kv_test_authority PUBLIC kvd_options kv_base PRIVATE OpenSSL::Crypto)
 target_include_directories(kv_test_authority PUBLIC ${CMAKE_SOURCE_DIR}/tests)

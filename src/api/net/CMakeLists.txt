@@ -1,4 +1,4 @@
-# The wire of the two services that a gRPC server brings along.
+# The messages of the two standard services of a gRPC server.
 set(wire health/v1/health reflection/v1/reflection reflection/v1alpha/reflection)
 set(wire_out ${CMAKE_BINARY_DIR}/proto)
 set(wire_sources)

@@ -24,7 +24,7 @@ const archive::Stored* backup_before(const archive::Timeline& timeline, const Re
 // NotFound, DataLoss, or an error of the place.
 Result<LogFile> read_log_file(archive::Place& place, const archive::Stored& file);
 
-// How far a state has come in the log.
+// The position of a state in the log.
 struct LogPosition {
   uint64_t applied_index = 0;
   uint64_t applied_term = 0;

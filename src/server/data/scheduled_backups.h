@@ -1,9 +1,9 @@
 // Backups that the cluster makes by itself: --backup-schedule "every 1h keep 48" --backup-to PLACE.
 //
 // The leader makes them, so that there is one at a time, and archives the log in between (log_archiver.h). The place
-// itself says how far that has come, so a new leader goes on where the old one stopped. Each backup is read again after
-// it was written, and counts only if it is whole. Old files are removed after that, but only those of the cluster's own
-// timeline (archive/timeline.h).
+// itself says how far that has progressed, so a new leader goes on where the old one stopped. Each backup is read again
+// after it was written, and counts only if it is whole. Old files are removed after that, but only those of the
+// cluster's own timeline (archive/timeline.h).
 #pragma once
 
 #include <condition_variable>

@@ -1,4 +1,4 @@
-# A program elsewhere that uses the installed library; built by ../installed_test.py.
+# An external program that uses the installed library; built by ../installed_test.py.
 cmake_minimum_required(VERSION 3.25)
 project(elsewhere LANGUAGES C CXX)
 find_package(kv 0.1 REQUIRED)

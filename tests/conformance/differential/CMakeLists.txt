@@ -23,7 +23,7 @@ function(differential_test name)
   set_tests_properties(differential.${name} PROPERTIES LABELS differential TIMEOUT 900)
 endfunction()
 
-# The runners themselves: etcd against etcd is equal, and a small lie is noticed.
+# Tests the runners: etcd must equal etcd, and a slightly wrong answer must be detected.
 differential_test(Etcd_equals_itself kvd_diff_random --b ${KVD_ETCD} --seeds 2)
 differential_test(Etcd_equals_itself_in_transcripts kvd_diff_transcripts --b ${KVD_ETCD} ${transcripts})
 differential_test(Notices_a_wrong_count kvd_diff_random --b ${KVD_ETCD} --plant)

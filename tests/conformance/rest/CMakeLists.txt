@@ -1,5 +1,5 @@
-# The v2 keys API, by curl's eyes: the same questions to Debian's etcd and to kvd, Debian's Python client for it, and
-# what only kvd has, keys that gRPC shares.
+# The v2 keys API as curl sees it: the same requests to Debian's etcd and to kvd, Debian's Python client for it, and
+# keys shared with gRPC, which only kvd has.
 find_program(KVD_ETCD etcd)
 # Debian's packages belong to Debian's Python, whichever other comes first in PATH.
 function(rest_test name script)
@@ -8,7 +8,7 @@ function(rest_test name script)
 endfunction()
 
 if(KVD_ETCD)
-  # The tests themselves: etcd against etcd is equal, a small lie is noticed, and Debian's client works with it.
+  # The tests themselves: etcd against etcd is equal, a wrong answer is detected, and Debian's client works with it.
   rest_test(Etcd_equals_itself random_test.py --b ${KVD_ETCD} --seeds 2 --long-seeds 50)
   rest_test(Notices_a_wrong_value random_test.py --b ${KVD_ETCD} --plant)
   set_tests_properties(rest.Notices_a_wrong_value PROPERTIES

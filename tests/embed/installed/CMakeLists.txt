@@ -1,4 +1,4 @@
-# A program elsewhere that carries its own members; built by tests/client/installed_test.py.
+# An external program that embeds its own members; built by tests/client/installed_test.py.
 cmake_minimum_required(VERSION 3.25)
 project(elsewhere)
 find_package(kv 0.1 REQUIRED COMPONENTS server)
