@@ -121,9 +121,9 @@ class WatchLoad {
       while (next_field(kv, field)) {
         if (field.id != 5) continue;
         Stamp stamp{};
-        if (field.bytes.size() < sizeof stamp) throw std::runtime_error("an event of somebody else's put");
+        if (field.bytes.size() < sizeof stamp) throw std::runtime_error("an event of another client's put");
         std::memcpy(&stamp, field.bytes.data(), sizeof stamp);
-        if (stamp.slot >= puts_.size()) throw std::runtime_error("an event of somebody else's put");
+        if (stamp.slot >= puts_.size()) throw std::runtime_error("an event of another client's put");
         Put& p = puts_[stamp.slot];
         if (p.number != stamp.number || p.events == 0) throw std::runtime_error("an event came twice");
         result.latency.record(now_ns_ - p.started_ns);

@@ -1,4 +1,4 @@
-// Sends spans to a collector of OpenTelemetry, as etcd does: by OTLP over gRPC, without TLS.
+// Sends spans to an OpenTelemetry collector, as etcd does: by OTLP over gRPC, without TLS.
 #pragma once
 
 #include <memory>

@@ -396,13 +396,13 @@ void SimNode::make_peer_calls() {
 
 void SimNode::receive_payload(NodeId from, std::string payload) {
   ask([this, from, payload = std::move(payload)] {
-    KV_CHECK(peers_->receive(from, payload), "a payload that is none");
+    KV_CHECK(peers_->receive(from, payload), "not a valid payload");
   });
 }
 
 void SimNode::transfer(NodeId to) {
   input([this, to] {
-    note(mix(23, to.value()), [&] { return "shall hand its leadership to n" + to_string(to); });
+    note(mix(23, to.value()), [&] { return "is told to hand its leadership to n" + to_string(to); });
     replica_->core().transfer_leadership(to);
     after_input();
   });
@@ -410,7 +410,7 @@ void SimNode::transfer(NodeId to) {
 
 void SimNode::campaign() {
   input([this] {
-    note(24, [] { return "shall stand for election"; });
+    note(24, [] { return "is told to stand for election"; });
     replica_->core().campaign();
     after_input();
   });
@@ -418,7 +418,7 @@ void SimNode::campaign() {
 
 void SimNode::step_down() {
   input([this] {
-    note(25, [] { return "shall step down"; });
+    note(25, [] { return "is told to step down"; });
     replica_->core().step_down();
     after_input();
   });

@@ -38,7 +38,7 @@ struct DelCommandFlags : DelFlags {
   void declare(Flags& flags) {
     DelFlags::declare(flags);
     flags.add("dry-run", dry_run, "only print the keys that would be deleted");
-    flags.add("yes,y", yes, "delete a range without asking; only a terminal is asked");
+    flags.add("yes,y", yes, "delete a range without asking; kvctl asks only on a terminal");
   }
 };
 

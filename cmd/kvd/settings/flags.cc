@@ -155,7 +155,7 @@ void declare(CLI::App& app, Flags& f) {
   add_two_bool("Guards", "compact-hash-check-enabled", "experimental-compact-hash-check-enabled", f.compact_hash_check,
                "after a compaction, the leader compares the members' states (CORRUPT alarm)");
   add_two("Guards", "compact-hash-check-time", "experimental-compact-hash-check-time", f.compact_hash_check_time,
-          "how often it looks whether there was a compaction");
+          "how often the leader checks for a new compaction");
 
   add("Backups", "backup-schedule", f.backup_schedule,
       "when the leader makes backups, and how many to keep: \"every 1h keep 48\"");
@@ -248,7 +248,7 @@ void declare(CLI::App& app, Flags& f) {
       "calls to audit: read, write, admin, login, denied, all; read:PREFIX; !write:PREFIX leaves out");
 
   add_two_bool("Tracing", "enable-distributed-tracing", "experimental-enable-distributed-tracing", f.tracing,
-               "send spans of gRPC calls to a collector of OpenTelemetry");
+               "send spans of gRPC calls to an OpenTelemetry collector");
   add_two("Tracing", "distributed-tracing-address", "experimental-distributed-tracing-address", f.tracing_address,
           "the collector's port for OTLP over gRPC, without TLS");
   add_two("Tracing", "distributed-tracing-service-name", "experimental-distributed-tracing-service-name",
@@ -256,7 +256,7 @@ void declare(CLI::App& app, Flags& f) {
   add_two("Tracing", "distributed-tracing-instance-id", "experimental-distributed-tracing-instance-id",
           f.tracing_instance_id, "service.instance.id of the spans; different on each member");
   add_two("Tracing", "distributed-tracing-sampling-rate", "experimental-distributed-tracing-sampling-rate",
-          f.tracing_sampling_rate, "calls in a million to trace; where the caller traces, it decides");
+          f.tracing_sampling_rate, "calls per million to trace; a caller's sampling decision overrides it");
 
   add("Tuning", "write-buffer-bytes", f.write_buffer_bytes,
       "bytes of state to keep in memory before they are flushed; 0: by --memory-budget");

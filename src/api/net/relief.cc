@@ -33,7 +33,7 @@ void Relief::on_timer() {
     if (!memory.is_short(freed)) return;
     static LogLimit limit;
     if (const auto suppressed = limit.next())
-      log_warning("memory for clients is nearly used up: cancelling a large request that has run for long",
+      log_warning("memory for clients is nearly used up: cancelling a large, long-running request",
                   {{"client", connection->peer()}, {"bytes", bytes}, {"suppressed", *suppressed}});
     connection->end_overdue();
     freed += bytes;

@@ -10,7 +10,7 @@ namespace kv::store {
 
 Sha256::Sha256() : context_(EVP_MD_CTX_new()) {
   KV_CHECK(context_ != nullptr && EVP_DigestInit_ex(static_cast<EVP_MD_CTX*>(context_), EVP_sha256(), nullptr) == 1,
-           "SHA-256 is not to be had");
+           "SHA-256 is not available");
 }
 Sha256::~Sha256() { EVP_MD_CTX_free(static_cast<EVP_MD_CTX*>(context_)); }
 void Sha256::add(std::string_view bytes) {
