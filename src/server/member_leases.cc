@@ -90,8 +90,13 @@ void LocalMember::time_to_live_if_permitted(CallPtr call, std::unique_ptr<LeaseT
       std::move(same), std::move(request),
       [this, call, permitted, done = std::move(done)](Status status, LeaseTimeToLiveResponse&& response) mutable {
         if (!status.ok() || !store_->auth_enabled()) return permitted(std::move(status), std::move(response), done);
-        engine_->read_for(*call, [permitted, response = std::move(response), done = std::move(done)](
-                                     const Status& ready) mutable { permitted(ready, std::move(response), done); });
+        // The keys wait there until the client has read its earlier answers.
+        auto memory = std::make_unique<DrawnMemory>(call->memory);
+        if (response.keys_size() > 0 && !memory->resize(response.SpaceUsedLong()))
+          return done(errors::no_memory_for_answer(), {});
+        engine_->read_for(
+            *call, [permitted, memory = std::move(memory), response = std::move(response), done = std::move(done)](
+                       const Status& ready) mutable { permitted(ready, std::move(response), done); });
       });
 }
 

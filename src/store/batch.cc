@@ -225,7 +225,8 @@ Status Batch::scan_rows(const KeyRange& range, int64_t at, bool reverse, Values 
     const size_t head_bytes = record.value.size();
     const Result<bool> there = settle_in_batch(key, &record, at, values);
     if (!there.ok()) return there.status();
-    if (room != nullptr && !room->look(std::max(head_bytes, record.value.size()))) return {};
+    if (room != nullptr && !room->look(key.size() + take_walked_bytes() + std::max(head_bytes, record.value.size())))
+      return {};
     if (*there && !visit(key, record)) return {};
     take_batch ? batch.next() : head.next();
   }
@@ -254,7 +255,7 @@ Result<int64_t> Batch::count_keys(const KeyRange& range, int64_t at, AnswerRoom*
   KV_RETURN_IF_ERROR(
       scan_history(history_files(), context_.recent, at, inner.revision, [&](const Change& change, std::string_view) {
         if (inner.contains(change.key)) keys -= count_delta(change.record);
-        return room == nullptr || room->look(0);
+        return room == nullptr || room->look(change.key.size() + change.record.value.size());
       }));
   for (const KeyRange& edge : edges(range, inner)) {
     const Result<int64_t> n = walk(edge);

@@ -206,7 +206,9 @@ class Batch final : public ApplyBatch, private View, private TxnState {
    public:
     explicit AnswerView(Batch& batch) : batch_(batch) {}
     Result<bool> get(std::string_view key, int64_t at, Values values, Record* record) override {
-      return batch_.get(key, at, values, record);
+      const Result<bool> found = batch_.get(key, at, values, record);
+      batch_.room_.look(batch_.take_walked_bytes());
+      return found;
     }
     Status scan(const KeyRange& range, int64_t at, bool reverse, Values values, Visitor visit) override {
       return batch_.scan_rows(range, at, reverse, values, visit, &batch_.room_);

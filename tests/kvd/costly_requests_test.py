@@ -12,6 +12,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
+from http2 import GRPC, Connection, field, head, message
 from json_stream import JsonStream
 from kvd_process import Member, Refused, b64, free_port, until
 
@@ -47,6 +48,38 @@ class CostlyRequests(unittest.TestCase):
             stream.send(b'{"create_request":{}' + b" " * 2_500_000 + b"}{")
             stream.result()
         self.expect_little_memory()
+
+    def test_nor_does_a_grpc_stream_that_falls_silent(self):
+        for _ in range(300):
+            connection = self.enterContext(contextlib.closing(Connection(self.member.client)))
+            connection.socket.settimeout(120)
+            connection.request(1, head("/etcdserverpb.Watch/Watch", **GRPC), message(field(15, b"x" * 1_000_000)), end=False)
+            self.member.get("k")  # paces this client
+        self.expect_little_memory()
+
+    def test_a_stream_with_many_watches_leaves_memory_for_others(self):
+        hoarder, other = self.stream(), self.stream()
+
+        def watch(stream, key_bytes):
+            stream.send({"create_request": {"key": b64("k" * key_bytes)}})
+            return "canceled" not in stream.result()
+
+        for key_bytes in 100_000, 1:
+            while watch(hoarder, key_bytes):
+                pass
+        self.assertTrue(all(watch(other, 1000) for _ in range(100)))
+
+    def test_steps_through_history_count_against_the_limit_of_a_transaction(self):
+        for _ in range(10):
+            self.member.put("k", LARGE, timeout=60)
+        txn = {"success": [{"request_range": {"key": b64("k"), "revision": 1}}] * 40}
+        for _ in range(2):
+            txn = {"success": [{"request_txn": txn}] * 30}
+        before = self.cpu_seconds()
+        with self.assertRaises(Refused):
+            self.member.call("/v3/kv/txn", txn, timeout=120)
+        until(self.member.serves)
+        self.assertLess(self.cpu_seconds() - before, 15)
 
     def test_watches_that_wait_for_their_client_count_against_the_budget(self):
         streams = [self.stream() for _ in range(4)]

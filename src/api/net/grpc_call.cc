@@ -119,6 +119,17 @@ Status unknown_method(const ServerCore& core, const std::string& path) {
   return {Code::kUnimplemented, "unknown method " + path.substr(slash + 1) + " for service " + service};
 }
 
+// protobuf keeps fields that it does not know, in up to thirty times the memory of their bytes.
+MessagePtr without_unknown_fields(MessagePtr message, size_t wire_bytes) {
+  constexpr size_t kHarmlessBytes = 8 << 10;
+  if (wire_bytes <= kHarmlessBytes) return message;
+  message->DiscardUnknownFields();
+  if (message->ByteSizeLong() + kHarmlessBytes >= wire_bytes) return message;
+  MessagePtr copy(message->New());  // the original keeps the space that they had
+  copy->CopyFrom(*message);
+  return copy;
+}
+
 }  // namespace
 
 bool is_grpc(std::string_view content_type) {
@@ -192,7 +203,7 @@ Result<MessagePtr> GrpcCall::parse(const FrameReader::Frame& frame, size_t max_i
   }
   method_.received->add();
   method_.received_bytes->add(bytes.size());
-  return message;
+  return without_unknown_fields(std::move(message), bytes.size());
 }
 
 void GrpcCall::send_headers(const CallContext& context) {

@@ -87,6 +87,7 @@ void GrpcStreamCall::read_messages(std::string_view bytes) {
     ++requests_;
     if (on_request) on_request(*std::move(message));
   }
+  reader_.release();
   reading_ = false;
   session()->consumed(*this, before - backlog_.size());
 }

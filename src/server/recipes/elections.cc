@@ -136,9 +136,13 @@ class Observer : public std::enable_shared_from_this<Observer> {
     *response.mutable_header() = header;
     *response.mutable_kv() = kv;
     {
-      const std::lock_guard lock(mutex_);
+      std::unique_lock lock(mutex_);
       if (over_) return;
       if (newest_ || sink_->queued_bytes() > kObserverBytes) {
+        if (!memory_.resize(kv.key().size() + kv.value().size())) {
+          lock.unlock();
+          return end(errors::no_memory_for_answer());
+        }
         const bool waits = newest_.has_value();
         newest_ = std::move(response);
         if (waits) return;
@@ -151,6 +155,7 @@ class Observer : public std::enable_shared_from_this<Observer> {
       const std::lock_guard lock(self->mutex_);
       if (!self->over_ && self->newest_) (void)self->sink_->write(*self->newest_);
       self->newest_.reset();
+      (void)self->memory_.resize(0);
     });
   }
 
@@ -175,6 +180,7 @@ class Observer : public std::enable_shared_from_this<Observer> {
   bool over_ = false;
   uint64_t looks_ = 0;
   std::optional<LeaderResponse> newest_;  // for a slow observer
+  DrawnMemory memory_{call_->memory};     // of that
   std::unique_ptr<OwnWatch> watch_;
 };
 

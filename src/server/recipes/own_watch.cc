@@ -3,6 +3,7 @@
 #include <atomic>
 #include <utility>
 
+#include "server/call/errors.h"
 #include "server/streams/watch_stream.h"
 
 namespace kv::server {
@@ -17,6 +18,11 @@ class Responses final : public WatchStream::Responses {
 
   bool write(const WatchResponse& response) override {
     if (closed_.load()) return false;
+    // Callers answer a cancellation with a new watch, which would be refused at once, over and over.
+    if (response.canceled() && response.cancel_reason().ends_with(errors::too_many_requests().text())) {
+      finish(errors::too_many_requests());
+      return false;
+    }
     if (response.canceled() || response.events_size() > 0) on_response_(Status(), &response);
     return true;
   }

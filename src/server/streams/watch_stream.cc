@@ -107,9 +107,12 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
   // ---- WatchSink ----
 
   std::string refuse(const WatchSpec& spec) override {
+    if (spec.no_memory) return reason(errors::too_many_requests());
     Status status = refuse_caller(spec);
-    if (status.ok() && !memory_.resize(memory_.held() + WatchHub::memory_bytes(spec)))
-      status = errors::too_many_requests();
+    // The last of the memory is for streams that hold little.
+    const size_t bytes = memory_.held() + WatchHub::memory_bytes(spec);
+    const bool hoards = bytes > MemoryBudget::kLeastShare && call_->memory != nullptr && call_->memory->is_short();
+    if (status.ok() && (hoards || !memory_.resize(bytes))) status = errors::too_many_requests();
     sink_->asked(who_, spec.key, spec.range_end, status.code());
     return reason(status);
   }
@@ -190,7 +193,7 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
     std::shared_ptr<DrawnMemory> memory;
     if (const size_t bytes = spec.key.size() + spec.range_end.size(); bytes > kShortBytes) {
       memory = std::make_shared<DrawnMemory>(call_->memory);
-      if (!memory->resize(bytes)) return close(errors::too_many_requests());
+      if (!memory->resize(bytes)) return create({.key = std::string(1, '\0'), .no_memory = true});
     }
     ask([spec = std::move(spec), memory = std::move(memory)](WatchHub& hub, WatchHub::Stream* stream) mutable {
       hub.create(stream, std::move(spec), std::move(memory));

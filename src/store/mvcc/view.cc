@@ -82,7 +82,11 @@ Result<bool> CommittedView::newest(std::string_view key, Record* record) {
 Result<bool> CommittedView::get(std::string_view key, int64_t at, Values values, Record* record) {
   const Result<bool> found = newest(key, record);
   if (!found.ok()) return found;
-  if (*found) return settle_committed(key, record, at, values);
+  if (*found) {
+    const Result<bool> there = settle_committed(key, record, at, values);
+    if (const size_t walked = take_walked_bytes(); walked > 0) look(walked);
+    return there;
+  }
   // The key may have existed at current(), and its tombstone may already be gone.
   const bool unsure = snapshot_ == nullptr && published_.compact_revision.load(std::memory_order_acquire) > current_;
   if (unsure) return commit_came_between();
@@ -98,7 +102,7 @@ Status CommittedView::scan(const KeyRange& range, int64_t at, bool reverse, Valu
     const size_t head_bytes = record.value.size();
     const Result<bool> there = settle_committed(it.key(), &record, at, values);
     if (!there.ok()) return there.status();
-    if (!look(std::max(head_bytes, record.value.size()))) return {};
+    if (!look(it.key().size() + take_walked_bytes() + std::max(head_bytes, record.value.size()))) return {};
     if (*there && !visit(it.key(), record)) return {};
   }
   return it.status();
@@ -124,7 +128,7 @@ Result<int64_t> CommittedView::count(const KeyRange& range, int64_t at) {
     const HistoryFiles now{database_, nullptr, published_.compacted.load(std::memory_order_acquire)};
     KV_RETURN_IF_ERROR(scan_history(now, &recent_, at, inner.revision, [&](const Change& change, std::string_view) {
       if (inner.contains(change.key)) keys -= count_delta(change.record);
-      return look(0);
+      return look(change.key.size() + change.record.value.size());
     }));
     // Unless a compaction has removed some of it meanwhile; the snapshot still has everything.
     if (published_.compact_revision.load(std::memory_order_acquire) > at) return count_by_walking(range, at);

@@ -15,6 +15,7 @@
 #include <string>
 #include <string_view>
 
+#include <utility>
 #include "base/status.h"
 #include "store/files/database.h"
 #include "store/keys/key_range.h"
@@ -51,9 +52,10 @@ class View {
   // `compact_revision`: a change below it that can't be found was a tombstone. `find` searches history, which may
   // hold more than is committed.
   template <typename Find>
-  static Result<bool> settle(std::string_view key, Record* record, int64_t at, int64_t compact_revision,
-                             HistoryCursor& history, Find find) {
+  Result<bool> settle(std::string_view key, Record* record, int64_t at, int64_t compact_revision,
+                      HistoryCursor& history, Find find) {
     for (int steps = 0; record->mod.main > at; ++steps) {
+      walked_bytes_ += key.size() + record->value.size();
       Change change;
       if (steps == kStepsBeforeWaypoint) {
         const Result<bool> found = history.find_after(key, at, record->mod, &change);
@@ -75,6 +77,11 @@ class View {
     }
     return !record->tombstone;
   }
+  // The bytes of the records that settle() has passed since the last call. They count as looks (answer_room.h).
+  size_t take_walked_bytes() { return std::exchange(walked_bytes_, 0); }
+
+ private:
+  size_t walked_bytes_ = 0;
 };
 
 // The committed state, for readers on any thread. A view is used by one thread, for one request.

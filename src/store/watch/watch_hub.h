@@ -53,6 +53,7 @@ struct WatchSpec {
   bool prev_kv = false;
   bool fragment = false;  // the events of one revision may come in several responses
   bool progress_notify = false;
+  bool no_memory = false;  // its keys were dropped for want of memory: the sink must refuse it
 
   KeyRange range() const { return KeyRange::of(key, range_end); }
 };

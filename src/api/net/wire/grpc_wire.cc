@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <array>
 #include <cstring>
+#include "base/free_memory.h"
 
 namespace kv::api {
 namespace {
@@ -183,13 +184,12 @@ Status FrameReader::check_header(const char* header) const {
   return size > max_bytes_ ? too_large(size, max_bytes_) : Status();
 }
 
+void FrameReader::release() {
+  if (std::exchange(delivered_, false)) free_memory(buffer_);
+}
+
 Result<bool> FrameReader::next(std::string_view& bytes, Frame& frame) {
-  if (delivered_) {
-    delivered_ = false;
-    buffer_.clear();
-    constexpr size_t kKeepBytes = 64 << 10;
-    if (buffer_.capacity() > kKeepBytes) buffer_.shrink_to_fit();
-  }
+  release();
   if (buffer_.empty() && bytes.size() >= kFrameHeaderBytes) {
     KV_RETURN_IF_ERROR(check_header(bytes.data()));
     const size_t size = length_of(bytes.data());

@@ -71,6 +71,9 @@ class FrameReader {
   // Takes over the payload that the last next() returned. Copies it only if it lies in the caller's bytes.
   std::string take(const Frame& frame);
 
+  // Frees that payload. A stream may be silent for days before it calls next() again.
+  void release();
+
   // Bytes of a message that is not complete yet.
   size_t buffered() const { return delivered_ ? 0 : buffer_.size(); }
 
