@@ -10,6 +10,7 @@ import socket
 import sys
 import tempfile
 import unittest
+import urllib.request
 from pathlib import Path
 
 from http2 import GRPC, Connection, field, head, message
@@ -56,6 +57,18 @@ class CostlyRequests(unittest.TestCase):
             connection.request(1, head("/etcdserverpb.Watch/Watch", **GRPC), message(field(15, b"x" * 1_000_000)), end=False)
             self.member.get("k")  # paces this client
         self.expect_little_memory()
+
+    def test_a_message_of_a_stream_has_few_fields(self):
+        unknown = field(15, b"") * 10_000
+        for body in unknown, field(1, unknown), field(1, field(5, bytes(10_000))), b"\x7b" + unknown + b"\x7c":
+            with contextlib.closing(Connection(self.member.client)) as connection:
+                before = self.refused_watch_streams()
+                connection.request(1, head("/etcdserverpb.Watch/Watch", **GRPC), message(body), end=False)
+                until(lambda: self.refused_watch_streams() > before, what="a refusal")
+
+    def refused_watch_streams(self):
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.member.client}/metrics", timeout=60) as page:
+            return sum(map(int, re.findall(rb'"ResourceExhausted",grpc_method="Watch".* (\d+)', page.read())))
 
     def test_a_stream_with_many_watches_leaves_memory_for_others(self):
         hoarder, other = self.stream(), self.stream()

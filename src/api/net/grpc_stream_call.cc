@@ -1,5 +1,6 @@
 #include "api/net/grpc_stream_call.h"
 
+#include <google/protobuf/wire_format_lite.h>
 #include <algorithm>
 #include <cstring>
 #include <utility>
@@ -23,6 +24,37 @@ constexpr size_t kSharedWorthBytes = 1024;
 // Messages of streams are parsed on the I/O thread. They are short: a watch, or a lease to be kept alive. A message
 // that inflates to a thousand times its size is not.
 constexpr size_t kMaxInflatedBytes = 64 << 10;
+// Nor is one with more fields than this. Parsing takes its time for each field; a long key costs little.
+constexpr size_t kMaxStreamFields = 4096;
+
+// Counts the fields of an encoded message, also nested ones, until they are too many. The parser reports wrong bytes.
+void count_fields(const google::protobuf::Descriptor& type, std::string_view bytes, size_t* fields) {
+  using Wire = google::protobuf::internal::WireFormatLite;
+  google::protobuf::io::CodedInputStream in(reinterpret_cast<const uint8_t*>(bytes.data()),
+                                            static_cast<int>(bytes.size()));
+  for (uint32_t tag = in.ReadTag(); tag != 0 && ++*fields <= kMaxStreamFields; tag = in.ReadTag()) {
+    const Wire::WireType kind = Wire::GetTagWireType(tag);
+    if (kind == Wire::WIRETYPE_START_GROUP || kind == Wire::WIRETYPE_END_GROUP) continue;
+    if (kind != Wire::WIRETYPE_LENGTH_DELIMITED) {
+      if (!Wire::SkipField(&in, tag)) return;
+      continue;
+    }
+    int size = 0;
+    if (!in.ReadVarintSizeAsInt(&size)) return;
+    const auto value = bytes.substr(static_cast<size_t>(in.CurrentPosition()), static_cast<size_t>(size));
+    const auto* const field = type.FindFieldByNumber(Wire::GetTagFieldNumber(tag));
+    if (field != nullptr && field->is_packable()) *fields += value.size();
+    if (field != nullptr && field->message_type() != nullptr) count_fields(*field->message_type(), value, fields);
+    if (!in.Skip(size)) return;
+  }
+}
+
+bool has_too_many_fields(const Row& row, const FrameReader::Frame& frame) {
+  if (frame.compressed || frame.payload.size() <= kMaxStreamFields) return false;
+  size_t fields = 0;
+  count_fields(*row.request_prototype->GetDescriptor(), frame.payload, &fields);
+  return fields > kMaxStreamFields;
+}
 
 }  // namespace
 
@@ -77,6 +109,10 @@ void GrpcStreamCall::read_messages(std::string_view bytes) {
     }
     if (frame.compressed && !session()->allow_costly()) {
       fail({Code::kResourceExhausted, "grpc: too many compressed messages"});
+      break;
+    }
+    if (has_too_many_fields(*method_.row, frame)) {
+      fail({Code::kResourceExhausted, "grpc: a message of a stream has too many fields"});
       break;
     }
     Result<MessagePtr> message = parse(frame, kMaxInflatedBytes);
