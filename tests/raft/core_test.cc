@@ -428,11 +428,12 @@ TEST(Core, Takes_a_read_index_from_its_leader_only) {
   EXPECT_FALSE(follower.core().has_ready()) << "answered once";
 }
 
+// Five members, because among three a follower's read does not wait.
 TEST(Core, Refuses_followers_reads_above_the_limit) {
   Cluster cluster;
-  for (const uint64_t id : {1, 2, 3}) {
+  for (const uint64_t id : {1, 2, 3, 4, 5}) {
     cluster.add(NodeId(id), [&](Node& n) {
-      n.machine.configuration.voters = ids({1, 2, 3});
+      n.machine.configuration.voters = ids({1, 2, 3, 4, 5});
       n.options.max_pending_reads = 2;
     });
   }
