@@ -5,7 +5,8 @@ files, types the commands, and compares their output with the one printed there.
     readme_test.py --kvd KVD --build BUILD
 
 The new user's home and checkout are directories of this test. Two things differ from what is printed: the members
-listen on free ports, and `ninja` only checks that it knows the targets, because they are built before the tests run.
+listen on free ports, and the commands that build kvd only check that its preset and targets exist, because they are
+built before the tests run.
 """
 
 import argparse
@@ -60,6 +61,14 @@ def three_members(program, directory):
     return members, locks
 
 
+def replace_command(place, program, arguments, instead):
+    """When `program` is called with these arguments, the shell command `instead` runs. It may name the {real} one."""
+    real, script = shutil.which(program), place / "bin" / program
+    script.write_text(f'#!/bin/sh\ncase " $* " in *" {arguments} "*) {instead.format(real=real)}; exit;; esac\n'
+                      f'exec {real} "$@"\n', encoding="utf-8")
+    script.chmod(0o755)
+
+
 class Shell:
     """Runs one command after another, as in one terminal: `cd` applies to the next ones."""
 
@@ -87,10 +96,8 @@ def main():
         for directory in ("home", "bin", "kvd/build", "data"):
             (place / directory).mkdir(parents=True)
         (place / "kvd/build/release").symlink_to(pathlib.Path(options.build).resolve())
-        ninja = place / "bin/ninja"
-        ninja.write_text(f'#!/bin/sh\ncase " $* " in *" -C build/release "*) exec {shutil.which("ninja")} -n "$@";; esac\n'
-                         f'exec {shutil.which("ninja")} "$@"\n', encoding="utf-8")
-        ninja.chmod(0o755)
+        replace_command(place, "ninja", "-C build/release", '{real} -n "$@"')
+        replace_command(place, "cmake", "--preset", f'{{real}} -S "{ROOT}" --list-presets | grep -qF "\\"$2\\""')
         shell = Shell(place, {**os.environ, "HOME": str(place / "home"), "PATH": f"{place / 'bin'}:{os.environ['PATH']}"})
 
         members, locks = three_members(options.kvd, place / "data")
