@@ -81,7 +81,7 @@ Status LocalMember::open() {
   KV_RETURN_IF_ERROR(make_private_directory(options_.data_dir));
   if (is_etcd_data(options_.data_dir)) KV_RETURN_IF_ERROR(take_over_etcd_data(options_.data_dir, options_.log_dir));
   if (!options_.log_dir.empty()) KV_RETURN_IF_ERROR(place_log(options_.data_dir, options_.log_dir));
-  KV_RETURN_IF_ERROR(check_etcd_has_not_run(options_.data_dir));
+  KV_RETURN_IF_ERROR(resume_after_takeover(options_.data_dir));
   raft::LogStore::Options log_options;
   log_options.path = options_.data_dir + "/log";
   log_options.sync = !options_.unsafe_no_fsync;

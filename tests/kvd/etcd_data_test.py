@@ -204,7 +204,9 @@ class EtcdData(unittest.TestCase):
         cluster.stop()
         files = tree(os.path.join(cluster.data("m0"), "member"))
         cut = 0
-        while "converted etcd's data" not in cluster.log("m0"):
+        # Not the line in the log: a kill may come between the last step and that line, and then none is ever written.
+        while not os.path.exists(os.path.join(cluster.data("m0"), "log")):
+            self.assertLess(cut, 35, cluster.log("m0"))
             cluster.start(KVD)
             time.sleep(0.02 * 1.2**cut)  # the machine may be slow
             cluster.stop()
@@ -215,6 +217,25 @@ class EtcdData(unittest.TestCase):
         cluster.serves()
         answer = json.loads(ctl(cluster.endpoints, "get", "key/", "--prefix", "-w", "json", user=None).stdout)
         self.assertEqual((answer["count"], answer["header"]["revision"]), (20, 21))
+
+    def test_a_crash_at_the_end_of_the_conversion_does_not_cause_a_second_one(self):
+        cluster = self.cluster(1)
+        data = cluster.data("m0")
+
+        def write_with(program):
+            cluster.start(program)
+            cluster.serves()
+            ctl(cluster.endpoints, "put", "a", "1", user=None)
+            cluster.stop(number=signal.SIGTERM)
+
+        write_with(list(ETCDS.values())[-1])
+        write_with(KVD)
+        os.mkdir(os.path.join(data, "converting"))  # what the crash leaves
+        write_with(KVD)
+        # Without its log, the member must not fall back to etcd's data, which lacks two writes.
+        shutil.rmtree(os.path.join(data, "log"))
+        cluster.start(KVD)
+        self.assertEqual(cluster.processes["m0"].wait(timeout=60), 1)
 
     def test_what_only_the_log_has_is_applied(self):
         for name, program in ETCDS.items():

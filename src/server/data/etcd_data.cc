@@ -209,7 +209,7 @@ bool is_etcd_data(const std::string& data_dir) {
 }
 
 Status take_over_etcd_data(const std::string& data_dir, const std::string& wal_dir) {
-  const std::string database = data_dir + "/member/snap/db", place = data_dir + "/converting";
+  const std::string database = data_dir + "/member/snap/db";
   const Lock lock(database);
   if (!lock.take()) {
     return {Code::kFailedPrecondition,
@@ -252,9 +252,11 @@ Status take_over_etcd_data(const std::string& data_dir, const std::string& wal_d
   return {};
 }
 
-Status check_etcd_has_not_run(const std::string& data_dir) {
+Status resume_after_takeover(const std::string& data_dir) {
   const std::string database = data_dir + "/member/snap/db", file = data_dir + "/log" + kEtcdMarkFile;
   if (!is_there(database) || !is_there(file)) return {};
+  // A crash may have left it. Should the log ever be missing, it would cause a second takeover, of outdated data.
+  if (is_there(data_dir + "/converting")) KV_RETURN_IF_ERROR(remove_durably(data_dir + "/converting"));
   std::string then;
   KV_RETURN_IF_ERROR(read_file(file, &then));
   const auto now = mark_of_database(database);

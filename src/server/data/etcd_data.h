@@ -19,8 +19,8 @@ bool is_etcd_data(const std::string& data_dir);
 // etcd's files are unchanged, and kvd has none.
 Status take_over_etcd_data(const std::string& data_dir, const std::string& wal_dir);
 
-// InvalidArgument if etcd has run on the directory since the takeover. Each program may then have writes that the other
-// lacks, and only the operator knows which count.
-Status check_etcd_has_not_run(const std::string& data_dir);
+// For every start. Removes what a complete takeover has left. InvalidArgument if etcd has run on the directory since:
+// each program may then have writes that the other lacks, and only the operator knows which count.
+Status resume_after_takeover(const std::string& data_dir);
 
 }  // namespace kv::server
