@@ -138,9 +138,12 @@ void SharedWatches::create(const std::shared_ptr<Caller>& caller, WatchCreateReq
 
 void SharedWatches::created(Caller& caller, const std::shared_ptr<Watch>& watch, Status status,
                             const ResponseHeader& header) {
-  if (!memory_) memory_.emplace(caller.stream->call()->memory);
+  MemoryBudget* const budget = caller.stream->call()->memory;
+  if (!memory_) memory_.emplace(budget);
   const bool taken = caller.watches.contains(watch->id);
-  if (status.ok() && !taken && !memory_->resize(memory_->held() + memory_bytes(watch->wanted)))
+  // Watches last, so they may take only half. The rest is for requests and answers, also for those that cancel watches.
+  const size_t bytes = memory_->held() + memory_bytes(watch->wanted);
+  if (status.ok() && !taken && ((budget != nullptr && bytes > budget->max() / 2) || !memory_->resize(bytes)))
     status = server::errors::too_many_requests();
   WatchResponse response;
   *response.mutable_header() = header;

@@ -13,11 +13,11 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <optional>
 #include <set>
 #include <string>
 #include <vector>
 
-#include <optional>
 #include "api/call_table.h"
 #include "client/client.h"
 #include "client/connection/loop.h"

@@ -158,7 +158,7 @@ void StreamCall::account_for_input() {
   if (paused_.load(std::memory_order_relaxed)) call_.exchange->pause_reading();
   const ptrdiff_t change = static_cast<ptrdiff_t>(input_.held()) - static_cast<ptrdiff_t>(held_input_);
   held_input_ = input_.held();
-  if (!call_.exchange->hold_body(change)) fail(body_too_large(held_input_));
+  if (!call_.exchange->hold_body(change)) fail(server::errors::too_many_requests());
 }
 
 void StreamCall::resume_reading() {
