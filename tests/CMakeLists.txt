@@ -8,3 +8,10 @@ foreach(folder harness base accept tls raft store server man kvd api console emb
     endif()
   endif()
 endforeach()
+
+if(KVD_SANITIZE MATCHES "thread")
+  foreach(program kvd kvctl)
+    target_sources(${program} PRIVATE tsan_suppressions.cc)
+  endforeach()
+  set_source_files_properties(tsan_suppressions.cc TARGET_DIRECTORY kvd PROPERTIES COMPILE_DEFINITIONS KVD_BUSY_STORE)
+endif()

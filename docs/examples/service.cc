@@ -35,8 +35,12 @@ void run_job(Client& client, const Leadership& mine, const std::stop_token& over
     const auto steps = client.get(key, {.stop = over});
     if (steps.ok()) {
       const int done = steps->kvs.empty() ? 0 : std::stoi(steps->kvs[0].value);
-      // If the answer is lost, the next round reads what became of it.
-      (void)client.commit(Txn().when({mine.is_leader()}).then({put_op(key, std::to_string(done + 1))}), {.stop = over});
+      // If the answer is lost, the next round reads what became of it. The request may also arrive after later steps,
+      // so it names the state that it means.
+      const Compare unchanged =
+          compare_mod_revision(key, Comparison::kEqual, steps->kvs.empty() ? 0 : steps->kvs[0].mod_revision);
+      (void)client.commit(Txn().when({mine.is_leader(), unchanged}).then({put_op(key, std::to_string(done + 1))}),
+                          {.stop = over});
     }
     std::this_thread::sleep_for(50ms);
   }

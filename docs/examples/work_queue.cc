@@ -4,6 +4,7 @@
 #include <csignal>
 #include <cstdio>
 #include <iostream>
+#include <random>
 #include <thread>
 #include <vector>
 
@@ -24,15 +25,18 @@ std::string numbered(const std::string& prefix, int64_t number) {
   return prefix + digits;
 }
 
-// Adds job number `number`. May be called again if it fails: the number of the last job says whether it was added.
-kv::Status add(Client& client, int64_t number) {
+// Adds this program's job number `count` at the end of the queue. May be called again if it fails: the key `mine` says
+// how many of its jobs were added.
+kv::Status add(Client& client, const std::string& mine, int64_t count) {
   return transact(client,
                   [&](Stm& stm) -> kv::Status {
-                    const auto last = stm.get(kLast);
-                    if (!last.ok()) return last.status();
-                    if (std::stoll(last->value_or("0")) >= number) return {};
+                    const auto added = stm.get(mine), last = stm.get(kLast);
+                    if (!added.ok() || !last.ok()) return added.ok() ? last.status() : added.status();
+                    if (std::stoll(added->value_or("0")) >= count) return {};
+                    const int64_t number = std::stoll(last->value_or("0")) + 1;
                     stm.put(numbered(kJobs, number), "job " + std::to_string(number));
                     stm.put(kLast, std::to_string(number));
+                    stm.put(mine, std::to_string(count));
                     return {};
                   },
                   {.wait = at_most(1min)})
@@ -50,7 +54,7 @@ kv::Status do_oldest(Client& client, const Lock& lock, const CallOptions& call) 
   return client
       .commit(Txn()
                   .when({lock.is_owner(), compare_mod_revision(job.key, Comparison::kEqual, job.mod_revision)})
-                  .then({remove_op(job.key), put_op(kDone + job.key.substr(kJobs.size()), job.value)}),
+                  .then({remove_op(job.key), put_op(kDone + job.key.substr(kJobs.size()), "by " + lock.key())}),
               call)
       .status();
 }
@@ -83,9 +87,8 @@ int main(int argc, char** argv) {
   std::vector<std::jthread> workers;  // stopped and joined at the end of main()
   for (int i = 0; i < 8; ++i) workers.emplace_back([&](const std::stop_token& stop) { work(**client, stop); });
 
-  const auto before = (*client)->get(kLast);
-  if (!before.ok()) return std::cerr << before.status().text() << '\n', 1;
-  const int64_t first = before->kvs.empty() ? 1 : std::stoll(before->kvs[0].value) + 1;
+  std::random_device random;
+  const std::string mine = "/queue/producers/" + std::to_string(random()) + "-" + std::to_string(random());
   int64_t added = 0;
   const auto is_told_to_end = [&] {
     const timespec now{};
@@ -98,9 +101,10 @@ int main(int argc, char** argv) {
     if (over && waiting.ok() && waiting->count == 0) break;
     if (over || !waiting.ok() || waiting->count >= 100) {
       std::this_thread::sleep_for(10ms);
-    } else if (add(**client, first + added).ok()) {
+    } else if (add(**client, mine, added + 1).ok()) {
       ++added;
     }
   }
+  (void)(*client)->remove(mine);
   std::cout << added << " jobs done" << std::endl;
 }

@@ -8,7 +8,7 @@
 // They work like the client's other calls: the same endpoints, deadlines and tokens, and the same rules for retries.
 // Calls that are under way together may be carried out in any order; a caller that needs an order waits for the answer.
 //
-// Each call is answered exactly once, with Canceled if the client is destroyed before the answer arrives. Callbacks run
+// Each call is answered exactly once, with Canceled if the client is closed before the answer arrives. Callbacks run
 // on the client's callback thread (see WatchCallbacks): one at a time, and they may make calls of this kind, but not
 // wait for them.
 //

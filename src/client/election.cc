@@ -4,6 +4,7 @@
 
 #include "client/connection/retry.h"
 #include "client/queue.h"
+#include "client/ticket.h"
 
 namespace kv::client {
 namespace {
@@ -69,15 +70,12 @@ Result<std::optional<Leadership>> ElectionObserver::follow(const Wait& wait) {
 }
 
 Election::Election(Session& session, std::string_view name)
-    : session_(session.shared_from_this()), name_(name), prefix_(name_ + '/') {}
+    : session_(session.shared_from_this()),
+      name_(name),
+      prefix_(name_ + '/'),
+      ticket_(std::make_unique<Ticket>(session, prefix_, "election")) {}
 
-Election::~Election() { give_up(kAnyTime); }
-
-void Election::give_up(std::chrono::milliseconds most) {
-  if (key_.empty()) return;
-  (void)clean_up(
-      session_->client(), [this](const Wait& wait) { return resign(wait); }, most);
-}
+Election::~Election() = default;
 
 std::stop_token Election::lost_token() const {
   if (held_ != nullptr) return held_->lost_token();
@@ -86,55 +84,38 @@ std::stop_token Election::lost_token() const {
   return over.get_token();
 }
 
-void Election::clear() {
-  held_.reset();
-  key_.clear();
-  revision_ = 0;
-}
-
 Status Election::campaign(std::string_view value, const Wait& wait) {
-  const EitherStop stop(wait.stop, session_->lost_token());
-  const Wait while_alive{.deadline = wait.deadline, .stop = stop.token()};
-  const std::string key = queue_key(prefix_, *session_);
-  const auto place = enter_queue(*session_, prefix_, value, while_alive);
+  const auto place = enter_queue(*ticket_, session_->lease(), prefix_, value, wait);
   if (!place.ok()) {
-    // The key may exist all the same: a request may have lost only its answer.
-    key_ = key;
-    give_up(after(wait));
-    return session_->lost() || place.status().code() == Code::kNotFound ? session_expired("election") : place.status();
+    held_.reset();
+    return place.status();
   }
-  key_ = key;
-  revision_ = place->revision;
   header_ = place->header;
 
+  const WhileAlive alive(wait, *session_);
   Status status;
-  if (place->value && *place->value != value) status = proclaim(value, call_within(while_alive));
+  if (place->value && *place->value != value) status = proclaim(value, call_within(alive.wait));
   if (status.ok() && !place->first) {
-    status = wait_for_turn(session_->client(), prefix_, revision_, while_alive);
-    if (status.ok()) {
-      const auto mine =
-          patiently(while_alive, [&](const CallOptions& call) { return session_->client().get(key_, {}, call); });
-      status = mine.status();
-      if (mine.ok() && (mine->kvs.empty() || mine->kvs.front().create_revision != revision_))
-        status = session_expired("election");
-    }
+    status = wait_for_turn(session_->client(), prefix_, revision(), alive.wait);
+    if (status.ok()) status = ticket_->verify(alive.wait).status();
   }
-  if (status.ok()) {
-    held_ = std::make_unique<HeldKey>(session_->client(), key_, revision_, session_->lost_token());
-    return status;
+  if (!status.ok()) {
+    held_.reset();
+    return ticket_->fail(status, wait);
   }
-  give_up(after(wait));
-  return session_->lost() ? session_expired("election") : status;
+  held_ = std::make_unique<HeldKey>(session_->client(), key(), revision(), session_->lost_token());
+  return {};
 }
 
 Status Election::proclaim(std::string_view value, const CallOptions& call) {
-  if (key_.empty()) return not_leader();
+  if (key().empty()) return not_leader();
   Txn txn;
-  txn.when({is_leader()}).then({put_op(key_, value, {.lease = session_->lease()})});
+  txn.when({is_leader()}).then({put_op(key(), value, {.lease = session_->lease()})});
   const auto done = session_->client().commit(txn, call);
   if (!done.ok()) return done.status();
   if (!done->succeeded) {
-    clear();
+    held_.reset();
+    ticket_->clear();
     return not_leader();
   }
   header_ = done->header;
@@ -142,12 +123,9 @@ Status Election::proclaim(std::string_view value, const CallOptions& call) {
 }
 
 Status Election::resign(const Wait& wait) {
-  if (key_.empty()) return {};
-  const EitherStop stop(wait.stop, session_->lost_token());
-  const Status status =
-      leave_queue(session_->client(), key_, revision_, {.deadline = wait.deadline, .stop = stop.token()}).status();
-  if (!status.ok() && !session_->lost()) return status;
-  clear();
+  if (key().empty()) return {};
+  KV_RETURN_IF_ERROR(ticket_->leave(wait).status());
+  held_.reset();
   return {};
 }
 
@@ -203,6 +181,8 @@ Status lead(Client& client, std::string_view name, std::string_view me,
   }
 }
 
-Compare Election::is_leader() const { return compare_create_revision(key_, Comparison::kEqual, revision_); }
+Compare Election::is_leader() const { return ticket_->exists(); }
+const std::string& Election::key() const { return ticket_->key(); }
+int64_t Election::revision() const { return ticket_->revision(); }
 
 }  // namespace kv::client

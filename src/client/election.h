@@ -104,22 +104,18 @@ class Election {
   std::stop_token lost_token() const;
   // A comparison that holds in a transaction while we lead.
   Compare is_leader() const;
-  const std::string& key() const { return key_; }
+  const std::string& key() const;
   // The fencing token: every later leader has a larger one. 0 when we aren't a candidate.
-  int64_t revision() const { return revision_; }
+  int64_t revision() const;
   const ResponseHeader& header() const { return header_; }
 
  private:
-  void clear();
-  void give_up(std::chrono::milliseconds most);
-
   const std::shared_ptr<Session> session_;
   const std::string name_;
   const std::string prefix_;
-  std::string key_{};
-  int64_t revision_ = 0;
   ResponseHeader header_{};
   std::unique_ptr<HeldKey> held_{};  // while we lead
+  const std::unique_ptr<Ticket> ticket_;
 };
 
 }  // namespace kv::client

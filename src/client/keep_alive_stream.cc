@@ -89,6 +89,7 @@ void KeepAliveStream::received(etcdserverpb::LeaseKeepAliveResponse&& response) 
   }
   if (lease == nullptr) return;  // kept no longer
   works();
+  calls_->wasted = steady_clock::duration(0);
   refusal_ = {};
   if (response.ttl() <= 0) return lose(lease, Status(Code::kNotFound, "etcdserver: requested lease not found"));
   // Counted from when it was sent: the server's count begins later.

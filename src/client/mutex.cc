@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "client/queue.h"
+#include "client/ticket.h"
 
 namespace kv::client {
 namespace {
@@ -12,84 +13,46 @@ Status locked_by_another() { return Status(Code::kAborted, "mutex: Locked by ano
 }  // namespace
 
 Mutex::Mutex(Session& session, std::string_view name)
-    : session_(session.shared_from_this()), prefix_(std::string(name) + '/') {}
+    : session_(session.shared_from_this()),
+      prefix_(std::string(name) + '/'),
+      ticket_(std::make_unique<Ticket>(session, prefix_, "mutex")) {}
 
-Mutex::~Mutex() {
-  if (!key_.empty()) give_up(kAnyTime);
-}
+Mutex::~Mutex() = default;
 
-Status Mutex::enter(const Wait& wait, const Wait& while_alive, bool& first) {
-  key_ = queue_key(prefix_, *session_);
-  revision_ = 0;
-  auto place = enter_queue(*session_, prefix_, "", while_alive);
-  if (!place.ok()) {
-    // The key may exist all the same: a request may have lost only its answer.
-    give_up(after(wait));
-    return session_->lost() || place.status().code() == Code::kNotFound ? session_expired("mutex") : place.status();
-  }
-  revision_ = place->revision;
+Status Mutex::lock(const Wait& wait) {
+  const auto place = enter_queue(*ticket_, session_->lease(), prefix_, "", wait);
+  if (!place.ok()) return place.status();
   header_ = place->header;
-  first = place->first;
+  if (place->first) return {};
+
+  const WhileAlive alive(wait, *session_);
+  const Status turn = wait_for_turn(session_->client(), prefix_, ticket_->revision(), alive.wait);
+  if (!turn.ok()) return ticket_->fail(turn, wait);
+  const auto mine = ticket_->verify(alive.wait);
+  if (!mine.ok()) return ticket_->fail(mine.status(), wait);
+  header_ = *mine;
   return {};
 }
 
-Result<bool> Mutex::leave(const Wait& wait) {
-  const EitherStop stop(wait.stop, session_->lost_token());
-  const Wait while_alive{.deadline = wait.deadline, .stop = stop.token()};
-  auto left = leave_queue(session_->client(), key_, revision_, while_alive);
-  if (!left.ok() && !session_->lost()) return left;
-  key_.clear();
-  revision_ = 0;
-  return left.ok() && *left;
-}
-
-void Mutex::give_up(std::chrono::milliseconds most) {
-  (void)clean_up(
-      session_->client(), [this](const Wait& wait) { return leave(wait).status(); }, most);
-}
-
-Status Mutex::lock(const Wait& wait) {
-  const EitherStop stop(wait.stop, session_->lost_token());
-  const Wait while_alive{.deadline = wait.deadline, .stop = stop.token()};
-  bool first = false;
-  KV_RETURN_IF_ERROR(enter(wait, while_alive, first));
-  if (first) return {};
-
-  Status status = wait_for_turn(session_->client(), prefix_, revision_, while_alive);
-  if (status.ok()) {
-    // Our own key may have been deleted while we waited for others'.
-    const auto mine =
-        patiently(while_alive, [&](const CallOptions& call) { return session_->client().get(key_, {}, call); });
-    status = mine.status();
-    if (mine.ok()) {
-      if (!mine->kvs.empty() && mine->kvs.front().create_revision == revision_) {
-        header_ = mine->header;
-        return {};
-      }
-      status = session_expired("mutex");
-    }
-  }
-  give_up(after(wait));
-  return session_->lost() ? session_expired("mutex") : status;
-}
-
 Status Mutex::try_lock() {
-  bool first = false;
-  const EitherStop stop({}, session_->lost_token());
-  KV_RETURN_IF_ERROR(enter({}, {.deadline = at_most(kTry).deadline, .stop = stop.token()}, first));
-  if (first) return {};
-  give_up(kAnyTime);
+  const auto place = enter_queue(*ticket_, session_->lease(), prefix_, "", at_most(kTry));
+  if (!place.ok()) return place.status();
+  header_ = place->header;
+  if (place->first) return {};
+  ticket_->give_up();
   return locked_by_another();
 }
 
 Status Mutex::unlock(const Wait& wait) {
-  if (key_.empty()) return Status(Code::kFailedPrecondition, "mutex: lock has already been released");
-  const auto left = leave(wait);
+  if (key().empty()) return Status(Code::kFailedPrecondition, "mutex: lock has already been released");
+  const auto left = ticket_->leave(wait);
   if (!left.ok()) return left.status();
   return *left ? Status() : session_expired("mutex");
 }
 
-Compare Mutex::is_owner() const { return compare_create_revision(key_, Comparison::kEqual, revision_); }
+Compare Mutex::is_owner() const { return ticket_->exists(); }
+const std::string& Mutex::key() const { return ticket_->key(); }
+int64_t Mutex::revision() const { return ticket_->revision(); }
 
 // ---- Lock ----
 
@@ -97,12 +60,12 @@ struct Lock::Parts {
   Parts(Session& from, std::string_view lock_name)
       : session(from.shared_from_this()), name(lock_name), mutex(from, lock_name) {}
   ~Parts() {
-    if (held && !mutex.key_.empty()) mutex.give_up(kAnyTime);
+    mutex.ticket_->give_up();
     held.reset();
     end_turn();
   }
   void end_turn() {
-    if (std::exchange(has_turn, false)) session->end_turn(name, std::exchange(mutex.key_, {}));
+    if (std::exchange(has_turn, false)) session->end_turn(name);
   }
   Parts(const Parts&) = delete;
   Parts& operator=(const Parts&) = delete;
@@ -134,8 +97,7 @@ Status Lock::release(const Wait& wait) {
 
 Result<Lock> Lock::take(Session& session, std::string_view name, const Wait* wait) {
   const Wait turn = wait != nullptr ? *wait : at_most(std::chrono::seconds(0));
-  const EitherStop stop(turn.stop, session.lost_token());
-  const Status begun = session.begin_turn(std::string(name), {.deadline = turn.deadline, .stop = stop.token()});
+  const Status begun = session.begin_turn(std::string(name), WhileAlive(turn, session).wait);
   if (!begun.ok()) {
     if (session.lost()) return session_expired("mutex");
     return wait != nullptr ? begun : locked_by_another();

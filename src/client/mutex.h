@@ -83,8 +83,8 @@ class Mutex {
 
   // Waits for the lock. While members fail it keeps trying. Fails with DeadlineExceeded or Canceled as `wait` says,
   // with Aborted "mutex: session is expired" when the session is lost, and with other errors as any call does. A
-  // failure gives up our place in the queue. If the cluster can't be told of that now, the place ends with the
-  // session or unlock().
+  // failure gives up our place in the queue. If the cluster can't be told of that within a second after `wait`, the
+  // session does it with a later keep-alive.
   //
   // `wait` has no default, so that std::lock_guard, which would drop the result, does not compile: see Lock.
   Status lock(const Wait& wait);
@@ -98,25 +98,18 @@ class Mutex {
   // A comparison that holds in a transaction while the lock is ours.
   Compare is_owner() const;
   // The key that holds our place in the queue; empty without one.
-  const std::string& key() const { return key_; }
+  const std::string& key() const;
   // The fencing token: the key's create revision. Every later holder has a larger one. 0 without a lock.
-  int64_t revision() const { return revision_; }
+  int64_t revision() const;
   // The header of the answer that gave us the lock.
   const ResponseHeader& header() const { return header_; }
 
  private:
   friend class Lock;
 
-  // Takes a place in the queue; sets `first` when the lock is ours at once.
-  Status enter(const Wait& wait, const Wait& while_alive, bool& first);
-  // Gives up our place, or what may have become one. False when it was gone before.
-  Result<bool> leave(const Wait& wait);
-  void give_up(std::chrono::milliseconds most);
-
   const std::shared_ptr<Session> session_;
   const std::string prefix_;
-  std::string key_{};     // of our place, for as long as it may exist
-  int64_t revision_ = 0;  // 0: it is not known whether it exists
+  const std::unique_ptr<Ticket> ticket_;
   ResponseHeader header_{};
 };
 

@@ -1,8 +1,6 @@
 #include "client/queue.h"
 
 #include <algorithm>
-#include <array>
-#include <charconv>
 #include <chrono>
 #include <condition_variable>
 #include <mutex>
@@ -11,18 +9,13 @@
 #include "client/connection/calls.h"
 #include "client/connection/fork.h"
 #include "client/model/wait_for.h"
+#include "client/ticket.h"
 
 namespace kv::client {
 namespace {
 
 using std::chrono::milliseconds;
 using std::chrono::steady_clock;
-
-Status over(const Wait& wait) {
-  if (wait.stop.stop_requested()) return Status(Code::kCanceled, "context canceled");
-  if (steady_clock::now() >= wait.deadline) return Status(Code::kDeadlineExceeded, "context deadline exceeded");
-  return {};
-}
 
 // Waits until `watcher` has seen its key deleted. Also ok when that can no longer be seen: the caller reads
 // the key again.
@@ -39,10 +32,10 @@ Status wait_deleted(Watcher& watcher, const Wait& wait) {
 
 }  // namespace
 
-std::string queue_key(std::string_view prefix, const Session& session) {
-  std::array<char, 16> hex{};
-  const auto end = std::to_chars(hex.data(), hex.data() + hex.size(), static_cast<uint64_t>(session.lease()), 16).ptr;
-  return std::string(prefix).append(hex.data(), end);
+Status over(const Wait& wait) {
+  if (wait.stop.stop_requested()) return Status(Code::kCanceled, "context canceled");
+  if (steady_clock::now() >= wait.deadline) return Status(Code::kDeadlineExceeded, "context deadline exceeded");
+  return {};
 }
 
 GetOptions oldest_under(std::string_view prefix) {
@@ -68,9 +61,9 @@ Status pause_within(const Wait& wait, milliseconds pause) {
   return over(wait);
 }
 
-Status over_after(const Status& over, const Status& last) {
-  if (over.code() != Code::kDeadlineExceeded) return over;
-  return Status(over.code(), last.code() == over.code() ? last.text() : over.text() + "; " + last.text());
+Status over_after(const Status& ended, const Status& last) {
+  if (ended.code() != Code::kDeadlineExceeded) return ended;
+  return Status(ended.code(), last.code() == ended.code() ? last.text() : ended.text() + "; " + last.text());
 }
 
 Status clean_up(Client& client, const std::function<Status(const Wait&)>& work, milliseconds most) {
@@ -102,19 +95,13 @@ struct HeldKey::State {
   // The callbacks own no State: their watcher belongs to it.
   static void watch(const std::shared_ptr<State>& self, int64_t revision) {
     const std::weak_ptr<State> weak = self;
-    const auto on_response = [weak](WatchResponse&& response) {
-      const auto state = weak.lock();
-      if (state != nullptr && !response.events.empty()) {
-        state->lose(Status(Code::kNotFound, "the key " + state->key + " was deleted"));
-      }
-    };
     const auto on_end = [weak, revision](const WatchEnd& end) {
       if (const auto state = weak.lock()) look(state, revision, end.status);
     };
     const std::lock_guard lock(self->mutex);
     if (self->over) return;
     self->watcher.emplace(self->client->watch(self->key, {.start_revision = revision + 1, .no_put = true},
-                                              {.on_response = on_response, .on_end = on_end}));
+                                              {.on_end = on_end, .stop_at_event = self->lost}));
   }
 
   // The watch has ended. If its history was compacted, the key itself says whether it was deleted.
@@ -158,30 +145,32 @@ std::stop_token HeldKey::lost_token() const { return state_->lost.get_token(); }
 
 Status HeldKey::why_lost() const {
   const std::lock_guard lock(state_->mutex);
-  return state_->why;
+  const bool deleted = state_->why.ok() && state_->lost.stop_requested();
+  return deleted ? Status(Code::kNotFound, "the key " + state_->key + " was deleted") : state_->why;
 }
 
 // ---- places in a queue ----
 
-Result<Place> enter_queue(Session& session, std::string_view prefix, std::string_view value, const Wait& wait) {
-  KV_RETURN_IF_ERROR(over(wait));
-  const std::string key = queue_key(prefix, session);
+Result<Place> enter_queue(Ticket& ticket, int64_t lease, std::string_view prefix, std::string_view value,
+                          const Wait& wait) {
+  const std::string& key = ticket.own_key();
   const Op first = get_op(prefix, oldest_under(prefix));
   Txn txn;
   txn.when({compare_create_revision(key, Comparison::kEqual, 0)})
-      .then({put_op(key, value, {.lease = session.lease()}), first})
+      .then({put_op(key, value, {.lease = lease}), first})
       .otherwise({get_op(key), first});
-  const auto done = patiently(wait, [&](const CallOptions& call) { return session.client().commit(txn, call); });
+  const auto done = ticket.enter(txn, wait);
   if (!done.ok()) return done.status();
 
-  Place place{.revision = done->header.revision, .header = done->header};
+  Place place{.header = done->header};
+  ticket.entered(done->header.revision);
   if (!done->succeeded) {
     const KeyValue& mine = std::get<GetResponse>(done->responses.at(0).answer).kvs.at(0);
-    place.revision = mine.create_revision;
+    ticket.entered(mine.create_revision);
     place.value = mine.value;
   }
   const auto& oldest = std::get<GetResponse>(done->responses.at(1).answer).kvs;
-  place.first = oldest.empty() || oldest.front().create_revision == place.revision;
+  place.first = oldest.empty() || oldest.front().create_revision == ticket.revision();
   return place;
 }
 
@@ -201,22 +190,6 @@ Status wait_for_turn(Client& client, std::string_view prefix, int64_t revision, 
     Watcher watcher = client.watch(got->kvs.front().key, {.start_revision = got->header.revision + 1, .no_put = true});
     KV_RETURN_IF_ERROR(wait_deleted(watcher, wait));
   }
-}
-
-Result<bool> leave_queue(Client& client, const std::string& key, int64_t revision, const Wait& wait) {
-  Txn txn;
-  if (revision != 0) txn.when({compare_create_revision(key, Comparison::kEqual, revision)});
-  txn.then({remove_op(key)});
-  bool repeated = false;
-  const auto done = patiently(wait, [&](const CallOptions& call) {
-    auto answer = client.commit(txn, call);
-    // If an unanswered request deleted the key, the next one doesn't find it.
-    if (answer.ok() && repeated) answer->succeeded = true;
-    repeated = true;
-    return answer;
-  });
-  if (!done.ok()) return done.status();
-  return done->succeeded;
 }
 
 }  // namespace kv::client

@@ -22,10 +22,6 @@ namespace kv::client {
 inline constexpr std::chrono::milliseconds kAnyTime = std::chrono::hours(1);
 Status clean_up(Client& client, const std::function<Status(const Wait&)>& work,
                 std::chrono::milliseconds most = kAnyTime);
-// The time for giving up a place after `wait`: a caller that has cancelled it is in a hurry.
-inline std::chrono::milliseconds after(const Wait& wait) {
-  return wait.stop.stop_requested() ? std::chrono::milliseconds(1000) : kAnyTime;
-}
 
 // For calls that don't wait for others.
 inline constexpr std::chrono::seconds kTry{5};
@@ -48,26 +44,31 @@ class EitherStop {
   std::stop_callback<std::function<void()>> b_;
 };
 
-// A participant's key: the session's own under `prefix`, which ends in '/'.
-std::string queue_key(std::string_view prefix, const Session& session);
+// A wait that also ends when the session is lost.
+struct WhileAlive {
+  WhileAlive(const Wait& from, const Session& session)
+      : stop(from.stop, session.lost_token()), wait{.deadline = from.deadline, .stop = stop.token()} {}
+  const EitherStop stop;
+  const Wait wait;
+};
+
+// Canceled or DeadlineExceeded once `wait` is over.
+Status over(const Wait& wait);
+
+class Ticket;
 
 struct Place {
-  int64_t revision = 0;  // the key's create revision: the place in the queue
   ResponseHeader header{};
   std::optional<std::string> value{};  // what the key holds, if it existed already
   bool first = false;
 };
 
-// Puts the session's key into the queue, or finds it there. Retries for as long as `wait` allows when it isn't known
-// whether a request was carried out: the request is idempotent.
-Result<Place> enter_queue(Session& session, std::string_view prefix, std::string_view value, const Wait& wait);
+// Puts the ticket's key into the queue under `prefix`, or finds it there. Fails as Ticket::enter() does.
+Result<Place> enter_queue(Ticket& ticket, int64_t lease, std::string_view prefix, std::string_view value,
+                          const Wait& wait);
 
 // Waits until no key under `prefix` is older than the one with create revision `revision`.
 Status wait_for_turn(Client& client, std::string_view prefix, int64_t revision, const Wait& wait);
-
-// Deletes `key` if its create revision is still `revision`, or in any case if that is 0. False when there was no such
-// key, or a newer one.
-Result<bool> leave_queue(Client& client, const std::string& key, int64_t revision, const Wait& wait);
 
 // The oldest key under `prefix`.
 GetOptions oldest_under(std::string_view prefix);
@@ -118,8 +119,8 @@ class HeldKey {
   const std::stop_callback<std::function<void()>> with_lease_;
 };
 
-// What a wait fails with that ended, as `over` says, while `last` was the failure of its latest request.
-Status over_after(const Status& over, const Status& last);
+// What a wait fails with that ended, as `ended` says, while `last` was the failure of its latest request.
+Status over_after(const Status& ended, const Status& last);
 
 // Retries `call(CallOptions)` until it answers, for as long as `wait` allows. Returns the last answer.
 template <typename Call>
@@ -127,7 +128,7 @@ auto patiently(const Wait& wait, Call call) -> decltype(call(CallOptions{})) {
   for (;;) {
     auto answer = call(call_within(wait));
     if (answer.ok() || !worth_repeating(answer.status())) return answer;
-    if (const Status over = pause_within(wait); !over.ok()) return over_after(over, answer.status());
+    if (const Status ended = pause_within(wait); !ended.ok()) return over_after(ended, answer.status());
   }
 }
 

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "client/queue.h"
+#include "client/ticket.h"
 
 namespace kv::client {
 namespace {
@@ -34,11 +35,13 @@ SemaphorePlace place_of(KeyValue&& kv) {
 }  // namespace
 
 Semaphore::Semaphore(Session& session, std::string_view name, int64_t permits, std::string_view identity)
-    : session_(session.shared_from_this()), name_(name), permits_(permits), identity_(identity) {}
+    : session_(session.shared_from_this()),
+      name_(name),
+      permits_(permits),
+      identity_(identity),
+      ticket_(std::make_unique<Ticket>(session, queue_prefix(name), "semaphore")) {}
 
-Semaphore::~Semaphore() {
-  if (!key_.empty()) give_up(kAnyTime);
-}
+Semaphore::~Semaphore() = default;
 
 Status Semaphore::check_kept(std::string_view number) const {
   if (number == std::to_string(permits_)) return {};
@@ -46,32 +49,27 @@ Status Semaphore::check_kept(std::string_view number) const {
                                                " permits in the cluster, not " + std::to_string(permits_));
 }
 
-Status Semaphore::enter(const Wait& wait, const Wait& while_alive, bool& holds) {
+Status Semaphore::enter(const Wait& wait, bool& holds) {
   KV_RETURN_IF_ERROR(check_number(permits_));
   const std::string prefix = queue_prefix(name_);
   const std::string number = std::to_string(permits_);
-  key_ = queue_key(prefix, *session_);
-  revision_ = 0;
+  const std::string& own_key = ticket_->own_key();
   const Op first = get_op(prefix, in_order(prefix, permits_));
-  const Op put = put_op(key_, identity_, {.lease = session_->lease()});
-  const Op mine = get_op(key_);
+  const Op put = put_op(own_key, identity_, {.lease = session_->lease()});
+  const Op mine = get_op(own_key);
   // The first session to ask sets the number of permits. The request is idempotent.
   Txn again;
-  again.when({compare_value(permits_key(name_), Comparison::kEqual, number),
-              compare_create_revision(key_, Comparison::kEqual, 0)})
+  again
+      .when({compare_value(permits_key(name_), Comparison::kEqual, number),
+             compare_create_revision(own_key, Comparison::kEqual, 0)})
       .then({mine, put, mine, first})
       .otherwise({get_op(permits_key(name_)), mine, mine, first});
   Txn txn;
   txn.when({compare_version(permits_key(name_), Comparison::kEqual, 0)})
       .then({put_op(permits_key(name_), number), put, mine, first})
       .otherwise({txn_op(again)});
-  const auto done =
-      patiently(while_alive, [&](const CallOptions& call) { return session_->client().commit(txn, call); });
-  if (!done.ok()) {
-    // The key may exist all the same: a request may have lost only its answer.
-    give_up(after(wait));
-    return session_->lost() || done.status().code() == Code::kNotFound ? session_expired("semaphore") : done.status();
-  }
+  const auto done = ticket_->enter(txn, wait);
+  if (!done.ok()) return done.status();
 
   const TxnResponse* answer = &*done;
   if (!done->succeeded) {
@@ -79,14 +77,14 @@ Status Semaphore::enter(const Wait& wait, const Wait& while_alive, bool& holds) 
     if (!answer->succeeded) {
       const Status known = check_kept(std::get<GetResponse>(answer->responses.at(0).answer).kvs.at(0).value);
       if (!known.ok()) {
-        key_.clear();
+        ticket_->clear();
         return known;
       }
     }
   }
-  revision_ = std::get<GetResponse>(answer->responses.at(2).answer).kvs.at(0).create_revision;
+  ticket_->entered(std::get<GetResponse>(answer->responses.at(2).answer).kvs.at(0).create_revision);
   const auto& places = std::get<GetResponse>(answer->responses.at(3).answer).kvs;
-  holds = std::any_of(places.begin(), places.end(), [&](const KeyValue& kv) { return kv.key == key_; });
+  holds = std::any_of(places.begin(), places.end(), [&](const KeyValue& kv) { return kv.key == own_key; });
   return {};
 }
 
@@ -94,7 +92,7 @@ Status Semaphore::wait_for_permit(const Wait& wait) {
   Client& client = session_->client();
   const std::string prefix = queue_prefix(name_);
   GetOptions older_options{.range_end = prefix_end(prefix), .keys_only = true};
-  older_options.max_create_revision = revision_ - 1;
+  older_options.max_create_revision = revision() - 1;
   const Txn look = Txn().then({get_op(permits_key(name_)), get_op(prefix, older_options)});
   for (;;) {
     const auto got = patiently(wait, [&](const CallOptions& call) { return client.commit(look, call); });
@@ -108,8 +106,8 @@ Status Semaphore::wait_for_permit(const Wait& wait) {
     const auto may = [&] { return older.size() < static_cast<size_t>(permits_); };
     if (may()) return {};
     // All of NAME/, because the number of permits matters too.
-    Watcher watcher = client.watch(name_ + "/", {.range_end = prefix_end(name_ + "/"),
-                                                 .start_revision = got->header.revision + 1});
+    Watcher watcher =
+        client.watch(name_ + "/", {.range_end = prefix_end(name_ + "/"), .start_revision = got->header.revision + 1});
     while (!may()) {
       auto next = watcher.next(wait);
       if (!next.ok() && next.status().code() == Code::kOutOfRange) break;  // compacted: look again
@@ -119,7 +117,7 @@ Status Semaphore::wait_for_permit(const Wait& wait) {
           KV_RETURN_IF_ERROR(check_kept(event.type == EventType::kPut ? event.kv.value : "no"));
         }
         if (event.type != EventType::kDelete) continue;
-        if (event.kv.key == key_) return session_expired("semaphore");
+        if (event.kv.key == key()) return session_expired("semaphore");
         older.erase(event.kv.key);
       }
     }
@@ -127,58 +125,34 @@ Status Semaphore::wait_for_permit(const Wait& wait) {
   }
 }
 
-// Our own place may have been deleted while we waited for others'.
-Status Semaphore::check_mine(const Wait& wait) {
-  const auto mine = patiently(wait, [&](const CallOptions& call) { return session_->client().get(key_, {}, call); });
-  if (!mine.ok()) return mine.status();
-  return !mine->kvs.empty() && mine->kvs.front().create_revision == revision_ ? Status() : session_expired("semaphore");
-}
-
-void Semaphore::give_up(std::chrono::milliseconds most) {
-  (void)clean_up(
-      session_->client(), [this](const Wait& wait) { return leave(wait).status(); }, most);
-}
-
-Result<bool> Semaphore::leave(const Wait& wait) {
-  const EitherStop stop(wait.stop, session_->lost_token());
-  const Wait while_alive{.deadline = wait.deadline, .stop = stop.token()};
-  auto left = leave_queue(session_->client(), key_, revision_, while_alive);
-  if (!left.ok() && !session_->lost()) return left;
-  key_.clear();
-  revision_ = 0;
-  return left.ok() && *left;
-}
-
 Status Semaphore::acquire(const Wait& wait) {
-  const EitherStop stop(wait.stop, session_->lost_token());
-  const Wait while_alive{.deadline = wait.deadline, .stop = stop.token()};
   bool holds = false;
-  KV_RETURN_IF_ERROR(enter(wait, while_alive, holds));
+  KV_RETURN_IF_ERROR(enter(wait, holds));
   if (holds) return {};
-  Status status = wait_for_permit(while_alive);
-  if (status.ok()) status = check_mine(while_alive);
-  if (status.ok()) return status;
-  give_up(after(wait));
-  return session_->lost() ? session_expired("semaphore") : status;
+  const WhileAlive alive(wait, *session_);
+  Status status = wait_for_permit(alive.wait);
+  if (status.ok()) status = ticket_->verify(alive.wait).status();
+  return status.ok() ? status : ticket_->fail(status, wait);
 }
 
 Status Semaphore::try_acquire() {
-  const EitherStop stop({}, session_->lost_token());
   bool holds = false;
-  KV_RETURN_IF_ERROR(enter({}, {.deadline = at_most(kTry).deadline, .stop = stop.token()}, holds));
+  KV_RETURN_IF_ERROR(enter(at_most(kTry), holds));
   if (holds) return {};
-  give_up(kAnyTime);
+  ticket_->give_up();
   return Status(Code::kAborted, "semaphore: all " + std::to_string(permits_) + " permits are taken");
 }
 
 Status Semaphore::release(const Wait& wait) {
-  if (key_.empty()) return Status(Code::kFailedPrecondition, "semaphore: permit has already been released");
-  const auto left = leave(wait);
+  if (key().empty()) return Status(Code::kFailedPrecondition, "semaphore: permit has already been released");
+  const auto left = ticket_->leave(wait);
   if (!left.ok()) return left.status();
   return *left ? Status() : session_expired("semaphore");
 }
 
-Compare Semaphore::is_holder() const { return compare_create_revision(key_, Comparison::kEqual, revision_); }
+Compare Semaphore::is_holder() const { return ticket_->exists(); }
+const std::string& Semaphore::key() const { return ticket_->key(); }
+int64_t Semaphore::revision() const { return ticket_->revision(); }
 
 Result<std::vector<SemaphorePlace>> Semaphore::holders(const CallOptions& call) {
   auto now = state(session_->client(), name_, call);

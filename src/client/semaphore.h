@@ -72,9 +72,9 @@ class Semaphore {
 
   // A comparison that holds in a transaction while our place, and so our permit, exists.
   Compare is_holder() const;
-  const std::string& key() const { return key_; }
+  const std::string& key() const;
   // The fencing token: the place's create revision. 0 without a place.
-  int64_t revision() const { return revision_; }
+  int64_t revision() const;
 
   Result<std::vector<SemaphorePlace>> holders(const CallOptions& call = {});
 
@@ -87,19 +87,14 @@ class Semaphore {
 
  private:
   Status check_kept(std::string_view number) const;  // compares the cluster's number with ours
-  Status enter(const Wait& wait, const Wait& while_alive, bool& holds);
+  Status enter(const Wait& wait, bool& holds);
   Status wait_for_permit(const Wait& wait);
-  Status check_mine(const Wait& wait);
-  // Gives up our place, or what may have become one. False when it was gone before.
-  Result<bool> leave(const Wait& wait);
-  void give_up(std::chrono::milliseconds most);
 
   const std::shared_ptr<Session> session_;
   const std::string name_;
   const int64_t permits_;
   const std::string identity_;
-  std::string key_{};     // of our place, for as long as it may exist
-  int64_t revision_ = 0;  // 0: it is not known whether it exists
+  const std::unique_ptr<Ticket> ticket_;
 };
 
 }  // namespace kv::client

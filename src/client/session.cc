@@ -1,10 +1,10 @@
 #include "client/session.h"
 
 #include <utility>
-#include <vector>
 
 #include "client/model/wait_for.h"
 #include "client/queue.h"
+#include "client/ticket.h"
 
 namespace kv::client {
 
@@ -22,8 +22,9 @@ Result<std::shared_ptr<Session>> Session::create(Client& client, const SessionOp
 
 Session::Session(Client& client, int64_t lease, std::chrono::seconds ttl)
     : client_(client.in_namespace({})),
-      alive_(client_->keep_alive(
-          lease, {.ttl = ttl, .on_alive = [this](const LeaseKeepAliveResponse&) { remove_left_places(); }})) {}
+      strays_(std::make_unique<StrayKeys>()),
+      alive_(client_->keep_alive(lease,
+                                 {.ttl = ttl, .on_alive = [this](const LeaseKeepAliveResponse&) { on_alive(); }})) {}
 
 Session::~Session() {
   ending_.request_stop();
@@ -45,41 +46,22 @@ int64_t Session::orphan() {
 
 Status Session::begin_turn(const std::string& name, const Wait& wait) {
   std::unique_lock lock(mutex_);
-  const auto is_free = [&] {
-    const auto at = turns_.find(name);
-    return at == turns_.end() || !at->second.taken;
-  };
-  KV_RETURN_IF_ERROR(wait_for(turn_ended_, lock, wait, is_free));
-  turns_[name] = {};
+  KV_RETURN_IF_ERROR(wait_for(turn_ended_, lock, wait, [&] { return !turns_.contains(name); }));
+  turns_.insert(name);
   return {};
 }
 
-void Session::end_turn(const std::string& name, std::string place) {
+void Session::end_turn(const std::string& name) {
   {
     const std::lock_guard lock(mutex_);
-    if (place.empty()) {
-      turns_.erase(name);
-    } else {
-      turns_[name] = {.taken = false, .place = std::move(place)};
-    }
+    turns_.erase(name);
   }
   turn_ended_.notify_all();
 }
 
-void Session::remove_left_places() {
-  std::vector<std::pair<std::string, std::string>> left;
-  {
-    const std::lock_guard lock(mutex_);
-    for (auto& [name, turn] : turns_) {
-      if (turn.taken) continue;
-      turn.taken = true;
-      left.emplace_back(name, turn.place);
-    }
-  }
-  for (auto& [name, place] : left) {
-    const bool removed = client_->remove(place, {.stop = ending_.get_token()}).ok();
-    end_turn(name, removed ? std::string() : std::move(place));
-  }
+// After orphan(), the keys are another session's.
+void Session::on_alive() {
+  if (revokes_) strays_->sweep(*client_, ending_.get_token());
 }
 
 }  // namespace kv::client

@@ -9,9 +9,9 @@
 #include <chrono>
 #include <condition_variable>
 #include <cstdint>
-#include <map>
 #include <memory>
 #include <mutex>
+#include <set>
 #include <stop_token>
 #include <string>
 
@@ -27,6 +27,8 @@ struct SessionOptions {
 };
 
 class Lock;
+class StrayKeys;
+class Ticket;
 
 // Shares the client's connections, and is itself shared by its locks and elections: they may be destroyed in any order,
 // and the session ends with the last of them, or with close(). Any thread may call any function.
@@ -55,27 +57,22 @@ class Session : public std::enable_shared_from_this<Session> {
 
  private:
   friend class Lock;
+  friend class Ticket;
   Session(Client& client, int64_t lease, std::chrono::seconds ttl);
 
-  // A session has one key under a name, so the threads that share it take turns for each name. `place` is the key if
-  // the cluster could not be told that it is given up: it is deleted when a keep-alive is answered, or taken over by
-  // the next turn.
+  // A session has one key under a name, so the threads that share it take turns for each name.
   Status begin_turn(const std::string& name, const Wait& wait);
-  void end_turn(const std::string& name, std::string place);
-  void remove_left_places();
-
-  struct Turn {
-    bool taken = true;
-    std::string place{};  // that was left behind
-  };
+  void end_turn(const std::string& name);
+  void on_alive();
 
   const std::unique_ptr<Client> client_;
+  const std::unique_ptr<StrayKeys> strays_;
   std::atomic<bool> revokes_{true};
   std::stop_source ending_{};  // ends the calls of the callback, which the destructor waits for
-  std::mutex mutex_{};  // guards the two below
+  std::mutex mutex_{};         // guards the two below
   std::condition_variable_any turn_ended_{};
-  std::map<std::string, Turn> turns_{};  // by name
-  KeepAlive alive_;                      // its callback uses all of the above
+  std::set<std::string> turns_{};  // the names that a thread has
+  KeepAlive alive_;                // its callback uses all of the above
 };
 
 }  // namespace kv::client

@@ -25,6 +25,7 @@
 #include <functional>
 #include <memory>
 #include <optional>
+#include <stop_token>
 #include <string>
 #include <vector>
 
@@ -82,6 +83,9 @@ struct WatchEnd {
 struct WatchCallbacks {
   std::function<void(WatchResponse&&)> on_response{};
   std::function<void(const WatchEnd&)> on_end{};  // the last call
+  // Gets a stop request as soon as an event arrives, even while a callback blocks. A std::stop_callback for it runs on
+  // a thread of the client: it must not block, nor use the client.
+  std::stop_source stop_at_event{std::nostopstate};
 };
 
 struct WatchState;

@@ -238,6 +238,7 @@ void WatchStream::deliver(const Watch& watch, pb::WatchResponse&& response, bool
   }
   if (!got.events.empty()) {
     watch->next_revision = got.events.back().kv.mod_revision + 1;
+    std::stop_source(watch->callbacks.stop_at_event).request_stop();
   } else if (bookmark) {
     watch->next_revision = std::max(watch->next_revision, got.header.revision + 1);
   }

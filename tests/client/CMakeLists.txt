@@ -51,7 +51,7 @@ target_compile_options(client_c_program PRIVATE -Wall -Wextra -Wpedantic -Wshado
 target_include_directories(client_c_program PRIVATE ${CMAKE_SOURCE_DIR}/src ${CMAKE_SOURCE_DIR}/tests)
 kvd_test(client_c_interface_test
   SOURCES c_interface_test.cc $<TARGET_OBJECTS:client_c_program>
-  DEPS kv_client kv_embed kv_test_authority)
+  DEPS kv_client kv_embed kv_test_authority gRPC::grpc++)
 
 # The programs of docs/examples, built and run as the documentation says.
 set(examples "")

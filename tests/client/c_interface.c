@@ -1,5 +1,6 @@
 #include "client/c_interface.h"
 
+#include <pthread.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -237,6 +238,32 @@ const char* c_locks(const char* endpoint) {
   CHECK(kv_lock_token(lock) > token && guarded_put(client, lock) == 1);
   CHECK(kv_lock_release(lock, &error) == KV_OK);
   CHECK(kv_lock_release(NULL, &error) == KV_OK && kv_lock_lost(NULL) && kv_lock_token(NULL) == 0);
+  kv_close(client);
+  return NULL;
+}
+
+static void* cancel_the_second_in_line(void* client) {
+  size_t places = 0;
+  kv_result* found = NULL;
+  while (places < 2 && kv_get_prefix(client, SIZED("c/cancel/"), 0, 0, &found, NULL) == KV_OK) {
+    places = kv_result_count(found);
+    kv_result_free(found);
+  }
+  kv_cancel(client);
+  return NULL;
+}
+
+const char* c_cancel(const char* endpoint) {
+  kv_client* client = open_client(endpoint);
+  kv_lock *lock = NULL, *other = NULL;
+  pthread_t thread;
+  CHECK(client != NULL && kv_wait_ready(client, kLong, &error) == KV_OK);
+  CHECK(kv_lock_acquire(client, SIZED("c/cancel"), 600, kLong, &lock, &error) == KV_OK);
+  CHECK(pthread_create(&thread, NULL, cancel_the_second_in_line, client) == 0);
+  CHECK(kv_lock_acquire(client, SIZED("c/cancel"), 600, -1, &other, &error) != KV_OK && other == NULL);
+  CHECK(pthread_join(thread, NULL) == 0 && kv_lock_lost(lock));
+  CHECK(kv_wait_ready(client, -1, &error) == KV_CANCELED);
+  (void)kv_lock_release(lock, NULL);
   kv_close(client);
   return NULL;
 }

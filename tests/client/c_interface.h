@@ -14,6 +14,8 @@ const char* c_watch_compacted(const char* endpoint);
 const char* c_lease(const char* endpoint);
 const char* c_txn(const char* endpoint);
 const char* c_locks(const char* endpoint);
+/* Waits for a lock that it holds itself, until kv_cancel() ends that. */
+const char* c_cancel(const char* endpoint);
 const char* c_errors(const char* endpoint);
 const char* c_options(const char* endpoint);
 /* At `endpoint` is a server whose certificate, signed by that in `ca_file`, is for "kvd.example" alone. */

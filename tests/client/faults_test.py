@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs the long-lived programs of docs/examples against three members with TLS and users, while members freeze and die,
 ports drop everything, a password changes and certificates are renewed. After each fault every program must work again.
-At the end nothing may be lost, done twice or done out of order. One round of faults takes some 40 s; with
+At the end nothing may be lost, done twice or done out of order. One round of faults takes some 60 s; with
 KVD_TEST_LONG there are ten minutes of them. A sanitizer's report fails the test by the program's exit code.
 
     faults_test.py --kvd KVD --kvctl KVCTL --counter PROGRAM --service PROGRAM --work-queue PROGRAM
@@ -31,6 +31,8 @@ from ports import free_port  # noqa: E402
 LONG_S = 600
 PATIENCE_S = 180
 SERVICES = ("one", "two")
+QUEUES = ("queue", "other queue")
+BEYOND_TTL_S = 7  # the programs' TTLs and call timeouts are 5 s
 
 
 class Port:
@@ -86,6 +88,7 @@ class Cluster:
         self.ports = [Port(client) for client in self.clients]
         self.endpoints = ",".join(f"https://127.0.0.1:{port.number}" for port in self.ports)
         self.processes = [None] * 3
+        self.programs = {}
         self.issue_certificates()
         self.password = "first"
 
@@ -169,14 +172,23 @@ class Cluster:
     # a time, so a fault visits all members in turn: no program escapes it.
 
     def faults(self):
-        return [self.freeze, self.kill, self.drop_port, self.change_password, self.renew_certificates]
+        return [self.freeze, self.kill, self.drop_port, self.change_password, self.renew_certificates, self.outage,
+                self.freeze_programs]
 
     def freeze(self, dice):
         """SIGSTOP: the member's connections look healthy."""
         for process in dice.sample(self.processes, 3):
             process.send_signal(signal.SIGSTOP)
-            time.sleep(dice.uniform(2, 4))
+            time.sleep(dice.uniform(2, BEYOND_TTL_S))
             process.send_signal(signal.SIGCONT)
+
+    def outage(self, _):
+        """No member answers, and then all get what was sent meanwhile."""
+        pause(self.processes)
+
+    def freeze_programs(self, dice):
+        """They continue in the belief that they hold their locks."""
+        pause([self.programs[dice.choice(names)] for names in (SERVICES, QUEUES)] + [self.programs["counter"]])
 
     def kill(self, dice):
         for i in dice.sample(range(3), 3):
@@ -205,6 +217,14 @@ class Cluster:
         for port in self.ports:  # each connection is made again
             port.close()
             port.open()
+
+
+def pause(processes):
+    for process in processes:
+        process.send_signal(signal.SIGSTOP)
+    time.sleep(BEYOND_TTL_S)
+    for process in processes:
+        process.send_signal(signal.SIGCONT)
 
 
 def check(holds, message):
@@ -239,17 +259,22 @@ def wait_for_all_to_work(cluster, running, turn):
         eventually(lambda: f"/config/mail/turn is {turn}\n" in cluster.output(name), f"the new configuration in {name}")
 
 
-def check_queue(cluster):
-    """Every job was done once, and in its order."""
+def check_queue(cluster, dice):
+    """Every job was done once, in its order, and by the holder of the lock."""
     check(not cluster.list("/queue/jobs/"), "jobs were left")
-    done, said = cluster.list("/queue/done/"), cluster.output("queue")
+    done, said = cluster.list("/queue/done/"), [cluster.output(name) for name in QUEUES]
     numbers = [int(base64.b64decode(pair["key"]).rsplit(b"/", 1)[1]) for pair in done]
     added = range(1, cluster.number("/queue/last") + 1)
     check(numbers == list(added), f"lost: {set(added) - set(numbers)}")
     check(all(pair["version"] == 1 for pair in done), "a job was done twice")
     order = [pair["mod_revision"] for pair in done]
     check(order == sorted(order), "jobs were done out of order")
-    check(said.endswith("jobs done\n") and abs(int(said.split()[0]) - len(done)) <= 1, f"the queue said {said!r}")
+    added = sum(int(re.fullmatch(r"(\d+) jobs done\n", text)[1]) for text in said)
+    check(0 <= len(done) - added <= len(QUEUES), f"{len(done)} jobs were done, and the programs said {said}")
+    for pair in dice.sample(done, min(len(done), 20)):
+        holder = cluster.kvctl("get", "--prefix", "/queue/turn/", f"--rev={pair['mod_revision']}", "--sort-by=CREATE",
+                               "--limit=1", "--keys-only")
+        check(base64.b64decode(pair["value"]).decode() == "by " + holder.strip(), f"{pair} was done while {holder} held the lock")
     return len(done)
 
 
@@ -280,9 +305,9 @@ def run(options, directory):
     print(f"seed {seed}", flush=True)
     dice = random.Random(seed)
     cluster = Cluster(options, directory)
-    programs = {"queue": [options.work_queue, "1000000000"], "one": [options.service, "10.0.0.1:25"],
-                "two": [options.service, "10.0.0.2:25"], "counter": [options.counter]}
-    running = {}
+    programs = {"one": [options.service, "10.0.0.1:25"], "two": [options.service, "10.0.0.2:25"],
+                "counter": [options.counter], **{name: [options.work_queue, "1000000000"] for name in QUEUES}}
+    running = cluster.programs
     rounds, turn = 0, 1
     try:
         cluster.begin()
@@ -293,17 +318,21 @@ def run(options, directory):
         wait_for_all_to_work(cluster, running, turn)
         begin = time.monotonic()
         while rounds == 0 or time.monotonic() - begin < options.seconds:
-            for fault in dice.sample(cluster.faults(), 5):
+            for fault in dice.sample(cluster.faults(), len(cluster.faults())):
                 print(f"{time.monotonic() - begin:6.1f} s: {fault.__name__}", flush=True)
                 fault(dice)
                 turn += 1
                 wait_for_all_to_work(cluster, running, turn)
             rounds += 1
-        end(running["queue"], "queue")
-        end(running["counter"], "counter")
+        for name in QUEUES:  # each waits for an empty queue, so both must stop adding
+            running[name].send_signal(signal.SIGTERM)
+        for name in (*QUEUES, "counter"):
+            end(running[name], name)
+        for i in range(3):
+            check("Sanitizer" not in cluster.output(f"m{i}.log"), f"a sanitizer has a report:\n{cluster.output(f'm{i}.log')}")
         slowest = max(end(running[name], name) for name in SERVICES)
         check(not cluster.list("services/mail/10."), "an instance that has ended is still registered")
-        jobs, steps, visits = check_queue(cluster), check_job(cluster), cluster.number("/visits")
+        jobs, steps, visits = check_queue(cluster, dice), check_job(cluster), cluster.number("/visits")
         sure, unsure = map(int, re.findall(r"\d+", cluster.output("counter")))
         check(sure <= visits <= sure + unsure, f"{visits} visits, but {sure} sure and {unsure} unsure")
         print(f"{rounds} rounds of faults: {jobs} jobs in order, {steps} steps by one leader at a time, {visits} "

@@ -180,7 +180,13 @@ TEST_P(ClientLease, Hanging_member_is_left_for_another_by_leases_and_caches) {
   while ((*cache)->size() == 0 && steady_clock::now() < stopped_at + kPatience) std::this_thread::sleep_for(1ms);
   EXPECT_EQ((*cache)->size(), 1u);
   EXPECT_GT((*cache)->heard_at(), stopped_at);
-  servers.cluster.process(hangs).signal(SIGCONT);
+
+  for (size_t i = 0; i < 3; ++i) servers.cluster.process(i).signal(SIGSTOP);
+  const auto age = [&] { return steady_clock::now() - (*cache)->heard_at(); };
+  for (const auto end = steady_clock::now() + kPatience; age() < 1s && steady_clock::now() < end;)
+    std::this_thread::sleep_for(10ms);
+  EXPECT_GE(age(), 1s) << "without a member, the cache grows old";
+  for (size_t i = 0; i < 3; ++i) servers.cluster.process(i).signal(SIGCONT);
 }
 
 INSTANTIATE_TEST_SUITE_P(Servers, ClientLease, kinds(), [](const auto& i) { return i.param; });

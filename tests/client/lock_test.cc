@@ -10,6 +10,7 @@
 #include "client/election.h"
 #include "client/embedded.h"
 #include "client/mutex.h"
+#include "client/semaphore.h"
 
 namespace kv::client {
 namespace {
@@ -34,7 +35,88 @@ class ClientLock : public Embedded {
     return told.get_future().wait_for(kPatience) == std::future_status::ready;
   }
   int64_t places() { return client_->get(prefix_, {.range_end = prefix_end(prefix_), .count_only = true})->count; }
+  bool soon_no_places() {
+    const auto deadline = std::chrono::steady_clock::now() + kPatience;
+    while (places() > 0 && std::chrono::steady_clock::now() < deadline) std::this_thread::sleep_for(10ms);
+    return places() == 0;
+  }
+  // Its transactions get no answer while `unanswered_` is positive; each counts it down. Keep-alives go on.
+  std::unique_ptr<Client> unreliable_client() {
+    ClientOptions options;
+    options.clean_up_timeout = 200ms;
+    options.on_call = [this](CallStart& call) {
+      if (std::string_view(call.method).ends_with("Txn") && unanswered_-- > 0)
+        call.refusal = Status(Code::kUnavailable, "no answer");
+      return nullptr;
+    };
+    return connect(std::move(options));
+  }
+
+  static constexpr int kOutage = 1'000'000;
+  static constexpr auto kShortTtl = 10s;
+  std::atomic<int> unanswered_{0};
 };
+
+TEST_F(ClientLock, Key_that_a_late_request_puts_after_the_release_is_deleted) {
+  const auto mine = session(*unreliable_client(), kShortTtl);
+  unanswered_ = 1;
+  auto lock = acquire(*mine, key("x"), at_most(kPatience));
+  ASSERT_TRUE(lock.ok()) << lock.status().to_string();
+  const std::string place = lock->key();
+  ASSERT_TRUE(lock->release().ok());
+  ASSERT_TRUE(client_->put(place, "", {.lease = mine->lease()}).ok());  // as the first attempt does, when it arrives
+  EXPECT_TRUE(soon_no_places());
+  EXPECT_FALSE(mine->lost());
+}
+
+TEST_F(ClientLock, Places_that_are_given_up_in_an_outage_are_deleted_after_it) {
+  const auto mine = session(*unreliable_client(), kShortTtl);
+  {
+    Mutex mutex(*mine, key("mutex"));
+    Election election(*mine, key("election"));
+    Semaphore semaphore(*mine, key("semaphore"), 1);
+    ASSERT_TRUE(mutex.lock({}).ok() && election.campaign("me").ok() && semaphore.acquire().ok());
+    ASSERT_TRUE(client_->remove(key("semaphore/permits")).ok());
+    unanswered_ = kOutage;
+  }
+  EXPECT_EQ(places(), 3);
+  unanswered_ = 0;
+  EXPECT_TRUE(soon_no_places());
+  EXPECT_FALSE(mine->lost());
+}
+
+TEST_F(ClientLock, Place_whose_delete_may_still_arrive_is_not_used_again) {
+  const auto mine = session(*unreliable_client());
+  Mutex mutex(*mine, key("x"));
+  ASSERT_TRUE(mutex.lock({}).ok());
+  const int64_t first = mutex.revision();
+  unanswered_ = kOutage;
+  EXPECT_FALSE(mutex.unlock(at_most(100ms)).ok());
+  unanswered_ = 0;
+  ASSERT_TRUE(mutex.lock({}).ok());
+  EXPECT_GT(mutex.revision(), first);
+}
+
+TEST_F(ClientLock, Mutex_that_failed_in_an_outage_is_no_owner) {
+  const auto mine = session(*unreliable_client());
+  Mutex mutex(*mine, key("x"));
+  unanswered_ = kOutage;
+  EXPECT_EQ(mutex.lock(at_most(100ms)).code(), Code::kDeadlineExceeded);
+  EXPECT_FALSE(client_->commit(Txn().when({mutex.is_owner()}))->succeeded);
+}
+
+TEST_F(ClientLock, Tells_that_its_key_is_deleted_while_a_callback_blocks) {
+  const auto mine = session(*client_);
+  const auto lock = acquire(*mine, key("x"), at_most(std::chrono::seconds::max()));
+  ASSERT_TRUE(lock.ok()) << lock.status().to_string();
+  std::promise<bool> told;
+  Watcher watcher = client_->watch(key("other"), {}, {.on_response = [&](WatchResponse&&) {
+                                     told.set_value(client_->remove(lock->key()).ok() && soon(lock->lost_token()));
+                                   }});
+  ASSERT_TRUE(watcher.wait_created().ok());
+  ASSERT_TRUE(client_->put(key("other"), "1", {}, {.timeout = std::chrono::milliseconds::max()}).ok());
+  EXPECT_TRUE(told.get_future().get());
+}
 
 TEST_F(ClientLock, Is_released_at_the_end_of_its_scope) {
   const auto one = session(*client_);

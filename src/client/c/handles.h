@@ -60,10 +60,8 @@ void set(T* to, T value) {
 inline std::string_view bytes(const char* data, size_t size) { return {data, data != nullptr ? size : 0}; }
 
 inline Wait within(int64_t timeout_ms, std::stop_token stop = {}) {
-  // A century, so that adding it to the current time can't overflow.
-  constexpr int64_t kMax = 100LL * 365 * 24 * 3600 * 1000;
   if (timeout_ms < 0) return {.stop = std::move(stop)};
-  return at_most(std::chrono::milliseconds(std::min(timeout_ms, kMax)), std::move(stop));
+  return at_most(std::chrono::milliseconds(timeout_ms), std::move(stop));
 }
 
 }  // namespace kv::client::c

@@ -137,7 +137,25 @@ kv_code kv_open(const kv_options* options, kv_client** client, kv_error* error) 
   });
 }
 
+kv_code kv_wait_ready(kv_client* client, int64_t timeout_ms, kv_error* error) {
+  return guarded(
+      error, [&] { return client != nullptr ? client->client->wait_ready(within(timeout_ms)) : missing("client"); });
+}
+
+void kv_cancel(kv_client* client) {
+  if (client != nullptr) client->client->close();
+}
+
 void kv_close(kv_client* client) { delete client; }
+
+void kv_set_log(void (*log)(void*, int, const char*, size_t), void* context) {
+  (void)guarded(nullptr, [&] {
+    set_grpc_log([log, context](LogSeverity severity, std::string_view text) {
+      if (log != nullptr) log(context, static_cast<int>(severity), text.data(), text.size());
+    });
+    return Status();
+  });
+}
 
 kv_code kv_get(kv_client* client, const char* key, size_t key_size, kv_result** result, kv_error* error) {
   return guarded(error, [&] { return get(client, bytes(key, key_size), {}, result); });

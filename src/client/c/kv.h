@@ -99,8 +99,19 @@ typedef struct kv_options {
 
 /* Connects to nothing yet. */
 KV_API kv_code kv_open(const kv_options* options, kv_client** client, kv_error* error);
-/* NULL is allowed, as in all functions that free. Watches and keep-alives may outlive the client, but end with it. */
+/* Waits until the cluster answers, for programs that may start before it. A negative timeout: no limit. */
+KV_API kv_code kv_wait_ready(kv_client* client, int64_t timeout_ms, kv_error* error);
+/* Ends all calls and waits of the client, in all threads, now and from now on: they fail with KV_CANCELED. Its locks
+   are lost. A program that has to end calls this, joins its threads, and then calls kv_close(). Not for signal
+   handlers. */
+KV_API void kv_cancel(kv_client* client);
+/* NULL is allowed, as in all functions that free. Watches and keep-alives may outlive the client, but end with it, or
+   with its last lock. */
 KV_API void kv_close(kv_client* client);
+
+/* The client logs nothing itself, but gRPC does, to standard error. This gives its lines to `log` instead, on any
+   thread, for the whole process. Severity: 0 debug, 1 info, 2 error. NULL drops them. */
+KV_API void kv_set_log(void (*log)(void* context, int severity, const char* text, size_t text_size), void* context);
 
 typedef struct kv_pair {
   const char* key;

@@ -183,9 +183,11 @@ kv_code kv_lock_release(kv_lock* lock, kv_error* error) {
   const std::unique_ptr<kv_lock> last(lock);
   return guarded(error, [&]() -> Status {
     if (lock == nullptr) return {};
-    if (auto* const held = std::get_if<Lock>(&lock->held)) return held->release();
-    const bool lost = lock->lost().stop_requested();
-    KV_RETURN_IF_ERROR(std::get<2>(lock->held)->resign());
-    return lost ? session_expired("election") : Status();
+    return clean_up(lock->session->client(), [&](const Wait& wait) -> Status {
+      if (auto* const held = std::get_if<Lock>(&lock->held)) return held->release(wait);
+      const bool lost = lock->lost().stop_requested();
+      KV_RETURN_IF_ERROR(std::get<2>(lock->held)->resign(wait));
+      return lost ? session_expired("election") : Status();
+    });
   });
 }

@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "client/connection/fork.h"
+#include "client/model/wait.h"
 
 namespace kv::client {
 namespace {
@@ -89,8 +90,7 @@ Calls::Calls(ClientOptions options, Dialer dialer, std::vector<std::unique_ptr<E
       under_way_(endpoints_, login_) {}
 
 SteadyTime Calls::deadline_of(const CallOptions& call) const {
-  return std::min(call.deadline,
-                  steady_clock::now() + (call.timeout.count() > 0 ? call.timeout : options_.call_timeout));
+  return std::min(call.deadline, at_most(call.timeout.count() > 0 ? call.timeout : options_.call_timeout).deadline);
 }
 
 Status Calls::use_endpoints(std::vector<std::string> names) {

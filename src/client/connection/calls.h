@@ -94,7 +94,8 @@ class Calls {
   // Why a call must not go on: the client is closed, or there is a stop request.
   Status cancelled(const std::stop_token& stop) const;
 
-  // The time that destructors have waited in vain since a call last succeeded: see clean_up() in queue.h.
+  // The time that destructors have waited in vain since a call or a keep-alive last succeeded: see clean_up() in
+  // queue.h.
   std::atomic<std::chrono::steady_clock::duration> wasted{std::chrono::steady_clock::duration(0)};
   std::atomic<uint64_t> successes{0};  // of calls
 

@@ -15,9 +15,13 @@ struct Wait {
   std::stop_token stop{};
 };
 
+// A time of more than a century, such as seconds::max(), counts as one: the clock would overflow.
 template <typename Rep, typename Period>
 Wait at_most(std::chrono::duration<Rep, Period> time, std::stop_token stop = {}) {
-  return {.deadline = std::chrono::steady_clock::now() + time, .stop = std::move(stop)};
+  constexpr std::chrono::hours kCentury{100 * 365 * 24};
+  const auto now = std::chrono::steady_clock::now();
+  return {.deadline = std::chrono::duration<double>(time) > kCentury ? now + kCentury : now + time,
+          .stop = std::move(stop)};
 }
 
 }  // namespace kv::client
