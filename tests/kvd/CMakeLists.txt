@@ -60,7 +60,7 @@ add_test(NAME build_etcd COMMAND ${PROJECT_SOURCE_DIR}/tests/etcd/build.sh ${etc
 set_tests_properties(build_etcd PROPERTIES SKIP_RETURN_CODE 77 TIMEOUT 1200 FIXTURES_SETUP etcd_today)
 add_test(NAME kvd_etcd_data COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/etcd_data_test.py $<TARGET_FILE:kvd>
          $<TARGET_FILE:kvctl> ${etcd_today})
-set_tests_properties(kvd_etcd_data PROPERTIES SKIP_RETURN_CODE 77 TIMEOUT 600 FIXTURES_REQUIRED etcd_today)
+set_tests_properties(kvd_etcd_data PROPERTIES SKIP_RETURN_CODE 77 TIMEOUT 900 FIXTURES_REQUIRED etcd_today)
 add_test(NAME kvd_migrate COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/migrate_test.py $<TARGET_FILE:kvd>
          $<TARGET_FILE:kvctl> ${etcd_today})
 set_tests_properties(kvd_migrate PROPERTIES TIMEOUT 900 FIXTURES_REQUIRED etcd_today)

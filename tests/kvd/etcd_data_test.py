@@ -11,6 +11,7 @@ import sys
 import tempfile
 import time
 import unittest
+import urllib.request
 
 from kvd_process import free_port, until
 
@@ -191,6 +192,70 @@ class EtcdData(unittest.TestCase):
             watch.wait()
             watch.stdout.close()
 
+    def test_a_restored_cluster_has_its_own_members(self):
+        for (name, program), (before, after) in itertools.product(ETCDS.items(), [(3, 1), (1, 3)]):
+            with self.subTest(f"{name}, from {before} to {after}"):
+                self.restored_cluster(program, self.cluster(before), self.cluster(after))
+
+    def restored_cluster(self, program, old, new):
+        new.peers["m0"] = old.peers["m0"]  # so this member keeps its id
+        old.start(program)
+        old.serves()
+        first, backup = old.endpoints.split(",")[0], os.path.join(old.directory, "backup")
+        ctl(first, "put", "a", "1", user=None)
+        ctl(first, "snapshot", "save", backup, user=None)
+        old.stop()
+        tool = os.path.join(BUILT, "etcdutl") if program == ETCDS.get("today") else "etcdctl"
+        for name, url in new.peers.items():
+            subprocess.run([tool, "snapshot", "restore", backup, f"--name={name}", f"--data-dir={new.data(name)}",
+                            f"--initial-advertise-peer-urls={url}",
+                            "--initial-cluster=" + ",".join(f"{n}={u}" for n, u in new.peers.items())],
+                           env={**os.environ, "ETCDCTL_API": "3"}, check=True, capture_output=True, timeout=60)
+        self.expect_same_members(new, program)
+
+    def test_a_cluster_that_was_forced_to_one_member_stays_so(self):
+        for name, program in ETCDS.items():
+            with self.subTest(name):
+                cluster = self.cluster(3)
+                cluster.start(program, flags=["--snapshot-count=5"])
+                cluster.serves()
+                for _ in range(10):
+                    ctl(cluster.clients["m0"], "put", "a", "1", user=None)
+                cluster.stop(number=signal.SIGTERM)
+                cluster.names, cluster.endpoints = ["m0"], cluster.clients["m0"]
+                self.expect_same_members(cluster, program, ["--force-new-cluster"])
+
+    def expect_same_members(self, cluster, etcd, flags=()):
+        def members():
+            listed = json.loads(ctl(cluster.endpoints, "member", "list", "-w", "json", user=None).stdout)["members"]
+            return sorted((member["ID"], member["peerURLs"]) for member in listed)
+
+        cluster.start(etcd, flags=flags)
+        cluster.serves()
+        ctl(cluster.endpoints, "put", "b", "1", user=None)
+        before = members()
+        self.assertEqual(len(before), len(cluster.names))
+        cluster.stop(number=signal.SIGTERM)
+        cluster.start(KVD)
+        cluster.serves()
+        ctl(cluster.endpoints, "put", "c", "1", user=None)
+        self.assertEqual(members(), before)
+        self.assertEqual(ctl(cluster.endpoints, "get", "a", "--print-value-only", user=None).stdout, "1\n")
+        self.assertNotIn("v2 API", cluster.log("m0"))
+        cluster.stop()
+
+    @unittest.skipUnless("debian" in ETCDS, "newer versions have no v2 API")
+    def test_keys_of_v2_are_warned_of(self):
+        cluster = self.cluster(1)
+        cluster.start(ETCDS["debian"], flags=["--enable-v2"])
+        cluster.serves()
+        urllib.request.urlopen(urllib.request.Request(cluster.clients["m0"] + "/v2/keys/a", b"value=1", method="PUT")).close()
+        ctl(cluster.endpoints, "put", "b", "1", user=None)
+        cluster.stop(number=signal.SIGTERM)
+        cluster.start(KVD)
+        cluster.serves()
+        self.assertIn("keys of its v2 API, which are not converted", cluster.log("m0"))
+
     def test_a_crash_at_any_moment_loses_nothing(self):
         program = list(ETCDS.values())[-1]
         cluster = self.cluster(1)
@@ -315,7 +380,8 @@ class EtcdData(unittest.TestCase):
 
         cluster.start(KVD)
         until(lambda: ctl(voter, "get", "a", user=None, check=False).returncode == 0, what="kvd serves")
-        self.assertEqual([ctl(voter, what, "list", user=None).stdout for what in ("member", "alarm")], before)
+        # etcd 3.4 does not count the learner's entry as applied, so the learner has to give its name again.
+        until(lambda: [ctl(voter, what, "list", user=None).stdout for what in ("member", "alarm")] == before, what=str(before))
         self.assertIn("space exceeded", ctl(voter, "put", "a", "2", user=None, check=False).stderr)
         ctl(voter, "alarm", "disarm", user=None)
         ctl(voter, "put", "a", "2", user=None)

@@ -18,6 +18,7 @@
 #include "server/cluster/first_members.h"
 #include "server/data/data_directory.h"
 #include "server/data/etcd_log.h"
+#include "server/data/etcd_members.h"
 #include "server/data/etcd_numbers.h"
 #include "server/data/etcd_snapshot.h"
 #include "server/members/membership.h"
@@ -43,6 +44,7 @@ bool is_there(const std::string& path) {
 // What etcd's database says about the cluster.
 struct Cluster {
   std::vector<etcdserverpb::Member> members;
+  std::set<uint64_t> in_conf_state;  // since 3.5
   raft::Configuration configuration;
   raft::Index applied;  // up to where the database has applied etcd's log; 0: it does not say yet
   std::vector<std::pair<std::string, std::string>> records;  // for the state
@@ -64,41 +66,39 @@ Status read_members(const store::BoltFile& file, Cluster* cluster) {
       return damaged("a member");
     }
     member.set_id(number);
-    cluster->records.emplace_back(member_record(number), member.SerializeAsString());
     cluster->members.push_back(std::move(member));
     return {};
   });
 }
 
 Status read_meta(const store::BoltFile& file, Cluster* cluster) {
-  raft::Configuration& configuration = cluster->configuration;
-  // A configuration lists ids in ascending order. etcd's keys are ids as text, without leading zeros.
-  std::ranges::sort(cluster->members, {}, [](const etcdserverpb::Member& member) { return member.id(); });
-  for (const etcdserverpb::Member& member : cluster->members)
-    (member.islearner() ? configuration.learners : configuration.voters).emplace_back(member.id());
-  // Since 3.5 the database has Raft's own configuration.
   return file.each("meta", [&](std::string_view key, std::string_view value) -> Status {
     if (key == "consistent_index") cluster->applied = raft::Index(from_big_endian(value));
     if (key != "confState") return {};
     const json state = parse(value);
-    const auto nodes = [&](const char* name) {
-      std::vector<raft::NodeId> ids;
-      if (state.contains(name) && !state[name].is_null())
-        for (const uint64_t id : state[name].get<std::vector<uint64_t>>()) ids.emplace_back(id);
-      std::sort(ids.begin(), ids.end());
-      return ids;
-    };
     try {
-      configuration = {.voters = nodes("voters"),
-                       .outgoing = nodes("voters_outgoing"),
-                       .learners = nodes("learners"),
-                       .learners_next = nodes("learners_next"),
-                       .auto_leave = state.value("auto_leave", false)};
+      for (const char* list : {"voters", "learners"})
+        if (state.contains(list) && !state[list].is_null())
+          cluster->in_conf_state.merge(state[list].get<std::set<uint64_t>>());
     } catch (const json::exception&) {
       return damaged("the configuration");
     }
     return {};
   });
+}
+
+// etcd changes one member at a time, so its configuration is never a joint one.
+Status settle_members(const EtcdLog& log, Cluster* cluster) {
+  auto members = current_etcd_members(std::move(cluster->members), cluster->in_conf_state, log, cluster->applied);
+  if (!members.ok()) return members.status();
+  cluster->members = *std::move(members);
+  raft::Configuration& configuration = cluster->configuration;
+  for (const etcdserverpb::Member& member : cluster->members) {
+    (member.islearner() ? configuration.learners : configuration.voters).emplace_back(member.id());
+    cluster->records.emplace_back(member_record(member.id()), member.SerializeAsString());
+  }
+  cluster->records.emplace_back(kConfigurationRecord, encode(configuration));
+  return {};
 }
 
 Status read_rest(const store::BoltFile& file, Cluster* cluster) {
@@ -176,7 +176,6 @@ Status convert(const std::string& database, const std::string& wal, const Places
   KV_RETURN_IF_ERROR(read_members(**file, &cluster));
   KV_RETURN_IF_ERROR(read_meta(**file, &cluster));
   KV_RETURN_IF_ERROR(read_rest(**file, &cluster));
-  cluster.records.emplace_back(kConfigurationRecord, encode(cluster.configuration));
   const raft::Index applied = cluster.applied;
   // An index of 0 alone does not prove that: etcd 3.4 writes the index with the first change of a key.
   if (cluster.members.empty()) {
@@ -184,8 +183,11 @@ Status convert(const std::string& database, const std::string& wal, const Places
                                            " is empty: etcd was stopped before it applied its log. Start etcd on the "
                                            "directory once more, wait until it serves, and stop it"};
   }
-  const auto log = read_etcd_log(wal, applied);
+  const auto log = read_etcd_log(wal, applied, fs::path(database).parent_path());
   if (!log.ok()) return log.status();
+  KV_RETURN_IF_ERROR(settle_members(*log, &cluster));
+  if (log->has_v2_keys)
+    log_warning("etcd has keys of its v2 API, which are not converted: docs/from-etcd.md says how to copy them");
   const auto converted = convert_etcd_snapshot(
       database, places.state,
       {.skip_hash_check = true, .applied_term = log->applied_term.value(), .records = std::move(cluster.records)});

@@ -4,6 +4,8 @@
 #include <openssl/evp.h>
 
 #include <algorithm>
+#include <cinttypes>
+#include <cstdio>
 #include <memory>
 #include <nlohmann/json.hpp>
 #include <utility>
@@ -44,6 +46,37 @@ bool is_torn(std::string_view file, size_t begin, size_t end) {
   return false;
 }
 
+raft::Configuration configuration_of(const kvdpb::EtcdConfiguration& from) {
+  raft::Configuration configuration;
+  for (const uint64_t id : from.voters()) configuration.voters.emplace_back(id);
+  for (const uint64_t id : from.learners()) configuration.learners.emplace_back(id);
+  return configuration;
+}
+
+std::optional<EtcdMemberEvent> member_event_of(const kvdpb::EtcdEntry& entry) {
+  kvdpb::EtcdMemberChange change;
+  if (entry.type() != 1 || !change.ParseFromString(entry.data()) || change.type() == 2) return std::nullopt;
+  const auto context = nlohmann::json::parse(change.context(), nullptr, /*allow_exceptions=*/false);
+  const bool promotes = context.contains("isPromote") && context["isPromote"] == true;
+  const auto kind = change.type() == 1 ? EtcdMemberEvent::kRemoved
+                    : promotes         ? EtcdMemberEvent::kPromoted
+                                       : EtcdMemberEvent::kAdded;
+  return EtcdMemberEvent{Index(entry.index()), kind, change.node_id()};
+}
+
+// In the v2 store, the keys of clients are below /1. The rest is etcd's own.
+bool writes_v2_key(const kvdpb::EtcdEntry& entry) {
+  kvdpb::EtcdV2Request request;
+  return entry.type() == 0 && request.ParseFromString(entry.data()) && request.path().starts_with("/1/") &&
+         (request.method() == "PUT" || request.method() == "POST");
+}
+
+bool has_v2_keys(const std::string& v2_store) {
+  const auto store = nlohmann::json::parse(v2_store, nullptr, /*allow_exceptions=*/false);
+  const nlohmann::json::json_pointer keys("/Root/Children/1/Children");
+  return store.contains(keys) && !store[keys].empty();
+}
+
 // All files of a log, one after the other.
 class Reader {
  public:
@@ -80,6 +113,23 @@ class Reader {
     return {};
   }
 
+  // Newer versions of etcd need no such file, so it may be missing.
+  Status read_newest_snapshot(const std::string& directory) {
+    char name[48];
+    (void)std::snprintf(name, sizeof name, "/%016" PRIx64 "-%016" PRIx64 ".snap", newest_snapshot_term_.value(),
+                        newest_snapshot_.value());
+    std::string bytes;
+    if (!read_file(directory + name, &bytes).ok()) return {};
+    kvdpb::EtcdSnapshotFile file;
+    kvdpb::EtcdSnapshot snapshot;
+    if (!file.ParseFromString(bytes) || crc32c(0, file.snapshot()) != file.crc() ||
+        !snapshot.ParseFromString(file.snapshot()))
+      return damaged(directory + name, 0, "the snapshot can't be read");
+    if (!log_.snapshot_members) log_.snapshot_members = configuration_of(snapshot.metadata().configuration());
+    log_.has_v2_keys |= has_v2_keys(snapshot.v2_store());
+    return {};
+  }
+
   // Translates the entries that are kept.
   Status finish(const std::string& directory) {
     if (newest_snapshot_ > applied_) {
@@ -88,6 +138,7 @@ class Reader {
                   ": etcd was stopped while it installed a snapshot of another member. Start etcd on the directory "
                   "once more, wait until it serves, and stop it"};
     }
+    std::erase_if(log_.member_events, [&](const EtcdMemberEvent& event) { return event.index <= newest_snapshot_; });
     if (applied_ != Index(0) && log_.applied_term == Term(0))
       return damaged(directory, 0, "entry " + to_string(applied_) + ", which was applied, is missing");
     for (const kvdpb::EtcdEntry& entry : entries_) {
@@ -123,7 +174,14 @@ class Reader {
       case kSnapshot: {
         kvdpb::EtcdPlace place;
         if (!place.ParseFromString(record.data())) return false;
-        newest_snapshot_ = std::max(newest_snapshot_, Index(place.index()));
+        if (Index(place.index()) >= newest_snapshot_) {
+          newest_snapshot_ = Index(place.index());
+          newest_snapshot_term_ = Term(place.term());
+          log_.snapshot_members.reset();
+          // A log begins with a snapshot of nothing.
+          if (place.has_configuration() || place.index() == 0)
+            log_.snapshot_members = configuration_of(place.configuration());
+        }
         if (Index(place.index()) == applied_) log_.applied_term = Term(place.term());
         return true;
       }
@@ -134,6 +192,10 @@ class Reader {
         if (index == applied_) log_.applied_term = Term(entry.term());
         // An entry replaces everything from its index on.
         while (!entries_.empty() && Index(entries_.back().index()) >= index) entries_.pop_back();
+        std::vector<EtcdMemberEvent>& events = log_.member_events;
+        while (!events.empty() && events.back().index >= index) events.pop_back();
+        if (const auto event = member_event_of(entry)) events.push_back(*event);
+        log_.has_v2_keys = log_.has_v2_keys || writes_v2_key(entry);
         if (index > applied_) entries_.push_back(std::move(entry));
         return true;
       }
@@ -144,6 +206,7 @@ class Reader {
   EtcdLog& log_;
   const Index applied_;
   Index newest_snapshot_;  // that the log mentions
+  Term newest_snapshot_term_;
   uint32_t crc_ = 0;
   std::vector<kvdpb::EtcdEntry> entries_;
 };
@@ -306,7 +369,7 @@ Result<raft::Entry> translate_etcd_entry(Index index, Term term, int32_t type, s
   return entry;
 }
 
-Result<EtcdLog> read_etcd_log(const std::string& directory, Index applied) {
+Result<EtcdLog> read_etcd_log(const std::string& directory, Index applied, const std::string& snapshots) {
   std::vector<std::string> names;
   KV_RETURN_IF_ERROR(list_directory(directory, &names));
   std::erase_if(names, [](const std::string& name) { return !name.ends_with(".wal"); });
@@ -316,6 +379,7 @@ Result<EtcdLog> read_etcd_log(const std::string& directory, Index applied) {
   for (const std::string& name : names)
     KV_RETURN_IF_ERROR(reader.read(directory + "/" + name, /*last=*/name == names.back()));
   KV_RETURN_IF_ERROR(reader.finish(directory));
+  if (!snapshots.empty()) KV_RETURN_IF_ERROR(reader.read_newest_snapshot(snapshots));
   if (log.member_id == 0 || log.cluster_id == 0)
     return Status(Code::kDataLoss, directory + " does not say to which member it belongs");
   return log;

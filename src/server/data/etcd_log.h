@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -11,18 +12,29 @@
 
 namespace kv::server {
 
+// An entry that changes the members, applied or not.
+struct EtcdMemberEvent {
+  raft::Index index;
+  enum Kind : uint8_t { kAdded, kPromoted, kRemoved } kind;
+  uint64_t id;
+};
+
 struct EtcdLog {
   uint64_t member_id = 0;
   uint64_t cluster_id = 0;
   raft::HardState hard_state;
   raft::Term applied_term;           // of the last entry that the database has applied
   std::vector<raft::Entry> entries;  // those after it, with etcd's terms and indexes
+
+  std::optional<raft::Configuration> snapshot_members;  // at the newest snapshot; nullopt: not known
+  std::vector<EtcdMemberEvent> member_events;           // after that snapshot
+  bool has_v2_keys = false;                             // keys were written by /v2/keys; they may be gone again
 };
 
 // Reads the files in `directory`, whose database has applied everything up to `applied`. A torn end, as a crash leaves
 // it, is cut off. DataLoss: damaged, or entries are missing. Unimplemented: an entry has no counterpart in kvd; the
-// text says what to do.
-Result<EtcdLog> read_etcd_log(const std::string& directory, raft::Index applied);
+// text says what to do. `snapshots` is the directory with the .snap files; without it they are not read.
+Result<EtcdLog> read_etcd_log(const std::string& directory, raft::Index applied, const std::string& snapshots = "");
 
 // Gives the same entry on every member that has it.
 Result<raft::Entry> translate_etcd_entry(raft::Index index, raft::Term term, int32_t type, std::string_view data);
