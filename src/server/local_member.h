@@ -264,16 +264,15 @@ class LocalMember final : public Member, public MembershipObserver {
   // Answers a range or a read-only transaction: at once when that is short, else by long_reads_, from the beginning.
   template <typename Request, typename Response>
   void serve_read(CallPtr call, std::unique_ptr<Request> request, Done<Response> done);
-  template <typename Request, typename Response>
-  void serve_long_read(CallPtr call, std::unique_ptr<Request> request, Done<Response> done, int64_t give_up_ms = 0);
   // False when the answer does not fit; `done` is not called then.
   template <typename Request, typename Response>
   bool try_read(const CallContext& call, const Request& request, store::AnswerRoom* room, Done<Response>& done);
 
   // The same for /v2/keys, with the remaining time of the leases in the answer.
   void read_node(CallPtr call, std::unique_ptr<kvdpb::NodeRequest> request, Done<kvdpb::NodeResponse> done);
-  void serve_node(CallPtr call, std::unique_ptr<kvdpb::NodeRequest> request, Done<kvdpb::NodeResponse> done,
-                  bool brief);
+  void serve_node(CallPtr call, std::unique_ptr<kvdpb::NodeRequest> request, Done<kvdpb::NodeResponse> done);
+  bool try_node(const CallPtr& call, const kvdpb::NodeRequest& request, store::AnswerRoom* room,
+                Done<kvdpb::NodeResponse>& done);
   void add_ttls(CallPtr call, kvdpb::NodeResponse&& response, Done<kvdpb::NodeResponse> done);
 
   // A transaction that only reads ranges needs no log entry.

@@ -5,6 +5,7 @@
 #include "base/metrics.h"
 #include "base/stopwatch.h"
 #include "server/call/author.h"
+#include "server/call/long_answer.h"
 #include "server/local_member.h"
 #include "server/streams/range_stream.h"
 
@@ -42,45 +43,12 @@ Status read(const store::Store& state, const TxnRequest& request, TxnResponse* r
 
 template <typename Request, typename Response>
 void LocalMember::serve_read(CallPtr call, std::unique_ptr<Request> request, Done<Response> done) {
-  if (walks_history(*request)) return serve_long_read(std::move(call), std::move(request), std::move(done));
-  auto room = store::AnswerRoom::brief();
-  if (!try_read(*call, *request, &room, done)) serve_long_read(std::move(call), std::move(request), std::move(done));
-}
-
-template <typename Request, typename Response>
-void LocalMember::serve_long_read(CallPtr call, std::unique_ptr<Request> request, Done<Response> done,
-                                  int64_t give_up_ms) {
-  constexpr int64_t kPatienceMs = 60'000;  // for memory that others hold
-  constexpr int64_t kBetweenTriesMs = 250;
-  const bool again = give_up_ms != 0;
-  if (!again) give_up_ms = now_ms() + kPatienceMs;
-  CallPtr same = call;
-  auto serve = [this, call = std::move(call), request = std::move(request), done = std::move(done),
-                give_up_ms](const Status& turn) mutable {
-    if (!turn.ok() || call->cancelled()) return done(turn.ok() ? errors::canceled() : turn, {});
-    bool drawn = true, hopeless = false;
-    {
-      // Memory for the message, and for the bytes that it is encoded to.
-      MemoryBudget* const budget = call->memory;
-      DrawnMemory memory(budget);
-      store::AnswerRoom room(store::kMaxAnswerBytes, [&] {
-        if (budget != nullptr) budget->stretch(2 * room.used());
-        drawn = memory.resize(2 * room.used());
-        hopeless = !drawn && budget->never_fits(2 * room.used());
-        // An answer that has its memory must not be refused when it is sent, whatever others hold by then.
-        if (drawn) call->memory = nullptr;
-        return drawn && !call->cancelled();
-      });
-      if (try_read(*call, *request, &room, done)) return;
-      call->memory = budget;
-    }
-    if (call->cancelled()) return done(errors::canceled(), {});
-    if (drawn) return done(store::answer_too_large_error(), {});
-    // Other calls hold the memory that it needs, and free it sooner or later.
-    if (hopeless || now_ms() >= give_up_ms) return done(errors::no_memory_for_answer(), {});
-    serve_long_read(std::move(call), std::move(request), std::move(done), give_up_ms);
+  auto brief = store::AnswerRoom::brief();
+  if (!walks_history(*request) && try_read(*call, *request, &brief, done)) return;
+  auto attempt = [this, call, request = std::move(request)](store::AnswerRoom* room, Done<Response>& answer) {
+    return try_read(*call, *request, room, answer);
   };
-  long_reads_.add(std::move(same), std::move(serve), again ? kBetweenTriesMs : 0);
+  make_long_answer(long_reads_, std::move(call), std::move(attempt), std::move(done));
 }
 
 template <typename Request, typename Response>

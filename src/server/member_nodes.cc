@@ -5,6 +5,7 @@
 #include <set>
 
 #include "base/clock.h"
+#include "server/call/long_answer.h"
 #include "server/local_member.h"
 
 namespace kv::server {
@@ -33,7 +34,7 @@ void set_ttls(Node* node, const std::map<int64_t, int64_t>& ttls_s, int64_t now_
 // Whether a write without a TTL may remove the one that a directory has.
 bool may_remove_directory_ttl(const NodeRequest& request) {
   if (request.method() != NodeRequest::PUT || request.has_ttl_s()) return false;
-  if (request.has_prev_exist() && !request.prev_exist()) return false;  // it needs a path where nothing is
+  if (request.has_prev_exist() && !request.prev_exist()) return false;          // it needs a path where nothing is
   if (request.prev_index() > 0 || !request.prev_value().empty()) return false;  // refused for every directory
   return request.dir() || (request.prev_exist() && request.value().empty());
 }
@@ -79,41 +80,45 @@ void LocalMember::read_node(CallPtr call, std::unique_ptr<NodeRequest> request, 
   auto serve = [this, call = std::move(call), request = std::move(request),
                 done = std::move(done)](const Status& ready) mutable {
     if (!ready.ok()) return done(ready, {});
-    serve_node(std::move(call), std::move(request), std::move(done), /*brief=*/true);
+    serve_node(std::move(call), std::move(request), std::move(done));
   };
   if (!linearizable) return serve(Status());
   engine_->read_for(context, std::move(serve));
 }
 
-void LocalMember::serve_node(CallPtr call, std::unique_ptr<NodeRequest> request, Done<NodeResponse> done, bool brief) {
-  auto room = brief ? store::AnswerRoom::brief()
-                    : store::AnswerRoom(store::kMaxAnswerBytes, [&call] { return !call->cancelled(); });
+void LocalMember::serve_node(CallPtr call, std::unique_ptr<NodeRequest> request, Done<NodeResponse> done) {
+  auto brief = store::AnswerRoom::brief();
+  if (try_node(call, *request, &brief, done)) return;
+  auto attempt = [this, call, request = std::move(request)](store::AnswerRoom* room, Done<NodeResponse>& answer) {
+    return try_node(call, *request, room, answer);
+  };
+  make_long_answer(long_reads_, std::move(call), std::move(attempt), std::move(done));
+}
+
+bool LocalMember::try_node(const CallPtr& call, const NodeRequest& request, store::AnswerRoom* room,
+                           Done<NodeResponse>& done) {
   NodeResponse response;
   // A key and a directory need different permissions, and which one it is is known only once it has been read.
   const auto permitted = [&](const store::Rights& rights) {
-    const Status key = rights.permit(*request);
-    if (!response.has_node()) return key.ok() || rights.permit_to_list(*request).ok() ? Status() : key;
-    return response.node().dir() ? rights.permit_to_list(*request) : key;
+    const Status key = rights.permit(request);
+    if (!response.has_node()) return key.ok() || rights.permit_to_list(request).ok() ? Status() : key;
+    return response.node().dir() ? rights.permit_to_list(request) : key;
   };
   Status status = read_permitted(*call, permitted, [&] {
-    KV_RETURN_IF_ERROR(store_->node(*request, &response, &room));
+    KV_RETURN_IF_ERROR(store_->node(request, &response, room));
     if (!store_->auth_enabled()) return Status();
     const auto state = store_->auth();
     return permitted(rights_of(*state, call->identity));
   });
-  if (!status.ok()) return done(std::move(status), {});
-  if (room.full() && !brief) return done(call->cancelled() ? errors::canceled() : store::answer_too_large_error(), {});
-  if (room.full()) {
-    CallPtr same = call;
-    return long_reads_.add(std::move(same), [this, call = std::move(call), request = std::move(request),
-                                             done = std::move(done)](const Status& turn) mutable {
-      if (!turn.ok()) return done(turn, {});
-      serve_node(std::move(call), std::move(request), std::move(done), /*brief=*/false);
-    });
+  if (!status.ok()) {
+    done(std::move(status), {});
+    return true;
   }
+  if (room->full()) return false;
   fill(response.mutable_header());
   response.set_raft_index(static_cast<int64_t>(store_->applied_index()));
-  add_ttls(std::move(call), std::move(response), std::move(done));
+  add_ttls(call, std::move(response), std::move(done));
+  return true;
 }
 
 void LocalMember::add_ttls(CallPtr call, NodeResponse&& response, Done<NodeResponse> done) {

@@ -252,6 +252,7 @@ class RocksStore final : public Store, public Batch::Listener {
   }
 
   std::vector<Lease> leases() const override { return current_.get()->leases.all(); }
+  size_t lease_count() const override { return current_.get()->leases.size(); }
   std::optional<Lease> lease(int64_t id) const override { return current_.get()->leases.find(id); }
   Result<std::vector<std::string>> lease_keys(int64_t id) const override {
     return read_lease_keys(*current_.get()->database, id);

@@ -215,6 +215,7 @@ class Store : public LeaseHoldings {
   virtual std::vector<Lease> leases() const = 0;
   virtual std::optional<Lease> lease(int64_t id) const = 0;
   virtual Result<std::vector<std::string>> lease_keys(int64_t id) const = 0;
+  virtual size_t lease_count() const = 0;
 
   // Whether calls must be authenticated: one atomic load, so that it costs nothing where authentication is off.
   virtual bool auth_enabled() const = 0;

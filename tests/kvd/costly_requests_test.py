@@ -4,12 +4,14 @@
 usage: costly_requests_test.py KVD
 """
 import contextlib
+import gzip
 import os
 import re
 import socket
 import sys
 import tempfile
 import unittest
+import urllib.error
 import urllib.request
 from pathlib import Path
 
@@ -67,8 +69,66 @@ class CostlyRequests(unittest.TestCase):
                 until(lambda: self.refused_watch_streams() > before, what="a refusal")
 
     def refused_watch_streams(self):
+        return self.metric('"ResourceExhausted",grpc_method="Watch"')
+
+    def metric(self, pattern):
+        """The sum of the series that match."""
         with urllib.request.urlopen(f"http://127.0.0.1:{self.member.client}/metrics", timeout=60) as page:
-            return sum(map(int, re.findall(rb'"ResourceExhausted",grpc_method="Watch".* (\d+)', page.read())))
+            return sum(map(float, re.findall(pattern + r".* (\S+)\n", page.read().decode())))
+
+    def send_unread(self, path, bodies, compressed=False):
+        """Makes a call for each body, all on one connection, and reads no answer."""
+        connection = self.enterContext(contextlib.closing(Connection(self.member.client, window=0)))
+        connection.socket.settimeout(120)
+        block = head(path, **GRPC, **({"grpc_encoding": "gzip"} if compressed else {}))
+        for number, body in enumerate(bodies):
+            connection.request(2 * number + 1, block, message(body, compressed))
+        return connection
+
+    def test_the_answers_of_writes_count_against_the_budget(self):
+        self.member.put("k", LARGE, timeout=60)
+        read, write = field(2, field(1, field(1, b"k"))), field(2, field(2, field(1, b"other")))
+        self.send_unread("/etcdserverpb.KV/Txn", [read * 5 + write] * 100)
+        until(lambda: self.metric('grpc_server_handled_total.*grpc_method="Txn"') == 100, what="all answers")
+        self.expect_little_memory()
+
+    def test_a_compressed_request_counts_with_its_inflated_size(self):
+        self.member.put("k", LARGE, timeout=60)
+        # The answers of the first requests fill the connection, so the others wait.
+        body = gzip.compress(field(1, b"k") + field(2, b"z" * 1_000_000) + b"\x20\x02")
+        self.send_unread("/etcdserverpb.KV/Range", [body] * 900, compressed=True).wait_for_refusals(700)
+        self.expect_little_memory()
+
+    def test_contenders_for_a_lock_count_against_the_budget(self):
+        body = gzip.compress(field(1, b"n" * 100_000))
+        for _ in range(10):
+            self.send_unread("/v3lockpb.Lock/Lock", [body] * 90, compressed=True).wait_for_refusals(50)
+        self.expect_little_memory()
+
+    def test_a_listing_counts_with_the_size_of_its_json(self):
+        for number in range(20):
+            self.member.put(f"/dir/{number}", "\1" * 1_000_000, timeout=60)
+        with self.assertRaises(urllib.error.HTTPError) as refusal:
+            urllib.request.urlopen(f"http://127.0.0.1:{self.member.client}/v2/keys/dir", timeout=120)
+        with refusal.exception as answer:
+            self.assertEqual((answer.code, b"too much memory" in answer.read()), (429, True))
+        self.expect_little_memory()
+
+    def test_the_budget_limits_the_number_of_leases(self):
+        def grant():
+            try:
+                return self.member.call("/v3/lease/grant", {"TTL": 3600}, timeout=60)["ID"]
+            except Refused as refusal:
+                return self.assertIn("too many leases", str(refusal))
+
+        sent = 0
+        while grant():
+            self.assertLess(sent, 200_000)
+            with contextlib.closing(self.send_unread("/etcdserverpb.Lease/LeaseGrant", [b"\x08\xff\x7f"] * 2000)):
+                sent += 2001
+                until(lambda: self.metric('grpc_server_handled_total.*grpc_method="LeaseGrant"') >= sent, what="answers")
+        self.assertGreater(self.metric("\nkvd_leases"), 100_000)
+        self.expect_little_memory()
 
     def test_a_stream_with_many_watches_leaves_memory_for_others(self):
         hoarder, other = self.stream(), self.stream()

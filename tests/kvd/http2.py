@@ -77,5 +77,13 @@ class Connection:
             out += frame(DATA, END_STREAM if end and last else 0, stream, body[at:at + 16000])
         self.send(out)
 
+    def wait_for_refusals(self, count):
+        """Reads until this many streams have ended with headers. With a window of 0, only refused ones can."""
+        with self.socket.makefile("rb") as frames:
+            while count > 0:
+                size, kind, flags = struct.unpack(">3sBB4x", frames.read(9))
+                frames.read(int.from_bytes(size, "big"))
+                count -= kind == HEADERS and flags & END_STREAM
+
     def close(self):
         self.socket.close()

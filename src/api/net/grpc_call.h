@@ -47,6 +47,7 @@ class GrpcCall : public Http2Stream, protected Timer {
   }
   void count_sent(const FrameBytes& frame) const;
   bool gzip_out() const { return gzip_out_; }
+  size_t max_request_bytes() const { return max_request_bytes_; }
   size_t max_response_bytes() const { return max_response_bytes_; }
 
   // On the I/O thread, as all below.

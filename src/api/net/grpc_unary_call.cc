@@ -56,13 +56,20 @@ void GrpcUnaryCall::on_data(std::string_view bytes) {
       unread_ = {frame.compressed, reader_.take(frame)};
     }
   }
-  if (const size_t held = reader_.buffered() + (unread_ ? unread_->payload.size() : 0); held != held_request_bytes_) {
+  if (const size_t held = reader_.buffered() + unread_bytes(); held != held_request_bytes_) {
     const ptrdiff_t change = static_cast<ptrdiff_t>(held) - static_cast<ptrdiff_t>(held_request_bytes_);
     held_request_bytes_ = held;
     if (!session()->hold_request(*this, change)) {
       refuse({Code::kResourceExhausted, "grpc: too many unfinished requests on this connection"});
     }
   }
+}
+
+// A compressed message counts with what it will take. It keeps that until it is answered, which may be long.
+size_t GrpcUnaryCall::unread_bytes() const {
+  if (!unread_) return 0;
+  const size_t inflated = unread_->compressed ? std::min(promised_by_gzip(unread_->payload), max_request_bytes()) : 0;
+  return std::max(unread_->payload.size(), inflated);
 }
 
 void GrpcUnaryCall::on_end() {

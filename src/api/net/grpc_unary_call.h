@@ -37,6 +37,7 @@ class GrpcUnaryCall final : public CallContext, public GrpcCall, public std::ena
   // On the I/O thread: sends what finish() made, unless the call has been answered or has ended.
   void deliver();
   void refuse(const Status& status);
+  size_t unread_bytes() const;
   // The steps of a complete request, until one of them refuses it. While authentication is on, nothing that a caller
   // sends is parsed before the gate has admitted the caller.
   void ask_gate();

@@ -12,6 +12,7 @@
 #include "api/rest/stats.h"
 #include "api/rest/wait.h"
 #include "server/call/call.h"
+#include "server/call/errors.h"
 
 namespace kv::api {
 namespace {
@@ -33,13 +34,13 @@ class KeysCall : public std::enable_shared_from_this<KeysCall> {
         reply_(std::move(reply)) {}
 
   void run(CallPtr call, NodeRequest request) {
+    budget_ = call->memory;
     auto ask = [self = shared_from_this(), call, request = std::move(request)]() mutable {
       self->report_.describe(request.path());
       self->member_.node(std::move(call), std::make_unique<NodeRequest>(std::move(request)),
                          [self](const Status& status, const NodeResponse& response) {
                            if (!status.ok()) return self->fail(status);
-                           self->report_.end(Code::kOk);
-                           self->answer(response);
+                           self->answer_within_budget(response);
                          });
     };
     if (!member_.gate().closed()) return ask();
@@ -55,7 +56,18 @@ class KeysCall : public std::enable_shared_from_this<KeysCall> {
     reply_(node_failure(status, member_.cluster_id()));
   }
 
-  void answer(const NodeResponse& response) {
+  // The JSON of a listing may be six times as long as the listing.
+  void answer_within_budget(const NodeResponse& response) {
+    const size_t bytes = response.node().nodes().empty() ? 0 : node_bytes_at_most(response.node());
+    MemoryBudget* const budget = bytes > MemoryBudget::kLeastShare ? budget_ : nullptr;
+    if (budget != nullptr) budget->stretch(3 * bytes);  // the listing itself holds up to two of these
+    DrawnMemory memory(budget);
+    if (!memory.resize(bytes)) return fail(server::errors::no_memory_for_answer());
+    report_.end(Code::kOk);
+    answer(response, bytes);
+  }
+
+  void answer(const NodeResponse& response, size_t expected_bytes) {
     const uint64_t cluster_id = member_.cluster_id();
     const int64_t index = response.header().revision();
     if (response.error_code() != 0) {
@@ -72,7 +84,7 @@ class KeysCall : public std::enable_shared_from_this<KeysCall> {
     } else {
       out.content_type = "application/json";
       const bool writes = action == "set" || action == "create" || action == "update" || action == "compareAndSwap";
-      out.body = node_answer(response, writes && bare_);
+      out.body = node_answer(response, writes && bare_, expected_bytes);
     }
     reply_(std::move(out));
   }
@@ -82,6 +94,7 @@ class KeysCall : public std::enable_shared_from_this<KeysCall> {
   const std::string accept_;
   const bool bare_;  // noValueOnSuccess
   Reply reply_;
+  MemoryBudget* budget_ = nullptr;
 };
 
 // `waits` counts the waits; null where waiting is not possible.
@@ -123,7 +136,8 @@ HttpResponse node_failure(const Status& status, uint64_t cluster_id) {
   const bool election = text == "etcdserver: no leader" || text == "etcdserver: leader changed";
   HttpResponse response = node_error_response({election ? 301 : 300, text}, cluster_id, 0);
   if (text == "etcdserver: request is too large") response.status = 413;
-  if (text == "etcdserver: too many requests") response.status = 429;
+  if (status == server::errors::too_many_requests() || status == server::errors::no_memory_for_answer())
+    response.status = 429;
   return response;
 }
 

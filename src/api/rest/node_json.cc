@@ -1,5 +1,6 @@
 #include "api/rest/node_json.h"
 
+#include <algorithm>
 #include <cstdio>
 #include <ctime>
 
@@ -38,9 +39,23 @@ std::string go_escape(const CodePoint& c) {
     default:
       if (c.value >= ' ') return {};
   }
-  char text[16];
-  (void)std::snprintf(text, sizeof text, "\\u%04x", static_cast<unsigned>(c.value));
+  std::string text = "\\u";
+  for (int shift = 12; shift >= 0; shift -= 4) text += "0123456789abcdef"[c.value >> shift & 15];
   return text;
+}
+
+size_t go_string_bytes(std::string_view text) {
+  size_t bytes = 2;
+  for (size_t at = 0; at < text.size();) {
+    if (is_plain(static_cast<unsigned char>(text[at]))) {
+      ++bytes, ++at;
+      continue;
+    }
+    const CodePoint c = decode_utf8(text.substr(at));
+    bytes += std::max<size_t>(go_escape(c).size(), c.length);
+    at += c.length;
+  }
+  return bytes;
 }
 
 }  // namespace
@@ -185,8 +200,16 @@ void append_node(const Node& node, std::string& out) {
   out += before == '{' ? "{}" : "}";
 }
 
-std::string node_answer(const kvdpb::NodeResponse& response, bool without_nodes) {
+size_t node_bytes_at_most(const Node& node) {
+  constexpr size_t kNamesAndNumbersBytes = 192;
+  size_t bytes = kNamesAndNumbersBytes + go_string_bytes(node.key()) + go_string_bytes(node.value());
+  for (const Node& child : node.nodes()) bytes += node_bytes_at_most(child);
+  return bytes;
+}
+
+std::string node_answer(const kvdpb::NodeResponse& response, bool without_nodes, size_t expected_bytes) {
   std::string out = "{\"action\":\"" + response.action() + "\"";
+  out.reserve(expected_bytes);
   if (without_nodes) return out + "}\n";
   out += ",\"node\":";
   append_node(response.node(), out);

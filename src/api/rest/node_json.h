@@ -17,8 +17,10 @@ int node_error_http_status(int code);
 // As Go's encoder writes strings, which is what v2's clients have always read; invalid UTF-8 becomes U+FFFD.
 void append_go_string(std::string_view text, std::string& out);
 void append_node(const kvdpb::Node& node, std::string& out);
-// {"action":...,"node":...,"prevNode":...} and a newline.
-std::string node_answer(const kvdpb::NodeResponse& response, bool without_nodes = false);
+// The most that append_node() appends. An escaped character takes six bytes.
+size_t node_bytes_at_most(const kvdpb::Node& node);
+// {"action":...,"node":...,"prevNode":...} and a newline. `expected_bytes` are allocated at once.
+std::string node_answer(const kvdpb::NodeResponse& response, bool without_nodes = false, size_t expected_bytes = 0);
 
 // {"message":...}, the format of errors outside /v2/keys.
 HttpResponse message_response(int status, std::string_view text);

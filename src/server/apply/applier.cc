@@ -60,19 +60,23 @@ class ValueAnswers {
   ValueAnswers(store::ApplyBatch& batch, size_t max_bytes)
       : batch_(batch), most_each_(max_bytes / 4), left_(max_bytes) {}
 
-  // Call before a command is applied. Returns where to make its answer.
-  Arena& begin(bool has_caller) {
-    has_caller_ = has_caller;
+  // Call before a command is applied. Returns where to make its answer. `room_bytes`: what its caller may be sent; 0 if
+  // no caller waits.
+  Arena& begin(size_t room_bytes) {
+    has_caller_ = room_bytes > 0;
+    if (has_caller_) least_room_ = std::min(least_room_, room_bytes);
     // 0 would mean that no caller waits. An answer without values needs no space.
-    batch_.limit_answer(has_caller ? std::max<size_t>(std::min(left_, most_each_), 1) : 0);
+    batch_.limit_answer(std::min(room_bytes, std::max<size_t>(std::min(left_, most_each_), 1)));
     return arenas_.emplace_back();
   }
-  // The next answer might find too little space, so the batch should end here.
-  bool is_crowded() const { return left_ < most_each_; }
+  // The batch should end here: the next answer might find too little space, or the budget for clients has to see these
+  // answers before it can judge the next.
+  bool is_crowded() const { return left_ < most_each_ || used_ > least_room_; }
   // Call after the command is applied.
   void end(Status* status, Message** response) {
     const store::AnswerRoom& room = batch_.answer_room();
     left_ -= std::min(left_, room.used());
+    used_ += room.used();
     if (status->ok() && !room.full()) return;
     if (status->ok() && !has_caller_) {
       // The command took effect, but its client has left. Code that cleans up after the client, and gives up a lock for
@@ -89,6 +93,8 @@ class ValueAnswers {
   store::ApplyBatch& batch_;
   const size_t most_each_;
   size_t left_;
+  size_t used_ = 0;
+  size_t least_room_ = SIZE_MAX;
   bool has_caller_ = false;
   std::deque<Arena> arenas_;
 };
@@ -210,13 +216,13 @@ Status Applier::apply_batch(const CommittedEntry** next, const CommittedEntry* e
       }
       const bool with_values = row->returns_values != nullptr && row->returns_values(command);
       round.entry = &e->entry;
-      round.arena =
-          with_values ? &value_answers.begin(command.origin() == member_id_ && calls_.wanted(command.call())) : &arena;
+      const bool own = command.origin() == member_id_;
+      round.arena = with_values ? &value_answers.begin(own ? calls_.answer_room_bytes(command.call()) : 0) : &arena;
       batch->sign(command.author().empty() ? command.user() : command.author(), command.time_ms());
       Status status = apply_command(*row, command, round);
       Message* response = round.response;
       if (with_values) value_answers.end(&status, &response);
-      if (command.origin() != member_id_) continue;
+      if (!own) continue;
       if (command.has_member_update() && status.ok())
         membership.push_back(static_cast<kvdpb::MembershipResponse*>(response));
       numbers.push_back(command.call());

@@ -34,6 +34,9 @@ inline Status no_memory_for_answer() {
   return {Code::kResourceExhausted,
           "etcdserver: too much memory is held for clients to make this answer: ask for fewer keys at a time"};
 }
+inline Status too_many_leases() {
+  return {Code::kResourceExhausted, "etcdserver: too many leases: revoke some, or raise --memory-budget"};
+}
 inline Status too_large() { return {Code::kInvalidArgument, "etcdserver: request is too large"}; }
 // The write has taken effect, so the client must not retry it. Many clients retry on ResourceExhausted, but none
 // on this code.

@@ -57,6 +57,19 @@ bool PendingCalls::wanted(uint64_t number) const {
   return found != calls_.end() && !(found->second.client && found->second.client->cancelled());
 }
 
+size_t PendingCalls::answer_room_bytes(uint64_t number) const {
+  // Thousands of writes of one connection are applied before the first answer shows that it is not read. So its least
+  // share can't be granted to each of them for ever.
+  constexpr size_t kOverdrawnBytes = 16 << 10;
+  const std::lock_guard lock(mutex_);
+  const auto found = calls_.find(number);
+  if (found == calls_.end()) return 0;
+  const CallContext* const client = found->second.client.get();
+  if (client != nullptr && client->cancelled()) return 0;
+  if (client == nullptr || client->memory == nullptr) return SIZE_MAX;
+  return client->memory->used() > client->memory->max() ? kOverdrawnBytes : client->memory->share(SIZE_MAX);
+}
+
 void PendingCalls::leader_lost() {
   const std::lock_guard lock(mutex_);
   lost_up_to_ = last_number_;

@@ -47,6 +47,8 @@ class PendingCalls {
   bool waits(uint64_t number) const;
   // Whether the call waits and its client has not given it up.
   bool wanted(uint64_t number) const;
+  // How much stored data its answer may have now, by the budget for clients. 0 if it is not wanted.
+  size_t answer_room_bytes(uint64_t number) const;
 
   // The leader that all waiting proposals went to has lost leadership, or can't be reached.
   void leader_lost();

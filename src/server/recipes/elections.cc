@@ -187,6 +187,7 @@ class Observer : public std::enable_shared_from_this<Observer> {
 }  // namespace
 
 void Elections::campaign(CallPtr call, std::unique_ptr<CampaignRequest> request, Done<CampaignResponse> done) {
+  if (!draw_for_contender(*call, request->ByteSizeLong(), done)) return;
   CallPtr same = call;
   const int64_t lease = request->lease();
   with_lease(member_, std::move(same), lease,

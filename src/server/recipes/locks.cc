@@ -40,6 +40,7 @@ void contend(Member& member, const CallPtr& call, Claim claim, Done<LockResponse
 }  // namespace
 
 void Locks::lock(CallPtr call, std::unique_ptr<LockRequest> request, Done<LockResponse> done) {
+  if (!draw_for_contender(*call, request->ByteSizeLong(), done)) return;
   CallPtr same = call;
   const int64_t lease = request->lease();
   with_lease(member_, std::move(same), lease,

@@ -15,6 +15,7 @@
 
 #include "etcdserverpb/rpc.pb.h"
 #include "server/call/call.h"
+#include "server/call/errors.h"
 #include "server/member.h"
 #include "server/recipes/own_watch.h"
 
@@ -29,6 +30,27 @@ struct Claim {
 
   static Claim of(std::string_view name, int64_t lease);
 };
+
+// Draws the memory that a contender takes while it waits, and holds it until `done` is called. False: there is none,
+// and `done` was told so.
+template <typename Response>
+bool draw_for_contender(const CallContext& call, size_t request_bytes, Done<Response>& done) {
+  constexpr size_t kCopiesOfName =
+      24;  // seven in its transaction, which is encoded, logged and parsed; three in claims
+  constexpr size_t kHarmlessBytes = 1024;
+  if (request_bytes <= kHarmlessBytes) return true;
+  auto memory = std::make_unique<DrawnMemory>(call.memory);
+  // They may wait long, so they leave the last part of the budget to others.
+  if ((call.memory != nullptr && call.memory->is_short()) || !memory->resize(kCopiesOfName * request_bytes)) {
+    done(errors::too_many_requests(), {});
+    return false;
+  }
+  done = [done = std::move(done), memory = std::move(memory)](Status status, Response&& response) mutable {
+    memory.reset();  // now, while the call keeps the budget alive
+    done(std::move(status), std::move(response));
+  };
+  return true;
+}
 
 // `lease`, or, if that is 0, a new one of 60 s that is not kept alive, as etcd grants to a contender without one.
 void with_lease(Member& member, CallPtr call, int64_t lease, absl::AnyInvocable<void(Status, int64_t lease)> next);

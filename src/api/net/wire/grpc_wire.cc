@@ -175,6 +175,14 @@ Result<std::string> gunzip(std::string_view bytes, size_t max_bytes) {
   return out;
 }
 
+size_t promised_by_gzip(std::string_view bytes) {
+  constexpr size_t kSizeBytes = 4;
+  if (bytes.size() < kSizeBytes) return 0;
+  size_t size = 0;
+  for (size_t i = 1; i <= kSizeBytes; ++i) size = size << 8 | static_cast<uint8_t>(bytes[bytes.size() - i]);
+  return size;
+}
+
 Status FrameReader::check_header(const char* header) const {
   const auto flag = static_cast<uint8_t>(header[0]);
   if (flag > 1) {

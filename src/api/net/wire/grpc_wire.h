@@ -54,6 +54,8 @@ Result<FrameBytes> make_frame(const google::protobuf::Message& message, size_t m
 // not gzip or is truncated.
 std::string gzip(std::string_view bytes);
 Result<std::string> gunzip(std::string_view bytes, size_t max_bytes);
+// What gzip's trailer says that the bytes inflate to (RFC 1952, ISIZE). gunzip() fails if that is not true.
+size_t promised_by_gzip(std::string_view bytes);
 
 // Splits the body of a request into its messages, however they are spread over DATA frames.
 class FrameReader {

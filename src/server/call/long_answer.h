@@ -1,0 +1,53 @@
+// Makes a long answer on a thread for long reads, with memory from the budget for clients.
+#pragma once
+
+#include <cstdint>
+#include <utility>
+
+#include "base/clock.h"
+#include "server/call/call.h"
+#include "server/call/errors.h"
+#include "server/call/long_reads.h"
+#include "store/mvcc/answer_room.h"
+
+namespace kv::server {
+
+// `attempt(room, done)` reads. It either calls `done` and returns true, or returns false because the room is full.
+// While other clients hold the memory that it needs, it is repeated for a minute. `threads` must outlive the call. Any
+// thread.
+template <typename Attempt, typename Response>
+void make_long_answer(LongReads& threads, CallPtr call, Attempt attempt, Done<Response> done, int64_t give_up_ms = 0) {
+  constexpr int64_t kPatienceMs = 60'000;
+  constexpr int64_t kBetweenTriesMs = 250;
+  const bool again = give_up_ms != 0;
+  if (!again) give_up_ms = Clock::system().monotonic_ms() + kPatienceMs;
+  CallPtr same = call;
+  auto serve = [&threads, call = std::move(call), attempt = std::move(attempt), done = std::move(done),
+                give_up_ms](const Status& turn) mutable {
+    if (!turn.ok() || call->cancelled()) return done(turn.ok() ? errors::canceled() : turn, {});
+    bool drawn = true, hopeless = false;
+    {
+      // Memory for the message, and for the bytes that it is encoded to.
+      MemoryBudget* const budget = call->memory;
+      DrawnMemory memory(budget);
+      store::AnswerRoom room(store::kMaxAnswerBytes, [&] {
+        if (budget != nullptr) budget->stretch(2 * room.used());
+        drawn = memory.resize(2 * room.used());
+        hopeless = !drawn && budget->never_fits(2 * room.used());
+        // An answer that has its memory must not be refused when it is sent, whatever others hold by then.
+        if (drawn) call->memory = nullptr;
+        return drawn && !call->cancelled();
+      });
+      if (attempt(&room, done)) return;
+      call->memory = budget;
+    }
+    if (call->cancelled()) return done(errors::canceled(), {});
+    if (drawn) return done(store::answer_too_large_error(), {});
+    // Other calls hold the memory that it needs, and free it sooner or later.
+    if (hopeless || Clock::system().monotonic_ms() >= give_up_ms) return done(errors::no_memory_for_answer(), {});
+    make_long_answer(threads, std::move(call), std::move(attempt), std::move(done), give_up_ms);
+  };
+  threads.add(std::move(same), std::move(serve), again ? kBetweenTriesMs : 0);
+}
+
+}  // namespace kv::server
