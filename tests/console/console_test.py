@@ -12,7 +12,7 @@ import urllib.request
 
 sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "kvd"))
 from browser import Browser, find_chromium  # noqa: E402
-from kvd_process import Member, b64, until  # noqa: E402
+from kvd_process import Member, b64, cluster, until  # noqa: E402
 
 KVD = os.path.abspath(sys.argv.pop(1))
 LIMITS = '{"burst":40,"id":12345678901234567890}'
@@ -162,6 +162,112 @@ class Console(unittest.TestCase):
         asked = page.run("performance.getEntriesByType('resource').map((one) => one.name)")
         self.assertEqual({url[:len(origin)] for url in asked}, {origin})
         self.assertEqual((page.run("document.cookie"), page.complaints), ("", []))
+
+    def own_member(self, name):
+        """A member without authentication."""
+        member = Member(KVD, name, os.path.join(self.directory, name), os.path.join(self.directory, f"{name}.log"),
+                        flags=["--unsafe-no-fsync", "--bcrypt-cost=4"]).start()
+        self.addCleanup(member.end)
+        until(member.serves)
+        return member
+
+    def test_without_a_majority_it_says_why_and_shows_the_members(self):
+        members = cluster(KVD, tempfile.mkdtemp(dir=self.directory), 3, flags=["--unsafe-no-fsync"])
+        # More than is free, but less than twice that, or the member would not start.
+        members[2].flags.append(f"--min-free-bytes={shutil.disk_usage(self.directory).free * 7 // 5}")
+        for member in members:
+            self.addCleanup(member.start().end)
+        until(lambda: all(member.health() for member in members) and members[0].serves())
+        for member in members[1:]:
+            member.end()
+        until(lambda: "missing: m1, m2" in (members[0].health("?exclude=NOSPACE") or {}).get("detail", ""))
+        page = self.page
+        page.open(f"http://127.0.0.1:{members[0].client}/ui/#/cluster/")
+        page.see(".outage", "missing: m1, m2")
+        page.see(".members", "no answer")
+        for member in members[1:]:
+            member.start()
+        page.wait("!document.querySelector('.outage')")
+        page.see(".members", "leader")
+        page.see(".warning", "NOSPACE on m2: its disk is nearly full. Free some space")
+        self.assertEqual(page.complaints, [])
+
+    def test_yaml_and_bytes_are_edited_and_any_two_revisions_compared(self):
+        member, page = self.own_member("e"), self.page
+        for value in ("a: first\n", "a: second\n", "a: third\n"):
+            member.put("/e/c.yaml", value)
+        member.call("/v3/kv/put", {"key": b64("/e/raw"), "value": base64.b64encode(b"\xff\x00").decode()})
+        page.open(f"http://127.0.0.1:{member.client}/ui/#/keys//e/c.yaml")
+        page.see(".value", "third")
+        page.click("button", "Edit")
+        self.edit("a: 1\na: 2\n")
+        page.see(".problem", "Line 2")
+        self.assertTrue(page.run(f"{page.find('button', 'Review')}.disabled"))
+        self.edit("a: fourth\n")
+        page.see(".problem", "Valid YAML")
+        page.click("button", "Review")
+        page.click("button", "Save")
+        page.see(".value", "fourth")
+        self.assertEqual(member.get("/e/c.yaml"), "a: fourth\n")
+
+        page.click("button", "History")
+        page.click("input[aria-label='Left side: revision 2']")
+        page.click("input[aria-label='Right side: revision 4']")
+        page.see(".diff .old", "first")
+        page.see(".diff .new", "third")
+
+        page.click(".tree .key", "raw")
+        page.see(".value", "ff 00")
+        page.click("button", "Edit")
+        self.edit("fe 0")
+        page.see(".problem", "only one digit")
+        self.edit("fe 01 80")
+        page.click("button", "Review")
+        page.click("button", "Save")
+        page.see(".value", "fe 01 80")
+        stored = member.call("/v3/kv/range", {"key": b64("/e/raw")})["kvs"][0]["value"]
+        self.assertEqual((base64.b64decode(stored), page.complaints), (b"\xfe\x01\x80", []))
+
+    def test_users_elections_and_yaml_export(self):
+        member, page = self.own_member("u"), self.page
+        member.put("/a/json", """{"it's":1}""")
+        member.put("/a/lines", 'one "\ntwo')
+        for lease, name in ((0x11, "ann"), (0x12, "bob")):
+            member.call("/v3/lease/grant", {"ID": lease, "TTL": 1000})
+            member.call("/v3/kv/put", {"key": b64(f"boss/{lease:x}"), "value": b64(name), "lease": lease})
+        page.open(f"http://127.0.0.1:{member.client}/ui/#/folder//a/")
+        page.see("button", "Export YAML")
+        page.run("HTMLAnchorElement.prototype.click = () => {}; URL.createObjectURL = (blob) => { window.saved = blob; }; 0")
+        page.click("button", "Export YAML")
+        exported = page.wait("window.saved?.text()")
+        self.assertIn("""  value: '{"it''s":1}'\n""", exported)
+        self.assertIn('  value: "one \\"\\ntwo"\n', exported)
+
+        page.click("nav a", "Locks")
+        page.see(".card", "Electionled byann")
+        page.see(".card", "1 waitingbob")
+        member.call("/v3/lease/revoke", {"ID": 0x11})
+        page.see(".card", "led bybob")
+
+        page.click("nav a", "Users")
+        for start, fields in (("New role", {"name": "staff"}), ("Add keys", {"key": "/a/"}),
+                              ("New user", {"name": "carl", "password": "secret"})):
+            page.click("button", start)
+            page.see("dialog")
+            for name, text in fields.items():
+                page.run(f"document.querySelector('dialog [name={name}]').select()")
+                page.type(text)
+            page.press("Enter")
+            page.see(".card", next(iter(fields.values())))
+        page.run("{ const roles = document.querySelector('.card select'); roles.value = 'staff';"
+                 " roles.dispatchEvent(new Event('change')); }")
+        page.see(".chip", "staff")
+        self.assertEqual(member.call("/v3/auth/user/get", {"name": "carl"})["roles"], ["staff"])
+        self.assertEqual(member.call("/v3/auth/role/get", {"role": "staff"})["perm"], [{"key": b64("/a/"), "range_end": b64("/a0")}])
+        page.click(".card button", "Delete")
+        page.click("dialog button", "Delete")
+        page.see("main", "There are no users")
+        self.assertEqual(page.complaints, [])
 
     def test_read_only_it_offers_no_changes(self):
         member = Member(KVD, "r", os.path.join(self.directory, "r"), os.path.join(self.directory, "r.log"),

@@ -1,5 +1,5 @@
 // The frame around the views: who is logged in, and which view the address names.
-import { call, session, settings } from './lib/api.js';
+import { call, session, settings, whyNoLeader } from './lib/api.js';
 import { button, h, icon } from './lib/dom.js';
 import { confirm, form } from './parts/dialog.js';
 import { draft } from './parts/editor.js';
@@ -75,6 +75,23 @@ function logIn(reason) {
   main.querySelector('input').focus();
 }
 
+// Without a leader, the member can't say whether a login is needed. The page says why, and shows what the member knows.
+async function waitForLeader() {
+  const outage = h('p', { class: 'warning outage', role: 'alert' });
+  for (let why; (why = await whyNoLeader()); ) {
+    outage.textContent = `There is no leader: ${why}.`;
+    if (!outage.isConnected) {
+      main.before(outage);
+      show();
+    }
+    await new Promise((resolve) => {
+      setTimeout(resolve, 1000);
+    });
+  }
+  outage.remove();
+  leave();
+}
+
 async function begin() {
   const { enabled = false } = await call('auth/status');
   if (enabled && !session.user) return logIn('');
@@ -141,6 +158,7 @@ try {
     main);
   window.addEventListener('hashchange', (event) => go(event.oldURL));
   window.addEventListener('beforeunload', (event) => draft.unsaved && event.preventDefault());
+  await waitForLeader();
   await begin();
 } catch (error) {
   main.replaceChildren(h('p', { class: 'problem' }, error.message));

@@ -92,4 +92,10 @@ export async function* stream(path, requests, signal) {
 }
 
 export const settings = () => fetch(new URL('../settings.json', import.meta.url), { cache: 'no-store' }).then((r) => r.json());
+// Why the member has no leader, or '' if it has one. This needs no login, which a cluster without a majority can't give.
+export async function whyNoLeader() {
+  const url = new URL('../../health?exclude=NOSPACE&exclude=CORRUPT', import.meta.url);
+  const { reason, detail } = await fetch(url, { cache: 'no-store' }).then((r) => r.json()).catch(() => ({}));
+  return reason === 'RAFT NO LEADER' ? detail || 'the members are electing one' : '';
+}
 export const metrics = (signal) => fetch(new URL('../../metrics', import.meta.url), { signal, cache: 'no-store' }).then((r) => r.text());

@@ -8,20 +8,26 @@ import { range } from './kv.js';
 const quoted = (text) =>
   JSON.stringify(text).replace(/[\u007f-\u009f\u2028\u2029\ufeff]/g, (c) => `\\u${c.charCodeAt(0).toString(16).padStart(4, '0')}`);
 
-const field = (name, bytes) => {
+// JSON is easier to read in single quotes, where only these are doubled.
+const quotedForYaml = (text) =>
+  /["\\]/.test(text) && !/[\0-\x1f\u007f-\u009f\u2028\u2029\ufeff]/.test(text) ? `'${text.replaceAll("'", "''")}'` : quoted(text);
+
+const field = (name, bytes, quote) => {
   const text = decode(bytes);
-  return text === null ? [`${name}_base64`, quoted(toBase64(bytes))] : [name, quoted(text)];
+  return text === null ? [`${name}_base64`, quoted(toBase64(bytes))] : [name, quote(text)];
 };
 
 const formats = {
   json: {
     type: 'application/json',
+    quote: quoted,
     head: (revision) => `{"kvctl_export":1,"revision":${revision},"prefix":"","keys":[`,
     entry: (fields, first) => `${first ? '' : ','}\n{${fields.map(([name, value]) => `"${name}":${value}`).join(',')}}`,
     foot: (count) => `\n],"count":${count}}\n`,
   },
   yaml: {
     type: 'application/yaml',
+    quote: quotedForYaml,
     head: (revision) => `kvctl_export: 1\nrevision: ${revision}\nprefix: ""\nkeys:`,
     entry: (fields) => `\n- ${fields.map(([name, value]) => `${name}: ${value}`).join('\n  ')}`,
     foot: (count) => `${count ? '' : ' []'}\ncount: ${count}\n`,
@@ -30,7 +36,7 @@ const formats = {
 
 // All keys of the ranges as they were at one revision, as a Blob. `tell` hears how many there are so far.
 export async function exportKeys(ranges, format, tell, signal) {
-  const { type, head, entry, foot } = formats[format];
+  const { type, quote, head, entry, foot } = formats[format];
   const parts = [];
   const leases = new Map();
   let revision;
@@ -51,7 +57,7 @@ export async function exportKeys(ranges, format, tell, signal) {
       limit = size < kPageBytes ? Math.min(2 * limit, 500) : Math.max(limit >> 1, 1);
       revision ??= page.revision;
       for (const kv of page.keys) {
-        const fields = [field('key', kv.key), field('value', kv.value)];
+        const fields = [field('key', kv.key, quote), field('value', kv.value, quote)];
         if (kv.lease !== '0') fields.push(...(await leaseFields(kv.lease)));
         parts.push(entry(fields, count++ === 0));
       }

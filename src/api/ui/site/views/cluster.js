@@ -22,9 +22,10 @@ export function clusterView(_, __, signal) {
     const { members = [], header } = await call('cluster/member/list', { linearizable: false }, { signal });
     members.sort((a, b) => ((a.name ?? '') < (b.name ?? '') ? -1 : 1));
     const states = await Promise.all(members.map((member) => statusOf(member, header.member_id, signal)));
-    const alarms = (await call('maintenance/alarm', { action: 'GET' }, { signal }).catch(() => ({}))).alarms ?? [];
     const own = states.find((status) => status?.header.member_id === header.member_id);
     const leader = own?.leader;
+    // The list of alarms needs a leader.
+    const { alarms = [] } = Number(leader) ? await call('maintenance/alarm', { action: 'GET' }, { signal }).catch(() => ({})) : {};
     const furthest = Math.max(...states.map((status) => Number(status?.raftIndex ?? 0)));
     rows.replaceChildren(...members.map((member, i) => row(member, states[i], leader, furthest)));
     const nameOf = (id) => members.find((member) => member.ID === id)?.name || hexId(id);
@@ -63,16 +64,24 @@ function row(member, status, leader, furthest) {
     h('td', { class: 'optional' }, (member.clientURLs ?? []).join(' ')));
 }
 
-const advice = {
-  NOSPACE: 'writes are refused for lack of space. Compact the history or free the disk, then end the alarm: kvctl alarm disarm',
-  CORRUPT: 'its state differs from the others’. Replace this member',
-};
+// A full quota and a short disk raise the same alarm, but the ways out differ.
+function advice(alarm, status) {
+  if (alarm === 'CORRUPT') return 'its state differs from the others’. Replace this member';
+  if (alarm !== 'NOSPACE') return 'see the log';
+  const quota = Number(status?.dbSizeQuota ?? 0);
+  if (status && quota <= 0) return 'its disk is nearly full. Free some space there: the alarm then ends by itself';
+  if (status && Number(status.dbSize) >= 0.9 * quota) {
+    return 'it has reached its quota, so writes are refused. Compact the history, then end the alarm: kvctl alarm disarm';
+  }
+  return 'its disk is nearly full, or its quota was reached. kvctl doctor says what to do';
+}
 
 function warnings(members, states, leader, alarms, nameOf) {
   const warning = (text) => h('p', { class: 'warning' }, text);
   const silent = members.filter((_, i) => !states[i]);
   const voters = members.filter((member) => !member.isLearner).length;
-  const found = alarms.map(({ memberID, alarm }) => warning(`${alarm} on ${nameOf(memberID ?? '0')}: ${advice[alarm] ?? 'see the log'}.`));
+  const found = alarms.map(({ memberID = '0', alarm }) =>
+    warning(`${alarm} on ${nameOf(memberID)}: ${advice(alarm, states[members.findIndex(({ ID }) => ID === memberID)])}.`));
   if (!leader || leader === '0') found.push(warning('There is no leader: nothing can be written until a majority of the members is connected.'));
   if (silent.length) {
     const spare = Math.floor((voters - 1) / 2) - silent.filter((member) => !member.isLearner).length;
