@@ -3,12 +3,16 @@
 
 import argparse
 import os
+import pathlib
 import signal
 import socket
 import struct
 import subprocess
 import sys
 import tempfile
+import textwrap
+import threading
+import time
 
 import terminal
 from terminal import Kvctl, check
@@ -16,7 +20,8 @@ from terminal import Kvctl, check
 sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "kvd"))
 from kvd_process import Member, free_port, until  # noqa: E402
 
-A, SRV = 1, 33
+A, TXT, SRV = 1, 16, 33
+DOCS = pathlib.Path(__file__).resolve().parents[2] / "docs"
 
 
 def ask(port, name, kind, tcp=False):
@@ -78,6 +83,16 @@ def services(kvctl, dns, folder):
             until(lambda: ask(dns, "kvd.kvd.local", A), what=f"a service with the check {what}")
             other.terminate()
     check("a wrong check is refused", kvctl.piped("register", "/services/x", "a:1", "--check", "tcp://x").returncode == 128)
+    with subprocess.Popen(kvctl.argv(["register", "/services/x", "a:1", "--check", "http://[::1]/no-such-page"]),
+                          env=kvctl.env({}), stderr=subprocess.PIPE, text=True) as other:
+        told = other.stderr.readline()
+        other.terminate()
+    check("an IPv6 address needs no port", told.startswith(("The check fails", "Registered")), told)
+
+    for value in ('{"text":"two words"}', "two words"):
+        kvctl.piped("put", "/services/note", value)
+        check(f"TXT needs no address: {value}", ask(dns, "note.kvd.local", TXT) == [b"\x09two words"] and
+              ask(dns, "note.kvd.local", A) == [])
 
 
 def templates(kvctl, folder):
@@ -113,6 +128,39 @@ def templates(kvctl, folder):
     check("a mistake is told with its line", wrong.returncode == 1 and "a.tmpl: line 2: getv" in wrong.stderr, wrong)
 
 
+def template_of_the_docs(kvctl, member, folder):
+    """It is rendered from the sample data, while another key changes all the time."""
+    for line in (DOCS / "examples/services.tsv").read_text().splitlines():
+        if line.startswith("/services/web/"):
+            member.put(*line.split("\t"))
+    source, target = pathlib.Path(folder, "docs.tmpl"), pathlib.Path(folder, "docs.conf")
+    source.write_text(textwrap.dedent((DOCS / "kvctl.md").read_text().split("$ cat upstreams.tmpl\n")[1].split("    $")[0]))
+    done = kvctl.piped("template", str(source))
+    check("the template fits the sample data", "server 10.0.1.11:8080;" in done.stdout, done)
+
+    end = threading.Event()
+
+    def write():
+        while not end.wait(0.005):
+            member.put("/noise", "x", timeout=60)
+
+    writer = threading.Thread(target=write)
+    writer.start()
+    with subprocess.Popen(kvctl.argv(["template", f"{source}:{target}"]), env=kvctl.env({}),
+                          stderr=subprocess.DEVNULL) as keeper:
+        try:
+            # Several times within one deadline, because a pause of the writer would let a single change through.
+            deadline = time.monotonic() + 60
+            for port in range(1, 7):
+                member.put("/services/web/new", f'{{"Addr":"new:{port}"}}')
+                until(lambda: target.exists() and f"new:{port}" in target.read_text(), deadline - time.monotonic(),
+                      "a file despite other writes")
+        finally:
+            end.set()
+            writer.join()
+            keeper.terminate()
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--kvctl", required=True)
@@ -128,6 +176,7 @@ def main():
             kvctl = Kvctl(options.kvctl, f"127.0.0.1:{member.client}")
             services(kvctl, dns, folder)
             templates(kvctl, folder)
+            template_of_the_docs(kvctl, member, folder)
         finally:
             member.end()
     print(f"{terminal.failures} failed" if terminal.failures else "all passed")

@@ -34,7 +34,8 @@ std::variant<HealthCheck, Exit> HealthCheck::parse(const std::string& what, cons
     const size_t path = std::min(what.find('/', host), what.size());
     check.target_ = path == what.size() ? "/" : what.substr(path);
     check.what_ = what.substr(0, path);
-    if (check.what_.find(':', host) == what.npos) check.what_ += what.starts_with("https") ? ":443" : ":80";
+    const bool has_port = !check.what_.ends_with(']') && check.what_.find(':', host) != what.npos;
+    if (!has_port) check.what_ += what.starts_with("https") ? ":443" : ":80";
     if (const auto url = parse_url(check.what_); !url.ok()) return bad_args("--check: " + url.status().text());
   }
   return check;

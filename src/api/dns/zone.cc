@@ -98,7 +98,7 @@ void add(const Zone& zone, const Query& query, const Service& service, Answer* a
     add_once(answer->answers, {query.name, type_of(address), service.ttl_s, address});
   if (wants(kTxt) && !service.text.empty())
     add_once(answer->answers, {query.name, kTxt, service.ttl_s, txt_data(service.text)});
-  if (!wants(kSrv) || service.port == 0) return;
+  if (!wants(kSrv) || service.host.empty() || service.port == 0) return;
   const Name target = target_of(zone, service, address);
   if (target.empty()) return;
   add_once(answer->answers,
@@ -146,7 +146,7 @@ std::string key_of(const Zone& zone, const Name& name) {
   return key;
 }
 
-std::optional<Service> read_service(const Zone& zone, std::string_view key, const std::string& value) {
+Service read_service(const Zone& zone, std::string_view key, const std::string& value) {
   Service service;
   service.name = zone.domain;
   std::string_view rest = key.substr(std::min(zone.prefix.size(), key.size()));
@@ -164,14 +164,14 @@ std::optional<Service> read_service(const Zone& zone, std::string_view key, cons
     service.priority = static_cast<uint16_t>(number_in(object, "priority", service.priority, UINT16_MAX));
     service.weight = static_cast<uint16_t>(number_in(object, "weight", service.weight, UINT16_MAX));
     service.ttl_s = static_cast<uint32_t>(number_in(object, "ttl", service.ttl_s, INT32_MAX));
-    if (object.contains("host")) service.text = text_in(object, {"text"});
+    if (object.contains("host") || object.contains("text")) service.text = text_in(object, {"text"});
   } else {
     set_address(value, &service);
   }
   if (!address_data(service.host).empty()) return service;
   // A single word is a name only if it can be nothing else.
   const auto name = parse_name(service.host);
-  if (!name || !is_host_name(*name) || (name->size() == 1 && service.port == 0)) return std::nullopt;
+  if (!name || !is_host_name(*name) || (name->size() == 1 && service.port == 0)) service.host.clear();
   return service;
 }
 
@@ -185,9 +185,11 @@ Answer answer_from(const Zone& zone, const Query& query, const etcdserverpb::Ran
     answer.answers.push_back({zone.domain, kNs, kTtl, name_data(server)});
   }
   std::vector<Service> services;
-  for (const mvccpb::KeyValue& kv : found.kvs())
-    if (auto service = read_service(zone, kv.key(), kv.value())) services.push_back(*std::move(service));
-  for (const Service& service : services) add(zone, query, service, &answer);
+  for (const mvccpb::KeyValue& kv : found.kvs()) {
+    Service service = read_service(zone, kv.key(), kv.value());
+    add(zone, query, service, &answer);
+    if (!service.host.empty()) services.push_back(std::move(service));
+  }
   // An address that is a name is for the client to look up. There can be only one for each name.
   if (answer.answers.empty() && services.size() == 1 && (query.type == kA || query.type == kAaaa) &&
       address_data(services[0].host).empty()) {

@@ -33,17 +33,17 @@ const Zone* zone_of(const std::vector<Zone>& zones, const Name& name);
 // name says only what is asked for. For the zone itself it is the prefix.
 std::string key_of(const Zone& zone, const Name& name);
 
-// What is registered under a key. nullopt when the value has no address.
+// What is registered under a key.
 struct Service {
   Name name{};         // of the key
-  std::string host{};  // an address, or a name
+  std::string host{};  // an address, or a name; empty: the value is only a text
   uint16_t port = 0;
   uint16_t priority = 10;
   uint16_t weight = 100;
   uint32_t ttl_s = 10;
   std::string text{};  // SkyDNS's field, or else the whole value
 };
-std::optional<Service> read_service(const Zone& zone, std::string_view key, const std::string& value);
+Service read_service(const Zone& zone, std::string_view key, const std::string& value);
 
 // Answers a query for a name in the zone. `kvs`: the key of the name, if it exists, and the keys below.
 Answer answer_from(const Zone& zone, const Query& query, const etcdserverpb::RangeResponse& found);

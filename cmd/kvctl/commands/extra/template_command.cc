@@ -160,10 +160,11 @@ class KeyChanges {
     changed_ = true;
     wake_.notify_all();
   }
-  // False once there is a stop request. Changes that follow each other closely count as one. `again`: returns after
-  // some seconds without a change, too.
+  // False once there is a stop request. Changes that follow each other closely count as one, for a second at most.
+  // `again`: returns after some seconds without a change, too.
   bool wait(const std::stop_token& stop, bool again) {
     constexpr auto kGather = std::chrono::milliseconds(100);
+    constexpr auto kGatherMax = std::chrono::seconds(1);
     constexpr auto kAgain = std::chrono::seconds(10);
     std::unique_lock lock(mutex_);
     const auto changed = [this] { return changed_; };
@@ -172,9 +173,10 @@ class KeyChanges {
     } else if (!wake_.wait(lock, stop, changed)) {
       return false;
     }
+    const auto end = std::chrono::steady_clock::now() + kGatherMax;
     do {
       changed_ = false;
-    } while (wake_.wait_for(lock, stop, kGather, [this] { return changed_; }));
+    } while (std::chrono::steady_clock::now() < end && wake_.wait_for(lock, stop, kGather, changed));
     return !stop.stop_requested();
   }
 
