@@ -120,6 +120,15 @@ def shows_the_rest(screen, kvctl):
     check("whatever is typed", kvctl.piped("get", "/config/a-live-one").stdout != "")
 
 
+def shows_a_long_value(screen, kvctl):
+    kvctl.piped("put", "/long/text", "".join(f"line {n}.\n" for n in range(100)))
+    screen.stop()
+    screen.start("browse", "/long/")
+    screen.until("the beginning of a value is beside its key", "line 0.", without=["line 99."])
+    screen.type("Enter", "End")
+    screen.until("Enter opens it, and it scrolls", "/long/text", "line 99.", without=["line 0."])
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--kvctl", required=True)
@@ -135,6 +144,7 @@ def main():
             walks_through_folders(screen)
             changes_keys(screen, kvctl, scratch)
             shows_the_rest(screen, kvctl)
+            shows_a_long_value(screen, kvctl)
         finally:
             screen.stop()
     print(f"{terminal.failures} failed" if terminal.failures else "all passed")

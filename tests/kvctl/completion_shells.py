@@ -119,6 +119,13 @@ def main():
                 if offered != sorted(wanted):
                     failed += 1
                     print(f"{shell.__name__}: {words}: offers {offered}, not {wanted}\n{errors}")
+            # The README makes kvctl an alias for a program that is not in $PATH.
+            *program, script = shell(["endp"])
+            script = f"alias kvctl={kvctl}\n" + script.replace("kvctl completion", f"{kvctl} completion")
+            offered, errors = offered_by(lambda _: [*program, script], [], {**environment, "PATH": "/usr/bin:/bin"}, home)
+            if offered != ["endpoint"]:
+                failed += 1
+                print(f"{shell.__name__}: with an alias: offers {offered}\n{errors}")
     print(f"shells: {', '.join(ran)}")
     print(f"{len(ran)} passed, {failed} failed")
     return 1 if failed or not ran else 0

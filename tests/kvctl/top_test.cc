@@ -57,6 +57,11 @@ TEST(Top, Shows_who_leads_who_lags_and_who_is_away) {
       "e3: gone\n");
 }
 
+TEST(Top, Keeps_watches_and_clients_in_80_columns) {
+  const std::string text = top_text(nullptr, sample_at(3), Terminal{.is_terminal = true, .columns = 80});
+  EXPECT_NE(text.find("WATCHES  CLIENTS"), std::string::npos) << text;
+}
+
 TEST(Top, Sorts_by_what_is_asked_and_names_members_that_are_away) {
   ClusterSample before = sample_at(1), now = sample_at(3);
   now.members[0].status->db_size = 1;

@@ -22,7 +22,7 @@ constexpr auto kSampleEvery = std::chrono::seconds(2);
 
 constexpr const char* kHelpText = R"(Moving
   Up, Down, PgUp, PgDn, Home, End    through the list; j and k, too
-  Enter or Right                     into a folder
+  Enter or Right                     into a folder, or to the whole value of a key
   Backspace or Left                  to the folder above
   /                                  shows only names that contain a text; Escape shows all again
 
@@ -255,7 +255,8 @@ void Browser::handle_in_keys(int key) {
     case kKeyEnd: return move(static_cast<std::ptrdiff_t>(shown_.size()));
     case kKeyEnter:
     case kKeyRight:
-      if (entry != nullptr && entry->is_folder) enter(std::string(entry->name), "");
+      if (entry != nullptr && entry->is_folder) return enter(std::string(entry->name), "");
+      if (value_) show_text(printable(value_->key), readable(value_->value));
       return;
     case kKeyBackspace:
     case kKeyLeft:
@@ -292,13 +293,7 @@ void Browser::handle_in_keys(int key) {
       text_top_ = 0;
       view_ = View::kMembers;
       return;
-    case '?':
-      title_ = "Help";
-      text_.clear();
-      add_lines(kHelpText, screen_.columns(), text_);
-      text_top_ = 0;
-      view_ = View::kText;
-      return;
+    case '?': return show_text("Help", kHelpText);
     default: return;
   }
 }
@@ -328,6 +323,14 @@ void Browser::move(std::ptrdiff_t by) {
   const auto to = static_cast<std::ptrdiff_t>(selected_) + by;
   selected_ = static_cast<size_t>(std::clamp<std::ptrdiff_t>(to, 0, static_cast<std::ptrdiff_t>(shown_.size()) - 1));
   read_selected();
+}
+
+void Browser::show_text(const std::string& title, std::string_view text) {
+  title_ = title;
+  text_.clear();
+  add_lines(text, screen_.columns(), text_);
+  text_top_ = 0;
+  view_ = View::kText;
 }
 
 void Browser::show_output(const std::string& title, const Arguments& words) {

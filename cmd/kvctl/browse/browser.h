@@ -5,6 +5,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "client/client.h"
@@ -44,6 +45,7 @@ class Browser {
   void handle_in_keys(int key);
   void handle_in_text(int key);
   void move(std::ptrdiff_t by);
+  void show_text(const std::string& title, std::string_view text);
   void show_output(const std::string& title, const Arguments& words);
   void edit(const std::string& key);
   void make_key();

@@ -96,6 +96,9 @@ std::string_view argument_name(std::string_view usage, size_t number) {
 constexpr std::string_view kBash = R"(# bash completion of kvctl: source <(kvctl completion bash)
 _kvctl() {
   local word words=() typed=${COMP_WORDS[COMP_CWORD]} head i
+  # kvctl may be an alias for a program that is not in $PATH.
+  local program=${BASH_ALIASES[kvctl]-}
+  [[ $program == */* && -x $program ]] || program=kvctl
   # Bash takes --flag=value and host:port apart; here they are one word. Quotes and backslashes are for the shell.
   for word in "${COMP_WORDS[@]:1:COMP_CWORD}"; do
     word=${word//[\\\"\']/}
@@ -106,7 +109,7 @@ _kvctl() {
       words+=("$word")
     fi
   done
-  mapfile -t COMPREPLY < <(command kvctl __complete "${words[@]}" 2>/dev/null | cut -f 1)
+  mapfile -t COMPREPLY < <(command "$program" __complete "${words[@]}" 2>/dev/null | cut -f 1)
   # Bash expects only what follows the last = or :, which are words of their own.
   word=${typed//[\\\"\']/}
   [[ $word == [=:] ]] && word=
@@ -133,8 +136,10 @@ constexpr std::string_view kZsh = R"(#compdef kvctl
 # zsh completion of kvctl: source <(kvctl completion zsh), or as a file _kvctl in a folder of $fpath
 _kvctl() {
   local -a lines described folders
-  local line
-  lines=("${(@f)$(command kvctl __complete "${(@Q)words[2,CURRENT]}" 2>/dev/null)}")
+  # kvctl may be an alias for a program that is not in $PATH.
+  local line program=${aliases[kvctl]-}
+  [[ $program == */* && -x $program ]] || program=kvctl
+  lines=("${(@f)$(command "$program" __complete "${(@Q)words[2,CURRENT]}" 2>/dev/null)}")
   for line in $lines; do
     if [[ ${line%%$'\t'*} == */ ]]; then
       folders+=("${line%%$'\t'*}")
@@ -161,7 +166,11 @@ constexpr std::string_view kFish = R"(# fish completion of kvctl: kvctl completi
 function __kvctl_complete
     set -l words (commandline -opc) (commandline -ct)
     set -e words[1]
-    command kvctl __complete $words 2>/dev/null
+    if command -q kvctl
+        command kvctl __complete $words 2>/dev/null
+    else # an alias
+        kvctl __complete $words 2>/dev/null
+    end
 end
 complete -c kvctl -f -a '(__kvctl_complete)'
 )";

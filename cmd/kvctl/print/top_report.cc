@@ -202,7 +202,7 @@ std::string top_text(const ClusterSample* before, const ClusterSample& now, cons
   Terminal wide = terminal;
   if (!wide.is_terminal) wide.columns = SIZE_MAX;
   out << terminal_table(table, wide,
-                        {.droppable = {"in use", "txns/s", "clients", "watches", "applied", "events/s", "term"},
+                        {.droppable = {"in use", "txns/s", "applied", "events/s", "term", "clients", "watches"},
                          .style = [](std::string_view heading, std::string_view cell) {
                            if (heading != "ROLE") return Style::kNone;
                            return cell == "leader"                               ? Style::kGood
