@@ -5,6 +5,7 @@ import argparse
 import json
 import os
 import select
+import socket
 import subprocess
 import sys
 import tempfile
@@ -142,6 +143,40 @@ def run(kvctl_binary, kvd, folder):
         member.end()
 
 
+# Gives kvd a /dev of its own, in which the test's socket is /dev/log.
+OWN_DEV = """#!/bin/sh
+exec unshare -rm sh -c 'mount --rbind /dev {folder}/real && mount --bind {folder}/dev /dev && exec "$@"' sh "$PROGRAM" "$@"
+"""
+
+
+def audit_to_syslog(kvd, folder):
+    for name in ("dev", "real"):
+        os.mkdir(os.path.join(folder, name))
+    for name in ("null", "random", "urandom"):
+        os.symlink(os.path.join(folder, "real", name), os.path.join(folder, "dev", name))
+    starter = os.path.join(folder, "starter")
+    with open(starter, "w", encoding="utf-8") as script:
+        script.write(OWN_DEV.format(folder=folder))
+    os.chmod(starter, 0o755)
+    if subprocess.run([starter], env={**os.environ, "PROGRAM": "true"}, capture_output=True, check=False).returncode != 0:
+        print("skipped: syslog, because there are no mount namespaces")
+        return
+    member = Member(starter, "s", os.path.join(folder, "s"), os.path.join(folder, "s.log"), env={"PROGRAM": kvd},
+                    flags=["--unsafe-no-fsync", "--audit-log=syslog", "--audit-rules=write"])
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as syslog:
+        syslog.bind(os.path.join(folder, "dev", "log"))
+        syslog.settimeout(60)
+        member.start()
+        try:
+            until(member.serves)
+            member.put("/told/100%s", "1")
+            head, line = syslog.recv(65536).decode().split("]: ", 1)
+        finally:
+            member.end()
+    check("syslog gets it as authpriv.info of kvd", head.startswith("<86>") and " kvd[" in head, head)
+    check("with one call in a message", json.loads(line)["key"] == "/told/100%s", line)
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--kvctl", required=True)
@@ -149,6 +184,7 @@ def main():
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="kvctl_changes.") as folder:
         run(options.kvctl, options.kvd, folder)
+        audit_to_syslog(options.kvd, folder)
     print(f"{terminal.failures} failed" if terminal.failures else "all passed")
     sys.exit(1 if terminal.failures else 0)
 
