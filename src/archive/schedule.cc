@@ -16,6 +16,13 @@ std::string next_word(std::string_view* text) {
   return std::string(word);
 }
 
+// "2d" becomes "48h", because durations have no days. Other texts stay as they are.
+std::string days_as_hours(const std::string& text) {
+  uint16_t days = 0;
+  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), days);
+  return error == std::errc() && std::string_view(end) == "d" ? std::to_string(24 * days) + "h" : text;
+}
+
 }  // namespace
 
 Result<Schedule> Schedule::parse(std::string_view text,
@@ -24,7 +31,7 @@ Result<Schedule> Schedule::parse(std::string_view text,
       invalid_argument("\"" + std::string(text) + "\" is not a schedule: write every 1h, or every 1h keep 48");
   Schedule schedule;
   if (next_word(&text) != "every") return wrong;
-  const auto interval = parse_ms(next_word(&text));
+  const auto interval = parse_ms(days_as_hours(next_word(&text)));
   if (!interval.ok()) return wrong;
   if (*interval < kMinIntervalMs) return invalid_argument("backups can't be made more often than every second");
   schedule.interval_ms = *interval;

@@ -280,7 +280,10 @@ Result<RestoreFlags> completed(RestoreFlags flags, const Flags& given, bool* nam
 }
 
 Exit run_restore(const Context& context, const Arguments& arguments, const RestoreFlags& typed, const Flags& given) {
-  if (arguments.size() != 1) return bad_args("snapshot restore requires exactly one argument");
+  if (arguments.size() != 1) {
+    return bad_args("snapshot restore requires exactly one argument",
+                    "Name a backup file, or the place that kvd's --backup-to names: kvctl restore --latest PLACE");
+  }
   bool named = false;
   const auto all_flags = completed(typed, given, &named);
   if (!all_flags.ok()) return bad_args(all_flags.status().text());
