@@ -221,6 +221,9 @@ Status LocalMember::open() {
   worker_ = std::thread([this] { work(); });
   start_corruption_check();
   if (options_.corrupt_check_at_start) KV_RETURN_IF_ERROR(corruption_.check_at_start(request_timeout_ms()));
+  // After a crash, the state may list members that the rest of the log removes.
+  const bool replays = log_->last_index() > raft::Index(store_->applied_index());
+  const std::string known = listed(members(*store_));
   engine_->start();
   if (bootstrap->unproven()) begin_when_proven(*std::move(bootstrap));
   // A lone member has no others to wait for.
@@ -236,7 +239,7 @@ Status LocalMember::open() {
   log_info("member started", {{"name", options_.name},
                               {"member", hex_id(id_)},
                               {"cluster", hex_id(cluster_id_)},
-                              {"members", listed(members(*store_))}});
+                              {replays ? "members_before_replay" : "members", known}});
   return {};
 }
 

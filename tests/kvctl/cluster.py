@@ -1,11 +1,14 @@
 #!/usr/bin/env python3
-"""What kvctl tells people about a cluster of three while members are lost, come back and are added."""
+"""What kvctl tells people about a cluster of three while members are lost, come back and are added;
+and about short disks, certificates and logins."""
 
 import argparse
+import contextlib
 import json
 import os
 import pathlib
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -16,6 +19,11 @@ import urllib.request
 import terminal
 from golden import free_ports
 from terminal import ESCAPE, Kvctl, check
+
+sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "kvd"))
+import kvd_process  # noqa: E402
+from certificates import Authority  # noqa: E402
+from kvd_process import Member, until  # noqa: E402
 
 
 class Cluster:
@@ -69,11 +77,14 @@ def findings(kvctl):
     return done.returncode, {f["what"]: f for f in json.loads(done.stdout)["findings"]}
 
 
-def all_up(kvctl, _):
+def all_up(kvctl, cluster):
     seen, code = kvctl.on_terminal("member", "list")
     rows = [row_of(seen, name) for name in ("m1", "m2", "m3")]
     check("members are listed by name", code == 0 and [row[1] for row in rows] == ["up"] * 3 and
           sorted(row[2] for row in rows) == ["follower", "follower", "leader"], seen)
+    seen, _ = kvctl.on_terminal("member", "list", "-w", "table", columns=80)
+    check("-w table keeps URLs whole", all(f"http://{cluster.endpoint(name)}" in seen and
+                                           f"http://127.0.0.1:{port}" in seen for name, port in cluster.peers.items()), seen)
     code, found = findings(kvctl)
     check("doctor finds nothing that is wrong", code == 0, found)
     seen = kvctl.piped("doctor")
@@ -81,6 +92,7 @@ def all_up(kvctl, _):
 
 
 def one_lost(kvctl, cluster):
+    until(lambda: kvctl.piped("put", "unflushed", "1").returncode == 0)
     cluster.kill("m3")
     seen, _ = kvctl.on_terminal("member", "list", "--dial-timeout", "1s")
     check("a lost member is down", row_of(seen, "m3")[1] == "down" and row_of(seen, "m1")[1] == "up", seen)
@@ -92,6 +104,8 @@ def one_lost(kvctl, cluster):
           found["member-down"]["urgency"] == "soon", found)
     cluster.start("m3")
     cluster.until_ready("m3")
+    log = pathlib.Path(cluster.folder, "m3.log").read_text()
+    check("its log says that the list of members may be old", " members_before_replay=" in log, log)
 
 
 def one_added(kvctl, cluster):
@@ -130,6 +144,10 @@ def majority_lost(kvctl, cluster):
     while why not in log.read_text() and time.monotonic() < deadline:
         time.sleep(0.05)
     check("the log says it (E6, J1)", why in log.read_text(), log.read_text())
+    until(lambda: all("no leader" in Kvctl(kvctl.binary, cluster.endpoint(name)).piped("endpoint", "status").stdout
+                      for name in ("m3", "m4")))
+    done = kvctl.piped("doctor", "--command-timeout", "1h")
+    check("doctor does not wait for what needs a leader", "only 2 of 4 members answer" in done.stdout, done)
     seen, _ = kvctl.on_terminal("put", "a", "b", "--command-timeout", "1m", keys="\x03", until=why)
     check("a put says at once what /health says", "Waiting for a leader: " + why in seen and "Error" not in seen, seen)
     # kvctl waits only half a second for /health, which a busy machine may exceed.
@@ -137,6 +155,77 @@ def majority_lost(kvctl, cluster):
                        ("doctor says it although no user can log in", ["doctor", "--user=root:secret"])):
         tries = (kvctl.piped(*args, "--command-timeout=200ms", "--dial-timeout=200ms") for _ in range(20))
         check(what, any("only 2 of 4 members" in done.stdout + done.stderr for done in tries))
+
+
+@contextlib.contextmanager
+def running(binary, *members):
+    try:
+        for member in members:
+            member.start()
+        yield [Kvctl(binary, f"127.0.0.1:{member.client}") for member in members]
+    finally:
+        for member in members:
+            member.end()
+
+
+def short_disk(kvd, binary, folder):
+    members = kvd_process.cluster(kvd, tempfile.mkdtemp(dir=folder), 3, flags=["--unsafe-no-fsync"])
+    # More than is free, but less than twice that, or the member would not start.
+    members[2].flags.append(f"--min-free-bytes={shutil.disk_usage(folder).free * 7 // 5}")
+    with running(binary, *members) as (well, _, short):
+        until(lambda: "NOSPACE" in well.piped("alarm", "list").stdout and members[0].serves(), what="the alarm")
+        until(lambda: well.piped("endpoint", "health").returncode == 0, 60, "health despite another member's disk")
+        check("the member with the short disk is unhealthy", short.piped("endpoint", "health").returncode == 1)
+        until(lambda: row_of(well.on_terminal("alarm", "list")[0], "m2")[2:4] == ["NOSPACE", "disk:"], 60, "name and cause")
+        until(lambda: "returns until space is freed" in well.on_terminal("alarm", "disarm")[0], 60, "a word from disarm")
+        check("the log calls it NOSPACE", "alarm=NOSPACE" in members[0].log() and "DISK_SHORT" not in members[0].log())
+        members[1].end()
+        until(lambda: "NOSPACE" in well.piped("endpoint", "health").stderr, what="no health once writes are refused")
+
+
+def one_member(kvd, binary, folder):
+    """It has a peer certificate that ends in two days, and advertises an address that can't be reached."""
+    cert, key = Authority(folder, "ca").issue("peer")
+    member = Member(kvd, "one", os.path.join(folder, "one"), os.path.join(folder, "one.log"))
+    peer = f"https://127.0.0.1:{member.peer}"
+    member.flags = ["--unsafe-no-fsync", "--bcrypt-cost=4", f"--listen-peer-urls={peer}", f"--peer-cert-file={cert}",
+                    f"--initial-advertise-peer-urls={peer}", f"--peer-key-file={key}",
+                    "--advertise-client-urls=http://127.0.0.1:1", "--backup-schedule=every 1d keep 7",
+                    f"--backup-to={folder}/backups"]
+    with running(binary, member) as (kvctl,):
+        until(member.serves)
+        with urllib.request.urlopen(f"http://{kvctl.endpoint}/metrics", timeout=60) as page:
+            check("a schedule may be in days", b"\nkvd_backup_interval_seconds 86400\n" in page.read())
+        done = kvctl.piped("restore", "--latest")
+        check("restore asks for the place", done.returncode == 128 and "--latest PLACE" in done.stderr, done)
+        done = kvctl.piped("doctor")
+        check("doctor sees the peer certificate", done.returncode == 1 and
+              "the peer certificate of one expires in 1 day" in done.stdout, done)
+        done = kvctl.piped("slowlog")
+        check("slowlog uses the given endpoint", done.returncode == 0 and done.stderr == "", done)
+        for words in (["role", "add", "root"], ["user", "add", "root:secret"], ["user", "grant-role", "root", "root"],
+                      ["auth", "enable"]):
+            kvctl.piped(*words)
+        for user in ([], ["--user", "root:wrong"]):
+            done = kvctl.piped("doctor", *user)
+            check("doctor asks for a login", done.returncode == 1 and "--user" in done.stdout and
+                  "no member answers" not in done.stdout and "0 of" not in done.stdout, done)
+
+        # Tab runs the password command, which must not reach the terminal.
+        config = os.path.join(folder, "config")
+        kvctl.piped("--user", "root:secret", "put", "/tab/key", "1")
+        kvctl.piped("config", "set", "c", "--user", "root", "--password-command",
+                    "echo 'Passphrase' >&2; echo Passphrase >/dev/tty; echo 'secret'", KVCTL_CONFIG=config)
+
+        class Tab(Kvctl):
+            def argv(self, args):
+                return [self.binary, "__complete", *args]
+
+        def offered():
+            seen, _ = Tab(binary, "").on_terminal("--context", "c", "get", "/tab/", KVCTL_CONFIG=config)
+            return "/tab/key" in seen and seen
+
+        check("Tab asks nothing", "Passphrase" not in until(offered, 60, "keys for a context with a password command"))
 
 
 def main():
@@ -158,6 +247,8 @@ def main():
         finally:
             for name in list(cluster.running):
                 cluster.kill(name)
+        for part in (short_disk, one_member):
+            part(options.kvd, options.kvctl, folder)
     print(f"{terminal.failures} failed" if terminal.failures else "all passed")
     sys.exit(1 if terminal.failures else 0)
 

@@ -126,6 +126,13 @@ TEST(Doctor, Sees_that_scheduled_backups_are_missing) {
   EXPECT_EQ(said(sample), "");
 }
 
+TEST(Doctor, Says_nothing_about_scheduled_backups_without_the_leader) {
+  ClusterSample sample = three();
+  for (MemberSample& member : sample.members) member.metrics["kvd_backup_interval_seconds"] = 3600;
+  lose(sample, 1);
+  EXPECT_EQ(said(sample).find("no-backup"), std::string::npos) << said(sample);
+}
+
 TEST(Doctor, Sees_members_that_never_started_and_endpoints_of_another_cluster) {
   ClusterSample sample = three();
   sample.known.push_back({.id = 0xab, .peer_urls = {"http://m4:2380"}, .is_learner = true});

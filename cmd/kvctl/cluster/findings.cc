@@ -115,6 +115,13 @@ class Examination {
   }
 
   void no_member_answers() {
+    for (const MemberSample& member : sample_.members) {
+      for (const std::string_view refusal : {"user name is empty", "authentication failed", "invalid auth token"}) {
+        if (member.error.find(refusal) == std::string::npos) continue;
+        return add(Urgency::kNow, "login", "the cluster needs a valid login: " + name_and_error(member),
+                   "Give a user with --user NAME, and check the password.");
+      }
+    }
     Names errors;
     for (const MemberSample& member : sample_.members) errors.push_back(name_and_error(member));
     add(Urgency::kNow, "unreachable", "no member answers: " + listed(errors),
@@ -195,16 +202,15 @@ class Examination {
     const std::string who = member_name(sample_, id);
     const int64_t revision = at == sample_.members.end() ? 0 : at->status->header.revision;
     const std::string compact = "kvctl compaction " + (revision > 0 ? std::to_string(revision) : "REVISION");
-    if (at != sample_.members.end() && at->status->db_size_quota <= 0 && !at->kvd_version.empty()) {
+    const Shortage shortage = shortage_of(sample_, id);
+    if (shortage == Shortage::kDisk) {
       add(Urgency::kNow, "no-space", "the disk of " + who + " is nearly full" + left_on_disk(*at),
           "Make room on that disk: delete other files, or enlarge it. The alarm then ends by itself. History can go, "
           "too: " +
               compact + ", then kvctl defrag --cluster.");
       return;
     }
-    const bool sizes = at != sample_.members.end() && at->status->db_size_quota > 0;
-    if (sizes &&
-        static_cast<double>(at->status->db_size) < kFullPart * static_cast<double>(at->status->db_size_quota)) {
+    if (shortage == Shortage::kDiskOrEarlierQuota) {
       add(Urgency::kNow, "no-space",
           who + " has a NOSPACE alarm, but has used only " + size_text(static_cast<double>(at->status->db_size)) +
               " of its quota of " + size_text(static_cast<double>(at->status->db_size_quota)),
@@ -214,9 +220,9 @@ class Examination {
     }
     add(Urgency::kNow, "no-space",
         who + " has reached its quota" +
-            (sizes ? ": " + size_text(static_cast<double>(at->status->db_size)) + " of " +
-                         size_text(static_cast<double>(at->status->db_size_quota))
-                   : ""),
+            (shortage == Shortage::kQuota ? ": " + size_text(static_cast<double>(at->status->db_size)) + " of " +
+                                                size_text(static_cast<double>(at->status->db_size_quota))
+                                          : ""),
         "1. Remove old history: " + compact + ". 2. Free its space: kvctl defrag --cluster. 3. Allow writes again: " +
             "kvctl alarm disarm. Or restart the members with a larger --quota-backend-bytes, then disarm.");
   }
@@ -373,6 +379,9 @@ class Examination {
       last_s = std::max(last_s, metric(member, "kvd_backup_last_success_timestamp_seconds").value_or(0));
     }
     if (interval_s == 0) return false;
+    // Only the leader knows when the last backup was made.
+    const auto leads = [](const MemberSample& m) { return m.status && m.status->leader == m.id && !m.metrics.empty(); };
+    if (std::ranges::none_of(sample_.members, leads)) return true;
     if (static_cast<double>(now_) - last_s > 2 * interval_s) {
       add(Urgency::kSoon, "no-backup", "the last two scheduled backups are missing",
           "The leader's log says why: look for \"scheduled backup failed\".");
@@ -413,6 +422,10 @@ class Examination {
   void certificates(std::optional<std::time_t> own_end) {
     for (const MemberSample& member : sample_.members) {
       if (member.certificate_end) certificate("the certificate of " + name(member), *member.certificate_end);
+      const auto peer_end = static_cast<std::time_t>(metric(member, kPeerCertificateEnd).value_or(0));
+      if (peer_end > 0) {
+        certificate("the peer certificate of " + name(member), peer_end);
+      }
     }
     if (own_end) certificate("your own certificate (--cert)", *own_end);
   }
@@ -446,6 +459,15 @@ const char* urgency_name(Urgency urgency) {
     case Urgency::kNote: return "note";
   }
   return "";
+}
+
+Shortage shortage_of(const ClusterSample& sample, uint64_t member) {
+  const auto at = std::ranges::find_if(sample.members, [&](const auto& m) { return m.id == member && m.status; });
+  if (at == sample.members.end()) return Shortage::kUnknown;
+  const auto quota = static_cast<double>(at->status->db_size_quota);
+  if (quota <= 0) return at->kvd_version.empty() ? Shortage::kUnknown : Shortage::kDisk;
+  return static_cast<double>(at->status->db_size) < kFullPart * quota ? Shortage::kDiskOrEarlierQuota
+                                                                      : Shortage::kQuota;
 }
 
 std::vector<Finding> findings_of(const ClusterSample& sample, std::time_t now,

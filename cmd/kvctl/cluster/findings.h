@@ -25,6 +25,15 @@ struct Finding {
   std::string advice{};   // one sentence or a few
 };
 
+// What has raised a member's NOSPACE alarm, as far as its sizes tell.
+enum class Shortage : unsigned char {
+  kDisk,
+  kQuota,
+  kDiskOrEarlierQuota,  // it has a quota, which is not full now
+  kUnknown,             // it does not answer, or has not told its quota
+};
+Shortage shortage_of(const ClusterSample& sample, uint64_t member);
+
 // The most urgent first. `own_certificate_end` is the end of the client's own certificate, if it has one.
 std::vector<Finding> findings_of(const ClusterSample& sample, std::time_t now,
                                  std::optional<std::time_t> own_certificate_end = {});

@@ -1,6 +1,7 @@
 #include "kvctl/cluster/sampler.h"
 
 #include <algorithm>
+#include <atomic>
 #include <ctime>
 #include <thread>
 #include <utility>
@@ -84,15 +85,20 @@ std::vector<Sampler::Place> Sampler::places() const {
 std::vector<MemberSample> Sampler::ask(const std::vector<Place>& places, ClusterSample& sample) {
   std::vector<MemberSample> answers(places.size());
   std::vector<std::thread> threads;
-  threads.emplace_back([this, &sample, &any = **client_for("")] {
+  // The list of alarms needs a leader, so it is asked for once a member knows one.
+  std::atomic<bool> asked = false;
+  const auto ask_alarms = [this, &sample, &asked, &any = **client_for("")](const MemberSample& answer) {
+    if (!answer.status || answer.status->leader == 0 || asked.exchange(true)) return;
     const auto alarms = any.alarm_list({.timeout = connection_.call_timeout});
     if (alarms.ok()) sample.alarms = alarms->alarms;
-  });
+  };
   for (size_t i = 0; i < places.size(); ++i) {
     answers[i].endpoint = places[i].endpoint;
     answers[i].id = places[i].member;
-    threads.emplace_back(
-        [this, client = client_for(places[i].endpoint), &answer = answers[i]] { ask_one(client, answer); });
+    threads.emplace_back([this, &ask_alarms, client = client_for(places[i].endpoint), &answer = answers[i]] {
+      ask_one(client, answer);
+      ask_alarms(answer);
+    });
   }
   for (std::thread& thread : threads) thread.join();
   return answers;

@@ -8,6 +8,7 @@
 #include "kvctl/cluster/sampler.h"
 #include "kvctl/commands/commands.h"
 #include "kvctl/print/member_tables.h"
+#include "kvctl/session/client_options.h"
 
 namespace kv::kvctl {
 
@@ -40,6 +41,19 @@ std::string alarm_names(const std::vector<client::Alarm>& alarms) {
   return names;
 }
 
+// Another member's short disk is listed as NOSPACE, although writes go on. Only kvd's /health tells it from an alarm
+// that stops them.
+bool concern_only_others(const Context& context, const std::string& endpoint, const client::AlarmListResponse& listed) {
+  const auto is_of_another = [&](const client::Alarm& alarm) {
+    return alarm.type == client::AlarmType::kNoSpace && alarm.member_id != listed.header.member_id;
+  };
+  if (!std::ranges::all_of(listed.alarms, is_of_another)) return false;
+  const client::TlsOptions tls = tls_options(context.globals);
+  const auto limit = to_ms(context.globals.command_timeout);
+  const auto page = read_metrics(endpoint, tls, limit);
+  return page.ok() && !page->kvd_version.empty() && is_free_of_alarms(endpoint, tls, limit);
+}
+
 // A linearizable read of some key goes through the cluster's consensus: an endpoint that can answer it is healthy.
 EndpointHealth health_of(const Context& context, const std::string& endpoint) {
   EndpointHealth health{.endpoint = endpoint};
@@ -58,7 +72,7 @@ EndpointHealth health_of(const Context& context, const std::string& endpoint) {
   const auto alarms = std::get<0>(client)->alarm_list(context.call_options());
   if (!alarms.ok()) {
     health.error = "Unable to fetch the alarm list";
-  } else if (!alarms->alarms.empty()) {
+  } else if (!alarms->alarms.empty() && !concern_only_others(context, endpoint, *alarms)) {
     health.error = alarm_names(alarms->alarms);
   } else {
     health.health = true;

@@ -1,15 +1,48 @@
 // Alarms, downgrades, and moving the leader.
 #include <charconv>
 #include <memory>
+#include <ostream>
 #include <utility>
 
+#include "kvctl/cluster/findings.h"
+#include "kvctl/cluster/sampler.h"
 #include "kvctl/commands/commands.h"
+#include "kvctl/print/terminal_table.h"
 #include "kvctl/text/go_format.h"
 
 namespace kv::kvctl {
 namespace {
 
 // ---- alarm ----
+
+// The cause of an alarm, and what ends it.
+std::string alarm_note(const ClusterSample& sample, const client::Alarm& alarm, bool disarmed) {
+  if (alarm.type != client::AlarmType::kNoSpace) return disarmed ? "cleared" : "see kvctl doctor";
+  switch (shortage_of(sample, alarm.member_id)) {
+    case Shortage::kDisk: return disarmed ? "disk: returns until space is freed" : "disk: ends when space is freed";
+    case Shortage::kQuota: return disarmed ? "quota: returns if a write does not fit" : "quota: see kvctl doctor";
+    case Shortage::kDiskOrEarlierQuota:
+    case Shortage::kUnknown: break;
+  }
+  return disarmed ? "cleared; returns if the disk is nearly full" : "disk or quota: see kvctl doctor";
+}
+
+// On a terminal: with names and causes.
+Exit show_alarms(const Context& context, const std::vector<client::Alarm>& alarms, bool disarmed) {
+  const auto sampler = Sampler::create(context, {});
+  if (const auto* exit = std::get_if<Exit>(&sampler)) return *exit;
+  const ClusterSample sample = std::get<0>(sampler)->take();
+  Rows table{{"member", "ID", "alarm", "note"}, {}};
+  for (const client::Alarm& alarm : alarms) {
+    table.rows.push_back({member_name(sample, alarm.member_id), hex(alarm.member_id), alarm_name(alarm.type),
+                          alarm_note(sample, alarm, disarmed)});
+  }
+  const auto style = [](std::string_view heading, std::string_view) {
+    return heading == "ALARM" ? Style::kBad : Style::kNone;
+  };
+  context.out << terminal_table(table, context.out_terminal, {.droppable = {"ID"}, .style = style});
+  return {};
+}
 
 Exit run_alarm(const Context& context, bool disarm, const Arguments& arguments) {
   if (!arguments.empty()) {
@@ -21,6 +54,10 @@ Exit run_alarm(const Context& context, bool disarm, const Arguments& arguments) 
   const auto response =
       disarm ? client->alarm_disarm({}, context.call_options()) : client->alarm_list(context.call_options());
   if (!response.ok()) return failed(response.status());
+  // The user must not be asked for the password twice.
+  if (context.for_people() && !response->alarms.empty() && !context.globals.asks_for_password()) {
+    return show_alarms(context, response->alarms, disarm);
+  }
   printer->alarms(*response);
   return {};
 }
@@ -102,9 +139,10 @@ void add_guard_commands(Command& root, Context& context) {
                             {});
   alarm->group = kMaintenanceGroup;
   alarm->description =
-      "While there is a NOSPACE alarm, the cluster refuses writes: a member has reached its quota, or its disk is\n"
-      "full. A CORRUPT alarm names a member whose state differs from the others'. An alarm stays until it is\n"
-      "disarmed; that of a full disk is cleared once there is space again.";
+      "A NOSPACE alarm names a member that has reached its quota, or whose disk is nearly full. The cluster refuses\n"
+      "writes, unless only a disk is short and the other members are a majority. A CORRUPT alarm names a member\n"
+      "whose state differs from the others'. An alarm stays until it is disarmed; that of a disk returns until\n"
+      "space is freed, and then ends by itself.";
   alarm->children.push_back(
       make_command("list", "", "Lists all alarms", "  kvctl alarm list",
                    [&context](const Arguments& arguments) { return run_alarm(context, false, arguments); }));

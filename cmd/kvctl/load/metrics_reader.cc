@@ -270,11 +270,13 @@ Metrics parse_metrics(std::string_view text) {
     const std::string_view line = text.substr(0, text.find('\n'));
     text.remove_prefix(std::min(text.size(), line.size() + 1));
     const size_t space = line.find(' ');
-    if (line.starts_with('#') || space == line.npos || line.substr(0, space).find('{') != line.npos) continue;
+    if (line.starts_with('#') || space == line.npos) continue;
+    const std::string_view name = line.substr(0, space);
+    if (name.find('{') != name.npos && name != kPeerCertificateEnd) continue;
     const std::string number(line.substr(space + 1));
     char* end = nullptr;
     const double value = std::strtod(number.c_str(), &end);
-    if (end != number.c_str()) metrics[std::string(line.substr(0, space))] = value;
+    if (end != number.c_str()) metrics[std::string(name)] = value;
   }
   return metrics;
 }
@@ -308,6 +310,12 @@ Result<std::string> read_why_no_leader(const std::string& endpoint, const client
   const auto body = nlohmann::json::parse(text_after(*answer, "\r\n\r\n", "\n"), nullptr, /*allow_exceptions=*/false);
   const auto detail = body.find("detail");
   return detail != body.end() && detail->is_string() ? detail->get<std::string>() : std::string();
+}
+
+bool is_free_of_alarms(const std::string& endpoint, const client::TlsOptions& tls, std::chrono::milliseconds limit) {
+  double asked_s = 0;
+  const auto answer = http_get(endpoint, "/health?serializable=true", tls, limit, &asked_s);
+  return answer.ok() && text_after(*answer, " ", " ") == "200";
 }
 
 std::optional<std::time_t> certificate_end(const std::string& endpoint, const client::TlsOptions& tls,

@@ -13,8 +13,9 @@
 
 namespace kv::kvctl {
 
-// The samples without labels, by name.
+// The samples without labels, by name, and kPeerCertificateEnd.
 using Metrics = std::map<std::string, double, std::less<>>;
+inline constexpr const char* kPeerCertificateEnd = "kvd_tls_certificate_expiry_timestamp_seconds{listener=\"peer\"}";
 
 // The samples of a text in Prometheus' format; invalid lines are left out.
 Metrics parse_metrics(std::string_view text);
@@ -34,6 +35,9 @@ Result<MetricsPage> read_metrics(const std::string& endpoint, const client::TlsO
 // which a cluster without a majority can't give.
 Result<std::string> read_why_no_leader(const std::string& endpoint, const client::TlsOptions& tls,
                                        std::chrono::milliseconds limit);
+
+// Whether the endpoint's /health says that no alarm concerns it. False without an answer.
+bool is_free_of_alarms(const std::string& endpoint, const client::TlsOptions& tls, std::chrono::milliseconds limit);
 
 // When the certificate of an endpoint expires, also when it is not valid. Nullopt without TLS, or without an answer.
 std::optional<std::time_t> certificate_end(const std::string& endpoint, const client::TlsOptions& tls,

@@ -1,3 +1,4 @@
+#include <algorithm>
 #include <ostream>
 
 #include "base/check.h"
@@ -25,7 +26,10 @@ class TablePrinter final : public Printer {
   void lease_keep_alive(const client::LeaseKeepAliveResponse&) override { refuse(); }
   void lease_time_to_live(const client::LeaseTimeToLiveResponse&, bool) override { refuse(); }
   void lease_list(const client::LeaseListResponse&) override { refuse(); }
-  void members(const client::MemberListResponse& response) override { show(member_rows(response)); }
+  void members(const client::MemberListResponse& response) override {
+    const bool learners = std::ranges::any_of(response.members, &client::Member::is_learner);
+    show(member_rows(response), {.droppable = {learners ? "Status" : "Is Learner", "Peer Addrs"}});
+  }
   void member_add(const client::MemberAddResponse&) override { refuse(); }
   void member_change(uint64_t, std::string_view, const client::MemberListResponse&) override { refuse(); }
   void health(const std::vector<EndpointHealth>& endpoints) override { show(health_rows(endpoints)); }
@@ -40,10 +44,10 @@ class TablePrinter final : public Printer {
  private:
   [[noreturn]] static void refuse() { check_failed(__FILE__, __LINE__, "can_print()", "asked to print what it can't"); }
 
-  void show(const Rows& rows) {
+  void show(const Rows& rows, const TableLook& look = {}) {
     const std::string framed = boxed(rows);
     const bool fits = !terminal_.is_terminal || width_of(framed.substr(0, framed.find('\n'))) <= terminal_.columns;
-    out_ << (fits ? framed : terminal_table(rows, terminal_));
+    out_ << (fits ? framed : terminal_table(rows, terminal_, look));
   }
 
   std::ostream& out_;

@@ -56,7 +56,7 @@ std::vector<Candidate> complete_live(Command& root, Context& context, const Vari
   if (std::holds_alternative<Exit>(use_context(globals, root.flags, variable))) return {};
   if (!globals.discovery_domain.empty()) return {};  // DNS may take long
   if (globals.asks_for_password()) return {};
-  if (globals.password_source != nullptr && globals.password_source->runs_a_command()) return {};  // it may ask, too
+  if (globals.password_source != nullptr) globals.password_source = globals.password_source->without_questions();
   globals.dial_timeout = std::min<std::chrono::nanoseconds>(globals.dial_timeout, kTabTimeout);
   globals.command_timeout = std::min<std::chrono::nanoseconds>(globals.command_timeout, kTabTimeout);
   const auto client = context.client();

@@ -15,7 +15,7 @@ namespace kv::kvctl {
 std::vector<Candidate> key_candidates(Client& client, const std::string& begun, const client::CallOptions& call);
 
 // Completes the last of `words` by asking the cluster that the other words, variables and contexts name, or the file of
-// contexts. Says nothing on errors, never asks for a password, and takes half a second at most.
+// contexts. Says nothing on errors, never asks for a password, and waits half a second for the cluster.
 std::vector<Candidate> complete_live(Command& root, Context& context, const VariableReader& variable,
                                      const std::vector<std::string>& words);
 

@@ -27,8 +27,18 @@ Result<std::string> PasswordSource::get() {
   return *password_;
 }
 
+std::shared_ptr<PasswordSource> PasswordSource::without_questions() const {
+  if (!file_.empty()) return std::make_shared<PasswordSource>(file_, "");
+  // The agent of GnuPG asks in a process of its own, so pass must tell it not to.
+  std::string command =
+      "PASSWORD_STORE_GPG_OPTS=\"$PASSWORD_STORE_GPG_OPTS --pinentry-mode=error\" "
+      "env -u GPG_TTY -u DISPLAY -u WAYLAND_DISPLAY setsid -w timeout -s KILL 2 sh -c '";
+  for (const char c : command_) command += c == '\'' ? "'\\''" : std::string(1, c);
+  return std::make_shared<PasswordSource>("", "exec </dev/null 2>/dev/null; " + command + "'");
+}
+
 Result<std::string> PasswordSource::read() const {
-  const bool runs = runs_a_command();
+  const bool runs = file_.empty();
   const std::string where = runs ? "the password command '" + command_ + "'" : "the password file " + file_;
   std::FILE* file = runs ? ::popen(command_.c_str(), "re") : std::fopen(file_.c_str(), "re");
   if (file == nullptr) return Status(Code::kFailedPrecondition, where + ": " + std::strerror(errno));

@@ -1,6 +1,7 @@
 // A password that is kept outside of kvctl: in a file, or by a program such as pass.
 #pragma once
 
+#include <memory>
 #include <mutex>
 #include <optional>
 #include <string>
@@ -16,8 +17,8 @@ class PasswordSource {
 
   // The first line of the file, or of what the command prints. It is read once, at the first call. Any thread.
   Result<std::string> get();
-  // Whether get() runs a program, which may ask the user for something.
-  bool runs_a_command() const { return file_.empty(); }
+  // The same source for Tab: its command has no terminal to ask on, and is ended after two seconds.
+  std::shared_ptr<PasswordSource> without_questions() const;
 
  private:
   Result<std::string> read() const;

@@ -19,7 +19,7 @@ using etcdserverpb::AlarmRequest;
 constexpr std::string_view kByDisk = "disk";
 
 std::string name_of(etcdserverpb::AlarmType type) {
-  return type == kDiskShort ? "DISK_SHORT" : etcdserverpb::AlarmType_Name(type);
+  return etcdserverpb::AlarmType_Name(type == kDiskShort ? etcdserverpb::NOSPACE : type);
 }
 
 AlarmMember alarm_member(int type, uint64_t member) {
@@ -94,7 +94,9 @@ Status Alarms::apply(const AlarmRequest& request, store::ApplyBatch& batch, etcd
     if (!there && count >= kMaxAlarms) return errors::too_many_requests();
     put(key, Cause::kAsked, batch);
     if (!there) {
-      log_warning("alarm raised", {{"alarm", name_of(request.alarm())}, {"member", hex_id(request.memberid())}});
+      log_warning(request.alarm() == kDiskShort ? "alarm raised: a member's disk is nearly full, and writes go on"
+                                                : "alarm raised",
+                  {{"alarm", name_of(request.alarm())}, {"member", hex_id(request.memberid())}});
     }
   } else {
     if (!there) return {};

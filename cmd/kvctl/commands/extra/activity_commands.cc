@@ -7,6 +7,7 @@
 #include <utility>
 #include <vector>
 
+#include "kvctl/cluster/sampler.h"
 #include "kvctl/commands/commands.h"
 #include "kvctl/print/terminal_table.h"
 #include "kvctl/session/key_pages.h"
@@ -143,11 +144,30 @@ struct SlowlogFlags {
   bool cluster = true;
 };
 
+// An endpoint for each member that answers: the one that it advertises, or else one that was given.
+std::variant<std::vector<std::string>, Exit> answering_members(const Context& context) {
+  const auto sampler = Sampler::create(context, {.metrics = false});
+  if (const auto* exit = std::get_if<Exit>(&sampler)) return *exit;
+  const ClusterSample sample = std::get<0>(sampler)->take();
+  if (std::ranges::none_of(sample.members, [](const MemberSample& member) { return member.status.has_value(); })) {
+    return context.globals.endpoints;  // their errors say why
+  }
+  std::vector<std::string> endpoints;
+  for (const MemberSample& member : sample.members) {
+    if (member.status) {
+      endpoints.push_back(member.endpoint);
+    } else {
+      context.err << printable(member_name(sample, member.id)) << ": " << member.error << '\n';
+    }
+  }
+  return endpoints;
+}
+
 Exit run_slowlog(const Context& context, const SlowlogFlags& flags, const Arguments& arguments) {
   if (!arguments.empty()) return bad_args("slowlog takes no arguments");
   if (flags.limit < 0) return bad_args("--limit must not be negative", "0 shows all that are remembered.");
   if (auto wrong = only_simple_or_json(context)) return *wrong;
-  const auto asked = endpoints_to_ask(context, flags.cluster);
+  const auto asked = flags.cluster ? answering_members(context) : context.globals.endpoints;
   if (const auto* exit = std::get_if<Exit>(&asked)) return *exit;
   auto made = context.client();
   if (auto* exit = std::get_if<Exit>(&made)) return std::move(*exit);

@@ -1,4 +1,5 @@
 // doctor: looks at the whole cluster, and says what to do, the most urgent first.
+#include <algorithm>
 #include <ctime>
 #include <memory>
 #include <ostream>
@@ -50,6 +51,10 @@ void print_findings(const Context& context, const ClusterSample& sample, const s
     const std::string text = wrapped(printable(finding.text), columns, "      ");
     context.out << paint(style_of_urgency(finding.urgency), label) << text.substr(label.size())
                 << wrapped(printable(finding.advice), columns, "      ") << '\n';
+  }
+  if (std::ranges::any_of(findings, [](const Finding& finding) { return finding.what == "login"; })) {
+    context.out << paint(Style::kBad, "The members were not examined.") << '\n';
+    return;
   }
   const size_t up = answering(sample);
   context.out << up << " of " << sample.members.size() << (sample.members.size() == 1 ? " member" : " members")
