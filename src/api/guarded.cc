@@ -2,7 +2,10 @@
 
 #include <mutex>
 #include <optional>
+#include <string>
 #include <utility>
+
+#include "api/outcome.h"
 
 namespace kv::api {
 namespace {
@@ -55,7 +58,8 @@ class WaitingStream : public std::enable_shared_from_this<WaitingStream> {
   bool cancelled_ = false;
 };
 
-void start_guarded(Gate& gate, Right right, const StreamHandler& handler, const std::shared_ptr<ServerStream>& stream) {
+void start_guarded(Gate& gate, Right right, const std::string& method, const StreamHandler& handler,
+                   const std::shared_ptr<ServerStream>& stream) {
   // The answer mostly arrives before admit() returns. Then the handler sets the callbacks, as if there were no gate; it
   // must do so before this returns.
   struct Wait {
@@ -65,7 +69,8 @@ void start_guarded(Gate& gate, Right right, const StreamHandler& handler, const 
   };
   const auto wait = std::make_shared<Wait>();
   const auto waiting = std::make_shared<WaitingStream>(stream);
-  gate.admit(stream->call(), right, [wait, waiting, handler, call = stream->call()](Status admitted) {
+  gate.admit(stream->call(), right, [wait, waiting, handler, method, call = stream->call()](Status admitted) {
+    log_denied(method, *call, admitted);
     {
       const std::lock_guard lock(wait->mutex);
       if (!wait->waits) {
@@ -112,9 +117,10 @@ void guard(Row* row, Gate& gate) {
     };
     return;
   }
-  row->stream = [&gate, right = row->right, handler = std::move(row->stream)](std::shared_ptr<ServerStream> stream) {
+  row->stream = [&gate, right = row->right, method = row->path,
+                 handler = std::move(row->stream)](std::shared_ptr<ServerStream> stream) {
     if (!gate.closed()) return handler(std::move(stream));
-    start_guarded(gate, right, handler, stream);
+    start_guarded(gate, right, method, handler, stream);
   };
 }
 

@@ -2,7 +2,10 @@
 
 #include <utility>
 
+#include "base/log.h"
+#include "base/log_limit.h"
 #include "server/call/errors.h"
+#include "store/auth/auth_errors.h"
 
 namespace kv::api {
 
@@ -16,6 +19,16 @@ Status deadline_passed(const Row& row) {
 Status told(const Row& row, Status status) {
   const bool repeated = status.code() == Code::kDeadlineExceeded || status.code() == Code::kCanceled;
   return repeated && !row.reads_only ? server::errors::timed_out() : std::move(status);
+}
+
+void log_denied(std::string_view method, const CallContext& call, const Status& status) {
+  if (status.code() != Code::kPermissionDenied && status.code() != Code::kUnauthenticated &&
+      status != store::user_empty_error())
+    return;
+  static LogLimit limit;
+  if (const auto suppressed = limit.next())
+    log_warning("call refused",
+                {{"method", method}, {"address", call.peer}, {"error", status.text()}, {"suppressed", *suppressed}});
 }
 
 }  // namespace kv::api

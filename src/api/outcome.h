@@ -3,6 +3,8 @@
 // write that may still take effect. All front ends use these functions.
 #pragma once
 
+#include <string_view>
+
 #include "api/call_table.h"
 #include "base/status.h"
 
@@ -13,5 +15,8 @@ Status deadline_passed(const Row& row);
 
 // `status`, as it may leave the server.
 Status told(const Row& row, Status status);
+
+// Logs a call that the gate has refused for lack of a login or a permission. The number of lines is limited.
+void log_denied(std::string_view method, const CallContext& call, const Status& status);
 
 }  // namespace kv::api

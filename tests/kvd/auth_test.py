@@ -71,6 +71,17 @@ class Users(unittest.TestCase):
         subprocess.run(["openssl", generate[0], "-out", f"{directory}/{name}", *generate[1:]], check=True, capture_output=True)
         return f"{directory}/{name}"
 
+    def test_refused_calls_are_logged_but_do_not_flood_the_log(self):
+        member = self.member()
+        member.enable()
+        member.post("/v3/maintenance/snapshot", {})
+        for _ in range(30):
+            self.assertEqual(400, member.post("/v3/cluster/member/list", {})[0])
+        log = member.log()
+        for method in "Cluster/MemberList", "Maintenance/Snapshot":
+            self.assertRegex(log, f"call refused method=/etcdserverpb.{method} address=127.0.0.1:.*user name is empty")
+        self.assertLess(log.count("call refused"), 31)
+
     # CVE-2021-28235
     def test_no_password_and_no_token_is_ever_logged(self):
         member = self.member()
@@ -115,7 +126,7 @@ class Users(unittest.TestCase):
         self.addCleanup(shutil.rmtree, directory)
         for flag in ("--auth-token=basic", "--auth-token=jwt", "--auth-token=jwt,sign-method=none",
                      f"--auth-token=jwt,sign-method=ES256,priv-key={key}",
-                     "--auth-token-ttl=0", "--auth-min-password-length=73"):
+                     "--auth-token-ttl=-1", "--auth-min-password-length=73"):
             done = subprocess.run([cli_test.KVD, flag, f"--data-dir={directory}/data",
                                    f"--listen-peer-urls=http://127.0.0.1:{free_port()}",
                                    f"--listen-client-urls=http://127.0.0.1:{free_port()}"],

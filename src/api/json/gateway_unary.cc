@@ -85,6 +85,7 @@ class UnaryCall final : public CallContext, public std::enable_shared_from_this<
     // Nothing that a caller sends is parsed before the gate has admitted the caller.
     row.gate->admit(shared_from_this(), row.right_for ? Right::kUser : row.right,
                     [self = shared_from_this()](const Status& admitted) {
+                      log_denied(self->call_.method.row->path, *self, admitted);
                       if (!admitted.ok()) return self->answer(told(*self->call_.method.row, admitted));
                       self->post([self] {
                         if (!self->cancelled()) self->read_request();
