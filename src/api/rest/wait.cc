@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "api/rest/node_json.h"
+#include "server/call/errors.h"
 #include "server/recipes/own_watch.h"
 #include "store/nodes/node_actions.h"
 #include "store/nodes/node_tree.h"
@@ -21,6 +22,10 @@ using etcdserverpb::WatchResponse;
 
 // How often a comment is sent, so that proxies don't take a quiet stream of events for a dead one.
 constexpr int64_t kHeartbeatMs = 15'000;
+
+// A wait from the past holds back its head while the history is read, because it may have to answer with an error.
+constexpr int64_t kHoldHeadMs = 100;
+constexpr int64_t kRevisionsPerMs = 20;  // it holds longer for a longer history
 
 void set_node(const mvccpb::KeyValue& kv, kvdpb::Node* node) {
   node->set_key(kv.key());
@@ -63,6 +68,7 @@ class Wait : public std::enable_shared_from_this<Wait> {
   void open() {
     exchange_->on_cancel = [self = shared_from_this()] { self->over(); };
     exchange_->on_closed = [self = shared_from_this()] { self->over(); };
+    exchange_->on_server_stop = [self = shared_from_this()] { self->end_at_stop(); };
     if (!member_.gate().closed()) return look();
     member_.gate().admit(call_, Right::kKeys, [self = shared_from_this()](const Status& admitted) {
       admitted.ok() ? self->look() : self->fail(admitted);
@@ -80,29 +86,32 @@ class Wait : public std::enable_shared_from_this<Wait> {
       self.index_ = now.header().revision();
       self.raft_term_ = now.header().raft_term();
       self.raft_index_ = self.member_.applied_index();
-      if (self.request_.node.recursive() || self.request_.stream || now.count() > 0) return self.look_back();
-      // A client that waits for a directory is told of its removal. Its user may have the right to one key only.
+      if (self.request_.wait_index == 0) self.request_.wait_index = self.index_ + 1;
+      const bool is_file = now.count() > 0 && self.request_.wait_index > self.index_;
+      if (self.request_.node.recursive() || self.request_.stream || is_file) return self.look_back();
+      // A client that waits for a directory is told of its removal. The path may have been one, or may become one. Its
+      // user may have the right to one key only.
       const std::string& place = self.request_.node.path();
-      self.read(store::below_begin(place), store::below_end(place), 0,
-                [](Wait& again, const Status& there, const RangeResponse& below) {
-                  again.is_directory_ = there.ok() && below.count() > 0;
-                  again.look_back();
-                });
+      self.read(place, store::below_end(place), 0, [](Wait& again, const Status& there, const RangeResponse&) {
+        again.may_be_directory_ = there.ok();
+        again.look_back();
+      });
     });
   }
 
   void look_back() {
-    if (request_.wait_index == 0) request_.wait_index = index_ + 1;
     if (request_.wait_index > index_) return begin();
     read(request_.node.path(), "", request_.wait_index, [](Wait& self, const Status& there, const RangeResponse&) {
-      if (there.code() == Code::kOutOfRange) {
-        return self.exchange_->respond(
-            node_error_response({401, "the requested history has been cleared [" + std::to_string(self.index_) + "/" +
-                                          std::to_string(self.request_.wait_index) + "]"},
-                                self.member_.cluster_id(), self.index_));
-      }
+      if (there.code() == Code::kOutOfRange) return self.exchange_->respond(self.cleared());
       there.ok() ? self.begin() : self.fail(there);
     });
+  }
+
+  // Clients read all their keys again after this error.
+  HttpResponse cleared() const {
+    return node_error_response({401, "the requested history has been cleared [" + std::to_string(index_) + "/" +
+                                         std::to_string(request_.wait_index) + "]"},
+                               member_.cluster_id(), index_);
   }
 
   template <typename Next>
@@ -119,19 +128,42 @@ class Wait : public std::enable_shared_from_this<Wait> {
                   });
   }
 
-  void begin() {
-    report_.end(Code::kOk);
+  // False when the exchange was over before the head.
+  bool send_head() {
+    std::call_once(head_once_, [this] { has_head_ = exchange_->start(make_head()); });
+    return has_head_;
+  }
+
+  // False when it is too late: the head has been sent.
+  bool answer_instead(HttpResponse error) {
+    std::call_once(head_once_, [&] { exchange_->respond(std::move(error)); });
+    return !has_head_;
+  }
+
+  HttpResponse make_head() const {
     HttpResponse head;
     head.content_type = events_ ? "text/event-stream" : "application/json";
     add_node_headers(&head, member_.cluster_id(), index_);
     add_raft_headers(&head, raft_index_, raft_term_);
     if (events_) head.headers.emplace_back("Cache-Control", "no-cache");
-    if (!exchange_->start(std::move(head))) return;
-    if (exchange_->request().method == "HEAD") return exchange_->finish();
+    return head;
+  }
+
+  void begin() {
+    report_.end(Code::kOk);
+    const bool only_head = exchange_->request().method == "HEAD";
+    if (!request_.stream && !only_head && request_.wait_index <= index_) {
+      exchange_->post([self = shared_from_this(), ms = kHoldHeadMs + (index_ - request_.wait_index) / kRevisionsPerMs] {
+        self->exchange_->call_after(ms, [self] { self->send_head(); });
+      });
+    } else if (!send_head()) {
+      return;
+    }
+    if (only_head) return exchange_->finish();
     WatchCreateRequest request;
     const std::string& path = request_.node.path();
     request.set_key(path);
-    if (request_.node.recursive() || is_directory_) request.set_range_end(store::below_end(path));
+    if (request_.node.recursive() || may_be_directory_) request.set_range_end(store::below_end(path));
     request.set_start_revision(request_.wait_index);
     request.set_prev_kv(true);
     auto watch =
@@ -152,15 +184,24 @@ class Wait : public std::enable_shared_from_this<Wait> {
   }
 
   void on_response(const Status& status, const WatchResponse* response) {
-    if (!status.ok() || response == nullptr || response->canceled()) return exchange_->break_off();
+    if (!status.ok() || response == nullptr || response->canceled()) {
+      if (send_head()) exchange_->break_off();
+      return;
+    }
     const auto end = response->events().end();
     for (auto at = response->events().begin(); at != end; ++at) {
       const mvccpb::Event& event = *at;
       const store::NodeAction action = member_.node_action(event.kv().mod_revision());
       if (!request_.stream && removes_directory(event, action)) {
         if (!concerns_removed(event.kv().key(), action.path)) continue;
+        if (!send_head()) return;
         exchange_->write(text_of_removed(*response, event.kv().mod_revision(), action));
         return exchange_->finish();
+      }
+      if (!request_.stream && has_index_ && action.action.empty() && has_several(at, end)) {
+        // After the head, an empty answer makes the client ask again, as etcd's does when a wait times out.
+        if (!answer_instead(cleared())) exchange_->finish();
+        return;
       }
       if (!concerns(event.kv().key()) || action.action == store::kRefreshAction) continue;
       // A browser resumes after the last id that it got. So only a revision's last event has the revision as its id.
@@ -168,9 +209,30 @@ class Wait : public std::enable_shared_from_this<Wait> {
           std::find_if(at + 1, end, [this](const mvccpb::Event& one) { return concerns(one.kv().key()); });
       const int64_t revision = event.kv().mod_revision();
       const bool is_last = next == end || next->kv().mod_revision() != revision;
-      if (!exchange_->write(text_of(event, action, is_last ? revision : revision - 1))) return;
+      if (!send_head() || !exchange_->write(text_of(event, action, is_last ? revision : revision - 1))) return;
       if (!request_.stream) return exchange_->finish();
     }
+  }
+
+  // Whether the event at `at` and another one of its revision both matter. One answer can't report both, and the next
+  // wait begins at the next index. Deleted keys below the path matter, since their directory may have been removed.
+  template <typename Iterator>
+  bool has_several(Iterator at, Iterator end) const {
+    const auto matters = [this](const mvccpb::Event& event) {
+      return concerns(event.kv().key()) || (may_be_directory_ && event.type() == mvccpb::Event::DELETE &&
+                                            is_below(event.kv().key(), request_.node.path()));
+    };
+    if (!matters(*at)) return false;
+    const auto next = std::find_if(at + 1, end, matters);
+    return next != end && next->kv().mod_revision() == at->kv().mod_revision();
+  }
+
+  // A wait for one answer ends empty: v2's clients would take an error after the head for an event.
+  void end_at_stop() {
+    HttpResponse error = node_failure(server::errors::stopped(), member_.cluster_id());
+    if (answer_instead(error)) return;
+    if (request_.stream) exchange_->write(events_ ? "event: error\ndata: " + error.body + "\n" : error.body);
+    exchange_->finish();
   }
 
   static bool is_below(const std::string& key, const std::string& directory) {
@@ -276,10 +338,13 @@ class Wait : public std::enable_shared_from_this<Wait> {
   NodeCall request_;
   const std::shared_ptr<std::atomic<int64_t>> waits_;  // how many there are
   bool events_ = false;                                // Server-Sent Events
-  bool is_directory_ = false;                          // the path, of a wait that is not recursive
+  const bool has_index_ = request_.wait_index != 0;    // the client has named one
+  bool may_be_directory_ = false;                      // the path, of a wait that is not recursive
   int64_t index_ = 0;                                  // this and the two below: when the wait began
   uint64_t raft_index_ = 0;
   uint64_t raft_term_ = 0;
+  std::once_flag head_once_;  // guards the next
+  bool has_head_ = false;
   std::mutex mutex_;  // guards both below
   bool over_ = false;
   std::unique_ptr<server::OwnWatch> watch_;

@@ -4,6 +4,7 @@
 usage: shared_keys_test.py KVD [unittest's arguments]
 """
 import base64
+import http.client
 import itertools
 import json
 import os
@@ -222,6 +223,7 @@ class WatchTest(SharedTest):
                    (("", ""), ("", "recursive=true"), ("/b", ""), ("/sub", "recursive=true"), ("/sub/c", ""))]
         index = self.rest("DELETE", self.root + "?recursive=true")[2]["node"]["modifiedIndex"]
         watches.append(self.watch(self.root, f"recursive=true&waitIndex={index}"))
+        watches.append(self.watch(self.root, f"waitIndex={index}"))
         watches.append(self.watch("/", f"recursive=true&waitIndex={index}"))
         for watch in watches:
             event = self.events(watch)[0]
@@ -232,6 +234,41 @@ class WatchTest(SharedTest):
         self.rest("PUT", self.root + "/short/key", "value=1")
         event = self.events(self.watch(self.root + "/short", ""))[0]
         self.assertEqual(("expire", self.root + "/short", True), (event["action"], event["node"]["key"], event["node"]["dir"]))
+
+    def test_a_long_poll_misses_no_key_of_a_transaction(self):
+        index = self.rest("PUT", self.key, "value=0")[2]["node"]["modifiedIndex"] + 1
+        live = self.watch(self.root, f"recursive=true&waitIndex={index}")
+        self.grpc.transaction([], [self.grpc.transactions.put(self.root + name, "1") for name in ("/a", "/b")], [])
+        self.assertTrue(live.wait(lambda lines, done: done, SECONDS))
+        self.assertEqual([], live.state()[0])
+
+        def is_told_to_read_again(query):
+            """A busy member may answer empty once more."""
+            status, _, raw = self.server.request(0, "GET", f"/v2/keys{self.root}?wait=true&{query}", None, {}, SECONDS)
+            if raw:
+                self.assertEqual((400, 401), (status, json.loads(raw).get("errorCode")))
+            return raw
+
+        until(lambda: is_told_to_read_again(f"recursive=true&waitIndex={index}"))
+        self.assertEqual("1", self.events(self.watch(self.root + "/b", f"waitIndex={index}"))[0]["node"]["value"])
+        # A directory that /v2 removed before a restart looks the same.
+        self.grpc.delete_prefix(self.root)
+        for recursive in "true", "false":
+            until(lambda: is_told_to_read_again(f"recursive={recursive}&waitIndex={index + 1}"))
+
+    def test_waits_end_in_order_when_the_member_stops(self):
+        server = Server(KVD)
+        self.addCleanup(server.end)
+        server.wait_ready()
+        answers = []
+        for query in "", "&stream=true":
+            connection = http.client.HTTPConnection("127.0.0.1", server.port, timeout=60)
+            self.addCleanup(connection.close)
+            connection.request("GET", "/v2/keys/a?wait=true" + query)
+            answers.append(connection.getresponse())
+        server.processes[0].terminate()
+        self.assertEqual(b"", answers[0].read())
+        self.assertEqual(300, json.loads(answers[1].read())["errorCode"])
 
     def test_a_wait_says_where_the_log_was_when_it_began(self):
         def raft(headers):
