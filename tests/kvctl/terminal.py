@@ -99,6 +99,8 @@ def colours_and_tables(kvctl):
         check(f"no {what}s are told", kvctl.on_terminal(what, "list") == (f"no {what}s\n", 0))
     kvctl.piped("user", "add", "ann:pw")
     kvctl.piped("role", "add", "reader")
+    seen, _ = kvctl.on_terminal("endpoint", "status", columns=80)
+    check("the version fits into 80 columns", "VERSION" in seen, seen)
     for command, heading in ((["member", "list"], "STATUS"), (["endpoint", "status"], "ROLE"),
                              (["endpoint", "health"], "HEALTH"), (["endpoint", "hashkv"], "HASH"),
                              (["lease", "list"], "LEFT"), (["user", "list"], "USER"), (["role", "list"], "ROLE")):

@@ -57,6 +57,21 @@ class EtcdSnapshot(unittest.TestCase):
         return subprocess.run([KVCTL, "snapshot", "restore", file, "--name=kvd", f"--data-dir={self.path('kvd')}", *flags],
                               capture_output=True, text=True, timeout=120)
 
+    def test_a_restore_puts_the_log_into_the_wal_dir(self):
+        newest = os.path.join(BUILT, "etcd")
+        etcd, _ = self.start(newest if os.path.exists(newest) else "etcd", "etcd")
+        self.ctl(etcd, "put", "a", "1")
+        file, wal = self.path("backup.db"), self.path("wal")
+        self.ctl(etcd, "snapshot", "save", file)
+        restored = self.restore(file, f"--wal-dir={wal}")
+        self.assertEqual(restored.returncode, 0, restored.stderr)
+        self.assertEqual(os.readlink(self.path("kvd/log")), wal + "/log")
+        kvd, end = self.start(KVD, "kvd")
+        self.assertEqual(self.ctl(kvd, "get", "a").stdout, "a\n1\n")
+        end()
+        shutil.rmtree(self.path("kvd"))
+        self.assertIn("not empty", self.restore(file, f"--wal-dir={wal}").stderr)
+
     def test_everything_is_the_same(self):
         etcd, end = self.start("etcd", "etcd")
         for i in range(30):

@@ -9,6 +9,7 @@
 #include <memory>
 #include <utility>
 
+#include "base/system/files.h"
 #include "kvctl/cluster/sampler.h"
 #include "kvctl/commands/commands.h"
 #include "kvctl/session/client_options.h"
@@ -20,6 +21,7 @@
 #include "kvctl/transfer/snapshot_file.h"
 #include "server/data/backup_checkpoint.h"
 #include "server/data/cold_state.h"
+#include "server/data/data_directory.h"
 #include "server/data/etcd_snapshot.h"
 #include "server/data/restore.h"
 #include "server/member.h"
@@ -202,6 +204,7 @@ Exit run_snapshot_hashkv(const Context& context, const Arguments& arguments, int
 
 struct RestoreFlags {
   std::string data_dir;
+  std::string wal_dir;
   std::string initial_cluster;
   std::string initial_cluster_token = "etcd-cluster";
   std::string initial_advertise_peer_urls = "http://localhost:2380";
@@ -235,18 +238,15 @@ Result<server::RestorePoint> point_of(const RestoreFlags& flags, const Flags& gi
   return point;
 }
 
-// A member is restored with the flags that it will be started with, and these are often variables: kvd's, or etcd's,
-// which kvd reads if its own are not set. True when there is one.
-bool take_from_environment(const std::string& flag, std::string* value) {
+// A member is restored with the flags that it will be started with, and these are often variables. True when there is
+// one.
+bool take_from_environment(const char* prefix, const std::string& flag, std::string* value) {
   std::string name = flag;
   for (char& c : name) c = c == '-' ? '_' : static_cast<char>(std::toupper(static_cast<unsigned char>(c)));
-  for (const char* prefix : {"KVD_", "ETCD_"}) {
-    const char* const found = std::getenv((prefix + name).c_str());
-    if (found == nullptr || *found == '\0') continue;
-    *value = found;
-    return true;
-  }
-  return false;
+  const char* const found = std::getenv((prefix + name).c_str());
+  if (found == nullptr || *found == '\0') return false;
+  *value = found;
+  return true;
 }
 
 // The same for kvd's configuration file. Throws YAML::Exception.
@@ -259,16 +259,20 @@ bool take_from_file(const YAML::Node& file, const std::string& flag, std::string
   return !text.empty();
 }
 
-// As in kvd, a flag overrides a variable, and a variable overrides the file.
+// The order is kvd's: flags, KVD_*, the file or else ETCD_*, KVD_DEFAULT_*.
 Result<RestoreFlags> completed(RestoreFlags flags, const Flags& given, bool* named) {
   try {
     const YAML::Node file =
         flags.config_file.empty() ? YAML::Node(YAML::NodeType::Map) : YAML::LoadFile(flags.config_file);
     const auto take = [&](const std::string& flag, std::string* value) {
-      return given.changed(flag) || take_from_environment(flag, value) || take_from_file(file, flag, value);
+      return given.changed(flag) || take_from_environment("KVD_", flag, value) ||
+             (flags.config_file.empty() ? take_from_environment("ETCD_", flag, value)
+                                        : take_from_file(file, flag, value)) ||
+             take_from_environment("KVD_DEFAULT_", flag, value);
     };
     *named = take("name", &flags.name);
     take("data-dir", &flags.data_dir);
+    take("wal-dir", &flags.wal_dir);
     take("initial-cluster", &flags.initial_cluster);
     take("initial-cluster-token", &flags.initial_cluster_token);
     if (!take("initial-advertise-peer-urls", &flags.initial_advertise_peer_urls))
@@ -277,6 +281,20 @@ Result<RestoreFlags> completed(RestoreFlags flags, const Flags& given, bool* nam
     return invalid_argument("--config-file " + flags.config_file + " can't be read: " + error.what());
   }
   return flags;
+}
+
+// The log is copied, because `wal_dir` may be on another disk. A restored log is small.
+Status move_restored_log(const std::string& data_dir, const std::string& wal_dir) {
+  const std::string from = data_dir + "/log", to = wal_dir + "/log";
+  KV_RETURN_IF_ERROR(make_private_directory(to));
+  std::error_code error;
+  std::filesystem::copy(from, to, std::filesystem::copy_options::recursive, error);
+  if (error) return {Code::kInternal, "--wal-dir " + wal_dir + ": " + error.message()};
+  KV_RETURN_IF_ERROR(give_to_owner_of(wal_dir, to));
+  KV_RETURN_IF_ERROR(sync_tree(to));
+  KV_RETURN_IF_ERROR(remove_durably(from));
+  KV_RETURN_IF_ERROR(server::place_log(data_dir, wal_dir));
+  return sync_path(data_dir);
 }
 
 Exit run_restore(const Context& context, const Arguments& arguments, const RestoreFlags& typed, const Flags& given) {
@@ -313,11 +331,16 @@ Exit run_restore(const Context& context, const Arguments& arguments, const Resto
   options.bump_revision = flags.bump_revision;
   options.mark_compacted = flags.mark_compacted;
   options.follow = flags.follow;
+  if (!flags.wal_dir.empty() && server::has_log(flags.wal_dir))
+    return {kExitError, "wal-dir \"" + flags.wal_dir + "\" not empty: it has log"};
   const auto restored = kept ? restore_kept(context, {arguments[0], flags.of_cluster, flags.timeline, *point}, options)
                              : server::restore(options);
   if (!restored.ok()) {
     return file_error(restored.status(),
                       restored.status().code() == Code::kInvalidArgument ? kExitBadArgs : kExitError);
+  }
+  if (!flags.wal_dir.empty()) {
+    if (const Status moved = move_restored_log(options.data_dir, flags.wal_dir); !moved.ok()) return file_error(moved);
   }
   context.err << "Restored revision " << restored->revision << " to " << options.data_dir << ": member "
               << hex(restored->member_id) << " of cluster " << hex(restored->cluster_id) << '\n';
@@ -369,6 +392,7 @@ std::unique_ptr<Command> restore_command(Context& context) {
   auto flags = std::make_shared<RestoreFlags>();
   Flags& f = restore->flags;
   f.add("data-dir", flags->data_dir, "directory to create (default: kvd.data, or NAME.kvd if --name is given)");
+  f.add("wal-dir", flags->wal_dir, "directory for the raft log (default: the data directory)");
   f.add("initial-cluster", flags->initial_cluster, "all members of the new cluster (default: only this one)");
   f.add("initial-cluster-token", flags->initial_cluster_token, "distinguishes clusters that use the same URLs");
   f.add("initial-advertise-peer-urls", flags->initial_advertise_peer_urls,

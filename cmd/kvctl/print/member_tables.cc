@@ -87,7 +87,7 @@ std::string endpoint_table(const ClusterSample& sample, const Terminal& terminal
                           std::to_string(status.raft_applied_index)});
   }
   return terminal_table(table, terminal,
-                        {.droppable = {"in use", "version", "index", "ID", "term", "applied", "revision"},
+                        {.droppable = {"in use", "index", "ID", "term", "db size", "applied", "version", "revision"},
                          .style = style_of_member}) +
          notes_below(sample, terminal);
 }
