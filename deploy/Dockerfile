@@ -30,6 +30,8 @@ COPY --from=package /kvd.deb /tmp/kvd.deb
 RUN apt-get -qq update && \
     DEBIAN_FRONTEND=noninteractive apt-get -qq install -y --no-install-recommends /tmp/kvd.deb && \
     kvd --version && kvctl version && \
+    ln -s /usr/bin/kvd /usr/local/bin/etcd && \
+    ln -s /usr/bin/kvctl /usr/local/bin/etcdctl && ln -s /usr/bin/kvctl /usr/local/bin/etcdutl && \
     rm -rf /tmp/kvd.deb /var/lib/apt/lists/* /var/cache/apt/archives/*.deb && \
     useradd --system --uid 2379 --user-group --home-dir /var/lib/kvd --shell /usr/sbin/nologin kvd && \
     install -d -o kvd -g kvd -m 0700 /var/lib/kvd
@@ -38,10 +40,10 @@ WORKDIR /var/lib/kvd
 VOLUME /var/lib/kvd
 
 # One member, alone, that answers on all of the container's addresses. Any flag of kvd is a variable: --name is
-# KVD_NAME.
-ENV KVD_DATA_DIR=/var/lib/kvd \
-    KVD_LISTEN_CLIENT_URLS=http://0.0.0.0:2379 \
-    KVD_ADVERTISE_CLIENT_URLS=http://localhost:2379
+# KVD_NAME. These three are only defaults: flags, KVD_* and ETCD_* variables and a file all override them.
+ENV KVD_DEFAULT_DATA_DIR=/var/lib/kvd \
+    KVD_DEFAULT_LISTEN_CLIENT_URLS=http://0.0.0.0:2379 \
+    KVD_DEFAULT_ADVERTISE_CLIENT_URLS=http://localhost:2379
 EXPOSE 2379 2380
 
 # Healthy: a majority confirms a read. kvctl asks 127.0.0.1:2379 unless KVCTL_ENDPOINTS says otherwise.

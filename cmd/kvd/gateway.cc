@@ -34,6 +34,7 @@
 #include "kvd/settings/durations.h"
 #include "kvd/settings/lists.h"
 #include "kvd/subcommand.h"
+#include "service_manager.h"
 
 namespace kvd {
 namespace {
@@ -289,9 +290,7 @@ Status serve(const GatewayFlags& flags) {
   const GatewaySetup setup{.listen = {flags.listen_addr}, .retry_delay_ms = *delay_ms};
   return run_gateway_during(setup, [&](const SetEndpoints& set_endpoints) {
     set_endpoints(endpoints);
-    int number = 0;
-    while (sigwait(&stops, &number) != 0) {
-    }
+    be_ready_until(stops);
   });
 }
 

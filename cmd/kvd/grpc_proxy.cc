@@ -20,6 +20,7 @@
 #include "kvd/settings/tls_setup.h"
 #include "kvd/subcommand.h"
 #include "proxy/proxy_table.h"
+#include "service_manager.h"
 #include "tls/files.h"
 #include "tls/verify.h"
 
@@ -232,9 +233,7 @@ Status serve(const ProxyFlags& flags) {
     metrics->start();
   }
   kv::log_info("ready to proxy client requests", {{"listen_addr", flags.listen_addr}, {"endpoints", flags.endpoints}});
-  int signal = 0;
-  while (sigwait(&stops, &signal) != 0) {
-  }
+  be_ready_until(stops);
   (*server)->drain(kDrainMs);
   metrics.reset();
   (*proxy)->stop();

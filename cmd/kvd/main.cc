@@ -1,9 +1,12 @@
 // kvd, the daemon: reads its flags, starts a member and its front ends, and stops them on a signal.
+#include <unistd.h>
+
 #include <algorithm>
 #include <atomic>
 #include <csignal>
 #include <cstdio>
 #include <cstdlib>
+#include <filesystem>
 #include <memory>
 #include <sstream>
 #include <string>
@@ -44,7 +47,12 @@ constexpr int64_t kAskV2DiscoveryMs = 1000;  // the service may be a public one
 // for this code.
 constexpr int kExitRemoved = 3;
 
-int exit_code(const kv::Status& status) { return status.code() == kv::Code::kFailedPrecondition ? kExitRemoved : 1; }
+// Other errors have the same code, and may go away: etcd may still run on the data directory, for example.
+int exit_code(const kv::Status& status) {
+  const bool removed =
+      status.code() == kv::Code::kFailedPrecondition && status.text().find(" was removed from ") != std::string::npos;
+  return removed ? kExitRemoved : 1;
+}
 
 int complain(const kv::Status& status) {
   std::istringstream lines(status.text());
@@ -203,6 +211,11 @@ int run(kvd::Config config, char* const* argv) {
   if (const kv::Status usable = kv::server::check_data_directory(config.member.data_dir); !usable.ok())
     return complain(usable);
 
+  if (config.member.force_new_cluster && !has_member_data(config.member.data_dir)) {
+    kv::log_warning("--force-new-cluster has no effect: this member has no data",
+                    {{"data_dir", config.member.data_dir}});
+    config.member.force_new_cluster = false;
+  }
   if (const kv::Status found = find_first_members(config, stops); !found.ok()) {
     if (found.code() != kv::Code::kCanceled) return complain(found);
     kv::log_info(found.text());
@@ -293,6 +306,14 @@ int run(kvd::Config config, char* const* argv) {
 }  // namespace
 
 int main(int argc, char** argv) {
+  // kvd is the entrypoint of its images. etcd's image has none, so commands written for it begin with a program.
+  const std::string program = argc > 1 && argv[1][0] != '-' ? std::filesystem::path(argv[1]).filename() : "";
+  if (program == "etcdctl" || program == "etcdutl" || program == "kvctl") {
+    execvp("kvctl", argv + 1);
+    std::perror("kvd: can't run kvctl");
+    return 1;
+  }
+  if (program == "etcd" || program == "kvd") --argc, ++argv;
   if (argc > 1 && std::string_view(argv[1]) == "gateway") return kvd::run_gateway(argc - 1, argv + 1);
   if (argc > 1 && std::string_view(argv[1]) == "grpc-proxy") return kvd::run_grpc_proxy(argc - 1, argv + 1);
   const auto parsed = kvd::parse(argc, argv);

@@ -34,4 +34,14 @@ int64_t watchdog_interval_ms() {
   return period_ms <= 0 ? 0 : std::max<int64_t>(1, period_ms / 2);
 }
 
+void be_ready_until(const sigset_t& stops) {
+  tell_service_manager("READY=1");
+  const int64_t ms = watchdog_interval_ms();
+  const timespec interval{.tv_sec = ms / 1000, .tv_nsec = ms % 1000 * 1000000};
+  do {
+    if (ms > 0) tell_service_manager("WATCHDOG=1");
+  } while (sigtimedwait(&stops, nullptr, ms > 0 ? &interval : nullptr) < 0);
+  tell_service_manager("STOPPING=1");
+}
+
 }  // namespace kvd

@@ -2,6 +2,7 @@
 // nothing when no manager has asked for it (NOTIFY_SOCKET).
 #pragma once
 
+#include <csignal>
 #include <cstdint>
 #include <string>
 
@@ -12,5 +13,8 @@ void tell_service_manager(const std::string& state);
 
 // How often WATCHDOG=1 must be sent: half of the manager's timeout (WatchdogSec). 0: never.
 int64_t watchdog_interval_ms();
+
+// Sends READY=1, feeds the watchdog until one of the blocked signals in `stops` arrives, and sends STOPPING=1.
+void be_ready_until(const sigset_t& stops);
 
 }  // namespace kvd

@@ -52,4 +52,12 @@ Result<std::string> openssl_cipher_list(const std::vector<std::string>& names) {
   return list;
 }
 
+bool is_tls13_suite(const std::string& name) {
+  return name == "TLS_AES_128_GCM_SHA256" || name == "TLS_AES_256_GCM_SHA384" || name == "TLS_CHACHA20_POLY1305_SHA256";
+}
+
+bool is_weak_suite(const std::string& name) {
+  return name.ends_with("_WITH_RC4_128_SHA") || name.ends_with("_WITH_3DES_EDE_CBC_SHA");
+}
+
 }  // namespace kv::tls

@@ -12,4 +12,8 @@ namespace kv::tls {
 // too weak to be offered (RC4, 3DES, anonymous ones).
 Result<std::string> openssl_cipher_list(const std::vector<std::string>& names);
 
+// Go also knows these names. The suites of TLS 1.3 are always offered, and the weak ones (RC4, 3DES) never.
+bool is_tls13_suite(const std::string& name);
+bool is_weak_suite(const std::string& name);
+
 }  // namespace kv::tls

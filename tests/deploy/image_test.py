@@ -52,6 +52,7 @@ def main():
         config, files = read_image(once)
         assert files.getmember("var/lib/kvd").uid == 2379 and files.getmember("tmp").mode == 0o1777
         assert files.getmember("usr/local/bin/etcd").linkname == "kvd"
+        assert files.getmember("usr/local/bin/etcdutl").linkname == "kvctl"
         files.extractall(root)
 
         # By their paths: the variables below are for the inside.
@@ -64,12 +65,18 @@ def main():
         into.append(root)
         env = dict(entry.split("=", 1) for entry in config["Env"])
         client, peer = (f"http://127.0.0.1:{free_port()}" for _ in range(2))
-        env |= {"KVD_LISTEN_CLIENT_URLS": client, "KVD_ADVERTISE_CLIENT_URLS": client, "KVD_LISTEN_PEER_URLS": peer,
-                "KVCTL_ENDPOINTS": client}
-        daemon = subprocess.Popen([*into, "/usr/local/bin/etcd"], env=env, stderr=subprocess.DEVNULL)
+        # etcd's variables override the image's defaults, and a command may begin with the program.
+        env |= {"ETCD_LISTEN_CLIENT_URLS": client, "ETCD_ADVERTISE_CLIENT_URLS": client, "ETCD_LISTEN_PEER_URLS": peer,
+                "ETCD_DATA_DIR": "/tmp/data", "KVCTL_ENDPOINTS": client}
+        daemon = subprocess.Popen([*into, *config["Entrypoint"], "/usr/local/bin/etcd"], env=env, stderr=subprocess.DEVNULL)
         try:
             wait_for("a put", 30, lambda: run([*into, "/usr/local/bin/kvctl", "put", "a", "b"], env=env) == "OK\n")
             assert run([*into, "/usr/local/bin/etcdctl", "get", "a"], env=env) == "a\nb\n"
+            assert os.path.isdir(root + "/tmp/data/log") and not os.listdir(root + "/var/lib/kvd")
+            run([*into, *config["Entrypoint"], "etcdctl", "snapshot", "save", "/tmp/backup.db"], env=env)
+            del env["ETCD_DATA_DIR"]
+            run([*into, "etcdutl", "snapshot", "restore", "/tmp/backup.db"], env=env)
+            assert os.path.isdir(root + "/var/lib/kvd/log")
         finally:
             daemon.terminate()
             assert daemon.wait(timeout=30) == 0

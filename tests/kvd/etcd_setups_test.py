@@ -360,6 +360,47 @@ auto-compaction-retention: "1"
         with open(file) as log:
             self.assertIn("name=last", log.read())
 
+    def test_unusual_values_that_start_etcd(self):
+        logged = self.start(
+            f"--data-dir={self.data}", f"--listen-client-urls={self.client}", f"--listen-peer-urls={self.peer}",
+            "--auto-compaction-retention=0s", "--client-cert-auth", "--peer-client-cert-auth", "--cert-file", "/none",
+            "--key-file=/none", "--cert-file=", "--key-file", "", "--log-level=WARNING", "--enable-log-rotation",
+            '--log-rotation-config-json={"maxsize": 0}', "--auth-token-ttl=0", "--heartbeat-interval=5",
+            "--cipher-suites=TLS_AES_128_GCM_SHA256", "--force-new-cluster")
+        self.assertIn("--client-cert-auth does not protect this member", logged)
+        self.assertIn("--force-new-cluster has no effect", logged)
+        self.put_and_get(self.client)
+
+    def test_a_running_etcd_is_an_error_that_allows_a_restart(self):
+        etcd = Member("etcd", "m", self.data, self.log)
+        etcd.flags = [f"--advertise-client-urls=http://127.0.0.1:{etcd.client}"]
+        self.addCleanup(etcd.end)
+        until(etcd.start().serves)
+        beside = self.member("beside", f"--data-dir={self.data}")
+        self.assertEqual(beside.process.wait(timeout=60), 1)
+        self.assertIn("etcd is running", beside.log())
+
+    def test_a_command_for_etcds_image_may_begin_with_the_program(self):
+        self.start("/usr/local/bin/etcd", f"--data-dir={self.data}", f"--listen-client-urls={self.client}",
+                   f"--listen-peer-urls={self.peer}")
+
+    def test_proxies_in_units_of_type_notify(self):
+        for proxy in "gateway", "grpc-proxy":
+            path = os.path.join(self.directory, proxy)
+            with self.subTest(proxy), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+                manager.bind(path)
+                manager.settimeout(60)
+                process = subprocess.Popen(
+                    [KVD, proxy, "start", f"--endpoints={self.client}", f"--listen-addr=127.0.0.1:{free_port()}"],
+                    env={"NOTIFY_SOCKET": path, "WATCHDOG_USEC": "200000"}, stderr=subprocess.DEVNULL)
+                self.addCleanup(process.wait)
+                self.addCleanup(process.kill)
+                self.assertEqual([manager.recv(100) for _ in range(3)], [b"READY=1", b"WATCHDOG=1", b"WATCHDOG=1"])
+                process.terminate()
+                while manager.recv(100) != b"STOPPING=1":
+                    pass
+                self.assertEqual(process.wait(timeout=60), 0)
+
     def test_unit_of_type_notify(self):
         path = os.path.join(self.directory, "notify")
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:

@@ -125,17 +125,17 @@ TEST(Config, Unknown_flag_gets_a_suggestion) {
 }
 
 TEST(Config, Everything_that_is_wrong_is_reported_at_once) {
-  const TempFile file("snapshot-count: many\nno-such-name: 1\nlog-level: loud\nheartbeat-interval: 5\n");
+  const TempFile file("snapshot-count: many\nno-such-name: 1\nlog-level: loud\nheartbeat-interval: 0\n");
   setenv("KVD_BCRYPT_COST", "high", 1);
-  setenv("ETCD_MAX_TXN_OPS", "few", 1);
+  setenv("KVD_DEFAULT_MAX_TXN_OPS", "few", 1);
   const std::string errors = error_of({"--election-timeout=5s", "--io-threads", "none", "--data-dri=x", "stray",
                                        "--name=m", "--initial-cluster-state=old", "--config-file", file.path()});
   unsetenv("KVD_BCRYPT_COST");
-  unsetenv("ETCD_MAX_TXN_OPS");
+  unsetenv("KVD_DEFAULT_MAX_TXN_OPS");
   for (const char* part :
        {"--election-timeout: \"5s\"", "--io-threads: \"none\"", "unknown flag --data-dri", "\"stray\" is not a flag",
-        "--initial-cluster-state must be", "KVD_BCRYPT_COST: --bcrypt-cost", "ETCD_MAX_TXN_OPS: ", "snapshot-count: ",
-        "unknown flag --no-such-name", "--log-level must be", "--heartbeat-interval must be"}) {
+        "--initial-cluster-state must be", "KVD_BCRYPT_COST: --bcrypt-cost", "KVD_DEFAULT_MAX_TXN_OPS: ",
+        "snapshot-count: ", "unknown flag --no-such-name", "--log-level must be", "--heartbeat-interval must be"}) {
     EXPECT_NE(errors.find(part), std::string::npos) << part << "\n" << errors;
   }
   EXPECT_EQ(std::count(errors.begin(), errors.end(), '\n'), 10) << errors;
@@ -233,13 +233,69 @@ TEST(Config, What_member_add_prints_is_read_where_there_is_nothing_of_kvd) {
   EXPECT_TRUE(parsed->config.member.must_exist);
   EXPECT_FALSE(parsed->config.member.reconfiguration.strict);
   EXPECT_EQ(parsed->config.member.initial_cluster_token, "of kvd");
-  EXPECT_TRUE(parsed->warnings.empty()) << parsed->warnings.front();
+  EXPECT_EQ(parsed->warnings,
+            std::vector<std::string>{"ETCD_INITIAL_CLUSTER_TOKEN is not used: KVD_INITIAL_CLUSTER_TOKEN overrides it"});
   EXPECT_EQ(parse_args({"--name=m6"})->config.member.name, "m6");
+}
+
+TEST(Config, A_file_replaces_the_variables_of_etcd) {
+  const TempFile file("data-dir: from-file\nelection-timeout: 3000\n");
+  const Variables variables({{"ETCD_DATA_DIR", "from-unit"}, {"ETCD_NAME", "host"}, {"ETCD_CONFIG_FILE", file.path()}});
+  const auto parsed = parse_args({"--election-timeout=2000"});
+  ASSERT_TRUE(parsed.ok()) << parsed.status().text();
+  EXPECT_EQ(parsed->config.member.data_dir, "from-file");
+  EXPECT_EQ(parsed->config.member.name, "default");
+  ASSERT_EQ(parsed->warnings.size(), 3u);
+  EXPECT_TRUE(parsed->warnings.back().starts_with("--config-file: election-timeout is not used"));
+}
+
+TEST(Config, Defaults_of_an_image_hide_no_setting) {
+  using Urls = std::vector<std::string>;
+  const Variables image({{"KVD_DEFAULT_DATA_DIR", "of-image"},
+                         {"KVD_DEFAULT_LISTEN_CLIENT_URLS", "http://0.0.0.0:2379"},
+                         {"KVD_DEFAULT_ADVERTISE_CLIENT_URLS", "http://localhost:2379"}});
+  const auto plain = parse_args({});
+  ASSERT_TRUE(plain.ok()) << plain.status().text();
+  EXPECT_TRUE(plain->warnings.empty());
+  EXPECT_EQ(plain->config.member.data_dir, "of-image");
+  EXPECT_EQ(plain->config.server.listen_urls, Urls{"http://0.0.0.0:2379"});
+  const TempFile file("data-dir: from-file\n");
+  EXPECT_EQ(parse_args({"--config-file", file.path()})->config.member.data_dir, "from-file");
+
+  const Variables user({{"ETCD_DATA_DIR", "of-user"}, {"ETCD_AUTO_TLS", "true"}, {"ETCD_TRUSTED_CA_FILE", "ca"}});
+  EXPECT_EQ(parse_args({})->config.member.data_dir, "of-user");
+  EXPECT_EQ(parse_args({})->config.server.listen_urls, Urls{"http://127.0.0.1:2379"});
+  const Variables listen(std::map<std::string, std::string>{{"ETCD_LISTEN_CLIENT_URLS", "https://127.0.0.1:1"}});
+  EXPECT_EQ(parse_args({})->config.server.listen_urls, Urls{"https://127.0.0.1:1"});
+}
+
+TEST(Config, Certificates_are_only_waived_without_any_tls_and_with_a_warning) {
+  for (const char* flag : {"--client-cert-auth", "--peer-client-cert-auth", "--trusted-ca-file=ca"}) {
+    const auto parsed = parse_args({flag});
+    ASSERT_TRUE(parsed.ok()) << parsed.status().text();
+    EXPECT_EQ(parsed->warnings.size(), 1u) << flag;
+  }
+  for (const char* flag :
+       {"--listen-client-urls=http://127.0.0.1:1,https://127.0.0.1:2", "--listen-metrics-urls=https://127.0.0.1:2"})
+    EXPECT_EQ(error_of({"--client-cert-auth", "--auto-tls", flag}), "--client-cert-auth needs --trusted-ca-file");
+  EXPECT_NE(error_of({"--peer-client-cert-auth", "--peer-auto-tls", "--listen-peer-urls=https://127.0.0.1:2"}), "");
+  EXPECT_TRUE(parse_args({"--auto-tls", "--trusted-ca-file=ca", "--client-cert-auth=true", "--client-cert-auth="})
+                  ->config.client_tls.options.client_cert_auth);
+}
+
+TEST(Config, Suites_that_are_left_out_allow_no_others) {
+  const auto some = parse_args({"--cipher-suites=TLS_AES_128_GCM_SHA256,TLS_RSA_WITH_3DES_EDE_CBC_SHA,AES128-SHA"});
+  ASSERT_TRUE(some.ok()) << some.status().text();
+  EXPECT_EQ(some->config.client_tls.options.cipher_suites, std::vector<std::string>{"AES128-SHA"});
+  EXPECT_EQ(some->warnings.size(), 1u);
+  const char* const newest = "--cipher-suites=TLS_AES_128_GCM_SHA256";
+  EXPECT_EQ(parse_args({newest})->config.peer_tls.options.min_version, kv::tls::Version::kTls13);
+  EXPECT_NE(error_of({newest, "--tls-max-version=TLS1.2"}), "");
 }
 
 TEST(Config, Settings_are_listed_by_where_they_came_from) {
   const TempFile file("name: m1\nelection-timeout: 3000\n");
-  const Variables variables({{"KVD_LOG_LEVEL", "debug"}, {"ETCD_INITIAL_CLUSTER_TOKEN", "t"}, {"KVD_NAME", "m3"}});
+  const Variables variables({{"KVD_LOG_LEVEL", "debug"}, {"KVD_INITIAL_CLUSTER_TOKEN", "t"}, {"KVD_NAME", "m3"}});
   const auto parsed = parse_args({"--config-file", file.path(), "--name=m2", "--no-pre-vote"});
   ASSERT_TRUE(parsed.ok()) << parsed.status().text();
   const GivenSettings& given = parsed->config.given;
@@ -324,11 +380,13 @@ TEST(Config, Auto_compaction_is_read_as_etcd_reads_it) {
   const auto revisions = policy({"--auto-compaction-mode=revision", "--auto-compaction-retention=1000"});
   EXPECT_EQ(revisions.mode, Mode::kRevision);
   EXPECT_EQ(revisions.retention, 1000);
+  EXPECT_EQ(policy({"--auto-compaction-retention=0h"}).retention, 0);
+  EXPECT_EQ(policy({"--auto-compaction-mode=revision", "--auto-compaction-retention=1h"}).retention, 0);
 
   EXPECT_EQ(error_of({"--auto-compaction-mode=weekly"}),
             "--auto-compaction-mode must be periodic or revision, not \"weekly\"");
-  EXPECT_EQ(error_of({"--auto-compaction-mode=revision", "--auto-compaction-retention=5m"}),
-            "--auto-compaction-retention: \"5m\" is not a number of revisions, which --auto-compaction-mode revision "
+  EXPECT_EQ(error_of({"--auto-compaction-mode=revision", "--auto-compaction-retention=5k"}),
+            "--auto-compaction-retention: \"5k\" is not a number of revisions, which --auto-compaction-mode revision "
             "needs");
   EXPECT_EQ(error_of({"--auto-compaction-retention=soon"}),
             "--auto-compaction-retention: \"soon\" is not a duration: write 500ms, 5s, 2m or 1h");

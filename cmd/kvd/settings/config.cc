@@ -6,6 +6,7 @@
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <boost/asio/ip/address.hpp>
+#include <cctype>
 #include <charconv>
 #include <filesystem>
 #include <set>
@@ -25,6 +26,7 @@
 #include "kvd/settings/problems.h"
 #include "server/member.h"
 #include "server/members/identity.h"
+#include "tls/cipher_suites.h"
 
 namespace kvd {
 namespace {
@@ -34,18 +36,21 @@ using kv::Result;
 using kv::Status;
 
 // Interprets the two flags as etcd does.
-Result<kv::server::AutoCompactionPolicy> parse_auto_compaction(const std::string& mode, const std::string& retention) {
+Result<kv::server::AutoCompactionPolicy> parse_auto_compaction(const std::string& mode, const std::string& retention,
+                                                               std::vector<std::string>* warnings) {
   using Policy = kv::server::AutoCompactionPolicy;
   const char* const end = retention.data() + retention.size();
   int64_t number = 0;
   const auto [rest, error] = std::from_chars(retention.data(), end, number);
   const bool plain = error == std::errc() && rest == end && number >= 0;
   if (mode == "revision") {
-    if (!plain) {
-      return invalid_argument("--auto-compaction-retention: \"" + retention +
-                              "\" is not a number of revisions, which --auto-compaction-mode revision needs");
-    }
-    return Policy{Policy::Mode::kRevision, number};
+    if (plain) return Policy{Policy::Mode::kRevision, number};
+    const std::string wrong = "--auto-compaction-retention: \"" + retention +
+                              "\" is not a number of revisions, which --auto-compaction-mode revision needs";
+    if (!parse_duration_ms("", retention).ok()) return invalid_argument(wrong);
+    // etcd keeps one revision for each nanosecond, which is all of them.
+    warnings->push_back(wrong + ": all history is kept, as in etcd");
+    return Policy{Policy::Mode::kRevision, 0};
   }
   if (mode != "periodic") {
     return invalid_argument("--auto-compaction-mode must be periodic or revision, not \"" + mode + "\"");
@@ -54,7 +59,7 @@ Result<kv::server::AutoCompactionPolicy> parse_auto_compaction(const std::string
   if (plain && number <= kMaxHours) return Policy{Policy::Mode::kPeriodic, number * 3600 * 1000};
   const Result<int64_t> ms = parse_duration_ms("auto-compaction-retention", retention);
   if (!ms.ok()) return ms.status();
-  if (*ms == 0 || *ms > kMaxHours * 3600 * 1000) {
+  if (*ms > kMaxHours * 3600 * 1000) {
     return invalid_argument("--auto-compaction-retention: \"" + retention +
                             "\" must be from 1ms to 1000000h, or 0 for all");
   }
@@ -132,10 +137,11 @@ Status log_files(const Flags& f, kv::LogFiles* out) {
       return invalid_argument("--log-rotation-config-json: " + std::string(e.what()));
     }
   }
-  if (megabytes < 1 || megabytes > 1'000'000 || files < 0 || files > 1000)
-    return invalid_argument("--log-rotation-config-json: maxsize must be at least 1, and maxbackups from 0 to 1000");
-  out->max_bytes = static_cast<size_t>(megabytes) << 20;
-  out->old_files = files == 0 ? 1000 : static_cast<size_t>(files);
+  if (megabytes < 0 || files < 0)
+    return invalid_argument("--log-rotation-config-json: maxsize and maxbackups must not be negative");
+  // 0 means the default, as in etcd.
+  out->max_bytes = std::min<size_t>(megabytes == 0 ? 100 : static_cast<size_t>(megabytes), 1'000'000) << 20;
+  out->old_files = files == 0 ? 1000 : std::min<size_t>(static_cast<size_t>(files), 1000);
   return {};
 }
 
@@ -282,9 +288,26 @@ class Settings {
     member_.force_new_cluster = flags_.force_new_cluster;
   }
 
+  // Like etcd, kvd starts if certificates are demanded but no URL has TLS. Any URL with TLS keeps the strict checks.
+  void allow_plain(const std::string& prefix, const std::vector<std::string>& listen_urls, TlsFlags* tls) {
+    if (std::ranges::any_of(listen_urls, is_secure)) return;
+    if (!tls->client_cert_auth && tls->trusted_ca_file.empty()) return;
+    warnings_.push_back("--" + prefix + (tls->client_cert_auth ? "client-cert-auth" : "trusted-ca-file") +
+                        " does not protect this member: no URL has TLS, so no certificate is asked for");
+    if (tls->trusted_ca_file.empty()) tls->client_cert_auth = false;
+    if (tls->cert_file.empty() && tls->key_file.empty() && !tls->automatic) *tls = {};
+  }
+
   void take_tls() {
-    config_.client_tls = problems_.take(
-        tls_setup("", flags_.client_tls, flags_.tls, server_.listen_urls, member_.advertise_client_urls));
+    std::vector<std::string> client_urls = server_.listen_urls;
+    client_urls.insert(client_urls.end(), config_.listen_metrics_urls.begin(), config_.listen_metrics_urls.end());
+    allow_plain("", client_urls, &flags_.client_tls);
+    allow_plain("peer-", member_.listen_peer_urls, &flags_.peer_tls);
+    for (const std::string& suite : comma_list(flags_.tls.cipher_suites))
+      if (kv::tls::is_weak_suite(suite))
+        warnings_.push_back("--cipher-suites: " + suite + " is too weak, and is not offered");
+    config_.client_tls =
+        problems_.take(tls_setup("", flags_.client_tls, flags_.tls, client_urls, member_.advertise_client_urls));
     config_.client_tls.options.protocols = kv::api::kTlsProtocols;
     config_.peer_tls = problems_.take(
         tls_setup("peer-", flags_.peer_tls, flags_.tls, member_.listen_peer_urls, member_.initial_advertise_peer_urls));
@@ -292,8 +315,8 @@ class Settings {
   }
 
   void take_timing() {
-    problems_.check(flags_.heartbeat_interval >= 10 && flags_.heartbeat_interval <= 10000,
-                    "--heartbeat-interval must be from 10 to 10000 ms");
+    problems_.check(flags_.heartbeat_interval >= 1 && flags_.heartbeat_interval <= 10000,
+                    "--heartbeat-interval must be from 1 to 10000 ms");
     problems_.check(flags_.election_timeout >= 5 * flags_.heartbeat_interval,
                     "--election-timeout (" + std::to_string(flags_.election_timeout) +
                         " ms) must be at least 5 times --heartbeat-interval (" +
@@ -337,6 +360,7 @@ class Settings {
   }
 
   void take_users() {
+    if (flags_.auth_token_ttl == 0) flags_.auth_token_ttl = Flags().auth_token_ttl;  // as in etcd
     problems_.check(flags_.auth_token_ttl >= 1 && flags_.auth_token_ttl <= 1'000'000'000,
                     "--auth-token-ttl must be from 1 to 1000000000 s");
     problems_.check(flags_.auth_min_password_length >= 1 && flags_.auth_min_password_length <= 72,
@@ -396,8 +420,8 @@ class Settings {
   }
 
   void take_history() {
-    member_.auto_compaction =
-        problems_.take(parse_auto_compaction(flags_.auto_compaction_mode, flags_.auto_compaction_retention));
+    member_.auto_compaction = problems_.take(
+        parse_auto_compaction(flags_.auto_compaction_mode, flags_.auto_compaction_retention, &warnings_));
     // A restore to a time needs the time of each change.
     member_.record_authors = flags_.record_authors || member_.backups.log_interval_ms > 0;
     member_.compaction_batch =
@@ -408,10 +432,12 @@ class Settings {
 
   void take_logging() {
     using Level = kv::LogLevel;
+    for (char& c : flags_.log_level) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
     choose("log-level", flags_.log_level, "debug, info, warn or error",
            {{"debug", Level::kDebug},
             {"info", Level::kInfo},
             {"warn", Level::kWarning},
+            {"warning", Level::kWarning},
             {"error", Level::kError},
             {"dpanic", Level::kError},
             {"panic", Level::kError},
@@ -508,6 +534,11 @@ Result<Parsed> parse(int argc, const char* const* argv) {
   given.variables = newly_set(app.get_options(), &known);
   if (!flags.config_file.empty()) read_file(app, flags.config_file, &parsed.warnings, &problems);
   given.file = newly_set(app.get_options(), &known);
+  // An image's default must not open a port without TLS when the user demands certificates.
+  std::vector<std::string> except;
+  if (flags.client_tls.client_cert_auth || !flags.client_tls.trusted_ca_file.empty())
+    except = {"listen-client-urls", "advertise-client-urls"};
+  read_defaults(app, except, &problems);
   Settings(app, flags, &parsed.config, &parsed.warnings, &problems).take_all();
   KV_RETURN_IF_ERROR(problems.status());
   return parsed;

@@ -1,5 +1,5 @@
 // kvd's flags, under etcd's names. They may also be KVD_* variables, or be in a YAML file. A flag overrides a variable,
-// and a variable overrides the file (etcd's file overrides both; docs/configuration.md says why ours does not).
+// and a variable overrides the file. docs/configuration.md has the whole order, with ETCD_* and KVD_DEFAULT_*.
 #pragma once
 
 #include <string>

@@ -49,7 +49,7 @@ Status set_flag(CLI::App& app, const std::string& name, const YAML::Node& node, 
   if (!option || name == "config-file" || name == "help" || name == "version")
     return kv::invalid_argument(unknown_flag(app, name));
   // A key without a value, as in many templates, counts as not given.
-  if (option->count() > 0 || node.IsNull()) return {};
+  if (node.IsNull()) return {};
   std::string value;
   if (node.IsSequence()) {
     for (const auto& item : node) value += (value.empty() ? "" : ",") + item.as<std::string>("");
@@ -60,6 +60,11 @@ Status set_flag(CLI::App& app, const std::string& name, const YAML::Node& node, 
   }
   if (value.empty()) return {};
   if (is_nanoseconds(name, value)) value += "ns";
+  if (option->count() > 0) {
+    if (option->results().back() != value)
+      warnings->push_back("--config-file: " + name + " is not used: a flag or a KVD_ variable overrides it");
+    return {};
+  }
   try {
     option->add_result(value);
     option->run_callback();

@@ -1,7 +1,9 @@
 #include "kvd/settings/environment.h"
 
 #include <CLI/CLI.hpp>
+#include <algorithm>
 #include <cctype>
+#include <cstdlib>
 #include <string_view>
 
 #include "kvd/settings/etcd_flags.h"
@@ -9,6 +11,22 @@
 
 namespace kvd {
 namespace {
+
+constexpr const char* kDefaultPrefix = "KVD_DEFAULT_";
+
+std::string value_of(const std::string& variable) {
+  const char* const value = std::getenv(variable.c_str());
+  return value == nullptr ? "" : value;
+}
+
+void set_by_variable(CLI::Option& option, const std::string& variable, const std::string& value, Problems* problems) {
+  try {
+    option.add_result(value);
+    option.run_callback();
+  } catch (const CLI::Error& e) {
+    problems->add(variable + ": " + e.what());
+  }
+}
 
 // Kubernetes and Docker describe services to a container with such variables: KVD_SERVICE_HOST, KVD_PORT_2379_TCP_ADDR.
 bool tells_of_service(std::string_view name) {
@@ -41,13 +59,14 @@ std::string variable_of(const std::string& flag, const std::string& prefix) {
 
 void read_environment(CLI::App& app, const char* const* environment, std::vector<std::string>* warnings,
                       Problems* problems) {
+  const bool has_file = app.count("--config-file") > 0 || !value_of("ETCD_CONFIG_FILE").empty();
   for (; *environment != nullptr; ++environment) {
     const std::string_view entry = *environment;
     const std::string variable(entry.substr(0, entry.find('=')));
     const std::string value(entry.substr(std::min(entry.size(), variable.size() + 1)));
     const bool of_etcd = variable.starts_with("ETCD_");
     if (!of_etcd && !variable.starts_with("KVD_")) continue;
-    const std::string prefix = of_etcd ? "ETCD_" : "KVD_";
+    const std::string prefix = of_etcd ? "ETCD_" : variable.starts_with(kDefaultPrefix) ? kDefaultPrefix : "KVD_";
     const std::string flag = flag_of(variable, prefix);
     CLI::Option* option = app.get_option_no_throw("--" + flag);
     if (const auto without_use = unused_flag(flag)) {
@@ -58,13 +77,24 @@ void read_environment(CLI::App& app, const char* const* environment, std::vector
       if (!tells_of_service(variable)) warnings->push_back(unused(app, variable, flag, prefix));
       continue;
     }
-    if (!of_etcd || value.empty() || option->count() > 0) continue;
-    try {
-      option->add_result(value);
-      option->run_callback();
-    } catch (const CLI::Error& e) {
-      problems->add(variable + ": " + e.what());
-    }
+    if (!of_etcd || value.empty()) continue;
+    const std::string own = value_of(option->get_envname());
+    if (has_file && flag != "config-file")
+      warnings->push_back(variable + " is not used: as in etcd, the configuration file replaces these variables");
+    else if (option->count() == 0)
+      set_by_variable(*option, variable, value, problems);
+    else if (!own.empty() && own != value)
+      warnings->push_back(variable + " is not used: " + option->get_envname() + " overrides it");
+  }
+}
+
+void read_defaults(CLI::App& app, const std::vector<std::string>& except, Problems* problems) {
+  for (CLI::Option* option : app.get_options()) {
+    if (option->count() > 0 || option->get_envname().empty()) continue;
+    const std::string& flag = option->get_lnames().front();
+    const std::string variable = variable_of(flag, kDefaultPrefix);
+    const std::string value = value_of(variable);
+    if (!value.empty() && std::ranges::count(except, flag) == 0) set_by_variable(*option, variable, value, problems);
   }
 }
 

@@ -1,5 +1,6 @@
 // Environment variables for flags: KVD_NAME for --name, and where that is not set, etcd's ETCD_NAME. So the variables
-// that `kvctl member add` prints, and those that an etcd was started with, work unchanged.
+// that `kvctl member add` prints, and those that an etcd was started with, work unchanged. Images and unit files set
+// KVD_DEFAULT_NAME, which never hides a user's setting.
 #pragma once
 
 #include <string>
@@ -18,8 +19,11 @@ std::string variable_of(const std::string& flag, const std::string& prefix);
 
 // Sets the flag of each ETCD_... in `environment` ("NAME=value", a null pointer at the end), unless the command line or
 // a KVD_... has already set it: `app` has parsed both. Adds a sentence to `warnings` for every KVD_... and ETCD_...
-// that belongs to no flag.
+// that belongs to no flag, and for every ETCD_... that is not used. As in etcd, none is used beside a --config-file.
 void read_environment(CLI::App& app, const char* const* environment, std::vector<std::string>* warnings,
                       Problems* problems);
+
+// Sets each flag that is not set yet, and has a KVD_DEFAULT_... variable. The flags in `except` are left out.
+void read_defaults(CLI::App& app, const std::vector<std::string>& except, Problems* problems);
 
 }  // namespace kvd

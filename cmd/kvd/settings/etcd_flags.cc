@@ -64,6 +64,14 @@ const Unused* find(std::string_view flag) {
   return found != kUnused.end() && found->name == flag ? &*found : nullptr;
 }
 
+// Removes a flag and its values.
+void remove_flag(const std::string& flag, std::vector<std::string>* arguments) {
+  for (auto at = arguments->begin(); at != arguments->end();) {
+    const bool has_next = *at == flag && at + 1 != arguments->end() && !at[1].starts_with("--");
+    at = *at == flag || at->starts_with(flag + "=") ? arguments->erase(at, at + 1 + has_next) : at + 1;
+  }
+}
+
 }  // namespace
 
 std::optional<std::string> unused_flag(std::string_view flag) {
@@ -93,6 +101,8 @@ void take_unused_flags(std::vector<std::string>* arguments, std::vector<std::str
       continue;
     }
     if (next_is_value) ++i;
+    // etcd refuses an empty switch. It must not turn off the check of certificates.
+    if (empty && !flag.ends_with("client-cert-auth")) remove_flag("--" + flag, &kept);
     if (unused != nullptr && !empty) warnings->push_back(*unused_flag(flag));
   }
   *arguments = std::move(kept);

@@ -13,7 +13,8 @@ namespace kvd {
 std::optional<std::string> unused_flag(std::string_view flag);
 
 // Removes these flags and their values from a command line, and every flag with an empty value: like etcd, kvd treats
-// it as not given. Adds the sentences to `warnings`. Each argument begins with two dashes if it is a flag.
+// it as not given, even if it had a value before. Adds the sentences to `warnings`. Each argument begins with two
+// dashes if it is a flag.
 void take_unused_flags(std::vector<std::string>* arguments, std::vector<std::string>* warnings);
 
 }  // namespace kvd

@@ -89,7 +89,9 @@ std::string manual(const CLI::App& app) {
   page.prose(
       "Every flag can be set by a variable, whose name is given with the flag: --data-dir by KVD_DATA_DIR. If that is "
       "not set, etcd's ETCD_DATA_DIR is used. A flag overrides its variable, and a variable overrides the file of "
-      "--config-file.");
+      "--config-file. As in etcd, ETCD_ variables are ignored if there is such a file. KVD_DEFAULT_DATA_DIR counts "
+      "only "
+      "if nothing else sets the flag.");
   add_signals(page);
   add_exit_status(page);
   add_files(page);

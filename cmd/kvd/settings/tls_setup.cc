@@ -39,6 +39,14 @@ Status share(const SharedTlsFlags& flags, kv::tls::Options* options) {
   if (*min == kv::tls::Version::kTls13) {
     return invalid_argument("cipher suites cannot be configured when only TLS1.3 is enabled");
   }
+  std::erase_if(options->cipher_suites,
+                [](const std::string& name) { return kv::tls::is_tls13_suite(name) || kv::tls::is_weak_suite(name); });
+  if (options->cipher_suites.empty()) {
+    // An empty list would mean all suites of TLS 1.2, but the user allows none of them.
+    options->min_version = kv::tls::Version::kTls13;
+    return *max == kv::tls::Version::kTls13 ? Status()
+                                            : invalid_argument("--cipher-suites has no usable suite of TLS 1.2");
+  }
   const auto known = kv::tls::openssl_cipher_list(options->cipher_suites);
   return known.ok() ? Status() : invalid_argument("--cipher-suites: " + known.status().text());
 }
@@ -72,9 +80,7 @@ Result<TlsSetup> tls_setup(const std::string& prefix, const TlsFlags& flags, con
   const bool files = !flags.cert_file.empty();
   setup.on = files || flags.automatic;
   setup.automatic = flags.automatic && !files;
-  const auto https = std::find_if(listen_urls.begin(), listen_urls.end(), [](const std::string& url) {
-    return url.starts_with("https://") || url.starts_with("unixs://");
-  });
+  const auto https = std::ranges::find_if(listen_urls, is_secure);
   if (https != listen_urls.end() && !setup.on) {
     return invalid_argument(*https + " needs " + flag + "cert-file and " + flag + "key-file, or " + flag + "auto-tls");
   }

@@ -41,6 +41,8 @@ struct TlsSetup {
   kv::tls::Options options;
 };
 
+inline bool is_secure(const std::string& url) { return url.starts_with("https://") || url.starts_with("unixs://"); }
+
 // `prefix` is that of the flags in errors: "" or "peer-". The URLs are those to listen on and to advertise.
 kv::Result<TlsSetup> tls_setup(const std::string& prefix, const TlsFlags& flags, const SharedTlsFlags& shared,
                                const std::vector<std::string>& listen_urls, const std::vector<std::string>& own_urls);
