@@ -10,7 +10,7 @@ kvd_library(kvctl_commands
     cluster/cause.cc commands/extra/config_command.cc session/contexts.cc commands/extra/doctor_command.cc cluster/findings.cc text/key_sizes.cc session/keyboard.cc session/live_completion.cc
     print/member_tables.cc session/password_source.cc cluster/sampler.cc commands/extra/stats_command.cc browse/browse_command.cc browse/browser.cc browse/full_screen.cc session/key_folder.cc
     commands/extra/template_command.cc template/functions.cc template/parser.cc template/renderer.cc template/written_file.cc
-    commands/extra/activity_commands.cc commands/extra/history_command.cc session/watched_history.cc cluster/busy_prefixes.cc
+    commands/extra/activity_commands.cc commands/extra/history_command.cc session/watched_history.cc cluster/busy_clients.cc cluster/busy_prefixes.cc
     commands/extra/register_command.cc cluster/health_check.cc transfer/kept_backups.cc text/time_text.cc
     transfer/following_kvd.cc transfer/restored_etcd.cc transfer/etcd_revision.cc transfer/lease_keeper.cc
   DEPS kv_client

@@ -85,9 +85,12 @@ def looks(kvctl):
           member["lag"] == 0 and member["db_size"] > 0 and member["clients"] >= 1, lines)
     writer = subprocess.Popen(kvctl.argv(["bench", "put", "--rate", "200", "--total", "100000"]), env=kvctl.env({}),
                               stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    looking = subprocess.Popen(kvctl.argv(["top", "-n", "300", "--interval", "100ms", "-w", "json"]),
+    looking = subprocess.Popen(kvctl.argv(["top", "-n", "300", "--interval", "100ms", "-w", "json", "--prefixes", "--clients"]),
                                env=kvctl.env({}), stdout=subprocess.PIPE, text=True)
     seen = any(json.loads(line)["members"][0].get("puts_per_s", 0) > 0 for line in looking.stdout)
+    check("the written prefix is named", any(json.loads(line).get("busiest_prefixes") for line in looking.stdout))
+    check("and the writer", any(client["mostly"] == "Put" and client["address"].startswith("127.0.0.1:")
+                                for line in looking.stdout for client in json.loads(line)["busiest_clients"]))
     for process in (looking, writer):
         process.terminate()
     looking.stdout.close()
@@ -97,6 +100,10 @@ def looks(kvctl):
     seen, code = kvctl.on_terminal("top", "--interval", "100ms", columns=100, keys="\x03", until="\x1b[J", TERM="xterm")
     check("on a terminal it draws the whole screen, until Ctrl-C gives it back", code == 0 and
           seen.startswith("\x1b[?1049h") and "\x1b[?1049l" in seen and "q quits" in seen, seen)
+    for key, ttl in ("/late", "9000"), ("/soon", "600"):
+        kvctl.piped("put", "--ttl", ttl, key, "1")
+    seen, code = kvctl.on_terminal("top", "--leases", "--interval", "1h", keys="q", until="q quits", TERM="xterm")
+    check("leases are listed by their end", code == 0 and 0 < seen.find("/soon") < seen.find("/late"), seen)
     seen, code = kvctl.on_terminal("top", "--interval", "1h", keys="s?q", until="q quits", TERM="xterm")
     check("keys sort, explain and end it, without waiting", code == 0 and "now by puts" in seen and
           "how many entries it has yet to apply" in seen and seen.rstrip().endswith("B"), seen)

@@ -51,6 +51,32 @@ const MemberSample* sample_of(const ClusterSample* cluster, const std::string& e
   return nullptr;
 }
 
+// A list below the members: a table, or why there is none.
+template <typename Item, typename Cells>
+std::string list_text(const Result<std::vector<Item>>& items, const std::string& what, Rows table, Cells cells,
+                      const Terminal& terminal) {
+  if (!items.ok()) return "\ncan't list the " + what + ": " + printable(items.status().text()) + '\n';
+  if (items->empty()) return "\nno " + what + '\n';
+  for (const Item& item : *items) table.rows.push_back(cells(item));
+  return '\n' + terminal_table(table, terminal);
+}
+
+std::string clients_text(const Result<std::vector<BusyClient>>& clients, const Terminal& terminal) {
+  const auto cells = [](const BusyClient& c) -> std::vector<std::string> {
+    return {c.address, c.author, per_s(c.calls_per_s), c.mostly};
+  };
+  return list_text(clients, "clients that call", {{"busiest clients", "who", "calls/s", "mostly"}, {}}, cells,
+                   terminal);
+}
+
+std::string leases_text(const Result<std::vector<ListedLease>>& leases, const Terminal& terminal) {
+  const auto cells = [](const ListedLease& lease) -> std::vector<std::string> {
+    return {hex(static_cast<uint64_t>(lease.id)), go_duration(lease.left), go_duration(lease.ttl),
+            lease.keys ? std::to_string(*lease.keys) : "-", lease.first_key};
+  };
+  return list_text(leases, "leases", {{"lease", "left", "ttl", "keys", "first key"}, {}}, cells, terminal);
+}
+
 std::string role_of(const client::MemberStatus& status) {
   if (status.is_learner) return "learner";
   if (status.leader == 0) return "no leader";
@@ -216,6 +242,8 @@ std::string top_text(const ClusterSample* before, const ClusterSample& now, cons
     for (const BusyPrefix& prefix : now.busy) busy.rows.push_back({prefix.name, per_s(prefix.writes_per_s)});
     out << '\n' << terminal_table(busy, wide);
   }
+  if (now.clients) out << clients_text(*now.clients, wide);
+  if (now.leases) out << leases_text(*now.leases, wide);
   return out.str();
 }
 
@@ -246,6 +274,29 @@ std::string top_json(const ClusterSample* before, const ClusterSample& now) {
     for (const BusyPrefix& prefix : now.busy) {
       out << std::exchange(comma, ",") << "{\"prefix\":" << json_string(printable(prefix.name));
       optional("writes_per_s", prefix.writes_per_s);
+      out << '}';
+    }
+    out << ']';
+  }
+  if (now.clients && now.clients->ok()) {
+    out << ",\"busiest_clients\":[";
+    const char* comma = "";
+    for (const BusyClient& one : **now.clients) {
+      out << std::exchange(comma, ",") << "{\"address\":" << json_string(printable(one.address))
+          << ",\"who\":" << json_string(printable(one.author)) << ",\"mostly\":" << json_string(printable(one.mostly));
+      optional("calls_per_s", one.calls_per_s);
+      out << '}';
+    }
+    out << ']';
+  }
+  if (now.leases && now.leases->ok()) {
+    out << ",\"leases\":[";
+    const char* comma = "";
+    for (const ListedLease& lease : **now.leases) {
+      out << std::exchange(comma, ",") << "{\"id\":\"" << hex(static_cast<uint64_t>(lease.id))
+          << "\",\"left_s\":" << lease.left.count() << ",\"ttl_s\":" << lease.ttl.count();
+      if (lease.keys)
+        out << ",\"keys\":" << *lease.keys << ",\"first_key\":" << json_string(printable(lease.first_key));
       out << '}';
     }
     out << ']';

@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "base/status.h"
 #include "client/model/types.h"
 #include "kvctl/load/metrics_reader.h"
 #include "kvctl/text/terminal.h"
@@ -32,12 +33,31 @@ struct BusyPrefix {
   double writes_per_s = 0;
 };
 
+// One connection.
+struct BusyClient {
+  std::string address{};
+  std::string author{};  // as in client::AnsweredCall
+  std::string mostly{};  // the call that it makes most
+  double calls_per_s = 0;
+};
+
+struct ListedLease {
+  int64_t id = 0;
+  std::chrono::seconds left{0};
+  std::chrono::seconds ttl{0};
+  std::optional<size_t> keys{};
+  std::string first_key{};
+};
+
 struct ClusterSample {
   std::string time{};  // of day, in UTC, as ISO 8601 writes it
   std::vector<MemberSample> members{};
   std::vector<client::Member> known{};  // empty when no member answered
   std::optional<std::vector<client::Alarm>> alarms{};
   std::vector<BusyPrefix> busy{};  // the busiest first; empty unless they are asked for
+  // nullopt unless they are asked for.
+  std::optional<Result<std::vector<BusyClient>>> clients{};
+  std::optional<Result<std::vector<ListedLease>>> leases{};
 };
 
 // The name of a member; its id in hexadecimal when it has none.

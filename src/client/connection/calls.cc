@@ -8,7 +8,6 @@
 #include <utility>
 
 #include "client/connection/fork.h"
-#include "client/model/wait.h"
 
 namespace kv::client {
 namespace {
@@ -90,7 +89,9 @@ Calls::Calls(ClientOptions options, Dialer dialer, std::vector<std::unique_ptr<E
       under_way_(endpoints_, login_) {}
 
 SteadyTime Calls::deadline_of(const CallOptions& call) const {
-  return std::min(call.deadline, at_most(call.timeout.count() > 0 ? call.timeout : options_.call_timeout).deadline);
+  constexpr std::chrono::milliseconds kCentury = std::chrono::hours(100 * 365 * 24);  // more would overflow the clock
+  const auto timeout = std::min(call.timeout.count() > 0 ? call.timeout : options_.call_timeout, kCentury);
+  return std::min(call.deadline, steady_clock::now() + timeout);
 }
 
 Status Calls::use_endpoints(std::vector<std::string> names) {

@@ -8,6 +8,7 @@
 #include <string_view>
 #include <utility>
 
+#include "kvctl/cluster/busy_clients.h"
 #include "kvctl/cluster/busy_prefixes.h"
 #include "kvctl/cluster/sampler.h"
 #include "kvctl/commands/commands.h"
@@ -27,6 +28,8 @@ struct TopFlags {
   bool once = false;
   bool cluster = true;
   bool prefixes = false;
+  bool clients = false;
+  bool leases = false;
 };
 
 // The whole terminal, which is redrawn again and again. At the end the previous content is restored.
@@ -55,6 +58,8 @@ struct TopView {
   TopOrder order = TopOrder::kName;
   bool help = false;
   bool prefixes = false;
+  bool clients = false;
+  bool leases = false;
 };
 
 // False when the key ends the command.
@@ -63,12 +68,15 @@ bool take_key(std::optional<char> key, TopView& view) {
   if (key == '?' || key == 'h') view.help = !view.help;
   if (key == 's') view.order = next_order(view.order);
   if (key == 'p') view.prefixes = !view.prefixes;
+  if (key == 'c') view.clients = !view.clients;
+  if (key == 'l') view.leases = !view.leases;
   return true;
 }
 
 std::string screen_text(const std::string& table, const TopView& view) {
   if (!view.help)
-    return table + "\nq quits, s sorts (now by " + order_name(view.order) + "), p shows busy prefixes, ? explains.\n";
+    return table + "\nq quits, s sorts (now by " + order_name(view.order) +
+           "), p prefixes, c clients, l leases, ? explains.\n";
   return table + R"(
   role       who leads; learners have no vote
   applied    the newest entry of the log that the member has applied
@@ -78,7 +86,8 @@ std::string screen_text(const std::string& table, const TopView& view) {
   db size    the files of its data; in use: what is left after compaction
 
 q quits, s sorts by name, puts, reads, lag or size, ? hides this,
-p shows which prefixes are written to most.
+p shows which prefixes are written to most, c which clients call most,
+l which leases end next.
 )";
 }
 
@@ -107,10 +116,12 @@ Exit run_top(const Context& context, const TopFlags& flags, const VariableReader
   if (redraws) screen.emplace(context.out);
   std::optional<Keyboard> keyboard;
   if (redraws) keyboard.emplace();
-  TopView view{.prefixes = flags.prefixes};
+  TopView view{.prefixes = flags.prefixes, .clients = flags.clients, .leases = flags.leases};
   const auto made = context.client();
   if (const auto* exit = std::get_if<Exit>(&made)) return *exit;
-  BusyPrefixes busy(*std::get<0>(made));
+  Client& client = *std::get<0>(made);
+  BusyPrefixes busy(client);
+  std::optional<BusyClients> callers;  // only while they are shown: members pay for reporting each call
 
   std::optional<ClusterSample> before;
   std::string last;
@@ -120,6 +131,9 @@ Exit run_top(const Context& context, const TopFlags& flags, const VariableReader
   for (int64_t shown = 0; goes_on && !signals.received();) {
     ClusterSample now = sampler.take();
     if (view.prefixes) now.busy = busy.look(context.call_options());
+    if (view.clients != callers.has_value()) view.clients ? (void)callers.emplace(client) : callers.reset();
+    if (callers) now.clients = callers->look(now.members);
+    if (view.leases) now.leases = leases_that_end_next(client, context.call_options());
     answered = false;
     for (const MemberSample& member : now.members) answered = answered || member.status;
     const ClusterSample* old = before ? &*before : nullptr;
@@ -175,6 +189,8 @@ void add_top_command(Command& root, Context& context, const VariableReader& vari
   top->flags.add("count,n", flags->count, "exit after this many updates (0: at Ctrl-C)");
   top->flags.add("once", flags->once, "the same as --count 1");
   top->flags.add("prefixes", flags->prefixes, "also show which prefixes are written to most");
+  top->flags.add("clients", flags->clients, "also show which clients call most");
+  top->flags.add("leases", flags->leases, "also show which leases end next");
   top->flags.add("cluster", flags->cluster, "show all members of the cluster; with =false only those of --endpoints");
   top->run = [&context, flags, variable](const Arguments& arguments) {
     return run_top(context, *flags, variable, arguments);
