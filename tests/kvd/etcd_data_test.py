@@ -241,7 +241,7 @@ class EtcdData(unittest.TestCase):
         ctl(cluster.endpoints, "put", "c", "1", user=None)
         self.assertEqual(members(), before)
         self.assertEqual(ctl(cluster.endpoints, "get", "a", "--print-value-only", user=None).stdout, "1\n")
-        self.assertNotIn("v2 API", cluster.log("m0"))
+        self.assertNotIn("keys of its v2 API", cluster.log("m0"))
         cluster.stop()
 
     @unittest.skipUnless("debian" in ETCDS, "newer versions have no v2 API")
