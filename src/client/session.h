@@ -22,7 +22,7 @@ namespace kv::client {
 
 struct SessionOptions {
   std::chrono::seconds ttl{60};  // how long others have to wait after this program dies
-  int64_t lease = 0;             // an existing lease; 0: a new one
+  int64_t lease = 0;             // an existing lease that no other session uses, see orphan(); 0: a new one
   CallOptions call{};            // for the call of create() that grants the lease
 };
 

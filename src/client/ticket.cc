@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <array>
 #include <charconv>
+#include <span>
 #include <utility>
 #include <vector>
 
@@ -61,13 +62,25 @@ int64_t StrayKeys::doomed_revision(const std::string& key) const {
 }
 
 void StrayKeys::sweep(Client& client, const std::stop_token& stop) {
-  std::vector<std::string> unused;
+  std::vector<std::string> doomed, doubtful;
   {
     const std::lock_guard lock(mutex_);
     for (const auto& [key, known] : keys_)
-      if (known.users == 0) unused.push_back(key);
+      if (known.users == 0) (known.doomed_revision != 0 ? doomed : doubtful).push_back(key);
   }
-  for (const std::string& key : unused)
+  // Keys that may appear add up over the life of a session, and hardly any exists. So many are looked for at once.
+  constexpr size_t kAtOnce = 100;
+  for (size_t first = 0; first < doubtful.size(); first += kAtOnce) {
+    const auto keys = std::span(doubtful).subspan(first, std::min(kAtOnce, doubtful.size() - first));
+    Txn look;
+    for (const std::string& key : keys) look.then({get_op(key, {.keys_only = true})});
+    const auto found = client.commit(look, {.stop = stop});
+    if (worth_repeating(found.status())) return;
+    // A refusal may be for one key alone.
+    for (size_t i = 0; i < keys.size(); ++i)
+      if (!found.ok() || !std::get<GetResponse>(found->responses.at(i).answer).kvs.empty()) doomed.push_back(keys[i]);
+  }
+  for (const std::string& key : doomed)
     if (worth_repeating(sweep_one(client, key, {.stop = stop}))) return;
 }
 

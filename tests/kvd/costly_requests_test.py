@@ -89,7 +89,7 @@ class CostlyRequests(unittest.TestCase):
         self.member.put("k", LARGE, timeout=60)
         read, write = field(2, field(1, field(1, b"k"))), field(2, field(2, field(1, b"other")))
         self.send_unread("/etcdserverpb.KV/Txn", [read * 5 + write] * 100)
-        until(lambda: self.metric('grpc_server_handled_total.*grpc_method="Txn"') == 100, what="all answers")
+        until(lambda: self.metric('grpc_server_started_total.*grpc_method="Txn"') == 100, what="all calls")
         self.expect_little_memory()
 
     def test_a_compressed_request_counts_with_its_inflated_size(self):

@@ -272,7 +272,8 @@ Result<RestoreFlags> completed(RestoreFlags flags, const Flags& given, bool* nam
     };
     *named = take("name", &flags.name);
     take("data-dir", &flags.data_dir);
-    take("wal-dir", &flags.wal_dir);
+    // The member's own directory for the log does not belong to another data directory.
+    if (!given.changed("data-dir")) take("wal-dir", &flags.wal_dir);
     take("initial-cluster", &flags.initial_cluster);
     take("initial-cluster-token", &flags.initial_cluster_token);
     if (!take("initial-advertise-peer-urls", &flags.initial_advertise_peer_urls))

@@ -538,7 +538,10 @@ Result<Parsed> parse(int argc, const char* const* argv) {
   std::vector<std::string> except;
   if (flags.client_tls.client_cert_auth || !flags.client_tls.trusted_ca_file.empty())
     except = {"listen-client-urls", "advertise-client-urls"};
+  const bool has_file = !flags.config_file.empty();
   read_defaults(app, except, &problems);
+  problems.check(has_file || flags.config_file.empty(),
+                 "KVD_DEFAULT_CONFIG_FILE is not supported: use KVD_CONFIG_FILE");
   Settings(app, flags, &parsed.config, &parsed.warnings, &problems).take_all();
   KV_RETURN_IF_ERROR(problems.status());
   return parsed;
