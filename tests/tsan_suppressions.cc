@@ -35,6 +35,7 @@ extern "C" const char* __tsan_default_suppressions();
 extern "C" const char* __tsan_default_suppressions() {
   return "race:librocksdb\n"
 #if defined(KVD_BUSY_STORE)
+         "race:rocksdb::\n"  // linked into kvd, where it is no library of its own
          // RocksDB's frame is missing where the sanitizer has forgotten the stack of an older write. Only these
          // functions read RocksDB's bytes without calling it; they touch nothing else that is shared.
          "race:kv::store::decode_record\n"

@@ -124,20 +124,24 @@ TEST(Config, Unknown_flag_gets_a_suggestion) {
             "unknown flag --quux-frobnicate-everything; kvd --help lists them all");
 }
 
+TEST(Config, A_default_file_would_not_be_read_and_is_refused) {
+  setenv("KVD_DEFAULT_CONFIG_FILE", "ignored.yml", 1);
+  const std::string errors = error_of({});
+  unsetenv("KVD_DEFAULT_CONFIG_FILE");
+  EXPECT_NE(errors.find("use KVD_CONFIG_FILE"), std::string::npos) << errors;
+}
+
 TEST(Config, Everything_that_is_wrong_is_reported_at_once) {
   const TempFile file("snapshot-count: many\nno-such-name: 1\nlog-level: loud\nheartbeat-interval: 0\n");
   setenv("KVD_BCRYPT_COST", "high", 1);
   setenv("KVD_DEFAULT_MAX_TXN_OPS", "few", 1);
-  setenv("KVD_DEFAULT_CONFIG_FILE", "ignored.yml", 1);
   const std::string errors = error_of({"--election-timeout=5s", "--io-threads", "none", "--data-dri=x", "stray",
                                        "--name=m", "--initial-cluster-state=old", "--config-file", file.path()});
   unsetenv("KVD_BCRYPT_COST");
   unsetenv("KVD_DEFAULT_MAX_TXN_OPS");
-  unsetenv("KVD_DEFAULT_CONFIG_FILE");
   for (const char* part :
        {"--election-timeout: \"5s\"", "--io-threads: \"none\"", "unknown flag --data-dri", "\"stray\" is not a flag",
-        "--initial-cluster-state must be", "KVD_BCRYPT_COST: --bcrypt-cost",
-        "KVD_DEFAULT_MAX_TXN_OPS: ", "KVD_DEFAULT_CONFIG_FILE is not",
+        "--initial-cluster-state must be", "KVD_BCRYPT_COST: --bcrypt-cost", "KVD_DEFAULT_MAX_TXN_OPS: ",
         "snapshot-count: ", "unknown flag --no-such-name", "--log-level must be", "--heartbeat-interval must be"}) {
     EXPECT_NE(errors.find(part), std::string::npos) << part << "\n" << errors;
   }

@@ -316,7 +316,7 @@ Exit run_revoke_permission(const Context& context, const RangeFlags& flags, cons
     words += "range [" + arguments[1] + ", " + (range_end == client::unbounded() ? "<open ended>" : range_end + ")");
   }
   words += " is revoked from role " + arguments[0];
-  return with_tools(context, [&](AuthTools& tools) {
+  return with_tools(context, [&, &key = key, &range_end = range_end](AuthTools& tools) {
     return say(tools, words, tools.auth->role_revoke_permission(arguments[0], key, range_end, tools.call));
   });
 }

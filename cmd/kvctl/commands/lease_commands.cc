@@ -99,7 +99,7 @@ Exit run_keep_alive(const Context& context, bool once, const Arguments& argument
     return {};
   }
   std::atomic<bool> was_alive{false};
-  const auto show = [&](const client::LeaseKeepAliveResponse& response) {
+  const auto show = [&, &printer = printer](const client::LeaseKeepAliveResponse& response) {
     was_alive = true;
     printer->lease_keep_alive(response);
     context.out.flush();
