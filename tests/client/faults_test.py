@@ -273,7 +273,7 @@ def check_queue(cluster, dice):
     check(0 <= len(done) - added <= len(QUEUES), f"{len(done)} jobs were done, and the programs said {said}")
     for pair in dice.sample(done, min(len(done), 20)):
         holder = cluster.kvctl("get", "--prefix", "/queue/turn/", f"--rev={pair['mod_revision']}", "--sort-by=CREATE",
-                               "--limit=1", "--keys-only")
+                               "--order=ASCEND", "--limit=1", "--keys-only")
         check(base64.b64decode(pair["value"]).decode() == "by " + holder.strip(), f"{pair} was done while {holder} held the lock")
     return len(done)
 
