@@ -317,6 +317,7 @@ class SlowClient final : public api::HttpExchange {
   // As front ends do when a client has left.
   void close() {
     on_cancel = nullptr;
+    on_server_stop = nullptr;
     if (on_closed) std::exchange(on_closed, nullptr)();
     absl::AnyInvocable<void()> forgotten;
     const std::lock_guard lock(mutex_);
