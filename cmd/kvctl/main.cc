@@ -1,3 +1,4 @@
+#include <openssl/crypto.h>
 #include <unistd.h>
 
 #include <cstdlib>
@@ -19,6 +20,8 @@ bool has_flag(const std::vector<std::string>& args, const std::string& flag) {
 }  // namespace
 
 int main(int argc, char** argv) {
+  // gRPC's threads may still begin a handshake while the program exits.
+  OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, nullptr);
   std::ios::sync_with_stdio(false);
   std::cin.tie(nullptr);
   const std::vector<std::string> args(argv + 1, argv + argc);

@@ -1,5 +1,6 @@
 // What changes while a program runs: its password, its certificates, and the cluster's members.
 #include <gtest/gtest.h>
+#include <openssl/crypto.h>
 
 #include <atomic>
 #include <future>
@@ -95,6 +96,18 @@ TEST(ClientRenewal, Program_goes_on_with_its_new_password) {
   EXPECT_TRUE((*cache)->wait_revision(put->header.revision, at_most(kPatience)).ok());
   EXPECT_EQ((*cache)->get("/config/level")->value, "debug");
   EXPECT_EQ(resolve(**client, "services/mail")->size(), 1u);
+}
+
+TEST(ClientExit, OpenSSL_stays_usable_for_the_threads_of_grpc) {
+  GTEST_FLAG_SET(death_test_style, "threadsafe");  // a new process, which has not used OpenSSL
+  const auto use_and_exit = [] {
+    // This runs after OpenSSL's own handler. Once that has run, OpenSSL can't be initialised again.
+    std::atexit([] { _exit(OPENSSL_init_crypto(OPENSSL_INIT_LOAD_CRYPTO_STRINGS, nullptr) == 1 ? 0 : 1); });
+    (void)Client::create({});
+    OPENSSL_init_crypto(OPENSSL_INIT_ADD_ALL_CIPHERS, nullptr);
+    std::exit(2);
+  };
+  EXPECT_EXIT(use_and_exit(), testing::ExitedWithCode(0), "");
 }
 
 TEST(ClientRenewal, Next_connection_uses_renewed_certificates) {

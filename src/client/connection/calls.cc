@@ -1,5 +1,6 @@
 #include "client/connection/calls.h"
 
+#include <dlfcn.h>
 #include <grpc/grpc.h>
 
 #include <algorithm>
@@ -32,6 +33,14 @@ Status check(const Metadata& metadata) {
       return Status(Code::kInvalidArgument, "metadata \"" + name + "\" can't be sent as an HTTP/2 header");
   }
   return {};
+}
+
+// gRPC's threads may still begin a handshake while the program exits, and crash if OpenSSL has freed its state by then.
+// This has no effect if the program has used OpenSSL before. It is looked up, because only gRPC links OpenSSL.
+void keep_openssl_at_exit() {
+  constexpr uint64_t kNoAtExit = 0x80000;  // OPENSSL_INIT_NO_ATEXIT
+  const auto init = reinterpret_cast<int (*)(uint64_t, const void*)>(::dlsym(RTLD_DEFAULT, "OPENSSL_init_crypto"));
+  if (init != nullptr) init(kNoAtExit, nullptr);
 }
 
 }  // namespace
@@ -67,6 +76,7 @@ Status to_status(const grpc::Status& from) {
 Result<std::shared_ptr<Calls>> Calls::create(ClientOptions options) {
   if (forked()) return forked_error();
   watch_for_fork();
+  keep_openssl_at_exit();
   if (options.endpoints.empty()) return Status(Code::kInvalidArgument, "a client needs at least one endpoint");
   auto dialer = Dialer::create(options);
   if (!dialer.ok()) return dialer.status();
