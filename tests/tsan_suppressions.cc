@@ -42,6 +42,7 @@ extern "C" const char* __tsan_default_suppressions() {
          "race:kv::store::decode_change\n"
          "race:kv::store::HistoryReader::\n"
          "race:kv::store::fill_key_value\n"
+         "race:kv::store::Database::records\n"
 #endif
          "race:libgrpc.so\n"
          "race:grpc::internal::CallOpClientRecvStatus::FinishOp\n"

@@ -328,15 +328,15 @@ def run(options, directory):
             running[name].send_signal(signal.SIGTERM)
         for name in (*QUEUES, "counter"):
             end(running[name], name)
-        for i in range(3):
-            check("Sanitizer" not in cluster.output(f"m{i}.log"), f"a sanitizer has a report:\n{cluster.output(f'm{i}.log')}")
         slowest = max(end(running[name], name) for name in SERVICES)
         check(not cluster.list("services/mail/10."), "an instance that has ended is still registered")
         jobs, steps, visits = check_queue(cluster, dice), check_job(cluster), cluster.number("/visits")
         sure, unsure = map(int, re.findall(r"\d+", cluster.output("counter")))
         check(sure <= visits <= sure + unsure, f"{visits} visits, but {sure} sure and {unsure} unsure")
         print(f"{rounds} rounds of faults: {jobs} jobs in order, {steps} steps by one leader at a time, {visits} "
-              f"visits ({unsure} unsure); the services ended within {slowest:.1f} s")
+              f"visits ({unsure} unsure); the services ended within {slowest:.1f} s", flush=True)
+        for i in range(3):
+            check("Sanitizer" not in cluster.output(f"m{i}.log"), f"a sanitizer has a report:\n{cluster.output(f'm{i}.log')}")
     finally:
         for process in filter(None, [*running.values(), *cluster.processes]):
             process.kill()
