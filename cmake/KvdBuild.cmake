@@ -6,7 +6,7 @@ if(NOT CMAKE_BUILD_TYPE)
 endif()
 set(CMAKE_CXX_FLAGS_RELEASE "-O2 -g1")  # KV_CHECK stays on in every build, and so does assert()
 # For a first look (scripts/up): it compiles in half the time.
-set(CMAKE_CXX_FLAGS_QUICK "-Og -Wno-maybe-uninitialized")
+set(CMAKE_CXX_FLAGS_QUICK "-Og -Wno-maybe-uninitialized -DXXH_NO_INLINE_HINTS=1")  # -Og cannot inline what xxHash demands
 # Optimising code with checks in it takes longer than running it unoptimised.
 set(CMAKE_CXX_FLAGS_SANITIZE "-O0 -g1")
 
