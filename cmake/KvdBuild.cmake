@@ -9,15 +9,21 @@ set(CMAKE_CXX_FLAGS_RELEASE "-O2 -g1")  # KV_CHECK stays on in every build, and 
 set(CMAKE_CXX_FLAGS_QUICK "-Og -Wno-maybe-uninitialized -DXXH_NO_INLINE_HINTS=1")  # -Og cannot inline what xxHash demands
 # Optimising code with checks in it takes longer than running it unoptimised.
 set(CMAKE_CXX_FLAGS_SANITIZE "-O0 -g1")
+set(CMAKE_CXX_FLAGS_FUZZ "-O1 -g1")  # but not if it runs for hours (scripts/fuzz)
 
 find_program(CCACHE ccache)
 if(CCACHE)
-  # Without this ccache keeps nothing that is compiled with the option below, and says so only in its statistics.
-  set(KVD_CCACHE env CCACHE_SLOPPINESS=pch_defines,time_macros ${CCACHE})
-  set(CMAKE_C_COMPILER_LAUNCHER ${KVD_CCACHE})
-  set(CMAKE_CXX_COMPILER_LAUNCHER ${KVD_CCACHE})
-  # ccache must know that the precompiled header is part of the input.
-  add_compile_options(-fpch-preprocess)
+  # The depend mode spares a run of the preprocessor for each source that is not in the cache.
+  set(CMAKE_C_COMPILER_LAUNCHER env CCACHE_DEPEND=1 ${CCACHE})
+  set(CMAKE_CXX_COMPILER_LAUNCHER ${CMAKE_C_COMPILER_LAUNCHER})
+endif()
+
+# g++ spends 7 % of its time collecting its own garbage. It need not where each compiler can have 4 GiB.
+cmake_host_system_information(RESULT memory_mib QUERY TOTAL_PHYSICAL_MEMORY)
+cmake_host_system_information(RESULT cores QUERY NUMBER_OF_LOGICAL_CORES)
+math(EXPR mib_per_compiler "${memory_mib} / (${cores} + 2)")
+if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU" AND mib_per_compiler GREATER_EQUAL 4096)
+  add_compile_options(--param=ggc-min-heapsize=2097152)
 endif()
 
 # Most of a source's compile time goes into the headers of protobuf, Asio and RocksDB, so sources are compiled in groups:
@@ -65,6 +71,19 @@ if(KVD_SANITIZE)
                      LINKER:--export-dynamic-symbol=grpc_completion_queue_next)
   endif()
 endif()
+
+# kvd_compile_alone(DIRECTORY SOURCE...): takes these sources out of their groups, in DIRECTORY and below, and optimises
+# them little. A change to one of them then compiles in seconds.
+function(kvd_compile_alone directory)
+  foreach(source ${ARGN})
+    set_source_files_properties(${CMAKE_SOURCE_DIR}/${source} DIRECTORY ${directory} PROPERTIES
+      SKIP_UNITY_BUILD_INCLUSION ON COMPILE_OPTIONS "-Og;-Wno-error;-DXXH_NO_INLINE_HINTS=1")
+  endforeach()
+  get_property(below DIRECTORY ${directory} PROPERTY SUBDIRECTORIES)
+  foreach(one ${below})
+    kvd_compile_alone(${one} ${ARGN})
+  endforeach()
+endfunction()
 
 # kvd_library(NAME SOURCES a.cc ... DEPS targets ...): a static library.
 function(kvd_library name)

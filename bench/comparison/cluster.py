@@ -1,6 +1,7 @@
 """Members of one program (kvd or an etcd) on fresh data, and what a comparison asks of them."""
 
 import base64
+import contextlib
 import http.client
 import json
 import os
@@ -109,6 +110,10 @@ class Cluster:
             self.__exit__()
             raise
         return self
+
+    def step(self, name, last_s=None):
+        """Encloses the work that a row measures, or ends with `last_s` seconds of it. bench/profile records that work."""
+        return contextlib.nullcontext()
 
     def wait_until_serves(self, member, patience_s=READY_TIMEOUT_S):
         """Returns how many seconds it took."""

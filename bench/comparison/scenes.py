@@ -13,7 +13,7 @@ import time
 from dataclasses import dataclass
 
 from comparison.cluster import Failed, b64
-from comparison.host import kubernetes_client
+from comparison.host import ROOT, kubernetes_client
 
 
 @dataclass(frozen=True)
@@ -102,7 +102,8 @@ class Loads:
     def run(self, cluster, options):
         figures = {}
         for load in LOADS:
-            measured = load.run(cluster, options)
+            with cluster.step(load.name, options.seconds):
+                measured = load.run(cluster, options)
             figures |= {f"{load.name}: {row.name}": measured[row.name] for row in load.rows(self.members)}
         return figures
 
@@ -142,12 +143,14 @@ class ManyKeys:
             return median_ms(times, lambda: member.call_for_bytes("/v3/kv/range", everything | more))
 
         figures = {"memory": memory, "memory at most": most, "count of all": asked(9, count_only=True),
-                   "limit 1 of all": asked(9, limit="1"), "page of 500": asked(9, limit="500"),
-                   "10,000 keys": asked(5, limit="10000")}
+                   "limit 1 of all": asked(9, limit="1"), "page of 500": asked(9, limit="500")}
+        with cluster.step("10,000 keys"):
+            figures["10,000 keys"] = asked(15, limit="10000")
         member.process.kill()
         member.process.wait()
-        member.start(cluster.members)
-        figures["restart after kill -9"] = cluster.wait_until_serves(member) * 1000
+        with cluster.step("restart after kill -9"):
+            member.start(cluster.members)
+            figures["restart after kill -9"] = cluster.wait_until_serves(member) * 1000
         return figures
 
 
@@ -171,7 +174,8 @@ class LargeValues:
 
         filling = write(1)
         memory, _ = cluster.members[0].memory_mib()
-        return {"memory": memory, "filling": filling, "writing over": write(2)}
+        with cluster.step("writing over"):
+            return {"memory": memory, "filling": filling, "writing over": write(2)}
 
 
 class Kubernetes:
@@ -195,11 +199,14 @@ class Kubernetes:
             as_kubernetes(member, step, f"-objects={objects}", *flags)
             return (member.cpu_s() - before) * 1000
 
-        create = cpu_ms("create", self.objects, "-callers=32")
-        whole_list = statistics.mean(cpu_ms("list", self.objects) for _ in range(5))
+        with cluster.step("create"):
+            create = cpu_ms("create", self.objects, "-callers=32")
+        with cluster.step("whole list"):
+            whole_list = statistics.mean(cpu_ms("list", self.objects) for _ in range(5))
         memory, _ = member.memory_mib()
         tenth = self.objects // 10
-        watch = cpu_ms("watch", tenth, "-callers=50", f"-from={self.objects + 2 - tenth}")
+        with cluster.step("50 watchers of the last tenth"):
+            watch = cpu_ms("watch", tenth, "-callers=50", f"-from={self.objects + 2 - tenth}")
         return dict(zip((name for name, _ in self.rows()), (create, whole_list, watch, memory)))
 
 
@@ -229,6 +236,21 @@ class LostLeader:
             except Failed:
                 if time.monotonic() - lost > 60:
                     raise
+
+
+def add_work_arguments(parser):
+    """The options that scenes and their members read."""
+    parser.add_argument("--kvd", default=str(ROOT / "build/release/bin/kvd"))
+    parser.add_argument("--generator", default=str(ROOT / "build/release/bin/kvd_load"))
+    parser.add_argument("--seconds", type=float, default=4, help="for each load and round")
+    parser.add_argument("--keys", type=int, default=100_000, help="that loads of short calls choose from")
+    parser.add_argument("--members", type=lambda text: [int(size) for size in text.split(",")], default="1,3",
+                        help="cluster sizes, with commas")
+    parser.add_argument("--puts", type=int, default=1_000_000, help="before memory and long reads are measured; 0: not")
+    parser.add_argument("--gigabytes", type=float, default=4, help="of 15 KB values; 0: not measured")
+    parser.add_argument("--objects", type=int, default=20_000, help="of Kubernetes; 0: not measured")
+    parser.add_argument("--only", default="", help="only scenes whose name contains this")
+    parser.add_argument("--directory", default=str(ROOT / "build"), help="of the data; a real disk, or fsync is free")
 
 
 def scenes(options):

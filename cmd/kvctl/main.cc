@@ -3,10 +3,12 @@
 
 #include <cstdlib>
 #include <iostream>
+#include <optional>
 #include <string>
 #include <vector>
 
 #include "kvctl/commands/commands.h"
+#include "kvctl/text/terminal_filter.h"
 
 namespace {
 
@@ -38,5 +40,9 @@ int main(int argc, char** argv) {
                              .out_terminal = kv::kvctl::terminal_of(STDOUT_FILENO, variable),
                              .err_terminal = kv::kvctl::terminal_of(STDERR_FILENO, variable),
                              .in_is_terminal = ::isatty(STDIN_FILENO) == 1};
+  using kv::kvctl::TerminalFilter;
+  std::optional<TerminalFilter> out_filter, err_filter;
+  if (context.out_terminal.is_terminal) out_filter.emplace(std::cout, TerminalFilter::Lines::kFinal);
+  if (context.err_terminal.is_terminal) err_filter.emplace(std::cerr, TerminalFilter::Lines::kRedrawn);
   return kv::kvctl::run_kvctl(args, context, variable);
 }

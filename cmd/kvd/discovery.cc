@@ -54,14 +54,26 @@ std::string record_name(bool tls, const std::string& service_name, const std::st
 Status take_members(std::span<const SrvRecord> https, std::span<const SrvRecord> http,
                     kv::server::MemberOptions* options) {
   std::map<std::string, std::vector<std::string>> members;
+  std::string other_scheme;
   for (const auto& [scheme, records] : {std::pair("https", https), std::pair("http", http)}) {
     for (const SrvRecord& record : records) {
       const std::string url = std::string(scheme) + "://" + record.host + ":" + std::to_string(record.port);
-      const bool own = is_own(record, options->initial_advertise_peer_urls);
+      std::vector<std::string> own_urls = options->initial_advertise_peer_urls;
+      const bool own = is_own(record, own_urls);
+      // As in etcd, a record can't change this member's scheme. That would let DNS turn TLS off.
+      std::erase_if(own_urls, [&](const std::string& one) { return !one.starts_with(url.substr(0, url.find('/'))); });
+      if (own && !is_own(record, own_urls)) {
+        other_scheme = url;
+        continue;
+      }
       members[own ? options->name : kv::server::kNameless + url].push_back(url);
     }
   }
   const auto self = members.find(options->name);
+  if (self == members.end() && !other_scheme.empty()) {
+    return kv::invalid_argument("--discovery-srv: the record for this member says " + other_scheme +
+                                ", but --initial-advertise-peer-urls has another scheme");
+  }
   if (self == members.end()) {
     return kv::invalid_argument("--discovery-srv: no record is for this member: none has the host and port of " +
                                 options->initial_advertise_peer_urls.front() + " (--initial-advertise-peer-urls)");

@@ -14,7 +14,8 @@ namespace kvd {
 
 // Sets initial_cluster from these records. This member is the one whose initial_advertise_peer_urls have the host and
 // port of a record, or the same address; it then advertises what the record says, as the others know it by that.
-// InvalidArgument when no record is for this member.
+// A record with this member's address and another scheme is left out. InvalidArgument when no record is for this
+// member.
 kv::Status take_members(std::span<const kv::SrvRecord> https, std::span<const kv::SrvRecord> http,
                         kv::server::MemberOptions* options);
 

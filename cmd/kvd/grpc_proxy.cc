@@ -49,6 +49,8 @@ struct ProxyFlags {
   std::string keepalive_interval = "2h";
   std::string keepalive_timeout = "20s";
   size_t memory_budget = 0;
+  std::string cors = "*";
+  std::string host_whitelist = "*";
   bool debug = false;
 
   std::string cert;
@@ -102,6 +104,8 @@ void declare_proxy(CLI::App& start, ProxyFlags& f) {
   add("--grpc-keepalive-timeout", f.keepalive_timeout, "close a connection if a ping is not answered for this long");
   add("--memory-budget", f.memory_budget,
       "bytes of memory for clients and their watches; 0: a quarter of the machine's");
+  add("--cors", f.cors, "origins whose web pages may read answers and write, separated by commas; *: all");
+  add("--host-whitelist", f.host_whitelist, "host names to accept in plain HTTP requests, separated by commas; *: all");
   start.add_flag("--debug", f.debug, "log more");
   start.add_option("--experimental-leasing-prefix", f.leasing_prefix)->group("")->take_last();
 }
@@ -164,6 +168,8 @@ Result<kv::api::ServerOptions> server_options(const ProxyFlags& f) {
   options.tls = *std::move(tls);
   options.max_request_bytes = f.max_send_bytes + 512 * 1024;
   options.memory_budget_bytes = f.memory_budget;
+  options.cors = comma_list(f.cors);
+  options.host_whitelist = comma_list(f.host_whitelist);
   options.max_concurrent_streams = f.max_concurrent_streams;
   const size_t files = kv::raise_file_limit();
   options.max_connections = std::min(options.max_connections, std::max<size_t>(1, files / 2));

@@ -1,4 +1,5 @@
 // kvd, the daemon: reads its flags, starts a member and its front ends, and stops them on a signal.
+#include <google/protobuf/stubs/logging.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -15,6 +16,7 @@
 #include <vector>
 
 #include "base/log.h"
+#include "base/log_limit.h"
 #include "base/metrics.h"
 #include "base/system/file_limit.h"
 #include "base/url.h"
@@ -54,8 +56,13 @@ int exit_code(const kv::Status& status) {
   return removed ? kExitRemoved : 1;
 }
 
+// The error, and for damaged data where to read on.
+std::string last_words(const kv::Status& status) {
+  return status.text() + (status.code() == kv::Code::kDataLoss ? " (see \"Damaged member\" in docs/runbook.md)" : "");
+}
+
 int complain(const kv::Status& status) {
-  std::istringstream lines(status.text());
+  std::istringstream lines(last_words(status));
   for (std::string line; std::getline(lines, line);) std::fprintf(stderr, "kvd: %s\n", line.c_str());
   return exit_code(status);
 }
@@ -203,7 +210,6 @@ int run(kvd::Config config, char* const* argv) {
   pthread_sigmask(SIG_BLOCK, &signals, nullptr);
   std::signal(SIGPIPE, SIG_IGN);
 
-  log_start(config);
   if (is_proxy(config)) return run_as_proxy(config, signals);
   auto ports = reserve_ports(config);
   if (!ports.ok()) return complain(ports.status());
@@ -237,6 +243,7 @@ int run(kvd::Config config, char* const* argv) {
   auto peer_tls = kvd::make_tls(config.peer_tls, "peer", config.member.data_dir);
   if (!peer_tls.ok()) return complain(peer_tls.status());
   config.member.peer_tls = std::move(*peer_tls);
+  kv::tls::warn_of_shared_ca(config.server.tls.get(), config.member.peer_tls.get());
 
   if (kvd::wait_for_room(config.member.data_dir, config.member.min_free_bytes, stops) != 0) {
     kv::log_info("stopped while waiting for free disk space");
@@ -247,7 +254,7 @@ int run(kvd::Config config, char* const* argv) {
   // once. Only a full disk may have space again later. A removed member ends as well: it has sent its answers, and no
   // other member needs it.
   const auto end = [argv](const kv::Status& status) {
-    std::fprintf(stderr, "kvd: stopped: %s\n", status.text().c_str());
+    std::fprintf(stderr, "kvd: stopped: %s\n", last_words(status).c_str());
     if (status.code() == kv::Code::kResourceExhausted) kvd::begin_anew(argv);
     std::_Exit(exit_code(status));
   };
@@ -303,9 +310,18 @@ int run(kvd::Config config, char* const* argv) {
   return 0;
 }
 
+// Protobuf would write a line of its own to stderr for each request with a text that is not UTF-8.
+void log_for_protobuf(google::protobuf::LogLevel level, const char*, int, const std::string& message) {
+  if (level == google::protobuf::LOGLEVEL_FATAL) return kv::log_error("protobuf", {{"message", message}});
+  static kv::LogLimit limit;
+  if (const auto suppressed = limit.next())
+    kv::log_warning("protobuf", {{"message", message}, {"suppressed", *suppressed}});
+}
+
 }  // namespace
 
 int main(int argc, char** argv) {
+  google::protobuf::SetLogHandler(log_for_protobuf);
   // kvd is the entrypoint of its images. etcd's image has none, so commands written for it begin with a program.
   const std::string program = argc > 1 && argv[1][0] != '-' ? std::filesystem::path(argv[1]).filename() : "";
   if (program == "etcdctl" || program == "etcdutl" || program == "kvctl") {
@@ -325,6 +341,7 @@ int main(int argc, char** argv) {
   kv::set_log_level(parsed->config.log_level);
   kv::set_log_format(parsed->config.log_format);
   if (const kv::Status logs = kv::set_log_files(parsed->config.log_files); !logs.ok()) return complain(logs);
+  log_start(parsed->config);
   for (const std::string& warning : parsed->warnings) kv::log_warning(warning);
   return run(parsed->config, argv);
 }

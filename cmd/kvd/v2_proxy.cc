@@ -29,7 +29,8 @@ kv::Status save_peers(const Config& config, const UrlList& peers) {
   KV_RETURN_IF_ERROR(kv::make_private_directory(config.member.data_dir + "/proxy"));
   nlohmann::json file;
   file["PeerURLs"] = peers;
-  return kv::write_file_durably(peers_file(config), file.dump());
+  return kv::write_file_durably(peers_file(config),
+                                file.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace));
 }
 
 // The file comes before the flags, because the first members may all have been replaced.

@@ -42,7 +42,7 @@ struct EndedCall {
   Code code = Code::kOk;
   int64_t took_us = 0;
 
-  bool described() const { return call.described.load(std::memory_order_acquire); }
+  bool described() const { return call.described.load(); }
   const CallSubject& subject() const;
   std::string author() const;
 };

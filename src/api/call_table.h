@@ -86,6 +86,7 @@ class CallTable {
   // The row of "/package.Service/Method"; null when there is none. The pointer lives as long as the table.
   const Row* find(std::string_view path) const;
   const std::vector<std::unique_ptr<Row>>& rows() const { return rows_; }
+  const Gate* gate() const { return gate_; }  // may be null
   Activity& activity() const { return *activity_; }
   // "package.Service" of all rows, sorted, without duplicates (for reflection).
   std::vector<std::string> services() const;

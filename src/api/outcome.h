@@ -16,7 +16,8 @@ Status deadline_passed(const Row& row);
 // `status`, as it may leave the server.
 Status told(const Row& row, Status status);
 
-// Logs a call that the gate has refused for lack of a login or a permission. The number of lines is limited.
+// Logs a call, a watch or a keep-alive that was refused for lack of a login or a permission. The number of lines is
+// limited.
 void log_denied(std::string_view method, const CallContext& call, const Status& status);
 
 }  // namespace kv::api

@@ -55,6 +55,12 @@ class File {
   const int fd_;
 };
 
+// False for a link that leads nowhere.
+bool is_removed(const std::string& path) {
+  std::error_code ignored;
+  return std::filesystem::symlink_status(path, ignored).type() == std::filesystem::file_type::not_found;
+}
+
 class DirectoryPlace final : public Place {
  public:
   explicit DirectoryPlace(std::string path) : path_(std::move(path)) {}
@@ -69,9 +75,11 @@ class DirectoryPlace final : public Place {
     std::vector<Stored> found;
     for (const std::string& text : names) {
       const auto name = Name::parse(text);
+      if (!name) continue;
       std::error_code error;
       const auto bytes = std::filesystem::file_size(path_ + "/" + text, error);
-      if (name && !error) found.push_back({*name, bytes});
+      // A file that can't be read is listed too. Otherwise the log would seem to end before it.
+      if (!error || !is_removed(path_ + "/" + text)) found.push_back({*name, error ? 0 : bytes});
     }
     std::ranges::stable_sort(found, {}, [](const Stored& stored) { return stored.name.time_ms; });
     return found;
@@ -90,8 +98,12 @@ class DirectoryPlace final : public Place {
   }
 
   Status read(const Name& name, Take take) override {
-    File file(path_ + "/" + name.text(), O_RDONLY);
-    if (!file.ok()) return file.error();
+    const std::string path = path_ + "/" + name.text();
+    File file(path, O_RDONLY | O_NONBLOCK);  // a pipe must not block
+    if (!file.ok()) {
+      const Status why = file.error();
+      return why.code() == Code::kNotFound && !is_removed(path) ? Status(Code::kDataLoss, why.text()) : why;
+    }
     for (std::string bytes;;) {
       KV_RETURN_IF_ERROR(file.read(&bytes));
       if (bytes.empty()) return {};

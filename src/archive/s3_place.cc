@@ -16,6 +16,7 @@ namespace {
 // A larger backup is sent in parts, each of which can be signed and repeated. S3 takes at most 10,000 of them.
 constexpr size_t kPartBytes = 16 << 20;
 constexpr uint64_t kMaxParts = 10'000;
+constexpr int kMaxPages = 1000;  // of a listing; each has up to 1,000 names
 constexpr int kTries = 4;
 constexpr std::chrono::seconds kPatience{30};
 constexpr std::chrono::milliseconds kPause{250};
@@ -64,7 +65,8 @@ class S3Place final : public Place {
   Result<std::vector<Stored>> list() override {
     std::vector<Stored> found;
     std::map<std::string, std::string> query = {{"list-type", "2"}, {"prefix", prefix_ + "kvd-"}};
-    for (;;) {
+    for (int page = 0;; ++page) {
+      if (page == kMaxPages) return Status(Code::kResourceExhausted, place() + ": the listing does not end");
       const auto answer = ask("GET", "", query, {});
       if (!answer.ok()) return answer.status();
       for (size_t at = 0;;) {

@@ -24,6 +24,7 @@ using Tcp = beast::tcp_stream;
 using Tls = beast::ssl_stream<beast::tcp_stream>;
 
 constexpr size_t kPieceBytes = 256 << 10;
+constexpr size_t kMaxKeptBodyBytes = 8 << 20;  // a page of an S3 listing has less than 2 MiB
 
 // Beast's time limits work only for asynchronous steps, so each step is one, and is waited for.
 class Steps {
@@ -139,8 +140,8 @@ class Exchange {
       const std::string_view got(piece.data(), piece.size() - parser.get().body().size);
       if (taken) {
         KV_RETURN_IF_ERROR((*take_)(got));
-      } else {
-        answer.body += got;
+      } else if ((answer.body += got).size() > kMaxKeptBodyBytes) {
+        return Status(Code::kResourceExhausted, server_.authority() + ": the answer is too long");
       }
     }
     return answer;

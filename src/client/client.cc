@@ -414,6 +414,28 @@ Result<SlowCallsResponse> Client::slow_calls(std::string_view endpoint, int64_t 
   return slow;
 }
 
+Result<WatchersResponse> Client::watchers(std::string_view endpoint, int64_t limit, const CallOptions& call) {
+  kvdpb::WatchersRequest request;
+  request.set_limit(limit);
+  kvdpb::WatchersResponse response;
+  KV_RETURN_IF_ERROR(calls_->run_on("Watchers", endpoint, call, [&](Endpoint& e, grpc::ClientContext& context) {
+    return kvdpb::Activity::NewStub(e.channel)->Watchers(&context, request, &response);
+  }));
+  WatchersResponse served{.header = from_proto(response.header()), .watchers = {}, .count = response.count()};
+  for (kvdpb::Watcher& one : *response.mutable_watchers()) {
+    served.watchers.push_back({.key = std::move(*one.mutable_key()),
+                               .range_end = std::move(*one.mutable_range_end()),
+                               .watch_id = one.watch_id(),
+                               .author = std::move(*one.mutable_author()),
+                               .address = std::move(*one.mutable_address()),
+                               .start_revision = one.start_revision(),
+                               .revision = one.revision(),
+                               .behind = one.behind(),
+                               .queued_bytes = one.queued_bytes()});
+  }
+  return served;
+}
+
 Status Client::monitor(std::string_view endpoint, std::string_view key, std::string_view range_end,
                        const std::function<Status(std::vector<AnsweredCall>&&, int64_t)>& take, std::stop_token stop) {
   kvdpb::MonitorRequest request;

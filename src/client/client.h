@@ -105,6 +105,8 @@ class Client {
   Status monitor(std::string_view endpoint, std::string_view key, std::string_view range_end,
                  const std::function<Status(std::vector<AnsweredCall>&&, int64_t dropped)>& take,
                  std::stop_token stop = {});
+  // The watches that this member serves: at most `limit`, and at most 1000. Only for root too, and only with kvd.
+  Result<WatchersResponse> watchers(std::string_view endpoint, int64_t limit = 0, const CallOptions& call = {});
 
   // Has the member rewrite its files, which may take minutes: see CallOptions::timeout.
   Status defragment(std::string_view endpoint, const CallOptions& call = {});

@@ -56,6 +56,9 @@ struct WatchOptions {
   // How much may wait for the consumer: the bytes of keys and values, plus 64 per event. A response is never split, so
   // one that is larger than the limit is accepted too, alone.
   size_t buffer_bytes_max = 16 * 1024 * 1024;
+  // How much of one revision may be collected from fragments, counted in the same way. Beyond it the watch ends with
+  // ResourceExhausted.
+  size_t revision_bytes_max = 1024 * 1024 * 1024;
 };
 
 // Events of one or more whole revisions: all events of a revision come in one response.
@@ -70,6 +73,7 @@ struct WatchResponse {
 // Why a watch is over.
 struct WatchEnd {
   // OutOfRange: compacted. PermissionDenied, Unauthenticated: we may not watch it. Canceled: its client was destroyed.
+  // ResourceExhausted: a revision is too large.
   Status status{};
   // The first revision that a new watch may start from; 0 unless compacted. What happened before it must be read as
   // state: get() the range, and watch from its header's revision + 1.

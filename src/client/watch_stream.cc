@@ -25,6 +25,17 @@ size_t bytes_of(const WatchResponse& response) {
   return bytes;
 }
 
+// Takes the events of the last revision out of `response`, which has events.
+WatchResponse take_last_revision(WatchResponse& response) {
+  auto& events = response.events;
+  const int64_t last = events.back().kv.mod_revision;
+  const auto begin = std::ranges::find(events, last, [](const Event& event) { return event.kv.mod_revision; });
+  WatchResponse taken{.header = response.header};
+  taken.events.assign(std::make_move_iterator(begin), std::make_move_iterator(events.end()));
+  events.erase(begin, events.end());
+  return taken;
+}
+
 Status why_cancelled(const pb::WatchResponse& response) {
   if (response.compact_revision() != 0) {
     return Status(Code::kOutOfRange, "etcdserver: mvcc: required revision has been compacted");
@@ -226,6 +237,7 @@ void WatchStream::deliver(const Watch& watch, pb::WatchResponse&& response, bool
     event.kv.key.erase(0, watch->strip_bytes);
     if (event.prev_kv) event.prev_kv->key.erase(0, watch->strip_bytes);
   }
+  if (more) watch->fragment_bytes = (watch->fragments ? watch->fragment_bytes : 0) + bytes_of(got);
   if (watch->fragments) {
     auto& events = watch->fragments->events;
     events.insert(events.end(), std::make_move_iterator(got.events.begin()), std::make_move_iterator(got.events.end()));
@@ -233,8 +245,18 @@ void WatchStream::deliver(const Watch& watch, pb::WatchResponse&& response, bool
     watch->fragments.reset();
   }
   if (more) {
-    watch->fragments = std::move(got);
-    return;
+    if (watch->fragment_bytes <= watch->options.revision_bytes_max) {
+      watch->fragments = std::move(got);
+      return;
+    }
+    if (got.events.empty() || got.events.front().kv.mod_revision == got.events.back().kv.mod_revision) {
+      active_.erase(watch->id);
+      cancel(watch->id);
+      return end(watch, {.status = Status(Code::kResourceExhausted, "a revision is too large for this watch")});
+    }
+    // etcd sends up to 1,000 revisions in one response. Those that are complete need not wait.
+    watch->fragments = take_last_revision(got);
+    watch->fragment_bytes = bytes_of(*watch->fragments);
   }
   if (!got.events.empty()) {
     watch->next_revision = got.events.back().kv.mod_revision + 1;
@@ -251,6 +273,7 @@ void WatchStream::deliver(const Watch& watch, pb::WatchResponse&& response, bool
   }
   watch->changed.notify_all();
   if (full) {
+    watch->fragments.reset();
     watch->phase = Phase::kPaused;
     active_.erase(watch->id);
     cancel(watch->id);

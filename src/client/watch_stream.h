@@ -44,6 +44,7 @@ struct WatchState {
   bool denied = false;    // permission was refused since it was last active
   int64_t next_revision;  // all events before it are in the buffer or have passed through it; 0: not known yet
   std::optional<WatchResponse> fragments{};  // of a response that is not complete
+  size_t fragment_bytes = 0;                 // of `fragments`, while there are any
 
   std::mutex mutex{};  // guards all below
   std::condition_variable_any changed{};

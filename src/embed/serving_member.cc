@@ -23,8 +23,8 @@ ServingMember::ServingMember(std::unique_ptr<server::Member> member)
     : member_(std::move(member)), locks_(*member_), elections_(*member_), table_(&member_->gate()) {}
 
 ServingMember::~ServingMember() {
-  // Its calls may still wait for answers, which must not come when it is gone.
-  if (dns_) member_->stop(0);
+  // The front ends' calls may still wait for answers, which must not come when those are gone.
+  member_->stop(0);
 }
 
 Result<std::unique_ptr<ServingMember>> ServingMember::start(const server::MemberOptions& options,
@@ -56,6 +56,9 @@ Result<std::unique_ptr<ServingMember>> ServingMember::start(const server::Member
   if (!extras.metrics_urls.empty()) {
     api::ServerOptions open = doors;
     open.listen_urls = extras.metrics_urls;
+    // Plain URLs are the purpose of this listener, so it must not warn that its certificate is unused.
+    const auto is_plain = [](const std::string& url) { return url.starts_with("http:") || url.starts_with("unix:"); };
+    if (std::ranges::all_of(open.listen_urls, is_plain)) open.tls = nullptr;
     open.io_threads = 1;
     open.max_connections = std::min(open.max_connections, kMetricsConnections);
     open.memory_budget_bytes = kMetricsMemoryBytes;

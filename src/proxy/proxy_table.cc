@@ -15,6 +15,7 @@
 #include "base/metrics.h"
 #include "client/registry.h"
 #include "etcdserverpb/rpc.pb.h"
+#include "proxy/callers.h"
 #include "proxy/key_prefix.h"
 #include "proxy/range_cache.h"
 #include "proxy/shared_watches.h"
@@ -113,7 +114,7 @@ class ClusterProxy final : public Proxy {
         const CallContext& call = *stream->call();
         const bool has_user = !call.token.empty() || !call.basic.empty() || call.certificate_user.has_value();
         if (path == "/etcdserverpb.Watch/Watch" && !has_user) return watches_.serve(std::move(stream));
-        open_tunnel(*upstream_, path, *response, std::move(stream));
+        open_tunnel(*upstream_, callers_, path, *response, std::move(stream));
       };
     }
     return row;
@@ -161,7 +162,6 @@ class ClusterProxy final : public Proxy {
                const Message& request, Then then) {
     Upstream::Request sent{.path = path,
                            .bytes = request.SerializeAsString(),
-                           .metadata = forwarded_metadata(*call),
                            .reads_only = reads_only,
                            .waits = path == "/v3lockpb.Lock/Lock" || path == "/v3electionpb.Election/Campaign"};
     if (call->deadline_ms != CallContext::kNoDeadline) {
@@ -171,14 +171,31 @@ class ClusterProxy final : public Proxy {
     const auto stop = std::make_shared<std::stop_source>();
     call->on_cancel([stop] { stop->request_stop(); });
     sent.stop = stop->get_token();
-    upstream_->call(std::move(sent),
-                    [&response, stop, then = std::move(then)](const Status& status, const std::string& bytes) {
-                      if (!status.ok()) return then(status, nullptr);
-                      const std::unique_ptr<Message> answer(response.New());
-                      if (!answer->ParseFromString(bytes))
-                        return then({Code::kInternal, "the member's answer can't be read"}, nullptr);
-                      then({}, answer.get());
-                    });
+    call_for(*call, std::move(sent),
+             [&response, stop, then = std::move(then)](const Status& status, const std::string& bytes) {
+               if (!status.ok()) return then(status, nullptr);
+               const std::unique_ptr<Message> answer(response.New());
+               if (!answer->ParseFromString(bytes))
+                 return then({Code::kInternal, "the member's answer can't be read"}, nullptr);
+               then({}, answer.get());
+             });
+  }
+
+  void call_for(const CallContext& call, Upstream::Request request, Upstream::Answered answered) {
+    const std::stop_token stop = request.stop;
+    // The upstream answers a login while it is destroyed, too.
+    Upstream& upstream = *upstream_;
+    callers_.introduce(upstream, call, stop,
+                       [this, &upstream, connection = call.connection, request = std::move(request),
+                        answered = std::move(answered)](Result<client::Metadata> metadata) mutable {
+                         if (!metadata.ok()) return answered(metadata.status(), {});
+                         request.metadata = *std::move(metadata);
+                         upstream.call(std::move(request), [this, connection, answered = std::move(answered)](
+                                                               const Status& status, const std::string& bytes) {
+                           callers_.answered(connection, status);
+                           answered(status, bytes);
+                         });
+                       });
   }
 
   template <typename Plain>
@@ -186,7 +203,9 @@ class ClusterProxy final : public Proxy {
     static Counter& hits = Metrics::global().counter("etcd_grpc_proxy_cache_hits_total", "Total number of cache hits");
     static Counter& misses =
         Metrics::global().counter("etcd_grpc_proxy_cache_misses_total", "Total number of cache misses");
-    const std::string token = call->token + '\0' + call->basic;
+    // A hit must not tell another connection that it has guessed a password.
+    const std::string token =
+        call->token + '\0' + (call->basic.empty() ? "" : std::to_string(call->connection) + ' ' + call->basic);
     const auto asked = std::chrono::steady_clock::now();
     if (request.serializable()) {
       const auto known = cache_.find(request, token, asked);
@@ -223,16 +242,16 @@ class ClusterProxy final : public Proxy {
     // Callers without a user may read all keys or none, so one says enough.
     request.set_key(watch.key());
     request.set_count_only(true);
-    upstream_->call({.path = "/etcdserverpb.KV/Range",
-                     .bytes = request.SerializeAsString(),
-                     .metadata = forwarded_metadata(*call),
-                     .timeout = std::chrono::seconds(10),
-                     .reads_only = true},
-                    [then = std::move(then)](const Status& status, const std::string& bytes) {
-                      etcdserverpb::RangeResponse response;
-                      (void)response.ParseFromString(bytes);
-                      then(status, response.header());
-                    });
+    call_for(*call,
+             {.path = "/etcdserverpb.KV/Range",
+              .bytes = request.SerializeAsString(),
+              .timeout = std::chrono::seconds(10),
+              .reads_only = true},
+             [then = std::move(then)](const Status& status, const std::string& bytes) {
+               etcdserverpb::RangeResponse response;
+               (void)response.ParseFromString(bytes);
+               then(status, response.header());
+             });
   }
 
   const std::unique_ptr<Client> client_;
@@ -240,6 +259,7 @@ class ClusterProxy final : public Proxy {
   const std::unique_ptr<client::Registration> registration_;  // null, as the next: this proxy is not registered
   const std::unique_ptr<client::Resolver> proxies_;
   RangeCache cache_{RangeCache::Limits()};
+  Callers callers_;
   SharedWatches watches_;
   api::CallTable table_{nullptr};
   const std::unique_ptr<Upstream> upstream_;  // goes first, and answers what is under way

@@ -5,11 +5,11 @@
 #include <chrono>
 #include <cstdint>
 #include <list>
+#include <map>
 #include <memory>
 #include <mutex>
 #include <string>
 #include <string_view>
-#include <unordered_map>
 
 #include "etcdserverpb/rpc.pb.h"
 
@@ -54,7 +54,7 @@ class RangeCache {
   const Limits limits_;
   mutable std::mutex mutex_;  // guards all below
   Entries entries_;
-  std::unordered_map<std::string_view, Entries::iterator> by_name_;
+  std::map<std::string_view, Entries::iterator> by_name_;  // no hash table: clients choose the names
   size_t bytes_ = 0;
   uint64_t writes_ = 0;
 };

@@ -1,9 +1,11 @@
 #include "proxy/shared_watches.h"
 
 #include <algorithm>
+#include <chrono>
 #include <utility>
 
 #include "base/metrics.h"
+#include "proxy/large_message.h"
 #include "server/call/errors.h"
 
 namespace kv::proxy {
@@ -14,6 +16,8 @@ using etcdserverpb::WatchCreateRequest;
 using etcdserverpb::WatchResponse;
 
 constexpr size_t kQueuedBytesMax = 4 << 20;
+constexpr std::chrono::milliseconds kProgressPause{100};
+constexpr std::chrono::microseconds kProgressPausePerGroup{100};
 
 Gauge& joined_watches() {
   static Gauge& gauge = Metrics::global().gauge("etcd_grpc_proxy_watchers_coalescing_total",
@@ -39,17 +43,32 @@ void fill(const client::KeyValue& from, mvccpb::KeyValue* to) {
   to->set_lease(from.lease);
 }
 
-// The events from revision `from` on, as they stand in a WatchResponse.
+// A little more than the events take when they are encoded.
+size_t bytes_of(const std::vector<client::Event>& events) {
+  constexpr size_t kNumbersBytes = 64;
+  size_t bytes = 0;
+  for (const client::Event& event : events) {
+    bytes += kNumbersBytes + event.kv.key.size() + event.kv.value.size();
+    if (event.prev_kv) bytes += kNumbersBytes + event.prev_kv->key.size() + event.prev_kv->value.size();
+  }
+  return bytes;
+}
+
+// The events from revision `from` on, as they stand in a WatchResponse. One at a time, which saves a copy of them all.
 std::string encode(const std::vector<client::Event>& events, int64_t from) {
-  WatchResponse response;
+  std::string bytes;
+  if (from == 0) bytes.reserve(bytes_of(events));
+  WatchResponse one;
   for (const client::Event& event : events) {
     if (event.kv.mod_revision < from) continue;
-    mvccpb::Event* const to = response.add_events();
+    one.Clear();
+    mvccpb::Event* const to = one.add_events();
     to->set_type(event.type == client::EventType::kDelete ? mvccpb::Event::DELETE : mvccpb::Event::PUT);
     fill(event.kv, to->mutable_kv());
     if (event.prev_kv) fill(*event.prev_kv, to->mutable_prev_kv());
+    one.AppendToString(&bytes);
   }
-  return response.SerializeAsString();
+  return bytes;
 }
 
 // A watch's keys are kept several times, here and in the client.
@@ -141,6 +160,9 @@ void SharedWatches::created(Caller& caller, const std::shared_ptr<Watch>& watch,
   MemoryBudget* const budget = caller.stream->call()->memory;
   if (!memory_) memory_.emplace(budget);
   const bool taken = caller.watches.contains(watch->id);
+  // A member ends the stream that all watches share if one request is too long for it. It accepts 512 KiB at least.
+  constexpr size_t kMaxRequestBytes = 256 << 10;
+  if (status.ok() && watch->wanted.ByteSizeLong() > kMaxRequestBytes) status = server::errors::too_large();
   // Watches last, so they may take only half. The rest is for requests and answers, also for those that cancel watches.
   const size_t bytes = memory_->held() + memory_bytes(watch->wanted);
   if (status.ok() && !taken && ((budget != nullptr && bytes > budget->max() / 2) || !memory_->resize(bytes)))
@@ -198,9 +220,9 @@ void SharedWatches::join(const std::shared_ptr<Watch>& watch) {
   for (const int filter : wanted.filters())
     (filter == WatchCreateRequest::NOPUT ? options.no_put : options.no_delete) = true;
   client::WatchCallbacks callbacks;
-  callbacks.on_response = [this, id](client::WatchResponse&& response) {
-    auto shared = std::make_shared<client::WatchResponse>(std::move(response));
-    loop_.post([this, id, shared] { deliver(id, *shared); });
+  MemoryBudget* const budget = watch->caller.lock()->stream->call()->memory;
+  callbacks.on_response = [this, id, budget](client::WatchResponse&& response) {
+    receive(id, budget, std::move(response));
   };
   callbacks.on_end = [this, id](const client::WatchEnd& why) { loop_.post([this, id, why] { end(id, why); }); };
   group->watcher =
@@ -242,8 +264,8 @@ void SharedWatches::tell_progress(const std::shared_ptr<Caller>& caller) {
   for (const auto& [id, watch] : caller->watches) {
     const auto group = groups_.find(watch->group);
     told = std::min(told, group == groups_.end() ? watch->next - 1 : std::max(group->second->told, watch->next - 1));
-    if (group != groups_.end()) group->second->watcher->request_progress();
   }
+  if (!caller->watches.empty()) ask_for_progress();
   if (told == INT64_MAX || told <= 0) return;
   WatchResponse response;
   response.mutable_header()->set_revision(told);
@@ -251,13 +273,53 @@ void SharedWatches::tell_progress(const std::shared_ptr<Caller>& caller) {
   caller->stream->write(response);
 }
 
-void SharedWatches::deliver(uint64_t group_id, const client::WatchResponse& response) {
+// All groups share one stream, so each of them gets the answer to one request. The pause grows with that work.
+void SharedWatches::ask_for_progress() {
+  progress_wanted_ = progress_pauses_;
+  if (progress_pauses_ || groups_.empty()) return;
+  groups_.begin()->second->watcher->request_progress();
+  progress_pauses_ = true;
+  const auto pause = kProgressPause + kProgressPausePerGroup * static_cast<int64_t>(groups_.size());
+  loop_.post_at(std::chrono::steady_clock::now() + pause, [this] {
+    progress_pauses_ = false;
+    if (progress_wanted_) ask_for_progress();
+  });
+}
+
+void SharedWatches::refuse(const std::shared_ptr<Caller>& caller, const Status& why) {
+  leave(caller);
+  caller->stream->finish(why);
+}
+
+void SharedWatches::refuse_group(uint64_t group_id, const Status& why) {
+  const auto found = groups_.find(group_id);
+  if (found == groups_.end()) return;
+  const auto watches = found->second->watches;
+  for (const std::shared_ptr<Watch>& watch : watches)
+    if (const auto caller = watch->caller.lock()) refuse(caller, why);
+}
+
+// A large revision counts against the budget while it waits for the loop.
+void SharedWatches::receive(uint64_t group_id, MemoryBudget* budget, client::WatchResponse&& response) {
+  const auto memory = std::make_shared<DrawnMemory>(budget);
+  const size_t bytes = bytes_of(response.events);
+  if (const Status room = bytes > kLargeMessageBytes ? draw_for_message(budget, *memory, bytes) : Status();
+      !room.ok()) {
+    loop_.post([this, group_id, room] { refuse_group(group_id, room); });
+    return;
+  }
+  const auto shared = std::make_shared<client::WatchResponse>(std::move(response));
+  loop_.post([this, group_id, shared, memory] { deliver(group_id, *shared, *memory); });
+}
+
+void SharedWatches::deliver(uint64_t group_id, const client::WatchResponse& response, DrawnMemory& memory) {
   const auto found = groups_.find(group_id);
   if (found == groups_.end()) return;
   Group& group = *found->second;
   // A progress report of an old etcd may say too much, but only about revisions without an event for this watch.
   const int64_t told = response.events.empty() ? response.header.revision : response.events.back().kv.mod_revision;
   const auto all = std::make_shared<const std::string>(encode(response.events, 0));
+  (void)memory.resize(0);  // the streams' queues count it from here on
   static Counter& joined =
       Metrics::global().counter("etcd_grpc_proxy_events_coalescing_total", "Total number of events coalescing");
   joined.add(response.events.size() * (group.watches.size() - 1));
@@ -271,7 +333,7 @@ void SharedWatches::deliver(uint64_t group_id, const client::WatchResponse& resp
 void SharedWatches::send(const std::shared_ptr<Watch>& watch, const client::WatchResponse& response,
                          const std::shared_ptr<const std::string>& all_events) {
   const auto caller = watch->caller.lock();
-  if (!caller) return;
+  if (!caller || caller->over) return;
   const bool progress = response.events.empty();
   if (progress && !watch->wanted.progress_notify()) return;
   if (!progress && response.events.back().kv.mod_revision < watch->next) return;
@@ -279,6 +341,10 @@ void SharedWatches::send(const std::shared_ptr<Watch>& watch, const client::Watc
   *own.mutable_header() = to_proto(response.header);
   own.set_watch_id(watch->id);
   const bool knows_some = !progress && response.events.front().kv.mod_revision < watch->next;
+  if (const bool converted = !caller->stream->sends_encoded(); converted || knows_some) {
+    const Status room = room_for_message(caller->stream->call()->memory, all_events->size(), converted);
+    if (!room.ok()) return refuse(caller, room);
+  }
   const auto events =
       knows_some ? std::make_shared<const std::string>(encode(response.events, watch->next)) : all_events;
   if (!progress) watch->next = response.events.back().kv.mod_revision + 1;

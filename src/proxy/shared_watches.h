@@ -46,6 +46,9 @@ class SharedWatches {
   // What makes watches equal, besides their beginning.
   using Keys = std::string;
 
+  // On the client's thread for callbacks.
+  void receive(uint64_t group_id, MemoryBudget* budget, client::WatchResponse&& response);
+
   // All below on the loop's thread.
   void take(const std::shared_ptr<Caller>& caller, const etcdserverpb::WatchRequest& request);
   void create(const std::shared_ptr<Caller>& caller, etcdserverpb::WatchCreateRequest request);
@@ -54,10 +57,13 @@ class SharedWatches {
   void remove(Caller& caller, std::shared_ptr<Watch> watch);
   void cancel(const std::shared_ptr<Caller>& caller, int64_t id);
   void tell_progress(const std::shared_ptr<Caller>& caller);
+  void ask_for_progress();
+  void refuse(const std::shared_ptr<Caller>& caller, const Status& why);
+  void refuse_group(uint64_t group_id, const Status& why);
   void leave(const std::shared_ptr<Caller>& caller);
   void join(const std::shared_ptr<Watch>& watch);
   void leave_group(const std::shared_ptr<Watch>& watch);
-  void deliver(uint64_t group_id, const client::WatchResponse& response);
+  void deliver(uint64_t group_id, const client::WatchResponse& response, DrawnMemory& memory);
   void send(const std::shared_ptr<Watch>& watch, const client::WatchResponse& response,
             const std::shared_ptr<const std::string>& all_events);
   void merge(Group& group);
@@ -70,6 +76,8 @@ class SharedWatches {
   uint64_t last_group_ = 0;
   int64_t newest_ = 0;                 // the cluster's revision, as last heard
   std::optional<DrawnMemory> memory_;  // of all watches
+  bool progress_wanted_ = false;       // since the cluster was last asked
+  bool progress_pauses_ = false;
   client::Loop loop_{"kvd-proxy-watch"};
 };
 

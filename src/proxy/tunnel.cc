@@ -2,42 +2,60 @@
 
 #include <grpcpp/generic/generic_stub.h>
 
+#include <algorithm>
 #include <chrono>
 #include <deque>
 #include <mutex>
+#include <stop_token>
 #include <utility>
 
 #include "client/connection/calls.h"
 #include "client/connection/loop.h"
 #include "client/connection/poller.h"
 #include "proxy/bytes.h"
+#include "proxy/large_message.h"
 
 namespace kv::proxy {
 namespace {
 
 constexpr size_t kUnreadBytesMax = 4 << 20;  // for a client that reads slowly
 constexpr size_t kRequestsMax = 64;          // for a member that does
+constexpr size_t kRequestBytesMax = 256 << 10;
+constexpr size_t kFreeRequestBytes = 4 << 10;  // keep-alives pass even when others have used up the budget
 
 class Tunnel : public std::enable_shared_from_this<Tunnel> {
  public:
   Tunnel(Upstream& upstream, std::string path, const google::protobuf::Message& prototype,
          std::shared_ptr<api::ServerStream> stream)
-      : upstream_(upstream), path_(std::move(path)), prototype_(prototype), stream_(std::move(stream)) {}
+      : upstream_(upstream),
+        path_(std::move(path)),
+        prototype_(prototype),
+        stream_(std::move(stream)),
+        memory_(stream_->call()->memory) {}
 
-  void open() {
+  void open(Callers& callers) {
     const auto self = shared_from_this();
     stream_->on_request = [self](const api::MessagePtr& request) {
       self->take(to_buffer(request->SerializeAsString()));
     };
     stream_->on_half_close = [self] { self->half_close(); };
-    stream_->on_cancel = [self] { self->context_.TryCancel(); };
-    for (const auto& [key, value] : forwarded_metadata(*stream_->call())) context_.AddMetadata(key, value);
-    if (!upstream_.loop().post([self] { self->connect(); }))
-      stream_->finish({Code::kUnavailable, "etcdserver: server stopped"});
+    stream_->on_cancel = [self] {
+      self->login_.request_stop();
+      self->context_.TryCancel();
+    };
+    callers.introduce(upstream_, *stream_->call(), login_.get_token(),
+                      [self](const Result<client::Metadata>& metadata) { self->introduced(metadata); });
   }
 
  private:
   using Done = client::Poller::Done;
+
+  void introduced(const Result<client::Metadata>& metadata) {
+    if (!metadata.ok()) return stream_->finish(metadata.status());
+    client::put(context_, *metadata);
+    if (!upstream_.loop().post([self = shared_from_this()] { self->connect(); }))
+      stream_->finish({Code::kUnavailable, "etcdserver: server stopped"});
+  }
 
   void connect() {
     if (stream_->call()->cancelled()) return stream_->finish({Code::kCanceled, "context canceled"});
@@ -63,15 +81,30 @@ class Tunnel : public std::enable_shared_from_this<Tunnel> {
   void read() { call_->Read(&response_, client::Poller::tag(read_)); }
 
   void take(grpc::ByteBuffer request) {
-    {
-      const std::lock_guard lock(mutex_);
-      requests_.push_back(std::move(request));
-      if (requests_.size() == kRequestsMax) {
-        paused_ = true;
-        stream_->pause_reading();
-      }
+    if (enqueue(std::move(request))) return write_next();
+    stream_->finish({Code::kResourceExhausted, "etcdserver: too many requests"});
+    context_.TryCancel();
+  }
+
+  // False when the budget has no room for the request. No later one is passed on then.
+  bool enqueue(grpc::ByteBuffer request) {
+    const std::lock_guard lock(mutex_);
+    if (over_) return true;
+    if (!hold(request_bytes_ + request.Length())) {
+      over_ = true;
+      return false;
     }
-    write_next();
+    requests_.push_back(std::move(request));
+    const bool full = requests_.size() >= kRequestsMax || request_bytes_ >= kRequestBytesMax;
+    if (full && !std::exchange(paused_, true)) stream_->pause_reading();
+    return true;
+  }
+
+  // With the mutex held.
+  bool hold(size_t request_bytes) {
+    if (!memory_.resize(request_bytes - std::min(request_bytes, kFreeRequestBytes))) return false;
+    request_bytes_ = request_bytes;
+    return true;
   }
 
   void half_close() {
@@ -87,6 +120,8 @@ class Tunnel : public std::enable_shared_from_this<Tunnel> {
     {
       const std::lock_guard lock(mutex_);
       writing_ = false;
+      hold(request_bytes_ - writes_.Length());
+      writes_.Clear();
       last = ended_;
     }
     last ? release() : write_next();
@@ -109,7 +144,11 @@ class Tunnel : public std::enable_shared_from_this<Tunnel> {
   }
 
   void pass_back() {
-    if (!stream_->write_encoded(prototype_, to_string(response_), nullptr, {})) context_.TryCancel();
+    answered_ = true;
+    const Status room = room_for_message(stream_->call()->memory, response_.Length(), !stream_->sends_encoded());
+    if (!room.ok()) stream_->finish(room);
+    if (!room.ok() || !stream_->write_encoded(prototype_, to_string(response_), nullptr, {})) context_.TryCancel();
+    response_.Clear();
     if (stream_->queued_bytes() <= kUnreadBytesMax) return read();
     stream_->on_drained(kUnreadBytesMax / 2, [self = shared_from_this()] { self->read(); });
   }
@@ -129,7 +168,10 @@ class Tunnel : public std::enable_shared_from_this<Tunnel> {
       ended_ = true;
       last = !writing_;  // else gRPC still has the last write
     }
-    stream_->finish(client::to_status(status_));
+    const Status status = client::to_status(status_);
+    // A member does not count the reset of a stream that it has answered.
+    upstream_.leave(std::move(place_), answered_ ? Status() : status);
+    stream_->finish(status);
     if (last) release();
   }
 
@@ -144,17 +186,21 @@ class Tunnel : public std::enable_shared_from_this<Tunnel> {
   const std::shared_ptr<api::ServerStream> stream_;
   const std::chrono::steady_clock::time_point opened_ = std::chrono::steady_clock::now();
   std::shared_ptr<void> place_;  // on the connection to the member
+  std::stop_source login_;
   grpc::ClientContext context_;
   std::unique_ptr<grpc::GenericClientAsyncReaderWriter> call_;
   std::shared_ptr<Tunnel> self_;  // while gRPC uses this object
   Done started_, wrote_, read_, finished_;
   grpc::ByteBuffer response_;
   grpc::Status status_;
+  bool answered_ = false;
 
   std::mutex mutex_;  // guards all below
   std::deque<grpc::ByteBuffer> requests_;
-  grpc::ByteBuffer writes_;  // what is being written
-  bool writing_ = true;      // or not connected yet
+  grpc::ByteBuffer writes_;   // what is being written
+  size_t request_bytes_ = 0;  // of both
+  DrawnMemory memory_;
+  bool writing_ = true;  // or not connected yet
   bool half_closed_ = false;
   bool writes_done_ = false;
   bool paused_ = false;
@@ -164,9 +210,9 @@ class Tunnel : public std::enable_shared_from_this<Tunnel> {
 
 }  // namespace
 
-void open_tunnel(Upstream& upstream, const std::string& path, const google::protobuf::Message& response_prototype,
-                 std::shared_ptr<api::ServerStream> stream) {
-  std::make_shared<Tunnel>(upstream, path, response_prototype, std::move(stream))->open();
+void open_tunnel(Upstream& upstream, Callers& callers, const std::string& path,
+                 const google::protobuf::Message& response_prototype, std::shared_ptr<api::ServerStream> stream) {
+  std::make_shared<Tunnel>(upstream, path, response_prototype, std::move(stream))->open(callers);
 }
 
 }  // namespace kv::proxy

@@ -3,81 +3,83 @@
 #include <grpcpp/generic/generic_stub.h>
 
 #include <algorithm>
-#include <array>
 #include <atomic>
 
 #include "client/connection/async_calls.h"
 #include "proxy/bytes.h"
+#include "server/call/errors.h"
 
 namespace kv::proxy {
 namespace {
 
 // For calls without a deadline, such as a lock's.
 constexpr std::chrono::hours kForever{24 * 365};
-constexpr size_t kCallsMax = 1 << 16;
-constexpr size_t kStreamsMax = 1000;  // on a connection: members allow 4096 unless told otherwise
+// A member that is late by a few seconds reads two rounds of resets at once. These must still be fewer than its limit.
+constexpr size_t kPlaces = 450;
+constexpr std::chrono::seconds kKeptAfterReset{2};
+constexpr size_t kCallConnectionsMax = 128;  // of each kind: they have a thread each
 
 }  // namespace
 
-std::vector<std::pair<std::string, std::string>> forwarded_metadata(const CallContext& call) {
-  constexpr std::array<std::string_view, 6> kOwn = {"user-agent", "content-type",    "te",
-                                                    "host",       "accept-encoding", "connection"};
-  std::vector<std::pair<std::string, std::string>> metadata;
-  for (const auto& [key, value] : call.metadata) {
-    if (!key.starts_with(':') && !key.starts_with("grpc-") && std::ranges::count(kOwn, key) == 0 &&
-        client::can_be_sent(key, value))
-      metadata.emplace_back(key, value);
-  }
-  return metadata;
-}
-
-Result<std::unique_ptr<Upstream>> Upstream::create(client::ClientOptions options) {
-  options.async_calls_max = kCallsMax;
-  auto calls = client::Calls::create(options);
-  if (!calls.ok()) return calls.status();
-  auto waiting_calls = client::Calls::create(options);
-  if (!waiting_calls.ok()) return waiting_calls.status();
-  return std::unique_ptr<Upstream>(new Upstream(std::move(options), *std::move(calls), *std::move(waiting_calls)));
-}
-
 struct Upstream::Connection {
   std::shared_ptr<client::Calls> calls;
-  std::atomic<size_t> streams{0};
+  std::shared_ptr<client::AsyncCalls> async;  // null: for streams
+  std::atomic<size_t> places_taken{0};
 };
 
-Upstream::Upstream(client::ClientOptions options, std::shared_ptr<client::Calls> calls,
-                   std::shared_ptr<client::Calls> waiting_calls)
-    : options_(std::move(options)),
-      calls_(std::move(calls)),
-      poller_(std::make_shared<client::Poller>()),
-      loop_(std::make_shared<client::Loop>("kvd-proxy")),
-      async_(std::make_shared<client::AsyncCalls>(calls_, poller_, loop_)),
-      waiting_calls_(std::move(waiting_calls)),
-      waiting_(std::make_shared<client::AsyncCalls>(waiting_calls_, poller_, loop_)) {}
-
-Upstream::~Upstream() {
-  calls_->under_way().close();
-  waiting_calls_->under_way().close();
-  loop_->stop();
-  async_->stop();
-  waiting_->stop();
+Result<std::unique_ptr<Upstream>> Upstream::create(client::ClientOptions options) {
+  options.async_calls_max = SIZE_MAX;  // the places are the limit
+  std::unique_ptr<Upstream> upstream(new Upstream(std::move(options)));
+  if (const auto first = upstream->take_place(upstream->for_calls_); !first.ok()) return first.status();
+  return upstream;
 }
 
-Result<std::shared_ptr<Upstream::Connection>> Upstream::connection_with_room() {
-  const auto found =
-      std::ranges::find_if(connections_, [](const auto& one) { return one->streams.load() < kStreamsMax; });
-  if (found != connections_.end()) return *found;
-  auto calls = client::Calls::create(options_);
-  if (!calls.ok()) return calls.status();
-  auto made = std::make_shared<Connection>();
-  made->calls = *std::move(calls);
-  connections_.push_back(made);
-  return made;
+Upstream::Upstream(client::ClientOptions options)
+    : options_(std::move(options)),
+      poller_(std::make_shared<client::Poller>()),
+      loop_(std::make_shared<client::Loop>("kvd-proxy")) {}
+
+Upstream::~Upstream() {
+  Connections all;
+  {
+    const std::lock_guard lock(mutex_);
+    stopped_ = true;
+    all = for_calls_;
+    all.insert(all.end(), for_waiting_calls_.begin(), for_waiting_calls_.end());
+  }
+  for (const auto& one : all) one->calls->under_way().close();
+  loop_->stop();
+  for (const auto& one : all) one->async->stop();
+}
+
+Result<std::shared_ptr<Upstream::Connection>> Upstream::take_place(Connections& among) {
+  const std::lock_guard lock(mutex_);
+  if (stopped_) return Status(Code::kUnavailable, "etcdserver: server stopped");
+  auto found = std::ranges::find_if(among, [](const auto& one) { return one->places_taken.load() < kPlaces; });
+  if (found == among.end()) {
+    const bool unary = &among != &for_streams_;
+    if (unary && among.size() == kCallConnectionsMax) return server::errors::too_many_requests();
+    auto calls = client::Calls::create(options_);
+    if (!calls.ok()) return calls.status();
+    auto made = std::make_shared<Connection>();
+    made->calls = *std::move(calls);
+    if (unary) made->async = std::make_shared<client::AsyncCalls>(made->calls, poller_, loop_);
+    found = among.insert(among.end(), std::move(made));
+  }
+  ++(*found)->places_taken;
+  return std::shared_ptr<Connection>(found->get(), [taken = *found](Connection*) { --taken->places_taken; });
+}
+
+void Upstream::leave(std::shared_ptr<void> place, const Status& status) {
+  // gRPC resets a call that is cancelled or late. Internal: the member has reset it.
+  const Code code = status.code();
+  if (code == Code::kCanceled || code == Code::kDeadlineExceeded || code == Code::kInternal)
+    loop_->post_at(std::chrono::steady_clock::now() + kKeptAfterReset, [place = std::move(place)] {});
 }
 
 Result<Upstream::ForStream> Upstream::endpoint_for(std::chrono::steady_clock::time_point since) {
   if (since < failed_at_) return failure_;
-  const auto connection = connection_with_room();
+  const auto connection = take_place(for_streams_);
   if (!connection.ok()) return connection.status();
   const auto endpoint = (*connection)->calls->pick(client::SteadyTime::max(), {});
   if (!endpoint.ok()) {
@@ -85,11 +87,12 @@ Result<Upstream::ForStream> Upstream::endpoint_for(std::chrono::steady_clock::ti
     failed_at_ = std::chrono::steady_clock::now();
     return failure_;
   }
-  ++(*connection)->streams;
-  return ForStream{*endpoint, std::shared_ptr<void>(nullptr, [taken = *connection](void*) { --taken->streams; })};
+  return ForStream{*endpoint, *connection};
 }
 
 void Upstream::call(Request request, Answered answered) {
+  const auto place = take_place(request.waits ? for_waiting_calls_ : for_calls_);
+  if (!place.ok()) return answered(place.status(), {});
   struct Exchange {
     Request request;
     grpc::ByteBuffer response{};
@@ -101,21 +104,22 @@ void Upstream::call(Request request, Answered answered) {
   options.stop = exchange->request.stop;
   options.metadata = exchange->request.metadata;
   const auto repeat = exchange->request.reads_only ? client::Repeat::kSafe : client::Repeat::kUnsafe;
-  (exchange->request.waits ? waiting_ : async_)
-      ->submit(
-          exchange->request.path.c_str(), repeat, options,
-          [exchange](client::Endpoint& endpoint, grpc::ClientContext* context, grpc::CompletionQueue* queue,
-                     grpc::Status* status, void* tag) {
-            exchange->response.Clear();
-            grpc::GenericStub stub(endpoint.channel);
-            exchange->reader =
-                stub.PrepareUnaryCall(context, exchange->request.path, to_buffer(exchange->request.bytes), queue);
-            exchange->reader->StartCall();
-            exchange->reader->Finish(&exchange->response, status, tag);
-          },
-          [exchange, answered = std::move(answered)](const Status& status, const std::shared_ptr<void>&) {
-            answered(status, status.ok() ? to_string(exchange->response) : std::string());
-          });
+  (*place)->async->submit(
+      exchange->request.path.c_str(), repeat, options,
+      [exchange](client::Endpoint& endpoint, grpc::ClientContext* context, grpc::CompletionQueue* queue,
+                 grpc::Status* status, void* tag) {
+        exchange->response.Clear();
+        grpc::GenericStub stub(endpoint.channel);
+        exchange->reader =
+            stub.PrepareUnaryCall(context, exchange->request.path, to_buffer(exchange->request.bytes), queue);
+        exchange->reader->StartCall();
+        exchange->reader->Finish(&exchange->response, status, tag);
+      },
+      [this, exchange, place = *place, answered = std::move(answered)](const Status& status,
+                                                                       const std::shared_ptr<void>&) mutable {
+        leave(std::move(place), status);
+        answered(status, status.ok() ? to_string(exchange->response) : std::string());
+      });
 }
 
 }  // namespace kv::proxy

@@ -1,5 +1,9 @@
 // The cluster behind the proxy, for calls of any method, as bytes. It uses the client library's endpoints: so it stays
 // with one member while that works, moves on when it fails, and sends no write twice.
+//
+// The proxy's clients share its connections, so no client may make a member close one. A member does that when 1,000
+// calls are reset in a second. So a connection has far fewer places for calls, and a call that was reset keeps its
+// place a while longer. More connections are opened as needed.
 #pragma once
 
 #include <google/protobuf/message.h>
@@ -7,6 +11,7 @@
 #include <chrono>
 #include <functional>
 #include <memory>
+#include <mutex>
 #include <stop_token>
 #include <string>
 #include <utility>
@@ -14,20 +19,14 @@
 
 #include "base/status.h"
 #include "client/connection/options.h"
-#include "server/call/call.h"
 
 namespace kv::client {
-class AsyncCalls;
-class Calls;
 struct Endpoint;
 class Loop;
 class Poller;
 }  // namespace kv::client
 
 namespace kv::proxy {
-
-// What a caller sent besides the request, without what belongs to its own connection or can't be sent on.
-std::vector<std::pair<std::string, std::string>> forwarded_metadata(const CallContext& call);
 
 class Upstream {
  public:
@@ -39,11 +38,11 @@ class Upstream {
   struct Request {
     std::string path;  // "/etcdserverpb.KV/Range"
     std::string bytes;
-    std::vector<std::pair<std::string, std::string>> metadata{};
+    client::Metadata metadata{};
     std::chrono::milliseconds timeout{0};  // 0: none
     std::stop_token stop{};
     bool reads_only = false;  // may be sent again
-    bool waits = false;       // perhaps for long: such calls have a connection of their own
+    bool waits = false;       // perhaps for long: such calls have connections of their own
   };
   // Called once, on any thread.
   using Answered = std::function<void(const Status& status, const std::string& response)>;
@@ -58,27 +57,31 @@ class Upstream {
   // Waits for a member, on the loop's thread. A stream that was opened at `since`, before the last wait failed, fails
   // with it: so a line of streams does not wait one after the other.
   Result<ForStream> endpoint_for(std::chrono::steady_clock::time_point since);
+  // Gives up the place of a call that has ended with `status`.
+  void leave(std::shared_ptr<void> place, const Status& status);
   client::Poller& poller() { return *poller_; }
   // Where work may wait for a connection.
   client::Loop& loop() { return *loop_; }
 
  private:
   struct Connection;
+  using Connections = std::vector<std::shared_ptr<Connection>>;
 
-  Upstream(client::ClientOptions options, std::shared_ptr<client::Calls> calls,
-           std::shared_ptr<client::Calls> waiting_calls);
-  Result<std::shared_ptr<Connection>> connection_with_room();
+  explicit Upstream(client::ClientOptions options);
+  // A connection with a free place. The place is taken while the pointer or a copy of it lives.
+  Result<std::shared_ptr<Connection>> take_place(Connections& among);
 
   const client::ClientOptions options_;
-  const std::shared_ptr<client::Calls> calls_;
   const std::shared_ptr<client::Poller> poller_;
   const std::shared_ptr<client::Loop> loop_;
-  const std::shared_ptr<client::AsyncCalls> async_;
-  const std::shared_ptr<client::Calls> waiting_calls_;
-  const std::shared_ptr<client::AsyncCalls> waiting_;
-  // The loop's own, as the next two.
-  std::vector<std::shared_ptr<Connection>> connections_{};
-  // When no member could be reached, and why.
+
+  std::mutex mutex_;  // guards the next four
+  Connections for_calls_{};
+  Connections for_waiting_calls_{};
+  Connections for_streams_{};
+  bool stopped_ = false;
+
+  // When no member could be reached, and why. The loop's own.
   std::chrono::steady_clock::time_point failed_at_{};
   Status failure_{};
 };

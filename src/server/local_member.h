@@ -87,6 +87,8 @@ class LocalMember final : public Member, public MembershipObserver {
   void lease_leases(CallPtr call, std::unique_ptr<LeaseLeasesRequest>, Done<LeaseLeasesResponse> done) override;
 
   std::unique_ptr<WatchStream> watch(CallPtr call, std::shared_ptr<WatchStream::Responses> sink) override;
+  void list_watchers(CallPtr call, std::unique_ptr<kvdpb::WatchersRequest> request,
+                     Done<kvdpb::WatchersResponse> done) override;
 
   // ---- cluster ----
 
@@ -264,20 +266,24 @@ class LocalMember final : public Member, public MembershipObserver {
   // Answers a range or a read-only transaction: at once when that is short, else by long_reads_, from the beginning.
   template <typename Request, typename Response>
   void serve_read(CallPtr call, std::unique_ptr<Request> request, Done<Response> done);
-  // False when the answer does not fit; `done` is not called then.
+  // False when the answer does not fit; `done` is not called then. `briefly`: or when it passes many deleted rows.
   template <typename Request, typename Response>
-  bool try_read(const CallContext& call, const Request& request, store::AnswerRoom* room, Done<Response>& done);
+  bool try_read(const CallContext& call, const Request& request, store::AnswerRoom* room, bool briefly,
+                Done<Response>& done);
 
   // The same for /v2/keys, with the remaining time of the leases in the answer.
   void read_node(CallPtr call, std::unique_ptr<kvdpb::NodeRequest> request, Done<kvdpb::NodeResponse> done);
   void serve_node(CallPtr call, std::unique_ptr<kvdpb::NodeRequest> request, Done<kvdpb::NodeResponse> done);
-  bool try_node(const CallPtr& call, const kvdpb::NodeRequest& request, store::AnswerRoom* room,
-                Done<kvdpb::NodeResponse>& done);
-  void add_ttls(CallPtr call, kvdpb::NodeResponse&& response, Done<kvdpb::NodeResponse> done);
+  bool try_node(const CallPtr& call, MemoryBudget* budget, const kvdpb::NodeRequest& request, store::AnswerRoom* room,
+                bool briefly, Done<kvdpb::NodeResponse>& done);
+  void add_ttls(CallPtr call, MemoryBudget* budget, kvdpb::NodeResponse&& response, Done<kvdpb::NodeResponse> done);
 
   // A transaction that only reads ranges needs no log entry.
   void read_txn(CallPtr call, std::unique_ptr<TxnRequest> request, Done<TxnResponse> done);
 
+  // Calls `then` with the status of `check`, which reads the keys of a lease: at once, or on a thread for long reads if
+  // the lease has had many keys.
+  void check_lease(const CallPtr& call, std::function<Status()> check, absl::AnyInvocable<void(Status)> then);
   void keep_alive(CallPtr call, std::unique_ptr<LeaseKeepAliveRequest> request, Done<LeaseKeepAliveResponse> done);
   // Checks the caller's rights to what the leader answers.
   void time_to_live_if_permitted(CallPtr call, std::unique_ptr<LeaseTimeToLiveRequest> request,
@@ -285,14 +291,33 @@ class LocalMember final : public Member, public MembershipObserver {
   void time_to_live(CallPtr call, std::unique_ptr<LeaseTimeToLiveRequest> request, Done<LeaseTimeToLiveResponse> done);
   void ask_leader(CallPtr call, kvdpb::PeerRequest question, LeaseThread::Done done);
 
+  // A command that will be denied must not reach the log, where it costs every member time, nor raise an alarm. This
+  // member's rights may be stale, so a denial holds only after a read barrier. Applying checks the rights in any case.
+  struct Denial {
+    Status status;
+    std::shared_ptr<const store::AuthState> by;
+  };
+  std::optional<Denial> find_denial(const CallContext& call, const kvdpb::Command& command) const;
+  // Calls `then` with an error, or with Ok and the command if it is permitted after all.
+  void confirm_denial(CallPtr call, const kvdpb::Command& command, Denial denial,
+                      absl::AnyInvocable<void(Status, kvdpb::Command*)> then);
+
+  // `permitted`: confirm_denial() has said so.
   template <typename Response>
-  void propose(const CallPtr& client, kvdpb::Command& command, Done<Response> done) {
+  void propose(const CallPtr& client, kvdpb::Command& command, Done<Response> done, bool permitted = false) {
     const CallContext& call = *client;
     command.set_at_revision(call.at_revision);
     if (Status refused = require_leader(call); !refused.ok()) return done(std::move(refused), {});
     const size_t bytes = command.ByteSizeLong();
     if (bytes > std::min(options_.max_request_bytes, raft::kMaxEntryBytes)) return done(errors::too_large(), {});
     if (Status refused = alarms_.refuses(command); !refused.ok()) return done(std::move(refused), {});
+    if (auto denial = permitted ? std::nullopt : find_denial(call, command)) {
+      return confirm_denial(client, command, *std::move(denial),
+                            [this, client, done = std::move(done)](Status status, kvdpb::Command* same) mutable {
+                              if (!status.ok()) return done(std::move(status), {});
+                              propose<Response>(client, *same, std::move(done), /*permitted=*/true);
+                            });
+    }
     const auto room = space_.ask(space_cost(command));
     if (room == SpaceGuard::Verdict::kQuota || (room == SpaceGuard::Verdict::kDisk && !others_go_on_))
       return raise_no_space(room, [done = std::move(done)]() mutable { done(errors::no_space(), {}); });
@@ -442,6 +467,7 @@ class LocalMember final : public Member, public MembershipObserver {
   bool disk_is_short_ = false;             // as last reported; the worker's
   std::atomic<bool> others_go_on_{false};  // others_are_a_quorum(), as of the worker's last look
   int64_t freed_compact_revision_ = 0;     // the worker's
+  std::atomic<int> watcher_lists_{0};      // calls of list_watchers() that wait for the hub
   WatchStream::Parts watch_parts_;
   Inbox<absl::AnyInvocable<void()>> heavy_work_{1024};
   std::unique_ptr<raft::LogStore> log_;

@@ -181,6 +181,10 @@ Status LocalMember::open() {
   // A handshake lost in a short outage must not keep this member without a leader for several elections.
   transport_options.hello_timeout_ms = std::clamp<int64_t>(options_.election_timeout_ms, 1000, 5000);
   transport_options.check_dialler_names = options_.check_peer_names;
+  if (bootstrap->members().empty()) {  // this member has joined
+    for (const auto& [name, urls] : options_.initial_cluster)
+      transport_options.expected_urls.insert(transport_options.expected_urls.end(), urls.begin(), urls.end());
+  }
   for (const uint64_t id : removed_members(*store_)) transport_options.removed.emplace_back(id);
   for (const uint64_t id : forced_out_) transport_options.removed.emplace_back(id);
   transport_options.answer_http = [this](std::string_view path) { return answer_http(path); };
@@ -421,7 +425,10 @@ void LocalMember::on_soft_state(raft::SoftState soft, raft::Term term) {
       }
     }
     log_info(soft.role == raft::Role::kLeader ? "became the leader" : "following a leader",
-             {{"leader", hex_id(soft.leader.value())}, {"term", term.value()}, {"role", raft::role_name(soft.role)}});
+             {{"name", soft.leader.value() == id_ ? options_.name : peer_table_.name_of(soft.leader.value())},
+              {"leader", hex_id(soft.leader.value())},
+              {"term", term.value()},
+              {"role", raft::role_name(soft.role)}});
     transfers_.leader_is(soft.leader.value());
     introduce_myself();
   } else {

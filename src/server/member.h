@@ -68,6 +68,8 @@ class Member {
   // A stream of watches, answered from this member's own state whether or not there is a quorum. Null when it is
   // refused, which the sink is then told (see has_leader). Must be destroyed before the member.
   virtual std::unique_ptr<WatchStream> watch(CallPtr call, std::shared_ptr<WatchStream::Responses> sink) = 0;
+  // The watches of all such streams.
+  virtual Call<kvdpb::WatchersRequest, kvdpb::WatchersResponse> list_watchers = 0;
 
   virtual Call<etcdserverpb::MemberListRequest, etcdserverpb::MemberListResponse> member_list = 0;
   virtual Call<etcdserverpb::MemberAddRequest, etcdserverpb::MemberAddResponse> member_add = 0;

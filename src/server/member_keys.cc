@@ -8,18 +8,20 @@
 #include "server/call/long_answer.h"
 #include "server/local_member.h"
 #include "server/streams/range_stream.h"
+#include "store/files/skip_limit.h"
 
 namespace kv::server {
 namespace {
 
 // A read in the past may take many steps, also of a single key.
-bool walks_history(const RangeRequest& request) { return request.revision() > 0; }
+bool may_take_many_steps(const RangeRequest& request) { return request.revision() > 0; }
 
-bool walks_history(const TxnRequest& request) {
+bool may_take_many_steps(const TxnRequest& request) {
   const auto any = [](const auto& ops) {
-    return std::any_of(ops.begin(), ops.end(), [](const RequestOp& op) { return walks_history(op.request_range()); });
+    return std::any_of(ops.begin(), ops.end(),
+                       [](const RequestOp& op) { return may_take_many_steps(op.request_range()); });
   };
-  return any(request.success()) || any(request.failure());
+  return any(request.success()) || any(request.failure()) || store::has_nested(request);
 }
 
 // A single value is copied however large it is, without a limit.
@@ -44,22 +46,27 @@ Status read(const store::Store& state, const TxnRequest& request, TxnResponse* r
 template <typename Request, typename Response>
 void LocalMember::serve_read(CallPtr call, std::unique_ptr<Request> request, Done<Response> done) {
   auto brief = store::AnswerRoom::brief();
-  if (!walks_history(*request) && try_read(*call, *request, &brief, done)) return;
+  if (!may_take_many_steps(*request) && try_read(*call, *request, &brief, /*briefly=*/true, done)) return;
+  if (call->cancelled()) return done(errors::canceled(), {});  // DNS relies on this when it has no place to wait
   auto attempt = [this, call, request = std::move(request)](store::AnswerRoom* room, Done<Response>& answer) {
-    return try_read(*call, *request, room, answer);
+    return try_read(*call, *request, room, /*briefly=*/false, answer);
   };
   make_long_answer(long_reads_, std::move(call), std::move(attempt), std::move(done));
 }
 
 template <typename Request, typename Response>
-bool LocalMember::try_read(const CallContext& call, const Request& request, store::AnswerRoom* room,
+bool LocalMember::try_read(const CallContext& call, const Request& request, store::AnswerRoom* room, bool briefly,
                            Done<Response>& done) {
   const int64_t began_ms = slow_calls_.now_ms();
   Response response;
-  Status status = read_permitted(
-      call, [&](const store::Rights& rights) { return rights.permit(request); },
-      [&] { return read(*store_, request, &response, room); });
-  if (status.ok() && room->full()) return false;
+  Status status;
+  {
+    const store::SkipLimit limit(briefly);
+    status = read_permitted(
+        call, [&](const store::Rights& rights) { return rights.permit(request); },
+        [&] { return read(*store_, request, &response, room); });
+    if (limit.reached() || (status.ok() && room->full())) return false;
+  }
   if (status.ok()) {
     slow_calls_.read(began_ms, request, response);
     fill(response.mutable_header());
@@ -148,6 +155,35 @@ void LocalMember::sign(const CallContext& call, kvdpb::Command* command) {
   command->set_time_ms(Clock::system().wall_ms());
   // `user` names the author already.
   if (command->user().empty()) command->set_author(author_of(call));
+}
+
+std::optional<LocalMember::Denial> LocalMember::find_denial(const CallContext& call,
+                                                            const kvdpb::Command& command) const {
+  if (call.by_member || !store_->auth_enabled()) return std::nullopt;
+  auto state = store_->auth();
+  Status status = permit_in_advance(command, *state, call.identity);
+  if (status.ok()) return std::nullopt;
+  return Denial{std::move(status), std::move(state)};
+}
+
+void LocalMember::confirm_denial(CallPtr call, const kvdpb::Command& command, Denial denial,
+                                 absl::AnyInvocable<void(Status, kvdpb::Command*)> then) {
+  CallContext& context = *call;
+  // It waits as bytes, because a parsed transaction may be twenty times as large.
+  engine_->read_for(context, [this, call = std::move(call), bytes = command.SerializeAsString(),
+                              denial = std::move(denial), then = std::move(then)](const Status& ready) mutable {
+    if (!ready.ok()) return then(ready, nullptr);
+    if (store_->auth() == denial.by) return then(std::move(denial.status), nullptr);
+    // This thread serves many clients, and the command may be large.
+    long_reads_.add(call, [this, call, bytes = std::move(bytes), denial = std::move(denial),
+                           then = std::move(then)](const Status& turn) mutable {
+      if (!turn.ok() || call->cancelled()) return then(turn.ok() ? errors::canceled() : turn, nullptr);
+      kvdpb::Command same;
+      if (!same.ParseFromString(bytes)) return then(std::move(denial.status), nullptr);
+      const auto again = find_denial(*call, same);
+      then(again ? again->status : Status(), &same);
+    });
+  });
 }
 
 void LocalMember::put(CallPtr call, std::unique_ptr<PutRequest> request, Done<PutResponse> done) {

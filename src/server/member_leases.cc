@@ -1,9 +1,38 @@
 // Calls of leases and watches.
+#include <absl/cleanup/cleanup.h>
+
 #include <algorithm>
 
 #include "server/local_member.h"
+#include "store/files/skip_limit.h"
 
 namespace kv::server {
+namespace {
+
+constexpr int64_t kMaxListedWatchers = 1000;
+constexpr size_t kMaxListedKeyBytes = 256;
+constexpr int kMaxWatcherLists = 8;  // at a time: no event is sent while the hub makes one
+
+kvdpb::WatchersResponse watchers_of(const store::WatchHub& hub, int64_t limit) {
+  if (limit <= 0 || limit > kMaxListedWatchers) limit = kMaxListedWatchers;
+  kvdpb::WatchersResponse response;
+  response.set_count(static_cast<int64_t>(hub.counts().watchers));
+  for (const store::WatchHub::Listed& listed : hub.list(static_cast<size_t>(limit))) {
+    kvdpb::Watcher& watcher = *response.add_watchers();
+    watcher.set_key(listed.spec->key.substr(0, kMaxListedKeyBytes));
+    watcher.set_range_end(listed.spec->range_end.substr(0, kMaxListedKeyBytes));
+    watcher.set_watch_id(listed.watch_id);
+    watcher.set_author(listed.sink->author());
+    watcher.set_address(listed.sink->address());
+    watcher.set_start_revision(listed.start_revision);
+    watcher.set_revision(listed.revision);
+    watcher.set_behind(hub.cursor() - listed.revision);
+    watcher.set_queued_bytes(static_cast<int64_t>(listed.queued_bytes));
+  }
+  return response;
+}
+
+}  // namespace
 
 void LocalMember::lease_grant(CallPtr call, std::unique_ptr<LeaseGrantRequest> request, Done<LeaseGrantResponse> done) {
   if (Status bad = store::check(*request); !bad.ok()) return done(std::move(bad), {});
@@ -34,10 +63,27 @@ void LocalMember::lease_keep_alive(CallPtr call, std::unique_ptr<LeaseKeepAliveR
     if (!ready.ok()) return done(ready, {});
     const auto who = authorizer_->who(*call);
     if (!who.ok()) return done(who.status(), {});
-    const auto state = store_->auth();
-    if (Status refused = rights_of(*state, *who).permit_to_write_lease(request->id()); !refused.ok())
-      return done(std::move(refused), {});
-    keep_alive(std::move(call), std::move(request), std::move(done));
+    auto may_write = [this, who = *who, id = request->id()] {
+      return rights_of(*store_->auth(), who).permit_to_write_lease(id);
+    };
+    check_lease(call, std::move(may_write),
+                [this, call, request = std::move(request), done = std::move(done)](Status status) mutable {
+                  if (!status.ok()) return done(std::move(status), {});
+                  keep_alive(std::move(call), std::move(request), std::move(done));
+                });
+  });
+}
+
+void LocalMember::check_lease(const CallPtr& call, std::function<Status()> check,
+                              absl::AnyInvocable<void(Status)> then) {
+  std::optional<Status> verdict;
+  {
+    const store::SkipLimit limit;
+    if (Status status = check(); !limit.reached()) verdict = std::move(status);
+  }
+  if (verdict) return then(*std::move(verdict));
+  long_reads_.add(call, [call, check = std::move(check), then = std::move(then)](const Status& turn) mutable {
+    then(!turn.ok() ? turn : call->cancelled() ? errors::canceled() : check());
   });
 }
 
@@ -63,11 +109,18 @@ void LocalMember::lease_time_to_live(CallPtr call, std::unique_ptr<LeaseTimeToLi
   // A lease may have millions of keys. The leader must not read them for a caller who will be refused.
   CallContext& context = *call;
   engine_->read_for(context, [this, call = std::move(call), request = std::move(request),
-                              done = std::move(done)](Status status) mutable {
-    const auto may_read = [&](const store::Rights& rights) { return rights.permit_to_read_lease(request->id()); };
-    if (status.ok()) status = read_permitted(*call, may_read, [] { return Status(); });
-    if (!status.ok()) return done(std::move(status), {});
-    time_to_live_if_permitted(std::move(call), std::move(request), std::move(done));
+                              done = std::move(done)](const Status& ready) mutable {
+    if (!ready.ok()) return done(ready, {});
+    auto may_read = [this, call, id = request->id()] {
+      return read_permitted(
+          *call, [id](const store::Rights& rights) { return rights.permit_to_read_lease(id); },
+          [] { return Status(); });
+    };
+    check_lease(call, std::move(may_read),
+                [this, call, request = std::move(request), done = std::move(done)](Status status) mutable {
+                  if (!status.ok()) return done(std::move(status), {});
+                  time_to_live_if_permitted(std::move(call), std::move(request), std::move(done));
+                });
   });
 }
 
@@ -160,6 +213,26 @@ std::unique_ptr<WatchStream> LocalMember::watch(CallPtr call, std::shared_ptr<Wa
   auto stream = std::make_unique<WatchStream>(watch_parts_, std::move(call), std::move(sink));
   if (needs_leader) stream->end_without(leaderless_);
   return stream;
+}
+
+void LocalMember::list_watchers(CallPtr, std::unique_ptr<kvdpb::WatchersRequest> request,
+                                Done<kvdpb::WatchersResponse> done) {
+  if (watcher_lists_.fetch_add(1) >= kMaxWatcherLists) {
+    watcher_lists_.fetch_sub(1);
+    return done(errors::too_many_requests(), {});
+  }
+  const auto answer = std::make_shared<Done<kvdpb::WatchersResponse>>(std::move(done));
+  // A hub that has stopped destroys its work without running it.
+  absl::Cleanup dropped = [answer] { (*answer)(errors::stopped(), {}); };
+  (void)watch_parts_.hub->post(
+      [this, limit = request->limit(), answer, dropped = std::move(dropped)](store::WatchHub& hub) mutable {
+        std::move(dropped).Cancel();
+        kvdpb::WatchersResponse response = watchers_of(hub, limit);
+        fill(response.mutable_header());
+        response.mutable_header()->set_revision(hub.cursor());
+        watcher_lists_.fetch_sub(1);
+        (*answer)(Status(), std::move(response));
+      });
 }
 
 LeaseCalls::Options LocalMember::lease_options(const MemberOptions& options) {

@@ -42,8 +42,6 @@ void LocalMember::check_health(bool serializable, std::function<void(Status)> do
     if (Status refused = check_readable(/*from_own_state=*/true); !refused.ok()) return done(std::move(refused));
     RangeRequest request;
     request.set_key(std::string(1, '\0'));
-    request.set_range_end(std::string(1, '\0'));
-    request.set_limit(1);
     request.set_keys_only(true);
     RangeResponse response;
     return done(store_->range(request, &response));

@@ -7,6 +7,8 @@
 #include "base/clock.h"
 #include "server/call/long_answer.h"
 #include "server/local_member.h"
+#include "store/files/skip_limit.h"
+#include "store/nodes/node_tree.h"
 
 namespace kv::server {
 namespace {
@@ -17,6 +19,9 @@ using kvdpb::NodeResponse;
 
 // How many leases the leader is asked about for one answer. Nodes with other leases show no TTL.
 constexpr size_t kMaxLeasesAsked = 1000;
+
+// The front end turns an answer into JSON on the thread that calls `done`. Raft's threads do that only for short ones.
+constexpr size_t kShortAnswerBytes = 4 << 10;
 
 void collect_leases(const Node& node, std::set<int64_t>* leases) {
   if (node.lease() != 0 && leases->size() < kMaxLeasesAsked) leases->insert(node.lease());
@@ -41,7 +46,10 @@ bool may_remove_directory_ttl(const NodeRequest& request) {
 
 // Collects the remaining times of leases, from several threads.
 struct Asking {
-  std::mutex mutex;  // guards all below
+  explicit Asking(MemoryBudget* budget) : memory(budget) {}
+
+  std::mutex mutex;    // guards all below
+  DrawnMemory memory;  // for the response
   NodeResponse response;
   Done<NodeResponse> done;
   size_t missing = 0;
@@ -52,6 +60,13 @@ struct Asking {
 
 void LocalMember::node(CallPtr call, std::unique_ptr<NodeRequest> request, Done<NodeResponse> done) {
   if (request->method() == NodeRequest::GET) return read_node(std::move(call), std::move(request), std::move(done));
+  if (store::parent_bytes(*request) > store::kMaxParentBytes) {
+    NodeResponse refusal;
+    refusal.set_error_code(store::node_error::kInvalidForm);
+    refusal.set_cause("the paths of the directories above the key have more than " +
+                      std::to_string(store::kMaxParentBytes) + " bytes together");
+    return done(Status(), std::move(refusal));
+  }
   // Decided here, because members could decide differently.
   if (request->has_ttl_s()) {
     request->set_ttl_s(std::clamp<int64_t>(request->ttl_s(), 1, store::kMaxLeaseTtlS));
@@ -68,7 +83,7 @@ void LocalMember::node(CallPtr call, std::unique_ptr<NodeRequest> request, Done<
       client, command,
       [this, call = std::move(call), done = std::move(done)](Status status, NodeResponse&& response) mutable {
         if (!status.ok()) return done(std::move(status), {});
-        add_ttls(std::move(call), std::move(response), std::move(done));
+        add_ttls(call, call->memory, std::move(response), std::move(done));
       });
 }
 
@@ -88,15 +103,16 @@ void LocalMember::read_node(CallPtr call, std::unique_ptr<NodeRequest> request, 
 
 void LocalMember::serve_node(CallPtr call, std::unique_ptr<NodeRequest> request, Done<NodeResponse> done) {
   auto brief = store::AnswerRoom::brief();
-  if (try_node(call, *request, &brief, done)) return;
-  auto attempt = [this, call, request = std::move(request)](store::AnswerRoom* room, Done<NodeResponse>& answer) {
-    return try_node(call, *request, room, answer);
+  if (try_node(call, call->memory, *request, &brief, /*briefly=*/true, done)) return;
+  auto attempt = [this, call, budget = call->memory, request = std::move(request)](store::AnswerRoom* room,
+                                                                                   Done<NodeResponse>& answer) {
+    return try_node(call, budget, *request, room, /*briefly=*/false, answer);
   };
   make_long_answer(long_reads_, std::move(call), std::move(attempt), std::move(done));
 }
 
-bool LocalMember::try_node(const CallPtr& call, const NodeRequest& request, store::AnswerRoom* room,
-                           Done<NodeResponse>& done) {
+bool LocalMember::try_node(const CallPtr& call, MemoryBudget* budget, const NodeRequest& request,
+                           store::AnswerRoom* room, bool briefly, Done<NodeResponse>& done) {
   NodeResponse response;
   // A key and a directory need different permissions, and which one it is is known only once it has been read.
   const auto permitted = [&](const store::Rights& rights) {
@@ -104,12 +120,17 @@ bool LocalMember::try_node(const CallPtr& call, const NodeRequest& request, stor
     if (!response.has_node()) return key.ok() || rights.permit_to_list(request).ok() ? Status() : key;
     return response.node().dir() ? rights.permit_to_list(request) : key;
   };
-  Status status = read_permitted(*call, permitted, [&] {
-    KV_RETURN_IF_ERROR(store_->node(request, &response, room));
-    if (!store_->auth_enabled()) return Status();
-    const auto state = store_->auth();
-    return permitted(rights_of(*state, call->identity));
-  });
+  Status status;
+  {
+    const store::SkipLimit limit(briefly);
+    status = read_permitted(*call, permitted, [&] {
+      KV_RETURN_IF_ERROR(store_->node(request, &response, room));
+      if (!store_->auth_enabled()) return Status();
+      const auto state = store_->auth();
+      return permitted(rights_of(*state, call->identity));
+    });
+    if (limit.reached()) return false;
+  }
   if (!status.ok()) {
     done(std::move(status), {});
     return true;
@@ -117,11 +138,11 @@ bool LocalMember::try_node(const CallPtr& call, const NodeRequest& request, stor
   if (room->full()) return false;
   fill(response.mutable_header());
   response.set_raft_index(static_cast<int64_t>(store_->applied_index()));
-  add_ttls(call, std::move(response), std::move(done));
+  add_ttls(call, budget, std::move(response), std::move(done));
   return true;
 }
 
-void LocalMember::add_ttls(CallPtr call, NodeResponse&& response, Done<NodeResponse> done) {
+void LocalMember::add_ttls(CallPtr call, MemoryBudget* budget, NodeResponse&& response, Done<NodeResponse> done) {
   // For a lease that this very call has ended.
   if (response.prev_node().has_expires_at_ms()) {
     Node* before = response.mutable_prev_node();
@@ -132,26 +153,41 @@ void LocalMember::add_ttls(CallPtr call, NodeResponse&& response, Done<NodeRespo
   collect_leases(response.node(), &leases);
   collect_leases(response.prev_node(), &leases);
   for (const int64_t gone : response.revoked_leases()) leases.erase(gone);
-  if (leases.empty() || leader() == 0) return done(Status(), std::move(response));
-  const auto asking = std::make_shared<Asking>();
+  if (leader() == 0) leases.clear();
+  const bool reads = response.action() == "get";  // on the call's own thread, or one for long reads
+  if (leases.empty() && reads) return done(Status(), std::move(response));
+  const size_t bytes = response.ByteSizeLong();
+  const bool is_short = bytes <= kShortAnswerBytes;
+  if (leases.empty() && is_short) return done(Status(), std::move(response));
+
+  const auto asking = std::make_shared<Asking>(is_short ? nullptr : budget);
+  if (budget != nullptr && bytes > MemoryBudget::kLeastShare) budget->stretch(3 * bytes);  // see make_long_answer()
+  // A call that has changed something must be told so.
+  if (!asking->memory.resize(bytes) && (reads || response.error_code() != 0))
+    return done(errors::no_memory_for_answer(), {});
   asking->response = std::move(response);
   asking->done = std::move(done);
   asking->missing = leases.size();
+  const auto answer = [this, call, asking, is_short] {
+    if (is_short) return asking->done(Status(), std::move(asking->response));
+    long_reads_.add(call, [asking](const Status&) { asking->done(Status(), std::move(asking->response)); });
+  };
+  if (leases.empty()) return answer();
   for (const int64_t id : leases) {
     auto question = std::make_unique<LeaseTimeToLiveRequest>();
     question->set_id(id);
     // A TTL that is not known now (there is no leader) is left out. The rest of the answer is still valid.
-    time_to_live(call, std::move(question), [asking, id](const Status& status, LeaseTimeToLiveResponse&& left) {
+    time_to_live(call, std::move(question), [asking, id, answer](const Status& status, LeaseTimeToLiveResponse&& left) {
       std::unique_lock lock(asking->mutex);
       // etcd 2 rounds the remaining time up, etcd 3 down.
       if (status.ok() && left.ttl() >= 0) asking->ttls_s.emplace(id, std::min(left.ttl() + 1, left.grantedttl()));
       if (--asking->missing > 0) return;
       lock.unlock();
       const int64_t wall_ms = Clock::system().wall_ms();
-      NodeResponse& answer = asking->response;
-      if (answer.has_node()) set_ttls(answer.mutable_node(), asking->ttls_s, wall_ms);
-      if (answer.has_prev_node()) set_ttls(answer.mutable_prev_node(), asking->ttls_s, wall_ms);
-      asking->done(Status(), std::move(asking->response));
+      NodeResponse& nodes = asking->response;
+      if (nodes.has_node()) set_ttls(nodes.mutable_node(), asking->ttls_s, wall_ms);
+      if (nodes.has_prev_node()) set_ttls(nodes.mutable_prev_node(), asking->ttls_s, wall_ms);
+      answer();
     });
   }
 }

@@ -201,7 +201,7 @@ Result<bool> Batch::get(std::string_view key, int64_t at, Values values, Record*
 
 Status Batch::scan_rows(const KeyRange& range, int64_t at, bool reverse, Values values, Visitor visit,
                         AnswerRoom* room) {
-  HeadIterator head(*context_.database, nullptr, range, reverse);
+  HeadIterator head(*context_.database, nullptr, range, reverse, room);
   BatchChanges::KeyIterator batch =
       reverse ? changes_.keys_before(range.unbounded ? nullptr : &range.end) : changes_.keys_from(range.begin);
   for (;;) {
@@ -458,13 +458,20 @@ Status Batch::compact(const etcdserverpb::CompactionRequest& request, etcdserver
 }
 
 Status Batch::lease_grant(const etcdserverpb::LeaseGrantRequest& request, etcdserverpb::LeaseGrantResponse* response) {
+  KV_RETURN_IF_ERROR(lease_grant_uncounted(request, response));
+  leases_.put({request.id(), response->ttl(), 0, leases_.count_grant()});
+  return {};
+}
+
+Status Batch::lease_grant_uncounted(const etcdserverpb::LeaseGrantRequest& request,
+                                    etcdserverpb::LeaseGrantResponse* response) {
   response->Clear();
   if (request.id() == 0) return lease_not_found_error();
   KV_RETURN_IF_ERROR(check(request));
   if (lease_exists(request.id())) return lease_exists_error();
   // A proposer grants at least a second; a command with less must not make members differ.
   const int64_t ttl = std::max<int64_t>(request.ttl(), 1);
-  leases_.put({request.id(), ttl, 0, leases_.count_grant()});
+  leases_.put({request.id(), ttl, 0, 0});
   response->set_id(request.id());
   response->set_ttl(ttl);
   response->mutable_header()->set_revision(revision_);

@@ -177,11 +177,13 @@ class Batch final : public ApplyBatch, private View, private TxnState {
   Result<std::optional<std::string>> next_key_on(int64_t lease, std::string_view from) const override;
   Result<std::optional<std::string>> directory_on(int64_t lease) const override;
   int64_t revision() const override { return revision_; }
-  size_t bytes() const override { return bytes_ + command_bytes_ + writes_.GetDataSize(); }
+  size_t bytes() const override { return bytes_ + command_bytes_ + nodes_.bytes() + writes_.GetDataSize(); }
   bool takes_more() const override { return compact_revision_ == context_.compact_revision; }
   AuthChanges& auth() override { return auth_; }
   Status lease_grant(const etcdserverpb::LeaseGrantRequest& request,
                      etcdserverpb::LeaseGrantResponse* response) override;
+  Status lease_grant_uncounted(const etcdserverpb::LeaseGrantRequest& request,
+                               etcdserverpb::LeaseGrantResponse* response) override;
   Status lease_revoke(const etcdserverpb::LeaseRevokeRequest& request,
                       etcdserverpb::LeaseRevokeResponse* response) override;
   Status lease_checkpoint(const etcdserverpb::LeaseCheckpointRequest& request,

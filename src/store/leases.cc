@@ -153,14 +153,18 @@ std::optional<int64_t> LeaseChanges::before(std::string_view key) const {
 }
 
 Result<std::vector<std::string>> LeaseChanges::keys(const Database& database, int64_t id) const {
-  Result<std::vector<std::string>> keys = read_lease_keys(database, id);
-  if (!keys.ok()) return keys;
-  std::erase_if(*keys, [this](const std::string& key) { return before_.contains(key); });
-  const size_t committed = keys->size();
+  std::vector<std::string> keys;
+  KV_RETURN_IF_ERROR(table_.detached_.scan(database, database.lease(), RowRange::with_prefix(lease_key_row(id, "")),
+                                           [&](std::string_view row) {
+                                             const std::string_view key = row.substr(kRowPrefix);
+                                             if (!before_.contains(key)) keys.emplace_back(key);
+                                             return true;
+                                           }));
+  const size_t committed = keys.size();
   for (auto it = attached_.lower_bound({id, ""}); it != attached_.end() && it->first == id; ++it) {
-    keys->push_back(it->second);
+    keys.push_back(it->second);
   }
-  std::inplace_merge(keys->begin(), keys->begin() + static_cast<ptrdiff_t>(committed), keys->end());
+  std::inplace_merge(keys.begin(), keys.begin() + static_cast<ptrdiff_t>(committed), keys.end());
   return keys;
 }
 
@@ -168,15 +172,13 @@ Result<std::optional<std::string>> LeaseChanges::next_key(const Database& databa
                                                           std::string_view from) const {
   std::string& unmoved = next_unmoved_.try_emplace({id, std::string(from)}, from).first->second;
   const std::string prefix = lease_key_row(id, "");
-  RowIterator it(database, database.lease(), {prefix + unmoved, RowRange::with_prefix(prefix).end});
+  const RowRange rest{prefix + unmoved, RowRange::with_prefix(prefix).end};
   std::optional<std::string> key;
-  for (it.first(); it.valid(); it.next()) {
-    unmoved = it.key().substr(prefix.size());
-    if (before_.contains(unmoved)) continue;
-    key = unmoved;
-    break;
-  }
-  KV_RETURN_IF_ERROR(it.status("state: reading the keys of a lease"));
+  KV_RETURN_IF_ERROR(table_.detached_.scan(database, database.lease(), rest, [&](std::string_view row) {
+    unmoved = row.substr(kRowPrefix);
+    if (!before_.contains(unmoved)) key = unmoved;
+    return !key;
+  }));
   const auto attached = attached_.lower_bound({id, std::string(from)});
   if (attached != attached_.end() && attached->first == id && (!key || attached->second < *key)) key = attached->second;
   return key;
@@ -200,7 +202,10 @@ void LeaseChanges::write(const Database& database, rocksdb::WriteBatch* batch, L
     const int64_t now = lease_now(key).value_or(before);
     if (now == before) continue;
     if (before != 0) batch->Delete(database.lease(), lease_key_row(before, key));
-    if (now != 0) batch->Put(database.lease(), lease_key_row(now, key), rocksdb::Slice());
+    if (now == 0) continue;
+    const std::string row = lease_key_row(now, key);
+    batch->Put(database.lease(), row, rocksdb::Slice());
+    table_.detached_.added(row);
   }
 }
 

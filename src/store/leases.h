@@ -20,6 +20,7 @@
 
 #include "base/status.h"
 #include "store/files/database.h"
+#include "store/files/deleted_ranges.h"
 #include "store/store.h"
 
 namespace rocksdb {
@@ -57,6 +58,7 @@ class LeaseTable {
 
  private:
   friend class LeaseChanges;
+  DeletedRanges detached_;    // among the rows of keys; the apply thread's alone
   mutable std::mutex mutex_;  // guards all below
   absl::flat_hash_map<int64_t, Lease> leases_;
   uint64_t grants_ = 0;

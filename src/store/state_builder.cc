@@ -52,6 +52,8 @@ class Builder final : public StateBuilder {
     if (*before && !((*before)->deleted && (*before)->rev.main <= compact_revision_)) record.prev = (*before)->rev;
     // Readers expect no gap within a revision of one record (read_compacted_record). etcd's compaction leaves gaps.
     if (rev.sub != 0 && rev != Rev{newest_.main, newest_.sub + 1}) end_history();
+    // A record holds the distance to its first revision in 32 bits. A restore may have skipped more revisions.
+    if (history_ && rev.main - history_->first().main > UINT32_MAX) end_history();
     newest_ = rev;
 
     const size_t large_value_bytes = database_->large_value_bytes();
@@ -71,12 +73,12 @@ class Builder final : public StateBuilder {
     return write_when_full();
   }
 
-  Status add_lease(int64_t id, int64_t ttl_s, int64_t remaining_s) override {
+  Status add_lease(int64_t id, int64_t ttl_s, int64_t remaining_s, bool counted) override {
     if (id == 0 || ttl_s < 1) return {Code::kInvalidArgument, "there is no lease " + std::to_string(id)};
     const Lease lease{.id = id,
                       .ttl_s = std::min(ttl_s, kMaxLeaseTtlS),
                       .remaining_s = std::clamp<int64_t>(remaining_s, 0, std::min(ttl_s, kMaxLeaseTtlS)),
-                      .grant = ++grants_};
+                      .grant = counted ? ++grants_ : 0};
     batch_.Put(database_->lease(), lease_row(id), encode_lease(lease));
     return write_when_full();
   }

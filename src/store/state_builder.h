@@ -24,7 +24,8 @@ class StateBuilder {
   // The next change; for a deletion only the key matters. InvalidArgument when the revisions do not ascend, or
   // `kv` contradicts itself.
   virtual Status add(Rev rev, const mvccpb::KeyValue& kv, bool deleted) = 0;
-  virtual Status add_lease(int64_t id, int64_t ttl_s, int64_t remaining_s) = 0;
+  // Leases are numbered in the order of these calls. One that is not `counted` has the number 0.
+  virtual Status add_lease(int64_t id, int64_t ttl_s, int64_t remaining_s, bool counted) = 0;
   // As ApplyBatch::put_record.
   virtual Status add_record(std::string_view name, std::string_view value) = 0;
 

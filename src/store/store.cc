@@ -206,6 +206,7 @@ class RocksStore final : public Store, public Batch::Listener {
     CommittedView view = now->view(true);
     AnswerRoom own(kMaxAnswerBytes);
     ReadOnlyTxn state(view, given != nullptr ? *given : own);
+    if (has_nested(request)) state.room().limit_looks();
     view.count_looks(&state.room());
     const Status status = run_txn(state, request, response);
     OperationCounts counted;

@@ -68,6 +68,9 @@ class ApplyBatch : public LeaseHoldings {
   // `request` as the proposer has completed it: an id that is not 0 and the TTL that is actually granted.
   virtual Status lease_grant(const etcdserverpb::LeaseGrantRequest& request,
                              etcdserverpb::LeaseGrantResponse* response) = 0;
+  // The same, but the grant is not counted, and its number is 0.
+  virtual Status lease_grant_uncounted(const etcdserverpb::LeaseGrantRequest& request,
+                                       etcdserverpb::LeaseGrantResponse* response) = 0;
   // Deletes all keys of the lease, in order and in one revision; there is no revision when it has no keys.
   virtual Status lease_revoke(const etcdserverpb::LeaseRevokeRequest& request,
                               etcdserverpb::LeaseRevokeResponse* response) = 0;
@@ -118,9 +121,11 @@ Status check(const etcdserverpb::TxnRequest& request, size_t max_txn_ops);
 Status check_repeated(const etcdserverpb::TxnRequest& request);
 Status check(const etcdserverpb::LeaseGrantRequest& request);
 
-// True for a transaction of ranges only: it needs no log entry, Store::txn answers it. (A nested transaction counts as
-// a write, as in etcd.)
+// True for a transaction of ranges only: it needs no log entry, Store::txn answers it. etcd counts a nested
+// transaction as a write. Here a user who may only read can't give work to the thread that applies.
 bool is_read_only(const etcdserverpb::TxnRequest& request);
+// Nested transactions may have tens of thousands of operations.
+bool has_nested(const etcdserverpb::TxnRequest& request);
 
 struct StoreStats {
   int64_t revision = 0;          // of the last change

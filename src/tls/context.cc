@@ -1,6 +1,7 @@
 #include "tls/context.h"
 
 #include <openssl/err.h>
+#include <openssl/x509v3.h>
 
 #include <algorithm>
 #include <array>
@@ -22,8 +23,13 @@ namespace kv::tls {
 namespace {
 
 constexpr int64_t kExpiresSoonHours = 14 * 24;
-constexpr long kMaxChainBytes = 64 << 10;
-constexpr size_t kReadAheadBytes = 64 << 10;  // several records per system call
+// OpenSSL decodes the key of each certificate before it checks any: up to 2 ms for each KiB of a made-up chain.
+constexpr long kMaxClientChainBytes = 16 << 10;
+constexpr long kMaxServerChainBytes = 64 << 10;  // also limits the names of the server's CAs
+// Go's key exchanges; the first list that this OpenSSL has is used. OpenSSL's own list has finite fields as well, with
+// which a client can ask for 100 ms of work.
+constexpr std::array kGroupLists = {"X25519MLKEM768:X25519:P-256:P-384:P-521", "X25519:P-256:P-384:P-521",
+                                    "P-256:P-384:P-521"};
 
 int version_number(Version version) { return version == Version::kTls13 ? TLS1_3_VERSION : TLS1_2_VERSION; }
 
@@ -39,6 +45,22 @@ struct Material {
 std::time_t end_of(const X509* certificate) {
   std::tm parts{};
   return ASN1_TIME_to_tm(X509_get0_notAfter(certificate), &parts) == 1 ? ::timegm(&parts) : 0;
+}
+
+Status set_groups(SSL_CTX* context) {
+  for (const char* const list : kGroupLists) {
+    ERR_clear_error();
+    if (SSL_CTX_set1_groups_list(context, list) == 1) return {};
+  }
+  return {Code::kInternal, "OpenSSL's key exchanges: " + openssl_error()};
+}
+
+Status copy_certificate(SSL_CTX* from, SSL_CTX* to) {
+  STACK_OF(X509)* chain = nullptr;
+  SSL_CTX_get0_chain_certs(from, &chain);
+  if (SSL_CTX_use_cert_and_key(to, SSL_CTX_get0_certificate(from), SSL_CTX_get0_privatekey(from), chain, 1) == 1)
+    return {};
+  return {Code::kInternal, "OpenSSL: " + openssl_error()};
 }
 
 // Chooses among the protocols that we speak, in our order. `wire` is our list as ALPN writes it.
@@ -96,6 +118,7 @@ class FileContext final : public Context {
 
  private:
   using Stamps = std::array<FileStamp, 6>;
+  static constexpr size_t kCaStamp = 4, kCrlStamp = 5;
 
   Stamps look() const {
     const Options& o = options_;
@@ -142,7 +165,8 @@ class FileContext final : public Context {
     if (now_ms - looked_ms_ < kLookEveryMs) return material_;
     looked_ms_ = now_ms;
     const Stamps stamps = look();
-    if (stamps == tried_) return material_;
+    // The same files may work now: a failure can come from permissions, or from too many open files.
+    repeating_ = stamps == tried_;
     // Recorded before the files are read: a change during the read is detected at the next check.
     tried_ = stamps;
     if (stamps == used_) return material_;
@@ -151,14 +175,29 @@ class FileContext final : public Context {
       material_ = std::move(*read);
       used_ = stamps;
       log_info("reloaded the TLS files", {{"listener", name_}, {"certificate", options_.cert_file}});
-    } else {
+      return material_;
+    }
+    if (!repeating_) {
       log_error("the changed TLS files are not valid; still using the old ones",
                 {{"listener", name_}, {"error", read.status().text()}});
     }
+    reload_trust(stamps);
     return material_;
   }
 
-  Result<std::shared_ptr<const Material>> load() const {
+  // An invalid certificate or key of our own must not hold back a revocation.
+  void reload_trust(const Stamps& stamps) {
+    if (stamps[kCaStamp] == used_[kCaStamp] && stamps[kCrlStamp] == used_[kCrlStamp]) return;
+    auto read = load(material_.get());
+    if (!read.ok()) return;
+    material_ = std::move(*read);
+    used_[kCaStamp] = stamps[kCaStamp];
+    used_[kCrlStamp] = stamps[kCrlStamp];
+    log_info("reloaded only the trusted CAs and the revocation list", {{"listener", name_}});
+  }
+
+  // With `old`, our own certificates and keys are taken from there, not from their files.
+  Result<std::shared_ptr<const Material>> load(const Material* old = nullptr) const {
     auto made = std::make_shared<Material>();
     std::vector<X509Ptr> trusted;
     if (!options_.trusted_ca_file.empty()) {
@@ -182,12 +221,10 @@ class FileContext final : public Context {
       KV_RETURN_IF_ERROR(set_common(context, trusted));
       SSL_CTX_set_ex_data(context, rules_index(), &made->rules);
     }
-    KV_RETURN_IF_ERROR(set_certificate(made->accepting.get(), options_.cert_file, options_.key_file));
-    const bool own = !options_.client_cert_file.empty();
-    KV_RETURN_IF_ERROR(set_certificate(made->dialling.get(), own ? options_.client_cert_file : options_.cert_file,
-                                       own ? options_.client_key_file : options_.key_file));
+    KV_RETURN_IF_ERROR(set_certificates(*made, old));
 
     SSL_CTX* const accepting = made->accepting.get();
+    SSL_CTX_set_max_cert_list(accepting, kMaxClientChainBytes);
     if (asks_for_certificate()) {
       SSL_CTX_set_verify(accepting, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, verify_certificate);
       for (const X509Ptr& ca : trusted) SSL_CTX_add_client_CA(accepting, ca.get());
@@ -197,6 +234,7 @@ class FileContext final : public Context {
       SSL_CTX_set_alpn_select_cb(accepting, choose_protocol, const_cast<std::string*>(&alpn_));
     }
     SSL_CTX* const dialling = made->dialling.get();
+    SSL_CTX_set_max_cert_list(dialling, kMaxServerChainBytes);
     SSL_CTX_set_verify(dialling, options_.trust_anyone_dialled ? SSL_VERIFY_NONE : SSL_VERIFY_PEER, verify_certificate);
     if (trusted.empty() && SSL_CTX_set_default_verify_paths(dialling) != 1) {
       return Status(Code::kInternal, "the system's root certificates: " + openssl_error());
@@ -212,9 +250,9 @@ class FileContext final : public Context {
     SSL_CTX_set_num_tickets(context, 0);
     SSL_CTX_set_mode(context,
                      SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER | SSL_MODE_RELEASE_BUFFERS);
+    // The buffer stays at the size of one record: a connection keeps it for as long as a record is incomplete.
     SSL_CTX_set_read_ahead(context, 1);
-    SSL_CTX_set_default_read_buffer_len(context, kReadAheadBytes);
-    SSL_CTX_set_max_cert_list(context, kMaxChainBytes);
+    KV_RETURN_IF_ERROR(set_groups(context));
     if (!options_.cipher_suites.empty()) {
       const auto list = openssl_cipher_list(options_.cipher_suites);
       if (!list.ok()) return list.status();
@@ -227,6 +265,17 @@ class FileContext final : public Context {
     // Every certificate in the file is trusted, even if it is not a root, as in Go.
     X509_STORE_set_flags(store, X509_V_FLAG_PARTIAL_CHAIN | X509_V_FLAG_TRUSTED_FIRST);
     return {};
+  }
+
+  Status set_certificates(const Material& made, const Material* old) const {
+    if (old != nullptr) {
+      KV_RETURN_IF_ERROR(copy_certificate(old->accepting.get(), made.accepting.get()));
+      return copy_certificate(old->dialling.get(), made.dialling.get());
+    }
+    KV_RETURN_IF_ERROR(set_certificate(made.accepting.get(), options_.cert_file, options_.key_file));
+    const bool own = !options_.client_cert_file.empty();
+    return set_certificate(made.dialling.get(), own ? options_.client_cert_file : options_.cert_file,
+                           own ? options_.client_key_file : options_.key_file);
   }
 
   Status set_certificate(SSL_CTX* context, const std::string& cert_file, const std::string& key_file) const {
@@ -248,6 +297,7 @@ class FileContext final : public Context {
       return invalid_argument("TLS: the key of \"" + key_file + "\" does not belong to the certificate of \"" +
                               cert_file + "\"");
     }
+    if (repeating_) return {};
     if (X509_cmp_current_time(X509_get0_notAfter(chain->front().get())) < 0) {
       log_warning("the TLS certificate has expired",
                   {{"listener", name_}, {"file", cert_file}, {"subject", subject_of(chain->front().get())}});
@@ -274,7 +324,7 @@ class FileContext final : public Context {
         return invalid_argument("TLS file \"" + options_.crl_file + "\": a list is not signed by the CA that it names");
       }
       const ASN1_TIME* const next = X509_CRL_get0_nextUpdate(list.get());
-      if (next != nullptr && X509_cmp_current_time(next) < 0) {
+      if (!repeating_ && next != nullptr && X509_cmp_current_time(next) < 0) {
         log_warning("the revocation list is out of date; still using it",
                     {{"listener", name_}, {"file", options_.crl_file}});
       }
@@ -288,8 +338,9 @@ class FileContext final : public Context {
 
   std::mutex mutex_;  // guards all below
   std::shared_ptr<const Material> material_;
-  Stamps used_;   // of the files from which material_ was built
-  Stamps tried_;  // of the files that were read last
+  Stamps used_;             // of the files from which material_ was built
+  Stamps tried_;            // of the files that were read last
+  bool repeating_ = false;  // they were read before, and their faults were logged then
   int64_t looked_ms_ = 0;
 };
 
@@ -326,6 +377,24 @@ Result<std::shared_ptr<Context>> Context::create(const Options& options, std::st
   static ExpiryMetric metric;
   metric.add(made);
   return std::shared_ptr<Context>(std::move(made));
+}
+
+void warn_of_shared_ca(const Context* client, const Context* peer) {
+  if (client == nullptr || peer == nullptr) return;
+  if (!peer->options().allowed_cns.empty() || !peer->options().allowed_hostnames.empty()) return;
+  const auto of_clients = read_certificates(client->options().trusted_ca_file);
+  const auto of_peers = read_certificates(peer->options().trusted_ca_file);
+  if (!of_clients.ok() || !of_peers.ok()) return;
+  for (const X509Ptr& ca : *of_clients) {
+    const auto covers = [&ca](const X509Ptr& peer_ca) {
+      return X509_cmp(peer_ca.get(), ca.get()) == 0 || X509_check_issued(peer_ca.get(), ca.get()) == X509_V_OK;
+    };
+    if (std::none_of(of_peers->begin(), of_peers->end(), covers)) continue;
+    return log_warning(
+        "clients and peers share a CA, so a client's certificate may be accepted as a member's: give the peers their "
+        "own CA, or set --peer-cert-allowed-cn or --peer-cert-allowed-hostname",
+        {{"ca", subject_of(ca.get())}});
+  }
 }
 
 }  // namespace kv::tls

@@ -3,7 +3,8 @@
 // The files are read when the context is created and again when they have changed: handshakes check their times and
 // sizes at most once per kLookEveryMs. Existing connections are not affected. Invalid new files (half written, a key
 // that does not match) are reported once, and the previous ones stay in use; so a rotation may replace the certificate
-// and the key one after the other.
+// and the key one after the other. They are tried again at each check. Valid new CAs and revocation lists are used
+// meanwhile.
 //
 // Sessions are never resumed, so every connection is checked against the revocation list that is current
 // when it begins.
@@ -40,5 +41,8 @@ class Context {
   virtual bool asks_for_certificate() const = 0;
   virtual const Options& options() const = 0;
 };
+
+// Warns if the peer port trusts a CA of the client port and allows any name. Null: that port has no TLS.
+void warn_of_shared_ca(const Context* client, const Context* peer);
 
 }  // namespace kv::tls

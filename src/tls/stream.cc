@@ -23,14 +23,26 @@ constexpr int kMaxLateMessages = 64;  // in a second
 
 constexpr int kMaxBytes = 1 << 30;  // of one SSL_read or SSL_write, whose sizes are ints
 
+// OpenSSL reads until it has data for us, and skips records that have none. These limits make it return.
+// The bytes of a handshake. A server's may hold a longer chain, and the names of all its CAs.
+constexpr size_t kMaxClientHandshakeBytes = 32 << 10;
+constexpr size_t kMaxServerHandshakeBytes = 160 << 10;
+// One read() takes as much from the socket as it has room for, up to this, and one record more.
+constexpr size_t kMaxBytesPerRead = 256 << 10;
+constexpr size_t kRecordBytes = 17 << 10;
+constexpr size_t kNoPause = SIZE_MAX;
+
 // What the BIO works on, and the state that it keeps.
 struct Wire {
   int fd;
+  const SSL* ssl = nullptr;
   std::array<char, 8> first{};  // the first bytes received, to detect a stranger's protocol
   size_t first_size = 0;
   int error = 0;  // errno of the last failure
   bool ready = false;
-  bool cut = false;  // too many late messages: nothing more is read
+  const char* cut = nullptr;  // why nothing more is read
+  size_t handshake_bytes_left = 0;
+  size_t bytes_until_pause = kNoPause;  // 0: the socket is treated as empty
   int late_messages = 0;
   int64_t second_began_ms = 0;
 };
@@ -51,8 +63,14 @@ int bio_write(BIO* bio, const char* data, int size) {
 int bio_read(BIO* bio, char* into, int room) {
   auto& wire = *static_cast<Wire*>(BIO_get_data(bio));
   BIO_clear_retry_flags(bio);
-  if (wire.cut) {
+  wire.ready = wire.ready || SSL_is_init_finished(wire.ssl) == 1;
+  if (!wire.ready && wire.handshake_bytes_left == 0) wire.cut = "the handshake is too long";
+  if (wire.cut != nullptr) {
     wire.error = EPROTO;
+    return -1;
+  }
+  if (wire.bytes_until_pause == 0) {
+    BIO_set_retry_read(bio);
     return -1;
   }
   ssize_t n = 0;
@@ -62,6 +80,8 @@ int bio_read(BIO* bio, char* into, int room) {
     const size_t more = std::min(static_cast<size_t>(n), wire.first.size() - wire.first_size);
     std::memcpy(wire.first.data() + wire.first_size, into, more);
     wire.first_size += more;
+    wire.handshake_bytes_left -= std::min(wire.handshake_bytes_left, static_cast<size_t>(n));
+    wire.bytes_until_pause -= std::min(wire.bytes_until_pause, static_cast<size_t>(n));
     return static_cast<int>(n);
   }
   if (n == 0) {
@@ -92,7 +112,7 @@ void count_late_messages(int writing, int, int what, const void* bytes, size_t s
     wire.second_began_ms = now_ms;
     wire.late_messages = 0;
   }
-  wire.cut = wire.cut || ++wire.late_messages > kMaxLateMessages;
+  if (++wire.late_messages > kMaxLateMessages) wire.cut = "too many handshake messages after the handshake";
 }
 
 BIO_METHOD* wire_method() {
@@ -116,6 +136,8 @@ class SslStream final : public Stream {
       fail("no memory");
       return;
     }
+    wire_.ssl = ssl_.get();
+    wire_.handshake_bytes_left = role.dialled ? kMaxServerHandshakeBytes : kMaxClientHandshakeBytes;
     BIO_set_data(bio, &wire_);
     BIO_set_init(bio, 1);
     SSL_set_bio(ssl_.get(), bio, bio);
@@ -145,23 +167,12 @@ class SslStream final : public Stream {
   Outcome read(char* into, size_t room) override {
     if (failed_) return {ended_ ? Outcome::State::kClosed : Outcome::State::kFailed};
     (void)ready();
-    more_ = false;
-    size_t have = 0;
-    while (have < room) {
-      ERR_clear_error();
-      const int n = SSL_read(ssl_.get(), into + have, static_cast<int>(std::min<size_t>(room - have, kMaxBytes)));
-      if (n > 0) {
-        have += static_cast<size_t>(n);
-        continue;
-      }
-      const Outcome outcome = why_not(n);
-      if (have == 0) return outcome;
-      // However the stream ended, the next read reports it; the socket may not become readable again.
-      more_ = outcome.state != Outcome::State::kWantRead;
-      return {Outcome::State::kOk, have};
-    }
-    more_ = SSL_has_pending(ssl_.get()) == 1;
-    return {Outcome::State::kOk, have};
+    wire_.bytes_until_pause = std::min(room, kMaxBytesPerRead) + kRecordBytes;
+    const Outcome outcome = read_records(into, room);
+    if (std::exchange(wire_.bytes_until_pause, kNoPause) == 0 && !failed_ &&
+        outcome.state != Outcome::State::kWantWrite)
+      more_ = true;
+    return outcome;
   }
 
   Outcome write(const char* data, size_t size) override {
@@ -215,6 +226,11 @@ class SslStream final : public Stream {
                        [shown](const std::string& host) { return is_for_host(shown, host); });
   }
 
+  bool may_be_server() const override {
+    X509* const shown = verified_certificate();
+    return shown == nullptr || may_serve(shown);
+  }
+
   std::string failure() const override { return failure_; }
 
   bool was_plain_http() const override {
@@ -226,6 +242,26 @@ class SslStream final : public Stream {
   }
 
  private:
+  Outcome read_records(char* into, size_t room) {
+    more_ = false;
+    size_t have = 0;
+    while (have < room) {
+      ERR_clear_error();
+      const int n = SSL_read(ssl_.get(), into + have, static_cast<int>(std::min<size_t>(room - have, kMaxBytes)));
+      if (n > 0) {
+        have += static_cast<size_t>(n);
+        continue;
+      }
+      const Outcome outcome = why_not(n);
+      if (have == 0) return outcome;
+      // However the stream ended, the next read reports it; the socket may not become readable again.
+      more_ = outcome.state != Outcome::State::kWantRead;
+      return {Outcome::State::kOk, have};
+    }
+    more_ = SSL_has_pending(ssl_.get()) == 1;
+    return {Outcome::State::kOk, have};
+  }
+
   // The host that we dial, for which the server's certificate must be valid.
   void expect(const std::string& host) {
     SSL_set_connect_state(ssl_.get());
@@ -258,7 +294,7 @@ class SslStream final : public Stream {
       case SSL_ERROR_WANT_WRITE: return {Outcome::State::kWantWrite};
       case SSL_ERROR_ZERO_RETURN: return {Outcome::State::kClosed};
       case SSL_ERROR_SYSCALL:
-        if (wire_.cut) return fail("too many handshake messages after the handshake");
+        if (wire_.cut != nullptr) return fail(wire_.cut);
         return fail(wire_.error != 0 ? std::strerror(wire_.error) : "closed during the handshake");
       default: break;
     }

@@ -1,8 +1,8 @@
 // TLS of one connection, on a non-blocking socket. Used by one thread at a time.
 //
 // The first read does the handshake; or handshake() does, for a caller that must know when it is done. Limits: a
-// certificate chain of 64 KiB; no renegotiation; no resumption; 64 handshake messages in a second after it (KeyUpdate).
-// The owner of the socket limits how long a handshake may take.
+// client's handshake of 32 KiB with a certificate chain of 16 KiB; no renegotiation; no resumption; 64 handshake
+// messages in a second after it (KeyUpdate). The owner of the socket limits how long a handshake may take.
 #pragma once
 
 #include <cstddef>
@@ -33,7 +33,8 @@ class Stream {
 
   virtual Outcome handshake() = 0;
   virtual bool ready() const = 0;  // the handshake is done
-  // Reads everything available, up to `room` bytes, before it reports that there is no more for now.
+  // Reads what is available, up to `room` bytes. One call takes little more than that from the socket, even if the
+  // records hold no data. So has_pending() may be true after kWantRead as well.
   virtual Outcome read(char* into, size_t room) = 0;
   // After kWantRead or kWantWrite it must be called with the same bytes again, at the same or another place.
   virtual Outcome write(const char* data, size_t size) = 0;
@@ -53,6 +54,8 @@ class Stream {
   // shown none, or one that names no host at all (neither DNS names nor addresses) and may be a server's: then there is
   // nothing to compare.
   virtual bool is_good_for(const std::vector<std::string>& hosts) const = 0;
+  // False when the other side's verified certificate is for client use only.
+  virtual bool may_be_server() const = 0;
 
   // ---- when it failed ----
   // Why, for a log.

@@ -73,6 +73,7 @@ class AuthWalk : public AuthDoors {
         Needs::kRead);
     add("/kvdpb.Activity/Monitor", Open::kToRoot, make<kvdpb::MonitorRequest>());
     add("/kvdpb.Activity/SlowCalls", Open::kToRoot, make<kvdpb::SlowCallsRequest>());
+    add("/kvdpb.Activity/Watchers", Open::kToRoot, make<kvdpb::WatchersRequest>());
 
     add("/etcdserverpb.Watch/Watch", Open::kToAlice,
         make<WatchRequest>([](auto& r, auto&) { r.mutable_create_request()->set_key("a"); }), Needs::kRead);

@@ -5,8 +5,11 @@
 #include <resolv.h>
 
 #include <algorithm>
+#include <map>
 
+#include "api/dns/search.h"
 #include "api/dns/zone.h"
+#include "base/random.h"
 #include "base/system/dns_service.h"
 
 // The C library says that ns_sprintrr is not for programs; for a test it is good enough.
@@ -28,19 +31,36 @@ std::string question(const std::string& name, ns_type type) {
 
 using Keys = std::vector<std::pair<std::string, std::string>>;
 
+// Drives a search to its end, as a member with these keys would. Counts the keys that it reads.
+Search searched(const Zone& zone, const Name& name, const Keys& keys, int* read = nullptr) {
+  const std::map<std::string, std::string> sorted(keys.begin(), keys.end());
+  Search search(zone, name);
+  while (const auto request = search.next()) {
+    etcdserverpb::TxnResponse response;
+    for (const auto& op : request->success()) {
+      const auto& range = op.request_range();
+      const std::string end = range.range_end().empty() ? range.key() + '\0' : range.range_end();
+      auto& answer = *response.add_responses()->mutable_response_range();
+      for (auto at = sorted.lower_bound(range.key()); at != sorted.end() && at->first < end; ++at) {
+        answer.set_more(range.limit() > 0 && answer.kvs_size() == range.limit());
+        if (answer.more()) break;
+        answer.add_kvs()->set_key(at->first);
+        answer.mutable_kvs()->rbegin()->set_value(at->second);
+        if (read != nullptr) ++*read;
+      }
+    }
+    search.take(response);
+  }
+  return search;
+}
+
 // The records of the answer as the C library prints them, without the name, class and TTL; first an error, if any.
 std::vector<std::string> asked(const std::string& name, ns_type type, const Keys& keys, size_t max_bytes = 512) {
   const auto query = parse_query(question(name, type));
   if (!query) return {"no query"};
   const Zone* const zone = zone_of(kZones, query->name);
   if (zone == nullptr) return {"no zone"};
-  etcdserverpb::RangeResponse found;
-  const std::string key = key_of(*zone, query->name);
-  for (const auto& [each, value] : keys) {
-    if (each != key && !each.starts_with(key + "/")) continue;
-    found.add_kvs()->set_key(each);
-    found.mutable_kvs()->rbegin()->set_value(value);
-  }
+  const etcdserverpb::RangeResponse found = searched(*zone, query->name, keys).found();
   const auto known = answer_address_name(*zone, *query);
   const std::string bytes = encode(*query, known ? *known : answer_from(*zone, *query, found), max_bytes);
   EXPECT_LE(bytes.size(), max_bytes);
@@ -102,6 +122,67 @@ TEST(Dns, SkyDNS_finds_its_own_layout) {
   EXPECT_THAT(asked("east.skydns.local", ns_t_srv, kKeys), ElementsAre("SRV 7 100 80 x1.east.skydns.local."));
   EXPECT_THAT(asked("x1.east.skydns.local", ns_t_a, kKeys), ElementsAre("A 1.2.3.4"));
   EXPECT_THAT(asked("x1.east.skydns.local", ns_t_txt, kKeys), ElementsAre("TXT \"hi\""));
+}
+
+TEST(Dns, A_wildcard_stands_for_any_one_part_of_a_key) {
+  const Keys keys = {{"/services/east", "1.0.0.1"},         {"/services/east/db/a", "1.0.0.2"},
+                     {"/services/east/web/a", "1.0.0.3"},   {"/services/east/web-2/a", "1.0.0.4"},
+                     {"/services/west/web", "1.0.0.5"},     {"/services/west/x/web", "1.0.0.6"},
+                     {"/services/any/mail/a", "1.0.0.7:25"}};
+  for (const char* name : {"web.*.kvd.local", "web.any.kvd.local", "_http._tcp.web.ANY.kvd.local"})
+    EXPECT_THAT(asked(name, ns_t_a, keys), ElementsAre("A 1.0.0.3", "A 1.0.0.5")) << name;
+  EXPECT_THAT(asked("web.*.*.kvd.local", ns_t_a, keys), ElementsAre("A 1.0.0.6"));
+  EXPECT_THAT(asked("*.east.kvd.local", ns_t_a, keys), ElementsAre("A 1.0.0.2", "A 1.0.0.4", "A 1.0.0.3"));
+  EXPECT_THAT(asked("none.*.kvd.local", ns_t_a, keys), ElementsAre("no such name"));
+  EXPECT_THAT(asked("mail.*.kvd.local", ns_t_srv, keys), ElementsAre("SRV 10 100 25 01000007.addr.kvd.local."));
+}
+
+TEST(Dns, A_search_skips_no_key_that_matches) {
+  const std::vector<std::string> parts = {"a", "b", "b-", "b0", "bb", "c", "d", "e", "f", "g", "h", "i"};
+  Random random(1);
+  Keys keys;
+  std::map<std::string, std::vector<std::string>> split;
+  while (split.size() < 4000) {
+    std::string key = "/services";
+    std::vector<std::string> its(1 + random.below(5));
+    for (std::string& part : its) key += '/' + (part = parts[random.below(parts.size())]);
+    split[key] = its;
+    keys.emplace_back(key, "");
+  }
+  for (int round = 0; round < 40; ++round) {
+    std::vector<std::string> pattern(2 + random.below(3), "*");
+    for (size_t i = 1; i < pattern.size(); ++i)
+      if (random.below(4) > 0) pattern[i] = parts[random.below(parts.size())];
+    std::vector<std::string> wanted, found;
+    for (const auto& [key, its] : split) {
+      const auto fits = [](const std::string& label, const std::string& part) { return label == "*" || label == part; };
+      if (its.size() >= pattern.size() && std::equal(pattern.begin(), pattern.end(), its.begin(), fits) &&
+          wanted.size() < Search::kMaxKeys)
+        wanted.push_back(key);
+    }
+    Name name(pattern.rbegin(), pattern.rend());
+    name.insert(name.end(), {"kvd", "local"});
+    const Search search = searched(kZones[0], name, keys);
+    for (const auto& kv : search.found().kvs()) found.push_back(kv.key());
+    ASSERT_EQ(found, wanted) << testing::PrintToString(name);
+  }
+}
+
+TEST(Dns, A_search_reads_a_limited_number_of_keys) {
+  const Name name = parse_name("web.*.kvd.local").value();
+  Keys deep = {{"/services/east/web", ""}, {"/services/west/web", ""}}, wide;
+  for (int i = 0; i < 10000; ++i) {
+    for (const char* folder : {"/services/east/db/", "/services/east/web-2/", "/services/east/zoo/"})
+      deep.emplace_back(folder + std::to_string(i), "");
+    wide.emplace_back("/services/" + std::to_string(i), "");
+  }
+  int read = 0;
+  EXPECT_EQ(searched(kZones[0], name, deep, &read).found().kvs_size(), 2);
+  EXPECT_LE(read, 4 * Search::kMaxKeys) << "large folders with other names are skipped";
+  read = 0;
+  EXPECT_TRUE(searched(kZones[0], name, wide, &read).gave_up());
+  EXPECT_EQ(read, Search::kMaxReads * Search::kMaxKeys);
+  EXPECT_FALSE(searched(kZones[0], name, {{"/services/east/db", ""}}).gave_up());
 }
 
 TEST(Dns, An_answer_that_does_not_fit_is_cut_off) {

@@ -234,8 +234,7 @@ TEST_F(GatewayTest, Every_path_names_a_call_of_the_wire_and_every_call_of_the_wi
   for (int s = 0; s < file->service_count(); ++s) {
     for (int m = 0; m < file->service(s)->method_count(); ++m) {
       const std::string& method = file->service(s)->method(m)->full_name();
-      const bool has_path = named.contains(method);
-      EXPECT_EQ(has_path, method != "etcdserverpb.KV.RangeStream") << method << ": etcd has no path for RangeStream";
+      EXPECT_TRUE(named.contains(method)) << method;
     }
   }
 }
@@ -497,8 +496,9 @@ TEST_F(GatewayTest, Who_asks_wrongly_for_a_websocket_gets_none) {
 TEST_F(GatewayTest, A_web_page_of_another_origin_gets_a_websocket_only_if_cors_allows_it) {
   options_.cors = {"http://good"};
   serve();
-  const std::string get = "GET /v3/watch HTTP/1.1\r\n" + std::string(kWebSocketHeaders);
-  EXPECT_EQ(ask(get + "Origin: http://evil\r\nConnection: close\r\n\r\n").status, 403);
+  RawPeer evil(port());
+  evil.send("GET /v3/watch HTTP/1.1\r\n" + std::string(kWebSocketHeaders) + "Origin: http://evil\r\n\r\n");
+  EXPECT_TRUE(evil.receive_until("\r\n\r\n").starts_with("HTTP/1.1 403 "));
   EXPECT_TRUE(WebSocketPeer(port(), "/v3/watch", "Origin: http://good\r\n").head().starts_with("HTTP/1.1 101 "));
 }
 

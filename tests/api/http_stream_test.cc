@@ -336,6 +336,16 @@ TEST_F(HttpStreamTest, A_reader_that_takes_nothing_is_closed_though_little_waits
   EXPECT_TRUE(sees(seen(), [](const Seen& s) { return s.cancelled; }));
 }
 
+// The server stops reading, so it would never see that the client is gone.
+TEST_F(HttpStreamTest, A_client_that_sends_much_behind_a_silent_answer_is_closed) {
+  options_.stall_timeout_ms = 100;
+  start();
+  RawPeer peer(port());
+  peer.send(std::string(kPost) + "Content-Length: 0\r\n\r\n" + std::string(70'000, 'x'));
+  exchange()->start({});
+  EXPECT_TRUE(sees(seen(), [](const Seen& s) { return s.cancelled; }));
+}
+
 TEST_F(HttpStreamTest, A_body_that_does_not_come_is_408_unless_the_answer_has_begun) {
   options_.body_timeout_ms = 60;
   start();

@@ -267,6 +267,24 @@ TEST_F(TlsTest, Half_open_connections_do_not_keep_others_out) {
   EXPECT_GE(server_->connections(), 1u);
 }
 
+TEST_F(TlsTest, A_small_memory_budget_allows_fewer_handshakes) {
+  options_.memory_budget_bytes = 8 << 20;
+  options_.header_timeout_ms = 3'600'000;
+  start_tls();
+  std::vector<std::unique_ptr<RawPeer>> silent;
+  for (int i = 0; i < 200; ++i) silent.push_back(std::make_unique<RawPeer>(port()));
+  EXPECT_TRUE(silent.front()->closes());
+  EXPECT_TRUE(serves());
+}
+
+TEST_F(TlsTest, An_idle_connection_does_not_keep_the_buffer_of_a_long_request) {
+  start_tls();
+  TlsPeer peer(port());
+  ASSERT_TRUE(peer.send("GET /version HTTP/1.1\r\nHost: h\r\nA: " + std::string(40'000, 'a') + "\r\n\r\n"));
+  ASSERT_NE(peer.receive_until("one\n").find("200 OK"), std::string::npos);
+  EXPECT_TRUE(eventually([&] { return server_->memory_bytes() < 20'000; })) << server_->memory_bytes();
+}
+
 TEST_F(TlsTest, Large_bodies_pass_both_ways_and_a_slow_reader_stops_nobody) {
   options_.max_request_bytes = 16 << 20;
   start_tls();

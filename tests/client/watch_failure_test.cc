@@ -267,6 +267,23 @@ TEST(WatchFailure, Half_of_a_fragmented_answer_is_forgotten_with_its_stream) {
   EXPECT_EQ(second.created().at(0).start_revision(), 12);
 }
 
+TEST(WatchFailure, Only_so_much_of_one_revision_is_collected_from_fragments) {
+  FakeMember member([](FakeMember& self, FakeMember::Stream& stream) {
+    self.create(stream, 0, 10);
+    for (int64_t revision = 11; revision < 41; ++revision) FakeMember::send(stream, 0, {revision, revision + 1}, true);
+    for (int i = 0; i < 30; ++i) FakeMember::send(stream, 0, {41}, true);
+    FakeMember::wait_for_the_end(stream);
+    return grpc::Status::OK;
+  });
+  const auto client = client_for({member.endpoint});
+  Watcher watcher = client->watch("k", {.revision_bytes_max = 1000});
+  size_t events = 0;
+  auto next = watcher.next(at_most(kPatience));
+  for (; next.ok(); next = watcher.next(at_most(kPatience))) events += next->events.size();
+  EXPECT_EQ(events, 59u) << "all revisions before 41 arrive whole";
+  EXPECT_EQ(next.status().code(), Code::kResourceExhausted);
+}
+
 TEST(WatchFailure, What_a_member_sends_twice_is_seen_once) {
   FakeMember member([](FakeMember& self, FakeMember::Stream& stream) {
     self.create(stream, 0, 10);

@@ -163,6 +163,35 @@ class Console(unittest.TestCase):
         self.assertEqual({url[:len(origin)] for url in asked}, {origin})
         self.assertEqual((page.run("document.cookie"), page.complaints), ("", []))
 
+    def test_many_keys_cost_few_requests(self):
+        """What keeps the console quick with millions: the number of its requests does not grow with the keys."""
+        member = self.own_member("many")
+        for first in range(0, 20000, 125):
+            member.call("/v3/kv/txn", {"success": [
+                {"request_put": {"key": b64(f"/big/{i:05}"), "value": b64("hay")}} for i in range(first, first + 125)]})
+        member.put("/last", "a needle, größer")
+
+        def requests():
+            with urllib.request.urlopen(f"http://127.0.0.1:{member.client}/metrics", timeout=60) as answer:
+                return sum(int(line.split()[-1]) for line in answer.read().decode().splitlines()
+                           if line.startswith("grpc_server_started_total") and 'grpc_method="Range' in line)
+
+        page = self.page
+        page.open(f"http://127.0.0.1:{member.client}/ui/")
+        page.click(".tree .folder", "/big/")
+        page.see(".tree .more")
+        self.assertLess(page.run("document.querySelectorAll('.tree .key').length"), 2000)
+        page.click("button", "Search")
+        page.type("GRÖ")
+        page.press("Enter")
+        page.see(".search", "1 match in 20,001 of 20,001 keys.")
+        self.assertIn(requests(), range(1, 20))
+        page.run("document.querySelector('.search input').select()")
+        page.type("hay")
+        page.press("Enter")
+        page.see(".search", "Search for more text")
+        self.assertEqual(page.run("document.querySelectorAll('.found a').length"), 500)
+
     def own_member(self, name):
         """A member without authentication."""
         member = Member(KVD, name, os.path.join(self.directory, name), os.path.join(self.directory, f"{name}.log"),

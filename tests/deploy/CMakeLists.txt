@@ -12,7 +12,7 @@ if(TARGET kvd AND TARGET kvctl AND NOT KVD_SANITIZE)
   add_test(NAME deploy_package
     COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/package_test.py
       --source ${CMAKE_SOURCE_DIR} --build ${CMAKE_BINARY_DIR})
-  set_tests_properties(deploy_package PROPERTIES TIMEOUT 1500 SKIP_RETURN_CODE 77 LABELS deploy RUN_SERIAL TRUE)
+  set_tests_properties(deploy_package PROPERTIES TIMEOUT 1500 SKIP_RETURN_CODE 77 LABELS "deploy;containers" RUN_SERIAL TRUE)
 endif()
 if(TARGET kvd AND TARGET kvctl AND NOT KVD_SANITIZE)
   add_test(NAME deploy_image

@@ -183,6 +183,9 @@ def check_values(urls):
         raise AssertionError("a range without a key was answered")
     except urllib.error.HTTPError:
         pass
+    # A member answers a write first, and publishes its indexes afterwards.
+    for index in ("etcd_server_proposals_committed_total", "etcd_server_proposals_applied_total"):
+        wait_for(f"{index} to grow by 21", lambda: metrics_of(url).value(index) >= before.value(index) + 21)
     after = metrics_of(url)
 
     def grew(name, by=None, at_least=None, **labels):
@@ -208,8 +211,6 @@ def check_values(urls):
     grew("etcd_disk_wal_fsync_duration_seconds_count", at_least=1)
     grew("etcd_disk_wal_write_bytes_total", at_least=20 * 100)
     grew("etcd_disk_backend_commit_duration_seconds_count", at_least=1)
-    grew("etcd_server_proposals_committed_total", at_least=21)
-    grew("etcd_server_proposals_applied_total", at_least=21)
     grew("etcd_network_peer_sent_bytes_total", at_least=1)
     grew("etcd_network_peer_received_bytes_total", at_least=1)
     assert after.value("etcd_network_active_peers") == 2

@@ -3,12 +3,12 @@ if(NOT KVD_FUZZ)
   return()
 endif()
 add_executable(kvd_fuzz
-  connection.cc file_targets.cc http_targets.cc main.cc peer_targets.cc targets.cc text_targets.cc)
-target_link_libraries(kvd_fuzz PRIVATE kvd_options kv_test_service kv_api_json kv_api_rest kv_api_net kv_server kv_tls
-  kv_dns kvd_settings OpenSSL::Crypto)
+  connection.cc file_targets.cc http_targets.cc main.cc member_target.cc peer_targets.cc targets.cc text_targets.cc)
+target_link_libraries(kvd_fuzz PRIVATE kvd_options kv_test_ports kv_test_service kv_api_json kv_api_rest kv_api_net kv_server kv_tls
+  kv_api_dns kv_api_services kv_dns kv_embed kvd_settings OpenSSL::Crypto)
 target_include_directories(kvd_fuzz PRIVATE ${CMAKE_SOURCE_DIR}/tests ${CMAKE_SOURCE_DIR})
 target_link_options(kvd_fuzz PRIVATE -fsanitize=fuzzer)
-foreach(target http1 http2 json rest token config dns peer backup log bolt etcd_log)
+foreach(target http1 http2 json rest token config dns peer backup log bolt etcd_log member)
   add_test(NAME fuzz.${target} COMMAND kvd_fuzz ${target} -seed=1 -max_total_time=30 -print_final_stats=1)
   set_tests_properties(fuzz.${target} PROPERTIES LABELS fuzz TIMEOUT 100000)
 endforeach()

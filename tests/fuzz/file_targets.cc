@@ -1,44 +1,24 @@
 #include "fuzz/file_targets.h"
 
-#include <unistd.h>
-
+#include <cstring>
 #include <filesystem>
 #include <fstream>
 #include <sstream>
 
 #include "base/check.h"
 #include "base/crc32c.h"
+#include "fuzz/scratch.h"
 #include "kvdpb/etcd_log.pb.h"
 #include "server/data/etcd_log.h"
 #include "store/backup/backup_file.h"
 #include "store/backup/bolt_encoder.h"
 #include "store/backup/bolt_file.h"
+#include "store/backup/bolt_layout.h"
 
 namespace kv::fuzz {
 namespace {
 
 namespace fs = std::filesystem;
-
-// A directory, in memory if possible. Removed when the process ends.
-class Place {
- public:
-  Place() : path_((fs::exists("/dev/shm") ? "/dev/shm" : "/tmp") + ("/kvd_fuzz." + std::to_string(::getpid()))) {
-    fs::create_directories(path_);
-  }
-  ~Place() {
-    std::error_code ignored;
-    fs::remove_all(path_, ignored);
-  }
-  fs::path operator/(const char* name) const { return path_ / name; }
-
- private:
-  const fs::path path_;
-};
-
-const Place& place() {
-  static const Place made;
-  return made;
-}
 
 void write(const fs::path& path, std::string_view bytes) { std::ofstream(path, std::ios::binary) << bytes; }
 
@@ -52,7 +32,7 @@ std::string read_all(store::BackupBytes& bytes) {
 }
 
 std::string make_backup() {
-  const fs::path files = place() / "files";
+  const fs::path files = scratch("files");
   fs::create_directories(files);
   write(files / "CURRENT", "MANIFEST-000001\n");
   write(files / "000001.sst", std::string(5000, 'x'));
@@ -62,7 +42,7 @@ std::string make_backup() {
 
 // Whatever a file contains, nothing is written outside the directory to which it is restored.
 void run_backup(std::string_view input) {
-  const fs::path file = place() / "backup", into = place() / "into";
+  const fs::path file = scratch("backup"), into = scratch("into");
   write(file, input);
   const auto backup = store::BackupFile::open(file);
   if (!backup.ok()) return;
@@ -84,11 +64,24 @@ std::string make_bolt() {
   return read_all(*store::BoltEncoder::open(std::move(buckets)).value());
 }
 
+// Mends the checksums of both meta pages. They would refuse nearly every change to these pages.
+std::string with_meta_sums(std::string file) {
+  using namespace store::bolt;
+  constexpr size_t kPageBytes = 4096, kSummedBytes = kMetaBytes - sizeof(uint64_t);
+  for (const size_t meta : {kPageHeaderBytes, kPageBytes + kPageHeaderBytes}) {
+    if (file.size() < meta + kMetaBytes) break;
+    const uint64_t sum = fnv1a(std::string_view(file).substr(meta, kSummedBytes));
+    std::memcpy(file.data() + meta + kSummedBytes, &sum, sizeof sum);
+  }
+  return file;
+}
+
 void run_bolt(std::string_view input) {
-  const fs::path path = place() / "db";
-  write(path, input);
+  const fs::path path = scratch("db");
+  write(path, with_meta_sums(std::string(input)));
   const auto file = store::BoltFile::open(path);
   if (!file.ok()) return;
+  KV_CHECK((*file)->database_bytes() <= input.size(), "a database lies within its file");
   (void)(*file)->each_bucket([&](std::string_view name) {
     return (*file)->each(name, [](std::string_view, std::string_view) { return Status(); });
   });
@@ -112,7 +105,7 @@ void run_etcd_log(std::string_view input) {
     for (int shift = 0; shift < 64; shift += 8) file += static_cast<char>(head >> shift);
     file += bytes + std::string(padding, '\0');
   }
-  const fs::path folder = place() / "wal";
+  const fs::path folder = scratch("wal");
   fs::create_directories(folder);
   write(folder / "0.wal", file);
   (void)server::read_etcd_log(folder, applied);

@@ -4,6 +4,7 @@
 
 #include "api/websocket_client.h"
 #include "fuzz/connection.h"
+#include "fuzz/http2_frames.h"
 
 namespace kv::fuzz {
 namespace {
@@ -20,25 +21,6 @@ void run_http1(std::string_view input) {
 }
 
 // ---- HTTP/2: frames that the input chooses ----
-
-std::string number(size_t value, int bytes) {
-  std::string out;
-  while (bytes-- > 0) out += static_cast<char>(value >> 8 * bytes);
-  return out;
-}
-
-std::string frame(size_t type, size_t flags, size_t stream, const std::string& payload) {
-  return number(payload.size(), 3) + number(type, 1) + number(flags, 1) + number(stream, 4) + payload;
-}
-
-// HPACK (RFC 7541, 6.2): a literal field, kept in the table or not.
-std::string field(std::string_view name, std::string_view value, bool indexed) {
-  const auto text = [](std::string_view t) {
-    t = t.substr(0, 126);
-    return number(t.size(), 1) + std::string(t);
-  };
-  return std::string(1, indexed ? '\x40' : '\0') + text(name) + text(value);
-}
 
 std::string head(Choices& choices) {
   static constexpr std::array<std::string_view, 8> kPaths = {"/grpc.testing.TestService/EmptyCall",
@@ -90,10 +72,8 @@ std::string body(Choices& choices) {
 }
 
 void run_http2(std::string_view input) {
-  constexpr size_t kData = 0, kHeaders = 1, kPriority = 2, kReset = 3, kSettings = 4, kPing = 6, kGoaway = 7,
-                   kWindow = 8, kContinuation = 9;
   Choices choices(input);
-  std::vector<std::string> pieces = {"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(kSettings, 0, 0, "")};
+  std::vector<std::string> pieces = {std::string(kClientPreface) + frame(kSettings, 0, 0, "")};
   size_t newest = static_cast<size_t>(-1);
   const auto stream = [&] { return newest - 2 * (choices.byte() % 4); };
   while (!choices.empty()) {
@@ -103,7 +83,7 @@ void run_http2(std::string_view input) {
       case 0:
       case 1:
       case 2:
-      case 3: next = frame(kHeaders, 0x4 | (flags % 2), newest += 2, head(choices)); break;
+      case 3: next = frame(kHeaders, kEndHeaders | (flags % 2), newest += 2, head(choices)); break;
       case 4:
       case 5:
       case 6:
@@ -120,7 +100,7 @@ void run_http2(std::string_view input) {
       case 12: next = frame(kPriority, 0, stream(), number(choices.byte(), 5)); break;
       case 13:
         newest += 2;
-        next = frame(kHeaders, flags, newest, head(choices)) + frame(kContinuation, 0x4, newest, head(choices));
+        next = frame(kHeaders, flags, newest, head(choices)) + frame(kContinuation, kEndHeaders, newest, head(choices));
         break;
       case 14: next = frame(kGoaway, 0, 0, number(0, 8)); break;
       default: next = frame(choices.byte(), flags, choices.byte(), std::string(choices.bytes(choices.byte()))); break;

@@ -88,6 +88,7 @@ extern "C" int LLVMFuzzerInitialize(int* argc, char*** argv) {
     if (!g_target->words.empty()) arguments.push_back("-dict=" + files.words());
     // An input that takes longer has found something. Before the user's options, which win.
     arguments.insert(arguments.begin() + 1, {"-timeout=60", "-max_len=65536"});
+    if (g_target->has_passing_threads) arguments.insert(arguments.begin() + 1, "-detect_leaks=0");
   }
   static std::vector<char*> pointers;
   for (std::string& argument : arguments) pointers.push_back(argument.data());

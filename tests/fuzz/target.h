@@ -14,6 +14,8 @@ struct Target {
   void (*run)(std::string_view input);
   std::vector<std::string> seeds;  // the first inputs to mutate
   std::vector<std::string> words;  // inserted or exchanged occasionally
+  // Threads begin and end between inputs. A search for leaks then finds false ones, so it runs only at the end.
+  bool has_passing_threads = false;
 };
 
 const std::vector<Target>& targets();

@@ -1,5 +1,6 @@
 #include "fuzz/file_targets.h"
 #include "fuzz/http_targets.h"
+#include "fuzz/member_target.h"
 #include "fuzz/peer_targets.h"
 #include "fuzz/target.h"
 #include "fuzz/text_targets.h"
@@ -7,9 +8,9 @@
 namespace kv::fuzz {
 
 const std::vector<Target>& targets() {
-  static const std::vector<Target> all = {http1_target(),  http2_target(),  json_target(), rest_target(),
-                                          token_target(),  config_target(), dns_target(),  peer_target(),
-                                          backup_target(), log_target(),    bolt_target(), etcd_log_target()};
+  static const std::vector<Target> all = {
+      http1_target(), http2_target(),  json_target(), rest_target(), token_target(),    config_target(), dns_target(),
+      peer_target(),  backup_target(), log_target(),  bolt_target(), etcd_log_target(), member_target()};
   return all;
 }
 

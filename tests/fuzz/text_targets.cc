@@ -2,11 +2,12 @@
 
 #include <openssl/evp.h>
 #include <openssl/pem.h>
-#include <unistd.h>
 
 #include <cstdio>
+#include <fstream>
 #include <memory>
 
+#include "api/dns/zone.h"
 #include "api/json/json_reader.h"
 #include "api/json/json_writer.h"
 #include "api/rest/form.h"
@@ -14,29 +15,12 @@
 #include "base/system/dns_service.h"
 #include "base/url.h"
 #include "etcdserverpb/rpc.pb.h"
+#include "fuzz/scratch.h"
 #include "kvd/settings/config.h"
 #include "server/auth/jwt.h"
 
 namespace kv::fuzz {
 namespace {
-
-// A file that is removed when the process ends.
-class OwnFile {
- public:
-  explicit OwnFile(std::string_view name)
-      : path_("/tmp/kvd_fuzz." + std::to_string(::getpid()) + "." + std::string(name)) {}
-  ~OwnFile() { ::unlink(path_.c_str()); }
-  void write(std::string_view bytes) const {
-    FILE* file = std::fopen(path_.c_str(), "w");
-    KV_CHECK(file != nullptr, "can't write " + path_);
-    std::fwrite(bytes.data(), 1, bytes.size(), file);
-    std::fclose(file);
-  }
-  const std::string& path() const { return path_; }
-
- private:
-  const std::string path_;
-};
 
 void run_json(std::string_view input) {
   Choices choices(input);
@@ -89,21 +73,41 @@ void run_rest(std::string_view input) {
 const server::Jwt& jwt() {
   static const auto made = [] {
     EVP_PKEY* key = EVP_EC_gen("P-256");
-    const OwnFile file("key");
-    FILE* out = std::fopen(file.path().c_str(), "w");
+    const std::string file = scratch("key");
+    FILE* out = std::fopen(file.c_str(), "w");
     KV_CHECK(out != nullptr && PEM_write_PrivateKey(out, key, nullptr, nullptr, 0, nullptr, nullptr) == 1, "a key");
     std::fclose(out);
     EVP_PKEY_free(key);
-    return server::Jwt::make("sign-method=ES256,ttl=1h,priv-key=" + file.path()).value();
+    return server::Jwt::make("sign-method=ES256,ttl=1h,priv-key=" + file).value();
   }();
   return *made;
 }
 
 void run_token(std::string_view input) {
-  KV_CHECK(!jwt().check(input, 0), "a made-up token is good: " + std::string(input));
+  KV_CHECK(!jwt().verify(input), "a made-up token is good: " + std::string(input));
+}
+
+// Answers a question from one registration, whose key and value follow it in the input.
+void answer_question(std::string_view input) {
+  constexpr size_t kUdpBytes = 512;
+  static const api::dns::Zone zone{{"b"}, "/services/"};
+  Choices choices(input);
+  const auto query = api::dns::parse_query(choices.bytes(choices.byte()));
+  if (!query) return;
+  api::dns::Answer answer{.outcome = query->problem};
+  if (query->problem == api::dns::Outcome::kOk && api::dns::ends_with(query->name, zone.domain)) {
+    etcdserverpb::RangeResponse found;
+    mvccpb::KeyValue& registration = *found.add_kvs();
+    registration.set_key(zone.prefix + std::string(choices.bytes(choices.byte())));
+    registration.set_value(std::string(choices.rest()));
+    const auto of_address = api::dns::answer_address_name(zone, *query);
+    answer = of_address ? *of_address : api::dns::answer_from(zone, *query, found);
+  }
+  KV_CHECK(api::dns::encode(*query, answer, kUdpBytes).size() <= kUdpBytes, "an answer fits its datagram");
 }
 
 void run_dns(std::string_view input) {
+  answer_question(input);
   const auto records = srv_records({reinterpret_cast<const unsigned char*>(input.data()), input.size()});
   if (records.ok()) (void)std::string((*records).empty() ? "" : records->front().host);
 }
@@ -111,9 +115,9 @@ void run_dns(std::string_view input) {
 void run_config(std::string_view input) {
   Choices choices(input);
   if (choices.byte() % 2 == 0) {
-    static const OwnFile file("yaml");
-    file.write(choices.rest());
-    const std::string flag = "--config-file=" + file.path();
+    const std::string file = scratch("yaml");
+    std::ofstream(file, std::ios::binary) << choices.rest();
+    const std::string flag = "--config-file=" + file;
     const char* arguments[] = {"kvd", flag.c_str()};
     (void)kvd::parse(2, arguments);
     return;
@@ -172,8 +176,12 @@ Target dns_target() {
   return {.name = "dns",
           .run = run_dns,
           .seeds = {std::string("\0\7\x81\x80\0\1\0\1\0\0\0\0", 12) + question +
-                    std::string("\xc0\x0c\0\x21\0\1\0\0\0\x3c\0\x0b\0\x0a\0\5\x09\x4c\1m\1b\0", 23)},
-          .words = {std::string("\xc0\x0c", 2), std::string("\0\x21\0\1", 4), "\x3f"}};
+                        std::string("\xc0\x0c\0\x21\0\1\0\0\0\x3c\0\x0b\0\x0a\0\5\x09\x4c\1m\1b\0", 23),
+                    std::string("\x15\0\7\1\0\0\1\0\0\0\0\0\0", 13) + question +
+                        "\3a/m"
+                        R"({"host":"10.0.0.7","port":8080,"ttl":5,"text":"t"})"},
+          .words = {std::string("\xc0\x0c", 2), std::string("\0\x21\0\1", 4), "\x3f", "[::1]:80",
+                    "\"Addr\":", "\"weight\":"}};
 }
 
 Target config_target() {

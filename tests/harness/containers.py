@@ -59,13 +59,10 @@ def need_engine():
         raise Skipped("no Docker engine answers")
 
 
-def base_image(project, source, build):
-    """The name of an image of Debian 12: the real one, or one built here, whose name begins with `project` and which
-    the caller must remove."""
-    if works(["docker", "image", "inspect", BASE]):
-        return BASE
-    if works(["docker", "pull", "-q", BASE], timeout=90):
-        return BASE
+def base_tar(source, build):
+    """The files of Debian 12, made here. None: Docker has the real image."""
+    if works(["docker", "image", "inspect", BASE]) or works(["docker", "pull", "-q", BASE], timeout=90):
+        return None
     tar = build / "tests" / "compose" / "base.tar"  # kept: building it takes a minute
     if not tar.exists():
         tar.parent.mkdir(parents=True, exist_ok=True)
@@ -74,6 +71,15 @@ def base_image(project, source, build):
                               stderr=subprocess.PIPE, timeout=1200)
         if done.returncode != 0:
             raise Skipped(f"no base image: {BASE} can't be pulled, and {done.stderr.strip()}")
+    return tar
+
+
+def base_image(project, source, build):
+    """The name of an image of Debian 12: the real one, or one built here, whose name begins with `project` and which
+    the caller must remove."""
+    tar = base_tar(source, build)
+    if tar is None:
+        return BASE
     name = f"{project}-base:bookworm"
     run(["docker", "import", str(tar), name])
     return name

@@ -85,7 +85,7 @@ def changes_keys(screen, kvctl, scratch):
     screen.type("n")
     screen.until("n asks for a name", "New key: /config/")
     screen.type("new", "Enter")
-    screen.until("and makes the key", "new")
+    screen.until("and makes the key", "new", without=["New key:"])  # the prompt shows the name before it is written
     check("which is there", kvctl.piped("get", "/config/new", "--print-value-only").stdout == "edited\n")
     screen.type("d")
     screen.until("d asks", "Delete /config/db? Type y:")
@@ -129,6 +129,15 @@ def shows_a_long_value(screen, kvctl):
     screen.until("Enter opens it, and it scrolls", "/long/text", "line 99.", without=["line 0."])
 
 
+def shows_deep_json_as_it_is(screen, kvctl):
+    kvctl.piped("put", "/deep/json", stdin='{"a":' + "[" * 200_000 + "]" * 200_000 + ',"b":1}')
+    screen.stop()
+    screen.start("browse", "/deep/")
+    screen.until("the beginning of deep JSON is shown", '{"a":[[[')
+    screen.type("Enter", "End")
+    screen.until("and Enter shows all of it", "]]]", without=["[[["])
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--kvctl", required=True)
@@ -145,6 +154,7 @@ def main():
             changes_keys(screen, kvctl, scratch)
             shows_the_rest(screen, kvctl)
             shows_a_long_value(screen, kvctl)
+            shows_deep_json_as_it_is(screen, kvctl)
         finally:
             screen.stop()
     print(f"{terminal.failures} failed" if terminal.failures else "all passed")

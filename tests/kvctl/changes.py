@@ -6,6 +6,7 @@ import json
 import os
 import select
 import socket
+import socket
 import subprocess
 import sys
 import tempfile
@@ -15,7 +16,7 @@ import terminal
 from terminal import Kvctl, check
 
 sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "kvd"))
-from kvd_process import Member, until  # noqa: E402
+from kvd_process import Member, b64, until  # noqa: E402
 
 
 def lines(text):
@@ -69,7 +70,7 @@ def audit(kvctl, alice, path):
 
     def entries():
         with open(path, encoding="utf-8") as log:
-            return lines(log.read())
+            return lines(log.read().rpartition("\n")[0])  # without a line that is being written
 
     def find(**fields):
         return [e for e in entries() if all(e.get(k) == v for k, v in fields.items())]
@@ -110,6 +111,44 @@ def monitors(kvctl):
     check("slowlog as a table", table.startswith("TIME") and "Defragment" in table, table)
 
 
+def watchers(root, alice, member):
+    def top(who, *flags):
+        return who.piped("top", "--once", "--interval", "100ms", "--watchers", *flags).stdout
+
+    def listed(condition):
+        found = json.loads(top(root, "-w", "json"))["watchers"]
+        return found if condition(found) else None
+
+    start = json.loads(root.piped("put", "/config/watched", "1", "-w", "json").stdout)["header"]["revision"]
+    token = member.call("/v3/auth/authenticate", {"name": "root", "password": "secret"})["token"]
+    body = json.dumps({"create_request": {"key": b64("/large")}})
+    with subprocess.Popen(alice.argv(["watch", "--prefix", "/config/", f"--rev={start}"]), stdout=subprocess.DEVNULL,
+                          env=alice.env({})) as watch, socket.socket() as stuck:
+        try:
+            one = until(lambda: listed(lambda found: len(found) == 1), what="the watcher")[0]
+            check("a watcher has keys, user and revisions", (one["key"], one["range_end"], one["who"], one["member"]) ==
+                  ("/config/", "/config0", "alice", "m1") and one["start_revision"] == start, one)
+            # This client never reads.
+            stuck.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+            stuck.connect(("127.0.0.1", member.client))
+            stuck.sendall(f"POST /v3/watch HTTP/1.1\r\nHost: 127.0.0.1\r\nAuthorization: {token}\r\n"
+                          f"Content-Length: {len(body)}\r\n\r\n{body}".encode())
+            until(lambda: listed(lambda found: len(found) == 2), what="the second watcher")
+            for _ in range(12):
+                root.piped("put", "/large", stdin="x" * 1_000_000)
+            first = until(lambda: listed(lambda found: found[0]["behind"] > 0), what="a watcher that is behind")[0]
+            check("the one that does not read is first", first["address"] == f"127.0.0.1:{stuck.getsockname()[1]}" and
+                  first["queued_bytes"] > 1_000_000 and first["revision"] + first["behind"] == start + 12, first)
+            seen, _ = root.on_terminal("top", "--interval", "1h", columns=80, keys="wq", until="q quits")
+            check("w shows them at once, and they fit", "/config/*" in seen and
+                  max(map(len, terminal.ESCAPE.sub("", seen).split("\n"))) <= 80, seen)
+            refused = top(alice)
+            check("only root sees them", "can't list the watchers: m1: etcdserver: permission denied" in refused, refused)
+        finally:
+            watch.terminate()
+    until(lambda: "no watchers" in top(root), what="the end of the watchers")
+
+
 def run(kvctl_binary, kvd, folder):
     path = os.path.join(folder, "audit.log")
     member = Member(kvd, "m1", os.path.join(folder, "m1"), os.path.join(folder, "m1.log"), flags=[
@@ -139,6 +178,7 @@ def run(kvctl_binary, kvd, folder):
         authors(root, alice)
         audit(root, alice, path)
         monitors(root)
+        watchers(root, alice, member)
     finally:
         member.end()
 

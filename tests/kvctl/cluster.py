@@ -77,7 +77,19 @@ def findings(kvctl):
     return done.returncode, {f["what"]: f for f in json.loads(done.stdout)["findings"]}
 
 
+def until_all_know_all(kvctl, cluster):
+    """Waits until each member's own list has all of them as voters, with name and client URL. A member tells these
+    by a write of its own, and each applies a change in its own time."""
+    def knows_all(asked):
+        listed = Kvctl(kvctl.binary, cluster.endpoint(asked)).piped("member", "list", "--consistency=s").stdout
+        return all(re.search(rf", {name}, \S+, http://{cluster.endpoint(name)}, false$", listed, re.M)
+                   for name in cluster.running)
+
+    until(lambda: all(map(knows_all, cluster.running)), what="a complete list on every member")
+
+
 def all_up(kvctl, cluster):
+    until_all_know_all(kvctl, cluster)
     seen, code = kvctl.on_terminal("member", "list")
     rows = [row_of(seen, name) for name in ("m1", "m2", "m3")]
     check("members are listed by name", code == 0 and [row[1] for row in rows] == ["up"] * 3 and
@@ -102,6 +114,10 @@ def one_lost(kvctl, cluster):
     code, found = findings(kvctl)
     check("doctor warns", code == 1 and "m3" in found["member-down"]["text"] and
           found["member-down"]["urgency"] == "soon", found)
+    log = pathlib.Path(cluster.folder, "m1.log")
+    until(lambda: re.search(r"lost the connection to a peer name=m3 (?s:.*)can't connect to a peer name=m3 ", log.read_text()),
+          what="log lines that name the member")
+    check("the leader has a name too", re.search(r"(a|the) leader name=m\d ", log.read_text()), log.read_text())
     cluster.start("m3")
     cluster.until_ready("m3")
     log = pathlib.Path(cluster.folder, "m3.log").read_text()
@@ -123,6 +139,7 @@ def one_added(kvctl, cluster):
     done = kvctl.piped("member", "promote", "--wait", member)
     check("which starts the member; promote waits for it", done.returncode == 0 and "promoted in cluster" in done.stdout,
           done)
+    until_all_know_all(kvctl, cluster)
     seen, _ = kvctl.on_terminal("member", "list")
     check("it is a follower then", row_of(seen, "m4")[1:3] == ["up", "follower"], seen)
 
@@ -136,6 +153,9 @@ def majority_lost(kvctl, cluster):
           and "m1 at" in text and "m2 at" in text, found)
     seen, code = kvctl.on_terminal("put", "a", "b", "--command-timeout", "1s", columns=500)
     check("a put that fails tells the cause", code == 1 and "The cause: only 2 of 4 members answer" in seen, seen)
+    # They give up their leader only after an election timeout.
+    until(lambda: all("no leader" in Kvctl(kvctl.binary, cluster.endpoint(name)).piped("endpoint", "status").stdout
+                      for name in ("m3", "m4")))
     seen, code = kvctl.on_terminal("member", "list", "--dial-timeout", "1s")
     check("members can be listed all the same", code == 0 and row_of(seen, "m1")[1] == "down" and
           row_of(seen, "m4")[1:4] == ["up", "no", "leader"], seen)
@@ -144,8 +164,6 @@ def majority_lost(kvctl, cluster):
     while why not in log.read_text() and time.monotonic() < deadline:
         time.sleep(0.05)
     check("the log says it (E6, J1)", why in log.read_text(), log.read_text())
-    until(lambda: all("no leader" in Kvctl(kvctl.binary, cluster.endpoint(name)).piped("endpoint", "status").stdout
-                      for name in ("m3", "m4")))
     done = kvctl.piped("doctor", "--command-timeout", "1h")
     check("doctor does not wait for what needs a leader", "only 2 of 4 members answer" in done.stdout, done)
     seen, _ = kvctl.on_terminal("put", "a", "b", "--command-timeout", "1m", keys="\x03", until=why)

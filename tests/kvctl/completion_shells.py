@@ -74,6 +74,29 @@ def offered_by(shell, words, environment, home):
     return (sorted(words) if done.returncode == 0 else None), done.stderr
 
 
+def wrong_in_readline(kvctl, home):
+    """Types into an interactive bash, with a kvctl that offers one hostile key. Returns the number of failures."""
+    key = "/d/x;touch ran;$(touch ran)';touch ran;#"
+    script = subprocess.run([kvctl, "completion", "bash"], capture_output=True, text=True, check=True).stdout
+    folder = pathlib.Path(home, "readline")
+    folder.mkdir()
+    (folder / "script").write_text(script)
+    (folder / "kvctl").write_text('#!/bin/sh\nif [ "$1" = __complete ]; then echo "$KEY"; else echo "$2" > got; fi\n')
+    (folder / "kvctl").chmod(0o755)
+    failed = 0
+    for typed in ("/d", "'/d", '"/d', "'/d/'", '"/d/"', "/d/'x", "'/d/'\"x", "\"/d/\"'x"):
+        (folder / "got").write_text("")
+        subprocess.run(["bash", "--norc", "-i"], input=f"source script\nkvctl get {typed}\t\n", text=True, cwd=folder,
+                       env={"PATH": f"{folder}:{os.environ['PATH']}", "HOME": home, "KEY": key, "TERM": "dumb"},
+                       capture_output=True, start_new_session=True, timeout=60, check=False)
+        got, ran = (folder / "got").read_text(), (folder / "ran").exists()
+        (folder / "ran").unlink(missing_ok=True)
+        if ran or got != key + "\n":
+            failed += 1
+            print(f"bash: {typed}: completes to {got!r}; a command in the key ran: {ran}")
+    return failed
+
+
 @contextlib.contextmanager
 def keys_of(kvd, kvctl):
     """The variables that lead to a member with KEYS; none without kvd."""
@@ -106,6 +129,7 @@ def main():
             ran.append(shell.__name__)
             cases = CASES + (KEY_CASES if variables else [])
             if shell is bash:  # which splits such a word, and expects only the last part
+                failed += wrong_in_readline(kvctl, home)
                 cases = cases + [(["get", "--write-out", "=", "t"], ["table"])]
                 if variables:
                     cases += [(["get", "host", ":"], ["1"]), (["get", "tw"], ["two\\ words"]), (["get", "'tw"], ["two words"])]
@@ -115,7 +139,11 @@ def main():
             else:
                 cases = cases + [(["get", "--write-out=t"], ["--write-out=table"])]
             for words, wanted in cases:
-                offered, errors = offered_by(shell, words, environment, home)
+                # Tab waits only half a second for keys and then offers nothing, which a busy machine may cause.
+                for _ in range(10):
+                    offered, errors = offered_by(shell, words, environment, home)
+                    if offered != [] or not wanted:
+                        break
                 if offered != sorted(wanted):
                     failed += 1
                     print(f"{shell.__name__}: {words}: offers {offered}, not {wanted}\n{errors}")

@@ -82,6 +82,23 @@ TEST(Doctor, Tells_a_full_quota_from_a_full_disk) {
   EXPECT_NE(findings[0].advice.find("kvctl alarm disarm"), std::string::npos) << findings[0].advice;
 }
 
+TEST(Doctor, Judges_a_disk_by_the_reserve_of_its_member_with_or_without_a_quota) {
+  for (const int64_t quota : {0, 1'000'000}) {
+    ClusterSample sample = three();
+    sample.members[0].status->db_size_quota = quota;
+    const auto with_free = [&](double bytes) {
+      sample.members[0].metrics["kvd_disk_min_free_bytes"] = 10e6;
+      sample.members[0].metrics["kvd_disk_free_bytes"] = bytes;
+      return said(sample);
+    };
+    EXPECT_EQ(with_free(200e6), "");
+    EXPECT_EQ(with_free(25e6), "soon space: the disk of m1 has 25 MB left\n");
+    EXPECT_EQ(with_free(0), "now no-space: the disk of m1 is nearly full: 0 B are free\n") << "even without an alarm";
+    sample.alarms->push_back({.member_id = 1, .type = client::AlarmType::kNoSpace});
+    EXPECT_EQ(with_free(6e6), "now no-space: the disk of m1 is nearly full: 6.0 MB are free\n");
+  }
+}
+
 TEST(Doctor, Sorts_by_urgency) {
   ClusterSample sample = three();
   sample.members[0].clock_ahead_s = 30;

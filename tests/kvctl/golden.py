@@ -7,7 +7,7 @@
 All commands run in the same order with etcdctl on a fresh server, and meanwhile with kvctl on another one with the
 same name and peer URL, and therefore the same ids. Revisions, ids and terms must be equal, and are not masked. Only
 what differs between two runs of one program is masked: the server's port, durations, and in `endpoint status` the
-sizes and raft indexes.
+sizes and raft indexes. The column that kvctl adds there for a kvd is left out.
 
 Each read runs in one of the formats, in turn; with KVD_TEST_LONG=1 in every format.
 
@@ -146,19 +146,10 @@ def older_status_list(theirs, ours):
 
 
 def older_status_fields(theirs, ours):
-    """The same as fields; RaftTerm is printed once, in the header."""
+    """The same as fields."""
     new = (b'"StorageVersion"', b'"DBSizeInUse"', b'"DBSizeQuota"', b'"DowngradeTargetVersion"', b'"DowngradeEnabled"')
     ours = b"".join(line for line in ours.splitlines(True) if not line.startswith(new))
-    lines, seen = [], False
-    for line in theirs.splitlines(True):
-        if line.startswith(b'"RaftTerm"'):
-            if seen:
-                continue
-            seen = True
-        if line == b"\n":
-            seen = False
-        lines.append(line)
-    return b"".join(lines), ours
+    return theirs, ours
 
 
 def older_hash_list(theirs, ours):
@@ -198,6 +189,20 @@ STATUS_MASKS = [
     (rb"([0-9]+), ([0-9]+), ([0-9]+), (, , false)?$", rb"\1, N, N, \4"),
 ]
 STATUS_TABLE_MASKS = [(rb"[0-9]+%? \xe2\x94\x82", b"N \xe2\x94\x82"), (rb"(\xe2\x94\x80)+", b"-"), (rb" +", b" ")]
+
+
+# What kvctl adds to the status of a kvd, after all that etcdctl prints; terminal.py checks it.
+KVD_VERSION = [
+    rb", kvd [0-9.]+$",
+    rb',"Server":"kvd [0-9.]+"',
+    rb'^"Server" : "kvd [0-9.]+"\n',
+]
+
+
+def without_kvd_version(text):
+    if b"SERVER" in text:
+        return re.sub("(?m)[┬┼┴│][^┬┼┴│\n]*([┐┤┘│])$", r"\1", text.decode()).encode()
+    return re.sub(b"(?m)" + b"|".join(KVD_VERSION), b"", text)
 
 
 def masked(case, text):
@@ -534,6 +539,8 @@ def as_newer(case, theirs, ours):
 
 
 def differences(case, theirs, ours, older_etcdctl):
+    if "status" in case.args:
+        ours = Answer(without_kvd_version(ours.out), ours.code, ours.err)
     their_out, our_out = as_newer(case, theirs, ours) if older_etcdctl else (theirs.out, ours.out)
     their_out, our_out = masked(case, their_out), masked(case, our_out)
     found = []

@@ -3,6 +3,8 @@
 to kvd, as in a migration."""
 
 import argparse
+import base64
+import concurrent.futures
 import json
 import pathlib
 import shutil
@@ -11,6 +13,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import urllib.request
 
 sys.path.append(str(pathlib.Path(__file__).parent.parent / "harness"))
 from ports import free_ports  # noqa: E402
@@ -129,6 +132,21 @@ def shows_progress(bench, source, destination):
     assert code == 1 and "changes, up to revision" in seen and "give --rev" in seen, seen
 
 
+def is_up_to_date_only_with_everything(bench, source, destination):
+    """etcd sends 1,000 revisions at a time, each time with its newest revision in the header."""
+    first = bench.revision(source) + 1
+
+    def put(i):
+        body = {"key": base64.b64encode(b"/many/%d" % i).decode()}
+        urllib.request.urlopen(f"http://{source}/v3/kv/put", json.dumps(body).encode(), timeout=60).close()
+
+    with concurrent.futures.ThreadPoolExecutor(8) as pool:
+        list(pool.map(put, range(1100)))
+    seen, _ = Kvctl(bench.kvctl, source).on_terminal("make-mirror", f"--rev={first}", destination, keys="\x03",
+                                                     until=": up to date")
+    assert "copied 1100 changes" in next(line for line in seen.split("\r") if ": up to date" in line), seen
+
+
 def refuses(bench, source):
     done = bench.run(source, "make-mirror")
     assert (done.returncode, done.stderr.splitlines()[0]) == (
@@ -157,8 +175,10 @@ def main():
             refuses(bench, one)
             passed += 4
             if etcd := shutil.which("etcd"):
-                mirrors_everything_and_goes_on(bench, bench.server(etcd, "etcd"), bench.server(args.kvd, "three"))
-                passed += 1
+                old, three = bench.server(etcd, "etcd"), bench.server(args.kvd, "three")
+                mirrors_everything_and_goes_on(bench, old, three)
+                is_up_to_date_only_with_everything(bench, old, three)
+                passed += 2
         except BaseException:
             for log in sorted(bench.folder.glob("*.log")):
                 print(f"--- {log.name}", *log.read_text().splitlines()[-8:], sep="\n")

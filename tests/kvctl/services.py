@@ -2,6 +2,7 @@
 """Service discovery without a library: register with health checks, DNS, and files from templates; as users run them."""
 
 import argparse
+import contextlib
 import os
 import pathlib
 import signal
@@ -24,10 +25,14 @@ A, TXT, SRV = 1, 16, 33
 DOCS = pathlib.Path(__file__).resolve().parents[2] / "docs"
 
 
+def query(name, kind, number=7):
+    question = b"".join(bytes([len(label)]) + label.encode() for label in name.split(".")) + b"\0" + struct.pack(">HH", kind, 1)
+    return struct.pack(">HHHHHH", number, 0x100, 1, 0, 0, 0) + question
+
+
 def ask(port, name, kind, tcp=False):
     """The data of the answer's records; None for no such name."""
-    question = b"".join(bytes([len(label)]) + label.encode() for label in name.split(".")) + b"\0" + struct.pack(">HH", kind, 1)
-    message = struct.pack(">HHHHHH", 7, 0x100, 1, 0, 0, 0) + question
+    message = query(name, kind)
     if tcp:
         with socket.create_connection(("127.0.0.1", port), timeout=10) as connection:
             connection.sendall(struct.pack(">H", len(message)) + message)
@@ -42,7 +47,7 @@ def ask(port, name, kind, tcp=False):
     assert number == 7 and flags & 0x8000
     if flags & 15 == 3:
         return None
-    records, at = [], 12 + len(question)
+    records, at = [], len(message)
     for _ in range(answers):
         at += 2  # a pointer to the question's name
         size = struct.unpack(">H", answer[at + 8:at + 10])[0]
@@ -65,6 +70,9 @@ def services(kvctl, dns, folder):
         srv = ask(dns, "_http._tcp.web.kvd.local", SRV)
         check("its port is in SRV", srv and struct.unpack(">HHH", srv[0][:6])[2] == port and b"web-1" in srv[0], srv)
         check("other names don't exist", ask(dns, "other.kvd.local", A) is None)
+        for wildcard in ("*", "any"):
+            check(f"{wildcard} is a wildcard", ask(dns, f"web-1.{wildcard}.kvd.local", A) == [b"\x7f\0\0\1"] and
+                  ask(dns, f"web-2.{wildcard}.kvd.local", A) is None)
         os.remove(good)
         until(lambda: ask(dns, "web.kvd.local", A) is None, what="the end of a service that fails")
         with open(good, "w", encoding="utf-8"):
@@ -93,6 +101,37 @@ def services(kvctl, dns, folder):
         kvctl.piped("put", "/services/note", value)
         check(f"TXT needs no address: {value}", ask(dns, "note.kvd.local", TXT) == [b"\x09two words"] and
               ask(dns, "note.kvd.local", A) == [])
+
+
+def answered_behind(port, flood, name):
+    """Whether a question is answered that follows 40 others at once. A member has 16 places for long reads."""
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as client:
+        client.settimeout(20)
+        for message in [query(flood, A, number=1)] * 40 + [query(name, A)]:
+            client.sendto(message, ("127.0.0.1", port))
+        with contextlib.suppress(TimeoutError):
+            while (answer := client.recv(4096))[:2] != b"\0\7":
+                pass
+            return answer[3] & 15 == 0
+    return False
+
+
+def dns_under_attack(member, dns):
+    for name, padding in (("large", '"' + "x" * 5000 + '"'), ("nested", "[" * 100 + "]" * 100)):
+        member.put(f"/services/{name}", f'{{"Addr":"10.0.0.1:80","Metadata":{padding}}}', timeout=60)
+        check(f"a {name} value is not parsed", ask(dns, f"{name}.kvd.local", A) == [])
+
+    member.put("/services/short/1", "10.0.0.2", timeout=60)
+    for number in range(4):
+        member.put(f"/services/long/{number}", "x" * 400_000, timeout=60)
+    for flood in ("*.kvd.local", "kvd.local", "_a._b.kvd.local"):
+        check(f"{flood} leaves places for other long reads", answered_behind(dns, flood, "long.kvd.local"))
+    check("a short read needs no place", answered_behind(dns, "long.kvd.local", "short.kvd.local"))
+
+    with contextlib.ExitStack() as idle:
+        for _ in range(64):
+            idle.enter_context(socket.create_connection(("127.0.0.1", dns), 60, ("127.0.9.9", 0)))
+        check("one host can't take all connections", ask(dns, "short.kvd.local", A, tcp=True) == [b"\n\0\0\2"])
 
 
 def templates(kvctl, folder):
@@ -126,6 +165,13 @@ def templates(kvctl, folder):
         file.write("\n{{getv \"/none\"}}")
     wrong = kvctl.piped("template", source)
     check("a mistake is told with its line", wrong.returncode == 1 and "a.tmpl: line 2: getv" in wrong.stderr, wrong)
+    pathlib.Path(source).write_text('{{(json (getv "/app/json")).a}}')
+    kvctl.piped("put", "/app/json", stdin='{"a":' + "[" * 200_000 + "]" * 200_000 + ',"b":1}')
+    deep = kvctl.piped("template", source)
+    check("deep JSON is refused", deep.returncode == 1 and "more than 100 levels" in deep.stderr, deep.returncode)
+    kvctl.piped("put", "/app/json", '{"a":"\\"' + "[" * 200 + '"}')
+    check("brackets in a text are not levels", kvctl.piped("template", source).stdout == '"' + "[" * 200)
+    kvctl.piped("del", "/app/json")
 
 
 def template_of_the_docs(kvctl, member, folder):
@@ -177,6 +223,7 @@ def main():
             services(kvctl, dns, folder)
             templates(kvctl, folder)
             template_of_the_docs(kvctl, member, folder)
+            dns_under_attack(member, dns)
         finally:
             member.end()
     print(f"{terminal.failures} failed" if terminal.failures else "all passed")

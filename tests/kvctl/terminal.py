@@ -16,6 +16,7 @@ import os
 import pty
 import re
 import select
+import shlex
 import struct
 import subprocess
 import sys
@@ -85,6 +86,28 @@ class Kvctl:
         return seen.decode(errors="replace").replace("\r\n", "\n"), code
 
 
+def json_for_people_and_scripts(kvctl):
+    class Shell(Kvctl):
+        def argv(self, args):
+            flags, rest = args
+            return ["bash", "--norc", flags, shlex.join(kvctl.argv(["get", "/s/brief", "-w", "json"])) + rest + "; true"]
+
+    shell, text, encoded = Shell(kvctl.binary, kvctl.endpoint), '"value":"x"', '"value":"eA=="'
+    for what, wanted, (seen, _) in (
+            ("typed at a prompt, JSON has text", text, shell.on_terminal("-ic", "")),
+            ("unless that is turned off", encoded, shell.on_terminal("-ic", " --plain=false")),
+            ("a pipe gets base64", encoded, shell.on_terminal("-ic", " | cat")),
+            ("so does a script on a terminal", encoded, shell.on_terminal("-c", "")),
+            ("and the terminal of ssh -t", encoded, kvctl.on_terminal("get", "/s/brief", "-w", "json")),
+            ("a variable asks for text", text, shell.on_terminal("-c", " | cat", KVCTL_PLAIN="true"))):
+        check(what, wanted in seen, seen)
+    with tempfile.TemporaryDirectory() as folder:
+        config = os.path.join(folder, "config")
+        kvctl.piped("config", "set", "c", "--plain", KVCTL_CONFIG=config)
+        done = kvctl.piped("--context", "c", "get", "/s/brief", "-w", "json", KVCTL_CONFIG=config)
+        check("a context does too", text in done.stdout, done)
+
+
 def colours_and_tables(kvctl):
     kvctl.piped("put", "k1", "v1")
     seen, code = kvctl.on_terminal("get", "k1")
@@ -101,6 +124,13 @@ def colours_and_tables(kvctl):
     kvctl.piped("role", "add", "reader")
     seen, _ = kvctl.on_terminal("endpoint", "status", columns=80)
     check("the version fits into 80 columns", "VERSION" in seen, seen)
+    server_version = "kvd " + kvctl.piped("version").stdout.split()[2]
+    columns = kvctl.piped("endpoint", "status").stdout.rstrip().split(", ")
+    check("a pipe gets kvd's version after etcdctl's columns (B6)",
+          columns[2].startswith("3.") and columns[16:] == [server_version], columns)
+    for form in ("json", "fields", "table"):
+        seen = kvctl.piped("endpoint", "status", "-w", form).stdout
+        check(f"and so does -w {form}", server_version in seen, seen)
     for command, heading in ((["member", "list"], "STATUS"), (["endpoint", "status"], "ROLE"),
                              (["endpoint", "health"], "HEALTH"), (["endpoint", "hashkv"], "HASH"),
                              (["lease", "list"], "LEFT"), (["user", "list"], "USER"), (["role", "list"], "ROLE")):
@@ -188,6 +218,7 @@ def small_helps(kvctl):
     check("top counts leases (D1)", re.search(r", \d+ leases?, ", done.stdout), done)
     kv = json.loads(kvctl.piped("get", "/s/brief", "-w", "json", "--plain").stdout)["kvs"][0]
     check("--plain shows text as text (Q2)", (kv["key"], kv["value"]) == ("/s/brief", "x"), kv)
+    json_for_people_and_scripts(kvctl)
     kvctl.piped("put", "/s/bytes", b"\xff")
     done = kvctl.piped("txn", "-w", "json", "--plain", stdin="\ndel --prev-kv /s/bytes\n\n\n")
     check("and other bytes in base64", '"key":"/s/bytes"' in done.stdout and '"value_base64":"/w=="' in done.stdout, done)
@@ -420,6 +451,27 @@ def semaphores(kvctl):
     wait_for("all permits come back", "0 of 2 permits held, 0 waiting")
 
 
+def escapes(kvctl, scratch):
+    hostile = "\x1b]52;c;cHdu\x07\x9d\rend"
+    key, value = "/esc/" + hostile, "a\\b\tü\r\n" + hostile
+    lease = kvctl.piped("lease", "grant", "600").stdout.split()[1]
+    revision = json.loads(kvctl.piped("put", key, value, "--lease", lease, "-w", "json").stdout)["header"]["revision"]
+    source = os.path.join(scratch, "escapes.tmpl")
+    with open(source, "w", encoding="utf-8") as file:
+        file.write('{{range gets "/esc/*"}}{{.Value}}{{end}}')
+    for command in (["get", key], ["get", key, "-w", "simple"], ["get", key, "-w", "json", "--plain"], ["export", "/esc/"],
+                    ["lease", "timetolive", lease, "--keys"], ["diff", str(revision - 1), "0"], ["template", source],
+                    ["template", "--dry-run", f"{source}:{source}.out"], ["watch", key, f"--rev={revision}", "--", "false"]):
+        seen, _ = kvctl.on_terminal(*command, NO_COLOR="1")
+        check(f"{command} passes no escape", "cHdu" in seen and not re.search("[\x1b\x07\x9d]|\rend", seen), seen)
+    seen, _ = kvctl.on_terminal("get", key, "--print-value-only")
+    check("text stays as it is", seen == "a\\b\tü\r\n\\x1b]52;c;cHdu\\x07\\u009d\\x0dend\n", seen)
+    seen, _ = kvctl.on_terminal("history", key, "-w", "json")
+    check("JSON keeps its meaning", json.loads(seen)["value"] == value, seen)
+    piped = subprocess.run(kvctl.argv(["get", key]), capture_output=True, env=kvctl.env({}), timeout=60, check=False)
+    check("a pipe gets every byte", piped.stdout == f"{key}\n{value}\n".encode(), piped)
+
+
 def run(tests, description):
     """Runs `tests(kvctl)` against their own kvd, and exits."""
     parser = argparse.ArgumentParser(description=description, formatter_class=argparse.RawDescriptionHelpFormatter)
@@ -445,6 +497,7 @@ def for_people(kvctl):
     history_on_etcd(kvctl.binary)
     with tempfile.TemporaryDirectory(prefix="kvctl_terminal.") as scratch:
         edits(kvctl, scratch)
+        escapes(kvctl, scratch)
 
 
 if __name__ == "__main__":

@@ -91,6 +91,31 @@ TEST(Top, Shows_the_busiest_prefixes_when_they_are_asked_for) {
   EXPECT_EQ(nlohmann::json::parse(top_json(nullptr, now))["busiest_prefixes"][0]["prefix"], "/config/");
 }
 
+TEST(Top, Lists_watchers_or_says_why_not) {
+  ClusterSample now = sample_at(3);
+  now.watchers = std::vector<ListedWatcher>{{.member = "a",
+                                             .watch = {.key = "/config/",
+                                                       .range_end = "/config0",
+                                                       .author = "alice",
+                                                       .address = "10.0.0.7:51234",
+                                                       .start_revision = 5,
+                                                       .revision = 9,
+                                                       .behind = 21,
+                                                       .queued_bytes = 4000}}};
+  now.unlisted_watchers = 3;
+  std::string text = top_text(nullptr, now, Terminal{});
+  EXPECT_TRUE(
+      text.ends_with("\nWATCHED KEYS  CLIENT          WHO    MEMBER  START  REVISION  BEHIND  QUEUED\n"
+                     "/config/*     10.0.0.7:51234  alice  a           5         9      21  4.0 kB\n"
+                     "... and 3 more\n"))
+      << text;
+  now.watchers = Status(Code::kPermissionDenied, "denied");
+  now.unlisted_watchers = 0;
+  text = top_text(nullptr, now, Terminal{});
+  EXPECT_TRUE(text.ends_with("\ncan't list the watchers: denied\n")) << text;
+  EXPECT_EQ(nlohmann::json::parse(top_json(nullptr, now))["watchers_error"], "denied");
+}
+
 TEST(Top, Json_can_be_read) {
   ClusterSample before = sample_at(1), now = sample_at(3);
   now.alarms->push_back({.member_id = 2, .type = client::AlarmType::kNoSpace});

@@ -9,7 +9,9 @@ add_test(NAME kvd_tls COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/
 # Debian's package python3-etcd3 belongs to Debian's Python, whichever other comes first in PATH.
 add_test(NAME kvd_tls_users COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/tls_users_test.py $<TARGET_FILE:kvd>
          $<TARGET_FILE:kvctl>)
-set_tests_properties(kvd_tls kvd_tls_users PROPERTIES TIMEOUT 600)
+add_test(NAME kvd_tls_abuse COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/tls_abuse_test.py $<TARGET_FILE:kvd>
+         $<TARGET_FILE:kvctl>)
+set_tests_properties(kvd_tls kvd_tls_users kvd_tls_abuse PROPERTIES TIMEOUT 600)
 add_test(NAME kvd_auth COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/auth_test.py $<TARGET_FILE:kvd>)
 set_tests_properties(kvd_auth kvd_cli kvd_gateway PROPERTIES TIMEOUT 120)
 set_tests_properties(kvd_data_dir PROPERTIES TIMEOUT 300)
@@ -43,6 +45,9 @@ set_tests_properties(kvd_point_in_time kvd_scheduled_backups PROPERTIES TIMEOUT 
 add_test(NAME kvd_members
   COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/members_test.py $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl>)
 set_tests_properties(kvd_members PROPERTIES TIMEOUT 300)
+add_test(NAME kvd_runbook
+  COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/runbook_test.py $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl>)
+set_tests_properties(kvd_runbook PROPERTIES TIMEOUT 300)
 
 # Today's etcd, where it is built (see tests/etcd/build.sh); else Debian's alone.
 set(etcd_today ${CMAKE_CURRENT_BINARY_DIR}/etcd)
@@ -50,6 +55,11 @@ set(etcd_today ${CMAKE_CURRENT_BINARY_DIR}/etcd)
 add_test(NAME kvd_etcd_setups COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/etcd_setups_test.py $<TARGET_FILE:kvd>
          ${etcd_today})
 set_tests_properties(kvd_etcd_setups PROPERTIES TIMEOUT 300 FIXTURES_REQUIRED etcd_today)
+add_test(NAME kvd_flag_effects COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/flag_effects_test.py $<TARGET_FILE:kvd>)
+set_tests_properties(kvd_flag_effects PROPERTIES TIMEOUT 300)
+add_test(NAME kvd_from_etcd_page COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/from_etcd_page_test.py
+         $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl> ${etcd_today})
+set_tests_properties(kvd_from_etcd_page PROPERTIES SKIP_RETURN_CODE 77 TIMEOUT 600 FIXTURES_REQUIRED etcd_today)
 add_test(NAME kvd_dns_discovery
   COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/dns_discovery_test.py $<TARGET_FILE:kvd>)
 set_tests_properties(kvd_dns_discovery PROPERTIES SKIP_RETURN_CODE 77 TIMEOUT 120)

@@ -4,13 +4,22 @@ and invalid flags."""
 import base64
 import http.client
 import json
+import os
 import shutil
+import signal
+import struct
 import subprocess
 import tempfile
+import time
 import unittest
+import urllib.request
 
 import cli_test
+import http2
+import kvd_process
 from cli_test import Daemon, free_port
+from json_stream import JsonStream
+from kvd_process import until
 
 PASSWORD = "correct horse battery staple"
 
@@ -30,9 +39,9 @@ class Member:
                              "--log-level=debug", *flags, cwd=self.directory)
         self.daemon.wait_for("ready to serve client requests")
 
-    def post(self, path, body, token=None):
+    def post(self, path, body, token=None, **headers):
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=10)
-        connection.request("POST", path, json.dumps(body), {"Authorization": token} if token else {})
+        connection.request("POST", path, json.dumps(body), {"Authorization": token, **headers} if token else headers)
         response = connection.getresponse()
         answer = json.loads(response.read())
         connection.close()
@@ -82,6 +91,20 @@ class Users(unittest.TestCase):
             self.assertRegex(log, f"call refused method=/etcdserverpb.{method} address=127.0.0.1:.*user name is empty")
         self.assertLess(log.count("call refused"), 31)
 
+    def test_refused_watches_and_keep_alives_are_logged_too(self):
+        member = self.member()
+        member.must("/v3/lease/grant", {"ID": 7, "TTL": 600})
+        member.enable()
+        member.post("/v3/lease/keepalive", {"ID": 7})
+        with JsonStream(member.port) as stream:
+            for _ in range(40):
+                stream.send({"create_request": {"key": b64("a")}})
+                self.assertTrue(stream.result()["canceled"])
+        log = member.log()
+        for method in "Lease/LeaseKeepAlive", "Watch/Watch":
+            self.assertRegex(log, f"call refused method=/etcdserverpb.{method} address=127.0.0.1:.*user name is empty")
+        self.assertLess(log.count("call refused"), 31)
+
     # CVE-2021-28235
     def test_no_password_and_no_token_is_ever_logged(self):
         member = self.member()
@@ -100,6 +123,23 @@ class Users(unittest.TestCase):
         self.assertIn("user=root", log)
         for secret in (PASSWORD, "battery", token[:16], "$2b$", basic[:16]):
             self.assertNotIn(secret, log)
+
+    def test_a_web_page_writes_with_a_basic_password_only_if_its_origin_is_named(self):
+        member = self.member("--cors=*,http://named")
+        member.enable()
+        basic = "Basic " + b64(f"root:{PASSWORD}")
+        with self.assertRaisesRegex(urllib.error.HTTPError, "403") as refusal:
+            urllib.request.urlopen(urllib.request.Request(f"http://127.0.0.1:{member.port}/v2/keys/a", b"value=1",
+                                                          {"Authorization": basic, "Origin": "http://other"}), timeout=60)
+        refusal.exception.close()
+        for credentials, origin in ((basic, "http://named"), (basic, f"http://127.0.0.1:{member.port}"),
+                                    (member.log_in(), "http://other")):
+            self.assertEqual(200, member.post("/v3/kv/put", {"key": b64("a")}, credentials, Origin=origin)[0], origin)
+
+    def test_debug_vars_shows_no_flags_and_survives_those_that_are_not_utf8(self):
+        member = self.member(os.fsdecode(b"--initial-cluster-token=caf\xe9"))
+        with urllib.request.urlopen(f"http://127.0.0.1:{member.port}/debug/vars", timeout=60) as page:
+            self.assertEqual([cli_test.KVD], json.load(page)["cmdline"])
 
     def test_a_signed_token_outlives_its_member(self):
         key = self.key("ec.pem", "ecparam", "-name", "prime256v1", "-genkey", "-noout")
@@ -133,6 +173,128 @@ class Users(unittest.TestCase):
                                   capture_output=True, text=True, timeout=30)
             self.assertEqual(1, done.returncode, flag)
             self.assertIn(flag[2:].split("=")[0], done.stderr, flag)
+
+    def test_a_backup_is_judged_when_its_request_arrives(self):
+        member = self.member()
+        member.must("/v3/auth/user/add", {"name": "eve", "password": PASSWORD})
+        member.must("/v3/auth/user/grant", {"user": "eve", "role": "root"})
+        early = HeldBackup(self, member.port)
+        member.enable()
+        root = member.log_in()
+        eve = member.must("/v3/auth/authenticate", {"name": "eve", "password": PASSWORD})["token"]
+        deleted, current = HeldBackup(self, member.port, token=eve), HeldBackup(self, member.port, token=root)
+        member.must("/v3/auth/user/delete", {"name": "eve"}, root)
+        self.assertFalse(early.gets_data())
+        self.assertFalse(deleted.gets_data())
+        self.assertTrue(current.gets_data())
+
+    def test_a_transaction_that_is_reset_while_it_is_parsed_is_audited_or_has_no_effect(self):
+        member = self.member("--audit-log=audit", "--audit-rules=write:/secrets/")
+        field = http2.field
+        padding = field(2, field(1, field(1, b"x")))
+        for _ in range(2):
+            padding = field(2, field(4, padding * 40))
+        padding = field(3, field(4, padding * 40))
+        for number, pause in enumerate((0.001, 0.002, 0.004, 0.008, 0.016, 0.032)):
+            connection = http2.Connection(member.port)
+            self.addCleanup(connection.close)
+            # A complete call first: after it the connection's window is known to be open.
+            connection.request(1, http2.head("/etcdserverpb.Auth/AuthStatus", **http2.GRPC), http2.message(b""))
+            connection.wait_for_refusals(1)
+            put = field(2, field(2, field(1, b"/secrets/%d" % number)))
+            connection.request(3, http2.head("/etcdserverpb.KV/Txn", **http2.GRPC), http2.message(put + padding))
+            time.sleep(pause)
+            connection.send(http2.frame(http2.RST_STREAM, 0, 3, struct.pack(">I", 8)))
+        # It is long, so it is parsed after the others.
+        member.must("/v3/kv/put", {"key": b64("/secrets/last"), "value": b64("x" * 500_000)})
+        written = member.must("/v3/kv/range", {"key": b64("/secrets/"), "range_end": b64("/secrets0"), "keys_only": True})
+        member.log()
+        with open(f"{member.directory}/audit") as audit:
+            lines = audit.read()
+        for kv in written["kvs"]:
+            self.assertIn(base64.b64decode(kv["key"]).decode(), lines)
+
+
+class HeldBackup:
+    """A Snapshot stream whose head the member has seen, and whose request is held back."""
+
+    def __init__(self, test, port, **metadata):
+        self.connection = http2.Connection(port)
+        test.addCleanup(self.connection.close)
+        self.connection.socket.settimeout(60)
+        self.frames = self.connection.socket.makefile("rb")
+        test.addCleanup(self.frames.close)
+        self.connection.request(1, http2.head("/etcdserverpb.Maintenance/Snapshot", **http2.GRPC, **metadata), end=False)
+        self.connection.request(3, http2.head("/etcdserverpb.Auth/AuthStatus", **http2.GRPC), http2.message(b""))
+        assert self.next_is_data(3)
+
+    def next_is_data(self, wanted):
+        """False if the stream ends first."""
+        while True:
+            size, kind, flags, stream = struct.unpack(">3sBBI", self.frames.read(9))
+            self.frames.read(int.from_bytes(size, "big"))
+            if stream == wanted and (kind == http2.DATA or kind == http2.HEADERS and flags & http2.END_STREAM):
+                return kind == http2.DATA
+
+    def gets_data(self):
+        self.connection.send(http2.frame(http2.DATA, http2.END_STREAM, 1, http2.message(b"")))
+        return self.next_is_data(1)
+
+
+class MembersBehind(unittest.TestCase):
+    """A member whose own state says that authentication is off, while the cluster has it on."""
+
+    def setUp(self):
+        directory = tempfile.mkdtemp(prefix="kvd-auth-")
+        self.addCleanup(shutil.rmtree, directory)
+        self.members = kvd_process.cluster(cli_test.KVD, directory, 3, flags=["--bcrypt-cost=4"])
+        for member in self.members:
+            self.addCleanup(member.end)
+        *self.others, self.late = self.members
+
+    def start(self, members):
+        for member in members:
+            member.start()
+        for member in members:
+            until(member.serves)
+
+    def ask_late_member_as_a_stranger(self, more_calls):
+        first = self.others[0]
+        victim = int(first.call("/v3/maintenance/status", {})["header"]["member_id"])
+        first.call("/v3/auth/user/add", {"name": "root", "password": PASSWORD})
+        first.call("/v3/auth/user/grant", {"user": "root", "role": "root"})
+        first.call("/v3/auth/enable", {})
+        # The calls arrive before the late member hears of the others.
+        for member in self.others:
+            member.process.send_signal(signal.SIGSTOP)
+        self.late.start()
+        until(self.late.health)
+        urls = {"peerURLs": ["http://127.0.0.1:1"]}
+        calls = [("POST", "/v3/maintenance/snapshot", {}),
+                 ("POST", "/v3/cluster/member/update", {"ID": victim, **urls}),
+                 ("PUT", f"/v2/members/{victim:x}", urls),
+                 ("POST", "/v3/maintenance/alarm", {"action": "GET"}), *more_calls]
+        connections = [http.client.HTTPConnection("127.0.0.1", self.late.client, timeout=60) for _ in calls]
+        for connection, (method, path, body) in zip(connections, calls):
+            self.addCleanup(connection.close)
+            connection.request(method, path, json.dumps(body), {"Content-Type": "application/json"})
+        self.late.call("/v3/maintenance/status", {})
+        for member in self.others:
+            member.process.send_signal(signal.SIGCONT)
+        for connection, (_, path, _) in zip(connections, calls):
+            with self.subTest(path):
+                self.assertRegex(connection.getresponse().read(300), b"user name is empty|request timed out")
+
+    def test_a_member_that_was_down_admits_no_stranger_as_root(self):
+        self.start(self.members)
+        self.late.end(signal.SIGTERM)
+        for member in self.others:
+            until(member.serves)
+        self.ask_late_member_as_a_stranger([])
+
+    def test_a_member_without_state_admits_no_stranger_as_root(self):
+        self.start(self.others)
+        self.ask_late_member_as_a_stranger([("POST", "/v3/maintenance/hash", {}), ("POST", "/v3/maintenance/defragment", {})])
 
 
 if __name__ == "__main__":

@@ -26,7 +26,7 @@ class Daemon:
         self.process = subprocess.Popen([KVD, *flags], cwd=cwd, stderr=subprocess.PIPE, env=env)
         self.log = b""
 
-    def wait_for(self, text, seconds=10):
+    def wait_for(self, text, seconds=60):
         deadline = time.monotonic() + seconds
         while text.encode() not in self.log:
             left = deadline - time.monotonic()

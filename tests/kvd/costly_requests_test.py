@@ -3,11 +3,14 @@
 
 usage: costly_requests_test.py KVD
 """
+import base64
 import contextlib
 import gzip
+import json
 import os
 import re
 import socket
+import subprocess
 import sys
 import tempfile
 import unittest
@@ -15,7 +18,7 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
-from http2 import GRPC, Connection, field, head, message
+from http2 import GRPC, Connection, field, frame, head, indexed, literal, message, varint
 from json_stream import JsonStream
 from kvd_process import Member, Refused, b64, free_port, until
 
@@ -24,11 +27,14 @@ BUDGET_MIB = 128
 LARGE = os.urandom(700_000).hex()
 
 
-class CostlyRequests(unittest.TestCase):
+class OneMember(unittest.TestCase):
+    def flags(self, directory):
+        return []
+
     def setUp(self):
         directory = self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-costly-"))
         self.dns = free_port()
-        flags = [f"--memory-budget={BUDGET_MIB}MiB", f"--listen-dns=127.0.0.1:{self.dns}"]
+        flags = [f"--memory-budget={BUDGET_MIB}MiB", f"--listen-dns=127.0.0.1:{self.dns}", *self.flags(directory)]
         self.member = Member(KVD, "m", directory + "/m", directory + "/log", flags).start()
         self.addCleanup(self.member.end)
         until(self.member.serves)
@@ -42,9 +48,31 @@ class CostlyRequests(unittest.TestCase):
         peak_mib = int(re.search(r"VmHWM:\s*(\d+)", (self.proc / "status").read_text())[1]) >> 10
         self.assertLess(peak_mib, 2 * BUDGET_MIB)
 
-    def cpu_seconds(self):
-        return sum(map(int, (self.proc / "stat").read_text().split()[13:15])) / os.sysconf("SC_CLK_TCK")
+    def cpu_seconds(self, thread=None):
+        """Of the process, or of its threads with that name."""
+        parts = [t for t in self.proc.glob("task/*") if (t / "comm").read_text() == f"{thread}\n"] if thread else [self.proc]
+        self.assertTrue(parts)
+        return sum(int(n) for p in parts for n in (p / "stat").read_text().split()[13:15]) / os.sysconf("SC_CLK_TCK")
 
+    def refused_watch_streams(self):
+        return self.metric('"ResourceExhausted",grpc_method="Watch"')
+
+    def metric(self, pattern):
+        """The sum of the series that match."""
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.member.client}/metrics", timeout=60) as page:
+            return sum(map(float, re.findall(pattern + r".* (\S+)\n", page.read().decode())))
+
+    def send_unread(self, path, bodies, compressed=False):
+        """Makes a call for each body, all on one connection, and reads no answer."""
+        connection = self.enterContext(contextlib.closing(Connection(self.member.client, window=0)))
+        connection.socket.settimeout(120)
+        block = head(path, **GRPC, **({"grpc_encoding": "gzip"} if compressed else {}))
+        for number, body in enumerate(bodies):
+            connection.request(2 * number + 1, block, message(body, compressed))
+        return connection
+
+
+class CostlyRequests(OneMember):
     def test_a_stream_keeps_nothing_of_a_long_message_when_the_next_has_begun(self):
         for _ in range(150):
             stream = self.stream()
@@ -68,22 +96,17 @@ class CostlyRequests(unittest.TestCase):
                 connection.request(1, head("/etcdserverpb.Watch/Watch", **GRPC), message(body), end=False)
                 until(lambda: self.refused_watch_streams() > before, what="a refusal")
 
-    def refused_watch_streams(self):
-        return self.metric('"ResourceExhausted",grpc_method="Watch"')
+    def test_so_has_a_compressed_one(self):
+        with contextlib.closing(Connection(self.member.client)) as connection:
+            block = head("/etcdserverpb.Watch/Watch", grpc_encoding="gzip", **GRPC)
+            connection.request(1, block, message(gzip.compress(field(15, b"") * 10_000), compressed=True), end=False)
+            until(self.refused_watch_streams, seconds=60, what="a refusal")
 
-    def metric(self, pattern):
-        """The sum of the series that match."""
-        with urllib.request.urlopen(f"http://127.0.0.1:{self.member.client}/metrics", timeout=60) as page:
-            return sum(map(float, re.findall(pattern + r".* (\S+)\n", page.read().decode())))
-
-    def send_unread(self, path, bodies, compressed=False):
-        """Makes a call for each body, all on one connection, and reads no answer."""
-        connection = self.enterContext(contextlib.closing(Connection(self.member.client, window=0)))
-        connection.socket.settimeout(120)
-        block = head(path, **GRPC, **({"grpc_encoding": "gzip"} if compressed else {}))
-        for number, body in enumerate(bodies):
-            connection.request(2 * number + 1, block, message(body, compressed))
-        return connection
+    def test_compressed_messages_that_take_several_turns_all_arrive(self):
+        watch = message(gzip.compress(field(1, field(1, b"k")) + field(15, bytes(60_000))), compressed=True)
+        with contextlib.closing(Connection(self.member.client, window=1 << 30)) as connection:
+            connection.request(1, head("/etcdserverpb.Watch/Watch", grpc_encoding="gzip", **GRPC), watch * 300)
+            until(lambda: self.metric('grpc_server_msg_sent_total.*"Watch"') == 300, what="all watches")
 
     def test_the_answers_of_writes_count_against_the_budget(self):
         self.member.put("k", LARGE, timeout=60)
@@ -185,12 +208,302 @@ class CostlyRequests(unittest.TestCase):
         self.member.call("/v3/kv/txn", txn, timeout=120)
         self.assertLess(self.cpu_seconds() - before, 2)
 
+    def test_reflection_looks_up_no_name_of_many_dots(self):
+        dots = b"." * 200_000
+        before = self.cpu_seconds()
+        for asked, body in enumerate((field(3, dots), field(4, dots), field(5, field(1, dots)), field(6, dots)), 1):
+            self.send_unread("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", [body])
+            until(lambda: self.metric("grpc_server_msg_sent_total.*ServerReflectionInfo") == asked, what="an answer")
+        self.assertLess(self.cpu_seconds() - before, 2)
+
+    def test_a_message_of_a_json_stream_has_few_values(self):
+        stream = self.stream()
+        stream.send({"create_request": {"key": b64("k"), "filters": [0] * 10_000}})
+        self.assertIn(b"too many fields", next(line for line in stream.lines if line.startswith(b"{")))
+
+    def test_chosen_lease_ids_do_not_slow_down_a_new_leader(self):
+        buckets = 62_233  # that libstdc++ gives a hash table of this many
+        for first in range(1, 60_000, 2000):
+            grants = [b"\x08\xff\x7f\x10" + varint(n * buckets) for n in range(first, first + 2000)]
+            with contextlib.closing(self.send_unread("/etcdserverpb.Lease/LeaseGrant", grants)):
+                until(lambda: self.metric("\nkvd_leases") == first + 1999, what="the leases")
+        self.member.end()
+        self.member.start()
+        until(self.member.serves)
+        self.member.put("k", "v", timeout=60)
+        self.proc = Path(f"/proc/{self.member.process.pid}")
+        self.assertLess(self.cpu_seconds(), 2)
+
+    def test_long_answers_of_v2_are_not_made_on_the_thread_of_raft(self):
+        url = f"http://127.0.0.1:{self.member.client}/v2/keys/k"
+        put = urllib.request.Request(url + "?ttl=1000", b"value=" + b"\1" * 1_000_000, method="PUT")
+        urllib.request.urlopen(put, timeout=60).close()
+        for _ in range(30):
+            with urllib.request.urlopen(url, timeout=60) as answer:
+                self.assertTrue(b'"ttl":' in answer.read())
+        self.assertLess(self.cpu_seconds("kvd-engine"), self.cpu_seconds("kvd-reads"))
+
+    def test_copies_of_a_large_revision_count_against_the_budget(self):
+        for number in range(15):
+            self.member.put(f"/big/{number}", LARGE, timeout=60)
+        deleted = self.member.call("/v3/kv/deleterange", {"key": b64("/big/"), "range_end": b64("/big0")}, timeout=60)
+        since_then = b"\x18" + varint(int(deleted["header"]["revision"])) + b"\x30\1"  # with previous values
+        for number in range(20):
+            connection = self.enterContext(contextlib.closing(Connection(self.member.client, window=0)))
+            watch = field(1, field(1, b"/big/") + field(2, b"/big/z%d" % number) + since_then)
+            connection.request(1, head("/etcdserverpb.Watch/Watch", **GRPC), message(watch), end=False)
+        until(lambda: self.metric('"Unavailable",grpc_method="Watch"') >= 10, what="watches that are told to resume")
+        self.expect_little_memory()
+
     def test_a_key_of_a_million_labels_does_not_stop_dns(self):
         self.member.put("/services/web/" + "/" * 1_000_000, "192.0.2.7:80", timeout=60)
         with socket.socket(type=socket.SOCK_DGRAM) as asker:
             asker.settimeout(30)
             asker.sendto(b"id\0\0\0\1\0\0\0\0\0\0\3web\3kvd\5local\0\0\1\0\1", ("127.0.0.1", self.dns))
             self.assertIn(socket.inet_aton("192.0.2.7"), asker.recv(512))
+
+
+class Crowds(OneMember):
+    """Each connection stays within its share of the memory, but there are many."""
+
+    def connect(self):
+        connection = self.enterContext(contextlib.closing(Connection(self.member.client, window=0)))
+        connection.socket.settimeout(120)
+        return connection
+
+    def pace(self):
+        urllib.request.urlopen(f"http://127.0.0.1:{self.member.client}/version", timeout=60).close()
+
+    def open_watch_streams(self, streams, name, value, copies):
+        """Opens them on a new connection, each with these copies of one header."""
+        connection = self.connect()
+        with contextlib.suppress(ConnectionError):
+            for number in range(streams):
+                first = indexed(62) if number else literal(name, value, index=True)
+                block = head("/etcdserverpb.Watch/Watch", **GRPC) + first + indexed(62) * (copies - 1)
+                connection.request(2 * number + 1, block, end=False)
+        self.pace()
+        return connection
+
+    def test_commas_in_binary_metadata_make_no_thousands_of_fields(self):
+        self.open_watch_streams(500, "-bin", "," * 4000, copies=4).wait_for_refusals(500)
+        self.expect_little_memory()
+
+    def test_heads_of_http1_count_against_the_budget(self):
+        request = (b"GET /v3/watch HTTP/1.1\r\nHost: a\r\nUpgrade: websocket\r\nConnection: upgrade\r\n"
+                   b"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n"
+                   b"Sec-WebSocket-Protocol: Bearer, " + b"a" * 60_000 + b"\r\n\r\n")
+        for _ in range(900):
+            client = self.enterContext(socket.create_connection(("127.0.0.1", self.member.client), timeout=120))
+            with contextlib.suppress(ConnectionError):
+                client.sendall(request)
+                client.recv(1000)
+        self.expect_little_memory()
+
+    def test_unread_answers_of_one_host_stay_near_the_budget(self):
+        for _ in range(600):
+            connection = self.connect()
+            with contextlib.suppress(ConnectionError):
+                for number in range(40):
+                    connection.request(2 * number + 1, head("/metrics", "GET"))
+            with contextlib.suppress(OSError):
+                self.pace()
+        self.expect_little_memory()
+
+    def test_strangers_give_way_to_a_user(self):
+        member = self.member
+        member.call("/v3/auth/user/add", {"name": "root", "password": "password"}, timeout=60)
+        member.call("/v3/auth/user/grant", {"user": "root", "role": "root"}, timeout=60)
+        member.call("/v3/auth/enable", {}, timeout=60)
+        token = member.call("/v3/auth/authenticate", {"name": "root", "password": "password"}, timeout=60)["token"]
+        user = self.connect()
+        for number in range(600):  # more than any stranger holds
+            block = head("/etcdserverpb.Watch/Watch", token=token, **GRPC)
+            user.request(2 * number + 1, block, message(field(1, field(1, b"k"))), end=False)
+        until(lambda: self.metric("\netcd_debugging_mvcc_watcher_total") == 600, what="the user's watches")
+        for _ in range(200):
+            self.open_watch_streams(8, "a", "b" * 4000, copies=14)
+        until(lambda: "a client that has not logged in" in member.log(), seconds=60, what="strangers are closed")
+        self.assertEqual(self.metric("\netcd_debugging_mvcc_watcher_total"), 600)
+
+    def test_texts_that_are_not_utf8_do_not_flood_the_log(self):
+        self.send_unread("/grpc.health.v1.Health/Check", [field(1, b"\xff")] * 1000).wait_for_refusals(1000)
+        self.assertLess(self.member.log().count("UTF-8"), 500)
+
+    def test_a_form_has_few_fields_even_if_they_repeat(self):
+        put = urllib.request.Request(f"http://127.0.0.1:{self.member.client}/v2/keys/k", b"a&" * 2000, method="PUT")
+        with self.assertRaises(urllib.error.HTTPError) as refusal:
+            urllib.request.urlopen(put, timeout=60)
+        with refusal.exception as answer:
+            self.assertIn(b"too many fields", answer.read())
+
+
+class DeletedRows(OneMember):
+    def flags(self, directory):
+        return ["--memory-budget=2GiB"]  # so that RocksDB merges nothing away meanwhile
+
+    def setUp(self):
+        super().setUp()
+        member, everything = self.member, {"key": b64("/a/"), "range_end": b64("/a0")}
+        member.call("/v3/lease/grant", {"TTL": 3600, "ID": 7}, timeout=60)
+        for first in range(0, 50_000, 125):
+            puts = [{"request_put": {"key": b64(f"/a/{n}"), "lease": 7}} for n in range(first, first + 125)]
+            member.call("/v3/kv/txn", {"success": puts}, timeout=60)
+        member.call("/v3/kv/deleterange", everything, timeout=60)
+        revision = member.put("z", "", timeout=60)["header"]["revision"]
+        member.call("/v3/kv/compaction", {"revision": revision, "physical": True}, timeout=60)
+        self.ranges = [{"request_range": everything}] * 60
+
+    def cost(self, thread, work):
+        """The CPU seconds that `work` takes on that thread."""
+        before = self.cpu_seconds(thread)
+        with contextlib.suppress(Refused):
+            work()
+        return self.cpu_seconds(thread) - before
+
+    def test_transactions_do_not_pass_them_on_a_thread_that_others_need(self):
+        def txn(operations):
+            return lambda: self.member.call("/v3/kv/txn", {"success": operations}, timeout=120)
+
+        nested = [{"request_txn": {"success": self.ranges}}] * 60
+        self.assertLess(self.cost("api-io-0", txn(self.ranges * 2)), 0.2)
+        self.assertLess(self.cost("kvd-apply", txn(nested)), 0.2)
+        self.assertLess(self.cost("kvd-apply", txn(nested + [{"request_put": {"key": b64("z")}}])), 6)
+
+    def test_keep_alives_pass_them_on_a_worker(self):
+        member = self.member
+        for name in "root", "other":
+            member.call("/v3/auth/user/add", {"name": name, "password": "password"}, timeout=60)
+        member.call("/v3/auth/user/grant", {"user": "root", "role": "root"}, timeout=60)
+        member.call("/v3/auth/enable", {}, timeout=60)
+        token = member.call("/v3/auth/authenticate", {"name": "other", "password": "password"}, timeout=60)["token"]
+
+        def keep_alive():
+            with contextlib.closing(Connection(member.client)) as connection:
+                block = head("/etcdserverpb.Lease/LeaseKeepAlive", token=token, **GRPC)
+                connection.request(1, block, message(b"\x08\7") * 300, end=False)
+                until(lambda: self.metric("grpc_server_msg_sent_total.*LeaseKeepAlive") == 300, what="answers")
+
+        self.assertLess(self.cost("api-io-0", keep_alive), self.cpu_seconds("kvd-reads"))
+
+    def test_revocations_pass_them_once(self):
+        def cost(lease):
+            before = self.cpu_seconds()
+            for _ in range(300):
+                self.member.call("/v3/lease/revoke", {"ID": lease}, timeout=60)
+                self.member.call("/v3/lease/grant", {"TTL": 3600, "ID": lease}, timeout=60)
+            return self.cpu_seconds() - before
+
+        self.member.call("/v3/lease/grant", {"TTL": 3600, "ID": 8}, timeout=60)
+        self.assertLess(cost(7), 2 * cost(8) + 0.3)
+
+
+class ManyWatches(OneMember):
+    """A revision must not cost its changes times the watches."""
+
+    def hub_seconds_for_a_large_revision(self, options):
+        for first in range(0, 10_000, 500):
+            connection = self.enterContext(contextlib.closing(Connection(self.member.client, window=200_000)))
+            watches = [field(1, field(1, b"/a/") + field(2, b"/a/z%d" % n) + options) for n in range(first, first + 500)]
+            connection.request(1, head("/etcdserverpb.Watch/Watch", **GRPC), message(watches[0]), end=False)
+            connection.send(frame(0, 0, 1, b"".join(map(message, watches[1:]))))
+        until(lambda: self.metric("\netcd_debugging_mvcc_watcher_total") == 10_000, what="the watches")
+        other = self.stream()
+        other.send({"create_request": {"key": b64("/b")}})
+        other.result()
+        before = self.cpu_seconds("kvd-watch")
+        keys = iter(range(40**3))
+
+        def txn(depth):
+            ops = (field(4, txn(depth - 1)) if depth else field(2, field(1, b"/a/%x" % next(keys))) for _ in range(40))
+            return b"".join(field(2, op) for op in ops)
+
+        self.send_unread("/etcdserverpb.KV/Txn", [gzip.compress(txn(2))], compressed=True)
+        until(lambda: self.member.get("/a/0") is not None, what="the transaction")
+        self.member.put("/b", "v", timeout=60)
+        self.assertTrue(other.result()["events"])
+        return self.cpu_seconds("kvd-watch") - before
+
+    def test_that_filter_it_out(self):
+        self.assertLess(self.hub_seconds_for_a_large_revision(field(5, b"\0")), 2)
+
+    def test_that_have_no_room_for_it(self):
+        self.assertLess(self.hub_seconds_for_a_large_revision(b""), 2)
+
+
+class DeepPaths(OneMember):
+    def status(self, method, path):
+        request = urllib.request.Request(f"http://127.0.0.1:{self.member.client}/v2/keys{path}", method=method)
+        try:
+            with urllib.request.urlopen(request, timeout=60) as answer:
+                return answer.status
+        except urllib.error.HTTPError as refusal:
+            with refusal:
+                return json.load(refusal)["errorCode"]
+
+    def test_a_write_creates_only_so_many_bytes_of_directories(self):
+        long = "/" + "x" * 4000
+        self.assertEqual([self.status("PUT", path) for path in (long + "/d/k", "/d" * 48)], [201, 201])
+        self.assertEqual([self.status("PUT", long + "/d/d/k"), self.status("POST", long + "/d/d")], [210, 210])
+
+    def test_a_deeper_key_that_exists_can_be_changed_and_deleted(self):
+        path = "/" + "x" * 4000 + "/d" * 40
+        self.member.put(path, "v", timeout=60)
+        calls = ("GET", ""), ("PUT", "?prevValue=v&value=w"), ("PUT", "?prevExist=true&value=x"), ("DELETE", "")
+        self.assertEqual([self.status(method, path + query) for method, query in calls], [200] * 4)
+
+
+class DeniedWrites(OneMember):
+    def flags(self, directory):
+        return ["--bcrypt-cost=4", f"--quota-backend-bytes={4 << 20}"]
+
+    def call_as(self, token, path, body):
+        url = f"http://127.0.0.1:{self.member.client}{path}"
+        request = urllib.request.Request(url, json.dumps(body).encode(), {"Authorization": token})
+        try:
+            with urllib.request.urlopen(request, timeout=60) as answer:
+                return json.load(answer)
+        except urllib.error.HTTPError as refusal:
+            with refusal:
+                return json.load(refusal)["message"]
+
+    def test_they_reach_no_log_and_raise_no_alarm(self):
+        users = "root", "guest"
+        for name in users:
+            self.member.call("/v3/auth/user/add", {"name": name, "password": "p"})
+        self.member.call("/v3/auth/user/grant", {"user": "root", "role": "root"})
+        self.member.call("/v3/auth/enable", {})
+        root, guest = (self.member.call("/v3/auth/authenticate", {"name": n, "password": "p"})["token"] for n in users)
+        before = self.call_as(root, "/v3/maintenance/status", {})["raftIndex"]
+        keys = iter(range(30**3))
+
+        def txn(depth):
+            return {"success": [{"request_txn": txn(depth - 1)} if depth else {"request_put": {"key": b64(str(next(keys)))}}
+                                for _ in range(30)]}
+
+        for method, body in ("put", {"key": b64("k")}), ("deleterange", {"key": b64("k")}), ("txn", txn(2)):
+            self.assertEqual(self.call_as(guest, "/v3/kv/" + method, body), "etcdserver: permission denied")
+        self.assertEqual(self.call_as(root, "/v3/maintenance/status", {})["raftIndex"], before)
+        self.assertIn("header", self.call_as(root, "/v3/kv/put", {"key": b64("k")}))
+
+
+class CostlyTokens(OneMember):
+    def flags(self, directory):
+        key = directory + "/key"
+        subprocess.run(["openssl", "ecparam", "-genkey", "-noout", "-name", "secp521r1", "-out", key], check=True)
+        return [f"--auth-token=jwt,sign-method=ES512,priv-key={key}"]
+
+    def test_a_false_token_is_not_parsed_and_is_verified_once_for_a_stream(self):
+        self.member.call("/v3/auth/user/add", {"name": "root", "password": "password"}, timeout=60)
+        self.member.call("/v3/auth/user/grant", {"user": "root", "role": "root"}, timeout=60)
+        self.member.call("/v3/auth/enable", {}, timeout=60)
+        for header in b'{"alg":"ES512"}', b'{"alg":' + b"[" * 5000 + b"]" * 5000 + b"}":
+            token = ".".join(base64.urlsafe_b64encode(part).decode().rstrip("=") for part in (header, b"{}", b"\1" * 132))
+            before, answered = self.cpu_seconds(), self.metric('grpc_server_msg_sent_total.*"Watch"')
+            with contextlib.closing(Connection(self.member.client, window=1 << 30)) as connection:
+                connection.request(1, head("/etcdserverpb.Watch/Watch", token=token, **GRPC), message(field(1, b"")) * 3000, end=False)
+                until(lambda: self.metric('grpc_server_msg_sent_total.*"Watch"') == answered + 3000, what="refusals")
+            self.assertLess(self.cpu_seconds() - before, 0.7)
 
 
 if __name__ == "__main__":

@@ -133,8 +133,10 @@ class DataDirectory(unittest.TestCase):
             # A write needs both members now.
             until(lambda: kvctl("--endpoints", f"127.0.0.1:{first.client}", "put", "k", "v").returncode == 0,
                   what="the new member votes", seconds=90)
-            listed = kvctl("--endpoints", f"127.0.0.1:{first.client}", "member", "list").stdout
-            self.assertRegex(listed, r"started, m5, " + re.escape(printed["ETCD_INITIAL_ADVERTISE_PEER_URLS"]))
+            # It tells its name by a write of its own, which may come later.
+            row = f"started, m5, {printed['ETCD_INITIAL_ADVERTISE_PEER_URLS']}"
+            until(lambda: row in kvctl("--endpoints", f"127.0.0.1:{first.client}", "member", "list").stdout,
+                  what=f'"{row}" in the list', seconds=60)
         finally:
             second.kill()
             second.wait()

@@ -49,6 +49,19 @@ TEST(Discovery, Records_of_other_members_alone_are_an_error) {
   EXPECT_TRUE(options.initial_cluster.empty());
 }
 
+TEST(Discovery, A_record_does_not_change_the_scheme_of_this_member) {
+  const std::vector<SrvRecord> records = {record("localhost", 12380)};
+  MemberOptions options;
+  options.initial_advertise_peer_urls = {"http://localhost:12380"};
+  EXPECT_FALSE(take_members(records, {}, &options).ok());
+  const std::vector<std::string> secure = {"https://localhost:12380"};
+  options.initial_advertise_peer_urls = secure;
+  EXPECT_NE(take_members({}, records, &options).text().find("another scheme"), std::string::npos);
+  ASSERT_TRUE(take_members(records, records, &options).ok());
+  EXPECT_EQ(options.initial_advertise_peer_urls, secure);
+  EXPECT_EQ(options.initial_cluster.size(), 1U);
+}
+
 TEST(UrlLists, A_slash_at_the_end_does_not_count_and_sockets_have_paths) {
   EXPECT_EQ(*parse_url_list("http://a:1/,http://b:2"), (std::vector<std::string>{"http://a:1", "http://b:2"}));
   EXPECT_EQ(kv::server::parse_initial_cluster("m=http://a:1/")->at("m"), std::vector<std::string>{"http://a:1"});

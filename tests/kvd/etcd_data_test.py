@@ -348,6 +348,76 @@ class EtcdData(unittest.TestCase):
         if program == ETCDS.get("today"):
             self.assertIn("denied", ctl(at, "get", "key/1", user="bob:word", check=False).stderr)
 
+    def test_leases_end_on_all_members_wherever_their_databases_stood(self):
+        cluster, etcd = self.cluster(3), list(ETCDS.values())[-1]
+        at, database = cluster.endpoints, os.path.join(cluster.data("m2"), "member", "snap", "db")
+        fast = ["--heartbeat-interval=30", "--election-timeout=300"]
+
+        def leased(key, ttl):
+            lease = ctl(at, "lease", "grant", str(ttl), user=None).stdout.split()[1]
+            ctl(at, "put", key, "x", "--lease", lease, user=None)
+            return lease
+
+        def all_have(keys):
+            return all(ctl(url, "get", "", "--prefix", "--keys-only", "--consistency=s", user=None, check=False).stdout.split() == keys
+                       for url in cluster.clients.values())
+
+        cluster.start(etcd, flags=fast)
+        cluster.serves()
+        ctl(at, "put", "first", "1", user=None)
+        until(lambda: all_have(["first"]), what="the first key on all members", seconds=60)
+        cluster.stop(["m2"], signal.SIGTERM)
+        shutil.copy(database, database + ".old")
+        cluster.start(etcd, ["m2"], fast)
+        until(lambda: all_have(["first"]), what="the member is back", seconds=60)
+        cluster.serves()
+        ctl(at, "lease", "revoke", leased("revoked", 3000), user=None)
+        leased("stays", 3000)
+        until(lambda: all_have(["first", "stays"]), what="the leases on all members", seconds=60)
+        cluster.stop(number=signal.SIGTERM)
+        os.replace(database + ".old", database)  # only the log of m2 has the leases
+
+        cluster.start(KVD)
+        cluster.serves()
+        leased("ends", 3)
+        ctl(at, "put", "last", "1", user=None)
+        until(lambda: all_have(["first", "last", "stays"]), what="the end of the lease on all members", seconds=30)
+
+    def test_a_write_that_kvd_would_refuse_is_not_dropped(self):
+        cluster, etcd = self.cluster(1), list(ETCDS.values())[0]
+        at, database = cluster.endpoints, os.path.join(cluster.data("m0"), "member", "snap", "db")
+        fast = ["--heartbeat-interval=10", "--election-timeout=100", "--bcrypt-cost=4"]
+        cluster.start(etcd, flags=fast)
+        cluster.serves()
+        for command in ("user add root:toor", "user add alice:secret", "role add writer", "role grant-permission writer write a",
+                        "user grant-role alice writer", "auth enable"):
+            ctl(at, *command.split(), user=None)
+        lease = ctl(at, "lease", "grant", "3000").stdout.split()[1]
+        ctl(at, "put", "of root", "x", "--lease", lease)
+        cluster.stop(number=signal.SIGTERM)
+        shutil.copy(database, database + ".old")
+        cluster.start(etcd, flags=fast)
+        cluster.serves("root:toor")
+        # Older versions of etcd do not check the lease of a put in a transaction.
+        ctl(at, "txn", text=f"\nput a 1 --lease={lease}\n\n\n", user="alice:secret", check=False)
+        before = everything(at, 0)
+        cluster.stop(number=signal.SIGTERM)
+        os.replace(database + ".old", database)
+
+        files = tree(cluster.data("m0"))
+        cluster.start(KVD)
+        self.assertEqual(cluster.processes["m0"].wait(timeout=30), 1)
+        self.assertRegex(cluster.log("m0"), "may have succeeded in etcd.*start etcd on the directory once more")
+        self.assertEqual(tree(cluster.data("m0")), files)
+        cluster.start(etcd, flags=fast)
+        cluster.serves("root:toor")
+        revision = newest(at)
+        ctl(at, "put", "any", "1")
+        cluster.stop(number=signal.SIGTERM)
+        cluster.start(KVD)
+        cluster.serves("root:toor")
+        self.assertEqual(everything(at, revision), before)
+
     def test_a_learner_an_alarm_and_a_torn_tail(self):
         for name, program in ETCDS.items():
             with self.subTest(name):

@@ -187,6 +187,7 @@ class EtcdSetups(unittest.TestCase):
             flags = [flag.replace(old, new) for flag in flags]
         logged = self.start(*flags, health=self.metrics)
         self.assertNotIn("has no effect", logged)
+        self.assertNotIn("without TLS", logged)
         # The addresses that the manifest's probes use.
         self.assertEqual(json.loads(self.get(self.metrics + "/health"))["health"], "true")
         self.assertIsNotNone(self.get(self.metrics + "/livez"))
@@ -296,7 +297,7 @@ class EtcdSetups(unittest.TestCase):
             "ETCD_INITIAL_ADVERTISE_PEER_URLS": self.peer, "ETCD_INITIAL_CLUSTER": f"from-environment={self.peer}",
             "ETCD_INITIAL_CLUSTER_TOKEN": "", "ETCD_CERT_FILE": "", "ETCD_MAX_WALS": "5", "ETCD_LOGGER": "zap",
             "ETCD_LOG_OUTPUTS": "stderr", "ETCD_ENABLE_V2": "true"})
-        self.assertIn("name=from-environment", logged)
+        self.assertRegex(logged.splitlines()[0], "starting kvd version=.* name=from-environment")
         self.assertIn("ETCD_MAX_WALS: --max-wals has no effect in kvd", logged)
         self.assertTrue(os.path.isdir(self.data))
 

@@ -2,6 +2,7 @@
 """Backups work in both directions: everything that etcd's client sees is the same, at every revision."""
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -185,6 +186,9 @@ class EtcdSnapshot(unittest.TestCase):
         self.assertNotEqual(refused.returncode, 0)
         self.assertIn("damaged", refused.stderr)
         self.assertFalse(os.path.exists(self.path("kvd")), "after an error there is nothing")
+        with open(copied, "rb") as whole, open(self.path("far.db"), "wb") as far:
+            far.write(re.sub(rb"(?s)(?<=consistent_index).{8}", b"\xff" * 8, whole.read()))
+        self.assertIn("too large", self.restore(self.path("far.db"), "--skip-hash-check").stderr)
         restored = self.restore(copied, "--skip-hash-check")
         self.assertEqual(restored.returncode, 0, restored.stderr)
         kvd, _ = self.start(KVD, "kvd")

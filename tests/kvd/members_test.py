@@ -257,6 +257,8 @@ class Members(unittest.TestCase):
         self.assertIn("can only promote a learner member which is in sync with leader", error)
         learner.start(learner.cluster, "existing")
         self.eventually(learner.serves, "the learner serves")
+        self.assertIn("joining the cluster: fetching its state first", learner.said())
+        self.assertNotIn("too far behind", learner.said())
         self.eventually(lambda: self.listed()[self.id_of(learner)][1] == "started", "it has told its name")
         self.assertEqual("true", self.listed()[self.id_of(learner)][5])
         self.assertIn("promoted in cluster", self.kvctl("member", "promote", self.id_of(learner)))
@@ -321,9 +323,11 @@ class Members(unittest.TestCase):
         self.start_three()
         for i in range(50):
             self.members[0].call("/v3/kv/put", {"key": b64(f"k{i}"), "value": b64("v")})
+        survivor = self.members[1]
+        # The other two are a majority, so it may lack the last writes until it has answered a read.
+        self.eventually(survivor.serves, "it has all writes")
         for member in self.members:
             member.end()
-        survivor = self.members[1]
         survivor.start("", "new", "--force-new-cluster")
         self.members = [survivor]
         self.eventually(survivor.serves, "it serves alone")

@@ -296,6 +296,61 @@ class Migrate(unittest.TestCase):
         self.assertIn('differ at the key "a"', refused())
         self.ctl(source, "put", "a", "4")
 
+    def migrate(self, source, target, *flags):
+        return subprocess.run([KVCTL, "migrate", "--from", source, "--to", target, *flags], capture_output=True, text=True,
+                              timeout=60)
+
+    def call(self, endpoint, path, **body):
+        with urllib.request.urlopen(f"http://{endpoint}/v3/{path}", json.dumps(body).encode(), timeout=30) as answer:
+            return json.load(answer)
+
+    def test_authentication_that_was_enabled_after_the_backup_moves_too(self):
+        source, _ = self.start(KVD, "old")
+        for command in ("user add root:toor", "user grant-role root root", "put secret x"):
+            self.ctl(source, *command.split())
+        target, _, _ = self.follower(source)
+        self.ctl(source, "auth", "enable")
+        cut = self.migrate(source, target, "--cut-over", "--user=root:toor")
+        self.assertEqual(cut.returncode, 0, cut.stderr)
+        self.assertIn("user name is empty", self.ctl(target, "get", "secret", check=False).stderr)
+        self.ctl(target, "put", "secret", "y", user="root:toor")
+
+    def test_a_lease_id_that_is_used_again_gets_its_new_ttl(self):
+        source, _ = self.start(KVD, "old")
+        for lease in 5, 6, 7:
+            self.call(source, "lease/grant", ID=lease, TTL=5000)
+        self.ctl(source, "put", "before", "x", "--lease=6")
+        target, _, _ = self.follower(source)
+        for lease, ttl in (5, 200), (6, 9000), (7, 300):
+            self.call(source, "lease/revoke", ID=lease)
+            self.call(source, "lease/grant", ID=lease, TTL=ttl)
+        for lease in 5, 6:
+            self.ctl(source, "put", f"key/{lease}", "x", f"--lease={lease}")
+        cut = self.migrate(source, target, "--cut-over")
+        self.assertEqual(cut.returncode, 0, cut.stderr)
+        self.assertEqual([self.call(target, "lease/timetolive", ID=lease)["grantedTTL"] for lease in (5, 6, 7)],
+                         ["200", "9000", "300"])
+        self.assertEqual(len(self.call(target, "lease/leases")["leases"]), 3)
+        self.assertEqual(self.everything(target, 0), self.everything(source, 0))
+
+    def test_a_source_that_went_back_is_refused(self):
+        ports = free_port(), free_port()
+        source, process = self.start(KVD, "old", ports)
+        target, _, _ = self.follower(source)
+        following = self.run_in_background([KVCTL, "migrate", "--from", source, "--to", target], "migrate")
+        self.ctl(source, "put", "a", "lost")
+        until(lambda: self.revision(target) == 2, what="the change has moved")
+        process.kill()
+        process.wait()
+        shutil.rmtree(self.path("old"))
+        self.start(KVD, "old", ports)
+        self.assertNotEqual(following.wait(timeout=60), 0)
+        self.assertIn("has gone back", self.log("migrate"))
+        # The same revision and the same number of keys.
+        self.ctl(source, "put", "a", "new")
+        self.assertIn('differ at the key "a"', self.migrate(source, target, "--cut-over").stderr)
+        self.ctl(source, "put", "a", "still open")
+
     def test_only_a_copy_can_follow(self):
         source, _ = self.start(KVD, "other")
         for i in range(5):

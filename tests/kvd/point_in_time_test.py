@@ -160,6 +160,28 @@ class PointInTime(BackupCase):
         archived(member)
         self.assertRegex(self.refused("--to-time", before), "without a time.*--to-revision 4")
 
+    def test_a_file_that_is_not_what_its_name_says_is_refused(self):
+        member, other = self.start("m", *self.flags()), self.start("other")
+        archived(member)
+        put(member, "a")
+        archived(member)
+        member.end()
+
+        def refused(file):
+            self.assertIn(file.name, self.refused("--latest"))
+            checked = self.kvctl("snapshot", "list", "--verify", self.place)
+            self.assertEqual((checked.returncode, file.name in checked.stderr), (1, True))
+
+        backup, last = (pathlib.Path(self.files(kind)[-1]) for kind in ("*.backup", "*.log"))
+        whole = backup.read_bytes()
+        self.assertEqual(self.kvctl(f"--endpoints=127.0.0.1:{other.client}", "snapshot", "save", backup).returncode, 0)
+        refused(backup)
+        backup.write_bytes(whole)
+        for make in os.mkfifo, lambda path: os.symlink("nowhere", path):
+            last.unlink()
+            make(last)
+            refused(last)
+
     def test_a_backup_ends_a_gap_and_a_member_that_stops_archives_the_rest(self):
         member = self.start("m", *self.flags(log="1h"))
         until(lambda: metric(member, "kvd_backup_log_last_success_timestamp_seconds"))

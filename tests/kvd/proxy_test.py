@@ -1,9 +1,14 @@
 #!/usr/bin/env python3
 """kvd grpc-proxy: etcd's clients work through it, equal watches are one, and reads that may be old come from its cache.
 And traces: a collector gets the spans of calls."""
+import contextlib
+import http.client
+import json
 import os
 import re
 import shutil
+import signal
+import socket
 import subprocess
 import sys
 import tempfile
@@ -13,6 +18,7 @@ from concurrent import futures
 
 import grpc
 
+from http2 import GRPC, Connection, field, head, message
 from json_stream import JsonStream
 from kvd_process import Member, b64, free_port, until
 
@@ -32,7 +38,7 @@ class Proxy(unittest.TestCase):
 
     def proxy(self, member, *flags):
         port = free_port()
-        self.at = f"127.0.0.1:{port}"
+        self.port, self.at = port, f"127.0.0.1:{port}"
         with open(os.path.join(self.directory, "proxy.log"), "wb") as log:
             process = subprocess.Popen(
                 [KVD, "grpc-proxy", "start", f"--endpoints=127.0.0.1:{member.client}", f"--listen-addr={self.at}",
@@ -62,6 +68,149 @@ class Proxy(unittest.TestCase):
     def stream(self):
         return self.enterContext(JsonStream(int(self.at.split(":")[1])))
 
+    def web(self):
+        """A function that makes JSON calls on a connection of its own, and returns their status and body."""
+        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)
+        self.addCleanup(connection.close)
+
+        def call(path, body, headers=None):
+            connection.request("POST", path, json.dumps(body), headers or {})
+            answer = connection.getresponse()
+            return answer.status, answer.read().decode()
+        return call
+
+    def count(self, member, name, method):
+        with urllib.request.urlopen(f"http://127.0.0.1:{member.client}/metrics", timeout=60) as answer:
+            return sum(map(float, re.findall(rf'^{name}{{.*"{method}".*}} (.+)$', answer.read().decode(), re.MULTILINE)))
+
+    def test_calls_that_are_dropped_close_no_connection_of_others(self):
+        member = self.member()
+        self.proxy(member)
+        lease = int(member.call("/v3/lease/grant", {"TTL": 600})["ID"])
+        member.call("/v3/lock/lock", {"name": b64("l"), "lease": lease})
+        member.call("/v3/lease/grant", {"TTL": 600, "ID": 1})
+        for path, body, rounds in (("/etcdserverpb.Lease/LeaseKeepAlive", None, (700, 700)),
+                                   ("/v3lockpb.Lock/Lock", message(field(1, b"l") + b"\x10\x01"), (1200,))):
+            method, total = path.split("/")[-1], 0
+            for calls in rounds:
+                connections = [Connection(self.port) for _ in range(calls // 100)]
+                for connection in connections:
+                    for i in range(100):
+                        connection.request(2 * i + 1, head(path, **GRPC), body, end=body is not None)
+                total += calls
+                for name in "grpc_server_started_total", "grpc_server_handled_total":
+                    until(lambda: self.count(member, name, method) >= total, what=f"{name} of {method}")
+                    for connection in connections:
+                        connection.close()
+        self.assertNotIn("too_many_resets", member.log())
+
+    def test_headers_that_a_member_would_punish_are_not_passed_on(self):
+        self.proxy(self.member())
+        call = self.web()
+        for name in "Upgrade", "Keep-Alive", "Proxy-Connection", "Transfer-Encoding", "Content-Length":
+            self.assertEqual(call("/v3/kv/put", {"key": b64("a")}, {f"Grpc-Metadata-{name}": "1"})[0], 200, name)
+        self.assertIn("metadata larger", call("/v3/kv/put", {"key": b64("a")}, {"Grpc-Metadata-A": "a" * 20_000})[1])
+
+    def test_progress_is_asked_once_for_all_watches(self):
+        member = self.member()
+        self.proxy(member)
+        stream, watches = self.stream(), 200
+        for i in range(watches):
+            stream.send({"create_request": {"key": b64(f"k{i}")}})
+            stream.result()
+        revision = member.put("other", "")["header"]["revision"]
+        asked = 0
+
+        def progress():
+            nonlocal asked
+            asked += 1
+            stream.send({"progress_request": {}})
+            return stream.result()["header"]["revision"] == revision
+
+        until(progress, what="the progress")
+        # The request for this watch follows all others on the member's stream.
+        stream.send({"create_request": {"key": b64("other"), "start_revision": revision}})
+        until(lambda: "events" in stream.result(), what="the event")
+        self.assertLessEqual(self.count(member, "grpc_server_msg_received_total", "Watch"), watches + asked + 1)
+
+    def test_a_large_revision_needs_room_in_the_budget(self):
+        member = self.member()
+        for i in range(12):
+            member.put(f"big/{i}", "v" * 1_000_000)
+        keys = {"key": b64("big/"), "range_end": b64("big0")}
+        revision = member.call("/v3/kv/deleterange", keys)["header"]["revision"]
+        watch = {"create_request": {**keys, "start_revision": revision, "prev_kv": True}}
+        # Too little for the revision, too little for its copies as JSON, and enough.
+        for mebibytes, expected in (8, "exceeds --memory-budget"), (32, "exceeds --memory-budget"), (512, '"events"'):
+            self.proxy(member, f"--memory-budget={mebibytes << 20}")
+            stream = self.stream()
+            stream.send(watch)
+            self.assertTrue(stream.result()["created"])
+            self.assertIn(expected, next(line for line in stream.lines if line.startswith(b"{"))[:500].decode())
+
+    def test_requests_that_wait_for_the_member_count_against_the_budget(self):
+        member = self.member()
+        proxy = self.proxy(member, f"--memory-budget={32 << 20}")
+        large = json.dumps({"create_request": {"key": b64("k" * 1_000_000)}}).encode()
+        member.process.send_signal(signal.SIGSTOP)
+
+        def fill(_):
+            with contextlib.suppress(OSError):
+                stream = self.enterContext(socket.create_connection(("127.0.0.1", self.port), timeout=2))
+                stream.sendall(b"POST /v3/watch HTTP/1.1\r\nHost: localhost\r\nAuthorization: made-up\r\n"
+                               b"Transfer-Encoding: chunked\r\n\r\n")
+                for _ in range(60):
+                    stream.sendall(b"%x\r\n%s\r\n" % (len(large), large))
+
+        with futures.ThreadPoolExecutor(6) as pool:
+            list(pool.map(fill, range(6)))
+        with open(f"/proc/{proxy.pid}/status", encoding="utf-8") as status:
+            self.assertLess(int(re.search(r"VmHWM:\s*(\d+)", status.read())[1]) >> 10, 200)
+
+    def test_foreign_pages_and_host_names_are_refused(self):
+        self.proxy(self.member(), "--cors=https://good.example", "--host-whitelist=127.0.0.1")
+        for headers, status in (({"Origin": "https://good.example"}, 200), ({"Origin": "https://evil.example"}, 403),
+                                ({"Host": "evil.example"}, 421)):
+            self.assertEqual(self.web()("/v3/kv/put", {"key": b64("a")}, headers)[0], status, headers)
+
+    def enable_auth(self, member):
+        member.call("/v3/auth/user/add", {"name": "root", "password": "password"})
+        member.call("/v3/auth/user/grant", {"user": "root", "role": "root"})
+        member.call("/v3/auth/enable", {})
+        return member.call("/v3/auth/authenticate", {"name": "root", "password": "password"})["token"]
+
+    def test_the_cache_gives_no_answer_of_a_user_to_a_stranger(self):
+        member = self.member("--bcrypt-cost=4")
+        token = self.enable_auth(member)
+        self.proxy(member)
+        call, read = self.web(), {"key": b64("a"), "serializable": True}
+        for name, status in ("Grpc-Metadata-Authorization", 400), ("Grpc-Metadata-Token", 200), ("Authorization", 200):
+            self.assertEqual(call("/v3/kv/range", read, {name: token})[0], status, name)
+            self.assertIn("user name is empty", call("/v3/kv/range", read)[1], name)
+
+    def test_http_basic(self):
+        member = self.member("--bcrypt-cost=4")
+        self.proxy(member)
+        read = "/v3/kv/range", {"key": b64("a"), "serializable": True}
+
+        def basic(password):
+            return {"Authorization": "Basic " + b64("root:" + password)}
+
+        self.assertEqual(self.web()("/v3/kv/put", {"key": b64("a")}, basic("not needed yet"))[0], 200)
+        self.enable_auth(member)
+        call = self.web()
+        self.assertEqual(call(*read, basic("password"))[0], 200)
+        self.assertEqual(call(*read, basic("wrong"))[0], 401)
+        watch = urllib.request.Request(f"http://{self.at}/v3/watch", headers=basic("password"),
+                                       data=json.dumps({"create_request": {"key": b64("a"), "start_revision": 1}}).encode())
+        with urllib.request.urlopen(watch, timeout=60) as answer:
+            self.assertNotIn(b"canceled", answer.readline())
+            self.assertIn(b"events", answer.readline())
+        # The member's limit on guesses sees each new connection, even if another has just used the same password.
+        self.assertEqual(call(*read, basic("password"))[0], 200)
+        self.assertEqual(self.web()(*read, basic("password"))[0], 200)
+        until(lambda: self.count(member, "grpc_server_started_total", "Authenticate") >= 6, what="a sixth login")
+
     def test_a_compacted_watch_takes_no_other_with_it(self):
         member = self.member()
         self.proxy(member)
@@ -82,14 +231,20 @@ class Proxy(unittest.TestCase):
         stream = self.stream()
 
         def watch():
-            stream.send({"create_request": {"key": b64("k" * 1_000_000)}})
+            stream.send({"create_request": {"key": b64("k" * 200_000)}})
             return stream.result().get("cancel_reason", "")
 
-        self.assertTrue(any("too many requests" in watch() for _ in range(200)))
+        self.assertTrue(any("too many requests" in watch() for _ in range(1000)))
         for number in range(3):
             stream.send({"cancel_request": {"watch_id": number}})
             stream.result()
         self.assertEqual(watch(), "")
+
+    def test_a_watch_that_could_end_the_shared_stream_is_refused(self):
+        self.proxy(self.member())
+        stream = self.stream()
+        stream.send({"create_request": {"key": b64("k" * 1_000_000)}})
+        self.assertIn("too large", stream.result()["cancel_reason"])
 
     def test_calls_watches_and_the_cache(self):
         member = self.member()

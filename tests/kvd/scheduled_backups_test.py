@@ -3,8 +3,13 @@
 
 usage: scheduled_backups_test.py KVD KVCTL
 """
+import contextlib
+import glob
+import http.server
 import os
+import signal
 import subprocess
+import threading
 import unittest
 
 from backup_case import KVD, BackupCase, metric
@@ -59,12 +64,68 @@ class ScheduledBackups(BackupCase):
         # One that is damaged on its way is noticed, and not kept.
         s3.spoil = lambda data: data[:-40] + bytes([data[-40] ^ 1]) + data[-39:]
         until(lambda: metric(member, 'kvd_backups_total{result="failed"}') > 0)
-        self.assertIn("its SHA-256 does not match", member.log())
+        until(lambda: "its SHA-256 does not match" in member.log(), what="the reason in the log")  # it follows the count
         s3.spoil = lambda data: data
         self.assertEqual(self.restored("s3://bucket/a b", "k", **env), "large")
 
         refused = self.kvctl("snapshot", "list", "s3://bucket", **{**env, "AWS_SECRET_ACCESS_KEY": "wrong"})
         self.assertIn("SignatureDoesNotMatch", refused.stderr)
+
+    def test_a_damaged_table_makes_no_backup_and_removes_none(self):
+        place = self.path("backups")
+        member = self.start("m")
+        for i in range(20):
+            member.put(f"k{i}", os.urandom(50_000).hex())
+        member.end(signal.SIGTERM)
+        member.flags += ["--backup-schedule=every 1s keep 1", f"--backup-to={place}"]
+        until(member.start().serves)
+        until(lambda: metric(member, 'kvd_backups_total{result="ok"}'))
+        table = max(glob.glob(f"{member.data_dir}/state/*.sst"), key=os.path.getsize)
+        with open(table, "r+b") as file:
+            middle = os.path.getsize(table) // 2
+            os.pwrite(file.fileno(), bytes([os.pread(file.fileno(), 1, middle)[0] ^ 1]), middle)
+        saved = self.kvctl(f"--endpoints=127.0.0.1:{member.client}", "snapshot", "save", self.path("saved.db"))
+        self.assertIn(f"{os.path.basename(table)} is damaged", saved.stderr)
+        self.assertFalse(os.path.exists(self.path("saved.db")))
+        until(lambda: "scheduled backup failed" in member.log())
+        member.end()
+        self.assertEqual(self.kvctl("snapshot", "list", "--verify", place).returncode, 0)
+        self.restore(place)
+
+    def test_an_answer_or_a_listing_without_an_end_is_given_up(self):
+        class Endless(http.server.BaseHTTPRequestHandler):
+            def do_GET(self):
+                self.send_response(200)
+                self.end_headers()
+                with contextlib.suppress(OSError):
+                    self.wfile.write(b"<NextContinuationToken>more</NextContinuationToken>")
+                    for _ in range(20 if "/answer" in self.path else 0):
+                        self.wfile.write(b" " * (1 << 20))
+
+            def log_message(self, *_):
+                pass
+
+        server = self.enterContext(http.server.HTTPServer(("127.0.0.1", 0), Endless))
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        self.addCleanup(server.shutdown)
+        env = {"AWS_ENDPOINT_URL": f"http://127.0.0.1:{server.server_port}", "AWS_ACCESS_KEY_ID": "a",
+               "AWS_SECRET_ACCESS_KEY": "b"}
+        self.assertIn("the answer is too long", self.kvctl("snapshot", "list", "s3://answer", **env).stderr)
+        self.assertIn("the listing does not end", self.kvctl("snapshot", "list", "s3://listing", **env).stderr)
+
+    def test_kvctl_writes_into_no_file_that_another_user_has_prepared(self):
+        member = self.start("m")
+        member.put("k", "secret")
+        for command in ("snapshot", "save"), ("export", "-o"):
+            for link in os.link, os.symlink:
+                theirs, ours = (self.path(f"{name}-{command[0]}-{link.__name__}") for name in ("theirs", "ours"))
+                os.close(os.open(theirs, os.O_CREAT, 0o644))
+                link(theirs, ours + ".part")
+                done = self.kvctl(f"--endpoints=127.0.0.1:{member.client}", *command, ours)
+                self.assertEqual(os.path.getsize(theirs), 0)
+                if link is os.link:
+                    self.assertEqual(done.returncode, 0, done.stderr)
+                    self.assertEqual(os.stat(ours).st_mode & 0o077, 0)
 
     def test_what_can_not_work_is_refused_at_the_start(self):
         for flags, why in ((["--backup-schedule=every 1h"], "need each other"),

@@ -54,6 +54,7 @@ class TlsCase(unittest.TestCase):
         self.log = os.path.join(self.directory, f"log-{client}")
         with open(self.log, "wb") as log:
             process = subprocess.Popen([program, *(f"--{n}={v}" for n, v in all_flags.items()), *flags], stderr=log)
+        self.pid = process.pid
 
         def end():
             process.kill()

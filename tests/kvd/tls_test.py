@@ -79,6 +79,24 @@ class Tls(TlsCase):
                                "put", "a", "1"], capture_output=True, text=True, timeout=60)
         self.assertEqual(done.stdout, "OK\n", done.stderr)
 
+    def test_kvctl_accepts_a_wildcard_above_one_label_for_grpc_and_http(self):
+        inside = ["unshare", "--map-root-user", "--mount"]
+        if subprocess.run([*inside, "true"], capture_output=True).returncode != 0:
+            self.skipTest("namespaces are not allowed here")
+        files = self.ca.issue("wildcard", hosts=("*.lan", "127.0.0.1"))
+        port = self.start(cert_file=files[0], key_file=files[1])
+        with open(self.ca.path("hosts"), "w") as hosts:
+            hosts.write("127.0.0.1 m1.lan m1.other\n")
+
+        def status(host):
+            return subprocess.run([*inside, "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', hosts.name, KVCTL,
+                                   f"--endpoints=https://{host}:{port}", "--cacert", self.ca.ca, "endpoint", "status"],
+                                  capture_output=True, text=True, timeout=60)
+
+        # The last column comes by HTTP.
+        self.assertTrue(eventually(lambda: ", kvd " in status("m1.lan").stdout))
+        self.assertNotEqual(0, status("m1.other").returncode)
+
     def test_curl_speaks_http1_and_http2_and_the_gateway(self):
         port = self.serve_known()
         for version in ("--http1.1", "--http2"):

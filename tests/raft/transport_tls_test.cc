@@ -1,6 +1,7 @@
 // Peer streams over TLS: which peers are accepted, which are dialled, and strangers on the port.
 #include <gtest/gtest.h>
 
+#include "raft/transport/transport_query.h"
 #include "raft/transport_fixture.h"
 #include "tls/authority.h"
 #include "tls/context.h"
@@ -161,6 +162,63 @@ TEST_F(TransportTls, A_certificate_that_names_no_host_is_enough_to_dial_with) {
   introduce(one, two);
   EXPECT_TRUE(two.wait_connected(one.id()));
   EXPECT_TRUE(one.wait_connected(two.id()));
+}
+
+TEST_F(TransportTls, A_certificate_for_client_use_only_must_name_a_members_host) {
+  tls::Options dialling = with(node_);
+  const auto files = ca_.issue("dialling", {.cn = "app", .usage = "clientAuth"});
+  dialling.client_cert_file = files.cert_file;
+  dialling.client_key_file = files.key_file;
+  Transport::Options options_two = options(2, dialling);
+  options_two.advertise_urls = {"https://127.0.0.1:1"};
+  Member two(options_two);
+  Member one(good(1));
+  one->add_peer({NodeId(9), {"https://127.0.0.9:1"}});
+  two->add_peer({one.id(), {url(one)}});
+  EXPECT_TRUE(stays_out(two, one));
+  one->add_peer({two.id(), {url(two)}});
+  EXPECT_TRUE(two.wait_connected(one.id()));
+
+  // A member that joins has no list yet.
+  Transport::Options o = good(3);
+  o.expected_urls = {url(two)};
+  Member joining(o);
+  two->add_peer({joining.id(), {url(joining)}});
+  EXPECT_TRUE(two.wait_connected(joining.id()));
+}
+
+TEST_F(TransportTls, A_member_that_is_not_listed_yet_is_accepted_with_a_servers_certificate) {
+  Member one(good(1));
+  Transport::Options o = good(2);
+  o.advertise_urls = {"https://127.0.0.1:1"};
+  Member two(o);
+  two->add_peer({one.id(), {url(one)}});
+  EXPECT_TRUE(two.wait_connected(one.id()));
+}
+
+TEST_F(TransportTls, Only_certificates_that_may_be_a_members_get_the_list_of_members) {
+  Transport::Options o = good(1);
+  o.answer_http = [](std::string_view) { return "HTTP/1.1 200 OK\r\n\r\n"; };
+  Member one(o);
+  one->add_peer({NodeId(2), {"https://127.0.0.1:1"}});
+  const auto status_for = [&](const test::CertificateSpec& spec) {
+    const auto answer = ask_peer(url(one), "/members", context(with(ca_.issue("asking", spec))), 60'000);
+    return answer.ok() ? answer->substr(9, 3) : answer.status().text();
+  };
+  EXPECT_EQ(status_for({.hosts = {"10.9.9.9"}}), "200");
+  EXPECT_EQ(status_for({.hosts = {"127.0.0.1"}, .usage = "clientAuth"}), "200");
+  EXPECT_EQ(status_for({.hosts = {"app.invalid"}, .usage = "clientAuth"}), "403");
+  EXPECT_EQ(status_for({.cn = "alice", .hosts = {}, .usage = "clientAuth"}), "403");
+}
+
+TEST_F(TransportTls, Accepted_hellos_do_not_flood_the_log) {
+  ::testing::internal::CaptureStderr();
+  {
+    Member one(1);
+    for (uint64_t id = 100; id < 1100; ++id) Stranger(one.port()).greet(NodeId(id), one.id());
+  }
+  const std::string said = ::testing::internal::GetCapturedStderr();
+  EXPECT_LT(std::count(said.begin(), said.end(), '\n'), 300);
 }
 
 TEST_F(TransportTls, Only_allowed_CNs_are_let_in) {

@@ -7,7 +7,7 @@ kvd_test(server_test
   DEPS kvd_settings kv_server kv_tls RocksDB::rocksdb-shared)
 
 # The data directory: what may be in it; backups, restores, defragmentation.
-kvd_test(server_backup_test SOURCES archive_test.cc backups_test.cc cold_state_test.cc data_directory_test.cc defragmenter_test.cc etcd_log_test.cc restore_test.cc
+kvd_test(server_backup_test SOURCES archive_test.cc backups_test.cc cold_state_test.cc data_directory_test.cc defragmenter_test.cc etcd_log_test.cc etcd_state_test.cc restore_test.cc
                                  unused_flags_test.cc
          DEPS kv_server)
 

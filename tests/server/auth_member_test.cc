@@ -462,6 +462,21 @@ TEST_F(ThreeAuth, A_token_of_one_member_is_known_to_the_others_at_once) {
   }
 }
 
+// The leader answers before its followers have applied the change.
+TEST_F(ThreeAuth, A_follower_denies_no_write_by_stale_rights) {
+  Caller(*members_[0]).enable();
+  const std::string alice = Caller(*members_[0]).log_in("alice").response.token();
+  const size_t leader = leader_place();
+  Member& follower = *members_[(leader + 1) % 3];
+  ASSERT_TRUE(eventually([&] { return put_with(follower, alice, "a").status.ok(); }));
+  for (int round = 0; round < 20; ++round) {
+    Caller(*members_[leader]).revoke();
+    EXPECT_EQ(put_with(follower, alice, "a").status, store::permission_denied_error());
+    Caller(*members_[leader]).give_role("alice", "writer");
+    EXPECT_EQ(put_with(follower, alice, "a").status, Status());
+  }
+}
+
 TEST_F(ThreeAuth, All_members_decide_the_same) {
   Caller(*members_[0]).enable();
   const std::string alice = Caller(*members_[0]).log_in("alice").response.token();

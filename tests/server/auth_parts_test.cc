@@ -176,6 +176,28 @@ TEST_F(BasicLoginsTest, A_wrong_password_is_compared_anew_for_those_who_came_lat
   EXPECT_TRUE(*third && (*third)->ok());
 }
 
+TEST_F(BasicLoginsTest, No_call_waits_for_more_than_two_comparisons) {
+  const auto first = prove("alice:x"), second = prove("alice:x"), third = prove("alice:x");
+  answer(0, store::auth_failed_error());
+  const auto late = prove("alice:x");
+  answer(1, store::auth_failed_error());
+  for (const auto& said : {second, third}) EXPECT_TRUE(*said && (*said)->status().code() == Code::kUnauthenticated);
+  EXPECT_FALSE(*late);
+}
+
+TEST_F(BasicLoginsTest, Calls_whose_clients_have_left_do_not_pile_up) {
+  const auto staying = prove("alice:x");
+  int ended = 0;
+  for (int i = 0; i < 1000; ++i) {
+    const auto call = call_of("alice:x");
+    logins_.prove(call, [&](const Result<store::Identity>& proved) { ended += !proved.ok(); });
+    call->cancel();
+  }
+  EXPECT_GT(ended, 990);
+  answer(0, store::Identity{"alice", 3});
+  EXPECT_TRUE(*staying && (*staying)->ok());
+}
+
 TEST_F(BasicLoginsTest, A_wrong_password_is_not_remembered_and_authenticates_nobody) {
   const auto said = prove("alice:x");
   answer(0, store::auth_failed_error());
@@ -521,6 +543,11 @@ class JwtTest : public testing::Test {
   TempDirectory directory_;
 };
 
+std::optional<store::Identity> check(const Jwt& jwt, std::string_view token, int64_t now_s) {
+  const auto claims = jwt.verify(token);
+  return claims && claims->hold_at(now_s) ? std::optional(claims->identity) : std::nullopt;
+}
+
 TEST_F(JwtTest, Every_algorithm_signs_what_it_checks_and_checks_nothing_else) {
   std::vector<std::unique_ptr<Jwt>> all_jwts;
   std::vector<std::string> tokens;
@@ -531,19 +558,19 @@ TEST_F(JwtTest, Every_algorithm_signs_what_it_checks_and_checks_nothing_else) {
   }
   for (size_t i = 0; i < all_jwts.size(); ++i) {
     for (size_t j = 0; j < tokens.size(); ++j) {
-      const auto found = all_jwts[i]->check(tokens[j], kNow);
+      const auto found = check(*all_jwts[i], tokens[j], kNow);
       EXPECT_EQ(found.has_value(), i == j) << i << " checks " << j;
       if (found) {
         EXPECT_EQ(*found, (store::Identity{"alice", 7}));
       }
     }
-    EXPECT_TRUE(all_jwts[i]->check(tokens[i], kNow + 59));
-    EXPECT_FALSE(all_jwts[i]->check(tokens[i], kNow + 60));
+    EXPECT_TRUE(check(*all_jwts[i], tokens[i], kNow + 59));
+    EXPECT_FALSE(check(*all_jwts[i], tokens[i], kNow + 60));
     // Any changed letter.
     for (size_t at = 0; at < tokens[i].size(); at += 7) {
       std::string changed = tokens[i];
       changed[at] = changed[at] == 'A' ? 'B' : 'A';
-      EXPECT_FALSE(all_jwts[i]->check(changed, kNow)) << "letter " << at;
+      EXPECT_FALSE(check(*all_jwts[i], changed, kNow)) << "letter " << at;
     }
   }
 }
@@ -554,8 +581,8 @@ TEST_F(JwtTest, A_token_without_signature_or_with_another_algorithm_is_none) {
   // {"alg":"none","typ":"JWT"} {"exp":1900000000,"revision":7,"username":"root"}
   const std::string none = "eyJhbGciOiJub25lIiwidHlwIjoiSldUIn0";
   const std::string claims = "eyJleHAiOjE5MDAwMDAwMDAsInJldmlzaW9uIjo3LCJ1c2VybmFtZSI6InJvb3QifQ";
-  EXPECT_FALSE(rs->check(none + "." + claims + ".", kNow));
-  EXPECT_FALSE(rs->check(none + "." + claims, kNow));
+  EXPECT_FALSE(check(*rs, none + "." + claims + ".", kNow));
+  EXPECT_FALSE(check(*rs, none + "." + claims, kNow));
   // The public key used as a shared secret: the classic confusion.
   FILE* f = std::fopen(file("rsa.pub").c_str(), "r");
   char pem[4096];
@@ -564,10 +591,10 @@ TEST_F(JwtTest, A_token_without_signature_or_with_another_algorithm_is_none) {
   write("confused.key", std::string(pem, n));
   const auto hs = make("sign-method=HS256,priv-key=" + file("confused.key"));
   const std::string confused = hs->sign({"root", 7}, kNow).value();
-  EXPECT_TRUE(hs->check(confused, kNow));
-  EXPECT_FALSE(rs->check(confused, kNow));
+  EXPECT_TRUE(check(*hs, confused, kNow));
+  EXPECT_FALSE(check(*rs, confused, kNow));
   for (const std::string& bad : {std::string(), std::string("."), std::string(".."), std::string("a.b.c"), none})
-    EXPECT_FALSE(rs->check(bad, kNow));
+    EXPECT_FALSE(check(*rs, bad, kNow));
 }
 
 TEST_F(JwtTest, A_token_of_another_cluster_is_refused) {
@@ -576,16 +603,16 @@ TEST_F(JwtTest, A_token_of_another_cluster_is_refused) {
     return Jwt::make("sign-method=HS256,priv-key=" + file("shared.key"), cluster).value();
   };
   const std::string token = of(1)->sign({"alice", 7}, kNow).value();
-  EXPECT_TRUE(of(1)->check(token, kNow));
-  EXPECT_FALSE(of(2)->check(token, kNow));
-  EXPECT_TRUE(of(2)->check(of(0)->sign({"alice", 7}, kNow).value(), kNow)) << "etcd's tokens name no cluster";
+  EXPECT_TRUE(check(*of(1), token, kNow));
+  EXPECT_FALSE(check(*of(2), token, kNow));
+  EXPECT_TRUE(check(*of(2), of(0)->sign({"alice", 7}, kNow).value(), kNow)) << "etcd's tokens name no cluster";
 }
 
 TEST_F(JwtTest, With_the_public_key_alone_tokens_are_checked_and_not_made) {
   write_keys("p256", EVP_EC_gen("P-256"));
   const auto both = make("sign-method=ES256,priv-key=" + file("p256.key"));
   const auto checker = make("sign-method=ES256,pub-key=" + file("p256.pub"));
-  EXPECT_TRUE(checker->check(both->sign({"alice", 1}, kNow).value(), kNow));
+  EXPECT_TRUE(check(*checker, both->sign({"alice", 1}, kNow).value(), kNow));
   EXPECT_EQ(checker->sign({"alice", 1}, kNow).status().text(), "auth: token signing attempted with verify-only key");
 }
 

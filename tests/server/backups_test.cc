@@ -94,7 +94,7 @@ class BackupsTest : public testing::Test {
   Result<store::BackupInfo> checkpoint(const std::string& path) {
     if (!failure_.ok()) return failure_;
     fs::create_directory(path);
-    std::ofstream(path + "/000007.sst") << std::string(500'000, 'x');
+    std::ofstream(path + "/MANIFEST-000007") << std::string(500'000, 'x');
     return store::BackupInfo{.revision = 5};
   }
 

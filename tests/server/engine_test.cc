@@ -4,6 +4,7 @@
 #include <gtest/gtest.h>
 
 #include <condition_variable>
+#include <future>
 #include <map>
 #include <mutex>
 #include <set>
@@ -22,6 +23,8 @@ using Forwards = raft::Transport::Forwards;
 
 constexpr uint64_t kOwnId = 1;
 constexpr auto kPatience = std::chrono::seconds(60);
+
+thread_local bool delivering = false;
 
 class EngineTest : public testing::TestWithParam<int> {
  protected:
@@ -48,7 +51,7 @@ class EngineTest : public testing::TestWithParam<int> {
     ports.clock = &Clock::system();
     ports.send = [this](std::vector<Message> messages) { take(std::move(messages)); };
     ports.failed = [](const Status& status) { ADD_FAILURE() << status.to_string(); };
-    ports.soft_state_changed = [](raft::SoftState, Term) {};
+    ports.soft_state_changed = [](raft::SoftState, Term) { EXPECT_FALSE(delivering); };
     ports.forwards_to = [this](NodeId) {
       ++asked_;
       return forwards_.load();
@@ -64,10 +67,10 @@ class EngineTest : public testing::TestWithParam<int> {
   void take(std::vector<Message>&& messages) {
     const std::lock_guard lock(mutex_);
     for (Message& message : messages) {
-      if (const auto* vote = std::get_if<raft::VoteReply>(&message.body); vote && vote->granted) {
-        EXPECT_FALSE(engine_->leads_alone()) << "another one may lead from now on";
-        ++votes_;
-        came_.notify_all();
+      if (const auto* question = std::get_if<raft::ReadIndexRequest>(&message.body)) question_ = question->id;
+      if (const auto* reply = std::get_if<raft::AppendReply>(&message.body); reply && reply->accepted) {
+        EXPECT_LE(reply->index, log_->last_index()) << "a promise before the write";
+        accepted_ = reply->index.value();
       }
       if (const auto* forward = std::get_if<raft::Forward>(&message.body)) {
         for (const std::string& key : keys(forward->data))
@@ -96,6 +99,7 @@ class EngineTest : public testing::TestWithParam<int> {
   void write(const std::string& key) {
     Completion done = [this](const Status& status, google::protobuf::Message*) {
       EXPECT_TRUE(status.ok()) << status.to_string();
+      EXPECT_FALSE(delivering) << "applying may wait for the disk";
       const std::lock_guard lock(mutex_);
       ++answered_;
       came_.notify_all();
@@ -120,10 +124,15 @@ class EngineTest : public testing::TestWithParam<int> {
     ASSERT_TRUE(engine_->propose(command.SerializeAsString(), command.call(), now_ms));
   }
   void hear(uint64_t from, uint64_t term, raft::MessageBody body) {
+    delivering = true;
     engine_->deliver({{NodeId(from), NodeId(kOwnId), Term(term), std::move(body)}});
+    delivering = false;
   }
   // The leader of `term` commits that entry: a noop, or the write of `key`.
   void commit(uint64_t from, uint64_t term, uint64_t index, uint64_t previous_term, const std::string& key = "") {
+    hear(from, term, append_of(term, index, previous_term, key));
+  }
+  raft::AppendRequest append_of(uint64_t term, uint64_t index, uint64_t previous_term, const std::string& key) {
     kvdpb::Batch batch;
     if (!key.empty()) *batch.add_commands() = commands_.at(key);
     raft::AppendRequest append;
@@ -132,7 +141,7 @@ class EngineTest : public testing::TestWithParam<int> {
     append.commit = Index(index);
     append.entries = {{Index(index), Term(term), key.empty() ? raft::EntryType::kNoop : raft::EntryType::kCommand,
                        std::make_shared<const std::string>(batch.SerializeAsString())}};
-    hear(from, term, std::move(append));
+    return append;
   }
   bool answered(int count) {
     std::unique_lock lock(mutex_);
@@ -147,12 +156,13 @@ class EngineTest : public testing::TestWithParam<int> {
   std::unique_ptr<Applier> applier_;
   std::atomic<Forwards> forwards_{Forwards::kInTheirTerm};
   std::atomic<int> asked_{0};
+  std::atomic<uint64_t> question_{0};  // for a read index
+  std::atomic<uint64_t> accepted_{0};  // the index of the last append
   std::mutex mutex_;
   std::condition_variable came_;
   std::vector<std::string> forwarded_;
   std::set<std::string> appended_;
   int answered_ = 0;
-  int votes_ = 0;  // granted
   std::map<std::string, kvdpb::Command> commands_;
   std::unique_ptr<Engine> engine_;
 };
@@ -244,20 +254,71 @@ TEST_P(EngineTest, A_leader_takes_what_is_forwarded_in_its_own_term_only) {
   EXPECT_EQ(appended_, std::set<std::string>{"in time"});
 }
 
+TEST_P(EngineTest, A_stranger_cannot_make_the_leader_forgotten_and_lead_in_its_place) {
+  commit(2, 1, 1, 0);
+  hear(99, 2, raft::HeartbeatReply{});
+  hear(99, 2, raft::VoteRequest{.transfer = true, .last_index = Index(1), .last_term = Term(1)});
+  commit(99, 2, 2, 1);
+  commit(2, 1, 2, 1);
+  ASSERT_TRUE(eventually([&] { return engine_->applied_index() == 2; }));
+  EXPECT_EQ(term_, 1);
+}
+
+TEST_P(EngineTest, The_thread_that_delivers_a_read_index_releases_the_read) {
+  commit(2, 1, 1, 0);
+  ASSERT_TRUE(eventually([&] { return engine_->applied_index() == 1; }));
+  // The engine is awake now and then.
+  EXPECT_TRUE(eventually([&] {
+    const auto within_deliver = std::make_shared<std::promise<bool>>();
+    Engine::ReadReady ready = [within_deliver](const Status& s) { within_deliver->set_value(s.ok() && delivering); };
+    question_ = 0;
+    EXPECT_TRUE(engine_->read(ready).ok());
+    EXPECT_TRUE(eventually([&] { return question_ != 0; }));
+    hear(2, 1, raft::ReadIndexReply{question_, Index(1)});
+    return within_deliver->get_future().get();
+  }));
+}
+
+// Each heartbeat here begins a term and commits an entry.
+TEST_P(EngineTest, The_thread_that_delivers_a_heartbeat_leaves_the_disk_to_the_engine) {
+  for (uint64_t i = 1; i <= 20; ++i) {
+    write(std::to_string(i));
+    raft::AppendRequest append = append_of(i, i, i - 1, std::to_string(i));
+    append.commit = Index(i - 1);
+    hear(2, i, std::move(append));
+    ASSERT_TRUE(eventually([&] { return log_->last_index() == Index(i); }));
+    hear(2, i + 1, raft::Heartbeat{.commit = Index(i)});
+    ASSERT_TRUE(answered(static_cast<int>(i)));
+  }
+}
+
+TEST_P(EngineTest, A_reply_with_nothing_to_write_waits_for_the_write_before_it) {
+  for (uint64_t i = 1; i <= 20; ++i) {
+    const auto taken = std::make_shared<std::promise<void>>();
+    commit(2, 1, i, i == 1 ? 0 : 1);
+    engine_->run([taken](raft::Core&) { taken->set_value(); });
+    taken->get_future().wait();
+    hear(2, 1, raft::AppendRequest{.previous_index = Index(i), .previous_term = Term(1), .commit = Index(i)});
+    ASSERT_TRUE(eventually([&] { return accepted_ == i; }));
+  }
+}
+
 class LoneEngineTest : public EngineTest {
  protected:
   LoneEngineTest() : EngineTest({NodeId(kOwnId)}) {}
 };
 
-TEST_P(LoneEngineTest, The_only_voter_knows_that_nobody_else_leads_until_it_votes_for_another) {
+TEST_P(LoneEngineTest, The_only_voter_knows_that_nobody_else_leads_and_no_stranger_changes_that) {
   EXPECT_FALSE(engine_->leads_alone());
   engine_->run([](raft::Core& core) { core.campaign(); });
   ASSERT_TRUE(eventually([&] { return engine_->leads_alone(); }));
   EXPECT_GE(engine_->applied_index(), 1u) << "what was committed before its term may be missing still";
   const uint64_t term = term_;
   hear(2, term + 1, raft::VoteRequest{.transfer = true, .last_index = Index(100), .last_term = Term(term)});
-  std::unique_lock lock(mutex_);
-  EXPECT_TRUE(came_.wait_for(lock, kPatience, [&] { return votes_ == 1; }));
+  write("a");
+  EXPECT_TRUE(answered(1));
+  EXPECT_EQ(term_, term);
+  EXPECT_TRUE(engine_->leads_alone());
 }
 
 TEST_P(LoneEngineTest, With_a_second_voter_it_must_ask) {

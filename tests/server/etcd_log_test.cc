@@ -67,6 +67,15 @@ TEST(EtcdLog, Requests_of_v2_are_no_changes) {
   EXPECT_EQ(entry->type, raft::EntryType::kNoop);
 }
 
+TEST(EtcdLog, A_request_that_can_not_be_read_is_not_taken_for_one_of_v2) {
+  EtcdRequest put;
+  put.mutable_put()->set_key("k");
+  put.mutable_header()->set_username("jose");
+  std::string bytes = put.SerializeAsString();
+  bytes.back() = '\xe9';
+  EXPECT_THAT(translate_etcd_entry(Index(7), Term(2), 0, bytes).status().text(), HasSubstr("start etcd"));
+}
+
 kvdpb::MemberChange change_of(int type, const std::string& json) {
   kvdpb::EtcdMemberChange change;
   change.set_type(type);
@@ -174,6 +183,38 @@ TEST_F(EtcdLogFile, What_is_committed_must_be_there) {
   state(1, 7);
   EXPECT_EQ(read(3).status().code(), Code::kDataLoss);
   EXPECT_EQ(read(9).status().code(), Code::kDataLoss) << "nor is what the database has applied";
+}
+
+TEST_F(EtcdLogFile, Only_the_end_can_be_torn) {
+  std::vector<size_t> at;
+  for (uint64_t i = 1; i <= 100; ++i) {
+    at.push_back(file_.size());
+    entry(i, 1);
+  }
+  const std::string sound = file_;
+  for (const size_t record : {at[50], at[99]}) {
+    file_ = sound;
+    file_[record + 3] ^= 1;
+    EXPECT_THAT(read(3).status().text(), HasSubstr("whole records follow")) << "a length beyond the file";
+    file_.replace(record, 8, 8, '\0');
+    EXPECT_THAT(read(3).status().text(), HasSubstr("whole records follow")) << "a length of 0";
+  }
+  file_ = sound;
+  file_.replace(1024, 512, 512, '\0');
+  EXPECT_THAT(read(3).status().text(), HasSubstr("whole records follow")) << "a sector of zeros";
+  file_ = sound.substr(0, 1024);
+  EXPECT_TRUE(read(3).ok());
+}
+
+TEST_F(EtcdLogFile, A_damaged_type_is_refused) {
+  for (uint64_t i = 1; i <= 6; ++i) entry(i, 1);
+  const size_t type = file_.size() + 9;
+  state(1, 6);
+  ASSERT_TRUE(read(3).ok());
+  for (const char other : {1, 7}) {
+    file_[type] = other;
+    EXPECT_EQ(read(3).status().code(), Code::kDataLoss) << int{other};
+  }
 }
 
 }  // namespace

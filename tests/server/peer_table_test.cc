@@ -17,7 +17,8 @@ class PeerTableTest : public testing::Test {
   PeerTableTest()
       : table_({.add =
                     [this](const raft::PeerAddress& peer) {
-                      did_.push_back("+" + to_string(peer.id) + " " + peer.urls.at(0));
+                      did_.push_back("+" + to_string(peer.id) + " " + peer.urls.at(0) +
+                                     (peer.name.empty() ? "" : " " + peer.name));
                     },
                 .remove = [this](raft::NodeId id) { did_.push_back("-" + to_string(id)); },
                 .farewell_ms = 1000}) {}
@@ -38,6 +39,15 @@ TEST_F(PeerTableTest, Follows_what_is_new_and_what_has_changed) {
   EXPECT_EQ(done(), Did{});
   table_.follow(1, {one, moved, member(3, "http://d:1")}, {}, 0);
   EXPECT_EQ(done(), (Did{"+2 http://c:1", "+3 http://d:1"}));
+}
+
+TEST_F(PeerTableTest, Passes_on_the_name_that_a_member_gets_at_its_first_start) {
+  auto two = member(2, "http://b:1");
+  table_.follow(1, {two}, {}, 0);
+  two.set_name("b");
+  table_.follow(1, {two}, {}, 0);
+  EXPECT_EQ(done(), (Did{"+2 http://b:1", "+2 http://b:1 b"}));
+  EXPECT_EQ(table_.name_of(2), "b");
 }
 
 TEST_F(PeerTableTest, Who_is_removed_keeps_its_streams_for_a_moment_and_is_refused_once) {

@@ -226,6 +226,30 @@ TEST_F(RestoreTest, Writes_nothing_when_the_backup_is_damaged) {
   EXPECT_TRUE(fs::is_empty(o.data_dir));
 }
 
+TEST_F(RestoreTest, Refuses_a_table_that_was_damaged_before_the_backup_was_made) {
+  ASSERT_TRUE(save(*member_, backup()).ok());
+  const auto whole = store::BackupFile::open(backup()).value();
+  const std::string files = backup() + ".files";
+  fs::create_directory(files);
+  ASSERT_TRUE(whole->extract(files).ok());
+  const std::string table =
+      std::ranges::find_if(whole->files(), [](const auto& file) { return file.name.ends_with(".sst"); })->name;
+  {
+    std::fstream file(files + "/" + table, std::ios::binary | std::ios::in | std::ios::out);
+    const auto first = static_cast<char>(file.get() ^ 1);
+    file.seekp(0).put(first);
+  }
+  // As an older member made it: the backup's own checksums are right.
+  const auto encoder = store::BackupEncoder::open(files, whole->info()).value();
+  std::ofstream out(backup(), std::ios::binary);
+  for (std::string bytes; encoder->remaining_bytes() > 0; out << bytes)
+    ASSERT_TRUE(encoder->read(1 << 20, &bytes).ok());
+  out.close();
+  const RestoreOptions o = restored("n1", {{"n1", {url()}}});
+  EXPECT_THAT(restore(o).status().text(), HasSubstr(table + " is damaged"));
+  EXPECT_FALSE(fs::exists(o.data_dir));
+}
+
 TEST_F(RestoreTest, Refuses_a_directory_in_which_something_is) {
   ASSERT_TRUE(save(*member_, backup()).ok());
   const RestoreOptions o = restored("n1", {{"n1", {url()}}});

@@ -4,8 +4,10 @@
 #include <algorithm>
 #include <atomic>
 #include <filesystem>
+#include <fstream>
 #include <future>
 
+#include "base/checksum.h"
 #include "base/system/files.h"
 #include "fixture.h"
 #include "server/members/membership.h"
@@ -269,6 +271,37 @@ TEST_F(SnapshotFiles, A_file_that_a_crash_has_damaged_is_fetched_anew) {
   EXPECT_EQ(incoming.next()->offset, 0u);
   while (const auto rest = incoming.next()) ASSERT_TRUE(incoming.add(read(manifest, *rest)).ok());
   EXPECT_TRUE(incoming.finish().ok());
+}
+
+TEST_F(SnapshotFiles, A_table_that_was_damaged_at_the_sender_is_neither_sent_nor_taken) {
+  auto manifest = open().snapshot_manifest();
+  const kvdpb::SnapshotFile table =
+      *std::ranges::find_if(manifest.files(), [](const auto& file) { return file.name().ends_with(".sst"); });
+  const std::string copy = SnapshotPaths(directory_.path()).outgoing(manifest.id()), path = copy + "/" + table.name();
+  kvdpb::SnapshotPiece piece;
+  ASSERT_TRUE(read_file(path, piece.mutable_data()).ok());
+  (*piece.mutable_data())[10] ^= 1;
+  fs::remove(path);  // it is a link to the sender's own table
+  std::ofstream(path, std::ios::binary) << piece.data();
+
+  // As an older member sends it.
+  uint64_t whole = 0;
+  ASSERT_TRUE(checksum_file(path, &whole).ok());
+  piece.set_checksum(checksum(piece.data(), 0));
+  piece.set_file_checksum(whole);
+  manifest.clear_files();
+  *manifest.add_files() = table;
+  IncomingSnapshot incoming(paths_);
+  ASSERT_TRUE(incoming.begin(manifest).ok());
+  EXPECT_EQ(incoming.add(piece).code(), Code::kDataLoss);
+  EXPECT_TRUE(incoming.next());
+
+  kvdpb::PeerRequest request;
+  request.mutable_snapshot_read()->set_id(manifest.id());
+  request.mutable_snapshot_read()->set_name(table.name());
+  request.mutable_snapshot_read()->set_offset(table.size());
+  EXPECT_EQ(ask(request).code(), static_cast<int>(Code::kDataLoss));
+  EXPECT_FALSE(fs::exists(copy));
 }
 
 TEST_F(SnapshotFiles, Names_that_lead_elsewhere_are_refused) {

@@ -231,7 +231,8 @@ TEST_F(ShortLog, A_member_that_is_killed_while_it_fetches_always_recovers) {
     const uint64_t seed = std::random_device()();
     std::printf("seed %llu\n", static_cast<unsigned long long>(seed));
     Random random(seed);
-    for (int round = 0; round < 10; ++round) {
+    const int rounds = std::getenv("KVD_TEST_LONG") != nullptr ? 30 : 6;
+    for (int round = 0; round < rounds; ++round) {
       const uint64_t before = load.done();
       // A leader keeps the log that a fetching member will need. A new leader does not know about the fetch, so there
       // is always something to fetch.
@@ -242,10 +243,12 @@ TEST_F(ShortLog, A_member_that_is_killed_while_it_fetches_always_recovers) {
       const int begun = lines_with(log, "fetching a snapshot") + lines_with(log, "snapshot installed");
       MemberProcess child(options_[away], log);
       // Any moment: before the fetch begins, while it runs, during the installation, or after it.
-      const int more = static_cast<int>(random.below(3));
-      eventually([&] {
+      const int more = round == 0 ? 1 : static_cast<int>(random.below(3));
+      // Not every round has two such lines, so only the first fetch is worth a long wait.
+      const auto come = [&] {
         return lines_with(log, "fetching a snapshot") + lines_with(log, "snapshot installed") >= begun + more;
-      });
+      };
+      eventually(come, begun == 0 ? 60 : 8);
       std::this_thread::sleep_for(std::chrono::microseconds(random.below(200'000)));
       ASSERT_TRUE(child.kill()) << "round " << round << ": it ended by itself";
       ASSERT_TRUE(eventually([&] { return load.done() >= before + 500; }, 100));

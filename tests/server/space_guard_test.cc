@@ -2,6 +2,9 @@
 
 #include <gtest/gtest.h>
 
+#include <chrono>
+#include <future>
+
 #include "server/apply/commands.h"
 #include "server/members/downgrade.h"
 
@@ -55,6 +58,24 @@ TEST_F(SpaceGuardTest, What_was_let_in_counts_until_it_is_measured) {
   clock_.now_ms += 1000;
   EXPECT_EQ(g.ask(100), Verdict::kRoom);
   EXPECT_EQ(measured_, 2);
+}
+
+TEST_F(SpaceGuardTest, No_write_is_let_in_while_the_first_measurement_runs) {
+  std::promise<void> began, may_end;
+  SpaceGuard::Ports ports;
+  ports.state = [&, ends = may_end.get_future().share()] {
+    if (measured_++ == 0) began.set_value();
+    ends.wait();
+    return SpaceGuard::StateSize{.bytes = 2000};
+  };
+  ports.clock = &clock_;
+  SpaceGuard g({.quota_bytes = 1000, .min_free_bytes = 0}, ports);
+  const auto first = std::async(std::launch::async, [&] { return g.look(); });
+  began.get_future().wait();
+  auto write = std::async(std::launch::async, [&] { return g.ask(1); });
+  (void)write.wait_for(std::chrono::milliseconds(100));  // its chance to answer too early
+  may_end.set_value();
+  EXPECT_EQ(write.get(), Verdict::kQuota);
 }
 
 // etcd did not count them before 3.7.1, so the quota did not limit what nested transactions wrote.

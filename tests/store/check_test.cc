@@ -162,7 +162,8 @@ TEST(Check, Read_only_is_what_has_ranges_only) {
   range.mutable_request_range()->set_key("a");
   EXPECT_TRUE(is_read_only(txn({range}, {range})));
   EXPECT_FALSE(is_read_only(txn({range}, {put("a")})));
-  EXPECT_FALSE(is_read_only(txn({nested({range})})));
+  EXPECT_TRUE(is_read_only(txn({nested({range})})));
+  EXPECT_FALSE(is_read_only(txn({nested({range, nested({put("a")})})})));
 }
 
 }  // namespace

@@ -6,6 +6,8 @@
 #include <fstream>
 #include <thread>
 
+#include "base/system/files.h"
+#include "store/files/table_check.h"
 #include "store/store.h"
 #include "temp_store.h"
 
@@ -33,6 +35,30 @@ std::vector<fs::path> files_of(const std::string& path, const std::string& exten
     if (entry.path().extension() == extension) found.push_back(entry.path());
   }
   return found;
+}
+
+TEST(Checkpoint, A_flipped_bit_is_found_in_the_data_index_and_filter_of_a_table) {
+  constexpr size_t kFooterBytes = 53;  // it has no checksum, and part of it is padding
+  TempStore s;
+  TempDir directory;
+  const std::string path = directory.path() + "/copy";
+  for (int i = 0; i < 300; ++i) s.put("key" + std::to_string(i), std::string(50, 'a'));
+  ASSERT_TRUE(s->checkpoint(path).ok());
+  ASSERT_FALSE(files_of(path, ".sst").empty());
+  for (const fs::path& table : files_of(path, ".sst")) {
+    ASSERT_TRUE(verify_table(table).ok()) << verify_table(table).text();
+    std::string bytes;
+    ASSERT_TRUE(read_file(table, &bytes).ok());
+    const auto read = [&](uint64_t offset, size_t size, std::string* out) {
+      *out = bytes.substr(offset, size);
+      return Status();
+    };
+    for (size_t at = 0; at < bytes.size() - kFooterBytes; at += 37) {
+      bytes[at] ^= 1;
+      EXPECT_EQ(verify_table("t", bytes.size(), read).code(), Code::kDataLoss) << at << " of " << bytes.size();
+      bytes[at] ^= 1;
+    }
+  }
 }
 
 TEST(Checkpoint, Holds_the_state_as_it_was_whatever_comes_after) {

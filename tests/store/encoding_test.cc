@@ -12,6 +12,7 @@ Record random_record(Random& random, std::string* value) {
   r.mod = {2 + static_cast<int64_t>(random.next() >> (2 + random.below(60))),
            static_cast<uint32_t>(random.below(1000))};
   if (random.one_in(2)) r.prev = {1 + static_cast<int64_t>(random.below(static_cast<uint64_t>(r.mod.main))), 3};
+  if (r.prev >= r.mod) r.mod.sub = r.prev.sub + 1;
   r.tombstone = random.one_in(4);
   if (r.tombstone) return r;
   r.create_revision = 1 + static_cast<int64_t>(random.below(static_cast<uint64_t>(r.mod.main)));
@@ -41,6 +42,18 @@ TEST(Encoding, Record_comes_back_as_it_was) {
     Record back;
     ASSERT_TRUE(decode_record(bytes, &back)) << i;
     expect_equal(record, back);
+  }
+}
+
+TEST(Encoding, A_record_must_come_after_the_one_that_it_replaced) {
+  for (const uint32_t sub : {4U, 5U, 6U}) {
+    Record record, back;
+    record.mod = {9, 5};
+    record.prev = {9, sub};
+    record.tombstone = true;
+    std::string bytes;
+    encode_record(record, &bytes);
+    EXPECT_EQ(decode_record(bytes, &back), sub == 4) << sub;
   }
 }
 

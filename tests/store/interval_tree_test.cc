@@ -97,5 +97,20 @@ TEST(IntervalTree, A_key_among_many_ranges_is_found_without_a_walk) {
   for (int i = 0; i < kRanges; ++i) ASSERT_EQ(found(tree, name(i) + "x"), (std::vector{i}));
 }
 
+TEST(IntervalTree, The_same_ranges_give_each_tree_another_shape) {
+  // A tree destroys its values in an order that shows its shape.
+  const auto shape = [] {
+    std::vector<int> order;
+    {
+      IntervalTree<std::shared_ptr<void>> tree;
+      for (int i = 100; i < 200; ++i) {
+        tree.at(KeyRange::of(std::to_string(i), "z")).reset(&order, [&order, i](void*) { order.push_back(i); });
+      }
+    }
+    return order;
+  };
+  EXPECT_NE(shape(), shape());
+}
+
 }  // namespace
 }  // namespace kv::store

@@ -7,8 +7,12 @@
 #include <rocksdb/perf_context.h>
 #include <rocksdb/perf_level.h>
 
+#include <set>
+
+#include "base/random.h"
 #include "store/change_source.h"
 #include "store/files/database.h"
+#include "store/files/deleted_ranges.h"
 #include "temp_store.h"
 
 namespace kv::store {
@@ -41,6 +45,46 @@ TEST(RowRange, With_a_prefix_ends_behind_the_last_row_that_begins_so) {
   EXPECT_EQ(RowRange::with_prefix("a\xff\xff").end, "b");
   EXPECT_EQ(RowRange::with_prefix("\xff\xff").end, std::nullopt);
   EXPECT_EQ(RowRange::with_prefix("").end, std::nullopt);
+}
+
+TEST(DeletedRanges, A_scan_finds_every_row_and_passes_a_long_run_of_deleted_ones_once) {
+  TempDir directory;
+  StoreOptions options = roomy();
+  options.path = directory.path() + "/state";
+  const auto database = Database::open(options).value();
+  rocksdb::WriteBatch batch;
+  for (int i = 0; i < kDeleted; ++i) batch.Delete(database->lease(), number(i));
+
+  DeletedRanges deleted;
+  std::set<std::string> rows;
+  Random random(1);
+  const auto any = [&] { return number(static_cast<int>(random.below(kDeleted / 50)) * 50); };
+  const auto scan = [&](const std::string& begin, const std::string& end, size_t limit) {
+    std::vector<std::string> found, expected(rows.lower_bound(begin), rows.lower_bound(end));
+    expected.resize(std::min(expected.size(), limit));
+    const uint64_t seen = traces_seen([&] {
+      const auto take = [&](std::string_view row) { return found.emplace_back(row), found.size() < limit; };
+      EXPECT_TRUE(deleted.scan(*database, database->lease(), {begin, end}, take).ok());
+    });
+    EXPECT_EQ(found, expected) << begin << " to " << end;
+    return seen;
+  };
+  for (int step = 0; step < 1000 && !HasFailure(); ++step) {
+    if (rows.size() > random.below(12)) {
+      const auto gone = std::next(rows.begin(), static_cast<ptrdiff_t>(random.below(rows.size())));
+      batch.Delete(database->lease(), rows.extract(gone).value());
+    } else {
+      const std::string& row = *rows.insert(any() + std::string(random.below(2), '\0')).first;
+      batch.Put(database->lease(), row, "");
+      deleted.added(row);
+    }
+    ASSERT_TRUE(database->write(&batch).ok());
+    batch.Clear();
+    const std::string one = any(), other = any();
+    scan(std::min(one, other), std::max(one, other), 1 + random.below(5));
+  }
+  scan(number(0), number(kDeleted), SIZE_MAX);
+  EXPECT_LT(scan(number(0), number(kDeleted), SIZE_MAX), kDeleted / 10);
 }
 
 TEST(RowIterator, Stays_in_its_range_whichever_way_it_goes) {

@@ -87,6 +87,32 @@ TEST_F(WatchHubTest, A_watch_of_the_present_gets_what_comes_after_its_creation) 
   EXPECT_EQ(told(o), (Told{"created 0@2", "0: put a=1@3 delete a@5"}));
 }
 
+TEST_F(WatchHubTest, The_list_begins_with_the_watchers_that_are_furthest_behind) {
+  options_.stream_bytes_max = 1000;
+  Open quick = open(), busy = open(), stuck = open();
+  hub().create(quick.stream, {.key = "a"});
+  hub().create(quick.stream, {.key = "future", .start_revision = 99});
+  hub().create(busy.stream, {.key = "b"});
+  hub().create(stuck.stream, {.key = "c"});
+  for (Open* o : {&quick, &busy, &stuck}) (void)told(*o);
+  busy.sink->queued = 10;
+  stuck.sink->queued = 1000;
+  for (int i = 0; i < 3; ++i) store_.put("c", "1");
+  settle();
+  const auto listed = [&](size_t limit) {
+    Told out;
+    for (const WatchHub::Listed& one : hub().list(limit)) {
+      out.push_back(one.spec->key + " from " + std::to_string(one.start_revision) + " at " +
+                    std::to_string(one.revision) + " queued " + std::to_string(one.queued_bytes));
+    }
+    return out;
+  };
+  const Told all = {"c from 2 at 1 queued 1000", "b from 2 at 4 queued 10", "a from 2 at 4 queued 0",
+                    "future from 99 at 4 queued 0"};
+  for (size_t limit = 0; limit <= all.size(); ++limit)
+    EXPECT_EQ(listed(limit), Told(all.begin(), all.begin() + static_cast<ptrdiff_t>(limit)));
+}
+
 TEST_F(WatchHubTest, Ranges_prefixes_and_all_keys) {
   Open o = open();
   hub().create(o.stream, {.key = "b", .range_end = "d"});

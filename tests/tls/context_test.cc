@@ -235,6 +235,27 @@ TEST_F(TlsContext, A_certificate_is_good_for_the_hosts_it_names) {
   EXPECT_FALSE(user.accepted->is_good_for({"10.0.0.2"}));
 }
 
+TEST_F(TlsContext, One_read_takes_a_limited_number_of_records_however_little_they_hold) {
+  auto server = make(with(server_));
+  StreamPair pair(*server, *make(with(client_)));
+  ASSERT_TRUE(pair.shake_hands());
+  // The records are collected and sent again in one piece: a socket holds only a few small writes.
+  constexpr size_t kRecords = 4000;
+  std::string records;
+  char buffer[kRecords];
+  for (size_t i = 0; i < kRecords; ++i) {
+    ASSERT_EQ(pair.dialled->write("a", 1).bytes, 1u);
+    const ssize_t n = ::read(pair.fds[0], buffer, sizeof buffer);
+    ASSERT_GT(n, 0);
+    records.append(buffer, static_cast<size_t>(n));
+  }
+  ASSERT_EQ(::write(pair.fds[1], records.data(), records.size()), static_cast<ssize_t>(records.size()));
+  size_t got = pair.accepted->read(buffer, sizeof buffer).bytes;
+  EXPECT_LT(got, kRecords / 2);
+  while (pair.accepted->has_pending()) got += pair.accepted->read(buffer, sizeof buffer).bytes;
+  EXPECT_EQ(got, kRecords);
+}
+
 TEST_F(TlsContext, ALPN_takes_our_first_and_refuses_what_nobody_speaks) {
   Options options = with(server_, false);
   options.protocols = {"h2", "http/1.1"};

@@ -10,6 +10,7 @@
 #include "kvctl/commands/commands.h"
 #include "kvctl/session/key_pages.h"
 #include "kvctl/text/go_format.h"
+#include "kvctl/text/json_text.h"
 
 namespace kv::kvctl {
 namespace {
@@ -77,15 +78,9 @@ void add_lines(std::string_view text, size_t columns, std::vector<std::string>& 
 // A JSON object or list that is one line, on several lines; any other text as it is.
 std::string readable(const std::string& value) {
   if ((!value.starts_with('{') && !value.starts_with('[')) || value.find('\n') != value.npos) return value;
-  int deepest = 0;
-  const auto json = nlohmann::ordered_json::parse(
-      value,
-      [&deepest](int depth, auto, auto&) {
-        deepest = std::max(deepest, depth);
-        return true;
-      },
-      false);
-  return json.is_discarded() || deepest > 100 ? value : json.dump(2);  // the indentation grows with the depth
+  if (is_json_too_deep(value)) return value;
+  const auto json = nlohmann::ordered_json::parse(value, nullptr, /*allow_exceptions=*/false);
+  return json.is_discarded() ? value : json.dump(2);
 }
 
 std::string clock_time() {

@@ -73,4 +73,28 @@ Result<std::vector<ListedLease>> leases_that_end_next(Client& client, const clie
   return leases;
 }
 
+void add_watchers(Client& client, size_t limit, const client::CallOptions& call, ClusterSample& sample) {
+  std::vector<ListedWatcher> watchers;
+  int64_t count = 0;
+  for (const MemberSample& member : sample.members) {
+    if (!member.status) continue;
+    const std::string name = member_name(sample, member.status->header.member_id);
+    auto served = client.watchers(member.endpoint, static_cast<int64_t>(limit), call);
+    if (!served.ok()) {
+      const Status& why = served.status();
+      const bool unknown = why.code() == Code::kUnimplemented;
+      sample.watchers = Status(why.code(), name + ": " + (unknown ? "this server does not tell them" : why.text()));
+      return;
+    }
+    count += served->count;
+    for (client::ServedWatch& watch : served->watchers) watchers.push_back({.member = name, .watch = std::move(watch)});
+  }
+  std::ranges::stable_sort(watchers, std::greater(), [](const ListedWatcher& listed) {
+    return std::pair(listed.watch.behind, listed.watch.queued_bytes);
+  });
+  watchers.resize(std::min(watchers.size(), limit));
+  sample.unlisted_watchers = count - static_cast<int64_t>(watchers.size());
+  sample.watchers = std::move(watchers);
+}
+
 }  // namespace kv::kvctl

@@ -1,4 +1,4 @@
-// Which clients call most, and which leases end next: two lists of `top`.
+// Which clients call most, which leases end next, and which watchers are behind: three lists of `top`.
 #pragma once
 
 #include <chrono>
@@ -38,5 +38,8 @@ class BusyClients {
 
 // Those with the least time left. With more than a hundred leases, of the hundred that the member lists first.
 Result<std::vector<ListedLease>> leases_that_end_next(Client& client, const client::CallOptions& call);
+
+// Adds the watchers of the members that have answered to `sample`: at most `limit`, the furthest behind first.
+void add_watchers(Client& client, size_t limit, const client::CallOptions& call, ClusterSample& sample);
 
 }  // namespace kv::kvctl

@@ -17,7 +17,8 @@ namespace {
 // From here on something is worth a word.
 constexpr uint64_t kLagEntries = 5000;
 constexpr double kFullPart = 0.9;              // of the quota, of the disk, of the file descriptors
-constexpr uint64_t kLowDiskBytes = 512 << 20;  // kvd refuses writes at half of that
+constexpr uint64_t kLowDiskBytes = 512 << 20;  // for a member without a reserve (--min-free-bytes)
+constexpr double kLowDiskReserves = 3;         // as in the alert KvdDiskNearlyFull
 constexpr double kClockDifferenceS = 2;        // smaller ones can't be told from the way of an answer
 constexpr double kLargeClockDifferenceS = 60;
 constexpr int kCertificateDays = 30;
@@ -34,6 +35,12 @@ using Names = std::vector<std::string>;
 std::optional<double> metric(const MemberSample& member, const char* name) {
   const auto found = member.metrics.find(name);
   return found == member.metrics.end() ? std::nullopt : std::optional<double>(found->second);
+}
+
+// Whether the member refuses writes because of its disk.
+bool is_below_reserve(const MemberSample& member) {
+  const auto free = metric(member, "kvd_disk_free_bytes"), reserve = metric(member, "kvd_disk_min_free_bytes");
+  return free && reserve && *free < *reserve;
 }
 
 std::string size_text(double bytes) { return human_bytes(static_cast<uint64_t>(std::max(bytes, 0.0))); }
@@ -125,8 +132,10 @@ class Examination {
     Names errors;
     for (const MemberSample& member : sample_.members) errors.push_back(name_and_error(member));
     add(Urgency::kNow, "unreachable", "no member answers: " + listed(errors),
-        "Does kvd run there, and is this the right place? --endpoints names another one, --cacert and --cert the "
-        "certificates.");
+        expired_
+            ? "Renew the expired certificate first."
+            : "Does kvd run there, and is this the right place? --endpoints names another one, --cacert and --cert the "
+              "certificates.");
   }
 
   // Of those that answer, the member with the newest data.
@@ -227,8 +236,9 @@ class Examination {
             "kvctl alarm disarm. Or restart the members with a larger --quota-backend-bytes, then disarm.");
   }
 
-  // Without a quota, kvd reports the space that its data could take.
   static std::optional<double> disk_left(const MemberSample& member) {
+    if (const auto free = metric(member, "kvd_disk_free_bytes")) return free;
+    // Without a quota, an older kvd reports the space that its data could take.
     const auto room = metric(member, "etcd_server_quota_backend_bytes");
     const auto used = metric(member, "etcd_mvcc_db_total_size_in_bytes");
     if (member.kvd_version.empty() || !room || !used || member.status->db_size_quota > 0) return std::nullopt;
@@ -279,7 +289,11 @@ class Examination {
                 std::to_string(member.status->header.revision) + ", then kvctl defrag --cluster.");
       }
       const auto left = disk_left(member);
-      if (left && (*left < kLowDiskBytes || *left < (1 - kFullPart) * (used + *left))) {
+      const double reserve = metric(member, "kvd_disk_min_free_bytes").value_or(0);
+      const double low = reserve > 0 ? kLowDiskReserves * reserve : kLowDiskBytes;
+      if (is_below_reserve(member)) {
+        no_space(member.id);  // a disk without any room can't take the alarm either
+      } else if (left && (*left < low || *left < (1 - kFullPart) * (used + *left))) {
         add(Urgency::kSoon, "space", "the disk of " + name(member) + " has " + size_text(*left) + " left",
             "Make room on it before it is full.");
       }
@@ -427,15 +441,15 @@ class Examination {
         certificate("the peer certificate of " + name(member), peer_end);
       }
     }
-    if (own_end) certificate("your own certificate (--cert)", *own_end);
+    if (own_end) certificate("your own certificate (--cert)", *own_end, "Get a new one from the cluster's CA.");
   }
-  void certificate(const std::string& whose, std::time_t end) {
+  void certificate(const std::string& whose, std::time_t end,
+                   const std::string& renewal = "Put a new one in the same place: members read it without a restart.") {
     const double days = std::difftime(end, now_) / kDayS;
     if (days > kCertificateDays) return;
-    const char* const advice =
-        "Put a new one in the same place: members read it without a restart. See \"Expired certificates\" in "
-        "docs/runbook.md.";
+    const std::string advice = renewal + " See \"Expired certificates\" in docs/runbook.md.";
     if (days < 0) {
+      expired_ = true;
       add(Urgency::kNow, "certificate", whose + " expired " + days_text(-days) + " ago", advice);
     } else {
       add(days < kCertificateDaysUrgent ? Urgency::kNow : Urgency::kSoon, "certificate",
@@ -447,6 +461,7 @@ class Examination {
   const std::time_t now_;
   size_t voters_ = 0;
   size_t voters_up_ = 0;
+  bool expired_ = false;  // a certificate
   std::vector<Finding> found_{};
 };
 
@@ -464,6 +479,7 @@ const char* urgency_name(Urgency urgency) {
 Shortage shortage_of(const ClusterSample& sample, uint64_t member) {
   const auto at = std::ranges::find_if(sample.members, [&](const auto& m) { return m.id == member && m.status; });
   if (at == sample.members.end()) return Shortage::kUnknown;
+  if (is_below_reserve(*at)) return Shortage::kDisk;
   const auto quota = static_cast<double>(at->status->db_size_quota);
   if (quota <= 0) return at->kvd_version.empty() ? Shortage::kUnknown : Shortage::kDisk;
   return static_cast<double>(at->status->db_size) < kFullPart * quota ? Shortage::kDiskOrEarlierQuota

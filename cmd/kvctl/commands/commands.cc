@@ -9,6 +9,7 @@
 #include "kvctl/line/completion.h"
 #include "kvctl/line/manual.h"
 #include "kvctl/session/contexts.h"
+#include "kvctl/session/keyboard.h"
 #include "kvctl/session/live_completion.h"
 
 namespace kv::kvctl {
@@ -175,6 +176,7 @@ int run_kvctl(const std::vector<std::string>& args, Context& context, const Vari
       return ended(bad_feature("unknown --color " + context.globals.color, "Use auto, always or never."));
     }
   }
+  if (!root.flags.changed("plain")) context.globals.plain = context.out_terminal.is_terminal && typed_at_a_prompt();
   std::jthread notice;
   if (context.err_terminal.is_terminal && waits_for_leader(*read.line.path[1]))
     notice = tell_while_waiting(context.globals);

@@ -137,11 +137,16 @@ Exit run_status(const Context& context, bool cluster) {
   auto printer = context.printer_for(Printed::kEndpoints);
   if (auto* exit = std::get_if<Exit>(&printer)) return std::move(*exit);
   Status failure;
-  const auto entries = ask_each<EndpointStatus>(
+  auto entries = ask_each<EndpointStatus>(
       context, cluster, "status",
       [&](Client& client, const std::string& endpoint) { return client.status(endpoint, context.call_options()); },
       failure);
   if (const auto* exit = std::get_if<Exit>(&entries)) return *exit;
+  // The endpoint has just answered. If it passes only gRPC, a script must not wait long for this.
+  const auto limit =
+      std::min<std::chrono::milliseconds>(to_ms(context.globals.command_timeout), std::chrono::seconds(2));
+  for (EndpointStatus& entry : std::get<0>(entries))
+    entry.kvd_version = read_kvd_version(entry.endpoint, tls_options(context.globals), limit);
   std::get<0>(printer)->status(std::get<0>(entries));
   return failure.ok() ? Exit{} : Exit{kExitError};
 }
@@ -197,7 +202,8 @@ void add_endpoint_commands(Command& root, Context& context) {
       "Prints each endpoint's version, size, role and progress.\n\n"
       "The columns of the simple format are endpoint, ID, version, storage version, db size, in use,\n"
       "percentage not in use, quota, is leader, is learner, raft term, raft index, raft applied index, errors,\n"
-      "downgrade target version, downgrade enabled.";
+      "downgrade target version, downgrade enabled. These are etcdctl's, and the version is that of etcd's API.\n"
+      "For kvd, one more column says which kvd runs.";
   status->examples =
       "  kvctl endpoint status\n"
       "  kvctl endpoint status --cluster";

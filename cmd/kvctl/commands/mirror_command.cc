@@ -78,7 +78,7 @@ class Reporter {
     const int64_t keys = progress_.keys, revision = progress_.revision;
     const std::string copied = std::to_string(progress_.copied);
     if (revision == 0) return "copied " + copied + " of " + std::to_string(keys) + " keys";
-    const auto now = source_.get("x", {.serializable = true, .count_only = true}, context_.call_options());
+    const auto now = source_.get("x", {.count_only = true}, context_.call_options());
     std::string text = "copied " + copied + " changes, up to revision " + std::to_string(revision);
     if (!now.ok()) return text + "; the source does not answer";
     const int64_t behind = std::max<int64_t>(now->header.revision - revision, 0);

@@ -114,7 +114,7 @@ Status save_cold(const Context& context, const std::string& data_dir, const std:
       server::checkpoint_for_backup((*cold)->state(), checkpoint, (*cold)->cluster_id(), (*cold)->member_id());
   if (!info.ok()) return info.status();
   *version = info->storage_version;
-  auto encoder = store::BackupEncoder::open(checkpoint, *info);
+  auto encoder = server::encode_backup(checkpoint, *info);
   if (!encoder.ok()) return encoder.status();
   Progress progress(context.err, is_terminal(context.err), "Copying");
   std::string bytes;
@@ -157,6 +157,7 @@ Result<SnapshotStatus> status_of_file(const std::string& path) {
   auto file = store::BackupFile::open(path);
   if (!file.ok()) return file.status();
   KV_RETURN_IF_ERROR((*file)->verify(true));
+  KV_RETURN_IF_ERROR(server::verify_tables(**file, path));
   const store::BackupInfo& info = (*file)->info();
   return SnapshotStatus{.hash = (*file)->hash(),
                         .revision = info.revision,

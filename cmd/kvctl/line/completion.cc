@@ -95,7 +95,7 @@ std::string_view argument_name(std::string_view usage, size_t number) {
 
 constexpr std::string_view kBash = R"(# bash completion of kvctl: source <(kvctl completion bash)
 _kvctl() {
-  local word words=() typed=${COMP_WORDS[COMP_CWORD]} head i
+  local word words=() typed=${COMP_WORDS[COMP_CWORD]} head i quote= line
   # kvctl may be an alias for a program that is not in $PATH.
   local program=${BASH_ALIASES[kvctl]-}
   [[ $program == */* && -x $program ]] || program=kvctl
@@ -110,21 +110,33 @@ _kvctl() {
     fi
   done
   mapfile -t COMPREPLY < <(command "$program" __complete "${words[@]}" 2>/dev/null | cut -f 1)
-  # Bash expects only what follows the last = or :, which are words of their own.
+  # The quote that is open at the cursor. A word may begin with one that is closed again, or open one later.
+  line=${COMP_LINE-$typed}
+  line=${line:0:${COMP_POINT-${#line}}}
+  for ((i = 0; i < ${#line}; i++)); do
+    case $quote${line:i:1} in
+      \\ | \"\\) ((++i)) ;;
+      \$) if [[ ${line:i+1:1} == \' ]]; then COMPREPLY=(); fi ;; # $'...' has other rules
+      \' | \") quote=${line:i:1} ;;
+      \'\' | \"\") quote= ;;
+    esac
+  done
+  # Bash expects only what follows that quote, or the last = or :, which are words of their own.
+  [[ $quote && $typed == *"$quote${2-}" && $# -gt 1 ]] && typed=$2
   word=${typed//[\\\"\']/}
   [[ $word == [=:] ]] && word=
   head=${words[-1]%"$word"}
   # Others choose the names of keys: the shell must not run anything in them.
   for i in "${!COMPREPLY[@]}"; do
     word=${COMPREPLY[i]#"$head"}
-    case $typed in
-      \'*) word=${word//\'/\'\\\'\'} ;;
-      \"*) word=${word//\\/\\\\} word=${word//\"/\\\"} word=${word//\$/\\\$} word=${word//\`/\\\`} ;;
+    case $quote in
+      \') word=${word//\'/\'\\\'\'} ;;
+      \") word=${word//\\/\\\\} word=${word//\"/\\\"} word=${word//\$/\\\$} word=${word//\`/\\\`} ;;
       *) printf -v word %q "$word" ;;
     esac
     COMPREPLY[i]=$word
     # Within double quotes, ! stands for an earlier command, and can't be escaped.
-    if [[ $typed == \"* && $word == *!* ]]; then unset 'COMPREPLY[i]'; fi
+    if [[ $quote == \" && $word == *!* ]]; then unset 'COMPREPLY[i]'; fi
   done
   # A folder of keys goes on.
   if [[ ${#COMPREPLY[@]} == 1 && ${COMPREPLY[*]} == */ ]]; then compopt -o nospace 2>/dev/null; fi

@@ -40,9 +40,7 @@ constexpr Hint kHints[] = {
     {"requested lease not found", "The lease has expired or was revoked, or its ID isn't written in hexadecimal."},
     {"key is not provided", "A key can't be empty. Use --prefix with '' for all keys."},
     {"database space exceeded",
-     "1. remove old history: kvctl compaction REVISION (kvctl endpoint status -w json shows the newest); 2. free its "
-     "space: kvctl defrag --cluster; 3. allow writes again: kvctl alarm disarm. If a disk is full, make room there "
-     "instead: 'kvctl doctor' says which it is."},
+     "A disk or the quota is full. 'kvctl doctor' says which, and prints the commands that help."},
     {"user name is empty",
      "The cluster requires a user: give --user NAME (kvctl asks for the password) or --user NAME:PASSWORD."},
     {"invalid user ID or password", "The user name or the password is wrong: try again with --user NAME:PASSWORD."},

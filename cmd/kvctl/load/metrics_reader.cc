@@ -94,6 +94,9 @@ class Connection {
       X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(ssl_.get()), host.c_str());
     } else {
       SSL_set1_host(ssl_.get(), host.c_str());
+      // Go accepts "*.lan" for "m1.lan". For OpenSSL that is no wildcard, so it is asked for as a name.
+      if (const size_t dot = host.find('.'); dot != host.npos && dot == host.rfind('.'))
+        SSL_add1_host(ssl_.get(), ("*" + host.substr(dot)).c_str());
       SSL_set_tlsext_host_name(ssl_.get(), host.c_str());
     }
     // A server that also speaks HTTP/2 is told that this is HTTP/1.
@@ -310,6 +313,13 @@ Result<std::string> read_why_no_leader(const std::string& endpoint, const client
   const auto body = nlohmann::json::parse(text_after(*answer, "\r\n\r\n", "\n"), nullptr, /*allow_exceptions=*/false);
   const auto detail = body.find("detail");
   return detail != body.end() && detail->is_string() ? detail->get<std::string>() : std::string();
+}
+
+std::string read_kvd_version(const std::string& endpoint, const client::TlsOptions& tls,
+                             std::chrono::milliseconds limit) {
+  double asked_s = 0;
+  const auto answer = http_get(endpoint, "/version", tls, limit, &asked_s);
+  return answer.ok() ? std::string(text_after(*answer, "\"kvd\":\"", "\"")) : std::string();
 }
 
 bool is_free_of_alarms(const std::string& endpoint, const client::TlsOptions& tls, std::chrono::milliseconds limit) {

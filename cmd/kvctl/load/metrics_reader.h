@@ -36,6 +36,10 @@ Result<MetricsPage> read_metrics(const std::string& endpoint, const client::TlsO
 Result<std::string> read_why_no_leader(const std::string& endpoint, const client::TlsOptions& tls,
                                        std::chrono::milliseconds limit);
 
+// Which kvd the endpoint's /version names. Empty for another server, or without an answer.
+std::string read_kvd_version(const std::string& endpoint, const client::TlsOptions& tls,
+                             std::chrono::milliseconds limit);
+
 // Whether the endpoint's /health says that no alarm concerns it. False without an answer.
 bool is_free_of_alarms(const std::string& endpoint, const client::TlsOptions& tls, std::chrono::milliseconds limit);
 

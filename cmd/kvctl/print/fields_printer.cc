@@ -96,7 +96,7 @@ class FieldsPrinter final : public Printer {
     }
   }
   void status(const std::vector<EndpointStatus>& endpoints) override {
-    for (const auto& [endpoint, s] : endpoints) {
+    for (const auto& [endpoint, s, kvd_version] : endpoints) {
       const auto downgrade = s.downgrade_info.value_or(client::DowngradeInfo{});
       header(s.header);
       quoted("Version", s.version);
@@ -107,11 +107,13 @@ class FieldsPrinter final : public Printer {
       field("Leader", s.leader);
       field("IsLearner", s.is_learner);
       field("RaftIndex", s.raft_index);
+      field("RaftTerm", s.raft_term);
       field("RaftAppliedIndex", s.raft_applied_index);
       field("Errors", "[" + join(s.errors, " ") + "]");
       quoted("Endpoint", endpoint);
       quoted("DowngradeTargetVersion", downgrade.target_version);
       field("DowngradeEnabled", downgrade.enabled);
+      if (!kvd_version.empty()) quoted("Server", "kvd " + kvd_version);
       out_ << '\n';
     }
   }

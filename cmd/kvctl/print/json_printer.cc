@@ -296,10 +296,14 @@ class JsonPrinter final : public Printer {
   }
   void health(const std::vector<EndpointHealth>& endpoints) override { list(endpoints, endpoint_health); }
   void status(const std::vector<EndpointStatus>& endpoints) override {
-    list(endpoints, [](const EndpointStatus& e) { return named(e.endpoint, "Status", json(e.status)); });
+    list(endpoints, [](const EndpointStatus& e) {
+      JsonObject o = named(e.endpoint, "Status", json(e.status));
+      if (!e.kvd_version.empty()) o.raw("Server", go_json_string("kvd " + e.kvd_version));
+      return o.done();
+    });
   }
   void hash_kv(const std::vector<EndpointHash>& endpoints) override {
-    list(endpoints, [](const EndpointHash& e) { return named(e.endpoint, "HashKV", json(e.hash)); });
+    list(endpoints, [](const EndpointHash& e) { return named(e.endpoint, "HashKV", json(e.hash)).done(); });
   }
   void snapshot_status(const SnapshotStatus& s) override {
     JsonObject o;
@@ -326,11 +330,11 @@ class JsonPrinter final : public Printer {
   }
 
  private:
-  static std::string named(std::string_view endpoint, std::string_view name, std::string_view value) {
+  static JsonObject named(std::string_view endpoint, std::string_view name, std::string_view value) {
     JsonObject o;
     o.raw("Endpoint", go_json_string(endpoint));
     o.raw(name, value);
-    return o.done();
+    return o;
   }
   // Go writes an empty list as null here.
   template <typename List, typename ToJson>

@@ -38,6 +38,7 @@ struct EndpointHealth {
 struct EndpointStatus {
   std::string endpoint{};
   client::MemberStatus status{};
+  std::string kvd_version{};  // empty: another server, or it is not known
 };
 
 struct EndpointHash {

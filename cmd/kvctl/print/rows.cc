@@ -61,7 +61,10 @@ Rows status_rows(const std::vector<EndpointStatus>& endpoints) {
               "is leader", "is learner", "raft term", "raft index", "raft applied index", "errors",
               "downgrade target version", "downgrade enabled"},
              {}};
-  for (const auto& [endpoint, s] : endpoints) {
+  // It comes after etcdctl's columns, which scripts cut by their numbers.
+  const bool has_kvd = std::ranges::any_of(endpoints, [](const EndpointStatus& e) { return !e.kvd_version.empty(); });
+  if (has_kvd) table.heading.push_back("server");
+  for (const auto& [endpoint, s, kvd_version] : endpoints) {
     const auto downgrade = s.downgrade_info.value_or(client::DowngradeInfo{});
     table.rows.push_back({endpoint, hex(s.header.member_id), s.version, s.storage_version,
                           human_bytes(static_cast<uint64_t>(s.db_size)),
@@ -70,6 +73,7 @@ Rows status_rows(const std::vector<EndpointStatus>& endpoints) {
                           yes_no(s.is_learner), std::to_string(s.raft_term), std::to_string(s.raft_index),
                           std::to_string(s.raft_applied_index), join(s.errors, ", "), downgrade.target_version,
                           yes_no(downgrade.enabled)});
+    if (has_kvd) table.rows.back().push_back(kvd_version.empty() ? "" : "kvd " + kvd_version);
   }
   return table;
 }

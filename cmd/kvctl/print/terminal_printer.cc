@@ -12,9 +12,10 @@ namespace {
 // The columns of endpoint status that matter most often: -w table has them all.
 Rows status_in_short(const std::vector<EndpointStatus>& endpoints) {
   Rows table{{"endpoint", "ID", "version", "db size", "in use", "role", "term", "index", "applied", "errors"}, {}};
-  for (const auto& [endpoint, s] : endpoints) {
+  for (const auto& [endpoint, s, kvd_version] : endpoints) {
     const char* role = s.leader == s.header.member_id ? "leader" : s.is_learner ? "learner" : "follower";
-    table.rows.push_back({endpoint, hex(s.header.member_id), s.version, human_bytes(static_cast<uint64_t>(s.db_size)),
+    table.rows.push_back({endpoint, hex(s.header.member_id), kvd_version.empty() ? s.version : kvd_version,
+                          human_bytes(static_cast<uint64_t>(s.db_size)),
                           human_bytes(static_cast<uint64_t>(s.db_size_in_use)), role, std::to_string(s.raft_term),
                           std::to_string(s.raft_index), std::to_string(s.raft_applied_index), join(s.errors, ", ")});
   }

@@ -12,6 +12,7 @@
 #include "kvctl/print/printer.h"
 #include "kvctl/print/terminal_table.h"
 #include "kvctl/text/go_format.h"
+#include "kvctl/text/json_object.h"
 #include "kvctl/text/json_text.h"
 
 namespace kv::kvctl {
@@ -51,14 +52,14 @@ const MemberSample* sample_of(const ClusterSample* cluster, const std::string& e
   return nullptr;
 }
 
-// A list below the members: a table, or why there is none.
+// A list below the members: a table, or the reason why it is missing.
 template <typename Item, typename Cells>
 std::string list_text(const Result<std::vector<Item>>& items, const std::string& what, Rows table, Cells cells,
-                      const Terminal& terminal) {
+                      const Terminal& terminal, const TableLook& look = {}) {
   if (!items.ok()) return "\ncan't list the " + what + ": " + printable(items.status().text()) + '\n';
   if (items->empty()) return "\nno " + what + '\n';
   for (const Item& item : *items) table.rows.push_back(cells(item));
-  return '\n' + terminal_table(table, terminal);
+  return '\n' + terminal_table(table, terminal, look);
 }
 
 std::string clients_text(const Result<std::vector<BusyClient>>& clients, const Terminal& terminal) {
@@ -75,6 +76,25 @@ std::string leases_text(const Result<std::vector<ListedLease>>& leases, const Te
             lease.keys ? std::to_string(*lease.keys) : "-", lease.first_key};
   };
   return list_text(leases, "leases", {{"lease", "left", "ttl", "keys", "first key"}, {}}, cells, terminal);
+}
+
+std::string watchers_text(const ClusterSample& now, const Terminal& terminal) {
+  const auto cells = [](const ListedWatcher& listed) -> std::vector<std::string> {
+    const client::ServedWatch& w = listed.watch;
+    return {range_text(w.key, w.range_end),
+            w.address,
+            w.author,
+            listed.member,
+            std::to_string(w.start_revision),
+            std::to_string(w.revision),
+            std::to_string(w.behind),
+            human_bytes(static_cast<uint64_t>(w.queued_bytes))};
+  };
+  const Rows table{{"watched keys", "client", "who", "member", "start", "revision", "behind", "queued"}, {}};
+  std::string text =
+      list_text(*now.watchers, "watchers", table, cells, terminal, {.droppable = {"start", "revision", "member"}});
+  if (now.unlisted_watchers > 0) text += "... and " + std::to_string(now.unlisted_watchers) + " more\n";
+  return text;
 }
 
 std::string role_of(const client::MemberStatus& status) {
@@ -132,7 +152,113 @@ std::vector<const MemberSample*> in_order(const ClusterSample* before, const Clu
   return members;
 }
 
+// ---- JSON. Unlike etcdctl's, it has zeros and empty lists too; only what is not known is left out.
+
+std::string shown_json(std::string_view text) { return json_string(printable(text)); }
+
+void add_known(JsonObject& object, std::string_view name, std::optional<double> value) {
+  if (!value) return;
+  char text[48];
+  std::snprintf(text, sizeof text, "%.*f", *value == std::floor(*value) ? 0 : 3, *value);
+  object.raw(name, text);
+}
+
+template <typename Item, typename ToJson>
+void add_list(JsonObject& object, const std::string& name, const std::optional<Result<std::vector<Item>>>& items,
+              ToJson to_json) {
+  if (!items) return;
+  if (!items->ok()) return object.raw(name + "_error", shown_json(items->status().text()));
+  object.raw(name, JsonObject::array(**items, to_json));
+}
+
+std::string top_alarm_json(const client::Alarm& alarm) {
+  JsonObject o;
+  o.raw("member", shown_json(hex(alarm.member_id)));
+  o.raw("alarm", shown_json(alarm_name(alarm.type)));
+  return o.done();
+}
+
+std::string top_prefix_json(const BusyPrefix& prefix) {
+  JsonObject o;
+  o.raw("prefix", shown_json(prefix.name));
+  add_known(o, "writes_per_s", prefix.writes_per_s);
+  return o.done();
+}
+
+std::string top_client_json(const BusyClient& client) {
+  JsonObject o;
+  o.raw("address", shown_json(client.address));
+  o.raw("who", shown_json(client.author));
+  o.raw("mostly", shown_json(client.mostly));
+  add_known(o, "calls_per_s", client.calls_per_s);
+  return o.done();
+}
+
+std::string top_lease_json(const ListedLease& lease) {
+  JsonObject o;
+  o.raw("id", shown_json(hex(static_cast<uint64_t>(lease.id))));
+  o.raw("left_s", std::to_string(lease.left.count()));
+  o.raw("ttl_s", std::to_string(lease.ttl.count()));
+  if (lease.keys) {
+    o.raw("keys", std::to_string(*lease.keys));
+    o.raw("first_key", shown_json(lease.first_key));
+  }
+  return o.done();
+}
+
+std::string top_watcher_json(const ListedWatcher& listed) {
+  const client::ServedWatch& watch = listed.watch;
+  JsonObject o;
+  o.raw("key", shown_json(watch.key));
+  o.raw("range_end", shown_json(watch.range_end));
+  o.raw("address", shown_json(watch.address));
+  o.raw("who", shown_json(watch.author));
+  o.raw("member", shown_json(listed.member));
+  o.raw("watch_id", std::to_string(watch.watch_id));
+  o.raw("start_revision", std::to_string(watch.start_revision));
+  o.raw("revision", std::to_string(watch.revision));
+  o.raw("behind", std::to_string(watch.behind));
+  o.raw("queued_bytes", std::to_string(watch.queued_bytes));
+  return o.done();
+}
+
+std::string top_member_json(const ClusterSample& now, const Summary& summary, const MemberSample* old,
+                            const MemberSample& sample) {
+  JsonObject o;
+  o.raw("endpoint", shown_json(sample.endpoint));
+  if (!sample.status) {
+    o.raw("error", shown_json(sample.error));
+    return o.done();
+  }
+  const client::MemberStatus& status = *sample.status;
+  o.raw("id", shown_json(hex(status.header.member_id)));
+  o.raw("name", shown_json(member_name(now, status.header.member_id)));
+  o.raw("role", shown_json(role_of(status)));
+  o.raw("term", std::to_string(status.raft_term));
+  o.raw("index", std::to_string(status.raft_index));
+  o.raw("applied", std::to_string(status.raft_applied_index));
+  o.raw("lag", std::to_string(summary.index - std::min(summary.index, status.raft_applied_index)));
+  o.raw("db_size", std::to_string(status.db_size));
+  o.raw("db_size_in_use", std::to_string(status.db_size_in_use));
+  add_known(o, "puts_per_s", rate_of(old, sample, kPuts));
+  add_known(o, "reads_per_s", rate_of(old, sample, kReads));
+  add_known(o, "txns_per_s", rate_of(old, sample, kTxns));
+  add_known(o, "events_per_s", rate_of(old, sample, kEvents));
+  add_known(o, "watches", value_of(sample, kWatches));
+  add_known(o, "clients", value_of(sample, kClients));
+  add_known(o, "leases", value_of(sample, kLeases));
+  if (!sample.metrics_error.empty()) o.raw("metrics_error", shown_json(sample.metrics_error));
+  o.list("errors", status.errors, shown_json);
+  return o.done();
+}
+
 }  // namespace
+
+std::string range_text(const std::string& key, const std::string& range_end) {
+  if (range_end.empty()) return key;
+  if (range_end == client::unbounded()) return key == client::unbounded() ? "all keys" : key + " and all after it";
+  return range_end == client::prefix_end(key) ? key + "*" : key + " to " + range_end;
+}
 
 std::string member_name(const ClusterSample& sample, uint64_t id) {
   for (const client::Member& member : sample.known) {
@@ -244,98 +370,29 @@ std::string top_text(const ClusterSample* before, const ClusterSample& now, cons
   }
   if (now.clients) out << clients_text(*now.clients, wide);
   if (now.leases) out << leases_text(*now.leases, wide);
+  if (now.watchers) out << watchers_text(now, wide);
   return out.str();
 }
 
 std::string top_json(const ClusterSample* before, const ClusterSample& now) {
   const Summary summary = summary_of(before, now);
-  std::ostringstream out;
-  const auto optional = [&out](const char* name, std::optional<double> value) {
-    if (!value) return;
-    char text[48];
-    std::snprintf(text, sizeof text, "%.*f", *value == std::floor(*value) ? 0 : 3, *value);
-    out << ",\"" << name << "\":" << text;
-  };
-  out << "{\"time\":\"" << now.time << "\",\"cluster_id\":\"" << hex(summary.cluster_id) << "\",\"leader\":\""
-      << hex(summary.leader) << "\",\"term\":" << summary.term << ",\"revision\":" << summary.revision;
-  optional("revisions_per_s", summary.revisions_per_s);
-  if (now.alarms) {
-    out << ",\"alarms\":[";
-    const char* comma = "";
-    for (const client::Alarm& alarm : *now.alarms) {
-      out << std::exchange(comma, ",") << "{\"member\":\"" << hex(alarm.member_id) << "\",\"alarm\":\""
-          << alarm_name(alarm.type) << "\"}";
-    }
-    out << ']';
-  }
-  if (!now.busy.empty()) {
-    out << ",\"busiest_prefixes\":[";
-    const char* comma = "";
-    for (const BusyPrefix& prefix : now.busy) {
-      out << std::exchange(comma, ",") << "{\"prefix\":" << json_string(printable(prefix.name));
-      optional("writes_per_s", prefix.writes_per_s);
-      out << '}';
-    }
-    out << ']';
-  }
-  if (now.clients && now.clients->ok()) {
-    out << ",\"busiest_clients\":[";
-    const char* comma = "";
-    for (const BusyClient& one : **now.clients) {
-      out << std::exchange(comma, ",") << "{\"address\":" << json_string(printable(one.address))
-          << ",\"who\":" << json_string(printable(one.author)) << ",\"mostly\":" << json_string(printable(one.mostly));
-      optional("calls_per_s", one.calls_per_s);
-      out << '}';
-    }
-    out << ']';
-  }
-  if (now.leases && now.leases->ok()) {
-    out << ",\"leases\":[";
-    const char* comma = "";
-    for (const ListedLease& lease : **now.leases) {
-      out << std::exchange(comma, ",") << "{\"id\":\"" << hex(static_cast<uint64_t>(lease.id))
-          << "\",\"left_s\":" << lease.left.count() << ",\"ttl_s\":" << lease.ttl.count();
-      if (lease.keys)
-        out << ",\"keys\":" << *lease.keys << ",\"first_key\":" << json_string(printable(lease.first_key));
-      out << '}';
-    }
-    out << ']';
-  }
-  out << ",\"members\":[";
-  const char* comma = "";
-  for (const MemberSample& sample : now.members) {
-    out << std::exchange(comma, ",") << "{\"endpoint\":" << json_string(printable(sample.endpoint));
-    if (!sample.status) {
-      out << ",\"error\":" << json_string(printable(sample.error)) << '}';
-      continue;
-    }
-    const client::MemberStatus& status = *sample.status;
-    const MemberSample* old = sample_of(before, sample.endpoint);
-    out << ",\"id\":\"" << hex(status.header.member_id)
-        << "\",\"name\":" << json_string(printable(member_name(now, status.header.member_id))) << ",\"role\":\""
-        << role_of(status) << "\",\"term\":" << status.raft_term << ",\"index\":" << status.raft_index
-        << ",\"applied\":" << status.raft_applied_index
-        << ",\"lag\":" << summary.index - std::min(summary.index, status.raft_applied_index)
-        << ",\"db_size\":" << status.db_size << ",\"db_size_in_use\":" << status.db_size_in_use;
-    optional("puts_per_s", rate_of(old, sample, kPuts));
-    optional("reads_per_s", rate_of(old, sample, kReads));
-    optional("txns_per_s", rate_of(old, sample, kTxns));
-    optional("events_per_s", rate_of(old, sample, kEvents));
-    optional("watches", value_of(sample, kWatches));
-    optional("clients", value_of(sample, kClients));
-    if (const auto leases = value_of(sample, kLeases)) optional("leases", leases);
-    if (!sample.metrics_error.empty()) out << ",\"metrics_error\":" << json_string(printable(sample.metrics_error));
-    if (!status.errors.empty()) {
-      out << ",\"errors\":[";
-      for (size_t i = 0; i < status.errors.size(); ++i) {
-        out << (i > 0 ? "," : "") << json_string(printable(status.errors[i]));
-      }
-      out << ']';
-    }
-    out << '}';
-  }
-  out << "]}\n";
-  return out.str();
+  JsonObject o;
+  o.raw("time", shown_json(now.time));
+  o.raw("cluster_id", shown_json(hex(summary.cluster_id)));
+  o.raw("leader", shown_json(hex(summary.leader)));
+  o.raw("term", std::to_string(summary.term));
+  o.raw("revision", std::to_string(summary.revision));
+  add_known(o, "revisions_per_s", summary.revisions_per_s);
+  if (now.alarms) o.raw("alarms", JsonObject::array(*now.alarms, top_alarm_json));
+  o.list("busiest_prefixes", now.busy, top_prefix_json);
+  add_list(o, "busiest_clients", now.clients, top_client_json);
+  add_list(o, "leases", now.leases, top_lease_json);
+  add_list(o, "watchers", now.watchers, top_watcher_json);
+  o.number("unlisted_watchers", now.unlisted_watchers);
+  o.raw("members", JsonObject::array(now.members, [&](const MemberSample& sample) {
+          return top_member_json(now, summary, sample_of(before, sample.endpoint), sample);
+        }));
+  return o.done() + '\n';
 }
 
 }  // namespace kv::kvctl

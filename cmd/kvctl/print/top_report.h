@@ -49,6 +49,11 @@ struct ListedLease {
   std::string first_key{};
 };
 
+struct ListedWatcher {
+  std::string member{};  // its name
+  client::ServedWatch watch{};
+};
+
 struct ClusterSample {
   std::string time{};  // of day, in UTC, as ISO 8601 writes it
   std::vector<MemberSample> members{};
@@ -58,7 +63,12 @@ struct ClusterSample {
   // nullopt unless they are asked for.
   std::optional<Result<std::vector<BusyClient>>> clients{};
   std::optional<Result<std::vector<ListedLease>>> leases{};
+  std::optional<Result<std::vector<ListedWatcher>>> watchers{};
+  int64_t unlisted_watchers = 0;
 };
+
+// "/config/*" for a prefix, "a to b" for another range.
+std::string range_text(const std::string& key, const std::string& range_end);
 
 // The name of a member; its id in hexadecimal when it has none.
 std::string member_name(const ClusterSample& sample, uint64_t id);

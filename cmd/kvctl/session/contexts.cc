@@ -35,7 +35,8 @@ constexpr std::array kContextSettings = {std::string_view("endpoints"),
                                          std::string_view(kPasswordFile),
                                          std::string_view(kPasswordCommand),
                                          std::string_view("dial-timeout"),
-                                         std::string_view("command-timeout")};
+                                         std::string_view("command-timeout"),
+                                         std::string_view("plain")};
 
 Status in_file(const std::string& path, const std::string& what) {
   return {Code::kFailedPrecondition, path + ": " + what};

@@ -14,7 +14,7 @@ void Globals::declare(Flags& flags) {
   flags.add("endpoints", endpoints, "endpoints to use; if one fails, the next is tried");
   flags.add("write-out,w", write_out, "output format: simple, fields, json, protobuf or table");
   flags.add("hex", hex, "print bytes as hexadecimal escapes");
-  flags.add("plain", plain, "with -w json: print keys and values as text where they are text, not in base64");
+  flags.add("plain", plain, "with -w json: print text as text, not in base64; the default at a shell's prompt");
   flags.add("dial-timeout", dial_timeout, "timeout for connecting to an endpoint");
   flags.add("command-timeout", command_timeout, "timeout for the whole command");
   flags.add("keepalive-time", keepalive_time, "ping an idle connection this often (at least 10s)");

@@ -85,7 +85,8 @@ struct Context {
   // Asks a question that is answered with y or n; anything but yes is no.
   bool ask(std::string_view question) const;
 
-  // The printer of --write-out, or why there is none; printer_for() also fails when it can't print `kind`.
+  // The printer of --write-out, or the error for an unknown format; printer_for() also fails when it can't print
+  // `kind`.
   std::variant<std::unique_ptr<Printer>, Exit> printer() const;
   std::variant<std::unique_ptr<Printer>, Exit> printer_for(Printed kind) const;
 

@@ -51,4 +51,7 @@ std::optional<char> Keyboard::next(std::chrono::steady_clock::time_point deadlin
   return std::nullopt;
 }
 
+// Only a shell with job control gives a command its own process group within the shell's session.
+bool typed_at_a_prompt() { return ::getpgrp() == ::getpid() && ::getsid(0) != ::getpid(); }
+
 }  // namespace kv::kvctl

@@ -29,4 +29,8 @@ class Keyboard {
   std::string typed_{};  // keys that were read together with the last one
 };
 
+// Whether an interactive shell has started this process. A terminal alone does not prove that a person reads the
+// output: `ssh -t` and `kubectl exec -t` make one, and may feed a pipe.
+bool typed_at_a_prompt();
+
 }  // namespace kv::kvctl

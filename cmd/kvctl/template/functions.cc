@@ -13,6 +13,7 @@
 #include <stdexcept>
 
 #include "kvctl/text/go_format.h"
+#include "kvctl/text/json_text.h"
 
 namespace kv::kvctl {
 namespace {
@@ -89,6 +90,7 @@ Json names_below(const std::string& folder, const TemplateKeys& keys, bool folde
 }
 
 Json parse_json(const std::string& text) {
+  if (is_json_too_deep(text)) throw BadCall("the JSON has more than " + std::to_string(kMaxJsonDepth) + " levels");
   Json value = Json::parse(text, nullptr, /*allow_exceptions=*/false);
   if (value.is_discarded()) throw BadCall("not valid JSON: " + go_quote(text.substr(0, 40)));
   return value;

@@ -34,4 +34,22 @@ std::string json_bytes(std::string_view name, std::string_view bytes) {
   return json_string(std::string(name) + "_base64") + ":\"" + base64(bytes) + '"';
 }
 
+bool is_json_too_deep(std::string_view text) {
+  int depth = 0;
+  bool in_string = false;
+  for (size_t at = 0; at < text.size() && depth <= kMaxJsonDepth; ++at) {
+    const char c = text[at];
+    if (c == '"') {
+      in_string = !in_string;
+    } else if (in_string) {
+      if (c == '\\') ++at;
+    } else if (c == '[' || c == '{') {
+      ++depth;
+    } else if (c == ']' || c == '}') {
+      --depth;
+    }
+  }
+  return depth > kMaxJsonDepth;
+}
+
 }  // namespace kv::kvctl

@@ -12,4 +12,8 @@ std::string json_string(std::string_view text);
 // "name":"text", or "name_base64":"..." for bytes that are not valid UTF-8.
 std::string json_bytes(std::string_view name, std::string_view bytes);
 
+// Copying or printing parsed JSON takes stack for each level, so a stored value is checked before it is parsed.
+constexpr int kMaxJsonDepth = 100;
+bool is_json_too_deep(std::string_view text);
+
 }  // namespace kv::kvctl

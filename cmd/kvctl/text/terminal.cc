@@ -27,6 +27,7 @@ bool names_utf8(const VariableReader& variable) {
   return false;
 }
 
+// terminal_filter.cc lists these too, and lets no others pass.
 const char* sequence(Style style) {
   switch (style) {
     case Style::kNone: return "";

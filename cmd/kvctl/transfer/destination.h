@@ -30,8 +30,9 @@ class Destination {
   virtual Status finish() = 0;
   // Everything up to it is in the destination.
   virtual int64_t revision() const = 0;
-  // For changes of leases and users.
-  virtual client::CallOptions change_call() const = 0;
+  // For changes of leases and users. They fail if another run has moved the destination on from `at_revision`.
+  static constexpr int64_t kAnyRevision = -1;
+  virtual client::CallOptions change_call(int64_t at_revision = kAnyRevision) const = 0;
   // Whether this lease belongs to the migration, and not to a client.
   virtual bool uses_lease(int64_t id) const = 0;
   // The last step after which the source may still be opened again.
@@ -41,12 +42,15 @@ class Destination {
 };
 
 // A cluster from `kvctl snapshot restore --follow`.
-std::unique_ptr<Destination> following_kvd(Client& destination, client::CallOptions call);
+std::unique_ptr<Destination> following_kvd(Client& source, Client& destination, client::CallOptions call);
 
 // A cluster from `etcdutl snapshot restore`, which need not run yet. A run that `cuts_over` gets the turn before
 // others.
 std::unique_ptr<Destination> restored_etcd(Client& source, Client& destination, bool cuts_over,
                                            client::CallOptions call);
+
+// Reads all keys of both at `revision`. FailedPrecondition if they differ.
+Status compare_keys(Client& source, Client& copy, int64_t revision, const client::CallOptions& call);
 
 // The operation that has the effect of `event`.
 inline client::Op op_of(const client::Event& event) {

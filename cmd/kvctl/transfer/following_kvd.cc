@@ -13,7 +13,8 @@ namespace {
 
 class FollowingKvd final : public Destination {
  public:
-  FollowingKvd(Client& kvd, client::CallOptions call) : kvd_(kvd), call_(std::move(call)) {}
+  FollowingKvd(Client& source, Client& kvd, client::CallOptions call)
+      : source_(source), kvd_(kvd), call_(std::move(call)) {}
 
   Result<bool> follows() override {
     Status failure;
@@ -29,6 +30,7 @@ class FollowingKvd final : public Destination {
   Result<bool> take_turn() override { return true; }
 
   Status begin_at(int64_t revision) override {
+    KV_RETURN_IF_ERROR(compare_keys(source_, kvd_, revision, call_));
     repeater_.emplace(kvd_, revision, call_);
     return {};
   }
@@ -48,9 +50,9 @@ class FollowingKvd final : public Destination {
   Status finish() override { return repeater_->finish(); }
   int64_t revision() const override { return repeater_ ? repeater_->revision() : 0; }
 
-  client::CallOptions change_call() const override {
+  client::CallOptions change_call(int64_t at_revision) const override {
     client::CallOptions call = call_;
-    call.metadata.emplace_back("at-revision", "-1");
+    call.metadata.emplace_back("at-revision", std::to_string(at_revision));
     return call;
   }
 
@@ -59,6 +61,7 @@ class FollowingKvd final : public Destination {
   Status open(const client::CallOptions& call) override { return kvd_.alarm_disarm(kFollowingAlarm, call).status(); }
 
  private:
+  Client& source_;
   Client& kvd_;
   const client::CallOptions call_;
   std::optional<Repeater> repeater_;
@@ -66,8 +69,8 @@ class FollowingKvd final : public Destination {
 
 }  // namespace
 
-std::unique_ptr<Destination> following_kvd(Client& destination, client::CallOptions call) {
-  return std::make_unique<FollowingKvd>(destination, std::move(call));
+std::unique_ptr<Destination> following_kvd(Client& source, Client& destination, client::CallOptions call) {
+  return std::make_unique<FollowingKvd>(source, destination, std::move(call));
 }
 
 }  // namespace kv::kvctl

@@ -12,6 +12,7 @@
 #include "kvctl/text/progress.h"
 #include "kvctl/text/time_text.h"
 #include "kvctl/transfer/snapshot_file.h"
+#include "server/data/backup_checkpoint.h"
 
 namespace kv::kvctl {
 namespace {
@@ -42,11 +43,40 @@ struct FetchedBackup {
       return {};
     });
     progress.end();
-    return fetched.ok() ? file.finish() : fetched;
+    KV_RETURN_IF_ERROR(fetched);
+    const Status finished = file.finish();
+    return finished.ok() ? finished : Status(finished.code(), backup.name.text() + ": " + finished.text());
   }
 
   std::string path;
 };
+
+// The name chooses the log that is applied to the backup, so the backup must be the one that got this name.
+Result<std::unique_ptr<store::BackupFile>> open_as_named(const std::string& path, const archive::Stored& backup) {
+  const archive::Name& name = backup.name;
+  if (backup.bytes == 0) return Status(Code::kDataLoss, name.text() + " is empty, or can't be read");
+  auto file = store::BackupFile::open(path);
+  if (file.status().code() == Code::kInvalidArgument) return Status(Code::kDataLoss, file.status().text());
+  if (!file.ok()) return file;
+  const store::BackupInfo& info = (*file)->info();
+  // Two clusters may have the same id, so the time counts too.
+  if (info.cluster_id == name.cluster_id && info.revision == name.revision &&
+      (name.timeline == 0 || (info.applied_index == name.index && info.created_ms / 1000 * 1000 == name.time_ms)))
+    return file;
+  return Status(Code::kDataLoss, name.text() + " was made under another name: it is the backup of cluster " +
+                                     hex(info.cluster_id) + " at revision " + std::to_string(info.revision) +
+                                     " and entry " + std::to_string(info.applied_index));
+}
+
+Status verify_kept(const Context& context, archive::Place& place, const std::string& folder,
+                   const archive::Stored& backup) {
+  FetchedBackup fetched;
+  KV_RETURN_IF_ERROR(folder.starts_with("s3://")
+                         ? fetched.fetch(context, place, backup)
+                         : place.read_checked(backup.name, [](std::string_view) { return Status(); }));
+  const auto file = open_as_named(fetched.path.empty() ? folder + "/" + backup.name.text() : fetched.path, backup);
+  return file.ok() ? server::verify_tables(**file, backup.name.text()) : file.status();
+}
 
 std::string moment(int64_t time_ms, int64_t revision) {
   return local_time(time_ms) + " (revision " + std::to_string(revision) + ")";
@@ -108,6 +138,7 @@ Result<server::Restored> restore_once(const Context& context, const BackupChoice
   FetchedBackup fetched;
   if (folder.starts_with("s3://")) KV_RETURN_IF_ERROR(fetched.fetch(context, **place, *backup));
   options.backup = fetched.path.empty() ? folder + "/" + backup->name.text() : fetched.path;
+  KV_RETURN_IF_ERROR(open_as_named(options.backup, *backup).status());
   const server::LogReplay replay{.place = place->get(), .timeline = &*timeline, .point = choice.point};
   if (!named || choice.point.time_ms || choice.point.revision) options.replay = &replay;
   return server::restore(options);
@@ -138,11 +169,12 @@ size_t print_spans(const archive::Timeline& timeline, std::ostream& out) {
 }
 
 // Leaves out the files that can't be restored, and returns their number.
-size_t drop_damaged(const Context& context, archive::Place& place, std::vector<archive::Stored>* stored) {
+size_t drop_damaged(const Context& context, archive::Place& place, const std::string& folder,
+                    std::vector<archive::Stored>* stored) {
   size_t damaged = 0;
   std::erase_if(*stored, [&](const archive::Stored& one) {
-    const Status read = one.name.is_log() ? server::read_log_file(place, one).status()
-                                          : place.read_checked(one.name, [](std::string_view) { return Status(); });
+    const Status read =
+        one.name.is_log() ? server::read_log_file(place, one).status() : verify_kept(context, place, folder, one);
     // The cluster may have removed an old file meanwhile.
     if (read.ok() || read.code() == Code::kNotFound) return false;
     context.err << read.text() << '\n';
@@ -170,7 +202,7 @@ Exit list_backups(const Context& context, const std::string& where, bool verify)
   if (!stored.ok()) return place_error(stored.status());
   const bool json = context.globals.write_out == "json";
   if (stored->empty() && (verify || !json)) return place_error(no_backup(where));
-  const size_t damaged = verify ? drop_damaged(context, **place, &*stored) : 0;
+  const size_t damaged = verify ? drop_damaged(context, **place, where, &*stored) : 0;
   std::reverse(stored->begin(), stored->end());
   Rows table{{"time", "size", "revision", "timeline", "name"}, {}};
   for (const auto& [name, bytes] : *stored) {

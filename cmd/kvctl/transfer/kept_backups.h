@@ -23,7 +23,7 @@ Result<server::Restored> restore_kept(const Context& context, const BackupChoice
                                       const server::RestoreOptions& options);
 
 // Lists the backups, the newest first, and what the log can restore. `verify`: also reads every file, and fails if one
-// is damaged or missing.
+// is damaged, missing or not what its name says. Backups from S3 are fetched into $TMPDIR, one at a time.
 Exit list_backups(const Context& context, const std::string& place, bool verify);
 
 }  // namespace kv::kvctl

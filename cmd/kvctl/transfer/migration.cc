@@ -8,6 +8,8 @@
 #include <thread>
 #include <utility>
 
+#include "kvctl/session/key_pages.h"
+#include "kvctl/text/go_format.h"
 #include "kvctl/transfer/repeater.h"
 #include "kvctl/transfer/snapshot_file.h"
 #include "kvctl/transfer/user_copy.h"
@@ -45,6 +47,8 @@ Status compacted() {
           "the source has compacted changes that the destination lacks: restore it from a newer backup"};
 }
 
+Status explain_compacted(const Status& status) { return is_compacted(status) ? compacted() : status; }
+
 // Only a backup has the hashes of passwords.
 Result<server::EtcdUsers> users_of(Client& cluster, const std::string& folder, const std::stop_token& stop) {
   const std::string path = folder + "/kvctl-migrate-" + std::to_string(::getpid()) + ".db";
@@ -68,6 +72,20 @@ bool has_no_users_or_roles(client::Auth& cluster, const client::CallOptions& cal
 
 }  // namespace
 
+Status compare_keys(Client& source, Client& copy, int64_t revision, const client::CallOptions& call) {
+  KeyPages source_pages(source, prefix_range(""), revision, call), copy_pages(copy, prefix_range(""), revision, call);
+  KeyCursor source_keys(source_pages), copy_keys(copy_pages);
+  while (true) {
+    const auto there = source_keys.next(), here = copy_keys.next();
+    if (!there.ok()) return there.status();
+    if (!here.ok()) return here.status();
+    if (*there == nullptr && *here == nullptr) return {};
+    if (*there != nullptr && *here != nullptr && **there == **here) continue;
+    return not_a_copy("at revision " + std::to_string(revision) + " they differ at the key " +
+                      go_quote((*there != nullptr ? *there : *here)->key));
+  }
+}
+
 Migration::Migration(Side from, Side to, Options options, client::CallOptions call)
     : from_(std::move(from)),
       to_(std::move(to)),
@@ -75,7 +93,7 @@ Migration::Migration(Side from, Side to, Options options, client::CallOptions ca
       call_(std::move(call)),
       closed_(new_closed()),
       destination_(options_.to_etcd ? restored_etcd(*from_.client, *to_.client, options_.cuts_over, call_)
-                                    : following_kvd(*to_.client, call_)) {}
+                                    : following_kvd(*from_.client, *to_.client, call_)) {}
 
 // ---- beginning ----
 
@@ -87,7 +105,7 @@ Result<bool> Migration::source_is_closed() {
   });
 }
 
-// Whether both had the same number of keys at a revision: another cluster's data would hardly.
+// Whether both had the same number of keys at a revision. It is fast enough for the time when the source is closed.
 Status Migration::compare(int64_t revision, int64_t* keys) {
   const client::GetOptions all{.range_end = client::unbounded(), .revision = revision, .count_only = true};
   const auto there = from_.client->get(kFirstKey, all, call_);
@@ -125,7 +143,7 @@ Status Migration::find_position() {
   if (!there.ok()) return there.status();
   if (here->header.cluster_id == there->header.cluster_id && options_.to_etcd)
     return {Code::kFailedPrecondition, "--from and --to name the same cluster"};
-  newest_ = there->header.revision;
+  KV_RETURN_IF_ERROR(note_source(there->header));
   const int64_t revision = here->header.revision;
   if (revision > newest_) {
     return not_a_copy("it is at revision " + std::to_string(revision) + ", and the source at " +
@@ -133,16 +151,8 @@ Status Migration::find_position() {
   }
   int64_t keys = 0;
   KV_RETURN_IF_ERROR(compare(revision, &keys));
-  KV_RETURN_IF_ERROR(destination_->begin_at(revision));
+  KV_RETURN_IF_ERROR(explain_compacted(destination_->begin_at(revision)));
   KV_RETURN_IF_ERROR(list_leases());
-  users_unsure_ = true;
-  if (!options_.to_etcd) {
-    const auto users = to_.auth->status(call_);
-    if (!users.ok()) return users.status();
-    users_revision_ = users->revision;
-    const auto those = from_.auth->user_list(call_), these = to_.auth->user_list(call_);
-    users_unsure_ = those.ok() && these.ok() && those->names != these->names;
-  }
   added_ = revision;
   watcher_.emplace(from_.client->watch(kFirstKey, {.range_end = client::unbounded(), .start_revision = revision + 1}));
   return {};
@@ -195,12 +205,24 @@ Status Migration::step() {
   return {};
 }
 
+// `header` is of a linearizable read, so its revision never goes back.
+Status Migration::note_source(const client::ResponseHeader& header) {
+  if (source_id_ != 0 && header.cluster_id != source_id_) return not_a_copy("another cluster answers at --from now");
+  if (const int64_t seen = std::max(newest_, added_); header.revision < seen) {
+    return not_a_copy("the source has gone back from revision " + std::to_string(seen) + " to " +
+                      std::to_string(header.revision));
+  }
+  source_id_ = header.cluster_id;
+  newest_ = header.revision;
+  return {};
+}
+
 // A cluster that does not answer may come back.
 Status Migration::look() {
   looked_ = steady_clock::now();
   const auto there = from_.client->get("x", {.count_only = true}, call_);
   if (!there.ok() && !may_pass(there.status())) return there.status();
-  if (there.ok()) newest_ = there->header.revision;
+  if (there.ok()) KV_RETURN_IF_ERROR(note_source(there->header));
   const auto follower = destination_->follows();
   if (!follower.ok()) return may_pass(follower.status()) ? Status() : follower.status();
   return *follower ? Status() : server::errors::not_following();
@@ -219,7 +241,7 @@ Status Migration::repeat(const client::WatchResponse& changes) {
     KV_RETURN_IF_ERROR(skip_to(revision - 1));
     size_t count = 0;
     for (; count < rest.size() && rest[count].kv.mod_revision == revision; ++count)
-      KV_RETURN_IF_ERROR(learn_lease(rest[count].kv.lease));
+      KV_RETURN_IF_ERROR(learn_lease(rest[count].kv.lease, rest[count].kv.version == 1 ? revision : 0));
     KV_RETURN_IF_ERROR(destination_->add(revision, rest.first(count)));
     added_ = revision;
     rest = rest.subspan(count);
@@ -234,6 +256,7 @@ Status Migration::list_leases() {
   if (!leases.ok()) return leases.status();
   leases_ = {leases->ids.begin(), leases->ids.end()};
   std::erase_if(leases_, [this](int64_t id) { return destination_->uses_lease(id); });
+  std::erase_if(ttls_, [this](const auto& one) { return !leases_.contains(one.first); });
   return {};
 }
 
@@ -245,15 +268,71 @@ Status Migration::grant(int64_t id) {
       to_.client->lease_grant(known ? there->granted_ttl : kEndedLeaseTtl, id, destination_->change_call());
   if (!granted.ok() && !granted.status().text().ends_with("lease already exists")) return granted.status();
   leases_.insert(id);
+  ttls_.erase(id);
+  if (known && granted.ok()) ttls_[id] = {.granted = there->granted_ttl, .revision = there->header.revision};
   return {};
 }
 
-// Changes with the lease must wait for it, however long a cluster is without a leader.
-Status Migration::learn_lease(int64_t id) {
-  if (id == 0 || leases_.contains(id)) return {};
+// A cluster raises a TTL that is too short for its election timeout.
+Result<bool> Migration::is_same_ttl(std::chrono::seconds there, std::chrono::seconds here) {
+  if (here <= there) return here == there;
+  if (!shortest_ttl_) {
+    const auto probe = to_.client->lease_grant(std::chrono::seconds(1), 0, destination_->change_call());
+    if (!probe.ok()) return probe.status();
+    shortest_ttl_ = probe->ttl;
+    (void)to_.client->lease_revoke(probe->id, destination_->change_call());  // or else match_leases() does
+  }
+  return here <= *shortest_ttl_;
+}
+
+// Grants a lease again if its TTL is not the source's. With keys it stays, because their deletion would be a revision.
+Status Migration::match_ttl(int64_t id) {
+  const auto there = from_.client->lease_time_to_live(id, false, call_);
+  if (!there.ok()) return there.status().code() == Code::kNotFound ? Status() : there.status();
+  Ttl& ttl = ttls_[id];
+  const bool ended = there->granted_ttl <= std::chrono::seconds::zero();
+  const bool as_before = ttl.matches && ttl.granted == there->granted_ttl;
+  ttl = {.granted = there->granted_ttl, .revision = there->header.revision, .matches = ended || as_before};
+  if (ttl.matches) return {};
+  const auto had = to_.client->lease_time_to_live(id, false, call_);
+  if (!had.ok() && had.status().code() != Code::kNotFound) return had.status();
+  if (!had.ok() || had->granted_ttl <= std::chrono::seconds::zero()) return grant(id);
+  const auto same = is_same_ttl(ttl.granted, had->granted_ttl);
+  if (!same.ok()) return same.status();
+  ttl.matches = *same;
+  if (ttl.matches) return {};
+
+  KV_RETURN_IF_ERROR(destination_->finish());
+  const auto now = to_.client->get("x", {.count_only = true}, call_);
+  if (!now.ok()) return now.status();
+  const auto here = to_.client->lease_time_to_live(id, true, call_);
+  if (!here.ok() || !here->keys.empty()) return here.status();
+  const auto revoked = to_.client->lease_revoke(id, destination_->change_call(now->header.revision));
+  if (!revoked.ok() && revoked.status().code() != Code::kNotFound) return revoked.status();
+  return grant(id);
+}
+
+// For when the source is closed, and everything is repeated.
+Status Migration::check_ttls() {
+  for (const int64_t id : std::set(leases_)) {
+    const auto differs = [&] { return ttls_.contains(id) && !ttls_[id].matches; };
+    if (differs()) KV_RETURN_IF_ERROR(match_ttl(id));
+    if (differs()) return not_a_copy("the lease " + hex(static_cast<uint64_t>(id)) + " has another TTL there");
+  }
+  return {};
+}
+
+// Changes with the lease must wait for it, however long a cluster is without a leader. `used_at`: the revision that
+// creates a key with it, if there is one. The id may then be that of a new lease.
+Status Migration::learn_lease(int64_t id, int64_t used_at) {
+  if (id == 0) return {};
+  if (const auto ttl = ttls_.find(id);
+      leases_.contains(id) &&
+      (used_at == 0 || (ttl != ttls_.end() && ttl->second.matches && ttl->second.revision >= used_at)))
+    return {};
   const auto give_up = steady_clock::now() + kDownMax;
   while (true) {
-    const Status granted = grant(id);
+    const Status granted = leases_.contains(id) ? match_ttl(id) : grant(id);
     if (granted.ok() || !may_pass(granted) || steady_clock::now() > give_up) return granted;
     if (call_.stop.stop_requested()) return {Code::kCanceled, "interrupted"};
     std::this_thread::sleep_for(kPause);
@@ -284,15 +363,25 @@ Status Migration::match_leases() {
 
 // ---- users ----
 
+// Equal auth revisions don't prove equal users: the destination counts its own changes, and `auth enable` is not
+// counted. So users are always copied.
 Status Migration::match_users() {
   const auto there = from_.auth->status(call_);
-  if (there.ok() && there->revision == users_revision_ && !std::exchange(users_unsure_, false)) return {};
   if (!there.ok() && there.status().code() != Code::kUnimplemented) return there.status();
-  // etcd 3.4 can't say whether they have changed.
-  if (!has_no_users_or_roles(*from_.auth, call_) || !has_no_users_or_roles(*to_.auth, call_))
-    KV_RETURN_IF_ERROR(copy_users());
-  if (there.ok()) users_revision_ = there->revision;
-  return {};
+  users_ = there.ok() ? std::optional(*there) : std::nullopt;
+  if (has_no_users_or_roles(*from_.auth, call_) && has_no_users_or_roles(*to_.auth, call_)) return {};
+  return copy_users();
+}
+
+Status Migration::check_users() {
+  if (!users_) return {};
+  const auto there = from_.auth->status(call_), here = to_.auth->status(call_);
+  if (!there.ok()) return there.status();
+  if (!here.ok() && here.status().code() != Code::kUnimplemented) return here.status();
+  if (there->revision == users_->revision && there->enabled == users_->enabled &&
+      (!here.ok() || here->enabled == there->enabled))
+    return {};
+  return {Code::kAborted, "users of the source were changed at the last moment"};
 }
 
 Status Migration::copy_users() {
@@ -306,6 +395,9 @@ Status Migration::copy_users() {
 // ---- cutting over ----
 
 Result<Migration::CutOver> Migration::cut_over() {
+  // Once more, because the source may have been restored to an earlier state since this run began.
+  KV_RETURN_IF_ERROR(explain_compacted(compare_keys(*from_.client, *to_.client, revision(), call_)));
+  for (const int64_t id : std::set(leases_)) KV_RETURN_IF_ERROR(match_ttl(id));
   KV_RETURN_IF_ERROR(match_users());
   // That may have taken a while.
   looked_ = {};
@@ -326,7 +418,7 @@ Result<Migration::CutOver> Migration::finish_closed() {
   if (!closed.ok()) return closed.status();
   const auto last = from_.client->get("x", {.count_only = true}, call_);
   if (!last.ok()) return last.status();
-  newest_ = last->header.revision;
+  KV_RETURN_IF_ERROR(note_source(last->header));
   const auto give_up = steady_clock::now() + kClosedMax;
   while (true) {
     KV_RETURN_IF_ERROR(destination_->finish());
@@ -336,9 +428,8 @@ Result<Migration::CutOver> Migration::finish_closed() {
     KV_RETURN_IF_ERROR(repeat(*next));
   }
   KV_RETURN_IF_ERROR(match_leases());
-  const auto users = from_.auth->status(call_);
-  if (users.ok() && users->revision != users_revision_)
-    return Status(Code::kAborted, "users of the source were changed at the last moment");
+  KV_RETURN_IF_ERROR(check_ttls());
+  KV_RETURN_IF_ERROR(check_users());
   CutOver done{.revision = newest_};
   KV_RETURN_IF_ERROR(compare(newest_, &done.keys));
   KV_RETURN_IF_ERROR(destination_->prepare_to_open());

@@ -11,6 +11,7 @@
 #include <algorithm>
 #include <chrono>
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <optional>
 #include <set>
@@ -67,11 +68,16 @@ class Migration {
   Result<client::WatchResponse> next_changes(std::chrono::steady_clock::time_point deadline);
   Result<bool> source_is_closed();
   Status compare(int64_t revision, int64_t* keys);
+  Status note_source(const client::ResponseHeader& header);
   Status look();
   Status repeat(const client::WatchResponse& changes);
-  Status learn_lease(int64_t id);
+  Status learn_lease(int64_t id, int64_t used_at = 0);
   Status grant(int64_t id);
+  Status match_ttl(int64_t id);
+  Result<bool> is_same_ttl(std::chrono::seconds there, std::chrono::seconds here);
   Status match_leases();
+  Status check_ttls();
+  Status check_users();
   Status match_users();
   Status copy_users();
   Status reopen_source(const Status& why);
@@ -86,14 +92,23 @@ class Migration {
   const std::unique_ptr<Destination> destination_;
   std::optional<client::Watcher> watcher_;  // none: the position must be found first
   std::string waits_;
-  int64_t added_ = 0;   // the last revision that was given to the destination
-  int64_t newest_ = 0;  // the source's revision, as of `looked_`
+  int64_t added_ = 0;       // the last revision that was given to the destination
+  int64_t newest_ = 0;      // the source's revision, as of `looked_`
+  uint64_t source_id_ = 0;  // of its cluster; 0: not known yet
   std::chrono::steady_clock::time_point looked_{};
   std::set<int64_t> leases_;  // that the destination has
   std::chrono::steady_clock::time_point leases_matched_{};
-  uint64_t users_revision_ = 0;  // the source's auth revision whose users the destination has
-  bool users_unsure_ = false;    // the destination's own changes may have led to the same number
-  bool opened_ = false;          // or may be: the source must stay closed
+  // An id may be revoked and granted again with another TTL, which makes no event.
+  struct Ttl {
+    std::chrono::seconds granted{0};  // at the source
+    int64_t revision = 0;             // of the source, when it said so
+    bool matches = true;              // the destination has this TTL too
+  };
+  std::map<int64_t, Ttl> ttls_;                       // of those leases that were compared
+  std::optional<std::chrono::seconds> shortest_ttl_;  // that the destination grants
+  // The source's status before its users were copied; none: etcd 3.4, which lacks that call.
+  std::optional<client::AuthStatusResponse> users_;
+  bool opened_ = false;  // or may be: the source must stay closed
 };
 
 }  // namespace kv::kvctl

@@ -1,8 +1,13 @@
 #include "kvctl/transfer/mirror.h"
 
 #include <chrono>
+#include <cstdio>
+#include <optional>
+#include <tuple>
 #include <utility>
 #include <vector>
+
+#include "kvctl/text/go_format.h"
 
 namespace kv::kvctl {
 namespace {
@@ -30,7 +35,9 @@ Result<int64_t> copy_all(Client& source, Client& destination, const MirrorOption
     }
     for (const client::KeyValue& kv : read->kvs) {
       if (options.stop.stop_requested()) return Status(Code::kCanceled, "interrupted");
-      const auto put = destination.put(mirrored_key(options, kv.key), kv.value, {}, options.call);
+      const auto there = mirrored_key(options, kv.key);
+      if (!there.ok()) return there.status();
+      const auto put = destination.put(*there, kv.value, {}, options.call);
       if (!put.ok()) return put.status();
       progress.copied.fetch_add(1, std::memory_order_relaxed);
     }
@@ -49,22 +56,48 @@ Status copy_events(Client& destination, const MirrorOptions& options, const std:
     while (end < events.size() && events[end].kv.mod_revision == revision &&
            ops.size() < static_cast<size_t>(options.max_txn_ops)) {
       const client::Event& event = events[end++];
-      const std::string key = mirrored_key(options, event.kv.key);
-      ops.push_back(event.type == client::EventType::kDelete ? client::remove_op(key)
-                                                             : client::put_op(key, event.kv.value));
+      const auto key = mirrored_key(options, event.kv.key);
+      if (!key.ok()) return key.status();
+      ops.push_back(event.type == client::EventType::kDelete ? client::remove_op(*key)
+                                                             : client::put_op(*key, event.kv.value));
     }
     const auto done = destination.commit(client::Txn().then(std::move(ops)), options.call);
     if (!done.ok()) return done.status();
     progress.copied.fetch_add(static_cast<int64_t>(end - begin), std::memory_order_relaxed);
     begin = end;
+    if (end < events.size() && events[end].kv.mod_revision == revision) continue;
+    // Not the header's revision: that is the source's newest, also while the watch is far behind.
+    progress.revision = revision;
+    progress.next = revision + 1;
+    if (options.stop.stop_requested()) return {Code::kCanceled, "interrupted"};
   }
   return {};
 }
 
+// nullopt: no member says its version now.
+std::optional<bool> progress_is_reliable(Client& source, const client::CallOptions& call) {
+  std::optional<bool> reliable;
+  for (const std::string& endpoint : source.endpoints()) {
+    const auto status = source.status(endpoint, call);
+    if (status.ok() && !reports_progress_in_order(status->version)) return false;
+    // Only newer versions ask for a right to this call.
+    if (status.ok() || status.status().code() == Code::kPermissionDenied) reliable = true;
+  }
+  return reliable;
+}
+
 }  // namespace
 
-std::string mirrored_key(const MirrorOptions& options, const std::string& key) {
+Result<std::string> mirrored_key(const MirrorOptions& options, const std::string& key) {
+  if (!key.starts_with(options.prefix))
+    return Status(Code::kDataLoss, "the source has sent the key " + go_quote(key) + ", which lacks the prefix");
   return options.dest_prefix + key.substr(options.prefix.size());
+}
+
+bool reports_progress_in_order(const std::string& version) {
+  int major = 0, minor = 0, patch = 0;
+  if (std::sscanf(version.c_str(), "%4d.%4d.%4d", &major, &minor, &patch) != 3) return false;
+  return std::tuple(major, minor, patch) >= std::tuple(3, 5, 13) || (major == 3 && minor == 4 && patch >= 31);
 }
 
 Status mirror(Client& source, Client& destination, const MirrorOptions& options, MirrorProgress& progress) {
@@ -79,16 +112,17 @@ Status mirror(Client& source, Client& destination, const MirrorOptions& options,
   progress.next = start;
   client::Watcher watcher =
       source.watch(first_key(options), {.range_end = range_end(options), .start_revision = start});
+  std::optional<bool> reliable;
   while (true) {
     const auto next = watcher.next({.deadline = std::chrono::steady_clock::now() + kAskProgress, .stop = options.stop});
     if (!next.ok() && next.status().code() == Code::kDeadlineExceeded && !watcher.end()) {
-      watcher.request_progress();  // nothing has changed: this says up to where
+      if (!reliable) reliable = progress_is_reliable(source, options.call);
+      if (reliable == true) watcher.request_progress();  // nothing has changed: this says up to where
       continue;
     }
     if (!next.ok()) return next.status();
     if (Status failed = copy_events(destination, options, next->events, progress); !failed.ok()) return failed;
-    progress.revision = next->header.revision;
-    if (!next->events.empty()) progress.next = next->events.back().kv.mod_revision + 1;
+    if (next->progress() && reliable == true) progress.revision = next->header.revision;
   }
 }
 

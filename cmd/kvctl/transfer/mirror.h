@@ -26,12 +26,15 @@ struct MirrorProgress {
   std::atomic<int64_t> keys{0};      // that the first copy has to put; 0 once it is complete
   std::atomic<int64_t> revision{0};  // of the source: everything up to it is at the destination; 0: not yet
   // From here on, or from 0, another mirror can go on. Unlike `revision`, it never relies on what a server says about
-  // its progress: etcd before 3.4.25 says too much.
+  // its progress.
   std::atomic<int64_t> next{0};
 };
 
-// The name at the destination of `key`, which begins with options.prefix.
-std::string mirrored_key(const MirrorOptions& options, const std::string& key);
+// The name at the destination of `key`. DataLoss unless it begins with options.prefix: the source was not asked for it.
+Result<std::string> mirrored_key(const MirrorOptions& options, const std::string& key);
+
+// False for versions of etcd whose watches may report a revision before its events: before 3.4.31 and 3.5.13.
+bool reports_progress_in_order(const std::string& version);
 
 // Runs until something fails or a stop is requested (Canceled), and returns that error. Each revision of the source
 // is one transaction, or several when it has more than max_txn_ops changes. Leases are not copied: a mirrored key lives

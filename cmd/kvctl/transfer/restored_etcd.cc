@@ -8,8 +8,6 @@
 #include <thread>
 #include <utility>
 
-#include "kvctl/session/key_pages.h"
-#include "kvctl/text/go_format.h"
 #include "kvctl/transfer/destination.h"
 #include "kvctl/transfer/etcd_revision.h"
 #include "kvctl/transfer/lease_keeper.h"
@@ -91,18 +89,7 @@ class RestoredEtcd final : public Destination {
   // Any client may have written to etcd while no run was watching, so all keys are compared.
   Status begin_at(int64_t revision) override {
     revision_ = revision;
-    KeyPages source_pages(source_, prefix_range(""), revision, call_),
-        etcd_pages(etcd_, prefix_range(""), revision, call_);
-    KeyCursor source_keys(source_pages), etcd_keys(etcd_pages);
-    while (true) {
-      const auto there = source_keys.next(), here = etcd_keys.next();
-      if (!there.ok()) return there.status();
-      if (!here.ok()) return here.status();
-      if (*there == nullptr && *here == nullptr) return {};
-      if (*there != nullptr && *here != nullptr && **there == **here) continue;
-      return not_a_copy("at revision " + std::to_string(revision) + " they differ at the key " +
-                        go_quote((*there != nullptr ? *there : *here)->key));
-    }
+    return compare_keys(source_, etcd_, revision, call_);
   }
 
   Status add(int64_t revision, std::span<const client::Event> events) override {
@@ -134,7 +121,7 @@ class RestoredEtcd final : public Destination {
 
   Status finish() override { return {}; }
   int64_t revision() const override { return revision_; }
-  client::CallOptions change_call() const override { return call_; }
+  client::CallOptions change_call(int64_t) const override { return call_; }
   bool uses_lease(int64_t id) const override { return id == kTurnLease || id == kWantedLease; }
 
   Status prepare_to_open() override {

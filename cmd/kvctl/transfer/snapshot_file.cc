@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <sys/file.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <cerrno>
@@ -35,14 +36,23 @@ Status SnapshotFile::error(const char* doing) const {
 }
 
 Status SnapshotFile::open() {
-  const int fd = ::open(part().c_str(), O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+  const Status taken(Code::kFailedPrecondition, "another process is writing " + part());
+  // A file that is there already is never written to: another user may own it, or have it open.
+  if (const int old = ::open(part().c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC | O_NOFOLLOW); old >= 0) {
+    const bool unused = ::flock(old, LOCK_EX | LOCK_NB) == 0;
+    if (unused) ::unlink(part().c_str());
+    ::close(old);
+    if (!unused) return taken;
+  }
+  const int fd = ::open(part().c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
   if (fd < 0) return error("open");
-  if (::flock(fd, LOCK_EX | LOCK_NB) != 0) {
+  // Another process may have taken the new file for an old one.
+  if (struct stat file; ::flock(fd, LOCK_EX | LOCK_NB) != 0 || ::fstat(fd, &file) != 0 || file.st_nlink == 0) {
     ::close(fd);
-    return {Code::kFailedPrecondition, "another process is writing " + part()};
+    return taken;
   }
   fd_ = fd;
-  return ::ftruncate(fd_, 0) == 0 ? Status() : error("truncate");
+  return {};
 }
 
 Status SnapshotFile::add(std::string_view bytes) {

@@ -37,7 +37,8 @@ kv::Result<int64_t> parse_duration_ms(const std::string& flag, const std::string
       return wrong();
   }
   if (total > 1e15) return wrong();
-  return static_cast<int64_t>(total);
+  // Less than a millisecond must not become 0, which turns many settings off.
+  return total > 0 && total < 1 ? 1 : static_cast<int64_t>(total);
 }
 
 }  // namespace kvd

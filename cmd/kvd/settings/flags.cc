@@ -184,7 +184,9 @@ void declare(CLI::App& app, Flags& f) {
   add("Users", "auth-min-password-length", f.auth_min_password_length,
       "minimum length of a new password in bytes, at most 72");
 
-  add("Web", "cors", f.cors, "origins whose web pages may read answers and write, separated by commas; *: all");
+  add("Web", "cors", f.cors,
+      "origins whose web pages may read answers and write, separated by commas; *: all, but only named ones may write "
+      "with HTTP Basic");
   add("Web", "host-whitelist", f.host_whitelist,
       "host names to accept in plain HTTP requests, separated by commas; *: all");
   add("Web", "ui", f.ui, "web console at /ui/: on, off or read-only");

@@ -5,7 +5,6 @@
 #include <syslog.h>
 #include <unistd.h>
 
-#include <algorithm>
 #include <cerrno>
 #include <chrono>
 #include <cstdio>
@@ -21,6 +20,7 @@ namespace kv::api {
 namespace {
 
 constexpr size_t kMaxWaitingBytes = 32 << 20;
+constexpr size_t kMaxKeptBytes = 2 << 20;
 constexpr auto kGather = std::chrono::milliseconds(20);
 
 std::string_view name_of(Deed deed) {
@@ -34,9 +34,23 @@ std::string_view name_of(Deed deed) {
   return "other";
 }
 
+// find() takes many bytes a step, std::count one.
+uint64_t count_lines(std::string_view text) {
+  uint64_t count = 0;
+  for (size_t at = text.find('\n'); at != text.npos; at = text.find('\n', at + 1)) ++count;
+  return count;
+}
+
 void add_text(std::string_view name, std::string_view value, std::string& out) {
   out.append(",\"").append(name).append("\":");
-  append_json_string(shown(value), out);
+  constexpr size_t kShortBytes = 256;  // shown() would only copy them
+  value.size() <= kShortBytes ? append_json_string(value, out) : append_json_string(shown(value), out);
+}
+
+std::string member_field(const std::string& name) {
+  std::string field;
+  add_text("member", name, field);
+  return field;
 }
 
 void add_range(const std::string& key, const std::string& range_end, std::string& out) {
@@ -70,6 +84,7 @@ void add_subject(const EndedCall& call, std::string& out) {
 AuditLog::AuditLog(Options options)
     : options_(std::move(options)),
       to_syslog_(options_.target == "syslog"),
+      member_field_(member_field(options_.member)),
       written_(Metrics::global().counter("kvd_audit_lines_total", "Lines written to the audit log.")),
       dropped_(Metrics::global().counter("kvd_audit_dropped_lines_total",
                                          "Lines that are missing in the audit log, because it could not be written.")) {
@@ -135,16 +150,15 @@ void AuditLog::append_time(std::string& out) {
 
 void AuditLog::ended(const EndedCall& call) {
   if (!options_.rules.want(call)) return;
-  std::string rest;
-  rest.reserve(256);
-  add_text("member", options_.member, rest);
-  add_text("what", name_of(call.deed), rest);
+  thread_local std::string rest;  // keeps its memory: a line costs no allocation
+  rest = member_field_;
+  rest.append(",\"what\":\"").append(name_of(call.deed)) += '"';
   add_text("call", call.method, rest);
   add_text("author", call.author(), rest);
   add_text("address", call.call.peer, rest);
   add_subject(call, rest);
-  add_text("result", code_name(call.code), rest);
-  rest.append(",\"took_us\":").append(std::to_string(call.took_us)).append("}\n");
+  rest.append(",\"result\":\"").append(code_name(call.code));
+  rest.append("\",\"took_us\":").append(std::to_string(call.took_us)).append("}\n");
 
   const std::lock_guard lock(mutex_);
   if (waiting_.size() + rest.size() > kMaxWaitingBytes) {
@@ -167,19 +181,22 @@ void AuditLog::ended(const EndedCall& call) {
 
 void AuditLog::run() {
   name_this_thread("kvd-audit");
+  std::string lines;  // takes turns with `waiting_`, so that neither has to grow again
   std::unique_lock lock(mutex_);
   for (;;) {
     changed_.wait(lock, [this] { return stopping_ || !waiting_.empty(); });
     if (waiting_.empty()) return;
     changed_.wait_for(lock, kGather, [this] { return stopping_; });
-    const std::string lines = std::exchange(waiting_, {});
+    lines.swap(waiting_);
     lock.unlock();
     write(lines);
+    lines.clear();
+    if (lines.capacity() > kMaxKeptBytes) lines.shrink_to_fit();
     lock.lock();
   }
 }
 
-void AuditLog::write(std::string lines) {
+void AuditLog::write(std::string& lines) {
   if (!to_syslog_) follow_name();
   if (torn_) lines.insert(lines.begin(), '\n');
   const char* at = lines.data();
@@ -197,7 +214,7 @@ void AuditLog::write(std::string lines) {
     if (n < 0 && errno == EINTR) continue;
     if (n <= 0) {
       torn_ = at == lines.data() ? torn_ : at[-1] != '\n';
-      const auto lost = static_cast<uint64_t>(std::count(at, end, '\n'));
+      const auto lost = count_lines({at, end});
       dropped_.add(lost);
       static LogLimit limit;
       if (limit.next()) {
@@ -209,7 +226,7 @@ void AuditLog::write(std::string lines) {
       written_.add(count);
       return;
     }
-    count += static_cast<uint64_t>(std::count(at, at + n, '\n'));
+    count += count_lines({at, static_cast<size_t>(n)});
     at += n;
   }
   torn_ = false;

@@ -43,11 +43,12 @@ class AuditLog final : public Activity::Watcher {
   // The file may have been renamed, by logrotate for example: then a new one begins.
   void follow_name();
   void run();
-  void write(std::string lines);
+  void write(std::string& lines);
   void append_time(std::string& out);
 
   const Options options_;
   const bool to_syslog_;
+  const std::string member_field_;
   Counter& written_;
   Counter& dropped_;
   int file_ = -1;      // the thread's, as the next three

@@ -14,7 +14,10 @@
 #include <functional>
 #include <thread>
 #include <utility>
+#include <vector>
 
+#include "accept/by_origin.h"
+#include "api/dns/search.h"
 #include "base/log.h"
 #include "base/memory_budget.h"
 #include "base/metrics.h"
@@ -32,13 +35,52 @@ using boost::system::error_code;
 constexpr size_t kPlainUdpBytes = 512;  // that a client without EDNS can take
 constexpr size_t kMaxUdpBytes = 1232;   // larger ones are split on their way, or lost
 constexpr size_t kMaxTcpBytes = UINT16_MAX;
-constexpr int64_t kMaxServices = 256;  // that one answer names
-constexpr int kMaxConnections = 64;
+constexpr size_t kMaxConnections = 64;
 constexpr size_t kMaxReadBytes = 8 << 20;  // that all questions together may hold
-constexpr int kMaxUnderWay = 16;  // questions; a client whose packet is dropped asks again
+constexpr int kMaxUnderWay = 16;           // questions with long reads; a client whose packet is dropped asks again
 constexpr auto kPatience = std::chrono::seconds(10);
 
 using Reply = std::function<void(std::string)>;
+
+// A question whose keys are being read.
+struct OpenQuestion {
+  server::Member& member;
+  Zone zone;
+  Query query;
+  size_t max_bytes;
+  Reply reply;
+  std::shared_ptr<MemoryBudget> memory;
+  bool by_udp;
+  std::shared_ptr<void> place{};  // one of kMaxUnderWay; without one, only short reads are made
+  Search search{zone, query.name};
+
+  void turn_away() const {
+    if (!by_udp) fail();
+  }
+  void fail() const { reply(encode(query, {.outcome = Outcome::kServerFailure}, max_bytes)); }
+};
+
+// Reads on until the search is over, and then replies.
+void pursue(const std::shared_ptr<OpenQuestion>& open) {
+  auto request = open->search.next();
+  if (!request && open->search.gave_up()) return open->fail();
+  if (!request)
+    return open->reply(
+        encode(open->query, answer_from(open->zone, open->query, open->search.found()), open->max_bytes));
+  // All questions stand in one line for long reads, as those of one client.
+  const auto call = OwnCall::of_member();
+  call->memory = open->memory.get();
+  call->connection = UINT64_MAX;
+  // A cancelled call is still answered if its read is short, but it does not join the line.
+  if (!open->place) call->cancel();
+  open->member.txn(call, std::make_unique<etcdserverpb::TxnRequest>(*std::move(request)),
+                   [open](const Status& status, etcdserverpb::TxnResponse&& response) {
+                     if (!status.ok()) return open->place ? open->fail() : open->turn_away();
+                     open->search.take(response);
+                     response = {};  // the next read may be answered within this call
+                     pursue(open);
+                   });
+}
 
 // Finds the answers. Replies at once or later, from any thread.
 class Answers {
@@ -58,37 +100,17 @@ class Answers {
     if (query->problem != Outcome::kOk) return refuse(query->problem);
     if (zone == nullptr) return refuse(Outcome::kRefused);
     if (const auto known = answer_address_name(*zone, *query)) return reply(encode(*query, *known, max_bytes));
-    if (under_way_->load() >= kMaxUnderWay) {
-      if (!by_udp) refuse(Outcome::kServerFailure);
-      return;
+    const auto open =
+        std::make_shared<OpenQuestion>(OpenQuestion{member_, *zone, *query, max_bytes, reply, memory_, by_udp});
+    // Wide searches take longest, and must leave room for others.
+    const bool wide = open->search.is_wide();
+    if (under_way_->load() < (wide ? kMaxUnderWay / 2 : kMaxUnderWay)) {
+      ++*under_way_;
+      open->place = std::shared_ptr<void>(under_way_.get(), [all = under_way_](void*) { --*all; });
+    } else if (wide) {
+      return open->turn_away();
     }
-    ++*under_way_;
-    const std::shared_ptr<void> counted(nullptr, [all = under_way_](void*) { --*all; });
-    const std::string key = key_of(*zone, query->name);
-    // The key itself, and those below it. A range over both would have keys in between, such as "web-2" after "web".
-    etcdserverpb::TxnRequest request;
-    if (!key.empty()) {  // a zone may be all keys
-      auto* const exact = request.add_success()->mutable_request_range();
-      exact->set_key(key);
-      exact->set_serializable(true);
-    }
-    auto* const below = request.add_success()->mutable_request_range();
-    below->set_key(key + "/");
-    below->set_range_end(key + "0");  // '0' follows '/'
-    below->set_limit(kMaxServices);
-    below->set_serializable(true);
-    // All questions stand in one line for long reads, as those of one client.
-    const auto call = OwnCall::of_member();
-    call->memory = memory_.get();
-    call->connection = UINT64_MAX;
-    member_.txn(call, std::make_unique<etcdserverpb::TxnRequest>(std::move(request)),
-                [query = *query, zone, max_bytes, reply, counted, memory = memory_](
-                    const Status& status, const etcdserverpb::TxnResponse& response) {
-                  if (!status.ok()) return reply(encode(query, {.outcome = Outcome::kServerFailure}, max_bytes));
-                  etcdserverpb::RangeResponse found;
-                  for (const auto& one : response.responses()) found.MergeFrom(one.response_range());
-                  reply(encode(query, answer_from(*zone, query, found), max_bytes));
-                });
+    pursue(open);
   }
 
  private:
@@ -139,21 +161,19 @@ class UdpListener : public std::enable_shared_from_this<UdpListener> {
 // One question after the other, each with its length in front.
 class TcpConnection : public std::enable_shared_from_this<TcpConnection> {
  public:
-  TcpConnection(tcp::socket socket, const std::shared_ptr<const Answers>& answers,
-                std::shared_ptr<std::atomic<int>> count)
-      : socket_(std::move(socket)), timer_(socket_.get_executor()), answers_(answers), count_(std::move(count)) {
-    ++*count_;
+  TcpConnection(tcp::socket socket, const std::shared_ptr<const Answers>& answers)
+      : socket_(std::move(socket)), timer_(socket_.get_executor()), answers_(answers) {}
+
+  void close() {
+    error_code ignored;
+    socket_.close(ignored);
   }
-  ~TcpConnection() { --*count_; }
-  TcpConnection(const TcpConnection&) = delete;
-  TcpConnection& operator=(const TcpConnection&) = delete;
 
   void read() {
     timer_.expires_after(kPatience);
     timer_.async_wait([weak = weak_from_this()](error_code error) {
       const auto self = weak.lock();
-      error_code ignored;
-      if (!error && self) self->socket_.close(ignored);
+      if (!error && self) self->close();
     });
     buffer_.resize(2);
     asio::async_read(socket_, asio::buffer(buffer_), [self = shared_from_this()](error_code error, size_t) {
@@ -182,7 +202,6 @@ class TcpConnection : public std::enable_shared_from_this<TcpConnection> {
   tcp::socket socket_;
   asio::steady_timer timer_;
   const std::shared_ptr<const Answers> answers_;
-  const std::shared_ptr<std::atomic<int>> count_;  // of connections
   std::string buffer_;
 };
 
@@ -201,17 +220,43 @@ class TcpListener : public std::enable_shared_from_this<TcpListener> {
   void accept() {
     acceptor_.async_accept([self = shared_from_this()](error_code error, tcp::socket socket) {
       if (error == asio::error::operation_aborted) return;
-      if (!error && *self->count_ < kMaxConnections) {
-        std::make_shared<TcpConnection>(std::move(socket), self->answers_, self->count_)->read();
-      }
+      if (!error) self->admit(std::move(socket));
       self->accept();
     });
   }
 
  private:
+  struct Admitted {
+    Origin origin;
+    std::weak_ptr<TcpConnection> connection;
+  };
+
+  void admit(tcp::socket socket) {
+    error_code error;
+    const tcp::endpoint client = socket.remote_endpoint(error);
+    if (error) return;
+    const Origin origin = origin_of(*client.data());
+    std::erase_if(admitted_, [](const Admitted& one) { return one.connection.expired(); });
+    if (admitted_.size() >= kMaxConnections && !make_room_for(origin)) return;
+    const auto connection = std::make_shared<TcpConnection>(std::move(socket), answers_);
+    admitted_.push_back({origin, connection});
+    connection->read();
+  }
+
+  // The host with most connections gives up its oldest. False: that is the newcomer's own host.
+  bool make_room_for(const Origin& newcomer) {
+    ByOrigin<std::vector<Admitted>::iterator> by_origin;
+    for (auto at = admitted_.begin(); at != admitted_.end(); ++at) by_origin.add(at->origin, at);
+    const auto* const most = by_origin.busier_than(newcomer);
+    if (most == nullptr) return false;
+    if (const auto connection = most->front()->connection.lock()) connection->close();
+    admitted_.erase(most->front());
+    return true;
+  }
+
   tcp::acceptor acceptor_;
   const std::shared_ptr<const Answers> answers_;
-  const std::shared_ptr<std::atomic<int>> count_ = std::make_shared<std::atomic<int>>(0);
+  std::vector<Admitted> admitted_;  // the oldest first
 };
 
 }  // namespace

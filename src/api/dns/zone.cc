@@ -67,6 +67,14 @@ std::string text_in(const Json& object, std::initializer_list<const char*> field
   return "";
 }
 
+// Values are parsed again for each question, so a large one must not be parsed.
+bool may_be_address(std::string_view value) {
+  constexpr size_t kMaxBytes = 4 << 10;
+  constexpr int kMaxListsAndObjects = 64;
+  return value.size() <= kMaxBytes &&
+         std::ranges::count_if(value, [](char c) { return c == '[' || c == '{'; }) <= kMaxListsAndObjects;
+}
+
 // Splits "10.0.0.7:8080", "[::1]:8080" or "web.example:80"; without a port, all is the host.
 void set_address(const std::string& text, Service* service) {
   const auto url = parse_url("http://" + text);
@@ -81,7 +89,8 @@ void set_address(const std::string& text, Service* service) {
 // The name at which a client finds the service's address.
 Name target_of(const Zone& zone, const Service& service, const std::string& address) {
   if (address.empty()) return parse_name(service.host).value_or(Name());
-  if (is_host_name(service.name)) return service.name;
+  // A name with a wildcard would lead to other services too.
+  if (is_host_name(service.name) && std::ranges::none_of(service.name, is_wildcard)) return service.name;
   Name name = zone.domain;
   name.insert(name.begin(), {hex(address), std::string(kAddressLabel)});
   return name;
@@ -133,19 +142,6 @@ const Zone* zone_of(const std::vector<Zone>& zones, const Name& name) {
   return best;
 }
 
-std::string key_of(const Zone& zone, const Name& name) {
-  auto first = name.begin();
-  const auto last = name.end() - static_cast<ptrdiff_t>(zone.domain.size());
-  while (first != last && first->starts_with('_')) ++first;
-  std::string key = zone.prefix;
-  for (auto label = last; label != first;) {
-    --label;
-    key += *label + '/';
-  }
-  key.pop_back();
-  return key;
-}
-
 Service read_service(const Zone& zone, std::string_view key, const std::string& value) {
   Service service;
   service.name = zone.domain;
@@ -157,6 +153,7 @@ Service read_service(const Zone& zone, std::string_view key, const std::string& 
     service.name.insert(service.name.begin(), std::string(label));
   }
   service.text = value;
+  if (!may_be_address(value)) return service;
   const Json object = Json::parse(value, nullptr, /*allow_exceptions=*/false);
   if (object.is_object()) {
     set_address(text_in(object, {"host", "Addr", "addr", "address", "Address"}), &service);

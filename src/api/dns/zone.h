@@ -29,9 +29,8 @@ struct Zone {
 // The one with the longest domain that `name` is in; null: none.
 const Zone* zone_of(const std::vector<Zone>& zones, const Name& name);
 
-// The key that a name stands for, without a '/' at its end: the keys below it count too. "_http._tcp" in front of a
-// name says only what is asked for. For the zone itself it is the prefix.
-std::string key_of(const Zone& zone, const Name& name);
+// Whether a label stands for any one part of a key.
+inline bool is_wildcard(std::string_view label) { return label == "*" || label == "any"; }
 
 // What is registered under a key.
 struct Service {
@@ -45,7 +44,7 @@ struct Service {
 };
 Service read_service(const Zone& zone, std::string_view key, const std::string& value);
 
-// Answers a query for a name in the zone. `kvs`: the key of the name, if it exists, and the keys below.
+// Answers a query for a name in the zone. `found`: the keys that the name stands for (search.h).
 Answer answer_from(const Zone& zone, const Query& query, const etcdserverpb::RangeResponse& found);
 // The answer for names that carry an address themselves, which are the targets of some SRV records; nullopt for others.
 std::optional<Answer> answer_address_name(const Zone& zone, const Query& query);

@@ -1,4 +1,5 @@
 // A streaming call of the gateway: it receives JSON objects one after another, and sends one line per result.
+#include <algorithm>
 #include <mutex>
 #include <string>
 #include <utility>
@@ -14,6 +15,9 @@ namespace {
 
 // Encoded responses come from the thread that serves all watchers. Longer ones than this are converted elsewhere.
 constexpr size_t kConvertAtOnceBytes = 256 << 10;
+
+// Requests of streams are parsed on the I/O thread, which takes its time for each value. Keys are base64: no commas.
+constexpr size_t kMaxStreamValues = 4096;
 
 class StreamCall final : public ServerStream, public std::enable_shared_from_this<StreamCall> {
  public:
@@ -132,6 +136,10 @@ void StreamCall::read_values() {
 }
 
 bool StreamCall::read_value(std::string_view text) {
+  if (text.size() > kMaxStreamValues && static_cast<size_t>(std::ranges::count(text, ',')) > kMaxStreamValues) {
+    fail({Code::kResourceExhausted, "a message of a stream has too many fields"});
+    return false;
+  }
   MessagePtr request(call_.method.row->request_prototype->New());
   Status bad = read_json(text, *request);
   if (const size_t bytes = request->ByteSizeLong(); bad.ok() && bytes > call_.max_request_bytes) {

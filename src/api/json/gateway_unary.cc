@@ -120,6 +120,8 @@ class UnaryCall final : public CallContext, public std::enable_shared_from_this<
   void answer(const google::protobuf::Message& response) {
     if (cancelled()) return;  // the client is gone
     HttpResponse out = json_head(*this);
+    // A long answer would be copied each time that it outgrows its buffer. Unused pages take no memory.
+    out.body.reserve(2 * response.ByteSizeLong());
     append_json(response, out.body);
     call_.method.sent->add();
     count(Code::kOk);

@@ -7,6 +7,7 @@ namespace {
 
 constexpr auto kPaths = std::to_array<GatewayPath>({
     {"/v3/kv/range", "/etcdserverpb.KV/Range"},
+    {"/v3/kv/rangestream", "/etcdserverpb.KV/RangeStream"},  // etcd has no path for it
     {"/v3/kv/put", "/etcdserverpb.KV/Put"},
     {"/v3/kv/deleterange", "/etcdserverpb.KV/DeleteRange"},
     {"/v3/kv/txn", "/etcdserverpb.KV/Txn"},
@@ -53,6 +54,7 @@ constexpr auto kPaths = std::to_array<GatewayPath>({
     {"/v3/auth/role/revoke", "/etcdserverpb.Auth/RoleRevokePermission"},
     {"/v3/activity/monitor", "/kvdpb.Activity/Monitor"},
     {"/v3/activity/slow", "/kvdpb.Activity/SlowCalls"},
+    {"/v3/activity/watchers", "/kvdpb.Activity/Watchers"},
     {"/v3/lock/lock", "/v3lockpb.Lock/Lock"},
     {"/v3/lock/unlock", "/v3lockpb.Lock/Unlock"},
     {"/v3/election/campaign", "/v3electionpb.Election/Campaign"},

@@ -17,7 +17,7 @@ constexpr std::string_view kPreface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 constexpr size_t kFirstReadBytes = 4 << 10;
 constexpr int64_t kLingerMs = 1000;
 constexpr size_t kLingerBytes = 4 << 20;
-constexpr size_t kKeepBytes = 16 << 10;  // capacity that an idle connection may keep
+constexpr size_t kKeepBytes = 16 << 10;                // capacity that an idle connection may keep
 constexpr auto kSlice = std::chrono::milliseconds(1);  // for reading, or writing, before it is the others' turn
 
 uint64_t next_number() {
@@ -51,7 +51,7 @@ Connection::Connection(std::shared_ptr<ServerCore> core, IoThread& thread, std::
 void Connection::queue_up() {
   auto& queue = thread_.handshaking();
   // Honest clients are quick.
-  if (!queue.empty() && queue.size() >= core_->options.max_handshakes) queue.first_to_go(origin_)->abandon();
+  if (!queue.empty() && queue.size() >= core_->max_handshakes) queue.first_to_go(origin_)->abandon();
   handshaking_ = queue.add(origin_, this);
 }
 
@@ -70,7 +70,9 @@ void Connection::wait_readable() {
     self->reading_ = false;
     self->thread_.refresh_now();
     // A step of a TLS handshake costs as much as hundreds of small requests, so networks take turns.
-    self->handshaking_ ? self->thread_.line_up(*self) : self->read_some();
+    if (self->handshaking_) return self->thread_.line_up_handshake(*self);
+    // So they do when many connections have had work for this turn already.
+    self->thread_.turn_is_spent() ? self->thread_.line_up(*self) : self->read_some();
   });
 }
 
@@ -89,9 +91,10 @@ void Connection::read_some() {
     const Transfer got = socket_->read(thread_.read_buffer(), most);
     if (got.state == Transfer::State::kFailed) return close();
     if (got.state == Transfer::State::kClosed) return on_end_of_input();
-    if (got.bytes == 0) break;
-    receive({thread_.read_buffer(), got.bytes});
-    if (!thread_.has_time()) return thread_.line_up(*this);
+    // TLS records may hold no data.
+    if (got.bytes == 0 && !got.more) break;
+    if (got.bytes > 0) receive({thread_.read_buffer(), got.bytes});
+    if (!thread_.has_time()) return handshaking_ ? thread_.line_up_handshake(*this) : thread_.line_up(*this);
     if (!got.more) break;
   }
   if (state_ != State::kTalking || session_->wants_read()) wait_readable();
@@ -241,6 +244,7 @@ void Connection::close() {
   leave_queue();
   socket_->close();
   if (was == State::kTalking) session_->disconnected();
+  memory_.add(-memory_.held());
   thread_.release(this);
 }
 

@@ -39,6 +39,8 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   size_t overdue_bytes() const;
   void end_overdue();
   size_t standing_bytes() const { return state_ == State::kTalking ? session_->standing_bytes() : 0; }
+  size_t held_bytes() const { return state_ == State::kTalking ? session_->held_bytes() + unsent_.size() : 0; }
+  bool has_user() const { return user_seen_->load(std::memory_order_relaxed); }
   void room_may_have_grown() {
     if (state_ == State::kTalking) session_->room_may_have_grown();
   }
@@ -57,6 +59,7 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
 
   IoThread& thread() override { return thread_; }
   uint64_t number() const override { return number_; }
+  const std::shared_ptr<std::atomic<bool>>& user_seen() const override { return user_seen_; }
   bool secure() const override { return socket_->secure(); }
   const std::optional<std::string>& certificate_user() const override { return certificate_user_; }
   void want_write() override { thread_.mark_dirty(*this); }
@@ -83,6 +86,7 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   IoThread& thread_;
   const uint64_t number_;
   const Origin origin_;
+  const std::shared_ptr<std::atomic<bool>> user_seen_ = std::make_shared<std::atomic<bool>>(false);
   const std::unique_ptr<Socket> socket_;
   std::unique_ptr<Session> session_;
   State state_ = State::kSniffing;

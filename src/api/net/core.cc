@@ -1,5 +1,6 @@
 #include "api/net/core.h"
 
+#include <algorithm>
 #include <chrono>
 #include <utility>
 
@@ -16,14 +17,24 @@ Gauge& connections_gauge() {
   return gauge;
 }
 
+// Handshakes are not charged to the budget, or strangers could use it up. Together they may take as much again.
+size_t handshakes_per_thread(const ServerOptions& options, size_t budget_bytes) {
+  constexpr size_t kHandshakeBytes = 160 << 10;  // OpenSSL allocates the length that a ClientHello claims
+  constexpr size_t kLeastHandshakes = 128;
+  const size_t fitting = budget_bytes / kHandshakeBytes / static_cast<size_t>(std::max(options.io_threads, 1));
+  return std::min(options.max_handshakes, std::max(fitting, kLeastHandshakes));
+}
+
 }  // namespace
 
 ServerCore::ServerCore(ServerOptions o, const CallTable& table, std::vector<Route> r)
     : options(std::move(o)),
       routes(std::move(r)),
       access(options.cors, options.host_whitelist),
+      gate(table.gate()),
       memory(options.memory_budget_bytes > 0 ? options.memory_budget_bytes : machine_memory() / 4,
-             options.long_answers_exceed_budget ? machine_memory() / 4 : 0) {
+             options.long_answers_exceed_budget ? machine_memory() / 4 : 0),
+      max_handshakes(handshakes_per_thread(options, memory.max())) {
   for (const auto& row : table.rows()) methods.emplace(row->path, method_of(*row, options.slow_unary_ms));
 }
 

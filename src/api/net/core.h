@@ -41,9 +41,11 @@ struct ServerCore {
   const ServerOptions options;
   const std::vector<Route> routes;
   const AccessRules access;
+  const Gate* const gate;                                // may be null
   std::unordered_map<std::string_view, Method> methods;  // keys point into the rows
   std::atomic<size_t> connections{0};
   MemoryBudget memory;
+  const size_t max_handshakes;  // the option, or less if the memory budget is small
   ParseThread parser;
 
  private:

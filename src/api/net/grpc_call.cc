@@ -1,5 +1,7 @@
 #include "api/net/grpc_call.h"
 
+#include <google/protobuf/wire_format_lite.h>
+
 #include <algorithm>
 #include <array>
 #include <charconv>
@@ -53,9 +55,10 @@ void add_status(Fields& fields, const Status& status) {
 }
 
 // Takes the metadata of `head` into `context`.
-Status fill_context(CallContext& context, RequestHead& head, Http2Session& session, size_t max_bytes) {
+Status fill_context(CallContext& context, RequestHead& head, Http2Session& session) {
   context.peer = session.peer();
   context.connection = session.connection();
+  context.user_seen = session.user_seen();
   // Only here: in the JSON gateway, a certificate does not identify the user (CVE-2018-16886).
   context.certificate_user = session.certificate_user();
   context.metadata = std::move(head.headers);
@@ -72,13 +75,11 @@ Status fill_context(CallContext& context, RequestHead& head, Http2Session& sessi
         const size_t comma = rest.find(',');
         std::optional<std::string> bytes = base64_decode(rest.substr(0, comma));
         if (!bytes) return {Code::kInternal, "malformed binary metadata in header \"" + key + "\""};
-        // Each value gets a copy of the key: a long key and a thousand commas would take a thousand times
-        // what was sent.
-        parts_bytes += key.size() + bytes->size();
-        if (parts_bytes > max_bytes) {
-          return {Code::kResourceExhausted,
-                  "grpc: received binary metadata larger than max " + std::to_string(max_bytes)};
-        }
+        // Each further value is a field with a copy of the key, for which the client has sent only a comma.
+        constexpr size_t kMaxPartsBytes = 2 << 10;
+        if (!more.empty()) parts_bytes += sizeof(Metadata::value_type) + key.size();
+        if (parts_bytes > kMaxPartsBytes)
+          return {Code::kResourceExhausted, "grpc: received binary metadata with too many values"};
         more.emplace_back(key, std::move(*bytes));
         if (comma == std::string_view::npos) break;
         rest.remove_prefix(comma + 1);
@@ -117,6 +118,28 @@ Status unknown_method(const ServerCore& core, const std::string& path) {
   const std::string service = path.substr(1, slash - 1);
   if (!core.has_service(path)) return {Code::kUnimplemented, "unknown service " + service};
   return {Code::kUnimplemented, "unknown method " + path.substr(slash + 1) + " for service " + service};
+}
+
+// Counts the fields of an encoded message, also nested ones, until they are too many. The parser reports wrong bytes.
+void count_fields(const google::protobuf::Descriptor& type, std::string_view bytes, size_t most, size_t* fields) {
+  using Wire = google::protobuf::internal::WireFormatLite;
+  google::protobuf::io::CodedInputStream in(reinterpret_cast<const uint8_t*>(bytes.data()),
+                                            static_cast<int>(bytes.size()));
+  for (uint32_t tag = in.ReadTag(); tag != 0 && ++*fields <= most; tag = in.ReadTag()) {
+    const Wire::WireType kind = Wire::GetTagWireType(tag);
+    if (kind == Wire::WIRETYPE_START_GROUP || kind == Wire::WIRETYPE_END_GROUP) continue;
+    if (kind != Wire::WIRETYPE_LENGTH_DELIMITED) {
+      if (!Wire::SkipField(&in, tag)) return;
+      continue;
+    }
+    int size = 0;
+    if (!in.ReadVarintSizeAsInt(&size)) return;
+    const auto value = bytes.substr(static_cast<size_t>(in.CurrentPosition()), static_cast<size_t>(size));
+    const auto* const field = type.FindFieldByNumber(Wire::GetTagFieldNumber(tag));
+    if (field != nullptr && field->is_packable()) *fields += value.size();
+    if (field != nullptr && field->message_type() != nullptr) count_fields(*field->message_type(), value, most, fields);
+    if (!in.Skip(size)) return;
+  }
 }
 
 // protobuf keeps fields that it does not know, in up to thirty times the memory of their bytes.
@@ -161,14 +184,14 @@ Result<Http2Stream*> open_grpc_call(const std::shared_ptr<ServerCore>& core, Htt
                                 .gzip_out = gzip_out};
   if (method->row->kind == Kind::kUnary) {
     auto call = std::allocate_shared<GrpcUnaryCall>(PoolAllocator<GrpcUnaryCall>(), origin, core->parser);
-    KV_RETURN_IF_ERROR(fill_context(*call, head, session, core->options.max_header_bytes));
+    KV_RETURN_IF_ERROR(fill_context(*call, head, session));
     call->trace(*call);
     call->memory = &core->memory;
     call->keep(call);
     return call.get();
   }
   auto call = std::make_shared<GrpcStreamCall>(origin, session.stream_room());
-  KV_RETURN_IF_ERROR(fill_context(call->context(), head, session, core->options.max_header_bytes));
+  KV_RETURN_IF_ERROR(fill_context(call->context(), head, session));
   call->trace(call->context());
   call->context().memory = &core->memory;
   call->keep(call);
@@ -184,7 +207,7 @@ GrpcCall::GrpcCall(const Origin& origin)
       gzip_in_(origin.gzip_in),
       gzip_out_(origin.gzip_out) {}
 
-Result<MessagePtr> GrpcCall::parse(const FrameReader::Frame& frame, size_t max_inflated) const {
+Result<MessagePtr> GrpcCall::parse(const FrameReader::Frame& frame, size_t max_inflated, size_t max_fields) const {
   MessagePtr message(method_.row->request_prototype->New());
   std::string inflated;
   std::string_view bytes = frame.payload;
@@ -196,6 +219,11 @@ Result<MessagePtr> GrpcCall::parse(const FrameReader::Frame& frame, size_t max_i
     if (!result.ok()) return result.status();
     inflated = *std::move(result);
     bytes = inflated;
+  }
+  if (bytes.size() > max_fields) {
+    size_t fields = 0;
+    count_fields(*message->GetDescriptor(), bytes, max_fields, &fields);
+    if (fields > max_fields) return Status(Code::kResourceExhausted, "grpc: a message of a stream has too many fields");
   }
   if (!message->ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
     return Status(Code::kInternal,

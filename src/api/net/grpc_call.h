@@ -46,13 +46,15 @@ class GrpcCall : public Http2Stream, protected Timer {
     return make_frame(message, max_response_bytes_, bytes >= kGzipWorthBytes && quick);
   }
   void count_sent(const FrameBytes& frame) const;
+  bool gzip_in() const { return gzip_in_; }
   bool gzip_out() const { return gzip_out_; }
   size_t max_request_bytes() const { return max_request_bytes_; }
   size_t max_response_bytes() const { return max_response_bytes_; }
 
   // On the I/O thread, as all below.
-  // `max_inflated`: for a message that arrives compressed.
-  Result<MessagePtr> parse(const FrameReader::Frame& frame, size_t max_inflated = SIZE_MAX) const;
+  // `max_inflated`: for a message that arrives compressed. `max_fields`: nested ones count too.
+  Result<MessagePtr> parse(const FrameReader::Frame& frame, size_t max_inflated = SIZE_MAX,
+                           size_t max_fields = SIZE_MAX) const;
   void send_headers(const CallContext& context);
   // Instead of headers, a body and trailers.
   void send_trailers_only(const CallContext& context, const Status& status);

@@ -1,6 +1,5 @@
 #include "api/net/grpc_stream_call.h"
 
-#include <google/protobuf/wire_format_lite.h>
 #include <algorithm>
 #include <cstring>
 #include <utility>
@@ -26,35 +25,6 @@ constexpr size_t kSharedWorthBytes = 1024;
 constexpr size_t kMaxInflatedBytes = 64 << 10;
 // Nor is one with more fields than this. Parsing takes its time for each field; a long key costs little.
 constexpr size_t kMaxStreamFields = 4096;
-
-// Counts the fields of an encoded message, also nested ones, until they are too many. The parser reports wrong bytes.
-void count_fields(const google::protobuf::Descriptor& type, std::string_view bytes, size_t* fields) {
-  using Wire = google::protobuf::internal::WireFormatLite;
-  google::protobuf::io::CodedInputStream in(reinterpret_cast<const uint8_t*>(bytes.data()),
-                                            static_cast<int>(bytes.size()));
-  for (uint32_t tag = in.ReadTag(); tag != 0 && ++*fields <= kMaxStreamFields; tag = in.ReadTag()) {
-    const Wire::WireType kind = Wire::GetTagWireType(tag);
-    if (kind == Wire::WIRETYPE_START_GROUP || kind == Wire::WIRETYPE_END_GROUP) continue;
-    if (kind != Wire::WIRETYPE_LENGTH_DELIMITED) {
-      if (!Wire::SkipField(&in, tag)) return;
-      continue;
-    }
-    int size = 0;
-    if (!in.ReadVarintSizeAsInt(&size)) return;
-    const auto value = bytes.substr(static_cast<size_t>(in.CurrentPosition()), static_cast<size_t>(size));
-    const auto* const field = type.FindFieldByNumber(Wire::GetTagFieldNumber(tag));
-    if (field != nullptr && field->is_packable()) *fields += value.size();
-    if (field != nullptr && field->message_type() != nullptr) count_fields(*field->message_type(), value, fields);
-    if (!in.Skip(size)) return;
-  }
-}
-
-bool has_too_many_fields(const Row& row, const FrameReader::Frame& frame) {
-  if (frame.compressed || frame.payload.size() <= kMaxStreamFields) return false;
-  size_t fields = 0;
-  count_fields(*row.request_prototype->GetDescriptor(), frame.payload, &fields);
-  return fields > kMaxStreamFields;
-}
 
 }  // namespace
 
@@ -96,6 +66,12 @@ void GrpcStreamCall::read_messages(std::string_view bytes) {
       backlog_ = bytes;
       break;
     }
+    // A few kilobytes can hold dozens of messages that each inflate a thousandfold.
+    if (gzip_in() && !thread().has_time()) {
+      backlog_ = bytes;
+      session()->when_room(*this, Http2Session::Work::kRead, [self = shared_from_this()] { self->read_backlog(); });
+      break;
+    }
     FrameReader::Frame frame;
     const Result<bool> got = reader_.next(bytes, frame);
     if (!got.ok()) {
@@ -111,11 +87,7 @@ void GrpcStreamCall::read_messages(std::string_view bytes) {
       fail({Code::kResourceExhausted, "grpc: too many compressed messages"});
       break;
     }
-    if (has_too_many_fields(*method_.row, frame)) {
-      fail({Code::kResourceExhausted, "grpc: a message of a stream has too many fields"});
-      break;
-    }
-    Result<MessagePtr> message = parse(frame, kMaxInflatedBytes);
+    Result<MessagePtr> message = parse(frame, kMaxInflatedBytes, kMaxStreamFields);
     if (!message.ok()) {
       fail(message.status());
       break;
@@ -151,13 +123,15 @@ void GrpcStreamCall::account_for_input() {
 
 void GrpcStreamCall::resume_reading() {
   paused_.store(false, std::memory_order_relaxed);
-  thread().post([self = shared_from_this()] {
-    if (self->session() == nullptr || self->reading_ || self->backlog_.empty()) return;
-    const std::string bytes = std::exchange(self->backlog_, {});
-    self->read_messages(bytes);
-    self->account_for_input();
-    if (self->input_ended_ && self->backlog_.empty()) self->read_end();
-  });
+  thread().post([self = shared_from_this()] { self->read_backlog(); });
+}
+
+void GrpcStreamCall::read_backlog() {
+  if (session() == nullptr || reading_ || backlog_.empty()) return;
+  const std::string bytes = std::exchange(backlog_, {});
+  read_messages(bytes);
+  account_for_input();
+  if (input_ended_ && backlog_.empty()) read_end();
 }
 
 // ---- Output

@@ -29,8 +29,9 @@ namespace http = boost::beast::http;
 using boost::system::error_code;
 
 constexpr size_t kMaxHeadFields = 256;
-constexpr size_t kMaxLineBytes = 8 << 10;     // of a chunk's head, and of the trailers
-constexpr size_t kPipelinedBytes = 64 << 10;  // that are read ahead while a request is being answered
+constexpr size_t kMaxLineBytes = 8 << 10;      // of a chunk's head, and of the trailers
+constexpr size_t kPipelinedBytes = 64 << 10;   // that are read ahead while a request is being answered
+constexpr size_t kIdleBufferBytes = 16 << 10;  // capacity that an empty buffer may keep
 
 std::string lower(std::string_view text) {
   std::string out(text);
@@ -115,6 +116,8 @@ class Http1Session final : public Session, private Timer {
   bool finished() const override { return closing_ && !exchange_ && sent_ == output_.size(); }
   bool idle() const override { return !exchange_ && input_.empty() && sent_ == output_.size(); }
   void drain() override;
+  size_t held_bytes() const override { return static_cast<size_t>(memory_.held()); }
+  size_t standing_bytes() const override { return exchange_ ? head_bytes_ + (body_seen_ ? input_.size() : 0) : 0; }
   size_t overdue_bytes() const override;
   void end_overdue() override { host_.give_up(); }
   void end_calls() override;
@@ -129,8 +132,17 @@ class Http1Session final : public Session, private Timer {
   static constexpr ptrdiff_t kConnectionBytes = 8 << 10;  // measured
   using Parser = http::request_parser<PieceBody>;
 
+  struct BacklogTimer final : Timer {
+    explicit BacklogTimer(Http1Session& s) : session(s) {}
+    void on_timer() override { session.check_backlog(); }
+    Http1Session& session;
+  };
+
   void on_timer() override;
   void wait_for_request();
+  // While we don't read, we would not notice that the client is gone. So the answer must move meanwhile.
+  void watch_backlog();
+  void check_backlog();
   void parse();
   // Ends the lines of the head at `from` with \r\n if they end with \n alone, as in requests that are typed by hand: Go
   // accepts those, and Beast does not (RFC 9112, 2.2). False: more of the head is needed first.
@@ -154,6 +166,7 @@ class Http1Session final : public Session, private Timer {
   MemoryAccount memory_;
 
   std::string input_;
+  BacklogTimer backlog_timer_{*this};
   std::optional<Parser> parser_;
   size_t line_ = 0;   // where the last line begins in a head that has not ended, and
   size_t lines_ = 0;  // how many there are before it
@@ -170,6 +183,7 @@ class Http1Session final : public Session, private Timer {
 
   // The request that is being answered.
   std::shared_ptr<Http1Exchange> exchange_;
+  size_t head_bytes_ = 0;  // what its head takes, with all copies
   bool keep_alive_ = false;
   bool http10_ = false;
   bool chunked_ = false;
@@ -278,7 +292,19 @@ void Http1Session::parse() {
   }
   input_.erase(0, parsed);
   parsing_ = false;
-  if (input_.empty() && input_.capacity() > kPipelinedBytes) input_.shrink_to_fit();
+  if (input_.empty() && input_.capacity() > kIdleBufferBytes) input_.shrink_to_fit();
+  if (!backlog_timer_.is_set()) watch_backlog();
+}
+
+void Http1Session::watch_backlog() {
+  if (exchange_ && !wants_read())
+    host_.thread().timers().set(backlog_timer_, host_.thread().now_ms() + core_->options.stall_timeout_ms);
+}
+
+void Http1Session::check_backlog() {
+  const bool moves = unsent_bytes() > 0 || host_.thread().now_ms() - began_ms_ < core_->options.stall_timeout_ms;
+  if (moves || !exchange_ || wants_read()) return watch_backlog();
+  host_.give_up();
 }
 
 bool Http1Session::complete_line_ends(size_t from) {
@@ -326,13 +352,18 @@ void Http1Session::on_head() {
   auto request = std::make_shared<HttpRequest>();
   request->method = std::string(std::string_view(message.method_string()));
   std::tie(request->path, request->query) = split_target(std::string_view(message.target()));
+  constexpr size_t kFieldBytes = 64;  // without its name and value
+  head_bytes_ = message.target().size();
   for (const auto& field : message) {
+    head_bytes_ += kFieldBytes + field.name_string().size() + field.value().size();
     // HTTP/1.0 has no way to another protocol (RFC 9110, 7.8).
     if (message.version() < 11 && field.name() == http::field::upgrade) continue;
     request->headers.emplace_back(lower(std::string_view(field.name_string())), std::string_view(field.value()));
   }
+  head_bytes_ *= HttpRequest::kCopiesOfHead;
   request->peer = host_.peer();
   request->connection = host_.number();
+  request->user_seen = host_.user_seen();
   request->memory = &core_->memory;
   request->secure = host_.secure();
   keep_alive_ = message.keep_alive();
@@ -493,6 +524,7 @@ void Http1Session::end_exchange() {
   pieces_.clear();
   waiting_bytes_ = 0;
   held_body_ = 0;
+  head_bytes_ = 0;
   exchange_bytes_ = 0;
   const bool unsaid = !std::exchange(head_written_, false) || std::exchange(broken_off_, false);
   if (!keep_alive_ || unsaid) {
@@ -521,7 +553,7 @@ size_t Http1Session::produce(char* into, size_t room) {
     if (sent_ < output_.size()) break;
     sent_ = 0;
     output_.clear();
-    if (output_.capacity() > kPipelinedBytes) output_.shrink_to_fit();
+    if (output_.capacity() > kIdleBufferBytes) output_.shrink_to_fit();
     if (exchange_bytes_ > 0 && exchange_) exchange_->release(std::exchange(exchange_bytes_, 0));
     if (!refill()) break;
     // A client may send thousands of requests together: after each, the connection looks whether its time is over.
@@ -532,7 +564,8 @@ size_t Http1Session::produce(char* into, size_t room) {
 }
 
 void Http1Session::count_memory() {
-  const size_t now = input_.capacity() + output_.capacity() + waiting_bytes_ + (head_ ? head_->body.size() : 0);
+  const size_t waiting = waiting_bytes_ + pieces_.size() * sizeof(std::string) + (head_ ? head_->body.size() : 0);
+  const size_t now = input_.capacity() + head_bytes_ + output_.capacity() + waiting;
   memory_.add(kConnectionBytes + static_cast<ptrdiff_t>(now) + held_body_ - memory_.held());
 }
 
@@ -559,11 +592,13 @@ void Http1Session::end_calls() {
 
 void Http1Session::disconnected() {
   Timer::cancel();
+  backlog_timer_.cancel();
   closing_ = true;
-  const auto gone = std::exchange(exchange_, nullptr);
-  if (!gone) return;
-  gone->session_ = nullptr;
-  gone->close();
+  if (const auto gone = std::exchange(exchange_, nullptr)) {
+    gone->session_ = nullptr;
+    gone->close();
+  }
+  memory_.add(-memory_.held());  // now, because Relief goes on closing connections until it sees this
 }
 
 }  // namespace

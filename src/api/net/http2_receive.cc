@@ -257,7 +257,8 @@ void NgHttp2Session::open_stream(int32_t id, bool ended) {
     return grpc ? refuse_grpc(id, status) : refuse(id, std::array{HeaderField{":status", "431", true}});
   }
 
-  const auto head_bytes = static_cast<ptrdiff_t>(head_bytes_);
+  constexpr ptrdiff_t kCopiesOfGrpcHead = 2;  // as metadata, and as the token
+  const auto head_bytes = static_cast<ptrdiff_t>(head_bytes_) * (grpc ? kCopiesOfGrpcHead : HttpRequest::kCopiesOfHead);
   if (held_requests_ + head_bytes + static_cast<ptrdiff_t>(open_streams_) * kStreamBytes > max_held()) {
     // A few bytes can name a long head, again and again (HPACK's table).
     const Status status(Code::kResourceExhausted, "grpc: too many unfinished requests on this connection");

@@ -150,6 +150,7 @@ void NgHttp2Session::disconnected() {
   dying_ = true;
   const auto dropped = std::exchange(waiting_, {});
   while (streams_ != nullptr) end_stream(*streams_);
+  memory_.add(-memory_.held());  // now, because Relief goes on closing connections until it sees this
 }
 
 // ---- Streams

@@ -119,10 +119,10 @@ class Http2Stream {
   ptrdiff_t head_bytes_ = 0;  // a part of it
   int64_t promised_ = -1;     // bytes of the body, by content-length; -1: not given
   int64_t received_ = 0;
-  bool ending_ = false;    // the frame that ends the client's half has begun to arrive
-  bool answered_ = false;  // a response was submitted
-  bool deferred_ = false;  // produce() said kWait
-  bool cut_off_ = false;   // its end is being sent
+  bool ending_ = false;       // the frame that ends the client's half has begun to arrive
+  bool answered_ = false;     // a response was submitted
+  bool deferred_ = false;     // produce() said kWait
+  bool cut_off_ = false;      // its end is being sent
   size_t works_waiting_ = 0;  // that when_room() has kept
 };
 
@@ -131,7 +131,8 @@ class Http2Session : public Session {
  public:
   virtual IoThread& thread() = 0;
   virtual const std::string& peer() const = 0;
-  virtual uint64_t connection() const = 0;  // see CallContext
+  virtual uint64_t connection() const = 0;  // see CallContext, also for the next
+  virtual const std::shared_ptr<std::atomic<bool>>& user_seen() const = 0;
   virtual bool secure() const = 0;
   virtual const std::optional<std::string>& certificate_user() const = 0;
   // Response headers, followed by what produce() gives.

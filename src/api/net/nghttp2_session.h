@@ -44,6 +44,7 @@ class NgHttp2Session final : public Http2Session {
   size_t produce(char* into, size_t room) override;
   bool finished() const override;
   bool idle() const override { return open_streams_ == 0; }
+  size_t held_bytes() const override { return static_cast<size_t>(memory_.held()); }
   size_t standing_bytes() const override {
     return static_cast<size_t>(held_heads_) + open_streams_ * static_cast<size_t>(kStreamBytes);
   }
@@ -58,6 +59,7 @@ class NgHttp2Session final : public Http2Session {
   IoThread& thread() override { return host_.thread(); }
   const std::string& peer() const override { return host_.peer(); }
   uint64_t connection() const override { return host_.number(); }
+  const std::shared_ptr<std::atomic<bool>>& user_seen() const override { return host_.user_seen(); }
   bool secure() const override { return host_.secure(); }
   const std::optional<std::string>& certificate_user() const override { return host_.certificate_user(); }
   void respond(Http2Stream& stream, std::span<const HeaderField> fields) override;

@@ -2,6 +2,7 @@
 #include <google/protobuf/descriptor.h>
 #include <google/protobuf/descriptor.pb.h>
 
+#include <algorithm>
 #include <map>
 #include <memory>
 #include <mutex>
@@ -20,6 +21,9 @@ using google::protobuf::DescriptorPool;
 using google::protobuf::FieldDescriptor;
 using google::protobuf::FileDescriptor;
 
+// protobuf looks a name up once for each dot in it, so a long one takes minutes. Ours are below 100 bytes.
+constexpr size_t kMaxNameBytes = 256;
+
 // The two versions differ in their package's name only.
 template <typename Request, typename Response>
 class Reflection {
@@ -29,6 +33,12 @@ class Reflection {
     Response response;
     response.set_valid_host(request.host());
     *response.mutable_original_request() = request;
+    if (std::max({request.file_by_filename().size(), request.file_containing_symbol().size(),
+                  request.file_containing_extension().containing_type().size(),
+                  request.all_extension_numbers_of_type().size()}) > kMaxNameBytes) {
+      set_error(response, Code::kNotFound, "not found: the name is too long");
+      return response;
+    }
     switch (request.message_request_case()) {
       case Request::kFileByFilename:
         add_file(response, pool.FindFileByName(request.file_by_filename()), request.file_by_filename());

@@ -1,6 +1,8 @@
 #include "api/net/relief.h"
 
 #include <algorithm>
+#include <string>
+#include <unordered_map>
 #include <utility>
 #include <vector>
 
@@ -9,28 +11,78 @@
 #include "base/log_limit.h"
 
 namespace kv::api {
+namespace {
+
+struct HeldConnection {
+  size_t bytes;
+  Connection* connection;
+
+  Connection* take_heaviest() {
+    bytes = 0;
+    return connection;
+  }
+};
+
+// Networks of hosts of connections: each level is a heap by weight.
+template <typename Part>
+struct HeldGroup {
+  size_t bytes = 0;
+  std::vector<Part> parts;
+
+  static bool lighter(const Part& a, const Part& b) { return a.bytes < b.bytes; }
+  void add(Part part) {
+    bytes += part.bytes;
+    parts.push_back(std::move(part));
+    std::ranges::push_heap(parts, lighter);
+  }
+  // Call it only while `bytes` is above 0.
+  Connection* take_heaviest() {
+    std::ranges::pop_heap(parts, lighter);
+    bytes -= parts.back().bytes;
+    Connection* const heaviest = parts.back().take_heaviest();
+    bytes += parts.back().bytes;
+    std::ranges::push_heap(parts, lighter);
+    return heaviest;
+  }
+};
+using HeldHost = HeldGroup<HeldConnection>;
+using HeldNetwork = HeldGroup<HeldHost>;
+
+}  // namespace
 
 void Relief::on_timer() {
-  thread_.timers().set(*this, thread_.now_ms() + kEveryMs);
   MemoryBudget& memory = core_.memory;
+  thread_.timers().set(*this, thread_.now_ms() + (memory.used() > memory.max() / 2 ? kEveryMsWhenHalfUsed : kEveryMs));
   memory.relax();
   const size_t most = core_.options.max_queued_bytes;
   // While connections have less than their full share, one may have to wait until another releases memory.
   const bool tight = memory.share(most) < most;
   if (!std::exchange(was_tight_, tight) && !tight) return;
+  thread_.for_each_member([](TurnMember& member) { static_cast<Connection&>(member).room_may_have_grown(); });
 
+  if (memory.is_short() && core_.gate != nullptr && core_.gate->closed()) {
+    close_heaviest("a client that has not logged in", memory.max() / kStrangersPart,
+                   [](const Connection& one) { return one.has_user() ? 0 : one.held_bytes(); });
+  }
+  if (!memory.is_short()) return;
+  const size_t freed = end_overdue();
+  if (!memory.is_short(freed)) return;
+  close_heaviest("the host with the most open requests", memory.max() / 2, &Connection::standing_bytes);
+  close_largest(freed);
+  if (memory.used() > memory.max() + memory.max() / kExcessPart + freed)
+    close_heaviest("the host that holds the most", memory.max(), &Connection::held_bytes);
+}
+
+size_t Relief::end_overdue() {
   std::vector<std::pair<size_t, Connection*>> overdue;
   thread_.for_each_member([&](TurnMember& member) {
     auto& connection = static_cast<Connection&>(member);
-    connection.room_may_have_grown();
-    if (const size_t bytes = memory.is_short() ? connection.overdue_bytes() : 0; bytes > 0)
-      overdue.emplace_back(bytes, &connection);
+    if (const size_t bytes = connection.overdue_bytes(); bytes > 0) overdue.emplace_back(bytes, &connection);
   });
   std::sort(overdue.begin(), overdue.end(), std::greater<>());
-  // A stream's memory is released only when its end has been sent, so we keep the sum here.
   size_t freed = 0;
   for (const auto& [bytes, connection] : overdue) {
-    if (!memory.is_short(freed)) return;
+    if (!core_.memory.is_short(freed)) break;
     static LogLimit limit;
     if (const auto suppressed = limit.next())
       log_warning("memory for clients is nearly used up: cancelling a large, long-running request",
@@ -38,7 +90,11 @@ void Relief::on_timer() {
     connection->end_overdue();
     freed += bytes;
   }
-  // Many small permanent objects, mostly open streams, can use up the memory as well.
+  return freed;
+}
+
+void Relief::close_largest(size_t freed) {
+  const MemoryBudget& memory = core_.memory;
   while (memory.is_short(freed)) {
     Connection* largest = nullptr;
     thread_.for_each_member([&](TurnMember& member) {
@@ -46,12 +102,35 @@ void Relief::on_timer() {
       if (connection.standing_bytes() > (largest == nullptr ? memory.max() / kMostOfAll : largest->standing_bytes()))
         largest = &connection;
     });
-    if (largest == nullptr) return;
+    if (largest == nullptr) break;
     static LogLimit limit;
     if (const auto suppressed = limit.next())
       log_warning("memory for clients is nearly used up: closing the connection that holds the most",
                   {{"client", largest->peer()}, {"bytes", largest->standing_bytes()}, {"suppressed", *suppressed}});
     largest->abandon();
+  }
+}
+
+void Relief::close_heaviest(const char* who, size_t most_bytes, absl::FunctionRef<size_t(const Connection&)> weight) {
+  std::unordered_map<uint64_t, std::unordered_map<uint64_t, HeldHost>> by_origin;
+  thread_.for_each_member([&](TurnMember& member) {
+    auto& connection = static_cast<Connection&>(member);
+    if (const size_t bytes = weight(connection); bytes > 0)
+      by_origin[member.origin().network][member.origin().host].add({bytes, &connection});
+  });
+  HeldGroup<HeldNetwork> all;
+  for (auto& [number, hosts] : by_origin) {
+    HeldNetwork network;
+    for (auto& [address, host] : hosts) network.add(std::move(host));
+    all.add(std::move(network));
+  }
+  while (all.bytes > most_bytes / static_cast<size_t>(std::max(core_.options.io_threads, 1))) {
+    Connection& heaviest = *all.take_heaviest();
+    static LogLimit limit;
+    if (const auto suppressed = limit.next())
+      log_warning(std::string("memory for clients is nearly used up: closing a connection of ") + who,
+                  {{"client", heaviest.peer()}, {"bytes", heaviest.held_bytes()}, {"suppressed", *suppressed}});
+    heaviest.abandon();
   }
 }
 

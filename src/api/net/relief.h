@@ -1,7 +1,13 @@
-// When the memory for clients runs short, ends the requests that have held much of it for too long. Their client sends
-// the rest of a large request, or reads a large answer, slowly or not at all. The largest is ended first. Without this,
-// stalled clients could keep all others from making large requests until stall_timeout_ms.
+// Takes memory back when the clients' budget runs short. A connection's share can't keep the budget alone, because a
+// host may open thousands of connections. These give way, in this order:
+//
+// 1. Strangers, while authentication is on: connections on which no call has proved a user.
+// 2. Requests that have held much for too long. Their client sends or reads slowly, or not at all.
+// 3. The hosts with the most open requests, if those take half of the budget; then single connections with very many.
+// 4. The hosts that hold most, if the budget is exceeded all the same.
 #pragma once
+
+#include <absl/functional/function_ref.h>
 
 #include <cstddef>
 #include <cstdint>
@@ -20,6 +26,8 @@ inline bool is_overdue(size_t bytes, int64_t since_ms, int64_t now_ms) {
   return bytes >= kLeastBytes && now_ms - since_ms > 1000 + static_cast<int64_t>(bytes / kBytesPerMs);
 }
 
+class Connection;
+
 // Serves the connections of one I/O thread, which it must outlive, and runs on that thread.
 class Relief final : private Timer {
  public:
@@ -28,10 +36,20 @@ class Relief final : private Timer {
 
  private:
   static constexpr int64_t kEveryMs = 250;
+  static constexpr int64_t kEveryMsWhenHalfUsed = 50;  // clients can take a megabyte in three milliseconds
   // A connection that holds less than this part of the memory is left alone, unless it is overdue.
   static constexpr size_t kMostOfAll = 128;
 
+  static constexpr size_t kStrangersPart = 8;  // all strangers together may keep this part of it
+  static constexpr size_t kExcessPart = 8;     // busy clients may exceed it by this part for a moment
+
   void on_timer() override;
+  // Returns the bytes that will be released when the ends of these streams have been sent.
+  size_t end_overdue();
+  void close_largest(size_t freed);
+  // Closes connections until all together weigh no more than this thread's part of `most_bytes`: each time the heaviest
+  // of the heaviest host of the heaviest network.
+  void close_heaviest(const char* who, size_t most_bytes, absl::FunctionRef<size_t(const Connection&)> weight);
 
   ServerCore& core_;
   IoThread& thread_;

@@ -114,10 +114,12 @@ Status NetServer::bind() {
 
 Status NetServer::listen(const ListenAddress& address) {
   const int handshakes = kHandshakesPerSecond * static_cast<int>(threads_.size());
+  // Those that begin together must not push each other out.
+  const size_t at_once = std::min<size_t>(kHandshakesPerSecond, core_->max_handshakes / 2) * threads_.size();
   Acceptor::Options options{
       .max_waiting = std::clamp<size_t>(core_->options.max_connections / kWaitingPart, kLeastWaiting, kMaxWaiting),
       .reuse_port = core_->options.reuse_port,
-      .pace = Pace(std::chrono::nanoseconds(std::chrono::seconds(1)) / handshakes, handshakes),
+      .pace = Pace(std::chrono::nanoseconds(std::chrono::seconds(1)) / handshakes, static_cast<int>(at_once)),
       // The health checks of the machine itself get through, however many networks take part in a flood.
       .is_preferred = [](const Origin& origin) { return origin.is_loopback() || origin.is_unix(); }};
   auto acceptor = std::make_unique<Acceptor>(threads_[0]->context(), std::move(options),

@@ -20,8 +20,8 @@ using Form = std::map<std::string, std::string, std::less<>>;
 // The first value of a name counts.
 std::optional<NodeError> read_form(std::string_view text, Form* form) {
   constexpr size_t kMaxFields = 1000;  // a dozen have a meaning
-  while (!text.empty()) {
-    if (form->size() >= kMaxFields) return NodeError{210, "too many fields"};
+  for (size_t fields = 0; !text.empty(); ++fields) {
+    if (fields >= kMaxFields) return NodeError{210, "too many fields"};
     const std::string_view pair = text.substr(0, text.find('&'));
     text.remove_prefix(std::min(text.size(), pair.size() + 1));
     if (pair.empty()) continue;

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <charconv>
 #include <mutex>
+#include <span>
 #include <string>
 #include <utility>
 
@@ -19,6 +20,7 @@ using etcdserverpb::RangeRequest;
 using etcdserverpb::RangeResponse;
 using etcdserverpb::WatchCreateRequest;
 using etcdserverpb::WatchResponse;
+using Events = std::span<const mvccpb::Event* const>;
 
 // How often a comment is sent, so that proxies don't take a quiet stream of events for a dead one.
 constexpr int64_t kHeartbeatMs = 15'000;
@@ -26,6 +28,9 @@ constexpr int64_t kHeartbeatMs = 15'000;
 // A wait from the past holds back its head while the history is read, because it may have to answer with an error.
 constexpr int64_t kHoldHeadMs = 100;
 constexpr int64_t kRevisionsPerMs = 20;  // it holds longer for a longer history
+
+// A wait that is not recursive reads history again after each deletion below its path, but only this often.
+constexpr int kMaxRemovalChecks = 32;
 
 void set_node(const mvccpb::KeyValue& kv, kvdpb::Node* node) {
   node->set_key(kv.key());
@@ -160,71 +165,136 @@ class Wait : public std::enable_shared_from_this<Wait> {
       return;
     }
     if (only_head) return exchange_->finish();
+    watch_from(request_.wait_index);
+    if (events_) exchange_->post([self = shared_from_this()] { self->beat(); });
+  }
+
+  // Replaces an earlier watch. A later call must be posted, so that it can't overtake this one.
+  void watch_from(int64_t revision) {
     WatchCreateRequest request;
     const std::string& path = request_.node.path();
     request.set_key(path);
     if (request_.node.recursive() || may_be_directory_) request.set_range_end(store::below_end(path));
-    request.set_start_revision(request_.wait_index);
+    request.set_start_revision(revision);
     request.set_prev_kv(true);
-    auto watch =
-        server::OwnWatch::start(member_, call_, std::move(request),
-                                [weak = weak_from_this()](const Status& status, const WatchResponse* response) {
-                                  if (const auto self = weak.lock()) self->on_response(status, response);
-                                },
-                                {.queued_bytes = [exchange = exchange_] { return exchange->queued_bytes(); },
-                                 .on_drained =
-                                     [exchange = exchange_](size_t below_bytes, absl::AnyInvocable<void()> ready) {
-                                       exchange->on_drained(below_bytes, std::move(ready));
-                                     }});
-    {
-      const std::lock_guard lock(mutex_);
-      if (!over_) watch_ = std::move(watch);
-    }
-    if (events_) exchange_->post([self = shared_from_this()] { self->beat(); });
+    auto watch = server::OwnWatch::start(
+        member_, call_, std::move(request),
+        [weak = weak_from_this(), wanted = true](const Status& status, const WatchResponse* response) mutable {
+          if (const auto self = weak.lock(); self && wanted) wanted = self->on_response(status, response);
+        },
+        {.queued_bytes = [exchange = exchange_] { return exchange->queued_bytes(); },
+         .on_drained = [exchange = exchange_](
+                           size_t below_bytes,
+                           absl::AnyInvocable<void()> ready) { exchange->on_drained(below_bytes, std::move(ready)); }});
+    const std::lock_guard lock(mutex_);
+    if (!over_) watch_.swap(watch);
   }
 
-  void on_response(const Status& status, const WatchResponse* response) {
+  // This and the two below return whether more events of this watch are wanted.
+  bool on_response(const Status& status, const WatchResponse* response) {
     if (!status.ok() || response == nullptr || response->canceled()) {
       if (send_head()) exchange_->break_off();
-      return;
+      return false;
     }
-    const auto end = response->events().end();
-    for (auto at = response->events().begin(); at != end; ++at) {
-      const mvccpb::Event& event = *at;
-      const store::NodeAction action = member_.node_action(event.kv().mod_revision());
-      if (!request_.stream && removes_directory(event, action)) {
-        if (!concerns_removed(event.kv().key(), action.path)) continue;
-        if (!send_head()) return;
-        exchange_->write(text_of_removed(*response, event.kv().mod_revision(), action));
-        return exchange_->finish();
-      }
-      if (!request_.stream && has_index_ && action.action.empty() && has_several(at, end)) {
-        // After the head, an empty answer makes the client ask again, as etcd's does when a wait times out.
-        if (!answer_instead(cleared())) exchange_->finish();
-        return;
-      }
-      if (!concerns(event.kv().key()) || action.action == store::kRefreshAction) continue;
-      // A browser resumes after the last id that it got. So only a revision's last event has the revision as its id.
-      const auto next =
-          std::find_if(at + 1, end, [this](const mvccpb::Event& one) { return concerns(one.kv().key()); });
-      const int64_t revision = event.kv().mod_revision();
-      const bool is_last = next == end || next->kv().mod_revision() != revision;
-      if (!send_head() || !exchange_->write(text_of(event, action, is_last ? revision : revision - 1))) return;
-      if (!request_.stream) return exchange_->finish();
+    for (Events rest(response->events().data(), static_cast<size_t>(response->events_size())); !rest.empty();) {
+      const int64_t revision = rest.front()->kv().mod_revision();
+      size_t count = 1;
+      while (count < rest.size() && rest[count]->kv().mod_revision() == revision) ++count;
+      const Events events = rest.first(count);
+      rest = rest.subspan(count);
+      const store::NodeAction action = member_.node_action(revision);
+      if (action.action == store::kRefreshAction) continue;
+      if (!(request_.stream ? stream(events, revision, action) : answer(events, revision, action))) return false;
     }
+    return true;
   }
 
-  // Whether the event at `at` and another one of its revision both matter. One answer can't report both, and the next
-  // wait begins at the next index. Deleted keys below the path matter, since their directory may have been removed.
-  template <typename Iterator>
-  bool has_several(Iterator at, Iterator end) const {
-    const auto matters = [this](const mvccpb::Event& event) {
-      return concerns(event.kv().key()) || (may_be_directory_ && event.type() == mvccpb::Event::DELETE &&
-                                            is_below(event.kv().key(), request_.node.path()));
-    };
-    if (!matters(*at)) return false;
-    const auto next = std::find_if(at + 1, end, matters);
-    return next != end && next->kv().mod_revision() == at->kv().mod_revision();
+  bool stream(Events events, int64_t revision, const store::NodeAction& action) {
+    const auto matters = [this](const mvccpb::Event* event) { return concerns(event->kv().key()); };
+    auto left = std::ranges::count_if(events, matters);
+    for (const mvccpb::Event* event : events) {
+      if (!matters(event)) continue;
+      // A browser resumes after the last id that it got. So only a revision's last event has the revision as its id.
+      const int64_t id = --left == 0 ? revision : revision - 1;
+      if (!send_head() || !exchange_->write(framed(change_of(*event, action), id))) return false;
+    }
+    return true;
+  }
+
+  // Ends a wait for one answer, if the events of this revision matter to it.
+  bool answer(Events events, int64_t revision, const store::NodeAction& action) {
+    bool directory = false, emptied = false;
+    const mvccpb::Event* first = nullptr;
+    int keys = 0;
+    for (const mvccpb::Event* event : events) {
+      const std::string& key = event->kv().key();
+      if (removes_directory(*event, action)) {
+        directory = directory || concerns_removed(key, action.path);
+      } else if (concerns(key)) {
+        if (keys++ == 0) first = event;
+      } else if (may_be_directory_ && key != action.path && event->type() == mvccpb::Event::DELETE) {
+        emptied = emptied || is_below(key, request_.node.path());
+      }
+    }
+    if (!directory && keys == 0) {
+      if (!emptied || request_.node.path() == "/") return true;
+      if (++removal_checks_ > kMaxRemovalChecks) {
+        ask_to_read_again();
+        return false;
+      }
+      kvdpb::NodeResponse removal =
+          removal_of(request_.node.path(), events, {.action = action_of(true, action), .path = {}});
+      exchange_->post([self = shared_from_this(), removal = std::move(removal)] { self->check_removal(removal); });
+      return false;
+    }
+    kvdpb::NodeResponse told = directory ? removal_of(action.path, events, action) : change_of(*first, action);
+    if (keys + directory > 1) {
+      // One answer can't report them all, and a client's next wait begins after the index that it is told.
+      if (has_index_) {
+        ask_to_read_again();
+        return false;
+      }
+      // This client would not ask for this revision after an empty answer. With the index before it, it does.
+      told.mutable_node()->set_modified_index(revision - 1);
+    }
+    finish_with(told);
+    return false;
+  }
+
+  // Keys below the path were deleted, by gRPC or by a call that is forgotten. Their directory is gone if they were the
+  // last ones, unless it was made through /v2 and still exists. Otherwise the wait goes on.
+  void check_removal(const kvdpb::NodeResponse& removal) {
+    const std::string& path = request_.node.path();
+    read(store::below_begin(path), store::below_end(path), removal.node().modified_index(),
+         [removal](Wait& self, const Status& status, const RangeResponse& left) {
+           if (!status.ok()) return self.ask_to_read_again();
+           left.count() > 0 ? self.watch_after(removal.node().modified_index()) : self.check_directory(removal);
+         });
+  }
+
+  void check_directory(const kvdpb::NodeResponse& removal) {
+    auto request = std::make_unique<kvdpb::NodeRequest>();
+    request->set_path(request_.node.path());
+    member_.node(call_, std::move(request),
+                 [self = shared_from_this(), removal](const Status& status, const kvdpb::NodeResponse& now) {
+                   const int64_t revision = removal.node().modified_index(), created = now.node().created_index();
+                   if (now.node().dir() && created > 0 && created < revision) return self->watch_after(revision);
+                   // The present does not show at which revision of the past the directory was removed.
+                   !status.ok() || self->has_index_ ? self->ask_to_read_again() : self->finish_with(removal);
+                 });
+  }
+
+  void watch_after(int64_t revision) {
+    exchange_->post([self = shared_from_this(), revision] { self->watch_from(revision + 1); });
+  }
+
+  void finish_with(const kvdpb::NodeResponse& told) {
+    if (send_head() && exchange_->write(node_answer(told))) exchange_->finish();
+  }
+
+  // After the head, an empty answer makes the client ask again, as etcd's does when a wait times out.
+  void ask_to_read_again() {
+    if (!answer_instead(cleared())) exchange_->finish();
   }
 
   // A wait for one answer ends empty: v2's clients would take an error after the head for an event.
@@ -252,23 +322,24 @@ class Wait : public std::enable_shared_from_this<Wait> {
 
   // The removal of a directory is one event, as in etcd: the next wait begins at the next index, so a client that got
   // the first of its keys would never learn of the others.
-  std::string text_of_removed(const WatchResponse& response, int64_t revision, const store::NodeAction& action) const {
+  static kvdpb::NodeResponse removal_of(const std::string& directory, Events events, const store::NodeAction& action) {
+    const int64_t revision = events.front()->kv().mod_revision();
     kvdpb::NodeResponse told;
     told.set_action(action.action);
     kvdpb::Node& node = *told.mutable_node();
-    node.set_key(action.path);
+    node.set_key(directory);
     node.set_dir(true);
     int64_t created = revision;  // when its oldest key was
-    for (const mvccpb::Event& event : response.events()) {
-      if (event.kv().mod_revision() == revision && event.has_prev_kv() && is_below(event.kv().key(), action.path))
-        created = std::min(created, event.prev_kv().create_revision());
+    for (const mvccpb::Event* event : events) {
+      if (event->has_prev_kv() && is_below(event->kv().key(), directory))
+        created = std::min(created, event->prev_kv().create_revision());
     }
     node.set_created_index(created);
     *told.mutable_prev_node() = node;
     told.mutable_prev_node()->set_modified_index(created);
     set_expiry(action.prev_expires_at_ms, action.done_at_ms, told.mutable_prev_node());
     node.set_modified_index(revision);
-    return framed(node_answer(told), told.action(), revision);
+    return told;
   }
 
   bool concerns(const std::string& key) const {
@@ -285,10 +356,14 @@ class Wait : public std::enable_shared_from_this<Wait> {
     return true;
   }
 
-  std::string text_of(const mvccpb::Event& event, const store::NodeAction& action, int64_t id) const {
+  static std::string action_of(bool deleted, const store::NodeAction& action) {
+    return !action.action.empty() ? action.action : deleted ? "delete" : "set";
+  }
+
+  static kvdpb::NodeResponse change_of(const mvccpb::Event& event, const store::NodeAction& action) {
     kvdpb::NodeResponse response;
     const bool deleted = event.type() == mvccpb::Event::DELETE;
-    response.set_action(!action.action.empty() ? action.action : deleted ? "delete" : "set");
+    response.set_action(action_of(deleted, action));
     set_node(event.kv(), response.mutable_node());
     if (deleted) {
       response.mutable_node()->clear_value();
@@ -305,12 +380,12 @@ class Wait : public std::enable_shared_from_this<Wait> {
       if (response.has_prev_node())
         set_expiry(action.prev_expires_at_ms, action.done_at_ms, response.mutable_prev_node());
     }
-    return framed(node_answer(response), response.action(), id);
+    return response;
   }
 
-  std::string framed(std::string json, const std::string& action, int64_t revision) const {
-    if (!events_) return json;
-    return "id: " + std::to_string(revision) + "\nevent: " + action + "\ndata: " + json + "\n";
+  std::string framed(const kvdpb::NodeResponse& told, int64_t id) const {
+    if (!events_) return node_answer(told);
+    return "id: " + std::to_string(id) + "\nevent: " + told.action() + "\ndata: " + node_answer(told) + "\n";
   }
 
   void beat() {
@@ -343,6 +418,7 @@ class Wait : public std::enable_shared_from_this<Wait> {
   int64_t index_ = 0;                                  // this and the two below: when the wait began
   uint64_t raft_index_ = 0;
   uint64_t raft_term_ = 0;
+  int removal_checks_ = 0;
   std::once_flag head_once_;  // guards the next
   bool has_head_ = false;
   std::mutex mutex_;  // guards both below

@@ -1,7 +1,8 @@
-// Shows an operator which calls this member answers: as they end, and those that were slow.
+// Shows an operator which calls this member answers: as they end, those that were slow, and the open watches.
 #include <algorithm>
 #include <mutex>
 
+#include "api/services/fresh_rights.h"
 #include "api/services/services.h"
 #include "store/keys/key_range.h"
 
@@ -72,6 +73,16 @@ class MonitorStream final : public Activity::Watcher, public std::enable_shared_
   kvdpb::MonitorResponse waiting_;
 };
 
+void start_monitor(Gate& gate, Activity& activity, const std::shared_ptr<ServerStream>& stream,
+                   const kvdpb::MonitorRequest& request) {
+  const auto monitor = std::make_shared<MonitorStream>(gate, activity, stream, request);
+  stream->on_cancel = [&activity, monitor] { activity.remove(monitor.get()); };
+  if (!activity.add(monitor, kMaxMonitors))
+    return stream->finish({Code::kResourceExhausted, "etcdserver: too many requests"});
+  // The client learns that it misses nothing from now on.
+  (void)stream->write(kvdpb::MonitorResponse());
+}
+
 }  // namespace
 
 void add_activity(CallTable& table, server::Member& member) {
@@ -83,13 +94,12 @@ void add_activity(CallTable& table, server::Member& member) {
         in.on_request = [&activity, &member, keep = std::weak_ptr(stream)](MessagePtr request) {
           const auto kept = keep.lock();
           if (!kept) return;
-          const auto monitor = std::make_shared<MonitorStream>(member.gate(), activity, kept,
-                                                               static_cast<const kvdpb::MonitorRequest&>(*request));
-          kept->on_cancel = [&activity, monitor] { activity.remove(monitor.get()); };
-          if (!activity.add(monitor, kMaxMonitors))
-            return kept->finish({Code::kResourceExhausted, "etcdserver: too many requests"});
-          // The client learns that it misses nothing from now on.
-          (void)kept->write(kvdpb::MonitorResponse());
+          judge_root_stream(member, kept->call(), Freshness::kAnyState,
+                            [&activity, &member, kept, request = std::move(request)](Status judged) {
+                              if (!judged.ok()) return kept->finish(std::move(judged));
+                              start_monitor(member.gate(), activity, kept,
+                                            static_cast<const kvdpb::MonitorRequest&>(*request));
+                            });
         };
       }));
   Row slow = unary_row<kvdpb::SlowCallsRequest, kvdpb::SlowCallsResponse>(
@@ -106,6 +116,7 @@ void add_activity(CallTable& table, server::Member& member) {
       });
   slow.reads_only = true;
   table.add(std::move(slow));
+  table.add(read_row("/kvdpb.Activity/Watchers", Right::kRoot, member, &server::Member::list_watchers));
 }
 
 }  // namespace kv::api

@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "api/net/server.h"
+#include "api/services/fresh_rights.h"
 #include "api/services/recipes.h"
 #include "api/services/services.h"
 
@@ -21,6 +22,7 @@ void add_all_services(CallTable& table, server::Member& member, server::Locks& l
   add_election(table, elections);
   add_health(table, std::move(serving));
   add_reflection(table);
+  catch_up_before_root_calls(table, member);
 }
 
 }  // namespace kv::api

@@ -2,6 +2,7 @@
 #include <deque>
 #include <mutex>
 
+#include "api/outcome.h"
 #include "api/services/services.h"
 #include "server/call/errors.h"
 
@@ -11,6 +12,8 @@ namespace {
 using etcdserverpb::LeaseKeepAliveRequest;
 using etcdserverpb::LeaseKeepAliveResponse;
 using server::Member;
+
+constexpr const char* kKeepAlivePath = "/etcdserverpb.Lease/LeaseKeepAlive";
 
 // Requests of one stream that may be under way, and answers that may wait for its reader.
 constexpr size_t kMaxUnderWay = 64;
@@ -86,7 +89,10 @@ class KeepAliveStream : public std::enable_shared_from_this<KeepAliveStream> {
         ++first_;
         lock.unlock();
         const bool goes_on = front.status.ok() && stream_->write(front.response);
-        if (!front.status.ok()) stream_->finish(front.status);
+        if (!front.status.ok()) {
+          log_denied(kKeepAlivePath, *stream_->call(), front.status);
+          stream_->finish(front.status);
+        }
         lock.lock();
         over_ = over_ || !goes_on;
       }
@@ -157,7 +163,7 @@ void add_lease(CallTable& table, Member& member) {
   table.add(member_row("/etcdserverpb.Lease/LeaseGrant", Right::kUser, member, &Member::lease_grant));
   table.add(member_row("/etcdserverpb.Lease/LeaseRevoke", Right::kKeys, member, &Member::lease_revoke));
   table.add(stream_row<LeaseKeepAliveRequest, LeaseKeepAliveResponse>(
-      "/etcdserverpb.Lease/LeaseKeepAlive", Kind::kBidi, Right::kEach, [&member](std::shared_ptr<ServerStream> stream) {
+      kKeepAlivePath, Kind::kBidi, Right::kEach, [&member](std::shared_ptr<ServerStream> stream) {
         std::make_shared<KeepAliveStream>(member, std::move(stream))->start();
       }));
   table.add(read_row("/etcdserverpb.Lease/LeaseTimeToLive", Right::kKeys, member, &Member::lease_time_to_live));

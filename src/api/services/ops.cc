@@ -21,7 +21,7 @@ HttpResponse json(int status, const nlohmann::ordered_json& body) {
   HttpResponse response;
   response.status = status;
   response.content_type = "application/json";
-  response.body = body.dump() + "\n";
+  response.body = body.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace) + "\n";
   return response;
 }
 
@@ -37,17 +37,12 @@ std::string metrics_text() {
   return text;
 }
 
+// Only the program's name. Any caller may read this, and flags hold passwords, tokens and the paths of keys.
 std::vector<std::string> command_line() {
   std::ifstream file("/proc/self/cmdline", std::ios::binary);
-  std::vector<std::string> arguments;
-  // Any caller may read this, and the flags for discovery hold passwords and tokens.
-  bool hide_next = false;
-  for (std::string argument; std::getline(file, argument, '\0');) {
-    const bool secret = argument.starts_with("--discovery") || argument.starts_with("-discovery");
-    if (!secret && !(hide_next && !argument.starts_with("--"))) arguments.push_back(argument);
-    hide_next = secret && argument.find('=') == std::string::npos;
-  }
-  return arguments;
+  std::string program;
+  std::getline(file, program, '\0');
+  return {program};
 }
 
 std::string go_hex(uint64_t id) {

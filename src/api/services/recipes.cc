@@ -1,6 +1,7 @@
 // The Lock and Election services.
 #include "api/services/recipes.h"
 
+#include "api/services/services.h"
 #include "api/services/stream_sink.h"
 
 namespace kv::api {
@@ -13,6 +14,7 @@ Row service_row(std::string path, Service& service,
   return unary_row<Request, Response>(
       std::move(path), Right::kKeys,
       [&service, method](CallPtr call, std::unique_ptr<Request> request, Done<Response> done) {
+        if (!may_carry_out(*call)) return done(server::errors::canceled(), {});
         (service.*method)(std::move(call), std::move(request), std::move(done));
       });
 }

@@ -1,10 +1,66 @@
 #include "api/services/services.h"
 
+#include "api/outcome.h"
+#include "api/services/fresh_rights.h"
 #include "api/services/stream_sink.h"
+#include "base/clock.h"
 
 namespace kv::api {
 
 using server::Member;
+
+namespace {
+
+constexpr std::string_view kSnapshotPath = "/etcdserverpb.Maintenance/Snapshot";
+
+// A member that has just started knows no leader yet, though there may be one. It expects one for this long.
+constexpr int64_t kExpectsLeaderMs = 10'000;
+
+// A backup's checkpoint may be newer than the state that admitted the caller. So the caller is judged again before the
+// first piece, by a state at least as new as the checkpoint.
+class BackupSink final : public Sink<etcdserverpb::SnapshotResponse> {
+ public:
+  BackupSink(Gate& gate, std::shared_ptr<ServerStream> stream) : gate_(gate), stream_(std::move(stream)) {}
+
+  bool write(const etcdserverpb::SnapshotResponse& response) override {
+    if (!judged_) {
+      if (Status refused = check_still_root(gate_, *stream_->call()); !refused.ok()) {
+        finish(std::move(refused));
+        return false;
+      }
+      judged_ = true;
+    }
+    return stream_->write(response);
+  }
+  void finish(Status status) override {
+    log_denied(kSnapshotPath, *stream_->call(), status);
+    stream_->finish(std::move(status));
+  }
+  size_t queued_bytes() const override { return stream_->queued_bytes(); }
+  void on_drained(size_t below_bytes, absl::AnyInvocable<void()> ready) override {
+    stream_->on_drained(below_bytes, std::move(ready));
+  }
+
+ private:
+  Gate& gate_;
+  const std::shared_ptr<ServerStream> stream_;
+  bool judged_ = false;  // one thread writes
+};
+
+void serve_snapshot(Member& member, int64_t started_ms, const std::shared_ptr<ServerStream>& stream) {
+  // A backup must be possible without a quorum.
+  const bool expects_leader = member.leader() != 0 || Clock::system().monotonic_ms() < started_ms + kExpectsLeaderMs;
+  judge_root_stream(member, stream->call(), expects_leader ? Freshness::kIfQuorum : Freshness::kAnyState,
+                    [&member, stream](Status judged) {
+                      stream->call()->described.store(true, std::memory_order_release);
+                      auto sink = std::make_shared<BackupSink>(member.gate(), stream);
+                      if (!judged.ok()) return sink->finish(std::move(judged));
+                      member.snapshot(stream->call(), std::make_unique<etcdserverpb::SnapshotRequest>(),
+                                      std::move(sink));
+                    });
+}
+
+}  // namespace
 
 void add_kv(CallTable& table, Member& member) {
   table.add(read_row("/etcdserverpb.KV/Range", Right::kKeys, member, &Member::range));
@@ -50,15 +106,11 @@ void add_maintenance(CallTable& table, Member& member) {
   table.add(read_row("/etcdserverpb.Maintenance/HashKV", Right::kRoot, member, &Member::hash_kv));
   table.add(member_row("/etcdserverpb.Maintenance/Defragment", Right::kRoot, member, &Member::defragment));
   table.add(stream_row<etcdserverpb::SnapshotRequest, etcdserverpb::SnapshotResponse>(
-      "/etcdserverpb.Maintenance/Snapshot", Kind::kServerStream, Right::kRoot,
-      [&member](std::shared_ptr<ServerStream> stream) {
+      std::string(kSnapshotPath), Kind::kServerStream, Right::kRoot,
+      [&member, started_ms = Clock::system().monotonic_ms()](std::shared_ptr<ServerStream> stream) {
         ServerStream& in = *stream;
-        in.on_request = [&member, stream = std::move(stream)](MessagePtr request) {
-          stream->call()->described.store(true, std::memory_order_release);
-          member.snapshot(stream->call(),
-                          std::unique_ptr<etcdserverpb::SnapshotRequest>(
-                              static_cast<etcdserverpb::SnapshotRequest*>(request.release())),
-                          std::make_shared<StreamSink<etcdserverpb::SnapshotResponse>>(stream));
+        in.on_request = [&member, started_ms, stream = std::move(stream)](MessagePtr) {
+          serve_snapshot(member, started_ms, stream);
         };
       }));
   table.add(member_row("/etcdserverpb.Maintenance/MoveLeader", Right::kRoot, member, &Member::move_leader));

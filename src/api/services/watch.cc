@@ -1,4 +1,5 @@
 // Watch as a row of the call table: requests go to the member's watch stream, its responses to the front end.
+#include "api/outcome.h"
 #include "api/services/services.h"
 #include "server/streams/watch_stream.h"
 
@@ -8,6 +9,8 @@ namespace {
 using etcdserverpb::WatchRequest;
 using etcdserverpb::WatchResponse;
 using server::WatchStream;
+
+constexpr const char* kWatchPath = "/etcdserverpb.Watch/Watch";
 
 class Responses final : public WatchStream::Responses {
  public:
@@ -25,13 +28,15 @@ class Responses final : public WatchStream::Responses {
     stream_->on_drained(below_bytes, std::move(ready));
   }
   // Each watch of a stream counts as a read of its own.
-  void asked(const store::Identity& who, const std::string& key, const std::string& range_end, Code code) override {
+  void asked(const store::Identity& who, const std::string& key, const std::string& range_end,
+             const Status& status) override {
+    log_denied(kWatchPath, *stream_->call(), status);
     if (!activity_.watched()) return;
     const auto call = OwnCall::on_behalf_of(*stream_->call());
     call->identity = who;
-    const CallReport report(&activity_, "/etcdserverpb.Watch/Watch", Deed::kRead, call);
+    const CallReport report(&activity_, kWatchPath, Deed::kRead, call);
     report.describe(key, range_end);
-    report.end(code);
+    report.end(status.code());
   }
 
  private:
@@ -43,7 +48,7 @@ class Responses final : public WatchStream::Responses {
 
 void add_watch(CallTable& table, server::Member& member) {
   table.add(stream_row<WatchRequest, WatchResponse>(
-      "/etcdserverpb.Watch/Watch", Kind::kBidi, Right::kEach,
+      kWatchPath, Kind::kBidi, Right::kEach,
       [&member, &activity = table.activity()](std::shared_ptr<ServerStream> stream) {
         const std::shared_ptr<WatchStream> watches =
             member.watch(stream->call(), std::make_shared<Responses>(stream, activity));

@@ -103,7 +103,7 @@ struct OpResponse;
 
 struct TxnResponse {
   ResponseHeader header{};
-  bool succeeded = false;  // which of the two lists ran
+  bool succeeded = false;             // which of the two lists ran
   std::vector<OpResponse> responses;  // without {}: clang would need the whole type here
 };
 
@@ -156,8 +156,8 @@ struct ChangesOptions {
   std::string range_end{};      // empty: the one key
   int64_t before_revision = 0;  // only changes before this one; 0: up to now
   int64_t before_sub = 0;
-  WallTime since{};      // only changes known to be this new; none: all
-  int64_t limit = 0;     // 0: as many as fit into an answer
+  WallTime since{};   // only changes known to be this new; none: all
+  int64_t limit = 0;  // 0: as many as fit into an answer
   bool keys_only = false;
 };
 
@@ -193,8 +193,27 @@ struct AnsweredCall {
 
 struct SlowCallsResponse {
   ResponseHeader header{};
-  std::vector<AnsweredCall> calls{};  // the newest first
+  std::vector<AnsweredCall> calls{};       // the newest first
   std::chrono::milliseconds threshold{0};  // what takes longer is slow; 0: nothing is remembered
+};
+
+// A watch that a member serves.
+struct ServedWatch {
+  std::string key{};  // both are cut after 256 bytes
+  std::string range_end{};
+  int64_t watch_id = 0;   // within its stream
+  std::string author{};   // as in AnsweredCall
+  std::string address{};  // of the client
+  int64_t start_revision = 0;
+  int64_t revision = 0;      // all its events up to this one are sent or queued
+  int64_t behind = 0;        // the revisions from there to the header's
+  int64_t queued_bytes = 0;  // that the client has yet to read; all watches of a stream share them
+};
+
+struct WatchersResponse {
+  ResponseHeader header{};
+  std::vector<ServedWatch> watchers{};  // the furthest behind first, then those with the most queued bytes
+  int64_t count = 0;                    // of all, also those beyond the limit
 };
 
 // A piece of a backup; lives as long as the callback that gets it.

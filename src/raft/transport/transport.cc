@@ -3,6 +3,7 @@
 #include <sys/random.h>
 
 #include <algorithm>
+#include <array>
 #include <boost/asio/executor_work_guard.hpp>
 #include <boost/asio/post.hpp>
 #include <chrono>
@@ -44,6 +45,10 @@ constexpr size_t kMaxWaiting = 256;  // connections that wait for their handshak
 // for one. Members need few.
 constexpr auto kHandshakeInterval = std::chrono::milliseconds(5);
 constexpr int kHandshakesAtOnce = 100;
+// A made-up certificate chain costs 30 ms. So the steps of handshakes wait in line, and each is followed by a rest of
+// this many times its length.
+constexpr int kRestPerStep = 3;
+constexpr std::chrono::nanoseconds kLongestRest = std::chrono::seconds(1);  // the process may have been paused
 
 uint64_t draw() {
   uint64_t value = 0;
@@ -64,6 +69,7 @@ class AsioTransport final : public Transport, public Inbound::Host {
         payloads_(std::move(payloads)),
         random_(draw()),
         tick_timer_(io_),
+        rest_timer_(io_),
         lookup_(io_),
         context_{io_,     options_,        draw(),          join_urls(options_.advertise_urls),
                  lookup_, on_unreachable_, on_stream_lost_, payloads_,
@@ -121,13 +127,14 @@ class AsioTransport final : public Transport, public Inbound::Host {
         addresses.push_back(*place);
       } else {
         log_error("ignoring an invalid peer URL",
-                  {{"peer", hex_id(peer.id.value())}, {"error", place.status().text()}});
+                  {{"name", peer.name}, {"peer", hex_id(peer.id.value())}, {"error", place.status().text()}});
       }
     }
-    asio::post(io_, [this, link = find_or_make(peer.id), addresses = std::move(addresses)]() mutable {
+    asio::post(io_, [this, link = find_or_make(peer.id), name = peer.name, addresses = std::move(addresses)]() mutable {
       if (stopped_) return;
       removed_.erase(link->id());
       link->learned = false;
+      link->name = std::move(name);
       link->set_addresses(std::move(addresses));
     });
   }
@@ -225,6 +232,8 @@ class AsioTransport final : public Transport, public Inbound::Host {
     stopped_ = true;
     work_.reset();
     tick_timer_.cancel();
+    rest_timer_.cancel();
+    for (auto& line : handshakes_) line = {};
     for (Acceptor& acceptor : acceptors_) acceptor.close();
     for (const auto& stranger : strangers_) stranger->close();
     for (const auto& [id, stream] : streams_) stream->close();
@@ -258,19 +267,60 @@ class AsioTransport final : public Transport, public Inbound::Host {
 
   const Options& inbound_options() const override { return options_; }
 
+  void line_up(Inbound& connection) override {
+    handshakes_[is_members(connection.origin()) ? 1 : 0].add(connection.origin(), connection.shared_from_this());
+    if (!resting_) rest({});
+  }
+
+  // Does the next step of a handshake after `pause`.
+  void rest(std::chrono::nanoseconds pause) {
+    resting_ = true;
+    rest_timer_.expires_after(pause);
+    rest_timer_.async_wait([this](const error_code&) {
+      resting_ = false;
+      const auto connection = stopped_ ? nullptr : next_handshake();
+      if (!connection) return;
+      const auto began = std::chrono::steady_clock::now();
+      connection->handshake_step();
+      rest(std::min<std::chrono::nanoseconds>((std::chrono::steady_clock::now() - began) * kRestPerStep, kLongestRest));
+    });
+  }
+
+  // Every second turn is for the hosts of members. Null: no connection waits.
+  std::shared_ptr<Inbound> next_handshake() {
+    for (size_t i = 0; i < handshakes_.size(); ++i) {
+      auto& line = handshakes_[++handshake_turn_ % handshakes_.size()];
+      while (!line.empty())
+        if (auto connection = line.take_next(); !connection->is_closed()) return connection;
+    }
+    return nullptr;
+  }
+
+  // A certificate for client use only is a user's, unless it names a member's host.
+  bool may_be_member(const Inbound& connection) const override {
+    if (connection.may_be_server() || !options_.check_dialler_names) return true;
+    if (connection.is_good_for(hosts_in(options_.expected_urls))) return true;
+    const auto links = all_links();
+    return std::any_of(links.begin(), links.end(),
+                       [&](const auto& link) { return connection.is_good_for(listed_hosts(link->id())); });
+  }
+
   Welcome admit(Inbound& connection, const Hello& hello) override {
     if (hello.cluster_id != options_.cluster_id) return Welcome::kWrongCluster;
     if (hello.receiver != options_.id) return Welcome::kWrongReceiver;
     if (hello.sender == options_.id || !hello.sender) return Welcome::kDuplicateSender;
     if (removed_.contains(hello.sender)) return Welcome::kRemovedSender;
-    if (options_.check_dialler_names && !connection.is_good_for(hosts_of(hello))) return Welcome::kWrongCertificate;
+    if (!may_speak_as(connection, hello)) return Welcome::kWrongCertificate;
     if (const auto old = streams_.find(hello.sender); old != streams_.end()) {
       // The same process reconnects: its old stream is dead, whatever our kernel thinks. Another process is a restart,
       // unless the old one is still sending: then two processes claim the same id, and the first one keeps it.
       const bool alive = now_ms() - old->second->last_read_ms() < options_.idle_timeout_ms / 2;
       if (old->second->instance() != hello.instance && alive) return Welcome::kDuplicateSender;
-      log_info("a peer reconnected, closing its old connection",
-               {{"peer", hex_id(hello.sender.value())}, {"address", connection.address()}});
+      if (const auto suppressed = log_limit_of(hello.sender).next())
+        log_info("a peer reconnected, closing its old connection", {{"name", name_of(hello.sender)},
+                                                                    {"peer", hex_id(hello.sender.value())},
+                                                                    {"address", connection.address()},
+                                                                    {"suppressed", *suppressed}});
       old->second->close();
       streams_.erase(old);
       if (payloads_.broken) payloads_.broken(hello.sender);
@@ -284,21 +334,32 @@ class AsioTransport final : public Transport, public Inbound::Host {
     return Welcome::kAccepted;
   }
 
-  // The hosts of the sender's peer URLs: as the cluster knows them, or else as the hello gives them.
-  std::vector<std::string> hosts_of(const Hello& hello) const {
+  bool may_speak_as(const Inbound& connection, const Hello& hello) const {
+    if (!options_.check_dialler_names) return true;
+    if (const auto hosts = listed_hosts(hello.sender); !hosts.empty()) return connection.is_good_for(hosts);
+    // The sender chooses the URLs in its hello, so they alone don't tell a member from a user with a host name.
+    return may_be_member(connection) && connection.is_good_for(hosts_in(split_urls(hello.urls)));
+  }
+
+  static std::vector<std::string> hosts_in(const std::vector<std::string>& urls) {
     std::vector<std::string> hosts;
-    {
-      const std::lock_guard lock(mutex_);
-      if (const auto found = links_.find(hello.sender); found != links_.end()) {
-        for (const HostPort& place : found->second->addresses()) hosts.push_back(place.host);
-      }
-    }
-    if (!hosts.empty()) return hosts;
-    for (const std::string& url : split_urls(hello.urls)) {
+    for (const std::string& url : urls) {
       if (const auto place = parse_peer_url(url); place.ok()) hosts.push_back(place->host);
     }
     return hosts;
   }
+
+  // The hosts of a member's peer URLs in the member list. Empty: it is not in the list.
+  std::vector<std::string> listed_hosts(NodeId id) const {
+    std::vector<std::string> hosts;
+    const std::lock_guard lock(mutex_);
+    if (const auto found = links_.find(id); found != links_.end() && !found->second->learned) {
+      for (const HostPort& place : found->second->addresses()) hosts.push_back(place.host);
+    }
+    return hosts;
+  }
+
+  LogLimit& log_limit_of(NodeId id) { return is_learned(id) ? learned_log_ : member_log_; }
 
   bool knows(NodeId id) const {
     const std::lock_guard lock(mutex_);
@@ -311,17 +372,27 @@ class AsioTransport final : public Transport, public Inbound::Host {
     for (const auto& link : all_links()) learned += link->learned ? 1 : 0;
     if (learned >= kMaxLearned) return false;
     std::vector<HostPort> addresses;
+    std::vector<std::string> urls;
     for (const std::string& url : split_urls(hello.urls)) {
       const auto place = parse_peer_url(url);
       // A host in the network must not make this member write to a socket of this machine.
-      if (place.ok() && (place->socket_file.empty() || origin.is_unix())) addresses.push_back(*place);
+      if (!place.ok() || (!place->socket_file.empty() && !origin.is_unix())) continue;
+      addresses.push_back(*place);
+      urls.push_back(url);
     }
-    log_info("a member that is not in the member list yet has connected",
-             {{"peer", hex_id(hello.sender.value())}, {"urls", hello.urls}});
+    if (const auto suppressed = learned_log_.next())
+      log_info("a member that is not in the member list yet has connected",
+               {{"peer", hex_id(hello.sender.value())}, {"urls", join_urls(urls)}, {"suppressed", *suppressed}});
     const auto link = find_or_make(hello.sender);
     link->learned = true;
     link->set_addresses(std::move(addresses));
     return true;
+  }
+
+  std::string name_of(NodeId id) const {
+    const std::lock_guard lock(mutex_);
+    const auto found = links_.find(id);
+    return found != links_.end() ? found->second->name : "";
   }
 
   bool is_learned(NodeId id) const {
@@ -374,8 +445,12 @@ class AsioTransport final : public Transport, public Inbound::Host {
                     {{"address", connection.address()}, {"reason", why}, {"suppressed", *suppressed}});
       return;
     }
-    log_info("the connection from a peer has ended",
-             {{"peer", hex_id(connection.peer().value())}, {"address", connection.address()}, {"reason", why}});
+    if (const auto suppressed = log_limit_of(connection.peer()).next())
+      log_info("the connection from a peer has ended", {{"name", name_of(connection.peer())},
+                                                        {"peer", hex_id(connection.peer().value())},
+                                                        {"address", connection.address()},
+                                                        {"reason", why},
+                                                        {"suppressed", *suppressed}});
     const auto stream = streams_.find(connection.peer());
     if (stream == streams_.end() || stream->second != self) return;
     streams_.erase(stream);
@@ -431,6 +506,10 @@ class AsioTransport final : public Transport, public Inbound::Host {
   bool stopped_ = false;
   Random random_;
   asio::steady_timer tick_timer_;
+  asio::steady_timer rest_timer_;
+  bool resting_ = false;
+  std::array<ByOrigin<std::shared_ptr<Inbound>>, 2> handshakes_;  // that can go on; the second: of members' hosts
+  size_t handshake_turn_ = 0;
   std::list<Acceptor> acceptors_;
   NameLookup lookup_;
   PeerLink::Context context_;
@@ -439,6 +518,8 @@ class AsioTransport final : public Transport, public Inbound::Host {
   std::map<NodeId, Origin> members_;                    // where known members have said hello from
   std::set<NodeId> removed_;
   LogLimit stranger_log_;
+  LogLimit learned_log_;
+  LogLimit member_log_;
 
   mutable std::mutex mutex_;  // guards links_
   std::map<NodeId, std::shared_ptr<PeerLink>> links_;

@@ -36,6 +36,7 @@ inline constexpr size_t kMaxEntryBytes = kMaxFrameBytes - (64 << 10);
 struct PeerAddress {
   NodeId id;
   std::vector<std::string> urls;  // "http://host:port", or https; tried in turn
+  std::string name{};             // for the log; empty until the member has started once
 };
 
 // Of the pings on all successive streams to a peer.
@@ -74,6 +75,9 @@ class Transport {
     // no host at all: one member's certificate does not let its holder speak as another member.
     std::shared_ptr<tls::Context> tls;
     bool check_dialler_names = true;  // --peer-skip-client-san-verification turns that last one off
+    // A sender that add_peer() has not named needs a certificate that may be a server's, or one for the host of a peer
+    // or of one of these URLs. They are for a member that joins: it learns of its peers only from its leader.
+    std::vector<std::string> expected_urls;
     // Sent to every peer in the hello, so that a peer that does not know this member yet (it lags behind the change
     // that added it) can answer. Empty: such a peer receives from this member but can't answer.
     std::vector<std::string> advertise_urls;

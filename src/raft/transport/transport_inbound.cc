@@ -20,6 +20,8 @@ constexpr size_t kBufferBytes = 256 << 10;
 constexpr size_t kKeepBytes = 4 << 20;
 // No hello begins like this.
 constexpr std::string_view kHttpGet = "GET ";
+constexpr std::string_view kHttpForbidden =
+    "HTTP/1.1 403 Forbidden\r\nConnection: close\r\n\r\nthe certificate is not a member's\n";
 
 }  // namespace
 
@@ -36,7 +38,15 @@ void Inbound::start() {
   // A stranger gets the memory that a hello needs and no more.
   capacity_ = kMaxHelloBytes;
   buffer_ = std::make_unique_for_overwrite<char[]>(capacity_);
-  read();
+  socket_.is_shaking_hands() ? host_.line_up(*this) : read();
+}
+
+void Inbound::handshake_step() {
+  socket_.handshake_step([self = shared_from_this()](const error_code& error, size_t) {
+    if (self->closed_) return;
+    if (error) return self->fail(error == asio::error::eof ? "closed" : self->socket_.why(error));
+    self->socket_.is_shaking_hands() ? self->host_.line_up(*self) : self->read();
+  });
 }
 
 void Inbound::close() {
@@ -92,7 +102,8 @@ void Inbound::on_http_bytes() {
     return fail("the HTTP request is too long");
   }
   const std::string_view target = bytes.substr(kHttpGet.size());
-  output_ = host_.inbound_options().answer_http(target.substr(0, target.find_first_of(" ?\r\n")));
+  const std::string_view path = target.substr(0, target.find_first_of(" ?\r\n"));
+  output_ = host_.may_be_member(*this) ? host_.inbound_options().answer_http(path) : std::string(kHttpForbidden);
   socket_.write_all(asio::buffer(output_), [self = shared_from_this()](const error_code&, size_t) { self->fail(""); });
 }
 

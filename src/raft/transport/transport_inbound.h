@@ -23,6 +23,10 @@ class Inbound : public std::enable_shared_from_this<Inbound> {
    public:
     virtual ~Host() = default;
     virtual const Transport::Options& inbound_options() const = 0;
+    // Calls handshake_step() when it is the connection's turn.
+    virtual void line_up(Inbound& connection) = 0;
+    // Whether the connection's certificate may be that of some member.
+    virtual bool may_be_member(const Inbound& connection) const = 0;
     // Decides on a hello whose protocol version matches. On kAccepted the connection becomes that peer's stream.
     virtual Welcome admit(Inbound& connection, const Hello& hello) = 0;
     virtual void deliver(Inbound& connection, std::vector<Message>&& messages, uint64_t bytes) = 0;
@@ -38,17 +42,20 @@ class Inbound : public std::enable_shared_from_this<Inbound> {
   Inbound(Host& host, StreamProtocol::socket socket, const Origin& origin, int64_t now_ms, tls::Context* tls);
 
   void start();
+  void handshake_step();
   // Closes without calling Host::closed().
   void close();
   // Closes and calls Host::closed(), unless it is already closed.
   void fail(std::string_view why);
 
+  bool is_closed() const { return closed_; }
   bool stranger() const { return !open_; }
   NodeId peer() const { return peer_; }  // 0 for a stranger
   uint64_t instance() const { return instance_; }
   const std::string& address() const { return address_; }
   const Origin& origin() const { return origin_; }
   bool is_good_for(const std::vector<std::string>& hosts) const { return socket_.is_good_for(hosts); }
+  bool may_be_server() const { return socket_.may_be_server(); }
   int64_t accepted_ms() const { return accepted_ms_; }
   int64_t last_read_ms() const { return last_read_ms_; }
   size_t kept_bytes() const { return capacity_; }

@@ -10,6 +10,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/log_limit.h"
 #include "base/metrics.h"
 
 namespace kv::raft {
@@ -23,6 +24,9 @@ namespace {
 constexpr size_t kOptimisticQueueBytes = 1 << 20;
 // Copying more than this into the kernel takes the sender longer than waking another thread.
 constexpr size_t kMaxBytesAtOnce = 32 << 10;
+
+// Each name lookup has a thread, which may outlive its link. Beyond this many, learned peers wait.
+constexpr size_t kMaxLookups = 64;
 
 int64_t now_ms() { return Clock::system().monotonic_ms(); }
 
@@ -131,6 +135,7 @@ void PeerLink::dial() {
   const uint64_t generation = generation_;
   const HostPort place = addresses_[next_address_++ % addresses_.size()];
   address_ = place.socket_file.empty() ? place.host + ":" + std::to_string(place.port) : place.socket_file;
+  if (learned && context_.lookup.under_way() >= kMaxLookups) return fail("too many name lookups are under way");
   timer_.expires_after(std::chrono::milliseconds(context_.options.hello_timeout_ms));
   timer_.async_wait([self = shared_from_this(), generation](const error_code& error) {
     if (!error && generation == self->generation_) self->fail("no answer in time");
@@ -210,7 +215,10 @@ void PeerLink::established(uint16_t protocol) {
   failures_ = 0;
   last_failure_.clear();
   timer_.cancel();
-  log_info("connected to a peer", {{"peer", hex_id(id_.value())}, {"address", remote_name(socket_.lowest_layer())}});
+  if (may_log()) {
+    log_info("connected to a peer",
+             {{"name", name}, {"peer", hex_id(id_.value())}, {"address", remote_name(socket_.lowest_layer())}});
+  }
   bool tell;
   {
     const std::lock_guard lock(mutex_);
@@ -231,10 +239,12 @@ void PeerLink::fail(std::string_view why) {
   const bool was_connected = state_ == State::kConnected;
   if (was_connected) {
     lost_streams_.fetch_add(1, std::memory_order_relaxed);
-    log_warning("lost the connection to a peer",
-                {{"peer", hex_id(id_.value())}, {"address", address_}, {"error", why}});
-  } else if (last_failure_ != why) {  // once per cause, not once per attempt
-    log_warning("can't connect to a peer", {{"peer", hex_id(id_.value())}, {"address", address_}, {"error", why}});
+    if (may_log())
+      log_warning("lost the connection to a peer",
+                  {{"name", name}, {"peer", hex_id(id_.value())}, {"address", address_}, {"error", why}});
+  } else if (last_failure_ != why && may_log()) {  // once per cause, not once per attempt
+    log_warning("can't connect to a peer",
+                {{"name", name}, {"peer", hex_id(id_.value())}, {"address", address_}, {"error", why}});
     last_failure_ = why;
   }
   reset_stream();
@@ -268,6 +278,12 @@ void PeerLink::fail(std::string_view why) {
   timer_.async_wait([self = shared_from_this(), generation = generation_](const error_code& error) {
     if (!error && generation == self->generation_) self->dial();
   });
+}
+
+// Any host that is accepted can make up learned peers, as many as it likes.
+bool PeerLink::may_log() const {
+  static LogLimit limit;
+  return !learned || limit.next().has_value();
 }
 
 void PeerLink::tell_unreachable() {
@@ -343,8 +359,10 @@ void PeerLink::write() {
     if (body > context_.options.max_frame_bytes) {
       gather_.rewind(start);
       dropped_.fetch_add(1, std::memory_order_relaxed);
-      log_error("dropped a message to a peer: it is too long",
-                {{"peer", hex_id(id_.value())}, {"bytes", body}, {"limit", context_.options.max_frame_bytes}});
+      log_error("dropped a message to a peer: it is too long", {{"name", name},
+                                                                {"peer", hex_id(id_.value())},
+                                                                {"bytes", body},
+                                                                {"limit", context_.options.max_frame_bytes}});
     } else {
       ++frames_sent_;
     }

@@ -71,6 +71,7 @@ class PeerLink : public std::enable_shared_from_this<PeerLink> {
 
   // The peer is known only from its own hello, and is forgotten when its stream to us ends.
   bool learned = false;
+  std::string name;  // as in PeerAddress
 
  private:
   using tcp = boost::asio::ip::tcp;
@@ -88,6 +89,7 @@ class PeerLink : public std::enable_shared_from_this<PeerLink> {
   void write();
   void write_rest();
   void fail(std::string_view why);
+  bool may_log() const;
   void tell_unreachable();
   void reset_stream();
 

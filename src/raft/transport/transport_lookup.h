@@ -26,6 +26,8 @@ class NameLookup {
   // Calls `done` later on the io_context with the addresses (empty: not found); never after this object is destroyed.
   void start(const HostPort& place, std::function<void(Endpoints)> done);
 
+  size_t under_way() const { return waiting_.size(); }
+
   // Synchronous, on the calling thread.
   static Endpoints resolve(const HostPort& place);
 

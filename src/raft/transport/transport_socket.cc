@@ -17,6 +17,12 @@ void PeerSocket::dial_tls(tls::Context& context, const std::string& host) {
   stream_ = context.dial(socket_.native_handle(), host);
 }
 
+void PeerSocket::handshake_step(Done done) {
+  const tls::Outcome outcome = stream_->handshake();
+  if (outcome.state == tls::Outcome::State::kOk) return finish(std::move(done), {}, 0);
+  wait_for(outcome, std::move(done), [](Done later) { later({}, 0); });
+}
+
 void PeerSocket::read_tls(asio::mutable_buffer into, Done done) {
   const tls::Outcome outcome = stream_->read(static_cast<char*>(into.data()), into.size());
   if (outcome.state == tls::Outcome::State::kOk) return finish(std::move(done), {}, outcome.bytes);

@@ -34,6 +34,10 @@ class PeerSocket {
   void dial_tls(tls::Context& context, const std::string& host);
   // See tls::Stream::is_good_for; true for a plain socket.
   bool is_good_for(const std::vector<std::string>& hosts) const { return !stream_ || stream_->is_good_for(hosts); }
+  bool may_be_server() const { return !stream_ || stream_->may_be_server(); }
+  bool is_shaking_hands() const { return stream_ && !stream_->ready(); }
+  // Does as much of the TLS handshake as it can now. Calls `done` when that has ended, or when it can go on.
+  void handshake_step(Done done);
 
   // One read and one write at a time; buffers must live until the handler runs, which is never before the call returns.
   template <typename Handler>

@@ -51,7 +51,8 @@ std::string_view welcome_text(Welcome welcome) {
     case Welcome::kDuplicateSender: return "another running process uses this member's id";
     case Welcome::kRemovedSender: return "the member has been removed from the cluster";
     case Welcome::kTooMany: return "too many connections from unknown members";
-    case Welcome::kWrongCertificate: return "the certificate is not valid for any host of the sender's peer URLs";
+    case Welcome::kWrongCertificate:
+      return "the certificate is not valid for any host of the sender's peer URLs, or is for client use only";
   }
   return "unknown answer";
 }

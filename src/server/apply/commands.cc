@@ -7,6 +7,7 @@
 #include "server/call/errors.h"
 #include "store/auth/auth_changes.h"
 #include "store/auth/auth_errors.h"
+#include "store/nodes/node_tree.h"
 
 namespace kv::server {
 namespace {
@@ -53,7 +54,8 @@ size_t cost_of(const pb::TxnRequest& txn) {
 }
 
 size_t cost_of(const kvdpb::NodeRequest& node) {
-  return node.method() == kvdpb::NodeRequest::DELETE ? 0 : kKeyOverheadBytes + node.path().size() + node.value().size();
+  if (node.method() == kvdpb::NodeRequest::DELETE) return 0;
+  return kKeyOverheadBytes + node.path().size() + node.value().size() + store::parent_bytes(node);
 }
 
 Status apply_put(const Command& command, Round& round) {
@@ -88,7 +90,9 @@ Status apply_node(const Command& command, Round& round) {
 
 Status apply_lease_grant(const Command& command, Round& round) {
   return respond<pb::LeaseGrantResponse>(round, [&](auto* r) {
-    Status status = round.batch.lease_grant(command.lease_grant(), r);
+    // etcd keeps no count of grants, so a count would depend on the entry at which this member left etcd.
+    Status status = command.from_etcd() ? round.batch.lease_grant_uncounted(command.lease_grant(), r)
+                                        : round.batch.lease_grant(command.lease_grant(), r);
     if (status.ok()) note(round, LeaseEvent::Kind::kGranted, *round.batch.lease(r->id()));
     return status;
   });
@@ -223,7 +227,9 @@ template <auto kRequest, typename Response>
 Status apply_auth_change(const Command& command, Round& round) {
   return respond<Response>(round, [&](Response* r) {
     r->mutable_header()->set_revision(round.batch.revision());
-    return round.batch.auth().apply((command.*kRequest)());
+    Status status = round.batch.auth().apply((command.*kRequest)());
+    if (status.ok() && command.from_etcd()) round.batch.auth().end_earlier_proofs();
+    return status;
   });
 }
 
@@ -321,21 +327,42 @@ constexpr CommandRow kCommandRows[] = {
         Command::kAuthRoleRevokePermission),
 };
 
-Status permit(const CommandRow& row, const Command& command, store::ApplyBatch& batch) {
-  const store::AuthState& state = batch.auth().now();
-  if (!state.enabled() || command.by_member()) return {};
-  const store::Identity who{command.user(), command.auth_revision()};
+Status permit_caller(const CommandRow& row, const Command& command, const store::AuthState& state,
+                     const store::Identity& who, const store::LeaseHoldings& leases) {
   // A command that takes the revision of a change of the followed cluster makes that change disappear.
   if (command.at_revision() != 0) KV_RETURN_IF_ERROR(state.permit_root(who));
   switch (row.needs) {
     case Needs::kMember: break;
     case Needs::kRoot: return state.permit_root(who);
     case Needs::kUser: return state.permit_user(who);
-    case Needs::kKeys: return row.permit(command, store::Rights(state, who, batch));
+    case Needs::kKeys: return row.permit(command, store::Rights(state, who, leases));
     case Needs::kNothing: return {};
   }
   return store::permission_denied_error();
 }
+
+Status permit(const CommandRow& row, const Command& command, store::ApplyBatch& batch) {
+  const store::AuthState& state = batch.auth().now();
+  if (!state.enabled() || command.by_member()) return {};
+  store::Identity who{command.user(), command.auth_revision()};
+  if (command.from_etcd()) {
+    // etcd asks only for root's name, however old the proof is. It revokes a lease without keys for any caller.
+    if (row.needs == Needs::kRoot) who.revision = state.revision();
+    if (command.has_lease_revoke()) {
+      const auto key = batch.next_key_on(command.lease_revoke().id(), "");
+      if (!key.ok()) return key.status();
+      if (!*key) return {};
+    }
+  }
+  return permit_caller(row, command, state, who, batch);
+}
+
+class EmptyLeases final : public store::LeaseHoldings {
+ public:
+  using Found = Result<std::optional<std::string>>;
+  Found next_key_on(int64_t, std::string_view) const override { return std::optional<std::string>(); }
+  Found directory_on(int64_t) const override { return std::optional<std::string>(); }
+};
 
 }  // namespace
 
@@ -356,6 +383,11 @@ Status apply_command(const CommandRow& row, const Command& command, Round& round
     return errors::at_other_revision(round.batch.revision());
   KV_RETURN_IF_ERROR(permit(row, command, round.batch));
   return row.apply(command, round);
+}
+
+Status permit_in_advance(const Command& command, const store::AuthState& state, const store::Identity& who) {
+  const CommandRow* const row = row_of(command);
+  return row != nullptr && state.enabled() ? permit_caller(*row, command, state, who, EmptyLeases()) : Status();
 }
 
 size_t space_cost(const Command& command) {

@@ -73,6 +73,10 @@ const CommandRow* row_of(const kvdpb::Command& command);
 // Checks alarms, then rights, and applies the command. An error is for its client; the command then had no effect.
 Status apply_command(const CommandRow& row, const kvdpb::Command& command, Round& round);
 
+// What apply_command() would say about the rights of `who` in `state`, except that the keys on leases are not looked
+// at. So it reads nothing from disk, and an error is also one there. Any thread.
+Status permit_in_advance(const kvdpb::Command& command, const store::AuthState& state, const store::Identity& who);
+
 // Bytes of the quota, as etcd estimates them. A put: its key, its value and 256. A transaction: its larger branch.
 size_t space_cost(const kvdpb::Command& command);
 

@@ -102,13 +102,24 @@ Status Authorizer::judge(CallContext& call, Right right) const {
 }
 
 Result<store::Identity> Authorizer::who(const CallContext& call) const {
+  auto identity = identify(call);
+  if (call.user_seen && identity.ok() && !identity->nobody()) call.user_seen->store(true, std::memory_order_relaxed);
+  return identity;
+}
+
+Result<store::Identity> Authorizer::identify(const CallContext& call) const {
   if (!call.identity.nobody()) return call.identity;
   if (!store_.auth_enabled()) return store::Identity();
   if (!call.token.empty()) {
     const std::string_view token = bare(call.token);
-    auto found = jwt_ ? jwt_->check(token, clock_.wall_ms() / 1000) : simple_.find(token, clock_.monotonic_ms());
+    if (jwt_) {
+      std::call_once(call.token_verified, [&] { call.claims = jwt_->verify(token); });
+      if (!call.claims || !call.claims->hold_at(clock_.wall_ms() / 1000)) return store::invalid_auth_token_error();
+      return call.claims->identity;
+    }
+    auto found = simple_.find(token, clock_.monotonic_ms());
     // A simple token is only as good as its user. Once the user is gone or has a new password, the token is not valid.
-    if (!found || (!jwt_ && !store_.auth()->permit_user(*found).ok())) return store::invalid_auth_token_error();
+    if (!found || !store_.auth()->permit_user(*found).ok()) return store::invalid_auth_token_error();
     return *std::move(found);
   }
   if (call.certificate_user) return store::Identity{*call.certificate_user, store_.auth()->revision()};

@@ -48,6 +48,7 @@ class Authorizer final : public Gate {
   TokenObserver& tokens() { return simple_; }
 
  private:
+  Result<store::Identity> identify(const CallContext& call) const;
   Authorizer(const TokenOptions& options, std::unique_ptr<Jwt> jwt, const store::Store& store, const Clock& clock,
              Confirm confirm, BasicLogins::Prove prove, BasicLogins::MayTry may_try);
 

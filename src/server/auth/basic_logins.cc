@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "base/check.h"
+#include "server/call/errors.h"
 #include "store/auth/auth_errors.h"
 
 namespace kv::server {
@@ -55,21 +56,45 @@ Result<std::optional<store::Identity>> BasicLogins::find(const CallContext& call
 }
 
 void BasicLogins::prove(CallPtr call, Proved done) {
-  const Key key = key_of(*call);
+  std::vector<Waiting> one;
+  one.push_back({std::move(call), std::move(done)});
+  const Key key = key_of(*one.front().call);
+  wait(key, std::move(one));
+}
+
+void BasicLogins::wait(const Key& key, std::vector<Waiting> calls) {
   // The first caller may go away before the others.
+  const CallContext& first = *calls.front().call;
   const auto login = std::make_shared<OwnCall>();
-  login->peer = call->peer;
-  std::string user(user_of(*call));
-  std::string password = call->basic.substr(user.size() + 1);
+  login->peer = first.peer;
+  std::string user(user_of(first));
+  std::string password = first.basic.substr(user.size() + 1);
   Secret secret(&password);
+  std::vector<Waiting> gone;
+  bool begins = false;
   {
     const std::lock_guard lock(mutex_);
-    std::vector<Waiting>& waiting = asked_[key];
-    waiting.push_back({std::move(call), std::move(done)});
-    if (waiting.size() > 1) return;
+    const auto [found, added] = asked_.try_emplace(key);
+    begins = added;
+    Comparison& comparison = found->second;
+    for (Waiting& one : calls) {
+      one.is_covered |= begins;
+      comparison.waiting.push_back(std::move(one));
+    }
+    if (comparison.waiting.size() >= comparison.sweep_at) gone = comparison.take_cancelled();
   }
+  for (Waiting& one : gone) one.done(errors::canceled());
+  if (!begins) return;
   prove_(login, std::move(user), std::move(secret),
          [this, key](const Result<store::Identity>& proved) { finish(key, proved); });
+}
+
+std::vector<BasicLogins::Waiting> BasicLogins::Comparison::take_cancelled() {
+  std::vector<Waiting> staying, gone;
+  for (Waiting& one : waiting) (one.call->cancelled() ? gone : staying).push_back(std::move(one));
+  waiting = std::move(staying);
+  sweep_at = 2 * waiting.size() + 1;
+  return gone;
 }
 
 void BasicLogins::finish(const Key& key, const Result<store::Identity>& proved) {
@@ -77,21 +102,23 @@ void BasicLogins::finish(const Key& key, const Result<store::Identity>& proved) 
   {
     const std::lock_guard lock(mutex_);
     const auto found = asked_.find(key);
-    waiting = std::move(found->second);
+    waiting = std::move(found->second.waiting);
     asked_.erase(found);
     if (proved.ok()) remember(key, *proved, waiting);
   }
   const bool wrong = !proved.ok() && proved.status() == store::auth_failed_error();
-  for (size_t i = 0; i < waiting.size(); ++i) {
+  std::vector<Waiting> later;  // the password may have become right since the comparison began
+  for (Waiting& one : waiting) {
     if (!wrong) {
-      waiting[i].done(proved);
-    } else if (i == 0) {
-      waiting[i].done(Status(Code::kUnauthenticated, proved.status().text()));
+      one.done(proved);
+    } else if (one.is_covered) {
+      one.done(Status(Code::kUnauthenticated, proved.status().text()));
     } else {
-      // The password may have become right since the comparison began.
-      prove(std::move(waiting[i].call), std::move(waiting[i].done));
+      one.is_covered = true;  // any comparison that is under way from now on began after this call came
+      later.push_back(std::move(one));
     }
   }
+  if (!later.empty()) wait(key, std::move(later));
 }
 
 void BasicLogins::remember(const Key& key, const store::Identity& identity, const std::vector<Waiting>& waiting) {

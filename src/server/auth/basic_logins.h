@@ -44,7 +44,8 @@ class BasicLogins {
   // must check that the user is still valid (AuthState::permit_user). ResourceExhausted when the pair must wait and has
   // not proved the password on this connection.
   Result<std::optional<store::Identity>> find(const CallContext& call);
-  // Compares call->basic's password. `done` is called once, from any thread, with Unauthenticated for a wrong password.
+  // Compares call->basic's password. `done` is called once, from any thread, with Unauthenticated for a wrong password,
+  // and possibly with Canceled once the call is cancelled. A call waits for two comparisons at most.
   void prove(CallPtr call, Proved done);
 
  private:
@@ -60,11 +61,20 @@ class BasicLogins {
   struct Waiting {
     CallPtr call;
     Proved done;
+    bool is_covered = false;  // it came before the comparison began, so "wrong" holds for it
+  };
+  // A client may send calls and disconnect much faster than passwords are compared.
+  struct Comparison {
+    std::vector<Waiting> waiting;
+    size_t sweep_at = 2;  // at this length, cancelled calls are removed
+    std::vector<Waiting> take_cancelled();
   };
 
   Key key_of(const CallContext& call) const;
   void remember(const Key& key, const store::Identity& identity, const std::vector<Waiting>& waiting);
   static void remember(Login& login, uint64_t connection);
+  // Adds calls with the same credentials to their comparison, and starts one if needed.
+  void wait(const Key& key, std::vector<Waiting> calls);
   void finish(const Key& key, const Result<store::Identity>& proved);
 
   const Prove prove_;
@@ -75,7 +85,7 @@ class BasicLogins {
   std::mutex mutex_;                                              // guards all below
   Order logins_;                                                  // by their last use
   std::unordered_map<std::string_view, Order::iterator> by_key_;  // keys point into logins_
-  std::unordered_map<Key, std::vector<Waiting>> asked_;           // calls that wait for a comparison
+  std::unordered_map<Key, Comparison> asked_;
 };
 
 }  // namespace kv::server

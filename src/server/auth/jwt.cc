@@ -330,36 +330,37 @@ Result<std::string> Jwt::sign(const store::Identity& identity, int64_t now_s) co
   return text + "." + base64url(*signature);
 }
 
-std::optional<store::Identity> Jwt::check(std::string_view token, int64_t now_s) const {
+std::unique_ptr<const SignedClaims> Jwt::verify(std::string_view token) const {
   const size_t first = token.find('.');
   const size_t last = token.rfind('.');
-  if (first == std::string_view::npos || first == last) return std::nullopt;
+  if (first == std::string_view::npos || first == last) return nullptr;
   const auto head = from_base64url(token.substr(0, first));
   const auto body = from_base64url(token.substr(first + 1, last - first - 1));
   const auto signature = from_base64url(token.substr(last + 1));
-  if (!head || !body || !signature) return std::nullopt;
+  if (!head || !body || !signature) return nullptr;
+  if (!key_->is_signed(token.substr(0, last), *signature)) return nullptr;
   const auto fields = nlohmann::json::parse(*head, nullptr, false);
-  if (!fields.is_object() || fields.value("alg", nlohmann::json()) != key_->algorithm->name) return std::nullopt;
+  if (!fields.is_object() || fields.value("alg", nlohmann::json()) != key_->algorithm->name) return nullptr;
   // RFC 7515: extensions listed in "crit" must be understood. We understand none.
-  if (fields.contains("crit")) return std::nullopt;
-  if (!key_->is_signed(token.substr(0, last), *signature)) return std::nullopt;
+  if (fields.contains("crit")) return nullptr;
 
   const auto claims = nlohmann::json::parse(*body, nullptr, false);
-  if (!claims.is_object()) return std::nullopt;
-  if (claims.value("cluster", nlohmann::json(cluster_)) != cluster_) return std::nullopt;
+  if (!claims.is_object()) return nullptr;
+  if (claims.value("cluster", nlohmann::json(cluster_)) != cluster_) return nullptr;
   const auto user = claims.find("username");
   const auto revision = claims.find("revision");
   const auto exp = claims.find("exp");
   const auto nbf = claims.find("nbf");
   if (user == claims.end() || !user->is_string() || revision == claims.end() || !revision->is_number() ||
       exp == claims.end() || !exp->is_number())
-    return std::nullopt;
-  const auto now = static_cast<double>(now_s);
-  if (!(now < exp->get<double>())) return std::nullopt;
-  if (nbf != claims.end() && !(nbf->is_number() && nbf->get<double>() <= now)) return std::nullopt;
+    return nullptr;
+  if (nbf != claims.end() && !nbf->is_number()) return nullptr;
   const double number = revision->get<double>();
-  if (!(number >= 1 && number < 9e15)) return std::nullopt;
-  return store::Identity{user->get<std::string>(), static_cast<uint64_t>(number)};
+  if (!(number >= 1 && number < 9e15)) return nullptr;
+  return std::make_unique<SignedClaims>(
+      SignedClaims{.identity = {user->get<std::string>(), static_cast<uint64_t>(number)},
+                   .not_before_s = nbf != claims.end() ? nbf->get<double>() : 0,
+                   .expires_s = exp->get<double>()});
 }
 
 }  // namespace kv::server

@@ -10,11 +10,11 @@
 
 #include <cstdint>
 #include <memory>
-#include <optional>
 #include <string>
 #include <string_view>
 
 #include "base/status.h"
+#include "server/call/call.h"
 #include "store/auth/identity.h"
 
 namespace kv::server {
@@ -31,8 +31,9 @@ class Jwt {
 
   // Internal "auth: token signing attempted with verify-only key" without the private key.
   Result<std::string> sign(const store::Identity& identity, int64_t now_s) const;
-  // nullopt: not signed by our key with our algorithm, expired, for another cluster, or without the claims.
-  std::optional<store::Identity> check(std::string_view token, int64_t now_s) const;
+  // Null: not signed by our key with our algorithm, for another cluster, or without the claims. Nothing is parsed
+  // before the signature is verified. The caller must check the times.
+  std::unique_ptr<const SignedClaims> verify(std::string_view token) const;
 
  private:
   struct Key;

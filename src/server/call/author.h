@@ -16,11 +16,12 @@ inline std::string host_of(std::string_view peer) {
 }
 
 // The user; without one, the name in the client's certificate as "CN=name"; without that, the address, without port.
-inline std::string author_of(const CallContext& call) {
-  if (!call.identity.user.empty()) return call.identity.user;
+inline std::string author_of(const CallContext& call, const store::Identity& who) {
+  if (!who.user.empty()) return who.user;
   if (call.certificate_user && !call.certificate_user->empty()) return "CN=" + *call.certificate_user;
   if (call.by_member) return "kvd";
   return host_of(call.peer);
 }
+inline std::string author_of(const CallContext& call) { return author_of(call, call.identity); }
 
 }  // namespace kv::server

@@ -8,6 +8,7 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <mutex>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -31,6 +32,18 @@ struct CallSubject {
   // Further keys and range ends of a transaction, when these are wanted, and how many more there are.
   std::vector<std::pair<std::string, std::string>> more;
   size_t left_out = 0;
+};
+
+// What a token says whose signature is good. Times are seconds since 1970.
+struct SignedClaims {
+  store::Identity identity;
+  double not_before_s = 0;
+  double expires_s = 0;
+
+  bool hold_at(int64_t now_s) const {
+    const auto now = static_cast<double>(now_s);
+    return not_before_s <= now && now < expires_s;
+  }
 };
 
 // The caller, its deadline, and whether it still wants the answer. Shared by the front end and the code that works
@@ -59,6 +72,12 @@ class CallContext {
   std::optional<std::string> certificate_user;
   // The caller's identity. Set by the gate (server/call/gate.h) before the call is worked on, and nowhere else.
   store::Identity identity;
+  // For the gate alone. A stream is judged for each of its messages, but its token's signature is verified once.
+  mutable std::once_flag token_verified;
+  mutable std::unique_ptr<const SignedClaims> claims;
+  // Shared by the calls of a connection. The gate sets it when one has proved a user: when memory is short, strangers
+  // give way first. May be null.
+  std::shared_ptr<std::atomic<bool>> user_seen;
   // The budget for memory that is held for this caller besides the call itself (DrawnMemory). Null: not counted.
   // Outlives the call.
   MemoryBudget* memory = nullptr;

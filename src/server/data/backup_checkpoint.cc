@@ -4,6 +4,7 @@
 
 #include "base/clock.h"
 #include "server/call/versions.h"
+#include "store/files/table_check.h"
 
 namespace kv::server {
 namespace {
@@ -45,6 +46,25 @@ Result<store::BackupInfo> checkpoint_for_backup(store::Store& state, const std::
     std::filesystem::remove_all(path, ignored);
     if (left == 1 || keys.status().code() != Code::kOutOfRange) return keys.status();
   }
+}
+
+Result<std::unique_ptr<store::BackupEncoder>> encode_backup(const std::string& checkpoint,
+                                                            const store::BackupInfo& info) {
+  // Each table is checked right before it is copied, so the copy comes from the page cache.
+  return store::BackupEncoder::open(checkpoint, info, [](const std::string& path) {
+    return store::is_table(path) ? store::verify_table(path) : Status();
+  });
+}
+
+Status verify_tables(const store::BackupFile& backup, const std::string& name) {
+  for (const store::BackupEntry& file : backup.files()) {
+    if (!store::is_table(file.name)) continue;
+    const auto read = [&](uint64_t offset, size_t bytes, std::string* out) {
+      return backup.read_part(file, offset, bytes, out);
+    };
+    KV_RETURN_IF_ERROR(store::verify_table(name + ": " + file.name, file.bytes, read));
+  }
+  return {};
 }
 
 }  // namespace kv::server

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <memory>
 #include <string>
 
 #include "base/status.h"
@@ -13,5 +14,13 @@ namespace kv::server {
 // Makes the checkpoint at `path` (Store::checkpoint). `cluster_id` and `member_id`: whose state it is. Any thread.
 Result<store::BackupInfo> checkpoint_for_backup(store::Store& state, const std::string& path, uint64_t cluster_id,
                                                 uint64_t member_id);
+
+// The bytes of that checkpoint's backup. Reading them fails with DataLoss at a table that is damaged.
+Result<std::unique_ptr<store::BackupEncoder>> encode_backup(const std::string& checkpoint,
+                                                            const store::BackupInfo& info);
+
+// DataLoss if a table was already damaged when the backup was made, which BackupFile::verify() can't see. Reads the
+// whole backup, and writes nothing. `name` is for errors.
+Status verify_tables(const store::BackupFile& backup, const std::string& name);
 
 }  // namespace kv::server

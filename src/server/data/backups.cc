@@ -13,6 +13,7 @@
 #include "base/log.h"
 #include "base/stopwatch.h"
 #include "server/call/errors.h"
+#include "server/data/backup_checkpoint.h"
 #include "server/data/etcd_backup.h"
 #include "server/guards/maintenance_metrics.h"
 
@@ -125,7 +126,7 @@ Status Backups::open(Stream& stream, const store::BackupInfo& info) {
     return bytes.status();
   };
   return std::find(metadata.begin(), metadata.end(), own) != metadata.end()
-             ? take(store::BackupEncoder::open(stream.directory, info))
+             ? take(encode_backup(stream.directory, info))
              : take(open_etcd_backup(stream.directory));
 }
 

@@ -21,6 +21,7 @@
 #include "server/data/etcd_members.h"
 #include "server/data/etcd_numbers.h"
 #include "server/data/etcd_snapshot.h"
+#include "server/data/etcd_trial.h"
 #include "server/members/membership.h"
 #include "store/backup/bolt_file.h"
 
@@ -166,6 +167,7 @@ Result<std::string> mark_of_database(const std::string& database) {
 // Where things are made until everything is complete.
 struct Places {
   std::string state;
+  std::string trial;
   std::string log;
 };
 
@@ -188,10 +190,14 @@ Status convert(const std::string& database, const std::string& wal, const Places
   KV_RETURN_IF_ERROR(settle_members(*log, &cluster));
   if (log->has_v2_keys)
     log_warning("etcd has keys of its v2 API, which are not converted: docs/from-etcd.md says how to copy them");
-  const auto converted = convert_etcd_snapshot(
-      database, places.state,
-      {.skip_hash_check = true, .applied_term = log->applied_term.value(), .records = std::move(cluster.records)});
+  const auto converted = convert_etcd_snapshot(database, places.state,
+                                               {.skip_hash_check = true,
+                                                .continues_log = true,
+                                                .applied_term = log->applied_term.value(),
+                                                .records = std::move(cluster.records)});
   if (!converted.ok()) return converted.status();
+  KV_RETURN_IF_ERROR(try_etcd_entries(places.state, log->entries, places.trial));
+  KV_RETURN_IF_ERROR(remove_durably(places.trial));
   KV_RETURN_IF_ERROR(make_log(places.log, *log, cluster, applied));
   const auto mark = mark_of_database(database);
   if (!mark.ok()) return mark.status();
@@ -239,7 +245,8 @@ Status take_over_etcd_data(const std::string& data_dir, const std::string& wal_d
   KV_RETURN_IF_ERROR(remove_durably(data_dir + "/state"));
   KV_RETURN_IF_ERROR(clear());
   for (const std::string& path : temporary) KV_RETURN_IF_ERROR(make_private_directory(path));
-  const Places places = {.state = temporary[0] + "/state", .log = temporary[1] + "/log"};
+  const Places places = {
+      .state = temporary[0] + "/state", .trial = temporary[0] + "/trial", .log = temporary[1] + "/log"};
   const Status made = convert(database, wal_dir.empty() ? data_dir + "/member/wal" : wal_dir, places);
   if (!made.ok()) {
     (void)clear();

@@ -15,8 +15,8 @@ namespace kv::server {
 bool is_etcd_data(const std::string& data_dir);
 
 // `wal_dir`: where etcd's flag of that name has put its log; empty: in the data directory. FailedPrecondition: etcd is
-// running on it. DataLoss, Unimplemented: see read_etcd_log(). ResourceExhausted: the disk is too small. After an error
-// etcd's files are unchanged, and kvd has none.
+// running on it. DataLoss, Unimplemented: see read_etcd_log() and try_etcd_entries(). ResourceExhausted: the disk is
+// too small. After an error etcd's files are unchanged, and kvd has none.
 Status take_over_etcd_data(const std::string& data_dir, const std::string& wal_dir);
 
 // For every start. Removes what a complete takeover has left. InvalidArgument if etcd has run on the directory since:

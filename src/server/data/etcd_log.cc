@@ -11,9 +11,11 @@
 #include <utility>
 
 #include "base/crc32c.h"
+#include "base/log.h"
 #include "base/system/files.h"
 #include "kvdpb/command.pb.h"
 #include "kvdpb/etcd_log.pb.h"
+#include "server/data/etcd_numbers.h"
 
 namespace kv::server {
 namespace {
@@ -43,6 +45,39 @@ bool is_torn(std::string_view file, size_t begin, size_t end) {
     if (std::ranges::all_of(file.substr(begin, next - begin), [](char c) { return c == 0; })) return true;
     begin = next;
   }
+  return false;
+}
+
+struct LooseRecord {
+  uint32_t crc = 0;
+  std::string_view data;
+  size_t next = 0;  // where the next record's length is
+};
+
+// The record whose length is at `at`, read without that length. etcd writes type, checksum and data, in this order.
+std::optional<LooseRecord> loose_record_at(std::string_view file, size_t at) {
+  if (at + 8 >= file.size() || file[at + 8] != 0x08) return std::nullopt;
+  const std::string_view head = file.substr(at + 8, 32);
+  google::protobuf::io::CodedInputStream in(reinterpret_cast<const uint8_t*>(head.data()),
+                                            static_cast<int>(head.size()));
+  uint32_t type = 0, crc = 0, size = 0;
+  if (in.ReadTag() != 0x08 || !in.ReadVarint32(&type) || in.ReadTag() != 0x10 || !in.ReadVarint32(&crc) ||
+      in.ReadTag() != 0x1a || !in.ReadVarint32(&size))
+    return std::nullopt;
+  const size_t begin = at + 8 + static_cast<size_t>(in.CurrentPosition());
+  if (size == 0 || size > file.size() - begin) return std::nullopt;
+  return LooseRecord{crc, file.substr(begin, size), (begin + size + 7) / 8 * 8};
+}
+
+// Whether a record from `at` on has the right checksum. That depends on the previous record's, which is `crc` at `at`.
+bool has_whole_record(std::string_view file, size_t at, uint32_t crc) {
+  const auto continues = [&](size_t place, uint32_t before) {
+    const auto record = loose_record_at(file, place);
+    return record && crc32c(before, record->data) == record->crc;
+  };
+  if (continues(at, crc)) return true;
+  for (; at < file.size(); at += 8)
+    if (const auto record = loose_record_at(file, at); record && continues(record->next, record->crc)) return true;
   return false;
 }
 
@@ -88,23 +123,23 @@ class Reader {
     size_t at = 0;
     while (file.size() - at >= 8) {
       const uint64_t field = little_endian(std::string_view(file).substr(at, 8));
-      if (field == 0) return {};  // the rest is not written yet
+      if (field == 0) return end_at(path, file, at);
       const uint64_t size = field & ~(uint64_t{0xff} << 56);
       const uint64_t padding = (field >> 63) != 0 ? field >> 56 & 7 : 0;
       const size_t begin = at + 8;
       if (size > file.size() - begin || padding > file.size() - begin - size)
-        return last ? Status() : damaged(path, at, "a record extends beyond the end of the file");
+        return last ? end_at(path, file, at) : damaged(path, at, "a record extends beyond the end of the file");
       const std::string_view bytes = std::string_view(file).substr(begin, size);
       const bool torn = last && is_torn(file, begin, begin + size);
       kvdpb::EtcdRecord record;
       if (!record.ParseFromArray(bytes.data(), static_cast<int>(bytes.size())))
-        return torn ? Status() : damaged(path, at, "there is no record");
+        return torn ? end_at(path, file, at) : damaged(path, at, "there is no record");
       if (record.type() == kCrc) {
         if (crc_ != 0 && record.crc() != crc_) return damaged(path, at, "it does not continue the previous file");
         crc_ = record.crc();
       } else {
         const uint32_t crc = crc32c(crc_, record.data());
-        if (crc != record.crc()) return torn ? Status() : damaged(path, at, "wrong checksum");
+        if (crc != record.crc()) return torn ? end_at(path, file, at) : damaged(path, at, "wrong checksum");
         crc_ = crc;
         if (!take(record)) return damaged(path, at, "a record can't be read");
       }
@@ -156,11 +191,26 @@ class Reader {
   }
 
  private:
+  // There is no record at `at`. Zeros are not written yet, and anything else must be the rest of a torn write.
+  Status end_at(const std::string& path, std::string_view file, size_t at) const {
+    if (file.find_first_not_of('\0', at) == std::string_view::npos) return {};
+    if (has_whole_record(file, at, crc_)) {
+      return damaged(path, at,
+                     "the log breaks off, but whole records follow, which may be acknowledged writes. Replace this "
+                     "member. If its machine lost power while etcd wrote them, start etcd once more: it drops them");
+    }
+    log_warning("etcd's log ends with a torn write, which is cut off", {{"file", path}, {"offset", at}});
+    return {};
+  }
+
   bool take(const kvdpb::EtcdRecord& record) {
     switch (record.type()) {
       case kMetadata: {
         kvdpb::EtcdMetadata metadata;
         if (!metadata.ParseFromString(record.data())) return false;
+        // Each file repeats it. A record's type has no checksum, so another one is a damaged record of another type.
+        if (log_.member_id != 0 && (log_.member_id != metadata.node_id() || log_.cluster_id != metadata.cluster_id()))
+          return false;
         log_.member_id = metadata.node_id();
         log_.cluster_id = metadata.cluster_id();
         return true;
@@ -199,7 +249,7 @@ class Reader {
         if (index > applied_) entries_.push_back(std::move(entry));
         return true;
       }
-      default: return true;  // of a newer version; etcd refuses it when it matters
+      default: return false;  // as in etcd
     }
   }
 
@@ -212,12 +262,6 @@ class Reader {
 };
 
 // ---- entries ----
-
-Status no_counterpart(Index index, const std::string& what) {
-  return {Code::kUnimplemented,
-          "entry " + to_string(index) + " of etcd's log, which its database has not applied, " + what +
-              ". To have it applied, start etcd on the directory once more, wait until it serves, and stop it"};
-}
 
 // Password hashes are in base64 there, and as bcrypt makes them in the database.
 bool decode_hash(std::string* hash) {
@@ -251,22 +295,25 @@ Result<bool> translate(Index index, EtcdRequest& request, kvdpb::Command* comman
       KV_TAKE(auth_role_grant_permission, auth_role_grant_permission) ||
       KV_TAKE(auth_role_revoke_permission, auth_role_revoke_permission);
 #undef KV_TAKE
+  command->set_from_etcd(true);
   command->set_user(request.header().username());
   command->set_auth_revision(request.header().auth_revision());
   if (taken) {
     // etcd checks rights for these when they are called, if at all, and not when they are applied.
     if (command->has_lease_grant() || command->has_compact()) command->set_by_member(true);
+    if (command->has_lease_grant())
+      command->mutable_lease_grant()->set_ttl(std::max(command->lease_grant().ttl(), kEtcdMinLeaseTtlS));
     // Before 3.5 each member hashed the password itself, with its own salt.
     const bool plain =
         (command->has_auth_user_add() && command->auth_user_add().hashedpassword().empty() &&
          !command->auth_user_add().options().no_password()) ||
         (command->has_auth_user_change_password() && command->auth_user_change_password().hashedpassword().empty());
-    if (plain) return no_counterpart(index, "sets a password that is not hashed");
+    if (plain) return unapplied_etcd_entry(index, "sets a password that is not hashed");
     const bool read =
         (!command->has_auth_user_add() || decode_hash(command->mutable_auth_user_add()->mutable_hashedpassword())) &&
         (!command->has_auth_user_change_password() ||
          decode_hash(command->mutable_auth_user_change_password()->mutable_hashedpassword()));
-    if (!read) return no_counterpart(index, "has a password that can't be read");
+    if (!read) return unapplied_etcd_entry(index, "has a password that can't be read");
     return true;
   }
   command->set_by_member(true);
@@ -286,7 +333,7 @@ Result<bool> translate(Index index, EtcdRequest& request, kvdpb::Command* comman
       request.has_authenticate() || request.has_auth_status() || request.has_auth_user_get() ||
       request.has_auth_user_list() || request.has_auth_role_list() || request.has_auth_role_get() ||
       request.has_cluster_version() || request.has_downgrade() || request.has_downgrade_test();
-  if (!changes_nothing) return no_counterpart(index, "is of a type that kvd does not know");
+  if (!changes_nothing) return unapplied_etcd_entry(index, "is of a type that kvd does not know");
   return false;
 }
 
@@ -316,11 +363,12 @@ Result<raft::Entry> translate_member_change(raft::Entry entry, std::string_view 
   const bool read = change.ParseFromArray(data.data(), static_cast<int>(data.size())) &&
                     (change.context().empty() || read_member(change.context(), change.node_id(), &context));
   if (!read || change.type() < 0 || change.type() > 3)
-    return no_counterpart(entry.index, "is a change of members that can't be read");
+    return unapplied_etcd_entry(entry.index, "is a change of members that can't be read");
   if (change.type() == 2) {
     kvdpb::Batch batch;
     kvdpb::Command& command = *batch.add_commands();
     command.set_by_member(true);
+    command.set_from_etcd(true);
     command.mutable_member_update()->set_id(change.node_id());
     *command.mutable_member_update()->mutable_peerurls() = context.member().peerurls();
     entry.type = raft::EntryType::kCommand;
@@ -344,21 +392,38 @@ bool parse(std::string_view data, int levels, EtcdRequest* request) {
   return request->ParseFromCodedStream(&in) && in.ConsumedEntireMessage();
 }
 
+// etcd before 3.5 logs these as they are.
+bool is_v2_request(std::string_view data) {
+  constexpr std::string_view kMethods[] = {"PUT", "POST", "DELETE", "QGET", "GET", "HEAD", "SYNC"};
+  kvdpb::EtcdV2Request request;
+  return request.ParseFromArray(data.data(), static_cast<int>(data.size())) &&
+         std::ranges::count(kMethods, std::string_view(request.method())) > 0;
+}
+
 // The nesting levels that kvd applies, without the one that a batch adds, and those that etcd applies.
 constexpr int kLevels = 109, kLevelsOfEtcd = 10'000;
 
 }  // namespace
 
+// etcd 3.4 counts entries as applied only when a later one changes a key.
+Status unapplied_etcd_entry(Index index, const std::string& what) {
+  return {Code::kUnimplemented,
+          "entry " + to_string(index) + " of etcd's log, which its database has not applied, " + what +
+              ". To have it applied, start etcd on the directory once more, wait until it serves, put or delete a key, "
+              "and stop it. If other members already run kvd, see docs/from-etcd.md"};
+}
+
 Result<raft::Entry> translate_etcd_entry(Index index, Term term, int32_t type, std::string_view data) {
   raft::Entry entry{index, term, raft::EntryType::kNoop, std::make_shared<const std::string>()};
   if (type == 1) return translate_member_change(std::move(entry), data);
-  if (type != 0) return no_counterpart(index, "changes several members at once");
+  if (type != 0) return unapplied_etcd_entry(index, "changes several members at once");
   if (data.empty()) return entry;
   EtcdRequest request;
   if (!parse(data, kLevels, &request)) {
     if (parse(data, kLevelsOfEtcd, &request))
-      return no_counterpart(index, "has transactions that are nested too deeply");
-    return entry;  // a request of v2, as before 3.5
+      return unapplied_etcd_entry(index, "has transactions that are nested too deeply");
+    if (is_v2_request(data)) return entry;
+    return unapplied_etcd_entry(index, "can't be read, perhaps because a name in it is not UTF-8");
   }
   kvdpb::Batch batch;
   const Result<bool> changes = translate(index, request, batch.add_commands());

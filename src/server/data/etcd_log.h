@@ -32,11 +32,15 @@ struct EtcdLog {
 };
 
 // Reads the files in `directory`, whose database has applied everything up to `applied`. A torn end, as a crash leaves
-// it, is cut off. DataLoss: damaged, or entries are missing. Unimplemented: an entry has no counterpart in kvd; the
-// text says what to do. `snapshots` is the directory with the .snap files; without it they are not read.
+// it, is cut off and logged. DataLoss: damaged, entries are missing, or whole records follow the torn one.
+// Unimplemented: an entry has no counterpart in kvd; the text says what to do. `snapshots` is the directory with the
+// .snap files; without it they are not read.
 Result<EtcdLog> read_etcd_log(const std::string& directory, raft::Index applied, const std::string& snapshots = "");
 
-// Gives the same entry on every member that has it.
+// Gives the same entry on every member that has it. Its command is marked as `from_etcd`.
 Result<raft::Entry> translate_etcd_entry(raft::Index index, raft::Term term, int32_t type, std::string_view data);
+
+// The error for an entry that only etcd can apply. `what` continues a sentence whose subject is the entry.
+Status unapplied_etcd_entry(raft::Index index, const std::string& what);
 
 }  // namespace kv::server

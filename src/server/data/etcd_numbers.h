@@ -1,4 +1,4 @@
-// Numbers in etcd's database: 8 bytes, big endian.
+// Numbers in etcd's database. They are stored in 8 bytes, big endian.
 #pragma once
 
 #include <cstdint>
@@ -6,6 +6,9 @@
 #include <string_view>
 
 namespace kv::server {
+
+// etcd raises shorter TTLs to this one, with its default election timeout. Its log has the TTL that was asked for.
+inline constexpr int64_t kEtcdMinLeaseTtlS = 2;
 
 inline std::string big_endian(uint64_t n) {
   std::string bytes(8, '\0');

@@ -1,9 +1,11 @@
 #include "server/data/etcd_snapshot.h"
 
+#include <algorithm>
 #include <fstream>
 #include <limits>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string_view>
 #include <unordered_set>
 
@@ -86,11 +88,42 @@ Result<uint32_t> hash_of(const BoltFile& file) {
   return crc;
 }
 
+// A bucket that is missing counts as empty, so a damaged name would drop all keys, or turn authentication off.
+Status check_bucket_names(const std::string& path, std::set<std::string, std::less<>> names) {
+  if (!names.contains("key")) return damaged(path, "it has no bucket \"key\"");
+  std::string missing;
+  for (const char* name :
+       {"alarm", "auth", "authRoles", "authUsers", "cluster", "key", "lease", "members", "members_removed", "meta"})
+    if (names.erase(name) == 0) missing = name;
+  names.erase(std::string(kOwnBucket));
+  if (missing.empty() || names.empty()) return {};
+  return damaged(path, "it has no bucket \"" + missing + "\", and one of an unknown name");
+}
+
+// etcd has every change after its compact revision. Pages have no checksums, so a gap is the only sign of a lost one.
+Status check_no_gap(const std::string& path, const BoltFile& file, int64_t compact_revision) {
+  const int64_t from = std::max<int64_t>(compact_revision, 1);
+  Rev last{from, 0};
+  return file.each("key", [&](std::string_view key, std::string_view) -> Status {
+    const Rev rev = revision_of(key).value_or(Rev());
+    if (rev.main <= from) return {};
+    const bool follows = rev.main == last.main ? rev.sub == last.sub + 1 : rev.main - 1 == last.main && rev.sub == 0;
+    if (!follows) {
+      return damaged(path, "changes are missing between the revisions " + std::to_string(last.main) + " and " +
+                               std::to_string(rev.main));
+    }
+    last = rev;
+    return {};
+  });
+}
+
 // What the bucket `meta` holds, and the newest revision.
 Result<EtcdSnapshot> look(const std::string& path, const BoltFile& file) {
   EtcdSnapshot found;
   found.size_bytes = file.database_bytes();
+  std::set<std::string, std::less<>> buckets;
   KV_RETURN_IF_ERROR(file.each_bucket([&](std::string_view bucket) {
+    buckets.emplace(bucket);
     return file.each(bucket, [&](std::string_view key, std::string_view value) -> Status {
       if (bucket == "key") {
         const auto rev = revision_of(key);
@@ -109,6 +142,9 @@ Result<EtcdSnapshot> look(const std::string& path, const BoltFile& file) {
       return {};
     });
   }));
+  KV_RETURN_IF_ERROR(check_bucket_names(path, buckets));
+  // In data that came from kvd, a revision that changed only directories has no change.
+  if (!buckets.contains(kOwnBucket)) KV_RETURN_IF_ERROR(check_no_gap(path, file, found.compact_revision));
   // A store without any change has revision 1. A compaction may have removed the last revisions.
   found.revision = std::max({found.revision, found.compact_revision, int64_t{1}});
   return found;
@@ -127,12 +163,14 @@ Status copy_keys(const std::string& path, const BoltFile& file, StateBuilder& st
   });
 }
 
-Status copy_leases(const std::string& path, const BoltFile& file, StateBuilder& state) {
+Status copy_leases(const std::string& path, const BoltFile& file, bool continues_log, StateBuilder& state) {
   return file.each("lease", [&](std::string_view, std::string_view value) {
     kvdpb::EtcdLease lease;
     if (!lease.ParseFromArray(value.data(), static_cast<int>(value.size())))
       return damaged(path, "a lease can't be read");
-    return state.add_lease(lease.id(), std::max<int64_t>(lease.ttl_s(), 1), lease.remaining_s());
+    if (continues_log)
+      return state.add_lease(lease.id(), std::max(lease.ttl_s(), kEtcdMinLeaseTtlS), 0, /*counted=*/false);
+    return state.add_lease(lease.id(), std::max<int64_t>(lease.ttl_s(), 1), lease.remaining_s(), /*counted=*/true);
   });
 }
 
@@ -233,7 +271,7 @@ Result<EtcdSnapshot> convert_etcd_snapshot(const std::string& path, const std::s
   auto state = StateBuilder::create(directory, found->compact_revision);
   if (!state.ok()) return state.status();
   KV_RETURN_IF_ERROR(copy_keys(path, **file, **state));
-  KV_RETURN_IF_ERROR(copy_leases(path, **file, **state));
+  KV_RETURN_IF_ERROR(copy_leases(path, **file, options.continues_log, **state));
   KV_RETURN_IF_ERROR(copy_users(path, **file, **state));
   KV_RETURN_IF_ERROR(copy_own(**file, **state));
   for (const auto& [name, value] : options.records) KV_RETURN_IF_ERROR((*state)->add_record(name, value));

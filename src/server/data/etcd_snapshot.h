@@ -22,7 +22,7 @@ struct EtcdSnapshot {
   std::string version;  // of the storage; empty before 3.6
 };
 
-// Whether a file is one of etcd's.
+// Whether a file begins like one of etcd's. Never true for a backup of kvd, whatever values it holds.
 bool is_etcd_snapshot(const std::string& path);
 
 // Reads all of it, and takes memory for the names of all keys. DataLoss when it is damaged. Unless `skip_hash_check`,
@@ -53,6 +53,9 @@ Result<EtcdUsers> read_etcd_users(const std::string& path);
 
 struct EtcdConversion {
   bool skip_hash_check = false;
+  // etcd's log goes on from this state, and other members begin at other entries. Leases then have no grant numbers and
+  // no remaining time, like those of Command.from_etcd.
+  bool continues_log = false;
   uint64_t applied_term = 0;                                 // 0: what the file says, which is nothing before 3.5
   std::vector<std::pair<std::string, std::string>> records;  // to add to the state (Store::put_record)
 };

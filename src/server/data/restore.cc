@@ -16,6 +16,7 @@
 #include "server/apply/alarms.h"
 #include "server/apply/applier.h"
 #include "server/cluster/first_members.h"
+#include "server/data/backup_checkpoint.h"
 #include "server/data/data_directory.h"
 #include "server/data/etcd_snapshot.h"
 #include "server/data/log_replay.h"
@@ -178,6 +179,7 @@ Result<LogPosition> unpack_ours(const RestoreOptions& options, Workplace& place,
   KV_RETURN_IF_ERROR(place.check_room((*backup)->size_bytes() + kSpareBytes));
   // The whole backup is verified before any of it is written.
   KV_RETURN_IF_ERROR((*backup)->verify(!options.skip_hash_check));
+  KV_RETURN_IF_ERROR(verify_tables(**backup, options.backup));
   if (::mkdir(state.c_str(), 0700) != 0) return system_error(state);
   KV_RETURN_IF_ERROR((*backup)->extract(state));
 
@@ -236,6 +238,9 @@ Result<Restored> restore(const RestoreOptions& options) {
       is_etcd_snapshot(options.backup) ? unpack_etcds(options, place, state) : unpack_ours(options, place, state);
   if (!unpacked.ok()) return unpacked.status();
 
+  // No cluster gets so far. One that began there could run out of numbers.
+  if (std::max(unpacked->applied_index, unpacked->applied_term) >= uint64_t{1} << 61)
+    return Status(Code::kDataLoss, options.backup + " is damaged: its Raft index or term is too large");
   // One index and one term after the old cluster's. The restored state differs from what the old cluster had there, and
   // nothing that an old member still has can be mistaken for part of it.
   raft::SnapshotMeta meta;

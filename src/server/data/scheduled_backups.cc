@@ -14,6 +14,7 @@
 #include "base/system/files.h"
 #include "base/system/thread.h"
 #include "server/apply/applier.h"
+#include "server/data/backup_checkpoint.h"
 
 namespace kv::server {
 namespace {
@@ -235,7 +236,7 @@ Status ScheduledBackups::write_and_check(const std::string& checkpoint, archive:
                                        .timeline = tenure_.timeline,
                                        .index = info->applied_index,
                                        .fingerprint = archiver_->fingerprint_at(info->applied_index)};
-  auto backup = store::BackupEncoder::open(checkpoint, *info);
+  auto backup = encode_backup(checkpoint, *info);
   if (!backup.ok()) return backup.status();
   const auto read = [&](std::string* bytes) {
     Status status = go_on();

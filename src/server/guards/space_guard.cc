@@ -21,9 +21,12 @@ std::optional<DiskRoom> disk_room(const std::string& path) {
 uint64_t default_reserve_bytes(uint64_t disk_bytes) { return std::min(kReserveBytes, disk_bytes / 20); }
 
 void SpaceGuard::measure(int64_t now_ms) {
-  // If another thread is measuring, this one uses the present numbers.
-  const std::unique_lock lock(mutex_, std::try_to_lock);
-  if (!lock.owns_lock()) return;
+  // If another thread is measuring, this one uses the present numbers. The first measurement is waited for.
+  std::unique_lock lock(mutex_, std::try_to_lock);
+  if (!lock.owns_lock()) {
+    if (measured_ms_.load(std::memory_order_acquire) >= 0) return;
+    lock.lock();
+  }
   const StateSize state = ports_.state();
   admitted_.store(0, std::memory_order_relaxed);
   if (options_.quota_bytes > 0) {
@@ -40,7 +43,7 @@ void SpaceGuard::measure(int64_t now_ms) {
                        std::memory_order_relaxed);
     }
   }
-  measured_ms_.store(now_ms, std::memory_order_relaxed);
+  measured_ms_.store(now_ms, std::memory_order_release);
 }
 
 SpaceGuard::Verdict SpaceGuard::verdict(int64_t cost) const {
@@ -54,7 +57,7 @@ SpaceGuard::Verdict SpaceGuard::ask(size_t cost) {
   if (cost == 0 || (options_.quota_bytes <= 0 && options_.min_free_bytes == 0)) return Verdict::kRoom;
   const int64_t bytes = static_cast<int64_t>(cost);
   const int64_t now_ms = ports_.clock->monotonic_ms();
-  const bool fresh = now_ms - measured_ms_.load(std::memory_order_relaxed) < kFreshMs;
+  const bool fresh = now_ms - measured_ms_.load(std::memory_order_acquire) < kFreshMs;
   if (!fresh || verdict(bytes) != Verdict::kRoom) measure(now_ms);
   const Verdict answer = verdict(bytes);
   if (answer == Verdict::kRoom) admitted_.fetch_add(bytes, std::memory_order_relaxed);

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 #include <iterator>
-#include <unordered_set>
+#include <set>
 
 #include "base/log.h"
 #include "base/metrics.h"
@@ -65,7 +65,7 @@ void LeaseCalls::applied(const LeaseNews& news, absl::FunctionRef<std::vector<st
     retry_all_ = true;
     return;
   }
-  std::unordered_set<int64_t> touched;
+  std::set<int64_t> touched;
   for (const LeaseEvent& event : news.events) {
     switch (event.kind) {
       case LeaseEvent::Kind::kGranted: lessor_.granted(event.lease, now_ms); continue;

@@ -11,7 +11,6 @@ namespace kv::server {
 void Lessor::lead(raft::Term term, const std::vector<store::Lease>& leases, int64_t now_ms) {
   resign();
   term_ = term;
-  leases_.reserve(leases.size());
   for (const store::Lease& lease : leases) granted(lease, now_ms);
 }
 

@@ -23,8 +23,8 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <map>
 #include <optional>
-#include <unordered_map>
 #include <vector>
 
 #include "kvdpb/command.pb.h"
@@ -131,10 +131,10 @@ class Lessor {
 
   const Options options_;
   raft::Term term_;
-  uint64_t number_ = 0;    // of the last command handed out in this term
-  uint64_t resolved_ = 0;  // of the last one whose outcome is known
-  std::unordered_map<int64_t, Lease> leases_;
-  std::vector<Lease*> heap_;  // by key_ms, the smallest first
+  uint64_t number_ = 0;              // of the last command handed out in this term
+  uint64_t resolved_ = 0;            // of the last one whose outcome is known
+  std::map<int64_t, Lease> leases_;  // no hash table: clients choose ids, and could choose ones that collide
+  std::vector<Lease*> heap_;         // by key_ms, the smallest first
   int64_t round_end_ms_ = 0;
   size_t expiries_left_ = 0;
   size_t checkpoints_left_ = 0;

@@ -7,17 +7,24 @@ void PeerTable::follow(uint64_t self, const std::vector<etcdserverpb::Member>& m
   const std::lock_guard lock(mutex_);
   for (const etcdserverpb::Member& member : members) {
     if (member.id() == self || removed.contains(member.id())) continue;
-    const std::vector<std::string> urls(member.peerurls().begin(), member.peerurls().end());
+    const raft::PeerAddress peer{
+        raft::NodeId(member.id()), {member.peerurls().begin(), member.peerurls().end()}, member.name()};
     const auto [known, is_new] = peers_.try_emplace(member.id());
-    if (!is_new && known->second == urls) continue;
-    known->second = urls;
-    ports_.add({raft::NodeId(member.id()), urls});
+    if (!is_new && known->second.urls == peer.urls && known->second.name == peer.name) continue;
+    known->second = peer;
+    ports_.add(peer);
   }
   for (const uint64_t id : removed) {
     if (id == self || refused_.contains(id) || leaving_.contains(id)) continue;
     leaving_[id] = first_ ? now_ms : now_ms + ports_.farewell_ms;
   }
   first_ = false;
+}
+
+std::string PeerTable::name_of(uint64_t id) const {
+  const std::lock_guard lock(mutex_);
+  const auto found = peers_.find(id);
+  return found != peers_.end() ? found->second.name : "";
 }
 
 void PeerTable::expire(int64_t now_ms) {

@@ -18,7 +18,7 @@ namespace kv::server {
 class PeerTable {
  public:
   struct Ports {
-    std::function<void(const raft::PeerAddress&)> add;  // or change its URLs
+    std::function<void(const raft::PeerAddress&)> add;  // or change its URLs or name
     std::function<void(raft::NodeId)> remove;
     int64_t farewell_ms = 1000;
   };
@@ -30,11 +30,13 @@ class PeerTable {
               int64_t now_ms);
   // Refuses removed members once their farewell time is over. Any thread.
   void expire(int64_t now_ms);
+  // For the log. Empty when it is not known. Any thread.
+  std::string name_of(uint64_t id) const;
 
  private:
   const Ports ports_;
-  std::mutex mutex_;  // guards all below, and calls of the ports
-  std::map<uint64_t, std::vector<std::string>> peers_;
+  mutable std::mutex mutex_;  // guards all below, and calls of the ports
+  std::map<uint64_t, raft::PeerAddress> peers_;
   std::map<uint64_t, int64_t> leaving_;  // until when they keep their streams
   std::set<uint64_t> refused_;
   bool first_ = true;

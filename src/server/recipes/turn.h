@@ -31,8 +31,8 @@ struct Claim {
   static Claim of(std::string_view name, int64_t lease);
 };
 
-// Draws the memory that a contender takes while it waits, and holds it until `done` is called. False: there is none,
-// and `done` was told so.
+// Draws the memory that a contender takes while it waits, and holds it until `done` is called. False: memory is
+// short, and `done` was told so.
 template <typename Response>
 bool draw_for_contender(const CallContext& call, size_t request_bytes, Done<Response>& done) {
   constexpr size_t kCopiesOfName =

@@ -34,6 +34,14 @@ size_t approximate_bytes(const Message& message) {
   return bytes;
 }
 
+// The messages by which a read is confirmed. They bring nothing to write.
+bool confirms_reads(const Message& message) {
+  return std::holds_alternative<raft::ReadIndexRequest>(message.body) ||
+         std::holds_alternative<raft::ReadIndexReply>(message.body) ||
+         std::holds_alternative<raft::Heartbeat>(message.body) ||
+         std::holds_alternative<raft::HeartbeatReply>(message.body);
+}
+
 struct EngineMetrics {
   Counter& late_heartbeats = Metrics::global().counter(
       "etcd_server_heartbeat_send_failures_total",
@@ -60,6 +68,10 @@ struct Applied {
 }  // namespace
 
 // Everything that the engine's thread owns, and the inbox (guarded by mutex_) through which other threads reach it.
+//
+// Waking the engine costs more than a round of reads. So while it sleeps, the thread that delivers such a round's
+// messages borrows the replica and takes the turn itself (flat combining; Hendler et al., SPAA 2010). That thread
+// sends messages and releases reads. It leaves writing and applying to the engine's thread: see on_own_thread().
 class Engine::Loop final : private Replica::Driver {
  public:
   Loop(Engine& engine, const EngineOptions& options, Ports ports)
@@ -94,6 +106,12 @@ class Engine::Loop final : private Replica::Driver {
   }
 
   void deliver(std::vector<Message>&& messages) {
+    if (std::all_of(messages.begin(), messages.end(), confirms_reads) && borrow_replica()) {
+      set_time();
+      for (Message& message : messages) replica_.step(std::move(message));
+      replica_.advance();
+      return return_replica();
+    }
     size_t bytes = 0;
     for (const Message& m : messages) bytes += approximate_bytes(m);
     (void)report([&](Arrivals& a) {
@@ -157,7 +175,24 @@ class Engine::Loop final : private Replica::Driver {
   void wake_if_asleep() {
     {
       const std::lock_guard lock(mutex_);
-      if (arrivals_.empty() || !std::exchange(sleeping_, false)) return;
+      if (arrivals_.empty() || lent_ || !std::exchange(sleeping_, false)) return;
+    }
+    wake_.notify_one();
+  }
+
+  // Only while the inbox is empty, so that no message overtakes another.
+  bool borrow_replica() {
+    const std::lock_guard lock(mutex_);
+    if (!sleeping_ || lent_ || closed_ || !arrivals_.empty()) return false;
+    return lent_ = true;
+  }
+
+  void return_replica() {
+    {
+      const std::lock_guard lock(mutex_);
+      lent_ = false;
+      if (sleeping_ && arrivals_.empty() && left_to_engine_.empty()) return;
+      sleeping_ = false;
     }
     wake_.notify_one();
   }
@@ -177,8 +212,9 @@ class Engine::Loop final : private Replica::Driver {
         std::unique_lock lock(mutex_);
         if (arrivals_.empty() && !closed_) {
           sleeping_ = true;
-          wake_.wait_until(lock, next_tick, [this] { return closed_ || !arrivals_.empty(); });
+          wake_.wait_until(lock, next_tick, [this] { return closed_ || !sleeping_; });
           sleeping_ = false;
+          wake_.wait(lock, [this] { return !lent_; });
         }
         if (closed_) break;
         std::swap(arrived, arrivals_);
@@ -200,8 +236,15 @@ class Engine::Loop final : private Replica::Driver {
 
   void set_time() { replica_.set_time(ports_.clock->monotonic_ms()); }
 
+  // Does `work` now. If the replica is lent, the engine's thread does it first in its next turn, in the same order.
+  template <typename Work>
+  void on_own_thread(Work&& work) {
+    lent_ ? (void)left_to_engine_.emplace_back(std::forward<Work>(work)) : work();
+  }
+
   void take_in(Arrivals& arrived) {
-    for (Replica::Written& done : arrived.written) replica_.written(std::move(done));
+    for (auto& work : std::exchange(left_to_engine_, {})) work();
+    for (Replica::Written& done : arrived.written) tell_replica(std::move(done));
     for (const Applied& done : arrived.applied) tell_replica(done);
     for (Message& message : arrived.messages) replica_.step(std::move(message));
     for (auto& work : arrived.work) work(replica_.core());
@@ -225,7 +268,19 @@ class Engine::Loop final : private Replica::Driver {
   // ---- the log ----
 
   void write(LogWrite&& write) override {
-    options_.pipeline_threads > 1 ? log_stage_.push(std::move(write)) : log_stage_.do_now(std::move(write));
+    if (!write.begin_after) {
+      // The Readys of reads have nothing to write. They need no other thread, unless an earlier write is not done.
+      if (write.empty() && !last_unwritten_) return replica_.written({write.number, std::move(write.then_send)});
+      last_unwritten_ = write.number;
+    }
+    on_own_thread([this, write = std::move(write)]() mutable {
+      options_.pipeline_threads > 1 ? log_stage_.push(std::move(write)) : log_stage_.do_now(std::move(write));
+    });
+  }
+
+  void tell_replica(Replica::Written&& done) {
+    if (!done.begun_after && done.number == last_unwritten_) last_unwritten_.reset();
+    replica_.written(std::move(done));
   }
 
   // On the log thread, or the engine's when it has none.
@@ -245,7 +300,7 @@ class Engine::Loop final : private Replica::Driver {
         (void)report([&](Arrivals& a) { a.written.push_back(std::move(done)); });
       } else {
         set_time();  // it may have taken long
-        replica_.written(std::move(done));
+        tell_replica(std::move(done));
       }
       if (failed) return;
     }
@@ -254,11 +309,13 @@ class Engine::Loop final : private Replica::Driver {
   // ---- the state ----
 
   void apply(std::vector<CommittedEntry>&& entries) override {
-    const Index last = entries.back().entry.index;
-    const bool takes_long = std::any_of(entries.begin(), entries.end(), [](const CommittedEntry& c) {
-      return c.entry.type == raft::EntryType::kCommand && c.entry.data && may_take_long(*c.entry.data);
+    on_own_thread([this, entries = std::move(entries)]() mutable {
+      const Index last = entries.back().entry.index;
+      const bool takes_long = std::any_of(entries.begin(), entries.end(), [](const CommittedEntry& c) {
+        return c.entry.type == raft::EntryType::kCommand && c.entry.data && may_take_long(*c.entry.data);
+      });
+      start_applying(ApplyWork{std::move(entries), nullptr}, last, takes_long);
     });
-    start_applying(ApplyWork{std::move(entries), nullptr}, last, takes_long);
   }
 
   void install(const raft::SnapshotMeta& meta) override {
@@ -346,26 +403,31 @@ class Engine::Loop final : private Replica::Driver {
   }
 
   void soft_state_changed(const raft::SoftState& soft, raft::Term term) override {
-    ports_.soft_state_changed(soft, term);
+    on_own_thread([this, soft, term] { ports_.soft_state_changed(soft, term); });
   }
 
-  void failed(const Status& status) override { ports_.failed(status); }
+  void failed(const Status& status) override {
+    on_own_thread([this, status] { ports_.failed(status); });
+  }
 
   Engine& engine_;
   EngineMetrics metrics_;
   const EngineOptions options_;
   const Ports ports_;
 
-  std::mutex mutex_;  // guards arrivals_, closed_, sleeping_
+  std::mutex mutex_;  // guards arrivals_, closed_, sleeping_, lent_
   std::condition_variable wake_;
   std::thread::id engine_thread_;  // constant once the engine's thread runs
   Arrivals arrivals_;
   bool closed_ = false;
-  bool sleeping_ = false;
+  bool sleeping_ = false;  // the engine's thread waits, and has not been woken
+  bool lent_ = false;      // the thread that has the replica may read this without the lock
   const Waker waker_{[this] { wake_if_asleep(); }};
 
-  // The engine's thread only, from here on.
+  // From here on: the engine's thread only, or the thread that has borrowed the replica.
   Replica replica_;
+  std::vector<absl::AnyInvocable<void()>> left_to_engine_;
+  std::optional<uint64_t> last_unwritten_;  // the number of the newest write, until the replica knows that it is done
   Index applied_elsewhere_;                 // the last entry that was handed to the apply stage's own thread
   std::unique_ptr<store::NextState> next_;  // fetched, and not served yet
 

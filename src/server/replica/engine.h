@@ -46,11 +46,11 @@ class Engine {
     Applier* applier;
     PendingCalls* calls;
     const Clock* clock;
-    // Sends to peers; must not block. Called on the engine's thread.
+    // Sends to peers; must not block. Called on the engine's thread, or within deliver().
     std::function<void(std::vector<raft::Message>)> send;
     // The member can't go on (its disk failed, its state is damaged). Called once. Inputs have no effect afterwards.
     std::function<void(Status)> failed;
-    // What happens to proposals that are forwarded to that leader now. Called on the engine's thread, must not block.
+    // What happens to proposals that are forwarded to that leader now. Called like `send`, must not block.
     std::function<raft::Transport::Forwards(raft::NodeId leader)> forwards_to;
     // Role or leader changed. Called on the engine's thread.
     std::function<void(raft::SoftState, raft::Term)> soft_state_changed;
@@ -85,8 +85,8 @@ class Engine {
   // engine is stopped.
   [[nodiscard]] bool propose(std::string command, uint64_t call = 0, int64_t give_up_ms = INT64_MAX);
   // Calls `ready` when the state has reached what was committed when read() was called, as confirmed by a quorum
-  // (thesis 6.4): ok, or Unavailable. The call may come on the engine's or the apply thread, so it must not block. An
-  // error ("too many requests", "server stopped") is returned at once, and `ready` is then untouched.
+  // (thesis 6.4): ok, or Unavailable. The call may come on the engine's thread or within deliver(), so it must not
+  // block. An error ("too many requests", "server stopped") is returned at once, and `ready` is then untouched.
   using ReadReady = ReadQueue::Ready;
   Status read(ReadReady& ready);
   // The same for a client's call. `next` keeps the call alive, gets errors too, and runs on the call's own thread: at
@@ -96,6 +96,7 @@ class Engine {
   // client. What is applied here is everything, and a read need not ask. Another member must first be added, and by the
   // time that is in this member's log this is false.
   bool leads_alone() const { return alone_.load(); }
+  // May confirm reads on the calling thread, which must therefore hold no lock that `send` or a ReadReady takes.
   void deliver(std::vector<raft::Message>&& messages);
   void take_part();
   void unreachable(raft::NodeId peer);

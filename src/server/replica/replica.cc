@@ -58,11 +58,12 @@ void Replica::step(Message&& message) {
                          raft::is_learner(configurations_.back().second, message.from);
   if (std::holds_alternative<raft::Forward>(message.body) && !by_member) return;
   // Any host can say hello. One that no configuration here names may be new, and lead; but then the leader that is
-  // known here falls silent, and is forgotten after an election timeout.
+  // known here falls silent, and is forgotten after an election timeout. Until then it may not begin a term either,
+  // because that would make the leader forgotten at once.
   const bool leads = std::holds_alternative<raft::AppendRequest>(message.body) ||
                      std::holds_alternative<raft::Heartbeat>(message.body) ||
                      std::holds_alternative<raft::SnapshotOffer>(message.body);
-  if (leads && !by_member && core_.leader() && core_.leader() != message.from) return;
+  if ((leads || message.term > core_.term()) && !by_member && core_.leader() && core_.leader() != message.from) return;
   // A follower's proposals join ours in one entry instead of making one each. Only those of this term: a late one is
   // proposed again by the member that sent it, and must not get into the log twice.
   if (auto* forward = std::get_if<raft::Forward>(&message.body);

@@ -10,6 +10,7 @@
 #include "base/checksum.h"
 #include "base/system/files.h"
 #include "server/snapshots/snapshot_metrics.h"
+#include "store/files/table_check.h"
 
 namespace kv::server {
 namespace {
@@ -110,10 +111,16 @@ Status IncomingSnapshot::add(const kvdpb::SnapshotPiece& piece) {
 
   uint64_t sum = 0;
   KV_RETURN_IF_ERROR(checksum_file(part, &sum));
+  Status checked;
   if (sum != piece.file_checksum()) {
+    checked = {Code::kDataLoss, "the snapshot's file " + file.name() + " does not match its checksum"};
+  } else if (store::is_table(file.name())) {
+    checked = store::verify_table(part);  // an older member sends a damaged table with a valid checksum
+  }
+  if (!checked.ok()) {
     KV_RETURN_IF_ERROR(remove_durably(part));
     offset_ = 0;
-    return {Code::kDataLoss, "the snapshot's file " + file.name() + " does not match its checksum"};
+    return checked;
   }
   const Stopwatch syncing;
   KV_RETURN_IF_ERROR(sync_path(part));

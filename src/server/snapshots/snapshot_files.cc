@@ -51,9 +51,10 @@ Status finish_installation(const SnapshotPaths& paths, raft::LogStore& log, raft
   const std::string path = paths.state(index);
   const Result<store::StateInfo> info = store::Store::inspect(path);
   if (!info.ok()) return info.status();
-  log_info("finishing the installation of a snapshot that was received before this start",
-           {{"index", index.value()}, {"applied_index", info->applied_index}});
+  // Otherwise the member has served this state already, and only its folder gets another name.
   if (log.snapshot().index < index) {
+    log_info("finishing the installation of a snapshot that was received before this start",
+             {{"index", index.value()}});
     const Result<raft::SnapshotMeta> meta = snapshot_meta(*info);
     if (!meta.ok()) return meta.status();
     if (meta->index != index) {

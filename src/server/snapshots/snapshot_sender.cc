@@ -14,6 +14,7 @@
 #include "base/log.h"
 #include "base/metrics.h"
 #include "base/system/files.h"
+#include "store/files/table_check.h"
 
 namespace kv::server {
 namespace {
@@ -184,6 +185,11 @@ Result<kvdpb::SnapshotPiece> SnapshotSender::read(raft::NodeId from, const kvdpb
   if (request.offset() + bytes == file->size()) {
     auto sum = copy.checksums.find(file->name());
     if (sum == copy.checksums.end()) {
+      if (const Status checked = store::is_table(path) ? store::verify_table(path) : Status(); !checked.ok()) {
+        log_error("can't send a snapshot: this member's state is damaged", {{"error", checked.text()}});
+        remove(request.id());  // or the log would be kept for a copy that is of no use
+        return checked;
+      }
       uint64_t whole = 0;
       KV_RETURN_IF_ERROR(checksum_file(path, &whole));
       sum = copy.checksums.emplace(file->name(), whole).first;

@@ -4,6 +4,7 @@
 #include <mutex>
 #include <utility>
 
+#include "server/call/author.h"
 #include "server/call/errors.h"
 
 namespace kv::server {
@@ -113,7 +114,7 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
     const size_t bytes = memory_.held() + WatchHub::memory_bytes(spec);
     const bool hoards = bytes > MemoryBudget::kLeastShare && call_->memory != nullptr && call_->memory->is_short();
     if (status.ok() && (hoards || !memory_.resize(bytes))) status = errors::too_many_requests();
-    sink_->asked(who_, spec.key, spec.range_end, status.code());
+    sink_->asked(who_, spec.key, spec.range_end, status);
     return reason(status);
   }
   std::string refuse_again(const WatchSpec& spec) override {
@@ -176,7 +177,20 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
   }
 
   size_t queued_bytes() const override { return sink_->queued_bytes(); }
+  Status room_for(size_t bytes) override {
+    MemoryBudget* const budget = call_->memory;
+    if (budget == nullptr) return {};
+    if (converts()) bytes *= 3;  // also parsed, and as text
+    if (budget->never_fits(bytes))
+      return {Code::kResourceExhausted, "watch: the events of one revision exceed --memory-budget: ask for fragments"};
+    budget->stretch(bytes);
+    if (DrawnMemory(budget).resize(bytes)) return {};
+    // Clients resume their watches after this code.
+    return {Code::kUnavailable, "watch: too much memory is held for clients to send a large revision now"};
+  }
   bool converts() const override { return !sink_->sends_encoded(); }
+  std::string author() const override { return author_of(*call_, who_); }
+  std::string address() const override { return call_->peer; }
 
   void call_when_drained(size_t below_bytes) override {
     sink_->on_drained(below_bytes, [self = shared_from_this()] {

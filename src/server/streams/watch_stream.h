@@ -19,9 +19,9 @@ class WatchStream {
  public:
   class Responses : public Sink<etcdserverpb::WatchResponse> {
    public:
-    // A watch of these keys has begun for this user, or was refused with `code`. On the hub's thread.
+    // A watch of these keys has begun for this user, or was refused with `status`. On the hub's thread.
     virtual void asked(const store::Identity&, const std::string& /*key*/, const std::string& /*range_end*/,
-                       Code /*code*/) {}
+                       const Status& /*status*/) {}
   };
 
   // What the streams of a member share.

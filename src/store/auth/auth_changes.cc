@@ -203,6 +203,19 @@ void AuthChanges::renew_rights_of_holders(const std::string& role) {
   }
 }
 
+void AuthChanges::end_earlier_proofs() {
+  AuthState& s = change();
+  s.valid_from_ = s.revision_;
+  records_[std::string(kStateRecord)] = encode_state(s.enabled_, s.revision_, s.valid_from_);
+  const AuthState::Users users = s.users_;
+  for (const auto& [name, before] : users) {
+    if (before->proved_since == 0) continue;
+    AuthUser user = *before;
+    user.proved_since = 0;
+    put_user(name, std::move(user));
+  }
+}
+
 void AuthChanges::publish() {
   if (!changed_) return;
   table_.publish(changed_);

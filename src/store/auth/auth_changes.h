@@ -70,6 +70,10 @@ class AuthChanges {
   Status apply(const etcdserverpb::AuthRoleGrantPermissionRequest& request);
   Status apply(const etcdserverpb::AuthRoleRevokePermissionRequest& request);
 
+  // Ends all earlier proofs of identity, as each change does in etcd. The records are then those that
+  // auth_state_record() and auth_record_of() give.
+  void end_earlier_proofs();
+
   bool changed() const { return changed_ != nullptr; }
   // The records that change; a record to remove has no value. Called before the batch is written.
   const std::map<std::string, std::optional<std::string>>& records() const { return records_; }

@@ -68,12 +68,14 @@ std::string encode_header(const BackupInfo& info, size_t files, size_t table_byt
 
 }  // namespace
 
-Result<std::unique_ptr<BackupEncoder>> BackupEncoder::open(const std::string& directory, const BackupInfo& info) {
+Result<std::unique_ptr<BackupEncoder>> BackupEncoder::open(const std::string& directory, const BackupInfo& info,
+                                                           Check check) {
   KV_CHECK(info.storage_version.size() <= kVersionTextBytes, "the storage version is too long for a backup");
   auto files = list_files(directory);
   if (!files.ok()) return files.status();
   std::unique_ptr<BackupEncoder> encoder(new BackupEncoder());
   encoder->directory_ = directory;
+  encoder->check_ = std::move(check);
   encoder->files_ = *std::move(files);
   std::string table = encode_table(encoder->files_);
   if (table.size() > kTableMaxBytes) return Status(Code::kInternal, "backup: the names of the files are too long");
@@ -116,6 +118,7 @@ Status BackupEncoder::make(uint64_t offset, std::string* chunk) {
 Status BackupEncoder::read_piece(std::string* piece) {
   const BackupEntry& file = files_[file_];
   const std::string path = directory_ + "/" + file.name;
+  if (fd_ < 0 && check_) KV_RETURN_IF_ERROR(check_(path));
   if (fd_ < 0) fd_ = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
   if (fd_ < 0) return {Code::kInternal, "backup: " + path + ": " + std::strerror(errno)};
   const size_t want = piece_bytes(file, file_offset_);

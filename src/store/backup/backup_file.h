@@ -6,6 +6,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -36,14 +37,18 @@ struct BackupInfo {
 struct BackupEntry {
   std::string name;
   uint64_t bytes = 0;
+  uint64_t begin = 0;  // of its first piece in the backup; only BackupFile sets it
 };
 
 // The bytes of a backup.
 class BackupEncoder final : public BackupBytes {
  public:
   // Everything in `directory`, which must not change until the last byte was read. Fails when it holds anything but
-  // regular files, or more than the format can hold.
-  static Result<std::unique_ptr<BackupEncoder>> open(const std::string& directory, const BackupInfo& info);
+  // regular files, or more than the format can hold. `check` gets the path of each file right before the file is read.
+  // Its error ends the backup.
+  using Check = std::function<Status(const std::string& path)>;
+  static Result<std::unique_ptr<BackupEncoder>> open(const std::string& directory, const BackupInfo& info,
+                                                     Check check = {});
   ~BackupEncoder() override;
 
  private:
@@ -52,6 +57,7 @@ class BackupEncoder final : public BackupBytes {
   Status read_piece(std::string* piece);
 
   std::string directory_;
+  Check check_;
   std::vector<BackupEntry> files_;
   std::string head_;  // what comes before the first file, until it is produced
   size_t file_ = 0;   // the one that is being read
@@ -82,6 +88,8 @@ class BackupFile {
   // Writes the files into `directory`, which exists and is empty, and syncs them and it. Must be called after verify();
   // checks every piece once more, in case the file has changed since.
   Status extract(const std::string& directory);
+  // A part of one of files(), which must lie within that file. Compares no checksum.
+  Status read_part(const BackupEntry& file, uint64_t offset, size_t bytes, std::string* out) const;
 
  private:
   BackupFile() = default;

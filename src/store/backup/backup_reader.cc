@@ -132,6 +132,7 @@ Status BackupFile::read_table(uint64_t table_bytes, uint64_t count, uint64_t see
     if (file.bytes > kFileMaxBytes)
       return damaged(here, std::string(name) + " has an invalid size: " + std::to_string(file.bytes) + " bytes");
     file.name = name;
+    file.begin = stored;
     stored += stored_bytes(file);
     if (stored > size_bytes_) return damaged(here, std::string(name) + " is larger than the backup");
     files_.push_back(std::move(file));
@@ -148,6 +149,17 @@ Status BackupFile::read_piece(const BackupEntry& file, uint64_t offset, size_t b
   if (piece_checksum(std::string_view(*out).substr(0, bytes), offset) != load<uint64_t>(*out, bytes)) {
     return damaged(offset, "the " + std::to_string(bytes) + " bytes of " + file.name +
                                " that begin here do not match their checksum");
+  }
+  return {};
+}
+
+Status BackupFile::read_part(const BackupEntry& file, uint64_t offset, size_t bytes, std::string* out) const {
+  KV_CHECK(offset <= file.bytes && bytes <= file.bytes - offset, "the part is not within the file");
+  out->clear();
+  for (std::string part; out->size() < bytes; offset += part.size()) {
+    const size_t in_piece = std::min<uint64_t>(bytes - out->size(), kBackupPieceBytes - offset % kBackupPieceBytes);
+    KV_RETURN_IF_ERROR(read_at(file.begin + offset + offset / kBackupPieceBytes * kSumBytes, in_piece, &part));
+    *out += part;
   }
   return {};
 }

@@ -8,6 +8,8 @@
 #include <cstring>
 #include <optional>
 
+#include "base/system/files.h"
+#include "store/backup/backup_layout.h"
 #include "store/backup/bolt_layout.h"
 
 namespace kv::store {
@@ -41,6 +43,9 @@ Result<std::unique_ptr<BoltFile>> BoltFile::open(const std::string& path) {
   if (file->fd_ < 0 || ::fstat(file->fd_, &found) != 0)
     return Status(errno == ENOENT ? Code::kNotFound : Code::kInternal, path + ": " + std::strerror(errno));
   file->size_bytes_ = static_cast<uint64_t>(found.st_size);
+  // A backup of kvd has clients' values where the second meta is searched for.
+  if (std::string magic; file->read(0, backup::kBackupMagic.size(), &magic).ok() && magic == backup::kBackupMagic)
+    return Status(Code::kInvalidArgument, path + " is a backup of kvd, not a database of etcd");
   // The second meta is after the first page. The first meta contains the page size; without it the
   // second must be searched for.
   bool good = file->read_meta(0);
@@ -50,10 +55,20 @@ Result<std::unique_ptr<BoltFile>> BoltFile::open(const std::string& path) {
     for (uint64_t size = 1024; size <= kMaxPageBytes && !good; size *= 2) good = file->read_meta(size);
   }
   if (!good) return Status(Code::kInvalidArgument, path + " is not a database of etcd");
+  if (file->pages_ > file->size_bytes_ / file->page_size_) {
+    return Status(Code::kDataLoss, path + " is cut off: it has " +
+                                       std::to_string(file->size_bytes_ / file->page_size_) + " of its " +
+                                       std::to_string(file->pages_) + " pages");
+  }
   return file;
 }
 
-bool BoltFile::is_one(const std::string& path) { return open(path).ok(); }
+bool BoltFile::is_one(const std::string& path) {
+  constexpr size_t kBytes = kPageHeaderBytes + sizeof kBoltMagic;
+  std::string head;
+  return read_file_part(path, 0, kBytes, &head).ok() && head.size() == kBytes && number<uint64_t>(head, 0) == 0 &&
+         number<uint32_t>(head, kPageHeaderBytes) == kBoltMagic;
+}
 
 // Uses the meta if it is valid and not older than the current one.
 bool BoltFile::read_meta(uint64_t offset) {
@@ -69,7 +84,7 @@ bool BoltFile::read_meta(uint64_t offset) {
   root_ = number<uint64_t>(bytes, 16);
   pages_ = number<uint64_t>(bytes, 40);
   transaction_ = transaction;
-  return pages_ <= size_bytes_ / page_size_ && root_ < pages_;
+  return true;
 }
 
 Status BoltFile::damaged(uint64_t page, const std::string& what) const {
@@ -102,6 +117,7 @@ Status BoltFile::elements(std::string_view bytes, uint64_t page, ElementVisitor 
   const size_t count = number<uint16_t>(bytes, 10);
   if (kind != kBranch && kind != kLeaf) return damaged(page, "it is neither leaf nor branch");
   if (count * kElementBytes > bytes.size() - kPageHeaderBytes) return damaged(page, "it has too many elements");
+  if (kind == kBranch && count == 0) return damaged(page, "it is a branch without elements");
   for (size_t i = 0; i < count; ++i) {
     const size_t at = kPageHeaderBytes + i * kElementBytes;
     const auto first = number<uint32_t>(bytes, at), second = number<uint32_t>(bytes, at + 4);
@@ -112,10 +128,13 @@ Status BoltFile::elements(std::string_view bytes, uint64_t page, ElementVisitor 
     if (offset > bytes.size() - at || key_size > bytes.size() - at - offset ||
         value_size > bytes.size() - at - offset - key_size)
       return damaged(page, "element " + std::to_string(i) + " reaches beyond it");
+    // The first key follows the last element, which shows a damaged count.
+    if (i == 0 && offset != count * kElementBytes) return damaged(page, "its count of elements is wrong");
     element.key = bytes.substr(at + offset, key_size);
     element.value = bytes.substr(at + offset + key_size, value_size);
     element.is_bucket = kind == kLeaf && (first & kBucketFlag) != 0;
     if (kind == kBranch) element.page = number<uint64_t>(bytes, at + 8);
+    if (kind == kBranch && element.page == 0) return damaged(page, "element " + std::to_string(i) + " leads nowhere");
     KV_RETURN_IF_ERROR(visit(element));
   }
   return {};
@@ -123,9 +142,10 @@ Status BoltFile::elements(std::string_view bytes, uint64_t page, ElementVisitor 
 
 // `visited` counts all visited pages: more than the file has means that there is a cycle.
 Status BoltFile::walk(uint64_t page, int depth, uint64_t* visited, ElementVisitor visit) const {
-  if (depth > kMaxDepth || ++*visited > pages_) return damaged(page, "the tree has a cycle");
   std::string bytes;
   KV_RETURN_IF_ERROR(read_page(page, &bytes));
+  *visited += bytes.size() / page_size_;
+  if (depth > kMaxDepth || *visited > pages_) return damaged(page, "the tree has a cycle");
   return elements(bytes, page, [&](const Element& element) {
     return element.page != 0 ? walk(element.page, depth + 1, visited, visit) : visit(element);
   });
@@ -133,23 +153,30 @@ Status BoltFile::walk(uint64_t page, int depth, uint64_t* visited, ElementVisito
 
 Status BoltFile::each_bucket(absl::FunctionRef<Status(std::string_view name)> visit) const {
   uint64_t visited = 0;
-  return walk(root_, 0, &visited,
-              [&](const Element& element) { return element.is_bucket ? visit(element.key) : Status(); });
+  int buckets = 0;
+  return walk(root_, 0, &visited, [&](const Element& element) {
+    if (!element.is_bucket) return damaged(root_, "the root has a key that is not a bucket");
+    // etcd has about twelve buckets. each() searches the whole list, so a long list would take quadratic time.
+    constexpr int kMaxBuckets = 1000;
+    return ++buckets > kMaxBuckets ? damaged(root_, "there are too many buckets") : visit(element.key);
+  });
 }
 
 Status BoltFile::each(std::string_view bucket, Visitor visit) const {
   std::optional<std::string> found;
   uint64_t visited = 0;
   KV_RETURN_IF_ERROR(walk(root_, 0, &visited, [&](const Element& element) {
-    if (element.is_bucket && element.key == bucket) found = element.value;
+    if (!element.is_bucket) return damaged(root_, "the root has a key that is not a bucket");
+    if (element.key == bucket) found = element.value;
     return Status();
   }));
   if (!found) return {};
   if (found->size() < kBucketBytes) return damaged(root_, "bucket \"" + std::string(bucket) + "\" is too short");
-  const auto tell = [&](const Element& element) {
-    return element.is_bucket ? Status() : visit(element.key, element.value);
-  };
   const auto page = number<uint64_t>(*found, 0);
+  const auto tell = [&](const Element& element) {
+    return element.is_bucket ? damaged(page, "bucket \"" + std::string(bucket) + "\" has a bucket in it")
+                             : visit(element.key, element.value);
+  };
   visited = 0;
   if (page != 0) return walk(page, 0, &visited, tell);
   // A small bucket is a single page within the bucket's own value, and that page is a leaf.

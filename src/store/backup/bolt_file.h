@@ -18,16 +18,17 @@ namespace kv::store {
 // One thread at a time.
 class BoltFile {
  public:
-  // NotFound when there is no such file; InvalidArgument when it is not a bbolt file.
+  // NotFound when there is no such file; InvalidArgument when it is not a bbolt file; DataLoss when it is cut off.
   static Result<std::unique_ptr<BoltFile>> open(const std::string& path);
-  // Whether a file begins like a bbolt file. False also when it can't be read.
+  // Whether a file begins like a bbolt file. False also when it can't be read. Unlike open(), this never looks for the
+  // second meta page: in a file of another format, those bytes may be a client's value.
   static bool is_one(const std::string& path);
   ~BoltFile();
   BoltFile(const BoltFile&) = delete;
   BoltFile& operator=(const BoltFile&) = delete;
 
   // Calls `visit` for each key of a bucket, in order, until it returns an error, which this call then returns. The
-  // bytes are valid during the call. Ok when there is no such bucket. Nested buckets are skipped: etcd has none.
+  // bytes are valid during the call. Ok when there is no such bucket. A nested bucket is DataLoss: etcd has none.
   using Visitor = absl::FunctionRef<Status(std::string_view key, std::string_view value)>;
   Status each(std::string_view bucket, Visitor visit) const;
   // All buckets, by name.

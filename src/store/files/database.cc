@@ -23,6 +23,7 @@
 #include "base/stopwatch.h"
 #include "base/system/file_limit.h"
 #include "base/system/files.h"
+#include "store/files/buffered_scans.h"
 #include "store/files/errors.h"
 #include "store/files/memtable.h"
 #include "store/files/row_iterator.h"
@@ -56,6 +57,8 @@ rocksdb::DBOptions db_options(const StoreOptions& o) {
   // sequence numbers to zero. Later versions may keep tombstones for ever with it.
   db.allow_ingest_behind = ROCKSDB_MAJOR == 7;
   db.bytes_per_sync = 1 << 20;
+  // Without it, a merge makes a system call for each block that it reads: half as much CPU again.
+  db.compaction_readahead_size = 256 << 10;
   // Half of the files that clients can't use; the raft log and the streams between members have the rest.
   db.max_open_files = static_cast<int>(std::min<size_t>(1000, files_kept_from_clients() / 2));
   // A file must take no more disk space than it has data: the free space is monitored and must not seem to fluctuate.
@@ -206,11 +209,10 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
   rocksdb::DBOptions db_opts = db_options(options);
   database->flush_tables_ = std::make_shared<FlushTables>();
   db_opts.listeners.push_back(database->flush_tables_);
-  if (options.disk_failed) {
-    database->env_ = rocksdb::NewCompositeEnv(
-        watch_files(rocksdb::FileSystem::Default(), options.path, "state: writing", options.disk_failed));
-    db_opts.env = database->env_.get();
-  }
+  std::shared_ptr<rocksdb::FileSystem> files = std::make_shared<BufferedScans>(rocksdb::FileSystem::Default());
+  if (options.disk_failed) files = watch_files(std::move(files), options.path, "state: writing", options.disk_failed);
+  database->env_ = rocksdb::NewCompositeEnv(files);
+  db_opts.env = database->env_.get();
   const rocksdb::Status s = for_reading ? rocksdb::DB::OpenForReadOnly(db_opts, options.path, families, &handles, &db)
                                         : rocksdb::DB::Open(db_opts, options.path, families, &handles, &db);
   if (!s.ok()) {

@@ -124,7 +124,7 @@ class Database {
   Status load_waypoint_keys(bool for_reading);
 
   const std::unique_ptr<WaypointFilter> waypoint_filter_ = std::make_unique<WaypointFilter>();  // outlives db_
-  std::unique_ptr<rocksdb::Env> env_;  // null: RocksDB's own; outlives db_
+  std::unique_ptr<rocksdb::Env> env_;                                                           // outlives db_
   std::shared_ptr<FlushTables> flush_tables_;
   std::unique_ptr<rocksdb::DB> db_;
   rocksdb::ColumnFamilyHandle* handles_[kFamilies] = {};

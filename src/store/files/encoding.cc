@@ -93,6 +93,7 @@ bool decode_record(std::string_view bytes, Record* r) {
     uint64_t back, sub;
     if (!get_varint(&bytes, &back) || !get_varint(&bytes, &sub) || back >= main) return false;
     r->prev = {static_cast<int64_t>(main - back), static_cast<uint32_t>(sub)};
+    if (r->prev >= r->mod) return false;  // a walk back through history would never end
   }
   if (flags & kTombstone) {
     r->tombstone = true;

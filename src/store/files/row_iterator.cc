@@ -1,9 +1,12 @@
 #include "store/files/row_iterator.h"
 
+#include <rocksdb/perf_context.h>
+
 #include <utility>
 
 #include "store/files/database.h"
 #include "store/files/errors.h"
+#include "store/files/skip_limit.h"
 
 namespace kv::store {
 
@@ -21,11 +24,15 @@ RowRange RowRange::with_prefix(std::string_view prefix) {
 }
 
 RowIterator::RowIterator(const Database& database, rocksdb::ColumnFamilyHandle* family, RowRange range, Options options)
-    : range_(std::move(range)), begin_(range_.begin), end_(range_.end ? *range_.end : std::string_view()) {
+    : limit_(SkipLimit::current_),
+      range_(std::move(range)),
+      begin_(range_.begin),
+      end_(range_.end ? *range_.end : std::string_view()) {
   if (range_.end && *range_.end <= range_.begin) return;
   rocksdb::ReadOptions read;
   read.snapshot = options.snapshot;
   read.fill_cache = options.fill_cache;
+  if (limit_ != nullptr) read.max_skippable_internal_keys = SkipLimit::kMaxRows;
   if (!range_.begin.empty()) read.iterate_lower_bound = &begin_;
   if (range_.end) read.iterate_upper_bound = &end_;
   iterator_.reset(database.db_->NewIterator(read, family));
@@ -33,15 +40,37 @@ RowIterator::RowIterator(const Database& database, rocksdb::ColumnFamilyHandle* 
 
 void RowIterator::first() {
   if (iterator_) iterator_->SeekToFirst();
+  moved();
 }
 void RowIterator::last() {
   if (iterator_) iterator_->SeekToLast();
+  moved();
 }
 void RowIterator::seek(std::string_view row) {
   if (iterator_) iterator_->Seek(slice(row));
+  moved();
 }
 void RowIterator::seek_back(std::string_view row) {
   if (iterator_) iterator_->SeekForPrev(slice(row));
+  moved();
+}
+void RowIterator::next() {
+  iterator_->Next();
+  moved();
+}
+void RowIterator::previous() {
+  iterator_->Prev();
+  moved();
+}
+
+void RowIterator::moved() {
+  if (limit_ != nullptr && iterator_ && !iterator_->Valid() && iterator_->status().IsIncomplete())
+    limit_->reached_ = true;
+}
+
+uint64_t RowIterator::skipped_on_this_thread() {
+  const rocksdb::PerfContext& counted = *rocksdb::get_perf_context();
+  return counted.internal_delete_skipped_count + counted.internal_recent_skipped_count;
 }
 
 Status RowIterator::status(std::string_view what) const {

@@ -6,6 +6,7 @@
 
 #include <rocksdb/db.h>
 
+#include <cstdint>
 #include <memory>
 #include <optional>
 #include <string>
@@ -16,6 +17,7 @@
 namespace kv::store {
 
 class Database;
+class SkipLimit;
 
 // The rows of one column family that an iterator may see: begin <= row < end.
 struct RowRange {
@@ -46,8 +48,8 @@ class RowIterator {
   void last();
   void seek(std::string_view row);       // to the row, or else to the next one
   void seek_back(std::string_view row);  // to the row, or else to the one before
-  void next() { iterator_->Next(); }     // both only when valid()
-  void previous() { iterator_->Prev(); }
+  void next();                           // both only when valid()
+  void previous();
 
   // False when there is no such row in the range, and after an error.
   bool valid() const { return iterator_ && iterator_->Valid(); }
@@ -58,7 +60,13 @@ class RowIterator {
   // `what` names the place, for the error's text: "state: reading meta".
   Status status(std::string_view what) const;
 
+  // How many deleted rows, and rows newer than their snapshots, all iterators of this thread have stepped over.
+  static uint64_t skipped_on_this_thread();
+
  private:
+  void moved();
+
+  SkipLimit* const limit_;
   const RowRange range_;
   const rocksdb::Slice begin_, end_;             // of range_'s bytes; RocksDB reads them while it iterates
   std::unique_ptr<rocksdb::Iterator> iterator_;  // null: no row can be in the range

@@ -10,6 +10,7 @@
 
 #include <cstdint>
 #include <memory>
+#include <random>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -155,7 +156,7 @@ class IntervalTree {
     stab(node->right.get(), key, visit);
   }
 
-  // Random enough for balance and the same in every run (xorshift64*, Vigna 2016).
+  // xorshift64* (Vigna 2016). The seed is secret: a client who knew it could order its ranges so that they form a list.
   uint64_t next_priority() {
     random_ ^= random_ >> 12;
     random_ ^= random_ << 25;
@@ -165,7 +166,7 @@ class IntervalTree {
 
   Tree root_;
   size_t size_ = 0;
-  uint64_t random_ = 0x9e3779b97f4a7c15ULL;
+  uint64_t random_ = uint64_t{std::random_device()()} << 32 | std::random_device()() | 1;
 };
 
 }  // namespace kv::store

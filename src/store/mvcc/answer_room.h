@@ -38,9 +38,11 @@ class AnswerRoom {
   // For the answer of a command, while whose ranges are read all later commands wait.
   static AnswerRoom of_command(size_t max_bytes) {
     AnswerRoom room(max_bytes);
-    room.looks_left_ = kMaxCommandLooks;
+    room.limit_looks();
     return room;
   }
+  // The answer may take some seconds at most.
+  void limit_looks() { looks_left_ = std::min(looks_left_, kMaxCommandLooks); }
   // For a long answer. `wanted` is called now and then to check whether the caller still waits for it.
   AnswerRoom(size_t max_bytes, std::function<bool()> wanted) : AnswerRoom(max_bytes) { wanted_ = std::move(wanted); }
 

@@ -1,5 +1,7 @@
 #include "store/mvcc/txn.h"
 
+#include <algorithm>
+
 #include "store/files/errors.h"
 #include "store/mvcc/compares.h"
 #include "store/mvcc/range.h"
@@ -147,10 +149,15 @@ Status run_txn(TxnState& state, const TxnRequest& request, TxnResponse* response
 bool is_read_only(const TxnRequest& request) {
   for (const auto* ops : {&request.success(), &request.failure()}) {
     for (const RequestOp& op : *ops) {
-      if (!op.has_request_range()) return false;
+      if (op.has_request_txn() ? !is_read_only(op.request_txn()) : !op.has_request_range()) return false;
     }
   }
   return true;
+}
+
+bool has_nested(const TxnRequest& request) {
+  return std::ranges::any_of(request.success(), &RequestOp::has_request_txn) ||
+         std::ranges::any_of(request.failure(), &RequestOp::has_request_txn);
 }
 
 }  // namespace kv::store

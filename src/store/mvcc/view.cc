@@ -14,12 +14,26 @@ Status damaged_head(std::string_view key) {
 }
 
 HeadIterator::HeadIterator(const Database& database, const rocksdb::Snapshot* snapshot, const KeyRange& range,
-                           bool reverse)
+                           bool reverse, AnswerRoom* room)
     : rows_(database, database.head(),
             {std::string(range.begin), range.unbounded ? std::nullopt : std::optional<std::string>(range.end)},
             {.snapshot = snapshot}),
-      reverse_(reverse) {
+      reverse_(reverse),
+      room_(room) {
   reverse ? rows_.last() : rows_.first();
+  count_skipped();
+}
+
+void HeadIterator::next() {
+  reverse_ ? rows_.previous() : rows_.next();
+  count_skipped();
+}
+
+void HeadIterator::count_skipped() {
+  if (room_ == nullptr) return;
+  constexpr size_t kBytesPerRow = 256;  // a look at this many takes as long as the step
+  const uint64_t before = std::exchange(skipped_, RowIterator::skipped_on_this_thread());
+  if (skipped_ != before) room_->look((skipped_ - before) * kBytesPerRow);
 }
 
 Status HeadIterator::record(Record* record) const {
@@ -95,7 +109,7 @@ Result<bool> CommittedView::get(std::string_view key, int64_t at, Values values,
 
 Status CommittedView::scan(const KeyRange& range, int64_t at, bool reverse, Values values, Visitor visit) {
   KV_CHECK(snapshot_ != nullptr, "a scan needs a snapshot");
-  HeadIterator it(database_, snapshot_, range, reverse);
+  HeadIterator it(database_, snapshot_, range, reverse, room_);
   for (; it.valid(); it.next()) {
     Record record;
     KV_RETURN_IF_ERROR(it.record(&record));

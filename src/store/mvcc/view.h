@@ -138,17 +138,24 @@ class CommittedView final : public View {
 // Iterates over `head` within a range, in either direction, tombstones included.
 class HeadIterator {
  public:
-  HeadIterator(const Database& database, const rocksdb::Snapshot* snapshot, const KeyRange& range, bool reverse);
+  // Rows that a compaction has deleted are not shown, but stepping over them counts as looks in `room`, unless it is
+  // null.
+  HeadIterator(const Database& database, const rocksdb::Snapshot* snapshot, const KeyRange& range, bool reverse,
+               AnswerRoom* room);
   bool valid() const { return rows_.valid(); }
-  void next() { reverse_ ? rows_.previous() : rows_.next(); }
+  void next();
   std::string_view key() const { return rows_.key(); }
   // DataLoss when the record is not valid.
   Status record(Record* record) const;
   Status status() const { return rows_.status("state: reading head"); }
 
  private:
+  void count_skipped();
+
   RowIterator rows_;
   const bool reverse_;
+  AnswerRoom* const room_;
+  uint64_t skipped_ = RowIterator::skipped_on_this_thread();
 };
 
 // The parts of a range before and after the whole blocks within it; either may be empty.

@@ -101,13 +101,18 @@ Result<std::optional<std::string>> NodeRecords::directory_on(int64_t lease) cons
   return path;
 }
 
+void NodeRecords::change(std::string name, std::optional<std::string> value) {
+  bytes_ += name.size() + (value ? value->size() : 0);
+  changed_[std::move(name)] = std::move(value);
+}
+
 void NodeRecords::put_directory(const std::string& path, const kvdpb::NodeDirectory& directory) {
-  changed_[directory_record(path)] = directory.SerializeAsString();
+  change(directory_record(path), directory.SerializeAsString());
 }
-void NodeRecords::remove_directory(const std::string& path) { changed_[directory_record(path)] = std::nullopt; }
+void NodeRecords::remove_directory(const std::string& path) { change(directory_record(path), std::nullopt); }
 void NodeRecords::put_lease(int64_t lease, const kvdpb::NodeLease& node) {
-  changed_[lease_record(lease)] = node.SerializeAsString();
+  change(lease_record(lease), node.SerializeAsString());
 }
-void NodeRecords::remove_lease(int64_t lease) { changed_[lease_record(lease)] = std::nullopt; }
+void NodeRecords::remove_lease(int64_t lease) { change(lease_record(lease), std::nullopt); }
 
 }  // namespace kv::store

@@ -48,13 +48,17 @@ class NodeRecords {
   void remove_lease(int64_t lease);
 
   const Changed& changed() const { return changed_; }
+  // About the size of changed().
+  size_t bytes() const { return bytes_; }
 
  private:
+  void change(std::string name, std::optional<std::string> value);
   Result<std::optional<std::string>> get(const std::string& name) const;
 
   const Database& database_;
   const rocksdb::Snapshot* const snapshot_;
   Changed changed_;
+  size_t bytes_ = 0;
 };
 
 }  // namespace kv::store

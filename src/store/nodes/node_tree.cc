@@ -432,6 +432,17 @@ std::string below_end(std::string_view directory) {
   return end;
 }
 
+size_t parent_bytes(const NodeRequest& request) {
+  const bool must_exist =
+      request.has_prev_exist() ? request.prev_exist() : request.prev_index() > 0 || !request.prev_value().empty();
+  const bool posts = request.method() == NodeRequest::POST;
+  if (!posts && (request.method() != NodeRequest::PUT || must_exist)) return 0;
+  const std::string& path = request.path();
+  size_t bytes = posts ? path.size() : 0;
+  for (size_t slash = path.find('/', 1); slash != std::string::npos; slash = path.find('/', slash + 1)) bytes += slash;
+  return bytes;
+}
+
 Result<bool> read_node(NodeReader& state, const NodeRequest& request, size_t max_bytes, NodeResponse* response) {
   const auto place = look(state, request.path());
   if (!place.ok()) return place.status();

@@ -27,6 +27,7 @@ inline constexpr int kNotADirectory = 104;
 inline constexpr int kKeyExists = 105;
 inline constexpr int kRootIsReadOnly = 107;
 inline constexpr int kDirectoryNotEmpty = 108;
+inline constexpr int kInvalidForm = 210;
 inline constexpr int kInternal = 300;
 }  // namespace node_error
 
@@ -72,6 +73,12 @@ class NodeWriter : public NodeReader {
 // The most names in a path: each write looks at all directories above. Deeper keys that were written through
 // another API are in no listing.
 inline constexpr size_t kMaxNodeDepth = 48;
+
+// Each directory above a node is stored under its whole path. These are the bytes of the paths of all directories that
+// the request may create above its node.
+size_t parent_bytes(const kvdpb::NodeRequest& request);
+// A request with more is refused (210) before it is proposed. write_node() takes it, because a log may hold one.
+inline constexpr size_t kMaxParentBytes = 8 << 10;
 
 // A larger listing is refused (300): the answer is a single message, built in memory.
 inline constexpr size_t kMaxListingBytes = 64 << 20;

@@ -35,11 +35,11 @@ void WatchHub::deliver_up_to(int64_t upto) {
   const Result<bool> recent = source_.read_recent(from, upto, [&](const Change& change) {
     if (change.record.mod.main != revision && pending_bytes_ >= options_.chunk_bytes) flush();
     revision = change.record.mod.main;
-    event_.clear();
-    event_with_prev_.clear();
-    index_.match(change.key, [&](Group& group) {
-      if (status.ok()) status = add_event(group, change, predecessors);
-    });
+    status = match(index_, change, predecessors);
+    for (Group* const group : overflowed_) {
+      const Rev first{group->pending->events.front().rev.main, 0};
+      while (!group->synced.empty()) set_aside(*group->synced.front(), first);
+    }
     return status.ok();
   });
   if (recent.ok() && *recent && status.ok()) return flush();
@@ -69,9 +69,19 @@ void WatchHub::deliver_up_to(int64_t upto) {
   fail(streams, recent.ok() ? status : recent.status());
 }
 
+Status WatchHub::match(const FilteredWatchIndex<Group>& index, const Change& change, Predecessors& predecessors) {
+  event_.clear();
+  event_with_prev_.clear();
+  overflowed_.clear();
+  Status status;
+  index.match(change.key, change.record.tombstone, [&](Group& group) {
+    if (status.ok()) status = add_event(group, change, predecessors);
+    if (group.overflowed) overflowed_.push_back(&group);
+  });
+  return status;
+}
+
 Status WatchHub::add_event(Group& group, const Change& change, Predecessors& predecessors) {
-  if (change.record.tombstone ? group.spec.no_delete : group.spec.no_put) return {};
-  if (group.overflowed || (group.riding && change.record.mod < group.riders_from)) return {};
   std::string* event = &event_;
   if (group.spec.prev_kv && !change.record.prev.none()) {
     event = &event_with_prev_;
@@ -97,9 +107,13 @@ Status WatchHub::add_event(Group& group, const Change& change, Predecessors& pre
     if (pending.events.empty()) pending.events.push_back({change.record.mod, 0});
     return {};
   }
-  // Offsets are of 32 bits; a revision of four gigabytes can't be sent in one message anyway.
-  if (pending.bytes.size() + event->size() > INT32_MAX) {
-    return {Code::kResourceExhausted, "watch: the events of one revision are too large for one response"};
+  if (const size_t bytes = pending.bytes.size() + event->size(); must_have && bytes > options_.stream_bytes_max) {
+    // Offsets are of 32 bits; a revision of four gigabytes can't be sent in one message anyway.
+    Status room = bytes <= INT32_MAX ? lanes_[lane_].turns.front()->stream->sink->room_for(bytes)
+                                     : Status(Code::kResourceExhausted,
+                                              "watch: the events of one revision are too large for one response");
+    turn_has_no_room_ = !room.ok();
+    KV_RETURN_IF_ERROR(room);
   }
   pending.bytes += *event;
   pending.events.push_back({change.record.mod, static_cast<uint32_t>(pending.bytes.size())});
@@ -115,11 +129,11 @@ void WatchHub::flush() {
     WatchSlice slice;
     slice.all = std::move(group->pending);
     slice.last = slice.all->events.size();
-    const bool overflowed = std::exchange(group->overflowed, false);
+    group->overflowed = false;  // if it was, it has no synced watchers any more
     const Rev first{slice.all->events.front().rev.main, 0};
     for (size_t i = 0; i < group->synced.size();) {
       Watcher& watcher = *group->synced[i];
-      if (overflowed || blocked(*watcher.stream, &watcher) || !has_time(*watcher.stream, slice)) {
+      if (blocked(*watcher.stream, &watcher) || !has_time(*watcher.stream, slice)) {
         detach(watcher);  // another is in its position now
         unsync(watcher, first);
         continue;
@@ -152,9 +166,10 @@ struct WatchHub::Chunk {
 };
 
 void WatchHub::catch_up() {
-  if (turns_.empty()) return;
+  if (!lanes_[1 - lane_].turns.empty()) lane_ = 1 - lane_;
+  if (lanes_[lane_].turns.empty()) return;
   converted_bytes_ = 0;  // the watcher whose turn it is gets something, however much is new
-  Watcher& leader = *turns_.front();
+  Watcher& leader = *lanes_[lane_].turns.front();
   Stream& stream = *leader.stream;
   if (blocked(stream, &leader)) {
     detach(leader);
@@ -173,8 +188,11 @@ void WatchHub::catch_up() {
   if (status.ok()) {
     // A compaction may have removed some of it while it was read.
     for (Watcher* const rider : riders) {
-      if (rider->group->overflowed) continue;  // it will get its own turn
-      compacted(*rider) ? too_late.push_back(rider) : hand_out(*rider, chunk);
+      if (!rider->group->overflowed) {
+        compacted(*rider) ? too_late.push_back(rider) : hand_out(*rider, chunk);
+      } else if (!rider->overflowed) {
+        set_aside(*rider, rider->place);  // it will get its own turn
+      }
     }
   }
   for (Group* const group : touched_) {
@@ -185,7 +203,7 @@ void WatchHub::catch_up() {
   pending_bytes_ = 0;
   for (Watcher* const rider : too_late) cancel_compacted(*rider);
   // A revision that is too large is only a problem of the watcher whose turn it is.
-  if (status.code() == Code::kResourceExhausted) return fail({&stream}, status);
+  if (std::exchange(turn_has_no_room_, false)) return fail({&stream}, status);
   if (!status.ok()) {
     std::vector<Stream*> streams;
     for (const Watcher* const rider : riders) streams.push_back(rider->stream);
@@ -215,7 +233,8 @@ void WatchHub::cancel_compacted(Watcher& watcher) {
 std::vector<WatchHub::Watcher*> WatchHub::riders_of(Watcher& leader) {
   std::vector<Watcher*> riders{&leader};
   if (leader.group->spec.fragment) return riders;
-  for (auto it = places_.lower_bound({leader.place, 0}); it != places_.end() && riders.size() < options_.riders_max;
+  const auto& places = lanes_[lane_].places;
+  for (auto it = places.lower_bound({leader.place, 0}); it != places.end() && riders.size() < options_.riders_max;
        ++it) {
     if (it->second != &leader && !it->second->group->spec.fragment) riders.push_back(it->second);
   }
@@ -225,7 +244,6 @@ std::vector<WatchHub::Watcher*> WatchHub::riders_of(Watcher& leader) {
 Status WatchHub::read_chunk(const std::vector<Watcher*>& riders, Chunk* chunk) {
   const Watcher& leader = *riders.front();
   const bool in_parts = leader.group->spec.fragment;
-  WatchIndex<Group> index;
   std::vector<Group*> groups;
   for (Watcher* const rider : riders) {
     Group& group = *rider->group;
@@ -233,8 +251,9 @@ Status WatchHub::read_chunk(const std::vector<Watcher*>& riders, Chunk* chunk) {
     group.riding = true;
     group.riders_from = rider->place;
     groups.push_back(&group);
-    index.add(group.spec.range(), &group);
   }
+  FilteredWatchIndex<Group> index;
+  auto joining = groups.begin();  // a group joins the index when its place is reached
   chunk->end = {cursor_ + 1, 0};
   Predecessors predecessors(source_);
   size_t changes = 0;
@@ -250,11 +269,9 @@ Status WatchHub::read_chunk(const std::vector<Watcher*>& riders, Chunk* chunk) {
     }
     revision = change.record.mod.main;
     ++changes;
-    event_.clear();
-    event_with_prev_.clear();
-    index.match(change.key, [&](Group& group) {
-      if (status.ok()) status = add_event(group, change, predecessors);
-    });
+    while (joining != groups.end() && change.record.mod >= (*joining)->riders_from) index.add(*joining++);
+    status = match(index, change, predecessors);
+    for (Group* const group : overflowed_) index.remove(group);
     return status.ok();
   });
   for (Group* const group : groups) group->riding = false;
@@ -285,6 +302,7 @@ void WatchHub::hand_out(Watcher& rider, const Chunk& chunk) {
     send(rider, caught_up ? cursor_ : more ? chunk.end.main : chunk.end.main - 1, slice, more);
   }
   detach(rider);
+  rider.overflowed = false;
   if (chunk.mid_revision && (rider.mid_revision || !slice.empty())) {
     rider.mid_revision = true;
     stream.exclusive = &rider;

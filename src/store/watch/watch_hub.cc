@@ -1,6 +1,7 @@
 #include "store/watch/watch_hub.h"
 
 #include <algorithm>
+#include <set>
 #include <utility>
 
 #include "base/check.h"
@@ -53,6 +54,28 @@ size_t WatchHub::memory_bytes(const Stream* stream) const { return stream->memor
 
 WatchHub::Counts WatchHub::counts() const {
   return {streams_.size(), watchers_, watchers_ - synced_ - waiting_.size(), groups_.size(), events_sent_};
+}
+
+std::vector<WatchHub::Listed> WatchHub::list(size_t limit) const {
+  const auto before = [](const Listed& a, const Listed& b) {
+    return a.revision != b.revision ? a.revision < b.revision : a.queued_bytes > b.queued_bytes;
+  };
+  std::multiset<Listed, decltype(before)> first;  // equal ones stay in the order in which they were added
+  for (const auto& [number, stream] : streams_) {
+    const size_t queued = stream->sink->queued_bytes();
+    for (const auto& [id, watcher] : stream->watchers) {
+      const bool lags = watcher->state == Watcher::State::kReady || watcher->state == Watcher::State::kParked;
+      const int64_t revision = lags ? std::min(watcher->place.main - 1, cursor_) : cursor_;
+      const Listed one{stream->sink.get(), &watcher->group->spec, id, watcher->start_revision, revision, queued};
+      if (first.size() < limit || (limit > 0 && before(one, *first.rbegin()))) {
+        first.insert(one);
+        if (first.size() > limit) first.erase(std::prev(first.end()));
+      } else if (stream->behind == 0) {
+        break;  // its other watchers rank the same
+      }
+    }
+  }
+  return {first.begin(), first.end()};
 }
 
 bool WatchHub::blocked(Stream& stream, const Watcher* watcher) {
@@ -136,6 +159,7 @@ void WatchHub::do_create(Stream& stream, WatchSpec&& spec) {
   Watcher& watcher = *made;
   watcher.number = next_number_++;
   watcher.id = spec.watch_id;
+  watcher.start_revision = spec.start_revision != 0 ? spec.start_revision : cursor_ + 1;
   watcher.stream = &stream;
   watcher.group = group_of(spec);
   watcher.progress_notify = spec.progress_notify;
@@ -209,7 +233,7 @@ bool WatchHub::step(int64_t now_ms) {
   for (Stream* const stream : std::exchange(released_, {})) take_up(*stream);
   catch_up();
   send_progress(now_ms);
-  return !turns_.empty() || cursor_ < source_.revision();
+  return !lanes_[0].turns.empty() || !lanes_[1].turns.empty() || cursor_ < source_.revision();
 }
 
 int64_t WatchHub::next_ms() const { return progress_due_.empty() ? INT64_MAX : progress_due_.begin()->first; }
@@ -238,7 +262,7 @@ WatchHub::Group* WatchHub::group_of(const WatchSpec& spec) {
 
 void WatchHub::sync(Watcher& watcher) {
   Group& group = *watcher.group;
-  if (group.synced.empty()) index_.add(group.spec.range(), &group);
+  if (group.synced.empty()) index_.add(&group);
   watcher.state = Watcher::State::kSynced;
   watcher.position = group.synced.size();
   group.synced.push_back(&watcher);
@@ -255,8 +279,15 @@ void WatchHub::unsync(Watcher& watcher, Rev from) {
     return;
   }
   watcher.state = Watcher::State::kReady;
-  watcher.turn = turns_.insert(turns_.end(), &watcher);
-  places_.emplace(Place{from, watcher.number}, &watcher);
+  Lane& lane = lanes_[watcher.overflowed];
+  watcher.turn = lane.turns.insert(lane.turns.end(), &watcher);
+  lane.places.emplace(Place{from, watcher.number}, &watcher);
+}
+
+void WatchHub::set_aside(Watcher& watcher, Rev from) {
+  detach(watcher);
+  watcher.overflowed = true;
+  unsync(watcher, from);
 }
 
 void WatchHub::wait(Watcher& watcher, int64_t revision) {
@@ -274,14 +305,14 @@ void WatchHub::detach(Watcher& watcher) {
       group.synced[watcher.position] = last;
       last->position = watcher.position;
       group.synced.pop_back();
-      if (group.synced.empty()) index_.remove(group.spec.range(), &group);
+      if (group.synced.empty()) index_.remove(&group);
       --synced_;
       return;
     }
     case Watcher::State::kWaiting: waiting_.erase(watcher.due); break;
     case Watcher::State::kReady:
-      turns_.erase(watcher.turn);
-      places_.erase(Place{watcher.place, watcher.number});
+      lanes_[watcher.overflowed].turns.erase(watcher.turn);
+      lanes_[watcher.overflowed].places.erase(Place{watcher.place, watcher.number});
       break;
     case Watcher::State::kParked: watcher.stream->parked.erase(watcher.turn); break;
   }

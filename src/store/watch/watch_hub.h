@@ -14,10 +14,14 @@
 // Memory: one change may concern thousands of watchers that all ask for something different. Beyond copies_max the
 // remaining ones read it from history, one after the other. A stream has at most stream_bytes_max and one more response
 // queued; a response is as large as a chunk or, if that is larger, as a single revision (with `fragment`: as a chunk).
+// The sink is asked before such a large revision is encoded for it.
 // What a stream can't take is not kept: it is read again when the stream has drained.
 //
 // Time: some sinks convert each event, to JSON for example, which takes a hundred times as long as passing it on.
 // Beyond converted_max in one step, their watchers become unsynced and take turns, so that they don't delay all others.
+// A group is only looked at for a change that it gets a copy of, and once more when it has too much. So the limits of
+// memory also limit the time: a revision does not cost its changes times the groups. Watchers that
+// found no room take turns in a lane of their own, so that other unsynced watchers don't wait for thousands of them.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -87,10 +91,16 @@ class WatchSink {
   virtual void held(size_t requests) = 0;
   // Bytes that wait to be sent.
   virtual size_t queued_bytes() const = 0;
+  // Whether a response of this size, which is above stream_bytes_max, may be made now. An error ends the stream.
+  virtual Status room_for(size_t /*bytes*/) { return {}; }
   // Whether events() converts the events, and so takes long.
   virtual bool converts() const { return false; }
   // Asks for a call of WatchHub::drained() once fewer than this many bytes wait, but not from within this call.
   virtual void call_when_drained(size_t below_bytes) = 0;
+
+  // Who reads the stream, for people.
+  virtual std::string author() const { return {}; }
+  virtual std::string address() const { return {}; }
 };
 
 struct WatchHubOptions {
@@ -149,12 +159,29 @@ class WatchHub {
   };
   Counts counts() const;
 
+  // A watcher as an operator sees it. The pointers are valid until the next call that changes the hub.
+  struct Listed {
+    const WatchSink* sink;
+    const WatchSpec* spec;  // only its keys and filters are this watcher's
+    int64_t watch_id;
+    int64_t start_revision;
+    int64_t revision;  // it was sent everything up to here
+    size_t queued_bytes;
+  };
+  // At most `limit`: those furthest behind first, then those with the longest queues, then by the age of their streams.
+  std::vector<Listed> list(size_t limit) const;
+
  private:
   struct Group;
   struct Watcher;
   struct Chunk;
   using GroupKey = std::pair<std::pair<std::string, std::string>, int>;
   using Place = std::pair<Rev, uint64_t>;  // with the watcher's number, so that it is unique
+  // Unsynced watchers whose streams can take more.
+  struct Lane {
+    std::list<Watcher*> turns;         // in turn order
+    std::map<Place, Watcher*> places;  // the same, by place
+  };
 
   // ---- requests (watch_hub.cc) ----
   template <typename Request>
@@ -173,6 +200,7 @@ class WatchHub {
   Group* group_of(const WatchSpec& spec);
   void sync(Watcher& watcher);                    // from the cursor on
   void unsync(Watcher& watcher, Rev from);        // from its own place on
+  void set_aside(Watcher& watcher, Rev from);     // the same, in the lane of those that found no room
   void wait(Watcher& watcher, int64_t revision);  // until then
   void detach(Watcher& watcher);                  // from whichever it is
   void remove(Watcher& watcher);
@@ -181,6 +209,8 @@ class WatchHub {
   void deliver_new();
   void deliver_up_to(int64_t upto);
   void flush();
+  // Adds the change to the groups that want it, and lists those that overflow in overflowed_.
+  Status match(const FilteredWatchIndex<Group>& index, const Change& change, Predecessors& predecessors);
   Status add_event(Group& group, const Change& change, Predecessors& predecessors);
   void catch_up();
   std::vector<Watcher*> riders_of(Watcher& leader);
@@ -208,17 +238,19 @@ class WatchHub {
   absl::flat_hash_map<GroupKey, std::unique_ptr<Group>> groups_;
   size_t watchers_ = 0;
 
-  WatchIndex<Group> index_;  // groups with synced watchers
+  FilteredWatchIndex<Group> index_;  // groups with synced watchers
   size_t synced_ = 0;
   std::multimap<int64_t, Watcher*> waiting_;  // by the revision they start at
-  std::list<Watcher*> turns_;                 // unsynced watchers whose streams can take more, in turn order
-  std::map<Place, Watcher*> places_;          // the same, by place
+  Lane lanes_[2];                             // by Watcher::overflowed; they alternate
+  size_t lane_ = 0;                           // of the current or last turn
 
   // Groups with events that were matched but not sent yet, and the size of those events.
   std::vector<Group*> touched_;
   size_t pending_bytes_ = 0;
+  std::vector<Group*> overflowed_;  // by the current change; they must leave the index before the next
   size_t converted_bytes_ = 0;      // in this step
   const Group* turn_of_ = nullptr;  // while history is read: whose turn it is
+  bool turn_has_no_room_ = false;   // ... and whether its stream has refused the response
   // The current change as an event, without and with the key's predecessor; empty: not encoded yet.
   std::string event_, event_with_prev_;
 };

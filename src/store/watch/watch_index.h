@@ -7,7 +7,9 @@
 #include <absl/hash/hash.h>
 #include <absl/strings/string_view.h>
 
+#include <array>
 #include <functional>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -59,6 +61,30 @@ class WatchIndex {
   };
   absl::flat_hash_map<std::string, Groups, KeyHash, std::equal_to<>> keys_;
   IntervalTree<Groups> ranges_;
+};
+
+// The same for groups with a WatchSpec `spec`. A change takes no time for the groups that filter it out.
+template <typename Group>
+class FilteredWatchIndex {
+ public:
+  void add(Group* group) { part_of(*group).add(group->spec.range(), group); }
+  void remove(Group* group) { part_of(*group).remove(group->spec.range(), group); }
+
+  // `visit` must not change the index.
+  void match(std::string_view key, bool deleted, absl::FunctionRef<void(Group&)> visit) const {
+    if (const auto& unfiltered = parts_[0]) unfiltered->match(key, visit);
+    if (const auto& filtered = parts_[deleted ? kNoPut : kNoDelete]) filtered->match(key, visit);
+  }
+
+ private:
+  static constexpr size_t kNoPut = 1, kNoDelete = 2;
+
+  WatchIndex<Group>& part_of(const Group& group) {
+    auto& part = parts_[(group.spec.no_put ? kNoPut : 0) | (group.spec.no_delete ? kNoDelete : 0)];
+    return part ? *part : part.emplace();
+  }
+
+  std::array<std::optional<WatchIndex<Group>>, 4> parts_;  // by filters
 };
 
 }  // namespace kv::store

@@ -28,16 +28,18 @@ struct WatchHub::Watcher {
 
   uint64_t number;
   int64_t id;
+  int64_t start_revision;
   Stream* stream;
   Group* group;
   bool progress_notify;
   bool active = false;        // was sent events since the last progress notification
   bool mid_revision = false;  // was sent a part of a revision's events
+  bool overflowed = false;    // its group did, and it has not moved on since; changes only while it is detached
   State state = State::kDetached;
   Rev place;                                       // ready and parked: what was not sent yet begins here
   size_t position = 0;                             // synced: in the group's list
   std::multimap<int64_t, Watcher*>::iterator due;  // waiting: in waiting_
-  std::list<Watcher*>::iterator turn;              // ready: in turns_; parked: in the stream's list
+  std::list<Watcher*>::iterator turn;              // ready: in its lane; parked: in the stream's list
 };
 
 class WatchHub::Stream {

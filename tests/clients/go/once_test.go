@@ -78,11 +78,14 @@ func TestNo_write_takes_effect_twice_in_a_rolling_restart(t *testing.T) {
 	})
 }
 
-// Lets all versions of the client write while `meanwhile` runs, and then checks the result.
+// Lets the client write while `meanwhile` runs, and then checks the result. The long form uses all its versions.
 func writeOnce(t *testing.T, c *cluster.Cluster, writers int, timeout time.Duration, meanwhile func()) {
 	t.Helper()
 	var all []*putting
 	for name, how := range putters {
+		if name != "newest" && !long {
+			continue // each older client takes 40 s to compile
+		}
 		all = append(all, startPutting(t, c, name, how, writers, timeout))
 	}
 	meanwhile()

@@ -103,6 +103,10 @@ func TestSTM_keeps_the_sum_of_a_bank(t *testing.T) {
 			var group sync.WaitGroup
 			for worker := range workers {
 				client := connect(t, worker%3)
+				// Repeatable reads are serializable ones. After a linearizable read, this member has the accounts.
+				if err := b.audit(ctx, client); err != nil {
+					t.Error(err)
+				}
 				group.Go(func() {
 					for range transfers {
 						if err := b.transfer(ctx, client); err != nil {

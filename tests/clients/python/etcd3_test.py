@@ -133,6 +133,9 @@ class ServerTest(unittest.TestCase):
         kinds = {etcd3.events.PutEvent: "PUT", etcd3.events.DeleteEvent: "DELETE"}
         return [(kinds[type(e)], e.key.decode()[len(self.prefix):], e.value.decode()) for e in events]
 
+    def next_revision(self):
+        return self.etcd.get_response(self.key).header.revision + 1
+
     def eventually(self, holds, what):
         deadline = time.monotonic() + SECONDS
         while not holds():
@@ -274,19 +277,18 @@ class Watches(ServerTest):
 
     def test_watch_once(self):
         def later(key):
+            """Returns the options of a watch that sees the write, even if it begins after it."""
+            options = {"timeout": SECONDS, "start_revision": self.next_revision()}
             writer = threading.Timer(0.2, lambda: self.etcd.put(key, "late"))
             writer.start()
             self.addCleanup(writer.join)
+            return options
 
-        later(self.key)
-        self.assertEqual([("PUT", "key", "late")], self.described([self.etcd.watch_once(self.key, timeout=SECONDS)]))
-        later(self.prefix + "a")
+        self.assertEqual([("PUT", "key", "late")], self.described([self.etcd.watch_once(self.key, **later(self.key))]))
         self.assertEqual([("PUT", "a", "late")],
-                         self.described([self.etcd.watch_prefix_once(self.prefix + "a", timeout=SECONDS)]))
-        later(self.key)
-        self.assertEqual(1, len(self.etcd.watch_once_response(self.key, timeout=SECONDS).events))
-        later(self.key)
-        self.assertEqual(1, len(self.etcd.watch_prefix_once_response(self.prefix, timeout=SECONDS).events))
+                         self.described([self.etcd.watch_prefix_once(self.prefix + "a", **later(self.prefix + "a"))]))
+        self.assertEqual(1, len(self.etcd.watch_once_response(self.key, **later(self.key)).events))
+        self.assertEqual(1, len(self.etcd.watch_prefix_once_response(self.prefix, **later(self.key)).events))
         with self.assertRaises(etcd3.exceptions.WatchTimedOut):
             self.etcd.watch_once(self.prefix + "quiet", timeout=0.3)
 
@@ -325,7 +327,8 @@ class Watches(ServerTest):
         responses, cancel = self.etcd.watch_response(self.key, progress_notify=True)
         self.addCleanup(cancel)
         last = self.etcd.put(self.prefix + "elsewhere", "").header.revision
-        response = self.take(responses, 1)[0]
+        # If the put is slow, notifications from before it come first.
+        response = self.take((one for one in responses if one.events or one.header.revision >= last), 1)[0]
         self.assertEqual(([], last), (response.events, response.header.revision))
 
 
@@ -398,9 +401,12 @@ class Leases(ServerTest):
     def acquire_contended(self, lock):
         """Acquires a lock that another client holds. The package's own wait does not work with this Debian's tenacity
         (its wait() is called with one argument, and takes two), so the test waits with the same watch itself."""
-        while not lock.acquire(timeout=0):
+        while True:
+            revision = self.next_revision()  # the lock may be given back between the attempt and the watch
+            if lock.acquire(timeout=0):
+                return
             try:
-                self.etcd.watch_once(lock.key, timeout=SECONDS)
+                self.etcd.watch_once(lock.key, timeout=SECONDS, start_revision=revision)
             except etcd3.exceptions.WatchTimedOut:
                 self.fail("the lock is not given back")
 

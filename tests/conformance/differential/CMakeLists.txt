@@ -26,6 +26,7 @@ endfunction()
 # Tests the runners: etcd must equal etcd, and a slightly wrong answer must be detected.
 differential_test(Etcd_equals_itself kvd_diff_random --b ${KVD_ETCD} --seeds 2)
 differential_test(Etcd_equals_itself_in_transcripts kvd_diff_transcripts --b ${KVD_ETCD} ${transcripts})
+set_property(TEST differential.Etcd_equals_itself_in_transcripts APPEND PROPERTY LABELS long)
 differential_test(Notices_a_wrong_count kvd_diff_random --b ${KVD_ETCD} --plant)
 differential_test(Notices_a_blank_too_much
   kvd_diff_transcripts --b ${KVD_ETCD} --plant ${CMAKE_CURRENT_SOURCE_DIR}/transcripts/txn.txt)

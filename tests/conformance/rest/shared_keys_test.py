@@ -231,30 +231,64 @@ class WatchTest(SharedTest):
                                                                   event["node"]["modifiedIndex"]))
         # Expiry.
         self.rest("PUT", self.root + "/short", "dir=true&ttl=1")
-        self.rest("PUT", self.root + "/short/key", "value=1")
-        event = self.events(self.watch(self.root + "/short", ""))[0]
+        index = self.rest("PUT", self.root + "/short/key", "value=1")[2]["node"]["modifiedIndex"]
+        # From an index, because the second may be over before the watch begins.
+        event = self.events(self.watch(self.root + "/short", f"waitIndex={index + 1}"))[0]
         self.assertEqual(("expire", self.root + "/short", True), (event["action"], event["node"]["key"], event["node"]["dir"]))
+
+    def assert_told_to_read_again(self, key, query):
+        def answer():
+            """A busy member may answer empty once more."""
+            status, _, raw = self.server.request(0, "GET", f"/v2/keys{key}?wait=true&{query}", None, {}, SECONDS)
+            return raw and (status, json.loads(raw).get("errorCode"))
+
+        self.assertEqual((400, 401), until(answer))
 
     def test_a_long_poll_misses_no_key_of_a_transaction(self):
         index = self.rest("PUT", self.key, "value=0")[2]["node"]["modifiedIndex"] + 1
-        live = self.watch(self.root, f"recursive=true&waitIndex={index}")
+        live, plain = self.watch(self.root, f"recursive=true&waitIndex={index}"), self.watch(self.root, "recursive=true")
         self.grpc.transaction([], [self.grpc.transactions.put(self.root + name, "1") for name in ("/a", "/b")], [])
         self.assertTrue(live.wait(lambda lines, done: done, SECONDS))
         self.assertEqual([], live.state()[0])
-
-        def is_told_to_read_again(query):
-            """A busy member may answer empty once more."""
-            status, _, raw = self.server.request(0, "GET", f"/v2/keys{self.root}?wait=true&{query}", None, {}, SECONDS)
-            if raw:
-                self.assertEqual((400, 401), (status, json.loads(raw).get("errorCode")))
-            return raw
-
-        until(lambda: is_told_to_read_again(f"recursive=true&waitIndex={index}"))
+        self.assert_told_to_read_again(self.root, f"recursive=true&waitIndex={index}")
+        # A client that began without an index goes on after the index of its answer.
+        node = self.events(plain)[0]["node"]
+        self.assertEqual((self.root + "/a", "1", index), (node["key"], node["value"], node["modifiedIndex"] + 1))
         self.assertEqual("1", self.events(self.watch(self.root + "/b", f"waitIndex={index}"))[0]["node"]["value"])
-        # A directory that /v2 removed before a restart looks the same.
         self.grpc.delete_prefix(self.root)
-        for recursive in "true", "false":
-            until(lambda: is_told_to_read_again(f"recursive={recursive}&waitIndex={index + 1}"))
+        self.assert_told_to_read_again(self.root, f"recursive=true&waitIndex={index + 1}")
+
+    def test_a_long_poll_misses_no_key_of_a_lease(self):
+        lease = self.grpc.lease(600)
+        index = [self.grpc.put(self.root + name, "1", lease=lease).header.revision for name in ("/a", "/b")][-1] + 1
+        lease.revoke()
+        self.assert_told_to_read_again(self.root, f"recursive=true&waitIndex={index}")
+
+    def test_a_long_poll_on_a_directory_hears_that_its_last_key_took_it_along(self):
+        for name in ("/a", "/b"):
+            self.grpc.put(self.root + name, "1")
+        watch, everything = self.watch(self.root, ""), self.watch("/", "")
+        first = self.grpc.delete(self.root + "/a", return_response=True).header.revision
+        self.grpc.delete(self.root + "/b")
+        event = self.events(watch)[0]
+        self.assertEqual(("delete", self.root, True, first + 1),
+                         (event["action"], event["node"]["key"], event["node"]["dir"], event["node"]["modifiedIndex"]))
+        self.assert_told_to_read_again(self.root, f"waitIndex={first}")
+        self.assertEqual([], everything.state()[0])
+
+    def test_a_long_poll_on_a_directory_that_stays_goes_on(self):
+        self.rest("PUT", self.key, "value=1")
+        watch = self.watch(self.root, "")
+        self.grpc.delete(self.key)
+        self.grpc.put(self.root, "now a key")
+        self.assertEqual("now a key", self.events(watch)[0]["node"].get("value"))
+
+    def test_a_long_poll_hears_of_a_forgotten_removal_of_a_directory_with_one_key(self):
+        self.rest("PUT", self.key, "value=1")
+        index = self.rest("DELETE", self.root + "?recursive=true")[2]["node"]["modifiedIndex"]
+        for _ in range(1000):
+            self.rest("PUT", self.root + "-other", "value=1")
+        self.assert_told_to_read_again(self.root, f"waitIndex={index}")
 
     def test_waits_end_in_order_when_the_member_stops(self):
         server = Server(KVD)
@@ -536,8 +570,9 @@ class MembersTest(SharedTest):
                 ("PUT", "", "value=3&prevValue=2", 200), ("PUT", "", "value=3&prevValue=2", 412), ("POST", "", "value=1", 403),
                 ("DELETE", "?prevValue=1", None, 412), ("DELETE", "?prevValue=3", None, 200), ("DELETE", "", None, 404),
                 ("GET", "", None, 404), ("PUT", "", "value=1&ttl=1", 201)):
-            self.rest(method, self.key + query, body)
-        watch = self.watch(self.key, "")
+            answer = self.rest(method, self.key + query, body)[2]
+        # From an index, because the key may expire before the watch begins.
+        watch = self.watch(self.key, f"waitIndex={answer['node']['modifiedIndex'] + 1}")
         until(lambda: counts(0)["watchers"] == before[0]["watchers"] + 1 or watch.state()[0], SECONDS, "the watcher")
         self.events(watch)
         expected = {"setsSuccess": 2, "updateSuccess": 1, "createFail": 2, "compareAndSwapSuccess": 1, "compareAndSwapFail": 1,

@@ -10,6 +10,7 @@
 #include "kvctl/cluster/sampler.h"
 #include "kvctl/commands/commands.h"
 #include "kvctl/print/terminal_table.h"
+#include "kvctl/print/top_report.h"
 #include "kvctl/session/key_pages.h"
 #include "kvctl/session/signals.h"
 #include "kvctl/text/go_format.h"
@@ -29,13 +30,6 @@ Exit refused(const Status& status) {
 // "Put" for "/etcdserverpb.KV/Put".
 std::string_view call_name(std::string_view method) {
   return method.starts_with("/v2/") ? method : method.substr(method.rfind('/') + 1);
-}
-
-std::string keys_text(const AnsweredCall& call) {
-  if (call.range_end.empty()) return call.key;
-  if (call.range_end == client::prefix_end(call.key)) return call.key + "*";
-  if (call.range_end == client::unbounded()) return call.key + " and all after it";
-  return call.key + " to " + call.range_end;
 }
 
 std::string took_text(int64_t us) {
@@ -88,7 +82,7 @@ class MonitorWriter {
     std::string text = local_time(call.time).substr(11);
     if (several_) text += ' ' + endpoint;
     text += ' ' + paint_(Style::kGood, printable(call.author)) + ' ' + std::string(call_name(call.method));
-    if (!call.key.empty()) text += ' ' + paint_(Style::kKey, printable(keys_text(call)));
+    if (!call.key.empty()) text += ' ' + paint_(Style::kKey, printable(range_text(call.key, call.range_end)));
     text += ' ' + paint_(Style::kFaint, took_text(call.took.count()));
     if (call.code != Code::kOk) text += ' ' + paint_(Style::kBad, code_name(call.code));
     out_ << text << '\n';
@@ -197,7 +191,7 @@ Exit run_slowlog(const Context& context, const SlowlogFlags& flags, const Argume
   Rows table{{"time", "endpoint", "took", "call", "key", "by", "result"}, {}};
   for (const auto& [call, endpoint] : calls) {
     table.rows.push_back({local_time(call.time), endpoint, took_text(call.took.count()),
-                          std::string(call_name(call.method)), keys_text(call), call.author,
+                          std::string(call_name(call.method)), range_text(call.key, call.range_end), call.author,
                           call.code == Code::kOk ? "" : std::string(code_name(call.code))});
   }
   Terminal terminal = context.out_terminal;

@@ -216,7 +216,7 @@ void add_config_command(Command& root, Context& context, const VariableReader& v
                           "  kvctl config set prod --password-command 'pass show kvd/alice'");
   set->description =
       "Stores the flags that are given: those of 'kvctl options' that name endpoints, certificates, timeouts and the\n"
-      "user. The other settings of an existing context stay. An empty value removes a setting.";
+      "user, and --plain. The other settings of an existing context stay. An empty value removes a setting.";
   const auto flags = std::make_shared<ConfigSetFlags>();
   set->flags.add(kPasswordFile, flags->password_file, "file whose first line is the password of --user");
   set->flags.add(kPasswordCommand, flags->password_command, "shell command that prints the password of --user");

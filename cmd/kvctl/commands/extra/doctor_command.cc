@@ -58,7 +58,7 @@ void print_findings(const Context& context, const ClusterSample& sample, const s
   }
   const size_t up = answering(sample);
   context.out << up << " of " << sample.members.size() << (sample.members.size() == 1 ? " member" : " members")
-              << (up == 1 ? " answers. " : " answer. ");
+              << (up == 1 || sample.members.size() == 1 ? " answers. " : " answer. ");
   const bool well = findings.empty() || findings.front().urgency == Urgency::kNote;
   context.out << (well ? paint(Style::kGood, "Nothing is wrong.") : paint(Style::kBad, "Something is wrong.")) << '\n';
 }

@@ -1,6 +1,7 @@
 // top: shows the state of the members, again and again.
 #include <unistd.h>
 
+#include <array>
 #include <chrono>
 #include <memory>
 #include <optional>
@@ -16,11 +17,15 @@
 #include "kvctl/session/keyboard.h"
 #include "kvctl/session/signals.h"
 #include "kvctl/text/go_format.h"
+#include "kvctl/text/terminal_filter.h"
 
 namespace kv::kvctl {
 namespace {
 
 using Clock = std::chrono::steady_clock;
+
+// The screen has room for few watchers. Other output is for grep and jq.
+constexpr size_t kWatchersOnScreen = 10, kWatchersPrinted = 1000;
 
 struct TopFlags {
   std::chrono::nanoseconds interval = std::chrono::seconds(2);
@@ -30,12 +35,13 @@ struct TopFlags {
   bool prefixes = false;
   bool clients = false;
   bool leases = false;
+  bool watchers = false;
 };
 
 // The whole terminal, which is redrawn again and again. At the end the previous content is restored.
 class Screen {
  public:
-  explicit Screen(std::ostream& out) : out_(out) { out_ << "\x1b[?1049h\x1b[?25l"; }
+  explicit Screen(std::ostream& out) : out_(TerminalFilter::bypass(out)) { out_ << "\x1b[?1049h\x1b[?25l"; }
   ~Screen() { out_ << "\x1b[?25h\x1b[?1049l" << std::flush; }
   Screen(const Screen&) = delete;
   Screen& operator=(const Screen&) = delete;
@@ -50,7 +56,7 @@ class Screen {
   }
 
  private:
-  std::ostream& out_;
+  std::ostream out_;
 };
 
 // What the keys of the live screen have chosen.
@@ -60,6 +66,9 @@ struct TopView {
   bool prefixes = false;
   bool clients = false;
   bool leases = false;
+  bool watchers = false;
+
+  std::array<bool, 4> lists() const { return {prefixes, clients, leases, watchers}; }
 };
 
 // False when the key ends the command.
@@ -70,13 +79,14 @@ bool take_key(std::optional<char> key, TopView& view) {
   if (key == 'p') view.prefixes = !view.prefixes;
   if (key == 'c') view.clients = !view.clients;
   if (key == 'l') view.leases = !view.leases;
+  if (key == 'w') view.watchers = !view.watchers;
   return true;
 }
 
 std::string screen_text(const std::string& table, const TopView& view) {
   if (!view.help)
     return table + "\nq quits, s sorts (now by " + order_name(view.order) +
-           "), p prefixes, c clients, l leases, ? explains.\n";
+           "), ? explains.\np prefixes, c clients, l leases, w watchers.\n";
   return table + R"(
   role       who leads; learners have no vote
   applied    the newest entry of the log that the member has applied
@@ -84,10 +94,12 @@ std::string screen_text(const std::string& table, const TopView& view) {
   puts/s     and other rates: since the last look at the members
   watches    watches that the member serves
   db size    the files of its data; in use: what is left after compaction
+  behind     revisions that a watcher has yet to be sent
+  queued     what its client has yet to read
 
 q quits, s sorts by name, puts, reads, lag or size, ? hides this,
 p shows which prefixes are written to most, c which clients call most,
-l which leases end next.
+l which leases end next, w the watchers, the slowest first.
 )";
 }
 
@@ -116,7 +128,8 @@ Exit run_top(const Context& context, const TopFlags& flags, const VariableReader
   if (redraws) screen.emplace(context.out);
   std::optional<Keyboard> keyboard;
   if (redraws) keyboard.emplace();
-  TopView view{.prefixes = flags.prefixes, .clients = flags.clients, .leases = flags.leases};
+  TopView view{
+      .prefixes = flags.prefixes, .clients = flags.clients, .leases = flags.leases, .watchers = flags.watchers};
   const auto made = context.client();
   if (const auto* exit = std::get_if<Exit>(&made)) return *exit;
   Client& client = *std::get<0>(made);
@@ -134,6 +147,8 @@ Exit run_top(const Context& context, const TopFlags& flags, const VariableReader
     if (view.clients != callers.has_value()) view.clients ? (void)callers.emplace(client) : callers.reset();
     if (callers) now.clients = callers->look(now.members);
     if (view.leases) now.leases = leases_that_end_next(client, context.call_options());
+    if (view.watchers)
+      add_watchers(client, redraws ? kWatchersOnScreen : kWatchersPrinted, context.call_options(), now);
     answered = false;
     for (const MemberSample& member : now.members) answered = answered || member.status;
     const ClusterSample* old = before ? &*before : nullptr;
@@ -144,7 +159,9 @@ Exit run_top(const Context& context, const TopFlags& flags, const VariableReader
         terminal.columns = terminal_of(STDOUT_FILENO, variable).columns;
         last = top_text(old, now, terminal, view.order);
         screen->draw(screen_text(last, view));
+        const TopView old_view = view;
         goes_on = take_key(keyboard->next(next, signals.token()), view);
+        if (view.lists() != old_view.lists()) next = Clock::now();  // a list comes and goes at once
       } while (goes_on && !signals.received() && Clock::now() < next);
       before = std::move(now);
       continue;
@@ -182,6 +199,7 @@ void add_top_command(Command& root, Context& context, const VariableReader& vari
   top->examples =
       "  kvctl top\n"
       "  kvctl top --once\n"
+      "  kvctl top --once --watchers\n"
       "  kvctl top --interval 10s -n 6 -w json";
   top->group = kClusterGroup;
   const auto flags = std::make_shared<TopFlags>();
@@ -191,6 +209,7 @@ void add_top_command(Command& root, Context& context, const VariableReader& vari
   top->flags.add("prefixes", flags->prefixes, "also show which prefixes are written to most");
   top->flags.add("clients", flags->clients, "also show which clients call most");
   top->flags.add("leases", flags->leases, "also show which leases end next");
+  top->flags.add("watchers", flags->watchers, "also list the watchers, the slowest first");
   top->flags.add("cluster", flags->cluster, "show all members of the cluster; with =false only those of --endpoints");
   top->run = [&context, flags, variable](const Arguments& arguments) {
     return run_top(context, *flags, variable, arguments);

@@ -1,8 +1,9 @@
 // export and import: keys to a file, and from a file or a running cluster.
-#include <sys/stat.h>
+#include <fcntl.h>
 #include <unistd.h>
 
 #include <cstdio>
+#include <ext/stdio_filebuf.h>
 #include <fstream>
 #include <functional>
 #include <iostream>
@@ -75,20 +76,22 @@ class OutputFile {
   bool open(const std::string& path) {
     part_ = path + ".part";
     path_ = path;
-    const mode_t before = ::umask(077);
-    stream.open(part_, std::ios::binary | std::ios::trunc);
-    ::umask(before);
-    return stream.is_open();
+    // A file that is there already is never written to: it may be another user's, or a link.
+    ::unlink(part_.c_str());
+    const int fd = ::open(part_.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    if (fd < 0) return false;
+    stream.rdbuf(&buffer_.emplace(fd, std::ios::out));
+    return true;
   }
   bool finish() {
-    stream.close();
-    if (!stream || std::rename(part_.c_str(), path_.c_str()) != 0) return false;
+    if (buffer_->close() == nullptr || !stream || std::rename(part_.c_str(), path_.c_str()) != 0) return false;
     part_.clear();
     return true;
   }
-  std::ofstream stream;
+  std::ostream stream{nullptr};
 
  private:
+  std::optional<__gnu_cxx::stdio_filebuf<char>> buffer_;
   std::string part_, path_;
 };
 

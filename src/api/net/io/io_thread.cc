@@ -1,5 +1,6 @@
 #include "api/net/io/io_thread.h"
 
+#include <algorithm>
 #include <boost/asio/executor_work_guard.hpp>
 #include <boost/asio/post.hpp>
 #include <utility>
@@ -15,6 +16,9 @@ namespace {
 // Handlers that may run before the answers of a turn are written.
 constexpr int kHandlersPerTurn = 64;
 constexpr auto kLineTime = std::chrono::milliseconds(4);  // of each turn, for members with much to do
+// A made-up certificate chain costs 30 ms. When the handshakes of a turn take longer than this, they rest for as long.
+constexpr int64_t kLongHandshakesMs = 12;
+constexpr int64_t kLongestRestMs = 1000;  // the process may have been paused
 // When a busy host must give up a connection: how many of them are asked whether they are idle.
 constexpr size_t kMostLookedAt = 64;
 constexpr size_t kManyOfAll = 16;  // more than this part of all members is many
@@ -84,7 +88,12 @@ void IoThread::wake_for_inbox() {
   asio::post(context_, [] {});
 }
 
-void IoThread::refresh_now() { now_ms_ = Clock::system().monotonic_ms(); }
+void IoThread::refresh_now() {
+  now_ms_ = Clock::system().monotonic_ms();
+  turn_began_ms_ = std::min(turn_began_ms_, now_ms_);
+}
+
+bool IoThread::turn_is_spent() const { return now_ms_ - turn_began_ms_ > kLineTime.count(); }
 
 void IoThread::adopt(std::shared_ptr<TurnMember> member) {
   TurnMember* key = member.get();
@@ -140,14 +149,28 @@ void IoThread::line_up(TurnMember& member) {
   if (!std::exchange(member.in_line_, true)) line_.add(member.origin(), member.shared_from_this());
 }
 
-void IoThread::serve_line() {
-  if (line_.empty()) return;
+void IoThread::line_up_handshake(TurnMember& member) {
+  if (!std::exchange(member.in_line_, true)) handshake_line_.add(member.origin(), member.shared_from_this());
+}
+
+void IoThread::serve_handshakes() {
+  if (handshake_line_.empty() || now_ms_ < handshakes_due_ms_) return;
+  refresh_now();
+  const int64_t began_ms = now_ms_;
+  serve(handshake_line_);
+  refresh_now();
+  const int64_t took_ms = now_ms_ - began_ms;
+  if (took_ms > kLongHandshakesMs) handshakes_due_ms_ = now_ms_ + std::min(took_ms, kLongestRestMs);
+}
+
+void IoThread::serve(Line& line) {
+  if (line.empty()) return;
   const auto end = std::chrono::steady_clock::now() + kLineTime;
   do {
-    const auto member = line_.take_next();
+    const auto member = line.take_next();
     member->in_line_ = false;
     member->go_on();
-  } while (!line_.empty() && std::chrono::steady_clock::now() < end);
+  } while (!line.empty() && std::chrono::steady_clock::now() < end);
 }
 
 void IoThread::run_inbox() {
@@ -163,7 +186,7 @@ void IoThread::run_inbox() {
 }
 
 void IoThread::arm_timer() {
-  const int64_t next = timers_.next_ms();
+  const int64_t next = std::min(timers_.next_ms(), handshake_line_.empty() ? TimerWheel::kNever : handshakes_due_ms_);
   if (next >= armed_ms_) return;  // the armed timer fires first, and arms the next
   armed_ms_ = next;
   timer_.expires_at(std::chrono::steady_clock::time_point(std::chrono::milliseconds(next)));
@@ -180,13 +203,15 @@ void IoThread::run() {
     {
       // No wake-up is held back while this thread sleeps: it sleeps only before the first handler.
       const Waker::Burst burst;
+      turn_began_ms_ = TimerWheel::kNever;
       context_.run_one();
       for (int i = 1; i < kHandlersPerTurn && context_.poll_one() != 0; ++i) {
       }
       refresh_now();
       run_inbox();
       timers_.fire(now_ms_);
-      serve_line();
+      serve(line_);
+      serve_handshakes();
     }
     writing_.swap(dirty_);
     for (const auto& member : writing_) {
@@ -213,6 +238,7 @@ void IoThread::run() {
   dropped.clear();
   dirty_.clear();
   line_ = {};
+  handshake_line_ = {};
   released_.clear();
   timer_.cancel();
   // The cancelled waits still hold their connections.

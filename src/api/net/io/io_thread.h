@@ -85,10 +85,15 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   // begins when a member reads or writes, and for the whole inbox.
   void begin_slice(std::chrono::nanoseconds length) { slice_end_ = std::chrono::steady_clock::now() + length; }
   bool has_time() const { return std::chrono::steady_clock::now() < slice_end_; }
+  // Whether the others have waited long enough for this turn to end, as of the last refresh_now(). Further work belongs
+  // in the line.
+  bool turn_is_spent() const;
   // For a member that has more to do than the others should wait for. Members in this line go on when the others have
   // been served, for a few milliseconds in each turn, and their networks take turns. So a member that has little to do
   // never waits for long, however many others have much.
   void line_up(TurnMember& member);
+  // The same for a step of a TLS handshake. These have a line of their own, which rests after long steps.
+  void line_up_handshake(TurnMember& member);
   // Abandons a member so that another one from `newcomer` can take its place. False: no member has to give way.
   // Another host that has more members than the newcomer's loses one in any case, if possible an idle one. Otherwise
   // the member goes that has been idle for the longest time, and for `least_idle_ms` at least.
@@ -104,7 +109,9 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   void run();
   void run_inbox();
   void wake_for_inbox();
-  void serve_line();
+  using Line = ByOrigin<std::shared_ptr<TurnMember>>;
+  void serve(Line& line);
+  void serve_handshakes();
   void arm_timer();
 
   static thread_local IoThread* current_;
@@ -116,6 +123,7 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   TimerWheel timers_;
   int64_t armed_ms_ = TimerWheel::kNever;
   int64_t now_ms_;
+  int64_t turn_began_ms_ = TimerWheel::kNever;  // until the turn's first refresh_now()
   struct Member {
     std::shared_ptr<TurnMember> member;
     ByOrigin<TurnMember*>::Place place;
@@ -123,7 +131,9 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   std::unordered_map<TurnMember*, Member> members_;
   ByOrigin<TurnMember*> by_origin_;  // the same members
   ByOrigin<TurnMember*> handshaking_;
-  ByOrigin<std::shared_ptr<TurnMember>> line_;
+  Line line_;
+  Line handshake_line_;
+  int64_t handshakes_due_ms_ = 0;                      // the end of their rest
   std::vector<std::shared_ptr<TurnMember>> released_;  // until the turn ends: their functions may be on the stack
   std::vector<std::shared_ptr<TurnMember>> dirty_;
   std::vector<std::shared_ptr<TurnMember>> writing_;

@@ -108,8 +108,9 @@ class TlsSocket final : public PlainSocket {
     const tls::Outcome outcome = stream_->read(into, room);
     switch (outcome.state) {
       case tls::Outcome::State::kOk: return {.bytes = outcome.bytes, .more = stream_->has_pending()};
-      case tls::Outcome::State::kWantWrite: read_waits_for_room_ = true; [[fallthrough]];
-      case tls::Outcome::State::kWantRead: return {.state = Transfer::State::kWouldBlock};
+      case tls::Outcome::State::kWantWrite: read_waits_for_room_ = true; return {.state = Transfer::State::kWouldBlock};
+      case tls::Outcome::State::kWantRead:
+        return {.state = Transfer::State::kWouldBlock, .more = stream_->has_pending()};
       case tls::Outcome::State::kClosed: return {.state = Transfer::State::kClosed};
       case tls::Outcome::State::kFailed: break;
     }
@@ -164,14 +165,19 @@ class TlsSocket final : public PlainSocket {
   std::optional<std::string> certificate_user() const override { return stream_->user(); }
 
  private:
-  // Reads until the client ends or the connection times out, and discards everything.
+  // Reads until the client ends, has sent too much, or the connection times out, and discards everything.
   Transfer read_to_the_end(char* into, size_t room) {
     const Transfer got = PlainSocket::read(into, room);
+    discarded_bytes_ += got.bytes;
+    if (discarded_bytes_ > kMaxDiscardedBytes) return {.state = Transfer::State::kFailed};
     if (got.bytes > 0) return {.state = Transfer::State::kWouldBlock};
     return got;
   }
 
+  static constexpr size_t kMaxDiscardedBytes = 4 << 20;
+
   const std::unique_ptr<tls::Stream> stream_;
+  size_t discarded_bytes_ = 0;
   bool told_off_ = false;
   bool read_waits_for_room_ = false;
   bool write_waits_for_bytes_ = false;

@@ -1,7 +1,16 @@
 #include "api/net/wire/access.h"
 
+#include <strings.h>
+
 namespace kv::api {
 namespace {
+
+bool has_basic_password(const HttpRequest& request) {
+  constexpr std::string_view kScheme = "basic ";
+  const std::string_view authorization = request.header("authorization");
+  return authorization.size() >= kScheme.size() &&
+         strncasecmp(authorization.data(), kScheme.data(), kScheme.size()) == 0;
+}
 
 // "example.com:2379" -> "example.com", "[::1]:2379" -> "::1"; without a port it stays as it is.
 std::string_view without_port(std::string_view host) {
@@ -24,7 +33,9 @@ bool AccessRules::serves_name(const HttpRequest& request) const {
 
 bool AccessRules::serves_page(const HttpRequest& request) const {
   const std::string_view origin = request.header("origin");
-  if (origin.empty() || origins_.contains("*") || origins_.contains(origin)) return true;
+  if (origin.empty() || origins_.contains(origin)) return true;
+  // A browser remembers a Basic password, and adds it to the forms and WebSockets of any page. So "*" is not enough.
+  if (origins_.contains("*") && !has_basic_password(request)) return true;
   // Browsers let any page open a WebSocket and read from it, so the answer can't be hidden from the page.
   const bool reads = request.method == "GET" || request.method == "HEAD" || request.method == "OPTIONS";
   if (reads && request.header("upgrade").empty()) return true;
@@ -49,7 +60,7 @@ std::optional<HttpResponse> AccessRules::refuse(const HttpRequest& request) cons
     response.status = 403;
     response.body = "Web pages from this origin may not write here: \"" + std::string(request.header("origin")) +
                     "\".\n"
-                    "To allow them, add the origin to --cors.\n";
+                    "To allow them, add the origin to --cors. With HTTP Basic, * is not enough.\n";
     return response;
   }
   return std::nullopt;

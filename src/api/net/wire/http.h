@@ -3,6 +3,7 @@
 
 #include <absl/functional/any_invocable.h>
 
+#include <atomic>
 #include <cstddef>
 #include <cstdint>
 #include <functional>
@@ -27,12 +28,16 @@ struct HttpRequest {
   HttpFields headers;  // names in lower case
   std::string body;    // complete for an HttpHandler; empty for an HttpStreamHandler, which gets it in pieces
   std::string peer;
-  uint64_t connection = 0;  // see CallContext, also for the next
+  uint64_t connection = 0;  // see CallContext, also for the next two
+  std::shared_ptr<std::atomic<bool>> user_seen;
   MemoryBudget* memory = nullptr;
   bool secure = false;  // it arrived over TLS
   // The request's exchange, for an HttpHandler that wants to know when its client is gone: it must set on_cancel before
   // it returns. Null for requests that did not arrive over the network.
   std::shared_ptr<HttpExchange> exchange;
+
+  // A call keeps up to this many copies of a header: in the parser, in requests, as metadata and as its token.
+  static constexpr ptrdiff_t kCopiesOfHead = 7;
 
   // The first value of a header, named in lower case; empty when there is none.
   std::string_view header(std::string_view name) const;

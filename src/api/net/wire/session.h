@@ -2,8 +2,10 @@
 // writes the socket for it. A session knows nothing below its connection.
 #pragma once
 
+#include <atomic>
 #include <cstddef>
 #include <cstdint>
+#include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -18,8 +20,9 @@ class SessionHost {
   virtual ~SessionHost() = default;
   virtual IoThread& thread() = 0;
   virtual const std::string& peer() const = 0;
-  // See CallContext::connection.
+  // See CallContext::connection and user_seen.
   virtual uint64_t number() const = 0;
+  virtual const std::shared_ptr<std::atomic<bool>>& user_seen() const = 0;
   // See Socket.
   virtual bool secure() const = 0;
   virtual const std::optional<std::string>& certificate_user() const = 0;
@@ -49,8 +52,10 @@ class Session {
   virtual bool finished() const = 0;
   // There is no request, nor a part of one.
   virtual bool idle() const = 0;
+  // All that it has drawn from the budget.
+  virtual size_t held_bytes() const = 0;
   // The memory that open requests take for as long as they are open, without the data that passes through them.
-  virtual size_t standing_bytes() const { return 0; }
+  virtual size_t standing_bytes() const = 0;
   // For Relief, see there. The bytes of the largest request that has held its memory for too long; 0: there is none.
   virtual size_t overdue_bytes() const = 0;
   // Ends that request.

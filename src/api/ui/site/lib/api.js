@@ -77,7 +77,9 @@ export async function* stream(path, requests, signal) {
     for (;;) {
       const { value, done } = await reader.read();
       if (done) return;
-      const lines = (rest + value).split('\n');
+      rest += value;
+      if (!value.includes('\n')) continue;  // a long line arrives in many parts
+      const lines = rest.split('\n');
       rest = lines.pop();
       for (const line of lines) {
         if (!line.startsWith('data:')) continue;

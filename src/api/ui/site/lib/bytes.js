@@ -22,6 +22,7 @@ export const encode = (text) => fromArray(new TextEncoder().encode(text));
 
 // The text that the bytes are in UTF-8, or null.
 export function decode(bytes) {
+  if (!/[\x80-\xff]/.test(bytes)) return bytes;
   try {
     return utf8.decode(toArray(bytes));
   } catch {

@@ -1,6 +1,6 @@
 // Keys and values, read and written through the gateway. A key is { key, value, lease, created, changed, version }, with
 // the revisions at which it was created and last changed.
-import { call } from '../lib/api.js';
+import { ApiError, call, stream } from '../lib/api.js';
 import { fromBase64, toBase64 } from '../lib/bytes.js';
 
 export const fromWire = (kv) => ({
@@ -29,6 +29,16 @@ export async function range({ from, end, limit, revision, keysOnly, order }, sig
     count: Number(answer.count ?? 0),
     revision: Number(answer.header.revision),
   };
+}
+
+// All keys in [from, end) at one revision, as arrays. The server limits the bytes of each, and keeps pace with the reader.
+export async function* pieces({ from, end, keysOnly }, signal) {
+  const request = { key: toBase64(from === '' ? '\0' : from), range_end: toBase64(end), keys_only: keysOnly };
+  for await (const { range_response: piece } of stream('kv/rangestream', [request], signal)) {
+    yield (piece.kvs ?? []).map(fromWire);
+    if (piece.header) return;  // only the last one has it
+  }
+  throw new ApiError('The answer was cut off', 14, 0);
 }
 
 // The key as it was at a revision (default: now), or null.

@@ -1,6 +1,6 @@
-// Finds a text in keys and values, by reading all of them page by page.
+// Finds a text in keys and values, by reading all of them.
 import { decode, prefixEnd } from '../lib/bytes.js';
-import { range } from './kv.js';
+import { counts, pieces } from './kv.js';
 
 // A function that finds `text` in bytes: { text, begin, end }, or null. Capital and small letters are the same unless
 // `exact`.
@@ -13,24 +13,16 @@ export function finder(text, exact) {
   };
 }
 
-// Yields { found, read, total, done } after each page: its keys that match, how many were read so far, and of how many.
+// Yields { found, read, total, done } after each piece: its keys that match, how many were read so far, and of how many.
 // Without `values`, only keys are read.
 export async function* search(find, { prefix, values }, signal) {
-  const kPageBytes = 1 << 20;
-  const end = prefixEnd(prefix);
-  let limit = values ? 128 : 5000;
-  let total = 0;
+  const all = { from: prefix, end: prefixEnd(prefix) };
+  const [total] = await counts([all], signal);
   let read = 0;
-  for (let from = prefix; ; ) {
-    const page = await range({ from, end, limit, keysOnly: !values }, signal);
-    total ||= page.count;
-    read += page.keys.length;
-    const found = page.keys.filter((kv) => find(kv.key) || (values && find(kv.value)));
-    yield { found, read, total: Math.max(total, read), done: !page.more };
-    if (!page.more) return;
-    from = `${page.keys.at(-1).key}\0`;
-    const size = page.keys.reduce((sum, kv) => sum + kv.key.length + kv.value.length, 0);
-    if (size < kPageBytes / 2) limit = Math.min(2 * limit, values ? 200 : 5000);
-    if (size > 2 * kPageBytes) limit = Math.max(Math.floor(limit / 2), 1);
+  for await (const keys of pieces({ ...all, keysOnly: !values }, signal)) {
+    read += keys.length;
+    const found = keys.filter((kv) => find(kv.key) || (values && find(kv.value)));
+    yield { found, read, total: Math.max(total, read), done: false };
   }
+  yield { found: [], read, total: read, done: true };
 }

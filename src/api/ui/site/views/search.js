@@ -1,4 +1,4 @@
-// Search for a text in keys and values. It reads all of them, so it can be stopped, and goes on where it was.
+// Search for a text in keys and values. It reads all of them, so it can be stopped.
 import { label, toAddress, visible } from '../lib/bytes.js';
 import { button, h } from '../lib/dom.js';
 import { count, grouped } from '../lib/format.js';
@@ -52,8 +52,9 @@ export class SearchPane {
     try {
       const pages = search(find, { prefix, values: this.#values.checked }, stop.signal);
       for await (const page of pages) {
-        found += page.found.length;
-        this.#found.append(...page.found.map((kv) => row(kv, find)));
+        const shown = page.found.slice(0, kMostFound - found);
+        found += shown.length;
+        this.#found.append(...shown.map((kv) => row(kv, find)));
         const progress = `${count(found, 'match', 'matches')} in ${grouped(page.read)} of ${count(page.total, 'key')}`;
         if (page.done) tell(`${progress}.`);
         else tell(`${progress} `, cancel);

@@ -1,0 +1,82 @@
+#include "api/dns/search.h"
+
+#include <algorithm>
+
+namespace kv::api::dns {
+namespace {
+
+// The first key after all those in the folder, which ends with '/'.
+std::string end_of_folder(std::string_view folder) {
+  std::string end(folder);
+  end.back() = '/' + 1;
+  return end;
+}
+
+}  // namespace
+
+Search::Search(const Zone& zone, const Name& name) : folder_(zone.prefix) {
+  auto first = name.begin();
+  const auto last = name.end() - static_cast<ptrdiff_t>(zone.domain.size());
+  // "_http._tcp" in front of a name says only what is asked for.
+  while (first != last && first->starts_with('_')) ++first;
+  for (auto label = last; label != first;) {
+    --label;
+    if (pattern_.empty() && !is_wildcard(*label)) {
+      folder_ += *label + '/';
+    } else {
+      pattern_.push_back(*label);
+    }
+  }
+  from_ = folder_;
+  wide_ = !pattern_.empty() || first == last;
+}
+
+std::optional<etcdserverpb::TxnRequest> Search::next() const {
+  constexpr size_t kMaxKeptBytes = 512 << 10;  // far more than an answer can carry
+  if (!from_ || reads_ >= kMaxReads || found_.kvs_size() >= kMaxKeys || found_.ByteSizeLong() > kMaxKeptBytes)
+    return std::nullopt;
+  etcdserverpb::TxnRequest request;
+  // The key itself has a range of its own. One over both would have keys in between, such as "web-2" after "web".
+  if (reads_ == 0 && pattern_.empty() && folder_.size() > 1) {
+    auto* const exact = request.add_success()->mutable_request_range();
+    exact->set_key(folder_.substr(0, folder_.size() - 1));
+    exact->set_serializable(true);
+  }
+  auto* const below = request.add_success()->mutable_request_range();
+  below->set_key(*from_);
+  below->set_range_end(end_of_folder(folder_));
+  below->set_limit(kMaxKeys);
+  below->set_serializable(true);
+  return request;
+}
+
+void Search::take(const etcdserverpb::TxnResponse& response) {
+  ++reads_;
+  from_.reset();
+  for (const etcdserverpb::ResponseOp& op : response.responses()) {
+    const etcdserverpb::RangeResponse& range = op.response_range();
+    for (const mvccpb::KeyValue& kv : range.kvs())
+      if (found_.kvs_size() < kMaxKeys && !skip_from(kv.key())) *found_.add_kvs() = kv;
+    if (!range.more() || range.kvs().empty()) continue;
+    const std::string& last = range.kvs().rbegin()->key();
+    from_ = skip_from(last).value_or(last + '\0');
+  }
+}
+
+std::optional<std::string> Search::skip_from(std::string_view key) const {
+  size_t at = folder_.size();  // where the key's next part begins
+  for (const std::string& wanted : pattern_) {
+    if (at > key.size()) return std::string(key) + '\0';  // it has too few parts
+    const std::string_view folder = key.substr(0, at), rest = key.substr(at);
+    const std::string_view part = rest.substr(0, rest.find('/'));
+    if (!is_wildcard(wanted) && part != wanted) {
+      if (rest < wanted) return std::string(folder) + wanted;
+      if (rest < wanted + '/') return std::string(folder) + wanted + '/';
+      return end_of_folder(folder);
+    }
+    at += part.size() + 1;
+  }
+  return std::nullopt;
+}
+
+}  // namespace kv::api::dns

@@ -1,0 +1,48 @@
+// Finds the keys that a name stands for, in a limited number of reads. It has no thread and no store: its driver reads
+// what next() asks for, and gives the answer to take().
+//
+// As in SkyDNS, the labels `*` and `any` stand for any one part of a key. Keys that can't match are skipped, not read.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "api/dns/zone.h"
+#include "etcdserverpb/rpc.pb.h"
+
+namespace kv::api::dns {
+
+class Search {
+ public:
+  static constexpr int kMaxKeys = 256;  // that are found, and that one read returns
+  static constexpr int kMaxReads = 32;
+
+  Search(const Zone& zone, const Name& name);
+
+  // The name has a wildcard, or stands for the whole zone.
+  bool is_wide() const { return wide_; }
+
+  // nullopt: the search is over.
+  std::optional<etcdserverpb::TxnRequest> next() const;
+  void take(const etcdserverpb::TxnResponse& response);
+
+  const etcdserverpb::RangeResponse& found() const { return found_; }
+  // It has used up its reads and found nothing, so it is not known whether the name exists.
+  bool gave_up() const { return from_ && found_.kvs().empty(); }
+
+ private:
+  // nullopt when the key matches. Otherwise a greater key, before which no further one does.
+  std::optional<std::string> skip_from(std::string_view key) const;
+
+  std::string folder_;                // the key up to the first wildcard, with a '/' at its end
+  std::vector<std::string> pattern_;  // the parts from that wildcard on; empty without one
+  std::optional<std::string> from_;   // where the next read begins; nullopt: no key is left
+  bool wide_ = false;
+  int reads_ = 0;
+  etcdserverpb::RangeResponse found_;
+};
+
+}  // namespace kv::api::dns

@@ -1,0 +1,106 @@
+#include "proxy/callers.h"
+
+#include <algorithm>
+#include <array>
+#include <chrono>
+#include <optional>
+#include <string_view>
+#include <utility>
+
+#include "base/utf8.h"
+#include "client/connection/calls.h"
+#include "client/connection/loop.h"
+#include "etcdserverpb/rpc.pb.h"
+
+namespace kv::proxy {
+namespace {
+
+// So the headers fit in one frame. A member closes a connection for huge headers, and for too many further frames.
+constexpr size_t kMetadataBytesMax = 8 << 10;
+constexpr size_t kLoginsMax = 1000;
+constexpr std::chrono::seconds kLoginKept{10};
+
+bool is_passed_on(const std::string& key, const std::string& value) {
+  // These belong to the caller's own connection. HTTP/2 forbids some of them.
+  constexpr auto kOwn =
+      std::to_array<std::string_view>({"user-agent", "content-type", "content-length", "te", "host", "accept-encoding",
+                                       "connection", "proxy-connection", "keep-alive", "upgrade", "transfer-encoding"});
+  // A member must see the user that the cache and the shared watches see: only CallContext says who that is.
+  constexpr auto kCredentials =
+      std::to_array<std::string_view>({"token", "authorization", "grpcgateway-authorization", "grpcgateway-cookie"});
+  return !key.starts_with(':') && !key.starts_with("grpc-") && std::ranges::count(kOwn, key) == 0 &&
+         std::ranges::count(kCredentials, key) == 0 && client::can_be_sent(key, value);
+}
+
+Result<client::Metadata> metadata_of(const CallContext& call) {
+  constexpr size_t kFieldBytes = 32;  // as HTTP/2 counts
+  client::Metadata metadata;
+  size_t bytes = call.token.size() + call.basic.size();
+  for (const auto& [key, value] : call.metadata) {
+    if (!is_passed_on(key, value)) continue;
+    bytes += kFieldBytes + key.size() + value.size();
+    metadata.emplace_back(key, value);
+  }
+  if (bytes > kMetadataBytesMax) return Status(Code::kResourceExhausted, "grpc-proxy: metadata larger than 8 KiB");
+  return metadata;
+}
+
+client::Metadata with_token(client::Metadata metadata, const std::string& token) {
+  if (!token.empty() && client::can_be_sent("token", token)) metadata.emplace_back("token", token);
+  return metadata;
+}
+
+}  // namespace
+
+void Callers::introduce(Upstream& upstream, const CallContext& call, std::stop_token stop, Then then) {
+  auto metadata = metadata_of(call);
+  if (!metadata.ok()) return then(metadata.status());
+  if (!call.token.empty() || call.basic.empty()) return then(with_token(*std::move(metadata), call.token));
+  std::optional<std::string> known;
+  {
+    const std::lock_guard lock(mutex_);
+    const auto found = logins_.find(call.connection);
+    if (found != logins_.end() && found->second.basic == call.basic) known = found->second.token;
+  }
+  if (known) return then(with_token(*std::move(metadata), *known));
+
+  if (!is_utf8(call.basic)) return then(Status(Code::kUnauthenticated, "grpc-proxy: user and password must be UTF-8"));
+  etcdserverpb::AuthenticateRequest request;
+  const size_t colon = call.basic.find(':');
+  request.set_name(call.basic.substr(0, colon));
+  request.set_password(call.basic.substr(colon + 1));
+  upstream.call({.path = "/etcdserverpb.Auth/Authenticate",
+                 .bytes = request.SerializeAsString(),
+                 .timeout = std::chrono::seconds(30),
+                 .stop = std::move(stop)},
+                [this, &upstream, connection = call.connection, basic = call.basic, metadata = *std::move(metadata),
+                 then = std::move(then)](const Status& status, const std::string& bytes) {
+                  if (status.code() == Code::kInvalidArgument)  // a wrong password
+                    return then(Status(Code::kUnauthenticated, status.text()));
+                  const bool auth_is_off = status.text() == "etcdserver: authentication is not enabled";
+                  if (!status.ok() && !auth_is_off) return then(status);
+                  etcdserverpb::AuthenticateResponse response;
+                  (void)response.ParseFromString(bytes);
+                  remember(upstream, connection, {basic, response.token()});
+                  then(with_token(metadata, response.token()));
+                });
+}
+
+void Callers::answered(uint64_t connection, const Status& status) {
+  // The second is the code of "user name is empty" and "revision of auth store is old".
+  if (status.code() == Code::kUnauthenticated || status.code() == Code::kInvalidArgument) forget(connection);
+}
+
+void Callers::remember(Upstream& upstream, uint64_t connection, Login login) {
+  const std::lock_guard lock(mutex_);
+  if (connection == 0 || logins_.size() >= kLoginsMax) return;
+  if (logins_.insert_or_assign(connection, std::move(login)).second)
+    upstream.loop().post_at(std::chrono::steady_clock::now() + kLoginKept, [this, connection] { forget(connection); });
+}
+
+void Callers::forget(uint64_t connection) {
+  const std::lock_guard lock(mutex_);
+  logins_.erase(connection);
+}
+
+}  // namespace kv::proxy

@@ -1,0 +1,41 @@
+// What the proxy tells the cluster about a caller: its metadata and its token.
+//
+// Members take no password in gRPC, so the proxy logs in for a caller with HTTP Basic. It remembers the token briefly,
+// and only for that caller's connection. Otherwise a guesser could try passwords past the members' limit on logins.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <mutex>
+#include <stop_token>
+#include <string>
+#include <unordered_map>
+
+#include "proxy/upstream.h"
+#include "server/call/call.h"
+
+namespace kv::proxy {
+
+// Any thread.
+class Callers {
+ public:
+  using Then = std::function<void(Result<client::Metadata>)>;
+  // Calls `then` once, on any thread, with the metadata for the member. This object must outlive the upstream.
+  void introduce(Upstream& upstream, const CallContext& call, std::stop_token stop, Then then);
+  // Forgets the caller's login if this answer may mean that its token has ended.
+  void answered(uint64_t connection, const Status& status);
+
+ private:
+  struct Login {
+    std::string basic;
+    std::string token;  // empty: the cluster has authentication off
+  };
+
+  void remember(Upstream& upstream, uint64_t connection, Login login);
+  void forget(uint64_t connection);
+
+  std::mutex mutex_;                            // guards the next
+  std::unordered_map<uint64_t, Login> logins_;  // by the caller's connection
+};
+
+}  // namespace kv::proxy

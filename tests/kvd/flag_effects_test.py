@@ -1,0 +1,124 @@
+#!/usr/bin/env python3
+"""Flags of etcd that must have an effect in kvd, seen from outside.
+
+    flag_effects_test.py KVD
+"""
+import os
+import pathlib
+import re
+import socket
+import sys
+import tempfile
+import time
+import unittest
+import urllib.request
+
+from kvd_process import Member, cluster, until
+
+KVD = os.path.abspath(sys.argv.pop(1))
+
+
+def metric(member, name):
+    with urllib.request.urlopen(f"http://127.0.0.1:{member.client}/metrics", timeout=60) as answer:
+        found = re.search(rf"(?m)^{name} (\S+)", answer.read().decode())
+    return float(found[1]) if found else 0
+
+
+class FlagEffects(unittest.TestCase):
+    def setUp(self):
+        directory = tempfile.TemporaryDirectory(prefix="kvd-flags-")
+        self.addCleanup(directory.cleanup)
+        self.directory = pathlib.Path(directory.name)
+
+    def start(self, member):
+        self.addCleanup(member.end)
+        return member.start()
+
+    def member(self, name, *flags, **ports):
+        return self.start(Member(KVD, name, self.directory / name, self.directory / f"{name}.out", flags, **ports))
+
+    def test_a_compaction_sleeps_after_each_batch(self):
+        """40 old revisions are ten batches. They would be one without the limit, and take milliseconds without the sleep."""
+        member = self.member("m", "--compaction-batch-limit=4", "--compaction-sleep-interval=100ms")
+        until(member.serves)
+        revision = [member.put("key", "value")["header"]["revision"] for _ in range(41)][-1]
+        begin = time.monotonic()
+        member.call("/v3/kv/compaction", {"revision": revision, "physical": True}, timeout=120)
+        self.assertGreater(time.monotonic() - begin, 0.9)
+
+    def test_a_threshold_below_a_millisecond_does_not_turn_warnings_off(self):
+        member = self.member("m", "--warning-unary-request-duration=500us")
+        until(member.serves)
+        member.call("/v3/auth/user/add", {"name": "a", "password": "takes long to hash"})
+        until(lambda: "request took too long method=/etcdserverpb.Auth/UserAdd" in member.log(), 30)
+
+    def test_a_socket_is_shared_only_when_asked_for(self):
+        def can_share(port):
+            with socket.socket() as other:
+                other.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+                try:
+                    other.bind(("127.0.0.1", port))
+                except OSError:
+                    return False
+                return True
+
+        plain, old = self.member("plain"), self.member("old", "--socket-reuse-port")
+        until(lambda: plain.serves() and old.serves())
+        self.assertEqual([False, False, True, True], [can_share(port) for m in (plain, old) for port in (m.client, m.peer)])
+        new = self.member("new", "--socket-reuse-port", client=old.client, peer=old.peer)
+        until(lambda: "ready to serve" in new.log() or not new.running())
+        old.end()
+        self.assertTrue(new.serves(), new.log())
+
+    def test_a_port_with_closing_connections_can_be_used_again(self):
+        """That is --socket-reuse-address, which is always on."""
+        member = self.member("m", "--socket-reuse-address")
+        until(member.serves)
+        with socket.create_connection(("127.0.0.1", member.client)) as client:
+            client.sendall(b"GET /version HTTP/1.1\r\nHost: a\r\n\r\n")
+            client.recv(1)
+            member.end()
+            member.start()
+            until(lambda: member.serves() or not member.running())
+            self.assertTrue(member.running(), member.log())
+
+    def test_states_are_compared_once_after_each_compaction(self):
+        def start(name, *flags):
+            (self.directory / name).mkdir()
+            return [self.start(member) for member in cluster(KVD, self.directory / name, 2, flags=flags)]
+
+        def checks(members):
+            return sum(metric(member, "kvd_corruption_checks_total") for member in members)
+
+        often = "--compact-hash-check-time=100ms"
+        off, on = start("off", often), start("on", often, "--compact-hash-check-enabled")
+        rare = start("rare", "--compact-hash-check-time=1h", "--compact-hash-check-enabled")
+        until(lambda: all(member.serves() for member in off + rare + on))
+        self.assertEqual(0, checks(on))
+        for count in 1, 2, 3:
+            for member, _ in off, rare, on:
+                member.call("/v3/kv/compaction", {"revision": member.put("key", "value")["header"]["revision"]})
+            until(lambda: checks(on) >= count, what="a comparison")
+        self.assertEqual([0, 0], [checks(off), checks(rare)])
+
+    def test_full_log_files_are_rotated_and_the_oldest_are_removed(self):
+        def files_after_three_full_ones(name, *flags):
+            place = self.directory / name
+            place.mkdir()
+            for mark in b"abc":
+                with open(place / "kvd.log", "ab") as log:
+                    log.write(bytes([mark]) * ((1 << 20) - 10 - log.tell() % (1 << 20)))
+                member = self.member(f"{name}-member", f"--log-outputs={place}/kvd.log", *flags,
+                                     '--log-rotation-config-json={"maxsize": 1, "maxbackups": 2}')
+                until(member.serves)
+                member.end()
+            return {file.name: file.read_text() for file in place.iterdir()}
+
+        self.assertEqual(["kvd.log"], list(files_after_three_full_ones("off")))
+        files = files_after_three_full_ones("on", "--enable-log-rotation")
+        self.assertIn("starting kvd", files.pop("kvd.log"))
+        self.assertEqual({"kvd.1.log": "c", "kvd.2.log": "b"}, {name: text[-1] for name, text in files.items()})
+
+
+if __name__ == "__main__":
+    unittest.main()

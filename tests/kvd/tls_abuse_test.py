@@ -1,0 +1,146 @@
+#!/usr/bin/env python3
+"""Handshakes that once cost a member far more than their sender, and settings that let the wrong certificate in.
+
+Usage: tls_abuse_test.py KVD KVCTL
+"""
+import contextlib
+import glob
+import os
+import shutil
+import socket
+import struct
+import time
+import unittest
+from unittest import mock
+
+from tls_case import PATIENCE_S, TlsCase, eventually, free_ports
+
+ALERT, HANDSHAKE = 21, 22
+X25519, FFDHE8192 = 29, 260
+
+
+def sized(width, data):
+    return len(data).to_bytes(width, "big") + data
+
+
+def extension(number, data):
+    return struct.pack(">H", number) + sized(2, data)
+
+
+def message(kind, body):
+    data = bytes([kind]) + sized(3, body)
+    return b"".join(bytes([HANDSHAKE, 3, 3]) + sized(2, data[at:at + 16384]) for at in range(0, len(data), 16384))
+
+
+def hello(suite, group, extensions):
+    extensions += extension(10, sized(2, struct.pack(">H", group))) + extension(13, sized(2, b"\4\3"))
+    return message(1, b"\3\3" + os.urandom(32) + b"\0" + sized(2, suite) + b"\1\0" + sized(2, extensions))
+
+
+def hello_13(group, share, more=b""):
+    shares = extension(51, sized(2, struct.pack(">H", group) + sized(2, share)))
+    return hello(b"\x13\x01", group, extension(43, sized(1, b"\3\4")) + shares + more)
+
+
+def made_up_chain(size):
+    """A hello of TLS 1.2, and as many of the smallest certificates as fit into `size` bytes."""
+    def der(tag, data=b""):
+        return bytes([tag]) + sized(1, data)
+
+    algorithm = der(48, der(6, b"\x2a"))
+    key = der(48, der(48, der(6, bytes.fromhex("2a8648ce3d0201"))) + der(3, b"\0"))
+    signed = der(48, der(2, b"\1") + algorithm + der(48) + der(48, der(23) * 2) + der(48) + key)
+    one = sized(3, der(48, signed + algorithm + der(3, b"\0")))
+    return hello(b"\xc0\x2b", 23, extension(11, b"\1\0")) + message(11, sized(3, one * (size // len(one))))
+
+
+def wait_until_closed(connection):
+    with contextlib.suppress(ConnectionError):
+        while connection.recv(65536):
+            pass
+
+
+class TlsAbuse(TlsCase):
+    def both_ports(self, *flags):
+        """A member whose client port and peer port ask for certificates of one CA."""
+        peer, = free_ports(1)
+        url = f"https://127.0.0.1:{peer}"
+        client = self.serve("--client-cert-auth", *self.peer_flags(self.server), *flags, trusted_ca_file=self.ca.ca,
+                            listen_peer_urls=url, initial_advertise_peer_urls=url)
+        return client, peer
+
+    def send(self, port, data):
+        connection = socket.create_connection(("127.0.0.1", port), PATIENCE_S)
+        self.addCleanup(connection.close)
+        with contextlib.suppress(ConnectionError):
+            connection.sendall(data)
+        return connection
+
+    def refuses_on_both_ports(self, data, reason):
+        for count, port in enumerate(self.both_ports(), 1):
+            self.send(port, data)
+            self.assertTrue(eventually(lambda: self.said().count(reason) == count), self.said())
+
+    def test_a_handshake_of_endless_empty_records_is_ended(self):
+        early_data = extension(42, b"")
+        self.refuses_on_both_ports(hello_13(X25519, os.urandom(32), early_data) + b"\x17\3\3\0\0" * 20000,
+                                   "the handshake is too long")
+
+    def test_a_refused_client_that_goes_on_sending_is_disconnected(self):
+        connection = self.send(self.serve(), b"not TLS")
+        with self.assertRaises(ConnectionError):
+            for _ in range(128):
+                connection.sendall(bytes(1 << 20))
+
+    def test_a_long_chain_is_refused_before_it_is_decoded(self):
+        self.refuses_on_both_ports(made_up_chain(20000), "excessive message size")
+
+    def test_key_exchanges_in_finite_fields_are_refused(self):
+        # The system's settings may already leave them out.
+        with mock.patch.dict(os.environ, OPENSSL_CONF=os.devnull):
+            ports = self.both_ports()
+        for port in ports:
+            self.assertEqual(self.send(port, hello_13(X25519, os.urandom(32))).recv(1)[0], HANDSHAKE)
+            self.assertEqual(self.send(port, hello_13(FFDHE8192, (4).to_bytes(1024, "big"))).recv(1)[0], ALERT)
+
+    def test_costly_handshakes_leave_most_of_the_peer_thread_to_the_members(self):
+        _, peer = self.both_ports()
+
+        def cpu_s():
+            for path in glob.glob(f"/proc/{self.pid}/task/*/stat"):
+                with contextlib.suppress(OSError), open(path) as file:
+                    fields = file.read().split()
+                    if fields[1] == "(kvd-peers)":
+                        return (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
+
+        began, before = time.monotonic(), cpu_s()
+        for connection in [self.send(peer, made_up_chain(16000)) for _ in range(12)]:
+            wait_until_closed(connection)
+        # The share is a quarter by construction, and load only lowers it. 0.03 s are for the rounding of ticks.
+        self.assertLess(cpu_s() - before, 0.6 * (time.monotonic() - began) + 0.03)
+
+    def test_a_ca_that_clients_and_peers_share_is_warned_of(self):
+        self.both_ports()
+        self.assertIn("clients and peers share a CA", self.said())
+        self.both_ports("--peer-cert-allowed-hostname=localhost")
+        self.assertNotIn("share a CA", self.said())
+        self.serve("--client-cert-auth", *self.peer_flags(self.server), trusted_ca_file=self.other.ca)
+        self.assertNotIn("share a CA", self.said())
+
+    def test_a_wrong_key_does_not_hold_back_a_revocation(self):
+        own, victim = self.ca.issue("own"), self.ca.issue("victim", cn="victim", hosts=())
+        port = self.start("--client-cert-auth", cert_file=own[0], key_file=own[1], trusted_ca_file=self.ca.ca,
+                          client_crl_file=self.ca.revoke())
+
+        def gets_in(who):
+            return self.curl(f"https://127.0.0.1:{port}/version", who=who).returncode == 0
+
+        self.assertTrue(eventually(lambda: gets_in(victim)))
+        shutil.copy(self.alice[1], own[1])
+        self.ca.revoke("victim")
+        self.assertTrue(eventually(lambda: not gets_in(victim) and "certificate revoked" in self.said()), self.said())
+        self.assertTrue(eventually(lambda: gets_in(self.alice)))
+
+
+if __name__ == "__main__":
+    unittest.main()
