@@ -14,7 +14,15 @@ void LocalMember::member_list(CallPtr call, std::unique_ptr<MemberListRequest> r
       // etcd leaves the revision out of this header, because members are not keys.
       fill(response.mutable_header());
       response.mutable_header()->clear_revision();
-      for (etcdserverpb::Member& member : members(*store_)) *response.add_members() = std::move(member);
+      for (etcdserverpb::Member& member : members(*store_)) {
+        // etcd serves only once its introduction is applied, so clients expect a member to know its own URLs.
+        if (member.id() == id_) {
+          member.set_name(options_.name);
+          member.mutable_clienturls()->Assign(options_.advertise_client_urls.begin(),
+                                              options_.advertise_client_urls.end());
+        }
+        *response.add_members() = std::move(member);
+      }
     }
     done(status, std::move(response));
   };

@@ -5,6 +5,12 @@ target_include_directories(kv_test_ports PUBLIC ${CMAKE_SOURCE_DIR}/tests)
 kvd_library(kv_harness SOURCES cluster.cc files.cc process.cc DEPS kv_base kv_proto_grpc kv_test_ports)
 target_include_directories(kv_harness PUBLIC ${CMAKE_SOURCE_DIR}/tests)
 
+if(NOT KVD_SANITIZE)
+  add_library(kvd_jitter MODULE jitter.cc)
+  target_link_libraries(kvd_jitter PRIVATE kvd_options ${CMAKE_DL_LIBS})
+  set_target_properties(kvd_jitter PROPERTIES LIBRARY_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/lib)
+endif()
+
 # The oracle. The tests that need it say so when it is missing; scripts/setup installs it.
 find_program(KVD_ETCD etcd)
 find_program(KVD_ETCDCTL etcdctl)
