@@ -23,6 +23,7 @@
 #include "base/stopwatch.h"
 #include "base/system/file_limit.h"
 #include "base/system/files.h"
+#include "store/files/block_policy.h"
 #include "store/files/buffered_scans.h"
 #include "store/files/errors.h"
 #include "store/files/memtable.h"
@@ -91,7 +92,13 @@ rocksdb::ColumnFamilyOptions family_options(const StoreOptions& o, const std::sh
   // In pieces of a block's size: a get that misses the cache reads kilobytes, however large its table is.
   table.index_type = rocksdb::BlockBasedTableOptions::kTwoLevelIndexSearch;
   table.partition_filters = true;
-  table.pin_l0_filter_and_index_blocks_in_cache = true;
+  // Only the few newest tables keep theirs in memory. What grows with the data must be able to leave the cache.
+  table.metadata_cache_options.top_level_index_pinning = rocksdb::PinningTier::kFlushedAndSimilar;
+  table.metadata_cache_options.partition_pinning = rocksdb::PinningTier::kFlushedAndSimilar;
+  // Keys may be as long as a request. These three keep them out of the index.
+  table.flush_block_policy_factory = blocks_with_small_index();
+  table.index_block_restart_interval = 8;
+  table.index_shortening = rocksdb::BlockBasedTableOptions::IndexShorteningMode::kShortenSeparatorsAndSuccessor;
   cf.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
   return cf;
 }

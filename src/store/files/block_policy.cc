@@ -1,0 +1,63 @@
+#include "store/files/block_policy.h"
+
+#include <rocksdb/comparator.h>
+#include <rocksdb/table.h>
+
+#include <algorithm>
+#include <string>
+
+namespace kv::store {
+namespace {
+
+constexpr size_t kBlockPerSeparator = 32;  // the least ratio of their sizes
+constexpr size_t kLargestBlock = 2 << 20;  // a get reads a whole block
+constexpr size_t kKeyTrailerBytes = 8;     // RocksDB's sequence number and type
+
+class SeparatorPolicy final : public rocksdb::FlushBlockPolicy {
+ public:
+  SeparatorPolicy(const rocksdb::BlockBasedTableOptions& options, const rocksdb::BlockBuilder& block)
+      : block_(block),
+        usual_(by_size(options.block_size, options.block_size_deviation)),
+        short_key_bytes_(options.block_size / kBlockPerSeparator) {}
+
+  // True when the block ends before this entry.
+  bool Update(const rocksdb::Slice& key, const rocksdb::Slice& value) override {
+    const rocksdb::Slice row(key.data(), key.size() - kKeyTrailerBytes);
+    bool ends = usual_->Update(key, value);
+    if (ends && !previous_.empty()) {
+      rocksdb::BytewiseComparator()->FindShortestSeparator(&previous_, row);
+      ends = by_size(std::min(previous_.size() * kBlockPerSeparator, kLargestBlock), 0)->Update(key, value);
+    }
+    previous_.assign(row.data(), row.size() > short_key_bytes_ ? row.size() : 0);
+    return ends;
+  }
+
+ private:
+  // Only RocksDB's own policy can ask a block for its size.
+  std::unique_ptr<rocksdb::FlushBlockPolicy> by_size(size_t bytes, int deviation) const {
+    return std::unique_ptr<rocksdb::FlushBlockPolicy>(
+        rocksdb::FlushBlockBySizePolicyFactory::NewFlushBlockPolicy(bytes, deviation, block_));
+  }
+
+  const rocksdb::BlockBuilder& block_;
+  const std::unique_ptr<rocksdb::FlushBlockPolicy> usual_;
+  const size_t short_key_bytes_;
+  std::string previous_;  // empty if that key was short: a separator is never longer than the key before it
+};
+
+class SeparatorPolicies final : public rocksdb::FlushBlockPolicyFactory {
+ public:
+  const char* Name() const override { return "kvd.BlocksWithSmallIndex"; }
+  rocksdb::FlushBlockPolicy* NewFlushBlockPolicy(const rocksdb::BlockBasedTableOptions& options,
+                                                 const rocksdb::BlockBuilder& block) const override {
+    return new SeparatorPolicy(options, block);
+  }
+};
+
+}  // namespace
+
+std::shared_ptr<rocksdb::FlushBlockPolicyFactory> blocks_with_small_index() {
+  return std::make_shared<SeparatorPolicies>();
+}
+
+}  // namespace kv::store
