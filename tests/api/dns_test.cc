@@ -7,6 +7,7 @@
 #include <algorithm>
 #include <map>
 
+#include "api/dns/lookup.h"
 #include "api/dns/search.h"
 #include "api/dns/zone.h"
 #include "base/random.h"
@@ -31,10 +32,10 @@ std::string question(const std::string& name, ns_type type) {
 
 using Keys = std::vector<std::pair<std::string, std::string>>;
 
-// Drives a search to its end, as a member with these keys would. Counts the keys that it reads.
-Search searched(const Zone& zone, const Name& name, const Keys& keys, int* read = nullptr) {
+// Drives a search or a lookup to its end, as a member with these keys would. Counts the keys that it reads.
+template <typename Machine>
+Machine driven(Machine search, const Keys& keys, int* read = nullptr) {
   const std::map<std::string, std::string> sorted(keys.begin(), keys.end());
-  Search search(zone, name);
   while (const auto request = search.next()) {
     etcdserverpb::TxnResponse response;
     for (const auto& op : request->success()) {
@@ -54,15 +55,22 @@ Search searched(const Zone& zone, const Name& name, const Keys& keys, int* read 
   return search;
 }
 
+Search searched(const Zone& zone, const Name& name, const Keys& keys, int* read = nullptr) {
+  return driven(Search(zone, name), keys, read);
+}
+
+Answer looked_up(const std::string& name, const Keys& keys, int* read = nullptr) {
+  return driven(Lookup(kZones, {.name = parse_name(name).value(), .type = kA}), keys, read).answer();
+}
+
 // The records of the answer as the C library prints them, without the name, class and TTL; first an error, if any.
-std::vector<std::string> asked(const std::string& name, ns_type type, const Keys& keys, size_t max_bytes = 512) {
-  const auto query = parse_query(question(name, type));
+std::vector<std::string> asked(const std::string& name, ns_type type, const Keys& keys, size_t max_bytes = 512,
+                               uint16_t id = 0) {
+  auto query = parse_query(question(name, type));
   if (!query) return {"no query"};
-  const Zone* const zone = zone_of(kZones, query->name);
-  if (zone == nullptr) return {"no zone"};
-  const etcdserverpb::RangeResponse found = searched(*zone, query->name, keys).found();
-  const auto known = answer_address_name(*zone, *query);
-  const std::string bytes = encode(*query, known ? *known : answer_from(*zone, *query, found), max_bytes);
+  if (zone_of(kZones, query->name) == nullptr) return {"no zone"};
+  query->id = id;
+  const std::string bytes = encode(*query, driven(Lookup(kZones, *query), keys).answer(), max_bytes);
   EXPECT_LE(bytes.size(), max_bytes);
   ns_msg message;
   if (::ns_initparse(reinterpret_cast<const unsigned char*>(bytes.data()), static_cast<int>(bytes.size()), &message) !=
@@ -71,6 +79,7 @@ std::vector<std::string> asked(const std::string& name, ns_type type, const Keys
   std::vector<std::string> out;
   if (ns_msg_getflag(message, ns_f_tc)) out.emplace_back("cut off");
   if (ns_msg_getflag(message, ns_f_rcode) == ns_r_nxdomain) out.emplace_back("no such name");
+  if (ns_msg_getflag(message, ns_f_rcode) == ns_r_servfail) out.emplace_back("failure");
   for (int i = 0; i < ns_msg_count(message, ns_s_an); ++i) {
     ns_rr record;
     char text[1024];
@@ -122,6 +131,69 @@ TEST(Dns, SkyDNS_finds_its_own_layout) {
   EXPECT_THAT(asked("east.skydns.local", ns_t_srv, kKeys), ElementsAre("SRV 7 100 80 x1.east.skydns.local."));
   EXPECT_THAT(asked("x1.east.skydns.local", ns_t_a, kKeys), ElementsAre("A 1.2.3.4"));
   EXPECT_THAT(asked("x1.east.skydns.local", ns_t_txt, kKeys), ElementsAre("TXT \"hi\""));
+}
+
+const Keys kAliases = {{"/skydns/local/skydns/x1", R"({"host":"1.1.1.1","ttl":60})"},
+                       {"/skydns/local/skydns/cn", R"({"host":"x1.skydns.local"})"},
+                       {"/services/far", "cn.skydns.local"},
+                       {"/services/hex", "0a000007.addr.kvd.local"},
+                       {"/services/lost", "none.kvd.local"},
+                       {"/services/ping", "pong.kvd.local"},
+                       {"/services/pong", "ping.kvd.local"},
+                       {"/services/all", "any.kvd.local"},
+                       {"/services/pool/1", "cn.skydns.local:80"},
+                       {"/services/pool/2", "hex.kvd.local:80"},
+                       {"/services/pool/3", "lost.kvd.local:80"},
+                       {"/services/pool/4", "pool.kvd.local:80"},
+                       {"/services/mixed/1", "10.0.0.1"},
+                       {"/services/mixed/2", "a.example"},
+                       {"/services/out/1", "a.example:80"},
+                       {"/services/out/2", "b.example:80"}};
+
+TEST(Dns, An_alias_is_followed_within_the_zones) {
+  EXPECT_THAT(asked("far.kvd.local", ns_t_a, kAliases),
+              ElementsAre("CNAME cn.skydns.local.", "CNAME x1.skydns.local.", "A 1.1.1.1"));
+  EXPECT_EQ(looked_up("far.kvd.local", kAliases).answers.back().name, parse_name("x1.skydns.local"));
+  for (const ns_type type : {ns_t_aaaa, ns_t_cname})
+    EXPECT_THAT(asked("cn.skydns.local", type, kAliases), ElementsAre("CNAME x1.skydns.local."));
+  EXPECT_THAT(asked("hex.kvd.local", ns_t_a, kAliases), ElementsAre("CNAME 0a000007.addr.kvd.local.", "A 10.0.0.7"));
+  EXPECT_THAT(asked("lost.kvd.local", ns_t_a, kAliases), ElementsAre("no such name", "CNAME none.kvd.local."));
+  EXPECT_THAT(asked("ping.kvd.local", ns_t_a, kAliases), ElementsAre("failure"));
+  EXPECT_THAT(asked("all.kvd.local", ns_t_a, kAliases), ElementsAre("CNAME any.kvd.local."));
+}
+
+TEST(Dns, A_name_with_several_hosts_has_their_addresses) {
+  EXPECT_THAT(asked("pool.kvd.local", ns_t_a, kAliases), UnorderedElementsAre("A 1.1.1.1", "A 10.0.0.7"));
+  const Answer answer = looked_up("pool.kvd.local", kAliases);
+  EXPECT_TRUE(answer.authority.empty());
+  for (const Record& record : answer.answers) {
+    EXPECT_EQ(record.name, parse_name("pool.kvd.local"));
+    EXPECT_EQ(record.ttl_s, 10u) << "the shortest on the way";
+  }
+  EXPECT_THAT(asked("mixed.kvd.local", ns_t_aaaa, kAliases), ElementsAre()) << "a CNAME would hide its address";
+  EXPECT_THAT(asked("out.kvd.local", ns_t_a, kAliases), ElementsAre("CNAME a.example."));
+}
+
+TEST(Dns, Aliases_share_the_limits_of_one_search) {
+  Keys chain, fan;
+  for (int i = 0; i < 100; ++i) {
+    const std::string number = std::to_string(i);
+    chain.emplace_back("/services/" + number, std::to_string(i + 1) + ".kvd.local");
+    fan.emplace_back("/services/all/" + number, number + ".kvd.local");
+    for (int j = 0; j < 100; ++j) fan.emplace_back("/services/" + number + "/" + std::to_string(j), "text");
+  }
+  int read = 0;
+  EXPECT_EQ(looked_up("0.kvd.local", chain, &read).answers.size(), 1 + Lookup::kMaxAliases);
+  EXPECT_EQ(read, 1 + Lookup::kMaxAliases);
+  read = 0;
+  EXPECT_EQ(looked_up("all.kvd.local", fan, &read).outcome, Outcome::kServerFailure);
+  EXPECT_EQ(read, Search::kMaxKeys);
+}
+
+TEST(Dns, The_first_address_changes_from_question_to_question) {
+  EXPECT_THAT(asked("web.kvd.local", ns_t_a, kKeys, 512, 2), ElementsAre("A 10.0.0.1", "A 10.0.0.2"));
+  EXPECT_THAT(asked("web.kvd.local", ns_t_a, kKeys, 512, 3), ElementsAre("A 10.0.0.2", "A 10.0.0.1"));
+  EXPECT_THAT(asked("out.kvd.local", ns_t_a, kAliases, 512, 1), ElementsAre("CNAME b.example."));
 }
 
 TEST(Dns, A_wildcard_stands_for_any_one_part_of_a_key) {

@@ -17,7 +17,7 @@
 #include <vector>
 
 #include "accept/by_origin.h"
-#include "api/dns/search.h"
+#include "api/dns/lookup.h"
 #include "base/log.h"
 #include "base/memory_budget.h"
 #include "base/metrics.h"
@@ -45,14 +45,14 @@ using Reply = std::function<void(std::string)>;
 // A question whose keys are being read.
 struct OpenQuestion {
   server::Member& member;
-  Zone zone;
+  std::shared_ptr<const std::vector<Zone>> zones;
   Query query;
   size_t max_bytes;
   Reply reply;
   std::shared_ptr<MemoryBudget> memory;
   bool by_udp;
   std::shared_ptr<void> place{};  // one of kMaxUnderWay; without one, only short reads are made
-  Search search{zone, query.name};
+  Lookup lookup{*zones, query};
 
   void turn_away() const {
     if (!by_udp) fail();
@@ -60,13 +60,10 @@ struct OpenQuestion {
   void fail() const { reply(encode(query, {.outcome = Outcome::kServerFailure}, max_bytes)); }
 };
 
-// Reads on until the search is over, and then replies.
+// Reads on until the lookup is over, and then replies.
 void pursue(const std::shared_ptr<OpenQuestion>& open) {
-  auto request = open->search.next();
-  if (!request && open->search.gave_up()) return open->fail();
-  if (!request)
-    return open->reply(
-        encode(open->query, answer_from(open->zone, open->query, open->search.found()), open->max_bytes));
+  auto request = open->lookup.next();
+  if (!request) return open->reply(encode(open->query, open->lookup.answer(), open->max_bytes));
   // All questions stand in one line for long reads, as those of one client.
   const auto call = OwnCall::of_member();
   call->memory = open->memory.get();
@@ -76,7 +73,7 @@ void pursue(const std::shared_ptr<OpenQuestion>& open) {
   open->member.txn(call, std::make_unique<etcdserverpb::TxnRequest>(*std::move(request)),
                    [open](const Status& status, etcdserverpb::TxnResponse&& response) {
                      if (!status.ok()) return open->place ? open->fail() : open->turn_away();
-                     open->search.take(response);
+                     open->lookup.take(response);
                      response = {};  // the next read may be answered within this call
                      pursue(open);
                    });
@@ -87,7 +84,7 @@ class Answers {
  public:
   Answers(server::Member& member, std::vector<Zone> zones)
       : member_(member),
-        zones_(std::move(zones)),
+        zones_(std::make_shared<const std::vector<Zone>>(std::move(zones))),
         queries_(Metrics::global().counter("kvd_dns_queries_total", "Questions that the DNS listener has answered.")) {}
 
   void answer(std::string_view bytes, size_t max_bytes, bool by_udp, const Reply& reply) const {
@@ -95,15 +92,13 @@ class Answers {
     if (!query) return;
     queries_.add();
     if (by_udp && query->edns_bytes) max_bytes = std::clamp<size_t>(*query->edns_bytes, kPlainUdpBytes, kMaxUdpBytes);
-    const Zone* const zone = zone_of(zones_, query->name);
     const auto refuse = [&](Outcome outcome) { reply(encode(*query, {.outcome = outcome}, max_bytes)); };
     if (query->problem != Outcome::kOk) return refuse(query->problem);
-    if (zone == nullptr) return refuse(Outcome::kRefused);
-    if (const auto known = answer_address_name(*zone, *query)) return reply(encode(*query, *known, max_bytes));
+    if (zone_of(*zones_, query->name) == nullptr) return refuse(Outcome::kRefused);
     const auto open =
-        std::make_shared<OpenQuestion>(OpenQuestion{member_, *zone, *query, max_bytes, reply, memory_, by_udp});
+        std::make_shared<OpenQuestion>(OpenQuestion{member_, zones_, *query, max_bytes, reply, memory_, by_udp});
     // Wide searches take longest, and must leave room for others.
-    const bool wide = open->search.is_wide();
+    const bool wide = open->lookup.is_wide();
     if (under_way_->load() < (wide ? kMaxUnderWay / 2 : kMaxUnderWay)) {
       ++*under_way_;
       open->place = std::shared_ptr<void>(under_way_.get(), [all = under_way_](void*) { --*all; });
@@ -115,7 +110,7 @@ class Answers {
 
  private:
   server::Member& member_;
-  const std::vector<Zone> zones_;
+  const std::shared_ptr<const std::vector<Zone>> zones_;
   Counter& queries_;
   const std::shared_ptr<MemoryBudget> memory_ = std::make_shared<MemoryBudget>(kMaxReadBytes);
   const std::shared_ptr<std::atomic<int>> under_way_ = std::make_shared<std::atomic<int>>(0);

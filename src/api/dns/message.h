@@ -58,8 +58,6 @@ struct Record {
   uint16_t type = 0;
   uint32_t ttl_s = 0;
   std::string data{};  // as on the wire
-
-  bool operator==(const Record&) const = default;
 };
 
 // The data of records.

@@ -14,7 +14,7 @@ std::string end_of_folder(std::string_view folder) {
 
 }  // namespace
 
-Search::Search(const Zone& zone, const Name& name) : folder_(zone.prefix) {
+Search::Search(const Zone& zone, const Name& name, Allowance allowance) : folder_(zone.prefix), allowance_(allowance) {
   auto first = name.begin();
   const auto last = name.end() - static_cast<ptrdiff_t>(zone.domain.size());
   // "_http._tcp" in front of a name says only what is asked for.
@@ -32,9 +32,7 @@ Search::Search(const Zone& zone, const Name& name) : folder_(zone.prefix) {
 }
 
 std::optional<etcdserverpb::TxnRequest> Search::next() const {
-  constexpr size_t kMaxKeptBytes = 512 << 10;  // far more than an answer can carry
-  if (!from_ || reads_ >= kMaxReads || found_.kvs_size() >= kMaxKeys || found_.ByteSizeLong() > kMaxKeptBytes)
-    return std::nullopt;
+  if (!from_ || left().is_used_up()) return std::nullopt;
   etcdserverpb::TxnRequest request;
   // The key itself has a range of its own. One over both would have keys in between, such as "web-2" after "web".
   if (reads_ == 0 && pattern_.empty() && folder_.size() > 1) {
@@ -45,7 +43,7 @@ std::optional<etcdserverpb::TxnRequest> Search::next() const {
   auto* const below = request.add_success()->mutable_request_range();
   below->set_key(*from_);
   below->set_range_end(end_of_folder(folder_));
-  below->set_limit(kMaxKeys);
+  below->set_limit(allowance_.keys);
   below->set_serializable(true);
   return request;
 }
@@ -56,11 +54,17 @@ void Search::take(const etcdserverpb::TxnResponse& response) {
   for (const etcdserverpb::ResponseOp& op : response.responses()) {
     const etcdserverpb::RangeResponse& range = op.response_range();
     for (const mvccpb::KeyValue& kv : range.kvs())
-      if (found_.kvs_size() < kMaxKeys && !skip_from(kv.key())) *found_.add_kvs() = kv;
+      if (found_.kvs_size() < allowance_.keys && !skip_from(kv.key())) *found_.add_kvs() = kv;
     if (!range.more() || range.kvs().empty()) continue;
     const std::string& last = range.kvs().rbegin()->key();
     from_ = skip_from(last).value_or(last + '\0');
   }
+}
+
+Search::Allowance Search::left() const {
+  return {.keys = allowance_.keys - found_.kvs_size(),
+          .reads = allowance_.reads - reads_,
+          .bytes = allowance_.bytes - static_cast<int64_t>(found_.ByteSizeLong())};
 }
 
 std::optional<std::string> Search::skip_from(std::string_view key) const {

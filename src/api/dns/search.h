@@ -20,7 +20,17 @@ class Search {
   static constexpr int kMaxKeys = 256;  // that are found, and that one read returns
   static constexpr int kMaxReads = 32;
 
-  Search(const Zone& zone, const Name& name);
+  // What a search may cost.
+  struct Allowance {
+    int keys = kMaxKeys;
+    int reads = kMaxReads;
+    int64_t bytes = 512 << 10;  // of the keys that are found; far more than an answer can carry
+
+    bool is_used_up() const { return keys <= 0 || reads <= 0 || bytes < 0; }
+  };
+
+  Search(const Zone& zone, const Name& name) : Search(zone, name, Allowance()) {}
+  Search(const Zone& zone, const Name& name, Allowance allowance);
 
   // The name has a wildcard, or stands for the whole zone.
   bool is_wide() const { return wide_; }
@@ -30,6 +40,7 @@ class Search {
   void take(const etcdserverpb::TxnResponse& response);
 
   const etcdserverpb::RangeResponse& found() const { return found_; }
+  Allowance left() const;
   // It has used up its reads and found nothing, so it is not known whether the name exists.
   bool gave_up() const { return from_ && found_.kvs().empty(); }
 
@@ -40,6 +51,7 @@ class Search {
   std::string folder_;                // the key up to the first wildcard, with a '/' at its end
   std::vector<std::string> pattern_;  // the parts from that wildcard on; empty without one
   std::optional<std::string> from_;   // where the next read begins; nullopt: no key is left
+  Allowance allowance_;
   bool wide_ = false;
   int reads_ = 0;
   etcdserverpb::RangeResponse found_;

@@ -96,10 +96,6 @@ Name target_of(const Zone& zone, const Service& service, const std::string& addr
   return name;
 }
 
-void add_once(std::vector<Record>& records, Record record) {
-  if (std::ranges::find(records, record) == records.end()) records.push_back(std::move(record));
-}
-
 void add(const Zone& zone, const Query& query, const Service& service, Answer* answer) {
   const auto wants = [&query](Type type) { return query.type == type || query.type == kAny; };
   const std::string address = address_data(service.host);
@@ -172,7 +168,19 @@ Service read_service(const Zone& zone, std::string_view key, const std::string& 
   return service;
 }
 
-Answer answer_from(const Zone& zone, const Query& query, const etcdserverpb::RangeResponse& found) {
+std::optional<Name> host_name(const Service& service) {
+  return address_data(service.host).empty() ? parse_name(service.host) : std::nullopt;
+}
+
+void add_once(std::vector<Record>& records, Record record) {
+  const auto same = [&record](const Record& other) {
+    return other.type == record.type && other.data == record.data && other.name == record.name;
+  };
+  if (std::ranges::none_of(records, same)) records.push_back(std::move(record));
+}
+
+Answer answer_from(const Zone& zone, const Query& query, const etcdserverpb::RangeResponse& found,
+                   std::vector<Service>* with_hosts) {
   Answer answer;
   const bool whole_zone = query.name == zone.domain;
   if (whole_zone && (query.type == kSoa || query.type == kAny)) answer.answers.push_back(soa(zone));
@@ -181,17 +189,10 @@ Answer answer_from(const Zone& zone, const Query& query, const etcdserverpb::Ran
     server.insert(server.begin(), "ns");
     answer.answers.push_back({zone.domain, kNs, kTtl, name_data(server)});
   }
-  std::vector<Service> services;
   for (const mvccpb::KeyValue& kv : found.kvs()) {
     Service service = read_service(zone, kv.key(), kv.value());
     add(zone, query, service, &answer);
-    if (!service.host.empty()) services.push_back(std::move(service));
-  }
-  // An address that is a name is for the client to look up. There can be only one for each name.
-  if (answer.answers.empty() && services.size() == 1 && (query.type == kA || query.type == kAaaa) &&
-      address_data(services[0].host).empty()) {
-    answer.answers.push_back(
-        {query.name, kCname, services[0].ttl_s, name_data(parse_name(services[0].host).value_or(Name()))});
+    if (with_hosts != nullptr && !service.host.empty()) with_hosts->push_back(std::move(service));
   }
   if (!answer.answers.empty()) return answer;
   if (found.kvs().empty() && !whole_zone) answer.outcome = Outcome::kNoSuchName;

@@ -43,9 +43,16 @@ struct Service {
   std::string text{};  // SkyDNS's field, or else the whole value
 };
 Service read_service(const Zone& zone, std::string_view key, const std::string& value);
+// nullopt if its host is an address.
+std::optional<Name> host_name(const Service& service);
+
+// Leaves the record out if there is one that differs at most in its TTL.
+void add_once(std::vector<Record>& records, Record record);
 
 // Answers a query for a name in the zone. `found`: the keys that the name stands for (search.h).
-Answer answer_from(const Zone& zone, const Query& query, const etcdserverpb::RangeResponse& found);
+// `with_hosts` gets the services that have a host: those that are names are for the caller to follow (lookup.h).
+Answer answer_from(const Zone& zone, const Query& query, const etcdserverpb::RangeResponse& found,
+                   std::vector<Service>* with_hosts = nullptr);
 // The answer for names that carry an address themselves, which are the targets of some SRV records; nullopt for others.
 std::optional<Answer> answer_address_name(const Zone& zone, const Query& query);
 
