@@ -49,6 +49,18 @@ void describe_name(const Message& message, bool, CallSubject* subject) {
   subject->key = static_cast<const Request&>(message).name();
 }
 
+void describe_alarm(const Message& message, bool, CallSubject* subject) {
+  subject->only_reads =
+      static_cast<const etcdserverpb::AlarmRequest&>(message).action() == etcdserverpb::AlarmRequest::GET;
+}
+
+// A contender writes a key below the name.
+template <typename Request>
+void describe_contest(const Message& message, bool, CallSubject* subject) {
+  subject->key = static_cast<const Request&>(message).name();
+  subject->and_below = true;
+}
+
 // A user and the role that it gets or loses.
 template <typename Request>
 void describe_role(const Message& message, bool, CallSubject* subject) {
@@ -100,7 +112,10 @@ void add_keys(const etcdserverpb::TxnRequest& txn, bool whole, CallSubject* subj
   subject->also_reads |= !txn.compare().empty();
   for (const etcdserverpb::Compare& compare : txn.compare()) {
     if (!whole && !subject->key.empty()) return;
-    add_key(compare.key(), compare.range_end(), subject);
+    const auto same = [&](const auto& more) {
+      return more.first == compare.key() && more.second == compare.range_end();
+    };
+    if (std::ranges::none_of(subject->more, same)) add_key(compare.key(), compare.range_end(), subject);
   }
 }
 
@@ -124,12 +139,13 @@ Describe describe_for(const Message& prototype) {
   if (is(DeleteRangeRequest::descriptor())) return describe_range<DeleteRangeRequest>;
   if (is(TxnRequest::descriptor())) return describe_txn;
   if (is(kvdpb::ChangesRequest::descriptor())) return describe_range<kvdpb::ChangesRequest>;
-  if (is(v3lockpb::LockRequest::descriptor())) return describe_name<v3lockpb::LockRequest>;
+  if (is(v3lockpb::LockRequest::descriptor())) return describe_contest<v3lockpb::LockRequest>;
   if (is(v3lockpb::UnlockRequest::descriptor())) return describe_key<v3lockpb::UnlockRequest>;
-  if (is(v3electionpb::CampaignRequest::descriptor())) return describe_name<v3electionpb::CampaignRequest>;
+  if (is(v3electionpb::CampaignRequest::descriptor())) return describe_contest<v3electionpb::CampaignRequest>;
   if (is(v3electionpb::ProclaimRequest::descriptor())) return describe_leader_key<v3electionpb::ProclaimRequest>;
   if (is(v3electionpb::ResignRequest::descriptor())) return describe_leader_key<v3electionpb::ResignRequest>;
   if (is(v3electionpb::LeaderRequest::descriptor())) return describe_election;
+  if (is(AlarmRequest::descriptor())) return describe_alarm;
   if (is(AuthenticateRequest::descriptor())) return describe_name<AuthenticateRequest>;
   if (is(AuthUserAddRequest::descriptor())) return describe_name<AuthUserAddRequest>;
   if (is(AuthUserDeleteRequest::descriptor())) return describe_name<AuthUserDeleteRequest>;
@@ -164,6 +180,11 @@ const CallSubject& EndedCall::subject() const {
 }
 
 std::string EndedCall::author() const { return described() ? server::author_of(call) : server::host_of(call.peer); }
+
+bool reaches_down_to(const CallSubject& subject, std::string_view prefix) {
+  if (!subject.and_below || !prefix.starts_with(subject.key)) return false;
+  return subject.key == "/" || prefix.substr(subject.key.size()).starts_with('/');
+}
 
 std::string shown(std::string_view text) {
   constexpr size_t kShownBytes = 1024;
@@ -214,10 +235,9 @@ void Activity::ended(const EndedCall& call, bool slow) {
   for (const auto& watcher : watchers_) watcher->ended(call);
 }
 
-void CallReport::describe(const std::string& key, const std::string& range_end) const {
+void CallReport::describe(CallSubject subject) const {
   if (activity_ == nullptr) return;
-  call_->subject.key = key;
-  call_->subject.range_end = range_end;
+  call_->subject = std::move(subject);
   call_->described.store(true, std::memory_order_release);
 }
 

@@ -47,6 +47,9 @@ struct EndedCall {
   std::string author() const;
 };
 
+// Whether a call may reach the keys with `prefix` from a directory, a lock or an election above them.
+bool reaches_down_to(const CallSubject& subject, std::string_view prefix);
+
 // A key or a name, or the beginning of one that is very long: anybody may send such names.
 std::string shown(std::string_view text);
 
@@ -89,7 +92,7 @@ class CallReport {
   CallReport(Activity* activity, std::string_view method, Deed deed, CallPtr call)
       : activity_(activity), method_(method), deed_(deed), call_(std::move(call)) {}
   // Once it is known who asks for what.
-  void describe(const std::string& key, const std::string& range_end = {}) const;
+  void describe(CallSubject subject) const;
   void end(Code code) const;
 
  private:

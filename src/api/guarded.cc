@@ -12,11 +12,6 @@ namespace {
 
 using StreamHandler = std::function<void(std::shared_ptr<ServerStream>)>;
 
-// A refused call is reported with the user who made it.
-void name_caller(CallContext& call) {
-  if (!call.identity.nobody()) call.described.store(true, std::memory_order_release);
-}
-
 // A stream that waits at the gate. A token that another member has just issued must be waited for; what the client
 // sends meanwhile is kept. Reading stops at once, so only what has already been read is kept.
 class WaitingStream : public std::enable_shared_from_this<WaitingStream> {

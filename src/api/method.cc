@@ -91,7 +91,7 @@ void report_call(const Method& method, const CallContext& call, Code code, doubl
   // What a stream did is reported when it does it; its end tells only that it was refused.
   const bool over = code == Code::kOk || code == Code::kCanceled;
   if (row.kind != Kind::kUnary && over && !ended.described()) return;
-  if (ended.subject().only_reads) ended.deed = Deed::kRead;
+  if (ended.subject().only_reads) ended.deed = deed_of(row.path, /*reads_only=*/true);
   row.activity->ended(ended, slow);
 }
 

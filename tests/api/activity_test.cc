@@ -122,5 +122,19 @@ TEST(AuditRules, Every_call_that_returns_a_value_is_a_read_of_its_key) {
   EXPECT_TRUE(audited(leader, Deed::kRead));
 }
 
+TEST(AuditRules, A_contender_writes_below_the_name_of_its_election) {
+  const auto audited = [](const std::string& name) {
+    v3electionpb::CampaignRequest request;
+    request.set_name(name);
+    const auto call = call_for("");
+    describe_for(request)(request, /*whole=*/true, &call->subject);
+    return AuditRules::parse("write:/app/leader/")
+        .value()
+        .want({.method = "/x/Y", .deed = Deed::kWrite, .call = *call});
+  };
+  EXPECT_TRUE(audited("/app/leader"));
+  EXPECT_FALSE(audited("/app/lead"));
+}
+
 }  // namespace
 }  // namespace kv::api

@@ -6,11 +6,11 @@ import json
 import os
 import select
 import socket
-import socket
 import subprocess
 import sys
 import tempfile
 import time
+import urllib.request
 
 import terminal
 from terminal import Kvctl, check
@@ -59,11 +59,24 @@ def authors(kvctl, alice):
     check("nobody sees changes of keys that they may not read", "permission denied" in denied.stderr, denied)
 
 
+def v2(kvctl, method, path):
+    headers = {"Authorization": "Basic " + b64("root:secret")}
+    request = urllib.request.Request(f"http://{kvctl.endpoint}/v2/keys{path}", method=method, headers=headers)
+    urllib.request.urlopen(request, timeout=60).close()
+
+
 def audit(kvctl, alice, path):
+    for method, key in ("PUT", "/secret/b?value=1"), ("PUT", "/sec?value=1"), ("GET", "/sec"), ("GET", "/secret"):
+        v2(kvctl, method, key)
     alice.piped("get", "/secret/a")
     kvctl.piped("get", "/secret/a")
     kvctl.piped("get", "/other")
     kvctl.piped("put", "/quiet/a", "1")
+    many = [f"/quiet/{number}" for number in range(100)]
+    kvctl.piped("txn", stdin="".join(f'ver("{key}") = "0"\n' for key in many) + "\n" +
+                "".join(f"put {key} 1\n" for key in many) + "\n\n").check_returncode()
+    alice.piped("user", "delete", "root")
+    kvctl.piped("alarm", "list")
     kvctl.piped("put", "/loud/a", "1")
     wrong = Kvctl(kvctl.binary, kvctl.endpoint)
     wrong.piped("--user", "root:guess", "get", "x")
@@ -79,8 +92,11 @@ def audit(kvctl, alice, path):
     until(lambda: find(what="login", name="root", result="InvalidArgument"), what="a failed login")
     check("a read by rule is there", find(what="read", key="/secret/a", author="root", result="OK"), entries())
     check("what was refused, too", find(key="/secret/a", author="alice", result="PermissionDenied"), entries())
-    check("other reads are not", not find(key="/other", what="read"))
-    check("what is left out is not", not find(key="/quiet/a"))
+    check("so is the listing of the directory", find(what="read", key="/secret"), entries())
+    check("other reads are not", not find(key="/other", what="read") and not find(key="/sec", what="read"))
+    check("what is left out is not", not find(key="/quiet/a") and not find(key="/quiet/0"))
+    check("a call for root that was refused names its user", find(author="alice", call="/etcdserverpb.Auth/UserDelete"))
+    check("listing alarms is no administration", not find(call="/etcdserverpb.Maintenance/Alarm"))
     check("nobody's password is there", "guess" not in open(path, encoding="utf-8").read())
     check("administration is", find(what="admin", name="alice", call="/etcdserverpb.Auth/UserAdd"), entries())
     check("a role that is given is named", find(what="admin", name="root", role="root"), entries())
@@ -100,6 +116,13 @@ def monitors(kvctl):
         call = json.loads(monitor.stdout.readline())
         check("monitor shows a call", call["call"] == "/etcdserverpb.KV/Put" and call["key"] == "/seen/a" and
               call["author"] == "root" and call["result"] == "OK", call)
+        kvctl.piped("txn", stdin="\nput /first 1\nput /seen/second 1\n\n\n")
+        v2(kvctl, "DELETE", "/seen?recursive=true")
+        kvctl.piped("put", "/seen/last", "1")
+        keys = set()
+        while "/seen/last" not in keys:
+            keys.add(json.loads(monitor.stdout.readline())["key"])
+        check("and those that reach the prefix from elsewhere", keys >= {"/first", "/seen"}, keys)
         monitor.terminate()
         check("and ends well", monitor.wait(timeout=60) == 0)
     kvctl.piped("defrag")
@@ -204,13 +227,17 @@ def audit_to_syslog(kvd, folder):
     member = Member(starter, "s", os.path.join(folder, "s"), os.path.join(folder, "s.log"), env={"PROGRAM": kvd},
                     flags=["--unsafe-no-fsync", "--audit-log=syslog", "--audit-rules=write"])
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as syslog:
-        syslog.bind(os.path.join(folder, "dev", "log"))
         syslog.settimeout(60)
         member.start()
         try:
             until(member.serves)
+            member.put("/lost", "1")
+            until(lambda: "the audit log can't be written" in member.log(), what="a complaint that nobody listens")
+            syslog.bind(os.path.join(folder, "dev", "log"))
             member.put("/told/100%s", "1")
             head, line = syslog.recv(65536).decode().split("]: ", 1)
+            while "/told/" not in line:  # the count of missing lines comes before it, or with a later one
+                head, line = syslog.recv(65536).decode().split("]: ", 1)
         finally:
             member.end()
     check("syslog gets it as authpriv.info of kvd", head.startswith("<86>") and " kvd[" in head, head)

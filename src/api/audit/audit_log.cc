@@ -1,14 +1,19 @@
 #include "api/audit/audit_log.h"
 
 #include <fcntl.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
+#include <sys/un.h>
 #include <syslog.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
+#include <charconv>
 #include <chrono>
 #include <cstdio>
 #include <cstring>
+#include <ctime>
 #include <utility>
 
 #include "api/json/json_writer.h"
@@ -41,42 +46,75 @@ uint64_t count_lines(std::string_view text) {
   return count;
 }
 
-void add_text(std::string_view name, std::string_view value, std::string& out) {
-  out.append(",\"").append(name).append("\":");
-  constexpr size_t kShortBytes = 256;  // shown() would only copy them
-  value.size() <= kShortBytes ? append_json_string(value, out) : append_json_string(shown(value), out);
+// Whether JSON has the text as it is.
+bool is_plain(std::string_view text) {
+  return std::ranges::all_of(text, [](unsigned char c) { return c >= ' ' && c < 0x80 && c != '"' && c != '\\'; });
 }
+
+// The text of a line. Its short pieces are copied inline: std::string would make a call for each.
+class Line {
+ public:
+  void clear() { size_ = 0; }
+  std::string_view text() const { return {bytes_.data(), size_}; }
+
+  template <typename... Pieces>
+  void add(const Pieces&... pieces) {
+    const size_t size = size_ + (std::string_view(pieces).size() + ...);
+    if (size > bytes_.size()) bytes_.resize(2 * size);
+    char* at = bytes_.data() + size_;
+    ((at = std::copy_n(std::string_view(pieces).data(), std::string_view(pieces).size(), at)), ...);
+    size_ = size;
+  }
+
+  // `name` has all that comes before the value.
+  void add_text(std::string_view name, std::string_view value) {
+    constexpr size_t kShortBytes = 256;  // shown() would only copy them
+    if (value.size() <= kShortBytes && is_plain(value)) return add(name, "\"", value, "\"");
+    std::string escaped;
+    append_json_string(shown(value), escaped);
+    add(name, escaped);
+  }
+
+  void add_number(std::string_view name, int64_t number) {
+    char digits[20];
+    add(name, std::string_view(digits, std::to_chars(digits, std::end(digits), number).ptr));
+  }
+
+ private:
+  std::string bytes_;
+  size_t size_ = 0;
+};
 
 std::string member_field(const std::string& name) {
-  std::string field;
-  add_text("member", name, field);
-  return field;
+  Line field;
+  field.add_text(R"(,"member":)", name);
+  return std::string(field.text());
 }
 
-void add_range(const std::string& key, const std::string& range_end, std::string& out) {
-  add_text("key", key, out);
-  if (!range_end.empty()) add_text("range_end", range_end, out);
-}
-
-void add_subject(const EndedCall& call, std::string& out) {
+void add_subject(const EndedCall& call, Line& line) {
   const CallSubject& subject = call.subject();
   if (subject.key.empty() && subject.range_end.empty()) return;
-  if (call.deed == Deed::kRead || call.deed == Deed::kWrite) {
-    add_range(subject.key, subject.range_end, out);
-  } else {
-    add_text("name", subject.key, out);
-    if (!subject.range_end.empty()) add_text("role", subject.range_end, out);
-  }
+  const bool of_keys = call.deed == Deed::kRead || call.deed == Deed::kWrite;
+  line.add_text(of_keys ? R"(,"key":)" : R"(,"name":)", subject.key);
+  if (!subject.range_end.empty()) line.add_text(of_keys ? R"(,"range_end":)" : R"(,"role":)", subject.range_end);
   if (subject.more.empty()) return;
-  out += ",\"more\":[";
+  std::string_view before = R"(,"more":[{"key":)";
   for (const auto& [key, range_end] : subject.more) {
-    std::string one;
-    add_range(key, range_end, one);
-    out += out.back() == '[' ? "{" : ",{";
-    out.append(one, 1).append("}");
+    line.add_text(std::exchange(before, R"(},{"key":)"), key);
+    if (!range_end.empty()) line.add_text(R"(,"range_end":)", range_end);
   }
-  out += ']';
-  if (subject.left_out > 0) out.append(",\"left_out\":").append(std::to_string(subject.left_out));
+  line.add("}]");
+  if (subject.left_out > 0) line.add_number(R"(,"left_out":)", static_cast<int64_t>(subject.left_out));
+}
+
+// syslog() reports no error when nobody listens. Returns 0 or an errno.
+int probe_syslog() {
+  const int probe = ::socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+  if (probe < 0) return 0;  // syslog() may have its socket already
+  const sockaddr_un address{AF_UNIX, _PATH_LOG};
+  const int error = ::connect(probe, reinterpret_cast<const sockaddr*>(&address), sizeof address) == 0 ? 0 : errno;
+  ::close(probe);
+  return error == EPROTOTYPE ? 0 : error;  // a daemon that takes streams
 }
 
 }  // namespace
@@ -132,33 +170,32 @@ void AuditLog::follow_name() {
   if (const Status status = open_file(); !status.ok() && limit.next()) log_error(status.text());
 }
 
-void AuditLog::append_time(std::string& out) {
+void AuditLog::begin_line(std::string& out) {
   timespec now{};
   ::clock_gettime(CLOCK_REALTIME, &now);
-  if (now.tv_sec != second_) {
+  if (const int64_t ms = now.tv_sec * 1000 + now.tv_nsec / 1'000'000; ms != time_ms_) {
     std::tm parts{};
     ::gmtime_r(&now.tv_sec, &parts);
-    char text[32];
-    time_text_.assign(text, std::strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%S.", &parts));
-    second_ = now.tv_sec;
+    char text[48];
+    time_text_.assign(text, std::strftime(text, sizeof text, R"({"time":"%Y-%m-%dT%H:%M:%S.)", &parts));
+    time_text_.append(std::to_string(1000 + ms % 1000), 1) += 'Z';
+    time_ms_ = ms;
   }
-  const auto ms = static_cast<int>(now.tv_nsec / 1'000'000);
   out += time_text_;
-  out += {static_cast<char>('0' + ms / 100), static_cast<char>('0' + ms / 10 % 10), static_cast<char>('0' + ms % 10)};
-  out += 'Z';
 }
 
 void AuditLog::ended(const EndedCall& call) {
   if (!options_.rules.want(call)) return;
-  thread_local std::string rest;  // keeps its memory: a line costs no allocation
-  rest = member_field_;
-  rest.append(",\"what\":\"").append(name_of(call.deed)) += '"';
-  add_text("call", call.method, rest);
-  add_text("author", call.author(), rest);
-  add_text("address", call.call.peer, rest);
-  add_subject(call, rest);
-  rest.append(",\"result\":\"").append(code_name(call.code));
-  rest.append("\",\"took_us\":").append(std::to_string(call.took_us)).append("}\n");
+  thread_local Line line;  // keeps its memory: a line costs no allocation
+  line.clear();
+  line.add("\"", member_field_, R"(,"what":")", name_of(call.deed), R"(","call":")", call.method, "\"");
+  line.add_text(R"(,"author":)", call.author());
+  line.add_text(R"(,"address":)", call.call.peer);
+  add_subject(call, line);
+  line.add(R"(,"result":")", code_name(call.code));
+  line.add_number(R"(","took_us":)", call.took_us);
+  line.add("}\n");
+  const std::string_view rest = line.text();
 
   const std::lock_guard lock(mutex_);
   if (waiting_.size() + rest.size() > kMaxWaitingBytes) {
@@ -169,13 +206,10 @@ void AuditLog::ended(const EndedCall& call) {
   // The thread is woken once for all lines of the next moment.
   if (waiting_.empty()) changed_.notify_one();
   if (missing_ > 0) {
-    waiting_ += "{\"time\":\"";
-    append_time(waiting_);
+    begin_line(waiting_);
     waiting_.append("\",\"missing_lines\":").append(std::to_string(std::exchange(missing_, 0))).append("}\n");
   }
-  waiting_ += "{\"time\":\"";
-  append_time(waiting_);
-  waiting_ += '"';
+  begin_line(waiting_);
   waiting_ += rest;
 }
 
@@ -189,48 +223,48 @@ void AuditLog::run() {
     changed_.wait_for(lock, kGather, [this] { return stopping_; });
     lines.swap(waiting_);
     lock.unlock();
-    write(lines);
+    to_syslog_ ? write_to_syslog(lines) : write_to_file(lines);
     lines.clear();
     if (lines.capacity() > kMaxKeptBytes) lines.shrink_to_fit();
     lock.lock();
   }
 }
 
-void AuditLog::write(std::string& lines) {
-  if (!to_syslog_) follow_name();
-  if (torn_) lines.insert(lines.begin(), '\n');
-  const char* at = lines.data();
-  const char* const end = at + lines.size();
-  uint64_t count = 0;
-  while (at < end) {
-    const char* const newline = static_cast<const char*>(std::memchr(at, '\n', static_cast<size_t>(end - at)));
-    if (to_syslog_) {
-      ::syslog(LOG_INFO, "%.*s", static_cast<int>(newline - at), at);
-      at = newline + 1;
-      ++count;
-      continue;
-    }
-    const ssize_t n = ::write(file_, at, static_cast<size_t>(end - at));
-    if (n < 0 && errno == EINTR) continue;
-    if (n <= 0) {
-      torn_ = at == lines.data() ? torn_ : at[-1] != '\n';
-      const auto lost = count_lines({at, end});
-      dropped_.add(lost);
-      static LogLimit limit;
-      if (limit.next()) {
-        log_error("the audit log can't be written",
-                  {{"file", options_.target}, {"error", std::strerror(errno)}, {"lines", lost}});
-      }
-      const std::lock_guard lock(mutex_);
-      missing_ += lost;
-      written_.add(count);
-      return;
-    }
-    count += count_lines({at, static_cast<size_t>(n)});
-    at += n;
+void AuditLog::write_to_syslog(std::string_view lines) {
+  if (const int error = probe_syslog()) return lose(lines, error);
+  written_.add(count_lines(lines));
+  while (!lines.empty()) {
+    const size_t length = lines.find('\n');
+    ::syslog(LOG_INFO, "%.*s", static_cast<int>(length), lines.data());
+    lines.remove_prefix(length + 1);
   }
+}
+
+void AuditLog::write_to_file(std::string_view lines) {
+  follow_name();
+  if (torn_ && ::write(file_, "\n", 1) != 1) return lose(lines, errno);
   torn_ = false;
-  written_.add(count);
+  while (!lines.empty()) {
+    const ssize_t n = ::write(file_, lines.data(), lines.size());
+    if (n < 0 && errno == EINTR) continue;
+    if (n <= 0) return lose(lines, errno);
+    const std::string_view done = lines.substr(0, static_cast<size_t>(n));
+    written_.add(count_lines(done));
+    torn_ = !done.ends_with('\n');
+    lines.remove_prefix(done.size());
+  }
+}
+
+void AuditLog::lose(std::string_view lines, int error) {
+  const uint64_t lost = count_lines(lines);
+  dropped_.add(lost);
+  static LogLimit limit;
+  if (limit.next()) {
+    log_error("the audit log can't be written",
+              {{"file", to_syslog_ ? _PATH_LOG : options_.target}, {"error", std::strerror(error)}, {"lines", lost}});
+  }
+  const std::lock_guard lock(mutex_);
+  missing_ += lost;
 }
 
 }  // namespace kv::api

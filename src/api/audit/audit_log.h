@@ -6,7 +6,6 @@
 
 #include <condition_variable>
 #include <cstdint>
-#include <ctime>
 #include <memory>
 #include <mutex>
 #include <string>
@@ -43,8 +42,11 @@ class AuditLog final : public Activity::Watcher {
   // The file may have been renamed, by logrotate for example: then a new one begins.
   void follow_name();
   void run();
-  void write(std::string& lines);
-  void append_time(std::string& out);
+  void write_to_syslog(std::string_view lines);
+  void write_to_file(std::string_view lines);
+  void lose(std::string_view lines, int error);
+  // Appends all before the quote that ends the time.
+  void begin_line(std::string& out);
 
   const Options options_;
   const bool to_syslog_;
@@ -61,7 +63,7 @@ class AuditLog final : public Activity::Watcher {
   std::string waiting_;
   uint64_t missing_ = 0;  // lines that were dropped and not told of yet
   bool stopping_ = false;
-  std::time_t second_ = 0;  // of time_text_
+  int64_t time_ms_ = 0;  // of time_text_
   std::string time_text_;
   std::thread thread_;
 };

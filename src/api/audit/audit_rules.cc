@@ -23,7 +23,7 @@ bool touches(std::string_view prefix, const std::string& key, const std::string&
   return !range_end.empty() && store::KeyRange::of(key, range_end).contains(prefix);
 }
 
-// Whether it has no others.
+// Whether a key or range has only keys with the prefix.
 bool within(std::string_view prefix, const std::string& key, const std::string& range_end) {
   if (!key.starts_with(prefix)) return false;
   if (range_end.empty() || range_end.starts_with(prefix) || prefix.empty()) return true;
@@ -87,6 +87,7 @@ bool AuditRules::matches(const Rule& rule, const EndedCall& call) {
   const auto fits_too = [&](const auto& more) { return fits(more.first, more.second); };
   // A call is left out only if all its keys are.
   if (rule.leaves_out) return first && subject.left_out == 0 && std::ranges::all_of(subject.more, fits_too);
+  if (reaches_down_to(subject, rule.prefix)) return true;
   return first || subject.left_out > 0 || std::ranges::any_of(subject.more, fits_too);
 }
 

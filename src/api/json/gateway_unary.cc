@@ -86,7 +86,10 @@ class UnaryCall final : public CallContext, public std::enable_shared_from_this<
     row.gate->admit(shared_from_this(), row.right_for ? Right::kUser : row.right,
                     [self = shared_from_this()](const Status& admitted) {
                       log_denied(self->call_.method.row->path, *self, admitted);
-                      if (!admitted.ok()) return self->answer(told(*self->call_.method.row, admitted));
+                      if (!admitted.ok()) {
+                        name_caller(*self);
+                        return self->answer(told(*self->call_.method.row, admitted));
+                      }
                       self->post([self] {
                         if (!self->cancelled()) self->read_request();
                       });

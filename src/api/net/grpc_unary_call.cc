@@ -97,6 +97,7 @@ void GrpcUnaryCall::ask_gate() {
   row.gate->admit(shared_from_this(), row.right_for ? Right::kUser : row.right,
                   [self = shared_from_this()](Status admitted) {
                     log_denied(self->method_.row->path, *self, admitted);
+                    if (!admitted.ok()) name_caller(*self);
                     auto go_on = [self, admitted = std::move(admitted)] {
                       if (self->session() == nullptr || self->answered_) return;
                       admitted.ok() ? self->read_request() : self->refuse(told(*self->method_.row, admitted));

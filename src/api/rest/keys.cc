@@ -23,6 +23,14 @@ using Reply = absl::AnyInvocable<void(HttpResponse)>;
 
 constexpr std::string_view kPrefix = "/v2/keys";
 
+// The path may be a directory, which a TTL ends with all its keys. The answer to a put or a delete has the old value.
+CallSubject subject_of(const NodeRequest& request) {
+  const NodeRequest::Method method = request.method();
+  return {.key = request.path(),
+          .also_reads = method == NodeRequest::PUT || method == NodeRequest::DELETE,
+          .and_below = method != NodeRequest::PUT || request.dir() || request.has_ttl_s()};
+}
+
 // One call; the callbacks that it passes on own it.
 class KeysCall : public std::enable_shared_from_this<KeysCall> {
  public:
@@ -36,7 +44,7 @@ class KeysCall : public std::enable_shared_from_this<KeysCall> {
   void run(CallPtr call, NodeRequest request) {
     budget_ = call->memory;
     auto ask = [self = shared_from_this(), call, request = std::move(request)]() mutable {
-      self->report_.describe(request.path());
+      self->report_.describe(subject_of(request));
       self->member_.node(std::move(call), std::make_unique<NodeRequest>(std::move(request)),
                          [self](const Status& status, const NodeResponse& response) {
                            if (!status.ok()) return self->fail(status);

@@ -85,7 +85,7 @@ class Wait : public std::enable_shared_from_this<Wait> {
   // head is sent.
   void look() {
     const std::string& path = request_.node.path();
-    report_.describe(path, request_.node.recursive() ? store::below_end(path) : "");
+    report_.describe({.key = path, .range_end = request_.node.recursive() ? store::below_end(path) : ""});
     read(path, "", 0, [](Wait& self, const Status& status, const RangeResponse& now) {
       if (!status.ok()) return self.fail(status);
       self.index_ = now.header().revision();

@@ -37,10 +37,12 @@ class MonitorStream final : public Activity::Watcher, public std::enable_shared_
   bool wanted(const CallSubject& subject) const {
     if (request_.key().empty()) return true;
     const auto range = store::KeyRange::of(request_.key(), request_.range_end());
-    if (range.contains(subject.key)) return true;
-    // A range that begins before the wanted one may reach into it.
-    const auto asked = store::KeyRange::of(subject.key, subject.range_end);
-    return !subject.key.empty() && asked.contains(request_.key());
+    const auto touches = [&](const std::string& key, const std::string& range_end) {
+      // A range that begins before the wanted one may reach into it.
+      return range.contains(key) || (!key.empty() && store::KeyRange::of(key, range_end).contains(request_.key()));
+    };
+    return touches(subject.key, subject.range_end) || reaches_down_to(subject, request_.key()) ||
+           std::ranges::any_of(subject.more, [&](const auto& more) { return touches(more.first, more.second); });
   }
 
   // Its user may have lost the right since the stream began.

@@ -5,6 +5,7 @@
 #include <string_view>
 #include <utility>
 
+#include "api/outcome.h"
 #include "server/call/errors.h"
 
 namespace kv::api {
@@ -32,9 +33,8 @@ std::optional<Freshness> freshness_of(std::string_view path) {
   return local ? Freshness::kAnyState : Freshness::kConfirmed;
 }
 
-// A refused call is reported with the user who made it.
 void refuse_root_call(CallContext& call, Status status, UnaryDone done) {
-  if (!call.identity.nobody()) call.described.store(true, std::memory_order_release);
+  name_caller(call);
   done(std::move(status), nullptr);
 }
 

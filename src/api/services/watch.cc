@@ -35,7 +35,7 @@ class Responses final : public WatchStream::Responses {
     const auto call = OwnCall::on_behalf_of(*stream_->call());
     call->identity = who;
     const CallReport report(&activity_, kWatchPath, Deed::kRead, call);
-    report.describe(key, range_end);
+    report.describe({.key = key, .range_end = range_end});
     report.end(status.code());
   }
 

@@ -25,12 +25,13 @@ namespace kv {
 // What a call asks for, for people.
 struct CallSubject {
   // As in requests; or the name of a user or a role, and a role that the user gets.
-  std::string key;
-  std::string range_end;
+  std::string key{};
+  std::string range_end{};
   bool only_reads = false;  // a transaction
-  bool also_reads = false;  // one that may write, too
+  bool also_reads = false;  // a write that may tell values
+  bool and_below = false;   // the keys below `key` + "/" too: it may be a directory of /v2, a lock or an election
   // Further keys and range ends of a transaction, when these are wanted, and how many more there are.
-  std::vector<std::pair<std::string, std::string>> more;
+  std::vector<std::pair<std::string, std::string>> more{};
   size_t left_out = 0;
 };
 
