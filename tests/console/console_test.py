@@ -15,6 +15,7 @@ from browser import Browser, find_chromium  # noqa: E402
 from kvd_process import Member, b64, cluster, until  # noqa: E402
 
 KVD = os.path.abspath(sys.argv.pop(1))
+CTRL = 2  # among the modifiers of a key
 LIMITS = '{"burst":40,"id":12345678901234567890}'
 
 
@@ -56,9 +57,9 @@ class Console(unittest.TestCase):
     def get(self, key):
         return base64.b64decode(self.call("range", {"key": b64(key)})["kvs"][0]["value"]).decode()
 
-    def log_in(self, password="secret"):
+    def log_in(self, password="secret", user="root"):
         self.page.see(".login")
-        for name, text in (("name", "root"), ("password", password)):
+        for name, text in (("name", user), ("password", password)):
             self.page.run(f"document.querySelector('[name={name}]').select()")
             self.page.type(text)
         self.page.press("Enter")
@@ -140,8 +141,10 @@ class Console(unittest.TestCase):
         page, origin = self.page, f"http://127.0.0.1:{member.client}/"
         page.open(origin + "ui/#/folder//a/")
         page.see("button", "Export JSON")
-        page.run("HTMLAnchorElement.prototype.click = () => {}; URL.createObjectURL = (blob) => { window.saved = blob; }; 0")
+        page.run("HTMLAnchorElement.prototype.click = function () { window.file = this.download; };"
+                 " URL.createObjectURL = (blob) => { window.saved = blob; }; 0")
         page.click("button", "Export JSON")
+        self.assertEqual(page.wait("window.file"), "a.json")
         self.assertEqual(json.loads(page.wait("window.saved?.text()"))["keys"], [{"key": "/a/b", "value": "a needle in it"}])
         page.click("button", "Search")
         page.type("NEEDLE")
@@ -192,13 +195,91 @@ class Console(unittest.TestCase):
         page.see(".search", "Search for more text")
         self.assertEqual(page.run("document.querySelectorAll('.found a').length"), 500)
 
-    def own_member(self, name):
+    def own_member(self, name, *flags):
         """A member without authentication."""
         member = Member(KVD, name, os.path.join(self.directory, name), os.path.join(self.directory, f"{name}.log"),
-                        flags=["--unsafe-no-fsync", "--bcrypt-cost=4"]).start()
+                        flags=["--unsafe-no-fsync", "--bcrypt-cost=4", *flags]).start()
         self.addCleanup(member.end)
         until(member.serves)
         return member
+
+    def test_a_user_with_some_rights_sees_her_part_in_every_view(self):
+        member, page = self.own_member("alice"), self.page
+        for key in ("/config/app/a", "/flag", "/flags", "/secrets/s"):
+            member.put(key, "needle")
+        for lease, keys in ((0x11, ["deploy/11", "/secrets/held"]), (0x12, ["/secrets/12"])):
+            member.call("/v3/lease/grant", {"ID": lease, "TTL": 1000})
+            for key in keys:
+                member.call("/v3/kv/put", {"key": b64(key), "lease": lease})
+        for name in ("root", "alice"):
+            member.call("/v3/auth/role/add", {"name": name})
+            member.call("/v3/auth/user/add", {"name": name, "password": "secret"})
+            member.call("/v3/auth/user/grant", {"user": name, "role": name})
+        for key, end in (("/config/", "/config0"), ("/config/app/", "/config/app0"), ("/flag", ""), ("deploy/", "\0")):
+            member.call("/v3/auth/role/grant", {
+                "name": "alice", "perm": {"permType": "READWRITE", "key": b64(key), "range_end": b64(end)}})
+        member.call("/v3/auth/enable", {})
+        page.open(f"http://127.0.0.1:{member.client}/ui/")
+        page.wait(f"location.port === '{member.client}'")
+        self.log_in(user="alice")
+
+        def see_all(selector, texts):
+            page.wait(f"[...document.querySelectorAll('{selector}')].map((one) => one.textContent).join(' ') === '{texts}'")
+
+        see_all(".tree .name", "/config/ /flag deploy/")
+        page.click("button", "Search")
+        page.type("needle")
+        page.press("Enter")
+        page.see(".search", "2 matches in 3 of 3 keys.")
+        page.click("button", "Browse")
+        page.press("/")
+        page.type("/con")
+        see_all(".tree .name", "app/")
+        page.type("x")
+        page.see(".problem", "You may not read any keys with this prefix")
+
+        page.click("nav a", "Changes")
+        page.see(".state", "Live")
+        page.run("import('/ui/model/kv.js').then(async ({ save }) => { await save('deploy/x', '', 0); await save('/config/x', '', 0); })")
+        for key in ("deploy/x", "/config/x"):
+            page.see("tr.new", key)
+        see_all(".changes tr:not(.new) .name", "deploy/11 /flag /config/app/a")
+        page.click("nav a", "Leases")
+        page.see("main", "1 lease. Only keys that you may read")
+        see_all(".leases .name", "deploy/11")
+        page.click("nav a", "Locks")
+        page.see(".card", "deploy")
+        self.assertEqual(page.complaints, [])
+
+    def test_an_edit_by_keyboard_and_its_history_on_any_screen(self):
+        member, page = self.own_member("k", "--record-authors"), self.page
+        key = "/a/key/with/a/name/that/is/longer/than/a/phone/is/wide"
+        member.put(key, "old")
+        page.open(f"http://127.0.0.1:{member.client}/ui/#/keys/{key}")
+        page.click("button", "Edit")
+        self.edit("new")
+        page.press("Enter", modifiers=CTRL)
+        page.press("Enter", modifiers=CTRL, autoRepeat=True)
+        self.assertTrue(page.run("document.activeElement.textContent === 'Save' && !document.activeElement.disabled"))
+        page.press("Enter")
+        page.wait("document.activeElement.textContent === 'Edit'")
+        page.click("button", "History")
+        self.assertEqual(page.run("document.activeElement.textContent"), "History")
+
+        def check_layout():
+            page.see("td", "127.0.0.1")
+            for width in (360, 740, 1100):
+                page.resize(width, 700)
+                self.assertLessEqual(page.run("Math.max(...[...document.querySelectorAll('td')].map((td) =>"
+                                              " td.getBoundingClientRect().right))"), width)
+                self.assertEqual(page.run(f"""{{ const text = new Range(); text.selectNodeContents({page.find('td', ':')} ?? document.head);
+                                               text.getClientRects().length > 1 }}"""), False, "the time is on one line")
+
+        check_layout()
+        page.click("nav a", "Changes")
+        page.see(".changes")
+        check_layout()
+        self.assertEqual(page.complaints, [])
 
     def test_without_a_majority_it_says_why_and_shows_the_members(self):
         members = cluster(KVD, tempfile.mkdtemp(dir=self.directory), 3, flags=["--unsafe-no-fsync"])

@@ -1,32 +1,63 @@
 // Leases, and the locks and elections that are built on them.
 import { call } from '../lib/api.js';
 import { fromBase64, prefixEnd } from '../lib/bytes.js';
-import { range } from './kv.js';
+import { nullIfDenied, readableRanges } from './access.js';
+import { pieces, range } from './kv.js';
 
-// The ids of all leases.
-export async function leaseIds(signal) {
-  const { leases = [] } = await call('lease/leases', {}, { signal });
-  return leases.map((lease) => lease.ID);
+// { leases, partial, cut }. A lease is { id }. The server lists them only for users who may read all their keys. Others get
+// the `partial` list of those that their own keys have, as { id, keys }; it is `cut` if not all keys were looked at.
+export async function listLeases(signal) {
+  const answer = await call('lease/leases', {}, { signal }).catch(nullIfDenied);
+  return answer ? { leases: (answer.leases ?? []).map(({ ID }) => ({ id: ID })) } : leasesOfReadableKeys(signal);
 }
 
-// { id, granted, left, keys }, with seconds. `left` is negative when the lease has ended.
-export async function lease(id, signal) {
-  const answer = await call('lease/timetolive', { ID: id, keys: true }, { signal });
-  return { id, granted: Number(answer.grantedTTL ?? 0), left: Number(answer.TTL ?? 0), keys: (answer.keys ?? []).map(fromBase64) };
+async function leasesOfReadableKeys(signal) {
+  const byId = new Map();
+  let cut = false;
+  for (const part of await readableRanges('', signal)) {
+    const { keys, more } = await firstKeys(part, signal);
+    cut ||= more;
+    for (const { key, lease: id } of keys.filter((kv) => kv.lease !== '0')) {
+      if (!byId.has(id)) byId.set(id, { id, keys: [] });
+      byId.get(id).keys.push(key);
+    }
+  }
+  return { leases: [...byId.values()], partial: true, cut };
 }
 
-// The leases of `ids`, some at a time: browsers open few connections to a server.
-export async function readLeases(ids, signal) {
+// An answer without values has no leases either. So the values are read, but only as many as are read quickly.
+async function firstKeys(part, signal) {
+  const kMostKeys = 5000;
+  const kMostBytes = 1 << 20;
+  let keys = [];
+  let size = 0;
+  for await (const piece of pieces(part, signal)) {
+    if (piece.length && (keys.length >= kMostKeys || size >= kMostBytes)) return { keys, more: true };
+    keys = keys.concat(piece);
+    size += piece.reduce((sum, kv) => sum + kv.value.length, 0);
+  }
+  return { keys, more: false };
+}
+
+// { id, granted, left, keys, partial }, with seconds. `left` is negative when the lease has ended.
+async function readLease({ id, keys }, signal) {
+  const answer = await call('lease/timetolive', { ID: id, keys: !keys }, { signal });
+  return { id, granted: Number(answer.grantedTTL ?? 0), left: Number(answer.TTL ?? 0),
+    keys: keys ?? (answer.keys ?? []).map(fromBase64), partial: Boolean(keys) };
+}
+
+// Reads leases of listLeases(), some at a time: browsers open few connections to a server.
+export async function readLeases(listed, signal) {
   const kAtOnce = 4;
   const found = [];
   const work = async () => {
-    for (let i; (i = found.length) < ids.length; ) {
+    for (let i; (i = found.length) < listed.length; ) {
       found.push(null);
-      found[i] = await lease(ids[i], signal);
+      found[i] = await readLease(listed[i], signal).catch(nullIfDenied);
     }
   };
   await Promise.all(Array.from({ length: kAtOnce }, work));
-  return found.filter(({ left }) => left >= 0);
+  return found.filter((lease) => lease && lease.left >= 0);
 }
 
 export const revokeLease = (id) => call('lease/revoke', { ID: id });
@@ -39,7 +70,8 @@ export async function queues(leases, signal) {
     const mine = `/${BigInt(id).toString(16)}`;
     for (const key of keys) if (key.endsWith(mine)) names.add(key.slice(0, -mine.length));
   }
-  return Promise.all([...names].sort().map((name) => queue(name, signal)));
+  const found = await Promise.all([...names].sort().map((name) => queue(name, signal).catch(nullIfDenied)));
+  return found.filter(Boolean);
 }
 
 // The oldest key holds the lock, or leads. Of a semaphore, which has its number of permits beside the queue, as many do.

@@ -1,5 +1,6 @@
 // Finds a text in keys and values, by reading all of them.
-import { decode, prefixEnd } from '../lib/bytes.js';
+import { decode } from '../lib/bytes.js';
+import { readableRanges } from './access.js';
 import { counts, pieces } from './kv.js';
 
 // A function that finds `text` in bytes: { text, begin, end }, or null. Capital and small letters are the same unless
@@ -16,13 +17,15 @@ export function finder(text, exact) {
 // Yields { found, read, total, done } after each piece: its keys that match, how many were read so far, and of how many.
 // Without `values`, only keys are read.
 export async function* search(find, { prefix, values }, signal) {
-  const all = { from: prefix, end: prefixEnd(prefix) };
-  const [total] = await counts([all], signal);
+  const ranges = await readableRanges(prefix, signal);
+  const total = (await counts(ranges, signal)).reduce((sum, keys) => sum + keys);
   let read = 0;
-  for await (const keys of pieces({ ...all, keysOnly: !values }, signal)) {
-    read += keys.length;
-    const found = keys.filter((kv) => find(kv.key) || (values && find(kv.value)));
-    yield { found, read, total: Math.max(total, read), done: false };
+  for (const range of ranges) {
+    for await (const keys of pieces({ ...range, keysOnly: !values }, signal)) {
+      read += keys.length;
+      const found = keys.filter((kv) => find(kv.key) || (values && find(kv.value)));
+      yield { found, read, total: Math.max(total, read), done: false };
+    }
   }
   yield { found: [], read, total: read, done: true };
 }

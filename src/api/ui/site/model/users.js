@@ -1,7 +1,6 @@
 // Users, roles, and the keys that a role gives access to.
 import { call } from '../lib/api.js';
 import { fromBase64, label, prefixEnd, toBase64 } from '../lib/bytes.js';
-import { rootAt } from './children.js';
 
 // { key, end, type }: one key when `end` is '', READ, WRITE or READWRITE.
 const fromWire = (permission) => ({
@@ -40,9 +39,6 @@ export const grant = (name, { key, end, type }) =>
 export const revoke = (role, { key, end }) =>
   call('auth/role/revoke', { role, key: toBase64(key), range_end: toBase64(end) });
 
-// What a user may read, as folders and keys: for those who may not read everything.
-export async function readableRanges(user, signal) {
-  const permissions = (await Promise.all((await rolesOf(user, signal)).map((role) => permissionsOf(role, signal)))).flat();
-  return permissions.filter(({ type }) => type !== 'WRITE')
-    .map(({ key, end }) => (end ? { ...rootAt(key), end } : { folder: false, key }));
-}
+// Those of all the user's roles. Users may ask for their own.
+export const permissionsOfUser = async (user, signal) =>
+  (await Promise.all((await rolesOf(user, signal)).map((role) => permissionsOf(role, signal)))).flat();

@@ -9,11 +9,12 @@ const fromEvent = (event) => ({
   before: event.prev_kv ? fromWire(event.prev_kv) : null,
 });
 
-const watchRequest = ({ from, end }, startRevision, previous) => ({
+const watchRequest = ({ from, end, next }, id, previous) => ({
   create_request: {
+    watch_id: id,
     key: toBase64(from === '' ? '\0' : from),
     range_end: end === undefined ? undefined : toBase64(end),
-    start_revision: startRevision,
+    start_revision: next || undefined,
     prev_kv: previous,
   },
 });
@@ -31,13 +32,14 @@ const seen = () =>
     else document.addEventListener('visibilitychange', resolve, { once: true });
   });
 
+// Follows `ranges`, each { from, end, next } with the first revision that is wanted (default: from now on), on one stream.
 // Calls `take` with the events of each revision, until `signal` ends it. After a broken connection it goes on where it
 // was; also when the page is seen again, because browsers have only six connections to a server for all their tabs.
 // `tell` hears { live } whenever that changes, with an `error` that says why, and `lost` when changes were compacted
 // before they could be read.
-export async function follow(keys, { from = 0, previous = false, take, tell = () => {} }, signal) {
+export async function follow(ranges, { previous = false, take, tell = () => {} }, signal) {
   const kLongestPauseMs = 5000;
-  let next = from;
+  const watches = ranges.map((range) => ({ ...range }));
   for (let pauseMs = 250; !signal.aborted; pauseMs = Math.min(2 * pauseMs, kLongestPauseMs)) {
     await seen();
     const turn = new AbortController();
@@ -45,20 +47,22 @@ export async function follow(keys, { from = 0, previous = false, take, tell = ()
     signal.addEventListener('abort', end, { once: true });
     document.addEventListener('visibilitychange', end, { once: true });
     try {
-      for await (const result of stream('watch', [watchRequest(keys, next || undefined, previous)], turn.signal)) {
+      const requests = watches.map((watch, i) => watchRequest(watch, i + 1, previous));  // the server chooses for id 0
+      for await (const result of stream('watch', requests, turn.signal)) {
+        const watch = watches[result.watch_id - 1];
         if (result.canceled) {
           if (!result.compact_revision) return tell({ live: false, error: new ApiError(result.cancel_reason) });
-          next = Number(result.compact_revision);
+          watch.next = Number(result.compact_revision);
           tell({ live: false, lost: true });
           break;
         }
         if (result.created) {
           tell({ live: true });
           pauseMs = 250;
-          next ||= Number(result.header.revision) + 1;
+          watch.next ||= Number(result.header.revision) + 1;
         }
         if (!result.events) continue;
-        next = Number(result.header.revision) + 1;
+        watch.next = Number(result.header.revision) + 1;
         take(result.events.map(fromEvent));
       }
     } catch (error) {

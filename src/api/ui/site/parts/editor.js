@@ -85,7 +85,10 @@ export class Editor {
   }
 
   #key(event) {
-    if (event.key === 'Enter' && (event.ctrlKey || event.metaKey)) this.#showReview();
+    if (event.key === 'Enter' && (event.ctrlKey || event.metaKey)) {
+      event.preventDefault();  // or the same key press reaches Save, which gets the focus
+      this.#showReview();
+    }
     if (event.key === 'Escape' && !draft.unsaved) this.#cancel();
   }
 
@@ -94,7 +97,8 @@ export class Editor {
     if (!this.#check()) return;
     const value = this.#value();
     const old = this.#base?.value ?? '';
-    const write = button(conflict ? 'Replace it with yours' : 'Save', () => this.#save(value, write), { class: 'primary' });
+    const write = button(conflict ? 'Replace it with yours' : 'Save', () => this.#save(value, write),
+      { class: 'primary', onkeydown: (event) => event.key === 'Enter' && event.repeat && event.preventDefault() });
     const exists = this.#base !== null && this.#base.changed > 0;
     const unchanged = exists && value === old;
     write.disabled = unchanged;
@@ -117,6 +121,7 @@ export class Editor {
         : 'Another client has deleted this key meanwhile. Nothing was written.');
     } catch (error) {
       write.disabled = false;
+      write.focus();
       write.after(h('p', { class: 'problem', role: 'alert' }, error.message));
     }
   }

@@ -1,4 +1,5 @@
 // Buttons that save keys as a file.
+import { label } from '../lib/bytes.js';
 import { button, h } from '../lib/dom.js';
 import { count } from '../lib/format.js';
 import { exportKeys } from '../model/export.js';
@@ -15,7 +16,7 @@ export function exportButtons(ranges, signal) {
         const tell = (keys) => {
           cancel.textContent = `Cancel (${count(keys, 'key')})`;
         };
-        offer(await exportKeys(ranges, format, tell, stop.signal), `keys.${format}`);
+        offer(await exportKeys(ranges, format, tell, stop.signal), `${fileName(ranges)}.${format}`);
       } catch (error) {
         complain(error);
       } finally {
@@ -24,6 +25,12 @@ export function exportButtons(ranges, signal) {
     });
     return start;
   });
+}
+
+// "config-app" for the folder /config/app/.
+function fileName(ranges) {
+  const words = ranges.length === 1 ? label(ranges[0].from).match(/[\p{L}\p{N}_]+/gu) : null;
+  return words?.join('-').slice(0, 100) ?? 'keys';
 }
 
 function offer(blob, name) {

@@ -45,18 +45,18 @@ function show(key, { changes, complete }, restore, readMore) {
     h('td', { class: 'picks' }, pick('old', i), pick('new', i)),
     h('td', { class: 'number' }, change.changed),
     h('td', { class: `what ${happened(change)}` }, happened(change)),
-    recorded && h('td', null, change.at ? time(change.at) : ''),
-    recorded && h('td', null, change.author),
+    recorded && h('td', { class: 'time' }, change.at ? time(change.at) : ''),
+    recorded && h('td', { class: 'author' }, change.author),
     h('td', { class: 'fill' }, h('code', null, change.deleted ? '' : summary(change.value))),
-    h('td', { class: 'number optional' }, change.deleted ? '' : bytes(change.value.length)),
-    h('td', null, restore && i > 0 && !change.deleted && button('Restore', () => restore(change), { class: 'small' })));
+    h('td', { class: 'number size' }, change.deleted ? '' : bytes(change.value.length)),
+    h('td', { class: 'restore' }, restore && i > 0 && !change.deleted && button('Restore', () => restore(change), { class: 'small' })));
   compare();
   return [
     compared,
     h('table', null,
       h('thead', null, h('tr', null, h('th', null, 'Compare'), h('th', { class: 'number' }, 'Revision'), h('th', null, 'What'),
         recorded && h('th', null, 'Time'), recorded && h('th', null, 'By'),
-        h('th', null, 'Value'), h('th', { class: 'number optional' }, 'Size'), h('th'))),
+        h('th', null, 'Value'), h('th', { class: 'number size' }, 'Size'), h('th'))),
       h('tbody', null, changes.map(row))),
     !complete && button('Older changes', readMore),
   ].filter(Boolean);

@@ -11,7 +11,7 @@ const kPage = 200;  // rows that are read at a time
 
 export class Tree {
   #nodes = new Map();  // by row
-  #root;
+  #root = [];
   #reading = new AbortController();
   #open;
   #current = null;  // what select() was last called with
@@ -25,14 +25,19 @@ export class Tree {
       onkeydown: (event) => this.#key(event), onclick: (event) => this.#click(event) });
   }
 
-  // Shows the keys of several ranges: one, except for users who may not read everything.
-  async show(roots) {
+  clear() {
     this.#reading.abort();
     this.#reading = new AbortController();
     this.#nodes.clear();
     this.element.replaceChildren();
-    this.#root = roots;
+    this.#root = [];
     this.#tellMarks();
+  }
+
+  // Shows the keys of several ranges: one, except for users who may not read everything.
+  async show(roots) {
+    this.clear();
+    this.#root = roots;
     const { signal } = this.#reading;
     const [only] = roots;
     if (roots.length === 1 && only.folder) await this.#read({ item: only, depth: 0, row: null }, only.from);

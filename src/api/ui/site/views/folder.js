@@ -34,7 +34,7 @@ export function folderView(prefix, { readOnly, create, changed }, signal) {
       !readOnly ? button('New key', () => create(prefix), { class: 'primary' }) : '');
   }, (error) => {
     if (error.name === 'AbortError') return;
-    size.textContent = error.denied && !prefix ? 'You may read some of the keys. They are in the list.' : error.message;
+    size.textContent = error.denied ? 'You may not read all of these keys. Those that you may read are in the list.' : error.message;
   });
   const first = h('div');
   // The answer to counts() tells why, if this fails.

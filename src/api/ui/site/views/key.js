@@ -52,8 +52,7 @@ export class KeyView {
       const { keys: [kv = null], revision } = await range({ from: this.#key }, this.#signal);
       this.#kv = kv;
       this.#show();
-      await follow({ from: this.#key }, {
-        from: revision + 1,
+      await follow([{ from: this.#key, next: revision + 1 }], {
         take: (events) => this.#follow(events.at(-1)),
       }, this.#signal);
     } catch (error) {
@@ -80,7 +79,17 @@ export class KeyView {
     if (existed !== (kv !== null)) this.#changed();
   }
 
+  // Drawing replaces all buttons, so the focus goes to the new one of the same name. After editing, that is Edit.
   #show() {
+    const focused = this.element.contains(document.activeElement) ? document.activeElement.textContent : null;
+    const name = this.#editing ? 'Edit' : focused;
+    this.#draw();
+    if (name === null || document.activeElement !== document.body) return;
+    const same = [...this.#actions.querySelectorAll('button')].find((one) => one.textContent === name);
+    (same ?? this.#actions.querySelector('[aria-pressed=true]')).focus({ preventScroll: true });
+  }
+
+  #draw() {
     this.#editing = false;
     this.#news.replaceChildren();
     const kv = this.#kv;

@@ -1,10 +1,10 @@
 // The keys: a tree or a search on the left, the chosen key or folder on the right.
 import { decode, encode, fromAddress, label, toAddress } from '../lib/bytes.js';
 import { button, h, icon } from '../lib/dom.js';
-import { call, session } from '../lib/api.js';
+import { call } from '../lib/api.js';
+import { readableRanges } from '../model/access.js';
 import { foldersAbove, rootAt } from '../model/children.js';
 import { save } from '../model/kv.js';
-import { readableRanges } from '../model/users.js';
 import { complain, form } from '../parts/dialog.js';
 import { exportButtons } from '../parts/export.js';
 import { Tree } from '../parts/tree.js';
@@ -31,13 +31,14 @@ export function keysView(place, { readOnly }, signal) {
   const problem = h('p', { class: 'problem', role: 'alert' });
   const showTree = async () => {
     problem.textContent = '';
-    const prefix = encode(filter.value);
+    const typed = filter.value;
     try {
-      await tree.show([rootAt(prefix)]);
+      const ranges = await readableRanges(encode(typed), signal);
+      if (typed === filter.value) await tree.show(ranges.map(treeItem));
     } catch (error) {
-      const ranges = error.denied && !prefix ? await readableRanges(session.user, signal).catch(() => []) : [];
-      if (ranges.length) await tree.show(ranges);
-      else problem.textContent = error.message;
+      if (typed !== filter.value) return;
+      tree.clear();
+      problem.textContent = error.message;
     }
   };
   // Lists are made anew once nothing is typed for a moment.
@@ -89,7 +90,7 @@ export function keysView(place, { readOnly }, signal) {
     h('aside', null,
       h('div', { class: 'bar' }, h('div', { class: 'tabs', role: 'group', 'aria-label': 'Way to find keys' }, modes),
         h('button', { type: 'button', class: 'plain', title: 'Read the keys again', 'aria-label': 'Read the keys again',
-          onclick: () => tree.reload().catch(complain) }, icon('refresh')),
+          onclick: () => (problem.textContent ? showTree() : tree.reload().catch(complain)) }, icon('refresh')),
         !readOnly && h('button', { type: 'button', class: 'plain', title: 'New key', 'aria-label': 'New key', onclick: () => create('') }, icon('plus'))),
       filter, pane),
     detail);
@@ -97,6 +98,8 @@ export function keysView(place, { readOnly }, signal) {
   show(place).catch(complain);
   return { element: view, move: (next) => show(next).catch(complain) };
 }
+
+const treeItem = ({ from, end }) => (end === `${from}\0` && from ? { folder: false, key: from } : { ...rootAt(from), end });
 
 // What lies in a marked folder is exported once, even if it is marked too.
 const withoutDoubles = (items) =>

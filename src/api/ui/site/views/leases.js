@@ -2,12 +2,18 @@
 import { label, toAddress } from '../lib/bytes.js';
 import { button, h } from '../lib/dom.js';
 import { count, duration, hexId } from '../lib/format.js';
-import { leaseIds, readLeases, revokeLease } from '../model/leases.js';
+import { listLeases, readLeases, revokeLease } from '../model/leases.js';
 import { complain, confirm } from '../parts/dialog.js';
 import { every } from '../parts/every.js';
 
 const kPage = 50;
 const kKeysShown = 5;
+
+// What a user must know about a list of leases that is not complete.
+export function limitsOf({ partial, cut }) {
+  if (!partial) return '';
+  return `Only keys that you may read were looked at${cut ? ', and of large ranges only the first' : ''}.`;
+}
 
 export function leasesView([, wanted], { readOnly }, signal) {
   const rows = h('tbody');
@@ -19,18 +25,20 @@ export function leasesView([, wanted], { readOnly }, signal) {
   let shown = kPage;
 
   const revoke = async (lease) => {
-    const text = lease.keys.length ? `${count(lease.keys.length, 'key')} attached to it will be deleted.` : 'It has no keys.';
+    const keys = `${lease.partial ? 'At least ' : ''}${count(lease.keys.length, 'key')}`;
+    const text = lease.keys.length ? `${keys} attached to it will be deleted.` : 'It has no keys.';
     if (!await confirm({ title: 'End this lease now?', text, action: 'End lease' })) return;
     await revokeLease(lease.id).catch(complain);
     await read();
   };
   const read = async () => {
+    const list = await listLeases(signal);
     // A lease that another page links to comes first.
-    const ids = (await leaseIds(signal)).sort((a, b) => (hexId(b) === wanted) - (hexId(a) === wanted));
-    const leases = await readLeases(ids.slice(0, shown), signal);
+    const all = list.leases.sort((a, b) => (hexId(b.id) === wanted) - (hexId(a.id) === wanted));
+    const leases = await readLeases(all.slice(0, shown), signal);
     rows.replaceChildren(...leases.map((lease) => row(lease, hexId(lease.id) === wanted, readOnly ? null : revoke)));
-    state.textContent = ids.length ? count(ids.length, 'lease') : 'There are no leases.';
-    more.hidden = ids.length <= shown;
+    state.textContent = `${all.length ? count(all.length, 'lease') : 'There are no leases'}. ${limitsOf(list)}`;
+    more.hidden = all.length <= shown;
   };
   every(3000, read, state, signal);
   return {

@@ -2,8 +2,9 @@
 import { label, summary, toAddress } from '../lib/bytes.js';
 import { h } from '../lib/dom.js';
 import { count, duration, hexId } from '../lib/format.js';
-import { leaseIds, queues, readLeases } from '../model/leases.js';
+import { listLeases, queues, readLeases } from '../model/leases.js';
 import { every } from '../parts/every.js';
+import { limitsOf } from './leases.js';
 
 const kMostLeases = 1000;
 
@@ -11,13 +12,14 @@ export function locksView(_, __, signal) {
   const cards = h('div', { class: 'cards' });
   const state = h('p', { class: 'quiet', role: 'status' }, 'Reading…');
   const read = async () => {
-    const ids = await leaseIds(signal);
-    const leases = await readLeases(ids.slice(0, kMostLeases), signal);
+    const list = await listLeases(signal);
+    const leases = await readLeases(list.leases.slice(0, kMostLeases), signal);
     const left = new Map(leases.map((lease) => [lease.id, lease.left]));
     const found = await queues(leases, signal);
     cards.replaceChildren(...found.map((queue) => card(queue, left)));
-    const hint = ids.length > kMostLeases ? ` Of ${count(ids.length, 'lease')}, the first ${kMostLeases} were looked at.` : '';
-    state.textContent = `${found.length ? '' : 'There are no locks and no elections.'}${hint}`;
+    const all = list.leases.length;
+    const hint = all > kMostLeases ? ` Of ${count(all, 'lease')}, the first ${kMostLeases} were looked at.` : '';
+    state.textContent = `${found.length ? '' : 'There are no locks and no elections.'}${hint} ${limitsOf(list)}`.trim();
   };
   every(3000, read, state, signal);
   return { element: h('div', { class: 'page' }, h('header', null, h('h1', null, 'Locks and elections')), state, cards) };
