@@ -30,13 +30,13 @@ class Bench:
         self.running.append(subprocess.Popen(args, stdout=out, stderr=out, text=True))
         return self.running[-1]
 
-    def server(self, program, name):
+    def server(self, program, name, *flags):
         client, peer = free_ports(2)
         url = f"http://127.0.0.1:{client}"
         peer_url = f"http://127.0.0.1:{peer}"
         self.start([program, f"--name={name}", f"--data-dir={self.folder}/{name}", f"--listen-client-urls={url}",
                     f"--advertise-client-urls={url}", f"--listen-peer-urls={peer_url}",
-                    f"--initial-advertise-peer-urls={peer_url}", f"--initial-cluster={name}={peer_url}"], name)
+                    f"--initial-advertise-peer-urls={peer_url}", f"--initial-cluster={name}={peer_url}", *flags], name)
         endpoint = f"127.0.0.1:{client}"
         self.wait_for(f"{name} to be healthy", lambda: self.run(endpoint, "endpoint", "health").returncode == 0)
         return endpoint
@@ -88,6 +88,7 @@ def mirrors_everything_and_goes_on(bench, source, destination):
     mirror = bench.start([bench.kvctl, "--endpoints", source, "make-mirror", destination], "mirror")
     want = bench.keys(source)
     bench.wait_for("what there was", lambda: want.items() <= bench.keys(destination).items())
+    assert bench.revision(destination) == 2 + 10, "1,000 and 200 keys at 128 a transaction are ten revisions"
     bench.ok(source, "put", "/after", "1")
     bench.ok(source, "del", "/before/0")
     bench.ok(source, "txn", text="\nput /t/1 a\nput /t/2 b\ndel /before/1\n\n\n")
@@ -122,6 +123,17 @@ def changes_prefixes_and_splits(bench, source, destination):
                           "--rev", str(next_revision), destination], "mirror-rev")
     bench.wait_for("the late key", lambda: bench.ok(destination, "get", "late", "--print-value-only") == "2\n")
     assert bench.ok(destination, "get", "one") == "", "what was before --rev was copied"
+    bench.end(mirror)
+
+
+def keeps_to_the_limits(bench, source, destination):
+    """The destination takes 10 operations in a transaction, and the large values don't fit in one request."""
+    bench.ok(source, "txn", text="\n" + "".join(f"put /limits/{i} v\n" for i in range(30)) + "\n\n")
+    for name in "abc":
+        bench.ok(source, "put", f"/limits/{name}", text="x" * 800_000)
+    mirror = bench.start([bench.kvctl, "--endpoints", source, "make-mirror", "--prefix", "/limits/", destination],
+                         "mirror-limits")
+    bench.wait_for("all keys", lambda: len(bench.ok(destination, "get", "/", "--prefix", "--keys-only").split()) == 33)
     bench.end(mirror)
 
 
@@ -172,8 +184,9 @@ def main():
             mirrors_everything_and_goes_on(bench, one, two)
             changes_prefixes_and_splits(bench, one, two)
             shows_progress(bench, one, two)
+            keeps_to_the_limits(bench, one, bench.server(args.kvd, "strict", "--max-txn-ops=10"))
             refuses(bench, one)
-            passed += 4
+            passed += 5
             if etcd := shutil.which("etcd"):
                 old, three = bench.server(etcd, "etcd"), bench.server(args.kvd, "three")
                 mirrors_everything_and_goes_on(bench, old, three)

@@ -3,6 +3,7 @@
 #include <chrono>
 #include <cstdio>
 #include <optional>
+#include <span>
 #include <tuple>
 #include <utility>
 #include <vector>
@@ -13,6 +14,7 @@ namespace kv::kvctl {
 namespace {
 
 constexpr int64_t kPageKeys = 1000;
+constexpr size_t kCopyBytes = 512 << 10;  // of one transaction; etcd takes 1.5 MiB by default
 constexpr auto kAskProgress = std::chrono::seconds(1);
 
 std::string first_key(const MirrorOptions& options) {
@@ -20,6 +22,46 @@ std::string first_key(const MirrorOptions& options) {
 }
 std::string range_end(const MirrorOptions& options) {
   return options.prefix.empty() ? std::string(1, '\0') : client::prefix_end(options.prefix);
+}
+
+// How many of the first keys go into one transaction: at least one.
+size_t batch_size(std::span<const client::KeyValue> kvs, const MirrorOptions& options) {
+  size_t count = 0;
+  for (size_t bytes = 0; count < kvs.size() && count < static_cast<size_t>(options.max_txn_ops); ++count) {
+    bytes += options.dest_prefix.size() + kvs[count].key.size() + kvs[count].value.size();
+    if (bytes > kCopyBytes && count > 0) break;
+  }
+  return count;
+}
+
+Status put_together(Client& destination, std::span<const client::KeyValue> kvs, const MirrorOptions& options) {
+  std::vector<client::Op> ops;
+  for (const client::KeyValue& kv : kvs) {
+    const auto there = mirrored_key(options, kv.key);
+    if (!there.ok()) return there.status();
+    // The largest value that a put may have is too large for a transaction.
+    if (kvs.size() == 1) return destination.put(*there, kv.value, {}, options.call).status();
+    ops.push_back(client::put_op(*there, kv.value));
+  }
+  return destination.commit(client::Txn().then(std::move(ops)), options.call).status();
+}
+
+Status copy_page(Client& destination, std::span<const client::KeyValue> kvs, MirrorOptions options,
+                 MirrorProgress& progress) {
+  while (!kvs.empty()) {
+    if (options.stop.stop_requested()) return {Code::kCanceled, "interrupted"};
+    const size_t count = batch_size(kvs, options);
+    const Status put = put_together(destination, kvs.first(count), options);
+    // The destination may have lower limits than the default ones.
+    if (count > 1 && (put.code() == Code::kInvalidArgument || put.code() == Code::kResourceExhausted)) {
+      options.max_txn_ops = static_cast<int64_t>(count / 2);
+      continue;
+    }
+    KV_RETURN_IF_ERROR(put);
+    progress.copied.fetch_add(static_cast<int64_t>(count), std::memory_order_relaxed);
+    kvs = kvs.subspan(count);
+  }
+  return {};
 }
 
 // Copies all keys as they are at one revision, and returns that revision.
@@ -33,14 +75,7 @@ Result<int64_t> copy_all(Client& source, Client& destination, const MirrorOption
       page.revision = read->header.revision;
       progress.keys = read->count;
     }
-    for (const client::KeyValue& kv : read->kvs) {
-      if (options.stop.stop_requested()) return Status(Code::kCanceled, "interrupted");
-      const auto there = mirrored_key(options, kv.key);
-      if (!there.ok()) return there.status();
-      const auto put = destination.put(*there, kv.value, {}, options.call);
-      if (!put.ok()) return put.status();
-      progress.copied.fetch_add(1, std::memory_order_relaxed);
-    }
+    KV_RETURN_IF_ERROR(copy_page(destination, read->kvs, options, progress));
     if (!read->more || read->kvs.empty()) return page.revision;
     key = read->kvs.back().key + '\0';
   }

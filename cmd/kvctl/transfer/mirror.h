@@ -36,9 +36,9 @@ Result<std::string> mirrored_key(const MirrorOptions& options, const std::string
 // False for versions of etcd whose watches may report a revision before its events: before 3.4.31 and 3.5.13.
 bool reports_progress_in_order(const std::string& version);
 
-// Runs until something fails or a stop is requested (Canceled), and returns that error. Each revision of the source
-// is one transaction, or several when it has more than max_txn_ops changes. Leases are not copied: a mirrored key lives
-// until its deletion is mirrored.
+// Runs until something fails or a stop is requested (Canceled), and returns that error. The first copy puts many
+// keys in one transaction. After it, each revision of the source is one transaction, or several when it has more than
+// max_txn_ops changes. Leases are not copied: a mirrored key lives until its deletion is mirrored.
 Status mirror(Client& source, Client& destination, const MirrorOptions& options, MirrorProgress& progress);
 
 }  // namespace kv::kvctl
