@@ -6,6 +6,15 @@
 #include "kvctl/text/key_sizes.h"
 
 namespace kv::kvctl {
+namespace {
+
+// A key that is in no folder stands for itself.
+std::string_view folder_written_to(std::string_view key) {
+  const size_t slash = key.rfind('/');
+  return slash == key.npos || slash == 0 ? key : key.substr(0, slash + 1);
+}
+
+}  // namespace
 
 std::vector<BusyPrefix> BusyPrefixes::look(const client::CallOptions& call) {
   constexpr size_t kMost = 10;
@@ -22,7 +31,7 @@ std::vector<BusyPrefix> BusyPrefixes::look(const client::CallOptions& call) {
   for (const client::Change& change : changes->changes) {
     if (change.kv.mod_revision <= before) break;
     oldest = change.kv.mod_revision;
-    sizes.add(change.kv.key, 0, 0, 1);
+    sizes.add(folder_written_to(change.kv.key), 0, 0, 1);
   }
   const auto seen = static_cast<double>(changes->header.revision + 1 - oldest);
   if (seen <= 0) return {};

@@ -1,6 +1,7 @@
 #include "kvctl/text/key_sizes.h"
 
 #include <algorithm>
+#include <iterator>
 
 namespace kv::kvctl {
 namespace {
@@ -38,14 +39,28 @@ void KeySizes::add(std::string_view key, uint64_t key_bytes, uint64_t value_byte
 }
 
 std::vector<KeySums> KeySizes::folders() const {
-  const Level* chosen = &levels_[depth_ == 0 ? 0 : depth_ - 1];
-  for (const Level& level : levels_) {
-    if (depth_ != 0 || chosen->folders.size() > 1 || level.too_many) break;
-    chosen = &level;
-  }
+  const Level& level = levels_[depth_ == 0 ? 0 : depth_ - 1];
   std::vector<KeySums> folders;
-  for (const auto& [name, sums] : chosen->folders) folders.push_back(sums);
+  for (const auto& [name, sums] : level.folders) {
+    if (depth_ == 0 && (name == "/" || level.folders.size() == 1)) {
+      std::ranges::move(opened(name), std::back_inserter(folders));
+    } else {
+      folders.push_back(sums);
+    }
+  }
   return folders;
+}
+
+std::vector<KeySums> KeySizes::opened(std::string_view folder) const {
+  std::vector<KeySums> inside;
+  for (const Level& level : levels_) {
+    if (inside.size() > 1 || level.too_many) break;
+    inside.clear();
+    for (const auto& [name, sums] : level.folders) {
+      if (name.starts_with(folder)) inside.push_back(sums);
+    }
+  }
+  return inside;
 }
 
 }  // namespace kv::kvctl

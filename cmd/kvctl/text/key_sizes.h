@@ -22,7 +22,8 @@ struct KeySums {
 
 class KeySizes {
  public:
-  // `depth` counts folders below the root. 0: the first depth at which there is more than one.
+  // `depth` counts folders below the root. 0: the first depth at which there is more than one. The folder "/" says
+  // nothing, so it is opened even if there are others beside it.
   explicit KeySizes(size_t depth) : depth_(depth > kDepthMax ? kDepthMax : depth) {}
 
   // `key` is without the part above the root. It counts as a key only if `is_new`.
@@ -40,6 +41,9 @@ class KeySizes {
     std::map<std::string, KeySums, std::less<>> folders{};
     bool too_many = false;
   };
+
+  // What is in `folder`, at the first depth at which that is more than one.
+  std::vector<KeySums> opened(std::string_view folder) const;
 
   const size_t depth_;
   KeySums all_{};
