@@ -13,6 +13,7 @@ kvd_library(kvctl_commands
     commands/extra/activity_commands.cc commands/extra/history_command.cc session/watched_history.cc cluster/busy_clients.cc cluster/busy_prefixes.cc
     commands/extra/register_command.cc cluster/health_check.cc transfer/kept_backups.cc text/time_text.cc
     transfer/following_kvd.cc transfer/restored_etcd.cc transfer/etcd_revision.cc transfer/lease_keeper.cc
+    text/screen_fit.cc session/readable_ranges.cc
   DEPS kv_client
   PRIVATE_DEPS kv_client_proto kv_server_offline kv_archive kv_man CLI11::CLI11 nlohmann_json::nlohmann_json yaml-cpp re2 OpenSSL::SSL OpenSSL::Crypto kv_dns ${ncursesw_LIBRARIES})
 # The macros of ncurses would change the sources that follow it in a group.

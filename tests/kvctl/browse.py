@@ -2,6 +2,7 @@
 """kvctl's full-screen view, in a real terminal: tmux types the keys and reads the screen."""
 
 import argparse
+import json
 import os
 import shlex
 import subprocess
@@ -138,6 +139,69 @@ def shows_deep_json_as_it_is(screen, kvctl):
     screen.until("and Enter shows all of it", "]]]", without=["[[["])
 
 
+def keeps_wide_characters_beside_the_list(screen, kvctl):
+    kvctl.piped("put", "/wide/a", "日" * 45 + "終")
+    for name in ("second", "third"):
+        kvctl.piped("put", f"/wide/{name}", "x")
+    screen.stop()
+    screen.start("browse", "/wide/")
+    seen = screen.until("a wide value is shown", "終")
+    check("and covers no name", "second" in seen and "third" in seen, seen)
+
+
+def completed(kvctl, *words):
+    return subprocess.run([kvctl.binary, "__complete", *words], env=kvctl.env({"KVCTL_ENDPOINTS": kvctl.endpoint}),
+                          capture_output=True, text=True, timeout=60, check=False).stdout.split()
+
+
+def reaches_all_of_a_large_folder(screen, kvctl):
+    keys = [{"key": f"/flat/k{n:06}", "value": ""} for n in range(5100)]
+    kvctl.piped("import", "-", stdin=json.dumps({"kvctl_export": 1, "keys": keys, "count": len(keys)}))
+    # Tab offers nothing after half a second, which a busy machine may cause.
+    tries = (completed(kvctl, "get", "/flat/") for _ in range(50))
+    offered = next(filter(None, tries), [])
+    check("Tab inserts only what all keys begin with", os.path.commonprefix(offered) == "/flat/k00", offered[-3:])
+    screen.stop()
+    screen.start("browse", "/flat/", "--command-timeout=60s")
+    screen.until("a large folder is read in part", "5000 or more entries")
+    screen.type("/", "05099", "Enter")
+    screen.until("/ searches all its names", '1 entry with "05099"', "k005099")
+    screen.type("Escape")
+    screen.until("Escape shows the first part again", "5000 or more entries")
+    screen.type("End", "End")
+    screen.until("the list goes on at its end", "5100 entries", "k005099")
+
+
+def top_fits_the_terminal(screen, kvctl):
+    for n in range(10):
+        kvctl.piped("put", "--ttl", "1000", f"/leased/{n}", "x")
+    screen.stop()
+    screen.start("top", "--leases", "--interval", "1h")
+    screen.until("top lists leases", "FIRST KEY")
+    screen.type("?")
+    seen = screen.until("and explains", "the slowest first")
+    check("without scrolling its first lines away", "1 endpoint, leader" in seen and "more lines" in seen, seen)
+
+
+def opens_on_what_a_user_may_read(screen, kvctl):
+    for command in ("user add root:x", "user grant-role root root", "user add alice:hers", "role add r",
+                    "user grant-role alice r", "role grant-permission r read /config/web/ --prefix",
+                    "role grant-permission r readwrite /wide/second", "role grant-permission r write /long/ --prefix",
+                    "auth enable"):
+        done = kvctl.piped(*command.split(), "--command-timeout=60s")
+        check(command, done.returncode == 0, done)
+    alice = ("--user", "alice:hers", "--command-timeout=60s", "--dial-timeout=60s")
+    screen.stop()
+    screen.start(*alice)
+    screen.until("a user sees the folders that she may read", "2 entries", "config/", "wide/", "web/", without=["limit"])
+    kvctl.piped(*alice, "put", "/wide/second", "hers")
+    screen.type("w")
+    screen.until("and their changes", "/wide/second = hers")
+    screen.stop()
+    screen.start("browse", "/long/", *alice)
+    screen.until("another folder is refused", "permission denied", "kvctl browse PREFIX", "ended with 1")
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--kvctl", required=True)
@@ -155,6 +219,10 @@ def main():
             shows_the_rest(screen, kvctl)
             shows_a_long_value(screen, kvctl)
             shows_deep_json_as_it_is(screen, kvctl)
+            keeps_wide_characters_beside_the_list(screen, kvctl)
+            top_fits_the_terminal(screen, kvctl)
+            reaches_all_of_a_large_folder(screen, kvctl)
+            opens_on_what_a_user_may_read(screen, kvctl)
         finally:
             screen.stop()
     print(f"{terminal.failures} failed" if terminal.failures else "all passed")

@@ -55,6 +55,15 @@ TEST(KeySizes, Folders_are_those_of_the_first_level_that_has_several) {
   }
 }
 
+TEST(KeyRanges, Parts_are_in_order_and_do_not_overlap) {
+  using Ranges = std::vector<KeyRange>;
+  const std::string all = client::unbounded();
+  const Ranges others{{"x", all}, {"c", "e"}, {"a", "d"}, {"y", "z"}, {"b", "c"}};
+  EXPECT_EQ(parts_within(prefix_range(""), others), (Ranges{{"a", "d"}, {"d", "e"}, {"x", all}}));
+  EXPECT_EQ(parts_within({"b", "y"}, others), (Ranges{{"b", "d"}, {"d", "e"}, {"x", "y"}}));
+  EXPECT_EQ(parts_within({"f", "g"}, others), Ranges{});
+}
+
 TEST(KeyTree, Values_stand_behind_their_keys_in_one_line) {
   KeyTree tree(0);
   tree.add("a", "one\ntwo");

@@ -210,6 +210,11 @@ def small_helps(kvctl):
     check("del --dry-run names the keys", done.stdout == "/s/Port\n/s/line\n/s/web.yaml\n" and
           done.stderr == "3 keys would be deleted.\n", done)
     check("and deletes none", kvctl.piped("del", "--prefix", "/s/").stdout == "3\n")
+    check("--ttl may have a unit", kvctl.piped("put", "--ttl", "16m40s", "/s/brief", "x").stdout == "OK\n")
+    lease = json.loads(kvctl.piped("get", "/s/brief", "-w", "json").stdout).get("kvs", [{"lease": 0}])[0]["lease"]
+    check("and is then that long", "TTL(1000s)" in kvctl.piped("lease", "timetolive", f"{lease:x}").stdout)
+    kvctl.piped("lease", "revoke", f"{lease:x}")
+    check("but is whole seconds", "whole seconds" in kvctl.piped("put", "--ttl", "500ms", "/s/brief", "x").stderr)
     check("put --ttl", kvctl.piped("put", "--ttl", "1000", "/s/brief", "x").stdout == "OK\n")
     lease = json.loads(kvctl.piped("get", "/s/brief", "-w", "json").stdout)["kvs"][0]["lease"]
     left = kvctl.piped("lease", "timetolive", f"{lease:x}").stdout
@@ -268,6 +273,17 @@ def tells_and_asks(kvctl):
         holder.communicate(timeout=60)
 
 
+def logs(kvctl):
+    kvctl.piped("put", "/l/text", "a\n\x01" + "\\" * 100)
+    done = kvctl.piped("log", "/l/text")
+    check("log escapes a value once", done.stdout.endswith(r"  a\n\x01" + "\\" * 50 + "...\n"), done)
+    done = kvctl.piped("log", "/l/")
+    check("and says why a folder has no changes", "add --prefix" in done.stderr, done)
+    with tempfile.TemporaryDirectory() as folder:
+        done = kvctl.piped("export", "/l/", "-o", os.path.join(folder, "keys.json"))
+    check("one key is no plural", done.stderr == "Exporting 1 key\n", done)
+
+
 def sums(kvctl):
     for key, value in (("/n/a/1", "x" * 2000), ("/n/a/2", "x"), ("/n/b", "x"), ("/n/b", "y"), ("/n/b", "z")):
         kvctl.piped("put", key, value)
@@ -277,6 +293,10 @@ def sums(kvctl):
     first = json.loads(kvctl.piped("stats", "--prefix", "/n/", "--sort", "writes", "-w", "json").stdout)["folders"][0]
     check("or by what was written most", first == {"name": "/n/b", "keys": 1, "bytes": 5, "writes": 3, "largest_value": 1},
           first)
+    kvctl.piped("put", "lock/1", "x")
+    names = [folder["name"] for folder in json.loads(kvctl.piped("stats", "-w", "json").stdout)["folders"]]
+    check("a key beside / does not hide the folders in it", {"/n/", "lock/"} <= set(names), names)
+    kvctl.piped("del", "lock/1")
     check("another --sort is refused", kvctl.piped("stats", "--sort", "x").returncode == 4)
     kvctl.piped("del", "--prefix", "/n/")
     history = kvctl.piped("stats", "/n/b", "--history", "-w", "json")
@@ -492,6 +512,7 @@ def for_people(kvctl):
     small_helps(kvctl)
     tells_and_asks(kvctl)
     sums(kvctl)
+    logs(kvctl)
     semaphores(kvctl)
     diffs_and_history(kvctl)
     history_on_etcd(kvctl.binary)

@@ -7,6 +7,7 @@
 
 #include "kvctl/print/printer.h"
 #include "kvctl/print/terminal_table.h"
+#include "kvctl/text/screen_fit.h"
 
 namespace kv::kvctl {
 namespace {
@@ -61,9 +62,31 @@ TEST(Terminal, Printable_escapes_what_would_move_the_cursor_or_is_no_text) {
 }
 
 TEST(Terminal, Cut_keeps_characters_whole) {
-  EXPECT_EQ(cut_to("日本語です", 5), "日本語です");
-  EXPECT_EQ(cut_to("日本語です", 4), "日...");
+  EXPECT_EQ(cut_to("日本語です", 10), "日本語です");
+  EXPECT_EQ(cut_to("日本語です", 5), "日...");
+  EXPECT_EQ(cut_to("日本語です", 6), "日...");
   EXPECT_EQ(cut_to("abc", 2), "..");
+}
+
+TEST(Terminal, Wide_characters_take_two_columns_and_combining_ones_none) {
+  EXPECT_EQ(width_of("a日e\u0301"), 4u);
+  EXPECT_EQ(head_within("e\u0301日", 2), "e\u0301");
+  EXPECT_EQ(tail_within("日本a", 4), "本a");
+  EXPECT_EQ(terminal_table({{"a", "b"}, {{"日本語日本語日本語", "x"}}}, {.columns = 16}),
+            "A              B\n日本語日本語   x\n日本語\n");
+}
+
+TEST(Screen, The_longest_lists_are_shortened_first) {
+  const std::string report = "m1\nm2\nm3\nm4\n\nA\n1\n2\n3\n4\n\nB\n1\n";
+  EXPECT_EQ(fit_to_screen(report, 1, "q\n", {.rows = 16}), report + "\nq\n");
+  EXPECT_EQ(fit_to_screen(report, 1, "q\n", {.rows = 13}), "m1\nm2\nm3\nm4\n\nA\n1\n\nB\n1\n... 3 more lines\nq\n");
+  EXPECT_EQ(fit_to_screen(report, 1, "q\n", {.rows = 5}), "m1\nm2\n... 9 more lines\nq\n");
+}
+
+TEST(Screen, A_long_line_takes_several_rows_and_colours_none) {
+  const Terminal terminal{.columns = 4, .rows = 5};
+  EXPECT_EQ(fit_to_screen("12345\nb\n", 1, "q\n", terminal), "12345\n... 1 more line\nq\n");
+  EXPECT_EQ(fit_to_screen("\x1b[1m1234\x1b[0m\nb\n", 1, "q\n", terminal), "\x1b[1m1234\x1b[0m\nb\n\nq\n");
 }
 
 TEST(TerminalTable, Numbers_stand_at_the_right_and_lines_end_without_blanks) {

@@ -11,6 +11,12 @@
 namespace kv::kvctl {
 namespace {
 
+Exit not_opened(const Status& status) {
+  Exit exit = failed(status);
+  if (status.code() == Code::kPermissionDenied) exit.hint = "Give a prefix that you may read: kvctl browse PREFIX";
+  return exit;
+}
+
 Exit run_browse(Context& context, const VariableReader& variable, bool read_only, const Arguments& arguments) {
   if (arguments.size() > 1) return bad_args("browse takes at most one argument, a prefix");
   if (!context.can_ask()) {
@@ -37,7 +43,8 @@ Exit run_browse(Context& context, const VariableReader& variable, bool read_only
   const auto screen = FullScreen::open(context.out_terminal.colour);
   if (screen == nullptr) return {kExitError, "this terminal can't show it", "See TERM, or kvctl tree."};
   Browser browser(context, variable, client, *screen, read_only);
-  if (const Status opened = browser.open(arguments.empty() ? "" : arguments[0]); !opened.ok()) return failed(opened);
+  if (const Status opened = browser.open(arguments.empty() ? "" : arguments[0]); !opened.ok())
+    return not_opened(opened);
   browser.run();
   return {};
 }

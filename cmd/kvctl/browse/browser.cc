@@ -8,14 +8,13 @@
 #include <utility>
 
 #include "kvctl/commands/commands.h"
-#include "kvctl/session/key_pages.h"
+#include "kvctl/session/readable_ranges.h"
 #include "kvctl/text/go_format.h"
 #include "kvctl/text/json_text.h"
 
 namespace kv::kvctl {
 namespace {
 
-constexpr size_t kEntriesMax = 5000;
 constexpr size_t kBelowMax = 100;  // entries of the selected folder that are shown beside it
 constexpr size_t kChangesMax = 1000;
 constexpr auto kTick = std::chrono::milliseconds(200);
@@ -51,15 +50,6 @@ std::string in_small_letters(std::string text) {
   return text;
 }
 
-// How many bytes the first `columns` characters take.
-size_t bytes_of(std::string_view text, size_t columns) {
-  size_t at = 0;
-  for (size_t shown = 0; at < text.size() && shown < columns; ++shown) {
-    for (++at; at < text.size() && (static_cast<unsigned char>(text[at]) & 0xc0) == 0x80;) ++at;
-  }
-  return at;
-}
-
 // The lines of a text, each cut into pieces that fit.
 void add_lines(std::string_view text, size_t columns, std::vector<std::string>& lines, bool escaped = false) {
   while (!text.empty()) {
@@ -68,7 +58,7 @@ void add_lines(std::string_view text, size_t columns, std::vector<std::string>& 
     const std::string shown = escaped ? std::string(line) : printable(line);
     std::string_view rest = shown;
     do {
-      const size_t bytes = bytes_of(rest, columns);
+      const size_t bytes = head_within(rest, std::max<size_t>(columns, 2)).size();  // a wide character takes two
       lines.emplace_back(rest.substr(0, bytes));
       rest.remove_prefix(bytes);
     } while (!rest.empty());
@@ -116,39 +106,37 @@ Status Browser::open(const std::string& prefix) {
 }
 
 void Browser::run() {
-  for (;;) {
+  using Clock = std::chrono::steady_clock;
+  bool changed = false;
+  for (auto next_reload = Clock::now();;) {
     draw();
     const int key = screen_.key(kTick);
     if (key != kKeyNone) message_.clear();
     if (!handle(key)) return;
-    if (!watcher_) continue;
-    bool changed = false;
-    for (int i = 0; i < 100; ++i) {
-      const auto next = watcher_->next(client::at_most(std::chrono::milliseconds(0)));
-      if (!next.ok()) break;
-      for (const client::Event& event : next->events) {
-        changed = true;
-        const bool deleted = event.type == client::EventType::kDelete;
-        changes_.push_back(clock_time() + "  " + std::to_string(event.kv.mod_revision) +
-                           (deleted ? "  deleted  " : "  put      ") + printable(event.kv.key) +
-                           (deleted ? "" : " = " + printable(std::string_view(event.kv.value).substr(0, 200))));
-        if (changes_.size() > kChangesMax) changes_.pop_front();
-      }
-    }
-    if (changed && view_ == View::kKeys) reload();
+    for (client::Watcher& watcher : watchers_) changed = take_changes(watcher) || changed;
+    const auto now = Clock::now();
+    if (!changed || view_ != View::kKeys || now < next_reload) continue;
+    reload();
+    changed = false;
+    // A large folder that changes all the time must leave most of the time for typing.
+    next_reload = now + 4 * (Clock::now() - now);
   }
 }
 
 // ---- Reading ----
 
 Status Browser::load() {
-  // Where not all names were read, the filter is the beginning of what is searched.
-  const bool narrowed = !filter_.empty() && !page_.complete;
-  auto page = read_folder(client_, folder_ + (narrowed ? filter_ : ""), kEntriesMax, context_.call_options());
+  auto page = read_entries();
+  if (page.status().code() == Code::kPermissionDenied) {
+    readable_ = readable_ranges(context_);
+    page = read_entries();
+  }
+  if (page.status().code() == Code::kDeadlineExceeded && !filter_.empty() && !filter_is_beginning_) {
+    filter_is_beginning_ = true;
+    page = read_entries();
+  }
   if (!page.ok()) return page.status();
-  page_ = *std::move(page);
-  if (narrowed) page_.complete = false;
-  filter();
+  show(*std::move(page));
   return {};
 }
 
@@ -156,17 +144,27 @@ void Browser::reload() {
   if (const Status loaded = load(); !loaded.ok()) message_ = error_text(loaded);
 }
 
-void Browser::filter() {
-  const std::string wanted = in_small_letters(filter_);
+Result<FolderPage> Browser::read_entries() {
+  FolderQuery query{.begun = folder_ + (filter_is_beginning_ ? filter_ : ""), .limit = limit_, .within = readable_};
+  query.wanted = [this, text = in_small_letters(filter_)](const std::string& name) {
+    return in_small_letters(name.substr(folder_.size())).find(text) != std::string::npos;
+  };
+  return read_folder(client_, query, context_.call_options());
+}
+
+void Browser::show(FolderPage page) {
   const std::string before = selected() == nullptr ? "" : selected()->name;
-  shown_.clear();
-  for (const FolderEntry& entry : page_.entries) {
-    if (in_small_letters(entry.name.substr(folder_.size())).find(wanted) != std::string::npos) shown_.push_back(entry);
-  }
-  const auto same = std::find_if(shown_.begin(), shown_.end(), [&](const FolderEntry& e) { return e.name >= before; });
-  selected_ = same == shown_.end() ? (shown_.empty() ? 0 : shown_.size() - 1)
-                                   : static_cast<size_t>(std::distance(shown_.begin(), same));
+  page_ = std::move(page);
+  const auto& entries = page_.entries;
+  const auto same = std::ranges::lower_bound(entries, before, {}, &FolderEntry::name);
+  selected_ = static_cast<size_t>(same - entries.begin());
+  if (same == entries.end() && selected_ > 0) --selected_;
   read_selected();
+}
+
+void Browser::set_filter(std::string text) {
+  filter_ = std::move(text);
+  filter_is_beginning_ = false;
 }
 
 void Browser::read_selected() {
@@ -175,7 +173,8 @@ void Browser::read_selected() {
   const FolderEntry* const entry = selected();
   if (entry == nullptr) return;
   if (entry->is_folder) {
-    const auto below = read_folder(client_, entry->name, kBelowMax, context_.call_options());
+    const auto below =
+        read_folder(client_, {.begun = entry->name, .limit = kBelowMax, .within = readable_}, context_.call_options());
     if (below.ok()) below_ = below->entries;
     return;
   }
@@ -186,12 +185,12 @@ void Browser::read_selected() {
 
 void Browser::enter(const std::string& folder, const std::string& selected) {
   folder_ = folder;
-  filter_.clear();
-  page_ = {};
-  shown_ = {{.name = selected}};  // load() selects the same name again
+  set_filter("");
+  limit_ = kFirstEntries;
+  page_ = {.entries = {{.name = selected}}};  // load() selects the same name again
   selected_ = top_ = 0;
   if (const Status loaded = load(); !loaded.ok()) {
-    shown_.clear();
+    page_.entries.clear();
     read_selected();
     message_ = error_text(loaded);
   }
@@ -199,10 +198,29 @@ void Browser::enter(const std::string& folder, const std::string& selected) {
 }
 
 void Browser::follow_changes() {
-  const KeyRange range = prefix_range(folder_);
   changes_.clear();
-  watcher_.emplace(client_.watch(
-      range.key, {.range_end = range.end, .start_revision = page_.revision == 0 ? 0 : page_.revision + 1}));
+  watchers_.clear();
+  const int64_t start = page_.revision == 0 ? 0 : page_.revision + 1;
+  for (const KeyRange& part : folder_parts(folder_, readable_)) {
+    watchers_.push_back(client_.watch(part.key, {.range_end = part.end, .start_revision = start}));
+  }
+}
+
+bool Browser::take_changes(client::Watcher& watcher) {
+  bool changed = false;
+  for (int i = 0; i < 100; ++i) {
+    const auto next = watcher.next(client::at_most(std::chrono::milliseconds(0)));
+    if (!next.ok()) break;
+    for (const client::Event& event : next->events) {
+      changed = true;
+      const bool deleted = event.type == client::EventType::kDelete;
+      changes_.push_back(clock_time() + "  " + std::to_string(event.kv.mod_revision) +
+                         (deleted ? "  deleted  " : "  put      ") + printable(event.kv.key) +
+                         (deleted ? "" : " = " + printable(std::string_view(event.kv.value).substr(0, 200))));
+      if (changes_.size() > kChangesMax) changes_.pop_front();
+    }
+  }
+  return changed;
 }
 
 void Browser::look_at_members() {
@@ -219,7 +237,7 @@ void Browser::look_at_members() {
   ClusterSample now = sampler_->take();
   Terminal plain{.is_terminal = true, .utf8 = context_.out_terminal.utf8, .columns = screen_.columns()};
   text_.clear();
-  add_lines(top_text(sample_ ? &*sample_ : nullptr, now, plain), screen_.columns(), text_);
+  add_lines(top_text(sample_ ? &*sample_ : nullptr, now, plain), screen_.columns(), text_, true);
   sample_ = std::move(now);
   next_sample_ = std::chrono::steady_clock::now() + kSampleEvery;
 }
@@ -246,8 +264,8 @@ void Browser::handle_in_keys(int key) {
     case 'j': return move(1);
     case kKeyPageUp: return move(-static_cast<std::ptrdiff_t>(body_rows()));
     case kKeyPageDown: return move(static_cast<std::ptrdiff_t>(body_rows()));
-    case kKeyHome: return move(-static_cast<std::ptrdiff_t>(shown_.size()));
-    case kKeyEnd: return move(static_cast<std::ptrdiff_t>(shown_.size()));
+    case kKeyHome: return move(-static_cast<std::ptrdiff_t>(page_.entries.size()));
+    case kKeyEnd: return move(static_cast<std::ptrdiff_t>(page_.entries.size()));
     case kKeyEnter:
     case kKeyRight:
       if (entry != nullptr && entry->is_folder) return enter(std::string(entry->name), "");
@@ -257,13 +275,10 @@ void Browser::handle_in_keys(int key) {
     case kKeyLeft:
       if (!folder_.empty()) enter(folder_above(folder_), std::string(folder_));
       return;
-    case kKeyEscape:
-      filter_.clear();
-      page_.complete = true;
-      return reload();
+    case kKeyEscape: set_filter(""); return reload();
     case '/':
       if (const auto text = prompt("Show names with: ", filter_)) {
-        filter_ = *text;
+        set_filter(*text);
         reload();
       }
       return;
@@ -314,10 +329,17 @@ void Browser::handle_in_text(int key) {
 }
 
 void Browser::move(std::ptrdiff_t by) {
-  if (shown_.empty()) return;
+  if (page_.entries.empty()) return;
   const auto to = static_cast<std::ptrdiff_t>(selected_) + by;
-  selected_ = static_cast<size_t>(std::clamp<std::ptrdiff_t>(to, 0, static_cast<std::ptrdiff_t>(shown_.size()) - 1));
-  read_selected();
+  selected_ =
+      static_cast<size_t>(std::clamp<std::ptrdiff_t>(to, 0, static_cast<std::ptrdiff_t>(page_.entries.size()) - 1));
+  if (page_.complete || selected_ + 1 < page_.entries.size()) return read_selected();
+  limit_ = 2 * page_.entries.size();
+  if (const Status loaded = load(); !loaded.ok()) {
+    limit_ = page_.entries.size();
+    read_selected();
+    message_ = error_text(loaded);
+  }
 }
 
 void Browser::show_text(const std::string& title, std::string_view text) {
@@ -442,17 +464,18 @@ void Browser::draw_keys() {
   const size_t columns = screen_.columns(), rows = body_rows();
   const size_t left = std::max<size_t>(columns * 2 / 5, std::min<size_t>(columns, 20));
   top_ = std::clamp(top_, selected_ + 1 > rows ? selected_ + 1 - rows : 0, selected_);
-  for (size_t i = top_; i < shown_.size() && i < top_ + rows; ++i) {
-    const FolderEntry& entry = shown_[i];
+  for (size_t i = top_; i < page_.entries.size() && i < top_ + rows; ++i) {
+    const FolderEntry& entry = page_.entries[i];
     std::string name = printable(std::string_view(entry.name).substr(folder_.size()));
     if (name.empty()) name = "(the folder's own key)";
     screen_.put(2 + i - top_, 0, cut_to(std::move(name), left - 2), entry.is_folder ? Style::kHeading : Style::kKey,
                 i == selected_);
   }
-  if (shown_.empty()) screen_.put(2, 0, cut_to(filter_.empty() ? "no keys" : "no name matches", left), Style::kFaint);
-  std::string counted =
-      std::to_string(shown_.size()) + (page_.complete ? "" : " or more") + (shown_.size() == 1 ? " entry" : " entries");
-  if (!filter_.empty()) counted += " with \"" + printable(filter_) + '"';
+  if (page_.entries.empty())
+    screen_.put(2, 0, cut_to(filter_.empty() ? "no keys" : "no name matches", left), Style::kFaint);
+  std::string counted = std::to_string(page_.entries.size()) + (page_.complete ? "" : " or more") +
+                        (page_.entries.size() == 1 ? " entry" : " entries");
+  if (!filter_.empty()) counted += (filter_is_beginning_ ? " starting \"" : " with \"") + printable(filter_) + '"';
   screen_.put(1, 0, cut_to(counted, left), Style::kFaint);
   if (columns <= left + 10) return;
   const std::vector<std::string> lines = preview(columns - left - 1);
@@ -486,9 +509,8 @@ std::optional<std::string> Browser::prompt(const std::string& question, const st
   std::string text = begun;
   for (;;) {
     const size_t columns = screen_.columns(), row = screen_.rows() > 1 ? screen_.rows() - 2 : 0;
-    std::string line = question + printable(text) + '_';
     // The end is what matters when it is too long.
-    if (width_of(line) >= columns) line.erase(0, bytes_of(line, width_of(line) + 1 - columns));
+    const std::string line(tail_within(question + printable(text) + '_', columns - 1));
     screen_.put(row, 0, line + std::string(columns - width_of(line) - 1, ' '), Style::kHeading);
     screen_.show();
     const int key = screen_.key(std::chrono::hours(1));

@@ -30,14 +30,18 @@ class Browser {
 
  private:
   enum class View : unsigned char { kKeys, kText, kChanges, kMembers };
+  static constexpr size_t kFirstEntries = 5000;
 
   // Reading.
   Status load();
   void reload();  // shows an error instead of returning it
-  void filter();
+  Result<FolderPage> read_entries();
+  void show(FolderPage page);
+  void set_filter(std::string text);
   void read_selected();
   void enter(const std::string& folder, const std::string& selected);
   void follow_changes();
+  bool take_changes(client::Watcher& watcher);  // false: there were none
   void look_at_members();
 
   // Keys.
@@ -60,7 +64,7 @@ class Browser {
   // Asks in the last line but one; nullopt after Escape.
   std::optional<std::string> prompt(const std::string& question, const std::string& begun = "");
 
-  const FolderEntry* selected() const { return selected_ < shown_.size() ? &shown_[selected_] : nullptr; }
+  const FolderEntry* selected() const { return selected_ < page_.entries.size() ? &page_.entries[selected_] : nullptr; }
 
   Context& context_;
   const VariableReader& variable_;
@@ -71,10 +75,13 @@ class Browser {
   View view_ = View::kKeys;
   std::string message_{};  // of the last key; cleared by the next
 
+  std::vector<KeyRange> readable_{};  // empty until a read is refused
+
   std::string folder_{};
-  FolderPage page_{};
+  FolderPage page_{};             // what matches the filter
+  size_t limit_ = kFirstEntries;  // grows when the end of the list is reached
   std::string filter_{};
-  std::vector<FolderEntry> shown_{};  // that match the filter
+  bool filter_is_beginning_ = false;  // the folder is too large to search all names
   size_t selected_ = 0;
   size_t top_ = 0;                           // the first row on the screen
   std::optional<client::KeyValue> value_{};  // of the selected key
@@ -84,7 +91,7 @@ class Browser {
   std::vector<std::string> text_{};
   size_t text_top_ = 0;
 
-  std::optional<client::Watcher> watcher_{};  // of the folder
+  std::vector<client::Watcher> watchers_{};  // of the readable parts of the folder
   std::deque<std::string> changes_{};
 
   std::unique_ptr<Sampler> sampler_{};

@@ -267,7 +267,7 @@ void add_concurrency_commands(Command& root, Context& context) {
   semaphore->group = kConcurrencyGroup;
   const auto semaphore_flags = std::make_shared<SemaphoreFlags>();
   semaphore->flags.add("permits", semaphore_flags->permits, "how many clients can hold a permit at a time");
-  semaphore->flags.add("ttl", semaphore_flags->ttl, "seconds until the permit is released if its holder dies");
+  semaphore->flags.add_seconds("ttl", semaphore_flags->ttl, "seconds until the permit is released if its holder dies");
   semaphore->flags.add("identity", semaphore_flags->identity,
                        "name of the holder in --list (default: this machine's name)");
   semaphore->flags.add("list", semaphore_flags->list, "show who holds a permit and who is waiting");

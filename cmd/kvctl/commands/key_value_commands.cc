@@ -29,7 +29,7 @@ struct PutCommandFlags : PutFlags {
   int64_t ttl = 0;
   void declare(Flags& flags) {
     PutFlags::declare(flags);
-    flags.add("ttl", ttl, "delete the key after this many seconds, with a lease of its own (0: never)");
+    flags.add_seconds("ttl", ttl, "delete the key after this many seconds, with a lease of its own (0: never)");
   }
 };
 struct DelCommandFlags : DelFlags {

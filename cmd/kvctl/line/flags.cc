@@ -80,6 +80,18 @@ void Flags::add(std::string_view names, std::chrono::nanoseconds& value, std::st
   });
 }
 
+void Flags::add_seconds(std::string_view names, int64_t& value, std::string_view usage) {
+  add_option(names, "int", usage, value == 0 ? "" : std::to_string(value), [&value](const std::string& text) {
+    constexpr std::chrono::seconds kSecond(1);
+    const auto number = go_parse_int(text, 0);
+    const auto duration = go_parse_duration(text);
+    const bool whole = duration.ok() && (duration.value % kSecond).count() == 0;
+    if (!number.ok() && !whole) return std::string("expected whole seconds, such as 90, 90s or 1m30s");
+    value = number.ok() ? number.value : duration.value / kSecond;
+    return std::string();
+  });
+}
+
 const Flag* Flags::find(std::string_view name) const {
   const auto at = std::find_if(flags_.begin(), flags_.end(), [&](const Flag& f) { return f.name == name; });
   return at == flags_.end() ? nullptr : &*at;

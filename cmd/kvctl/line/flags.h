@@ -41,6 +41,8 @@ class Flags {
   // Comma-separated; the first use replaces the default, further ones add.
   void add(std::string_view names, std::vector<std::string>& value, std::string_view usage);
   void add(std::string_view names, std::chrono::nanoseconds& value, std::string_view usage);
+  // A number of seconds, which may also be written as a duration: 90, 90s or 1m30s.
+  void add_seconds(std::string_view names, int64_t& value, std::string_view usage);
 
   const Flag* find(std::string_view name) const;
   const Flag* find(char shorthand) const;

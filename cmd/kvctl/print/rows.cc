@@ -4,6 +4,7 @@
 #include <cctype>
 
 #include "kvctl/text/go_format.h"
+#include "kvctl/text/terminal.h"
 #include "kvctl/text/text.h"
 
 namespace kv::kvctl {
@@ -14,12 +15,6 @@ std::string yes_no(bool value) { return value ? "true" : "false"; }
 std::string percent_not_in_use(const client::MemberStatus& status) {
   if (status.db_size == 0) return "0%";
   return std::to_string(100 - status.db_size_in_use * 100 / status.db_size) + "%";
-}
-
-// The columns that a text takes on a terminal: one per character, not per byte.
-size_t width_of(const std::string& text) {
-  return static_cast<size_t>(
-      std::count_if(text.begin(), text.end(), [](char c) { return (static_cast<unsigned char>(c) & 0xc0) != 0x80; }));
 }
 
 struct Corners {

@@ -3,8 +3,6 @@
 #include <algorithm>
 #include <cctype>
 
-#include "base/utf8.h"
-
 #include "kvctl/text/text.h"
 
 namespace kv::kvctl {
@@ -76,12 +74,9 @@ void make_room(Columns& columns, size_t room, const std::vector<std::string>& dr
 std::vector<std::string> pieces(std::string_view text, size_t width) {
   std::vector<std::string> out;
   while (width_of(text) > width) {
-    size_t end = 0, comma = 0;
-    for (size_t shown = 0; shown < width; ++shown) {
-      end += decode_utf8(text.substr(end)).length;
-      if (text[end - 1] == ',' || text[end - 1] == ' ') comma = end;
-    }
-    const size_t cut = comma > 0 ? comma : end;
+    const std::string_view head = head_within(text, width);
+    const size_t comma = head.find_last_of(", ");
+    const size_t cut = comma == head.npos ? head.size() : comma + 1;
     out.emplace_back(text.substr(0, cut));
     text.remove_prefix(cut);
   }

@@ -10,11 +10,25 @@ constexpr int64_t kFirstLimit = 256;
 constexpr int64_t kLargestLimit = 8192;
 constexpr size_t kPageBytes = 1 << 20;  // the target size
 
+bool is_before_end(const std::string& key, const std::string& end) { return end == client::unbounded() || key < end; }
+
 }  // namespace
 
 KeyRange prefix_range(const std::string& prefix) {
   return prefix.empty() ? KeyRange{std::string(1, '\0'), client::unbounded()}
                         : KeyRange{prefix, client::prefix_end(prefix)};
+}
+
+std::vector<KeyRange> parts_within(const KeyRange& range, std::vector<KeyRange> others) {
+  std::ranges::sort(others, {}, &KeyRange::key);
+  std::vector<KeyRange> parts;
+  for (KeyRange& part : others) {
+    if (!parts.empty() && parts.back().end == client::unbounded()) break;
+    part.key = std::max(part.key, parts.empty() ? range.key : parts.back().end);
+    if (range.end != client::unbounded() && is_before_end(range.end, part.end)) part.end = range.end;
+    if (is_before_end(part.key, part.end)) parts.push_back(std::move(part));
+  }
+  return parts;
 }
 
 KeyPages::KeyPages(Client& client, KeyRange range, int64_t revision, client::CallOptions call, bool keys_only)

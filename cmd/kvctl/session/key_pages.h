@@ -22,6 +22,9 @@ struct KeyRange {
 // The range of the keys that begin with `prefix`; all keys for an empty prefix.
 KeyRange prefix_range(const std::string& prefix);
 
+// The parts of `range` that are in any of `others`, in order and without overlaps. No end may be empty.
+std::vector<KeyRange> parts_within(const KeyRange& range, std::vector<KeyRange> others);
+
 class KeyPages {
  public:
   // `revision` 0: the newest when the first page is read. The client outlives it.

@@ -10,7 +10,7 @@
 namespace kv::kvctl {
 namespace {
 
-constexpr size_t kCandidatesMax = 500;
+constexpr size_t kCandidatesMax = 500, kFurtherCandidates = 10;
 constexpr auto kTabTimeout = std::chrono::milliseconds(500);
 
 bool can_be_typed(const std::string& key) {
@@ -30,16 +30,32 @@ std::vector<Candidate> context_candidates(const VariableReader& variable, const 
   return candidates;
 }
 
+// Of candidates that are sorted.
+std::string common_beginning(const std::vector<Candidate>& candidates) {
+  const std::string& first = candidates.front().word;
+  return {first.begin(), std::ranges::mismatch(first, candidates.back().word).in1};
+}
+
 }  // namespace
 
 std::vector<Candidate> key_candidates(Client& client, const std::string& begun, const client::CallOptions& call) {
+  const auto deadline = std::chrono::steady_clock::now() + call.timeout;
   std::vector<Candidate> candidates;
-  const auto folder = read_folder(client, begun, kCandidatesMax, call);
-  if (!folder.ok()) return candidates;
-  for (const FolderEntry& entry : folder->entries) {
-    if (can_be_typed(entry.name)) candidates.push_back({entry.name});
+  for (FolderQuery query{.begun = begun, .limit = kCandidatesMax};;) {
+    const auto left = std::chrono::ceil<std::chrono::milliseconds>(deadline - std::chrono::steady_clock::now());
+    const auto folder = read_folder(client, query, {.timeout = left});
+    if (!folder.ok()) return {};
+    const size_t before = candidates.size();
+    for (const FolderEntry& entry : folder->entries) {
+      if (can_be_typed(entry.name)) candidates.push_back({entry.name});
+    }
+    if (folder->complete || candidates.size() == before) return candidates;
+    // A shell inserts what all candidates begin with. So some keys that begin otherwise must be among them.
+    const std::string common = common_beginning(candidates);
+    if (common == begun) return candidates;
+    query.within = {{client::prefix_end(common), client::unbounded()}};
+    query.limit = kFurtherCandidates;
   }
-  return candidates;
 }
 
 std::vector<Candidate> complete_live(Command& root, Context& context, const VariableReader& variable,

@@ -11,7 +11,8 @@
 namespace kv::kvctl {
 
 // The keys that begin with `begun`, each up to its next '/': a folder is one candidate, however many keys are in it.
-// None when they can't be read in the time of `call`. Keys that can't be typed are left out.
+// None when they can't be read in the time of `call`. Keys that can't be typed are left out. A large folder gives
+// only some of its keys, which have no more in common than all of them.
 std::vector<Candidate> key_candidates(Client& client, const std::string& begun, const client::CallOptions& call);
 
 // Completes the last of `words` by asking the cluster that the other words, variables and contexts name, or the file of

@@ -1,7 +1,9 @@
 #include "kvctl/text/terminal.h"
 
+#include <locale.h>
 #include <sys/ioctl.h>
 #include <unistd.h>
+#include <wchar.h>
 
 #include <algorithm>
 #include <cctype>
@@ -41,6 +43,16 @@ const char* sequence(Style style) {
   return "";
 }
 
+// Texts are UTF-8 whatever the user's locale is, so the C library is asked in a locale of our own.
+size_t columns_of(char32_t character) {
+  if (character < 0x80) return 1;
+  static const locale_t utf8 = ::newlocale(LC_CTYPE_MASK, "C.UTF-8", nullptr);
+  const locale_t before = ::uselocale(utf8);  // null changes nothing
+  const int columns = ::wcwidth(static_cast<wchar_t>(character));
+  ::uselocale(before);
+  return columns < 0 ? 1 : static_cast<size_t>(columns);
+}
+
 }  // namespace
 
 Terminal terminal_of(int fd, const VariableReader& variable) {
@@ -50,6 +62,7 @@ Terminal terminal_of(int fd, const VariableReader& variable) {
   if (!terminal.is_terminal) return terminal;
   winsize size{};
   if (::ioctl(fd, TIOCGWINSZ, &size) == 0 && size.ws_col > 0) terminal.columns = size.ws_col;
+  terminal.rows = size.ws_row;
   if (const char* columns = variable("COLUMNS"); is_set(columns)) {
     if (const long given = std::strtol(columns, nullptr, 10); given > 0) terminal.columns = static_cast<size_t>(given);
   }
@@ -106,17 +119,40 @@ std::string printable(std::string_view text) {
 }
 
 size_t width_of(std::string_view text) {
-  return static_cast<size_t>(
-      std::count_if(text.begin(), text.end(), [](char c) { return (static_cast<unsigned char>(c) & 0xc0) != 0x80; }));
+  size_t width = 0;
+  while (!text.empty()) {
+    const CodePoint first = decode_utf8(text);
+    width += columns_of(first.value);
+    text.remove_prefix(first.length);
+  }
+  return width;
+}
+
+std::string_view head_within(std::string_view text, size_t columns) {
+  size_t end = 0;
+  for (size_t width = 0; end < text.size();) {
+    const CodePoint next = decode_utf8(text.substr(end));
+    width += columns_of(next.value);
+    if (width > columns) break;
+    end += next.length;
+  }
+  return text.substr(0, end);
+}
+
+std::string_view tail_within(std::string_view text, size_t columns) {
+  for (size_t width = width_of(text); width > columns;) {
+    const CodePoint first = decode_utf8(text);
+    width -= columns_of(first.value);
+    text.remove_prefix(first.length);
+  }
+  return text;
 }
 
 std::string cut_to(std::string text, size_t columns) {
   if (width_of(text) <= columns) return text;
   const std::string_view dots = "...";
   const size_t keep = columns > dots.size() ? columns - dots.size() : 0;
-  size_t at = 0;
-  for (size_t shown = 0; shown < keep; ++shown) at += decode_utf8(std::string_view(text).substr(at)).length;
-  text.resize(at);
+  text.resize(head_within(text, keep).size());
   return text.append(dots.substr(0, columns));
 }
 

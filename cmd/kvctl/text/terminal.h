@@ -16,6 +16,7 @@ struct Terminal {
   bool colour = false;  // escape sequences may be written; decided by --color, NO_COLOR and TERM
   bool utf8 = true;     // lines and bars may be drawn with box characters
   size_t columns = 80;  // of a terminal; at least 20
+  size_t rows = 0;      // of a terminal; 0: not known
 };
 
 using VariableReader = std::function<const char*(const char*)>;
@@ -45,8 +46,11 @@ class Paint {
 // `text` as one line that a terminal can show: control characters, and bytes that are not valid UTF-8, become \n, \t,
 // \\ or \x1b.
 std::string printable(std::string_view text);
-// The columns that a text without control characters takes: one per character, not per byte.
+// The columns that a text without control characters takes: two for a wide character, none for a combining one.
 size_t width_of(std::string_view text);
+// The longest beginning, and the longest end, of such a text that fit in `columns`.
+std::string_view head_within(std::string_view text, size_t columns);
+std::string_view tail_within(std::string_view text, size_t columns);
 // The first `columns` of a text; one that is cut ends in "...".
 std::string cut_to(std::string text, size_t columns);
 

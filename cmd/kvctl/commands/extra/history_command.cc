@@ -6,6 +6,7 @@
 #include <ostream>
 #include <utility>
 
+#include "base/utf8.h"
 #include "kvctl/commands/commands.h"
 #include "kvctl/print/terminal_table.h"
 #include "kvctl/session/key_pages.h"
@@ -150,6 +151,21 @@ struct LogFlags {
   int64_t limit = 100;
 };
 
+// The beginning of a value. It is not escaped, because the table does that, but the escapes count as columns.
+std::string value_in_log(std::string_view value) {
+  constexpr size_t kColumns = 60;
+  constexpr std::string_view kDots = "...";
+  size_t kept = 0;
+  for (size_t end = 0, width = 0; end < value.size();) {
+    const size_t length = decode_utf8(value.substr(end)).length;
+    width += width_of(printable(value.substr(end, length)));
+    end += length;
+    if (width > kColumns) return std::string(value.substr(0, kept)).append(kDots);
+    if (width + kDots.size() <= kColumns) kept = end;
+  }
+  return std::string(value);
+}
+
 Exit run_log(const Context& context, const LogFlags& flags, const Arguments& arguments) {
   if (arguments.size() > 1) return bad_args("log takes at most one key", "kvctl log --prefix /config/ --since 1h");
   if (flags.prefix && arguments.empty()) return bad_args("--prefix needs a key", "kvctl log --prefix /config/");
@@ -185,16 +201,18 @@ Exit run_log(const Context& context, const LogFlags& flags, const Arguments& arg
     for (const Change& change : log->changes) print_json(change, /*with_key=*/true, context.out);
     return {};
   }
-  constexpr size_t kValueColumns = 60;
   Rows table{{"revision", "time", "by", "what", "key", "value"}, {}};
   for (const Change& change : log->changes) {
     table.rows.push_back({std::to_string(change.kv.mod_revision),
                           change.time == client::WallTime() ? "-" : local_time(change.time),
                           change.time == client::WallTime() ? "-" : change.author, what_happened(change), change.kv.key,
-                          cut_to(printable(change.kv.value.substr(0, 4 * kValueColumns)), kValueColumns)});
+                          value_in_log(change.kv.value)});
   }
   if (!table.rows.empty()) print_table(context, table, {.droppable = {"value"}});
   if (table.rows.empty()) context.tell("no changes");
+  if (table.rows.empty() && !flags.prefix && key.ends_with('/')) {
+    context.err << "For the keys below " << printable(key) << ", add --prefix.\n";
+  }
   if (log->next_revision != 0) {
     context.tell("There are older changes: --limit 0 shows all.");
   } else if (log->complete_since_revision > 1 && options.since == client::WallTime()) {

@@ -101,7 +101,7 @@ void add_register_command(Command& root, Context& context) {
   const auto flags = std::make_shared<RegisterFlags>();
   command->flags.add("id", flags->id, "name of this instance within the service (default: the address)");
   command->flags.add("metadata", flags->metadata, "JSON for the service's clients");
-  command->flags.add("ttl", flags->ttl, "seconds until the key disappears if this process dies");
+  command->flags.add_seconds("ttl", flags->ttl, "seconds until the key disappears if this process dies");
   command->flags.add("check", flags->check, "what must work for the service to be registered");
   command->flags.add("interval", flags->interval, "time between checks");
   command->flags.add("timeout", flags->timeout, "time that a check may take");

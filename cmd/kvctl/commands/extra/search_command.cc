@@ -123,11 +123,7 @@ class MatchWriter {
     if (width_of(printable(line)) <= room) return marked(line, match);
     // A third of the space shows the text before the match.
     std::string before = printable(line.substr(0, match.begin));
-    if (const size_t width = width_of(before); width > room / 3) {
-      size_t drop = width - room / 3 + kDots.size(), at = 0;
-      for (; drop > 0 && at < before.size(); --drop) at += decode_utf8(std::string_view(before).substr(at)).length;
-      before = std::string(kDots) + before.substr(at);
-    }
+    if (width_of(before) > room / 3) before = std::string(kDots).append(tail_within(before, room / 3 - kDots.size()));
     const size_t left = room - width_of(before);
     // No more than `left` characters of four bytes can be shown.
     const std::string found = cut_to(printable(line.substr(match.begin, match.end - match.begin)), left);

@@ -17,6 +17,7 @@
 #include "kvctl/session/keyboard.h"
 #include "kvctl/session/signals.h"
 #include "kvctl/text/go_format.h"
+#include "kvctl/text/screen_fit.h"
 #include "kvctl/text/terminal_filter.h"
 
 namespace kv::kvctl {
@@ -26,6 +27,8 @@ using Clock = std::chrono::steady_clock;
 
 // The screen has room for few watchers. Other output is for grep and jq.
 constexpr size_t kWatchersOnScreen = 10, kWatchersPrinted = 1000;
+// The summary and the members keep their room; the lists below them share the rest.
+constexpr size_t kImportantParagraphs = 2;
 
 struct TopFlags {
   std::chrono::nanoseconds interval = std::chrono::seconds(2);
@@ -83,12 +86,11 @@ bool take_key(std::optional<char> key, TopView& view) {
   return true;
 }
 
-std::string screen_text(const std::string& table, const TopView& view) {
+std::string footer_text(const TopView& view) {
   if (!view.help)
-    return table + "\nq quits, s sorts (now by " + order_name(view.order) +
+    return std::string("q quits, s sorts (now by ") + order_name(view.order) +
            "), ? explains.\np prefixes, c clients, l leases, w watchers.\n";
-  return table + R"(
-  role       who leads; learners have no vote
+  return R"(  role       who leads; learners have no vote
   applied    the newest entry of the log that the member has applied
   lag        how many entries it has yet to apply
   puts/s     and other rates: since the last look at the members
@@ -155,10 +157,10 @@ Exit run_top(const Context& context, const TopFlags& flags, const VariableReader
     next = std::max(next + std::chrono::duration_cast<Clock::duration>(flags.interval), Clock::now());
     if (redraws) {
       do {
-        Terminal terminal = context.out_terminal;
-        terminal.columns = terminal_of(STDOUT_FILENO, variable).columns;
+        Terminal terminal = terminal_of(STDOUT_FILENO, variable);  // its size may have changed
+        terminal.colour = context.out_terminal.colour;
         last = top_text(old, now, terminal, view.order);
-        screen->draw(screen_text(last, view));
+        screen->draw(fit_to_screen(last, kImportantParagraphs, footer_text(view), terminal));
         const TopView old_view = view;
         goes_on = take_key(keyboard->next(next, signals.token()), view);
         if (view.lists() != old_view.lists()) next = Clock::now();  // a list comes and goes at once
