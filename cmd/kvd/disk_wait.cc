@@ -29,6 +29,9 @@ std::optional<kv::server::DiskRoom> room_for(const std::string& data_dir) {
 }  // namespace
 
 int wait_for_room(const std::string& data_dir, int64_t min_free_bytes, const sigset_t& stop_signals) {
+  // A signal may have arrived while the process began anew.
+  const timespec at_once{};
+  if (const int signal = sigtimedwait(&stop_signals, nullptr, &at_once); signal > 0) return signal;
   for (bool told = false;; told = true) {
     const auto room = room_for(data_dir);
     if (!room || room->total_bytes == 0) return 0;

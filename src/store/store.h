@@ -247,7 +247,8 @@ class Store : public LeaseHoldings {
   // Rewrites all tables, so that the space of what was deleted, overwritten or compacted is free at once, not after
   // some later compaction. Takes long (all live data is read and written once) and needs as much free disk as the
   // largest level meanwhile; reading and applying continue. Stops soon after `cancel` becomes true: Canceled, and what
-  // was done by then is kept. One call at a time.
+  // was done by then is kept. FailedPrecondition: it has set `cancel` itself, before the disk was full. One call at a
+  // time.
   virtual Status defragment(std::atomic<bool>& cancel) = 0;
 
   // ---- copies of the state ----

@@ -8,6 +8,7 @@ otherwise it is skipped.
 """
 import os
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
@@ -87,6 +88,35 @@ class DiskFull(unittest.TestCase):
     def nothing_is_lost(self, member, serializable=False):
         for key, value in self.acknowledged.items():
             self.assertEqual(member.get(key, serializable), value, f"{key} of {len(self.acknowledged)}")
+
+    def test_a_defragmentation_that_does_not_fit_leaves_the_member_running(self):
+        disk = self.small_disk(256)
+        member = self.run_member(Member(KVD, "m0", os.path.join(disk, "data"), self.directory + "/log"))
+        until(member.serves)
+        for number in range(40):
+            self.acknowledged[f"k{number}"] = os.urandom(300_000).hex()
+            member.put(f"k{number}", self.acknowledged[f"k{number}"], timeout=60)
+        member.call("/v3/maintenance/defragment", {}, timeout=120)
+        member.end(signal.SIGTERM)
+        until(member.start().serves)
+        self.resize(disk, (shutil.disk_usage(disk).used >> 20) + 12)
+        with self.assertRaisesRegex(Refused, "needs more free space"):
+            member.call("/v3/maintenance/defragment", {}, timeout=120)
+        self.assertGreater(shutil.disk_usage(disk).free, 6 << 20, "the unfinished table is deleted")
+        self.nothing_is_lost(member)
+        self.resize(disk, 256)
+        member.call("/v3/maintenance/defragment", {}, timeout=120)
+        self.assertNotIn("kvd: stopped", member.log())
+
+    def test_etcds_data_that_does_not_fit_twice_is_refused(self):
+        data = os.path.join(self.small_disk(32), "data")
+        for path in ("member/snap/db", "member/wal/0000000000000000-0000000000000000.wal"):
+            os.makedirs(os.path.dirname(os.path.join(data, path)))
+            with open(os.path.join(data, path), "wb") as file:
+                file.write(bytes(1 << 20))
+        member = self.run_member(Member(KVD, "m0", data, self.directory + "/log"))
+        self.assertEqual(member.process.wait(timeout=60), 1)
+        self.assertIn("converting etcd's data needs up to", member.log())
 
     def test_one_member_refuses_before_the_disk_is_full_and_goes_on_when_there_is_room(self):
         disk = self.small_disk(96)

@@ -227,9 +227,10 @@ Status take_over_etcd_data(const std::string& data_dir, const std::string& wal_d
   const uint64_t bytes = fs::file_size(database, error);
   const fs::space_info space = fs::space(data_dir, error);
   if (!error && space.available < 2 * bytes + kBesideBytes) {
-    return {Code::kResourceExhausted, "the disk of " + data_dir + " has " + std::to_string(space.available >> 20) +
-                                          " MiB free, and converting etcd's data needs up to " +
-                                          std::to_string((2 * bytes + kBesideBytes) >> 20) + " MiB"};
+    // Not ResourceExhausted: the daemon would begin anew at once, and again, because it has enough space to start.
+    return {Code::kFailedPrecondition, "the disk of " + data_dir + " has " + std::to_string(space.available >> 20) +
+                                           " MiB free, and converting etcd's data needs up to " +
+                                           std::to_string((2 * bytes + kBesideBytes) >> 20) + " MiB"};
   }
   log_info("converting etcd's data", {{"data_dir", data_dir}, {"bytes", bytes}});
   const std::string log_home = wal_dir.empty() ? data_dir : wal_dir;

@@ -27,6 +27,7 @@
 #include "store/files/buffered_scans.h"
 #include "store/files/errors.h"
 #include "store/files/memtable.h"
+#include "store/files/room_watch.h"
 #include "store/files/row_iterator.h"
 #include "store/files/store_metrics.h"
 #include "store/files/watched_files.h"
@@ -217,7 +218,12 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
   database->flush_tables_ = std::make_shared<FlushTables>();
   db_opts.listeners.push_back(database->flush_tables_);
   std::shared_ptr<rocksdb::FileSystem> files = std::make_shared<BufferedScans>(rocksdb::FileSystem::Default());
-  if (options.disk_failed) files = watch_files(std::move(files), options.path, "state: writing", options.disk_failed);
+  database->room_ = std::make_shared<RoomWatch>(options.path);
+  const auto failed = [tell = options.disk_failed](Status status) {
+    if (tell) tell(std::move(status));
+  };
+  files = watch_files(std::move(files), options.path, "state: writing", failed,
+                      [room = database->room_](size_t bytes) { room->before_write(bytes); });
   database->env_ = rocksdb::NewCompositeEnv(files);
   db_opts.env = database->env_.get();
   const rocksdb::Status s = for_reading ? rocksdb::DB::OpenForReadOnly(db_opts, options.path, families, &handles, &db)
@@ -430,6 +436,19 @@ uint64_t Database::property(rocksdb::ColumnFamilyHandle* family, const std::stri
 }
 
 Status Database::defragment(std::atomic<bool>& cancel) const {
+  room_->begin(&cancel);
+  const Status rewritten = rewrite_tables(cancel);
+  const bool ran_short = room_->end();
+  // This also deletes the unfinished tables of one that was stopped.
+  const Status purged = wait_for_purge();
+  if (ran_short && rewritten.code() == Code::kCanceled) {
+    return {Code::kFailedPrecondition,
+            "state: the defragmentation was stopped before it filled the disk: it needs more free space"};
+  }
+  return rewritten.ok() ? purged : rewritten;
+}
+
+Status Database::rewrite_tables(std::atomic<bool>& cancel) const {
   rocksdb::CompactRangeOptions options;
   // RocksDB's own compactions, which keep writes from stalling, continue beside it, and it takes one thread.
   options.exclusive_manual_compaction = false;
@@ -444,7 +463,7 @@ Status Database::defragment(std::atomic<bool>& cancel) const {
     if (s.IsIncomplete() || cancel.load()) return {Code::kCanceled, "state: the defragmentation was stopped"};
     if (!s.ok()) return from_rocksdb(s, "state: defragmenting");
   }
-  return wait_for_purge();
+  return {};
 }
 
 Status Database::wait_for_purge() const {

@@ -23,6 +23,8 @@
 
 namespace kv::store {
 
+class RoomWatch;
+
 class Database {
  public:
   static Result<std::unique_ptr<Database>> open(const StoreOptions& options);
@@ -110,6 +112,7 @@ class Database {
   // Begins a flush when the memtables are full.
   Status flush_when_full(const rocksdb::WriteBatch& batch) const;
 
+  Status rewrite_tables(std::atomic<bool>& cancel) const;
   // Returns when the files that finished compactions replaced are gone from the disk.
   Status wait_for_purge() const;
 
@@ -126,6 +129,7 @@ class Database {
   const std::unique_ptr<WaypointFilter> waypoint_filter_ = std::make_unique<WaypointFilter>();  // outlives db_
   std::unique_ptr<rocksdb::Env> env_;                                                           // outlives db_
   std::shared_ptr<FlushTables> flush_tables_;
+  std::shared_ptr<RoomWatch> room_;
   std::unique_ptr<rocksdb::DB> db_;
   rocksdb::ColumnFamilyHandle* handles_[kFamilies] = {};
   uint64_t empty_memtable_bytes_[kFamilies] = {};

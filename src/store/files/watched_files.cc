@@ -15,61 +15,64 @@ using rocksdb::IOOptions;
 using rocksdb::IOStatus;
 using rocksdb::Slice;
 
-// Passes a status on, and reports it when it is a failure.
-struct Failed {
+struct Watcher {
   std::string what;
-  std::function<void(Status)> call;
+  std::function<void(Status)> failed;
+  std::function<void(size_t)> grows;
 };
 
-IOStatus tell(IOStatus status, const Failed& failed) {
-  if (!status.ok() && !status.IsNotSupported()) failed.call(from_rocksdb(status, failed.what));
+// Passes a status on, and reports it when it is a failure.
+IOStatus tell(IOStatus status, const Watcher& watcher) {
+  if (!status.ok() && !status.IsNotSupported()) watcher.failed(from_rocksdb(status, watcher.what));
   return status;
 }
 
 class WatchedFile final : public rocksdb::FSWritableFileOwnerWrapper {
  public:
-  WatchedFile(std::unique_ptr<FSWritableFile>&& file, const Failed& failed)
-      : FSWritableFileOwnerWrapper(std::move(file)), failed_(failed) {}
+  WatchedFile(std::unique_ptr<FSWritableFile>&& file, const Watcher& watcher)
+      : FSWritableFileOwnerWrapper(std::move(file)), watcher_(watcher) {}
 
   IOStatus Append(const Slice& data, const IOOptions& options, IODebugContext* debug) override {
-    return tell(target()->Append(data, options, debug), failed_);
+    if (watcher_.grows) watcher_.grows(data.size());
+    return tell(target()->Append(data, options, debug), watcher_);
   }
   IOStatus Append(const Slice& data, const IOOptions& options, const rocksdb::DataVerificationInfo& info,
                   IODebugContext* debug) override {
-    return tell(target()->Append(data, options, info, debug), failed_);
+    if (watcher_.grows) watcher_.grows(data.size());
+    return tell(target()->Append(data, options, info, debug), watcher_);
   }
   IOStatus PositionedAppend(const Slice& data, uint64_t offset, const IOOptions& options,
                             IODebugContext* debug) override {
-    return tell(target()->PositionedAppend(data, offset, options, debug), failed_);
+    return tell(target()->PositionedAppend(data, offset, options, debug), watcher_);
   }
   IOStatus PositionedAppend(const Slice& data, uint64_t offset, const IOOptions& options,
                             const rocksdb::DataVerificationInfo& info, IODebugContext* debug) override {
-    return tell(target()->PositionedAppend(data, offset, options, info, debug), failed_);
+    return tell(target()->PositionedAppend(data, offset, options, info, debug), watcher_);
   }
   IOStatus Flush(const IOOptions& options, IODebugContext* debug) override {
-    return tell(target()->Flush(options, debug), failed_);
+    return tell(target()->Flush(options, debug), watcher_);
   }
   IOStatus Sync(const IOOptions& options, IODebugContext* debug) override {
-    return tell(target()->Sync(options, debug), failed_);
+    return tell(target()->Sync(options, debug), watcher_);
   }
   IOStatus Fsync(const IOOptions& options, IODebugContext* debug) override {
-    return tell(target()->Fsync(options, debug), failed_);
+    return tell(target()->Fsync(options, debug), watcher_);
   }
   IOStatus RangeSync(uint64_t offset, uint64_t bytes, const IOOptions& options, IODebugContext* debug) override {
-    return tell(target()->RangeSync(offset, bytes, options, debug), failed_);
+    return tell(target()->RangeSync(offset, bytes, options, debug), watcher_);
   }
   IOStatus Close(const IOOptions& options, IODebugContext* debug) override {
-    return tell(target()->Close(options, debug), failed_);
+    return tell(target()->Close(options, debug), watcher_);
   }
 
  private:
-  const Failed& failed_;  // the file system's, which outlives its files
+  const Watcher& watcher_;  // the file system's, which outlives its files
 };
 
 class WatchedFileSystem final : public rocksdb::FileSystemWrapper {
  public:
-  WatchedFileSystem(std::shared_ptr<rocksdb::FileSystem> base, std::string directory, Failed failed)
-      : FileSystemWrapper(std::move(base)), directory_(std::move(directory) + "/"), failed_(std::move(failed)) {}
+  WatchedFileSystem(std::shared_ptr<rocksdb::FileSystem> base, std::string directory, Watcher watcher)
+      : FileSystemWrapper(std::move(base)), directory_(std::move(directory) + "/"), watcher_(std::move(watcher)) {}
 
   const char* Name() const override { return "kvd.WatchedFileSystem"; }
 
@@ -88,21 +91,22 @@ class WatchedFileSystem final : public rocksdb::FileSystemWrapper {
     if (!path.starts_with(directory_)) return made;
     const std::string_view short_name = path.substr(directory_.size());
     if (!short_name.ends_with(".sst") && !short_name.starts_with("MANIFEST")) return made;
-    if (!made.ok()) return tell(std::move(made), failed_);
-    *file = std::make_unique<WatchedFile>(std::move(*file), failed_);
+    if (!made.ok()) return tell(std::move(made), watcher_);
+    *file = std::make_unique<WatchedFile>(std::move(*file), watcher_);
     return made;
   }
 
   const std::string directory_;
-  const Failed failed_;
+  const Watcher watcher_;
 };
 
 }  // namespace
 
 std::shared_ptr<rocksdb::FileSystem> watch_files(std::shared_ptr<rocksdb::FileSystem> base, std::string directory,
-                                                 std::string what, std::function<void(Status)> failed) {
+                                                 std::string what, std::function<void(Status)> failed,
+                                                 std::function<void(size_t)> grows) {
   return std::make_shared<WatchedFileSystem>(std::move(base), std::move(directory),
-                                             Failed{std::move(what), std::move(failed)});
+                                             Watcher{std::move(what), std::move(failed), std::move(grows)});
 }
 
 }  // namespace kv::store
