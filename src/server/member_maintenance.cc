@@ -54,7 +54,7 @@ void LocalMember::check_health(bool serializable, std::function<void(Status)> do
 std::string LocalMember::why_no_leader() const {
   std::set<uint64_t> reached{id_};
   for (const raft::PeerStats& peer : transport_->stats())
-    if (peer.connected) reached.insert(peer.id.value());
+    if (peer.connected && !peer.silent) reached.insert(peer.id.value());
   return quorum_report_.text(members(*store_), reached);
 }
 

@@ -39,12 +39,25 @@ struct Material {
   SslContextPtr accepting;
   SslContextPtr dialling;
   Rules rules;
+  std::time_t ca_end = 0;  // 0: no CA is trusted
 };
 
 // Seconds since 1970.
 std::time_t end_of(const X509* certificate) {
   std::tm parts{};
   return ASN1_TIME_to_tm(X509_get0_notAfter(certificate), &parts) == 1 ? ::timegm(&parts) : 0;
+}
+
+// When the CA of `own` expires, or the last one if none of them has issued it. A file may still hold a CA that was
+// replaced.
+std::time_t end_of_ca(const std::vector<X509Ptr>& trusted, X509* own) {
+  std::time_t of_issuer = 0, of_any = 0;
+  for (const X509Ptr& ca : trusted) {
+    of_any = std::max(of_any, end_of(ca.get()));
+    if (X509_check_issued(ca.get(), own) == X509_V_OK) of_issuer = std::max(of_issuer, end_of(ca.get()));
+  }
+  ERR_clear_error();
+  return of_issuer != 0 ? of_issuer : of_any;
 }
 
 Status set_groups(SSL_CTX* context) {
@@ -115,6 +128,8 @@ class FileContext final : public Context {
     return std::min(end_of(SSL_CTX_get0_certificate(material->accepting.get())),
                     end_of(SSL_CTX_get0_certificate(material->dialling.get())));
   }
+  // 0 without a trusted CA.
+  std::time_t ca_expiry() { return current()->ca_end; }
 
  private:
   using Stamps = std::array<FileStamp, 6>;
@@ -222,6 +237,7 @@ class FileContext final : public Context {
       SSL_CTX_set_ex_data(context, rules_index(), &made->rules);
     }
     KV_RETURN_IF_ERROR(set_certificates(*made, old));
+    made->ca_end = end_of_ca(trusted, SSL_CTX_get0_certificate(made->accepting.get()));
 
     SSL_CTX* const accepting = made->accepting.get();
     SSL_CTX_set_max_cert_list(accepting, kMaxClientChainBytes);
@@ -356,17 +372,21 @@ class ExpiryMetric {
   std::vector<Sample> read() {
     const std::lock_guard lock(mutex_);
     std::vector<Sample> samples;
-    for (const auto& [name, weak] : contexts_)
-      if (const auto context = weak.lock())
-        samples.push_back({{{"listener", name}}, static_cast<double>(context->expiry())});
+    for (const auto& [name, weak] : contexts_) {
+      const auto context = weak.lock();
+      if (!context) continue;
+      samples.push_back({{{"listener", name}}, static_cast<double>(context->expiry())});
+      if (const std::time_t end = context->ca_expiry())
+        samples.push_back({{{"listener", name + "-ca"}}, static_cast<double>(end)});
+    }
     return samples;
   }
 
   std::mutex mutex_;  // guards the next
   std::map<std::string, std::weak_ptr<FileContext>> contexts_;
-  const std::shared_ptr<void> handle_ = Metrics::global().collect("kvd_tls_certificate_expiry_timestamp_seconds",
-                                                                  "When the certificate of a listener expires.",
-                                                                  SampleType::kGauge, [this] { return read(); });
+  const std::shared_ptr<void> handle_ = Metrics::global().collect(
+      "kvd_tls_certificate_expiry_timestamp_seconds", "When the certificate of a listener, or its CA, expires.",
+      SampleType::kGauge, [this] { return read(); });
 };
 
 }  // namespace

@@ -143,6 +143,34 @@ TEST(Doctor, Sees_that_scheduled_backups_are_missing) {
   EXPECT_EQ(said(sample), "");
 }
 
+TEST(Doctor, Gives_the_first_scheduled_backup_a_moment) {
+  ClusterSample sample = three();
+  sample.members[1].metrics["kvd_backup_interval_seconds"] = 3600;
+  EXPECT_EQ(said(sample), "soon no-backup: the last two scheduled backups are missing\n");
+  sample.members[1].metrics["process_start_time_seconds"] = kNow - 5;
+  EXPECT_EQ(said(sample), "");
+}
+
+TEST(Doctor, Names_a_CA_that_expires_once) {
+  ClusterSample sample = three();
+  for (MemberSample& member : sample.members)
+    member.metrics[R"(kvd_tls_certificate_expiry_timestamp_seconds{listener="peer-ca"})"] = kNow + 10 * kDay;
+  EXPECT_EQ(all_of(findings_of(sample, kNow, {}, kNow - 60)),
+            "now certificate: the CA that you trust (--cacert) expired less than a day ago\n"
+            "soon certificate: the peer CA of m1 expires in 10 days\n");
+}
+
+TEST(Doctor, Does_not_guess_the_cause_of_an_alarm) {
+  ClusterSample sample = three();
+  lose(sample, 2);
+  sample.alarms = {{.member_id = 3, .type = client::AlarmType::kNoSpace},
+                   {.member_id = 0x6b766d67'00000007, .type = client::AlarmType::kCorrupt}};
+  EXPECT_TRUE(
+      said(sample).starts_with("now no-space: m3 has a NOSPACE alarm, and does not answer\n"
+                               "now migrated: kvctl migrate --cut-over has closed this cluster: it refuses writes\n"))
+      << said(sample);
+}
+
 TEST(Doctor, Says_nothing_about_scheduled_backups_without_the_leader) {
   ClusterSample sample = three();
   for (MemberSample& member : sample.members) member.metrics["kvd_backup_interval_seconds"] = 3600;

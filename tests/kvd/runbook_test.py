@@ -105,6 +105,19 @@ class Runbook(unittest.TestCase):
         self.until_it_says("kvctl --endpoints 127.0.0.1:12379 get greeting", "hello")
         self.assertEqual(self.page, [])
 
+    def test_members_that_keep_their_connections_but_do_not_answer_are_missing(self):
+        self.start_three()
+        for name in ("m1", "m3"):
+            self.members[name].send_signal(signal.SIGSTOP)
+        self.until_it_says("curl -s -m 2 127.0.0.1:22379/health", "missing: m1, m3")
+
+    def test_a_ca_that_expires(self):
+        for command in commands("operations.md", "Certificates"):
+            self.sh(command.replace("-days 3650", "-days 10"))
+        self.start("m1", "kvd --listen-client-urls http://127.0.0.1:12379 --listen-peer-urls https://127.0.0.1:12380 --name m1 "
+                         "--peer-cert-file m1-peer.pem --peer-key-file m1-peer-key.pem --peer-trusted-ca-file peer-ca.pem")
+        self.until_it_says("kvctl doctor", "the peer CA of m1 expires in 9 days")
+
     def test_full_quota(self):
         self.page = commands("runbook.md", "Full disk or quota")[1:]
         self.start("m1", "kvd --config-file m1.yml --quota-backend-bytes 20MB --initial-cluster m1=http://127.0.0.1:12380")
@@ -144,6 +157,8 @@ class Runbook(unittest.TestCase):
         self.until_it_says("kvctl --endpoints 127.0.0.1:32379 get greeting", "again")
         log = (self.folder / "m3.log").read_text()
         self.assertIn("snapshot installed", log)
+        for name in ("m1", "m2"):
+            self.until_it_says(f"cat {name}.log", f"a member was removed member={damaged}")
         self.assertNotIn("finishing the installation", log, "an ordinary restart must not look like a repair")
 
     def test_expired_certificate(self):

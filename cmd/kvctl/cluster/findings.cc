@@ -8,6 +8,7 @@
 #include <set>
 #include <utility>
 
+#include "kvctl/cluster/closing_alarm.h"
 #include "kvctl/print/printer.h"
 #include "kvctl/text/go_format.h"
 
@@ -28,6 +29,7 @@ constexpr double kFewSyncs = 100;
 constexpr double kUnusedBytes = 512 << 20;
 constexpr double kLongHistory = 5e6;  // revisions
 constexpr double kBackupDays = 2;
+constexpr double kFirstBackupS = 60;
 constexpr double kDayS = 24 * 3600;
 
 using Names = std::vector<std::string>;
@@ -35,6 +37,12 @@ using Names = std::vector<std::string>;
 std::optional<double> metric(const MemberSample& member, const char* name) {
   const auto found = member.metrics.find(name);
   return found == member.metrics.end() ? std::nullopt : std::optional<double>(found->second);
+}
+
+// 0 when it has no such certificate.
+std::time_t certificate_metric(const MemberSample& member, const std::string& listener) {
+  const std::string name = std::string(kCertificateEnd) + "{listener=\"" + listener + "\"}";
+  return static_cast<std::time_t>(metric(member, name.c_str()).value_or(0));
 }
 
 // Whether the member refuses writes because of its disk.
@@ -46,6 +54,7 @@ bool is_below_reserve(const MemberSample& member) {
 std::string size_text(double bytes) { return human_bytes(static_cast<uint64_t>(std::max(bytes, 0.0))); }
 std::string days_text(double days) {
   const auto whole = static_cast<int64_t>(days);
+  if (whole == 0) return "less than a day";
   return std::to_string(whole) + (whole == 1 ? " day" : " days");
 }
 
@@ -67,7 +76,8 @@ class Examination {
     }
   }
 
-  std::vector<Finding> findings(std::optional<std::time_t> own_certificate_end) {
+  std::vector<Finding> findings(std::optional<std::time_t> own_certificate_end, std::optional<std::time_t> own_ca_end) {
+    authorities(own_ca_end);
     certificates(own_certificate_end);  // one that has expired may be why members don't answer
     if (std::none_of(sample_.members.begin(), sample_.members.end(), [](const auto& m) { return m.status; })) {
       no_member_answers();
@@ -197,6 +207,11 @@ class Examination {
     for (const client::Alarm& alarm : *sample_.alarms) {
       if (alarm.type == client::AlarmType::kNoSpace) no_space(alarm.member_id);
       if (alarm.type != client::AlarmType::kCorrupt) continue;
+      if (is_closed_by_migration(alarm)) {
+        add(Urgency::kNow, "migrated", "kvctl migrate --cut-over has closed this cluster: it refuses writes",
+            "Point its clients at the new cluster. Do not disarm the alarm: both clusters would then take writes.");
+        continue;
+      }
       add(Urgency::kNow, "corrupt",
           alarm.member_id == 0 ? "the members differ, and no majority agrees"
                                : "the data of " + member_name(sample_, alarm.member_id) + " differ from the others'",
@@ -225,6 +240,11 @@ class Examination {
               " of its quota of " + size_text(static_cast<double>(at->status->db_size_quota)),
           "If its disk is nearly full, make room there: the alarm then ends by itself. If the quota was full before, "
           "allow writes again: kvctl alarm disarm.");
+      return;
+    }
+    if (at == sample_.members.end()) {
+      add(Urgency::kNow, "no-space", who + " has a NOSPACE alarm, and does not answer",
+          "A member with a full disk waits for space before it starts: look at its log, and make room on its disk.");
       return;
     }
     add(Urgency::kNow, "no-space",
@@ -395,8 +415,12 @@ class Examination {
     if (interval_s == 0) return false;
     // Only the leader knows when the last backup was made.
     const auto leads = [](const MemberSample& m) { return m.status && m.status->leader == m.id && !m.metrics.empty(); };
-    if (std::ranges::none_of(sample_.members, leads)) return true;
-    if (static_cast<double>(now_) - last_s > 2 * interval_s) {
+    const auto leader = std::ranges::find_if(sample_.members, leads);
+    if (leader == sample_.members.end()) return true;
+    // The first backup is made a moment after the start.
+    const double started_s = metric(*leader, "process_start_time_seconds").value_or(0);
+    const bool just_started = last_s == 0 && static_cast<double>(now_) - started_s < kFirstBackupS;
+    if (!just_started && static_cast<double>(now_) - last_s > 2 * interval_s) {
       add(Urgency::kSoon, "no-backup", "the last two scheduled backups are missing",
           "The leader's log says why: look for \"scheduled backup failed\".");
     }
@@ -433,13 +457,23 @@ class Examination {
         "So disks, clocks and backups were not looked at there.");
   }
 
+  void authorities(std::optional<std::time_t> own_end) {
+    const std::string renewal = "Make a new CA, and new certificates from it.";
+    std::set<std::time_t> told;  // members mostly share their CAs
+    for (const MemberSample& member : sample_.members) {
+      for (const std::string kind : {"client", "peer"}) {
+        const std::time_t end = certificate_metric(member, kind + "-ca");
+        if (end != 0 && told.insert(end).second) certificate("the " + kind + " CA of " + name(member), end, renewal);
+      }
+    }
+    if (own_end && !told.contains(*own_end)) certificate("the CA that you trust (--cacert)", *own_end, renewal);
+  }
+
   void certificates(std::optional<std::time_t> own_end) {
     for (const MemberSample& member : sample_.members) {
       if (member.certificate_end) certificate("the certificate of " + name(member), *member.certificate_end);
-      const auto peer_end = static_cast<std::time_t>(metric(member, kPeerCertificateEnd).value_or(0));
-      if (peer_end > 0) {
-        certificate("the peer certificate of " + name(member), peer_end);
-      }
+      if (const std::time_t end = certificate_metric(member, "peer"))
+        certificate("the peer certificate of " + name(member), end);
     }
     if (own_end) certificate("your own certificate (--cert)", *own_end, "Get a new one from the cluster's CA.");
   }
@@ -487,8 +521,9 @@ Shortage shortage_of(const ClusterSample& sample, uint64_t member) {
 }
 
 std::vector<Finding> findings_of(const ClusterSample& sample, std::time_t now,
-                                 std::optional<std::time_t> own_certificate_end) {
-  return Examination(sample, now).findings(own_certificate_end);
+                                 std::optional<std::time_t> own_certificate_end,
+                                 std::optional<std::time_t> own_ca_end) {
+  return Examination(sample, now).findings(own_certificate_end, own_ca_end);
 }
 
 }  // namespace kv::kvctl

@@ -34,8 +34,10 @@ enum class Shortage : unsigned char {
 };
 Shortage shortage_of(const ClusterSample& sample, uint64_t member);
 
-// The most urgent first. `own_certificate_end` is the end of the client's own certificate, if it has one.
+// The most urgent first. `own_certificate_end` is the end of the client's own certificate, if it has one, and
+// `own_ca_end` that of the CA which it trusts.
 std::vector<Finding> findings_of(const ClusterSample& sample, std::time_t now,
-                                 std::optional<std::time_t> own_certificate_end = {});
+                                 std::optional<std::time_t> own_certificate_end = {},
+                                 std::optional<std::time_t> own_ca_end = {});
 
 }  // namespace kv::kvctl

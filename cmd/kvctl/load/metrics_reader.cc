@@ -275,7 +275,7 @@ Metrics parse_metrics(std::string_view text) {
     const size_t space = line.find(' ');
     if (line.starts_with('#') || space == line.npos) continue;
     const std::string_view name = line.substr(0, space);
-    if (name.find('{') != name.npos && name != kPeerCertificateEnd) continue;
+    if (name.find('{') != name.npos && !name.starts_with(kCertificateEnd)) continue;
     const std::string number(line.substr(space + 1));
     char* end = nullptr;
     const double value = std::strtod(number.c_str(), &end);
@@ -345,6 +345,16 @@ std::optional<std::time_t> certificate_end(const std::string& file) {
   const std::unique_ptr<X509, decltype(&X509_free)> first(PEM_read_bio_X509(in.get(), nullptr, nullptr, nullptr),
                                                           X509_free);
   return end_of(first.get());
+}
+
+std::optional<std::time_t> last_certificate_end(const std::string& file) {
+  const std::unique_ptr<BIO, decltype(&BIO_free)> in(BIO_new_file(file.c_str(), "r"), BIO_free);
+  std::optional<std::time_t> last;
+  while (X509* const next = in ? PEM_read_bio_X509(in.get(), nullptr, nullptr, nullptr) : nullptr) {
+    last = std::max(last, end_of(next));
+    X509_free(next);
+  }
+  return last;
 }
 
 }  // namespace kv::kvctl

@@ -13,9 +13,9 @@
 
 namespace kv::kvctl {
 
-// The samples without labels, by name, and kPeerCertificateEnd.
+// The samples without labels, by name, and those of kCertificateEnd.
 using Metrics = std::map<std::string, double, std::less<>>;
-inline constexpr const char* kPeerCertificateEnd = "kvd_tls_certificate_expiry_timestamp_seconds{listener=\"peer\"}";
+inline constexpr std::string_view kCertificateEnd = "kvd_tls_certificate_expiry_timestamp_seconds";
 
 // The samples of a text in Prometheus' format; invalid lines are left out.
 Metrics parse_metrics(std::string_view text);
@@ -48,5 +48,7 @@ std::optional<std::time_t> certificate_end(const std::string& endpoint, const cl
                                            std::chrono::milliseconds limit);
 // The same for the first certificate in a PEM file.
 std::optional<std::time_t> certificate_end(const std::string& file);
+// The same for the one in the file that expires last.
+std::optional<std::time_t> last_certificate_end(const std::string& file);
 
 }  // namespace kv::kvctl

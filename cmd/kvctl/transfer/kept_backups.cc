@@ -141,6 +141,11 @@ Result<server::Restored> restore_once(const Context& context, const BackupChoice
   KV_RETURN_IF_ERROR(open_as_named(options.backup, *backup).status());
   const server::LogReplay replay{.place = place->get(), .timeline = &*timeline, .point = choice.point};
   if (!named || choice.point.time_ms || choice.point.revision) options.replay = &replay;
+  if (options.replay == nullptr && !timeline->log.empty() &&
+      timeline->spans().back().to.revision > backup->name.revision) {
+    context.err << "The archived log after it is left out. To restore that too, give --to-revision "
+                << timeline->spans().back().to.revision << " in place of --latest.\n";
+  }
   return server::restore(options);
 }
 

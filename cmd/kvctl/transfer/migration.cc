@@ -1,4 +1,5 @@
 #include "kvctl/transfer/migration.h"
+#include "kvctl/cluster/closing_alarm.h"
 
 #include <unistd.h>
 
@@ -29,11 +30,10 @@ constexpr std::chrono::seconds kClosedMax{30};
 constexpr std::chrono::seconds kEndedLeaseTtl{60};
 
 // CORRUPT is the one alarm for which etcd refuses every write, and goes on answering reads and watches. It names no
-// member, because that one would answer no reads in kvd: the id is this mark and a number of the run. So a run that has
+// member, because that one would answer no reads in kvd: the id is a mark and a number of the run. So a run that has
 // failed opens what it has closed itself, and never a source whose destination another run has opened.
-constexpr uint64_t kMark = 0x6b766d67;
 client::Alarm new_closed() {
-  return {.member_id = kMark << 32 | std::random_device()(), .type = client::AlarmType::kCorrupt};
+  return {.member_id = kMigrationMark << 32 | std::random_device()(), .type = client::AlarmType::kCorrupt};
 }
 
 const std::string kFirstKey(1, '\0');
@@ -100,9 +100,7 @@ Migration::Migration(Side from, Side to, Options options, client::CallOptions ca
 Result<bool> Migration::source_is_closed() {
   const auto alarms = from_.client->alarm_list(call_);
   if (!alarms.ok()) return alarms.status();
-  return std::ranges::any_of(alarms->alarms, [](const client::Alarm& alarm) {
-    return alarm.member_id >> 32 == kMark && alarm.type == client::AlarmType::kCorrupt;
-  });
+  return std::ranges::any_of(alarms->alarms, is_closed_by_migration);
 }
 
 // Whether both had the same number of keys at a revision. It is fast enough for the time when the source is closed.

@@ -51,6 +51,7 @@ struct RoundTrips {
 struct PeerStats {
   NodeId id;
   bool connected = false;
+  bool silent = false;                // it is connected, but has not answered a ping for two seconds
   bool reads_state_format_2 = false;  // known only while it is connected
   uint64_t sent_bytes = 0;
   uint64_t received_bytes = 0;

@@ -1,5 +1,7 @@
 #include "raft/transport/transport_link.h"
 
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <sys/socket.h>
 
 #include <algorithm>
@@ -19,6 +21,8 @@ using boost::system::error_code;
 
 namespace {
 
+constexpr int64_t kSilentMs = 2000;
+constexpr unsigned kUnacknowledgedMs = 10'000;
 // While the first dial after add_peer() or after a loss is under way, the peer may answer in a moment, so messages wait
 // for it, up to this limit.
 constexpr size_t kOptimisticQueueBytes = 1 << 20;
@@ -98,6 +102,7 @@ PeerStats PeerLink::stats() const {
   PeerStats stats;
   stats.id = id_;
   stats.connected = protocol() != 0;
+  stats.silent = stats.connected && silent_.load(std::memory_order_relaxed);
   stats.reads_state_format_2 = protocol() >= kStateFormat2Protocol;
   stats.sent_bytes = sent_bytes_.load(std::memory_order_relaxed);
   stats.received_bytes = received_bytes_.load(std::memory_order_relaxed);
@@ -215,6 +220,11 @@ void PeerLink::established(uint16_t protocol) {
   failures_ = 0;
   last_failure_.clear();
   timer_.cancel();
+  silent_.store(false, std::memory_order_relaxed);
+  // The kernel goes on taking heartbeats for a machine that has vanished, and would retransmit them for 15 minutes.
+  // Unix sockets have no such option.
+  (void)::setsockopt(socket_.lowest_layer().native_handle(), IPPROTO_TCP, TCP_USER_TIMEOUT, &kUnacknowledgedMs,
+                     sizeof kUnacknowledgedMs);
   if (may_log()) {
     log_info("connected to a peer",
              {{"name", name}, {"peer", hex_id(id_.value())}, {"address", remote_name(socket_.lowest_layer())}});
@@ -439,6 +449,7 @@ void PeerLink::make_ping_due() {
 void PeerLink::tick(int64_t now) {
   if (state_ != State::kConnected) return;
   const int64_t idle = context_.options.idle_timeout_ms;
+  silent_.store((ping_due_ || awaiting_pong_) && now - last_ping_ms_ >= kSilentMs, std::memory_order_relaxed);
   if (ping_due_ || awaiting_pong_) {
     // A long queue delays the ping; as long as the peer accepts bytes, it is alive.
     if (now - last_progress_ms_ >= idle) fail("it neither read data nor answered a ping in time");

@@ -115,6 +115,7 @@ class PeerLink : public std::enable_shared_from_this<PeerLink> {
   // One ping at a time: due, then on its way, then answered.
   bool ping_due_ = false;
   bool awaiting_pong_ = false;
+  std::atomic<bool> silent_{false};   // any thread may read it
   Histogram* round_trips_ = nullptr;  // created with the first ping's answer
   int64_t last_ping_ms_ = 0;          // when the last ping became due
   int64_t last_progress_ms_ = 0;      // when the peer last accepted or sent a byte

@@ -88,7 +88,8 @@ Exit run_doctor(const Context& context, const Arguments& arguments) {
   const ClusterSample sample = std::get<0>(sampler)->take();
   std::optional<std::time_t> own_end;
   if (!context.globals.cert.empty()) own_end = certificate_end(context.globals.cert);
-  std::vector<Finding> findings = findings_of(sample, std::time(nullptr), own_end);
+  std::vector<Finding> findings =
+      findings_of(sample, std::time(nullptr), own_end, last_certificate_end(context.globals.cacert));
   // Without a majority no user can log in, so members that run may seem to be down.
   if (const std::string why = answering(sample) == 0 ? why_no_leader(context.globals).value_or("") : ""; !why.empty()) {
     std::erase_if(findings, [](const Finding& finding) { return finding.what == "unreachable"; });
