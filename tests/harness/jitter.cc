@@ -18,10 +18,11 @@ using std::chrono::steady_clock;
 
 const steady_clock::time_point kStart = steady_clock::now();
 
+bool is_kvd() { return std::string_view(program_invocation_short_name) == "kvd"; }
+
 // Sleeps in one of `one_in` calls, for up to `most`.
 void maybe_pause(unsigned one_in, milliseconds most) {
-  static const bool is_kvd = std::string_view(program_invocation_short_name) == "kvd";
-  if (!is_kvd) return;
+  if (!is_kvd()) return;
   // Most such races are with the start of a member. Later pauses are rarer, so that long tests still end.
   if (steady_clock::now() - kStart > std::chrono::seconds(2)) one_in *= 30;
   const int saved = errno;
@@ -52,6 +53,7 @@ extern "C" int epoll_wait(int fd, epoll_event* events, int size, int timeout_ms)
 
 // The pause is without the mutex, as for a thread that is woken late.
 static int woken_late(int result, pthread_mutex_t* mutex) {
+  if (!is_kvd()) return result;
   pthread_mutex_unlock(mutex);
   maybe_pause(4, milliseconds(40));
   pthread_mutex_lock(mutex);

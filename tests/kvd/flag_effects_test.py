@@ -55,6 +55,8 @@ class FlagEffects(unittest.TestCase):
     def test_a_socket_is_shared_only_when_asked_for(self):
         def can_share(port):
             with socket.socket() as other:
+                # As kvd does. Without it, an earlier test's connection in TIME_WAIT would block the port.
+                other.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
                 other.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
                 try:
                     other.bind(("127.0.0.1", port))
