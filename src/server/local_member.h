@@ -188,6 +188,8 @@ class LocalMember final : public Member, public MembershipObserver {
   // One and a half election timeouts, rounded up to seconds: no client could keep a shorter lease alive
   // across an election.
   int64_t min_lease_ttl_s() const;
+  // Leases outlast their connections, so nothing else limits their memory.
+  static size_t max_leases(const CallContext& call);
 
   // Updates the transport to the state's member list.
   void connect_peers();

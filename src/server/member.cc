@@ -149,6 +149,7 @@ Status LocalMember::open() {
       });
   if (!authorizer.ok()) return authorizer.status();
   authorizer_ = *std::move(authorizer);
+  authorizer_->tokens().ignore_up_to(log_->last_index().value());
 
   alarms_.load(*store_, id_);
   if (options_.force_new_cluster) KV_RETURN_IF_ERROR(become_the_only_member(*configuration));

@@ -34,12 +34,14 @@ kvdpb::WatchersResponse watchers_of(const store::WatchHub& hub, int64_t limit) {
 
 }  // namespace
 
+size_t LocalMember::max_leases(const CallContext& call) {
+  constexpr size_t kLeaseBytes = 320;
+  return call.memory != nullptr ? call.memory->max() / 2 / kLeaseBytes : SIZE_MAX / 2;
+}
+
 void LocalMember::lease_grant(CallPtr call, std::unique_ptr<LeaseGrantRequest> request, Done<LeaseGrantResponse> done) {
   if (Status bad = store::check(*request); !bad.ok()) return done(std::move(bad), {});
-  // Leases outlast their connections, so nothing else limits their memory.
-  constexpr size_t kLeaseBytes = 320;
-  if (call->memory != nullptr && store_->lease_count() >= call->memory->max() / 2 / kLeaseBytes)
-    return done(errors::too_many_leases(), {});
+  if (store_->lease_count() >= max_leases(*call)) return done(errors::too_many_leases(), {});
   // Decided here, because members could decide differently: the id, and the minimum TTL, which is etcd's.
   while (request->id() == 0) request->set_id(static_cast<int64_t>(random_number() >> 1));
   request->set_ttl(std::max(request->ttl(), min_lease_ttl_s()));

@@ -67,6 +67,9 @@ void LocalMember::node(CallPtr call, std::unique_ptr<NodeRequest> request, Done<
                       std::to_string(store::kMaxParentBytes) + " bytes together");
     return done(Status(), std::move(refusal));
   }
+  // Each write with a TTL takes a new lease, also a refresh. Those must go on when grants have reached their limit.
+  if (request->has_ttl_s() && store_->lease_count() >= max_leases(*call) / 4 * 5)
+    return done(errors::too_many_leases(), {});
   // Decided here, because members could decide differently.
   if (request->has_ttl_s()) {
     request->set_ttl_s(std::clamp<int64_t>(request->ttl_s(), 1, store::kMaxLeaseTtlS));

@@ -141,6 +141,17 @@ class Users(unittest.TestCase):
         with urllib.request.urlopen(f"http://127.0.0.1:{member.port}/debug/vars", timeout=60) as page:
             self.assertEqual([cli_test.KVD], json.load(page)["cmdline"])
 
+    def test_a_simple_token_does_not_come_back_when_the_log_is_replayed(self):
+        member = self.member()
+        member.enable()
+        token = member.log_in()
+        member.must("/v3/kv/put", {"key": b64("a")}, token)
+        member.daemon.process.kill()
+        member.daemon.process.wait()
+        again = self.member(directory=member.directory)
+        self.assertEqual(again.post("/v3/kv/put", {"key": b64("a")}, token)[0], 401)
+        again.must("/v3/kv/put", {"key": b64("a")}, again.log_in())
+
     def test_a_signed_token_outlives_its_member(self):
         key = self.key("ec.pem", "ecparam", "-name", "prime256v1", "-genkey", "-noout")
         flag = f"--auth-token=jwt,sign-method=ES256,priv-key={key},ttl=10m"

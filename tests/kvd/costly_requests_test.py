@@ -151,6 +151,24 @@ class CostlyRequests(OneMember):
                 sent += 2001
                 until(lambda: self.metric('grpc_server_handled_total.*grpc_method="LeaseGrant"') >= sent, what="answers")
         self.assertGreater(self.metric("\nkvd_leases"), 100_000)
+
+        def v2_takes_a_ttl():
+            try:
+                urllib.request.urlopen(f"http://127.0.0.1:{self.member.client}/v2/keys/q", b"ttl=3600", timeout=60).close()
+                return True
+            except urllib.error.HTTPError as refusal:
+                with refusal:
+                    return self.assertEqual((refusal.code, b"too many leases" in refusal.read()), (429, True))
+
+        self.assertTrue(v2_takes_a_ttl(), "/v2 has a quarter more")
+        while v2_takes_a_ttl():
+            leases = self.metric("\nkvd_leases")
+            self.assertLess(leases, 140_000)
+            with contextlib.closing(Connection(self.member.client, window=1 << 30)) as connection:
+                connection.socket.settimeout(120)
+                for number in range(500):
+                    connection.request(2 * number + 1, head("/v2/keys/q?ttl=3600"))
+                until(lambda: self.metric("\nkvd_leases") >= min(leases + 500, 131_070), what="the keys")
         self.expect_little_memory()
 
     def test_a_stream_with_many_watches_leaves_memory_for_others(self):

@@ -45,7 +45,7 @@ class Authorizer final : public Gate {
   // Null with "simple".
   const Jwt* jwt() const { return jwt_.get(); }
   // Receives the tokens of applied AuthToken commands.
-  TokenObserver& tokens() { return simple_; }
+  SimpleTokens& tokens() { return simple_; }
 
  private:
   Result<store::Identity> identify(const CallContext& call) const;

@@ -29,6 +29,8 @@ class SimpleTokens final : public TokenObserver {
   // The index of the log entry that issued the token, from behind the "."; nullopt when it is not a token of this kind.
   static std::optional<uint64_t> index_of(std::string_view token);
 
+  // The log is replayed up to `index` after a start. The tokens of those entries may have expired long ago.
+  void ignore_up_to(uint64_t index);
   void assigned(const std::string& token, store::Identity identity) override;
 
   // The token's user. Also renews the token's time to live.
@@ -50,7 +52,8 @@ class SimpleTokens final : public TokenObserver {
   const size_t max_tokens_;
 
   mutable std::mutex mutex_;  // guards all below
-  Order tokens_;              // by their last use, which is the order in which they expire
+  uint64_t ignored_up_to_ = 0;
+  Order tokens_;  // by their last use, which is the order in which they expire
   std::unordered_map<std::string_view, Order::iterator> by_text_;  // keys point into tokens_
 };
 
