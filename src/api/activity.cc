@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/clock.h"
+#include "base/log.h"
 #include "etcdserverpb/rpc.pb.h"
 #include "server/call/author.h"
 #include "v3electionpb/v3election.pb.h"
@@ -77,6 +78,18 @@ void describe_permission(const Message& message, bool, CallSubject* subject) {
   const auto& request = static_cast<const etcdserverpb::AuthRoleGrantPermissionRequest&>(message);
   subject->key = request.name();
   subject->more.emplace_back(request.perm().key(), request.perm().range_end());
+}
+
+template <typename Request>
+void describe_lost_role(const Message& message, bool, CallSubject* subject) {
+  const auto& request = static_cast<const Request&>(message);
+  subject->key = request.role();
+  if constexpr (requires { request.key(); }) subject->more.emplace_back(request.key(), request.range_end());
+}
+
+template <typename Request>
+void describe_member(const Message& message, bool, CallSubject* subject) {
+  subject->key = hex_id(static_cast<const Request&>(message).id());
 }
 
 void add_key(const std::string& key, const std::string& range_end, CallSubject* subject) {
@@ -154,6 +167,11 @@ Describe describe_for(const Message& prototype) {
   if (is(AuthUserGrantRoleRequest::descriptor())) return describe_role<AuthUserGrantRoleRequest>;
   if (is(AuthRoleAddRequest::descriptor())) return describe_name<AuthRoleAddRequest>;
   if (is(AuthRoleGrantPermissionRequest::descriptor())) return describe_permission;
+  if (is(AuthRoleRevokePermissionRequest::descriptor())) return describe_lost_role<AuthRoleRevokePermissionRequest>;
+  if (is(AuthRoleDeleteRequest::descriptor())) return describe_lost_role<AuthRoleDeleteRequest>;
+  if (is(MemberRemoveRequest::descriptor())) return describe_member<MemberRemoveRequest>;
+  if (is(MemberUpdateRequest::descriptor())) return describe_member<MemberUpdateRequest>;
+  if (is(MemberPromoteRequest::descriptor())) return describe_member<MemberPromoteRequest>;
   return nullptr;
 }
 

@@ -18,7 +18,9 @@ Status told(const Row& row, Status status);
 
 // Lets the audit log name the user of a call that the gate has refused. Nothing may change its identity afterwards.
 inline void name_caller(CallContext& call) {
-  if (!call.identity.nobody()) call.described.store(true, std::memory_order_release);
+  if (call.identity.nobody() || call.described.load()) return;
+  call.subject.refused = true;
+  call.described.store(true, std::memory_order_release);
 }
 
 // Logs a call, a watch or a keep-alive that was refused for lack of a login or a permission. The number of lines is

@@ -4,6 +4,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include <filesystem>
 #include <fstream>
@@ -11,6 +12,7 @@
 
 #include "api/audit/audit_log.h"
 #include "api/call_table.h"
+#include "api/outcome.h"
 #include "v3electionpb/v3election.pb.h"
 
 namespace kv::api {
@@ -95,6 +97,30 @@ TEST(AuditLog, Writes_a_line_of_JSON_for_a_call) {
     "took_us":7})"));
   std::filesystem::remove_all(folder);
   EXPECT_FALSE(AuditLog::open({.target = folder + "/none/log", .rules = AuditRules::parse("all").value()}).ok());
+}
+
+TEST(AuditLog, A_line_fits_into_a_datagram_whatever_its_keys_are) {
+  const std::string path = testing::TempDir() + "kvd_audit_" + std::to_string(::getpid());
+  const std::string key(2000, '\1');
+  const auto call = call_for(key, key);
+  call->subject.more.assign(128, {key, key});
+  AuditLog::open({.target = path, .rules = AuditRules::parse("write").value()})
+      .value()
+      ->ended({.method = "/etcdserverpb.KV/Txn", .deed = Deed::kWrite, .call = *call});
+  EXPECT_LT(std::filesystem::file_size(path), 64u << 10);
+  const Json entry = Json::parse(std::ifstream(path));
+  EXPECT_EQ(entry["more"].size() + entry["left_out"].get<size_t>(), 128u);
+  std::filesystem::remove(path);
+}
+
+TEST(AuditRules, A_call_that_the_gate_refuses_is_denied_also_when_its_user_is_known) {
+  const auto call = std::make_shared<OwnCall>();
+  call->identity = {"alice", 1};
+  name_caller(*call);
+  const EndedCall ended{.method = "/x/Y", .deed = Deed::kRead, .call = *call, .code = Code::kInvalidArgument};
+  EXPECT_EQ(ended.author(), "alice");
+  EXPECT_TRUE(AuditRules::parse("denied").value().want(ended));
+  EXPECT_FALSE(wants("denied", Deed::kRead, "/a", "", Code::kInvalidArgument));
 }
 
 TEST(AuditRules, Every_call_that_returns_a_value_is_a_read_of_its_key) {

@@ -511,10 +511,23 @@ class CostlyTokens(OneMember):
         subprocess.run(["openssl", "ecparam", "-genkey", "-noout", "-name", "secp521r1", "-out", key], check=True)
         return [f"--auth-token=jwt,sign-method=ES512,priv-key={key}"]
 
-    def test_a_false_token_is_not_parsed_and_is_verified_once_for_a_stream(self):
+    def setUp(self):
+        super().setUp()
         self.member.call("/v3/auth/user/add", {"name": "root", "password": "password"}, timeout=60)
         self.member.call("/v3/auth/user/grant", {"user": "root", "role": "root"}, timeout=60)
         self.member.call("/v3/auth/enable", {}, timeout=60)
+
+    def test_the_thread_of_all_watches_verifies_no_token(self):
+        token = "e30.e30." + base64.urlsafe_b64encode(b"\1" * 132).decode()
+        with contextlib.closing(Connection(self.member.client, window=1 << 30)) as connection:
+            connection.socket.settimeout(120)
+            for number in range(900):
+                connection.request(2 * number + 1, head("/etcdserverpb.Watch/Watch", token=token, **GRPC),
+                                   message(field(1, b"")), end=False)
+            until(lambda: self.metric('grpc_server_msg_sent_total.*"Watch"') == 900, what="refusals")
+        self.assertLess(self.cpu_seconds("kvd-watch"), self.cpu_seconds() / 3)
+
+    def test_a_false_token_is_not_parsed_and_is_verified_once_for_a_stream(self):
         for header in b'{"alg":"ES512"}', b'{"alg":' + b"[" * 5000 + b"]" * 5000 + b"}":
             token = ".".join(base64.urlsafe_b64encode(part).decode().rstrip("=") for part in (header, b"{}", b"\1" * 132))
             before, answered = self.cpu_seconds(), self.metric('grpc_server_msg_sent_total.*"Watch"')

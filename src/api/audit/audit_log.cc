@@ -26,6 +26,8 @@ namespace {
 
 constexpr size_t kMaxWaitingBytes = 32 << 20;
 constexpr size_t kMaxKeptBytes = 2 << 20;
+// A line names no further keys beyond this. One that does not fit into a datagram would never reach syslog.
+constexpr size_t kFullLineBytes = 16 << 10;
 constexpr auto kGather = std::chrono::milliseconds(20);
 
 std::string_view name_of(Deed deed) {
@@ -97,14 +99,15 @@ void add_subject(const EndedCall& call, Line& line) {
   const bool of_keys = call.deed == Deed::kRead || call.deed == Deed::kWrite;
   line.add_text(of_keys ? R"(,"key":)" : R"(,"name":)", subject.key);
   if (!subject.range_end.empty()) line.add_text(of_keys ? R"(,"range_end":)" : R"(,"role":)", subject.range_end);
-  if (subject.more.empty()) return;
-  std::string_view before = R"(,"more":[{"key":)";
-  for (const auto& [key, range_end] : subject.more) {
-    line.add_text(std::exchange(before, R"(},{"key":)"), key);
+  size_t named = 0;
+  for (; named < subject.more.size() && line.text().size() < kFullLineBytes; ++named) {
+    const auto& [key, range_end] = subject.more[named];
+    line.add_text(named == 0 ? R"(,"more":[{"key":)" : R"(},{"key":)", key);
     if (!range_end.empty()) line.add_text(R"(,"range_end":)", range_end);
   }
-  line.add("}]");
-  if (subject.left_out > 0) line.add_number(R"(,"left_out":)", static_cast<int64_t>(subject.left_out));
+  if (named > 0) line.add("}]");
+  if (const size_t left_out = subject.left_out + subject.more.size() - named)
+    line.add_number(R"(,"left_out":)", static_cast<int64_t>(left_out));
 }
 
 // syslog() reports no error when nobody listens. Returns 0 or an errno.

@@ -14,7 +14,8 @@ constexpr uint32_t kAllDeeds =
 bool is_denied(const EndedCall& call) {
   if (call.code == Code::kPermissionDenied || call.code == Code::kUnauthenticated) return true;
   // Refused before it was worked on: without a token, for example.
-  return !call.described() && (call.code == Code::kInvalidArgument || call.code == Code::kFailedPrecondition);
+  const bool refused = !call.described() || call.subject().refused;
+  return refused && (call.code == Code::kInvalidArgument || call.code == Code::kFailedPrecondition);
 }
 
 // Whether a key or range has keys with the prefix.

@@ -93,7 +93,11 @@ bool Authorizer::is_ahead(const CallContext& call) const {
 
 Status Authorizer::judge(CallContext& call, Right right) const {
   // Each watch and each keep-alive on the stream is checked separately.
-  if (right == Right::kEach) return {};
+  if (right == Right::kEach) {
+    // But its signature is verified now, where networks take turns. All clients share the threads that check the rest.
+    if (jwt_) (void)identify(call);
+    return {};
+  }
   auto identity = who(call);
   if (!identity.ok()) return identity.status();
   call.identity = *std::move(identity);

@@ -29,6 +29,7 @@ struct CallSubject {
   std::string range_end{};
   bool only_reads = false;  // a transaction
   bool also_reads = false;  // a write that may tell values
+  bool refused = false;     // by the gate, so only its caller is known
   bool and_below = false;   // the keys below `key` + "/" too: it may be a directory of /v2, a lock or an election
   // Further keys and range ends of a transaction, when these are wanted, and how many more there are.
   std::vector<std::pair<std::string, std::string>> more{};
