@@ -2,6 +2,7 @@
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <map>
 #include <sstream>
 
@@ -87,6 +88,18 @@ TEST(Screen, A_long_line_takes_several_rows_and_colours_none) {
   const Terminal terminal{.columns = 4, .rows = 5};
   EXPECT_EQ(fit_to_screen("12345\nb\n", 1, "q\n", terminal), "12345\n... 1 more line\nq\n");
   EXPECT_EQ(fit_to_screen("\x1b[1m1234\x1b[0m\nb\n", 1, "q\n", terminal), "\x1b[1m1234\x1b[0m\nb\n\nq\n");
+}
+
+// With work that grows as the square of the length, this test and the next would run for many minutes.
+TEST(Screen, A_report_of_very_many_lines_is_shortened) {
+  std::string report;
+  for (int i = 0; i < 500'000; ++i) report += "a\n";
+  EXPECT_EQ(fit_to_screen(report, 1, "q\n", {.rows = 5}), "a\na\n... 499998 more lines\nq\n");
+}
+
+TEST(TerminalTable, A_cell_may_be_as_long_as_the_longest_key) {
+  const Rows table{{"key"}, {{std::string(1'000'000, '\1')}}};
+  EXPECT_EQ(std::ranges::count(terminal_table(table, {.columns = 40}), '\n'), 1 + 100'000);
 }
 
 TEST(TerminalTable, Numbers_stand_at_the_right_and_lines_end_without_blanks) {

@@ -73,8 +73,7 @@ void make_room(Columns& columns, size_t room, const std::vector<std::string>& dr
 // Splits a cell into pieces of at most `width` columns, after a comma where there is one.
 std::vector<std::string> pieces(std::string_view text, size_t width) {
   std::vector<std::string> out;
-  while (width_of(text) > width) {
-    const std::string_view head = head_within(text, width);
+  for (auto head = head_within(text, width); head.size() < text.size(); head = head_within(text, width)) {
     const size_t comma = head.find_last_of(", ");
     const size_t cut = comma == head.npos ? head.size() : comma + 1;
     out.emplace_back(text.substr(0, cut));

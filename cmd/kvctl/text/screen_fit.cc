@@ -41,14 +41,18 @@ size_t rows_of(const std::vector<Paragraph>& paragraphs, size_t columns) {
   return rows;
 }
 
-void drop_a_line(std::vector<Paragraph>& paragraphs, size_t important) {
+// Returns how many rows became free.
+size_t drop_a_line(std::vector<Paragraph>& paragraphs, size_t important, size_t columns) {
   constexpr size_t kShortest = 2;  // a heading and a row
   Paragraph* chosen = &paragraphs.back();
   for (size_t i = important; i < paragraphs.size(); ++i) {
     if (paragraphs[i].size() > std::max(kShortest, chosen->size())) chosen = &paragraphs[i];
   }
+  const size_t rows = rows_of_line(chosen->back(), columns);
   chosen->pop_back();
-  if (paragraphs.back().empty()) paragraphs.pop_back();
+  if (!paragraphs.back().empty()) return rows;
+  paragraphs.pop_back();
+  return rows + 1;
 }
 
 }  // namespace
@@ -56,11 +60,10 @@ void drop_a_line(std::vector<Paragraph>& paragraphs, size_t important) {
 std::string fit_to_screen(std::string_view report, size_t important, std::string_view footer,
                           const Terminal& terminal) {
   std::vector<Paragraph> paragraphs = paragraphs_of(report);
-  const size_t footer_rows = rows_of(paragraphs_of(footer), terminal.columns);
+  size_t rows = rows_of(paragraphs, terminal.columns) + rows_of(paragraphs_of(footer), terminal.columns);
   size_t dropped = 0;
-  while (terminal.rows > 0 && !paragraphs.empty() &&
-         rows_of(paragraphs, terminal.columns) + footer_rows > terminal.rows) {
-    drop_a_line(paragraphs, important);
+  while (terminal.rows > 0 && !paragraphs.empty() && rows > terminal.rows) {
+    rows -= drop_a_line(paragraphs, important, terminal.columns);
     ++dropped;
   }
   std::string text;

@@ -31,7 +31,7 @@ std::string wrapped(std::string_view text, size_t columns, std::string_view inde
   const size_t room = columns > indent.size() + 20 ? columns - indent.size() : 20;
   while (!text.empty()) {
     size_t end = text.size();
-    if (width_of(text) > room) {
+    if (head_within(text, room).size() < text.size()) {
       end = text.rfind(' ', room);
       if (end == text.npos || end == 0) end = std::min(text.find(' '), text.size());
     }
