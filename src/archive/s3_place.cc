@@ -17,8 +17,12 @@ namespace {
 constexpr size_t kPartBytes = 16 << 20;
 constexpr uint64_t kMaxParts = 10'000;
 constexpr int kMaxPages = 1000;  // of a listing; each has up to 1,000 names
+constexpr size_t kMaxNames = 1'000'000;
+constexpr size_t kMaxErrorBytes = 500;
+constexpr size_t kLeastBytesPerSecond = 1 << 10;
 constexpr int kTries = 4;
 constexpr std::chrono::seconds kPatience{30};
+constexpr std::chrono::minutes kJoinTime{15};
 constexpr std::chrono::milliseconds kPause{250};
 
 // The text within the first <name> at or after `from`, and where it ends. Answers of S3 hold no attributes there.
@@ -37,6 +41,10 @@ std::string between(const std::string& xml, const std::string& name, size_t* fro
 std::string first(const std::string& xml, const std::string& name) {
   size_t from = 0;
   return between(xml, name, &from);
+}
+
+std::string shortened(const std::string& text) {
+  return text.size() > kMaxErrorBytes ? text.substr(0, kMaxErrorBytes) + "..." : text;
 }
 
 std::string variable(const char* name, const char* otherwise = "") {
@@ -77,6 +85,7 @@ class S3Place final : public Place {
         const auto name = Name::parse(key.substr(prefix_.size()));
         if (name) found.push_back({*name, std::strtoull(first(entry, "Size").c_str(), nullptr, 10)});
       }
+      if (found.size() > kMaxNames) return Status(Code::kResourceExhausted, place() + ": the listing is too long");
       const std::string next = first(answer->body, "NextContinuationToken");
       if (next.empty()) break;
       query["continuation-token"] = next;
@@ -115,7 +124,8 @@ class S3Place final : public Place {
       const auto answer = ask_once("GET", name.text(), {}, {}, &body, got);
       if (!refused.ok()) return refused;
       if (answer.ok()) return {};
-      if (got > before) tries = 0;
+      // A few bytes are no progress: a server could hold the reader for ever with them.
+      if (got - before >= 2 * kLeastBytesPerSecond * static_cast<uint64_t>(kPatience.count())) tries = 0;
       if (answer.status().code() != Code::kUnavailable || tries >= kTries || cancelled_) return answer.status();
     }
   }
@@ -181,6 +191,12 @@ class S3Place final : public Place {
     WebRequest web{.method = method, .target = s3_target(request), .headers = {}, .body = body};
     web.headers = sign_s3(request, credentials_, region_, std::time(nullptr));
     if (offset > 0) web.headers["range"] = "bytes=" + std::to_string(offset) + "-";
+    // While S3 joins the parts of an upload, it sends a blank now and then. That may take minutes.
+    if (method == "POST" && query.contains("uploadId")) {
+      web.deadline = std::chrono::steady_clock::now() + kJoinTime;
+    } else {
+      web.least_bytes_per_s = kLeastBytesPerSecond;
+    }
     if (last) web.deadline = std::chrono::steady_clock::now() + kLastPatience;
     auto answer = ask_web(server_, web, take, kPatience, last ? nullptr : &cancelled_);
     if (!answer.ok()) return answer;
@@ -192,7 +208,7 @@ class S3Place final : public Place {
   std::string place() const { return "s3://" + bucket_ + "/" + prefix_; }
 
   Status error_in(const WebAnswer& answer) const {
-    const std::string code = first(answer.body, "Code"), message = first(answer.body, "Message");
+    const std::string code = shortened(first(answer.body, "Code")), message = shortened(first(answer.body, "Message"));
     const Code kind = answer.status == 404                           ? Code::kNotFound
                       : answer.status == 403                         ? Code::kPermissionDenied
                       : answer.status >= 500 || answer.status == 429 ? Code::kUnavailable

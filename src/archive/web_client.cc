@@ -20,22 +20,29 @@ namespace asio = boost::asio;
 namespace beast = boost::beast;
 namespace http = beast::http;
 using boost::system::error_code;
+using Clock = std::chrono::steady_clock;
 using Tcp = beast::tcp_stream;
 using Tls = beast::ssl_stream<beast::tcp_stream>;
 
 constexpr size_t kPieceBytes = 256 << 10;
 constexpr size_t kMaxKeptBodyBytes = 8 << 20;  // a page of an S3 listing has less than 2 MiB
+constexpr size_t kMaxUnparsedBytes = 1 << 20;  // Beast limits neither the header of a chunk nor the trailer
 
 // Beast's time limits work only for asynchronous steps, so each step is one, and is waited for.
 class Steps {
  public:
-  Steps(std::chrono::seconds patience, std::chrono::steady_clock::time_point deadline, const std::atomic<bool>* cancel)
-      : patience_(patience), deadline_(deadline), cancel_(cancel) {}
+  Steps(const WebRequest& request, std::chrono::seconds patience, const std::atomic<bool>* cancel)
+      : patience_(patience),
+        deadline_(request.deadline),
+        least_bytes_per_s_(request.least_bytes_per_s),
+        cancel_(cancel) {}
 
   asio::io_context& context() { return context_; }
   template <typename Start>
   error_code run(Tcp& stream, Start start) {
-    stream.expires_at(std::min(std::chrono::steady_clock::now() + patience_, deadline_));
+    if (behind_ >= patience_) return beast::error::timeout;
+    const auto begun = Clock::now();
+    stream.expires_at(std::min(begun + patience_ - behind_, deadline_));
     error_code result;
     bool done = false;
     start([&](const error_code& error, auto&&...) {
@@ -48,21 +55,30 @@ class Steps {
       if (cancel_ != nullptr && *cancel_) stream.cancel();
       context_.run_one_for(kLook);
     }
+    if (least_bytes_per_s_ > 0) behind_ += Clock::now() - begun;
     return result;
+  }
+
+  void count_progress(size_t bytes) {
+    if (least_bytes_per_s_ == 0) return;
+    const std::chrono::microseconds earned(uint64_t{bytes} * 1'000'000 / least_bytes_per_s_);
+    behind_ -= std::min<Clock::duration>(behind_, earned);
   }
 
  private:
   asio::io_context context_;
   const std::chrono::seconds patience_;
-  const std::chrono::steady_clock::time_point deadline_;
+  const Clock::time_point deadline_;
+  const size_t least_bytes_per_s_;
   const std::atomic<bool>* const cancel_;
+  Clock::duration behind_{};  // how far behind the least rate; the caller's time between steps does not count
 };
 
 class Exchange {
  public:
   Exchange(const Url& server, const WebRequest& request, const TakeBody* take, std::chrono::seconds patience,
            const std::atomic<bool>* cancel)
-      : server_(server), request_(request), take_(take), steps_(patience, request.deadline, cancel) {}
+      : server_(server), request_(request), take_(take), steps_(request, patience, cancel) {}
 
   Result<WebAnswer> run() {
     asio::ip::tcp::resolver resolver(steps_.context());
@@ -93,6 +109,7 @@ class Exchange {
   Status failed(const error_code& error) const {
     return {Code::kUnavailable, server_.scheme + "://" + server_.authority() + ": " + error.message()};
   }
+  Status too_long() const { return {Code::kResourceExhausted, server_.authority() + ": the answer is too long"}; }
 
   template <typename Stream>
   Result<WebAnswer> talk(Stream& stream, Tcp& lowest) {
@@ -109,13 +126,15 @@ class Exchange {
       const error_code error =
           steps_.run(lowest, [&](auto done) { http::async_write_some(stream, out, std::move(done)); });
       if (error) return failed(error);
+      steps_.count_progress(kPieceBytes);  // It may have been less. The body is finite, so that is close enough.
     }
     return receive(stream, lowest);
   }
 
   template <typename Stream>
   Result<WebAnswer> receive(Stream& stream, Tcp& lowest) {
-    beast::flat_buffer buffer;
+    beast::flat_buffer buffer(kMaxUnparsedBytes);
+    buffer.reserve(kPieceBytes);  // or Beast reads 512 bytes at a time
     http::response_parser<http::buffer_body> parser;
     parser.body_limit(boost::none);
     if (request_.method == "HEAD") parser.skip(true);
@@ -136,12 +155,14 @@ class Exchange {
       parser.get().body().data = piece.data();
       parser.get().body().size = piece.size();
       error = steps_.run(lowest, [&](auto done) { http::async_read_some(stream, buffer, parser, std::move(done)); });
+      if (error == http::error::buffer_overflow) return too_long();
       if (error && error != http::error::need_buffer) return failed(error);
       const std::string_view got(piece.data(), piece.size() - parser.get().body().size);
+      steps_.count_progress(got.size());
       if (taken) {
         KV_RETURN_IF_ERROR((*take_)(got));
       } else if ((answer.body += got).size() > kMaxKeptBodyBytes) {
-        return Status(Code::kResourceExhausted, server_.authority() + ": the answer is too long");
+        return too_long();
       }
     }
     return answer;

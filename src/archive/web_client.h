@@ -21,6 +21,8 @@ struct WebRequest {
   std::string_view body{};
   bool wants_body = true;  // false: the exchange ends with the answer's headers
   std::chrono::steady_clock::time_point deadline = std::chrono::steady_clock::time_point::max();  // for all of it
+  // The exchange fails when the bodies have fallen behind this rate by the caller's patience. 0: any rate will do.
+  size_t least_bytes_per_s = 0;
 };
 
 struct WebAnswer {

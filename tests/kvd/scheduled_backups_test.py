@@ -92,6 +92,33 @@ class ScheduledBackups(BackupCase):
         self.assertEqual(self.kvctl("snapshot", "list", "--verify", place).returncode, 0)
         self.restore(place)
 
+    def serve(self, handler):
+        """Starts a web server, and returns the environment that makes it the endpoint of S3."""
+        server = self.enterContext(http.server.HTTPServer(("127.0.0.1", 0), handler))
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        self.addCleanup(server.shutdown)
+        return {"AWS_ENDPOINT_URL": f"http://127.0.0.1:{server.server_port}", "AWS_ACCESS_KEY_ID": "a",
+                "AWS_SECRET_ACCESS_KEY": "b"}
+
+    def test_a_hostile_server_fills_neither_the_memory_nor_the_log(self):
+        entry = b"<Contents><Key>kvd-0000000000000001-20260101T000000Z-r1.backup</Key></Contents>"
+        answers = {
+            "chunk": [b"200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1;" + b"a" * (2 << 20)],
+            "names": [b"200 OK\r\n\r\n" + entry * 101_000 + b"<NextContinuationToken>x</NextContinuationToken>"] * 10,
+            "error": [b"403 No\r\n\r\n<Code>" + b"c" * 9000 + b"</Code><Message>" + b"m" * 9000 + b"</Message>"]}
+
+        class Hostile(http.server.BaseHTTPRequestHandler):
+            def do_GET(self):
+                with contextlib.suppress(OSError, IndexError):
+                    self.wfile.write(b"HTTP/1.1 " + answers[self.path[1:].split("?")[0]].pop())
+
+        env = self.serve(Hostile)
+        for bucket, why in ("chunk", "answer is too long"), ("names", "listing is too long"), ("error", "c...: m"):
+            with self.subTest(bucket):
+                said = self.kvctl("snapshot", "list", f"s3://{bucket}", **env).stderr
+                self.assertLess(len(said), 2000)
+                self.assertIn(why, said)
+
     def test_an_answer_or_a_listing_without_an_end_is_given_up(self):
         class Endless(http.server.BaseHTTPRequestHandler):
             def do_GET(self):
@@ -105,11 +132,7 @@ class ScheduledBackups(BackupCase):
             def log_message(self, *_):
                 pass
 
-        server = self.enterContext(http.server.HTTPServer(("127.0.0.1", 0), Endless))
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        self.addCleanup(server.shutdown)
-        env = {"AWS_ENDPOINT_URL": f"http://127.0.0.1:{server.server_port}", "AWS_ACCESS_KEY_ID": "a",
-               "AWS_SECRET_ACCESS_KEY": "b"}
+        env = self.serve(Endless)
         self.assertIn("the answer is too long", self.kvctl("snapshot", "list", "s3://answer", **env).stderr)
         self.assertIn("the listing does not end", self.kvctl("snapshot", "list", "s3://listing", **env).stderr)
 

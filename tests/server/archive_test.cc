@@ -1,11 +1,17 @@
 // Where scheduled backups are kept: names, schedules, signatures, and the directory.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
+#include <netinet/in.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <thread>
 
 #include "archive/place.h"
 #include "archive/s3_signature.h"
 #include "archive/schedule.h"
 #include "archive/timeline.h"
+#include "archive/web_client.h"
 #include "fixture.h"
 
 namespace kv::archive {
@@ -86,6 +92,36 @@ TEST(Archive, Requests_are_signed_as_Amazon_describes) {
               testing::EndsWith("34b48302e7b5fa45bde8084f4b7868a86f0a534bc59db6670ed5711ef69dc6f7"));
   request.path = "/a b/ü";
   EXPECT_EQ(s3_target(request), "/a%20b/%C3%BC?max-keys=2&prefix=J");
+}
+
+// Answers one request with a blank now and then, until the client has gone or a minute has passed.
+void trickle(int listener) {
+  const int client = ::accept(listener, nullptr, nullptr);
+  std::string_view next = "HTTP/1.1 200 OK\r\nContent-Length: 3000\r\n\r\n";
+  for (int i = 0; i <= 3000 && ::send(client, next.data(), next.size(), MSG_NOSIGNAL) > 0; ++i) {
+    next = " ";
+    std::this_thread::sleep_for(std::chrono::milliseconds(20));
+  }
+  ::close(client);
+}
+
+TEST(Archive, An_answer_that_trickles_is_given_up) {
+  const int listener = ::socket(AF_INET, SOCK_STREAM, 0);
+  sockaddr_in address{};
+  address.sin_family = AF_INET;
+  address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
+  socklen_t size = sizeof address;
+  ASSERT_EQ(::bind(listener, reinterpret_cast<sockaddr*>(&address), size), 0);
+  ASSERT_EQ(::getsockname(listener, reinterpret_cast<sockaddr*>(&address), &size), 0);
+  ASSERT_EQ(::listen(listener, 1), 0);
+  std::thread server(trickle, listener);
+  const Url url = parse_url("http://127.0.0.1:" + std::to_string(ntohs(address.sin_port))).value();
+  const auto answer =
+      ask_web(url, {.method = "GET", .target = "/", .least_bytes_per_s = 1000}, nullptr, std::chrono::seconds(1));
+  EXPECT_THAT(answer.status().text(), testing::HasSubstr("timeout"));
+  ::shutdown(listener, SHUT_RDWR);
+  server.join();
+  ::close(listener);
 }
 
 TEST(Archive, A_directory_holds_whole_backups_alone) {
