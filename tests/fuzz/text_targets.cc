@@ -7,6 +7,7 @@
 #include <fstream>
 #include <memory>
 
+#include "api/dns/lookup.h"
 #include "api/dns/zone.h"
 #include "api/json/json_reader.h"
 #include "api/json/json_writer.h"
@@ -106,8 +107,31 @@ void answer_question(std::string_view input) {
   KV_CHECK(api::dns::encode(*query, answer, kUdpBytes).size() <= kUdpBytes, "an answer fits its datagram");
 }
 
+// Follows aliases. After the question, the input says for each read which registrations it finds.
+void look_up(std::string_view input) {
+  constexpr size_t kUdpBytes = 512;
+  static const std::vector<api::dns::Zone> zones = {{{"b"}, "/services/"}};
+  Choices choices(input);
+  const auto query = api::dns::parse_query(choices.bytes(choices.byte()));
+  if (!query || query->problem != api::dns::Outcome::kOk || !api::dns::zone_of(zones, query->name)) return;
+  api::dns::Lookup lookup(zones, *query);
+  while (const auto request = lookup.next()) {
+    const std::string& folder = request->success().rbegin()->request_range().key();
+    etcdserverpb::TxnResponse response;
+    auto* const found = response.add_responses()->mutable_response_range();
+    for (int left = choices.byte() % 4; left > 0; --left) {
+      mvccpb::KeyValue& registration = *found->add_kvs();
+      registration.set_key(folder + std::string(choices.bytes(choices.byte())));
+      registration.set_value(std::string(choices.bytes(choices.byte())));
+    }
+    lookup.take(response);
+  }
+  KV_CHECK(api::dns::encode(*query, lookup.answer(), kUdpBytes).size() <= kUdpBytes, "an answer fits its datagram");
+}
+
 void run_dns(std::string_view input) {
   answer_question(input);
+  look_up(input);
   const auto records = srv_records({reinterpret_cast<const unsigned char*>(input.data()), input.size()});
   if (records.ok()) (void)std::string((*records).empty() ? "" : records->front().host);
 }
@@ -173,13 +197,17 @@ Target token_target() {
 Target dns_target() {
   // One question for a.b, answered by 10 5 2380 m.b.
   const std::string question("\1a\1b\0\0\x21\0\1", 9);
+  // The address of a.b, which is an alias of c.b.
+  const std::string address_question("\x15\0\7\1\0\0\1\0\0\0\0\0\0\1a\1b\0\0\1\0\1", 22);
+  const std::string alias = "\1\1m\16{\"host\":\"c.b\"}", address = "\1\1m\23{\"host\":\"10.0.0.7\"}";
   return {.name = "dns",
           .run = run_dns,
           .seeds = {std::string("\0\7\x81\x80\0\1\0\1\0\0\0\0", 12) + question +
                         std::string("\xc0\x0c\0\x21\0\1\0\0\0\x3c\0\x0b\0\x0a\0\5\x09\x4c\1m\1b\0", 23),
                     std::string("\x15\0\7\1\0\0\1\0\0\0\0\0\0", 13) + question +
                         "\3a/m"
-                        R"({"host":"10.0.0.7","port":8080,"ttl":5,"text":"t"})"},
+                        R"({"host":"10.0.0.7","port":8080,"ttl":5,"text":"t"})",
+                    address_question + alias + address},
           .words = {std::string("\xc0\x0c", 2), std::string("\0\x21\0\1", 4), "\x3f", "[::1]:80",
                     "\"Addr\":", "\"weight\":"}};
 }
