@@ -386,7 +386,7 @@ bool NgHttp2Session::hold_request(Http2Stream& stream, ptrdiff_t bytes) {
   memory_.add(bytes);
   // A complete request is soon done, so it is refused only when very many wait. The others have some room for their
   // heads: sixteen callers with the largest messages at the same moment fill the limit to the byte.
-  constexpr ptrdiff_t kHeads = 8 << 10;
+  constexpr ptrdiff_t kHeads = 64 << 10;
   return bytes <= 0 || held_requests_ <= (stream.request_ends() ? 2 * max_held() : max_held() + kHeads);
 }
 
