@@ -175,7 +175,13 @@ Status LocalMember::become_the_only_member(const raft::Configuration& configurat
 void LocalMember::connect_peers() {
   std::set<uint64_t> removed = removed_members(*store_);
   removed.insert(forced_out_.begin(), forced_out_.end());
-  peer_table_.follow(id_, members(*store_), removed, now_ms());
+  const std::vector<etcdserverpb::Member> all = members(*store_);
+  // A member that joins answers at the URLs in our hello. After `member update`, those of the flags are out of date.
+  for (const etcdserverpb::Member& member : all) {
+    if (member.id() == id_)
+      transport_->add_peer({raft::NodeId(id_), {member.peerurls().begin(), member.peerurls().end()}, member.name()});
+  }
+  peer_table_.follow(id_, all, removed, now_ms());
 }
 
 void LocalMember::members_changed() {

@@ -143,6 +143,16 @@ TEST(Doctor, Sees_that_scheduled_backups_are_missing) {
   EXPECT_EQ(said(sample), "");
 }
 
+TEST(Doctor, Judges_a_disk_by_its_recent_syncs) {
+  ClusterSample sample = three();
+  for (MemberSample& member : sample.members) member.metrics["etcd_disk_wal_fsync_duration_seconds_count"] = 1000;
+  sample.members[0].metrics["etcd_disk_wal_fsync_duration_seconds_sum"] = 1;
+  sample.members[0].metrics["kvd_disk_recent_sync_seconds"] = 0.3;
+  sample.members[1].metrics["etcd_disk_wal_fsync_duration_seconds_sum"] = 300;
+  sample.members[1].metrics["kvd_disk_recent_sync_seconds"] = 0.001;
+  EXPECT_EQ(said(sample), "soon slow-disk: a sync of the disk of m1 takes 300 ms\n");
+}
+
 TEST(Doctor, Gives_the_first_scheduled_backup_a_moment) {
   ClusterSample sample = three();
   sample.members[1].metrics["kvd_backup_interval_seconds"] = 3600;

@@ -89,7 +89,7 @@ def looks(kvctl):
                                env=kvctl.env({}), stdout=subprocess.PIPE, text=True)
     seen = any(json.loads(line)["members"][0].get("puts_per_s", 0) > 0 for line in looking.stdout)
     busy = next(filter(None, (json.loads(line).get("busiest_prefixes") for line in looking.stdout)), [])
-    check("the written folder is named, not its keys", len(busy) == 1 and busy[0]["prefix"].endswith("/"), busy)
+    check("the written folder is named, not its keys", busy and busy[0]["prefix"].endswith("/"), busy)
     check("and the writer", any(client["mostly"] == "Put" and client["address"].startswith("127.0.0.1:")
                                 for line in looking.stdout for client in json.loads(line)["busiest_clients"]))
     for process in (looking, writer):

@@ -325,6 +325,11 @@ strict-reconfig-check: false
 enable-pprof: true
 enable-grpc-gateway: true
 proxy: 'off'
+proxy-failure-wait: 5000
+proxy-refresh-interval: 30000
+proxy-dial-timeout: 1000
+proxy-write-timeout: 5000
+proxy-read-timeout: 0
 client-transport-security:
   cert-file:
   client-cert-auth: false

@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """TLS as a user sees it: stock etcdctl and curl, certificates that change, and clients that must be refused."""
+import contextlib
 import os
 import re
 import select
@@ -12,7 +13,7 @@ import subprocess
 import time
 import unittest
 
-from kvd_process import cluster, until
+from kvd_process import Member, Refused, Unreachable, cluster, until
 from tls_case import KVD, KVCTL, PATIENCE_S, TlsCase, eventually, free_ports
 
 
@@ -268,6 +269,7 @@ class Tls(TlsCase):
         members = cluster(KVD, self.directory, 3, flags=["--unsafe-no-fsync"])
         urls = {member: f"https://127.0.0.1:{port}" for member, port in zip(members, free_ports(3))}
         for member in members:
+            member.flags.append(f"--initial-advertise-peer-urls=http://127.0.0.1:{member.peer}")
             self.addCleanup(member.start().end)
         until(lambda: all(member.serves() for member in members))
 
@@ -286,6 +288,27 @@ class Tls(TlsCase):
             until(lambda: all(member.serves() for member in members))
         for member in members:
             restart(member, urls[member])
+
+        # A new member must answer at the new URLs, although no flag of the others names them.
+        late = Member(KVD, "late", self.directory + "/late", self.directory + "/late.log")
+        url = f"https://127.0.0.1:{late.peer}"
+
+        def added():
+            with contextlib.suppress(Refused):  # while the members have not been connected for long
+                members[0].call("/v3/cluster/member/add", {"peerURLs": [url], "isLearner": True}, timeout=60)
+            return len(members[0].call("/v3/cluster/member/list", {})["members"]) == 4
+
+        until(added)
+        listed = ",".join(f"{member.name}={one}" for member, one in {**urls, late: url}.items())
+        late.flags = [*self.peer_flags(self.server), f"--listen-peer-urls={url}", f"--initial-advertise-peer-urls={url}",
+                      f"--initial-cluster={listed}", "--initial-cluster-state=existing", "--unsafe-no-fsync"]
+        self.addCleanup(late.start().end)
+
+        def has_the_key():
+            with contextlib.suppress(Refused, Unreachable):
+                return late.get("k", serializable=True)
+
+        until(has_the_key, seconds=60)
 
     def test_peer_auto_tls_makes_a_cluster(self):
         ports, logs = self.cluster(lambda i: ["--peer-auto-tls"])

@@ -351,10 +351,12 @@ class Examination {
       }
       const auto syncs = metric(member, "etcd_disk_wal_fsync_duration_seconds_count");
       const auto took = metric(member, "etcd_disk_wal_fsync_duration_seconds_sum");
-      if (syncs && took && *syncs >= kFewSyncs && *took / *syncs > kSlowSyncS) {
+      if (!syncs || !took || *syncs < kFewSyncs) continue;
+      // etcd tells only the mean since its start.
+      if (const double sync_s = metric(member, "kvd_disk_recent_sync_seconds").value_or(*took / *syncs);
+          sync_s > kSlowSyncS) {
         add(Urgency::kSoon, "slow-disk",
-            "a sync of the disk of " + name(member) + " takes " + std::to_string(std::llround(*took / *syncs * 1000)) +
-                " ms on average",
+            "a sync of the disk of " + name(member) + " takes " + std::to_string(std::llround(sync_s * 1000)) + " ms",
             "Every write waits for it: give the data directory a disk of its own, and a faster one.");
       }
     }

@@ -94,10 +94,9 @@ class Reporter {
   std::thread thread_;
 };
 
-// After a signal: how to go on.
-Exit mirror_interrupted(const MirrorProgress& progress) {
-  if (progress.next == 0) return {kExitError, "interrupted", "The first copy was not complete: run the command again."};
-  return {kExitError, "interrupted", "To go on where this ended, give --rev " + std::to_string(progress.next) + "."};
+std::string how_to_go_on(const MirrorProgress& progress) {
+  if (progress.next == 0) return "The first copy was not complete: run the command again.";
+  return "To go on where this ended, give --rev " + std::to_string(progress.next) + ".";
 }
 
 Exit run_mirror(const Context& context, const MirrorFlags& flags, bool dest_prefix_given,
@@ -134,7 +133,11 @@ Exit run_mirror(const Context& context, const MirrorFlags& flags, bool dest_pref
     const Reporter reporter(context, *std::get<0>(source), progress);
     ended = mirror(*std::get<0>(source), *std::get<0>(destination), options, progress);
   }
-  return signals.received() ? mirror_interrupted(progress) : failed(ended);
+  if (signals.received()) return {kExitError, "interrupted", how_to_go_on(progress)};
+  Exit exit = failed(ended);
+  const bool passing = ended.code() == Code::kUnavailable || ended.code() == Code::kDeadlineExceeded;
+  if (passing && progress.next != 0) exit.hint = how_to_go_on(progress);
+  return exit;
 }
 
 }  // namespace

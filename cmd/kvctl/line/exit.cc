@@ -49,7 +49,8 @@ constexpr Hint kHints[] = {
     {"permission denied",
      "The user lacks this permission. Root can show its permissions (kvctl user get NAME --detail) and grant more "
      "(kvctl role grant-permission)."},
-    {"corrupt cluster", "The members' data differ: compare them with 'kvctl endpoint hashkv --cluster'."},
+    {"corrupt cluster",
+     "The members' data differ, or 'kvctl migrate --cut-over' has closed this cluster: 'kvctl doctor' says which."},
     {"member not found", "'kvctl member list' shows the ids."},
     {"not leader", "Use the leader's endpoint: 'kvctl endpoint status --cluster' shows which member leads."},
     {"duplicate key given in txn request", "Each branch of a transaction can change a key only once."},

@@ -32,9 +32,9 @@ std::string flag_in_map(const std::string& prefix, const std::string& name) {
   return prefix + (name == "username" ? "user" : name);
 }
 
-// etcd's file has durations as numbers of nanoseconds. Two older settings are milliseconds, like their flags.
+// etcd's file has durations as numbers of nanoseconds. Older settings are milliseconds, like their flags.
 bool is_nanoseconds(const std::string& name, const std::string& value) {
-  if (name == "heartbeat-interval" || name == "election-timeout") return false;
+  if (name == "heartbeat-interval" || name == "election-timeout" || name.starts_with("proxy-")) return false;
   return value.find_first_not_of("0123456789") == std::string::npos &&
          (name.ends_with("-time") || name.ends_with("-interval") || name.ends_with("-timeout") ||
           name.ends_with("-duration"));

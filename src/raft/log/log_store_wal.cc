@@ -3,6 +3,8 @@
 #include <sys/random.h>
 
 #include <algorithm>
+#include <array>
+#include <atomic>
 #include <bit>
 #include <chrono>
 #include <cstring>
@@ -12,6 +14,8 @@
 
 #include "base/check.h"
 #include "base/checksum.h"
+#include "base/log.h"
+#include "base/log_limit.h"
 #include "base/metrics.h"
 #include "base/stopwatch.h"
 #include "base/system/thread.h"
@@ -60,6 +64,22 @@ uint64_t frame_checksum(const FrameHeader& header, uint64_t body_checksum) {
   return checksum({reinterpret_cast<const char*>(&header), offsetof(FrameHeader, checksum)}, body_checksum);
 }
 
+// The histogram has all syncs since the start, so one look at it does not show a disk that has become slow.
+void observe_recent_sync(double seconds) {
+  static std::array<std::atomic<double>, 8> recent{};
+  static std::atomic<size_t> count{0};
+  static const auto shown = Metrics::global().gauge_callback(
+      "kvd_disk_recent_sync_seconds", "How long the fastest of the log's last eight syncs took.", [] {
+        double fastest = recent[0].load();
+        for (const std::atomic<double>& one : recent) fastest = std::min(fastest, one.load());
+        return fastest;
+      });
+  recent[count.fetch_add(1, std::memory_order_relaxed) % recent.size()].store(seconds, std::memory_order_relaxed);
+  static LogLimit limit;
+  if (seconds > 1 && limit.next())
+    log_warning("a sync of the log was slow", {{"took_ms", static_cast<int64_t>(seconds * 1000)}});
+}
+
 // Records one sync of a frame of this many bytes, under etcd's metric names. (etcd counts the bytes in a gauge.)
 void observe_sync(double write_seconds, double seconds, size_t bytes) {
   static Histogram& writes = Metrics::global().histogram("etcd_disk_wal_write_duration_seconds",
@@ -74,6 +94,7 @@ void observe_sync(double write_seconds, double seconds, size_t bytes) {
                                        [] { return static_cast<double>(written.value()); });
   writes.observe(write_seconds);
   syncs.observe(seconds);
+  observe_recent_sync(seconds);
   written.add(bytes);
 }
 

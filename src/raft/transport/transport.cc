@@ -119,7 +119,8 @@ class AsioTransport final : public Transport, public Inbound::Host {
   }
 
   void add_peer(const PeerAddress& peer) override {
-    if (peer.id == options_.id || !peer.id) return;
+    if (!peer.id) return;
+    if (peer.id == options_.id) return advertise(peer.urls);
     std::vector<HostPort> addresses;
     for (const std::string& url : peer.urls) {
       const auto place = parse_peer_url(url);
@@ -357,6 +358,14 @@ class AsioTransport final : public Transport, public Inbound::Host {
       for (const HostPort& place : found->second->addresses()) hosts.push_back(place.host);
     }
     return hosts;
+  }
+
+  void advertise(std::vector<std::string> urls) {
+    std::erase_if(urls, [](const std::string& url) { return !parse_peer_url(url).ok(); });
+    for (const std::string& url : options_.advertise_urls)
+      if (std::ranges::find(urls, url) == urls.end()) urls.push_back(url);
+    if (std::string joined = join_urls(urls); joined.size() <= kMaxHelloUrlsBytes)
+      asio::post(io_, [this, joined = std::move(joined)] { context_.hello_urls = joined; });
   }
 
   LogLimit& log_limit_of(NodeId id) { return is_learned(id) ? learned_log_ : member_log_; }

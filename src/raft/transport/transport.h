@@ -129,7 +129,8 @@ class Transport {
   virtual ~Transport() = default;
 
   // Any thread.
-  // Also changes a peer's addresses. An invalid URL is logged and left out.
+  // Also changes a peer's addresses. An invalid URL is logged and left out. With this member's own id, later hellos
+  // name these URLs before Options::advertise_urls.
   virtual void add_peer(const PeerAddress& peer) = 0;
   // Closes the peer's streams. From now on, until add_peer(), its hello is refused as that of a removed member; members
   // that were never added are accepted, because this member may lag behind the change that added them.
