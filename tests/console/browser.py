@@ -30,12 +30,14 @@ class Browser:
             os.dup2(one, 3)
             os.dup2(other, 4)
 
+        # With the library of `scripts/test --jitter`, Chromium hangs in one of seven runs.
+        environment = {name: value for name, value in os.environ.items() if name != "LD_PRELOAD"}
         self.process = subprocess.Popen(
             [find_chromium(), "--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--no-first-run",
              "--disable-background-networking", "--hide-scrollbars", "--remote-debugging-pipe",
              f"--user-data-dir={self.directory}"],
             stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, close_fds=False,
-            preexec_fn=place_pipes)
+            preexec_fn=place_pipes, env=environment)
         os.close(to_browser)
         os.close(from_browser)
         self.received, self.last_id, self.session, self.complaints = b"", 0, None, []
