@@ -6,6 +6,7 @@ usage: costly_requests_test.py KVD
 import base64
 import contextlib
 import gzip
+import http.client
 import json
 import os
 import re
@@ -290,7 +291,8 @@ class Crowds(OneMember):
         return connection
 
     def pace(self):
-        urllib.request.urlopen(f"http://127.0.0.1:{self.member.client}/version", timeout=60).close()
+        with contextlib.suppress(OSError):  # it comes from the crowd's host, and may be closed with it
+            urllib.request.urlopen(f"http://127.0.0.1:{self.member.client}/version", timeout=60).close()
 
     def open_watch_streams(self, streams, name, value, copies):
         """Opens them on a new connection, each with these copies of one header."""
@@ -324,8 +326,7 @@ class Crowds(OneMember):
             with contextlib.suppress(ConnectionError):
                 for number in range(40):
                     connection.request(2 * number + 1, head("/metrics", "GET"))
-            with contextlib.suppress(OSError):
-                self.pace()
+            self.pace()
         self.expect_little_memory()
 
     def test_strangers_give_way_to_a_user(self):
@@ -342,7 +343,13 @@ class Crowds(OneMember):
         for _ in range(200):
             self.open_watch_streams(8, "a", "b" * 4000, copies=14)
         until(lambda: "a client that has not logged in" in member.log(), seconds=60, what="strangers are closed")
-        self.assertEqual(self.metric("\netcd_debugging_mvcc_watcher_total"), 600)
+
+        def watchers():
+            # This request is a stranger's too, and may be closed while its answer waits.
+            with contextlib.suppress(OSError, http.client.HTTPException):
+                return [self.metric("\netcd_debugging_mvcc_watcher_total")]
+
+        self.assertEqual(until(watchers, what="the metrics"), [600])
 
     def test_texts_that_are_not_utf8_do_not_flood_the_log(self):
         self.send_unread("/grpc.health.v1.Health/Check", [field(1, b"\xff")] * 1000).wait_for_refusals(1000)
