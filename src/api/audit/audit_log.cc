@@ -110,7 +110,7 @@ void add_subject(const EndedCall& call, Line& line) {
     line.add_number(R"(,"left_out":)", static_cast<int64_t>(left_out));
 }
 
-// syslog() reports no error when nobody listens. Returns 0 or an errno.
+// syslog() reports no error when no daemon listens. Returns 0 or an errno.
 int probe_syslog() {
   const int probe = ::socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
   if (probe < 0) return 0;  // syslog() may have its socket already
