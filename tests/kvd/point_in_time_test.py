@@ -7,6 +7,7 @@ import hashlib
 import os
 import pathlib
 import re
+import shlex
 import shutil
 import signal
 import time
@@ -181,6 +182,47 @@ class PointInTime(BackupCase):
             last.unlink()
             make(last)
             refused(last)
+
+    def test_a_damaged_backup_names_the_older_one_and_how_to_restore_it(self):
+        member = self.start("m", *self.flags("every 1s"))
+        archived(member)
+        for value in "ab":
+            revision = put(member, value)
+            until(lambda: self.files(f"*-r{revision}-*.backup"))
+        put(member, "c")
+        archived(member)
+        member.end()
+        # One backup of each revision stays.
+        by_revision = {int(re.search(r"-r(\d+)-", os.path.basename(name))[1]): name for name in self.files("*.backup")}
+        for name in set(self.files("*.backup")) - {by_revision[2], by_revision[3]}:
+            os.remove(name)
+        older, newest = pathlib.Path(by_revision[2]), pathlib.Path(by_revision[3])
+
+        def advised(*how):
+            said = self.refused(*how)
+            self.assertIn("The next older backup is", said)
+            return shlex.split(said.splitlines()[-1])
+
+        log = pathlib.Path(self.files("*.log")[-1])
+        whole = log.read_bytes()
+        log.write_bytes(whole[:-1])
+        self.assertNotIn("older backup", self.refused("--latest"), "the log is damaged, not the backup")
+        log.write_bytes(whole)
+
+        whole = newest.read_bytes()
+        flipped = bytearray(whole)
+        flipped[len(whole) // 2] ^= 1
+        for data in b"", whole[:-100], flipped:
+            newest.write_bytes(data)
+            self.assertEqual(advised("--latest"), ["--to-revision", "4", str(older)])
+        self.assertEqual(self.restored(older, "k", "--to-revision", "4"), "c")
+        self.assertEqual(advised("--to-revision=3"), [str(older)])
+        for name in self.files("*.log"):
+            os.remove(name)
+        self.assertEqual(advised("--latest"), ["--latest", str(older)])
+        self.assertEqual(self.restored(older, "k", "--latest"), "a")
+        older.unlink()
+        self.assertIn("There is no older backup", self.refused("--latest"))
 
     def test_a_backup_ends_a_gap_and_a_member_that_stops_archives_the_rest(self):
         member = self.start("m", *self.flags(log="1h"))

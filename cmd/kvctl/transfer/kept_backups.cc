@@ -10,6 +10,7 @@
 #include "kvctl/text/go_format.h"
 #include "kvctl/text/json_text.h"
 #include "kvctl/text/progress.h"
+#include "kvctl/text/text.h"
 #include "kvctl/text/time_text.h"
 #include "kvctl/transfer/snapshot_file.h"
 #include "server/data/backup_checkpoint.h"
@@ -68,12 +69,14 @@ Result<std::unique_ptr<store::BackupFile>> open_as_named(const std::string& path
                                      " and entry " + std::to_string(info.applied_index));
 }
 
+// A backup from S3 is fetched into `fetched`, unless it is there already.
 Status verify_kept(const Context& context, archive::Place& place, const std::string& folder,
-                   const archive::Stored& backup) {
-  FetchedBackup fetched;
-  KV_RETURN_IF_ERROR(folder.starts_with("s3://")
-                         ? fetched.fetch(context, place, backup)
-                         : place.read_checked(backup.name, [](std::string_view) { return Status(); }));
+                   const archive::Stored& backup, FetchedBackup&& fetched = {}) {
+  if (!folder.starts_with("s3://")) {
+    KV_RETURN_IF_ERROR(place.read_checked(backup.name, [](std::string_view) { return Status(); }));
+  } else if (fetched.path.empty()) {
+    KV_RETURN_IF_ERROR(fetched.fetch(context, place, backup));
+  }
   const auto file = open_as_named(fetched.path.empty() ? folder + "/" + backup.name.text() : fetched.path, backup);
   return file.ok() ? server::verify_tables(**file, backup.name.text()) : file.status();
 }
@@ -119,6 +122,35 @@ Result<archive::Timeline> choose_timeline(archive::Place& place, const BackupCho
   return std::move(all[0]);
 }
 
+// Adds to `damage` how the backup before `damaged` is restored. Other errors are returned as they are.
+Status with_older_backup(const Status& damage, archive::Place& place, const std::string& folder,
+                         const archive::Name& damaged, const server::RestorePoint& point) {
+  if (damage.code() != Code::kDataLoss) return damage;
+  const auto stored = place.list();
+  if (!stored.ok()) return damage;
+  for (archive::Timeline& timeline : archive::timelines_of(*stored)) {
+    const auto at =
+        std::ranges::find(timeline.backups, damaged.text(), [](const archive::Stored& one) { return one.name.text(); });
+    if (at == timeline.backups.end()) continue;
+    if (at == timeline.backups.begin()) return {damage.code(), damage.text() + "\nThere is no older backup."};
+    timeline.backups = {*(at - 1)};
+    const auto [older, end] = timeline.spans().front();
+    const std::string path = for_shell(folder + (folder.ends_with('/') ? "" : "/") + older.text());
+    std::string text = damage.text() + "\nThe next older backup is that of " + moment(older.time_ms, older.revision);
+    if (point.time_ms || point.revision) {
+      text += ". To start from it, name it and keep the other flags:\n  " + path;
+    } else if (end.revision > older.revision) {
+      text += ", and the archived log leads from it to " + moment(end.time_ms, end.revision) +
+              ". To restore that, replace --latest and the place by:\n  --to-revision " + std::to_string(end.revision) +
+              " " + path;
+    } else {
+      text += ". To restore it, replace --latest and the place by:\n  --latest " + path;
+    }
+    return {damage.code(), text};
+  }
+  return damage;
+}
+
 Result<server::Restored> restore_once(const Context& context, const BackupChoice& choice,
                                       server::RestoreOptions options) {
   const size_t slash = choice.place.rfind('/');
@@ -135,10 +167,13 @@ Result<server::Restored> restore_once(const Context& context, const BackupChoice
                   "the earliest state that can be restored is that of " + moment(oldest.before_ms(), oldest.revision));
   }
   context.err << "Starting from the backup of " << moment(backup->name.time_ms, backup->name.revision) << '\n';
+  const auto with_way_out = [&](const Status& status) {
+    return with_older_backup(status, **place, folder, backup->name, choice.point);
+  };
   FetchedBackup fetched;
-  if (folder.starts_with("s3://")) KV_RETURN_IF_ERROR(fetched.fetch(context, **place, *backup));
+  if (folder.starts_with("s3://")) KV_RETURN_IF_ERROR(with_way_out(fetched.fetch(context, **place, *backup)));
   options.backup = fetched.path.empty() ? folder + "/" + backup->name.text() : fetched.path;
-  KV_RETURN_IF_ERROR(open_as_named(options.backup, *backup).status());
+  KV_RETURN_IF_ERROR(with_way_out(open_as_named(options.backup, *backup).status()));
   const server::LogReplay replay{.place = place->get(), .timeline = &*timeline, .point = choice.point};
   if (!named || choice.point.time_ms || choice.point.revision) options.replay = &replay;
   if (options.replay == nullptr && !timeline->log.empty() &&
@@ -146,7 +181,12 @@ Result<server::Restored> restore_once(const Context& context, const BackupChoice
     context.err << "The archived log after it is left out. To restore that too, give --to-revision "
                 << timeline->spans().back().to.revision << " in place of --latest.\n";
   }
-  return server::restore(options);
+  auto restored = server::restore(options);
+  // The damage may be in the log. An older backup does not help then.
+  if (restored.status().code() == Code::kDataLoss &&
+      !verify_kept(context, **place, folder, *backup, std::move(fetched)).ok())
+    return with_way_out(restored.status());
+  return restored;
 }
 
 // Returns the number of gaps.
