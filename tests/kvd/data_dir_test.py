@@ -98,6 +98,21 @@ class DataDirectory(unittest.TestCase):
                 self.assertFalse(os.path.exists(data_dir))
                 os.remove(os.path.join(self.directory, "m.log"))
 
+    def test_a_log_that_is_missing_in_the_wal_dir_is_named(self):
+        data_dir, wal = (os.path.join(self.directory, name) for name in ("data", "wal"))
+        member = self.member(data_dir, f"--wal-dir={wal}").start()
+        until(member.serves, what="the member serves", seconds=60)
+        member.put("k", "v", timeout=60)
+        member.end(signal.SIGTERM)
+        os.rename(wal, wal + ".away")
+        for flags in ([], [f"--wal-dir={wal}"]):
+            os.remove(member.log_path)
+            self.assertIn(f"was started with --wal-dir, but its raft log is not in {wal}/log", self.refused(data_dir, *flags))
+        os.rename(wal + ".away", wal)
+        member.flags = []
+        until(member.start().serves, what="the member finds its log without the flag", seconds=60)
+        self.assertEqual("v", member.get("k"))
+
     def test_flags_of_another_first_cluster_are_told(self):
         member = self.member(os.path.join(self.directory, "data")).start()
         until(member.serves, what="the member serves", seconds=60)

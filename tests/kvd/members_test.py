@@ -319,6 +319,20 @@ class Members(unittest.TestCase):
         self.assertEqual(EXIT_REMOVED, gone.process.wait(timeout=30))
         self.assertEqual(2, gone.said().count("kvctl member add) and start it with --initial-cluster-state=existing\n"))
 
+    def test_a_removed_member_names_its_wal_dir_too(self):
+        self.start_three()
+        wal = os.path.join(self.directory, "wal")
+        for _ in range(2):  # it comes back the way that it has told
+            new = self.add("m4", "--learner")
+            new.start(new.cluster, "existing", f"--wal-dir={wal}")
+            self.members.append(new)
+            self.eventually(lambda: any(row[2] == "m4" for row in self.listed().values()), "it has told its name")
+            self.remove(new)
+            self.assertEqual(EXIT_REMOVED, new.process.wait(timeout=30))
+            self.assertIn(f"delete {new.data} and {wal}/log (its raft log, which --wal-dir has put there)", new.said())
+            shutil.rmtree(new.data)
+            shutil.rmtree(f"{wal}/log")
+
     def test_one_is_forced_to_be_a_cluster_and_grows_again(self):
         self.start_three()
         for i in range(50):

@@ -35,7 +35,7 @@ bool is_empty_directory(const std::string& path) {
 // without a log is damage, which the start itself finds and explains.
 bool is_ours(const std::string& data_dir, const std::string& name) {
   const std::string path = data_dir + "/" + name;
-  if (name == "fixtures") return true;
+  if (name == "fixtures" || name == "NEW") return true;
   if (name == "log") return is_empty_directory(path);
   return name.starts_with("state") && exists(path + "/CURRENT");
 }
@@ -150,6 +150,14 @@ Status check_data_directory(const std::string& data_dir) {
                                         "of the directory to start without the backup"};
   }
   if (has_log(data_dir) || is_etcd_data(data_dir)) return {};
+  std::error_code no_link;
+  if (const fs::path log = fs::read_symlink(data_dir + "/log", no_link);
+      !no_link && exists(data_dir + "/state/CURRENT")) {
+    return {Code::kInvalidArgument,
+            "the member in " + data_dir + " was started with --wal-dir, but its raft log is not in " + log.string() +
+                ". Is that disk mounted? If the log was moved, make " + data_dir +
+                "/log a symbolic link to it. If it is lost, see \"Damaged member\" in docs/runbook.md"};
+  }
   if (has_data_of_etcd(data_dir) && !exists(data_dir + "/state/CURRENT")) {
     return {Code::kInvalidArgument, data_dir +
                                         " is only a part of etcd's data, and kvd would start in it with an empty key "

@@ -5,6 +5,7 @@
 
 #include <cerrno>
 #include <cstring>
+#include <filesystem>
 #include <fstream>
 #include <sstream>
 
@@ -33,12 +34,19 @@ bool sync_directory(const std::string& path) {
   return synced;
 }
 
+// --wal-dir leaves a link, which also counts when the flag is no longer given. The log holds the member's old id.
+std::string what_to_delete(const std::string& data_dir) {
+  std::error_code no_link;
+  const std::filesystem::path log = std::filesystem::read_symlink(data_dir + "/log", no_link);
+  return no_link ? data_dir : data_dir + " and " + log.string() + " (its raft log, which --wal-dir has put there)";
+}
+
 }  // namespace
 
 Status removed_from_cluster(uint64_t member, uint64_t cluster, const std::string& data_dir, const std::string& how) {
   return {Code::kFailedPrecondition,
           "member " + hex_id(member) + " was removed from cluster " + hex_id(cluster) + " (" + how +
-              ") and stops. It can't return under its old id: to bring it back, delete " + data_dir +
+              ") and stops. It can't return under its old id: to bring it back, delete " + what_to_delete(data_dir) +
               ", add it as a new member (kvctl member add) and start it with --initial-cluster-state=existing"};
 }
 
