@@ -180,7 +180,7 @@ TEST(Dump, What_is_no_export_is_refused_with_its_place) {
            {"", "invalid JSON"},
            {"{}", "\"kvctl_export\" is missing"},
            {R"({"kvctl_export":2,"keys":[]})", "version 2"},
-           {R"({"kvctl_export":1,"keys":[],"count":1})", "should have 1 keys, but has 0"},
+           {R"({"kvctl_export":1,"keys":[],"count":1})", "should have 1 key, but has 0"},
            {R"([{"key":"a"}])", "key \"a\" has no value"},
            {R"([{"value":"a"}])", "without a key"},
            {R"([{"key":"","value":"a"}])", "an empty key"},

@@ -62,7 +62,7 @@ def main():
               b"nothing was written" in done.stderr and run(kvd, "get", "--prefix", "/c/").stdout == b"/c/02999\nmine\n", done)
         done = run(kvd, "import", exported["x.json"], "--if-absent")
         check("--if-absent keeps it", b"3001 created, 0 overwritten, 0 unchanged, 1 skipped" in done.stdout and
-              b"1 keys lost their lease" in done.stderr, done)
+              b"1 key lost its lease" in done.stderr, done)
         done = run(kvd, "import", exported["x.yaml"], "--overwrite", "--leases")
         check("--overwrite puts it", b"0 created, 2 overwritten, 3000 unchanged" in done.stdout, done)
         lease = json.loads(run(kvd, "get", "/leased", "-w", "json").stdout)["kvs"][0].get("lease", 0)

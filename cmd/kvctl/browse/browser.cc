@@ -416,7 +416,9 @@ void Browser::delete_selected() {
       return;
     }
     wanted = std::to_string(counted->count);
-    question = "Delete all " + wanted + " keys below " + printable(doomed.name) + "? Type their number: ";
+    question = counted->count == 1
+                   ? "Delete the 1 key below " + printable(doomed.name) + "? Type 1: "
+                   : "Delete all " + wanted + " keys below " + printable(doomed.name) + "? Type their number: ";
   }
   if (prompt(question) != wanted) {
     message_ = "Nothing was deleted.";

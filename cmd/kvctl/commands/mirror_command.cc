@@ -9,6 +9,7 @@
 
 #include "kvctl/commands/commands.h"
 #include "kvctl/session/signals.h"
+#include "kvctl/text/text.h"
 #include "kvctl/transfer/mirror.h"
 
 namespace kv::kvctl {
@@ -76,10 +77,11 @@ class Reporter {
 
   std::string line() const {
     const int64_t keys = progress_.keys, revision = progress_.revision;
-    const std::string copied = std::to_string(progress_.copied);
-    if (revision == 0) return "copied " + copied + " of " + std::to_string(keys) + " keys";
+    const int64_t copied = progress_.copied;
+    if (revision == 0) return "copied " + std::to_string(copied) + " of " + counted(keys, "key", "keys");
     const auto now = source_.get("x", {.count_only = true}, context_.call_options());
-    std::string text = "copied " + copied + " changes, up to revision " + std::to_string(revision);
+    std::string text =
+        "copied " + counted(copied, "change", "changes") + ", up to revision " + std::to_string(revision);
     if (!now.ok()) return text + "; the source does not answer";
     const int64_t behind = std::max<int64_t>(now->header.revision - revision, 0);
     return text + (behind == 0 ? ": up to date" : ", " + std::to_string(behind) + " behind");

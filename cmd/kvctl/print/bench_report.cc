@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "kvctl/text/json_text.h"
+#include "kvctl/text/text.h"
 
 namespace kv::kvctl {
 namespace {
@@ -68,10 +69,10 @@ std::string bench_text(const BenchReport& report, const Terminal& terminal) {
   if (report.watched) {
     const double per_s =
         report.events_seconds > 0 ? static_cast<double>(report.events.count()) / report.events_seconds : 0;
-    out << report.events.count() << " events in " << number("%.2f", report.events_seconds) << " s, "
-        << paint(Style::kGood, rate(per_s) + "/s") << '\n';
+    out << counted(report.events.count(), "event", "events") << " in " << number("%.2f", report.events_seconds)
+        << " s, " << paint(Style::kGood, rate(per_s) + "/s") << '\n';
     if (report.events_missing > 0) {
-      out << paint(Style::kBad, std::to_string(report.events_missing) + " events did not arrive") << '\n';
+      out << paint(Style::kBad, counted(report.events_missing, "event", "events") + " did not arrive") << '\n';
     }
   }
   for (const auto& [text, count] : load.errors) {

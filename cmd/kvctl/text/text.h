@@ -3,6 +3,7 @@
 
 #include <algorithm>
 #include <cctype>
+#include <concepts>
 #include <string>
 #include <string_view>
 
@@ -20,6 +21,11 @@ inline std::string for_shell(const std::string& word) {
   std::string out = "'";
   for (const char c : word) out += c == '\'' ? "'\\''" : std::string(1, c);
   return out + "'";
+}
+
+// "1 key", "2 keys".
+inline std::string counted(std::integral auto count, std::string_view one, std::string_view many) {
+  return std::to_string(count).append(" ").append(count == 1 ? one : many);
 }
 
 // A column's title: "raft_term" as "RAFT TERM".

@@ -4,6 +4,7 @@
 
 #include "kvctl/text/go_format.h"
 #include "kvctl/text/terminal.h"
+#include "kvctl/text/text.h"
 
 namespace kv::kvctl {
 namespace {
@@ -41,7 +42,7 @@ bool from_base64(std::string_view text, std::string& out) {
 
 bool DumpBuilder::fail(std::string what) {
   if (error_.ok()) {
-    if (entries_ > 0) what += " (after " + std::to_string(entries_) + " keys)";
+    if (entries_ > 0) what += " (after " + counted(entries_, "key", "keys") + ")";
     error_ = Status(Code::kInvalidArgument, std::move(what));
   }
   return false;
@@ -153,7 +154,7 @@ Status DumpBuilder::finish() {
   if (place_ != Place::kOver) fail("the file is incomplete");
   if (!bare_list_ && !has_head_) fail("not an export of kvctl: \"kvctl_export\" is missing");
   if (announced_ >= 0 && announced_ != entries_) {
-    fail("the file should have " + std::to_string(announced_) + " keys, but has " + std::to_string(entries_));
+    fail("the file should have " + counted(announced_, "key", "keys") + ", but has " + std::to_string(entries_));
   }
   return error_;
 }

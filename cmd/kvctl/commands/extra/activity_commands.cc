@@ -15,6 +15,7 @@
 #include "kvctl/session/signals.h"
 #include "kvctl/text/go_format.h"
 #include "kvctl/text/json_text.h"
+#include "kvctl/text/text.h"
 #include "kvctl/text/time_text.h"
 
 namespace kv::kvctl {
@@ -73,7 +74,7 @@ class MonitorWriter {
       if (call.took.count() < min_us) continue;
       json_ ? print_json(call, endpoint, out_) : line(call, endpoint);
     }
-    if (dropped > 0) err_ << dropped << " calls are not shown: there were too many.\n";
+    if (dropped > 0) err_ << counted(dropped, "call is", "calls are") << " not shown: there were too many.\n";
     return !out_.flush().fail();
   }
 

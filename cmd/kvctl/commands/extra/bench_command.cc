@@ -15,6 +15,7 @@
 #include "kvctl/session/signals.h"
 #include "kvctl/text/go_format.h"
 #include "kvctl/text/progress.h"
+#include "kvctl/text/text.h"
 
 namespace kv::kvctl {
 namespace {
@@ -341,7 +342,8 @@ Exit run_bench(const Context& context, const BenchFlags& flags, const std::strin
   Bench bench(context, flags);
   if (auto exit = bench.connect()) return *exit;
   const bool leases = name == "lease-keepalive";
-  context.err << (leases ? "Creates " + std::to_string(flags.clients) + " leases and revokes them at the end."
+  context.err << (leases ? "Creates " + counted(flags.clients, "lease and revokes it", "leases and revokes them") +
+                               " at the end."
                          : "Writes keys under " + printable(bench.prefix()) + " and removes them at the end.")
               << " This puts load on the cluster.\n"
               << std::flush;
@@ -359,11 +361,11 @@ Exit run_bench(const Context& context, const BenchFlags& flags, const std::strin
   if (!report.ok()) return failed(report.status());
   if (bench.signals().received()) return {kExitError, "interrupted"};
   if (report->events_missing > 0) {
-    return {kExitError, std::to_string(report->events_missing) + " events did not arrive within 30 s",
+    return {kExitError, counted(report->events_missing, "event", "events") + " did not arrive within 30 s",
             "Use fewer --watches, or limit the puts with --rate."};
   }
   if (report->load.failed() > 0) {
-    return {kExitError, std::to_string(report->load.failed()) + " calls failed",
+    return {kExitError, counted(report->load.failed(), "call", "calls") + " failed",
             "Check the members: kvctl endpoint status --cluster"};
   }
   return {};

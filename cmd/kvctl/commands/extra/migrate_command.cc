@@ -8,6 +8,7 @@
 #include "kvctl/session/client_options.h"
 #include "kvctl/session/signals.h"
 #include "kvctl/text/go_format.h"
+#include "kvctl/text/text.h"
 #include "kvctl/transfer/migration.h"
 #include "kvctl/transfer/snapshot_file.h"
 #include "server/call/errors.h"
@@ -65,7 +66,7 @@ class Line {
   void show(const Migration& migration) {
     if (!context_.err_terminal.is_terminal) return;
     const std::string behind =
-        migration.behind() == 0 ? "up to date" : std::to_string(migration.behind()) + " revisions behind";
+        migration.behind() == 0 ? "up to date" : counted(migration.behind(), "revision", "revisions") + " behind";
     context_.err << "\rat revision " << migration.revision() << ", " << behind << "\x1b[K" << std::flush;
     shown_ = true;
   }
@@ -81,8 +82,8 @@ class Line {
 Exit cut_over(const Context& context, Migration& migration, const MigrateFlags& flags) {
   const auto done = migration.cut_over();
   if (!done.ok()) return migrate_failed(done.status(), flags);
-  context.out << "Cut over at revision " << done->revision << ": " << done->keys << " keys. Writes were refused for "
-              << done->closed.count() << " ms.\n"
+  context.out << "Cut over at revision " << done->revision << ": " << counted(done->keys, "key", "keys")
+              << ". Writes were refused for " << done->closed.count() << " ms.\n"
               << "Give your clients the endpoints " << join(flags.to, ",") << ", then stop the old cluster.\n";
   return {};
 }

@@ -17,6 +17,7 @@
 #include "kvctl/session/signals.h"
 #include "kvctl/text/go_format.h"
 #include "kvctl/text/progress.h"
+#include "kvctl/text/text.h"
 #include "kvctl/transfer/dump.h"
 #include "kvctl/transfer/importer.h"
 
@@ -215,7 +216,7 @@ void print_counts(const Context& context, const ImportCounts& counts, bool dry_r
   if (counts.left_out > 0) context.out << "; " << counts.left_out << " without the prefix";
   context.out << '\n';
   if (counts.lease_dropped > 0) {
-    context.err << counts.lease_dropped << " keys lost their lease: see --leases.\n";
+    context.err << counted(counts.lease_dropped, "key lost its", "keys lost their") << " lease: see --leases.\n";
   }
 }
 
@@ -309,12 +310,13 @@ Exit verify(const Context& context, Client& source, Client& destination, const I
   progress.end();
   const std::string others = std::to_string(missing) + " missing, " + std::to_string(different) + " different";
   if (missing > 0 || (different > 0 && options.existing != ImportOptions::Existing::kSkip)) {
-    return {kExitError,
-            "verified: " + std::to_string(equal) + " keys are equal, " + others + ", such as " + go_quote(example),
-            "Another client may be writing to the destination. Run the same command again to copy what differs."};
+    return {
+        kExitError,
+        "verified: " + counted(equal, "key is", "keys are") + " equal, " + others + ", such as " + go_quote(example),
+        "Another client may be writing to the destination. Run the same command again to copy what differs."};
   }
   context.out << "verified: " << equal << (equal == 1 ? " key is" : " keys are") << " equal";
-  if (different > 0) context.out << ", " << different << " were left unchanged";
+  if (different > 0) context.out << ", " << counted(different, "was", "were") << " left unchanged";
   context.out << '\n';
   return {};
 }
