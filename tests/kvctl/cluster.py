@@ -111,6 +111,9 @@ def one_lost(kvctl, cluster):
     seen, code = kvctl.on_terminal("endpoint", "status", "--cluster", "--dial-timeout", "1s")
     check("it has a row among the endpoints, and the reason is told", code == 1 and row_of(seen, "m3")[2] == "down" and
           "Connection refused" in seen and "Failed to get" not in seen, seen)
+    done = kvctl.piped("top", "--once", "--interval=100ms", "--dial-timeout=1h", "--command-timeout=1h")
+    check("top does not wait for it", done.returncode == 0 and "unreachable" in row_of(done.stdout, "m3") and
+          "Connection refused" in done.stdout, done)
     code, found = findings(kvctl)
     check("doctor warns", code == 1 and "m3" in found["member-down"]["text"] and
           found["member-down"]["urgency"] == "soon", found)
@@ -201,6 +204,32 @@ def short_disk(kvd, binary, folder):
         until(lambda: "NOSPACE" in well.piped("endpoint", "health").stderr, what="no health once writes are refused")
 
 
+def leader_by_name(kvd, binary, folder):
+    """One name is also a hexadecimal number, and two members share another one."""
+    members = kvd_process.cluster(kvd, tempfile.mkdtemp(dir=folder), 3, flags=["--unsafe-no-fsync"])
+    with running(binary, *members) as each:
+        kvctl = Kvctl(binary, ",".join(one.endpoint for one in each))
+
+        def rename(member, name):
+            until(member.serves)
+            member.end(signal.SIGTERM)
+            member.name = name
+            member.start()
+            until(lambda: all(f", {name}, http://127.0.0.1:{member.peer}," in one.piped("member", "list").stdout for one in each))
+
+        def leads(member):
+            status = member.call("/v3/maintenance/status", {})
+            return status.get("leader") == status["header"]["member_id"]
+
+        rename(members[1], "db1")
+        for member in members[:2]:
+            # An election may come between.
+            until(lambda: kvctl.piped("move-leader", member.name).returncode == 0 and leads(member), 60, "a move by name")
+        until(lambda: "member's name or id" in kvctl.on_terminal("move-leader", "nobody")[0], 60, "a hint")
+        rename(members[2], "m0")
+        until(lambda: 'several members have the name "m0"' in kvctl.piped("move-leader", "m0").stderr, 60, "a refusal")
+
+
 def one_member(kvd, binary, folder):
     """It has a peer certificate that ends in two days, and advertises an address that can't be reached."""
     cert, key = Authority(folder, "ca").issue("peer")
@@ -265,7 +294,7 @@ def main():
         finally:
             for name in list(cluster.running):
                 cluster.kill(name)
-        for part in (short_disk, one_member):
+        for part in (short_disk, leader_by_name, one_member):
             part(options.kvd, options.kvctl, folder)
     print(f"{terminal.failures} failed" if terminal.failures else "all passed")
     sys.exit(1 if terminal.failures else 0)

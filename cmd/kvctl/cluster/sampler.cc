@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <atomic>
 #include <ctime>
+#include <future>
+#include <stop_token>
 #include <thread>
 #include <utility>
 
@@ -10,6 +12,9 @@
 
 namespace kv::kvctl {
 namespace {
+
+// A member that answers within this time gets no second connection that asks whether it listens.
+constexpr auto kUsualAnswer = std::chrono::milliseconds(100);
 
 std::string utc_now() {
   const std::time_t now = std::time(nullptr);
@@ -104,6 +109,22 @@ std::vector<MemberSample> Sampler::ask(const std::vector<Place>& places, Cluster
   return answers;
 }
 
+// The client dials again and again until its dial timeout, in case the member is just starting.
+Result<client::MemberStatus> Sampler::status_of(Client& client, const std::string& endpoint) const {
+  std::stop_source stop;
+  const auto call = [&] {
+    return client.status(endpoint, {.timeout = connection_.call_timeout, .stop = stop.get_token()});
+  };
+  if (options_.patient) return call();
+  auto answer = std::async(std::launch::async, call);
+  if (answer.wait_for(kUsualAnswer) == std::future_status::ready ||
+      !refuses_connections(endpoint, std::min(connection_.dial_timeout, connection_.call_timeout)))
+    return answer.get();
+  stop.request_stop();
+  if (auto late = answer.get(); late.ok()) return late;
+  return Status(Code::kUnavailable, "endpoint " + endpoint + " can't be reached (Connection refused)");
+}
+
 void Sampler::ask_one(const Result<Client*>& client, MemberSample& member) const {
   if (!client.ok()) {
     member.error = error_text(client.status());
@@ -112,7 +133,7 @@ void Sampler::ask_one(const Result<Client*>& client, MemberSample& member) const
   if (options_.certificates) {
     member.certificate_end = certificate_end(member.endpoint, connection_.tls, connection_.dial_timeout);
   }
-  const auto status = (*client)->status(member.endpoint, {.timeout = connection_.call_timeout});
+  const auto status = status_of(**client, member.endpoint);
   member.taken = std::chrono::steady_clock::now();
   if (!status.ok()) {
     member.error = error_text(status.status());

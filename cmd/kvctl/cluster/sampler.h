@@ -19,6 +19,7 @@ class Sampler {
     bool cluster = true;  // every member of the cluster; false: each endpoint that was given
     bool metrics = true;
     bool certificates = false;  // one more connection to each TLS endpoint
+    bool patient = true;        // false: a member that refuses connections is not waited for
   };
 
   // With the endpoints, credentials and timeouts of the flags. The context must outlive it.
@@ -41,6 +42,7 @@ class Sampler {
   Result<Client*> client_for(const std::string& endpoint);
   std::vector<Place> places() const;
   std::vector<MemberSample> ask(const std::vector<Place>& places, ClusterSample& sample);
+  Result<client::MemberStatus> status_of(Client& client, const std::string& endpoint) const;
   void ask_one(const Result<Client*>& client, MemberSample& member) const;
   // Of several answers of a member, the best one, and so one sample for each member.
   std::vector<MemberSample> one_for_each(std::vector<MemberSample> answers);

@@ -101,15 +101,29 @@ std::variant<uint64_t, Exit> parse_member(const std::string& text) {
   }
   if (error != std::errc() || end != text.data() + text.size()) {
     return bad_args("strconv.ParseUint: parsing " + go_quote(text) + ": invalid syntax",
-                    "Use the member's id, as `kvctl member list` shows it.");
+                    "Use the member's name or id, as `kvctl member list` shows it.");
   }
   return id;
 }
 
+// A name such as "db1" is a hexadecimal number too. It counts as an id if a member has that id.
+std::variant<uint64_t, Exit> member_called(const Context& context, Client& client, const std::string& text) {
+  auto id = parse_member(text);
+  const auto list = client.member_list({.serializable = true}, context.call_options());
+  if (!list.ok()) return std::holds_alternative<Exit>(id) ? failed(list.status()) : id;
+  std::vector<uint64_t> named;
+  for (const client::Member& member : list->members) {
+    if (std::holds_alternative<uint64_t>(id) && member.id == std::get<uint64_t>(id)) return id;
+    if (!text.empty() && member.name == text) named.push_back(member.id);
+  }
+  if (named.size() > 1)
+    return bad_args("several members have the name " + go_quote(text), "Use the id, as `kvctl member list` shows it.");
+  if (named.empty()) return id;
+  return named[0];
+}
+
 Exit run_move_leader(const Context& context, const Arguments& arguments) {
   if (arguments.size() != 1) return bad_args("move-leader command needs 1 argument");
-  const auto target = parse_member(arguments[0]);
-  if (const auto* exit = std::get_if<Exit>(&target)) return *exit;
   auto printer = context.printer_for(Printed::kOperations);
   if (auto* exit = std::get_if<Exit>(&printer)) return std::move(*exit);
   // Only the leader can do it, so we ask the endpoint that says it is the leader.
@@ -120,6 +134,8 @@ Exit run_move_leader(const Context& context, const Arguments& arguments) {
     const auto status = client.status(endpoint, context.call_options());
     if (!status.ok()) return failed(status.status());
     if (status->leader != status->header.member_id) continue;
+    const auto target = member_called(context, client, arguments[0]);
+    if (const auto* exit = std::get_if<Exit>(&target)) return *exit;
     const auto moved = client.move_leader(std::get<uint64_t>(target), context.call_options());
     if (!moved.ok()) return failed(moved.status());
     std::get<0>(printer)->moved_leader(status->leader, std::get<uint64_t>(target), *moved);
@@ -170,7 +186,8 @@ void add_guard_commands(Command& root, Context& context) {
   root.children.push_back(std::move(downgrade));
 
   auto move =
-      make_command("move-leader", "<transferee-member-id>", "Transfers leadership to another member",
+      make_command("move-leader", "<member name or id>", "Transfers leadership to another member",
+                   "  kvctl --endpoints 127.0.0.1:2379,127.0.0.1:22379,127.0.0.1:32379 move-leader m2\n"
                    "  kvctl --endpoints 127.0.0.1:2379,127.0.0.1:22379,127.0.0.1:32379 move-leader c89feb932daef420",
                    [&context](const Arguments& arguments) { return run_move_leader(context, arguments); });
   move->group = kClusterGroup;

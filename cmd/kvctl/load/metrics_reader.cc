@@ -328,6 +328,12 @@ bool is_free_of_alarms(const std::string& endpoint, const client::TlsOptions& tl
   return answer.ok() && text_after(*answer, " ", " ") == "200";
 }
 
+bool refuses_connections(const std::string& endpoint, std::chrono::milliseconds limit) {
+  const auto place = place_of(endpoint, {});
+  return place.ok() &&
+         Connection(Clock::now() + limit).connect(place->host, place->port).text() == std::strerror(ECONNREFUSED);
+}
+
 std::optional<std::time_t> certificate_end(const std::string& endpoint, const client::TlsOptions& tls,
                                            std::chrono::milliseconds limit) {
   const auto place = place_of(endpoint, tls);

@@ -43,6 +43,9 @@ std::string read_kvd_version(const std::string& endpoint, const client::TlsOptio
 // Whether the endpoint's /health says that no alarm concerns it. False without an answer.
 bool is_free_of_alarms(const std::string& endpoint, const client::TlsOptions& tls, std::chrono::milliseconds limit);
 
+// Whether the endpoint's host says that nothing listens on that port.
+bool refuses_connections(const std::string& endpoint, std::chrono::milliseconds limit);
+
 // When the certificate of an endpoint expires, also when it is not valid. Nullopt without TLS, or without an answer.
 std::optional<std::time_t> certificate_end(const std::string& endpoint, const client::TlsOptions& tls,
                                            std::chrono::milliseconds limit);

@@ -117,7 +117,7 @@ Exit run_top(const Context& context, const TopFlags& flags, const VariableReader
     return bad_feature(format + " not supported as output format", "The formats are simple and json.");
   }
   const Signals signals;
-  const auto created = Sampler::create(context, {.cluster = flags.cluster});
+  const auto created = Sampler::create(context, {.cluster = flags.cluster, .patient = false});
   if (const auto* exit = std::get_if<Exit>(&created)) return *exit;
   Sampler& sampler = *std::get<0>(created);
 
