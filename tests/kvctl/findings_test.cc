@@ -197,6 +197,25 @@ TEST(Doctor, Sees_members_that_never_started_and_endpoints_of_another_cluster) {
   EXPECT_NE(text.find("soon not-started: member ab (http://m4:2380)"), std::string::npos) << text;
 }
 
+TEST(Doctor, Members_of_another_cluster_are_neither_compared_nor_counted) {
+  ClusterSample sample = three();
+  MemberSample other = sample.members[0];
+  other.endpoint = "other:2379";
+  other.id = 9;
+  other.kvd_version = "0.2.0";
+  other.status->header = {.cluster_id = 78, .member_id = 9};
+  other.status->raft_index = other.status->raft_applied_index = 1'000'000;
+  sample.members.insert(sample.members.begin(), other);
+  const auto findings = findings_of(sample, kNow);
+  ASSERT_EQ(findings.size(), 1u) << all_of(findings);
+  EXPECT_EQ(findings[0].what, "several-clusters");
+  EXPECT_NE(findings[0].text.find("other:2379 (cluster 4e)"), std::string::npos) << findings[0].text;
+  EXPECT_TRUE(findings[0].advice.ends_with("Only cluster 4d was examined further.")) << findings[0].advice;
+  lose(sample, 1);
+  lose(sample, 2);
+  EXPECT_TRUE(said(sample).starts_with("now no-quorum: only 1 of 3 members answers")) << said(sample);
+}
+
 TEST(Doctor, Says_why_no_member_answers) {
   const ClusterSample sample{.members = {{.endpoint = "a:1", .error = "refused"}}};
   EXPECT_EQ(said(sample), "now unreachable: no member answers: a:1 (refused)\n");

@@ -67,11 +67,42 @@ std::string listed(const Names& names) {
   return out;
 }
 
+bool is_listed(const ClusterSample& sample, const MemberSample& member) {
+  return std::ranges::find(sample.known, member.id, &client::Member::id) != sample.known.end();
+}
+
+// The cluster whose list of members the sample has, or else the first one that answers.
+uint64_t examined_cluster(const ClusterSample& sample) {
+  std::optional<uint64_t> first;
+  for (const MemberSample& member : sample.members) {
+    if (!member.status) continue;
+    if (is_listed(sample, member)) return member.status->header.cluster_id;
+    if (!first) first = member.status->header.cluster_id;
+  }
+  return first.value_or(0);
+}
+
+// Members of other clusters have no vote here, and their indexes and versions can't be compared.
+ClusterSample without_other_clusters(ClusterSample sample) {
+  const uint64_t cluster = examined_cluster(sample);
+  std::vector<MemberSample> own;
+  for (const MemberSample& member : sample.members) {
+    if (!member.status || member.status->header.cluster_id == cluster) {
+      own.push_back(member);
+    } else if (is_listed(sample, member)) {  // a restore keeps the ids of members
+      own.push_back({.endpoint = member.endpoint, .error = "it is in another cluster", .id = member.id});
+    }
+  }
+  sample.members = std::move(own);
+  return sample;
+}
+
 class Examination {
  public:
-  Examination(const ClusterSample& sample, std::time_t now) : sample_(sample), now_(now) {
-    for (const client::Member& member : sample.known) voters_ += member.is_learner ? 0 : 1;
-    for (const MemberSample& member : sample.members) {
+  Examination(const ClusterSample& sample, std::time_t now)
+      : all_(sample), sample_(without_other_clusters(sample)), now_(now) {
+    for (const client::Member& member : sample_.known) voters_ += member.is_learner ? 0 : 1;
+    for (const MemberSample& member : sample_.members) {
       if (member.status && !member.status->is_learner) ++voters_up_;
     }
   }
@@ -271,17 +302,19 @@ class Examination {
 
   void clusters() {
     std::set<uint64_t> ids;
-    for (const MemberSample& member : sample_.members) {
+    for (const MemberSample& member : all_.members) {
       if (member.status) ids.insert(member.status->header.cluster_id);
     }
     if (ids.size() < 2) return;
     Names names;
-    for (const MemberSample& member : sample_.members) {
+    for (const MemberSample& member : all_.members) {
       if (member.status) names.push_back(member.endpoint + " (cluster " + hex(member.status->header.cluster_id) + ")");
     }
     add(Urgency::kNow, "several-clusters", "the endpoints belong to different clusters: " + listed(names),
         "Clients that use all of them read one cluster and write another. Members that were started without the same "
-        "--initial-cluster and token make clusters of their own: empty the wrong ones and add them as members.");
+        "--initial-cluster and token make clusters of their own: empty the wrong ones and add them as members. Only "
+        "cluster " +
+            hex(examined_cluster(all_)) + " was examined further.");
   }
 
   void members() {
@@ -493,7 +526,8 @@ class Examination {
     }
   }
 
-  const ClusterSample& sample_;
+  const ClusterSample& all_;
+  const ClusterSample sample_;  // of one cluster
   const std::time_t now_;
   size_t voters_ = 0;
   size_t voters_up_ = 0;
