@@ -2,6 +2,7 @@
 #include <gtest/gtest.h>
 
 #include <atomic>
+#include <sstream>
 
 #include "base/random.h"
 #include "raft/random_message.h"
@@ -127,6 +128,25 @@ TEST_F(TransportStranger, Answers_say_what_is_wrong_with_a_hello) {
   hello = good;
   hello.sender = NodeId(0);
   EXPECT_EQ(answer(hello), Welcome::kDuplicateSender);
+}
+
+TEST_F(TransportStranger, A_peer_that_is_refused_again_and_again_is_logged_once) {
+  Hello hello;
+  hello.cluster_id = kCluster + 1;
+  hello.receiver = member_.id();
+  ::testing::internal::CaptureStderr();
+  for (uint64_t i = 0; i < 30; ++i) {
+    hello.sender = NodeId(i < 29 ? 5 : 6);
+    EXPECT_TRUE(Stranger(member_.port()).greet(hello));
+  }
+  std::istringstream log(::testing::internal::GetCapturedStderr());
+  std::vector<std::string> lines;
+  for (std::string line; std::getline(log, line);)
+    if (line.find("refused") != line.npos) lines.push_back(line);
+  ASSERT_EQ(lines.size(), 2u) << log.str();
+  EXPECT_NE(lines[0].find("--initial-cluster-token"), std::string::npos) << lines[0];
+  EXPECT_NE(lines[1].find(" peer=6 "), std::string::npos) << lines[1];
+  EXPECT_TRUE(lines[1].ends_with(" suppressed=28")) << lines[1];
 }
 
 TEST_F(TransportStranger, Half_a_frame_then_the_end_delivers_nothing) {

@@ -13,6 +13,7 @@
 #include <mutex>
 #include <set>
 #include <thread>
+#include <tuple>
 #include <utility>
 
 #include "accept/acceptor.h"
@@ -306,6 +307,20 @@ class AsioTransport final : public Transport, public Inbound::Host {
                        [&](const auto& link) { return connection.is_good_for(listed_hosts(link->id())); });
   }
 
+  // A refused peer dials again several times a second, until somebody corrects its settings.
+  std::optional<uint64_t> may_log_refusal(const Hello& hello, Welcome why) override {
+    constexpr int64_t kRepeatMs = 60'000;
+    const int64_t now = now_ms();
+    std::erase_if(logged_refusals_, [&](const auto& logged) { return now - logged.second >= kRepeatMs; });
+    const std::tuple refusal(hello.cluster_id, hello.sender, why);
+    if (logged_refusals_.contains(refusal) || !refusal_log_.next(now)) {
+      ++unlogged_refusals_;
+      return std::nullopt;
+    }
+    logged_refusals_.emplace(refusal, now);
+    return std::exchange(unlogged_refusals_, 0);
+  }
+
   Welcome admit(Inbound& connection, const Hello& hello) override {
     if (hello.cluster_id != options_.cluster_id) return Welcome::kWrongCluster;
     if (hello.receiver != options_.id) return Welcome::kWrongReceiver;
@@ -529,6 +544,10 @@ class AsioTransport final : public Transport, public Inbound::Host {
   LogLimit stranger_log_;
   LogLimit learned_log_;
   LogLimit member_log_;
+  LogLimit refusal_log_;
+  // When each was logged, by cluster, sender and reason. `refusal_log_` bounds their number.
+  std::map<std::tuple<uint64_t, NodeId, Welcome>, int64_t> logged_refusals_;
+  uint64_t unlogged_refusals_ = 0;
 
   mutable std::mutex mutex_;  // guards links_
   std::map<NodeId, std::shared_ptr<PeerLink>> links_;

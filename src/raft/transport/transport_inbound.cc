@@ -6,7 +6,6 @@
 
 #include "base/clock.h"
 #include "base/log.h"
-#include "base/log_limit.h"
 
 namespace kv::raft {
 namespace asio = boost::asio;
@@ -126,9 +125,11 @@ void Inbound::answer_hello(const Hello& hello) {
     last_read_ms_ = Clock::system().monotonic_ms();
   } else {
     refused_ = true;
-    static LogLimit limit;
-    if (const auto suppressed = limit.next())
-      log_warning("refused a connection from a peer", {{"reason", welcome_text(reply.welcome)},
+    std::string reason(welcome_text(reply.welcome));
+    if (reply.welcome == Welcome::kWrongCluster)
+      reason += ": was it first started with another --initial-cluster or --initial-cluster-token?";
+    if (const auto suppressed = host_.may_log_refusal(hello, reply.welcome))
+      log_warning("refused a connection from a peer", {{"reason", reason},
                                                        {"address", address_},
                                                        {"peer", hex_id(hello.sender.value())},
                                                        {"peer_cluster", hex_id(hello.cluster_id)},
@@ -146,7 +147,7 @@ void Inbound::answer_hello(const Hello& hello) {
     if (self->closed_) return;
     self->writing_ = false;
     if (error) return self->fail(self->socket_.why(error));
-    if (self->refused_) return self->fail("refused");
+    if (self->refused_) return self->fail("");  // the refusal has its own line in the log
     if (self->pong_due_) self->write_pong();
   });
   if (refused_) return;

@@ -5,6 +5,7 @@
 #include <boost/asio/ip/tcp.hpp>
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -29,12 +30,14 @@ class Inbound : public std::enable_shared_from_this<Inbound> {
     virtual bool may_be_member(const Inbound& connection) const = 0;
     // Decides on a hello whose protocol version matches. On kAccepted the connection becomes that peer's stream.
     virtual Welcome admit(Inbound& connection, const Hello& hello) = 0;
+    // As LogLimit::next(), for the line about a refused hello.
+    virtual std::optional<uint64_t> may_log_refusal(const Hello& hello, Welcome why) = 0;
     virtual void deliver(Inbound& connection, std::vector<Message>&& messages, uint64_t bytes) = 0;
     // False: the bytes are not valid.
     virtual bool deliver_payload(Inbound& connection, std::string_view payload) = 0;
     // Whether the connection may keep `bytes` of a frame that has not ended yet. May close others.
     virtual bool may_keep(Inbound& connection, size_t bytes) = 0;
-    // The connection is closed; `stranger` when it never sent a valid hello. `why` is empty when nothing was wrong.
+    // The connection is closed; `stranger` when it never sent a valid hello. `why` is empty if it is not news.
     virtual void closed(Inbound& connection, bool stranger, std::string_view why) = 0;
   };
 
