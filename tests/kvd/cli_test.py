@@ -150,6 +150,10 @@ class Cli(unittest.TestCase):
         shown = subprocess.run([KVD, "--help"], capture_output=True, text=True, timeout=10)
         self.assertEqual(shown.returncode, 0)
         self.assertIn("--initial-cluster", shown.stdout)
+        for command in ("gateway", "grpc-proxy"):
+            self.assertIn(f"\n  kvd {command} start ", shown.stdout)
+            own = subprocess.run([KVD, command, "start", "--help"], capture_output=True, text=True, timeout=10)
+            self.assertEqual((own.returncode, "--endpoints" in own.stdout), (0, True))
         version = subprocess.run([KVD, "--version"], capture_output=True, text=True, timeout=10)
         self.assertEqual(version.returncode, 0)
         self.assertRegex(version.stdout, r"^kvd \d+\.\d+\.\d+ ")

@@ -52,6 +52,9 @@ class HelpFormatter final : public CLI::Formatter {
     std::string member(kMemberOfThree);
     for (size_t at = 0; (at = member.find('\n', at)) != member.npos; at += 3) member.replace(at, 1, "\n  ");
     return wrapped(app->get_footer(), width_) + "\n\nExamples:\n  kvd\n  " + member +
+           "\n\nCommands (each has its own --help):\n"
+           "  kvd gateway start       passes connections on to a member that is up\n"
+           "  kvd grpc-proxy start    serves clients in front of the members"
            "\n\nMore: man kvd, and the pages in docs/.\n";
   }
 
