@@ -203,6 +203,36 @@ class Console(unittest.TestCase):
         until(member.serves)
         return member
 
+    def test_marked_keys_and_folders_are_exported_once_each(self):
+        member, page = self.own_member("marks"), self.page
+        for key in ("/app/one", "/app/two", "/other/three", "/single", "/single2"):
+            member.put(key, key[1:])
+        page.open(f"http://127.0.0.1:{member.client}/ui/#/keys//app/one")
+        page.see(".tree .key", "one")
+        page.run("HTMLAnchorElement.prototype.click = function () { window.file = this.download; };"
+                 " URL.createObjectURL = (blob) => { window.saved = blob; }; 0")
+
+        def mark(kind, name, marked):
+            page.run(f"{page.find(f'.tree .{kind}', name)}.querySelector('.mark').click()")
+            page.see(".marks", f"{marked} marked")
+
+        def exported():
+            page.run("window.file = window.saved = undefined")
+            page.click(".marks button", "Export JSON")
+            keys = json.loads(page.wait("window.saved?.text()"))["keys"]
+            self.assertEqual([one["value"] for one in keys], [one["key"][1:] for one in keys])
+            return page.wait("window.file"), [one["key"] for one in keys]
+
+        mark("key", "single", 1)
+        self.assertEqual(exported(), ("single.json", ["/single"]))
+        mark("key", "one", 2)
+        self.assertEqual(exported(), ("keys.json", ["/app/one", "/single"]))
+        mark("folder", "app/", 3)
+        self.assertEqual(exported(), ("keys.json", ["/app/one", "/app/two", "/single"]))
+        page.click(".marks button", "Clear")
+        page.wait("document.querySelector('.marks').hidden && !document.querySelector('.tree [aria-selected=true]')")
+        self.assertEqual(page.complaints, [])
+
     def test_a_user_with_some_rights_sees_her_part_in_every_view(self):
         member, page = self.own_member("alice"), self.page
         for key in ("/config/app/a", "/flag", "/flags", "/secrets/s"):

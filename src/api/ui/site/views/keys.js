@@ -101,10 +101,11 @@ export function keysView(place, { readOnly }, signal) {
 
 const treeItem = ({ from, end }) => (end === `${from}\0` && from ? { folder: false, key: from } : { ...rootAt(from), end });
 
-// What lies in a marked folder is exported once, even if it is marked too.
+// What lies in a marked folder is exported once, even if it is marked too. The file is in the order of the keys.
 const withoutDoubles = (items) =>
   items.filter((item) => !items.some((other) => other.folder && other !== item && foldersAbove(item.key).includes(other.key)))
-    .map((item) => (item.folder ? item : { from: item.key }));
+    .map((item) => (item.folder ? item : { from: item.key }))
+    .sort((a, b) => (a.from < b.from ? -1 : 1));
 
 function askForKey(prefix) {
   return form({
