@@ -11,10 +11,12 @@ import argparse
 import concurrent.futures
 import os
 import pathlib
+import re
 import shutil
 import subprocess
 import sys
 import tempfile
+import textwrap
 
 TESTS = pathlib.Path(__file__).resolve().parents[1]
 
@@ -96,8 +98,20 @@ class Prefix:
         print(f"{program}: built and run")
 
 
+def first_program_of_the_page(prefix, options):
+    """It compiles as it is printed."""
+    page = (TESTS.parent / "docs/client.md").read_text(encoding="utf-8")
+    program = textwrap.dedent(re.search(r"\n\n((?: {4}.*\n|\n)+)", page)[1])
+    if "int main()" not in program:
+        sys.exit(f"docs/client.md begins with no program:\n{program}")
+    run(options.cxx, "-std=c++20", "-fsyntax-only", "-Wall", "-Wextra", "-Werror", "-I", prefix.path / "include", "-x", "c++",
+        "-", input=program)
+    print("the first program of docs/client.md compiles")
+
+
 def client(prefix, options):
     source = TESTS / "client/installed"
+    first_program_of_the_page(prefix, options)
     prefix.check_headers()
     prefix.compile_headers("**/*.h")
     prefix.configure(source)

@@ -5,8 +5,11 @@ to kvd, as in a migration."""
 import argparse
 import base64
 import concurrent.futures
+import contextlib
 import json
+import os
 import pathlib
+import pty
 import shutil
 import signal
 import subprocess
@@ -144,6 +147,36 @@ def shows_progress(bench, source, destination):
     assert code == 1 and "changes, up to revision" in seen and "give --rev" in seen, seen
 
 
+def shows_lag_and_how_to_go_on_after_a_failure(bench, source, kvd):
+    destination = bench.server(kvd, "frail", "--unsafe-no-fsync")
+    frail, first = bench.running[-1], bench.revision(source) + 1
+    for i in range(3):
+        bench.ok(source, "put", f"/lag/{i}", "v")
+    frail.send_signal(signal.SIGSTOP)
+    screen, terminal = pty.openpty()
+    os.set_blocking(screen, False)
+    mirror = subprocess.Popen([bench.kvctl, "--endpoints", source, "make-mirror", f"--rev={first}", "--dial-timeout=1h",
+                               "--command-timeout=1h", destination], stderr=terminal)
+    bench.running.append(mirror)
+    seen = bytearray()
+
+    def shows(text):
+        with contextlib.suppress(BlockingIOError):
+            seen.extend(os.read(screen, 65536))
+        return text.encode() in seen
+
+    bench.wait_for("the lag", lambda: shows(f"copied 0 changes, up to revision {first - 1}, 3 behind"))
+    frail.send_signal(signal.SIGCONT)
+    bench.wait_for("the end of the lag", lambda: shows(f"copied 3 changes, up to revision {first + 2}: up to date"))
+    for process in mirror, frail:
+        bench.end(process)
+    for end in screen, terminal:
+        os.close(end)
+    # The destination is gone.
+    done = bench.run(source, "make-mirror", f"--rev={first}", "--dial-timeout=200ms", destination)
+    assert done.returncode == 1 and f"To go on where this ended, give --rev {first}." in done.stderr, done
+
+
 def is_up_to_date_only_with_everything(bench, source, destination):
     """etcd sends 1,000 revisions at a time, each time with its newest revision in the header."""
     first = bench.revision(source) + 1
@@ -184,9 +217,10 @@ def main():
             mirrors_everything_and_goes_on(bench, one, two)
             changes_prefixes_and_splits(bench, one, two)
             shows_progress(bench, one, two)
+            shows_lag_and_how_to_go_on_after_a_failure(bench, one, args.kvd)
             keeps_to_the_limits(bench, one, bench.server(args.kvd, "strict", "--max-txn-ops=10"))
             refuses(bench, one)
-            passed += 5
+            passed += 6
             if etcd := shutil.which("etcd"):
                 old, three = bench.server(etcd, "etcd"), bench.server(args.kvd, "three")
                 mirrors_everything_and_goes_on(bench, old, three)

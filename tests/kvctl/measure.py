@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
-"""kvctl bench and top, with kvctl and kvd as users run them. Their speed does not matter here.
+"""kvctl bench, top and check, with kvctl and kvd as users run them. Their speed does not matter here.
 
     measure.py --kvctl PATH --kvd PATH
 """
 
 import json
+import re
 import signal
 import subprocess
 import time
@@ -123,9 +124,21 @@ def looks(kvctl):
         check(f"top {flags} is refused", kvctl.piped("top", *flags).returncode == code)
 
 
+def checks(kvctl):
+    """check perf takes a minute, so Ctrl-C ends it once its progress is shown."""
+    seen, code = kvctl.on_terminal("check", "perf", keys="\x03", until="%")
+    told = re.search(r"their history stays\. To remove all history: kvctl (compaction \d+)", seen)
+    check("check perf says what it leaves behind (J4)", code == 1 and told and count(kvctl, "/etcdctl-check-perf/") == 0, seen)
+    check("and its command works", told and kvctl.piped(*told[1].split()).returncode == 0, seen)
+    kvctl.piped("put", "after", "the compaction")
+    seen, _ = kvctl.on_terminal("check", "perf", "--auto-compact", keys="\x03", until="%")
+    check("--auto-compact leaves nothing", "Compacted with revision" in seen and "history stays" not in seen, seen)
+
+
 def all_of_it(kvctl):
     benches(kvctl)
     looks(kvctl)
+    checks(kvctl)
 
 
 if __name__ == "__main__":

@@ -2,8 +2,12 @@
 // below a directory named "log" or "state", while the file named by KVD_TEST_FAULT exists. The first word of that file
 // selects the calls: "sync" or "write". With "hang", syncs do not return until the file changes or is removed. With
 // "full", writes fail with ENOSPC, and no disk has free space.
+//
+// The wall clock is ahead by an hour for each byte of the file named by KVD_TEST_CLOCK.
 #include <dlfcn.h>
+#include <sys/stat.h>
 #include <sys/statvfs.h>
+#include <sys/syscall.h>
 #include <sys/types.h>
 #include <unistd.h>
 
@@ -11,6 +15,7 @@
 #include <cstdio>
 #include <cstdlib>
 #include <cstring>
+#include <ctime>
 
 namespace {
 
@@ -85,6 +90,13 @@ ssize_t write(int fd, const void* data, size_t size) {
 int statvfs(const char* path, struct statvfs* found) {
   const int result = next<int(const char*, struct statvfs*)>("statvfs")(path, found);
   if (result == 0 && is_on("full")) found->f_bfree = found->f_bavail = 0;
+  return result;
+}
+// An allocator may ask for the time, so this must not allocate, as dlsym does.
+int clock_gettime(clockid_t clock, timespec* now) {
+  const auto result = static_cast<int>(syscall(SYS_clock_gettime, clock, now));
+  const char* const hours = result == 0 && clock == CLOCK_REALTIME ? std::getenv("KVD_TEST_CLOCK") : nullptr;
+  if (struct stat file{}; hours != nullptr && stat(hours, &file) == 0) now->tv_sec += 3600 * file.st_size;
   return result;
 }
 

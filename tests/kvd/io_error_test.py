@@ -1,10 +1,12 @@
 #!/usr/bin/env python3
-"""A disk that fails: the member stops immediately and says why, and no acknowledged write is lost.
+"""A disk that fails: the member stops immediately and says why, and no acknowledged write is lost. Also a clock
+that jumps.
 
 usage: io_error_test.py KVD SHIM
 SHIM is fault_shim.so, which makes the disk fail while a file exists. The member itself has no switch for it.
 """
 import os
+import re
 import shutil
 import sys
 import tempfile
@@ -145,6 +147,28 @@ class IoError(unittest.TestCase):
         self.assertTrue(members[leader].running())
         os.remove(self.trigger)
         until(lambda: all(m.serves() for m in members))
+
+    def test_a_jump_of_the_clock_is_logged_and_ends_no_lease(self):
+        self.fail_disk("")
+        member = Member(KVD, "m0", self.directory + "/data", self.directory + "/log", flags=["--unsafe-no-fsync"],
+                        env={"LD_PRELOAD": SHIM, "KVD_TEST_CLOCK": self.trigger})
+        self.addCleanup(member.end)
+        until(member.start().serves)
+        member.call("/v3/lease/grant", {"ID": 1, "TTL": 1000})
+
+        def jumps_h():
+            return [round(int(ms) / 3_600_000) for ms in re.findall(r"the clock has jumped.* by_ms=(-?\d+)\n", member.log())]
+
+        def jump_is_logged():
+            os.truncate(self.trigger, os.path.getsize(self.trigger) + 1)
+            return jumps_h()
+
+        self.assertEqual(jumps_h(), [])
+        # The member may not have looked at its clock yet, so it jumps again and again.
+        self.assertGreater(until(jump_is_logged)[0], 0)
+        self.assertGreater(int(member.call("/v3/lease/timetolive", {"ID": 1})["TTL"]), 0)
+        os.truncate(self.trigger, 0)
+        until(lambda: jumps_h()[-1] < 0, what="a line about the jump back")
 
 
 if __name__ == "__main__":
