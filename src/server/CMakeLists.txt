@@ -1,7 +1,7 @@
 # Code that has no threads and does I/O only through the store. The simulator runs it unchanged.
 kvd_library(kv_server_core
   SOURCES apply/alarms.cc apply/applier.cc apply/commands.cc leases/lease_calls.cc leases/lessor.cc cluster/member_changes.cc members/identity.cc members/reconfiguration.cc replica/log_truncation.cc replica/log_write.cc members/membership.cc call/peer_calls.cc call/pending_calls.cc replica/proposal_queue.cc replica/read_queue.cc replica/replica.cc apply/request_shape.cc
-  DEPS kv_base kv_proto kv_raft_core kv_store absl::any_invocable
+  DEPS kv_base kv_proto kv_raft_core kv_store absl::any_invocable absl::flat_hash_map
   PRIVATE_DEPS OpenSSL::Crypto absl::strings)
 
 # Work on a data directory without a running member: offline backups and restores. kvctl uses it too.
@@ -13,7 +13,7 @@ kvd_library(kv_server_offline
 kvd_library(kv_server
   SOURCES auth/authorizer.cc guards/auto_compaction.cc data/backups.cc data/scheduled_backups.cc auth/basic_logins.cc cluster/bootstrap.cc guards/corruption_check.cc guards/defragmenter.cc members/downgrade.cc
           cluster/force_new_cluster.cc cluster/join.cc guards/maintenance_metrics.cc cluster/member_changes_thread.cc cluster/peer_http.cc members/peer_table.cc members/removal.cc
-          recipes/elections.cc replica/engine.cc cluster/first_start_inquiry.cc snapshots/incoming_snapshot.cc auth/jwt.cc call/leaderless.cc leases/lease_thread.cc recipes/locks.cc apply/long_commands.cc call/long_reads.cc auth/known_logins.cc auth/login_limit.cc member.cc
+          recipes/elections.cc replica/apply_pipeline.cc replica/engine.cc cluster/first_start_inquiry.cc snapshots/incoming_snapshot.cc auth/jwt.cc call/leaderless.cc leases/lease_thread.cc recipes/locks.cc apply/long_commands.cc call/long_reads.cc auth/known_logins.cc auth/login_limit.cc member.cc
           member_auth.cc member_cluster.cc member_guards.cc member_keys.cc member_leases.cc member_maintenance.cc
           member_metrics.cc member_nodes.cc member_stats.cc
           recipes/own_watch.cc auth/passwords.cc streams/range_stream.cc auth/simple_tokens.cc apply/slow_calls.cc

@@ -145,6 +145,8 @@ std::vector<uint32_t> BatchChanges::newest() const {
 Batch::Batch(ApplyContext& context, Listener& listener)
     : context_(context),
       listener_(listener),
+      earlier_(context.queue->unwritten()),
+      earlier_written_(earlier_.empty()),
       changes_(context.database->large_value_bytes()),
       leases_(*context.leases),
       auth_(*context.auth),
@@ -165,6 +167,12 @@ Result<bool> Batch::newest(std::string_view key, Values values, Record* record) 
       return true;
     }
   }
+  for (const auto& earlier : earlier_) {
+    if (const std::optional<Change> change = earlier->changes_.find(key)) {
+      *record = change->record;
+      return true;
+    }
+  }
   const Database& database = *context_.database;
   const rocksdb::Status s = database.get(database.head(), key, &value_);
   if (s.IsNotFound()) return false;
@@ -174,7 +182,15 @@ Result<bool> Batch::newest(std::string_view key, Values values, Record* record) 
   return true;
 }
 
-HistoryCursor& Batch::history() { return history_ ? *history_ : history_.emplace(history_files(), *context_.recent); }
+void Batch::write_earlier() {
+  if (std::exchange(earlier_written_, true)) return;
+  if (Status status = context_.queue->write_all(); !status.ok()) failure_ = std::move(status);
+}
+
+HistoryCursor& Batch::history() {
+  write_earlier();
+  return history_ ? *history_ : history_.emplace(history_files(), *context_.recent);
+}
 
 Status Batch::load_value(std::string_view key, Values values, Record* record) {
   return record->value_in_history && values == Values::kNeeded ? history().load_value(key, record) : Status();
@@ -201,6 +217,7 @@ Result<bool> Batch::get(std::string_view key, int64_t at, Values values, Record*
 
 Status Batch::scan_rows(const KeyRange& range, int64_t at, bool reverse, Values values, Visitor visit,
                         AnswerRoom* room) {
+  write_earlier();
   HeadIterator head(*context_.database, nullptr, range, reverse, room);
   BatchChanges::KeyIterator batch =
       reverse ? changes_.keys_before(range.unbounded ? nullptr : &range.end) : changes_.keys_from(range.begin);
@@ -243,6 +260,7 @@ Result<int64_t> Batch::count_keys(const KeyRange& range, int64_t at, AnswerRoom*
     KV_RETURN_IF_ERROR(scan_rows(part, at, false, Values::kIgnored, add, room));
     return n;
   };
+  write_earlier();
   // The counts are of the committed state: this batch's changes are added, or the changes since `at` are subtracted.
   const BlockCounts::Inner inner = context_.counts->inner(range);
   if (!inner.any || inner.revision - at > inner.keys) return walk(range);

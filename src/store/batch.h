@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "store/auth/auth_changes.h"
+#include "store/commit_queue.h"
 #include "store/files/encoding.h"
 #include "store/files/store_metrics.h"
 #include "store/keys/key_set.h"
@@ -37,10 +38,11 @@ struct ApplyContext {
   ReadCache* read_cache = nullptr;
   LeaseTable* leases = nullptr;
   AuthTable* auth = nullptr;
+  CommitQueue* queue = nullptr;
   NodeActions* node_actions = nullptr;
   NodeCounts* node_counts = nullptr;
   const std::atomic<int64_t>* compacted = nullptr;  // CommittedView::Published's
-  int64_t revision = 1;
+  int64_t revision = 1;                             // of the last batch, also if it is only queued
   int64_t compact_revision = -1;
 };
 
@@ -60,6 +62,7 @@ class BatchChanges {
 
   size_t size() const { return changes_.size(); }
   Change at(size_t i) const;
+  std::string_view key_at(size_t i) const { return key_of(static_cast<uint32_t>(i)); }
   // The newest change of a key; nullopt when the batch has none. Valid until the next add().
   std::optional<Change> find(std::string_view key) const;
   std::optional<Change> find(Rev rev) const;
@@ -192,6 +195,12 @@ class Batch final : public ApplyBatch, private View, private TxnState {
   void put_record(std::string_view name, std::string_view value) override;
   void delete_record(std::string_view name) override;
   Status commit(uint64_t applied_index, uint64_t applied_term) override;
+  bool changes_only_keys() const override;
+
+  // The two halves of commit(). seal() does what the next batch needs, on the apply thread. write() may run on any
+  // thread, once the batches before are written. It leaves the changes as they are: later batches read them meanwhile.
+  Status seal(uint64_t applied_index, uint64_t applied_term);
+  Status write();
 
  private:
   friend class BatchNodes;
@@ -240,6 +249,8 @@ class Batch final : public ApplyBatch, private View, private TxnState {
 
   // The key's newest record, tombstones included; false when there is none.
   Result<bool> newest(std::string_view key, Values values, Record* record);
+  // Must come before every read of head and history, except for the newest record of a key.
+  void write_earlier();
   HistoryFiles history_files() const {
     return {*context_.database, nullptr, context_.compacted->load(std::memory_order_acquire)};
   }
@@ -262,12 +273,15 @@ class Batch final : public ApplyBatch, private View, private TxnState {
   void write_head(const std::vector<uint32_t>& newest);
   void write_history();
   void write_meta(const Applied& applied);
-  void update_caches(const std::vector<uint32_t>& newest);
+  void update_head_cache(const std::vector<uint32_t>& newest);
+  void update_read_caches();
   // True when the housekeeper has work with the counts.
   bool update_counts();
 
   ApplyContext& context_;
   Listener& listener_;
+  std::vector<std::shared_ptr<const Batch>> earlier_;  // that were queued when this one began, the newest first
+  bool earlier_written_;
   BatchChanges changes_;
   std::vector<uint32_t> waypoints_;  // numbers of changes_ that get one
   LeaseChanges leases_;
@@ -284,7 +298,7 @@ class Batch final : public ApplyBatch, private View, private TxnState {
   size_t command_bytes_ = 0;    // keys and values that it has written
   KeySet deleted_;              // ranges that it has deleted, without keys that it has written since
   size_t bytes_ = 0;            // ... and those before it
-  bool spent_ = false;
+  std::optional<Applied> sealed_;
   size_t max_answer_bytes_ = SIZE_MAX;
   AnswerRoom room_;  // of the current command, or the last one
   AnswerView answer_view_{*this};

@@ -10,17 +10,37 @@ constexpr size_t kMaxDeletedInCache = 4096;
 
 }  // namespace
 
+bool Batch::changes_only_keys() const {
+  return writes_.Count() == 0 && leases_.empty() && !auth_.changed() && nodes_.changed().empty() && takes_more();
+}
+
 Status Batch::commit(uint64_t applied_index, uint64_t applied_term) {
-  KV_CHECK(!spent_, "a batch is committed once");
-  spent_ = true;
+  write_earlier();
+  KV_RETURN_IF_ERROR(seal(applied_index, applied_term));
+  return write();
+}
+
+Status Batch::seal(uint64_t applied_index, uint64_t applied_term) {
+  KV_CHECK(!sealed_, "a batch is committed once");
+  sealed_ = {applied_index, applied_term, revision_};
   KV_RETURN_IF_ERROR(failure_);
-  const Applied applied{applied_index, applied_term, revision_};
   const std::vector<uint32_t> newest = changes_.newest();
   // Room for head and history, so that the bytes are not copied each time the buffer grows.
   if (writes_.Count() == 0) writes_ = rocksdb::WriteBatch(2 * bytes_);
   write_head(newest);
   write_history();
-  write_meta(applied);
+  write_meta(*sealed_);
+  update_head_cache(newest);
+  context_.revision = revision_;
+  context_.compact_revision = compact_revision_;
+  // A queued batch must keep neither all batches before it, nor RocksDB's memtables.
+  earlier_.clear();
+  history_.reset();
+  value_.Reset();
+  return {};
+}
+
+Status Batch::write() {
   // Rights are published before data: a reader that sees what this batch has written, and then checks who may see it,
   // finds rights that are at least as new. If the write fails, the member stops.
   if (auth_.changed()) {
@@ -32,11 +52,9 @@ Status Batch::commit(uint64_t applied_index, uint64_t applied_term) {
   leases_.publish();
   // The caches are updated before the counts, and the counts before the revision: a reader that sees one finds the
   // earlier ones at least as new.
-  update_caches(newest);
+  update_read_caches();
   const bool counts_have_work = update_counts();
-  context_.revision = revision_;
-  context_.compact_revision = compact_revision_;
-  listener_.committed(applied, compact_revision_, changes_.size(), counts_have_work);
+  listener_.committed(*sealed_, compact_revision_, changes_.size(), counts_have_work);
   return {};
 }
 
@@ -89,16 +107,19 @@ void Batch::write_meta(const Applied& applied) {
   }
 }
 
-void Batch::update_caches(const std::vector<uint32_t>& newest) {
+void Batch::update_head_cache(const std::vector<uint32_t>& newest) {
   for (const uint32_t i : newest) {
     const Change change = changes_.at(i);
-    context_.read_cache->erase(change.key);
     if (change.record.tombstone && newest.size() > kMaxDeletedInCache) {
       context_.cache->erase(change.key);
     } else {
       context_.cache->set(change.key, change.encoded.substr(0, change.encoded.size() - change.record.value.size()));
     }
   }
+}
+
+void Batch::update_read_caches() {
+  for (size_t i = 0; i < changes_.size(); ++i) context_.read_cache->erase(changes_.key_at(i));
   for (RecentChanges::Entry& record : finished_) context_.recent->add(std::move(record));
 }
 

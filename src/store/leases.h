@@ -89,6 +89,8 @@ class LeaseChanges {
   // The first of them at or after `from`.
   Result<std::optional<std::string>> next_key(const Database& database, int64_t id, std::string_view from) const;
 
+  bool empty() const { return changed_.empty() && before_.empty(); }
+
   // The rows that change. Called before the batch is written.
   void write(const Database& database, rocksdb::WriteBatch* batch, LeaseNow lease_now) const;
   // The rows are in the database: readers may see the changes now.

@@ -135,6 +135,15 @@ class RocksStore final : public Store, public Batch::Listener {
 
   std::unique_ptr<ApplyBatch> begin() override { return std::make_unique<Batch>(applying_->context, *this); }
 
+  Status queue(std::unique_ptr<ApplyBatch> begun, uint64_t applied_index, uint64_t applied_term) override {
+    KV_CHECK(begun->changes_only_keys(), "later batches look for nothing but keys in a queued one");
+    std::shared_ptr<Batch> batch(static_cast<Batch*>(begun.release()));
+    KV_RETURN_IF_ERROR(batch->seal(applied_index, applied_term));
+    queue_.add(std::move(batch));
+    return {};
+  }
+  Status write_queued() override { return queue_.write_all(); }
+
   uint64_t applied_index() const override { return applied_index_.load(std::memory_order_acquire); }
   uint64_t applied_term() const override { return applied_term_.load(std::memory_order_acquire); }
 
@@ -327,7 +336,7 @@ class RocksStore final : public Store, public Batch::Listener {
     HeadGuard& guard = applying_->guard;
     const std::lock_guard lock(guard.mutex());
     if (guard.watching()) {
-      for (size_t i = 0; i < changes.size(); ++i) guard.strike_out(changes.at(i).key);
+      for (size_t i = 0; i < changes.size(); ++i) guard.strike_out(changes.key_at(i));
     }
     const auto begin = std::chrono::steady_clock::now();
     const Status status = applying_->database->write(batch);
@@ -356,6 +365,7 @@ class RocksStore final : public Store, public Batch::Listener {
   std::shared_ptr<Generation> serve(std::unique_ptr<Generation> generation) {
     applying_ = generation.get();
     applying_->context.auth = &auth_;
+    applying_->context.queue = &queue_;
     applying_->context.node_actions = &node_actions_;
     applying_->context.node_counts = &node_counts_;
     const StateInfo& info = applying_->info;
@@ -373,6 +383,7 @@ class RocksStore final : public Store, public Batch::Listener {
   AuthTable auth_;
   NodeActions node_actions_;
   mutable NodeCounts node_counts_;
+  CommitQueue queue_;
   Generation* applying_ = nullptr;  // current_'s, for the apply thread, which alone replaces it
   const ChangeSource changes_;
   CommitListener* listener_ = nullptr;

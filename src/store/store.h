@@ -5,8 +5,8 @@
 // families flush atomically, so after a crash the state is exactly at some applied index, and the owner of the log
 // replays from there (docs/design.md, "Store").
 //
-// Threads: one thread applies (begin() ... commit()); any thread reads. A read sees the state at one applied
-// index, whole batches only.
+// Threads: one thread applies (begin() ... commit()), and another may write for it (queue()); any thread reads. A read
+// sees the state at one applied index, whole batches only.
 #pragma once
 
 #include <atomic>
@@ -105,7 +105,10 @@ class ApplyBatch : public LeaseHoldings {
 
   // Makes everything visible at once and records the applied index and its term. The batch can't be used afterwards. An
   // I/O error here means that the state in memory can no longer be trusted: the caller must stop the member.
+  // Batches that are queued are written first.
   virtual Status commit(uint64_t applied_index, uint64_t applied_term) = 0;
+  // Whether it has changed nothing but keys, and moved none of them to or from a lease. See Store::queue().
+  virtual bool changes_only_keys() const = 0;
 };
 
 // Checks that need no state, made before a command is proposed, with etcd's errors in etcd's order.
@@ -140,7 +143,7 @@ struct StoreStats {
 class CommitListener {
  public:
   virtual ~CommitListener() = default;
-  // The commit is visible now. Called on the apply thread after each batch; must be quick.
+  // The commit is visible now. Called after each batch, by one thread at a time; must be quick.
   virtual void committed() = 0;
   // A user's rights have changed: Store::auth() already shows it, and nothing that is committed with the change or
   // later is visible yet. Called on the apply thread.
@@ -176,6 +179,12 @@ class Store : public LeaseHoldings {
 
   // ---- applying: one thread ----
   virtual std::unique_ptr<ApplyBatch> begin() = 0;
+  // In place of commit(), for a batch that changes_only_keys(). The next batch may begin at once, and sees this one's
+  // changes. Readers see them when write_queued() has written them. The caller limits the length of the queue.
+  virtual Status queue(std::unique_ptr<ApplyBatch> batch, uint64_t applied_index, uint64_t applied_term) = 0;
+  // Commits the batches that were queued before the call, in order. A later batch calls it by itself before it reads
+  // a range or history. An error is as for commit(), and every later call returns it too. Any thread.
+  virtual Status write_queued() = 0;
 
   // ---- asking: any thread ----
   virtual uint64_t applied_index() const = 0;  // of the last commit(), 0 for a new store
@@ -278,7 +287,7 @@ class Store : public LeaseHoldings {
   // From now on this store serves `next` and applies to it, in the directory where it was opened. `next` must not be
   // behind. Active readers, cursors and checkpoints keep the old state; when the last one is done, it is closed and its
   // directory removed. The changes continue without a gap: what history no longer has is below compact_revision().
-  // Quick. Called on the apply thread, with no batch begun.
+  // Quick. Called on the apply thread, with no batch begun or queued.
   virtual void install(std::unique_ptr<NextState> next) = 0;
 };
 

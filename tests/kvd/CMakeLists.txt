@@ -45,6 +45,11 @@ set_tests_properties(kvd_point_in_time kvd_scheduled_backups PROPERTIES TIMEOUT 
 add_test(NAME kvd_members
   COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/members_test.py $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl>)
 set_tests_properties(kvd_members PROPERTIES TIMEOUT 300)
+if(KVD_BUILD_BENCH)
+  add_test(NAME kvd_pipeline
+    COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/pipeline_test.py $<TARGET_FILE:kvd> $<TARGET_FILE:kvd_load>)
+  set_tests_properties(kvd_pipeline PROPERTIES TIMEOUT 600)
+endif()
 add_test(NAME kvd_runbook
   COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/runbook_test.py $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl>)
 set_tests_properties(kvd_runbook PROPERTIES TIMEOUT 300)

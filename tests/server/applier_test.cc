@@ -6,10 +6,14 @@
 #include <rocksdb/perf_context.h>
 #include <rocksdb/perf_level.h>
 
+#include <future>
+#include <random>
+
 #include "fixture.h"
 #include "kvdpb/command.pb.h"
 #include "server/call/errors.h"
 #include "server/members/membership.h"
+#include "server/replica/apply_pipeline.h"
 
 namespace kv::server {
 namespace {
@@ -442,6 +446,107 @@ class Observer final : public LeaseObserver {
   void applied(const LeaseNews& told) override { news.push_back(told); }
   std::vector<LeaseNews> news;
 };
+
+class ApplyPipelineTest : public ApplierTest {
+ protected:
+  static std::vector<kvdpb::Command> puts(uint64_t origin) {
+    std::vector<kvdpb::Command> commands;
+    for (size_t i = 0; i < Applier::kLeastHandedOver; ++i)
+      commands.push_back(put_command(origin, 0, std::to_string(i)));
+    return commands;
+  }
+
+  // Mostly puts. The others make a batch read a range, or keep it out of the pipeline.
+  kvdpb::Command random_command() {
+    const auto key = [this] { return std::to_string(random_() % 200); };
+    kvdpb::Command command = put_command(kOther, 0, key());
+    const int64_t lease = 1 + static_cast<int64_t>(random_() % 3);
+    switch (random_() % 500) {
+      case 0: command.mutable_put()->set_lease(lease); break;
+      case 1: command.mutable_lease_grant()->set_id(lease); break;
+      case 2: command.mutable_lease_revoke()->set_id(lease); break;
+      case 3:
+        command.mutable_delete_range()->set_key(key());
+        command.mutable_delete_range()->set_range_end(key());
+        break;
+      default:
+        if (random_() % 4 != 0) break;
+        auto* const compare = command.mutable_txn()->add_compare();
+        compare->set_key(key());
+        compare->set_target(etcdserverpb::Compare::VALUE);
+        compare->set_value("v");
+        *command.mutable_txn()->add_success()->mutable_request_put() = put_command(kOther, 0, compare->key()).put();
+        command.mutable_txn()->mutable_success(0)->mutable_request_put()->set_value("swapped");
+    }
+    return command;
+  }
+
+  std::mt19937 random_{1};
+};
+
+TEST_F(ApplyPipelineTest, It_gives_the_state_and_the_order_that_one_thread_gives) {
+  struct Threads final : LeaseObserver {
+    void applied(const LeaseNews&) override { ++(std::this_thread::get_id() == own ? here : elsewhere); }
+    const std::thread::id own = std::this_thread::get_id();
+    int here = 0, elsewhere = 0;
+  } threads;
+  const auto store = *store::Store::open({.path = directory_.path() + "/pipelined", .head_cache_bytes = 1 << 10});
+  Applier applier(*store, calls_, kSelf, 1234, term_, &threads);
+  ApplyPipeline pipeline(applier);
+  constexpr uint64_t kEntries = 300;
+  uint64_t last_done = 0;
+  for (uint64_t index = 1; index <= kEntries; ++index) {
+    std::vector<kvdpb::Command> commands(random_() % 100);
+    std::ranges::generate(commands, [this] { return random_command(); });
+    ASSERT_TRUE(applier_->apply({entry_of(index, commands)}).ok());
+    pipeline.apply({entry_of(index, commands)}, [&, index](const Status& status) {
+      EXPECT_TRUE(status.ok()) << status.to_string();
+      EXPECT_GE(store->applied_index(), index);
+      EXPECT_EQ(std::exchange(last_done, index), index - 1);
+    });
+  }
+  pipeline.drain();
+  EXPECT_EQ(last_done, kEntries);
+  EXPECT_EQ(store->revision(), store_->revision());
+  EXPECT_EQ(store->hash_kv(0)->hash, store_->hash_kv(0)->hash);
+  EXPECT_EQ(store->stats().keys, store_->stats().keys);
+  EXPECT_GT(threads.here, 30);
+  EXPECT_GT(threads.elsewhere, 30);
+}
+
+// Otherwise the replica would take them for lost after a change of leaders, and propose them again.
+TEST_F(ApplyPipelineTest, Entries_count_as_applied_only_when_their_calls_are_answered) {
+  ApplyPipeline pipeline(*applier_);
+  std::promise<void> go_on;
+  Completion slow = [&](const Status&, google::protobuf::Message*) { go_on.get_future().wait(); };
+  std::vector<kvdpb::Command> first = puts(kOther), second = puts(kSelf);
+  first[0] = put_command(kSelf, *calls_.add(1, 1000, slow), "slow");
+  for (kvdpb::Command& command : second) command.set_call(waiting_call());
+  pipeline.apply({entry_of(1, first)}, [](const Status&) {});
+  size_t still_waiting = SIZE_MAX;
+  pipeline.apply({entry_of(2, second)}, [&](const Status&) { still_waiting = calls_.size(); });
+  pipeline.apply({entry_of(3, puts(kOther))}, [](const Status&) {});
+
+  EXPECT_TRUE(eventually([&] { return store_->applied_index() == 3; })) << "a slow answer holds up no commit";
+  go_on.set_value();
+  pipeline.drain();
+  EXPECT_EQ(still_waiting, 0u);
+  EXPECT_EQ(answers_.size(), second.size());
+}
+
+TEST_F(ApplyPipelineTest, Nothing_is_applied_after_an_error) {
+  ApplyPipeline pipeline(*applier_);
+  std::vector<Code> codes;
+  const auto note = [&codes](const Status& status) { codes.push_back(status.code()); };
+  CommittedEntry damaged = entry_of(2, {});
+  damaged.entry.data = std::make_shared<const std::string>("\xff\xff");
+  pipeline.apply({entry_of(1, puts(kOther))}, note);
+  pipeline.apply({damaged}, note);
+  pipeline.apply({entry_of(3, puts(kOther))}, note);
+  pipeline.drain();
+  EXPECT_EQ(codes, (std::vector{Code::kOk, Code::kDataLoss, Code::kDataLoss}));
+  EXPECT_EQ(store_->applied_index(), 1u);
+}
 
 TEST_F(ApplierTest, A_leases_end_that_was_decided_in_another_term_does_nothing) {
   Observer observer;

@@ -5,6 +5,7 @@
 #include <google/protobuf/util/message_differencer.h>
 
 #include <algorithm>
+#include <map>
 #include <optional>
 
 #include "random_requests.h"
@@ -159,6 +160,37 @@ class ModelTest : public testing::TestWithParam<uint64_t> {
     ASSERT_EQ(store_->applied_index(), index_);
   }
 
+  // Queues batches where it may, and writes the queue at random moments. Readers must see the last batch that was
+  // written. `states`: the model after each batch from that one on.
+  void queued_batch(std::map<uint64_t, Model>& states) {
+    auto batch = store_->begin();
+    for (uint64_t n = 1 + requests_.random().below(2); n > 0 && batch->takes_more(); --n) {
+      if (requests_.random().one_in(3)) {
+        ASSERT_NO_FATAL_FAILURE(command(*batch));
+      }
+      if (!batch->takes_more()) break;
+      auto r = requests_.put();
+      r.set_lease(0);
+      etcdserverpb::PutResponse expected, response;
+      const Status e = model_.put(r, &expected), s = batch->put(r, &response);
+      ASSERT_NO_FATAL_FAILURE(expect_same(r, e, expected, s, response));
+    }
+    ++index_;
+    ASSERT_TRUE(
+        (batch->changes_only_keys() ? store_->queue(std::move(batch), index_, 1) : batch->commit(index_, 1)).ok());
+    if (requests_.random().one_in(10)) {
+      ASSERT_TRUE(store_->write_queued().ok());
+      ASSERT_EQ(store_->applied_index(), index_);
+    }
+    states[index_] = model_;
+    states.erase(states.begin(), states.find(store_->applied_index()));
+    std::swap(model_, states.begin()->second);
+    ASSERT_EQ(store_->revision().value(), model_.revision());
+    read();
+    read_leases();
+    std::swap(model_, states.begin()->second);
+  }
+
   RandomRequests requests_;
   const uint64_t compacts_once_in_;
   Model model_;
@@ -188,6 +220,19 @@ TEST_P(ModelTest, Store_answers_as_the_model_does) {
   }
   const auto keys = store_.range(kZero, kZero);
   EXPECT_EQ(store_->stats().keys, static_cast<uint64_t>(keys.count()));
+}
+
+TEST_P(ModelTest, A_batch_sees_the_queued_ones_and_readers_do_not) {
+  store_.options.head_cache_bytes = 0;  // it would know most keys of the queued batches
+  store_.reopen();
+  std::map<uint64_t, Model> states = {{0, model_}};
+  size_t longest_queue = 0;
+  for (int step = 0; step < 300; ++step) {
+    SCOPED_TRACE("step " + std::to_string(step));
+    ASSERT_NO_FATAL_FAILURE(queued_batch(states));
+    longest_queue = std::max(longest_queue, states.size() - 1);
+  }
+  EXPECT_GE(longest_queue, 3u);
 }
 
 INSTANTIATE_TEST_SUITE_P(Seeds, ModelTest, testing::Range<uint64_t>(1, 21));

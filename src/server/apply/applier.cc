@@ -26,6 +26,10 @@ using kvdpb::Command;
 // How many bytes of entries of one apply() may share a store batch. A follower that catches up then works in large
 // steps and still in bounded memory.
 constexpr size_t kMaxBatchBytes = 4 << 20;
+// The same with a pipeline, whose threads can only work on different batches.
+constexpr size_t kMaxPipelinedBytes = 256 << 10;
+// The changes and stored values of a batch that is handed over to it.
+constexpr size_t kMaxHandedOverBytes = 2 << 20;
 // How much a batch may write before it is committed, if necessary in the middle of an entry. An entry joins the
 // commands of many callers, and a command of a few bytes can rewrite a stored megabyte.
 constexpr size_t kMaxWrittenBytes = 16 << 20;
@@ -72,6 +76,7 @@ class ValueAnswers {
   // The batch should end here: the next answer might find too little space, or the budget for clients has to see these
   // answers before it can judge the next.
   bool is_crowded() const { return left_ < most_each_ || used_ > least_room_; }
+  size_t used() const { return used_; }
   // Call after the command is applied.
   void end(Status* status, Message** response) {
     const store::AnswerRoom& room = batch_.answer_room();
@@ -111,10 +116,42 @@ bool parse_batch(const std::string& bytes, kvdpb::Batch* out) {
   return out->ParseFromCodedStream(&in) && in.ConsumedEntireMessage();
 }
 
-struct Applier::Answer {
-  Status status;
-  Message* response;
+struct Applier::Batch {
+  struct Answer {
+    Status status;
+    Message* response;
+  };
+
+  Batch(store::ApplyBatch& changes, size_t max_answer_bytes) : values(changes, max_answer_bytes) {}
+
+  void add_answer(uint64_t call, Status status, Message* response) {
+    calls.push_back(call);
+    answers.push_back({std::move(status), response});
+  }
+  bool is_full(const store::ApplyBatch& changes) const {
+    return !changes.takes_more() || changes.bytes() >= kMaxWrittenBytes || values.is_crowded();
+  }
+  // Several batches are in a pipeline at once, and the budget for clients sees their answers late: they must be small.
+  bool suits_pipeline(const store::ApplyBatch& changes) const {
+    return commands >= kLeastHandedOver && changes.changes_only_keys() && !values.is_crowded() &&
+           changes.bytes() + values.used() <= kMaxHandedOverBytes;
+  }
+
+  Arena arena;
+  ValueAnswers values;
+  size_t commands = 0;
+  std::vector<uint64_t> calls;                         // of this member
+  std::vector<Answer> answers;                         // one for each
+  std::vector<kvdpb::MembershipResponse*> membership;  // answers that still need the member list
+  LeaseNews news;
+  bool members_changed = false;
+  // For the ApplyTimer.
+  int64_t began_ms = 0;
+  const CommittedEntry* first = nullptr;
+  const CommittedEntry* last = nullptr;
 };
+
+void Applier::DeleteBatch::operator()(Batch* batch) const { delete batch; }
 
 Applier::Applier(store::Store& store, PendingCalls& calls, uint64_t member_id, uint64_t cluster_id,
                  const std::atomic<uint64_t>& term, LeaseObserver* leases, TokenObserver* tokens, Alarms* alarms,
@@ -145,36 +182,29 @@ void Applier::install(std::unique_ptr<store::NextState> next) {
   if (alarms_ != nullptr) alarms_->load(store_, member_id_);
 }
 
-Status Applier::apply(const std::vector<CommittedEntry>& entries) {
+Status Applier::apply(const std::vector<CommittedEntry>& entries, Pipeline* pipeline) {
   const CommittedEntry* next = entries.data();
   const CommittedEntry* const end = next + entries.size();
-  while (next != end && next->entry.index.value() <= store_.applied_index()) ++next;
-  while (next != end && !stopped_) KV_RETURN_IF_ERROR(apply_batch(&next, end));
+  while (next != end && next->entry.index.value() <= applied_index()) ++next;
+  while (next != end && !stopped_) KV_RETURN_IF_ERROR(apply_batch(&next, end, pipeline));
   return {};
 }
 
-Status Applier::apply_batch(const CommittedEntry** next, const CommittedEntry* end) {
+Status Applier::apply_batch(const CommittedEntry** next, const CommittedEntry* end, Pipeline* pipeline) {
   const CommittedEntry* const first = *next;
-  KV_CHECK(first->entry.index.value() == store_.applied_index() + 1, "entry " + to_string(first->entry.index) +
-                                                                         " does not follow applied index " +
-                                                                         std::to_string(store_.applied_index()));
-  const int64_t began_ms = timer_ != nullptr ? timer_->now_ms() : 0;
-  Arena arena;
-  const auto batch = store_.begin();
-  Round round{*batch,     MemberRecords(store_, *batch),        alarms_, cluster_id_,
+  KV_CHECK(
+      first->entry.index.value() == applied_index() + 1,
+      "entry " + to_string(first->entry.index) + " does not follow applied index " + std::to_string(applied_index()));
+  std::unique_ptr<store::ApplyBatch> changes = store_.begin();
+  BatchPtr batch(new Batch(*changes, max_answer_bytes_));
+  batch->began_ms = timer_ != nullptr ? timer_->now_ms() : 0;
+  Round round{*changes,   MemberRecords(store_, *changes),      alarms_, cluster_id_,
               member_id_, term_.load(std::memory_order_relaxed)};
-  std::vector<kvdpb::MembershipResponse*> membership;
-  std::vector<uint64_t> numbers;
-  std::vector<Answer> answers;
   LeaseNews& news = round.lease_news;
-  ValueAnswers value_answers(*batch, max_answer_bytes_);
-  const auto is_full = [&] {
-    return !batch->takes_more() || batch->bytes() >= kMaxWrittenBytes || value_answers.is_crowded();
-  };
-  const Part before = part_;
+  const size_t max_bytes = pipeline != nullptr ? kMaxPipelinedBytes : kMaxBatchBytes;
   Part part;  // of the entry after the last fully applied one
   const CommittedEntry* e = first;
-  for (size_t log_bytes = 0; e != end && log_bytes < kMaxBatchBytes && !is_full(); ++e) {
+  for (size_t log_bytes = 0; e != end && log_bytes < max_bytes && !batch->is_full(*changes); ++e) {
     log_bytes += e->entry.bytes();
     // Numbers count within a term.
     if (e->entry.term != news.term) news.resolved = 0;
@@ -182,82 +212,109 @@ Status Applier::apply_batch(const CommittedEntry** next, const CommittedEntry* e
     if (e->configuration) {
       const kvdpb::MemberChange change = apply_configuration(*e, round.members);
       if (change.origin() == member_id_) {
-        membership.push_back(Arena::CreateMessage<kvdpb::MembershipResponse>(&arena));
-        *membership.back()->mutable_member() = change.member();
-        numbers.push_back(change.call());
-        answers.push_back({Status(), membership.back()});
+        batch->membership.push_back(Arena::CreateMessage<kvdpb::MembershipResponse>(&batch->arena));
+        *batch->membership.back()->mutable_member() = change.member();
+        batch->add_answer(change.call(), Status(), batch->membership.back());
       }
       // A membership change ends its batch, because what follows reads the member list from the store.
       ++e;
       break;
     }
-    if (e->entry.type != raft::EntryType::kCommand) continue;
-    auto* commands = Arena::CreateMessage<kvdpb::Batch>(&arena);
-    if (!parse_batch(*e->entry.data, commands))
-      return {Code::kDataLoss,
-              "log entry " + to_string(e->entry.index) + " does not contain a valid batch of commands"};
-    batch->prefetch(keys_of_puts(*commands));
-    for (int i = before.index == e->entry.index.value() ? before.commands : 0; i < commands->commands_size(); ++i) {
-      if (is_full()) {
-        part = {e->entry.index.value(), i};
-        break;
-      }
-      const Command& outer = commands->commands(i);
-      const Command& command = outer.has_repeated_change() ? outer.repeated_change() : outer;
-      const CommandRow* const row = row_of(command);
-      // Skipping it would make members differ.
-      if (row == nullptr)
-        return {Code::kUnimplemented, "log entry " + to_string(e->entry.index) +
-                                          " contains a command of a newer version: upgrade this member"};
-      if (stop_before_ && stop_before_(command, batch->revision())) {
-        stopped_ = true;
-        part = {e->entry.index.value(), i};
-        break;
-      }
-      const bool with_values = row->returns_values != nullptr && row->returns_values(command);
-      round.entry = &e->entry;
-      const bool own = command.origin() == member_id_;
-      round.arena = with_values ? &value_answers.begin(own ? calls_.answer_room_bytes(command.call()) : 0) : &arena;
-      batch->sign(command.author().empty() ? command.user() : command.author(), command.time_ms());
-      Status status = apply_command(*row, command, round);
-      Message* response = round.response;
-      if (with_values) value_answers.end(&status, &response);
-      if (!own) continue;
-      if (command.has_member_update() && status.ok())
-        membership.push_back(static_cast<kvdpb::MembershipResponse*>(response));
-      numbers.push_back(command.call());
-      answers.push_back({std::move(status), response});
-    }
+    if (e->entry.type == raft::EntryType::kCommand) KV_RETURN_IF_ERROR(apply_commands(e->entry, round, *batch, &part));
     if (part.index != 0) break;
   }
   if (part.index != 0) {
-    batch->put_record(kPartRecord, std::to_string(part.index) + " " + std::to_string(part.commands));
-  } else if (before.index != 0) {
-    batch->delete_record(kPartRecord);
+    changes->put_record(kPartRecord, std::to_string(part.index) + " " + std::to_string(part.commands));
+  } else if (part_.index != 0) {
+    changes->delete_record(kPartRecord);
   }
-  const uint64_t index = e == first ? store_.applied_index() : (e - 1)->entry.index.value();
-  const uint64_t term = e == first ? store_.applied_term() : (e - 1)->entry.term.value();
   // The observer hears of tokens before the state shows them.
   if (tokens_ != nullptr)
     for (auto& [token, identity] : round.tokens) tokens_->assigned(token, std::move(identity));
-  KV_RETURN_IF_ERROR(batch->commit(index, term));
+  batch->news = std::move(news);
+  batch->members_changed = round.members.changed();
+  batch->first = first;
+  batch->last = part.index != 0 ? e + 1 : e;
+
+  if (pipeline != nullptr && batch->suits_pipeline(*changes)) {
+    const raft::Entry& last = (e - 1)->entry;
+    KV_RETURN_IF_ERROR(store_.queue(std::move(changes), last.index.value(), last.term.value()));
+    handed_over_index_ = last.index.value();
+    pipeline->hand_over(std::move(batch));
+  } else {
+    if (pipeline != nullptr) pipeline->drain();
+    KV_RETURN_IF_ERROR(e == first ? changes->commit(store_.applied_index(), store_.applied_term())
+                                  : changes->commit((e - 1)->entry.index.value(), (e - 1)->entry.term.value()));
+    announce(*batch);
+    answer(*batch);
+  }
   part_ = part;
   *next = e;
-  if (leases_ != nullptr) leases_->applied(news);
-  if (members_ != nullptr && round.members.changed()) members_->members_changed();
-  for (kvdpb::MembershipResponse* response : membership)
-    for (etcdserverpb::Member& member : members(store_)) *response->add_members() = std::move(member);
-  if (timer_ != nullptr) timer_->applied(began_ms, first, part.index != 0 ? e + 1 : e);
+  return {};
+}
 
+Status Applier::apply_commands(const raft::Entry& entry, Round& round, Batch& batch, Part* part) {
+  auto* commands = Arena::CreateMessage<kvdpb::Batch>(&batch.arena);
+  if (!parse_batch(*entry.data, commands))
+    return {Code::kDataLoss, "log entry " + to_string(entry.index) + " does not contain a valid batch of commands"};
+  round.batch.prefetch(keys_of_puts(*commands));
+  round.entry = &entry;
+  for (int i = part_.index == entry.index.value() ? part_.commands : 0; i < commands->commands_size(); ++i) {
+    if (batch.is_full(round.batch)) {
+      *part = {entry.index.value(), i};
+      return {};
+    }
+    const Command& outer = commands->commands(i);
+    const Command& command = outer.has_repeated_change() ? outer.repeated_change() : outer;
+    const CommandRow* const row = row_of(command);
+    // Skipping it would make members differ.
+    if (row == nullptr)
+      return {Code::kUnimplemented,
+              "log entry " + to_string(entry.index) + " contains a command of a newer version: upgrade this member"};
+    if (stop_before_ && stop_before_(command, round.batch.revision())) {
+      stopped_ = true;
+      *part = {entry.index.value(), i};
+      return {};
+    }
+    const bool with_values = row->returns_values != nullptr && row->returns_values(command);
+    const bool own = command.origin() == member_id_;
+    round.arena = with_values ? &batch.values.begin(own ? calls_.answer_room_bytes(command.call()) : 0) : &batch.arena;
+    round.batch.sign(command.author().empty() ? command.user() : command.author(), command.time_ms());
+    Status status = apply_command(*row, command, round);
+    ++batch.commands;
+    Message* response = round.response;
+    if (with_values) batch.values.end(&status, &response);
+    if (!own) continue;
+    if (command.has_member_update() && status.ok())
+      batch.membership.push_back(static_cast<kvdpb::MembershipResponse*>(response));
+    batch.add_answer(command.call(), std::move(status), response);
+  }
+  return {};
+}
+
+Status Applier::commit(const Batch& batch) {
+  KV_RETURN_IF_ERROR(store_.write_queued());
+  announce(batch);
+  return {};
+}
+
+void Applier::announce(const Batch& batch) {
+  if (leases_ != nullptr) leases_->applied(batch.news);
+  if (members_ != nullptr && batch.members_changed) members_->members_changed();
+  for (kvdpb::MembershipResponse* response : batch.membership)
+    for (etcdserverpb::Member& member : members(store_)) *response->add_members() = std::move(member);
+  if (timer_ != nullptr) timer_->applied(batch.began_ms, batch.first, batch.last);
+}
+
+void Applier::answer(Batch& batch) {
   const Waker::Burst burst;
-  std::vector<Completion> completions = calls_.take(numbers);
+  std::vector<Completion> completions = calls_.take(batch.calls);
   for (size_t i = 0; i < completions.size(); ++i) {
     if (!completions[i]) continue;
-    Answer& a = answers[i];
+    Batch::Answer& a = batch.answers[i];
     Message* const response = a.status.ok() || a.status == errors::canceled() ? a.response : nullptr;
     completions[i](std::move(a.status), response);
   }
-  return {};
 }
 
 }  // namespace kv::server

@@ -3,8 +3,12 @@
 //
 // Owned by one thread (the engine's own, or the apply thread). Deterministic: its effect on the store depends on the
 // entries alone. Only which calls get an answer depends on the member.
+//
+// With a Pipeline, other threads may commit and answer a batch while the next one is applied. Observers are still
+// called one at a time and in the order of the log, but then on the thread that commits.
 #pragma once
 
+#include <algorithm>
 #include <atomic>
 #include <functional>
 #include <memory>
@@ -76,9 +80,33 @@ class MembershipObserver {
   virtual void members_changed() = 0;
 };
 
+struct Round;
+
 // Every call that changes members completes with a kvdpb::MembershipResponse.
 class Applier {
  public:
+  // A batch whose commands are applied, and whose calls are not answered yet.
+  struct Batch;
+  struct DeleteBatch {
+    void operator()(Batch* batch) const;
+  };
+  using BatchPtr = std::unique_ptr<Batch, DeleteBatch>;
+
+  // Finishes batches on other threads. Called on the thread that applies.
+  class Pipeline {
+   public:
+    // Must call commit() for each batch in order, and then answer() unless that has failed. The entries that were
+    // passed to apply() must live until then.
+    virtual void hand_over(BatchPtr batch) = 0;
+    // Returns when that is done for all batches.
+    virtual void drain() = 0;
+
+   protected:
+    ~Pipeline() = default;
+  };
+  // A batch with fewer commands is not worth waking two threads.
+  static constexpr size_t kLeastHandedOver = 32;
+
   // All arguments must outlive the applier. `term`: the member's current raft term, for response headers. `leases`,
   // `tokens` and `alarms` may be null. Without `alarms` nothing is refused.
   Applier(store::Store& store, PendingCalls& calls, uint64_t member_id, uint64_t cluster_id,
@@ -100,7 +128,11 @@ class Applier {
 
   // Applies consecutive entries. Entries at or below the store's applied index are skipped, so replay after a restart
   // is harmless. An error means that the store failed, and the member must stop.
-  Status apply(const std::vector<CommittedEntry>& entries);
+  // Batches that were handed over must be committed before a call without `pipeline`, and before install().
+  Status apply(const std::vector<CommittedEntry>& entries, Pipeline* pipeline = nullptr);
+  // For a Pipeline. Any thread.
+  Status commit(const Batch& batch);
+  void answer(Batch& batch);
 
   // Replaces the state with a later one from another member, in order with the entries. Calls that wait for entries in
   // the new state are not answered. They time out, as when an answer is lost.
@@ -110,7 +142,6 @@ class Applier {
   raft::Index durable_index() const { return raft::Index(store_.durable_index()); }
 
  private:
-  struct Answer;
   // An entry of which only the first commands are applied. Index 0: none.
   struct Part {
     uint64_t index = 0;
@@ -118,7 +149,12 @@ class Applier {
   };
 
   // Applies as many entries from `next` on as one store batch may hold, and advances `next` past them.
-  Status apply_batch(const CommittedEntry** next, const CommittedEntry* end);
+  Status apply_batch(const CommittedEntry** next, const CommittedEntry* end, Pipeline* pipeline);
+  // Applies the commands of `entry` that are not applied yet. `*part` is set if the batch takes only some of them.
+  Status apply_commands(const raft::Entry& entry, Round& round, Batch& batch, Part* part);
+  // Tells the observers that the store shows the batch.
+  void announce(const Batch& batch);
+  uint64_t applied_index() const { return std::max(store_.applied_index(), handed_over_index_); }
   void load_part();
 
   store::Store& store_;
@@ -133,6 +169,7 @@ class Applier {
   ApplyTimer* timer_ = nullptr;
   size_t max_answer_bytes_ = 128 << 20;
   Part part_;
+  uint64_t handed_over_index_ = 0;
   std::function<bool(const kvdpb::Command&, int64_t)> stop_before_;
   bool stopped_ = false;
 };

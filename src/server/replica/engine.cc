@@ -13,6 +13,7 @@
 #include "base/system/waker.h"
 #include "server/apply/long_commands.h"
 #include "server/call/errors.h"
+#include "server/replica/apply_pipeline.h"
 #include "server/replica/stages.h"
 
 namespace kv::server {
@@ -23,6 +24,17 @@ using raft::Message;
 
 // How much may wait for the engine in messages from peers. Beyond that they are dropped, which raft allows.
 constexpr size_t kMaxWaitingMessageBytes = 256 << 20;
+
+// So much to apply at once means that the member is catching up. It has cores to spare for that, even if it has few.
+constexpr size_t kBacklogBytes = 2 << 20;
+
+bool takes_long(const std::vector<CommittedEntry>& entries) {
+  size_t bytes = 0;
+  for (const CommittedEntry& c : entries) bytes += c.entry.bytes();
+  return bytes >= kBacklogBytes || std::any_of(entries.begin(), entries.end(), [](const CommittedEntry& c) {
+           return c.entry.type == raft::EntryType::kCommand && c.entry.data && may_take_long(*c.entry.data);
+         });
+}
 
 size_t approximate_bytes(const Message& message) {
   size_t bytes = 128;
@@ -80,6 +92,7 @@ class Engine::Loop final : private Replica::Driver {
         ports_(std::move(ports)),
         replica_(options_, *ports_.log, *ports_.calls, *this),
         log_stage_("kvd-log", [this](auto&& writes) { write_log(std::move(writes)); }),
+        pipeline_(*ports_.applier),
         apply_stage_("kvd-apply", [this](auto&& work) { apply_work(std::move(work)); }) {}
 
   // On the engine's thread.
@@ -311,20 +324,15 @@ class Engine::Loop final : private Replica::Driver {
   void apply(std::vector<CommittedEntry>&& entries) override {
     on_own_thread([this, entries = std::move(entries)]() mutable {
       const Index last = entries.back().entry.index;
-      const bool takes_long = std::any_of(entries.begin(), entries.end(), [](const CommittedEntry& c) {
-        return c.entry.type == raft::EntryType::kCommand && c.entry.data && may_take_long(*c.entry.data);
-      });
-      start_applying(ApplyWork{std::move(entries), nullptr}, last, takes_long);
+      start_applying(ApplyWork{std::move(entries), nullptr}, last);
     });
   }
 
-  void install(const raft::SnapshotMeta& meta) override {
-    start_applying(ApplyWork{{}, std::move(next_)}, meta.index, /*takes_long=*/false);
-  }
+  void install(const raft::SnapshotMeta& meta) override { start_applying(ApplyWork{{}, std::move(next_)}, meta.index); }
 
   // On the engine's own thread, unless it would take too long there, or must wait for something that does.
-  void start_applying(ApplyWork&& work, Index last, bool takes_long) {
-    if (options_.pipeline_threads == 1 && !takes_long && applied_elsewhere_ <= replica_.applied_index())
+  void start_applying(ApplyWork&& work, Index last) {
+    if (options_.pipeline_threads == 1 && applied_elsewhere_ <= replica_.applied_index() && !takes_long(work.entries))
       return apply_stage_.do_now(std::move(work));
     applied_elsewhere_ = last;
     apply_stage_.push(std::move(work));
@@ -338,6 +346,7 @@ class Engine::Loop final : private Replica::Driver {
       if (!round.next) continue;
       apply_entries(std::exchange(entries, {}));
       const Index index(round.next->info().applied_index);
+      pipeline_.drain();
       ports_.applier->install(std::move(round.next));
       tell_applied({index, Status(), /*installed=*/true});
     }
@@ -346,7 +355,9 @@ class Engine::Loop final : private Replica::Driver {
 
   void apply_entries(std::vector<CommittedEntry>&& entries) {
     if (entries.empty()) return;
-    tell_applied({entries.back().entry.index, ports_.applier->apply(entries)});
+    const Index last = entries.back().entry.index;
+    if (on_engine_thread()) return tell_applied({last, ports_.applier->apply(entries)});
+    pipeline_.apply(std::move(entries), [this, last](Status status) { tell_applied({last, std::move(status)}); });
   }
 
   void tell_applied(Applied&& done) {
@@ -433,6 +444,7 @@ class Engine::Loop final : private Replica::Driver {
 
   // Declared last, so that their threads end before what they use is destroyed.
   Stage<LogWrite> log_stage_;
+  ApplyPipeline pipeline_;
   Stage<ApplyWork> apply_stage_;
   std::thread thread_;
 };
