@@ -8,6 +8,7 @@
 #include <algorithm>
 #include <atomic>
 #include <cstddef>
+#include <cstdlib>
 
 namespace kv {
 
@@ -64,15 +65,40 @@ class MemoryAccount {
   MemoryAccount(const MemoryAccount&) = delete;
   MemoryAccount& operator=(const MemoryAccount&) = delete;
 
+  // While one exists, the budget sees small changes only when they add up to kMostUnreported, and at its end. All
+  // threads share the budget's counter, and a call would change it seven times.
+  class Burst {
+   public:
+    explicit Burst(MemoryAccount& account) : account_(account) { ++account_.bursts_; }
+    ~Burst() {
+      --account_.bursts_;
+      account_.report();
+    }
+    Burst(const Burst&) = delete;
+    Burst& operator=(const Burst&) = delete;
+
+   private:
+    MemoryAccount& account_;
+  };
+  static constexpr ptrdiff_t kMostUnreported = 32 << 10;
+
   void add(ptrdiff_t bytes) {
     held_ += bytes;
-    budget_.used_.fetch_add(static_cast<size_t>(bytes), std::memory_order_relaxed);
+    if (bursts_ == 0 || std::abs(held_ - reported_) >= kMostUnreported) report();
   }
   ptrdiff_t held() const { return held_; }
 
  private:
+  void report() {
+    if (held_ == reported_) return;
+    budget_.used_.fetch_add(static_cast<size_t>(held_ - reported_), std::memory_order_relaxed);
+    reported_ = held_;
+  }
+
   MemoryBudget& budget_;
   ptrdiff_t held_ = 0;
+  ptrdiff_t reported_ = 0;
+  int bursts_ = 0;
 };
 
 // Memory for one client outside its connection: an answer that is being built, its watches. Takes only what is

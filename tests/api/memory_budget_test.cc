@@ -26,6 +26,23 @@ TEST(MemoryBudget, The_more_is_used_the_less_one_connection_may_have) {
   EXPECT_EQ(budget.used(), 0u) << "a connection that goes gives everything back";
 }
 
+TEST(MemoryBudget, A_burst_hides_only_small_changes_and_only_until_its_end) {
+  MemoryBudget budget(64 * kMiB);
+  MemoryAccount account(budget);
+  {
+    const MemoryAccount::Burst burst(account);
+    account.add(100);
+    EXPECT_EQ(budget.used(), 0u);
+    for (int i = 0; i < 1000; ++i) {
+      account.add(100);
+      ASSERT_LT(account.held() - static_cast<ptrdiff_t>(budget.used()), MemoryAccount::kMostUnreported);
+    }
+  }
+  EXPECT_EQ(budget.used(), 100'100u);
+  account.add(-100);
+  EXPECT_EQ(budget.used(), 100'000u);
+}
+
 TEST(StreamRoom, Whoever_was_refused_is_told_when_there_is_room_again) {
   const auto budget = std::make_shared<MemoryBudget>(64 * kMiB);
   StreamRoom room(budget, kMiB);

@@ -3,7 +3,9 @@
 #include <algorithm>
 #include <cstring>
 #include <utility>
+
 #include "base/free_memory.h"
+#include "base/system/prefetch.h"
 
 namespace kv::api {
 namespace {
@@ -17,8 +19,9 @@ class StreamContext final : public CallContext {
   const std::shared_ptr<IoThread> thread_;
 };
 
-// Up to this many shared bytes of a message are copied into the frame.
-constexpr size_t kSharedWorthBytes = 1024;
+// Copying a short message is cheaper than keeping a reference to its shared bytes. Several are copied into one block.
+constexpr size_t kShortMessageBytes = 1024;
+constexpr size_t kMaxBlockBytes = 16 << 10;
 
 // Messages of streams are parsed on the I/O thread. They are short: a watch, or a lease to be kept alive. A message
 // that inflates to a thousand times its size is not.
@@ -153,40 +156,61 @@ bool GrpcStreamCall::write_encoded(const google::protobuf::Message& prototype, s
   if (gzip_out() || size > max_response_bytes() || size > INT32_MAX) {
     return ServerStream::write_encoded(prototype, own, std::move(owner), shared);
   }
-  // Copying a few bytes is cheaper than keeping a reference.
-  const bool copy = shared.size() <= kSharedWorthBytes;
-  Output output{.own = FrameBytes(kFrameHeaderBytes + own.size() + (copy ? shared.size() : 0))};
-  char* const into = output.own.data();
-  into[0] = 0;  // not compressed
-  for (size_t i = 1; i < kFrameHeaderBytes; ++i) into[i] = static_cast<char>(size >> (8 * (kFrameHeaderBytes - 1 - i)));
-  std::memcpy(into + kFrameHeaderBytes, own.data(), own.size());
-  if (copy) {
-    std::memcpy(into + kFrameHeaderBytes + own.size(), shared.data(), shared.size());
-  } else {
-    output.owner = std::move(owner);
-    output.shared = shared;
+  // Returns where `shared` follows.
+  const auto begin_frame = [&](char* into) {
+    into[0] = 0;  // not compressed
+    for (size_t i = 1; i < kFrameHeaderBytes; ++i)
+      into[i] = static_cast<char>(size >> (8 * (kFrameHeaderBytes - 1 - i)));
+    return std::copy(own.begin(), own.end(), into + kFrameHeaderBytes);
+  };
+  if (size <= kShortMessageBytes) {
+    const size_t bytes = kFrameHeaderBytes + size;
+    return enqueue(bytes, [&] { std::copy(shared.begin(), shared.end(), begin_frame(append(bytes))); });
   }
+  Output output{.own = FrameBytes(kFrameHeaderBytes + own.size()), .owner = std::move(owner), .shared = shared};
+  begin_frame(output.own.data());
   return enqueue(std::move(output));
 }
 
 bool GrpcStreamCall::enqueue(Output&& output) {
+  return enqueue(output.size(), [&] { written_.push_back(std::move(output)); });
+}
+
+template <typename Add>
+bool GrpcStreamCall::enqueue(size_t bytes, Add add) {
   bool wake = false;
   {
     const std::lock_guard lock(mutex_);
     if (finished_) return false;
-    queued_bytes_.fetch_add(output.size(), std::memory_order_relaxed);
+    queued_bytes_.fetch_add(bytes, std::memory_order_relaxed);
     method_.sent->add();
-    method_.sent_bytes->add(output.size() - kFrameHeaderBytes);
-    written_.push_back(std::move(output));
+    method_.sent_bytes->add(bytes - kFrameHeaderBytes);
+    add();
     wake = !std::exchange(woken_, true);
   }
   wake_io_thread(wake);
   return true;
 }
 
+// Each block is twice as large as the one before, so less than half of the memory is unused.
+char* GrpcStreamCall::append(size_t bytes) {
+  const size_t last_block = written_.empty() || !written_.back().shared.empty() ? 0 : written_.back().own.size();
+  if (last_block == 0 || last_block - written_.back().own_size < bytes) {
+    const size_t grown = last_block <= kMaxBlockBytes ? std::min(2 * last_block, kMaxBlockBytes) : 0;
+    written_.push_back({.own = FrameBytes(std::max(bytes, grown)), .own_size = 0});
+  }
+  Output& last = written_.back();
+  char* const place = last.own.data() + last.own_size;
+  last.own_size += bytes;
+  // The I/O thread's core has read this memory last. Unlocking would wait for each frame to get it back.
+  const size_t ahead = std::min(2 * bytes, last.own.size() - last.own_size);
+  prefetch(std::as_bytes(std::span(place + bytes, ahead)));
+  return place;
+}
+
 size_t GrpcStreamCall::Output::copy(size_t from, size_t n, char* into) const {
   const std::string_view piece =
-      from < own.size() ? std::string_view(own.data(), own.size()).substr(from) : shared.substr(from - own.size());
+      from < own_size ? std::string_view(own.data(), own_size).substr(from) : shared.substr(from - own_size);
   n = std::min(n, piece.size());
   std::memcpy(into, piece.data(), n);
   return n;

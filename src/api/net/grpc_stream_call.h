@@ -43,18 +43,24 @@ class GrpcStreamCall final : public GrpcCall, public ServerStream, public std::e
   void on_room() override { waiters_.run(); }
 
  private:
-  // A frame to be sent: bytes of this call, then bytes that other calls may send too.
+  // What is to be sent: bytes of this call, then bytes that other calls may send too. Short frames share one.
   struct Output {
     FrameBytes own;
+    size_t own_size = own.size();  // that is used
     std::shared_ptr<const void> owner = nullptr;
     std::string_view shared = {};
 
-    size_t size() const { return own.size() + shared.size(); }
+    size_t size() const { return own_size + shared.size(); }
     // Copies up to `n` bytes, all from one of the two; returns how many.
     size_t copy(size_t from, size_t n, char* into) const;
   };
   void on_timer() override;
+  // Calls `add` with the lock. It adds a frame of `bytes` to written_.
+  template <typename Add>
+  bool enqueue(size_t bytes, Add add);
   bool enqueue(Output&& output);
+  // With the lock: so many bytes at the end of written_, for the caller to fill.
+  char* append(size_t bytes);
   // Passes requests to the handler until it pauses, the bytes end, or an error occurs.
   void read_messages(std::string_view bytes);
   void read_backlog();

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "api/outcome.h"
+#include "base/system/prefetch.h"
 #include "server/call/errors.h"
 
 namespace kv::api {
@@ -122,10 +123,12 @@ void GrpcUnaryCall::read_request() {
 }
 
 void GrpcUnaryCall::post(absl::AnyInvocable<void()> work) {
-  thread().post([self = shared_from_this(), work = std::move(work)]() mutable {
-    if (self->session() == nullptr || self->session()->may_answer(Http2Session::Work::kRead)) return work();
-    self->session()->when_room(*self, Http2Session::Work::kRead, std::move(work));
-  });
+  thread().post(
+      [self = shared_from_this(), work = std::move(work)]() mutable {
+        if (self->session() == nullptr || self->session()->may_answer(Http2Session::Work::kRead)) return work();
+        self->session()->when_room(*self, Http2Session::Work::kRead, std::move(work));
+      },
+      memory_of(*this));
 }
 
 bool GrpcUnaryCall::may_go_on() const {
@@ -177,18 +180,19 @@ void GrpcUnaryCall::finish(Status status, const google::protobuf::Message* respo
     }
   }
   if (thread().is_current()) return deliver();
-  thread().post([self = shared_from_this()] { self->deliver(); });
+  thread().post([self = shared_from_this()] { self->deliver(); }, memory_of(*this));
 }
 
 void GrpcUnaryCall::deliver() {
   if (session() == nullptr || answered_) return;
   answered_ = true;
+  if (described.load()) prefetch_line(subject.key.data());  // for the audit log
   Timer::cancel();
   (void)session()->hold_request(*this, -static_cast<ptrdiff_t>(std::exchange(held_request_bytes_, 0)));
+  status_.ok() ? send_headers(*this) : send_trailers_only(*this, status_);
   count(*this, status_.code());
-  if (!status_.ok()) return send_trailers_only(*this, status_);
+  if (!status_.ok()) return;
   count_sent(frame_);
-  send_headers(*this);
   session()->hold_answer(*this, static_cast<ptrdiff_t>(frame_.size()));
 }
 

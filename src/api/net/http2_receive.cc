@@ -28,6 +28,7 @@ void RequestHead::clear() {
 
 void NgHttp2Session::receive(std::string_view bytes) {
   if (dying_) return;
+  const MemoryAccount::Burst burst(memory_);
   last_receive_ms_ = thread().now_ms();
   const ssize_t taken = nghttp2_session_mem_recv(session_, bytes_of(bytes), bytes.size());
   if (taken < 0 && !dying_) {

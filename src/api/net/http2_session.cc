@@ -429,6 +429,7 @@ int NgHttp2Session::on_frame_sent(const nghttp2_frame& frame) {
 }
 
 size_t NgHttp2Session::produce(char* into, size_t room) {
+  const MemoryAccount::Burst burst(memory_);
   (void)use_room();
   size_t made = take_frames(into, room);
   // nghttp2 closes a stream when it is asked for the frame after its last one: only now may there be room.

@@ -18,6 +18,7 @@
 #include "base/check.h"
 #include "base/memory_budget.h"
 #include "base/status.h"
+#include "base/system/prefetch.h"
 #include "store/auth/identity.h"
 
 namespace kv {
@@ -100,6 +101,11 @@ class CallContext {
 
   // True once the client has disconnected or cancelled, or the deadline has passed. Any thread.
   bool cancelled() const { return cancelled_.load(); }
+  // A hint that this thread is about to answer the call. The reference count lies just before the object.
+  void prefetch_for_answer() const {
+    prefetch_line(this);
+    prefetch_line(&cancelled_);
+  }
   void cancel() {
     cancelled_.store(true);
     run_on_cancel();

@@ -33,11 +33,19 @@ Result<uint64_t> PendingCalls::add(size_t bytes, int64_t expires_ms, Completion&
 
 std::vector<Completion> PendingCalls::take(const std::vector<uint64_t>& numbers) {
   std::vector<Completion> taken(numbers.size());
+  std::vector<std::shared_ptr<const CallContext>> clients;  // released without the lock
+  clients.reserve(numbers.size());
   const std::lock_guard lock(mutex_);
   for (size_t i = 0; i < numbers.size(); ++i) {
+    constexpr size_t kAhead = 8;
+    if (i + kAhead < numbers.size()) calls_.prefetch(numbers[i + kAhead]);
     const auto found = calls_.find(numbers[i]);
     if (found == calls_.end()) continue;
     taken[i] = std::move(found->second.completion);
+    if (found->second.client) {
+      found->second.client->prefetch_for_answer();
+      clients.push_back(std::move(found->second.client));
+    }
     bytes_ -= found->second.bytes;
     calls_.erase(found);
   }
@@ -111,7 +119,7 @@ void PendingCalls::expire(int64_t now_ms) {
 }
 
 void PendingCalls::close(Status status) {
-  std::unordered_map<uint64_t, Call> left;
+  absl::flat_hash_map<uint64_t, Call> left;
   {
     const std::lock_guard lock(mutex_);
     closed_ = true;

@@ -4,6 +4,7 @@
 // The number of waiting calls and their bytes are limited: this is where overload is refused.
 #pragma once
 
+#include <absl/container/flat_hash_map.h>
 #include <absl/functional/any_invocable.h>
 
 #include <cstdint>
@@ -11,7 +12,6 @@
 #include <memory>
 #include <mutex>
 #include <string>
-#include <unordered_map>
 #include <vector>
 
 #include "base/status.h"
@@ -92,7 +92,7 @@ class PendingCalls {
   uint64_t found_after_ = 0;  // the last of them that has seen a new leader since
   size_t bytes_ = 0;
   bool closed_ = false;
-  std::unordered_map<uint64_t, Call> calls_;
+  absl::flat_hash_map<uint64_t, Call> calls_;
   std::deque<Expiry> expiries_;
 };
 

@@ -252,19 +252,23 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
     return response;
   }
 
+  // The encoded field `header` of a response. All watchers of the stream need the same one, one after the other.
+  const std::string& header_field(int64_t revision) {
+    const std::pair wanted(revision, parts_.term->load(std::memory_order_relaxed));
+    if (std::exchange(header_of_, wanted) == wanted) return header_;
+    header_ = {1 << 3 | 2, 0};  // field 1, and its length, which takes one byte
+    put_number(&header_, 1, parts_.cluster_id);
+    put_number(&header_, 2, parts_.member_id);
+    put_number(&header_, 3, static_cast<uint64_t>(revision));
+    put_number(&header_, 4, wanted.second);
+    header_[1] = static_cast<char>(header_.size() - 2);
+    return header_;
+  }
+
   // The events are already encoded, once for all watchers of the same keys.
   void write(int64_t watch_id, int64_t revision, const WatchSlice& slice, bool more) {
-    std::string& header = header_;
-    header.clear();
-    put_number(&header, 1, parts_.cluster_id);
-    put_number(&header, 2, parts_.member_id);
-    put_number(&header, 3, static_cast<uint64_t>(revision));
-    put_number(&header, 4, parts_.term->load(std::memory_order_relaxed));
     std::string& own = own_;
-    own.clear();
-    own.push_back(1 << 3 | 2);  // field 1, length-delimited
-    put_varint(&own, header.size());
-    own += header;
+    own = header_field(revision);
     put_number(&own, 2, static_cast<uint64_t>(watch_id));
     put_number(&own, 7, more ? 1 : 0);
     // A small part of a large buffer is copied. Otherwise it would keep the whole buffer until the client reads.
@@ -284,6 +288,7 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
   DrawnMemory memory_;   // for the watches
   store::Identity who_;  // as last proved by the caller
   std::string header_, own_;
+  std::pair<int64_t, uint64_t> header_of_{-1, 0};  // revision and term
 
   std::atomic<size_t> posted_{0};  // on their way to the hub
   std::atomic<size_t> held_{0};    // in the hub, which can't answer yet

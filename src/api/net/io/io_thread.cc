@@ -7,6 +7,7 @@
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/system/prefetch.h"
 #include "base/system/thread.h"
 
 namespace kv::api {
@@ -61,7 +62,7 @@ void IoThread::stop() {
     post([this] { stopping_ = true; });
     thread_.join();
   }
-  std::vector<Work> dropped;
+  std::vector<Posted> dropped;
   {
     const std::lock_guard lock(mutex_);
     closed_ = true;
@@ -69,11 +70,11 @@ void IoThread::stop() {
   }
 }
 
-void IoThread::post(Work work) {
+void IoThread::post(Work work, std::span<const std::byte> uses) {
   {
     const std::lock_guard lock(mutex_);
     if (closed_) return;
-    inbox_.push_back(std::move(work));
+    inbox_.push_back({std::move(work), uses});
     if (woken_) return;
   }
   waker_.wake();
@@ -181,7 +182,11 @@ void IoThread::run_inbox() {
     taken_.swap(inbox_);
   }
   begin_slice(kLineTime);
-  for (Work& work : taken_) std::exchange(work, nullptr)();
+  constexpr size_t kAhead = 2;
+  for (size_t i = 0; i < taken_.size(); ++i) {
+    if (i + kAhead < taken_.size()) prefetch(taken_[i + kAhead].uses);
+    std::exchange(taken_[i].work, nullptr)();
+  }
   taken_.clear();
 }
 
@@ -229,7 +234,7 @@ void IoThread::run() {
     release(member.get());
   }
   // A handler that was told of the end may have posted work that holds a call.
-  std::vector<Work> dropped;
+  std::vector<Posted> dropped;
   {
     const std::lock_guard lock(mutex_);
     closed_ = true;

@@ -13,6 +13,7 @@
 #include <memory>
 #include <mutex>
 #include <optional>
+#include <span>
 #include <string>
 #include <thread>
 #include <unordered_map>
@@ -64,7 +65,8 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   void stop();
 
   // Runs `work` on this thread in its next turn. Any thread.
-  void post(Work work);
+  // `uses`: memory that the work will use, and that is prefetched shortly before its turn.
+  void post(Work work, std::span<const std::byte> uses = {});
 
   // All below: on this thread, or before start().
   bool is_current() const { return current_ == this; }
@@ -107,6 +109,10 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
 
  private:
   void run();
+  struct Posted {
+    Work work;
+    std::span<const std::byte> uses;
+  };
   void run_inbox();
   void wake_for_inbox();
   using Line = ByOrigin<std::shared_ptr<TurnMember>>;
@@ -137,15 +143,15 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   std::vector<std::shared_ptr<TurnMember>> released_;  // until the turn ends: their functions may be on the stack
   std::vector<std::shared_ptr<TurnMember>> dirty_;
   std::vector<std::shared_ptr<TurnMember>> writing_;
-  std::vector<Work> taken_;
+  std::vector<Posted> taken_;
   std::unique_ptr<char[]> read_buffer_;
   std::unique_ptr<char[]> write_buffer_;
   std::chrono::steady_clock::time_point slice_end_;
   bool stopping_ = false;
 
-  std::mutex mutex_;         // guards the three below
-  std::vector<Work> inbox_;  // its bound is the number of open calls, which the sessions limit
-  bool woken_ = false;       // a wake-up is posted, or the thread is about to look
+  std::mutex mutex_;           // guards the three below
+  std::vector<Posted> inbox_;  // its bound is the number of open calls, which the sessions limit
+  bool woken_ = false;         // a wake-up is posted, or the thread is about to look
   bool closed_ = false;
 
   std::thread thread_;
