@@ -41,6 +41,7 @@ struct EndedCall {
   const CallContext& call;  // its identity and subject count only if it was described
   Code code = Code::kOk;
   int64_t took_us = 0;
+  std::chrono::steady_clock::time_point ended_at = std::chrono::steady_clock::now();
 
   bool described() const { return call.described.load(); }
   const CallSubject& subject() const;

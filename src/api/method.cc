@@ -84,10 +84,15 @@ std::shared_ptr<void> serve_request_counts(const CallTable& table) {
       });
 }
 
-void report_call(const Method& method, const CallContext& call, Code code, double seconds, bool slow) {
+void report_call(const Method& method, const CallContext& call, Code code, double seconds,
+                 std::chrono::steady_clock::time_point now, bool slow) {
   const Row& row = *method.row;
-  EndedCall ended{
-      .method = row.path, .deed = row.deed, .call = call, .code = code, .took_us = static_cast<int64_t>(seconds * 1e6)};
+  EndedCall ended{.method = row.path,
+                  .deed = row.deed,
+                  .call = call,
+                  .code = code,
+                  .took_us = static_cast<int64_t>(seconds * 1e6),
+                  .ended_at = now};
   // What a stream did is reported when it does it; its end tells only that it was refused.
   const bool over = code == Code::kOk || code == Code::kCanceled;
   if (row.kind != Kind::kUnary && over && !ended.described()) return;

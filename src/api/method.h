@@ -21,7 +21,7 @@ struct Method {
   const Row* row = nullptr;
   Counter* started = nullptr;
   std::array<Counter*, kCodes> handled{};
-  Histogram* handling = nullptr;  // seconds, from a call's head to its answer's or stream's end
+  Histogram* handling = nullptr;         // seconds, from a call's head to its answer's or stream's end
   std::array<Histogram*, 2> requests{};  // the same under etcd's own name, by success; null for what etcd does not time
   Counter* received = nullptr;
   Counter* sent = nullptr;
@@ -38,18 +38,20 @@ Method method_of(const Row& row, int64_t slow_ms = 0);
 [[nodiscard]] std::shared_ptr<void> serve_request_counts(const CallTable& table);
 
 void log_slow_call(const Method& method, double seconds);
-void report_call(const Method& method, const CallContext& call, Code code, double seconds, bool slow);
+void report_call(const Method& method, const CallContext& call, Code code, double seconds,
+                 std::chrono::steady_clock::time_point now, bool slow);
 
 // Measures how long a call takes. It reads the clock once at the start and once at the end.
 class CallTimer {
  public:
   void end(const Method& method, const CallContext& call, Code code) const {
-    const double seconds = std::chrono::duration<double>(std::chrono::steady_clock::now() - begin_).count();
+    const auto now = std::chrono::steady_clock::now();
+    const double seconds = std::chrono::duration<double>(now - begin_).count();
     method.handling->observe(seconds);
     if (Histogram* const requests = method.requests[code == Code::kOk]) requests->observe(seconds);
     const bool slow = method.slow_ms > 0 && seconds * 1000 > static_cast<double>(method.slow_ms);
     if (slow) log_slow_call(method, seconds);
-    if (slow || method.row->activity->watched()) report_call(method, call, code, seconds, slow);
+    if (slow || method.row->activity->watched()) report_call(method, call, code, seconds, now, slow);
   }
 
  private:

@@ -323,14 +323,13 @@ class LocalMember final : public Member, public MembershipObserver {
     const auto room = space_.ask(space_cost(command));
     if (room == SpaceGuard::Verdict::kQuota || (room == SpaceGuard::Verdict::kDisk && !others_go_on_))
       return raise_no_space(room, [done = std::move(done)]() mutable { done(errors::no_space(), {}); });
-    // `done` is called exactly once: by the completion when the call was added, else here.
-    auto shared = std::make_shared<Done<Response>>(std::move(done));
-    Completion completion = [shared](Status status, google::protobuf::Message* response) {
+    Completion completion = [done = std::move(done)](Status status, google::protobuf::Message* response) mutable {
       auto* const own = static_cast<Response*>(response);
-      (*shared)(std::move(status), own != nullptr ? std::move(*own) : Response());
+      done(std::move(status), own != nullptr ? std::move(*own) : Response());
     };
-    const auto number = calls_.add(bytes, now_ms() + request_timeout_ms(), completion, client);
-    if (!number.ok()) return (*shared)(number.status(), Response());
+    const int64_t began_ms = now_ms();
+    const auto number = calls_.add(bytes, began_ms + request_timeout_ms(), completion, client);
+    if (!number.ok()) return completion(number.status(), nullptr);
     command.set_origin(id_);
     command.set_call(*number);
     // The user in whose name it is applied.
@@ -339,7 +338,7 @@ class LocalMember final : public Member, public MembershipObserver {
       command.set_auth_revision(call.identity.revision);
     }
     if (call.by_member) command.set_by_member(true);
-    if (options_.record_authors) sign(call, &command);
+    if (options_.record_authors) sign(call, began_ms, &command);
     if (command.at_revision() != 0) {
       kvdpb::Command outer;
       outer.mutable_repeated_change()->Swap(&command);
@@ -352,7 +351,7 @@ class LocalMember final : public Member, public MembershipObserver {
   }
 
   // Adds the author and the time (--record-authors).
-  static void sign(const CallContext& call, kvdpb::Command* command);
+  static void sign(const CallContext& call, int64_t monotonic_ms, kvdpb::Command* command);
 
   // Proposes a command of the member itself. No caller waits for it, and it needs no right (commands.h).
   void propose_own(kvdpb::Command&& command) {

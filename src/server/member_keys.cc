@@ -151,8 +151,11 @@ void LocalMember::list_changes(CallPtr call, std::unique_ptr<kvdpb::ChangesReque
   });
 }
 
-void LocalMember::sign(const CallContext& call, kvdpb::Command* command) {
-  command->set_time_ms(Clock::system().wall_ms());
+void LocalMember::sign(const CallContext& call, int64_t monotonic_ms, kvdpb::Command* command) {
+  // Each thread reads the wall clock once in a millisecond.
+  thread_local int64_t read_at_ms = -1, wall_ms = 0;
+  if (std::exchange(read_at_ms, monotonic_ms) != monotonic_ms) wall_ms = Clock::system().wall_ms();
+  command->set_time_ms(wall_ms);
   // `user` names the author already.
   if (command->user().empty()) command->set_author(author_of(call));
 }

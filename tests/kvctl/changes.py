@@ -240,9 +240,17 @@ def audit_to_syslog(kvd, folder):
             head, line = syslog.recv(65536).decode().split("]: ", 1)
             while "/told/" not in line:  # the count of missing lines comes before it, or with a later one
                 head, line = syslog.recv(65536).decode().split("]: ", 1)
+            # The daemon stops reading. Fewer than twenty of these lines fill the socket's buffer.
+            for number in range(30):
+                keys = [b64(f"/{number}/{key}/" + "k" * 200) for key in range(100)]
+                member.call("/v3/kv/txn", {"success": [{"request_put": {"key": key}} for key in keys]})
+            member.process.terminate()
+            until(lambda: not member.running(), what="the end of a member whose syslog daemon is stuck")
         finally:
             member.end()
     check("syslog gets it as authpriv.info of kvd", head.startswith("<86>") and " kvd[" in head, head)
+    check("a daemon that stops reading does not keep the member from exiting", member.process.returncode == 0,
+          member.log())
     check("with one call in a message", json.loads(line)["key"] == "/told/100%s", line)
 
 

@@ -1,13 +1,12 @@
 #include "api/audit/audit_log.h"
 
 #include <fcntl.h>
-#include <sys/socket.h>
 #include <sys/stat.h>
-#include <sys/un.h>
 #include <syslog.h>
 #include <unistd.h>
 
 #include <algorithm>
+#include <array>
 #include <cerrno>
 #include <charconv>
 #include <chrono>
@@ -16,19 +15,21 @@
 #include <ctime>
 #include <utility>
 
+#include "api/audit/syslog_socket.h"
 #include "api/json/json_writer.h"
 #include "base/log.h"
 #include "base/log_limit.h"
+#include "base/system/prefetch.h"
 #include "base/system/thread.h"
 
 namespace kv::api {
 namespace {
 
 constexpr size_t kMaxWaitingBytes = 32 << 20;
-constexpr size_t kMaxKeptBytes = 2 << 20;
+constexpr size_t kMaxKeptBytes = 4 << 20;
 // A line names no further keys beyond this. One that does not fit into a datagram would never reach syslog.
 constexpr size_t kFullLineBytes = 16 << 10;
-constexpr auto kGather = std::chrono::milliseconds(20);
+constexpr auto kGather = std::chrono::milliseconds(50);
 
 std::string_view name_of(Deed deed) {
   switch (deed) {
@@ -50,7 +51,14 @@ uint64_t count_lines(std::string_view text) {
 
 // Whether JSON has the text as it is.
 bool is_plain(std::string_view text) {
-  return std::ranges::all_of(text, [](unsigned char c) { return c >= ' ' && c < 0x80 && c != '"' && c != '\\'; });
+  static constexpr auto kNeedsEscape = [] {
+    std::array<bool, 256> table{};
+    for (size_t c = 0; c < table.size(); ++c) table[c] = c < ' ' || c >= 0x80 || c == '"' || c == '\\';
+    return table;
+  }();
+  bool found = false;
+  for (const char c : text) found |= kNeedsEscape[static_cast<uint8_t>(c)];
+  return !found;
 }
 
 // The text of a line. Its short pieces are copied inline: std::string would make a call for each.
@@ -110,16 +118,6 @@ void add_subject(const EndedCall& call, Line& line) {
     line.add_number(R"(,"left_out":)", static_cast<int64_t>(left_out));
 }
 
-// syslog() reports no error when no daemon listens. Returns 0 or an errno.
-int probe_syslog() {
-  const int probe = ::socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-  if (probe < 0) return 0;  // syslog() may have its socket already
-  const sockaddr_un address{AF_UNIX, _PATH_LOG};
-  const int error = ::connect(probe, reinterpret_cast<const sockaddr*>(&address), sizeof address) == 0 ? 0 : errno;
-  ::close(probe);
-  return error == EPROTOTYPE ? 0 : error;  // a daemon that takes streams
-}
-
 }  // namespace
 
 AuditLog::AuditLog(Options options)
@@ -133,11 +131,7 @@ AuditLog::AuditLog(Options options)
 
 Result<std::shared_ptr<AuditLog>> AuditLog::open(Options options) {
   std::shared_ptr<AuditLog> log(new AuditLog(std::move(options)));
-  if (log->to_syslog_) {
-    ::openlog("kvd", LOG_PID, LOG_AUTHPRIV);
-  } else {
-    KV_RETURN_IF_ERROR(log->open_file());
-  }
+  if (!log->to_syslog_) KV_RETURN_IF_ERROR(log->open_file());
   log->thread_ = std::thread([log = log.get()] { log->run(); });
   return log;
 }
@@ -173,18 +167,20 @@ void AuditLog::follow_name() {
   if (const Status status = open_file(); !status.ok() && limit.next()) log_error(status.text());
 }
 
-void AuditLog::begin_line(std::string& out) {
-  timespec now{};
-  ::clock_gettime(CLOCK_REALTIME, &now);
-  if (const int64_t ms = now.tv_sec * 1000 + now.tv_nsec / 1'000'000; ms != time_ms_) {
+void AuditLog::begin_line(std::chrono::steady_clock::time_point now) {
+  if (now >= time_text_ends_) {
+    constexpr int64_t kMs = 1'000'000;
+    timespec wall{};
+    ::clock_gettime(CLOCK_REALTIME, &wall);
     std::tm parts{};
-    ::gmtime_r(&now.tv_sec, &parts);
+    ::gmtime_r(&wall.tv_sec, &parts);
     char text[48];
     time_text_.assign(text, std::strftime(text, sizeof text, R"({"time":"%Y-%m-%dT%H:%M:%S.)", &parts));
-    time_text_.append(std::to_string(1000 + ms % 1000), 1) += 'Z';
-    time_ms_ = ms;
+    time_text_.append(std::to_string(1000 + wall.tv_nsec / kMs), 1) += 'Z';
+    time_text_ends_ = now + std::chrono::nanoseconds(kMs - wall.tv_nsec % kMs);
   }
-  out += time_text_;
+  waiting_ += time_text_;
+  ++waiting_lines_;
 }
 
 void AuditLog::ended(const EndedCall& call) {
@@ -209,11 +205,15 @@ void AuditLog::ended(const EndedCall& call) {
   // The thread is woken once for all lines of the next moment.
   if (waiting_.empty()) changed_.notify_one();
   if (missing_ > 0) {
-    begin_line(waiting_);
+    begin_line(call.ended_at);
     waiting_.append("\",\"missing_lines\":").append(std::to_string(std::exchange(missing_, 0))).append("}\n");
   }
-  begin_line(waiting_);
+  begin_line(call.ended_at);
   waiting_ += rest;
+  // The writer's core has read this memory last. Unlocking would wait for the next line to get it back.
+  constexpr size_t kAheadBytes = 512;
+  if (waiting_.capacity() - waiting_.size() > kAheadBytes + 2 * rest.size())
+    prefetch({reinterpret_cast<const std::byte*>(waiting_.data()) + waiting_.size() + kAheadBytes, 2 * rest.size()});
 }
 
 void AuditLog::run() {
@@ -225,8 +225,9 @@ void AuditLog::run() {
     if (waiting_.empty()) return;
     changed_.wait_for(lock, kGather, [this] { return stopping_; });
     lines.swap(waiting_);
+    const uint64_t count = std::exchange(waiting_lines_, 0);
     lock.unlock();
-    to_syslog_ ? write_to_syslog(lines) : write_to_file(lines);
+    to_syslog_ ? write_to_syslog(lines) : write_to_file(lines, count);
     lines.clear();
     if (lines.capacity() > kMaxKeptBytes) lines.shrink_to_fit();
     lock.lock();
@@ -234,16 +235,16 @@ void AuditLog::run() {
 }
 
 void AuditLog::write_to_syslog(std::string_view lines) {
-  if (const int error = probe_syslog()) return lose(lines, error);
-  written_.add(count_lines(lines));
+  SyslogSocket socket;
   while (!lines.empty()) {
     const size_t length = lines.find('\n');
-    ::syslog(LOG_INFO, "%.*s", static_cast<int>(length), lines.data());
+    if (const int error = socket.send(lines.substr(0, length))) return lose(lines, error);
+    written_.add();
     lines.remove_prefix(length + 1);
   }
 }
 
-void AuditLog::write_to_file(std::string_view lines) {
+void AuditLog::write_to_file(std::string_view lines, uint64_t count) {
   follow_name();
   if (torn_ && ::write(file_, "\n", 1) != 1) return lose(lines, errno);
   torn_ = false;
@@ -252,7 +253,9 @@ void AuditLog::write_to_file(std::string_view lines) {
     if (n < 0 && errno == EINTR) continue;
     if (n <= 0) return lose(lines, errno);
     const std::string_view done = lines.substr(0, static_cast<size_t>(n));
-    written_.add(count_lines(done));
+    const uint64_t whole = done.size() == lines.size() ? count : count_lines(done);
+    written_.add(whole);
+    count -= whole;
     torn_ = !done.ends_with('\n');
     lines.remove_prefix(done.size());
   }

@@ -4,6 +4,7 @@
 // keep up, lines are dropped rather than calls delayed; the next line says how many, and a metric counts them.
 #pragma once
 
+#include <chrono>
 #include <condition_variable>
 #include <cstdint>
 #include <memory>
@@ -43,10 +44,10 @@ class AuditLog final : public Activity::Watcher {
   void follow_name();
   void run();
   void write_to_syslog(std::string_view lines);
-  void write_to_file(std::string_view lines);
+  void write_to_file(std::string_view lines, uint64_t count);
   void lose(std::string_view lines, int error);
-  // Appends all before the quote that ends the time.
-  void begin_line(std::string& out);
+  // Adds all before the quote that ends the time. `now` spares a reading of the wall clock within a millisecond.
+  void begin_line(std::chrono::steady_clock::time_point now);
 
   const Options options_;
   const bool to_syslog_;
@@ -61,10 +62,11 @@ class AuditLog final : public Activity::Watcher {
   std::mutex mutex_;  // guards all below
   std::condition_variable changed_;
   std::string waiting_;
+  uint64_t waiting_lines_ = 0;
   uint64_t missing_ = 0;  // lines that were dropped and not told of yet
   bool stopping_ = false;
-  int64_t time_ms_ = 0;  // of time_text_
   std::string time_text_;
+  std::chrono::steady_clock::time_point time_text_ends_;
   std::thread thread_;
 };
 
