@@ -20,9 +20,8 @@
 #include "kvd/settings/tls_setup.h"
 #include "kvd/subcommand.h"
 #include "proxy/proxy_table.h"
+#include "proxy_certificate.h"
 #include "service_manager.h"
-#include "tls/files.h"
-#include "tls/verify.h"
 
 namespace kvd {
 namespace {
@@ -83,7 +82,7 @@ void declare_proxy(CLI::App& start, ProxyFlags& f) {
       "key below which proxies register, so that clients are told of all of them");
   add("--resolver-ttl", f.resolver_ttl, "seconds for which a proxy that has died is still found there");
   add("--namespace", f.name_space, "prefix to add to all keys: clients see only the keys below it");
-  add("--cert", f.cert, "certificate for connecting to the members");
+  add("--cert", f.cert, "certificate for connecting to the members; it must have no Common Name");
   add("--key", f.key, "the key of --cert");
   add("--cacert", f.cacert, "CA certificates with which to verify the members");
   start.add_flag("--insecure-skip-tls-verify", f.insecure_skip_tls_verify, "don't verify the members' certificates");
@@ -138,14 +137,6 @@ Result<Proxy::Options> proxy_options(const ProxyFlags& f) {
   }
   cluster.tls = {
       .ca_file = f.cacert, .cert_file = f.cert, .key_file = f.key, .insecure_skip_verify = f.insecure_skip_tls_verify};
-  // Members take the name in a certificate for a user, and would give that user's rights to every client of the proxy.
-  if (!f.cert.empty()) {
-    const auto certificates = kv::tls::read_certificates(f.cert);
-    if (!certificates.ok()) return certificates.status();
-    if (const std::string name = kv::tls::common_name(certificates->front().get()); !name.empty())
-      return kv::invalid_argument("--cert: the certificate must have no Common Name, but has \"" + name +
-                                  "\": all clients would be that user");
-  }
   cluster.send_bytes_max = std::numeric_limits<int32_t>::max();
   options.advertise_client_url = f.advertise_client_url;
   options.key_prefix = f.name_space;
@@ -218,8 +209,18 @@ Status serve(const ProxyFlags& flags) {
 
   const auto options = server_options(flags);
   if (!options.ok()) return options.status();
-  const auto cluster = proxy_options(flags);
+  auto cluster = proxy_options(flags);
   if (!cluster.ok()) return cluster.status();
+  std::unique_ptr<ProxyCertificate> certificate;
+  if (flags.cert.empty() != flags.key.empty())
+    return kv::invalid_argument("--cert and --key go together: give both or neither");
+  if (!flags.cert.empty()) {
+    auto watched = ProxyCertificate::watch(flags.cert, flags.key);
+    if (!watched.ok()) return watched.status();
+    certificate = *std::move(watched);
+    cluster->cluster.tls.cert_file = certificate->cert_file();
+    cluster->cluster.tls.key_file = certificate->key_file();
+  }
   auto proxy = Proxy::create(*cluster);
   if (!proxy.ok()) return proxy.status();
   auto routes = ops_routes(**proxy);

@@ -5,6 +5,7 @@ Requests about users go to Debian's etcd first, if it is installed: kvd's answer
 """
 import os
 import shutil
+import signal
 import subprocess
 import unittest
 
@@ -83,6 +84,51 @@ class CertificateUsers(TlsCase):
         self.assertEqual(self.must(port, "put", "a/1", "x", who=self.alice, tool=KVCTL), "OK\n")
         self.assertIn(DENIED, self.refused(port, "put", "b/1", "x", who=self.alice, tool=KVCTL))
         self.assertIn("bob", self.must(port, "user", "list", who=self.root_user, tool=KVCTL))
+
+    def test_the_proxy_refuses_a_renewed_certificate_that_has_a_name(self):
+        port = self.with_users(KVD)
+        peer, front = free_ports(2)
+        cert, key = self.ca.issue("proxy", hosts=())
+        log = os.path.join(self.directory, "proxy.log")
+        command = [KVD, "grpc-proxy", "start", f"--endpoints=https://127.0.0.1:{port}", f"--cacert={self.ca.ca}",
+                   f"--listen-addr=127.0.0.1:{front}", f"--cert={cert}", f"--key={key}"]
+        with open(log, "wb") as file:
+            proxy = subprocess.Popen(command, stderr=file)
+        self.addCleanup(proxy.wait)
+        self.addCleanup(proxy.kill)
+
+        def list_users():
+            """What a stranger gets, once the proxy has a connection."""
+            answers = []
+
+            def answered():
+                answers.append(self.curl(f"http://127.0.0.1:{front}/v3/auth/user/list", "-d", "{}").stdout)
+                return "user name is empty" in answers[-1] or "alice" in answers[-1]
+
+            self.assertTrue(eventually(answered), answers[-1])
+            return answers[-1]
+
+        def restart_member(*flags):
+            os.kill(self.pid, signal.SIGKILL)
+            os.waitid(os.P_PID, self.pid, os.WEXITED | os.WNOWAIT)
+            self.serve("--client-cert-auth", *flags, trusted_ca_file=self.ca.ca,
+                       listen_client_urls=f"https://127.0.0.1:{port}", listen_peer_urls=f"http://127.0.0.1:{peer}",
+                       data_dir=os.path.join(self.directory, f"data-{port}"))
+
+        self.assertIn("user name is empty", list_users())
+        revoked = self.ca.revoke("proxy")
+        self.ca.issue("proxy", cn="root", hosts=())
+        self.assertTrue(eventually(lambda: "must have no Common Name" in self.said(log)), self.said(log))
+        restart_member()
+        self.assertIn("user name is empty", list_users())
+        refused = subprocess.run(command, capture_output=True, text=True, timeout=60)
+        self.assertIn("must have no Common Name", refused.stderr)
+        self.assertEqual(1, refused.returncode)
+        # A good certificate is used: the member no longer accepts the first one.
+        self.ca.issue("proxy", hosts=())
+        self.assertTrue(eventually(lambda: "using the renewed certificate" in self.said(log)), self.said(log))
+        restart_member(f"--client-crl-file={revoked}")
+        self.assertIn("user name is empty", list_users())
 
     def python(self, port, **more):
         try:
