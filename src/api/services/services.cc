@@ -16,19 +16,16 @@ constexpr std::string_view kSnapshotPath = "/etcdserverpb.Maintenance/Snapshot";
 // A member that has just started knows no leader yet, though there may be one. It expects one for this long.
 constexpr int64_t kExpectsLeaderMs = 10'000;
 
-// A backup's checkpoint may be newer than the state that admitted the caller. So the caller is judged again before the
-// first piece, by a state at least as new as the checkpoint.
+// A backup's checkpoint may be newer than the state that admitted the caller. And the caller may lose the root role
+// while the backup is sent. So the caller is judged again before each piece.
 class BackupSink final : public Sink<etcdserverpb::SnapshotResponse> {
  public:
   BackupSink(Gate& gate, std::shared_ptr<ServerStream> stream) : gate_(gate), stream_(std::move(stream)) {}
 
   bool write(const etcdserverpb::SnapshotResponse& response) override {
-    if (!judged_) {
-      if (Status refused = check_still_root(gate_, *stream_->call()); !refused.ok()) {
-        finish(std::move(refused));
-        return false;
-      }
-      judged_ = true;
+    if (Status refused = check_still_root(gate_, *stream_->call()); !refused.ok()) {
+      finish(std::move(refused));
+      return false;
     }
     return stream_->write(response);
   }
@@ -44,7 +41,6 @@ class BackupSink final : public Sink<etcdserverpb::SnapshotResponse> {
  private:
   Gate& gate_;
   const std::shared_ptr<ServerStream> stream_;
-  bool judged_ = false;  // one thread writes
 };
 
 void serve_snapshot(Member& member, int64_t started_ms, const std::shared_ptr<ServerStream>& stream) {
