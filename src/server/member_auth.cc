@@ -106,7 +106,10 @@ void LocalMember::issue_token(const CallPtr& call, const store::Identity& identi
     auto token = jwt->sign(identity, Clock::system().wall_ms() / 1000);
     AuthenticateResponse response;
     fill(response.mutable_header());
-    if (token.ok()) response.set_token(*token);
+    if (token.ok()) {
+      authorizer_->signed_tokens().issued(*token);
+      response.set_token(*token);
+    }
     return done(token.status(), std::move(response));
   }
   kvdpb::Command command;

@@ -18,6 +18,7 @@
 #include "server/auth/known_logins.h"
 #include "server/auth/login_limit.h"
 #include "server/auth/passwords.h"
+#include "server/auth/signed_tokens.h"
 #include "server/auth/simple_tokens.h"
 #include "server/call/errors.h"
 #include "store/auth/auth_errors.h"
@@ -595,6 +596,60 @@ TEST_F(JwtTest, A_token_without_signature_or_with_another_algorithm_is_none) {
   EXPECT_FALSE(check(*rs, confused, kNow));
   for (const std::string& bad : {std::string(), std::string("."), std::string(".."), std::string("a.b.c"), none})
     EXPECT_FALSE(check(*rs, bad, kNow));
+}
+
+class SignedTokensTest : public JwtTest {
+ protected:
+  struct HandClock final : Clock {
+    int64_t monotonic_ms() const override { return ms; }
+    int64_t wall_ms() const override { return ms; }
+    int64_t ms = 0;
+  };
+
+  SignedTokensTest() {
+    write_keys("p384", EVP_EC_gen("P-384"));
+    jwt_ = make(options("ES384", "p384"));
+    const std::string good = sign();
+    false_ = "AAAA" + good.substr(4);
+  }
+  std::string sign() { return jwt_->sign({"alice", 7}, kNow).value(); }
+  // Sends false tokens until one is not verified. Returns how many were.
+  int flood(const std::string& peer) {
+    const int before = verified_;
+    for (int sent = 0; verified_ == before + sent && sent < 5000; ++sent) EXPECT_FALSE(tokens_.find(false_, peer));
+    return verified_ - before;
+  }
+
+  HandClock clock_;
+  std::unique_ptr<Jwt> jwt_;
+  std::string false_;
+  int verified_ = 0;
+  SignedTokens tokens_{[this](std::string_view token) {
+                         ++verified_;
+                         return jwt_->verify(token);
+                       },
+                       clock_};
+};
+
+TEST_F(SignedTokensTest, A_network_without_time_keeps_its_known_tokens_and_earns_new_time) {
+  const std::string used = sign(), issued = sign(), unknown = sign();
+  ASSERT_TRUE(tokens_.find(used, "192.0.2.1:1"));
+  ASSERT_LT(flood("192.0.2.1:1"), 5000);
+  tokens_.issued(issued);
+  const int before = verified_;
+  EXPECT_EQ(tokens_.find(used, "192.0.2.1:2")->identity, (store::Identity{"alice", 7}));
+  EXPECT_TRUE(tokens_.find(issued, "192.0.2.1:2"));
+  EXPECT_FALSE(tokens_.find(unknown, "192.0.2.1:2"));
+  EXPECT_EQ(verified_, before);
+  EXPECT_TRUE(tokens_.find(sign(), "192.0.2.2:1")) << "another network";
+  clock_.ms += 10'000;
+  EXPECT_TRUE(tokens_.find(unknown, "192.0.2.1:2"));
+}
+
+TEST_F(SignedTokensTest, Many_networks_share_one_limit_and_lock_no_other_out) {
+  flood("192.0.2.1:1");
+  for (int host = 2; host < 20; ++host) EXPECT_EQ(flood("192.0.2." + std::to_string(host) + ":1"), 1);
+  EXPECT_TRUE(tokens_.find(sign(), "198.51.100.1:1"));
 }
 
 TEST_F(JwtTest, A_token_of_another_cluster_is_refused) {

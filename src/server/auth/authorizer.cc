@@ -40,6 +40,7 @@ Authorizer::Authorizer(const TokenOptions& options, std::unique_ptr<Jwt> jwt, co
       clock_(clock),
       confirm_(std::move(confirm)),
       jwt_(std::move(jwt)),
+      signed_([this](std::string_view token) { return jwt_->verify(token); }, clock),
       simple_(options.simple_ttl_ms),
       logins_(std::move(prove), std::move(may_try)) {}
 
@@ -117,7 +118,7 @@ Result<store::Identity> Authorizer::identify(const CallContext& call) const {
   if (!call.token.empty()) {
     const std::string_view token = bare(call.token);
     if (jwt_) {
-      std::call_once(call.token_verified, [&] { call.claims = jwt_->verify(token); });
+      std::call_once(call.token_verified, [&] { call.claims = signed_.find(token, call.peer); });
       if (!call.claims || !call.claims->hold_at(clock_.wall_ms() / 1000)) return store::invalid_auth_token_error();
       return call.claims->identity;
     }

@@ -10,6 +10,7 @@
 #include "base/status.h"
 #include "server/auth/basic_logins.h"
 #include "server/auth/jwt.h"
+#include "server/auth/signed_tokens.h"
 #include "server/auth/simple_tokens.h"
 #include "server/call/gate.h"
 #include "store/store.h"
@@ -44,6 +45,8 @@ class Authorizer final : public Gate {
 
   // Null with "simple".
   const Jwt* jwt() const { return jwt_.get(); }
+  // Receives the tokens that this member signs.
+  SignedTokens& signed_tokens() { return signed_; }
   // Receives the tokens of applied AuthToken commands.
   SimpleTokens& tokens() { return simple_; }
 
@@ -61,6 +64,7 @@ class Authorizer final : public Gate {
   const Clock& clock_;
   const Confirm confirm_;
   const std::unique_ptr<Jwt> jwt_;
+  mutable SignedTokens signed_;
   mutable SimpleTokens simple_;
   BasicLogins logins_;
 };
