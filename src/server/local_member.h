@@ -21,6 +21,7 @@
 #include "server/apply/commands.h"
 #include "server/apply/slow_calls.h"
 #include "server/auth/authorizer.h"
+#include "server/auth/catch_up.h"
 #include "server/auth/known_logins.h"
 #include "server/auth/login_limit.h"
 #include "server/auth/passwords.h"
@@ -148,6 +149,7 @@ class LocalMember final : public Member, public MembershipObserver {
   uint64_t id() const override { return id_; }
   uint64_t cluster_id() const override { return cluster_id_; }
   uint64_t applied_index() const override { return store_->applied_index(); }
+  bool trusts_own_state() const override { return catch_up_.is_done_at(store_->applied_index()); }
   Leaderless& leaderless() override { return leaderless_; }
   uint64_t leader() const override { return engine_->soft_state().leader.value(); }
   std::string cluster_version() const override { return store_->record(kClusterVersionRecord).value_or("not_decided"); }
@@ -256,6 +258,12 @@ class LocalMember final : public Member, public MembershipObserver {
     if (from_own_state && begins_without_state_ && store_->applied_index() == 0) return errors::no_state();
     return alarms_.refuses_reads();
   }
+
+  // Whether a serializable read needs no read barrier. The member's own calls need no rights.
+  bool may_read_at_once(const CallContext& call) const { return call.by_member || trusts_own_state(); }
+  bool is_open_to_all() const { return trusts_own_state() && !store_->auth_enabled(); }
+  // Asks for the read barrier that catch_up_ waits for, if it does. Any thread.
+  void catch_up();
 
   // ---- how calls are served ----
 
@@ -427,6 +435,7 @@ class LocalMember final : public Member, public MembershipObserver {
   uint64_t cluster_id_ = 0;
   // Joining, and so without state until it is sent one, or not sure yet that its id is new.
   std::atomic<bool> begins_without_state_{false};
+  CatchUp catch_up_;
   std::atomic<uint64_t> term_{0};
   std::atomic<bool> stopped_{false};
   std::atomic<bool> may_raise_format_{false};

@@ -120,6 +120,7 @@ Status LocalMember::open() {
   auto configuration = prepare_state(*store_, *log_, *bootstrap);
   if (!configuration.ok()) return configuration.status();
   begins_without_state_ = bootstrap->unproven() || bootstrap->members().empty();
+  KV_RETURN_IF_ERROR(catch_up_.open(options_.data_dir, *log_, store_->applied_index(), bootstrap->members_size() == 1));
   if (log_->last_index()) {
     log_info("data directory read", {{"data_dir", options_.data_dir},
                                      {"revision", store_->revision().value()},
@@ -166,6 +167,10 @@ Status LocalMember::open() {
   watch_parts_.who = [this](const CallContext& call) { return authorizer_->who(call); };
   watch_parts_.permit = [this](const store::Identity& who, const std::string& key, const std::string& range_end) {
     return store_->auth_enabled() ? store_->auth()->permit_read(who, key, range_end) : Status();
+  };
+  watch_parts_.wait_for_state = [this](Engine::ReadReady ready) {
+    if (trusts_own_state()) return ready(Status());
+    if (Status refused = engine_->read(ready); !refused.ok()) ready(std::move(refused));
   };
   store_->set_commit_listener(watch_parts_.hub.get());
 
@@ -296,6 +301,16 @@ void LocalMember::begin_when_proven(kvdpb::Bootstrap bootstrap) {
         log_info("first start: this member may vote now", {{"member", hex_id(id_)}, {"cluster", hex_id(cluster_id_)}});
         engine_->take_part();
       });
+}
+
+void LocalMember::catch_up() {
+  if (trusts_own_state()) return;
+  Engine::ReadReady ready = [this](const Status& status) {
+    if (!status.ok()) return;  // the worker asks again
+    catch_up_.confirmed();
+    (void)heavy_work_.push([this] { catch_up_.record(); });
+  };
+  (void)engine_->read(ready);
 }
 
 void LocalMember::make_engine(const raft::Configuration& configuration, bool takes_part) {
@@ -432,6 +447,7 @@ void LocalMember::on_soft_state(raft::SoftState soft, raft::Term term) {
               {"role", raft::role_name(soft.role)}});
     transfers_.leader_is(soft.leader.value());
     introduce_myself();
+    catch_up();
   } else {
     const uint64_t last = std::exchange(last_leader_, 0);
     if (last != 0) {
@@ -487,6 +503,7 @@ void LocalMember::work() {
     peer_table_.expire(now_ms());
     stop_if_removed();
     if (jobs.empty() && leader() != 0) introduce_until_known();
+    if (leader() != 0) catch_up();
   }
   for (auto& job : jobs) job();
 }

@@ -118,6 +118,9 @@ class Member {
   virtual uint64_t cluster_id() const = 0;
   virtual uint64_t leader() const = 0;         // 0: none known
   virtual uint64_t applied_index() const = 0;  // of the last entry of the log that it has applied
+  // False while its state is missing, or may be from before `auth enable` (server/auth/catch_up.h). Until then the
+  // state judges a caller only after a linearizable read.
+  virtual bool trusts_own_state() const = 0;
   // For streams that ask for a leader (CallContext::has_leader): tells when there has been none for a while.
   virtual Leaderless& leaderless() = 0;
   // For people, while leader() is 0: which members are missing, and which is ahead.

@@ -81,7 +81,8 @@ void LocalMember::range(CallPtr call, std::unique_ptr<RangeRequest> request, Don
   if (Status bad = store::check(*request); !bad.ok()) return done(std::move(bad), {});
   if (Status refused = require_leader(*call); !refused.ok()) return done(std::move(refused), {});
   if (Status refused = check_readable(request->serializable()); !refused.ok()) return done(std::move(refused), {});
-  if (request->serializable()) return serve_read(std::move(call), std::move(request), std::move(done));
+  if (request->serializable() && may_read_at_once(*call))
+    return serve_read(std::move(call), std::move(request), std::move(done));
   CallContext& context = *call;
   engine_->read_for(context, [this, call = std::move(call), request = std::move(request),
                               done = std::move(done)](const Status& status) mutable {
@@ -96,7 +97,7 @@ void LocalMember::range_stream(CallPtr call, std::unique_ptr<RangeRequest> reque
   if (Status refused = require_leader(*call); !refused.ok()) return sink->finish(std::move(refused));
   if (Status refused = check_readable(request->serializable()); !refused.ok()) return sink->finish(std::move(refused));
   CallContext& context = *call;
-  const bool serializable = request->serializable();
+  const bool at_once = request->serializable() && may_read_at_once(context);
   auto serve = [this, call = std::move(call), request = std::move(request),
                 sink = std::move(sink)](const Status& ready) mutable {
     if (!ready.ok()) return sink->finish(ready);
@@ -121,7 +122,7 @@ void LocalMember::range_stream(CallPtr call, std::unique_ptr<RangeRequest> reque
                           }},
                      std::move(sink));
   };
-  if (serializable) return serve(Status());
+  if (at_once) return serve(Status());
   engine_->read_for(context, std::move(serve));
 }
 
@@ -240,7 +241,7 @@ void LocalMember::read_txn(CallPtr call, std::unique_ptr<TxnRequest> request, Do
     if (!ready.ok()) return done(ready, {});
     serve_read(std::move(call), std::move(request), std::move(done));
   };
-  if (local) return serve(Status());
+  if (local && may_read_at_once(context)) return serve(Status());
   engine_->read_for(context, std::move(serve));
 }
 

@@ -55,8 +55,7 @@ void LocalMember::lease_revoke(CallPtr call, std::unique_ptr<LeaseRevokeRequest>
 
 void LocalMember::lease_keep_alive(CallPtr call, std::unique_ptr<LeaseKeepAliveRequest> request,
                                    Done<LeaseKeepAliveResponse> done) {
-  if (!store_->auth_enabled() || call->by_member)
-    return keep_alive(std::move(call), std::move(request), std::move(done));
+  if (is_open_to_all() || call->by_member) return keep_alive(std::move(call), std::move(request), std::move(done));
   // Keeping a lease alive keeps the keys on it. A stream can outlast the caller's rights, so each request is checked,
   // with rights that are at least as new as the request.
   CallContext& context = *call;
@@ -106,7 +105,7 @@ void LocalMember::keep_alive(CallPtr call, std::unique_ptr<LeaseKeepAliveRequest
 
 void LocalMember::lease_time_to_live(CallPtr call, std::unique_ptr<LeaseTimeToLiveRequest> request,
                                      Done<LeaseTimeToLiveResponse> done) {
-  if (!request->keys() || !store_->auth_enabled())
+  if (!request->keys() || is_open_to_all())
     return time_to_live_if_permitted(std::move(call), std::move(request), std::move(done));
   // A lease may have millions of keys. The leader must not read them for a caller who will be refused.
   CallContext& context = *call;
@@ -129,7 +128,7 @@ void LocalMember::lease_time_to_live(CallPtr call, std::unique_ptr<LeaseTimeToLi
 void LocalMember::time_to_live_if_permitted(CallPtr call, std::unique_ptr<LeaseTimeToLiveRequest> request,
                                             Done<LeaseTimeToLiveResponse> done) {
   const bool keys = request->keys();
-  if (!keys && !store_->auth_enabled()) return time_to_live(std::move(call), std::move(request), std::move(done));
+  if (!keys && is_open_to_all()) return time_to_live(std::move(call), std::move(request), std::move(done));
   // The leader names the keys. This member checks the rights once it has everything committed: at least as new.
   auto permitted = [this, call, keys](Status status, LeaseTimeToLiveResponse&& response,
                                       Done<LeaseTimeToLiveResponse>& answer) {
@@ -148,7 +147,7 @@ void LocalMember::time_to_live_if_permitted(CallPtr call, std::unique_ptr<LeaseT
   time_to_live(
       std::move(same), std::move(request),
       [this, call, permitted, done = std::move(done)](Status status, LeaseTimeToLiveResponse&& response) mutable {
-        if (!status.ok() || !store_->auth_enabled()) return permitted(std::move(status), std::move(response), done);
+        if (!status.ok() || is_open_to_all()) return permitted(std::move(status), std::move(response), done);
         // The keys wait there until the client has read its earlier answers.
         auto memory = std::make_unique<DrawnMemory>(call->memory);
         if (response.keys_size() > 0 && !memory->resize(response.SpaceUsedLong()))

@@ -94,7 +94,7 @@ void LocalMember::read_node(CallPtr call, std::unique_ptr<NodeRequest> request, 
   if (Status refused = require_leader(*call); !refused.ok()) return done(std::move(refused), {});
   if (Status refused = check_readable(!request->quorum()); !refused.ok()) return done(std::move(refused), {});
   CallContext& context = *call;
-  const bool linearizable = request->quorum();
+  const bool linearizable = request->quorum() || !may_read_at_once(context);
   auto serve = [this, call = std::move(call), request = std::move(request),
                 done = std::move(done)](const Status& ready) mutable {
     if (!ready.ok()) return done(ready, {});

@@ -1,6 +1,7 @@
 // Users and permissions on running members: under heavy writes, at every member of a cluster, over a restart, and for
 // waiting calls: watches, keep-alives, locks.
 #include <atomic>
+#include <fstream>
 #include <future>
 #include <thread>
 #include <vector>
@@ -510,6 +511,38 @@ TEST_F(ThreeAuth, All_members_decide_the_same) {
   ASSERT_EQ(hashes.size(), 3u);
   EXPECT_EQ(hashes[0].hash(), hashes[1].hash());
   EXPECT_EQ(hashes[0].hash(), hashes[2].hash());
+}
+
+class NewMember : public ThreeMembers {};
+
+TEST_F(NewMember, Its_watches_and_reads_wait_for_a_leader_and_end_when_it_stops) {
+  ASSERT_TRUE(put(*members_[0], "a", "v").status.ok());
+  members_.clear();
+  const std::string mark = options_[0].data_dir + "/NEW";
+  std::ofstream(mark) << "as if it had stopped before it caught up";
+
+  auto member = start(options_[0]);
+  EXPECT_FALSE(member->trusts_own_state());
+  std::promise<Status> ended;
+  auto watch = OwnWatch::start(*member, std::make_shared<InlineCall>(), WatchCreateRequest(),
+                               [&](const Status& status, const WatchResponse*) { ended.set_value(status); });
+  member->stop(0);
+  auto end = ended.get_future();
+  ASSERT_EQ(end.wait_for(std::chrono::seconds(60)), std::future_status::ready);
+  EXPECT_EQ(end.get().code(), Code::kUnavailable);
+  watch.reset();
+  member.reset();
+
+  member = start(options_[0]);
+  { const Watching given_up(*member, std::make_shared<InlineCall>()); }
+  const Watching waiting(*member, std::make_shared<InlineCall>());
+  members_.push_back(start(options_[1]));
+  RangeRequest request;
+  request.set_key("a");
+  request.set_serializable(true);
+  EXPECT_EQ(call(*member, &Member::range, request).response.count(), 1);
+  EXPECT_TRUE(eventually([&] { return waiting.events() == 1; }));
+  EXPECT_TRUE(eventually([&] { return member->trusts_own_state() && !std::filesystem::exists(mark); }));
 }
 
 // No client sends these, and no user may: they are the member's own commands.

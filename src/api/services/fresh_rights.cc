@@ -11,15 +11,17 @@
 namespace kv::api {
 namespace {
 
+bool can_judge_alone(const server::Member& member) { return member.applied_index() != 0 && member.trusts_own_state(); }
+
 // Calls `then` at once, or later on the call's thread.
 void catch_up(server::Member& member, CallPtr call, Freshness freshness, absl::AnyInvocable<void(Status)> then) {
-  if (freshness == Freshness::kAnyState && member.applied_index() != 0) return then(Status());
+  if (freshness == Freshness::kAnyState && can_judge_alone(member)) return then(Status());
   if (call->has_leader && member.leader() == 0) return then(server::errors::no_leader());
   // AuthStatus is a linearizable read that needs no rights.
   member.auth_status(
       std::move(call), std::make_unique<etcdserverpb::AuthStatusRequest>(),
       [&member, freshness, then = std::move(then)](Status status, etcdserverpb::AuthStatusResponse&&) mutable {
-        const bool own_state_will_do = freshness != Freshness::kConfirmed && member.applied_index() != 0;
+        const bool own_state_will_do = freshness != Freshness::kConfirmed && can_judge_alone(member);
         then(own_state_will_do ? Status() : std::move(status));
       });
 }

@@ -13,8 +13,8 @@ namespace kv::api {
 
 // How new the state must be that judges a call.
 enum class Freshness : uint8_t {
-  kAnyState,   // the member's own. A member without state must catch up first
-  kIfQuorum,   // the cluster's; the member's own if it has one, and no quorum answers
+  kAnyState,   // the member's own. A member that does not trust its state must catch up first
+  kIfQuorum,   // the cluster's; the member's own if it trusts it, and no quorum answers
   kConfirmed,  // the cluster's, as of the call's arrival
 };
 

@@ -1,8 +1,11 @@
 #include "server/streams/watch_stream.h"
 
+#include <absl/cleanup/cleanup.h>
+
 #include <algorithm>
 #include <mutex>
 #include <utility>
+#include <vector>
 
 #include "server/call/author.h"
 #include "server/call/errors.h"
@@ -64,11 +67,15 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
   // ---- any thread ----
 
   void open() {
-    const bool posted = parts_.hub->post([self = shared_from_this()](WatchHub& hub) {
+    (void)post([self = shared_from_this()](WatchHub& hub) {
       if (auto who = self->parts_.who(*self->call_); who.ok()) self->who_ = *std::move(who);
       self->stream_ = hub.open(self, Clock::system().monotonic_ms());
     });
-    if (!posted) sink_->finish(errors::stopped());
+    if (!parts_.wait_for_state) return begin();
+    parts_.wait_for_state([self = shared_from_this()](Status ready) {
+      if (ready.ok()) return self->begin();
+      (void)self->end_early(std::move(ready));
+    });
   }
 
   void request(const WatchRequest& request) {
@@ -86,7 +93,8 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
 
   // Cancels everything. With a status, the client is told.
   void close(std::optional<Status> status) {
-    (void)parts_.hub->post([self = shared_from_this(), status = std::move(status)](WatchHub& hub) {
+    if (end_early(status)) return;
+    (void)post([self = shared_from_this(), status = std::move(status)](WatchHub& hub) {
       if (self->stream_ == nullptr) return;
       if (status) self->sink_->finish(*status);
       hub.close(std::exchange(self->stream_, nullptr));
@@ -201,6 +209,47 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
   }
 
  private:
+  enum class Phase : uint8_t { kWaiting, kBegun, kEndedEarly };
+  using HubWork = absl::AnyInvocable<void(WatchHub&)>;
+
+  // The hub hears nothing of the stream before begin(). False: the hub has stopped.
+  bool post(HubWork work) {
+    const std::lock_guard lock(phase_mutex_);
+    if (phase_ == Phase::kBegun) return parts_.hub->post(std::move(work));
+    if (phase_ == Phase::kWaiting) early_.push_back(std::move(work));
+    return true;
+  }
+
+  void begin() {
+    bool posted = true;
+    {
+      const std::lock_guard lock(phase_mutex_);
+      if (phase_ != Phase::kWaiting) return;
+      phase_ = Phase::kBegun;
+      for (HubWork& work : std::exchange(early_, {})) posted = posted && parts_.hub->post(std::move(work));
+    }
+    if (!posted) sink_->finish(errors::stopped());
+  }
+
+  // True if the stream was waiting to begin. It never will now. With a status, the client is told.
+  bool end_early(std::optional<Status> status) {
+    {
+      const std::lock_guard lock(phase_mutex_);
+      if (phase_ != Phase::kWaiting) return false;
+      phase_ = Phase::kEndedEarly;
+      early_.clear();
+    }
+    if (!status) return true;
+    // On the hub's thread, as always: the caller may hold a lock that the sink needs. A hub that stops destroys its
+    // work without running it.
+    absl::Cleanup dropped = [sink = sink_] { sink->finish(errors::stopped()); };
+    (void)parts_.hub->post([sink = sink_, status, dropped = std::move(dropped)](WatchHub&) mutable {
+      std::move(dropped).Cancel();
+      sink->finish(*status);
+    });
+    return true;
+  }
+
   // The request waits for as long as its client does not read. For short ones, kWaitingMax is limit enough.
   void create(WatchSpec spec) {
     constexpr size_t kShortBytes = 512;
@@ -217,17 +266,16 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
   template <typename Request>
   void ask(Request request) {
     posted_.fetch_add(1);
-    const bool posted =
-        parts_.hub->post([self = shared_from_this(), request = std::move(request)](WatchHub& hub) mutable {
-          if (self->stream_ != nullptr) {
-            request(hub, self->stream_);
-            self->held_.store(hub.held_requests(self->stream_));
-            // Also frees the memory of watches that have ended or were refused after all.
-            (void)self->memory_.resize(hub.memory_bytes(self->stream_));
-          }
-          self->posted_.fetch_sub(1);
-          self->tell_ready();
-        });
+    const bool posted = post([self = shared_from_this(), request = std::move(request)](WatchHub& hub) mutable {
+      if (self->stream_ != nullptr) {
+        request(hub, self->stream_);
+        self->held_.store(hub.held_requests(self->stream_));
+        // Also frees the memory of watches that have ended or were refused after all.
+        (void)self->memory_.resize(hub.memory_bytes(self->stream_));
+      }
+      self->posted_.fetch_sub(1);
+      self->tell_ready();
+    });
     if (!posted) sink_->finish(errors::stopped());
   }
 
@@ -289,6 +337,10 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
   store::Identity who_;  // as last proved by the caller
   std::string header_, own_;
   std::pair<int64_t, uint64_t> header_of_{-1, 0};  // revision and term
+
+  std::mutex phase_mutex_;  // guards the two below
+  Phase phase_ = Phase::kWaiting;
+  std::vector<HubWork> early_;
 
   std::atomic<size_t> posted_{0};  // on their way to the hub
   std::atomic<size_t> held_{0};    // in the hub, which can't answer yet

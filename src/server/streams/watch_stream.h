@@ -36,6 +36,9 @@ class WatchStream {
     // asked then and again when rights have changed. Ok, or the error for the client. Called on the hub's thread.
     std::function<Result<store::Identity>(const CallContext& call)> who;
     std::function<Status(const store::Identity& who, const std::string& key, const std::string& range_end)> permit;
+    // A stream begins when this has called `ready`, at once or later on any thread. It ends if `ready` gets an error.
+    // Its requests wait until then. Empty: streams begin at once.
+    std::function<void(absl::AnyInvocable<void(Status)> ready)> wait_for_state;
   };
 
   // No more requests than this should wait (see waiting()).
