@@ -2,14 +2,17 @@
 """Users of a daemon, through the JSON gateway: what it logs and stores about them, both kinds of tokens,
 and invalid flags."""
 import base64
+import contextlib
 import http.client
 import json
 import os
 import shutil
 import signal
+import socket
 import struct
 import subprocess
 import tempfile
+import threading
 import time
 import unittest
 import urllib.request
@@ -199,6 +202,52 @@ class Users(unittest.TestCase):
         self.assertFalse(deleted.gets_data())
         self.assertTrue(current.gets_data())
 
+    def test_a_backup_ends_when_its_user_loses_the_root_role(self):
+        member = self.member()
+        for number in range(8):
+            member.must("/v3/kv/put", {"key": b64(str(number)), "value": base64.b64encode(os.urandom(1 << 20)).decode()})
+        member.must("/v3/auth/user/add", {"name": "eve", "password": PASSWORD})
+        member.must("/v3/auth/user/grant", {"user": "eve", "role": "root"})
+        member.enable()
+        root = member.log_in()
+        eve = member.must("/v3/auth/authenticate", {"name": "eve", "password": PASSWORD})["token"]
+        revoked, kept = HeldBackup(self, member.port, token=eve), HeldBackup(self, member.port, token=root)
+        self.assertTrue(revoked.gets_data() and kept.gets_data())
+        member.must("/v3/auth/user/revoke", {"name": "eve", "role": "root"}, root)
+        self.assertGreater(kept.rest_bytes(), 7 << 20)
+        self.assertLess(revoked.rest_bytes(), 4 << 20)
+        member.daemon.wait_for("permission denied")
+
+    def test_a_flood_of_false_tokens_is_not_verified_and_locks_no_user_out(self):
+        key = self.key("ec.pem", "ecparam", "-name", "secp384r1", "-genkey", "-noout")
+        flag = f"--auth-token=jwt,sign-method=ES384,priv-key={key}"
+        before = self.member(flag)
+        before.enable()
+        used, unused = before.log_in(), before.log_in()
+        before.daemon.end()
+        member = self.member(flag, directory=before.directory)
+        member.must("/v3/auth/user/list", {}, used)
+
+        def ask(source, token):
+            connection = http.client.HTTPConnection("127.0.0.1", member.port, timeout=60, source_address=(source, 0))
+            with contextlib.closing(connection):
+                connection.request("POST", "/v3/auth/user/list", "{}", {"Authorization": token})
+                return connection.getresponse().status
+
+        head, _, signature = used.split(".")
+        for first in range(0, 2000, 100):
+            with contextlib.closing(http2.Connection(member.port, window=0)) as flood:
+                flood.socket.settimeout(60)
+                for number in range(100):
+                    false = f"{head}.{first + number:08}.{signature}"
+                    flood.request(2 * number + 1, http2.head("/etcdserverpb.Auth/UserList", **http2.GRPC, token=false),
+                                  http2.message(b""))
+                flood.wait_for_refusals(100)
+            self.assertEqual(200, ask("127.0.0.1", used))
+        self.assertEqual(200, ask("127.0.0.1", member.log_in()))
+        self.assertEqual(200, ask("127.0.0.2", unused))
+        self.assertIn("token refused without a check", member.log())
+
     def test_a_transaction_that_is_reset_while_it_is_parsed_is_audited_or_has_no_effect(self):
         member = self.member("--audit-log=audit", "--audit-rules=write:/secrets/")
         field = http2.field
@@ -251,6 +300,50 @@ class HeldBackup:
         self.connection.send(http2.frame(http2.DATA, http2.END_STREAM, 1, http2.message(b"")))
         return self.next_is_data(1)
 
+    def rest_bytes(self):
+        """Opens the windows, and reads until the stream ends."""
+        for stream in 0, 1:
+            self.connection.send(http2.frame(http2.WINDOW_UPDATE, 0, stream, struct.pack(">I", 1 << 30)))
+        total = 0
+        while True:
+            size, kind, flags, stream = struct.unpack(">3sBBI", self.frames.read(9))
+            total += len(self.frames.read(int.from_bytes(size, "big")))
+            if stream == 1 and kind == http2.HEADERS and flags & http2.END_STREAM:
+                return total
+
+
+class Valve:
+    """Passes connections on to a port. It stops after `limit` bytes in that direction, until it is opened."""
+
+    def __init__(self, test, port, target, limit):
+        self.target, self.left, self.opened = target, limit, threading.Event()
+        self.listener = socket.create_server(("127.0.0.1", port))
+        test.addCleanup(self.listener.close)
+        test.addCleanup(self.listener.shutdown, socket.SHUT_RDWR)
+        test.addCleanup(self.opened.set)
+        threading.Thread(target=self.accept, daemon=True).start()
+
+    def accept(self):
+        with contextlib.suppress(OSError):
+            while True:
+                threading.Thread(target=self.serve, args=(self.listener.accept()[0],), daemon=True).start()
+
+    def serve(self, outer):
+        with contextlib.suppress(OSError), outer, socket.create_connection(("127.0.0.1", self.target)) as inner:
+            threading.Thread(target=self.copy, args=(inner, outer, False), daemon=True).start()
+            self.copy(outer, inner, True)
+
+    def copy(self, source, sink, counted):
+        with contextlib.suppress(OSError):
+            while data := source.recv(65536):
+                if counted:
+                    self.left -= len(data)
+                    if self.left < 0:
+                        self.opened.wait()
+                sink.sendall(data)
+        with contextlib.suppress(OSError):
+            sink.shutdown(socket.SHUT_RDWR)
+
 
 class MembersBehind(unittest.TestCase):
     """A member whose own state says that authentication is off, while the cluster has it on."""
@@ -269,12 +362,86 @@ class MembersBehind(unittest.TestCase):
         for member in members:
             until(member.serves)
 
+    def enable(self, member):
+        member.call("/v3/auth/user/add", {"name": "root", "password": PASSWORD})
+        member.call("/v3/auth/user/grant", {"user": "root", "role": "root"})
+        member.call("/v3/auth/enable", {})
+
+    def read_as_a_stranger(self, member, let_it_catch_up, more_calls=()):
+        """The calls arrive while the member's state is from before `auth enable`, and has the key /secret."""
+        key = {"key": b64("/secret"), "serializable": True}
+        calls = [("POST", "/v3/kv/range", key), ("POST", "/v3/kv/rangestream", key),
+                 ("POST", "/v3/kv/txn", {"success": [{"request_range": key}]}),
+                 ("POST", "/v3/watch", {"create_request": {"key": b64("/secret"), "start_revision": 1}}),
+                 ("GET", "/v2/keys/secret", None), ("GET", "/v2/keys/secret?wait=true&waitIndex=2", None),
+                 ("POST", "/v3/maintenance/hash", {}), ("POST", "/v3/maintenance/snapshot", {}), *more_calls]
+        connections = [http.client.HTTPConnection("127.0.0.1", member.client, timeout=60) for _ in calls]
+        for connection, (method, path, body) in zip(connections, calls):
+            self.addCleanup(connection.close)
+            connection.request(method, path, None if body is None else json.dumps(body))
+        with contextlib.suppress(kvd_process.Refused):
+            member.call("/v3/maintenance/status", {})
+        self.assertEqual("true", member.health("?serializable=true")["health"])
+        let_it_catch_up()
+        for connection, (_, path, _) in zip(connections, calls):
+            with self.subTest(path):
+                self.assertRegex(connection.getresponse().readline(500),
+                                 b"user name is empty|requires user authentication|request timed out")
+
+    def stall_late_member(self):
+        """It starts for the first time, and gets only the beginning of the log."""
+        self.start(self.others)
+        first = self.others[0]
+        first.put("/secret", "old")
+        first.call("/v3/lease/grant", {"ID": 7, "TTL": 600})
+        for _ in range(8):
+            first.put("filler", "x" * 500_000)
+        self.enable(first)
+        advertised, self.late.peer = self.late.peer, free_port()
+        self.late.flags.append(f"--initial-advertise-peer-urls=http://127.0.0.1:{advertised}")
+        valve = Valve(self, advertised, self.late.peer, 3_000_000)
+        self.late.start()
+        until(lambda: self.late.health("?serializable=true"))
+        until(lambda: int(self.late.call("/v3/maintenance/status", {})["header"]["revision"]) > 1)
+        return valve
+
+    def test_a_new_member_lets_no_stranger_read_while_it_catches_up(self):
+        valve = self.stall_late_member()
+        self.read_as_a_stranger(self.late, valve.opened.set,
+                                [("POST", "/v3/lease/keepalive", {"ID": 7}), ("POST", "/v3/lease/timetolive", {"ID": 7})])
+
+    def test_a_new_member_is_still_new_after_a_restart_on_the_way(self):
+        valve = self.stall_late_member()
+        self.late.end(signal.SIGTERM)
+        self.late.start()
+        until(lambda: self.late.health("?serializable=true"))
+        self.read_as_a_stranger(self.late, valve.opened.set)
+
+    def test_a_crash_does_not_turn_authentication_off(self):
+        self.start(self.members)
+        for member in self.members:
+            until(lambda: not os.path.exists(f"{member.data_dir}/NEW"))
+        # Without users, a member that has caught up once needs no majority to read.
+        self.late.put("/secret", "old")
+        self.late.put("/other", "")
+        for member in self.members:
+            member.end()
+        self.late.start()
+        until(lambda: self.late.health("?serializable=true"))
+        until(lambda: self.late.get("/secret", serializable=True) == "old")
+        self.start(self.others)
+        until(self.late.serves)
+        self.enable(self.late)
+        for member in self.members:
+            member.end()
+        self.late.start()
+        until(lambda: self.late.health("?serializable=true"))
+        self.read_as_a_stranger(self.late, lambda: self.start(self.others))
+
     def ask_late_member_as_a_stranger(self, more_calls):
         first = self.others[0]
         victim = int(first.call("/v3/maintenance/status", {})["header"]["member_id"])
-        first.call("/v3/auth/user/add", {"name": "root", "password": PASSWORD})
-        first.call("/v3/auth/user/grant", {"user": "root", "role": "root"})
-        first.call("/v3/auth/enable", {})
+        self.enable(first)
         # The calls arrive before the late member hears of the others.
         for member in self.others:
             member.process.send_signal(signal.SIGSTOP)
