@@ -298,6 +298,7 @@ class Batch final : public ApplyBatch, private View, private TxnState {
   size_t command_bytes_ = 0;    // keys and values that it has written
   KeySet deleted_;              // ranges that it has deleted, without keys that it has written since
   size_t bytes_ = 0;            // ... and those before it
+  bool has_node_calls_ = false;
   std::optional<Applied> sealed_;
   size_t max_answer_bytes_ = SIZE_MAX;
   AnswerRoom room_;  // of the current command, or the last one

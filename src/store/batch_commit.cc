@@ -10,8 +10,10 @@ constexpr size_t kMaxDeletedInCache = 4096;
 
 }  // namespace
 
+// A call of /v2/keys also adds to NodeActions. Queued ones would push out actions that watchers have yet to ask for.
 bool Batch::changes_only_keys() const {
-  return writes_.Count() == 0 && leases_.empty() && !auth_.changed() && nodes_.changed().empty() && takes_more();
+  return writes_.Count() == 0 && leases_.empty() && !auth_.changed() && !has_node_calls_ && nodes_.changed().empty() &&
+         takes_more();
 }
 
 Status Batch::commit(uint64_t applied_index, uint64_t applied_term) {

@@ -87,6 +87,7 @@ class BatchNodes final : public NodeWriter {
 Status Batch::node(const kvdpb::NodeRequest& request, kvdpb::NodeResponse* response) {
   response->Clear();
   if (request.lease() != 0 && lease_exists(request.lease())) return lease_exists_error();
+  has_node_calls_ = true;
   BatchNodes nodes(*this);
   KV_RETURN_IF_ERROR(finish(write_node(nodes, request, response)));
   // The rules always need the node's previous state, and that is a single file.

@@ -107,7 +107,7 @@ class ApplyBatch : public LeaseHoldings {
   // I/O error here means that the state in memory can no longer be trusted: the caller must stop the member.
   // Batches that are queued are written first.
   virtual Status commit(uint64_t applied_index, uint64_t applied_term) = 0;
-  // Whether it has changed nothing but keys, and moved none of them to or from a lease. See Store::queue().
+  // Whether it has changed nothing but keys, none by /v2/keys, and moved none to or from a lease. See Store::queue().
   virtual bool changes_only_keys() const = 0;
 };
 

@@ -228,8 +228,9 @@ def audit_to_syslog(kvd, folder):
         return
     member = Member(starter, "s", os.path.join(folder, "s"), os.path.join(folder, "s.log"), env={"PROGRAM": kvd},
                     flags=["--unsafe-no-fsync", "--audit-log=syslog", "--audit-rules=write"])
-    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as syslog:
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as syslog, socket.socket(socket.AF_UNIX) as streams:
         syslog.settimeout(60)
+        streams.settimeout(60)
         member.start()
         try:
             until(member.serves)
@@ -240,6 +241,17 @@ def audit_to_syslog(kvd, folder):
             head, line = syslog.recv(65536).decode().split("]: ", 1)
             while "/told/" not in line:  # the count of missing lines comes before it, or with a later one
                 head, line = syslog.recv(65536).decode().split("]: ", 1)
+            # The daemon restarts, as one that takes streams.
+            syslog.close()
+            os.remove(os.path.join(folder, "dev", "log"))
+            streams.bind(os.path.join(folder, "dev", "log"))
+            streams.listen()
+            member.put("/again", "1")
+            stream, _ = streams.accept()
+            stream.settimeout(60)
+            received = b""
+            while b"/again" not in received or not received.endswith(b"\0"):
+                received += stream.recv(65536) or sys.exit("kvd closed its stream to syslog")
             # The daemon stops reading. Fewer than twenty of these lines fill the socket's buffer.
             for number in range(30):
                 keys = [b64(f"/{number}/{key}/" + "k" * 200) for key in range(100)]
@@ -249,6 +261,7 @@ def audit_to_syslog(kvd, folder):
         finally:
             member.end()
     check("syslog gets it as authpriv.info of kvd", head.startswith("<86>") and " kvd[" in head, head)
+    check("a restarted daemon gets the next line", received.startswith(b"<86>"), received)
     check("a daemon that stops reading does not keep the member from exiting", member.process.returncode == 0,
           member.log())
     check("with one call in a message", json.loads(line)["key"] == "/told/100%s", line)

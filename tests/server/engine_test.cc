@@ -254,6 +254,24 @@ TEST_P(EngineTest, A_leader_takes_what_is_forwarded_in_its_own_term_only) {
   EXPECT_EQ(appended_, std::set<std::string>{"in time"});
 }
 
+// The member destroys the transport next, and a change of members that is still being applied would use it.
+TEST_P(EngineTest, Nothing_is_being_applied_once_the_engine_has_stopped) {
+  std::atomic<bool> began{false}, ended{false};
+  Completion slow = [&](const Status&, google::protobuf::Message*) {
+    began = true;
+    std::this_thread::sleep_for(std::chrono::milliseconds(100));
+    ended = true;
+  };
+  kvdpb::Command& command = commands_["slow"];
+  command.set_origin(kOwnId);
+  command.set_call(*calls_.add(1, INT64_MAX, slow));
+  command.mutable_put()->set_key("slow");
+  commit(2, 1, 1, 0, "slow");
+  ASSERT_TRUE(eventually([&] { return began.load(); }));
+  engine_->stop();
+  EXPECT_TRUE(ended);
+}
+
 TEST_P(EngineTest, A_stranger_cannot_make_the_leader_forgotten_and_lead_in_its_place) {
   commit(2, 1, 1, 0);
   hear(99, 2, raft::HeartbeatReply{});

@@ -15,7 +15,6 @@
 #include <ctime>
 #include <utility>
 
-#include "api/audit/syslog_socket.h"
 #include "api/json/json_writer.h"
 #include "base/log.h"
 #include "base/log_limit.h"
@@ -235,10 +234,9 @@ void AuditLog::run() {
 }
 
 void AuditLog::write_to_syslog(std::string_view lines) {
-  SyslogSocket socket;
   while (!lines.empty()) {
     const size_t length = lines.find('\n');
-    if (const int error = socket.send(lines.substr(0, length))) return lose(lines, error);
+    if (const int error = syslog_.send(lines.substr(0, length))) return lose(lines, error);
     written_.add();
     lines.remove_prefix(length + 1);
   }

@@ -14,6 +14,7 @@
 
 #include "api/activity.h"
 #include "api/audit/audit_rules.h"
+#include "api/audit/syslog_socket.h"
 #include "base/metrics.h"
 #include "base/status.h"
 
@@ -54,10 +55,11 @@ class AuditLog final : public Activity::Watcher {
   const std::string member_field_;
   Counter& written_;
   Counter& dropped_;
-  int file_ = -1;      // the thread's, as the next three
+  int file_ = -1;      // the thread's, as the next four
   bool torn_ = false;  // the file ends within a line
   uint64_t device_ = 0;
   uint64_t inode_ = 0;
+  SyslogSocket syslog_;
 
   std::mutex mutex_;  // guards all below
   std::condition_variable changed_;

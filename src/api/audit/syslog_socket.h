@@ -8,11 +8,11 @@
 
 namespace kv::api {
 
-// One thread. All messages have the time at which it was made, so make one for each burst.
+// One thread. It connects when it first sends, and again when the daemon has restarted.
 class SyslogSocket {
  public:
-  SyslogSocket();
-  ~SyslogSocket();
+  SyslogSocket() = default;
+  ~SyslogSocket() { close(); }
   SyslogSocket(const SyslogSocket&) = delete;
   SyslogSocket& operator=(const SyslogSocket&) = delete;
 
@@ -20,12 +20,13 @@ class SyslogSocket {
   int send(std::string_view message);
 
  private:
+  // These two close the socket after an error.
   int connect(int type);
+  int write(std::string bytes);
+  void close();
 
   int socket_ = -1;
-  int error_ = 0;  // of connecting
   bool is_stream_ = false;
-  std::string head_;
 };
 
 }  // namespace kv::api

@@ -192,12 +192,13 @@ bool GrpcStreamCall::enqueue(size_t bytes, Add add) {
   return true;
 }
 
-// Each block is twice as large as the one before, so less than half of the memory is unused.
+// The budget counts only the bytes that are used. So the first block of a row has the size of its frame, and each
+// further one twice that of the block before.
 char* GrpcStreamCall::append(size_t bytes) {
-  const size_t last_block = written_.empty() || !written_.back().shared.empty() ? 0 : written_.back().own.size();
+  const size_t last_block = !written_.empty() && written_.back().is_block ? written_.back().own.size() : 0;
   if (last_block == 0 || last_block - written_.back().own_size < bytes) {
-    const size_t grown = last_block <= kMaxBlockBytes ? std::min(2 * last_block, kMaxBlockBytes) : 0;
-    written_.push_back({.own = FrameBytes(std::max(bytes, grown)), .own_size = 0});
+    written_.push_back(
+        {.own = FrameBytes(std::clamp(2 * last_block, bytes, kMaxBlockBytes)), .own_size = 0, .is_block = true});
   }
   Output& last = written_.back();
   char* const place = last.own.data() + last.own_size;

@@ -49,6 +49,7 @@ class GrpcStreamCall final : public GrpcCall, public ServerStream, public std::e
     size_t own_size = own.size();  // that is used
     std::shared_ptr<const void> owner = nullptr;
     std::string_view shared = {};
+    bool is_block = false;  // append() has made it
 
     size_t size() const { return own_size + shared.size(); }
     // Copies up to `n` bytes, all from one of the two; returns how many.

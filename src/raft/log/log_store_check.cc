@@ -59,7 +59,8 @@ Status damage(const std::string& path, const std::string& what) {
   return {Code::kDataLoss, "the raft log in " + path + " is damaged: " + what +
                                ". Entries that this member acknowledged may be lost, so it must not continue under its "
                                "id: remove it from the cluster, delete its data directory (" +
-                               (data_dir.empty() ? path : data_dir) + "), and add it again as a new member"};
+                               (data_dir.empty() ? path : data_dir) +
+                               ") and any --wal-dir, and add it again as a new member"};
 }
 
 Status log_status(const std::string& path, const rocksdb::Status& status) {

@@ -240,7 +240,7 @@ Status Applier::apply_batch(const CommittedEntry** next, const CommittedEntry* e
     const raft::Entry& last = (e - 1)->entry;
     KV_RETURN_IF_ERROR(store_.queue(std::move(changes), last.index.value(), last.term.value()));
     handed_over_index_ = last.index.value();
-    pipeline->hand_over(std::move(batch));
+    KV_RETURN_IF_ERROR(pipeline->hand_over(std::move(batch)));
   } else {
     if (pipeline != nullptr) pipeline->drain();
     KV_RETURN_IF_ERROR(e == first ? changes->commit(store_.applied_index(), store_.applied_term())

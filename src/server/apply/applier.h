@@ -96,8 +96,8 @@ class Applier {
   class Pipeline {
    public:
     // Must call commit() for each batch in order, and then answer() unless that has failed. The entries that were
-    // passed to apply() must live until then.
-    virtual void hand_over(BatchPtr batch) = 0;
+    // passed to apply() must live until then. Returns the error of an earlier batch, if one has failed.
+    virtual Status hand_over(BatchPtr batch) = 0;
     // Returns when that is done for all batches.
     virtual void drain() = 0;
 

@@ -50,7 +50,7 @@ Result<raft::Configuration> prepare_state(store::Store& store, const raft::LogSt
     return Status(Code::kDataLoss, "the state has applied index " + to_string(applied) + " but the log ends at " +
                                        to_string(log.last_index()) +
                                        ": entries that this member acknowledged are gone. Remove the member from "
-                                       "the cluster, delete its data directory, and add it again");
+                                       "the cluster, delete its data directory and any --wal-dir, and add it again");
   }
   if (const auto bytes = store.record(kConfigurationRecord)) {
     auto configuration = decode_configuration(*bytes);

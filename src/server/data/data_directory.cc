@@ -150,9 +150,9 @@ Status check_data_directory(const std::string& data_dir) {
                                         "of the directory to start without the backup"};
   }
   if (has_log(data_dir) || is_etcd_data(data_dir)) return {};
-  std::error_code no_link;
-  if (const fs::path log = fs::read_symlink(data_dir + "/log", no_link);
-      !no_link && exists(data_dir + "/state/CURRENT")) {
+  std::error_code ignored;
+  if (const fs::path log = fs::read_symlink(data_dir + "/log", ignored);
+      !ignored && exists(data_dir + "/state/CURRENT")) {
     return {Code::kInvalidArgument,
             "the member in " + data_dir + " was started with --wal-dir, but its raft log is not in " + log.string() +
                 ". Is that disk mounted? If the log was moved, make " + data_dir +

@@ -36,9 +36,9 @@ bool sync_directory(const std::string& path) {
 
 // --wal-dir leaves a link, which also counts when the flag is no longer given. The log holds the member's old id.
 std::string what_to_delete(const std::string& data_dir) {
-  std::error_code no_link;
-  const std::filesystem::path log = std::filesystem::read_symlink(data_dir + "/log", no_link);
-  return no_link ? data_dir : data_dir + " and " + log.string() + " (its raft log, which --wal-dir has put there)";
+  std::error_code ignored;
+  const std::filesystem::path log = std::filesystem::read_symlink(data_dir + "/log", ignored);
+  return ignored ? data_dir : data_dir + " and " + log.string() + " (its raft log, which --wal-dir has put there)";
 }
 
 }  // namespace

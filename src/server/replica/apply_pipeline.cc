@@ -33,13 +33,15 @@ void ApplyPipeline::apply(std::vector<CommittedEntry>&& entries, absl::AnyInvoca
   commit_stage_.push({.done = std::move(done)});
 }
 
-void ApplyPipeline::hand_over(Applier::BatchPtr batch) {
+Status ApplyPipeline::hand_over(Applier::BatchPtr batch) {
   {
     std::unique_lock lock(mutex_);
     step_finished_.wait(lock, [this] { return batches_ < kDepth; });
+    KV_RETURN_IF_ERROR(failure_);
     ++batches_;
   }
   commit_stage_.push({.batch = std::move(batch), .entries = entries_});
+  return {};
 }
 
 void ApplyPipeline::drain() {

@@ -45,7 +45,7 @@ class ApplyPipeline final : private Applier::Pipeline {
     absl::AnyInvocable<void(Status)> done;
   };
 
-  void hand_over(Applier::BatchPtr batch) override;
+  Status hand_over(Applier::BatchPtr batch) override;
   void commit(Step&& step);
   void answer(Step&& step);
   void finished(size_t* count);

@@ -149,6 +149,9 @@ class Engine::Loop final : private Replica::Driver {
     }
     wake_.notify_one();
     if (thread_.joinable()) thread_.join();
+    // Applying calls the member's observers, which use what the member destroys next.
+    apply_stage_.finish();
+    pipeline_.drain();
   }
 
  private:
@@ -214,7 +217,7 @@ class Engine::Loop final : private Replica::Driver {
 
   void loop() {
     name_this_thread("kvd-engine");
-    engine_thread_ = std::this_thread::get_id();
+    loop_of_this_thread_ = this;
     using Clock = std::chrono::steady_clock;
     const auto tick = std::chrono::milliseconds(options_.tick_ms);
     auto next_tick = Clock::now() + tick;
@@ -276,7 +279,7 @@ class Engine::Loop final : private Replica::Driver {
     for (ReadReady& ready : left.reads) ready(status);
   }
 
-  bool on_engine_thread() const { return std::this_thread::get_id() == engine_thread_; }
+  bool on_engine_thread() const { return loop_of_this_thread_ == this; }
 
   // ---- the log ----
 
@@ -421,6 +424,8 @@ class Engine::Loop final : private Replica::Driver {
     on_own_thread([this, status] { ports_.failed(status); });
   }
 
+  static inline thread_local const Loop* loop_of_this_thread_ = nullptr;
+
   Engine& engine_;
   EngineMetrics metrics_;
   const EngineOptions options_;
@@ -428,7 +433,6 @@ class Engine::Loop final : private Replica::Driver {
 
   std::mutex mutex_;  // guards arrivals_, closed_, sleeping_, lent_
   std::condition_variable wake_;
-  std::thread::id engine_thread_;  // constant once the engine's thread runs
   Arrivals arrivals_;
   bool closed_ = false;
   bool sleeping_ = false;  // the engine's thread waits, and has not been woken

@@ -23,18 +23,20 @@ class Stage {
   using Work = std::function<void(std::vector<Item>&&)>;
 
   Stage(std::string name, Work work) : name_(std::move(name)), work_(std::move(work)) {}
-  // Finishes the waiting items, then joins.
-  ~Stage() {
-    if (!thread_.joinable()) return;
-    inbox_.close();
-    thread_.join();
-  }
+  ~Stage() { finish(); }
   Stage(const Stage&) = delete;
   Stage& operator=(const Stage&) = delete;
 
   void push(Item&& item) {
     if (!thread_.joinable()) thread_ = std::thread([this] { loop(); });
     KV_CHECK(inbox_.push(std::move(item)), "a stage overflowed: the core's limits do not hold");
+  }
+
+  // Finishes the waiting items, then joins. Nothing may be pushed afterwards.
+  void finish() {
+    if (!thread_.joinable()) return;
+    inbox_.close();
+    thread_.join();
   }
 
   void do_now(Item&& item) {
