@@ -307,7 +307,7 @@ class AsioTransport final : public Transport, public Inbound::Host {
                        [&](const auto& link) { return connection.is_good_for(listed_hosts(link->id())); });
   }
 
-  // A refused peer dials again several times a second, until somebody corrects its settings.
+  // A refused peer dials again several times a second, until its settings are corrected.
   std::optional<uint64_t> may_log_refusal(const Hello& hello, Welcome why) override {
     constexpr int64_t kRepeatMs = 60'000;
     const int64_t now = now_ms();
