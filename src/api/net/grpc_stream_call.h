@@ -60,7 +60,7 @@ class GrpcStreamCall final : public GrpcCall, public ServerStream, public std::e
   template <typename Add>
   bool enqueue(size_t bytes, Add add);
   bool enqueue(Output&& output);
-  // With the lock: so many bytes at the end of written_, for the caller to fill.
+  // Returns room for `bytes` at the end of written_, which the caller must fill. Needs the lock.
   char* append(size_t bytes);
   // Passes requests to the handler until it pauses, the bytes end, or an error occurs.
   void read_messages(std::string_view bytes);

@@ -24,7 +24,7 @@ bool enables_auth(const raft::Entry& entry) {
   });
 }
 
-// The last entry after `applied` that turns authentication on; 0 if there is none. The entry counts even if it is not
+// The last entry after `applied` that turns authentication on, or 0. The entry counts even if it is not
 // known to be committed: the cluster may know more.
 uint64_t last_auth_enable(const raft::LogStore& log, raft::Index applied) {
   constexpr size_t kPieceBytes = 1 << 20;

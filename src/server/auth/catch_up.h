@@ -33,7 +33,7 @@ class CatchUp {
 
  private:
   std::atomic<uint64_t> needed_index_{UINT64_MAX};
-  std::string mark_;  // the path of the file; empty: there is none
+  std::string mark_;  // the path of the file; empty once the member is not new
 };
 
 }  // namespace kv::server

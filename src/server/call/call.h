@@ -101,7 +101,7 @@ class CallContext {
 
   // True once the client has disconnected or cancelled, or the deadline has passed. Any thread.
   bool cancelled() const { return cancelled_.load(); }
-  // A hint that this thread is about to answer the call. The reference count lies just before the object.
+  // A hint that this thread is about to answer the call.
   void prefetch_for_answer() const {
     prefetch_line(this);
     prefetch_line(&cancelled_);
