@@ -113,10 +113,13 @@ class Bench {
       if (auto* exit = std::get_if<Exit>(&client)) return std::move(*exit);
       clients_.push_back(std::get<0>(std::move(client)));
     }
-    // Also reports early if the cluster can't be reached, or if we may not write the keys.
-    const auto found = clients_[0]->get(prefix_, {.range_end = client::prefix_end(prefix_), .limit = 1}, call());
-    if (!found.ok()) return failed(found.status());
-    if (!found->kvs.empty()) return Exit{kExitError, "prefix " + go_quote(prefix_) + " has keys", "Try again."};
+    // Also reports early if the cluster can't be reached, or if we may not write the keys. Each client
+    // connects and logs in here: otherwise all its threads would log in at once, and be measured doing so.
+    for (const auto& client : clients_) {
+      const auto found = client->get(prefix_, {.range_end = client::prefix_end(prefix_), .limit = 1}, call());
+      if (!found.ok()) return failed(found.status());
+      if (!found->kvs.empty()) return Exit{kExitError, "prefix " + go_quote(prefix_) + " has keys", "Try again."};
+    }
     return std::nullopt;
   }
 
