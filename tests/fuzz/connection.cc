@@ -5,6 +5,7 @@
 #include <deque>
 #include <future>
 #include <memory>
+#include <thread>
 #include <utility>
 
 #include "api/json/gateway.h"
@@ -19,10 +20,22 @@ namespace {
 
 using namespace etcdserverpb;
 
+// Several times HTTP/2's first window.
+constexpr uint64_t kMaxAnswerBytes = 300'000;
+
+std::string answer_of(int64_t wanted_bytes) {
+  return std::string(static_cast<uint64_t>(wanted_bytes) % kMaxAnswerBytes, 'a');
+}
+
 class MemorySocket final : public api::Socket {
  public:
-  MemorySocket(api::IoThread& thread, std::vector<std::string> pieces, std::promise<void> gone)
-      : thread_(thread), pieces_(pieces.begin(), pieces.end()), gone_(std::move(gone)) {}
+  MemorySocket(api::IoThread& thread, test::Later& later, std::vector<std::string> pieces, size_t slowness,
+               std::promise<void> gone)
+      : thread_(thread),
+        later_(later),
+        pieces_(pieces.begin(), pieces.end()),
+        slowness_(slowness),
+        gone_(std::move(gone)) {}
   ~MemorySocket() override { gone_.set_value(); }
 
   api::Transfer read(char* into, size_t room) override {
@@ -32,10 +45,19 @@ class MemorySocket final : public api::Socket {
     std::memcpy(into, first.data(), n);
     first.erase(0, n);
     if (first.empty()) pieces_.pop_front();
+    pauses_ = n == 0;
     return {.bytes = n, .state = n > 0 ? api::Transfer::State::kOk : api::Transfer::State::kWouldBlock};
   }
-  api::Transfer write(const char*, size_t size) override { return {.bytes = size}; }
-  void wait_readable(Ready ready) override { thread_.post(std::move(ready)); }
+  api::Transfer write(const char*, size_t size) override {
+    if (slowness_ == 0) return {.bytes = size};
+    if (--slowness_ % 4 != 0) return {.state = api::Transfer::State::kWouldBlock};
+    return {.bytes = std::min(size, 1 + slowness_ * slowness_)};
+  }
+  void wait_readable(Ready ready) override {
+    if (!pauses_) return thread_.post(std::move(ready));
+    later_.run(
+        {}, [&thread = thread_, ready = std::make_shared<Ready>(std::move(ready))] { thread.post(std::move(*ready)); });
+  }
   void wait_writable(Ready ready) override { thread_.post(std::move(ready)); }
   void shutdown_write() override {}
   void close() override { pieces_.clear(); }
@@ -43,7 +65,10 @@ class MemorySocket final : public api::Socket {
 
  private:
   api::IoThread& thread_;
+  test::Later& later_;
   std::deque<std::string> pieces_;
+  bool pauses_ = false;
+  size_t slowness_;
   std::promise<void> gone_;
   const std::string peer_ = "192.0.2.1:51234";
 };
@@ -56,29 +81,22 @@ class Server {
     return *server;
   }
 
-  void talk(std::vector<std::string> pieces) {
+  void talk(std::vector<std::string> pieces, size_t slowness) {
     std::promise<void> promise;
     std::future<void> gone = promise.get_future();
-    auto socket = std::make_unique<MemorySocket>(*thread_, std::move(pieces), std::move(promise));
+    auto socket = std::make_unique<MemorySocket>(*thread_, later_, std::move(pieces), slowness, std::move(promise));
     thread_->post([this, socket = std::move(socket)]() mutable {
       api::Connection::start(core_, *thread_, std::move(socket), Origin());
     });
     gone.wait();
+    // If this never ends, libFuzzer reports a timeout.
+    while (core_->memory.used() != 0) std::this_thread::yield();
   }
 
  private:
   Server() {
-    test::add_test_service(table_, later_);
-    add<PutRequest, PutResponse>("/etcdserverpb.KV/Put");
-    add<RangeRequest, RangeResponse>("/etcdserverpb.KV/Range");
-    add<TxnRequest, TxnResponse>("/etcdserverpb.KV/Txn");
-    // Over HTTP/1.1 it is a WebSocket, or a stream of JSON.
-    table_.add(api::stream_row<WatchRequest, WatchResponse>(
-        "/etcdserverpb.Watch/Watch", api::Kind::kBidi, Right::kOpen, [](std::shared_ptr<api::ServerStream> stream) {
-          api::ServerStream& raw = *stream;
-          raw.on_request = [&raw](api::MessagePtr) { raw.write(WatchResponse()); };
-          raw.on_half_close = [stream = std::move(stream)] { stream->finish(Status()); };
-        }));
+    add_unary_calls();
+    add_watch();
     std::vector<api::Route> routes = api::gateway_routes(table_, {});
     routes.push_back({"", "/echo/*", [](std::shared_ptr<api::HttpRequest> request, auto reply) {
                         reply({.body = request->path + request->query + request->body});
@@ -92,12 +110,48 @@ class Server {
     thread_->start();
   }
 
-  // Answers immediately, with an empty message.
-  template <typename Request, typename Response>
-  void add(const char* path) {
-    table_.add(api::unary_row<Request, Response>(
-        path, Right::kOpen,
-        [](CallPtr, std::unique_ptr<Request>, Done<Response> done) { done(Status(), Response()); }));
+  void add_unary_calls() {
+    table_.add(api::unary_row<TxnRequest, TxnResponse>(
+        "/etcdserverpb.KV/Txn", Right::kOpen,
+        [](CallPtr, std::unique_ptr<TxnRequest>, Done<TxnResponse> done) { done(Status(), TxnResponse()); }));
+    table_.add(api::unary_row<RangeRequest, RangeResponse>(
+        "/etcdserverpb.KV/Range", Right::kOpen,
+        [](CallPtr, std::unique_ptr<RangeRequest> request, Done<RangeResponse> done) {
+          RangeResponse response;
+          response.add_kvs()->set_value(answer_of(request->limit()));
+          // An error's text may hold any bytes of a request.
+          done(request->count_only() ? Status(Code::kNotFound, request->key()) : Status(), std::move(response));
+        }));
+    table_.add(api::unary_row<PutRequest, PutResponse>(
+        "/etcdserverpb.KV/Put", Right::kOpen,
+        [this](CallPtr, std::unique_ptr<PutRequest> request, Done<PutResponse> done) {
+          later_.run({}, [bytes = request->lease(), done = std::make_shared<Done<PutResponse>>(std::move(done))] {
+            PutResponse response;
+            response.mutable_prev_kv()->set_value(answer_of(bytes));
+            (*done)(Status(), std::move(response));
+          });
+        }));
+  }
+
+  // Over HTTP/1.1 it is a WebSocket, or a stream of JSON.
+  void add_watch() {
+    table_.add(api::stream_row<WatchRequest, WatchResponse>(
+        "/etcdserverpb.Watch/Watch", api::Kind::kBidi, Right::kOpen, [this](std::shared_ptr<api::ServerStream> stream) {
+          stream->on_request = [this, weak = std::weak_ptr(stream)](api::MessagePtr message) {
+            const auto& request = static_cast<const WatchRequest&>(*message);
+            const auto send = [weak, bytes = request.create_request().start_revision()] {
+              WatchResponse response;
+              response.add_events()->mutable_kv()->set_value(answer_of(bytes));
+              if (const auto alive = weak.lock()) alive->write(response);
+            };
+            if (request.has_cancel_request()) return weak.lock()->finish({Code::kAborted, "cancelled"});
+            send();
+            if (request.create_request().prev_kv()) later_.run({}, send);
+            if (request.create_request().fragment()) weak.lock()->on_drained(0, send);
+          };
+          api::ServerStream& raw = *stream;
+          raw.on_half_close = [stream = std::move(stream)] { stream->finish(Status()); };
+        }));
   }
 
   test::Later later_;
@@ -108,6 +162,6 @@ class Server {
 
 }  // namespace
 
-void talk(std::vector<std::string> pieces) { Server::get().talk(std::move(pieces)); }
+void talk(std::vector<std::string> pieces, size_t slowness) { Server::get().talk(std::move(pieces), slowness); }
 
 }  // namespace kv::fuzz

@@ -3,14 +3,20 @@
 #include <cstring>
 #include <filesystem>
 #include <fstream>
-#include <sstream>
+#include <map>
 
+#include "authpb/auth.pb.h"
 #include "base/check.h"
 #include "base/crc32c.h"
 #include "fuzz/scratch.h"
 #include "kvdpb/etcd_log.pb.h"
+#include "mvccpb/kv.pb.h"
+#include "server/data/etcd_backup.h"
 #include "server/data/etcd_log.h"
+#include "server/data/etcd_numbers.h"
+#include "server/data/etcd_snapshot.h"
 #include "store/backup/backup_file.h"
+#include "store/backup/backup_layout.h"
 #include "store/backup/bolt_encoder.h"
 #include "store/backup/bolt_file.h"
 #include "store/backup/bolt_layout.h"
@@ -35,17 +41,50 @@ std::string make_backup() {
   const fs::path files = scratch("files");
   fs::create_directories(files);
   write(files / "CURRENT", "MANIFEST-000001\n");
-  write(files / "000001.sst", std::string(5000, 'x'));
+  write(files / "000001.sst", std::string(50, 'x'));
   auto encoder = store::BackupEncoder::open(files, {.revision = 7, .keys = 3, .storage_version = "3.6.0"}).value();
   return read_all(*encoder);
+}
+
+void overwrite(std::string& file, size_t at, uint64_t value) { std::memcpy(file.data() + at, &value, sizeof value); }
+
+// Mends the size and the checksums of the header and of the table of files. They would refuse nearly every change.
+void mend_head(std::string& file) {
+  using namespace store::backup;
+  constexpr size_t kSizeAt = 16, kTableBytesAt = 24;
+  if (file.size() < kHeaderBytes + kSumBytes) return;
+  overwrite(file, kSizeAt, file.size());
+  const uint64_t header_sum = checksum(std::string_view(file).substr(0, kHeaderSummedBytes), kHeaderSeed);
+  overwrite(file, kHeaderSummedBytes, header_sum);
+  const auto table_bytes = load<uint64_t>(file, kTableBytesAt);
+  if (table_bytes > file.size() - kHeaderBytes - kSumBytes) return;
+  overwrite(file, kHeaderBytes + table_bytes,
+            checksum(std::string_view(file).substr(kHeaderBytes, table_bytes), header_sum));
+}
+
+// The same for the files. An input is too short for a file of several pieces.
+void mend_pieces(std::string& file, const std::vector<store::BackupEntry>& entries) {
+  for (const store::BackupEntry& entry : entries) {
+    if (entry.bytes == 0) continue;
+    overwrite(file, entry.begin + entry.bytes,
+              store::backup::piece_checksum(std::string_view(file).substr(entry.begin, entry.bytes), entry.begin));
+  }
 }
 
 // Whatever a file contains, nothing is written outside the directory to which it is restored.
 void run_backup(std::string_view input) {
   const fs::path file = scratch("backup"), into = scratch("into");
-  write(file, input);
+  Choices choices(input);
+  const size_t mended = choices.byte();
+  std::string bytes(choices.rest());
+  if (mended > 0) mend_head(bytes);
+  write(file, bytes);
   const auto backup = store::BackupFile::open(file);
   if (!backup.ok()) return;
+  if (mended > 1) {
+    mend_pieces(bytes, (*backup)->files());
+    write(file, bytes);
+  }
   (void)(*backup)->verify(/*check_sum=*/false);
   fs::remove_all(into);
   fs::create_directories(into);
@@ -55,7 +94,7 @@ void run_backup(std::string_view input) {
                "a file is elsewhere: " + entry.name);
 }
 
-// ---- etcd's files ----
+// ---- etcd's database: hostile pages ----
 
 std::string make_bolt() {
   std::vector<store::BoltBucket> buckets;
@@ -70,8 +109,7 @@ std::string with_meta_sums(std::string file) {
   constexpr size_t kPageBytes = 4096, kSummedBytes = kMetaBytes - sizeof(uint64_t);
   for (const size_t meta : {kPageHeaderBytes, kPageBytes + kPageHeaderBytes}) {
     if (file.size() < meta + kMetaBytes) break;
-    const uint64_t sum = fnv1a(std::string_view(file).substr(meta, kSummedBytes));
-    std::memcpy(file.data() + meta + kSummedBytes, &sum, sizeof sum);
+    overwrite(file, meta + kSummedBytes, fnv1a(std::string_view(file).substr(meta, kSummedBytes)));
   }
   return file;
 }
@@ -86,6 +124,75 @@ void run_bolt(std::string_view input) {
     return (*file)->each(name, [](std::string_view, std::string_view) { return Status(); });
   });
 }
+
+// ---- etcd's snapshots: a sound database with hostile rows ----
+
+const std::vector<std::string> kBuckets = {"auth",  "authRoles", "authUsers", "key", server::kOwnBucket,
+                                           "lease", "meta"};
+
+// An input is a sequence of these.
+std::string row(std::string_view bucket, const std::string& key, const std::string& value) {
+  const auto number = std::find(kBuckets.begin(), kBuckets.end(), bucket) - kBuckets.begin();
+  return std::string{static_cast<char>(number), static_cast<char>(key.size())} + key + static_cast<char>(value.size()) +
+         value;
+}
+
+std::string database_of(std::string_view rows) {
+  std::map<std::string, std::map<std::string, std::string>> content = {{"key", {}}};
+  for (Choices choices(rows); !choices.empty();) {
+    auto& bucket = content[kBuckets[choices.byte() % kBuckets.size()]];
+    const std::string key(choices.bytes(choices.byte()));
+    bucket[key] = choices.bytes(choices.byte());
+  }
+  std::vector<store::BoltBucket> buckets;
+  for (const auto& [name, bucket] : content)
+    buckets.push_back({name, store::bolt_rows({bucket.begin(), bucket.end()})});
+  const auto encoder = store::BoltEncoder::open(std::move(buckets));
+  return encoder.ok() ? read_all(**encoder) : "";
+}
+
+// A snapshot is refused, or becomes a state that opens and can be saved again.
+void run_snapshot(std::string_view input) {
+  const fs::path path = scratch("snapshot"), state = scratch("state");
+  write(path, database_of(input));
+  (void)server::read_etcd_users(path);
+  if (!server::look_at_etcd_snapshot(path, /*skip_hash_check=*/false).ok()) return;
+  fs::remove_all(state);
+  if (!server::convert_etcd_snapshot(path, state, {.records = {}}).ok()) return;
+  const auto saved = server::open_etcd_backup(state);
+  KV_CHECK(saved.ok(), "a converted snapshot can't be read: " + saved.status().to_string());
+  (void)read_all(**saved);
+}
+
+std::string make_snapshot_rows() {
+  using server::big_endian;
+  const auto revision = [](uint64_t main) { return big_endian(main) + '_' + big_endian(0); };
+  const auto change = [&](int64_t created, int64_t modified) {
+    mvccpb::KeyValue kv;
+    kv.set_key("/a");
+    kv.set_create_revision(created);
+    kv.set_mod_revision(modified);
+    kv.set_version(1 + modified - created);
+    kv.set_lease(7);
+    return row("key", revision(static_cast<uint64_t>(modified)), kv.SerializeAsString());
+  };
+  kvdpb::EtcdLease lease;
+  lease.set_id(7);
+  lease.set_ttl_s(60);
+  authpb::User user;
+  user.set_name("u");
+  user.add_roles("r");
+  authpb::Role role;
+  role.set_name("r");
+  role.add_keypermission()->set_key("/a");
+  return change(2, 2) + change(2, 3) + row("key", revision(4) + 't', "\n\2/a") + change(5, 5) +
+         row("lease", big_endian(7), lease.SerializeAsString()) + row("meta", "finishedCompactRev", revision(2)) +
+         row("meta", "consistent_index", big_endian(9)) + row("auth", "authEnabled", "\1") +
+         row("auth", "authRevision", big_endian(3)) + row("authUsers", "u", user.SerializeAsString()) +
+         row("authRoles", "r", role.SerializeAsString());
+}
+
+// ---- etcd's log ----
 
 // Records with right checksums: a type, a length, and that many bytes.
 void run_etcd_log(std::string_view input) {
@@ -137,10 +244,18 @@ std::string make_etcd_log() {
 
 Target bolt_target() { return {.name = "bolt", .run = run_bolt, .seeds = {make_bolt()}, .words = {}}; }
 
+Target snapshot_target() {
+  return {.name = "snapshot",
+          .run = run_snapshot,
+          .seeds = {make_snapshot_rows(), make_snapshot_rows() + row(server::kOwnBucket, "rest/d/a", "\x08\2")},
+          .words = {"rest/l", "scheduledCompactRev", "term", server::big_endian(INT64_MAX)},
+          .has_passing_threads = true};
+}
+
 Target etcd_log_target() { return {.name = "etcd_log", .run = run_etcd_log, .seeds = {make_etcd_log()}, .words = {}}; }
 
 Target backup_target() {
-  return {.name = "backup", .run = run_backup, .seeds = {make_backup()}, .words = {"../", "/", "000001.sst"}};
+  return {.name = "backup", .run = run_backup, .seeds = {'\2' + make_backup()}, .words = {"../", "/", "000001.sst"}};
 }
 
 }  // namespace kv::fuzz

@@ -86,8 +86,9 @@ extern "C" int LLVMFuzzerInitialize(int* argc, char*** argv) {
     static const Files files(*g_target);
     arguments.push_back(files.seeds());
     if (!g_target->words.empty()) arguments.push_back("-dict=" + files.words());
-    // An input that takes longer has found something. Before the user's options, which win.
-    arguments.insert(arguments.begin() + 1, {"-timeout=60", "-max_len=65536"});
+    // An input that takes longer has found something. With this many edges, the entropic schedule takes a third to
+    // three quarters of the CPU. These stand before the user's options, which win.
+    arguments.insert(arguments.begin() + 1, {"-timeout=60", "-max_len=65536", "-entropic=0"});
     if (g_target->has_passing_threads) arguments.insert(arguments.begin() + 1, "-detect_leaks=0");
   }
   static std::vector<char*> pointers;

@@ -1,9 +1,7 @@
 #include "fuzz/member_target.h"
 
 #include <google/protobuf/descriptor.h>
-#include <poll.h>
-#include <sys/socket.h>
-#include <sys/un.h>
+#include <google/protobuf/text_format.h>
 
 #include <array>
 #include <future>
@@ -14,6 +12,7 @@
 #include "embed/serving_member.h"
 #include "fuzz/http2_frames.h"
 #include "fuzz/scratch.h"
+#include "fuzz/unix_client.h"
 #include "harness/ports.h"
 
 namespace kv::fuzz {
@@ -30,6 +29,9 @@ constexpr int kAnswerWaitMs = 10;  // locks and watches may never answer
 // After one of these a member rightly refuses other calls.
 const std::set<std::string_view> kLeftOut = {"/etcdserverpb.Auth/AuthEnable", "/etcdserverpb.Cluster/MemberAdd",
                                              "/etcdserverpb.Maintenance/Alarm"};
+
+// What the user of the target `rights` must never receive. No request holds it.
+constexpr std::string_view kSecret = "SECRET";
 
 // ---- the member ----
 
@@ -74,6 +76,38 @@ class RunningMember {
     return ask(&Member::put, put).header().revision();
   }
 
+  // Gives a user the keys that begin with "a" or "/a/b", lets it write "0" without reading it, and turns authentication
+  // on. All other keys are root's secrets, and lease 60 holds one of them.
+  void add_user_and_secrets() {
+    tell(&Member::lease_grant, "ID: 60 TTL: 100000");
+    for (const char* key : {R"("b" lease: 60)", R"("b-SECRET" lease: 60)", R"("0")", R"("/b")", R"("/a/_hidden")"})
+      tell(&Member::put, std::string(R"(value: "SECRET" key: )") + key);
+    tell(&Member::user_add, R"(name: "root" password: "root's own")");
+    tell(&Member::user_grant_role, R"(user: "root" role: "root")");
+    tell(&Member::user_add, R"(name: "user" password: "user's own")");
+    tell(&Member::role_add, R"(name: "some")");
+    for (const char* right :
+         {R"(READWRITE key: "a" range_end: "b")", R"(READWRITE key: "/a/b" range_end: "/a/c")", R"(WRITE key: "0")"})
+      tell(&Member::role_grant_permission, std::string(R"(name: "some" perm { permType: )") + right + "}");
+    tell(&Member::user_grant_role, R"(user: "user" role: "some")");
+    tell(&Member::auth_enable, "");
+    token_ = tell(&Member::authenticate, R"(name: "user" password: "user's own")").token();
+  }
+  // Empty without a user.
+  const std::string& token() const { return token_; }
+
+  // Everything that the user has no right to change.
+  std::string protected_state() {
+    std::string state = std::to_string(tell(&Member::auth_status, "").authrevision());
+    const RangeResponse all = tell(&Member::range, R"(key: "\0" range_end: "\0")");
+    for (const mvccpb::KeyValue& kv : all.kvs()) {
+      const std::string& key = kv.key();
+      if (!key.starts_with("a") && !key.starts_with("/a/b") && key != "0" && key != "written")
+        state += kv.DebugString();
+    }
+    return state;
+  }
+
   // The member starts again on what the calls have left, with the same history.
   void check_restart() {
     HashKVRequest request;
@@ -111,6 +145,15 @@ class RunningMember {
     return answer.get();
   }
 
+  // The same with a request in protobuf's text format.
+  template <typename Request, typename Response>
+  Response tell(void (Member::*method)(CallPtr, std::unique_ptr<Request>, Done<Response>), const std::string& text) {
+    Request request;
+    KV_CHECK(google::protobuf::TextFormat::ParseFromString(text, &request), text);
+    return ask(method, request);
+  }
+
+  std::string token_;
   server::MemberOptions options_;
   std::unique_ptr<embed::ServingMember> serving_;
 };
@@ -119,19 +162,15 @@ class RunningMember {
 
 class Client {
  public:
-  Client() : fd_(::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0)) {
-    sockaddr_un address{.sun_family = AF_UNIX, .sun_path = {}};
-    scratch("port").string().copy(address.sun_path, sizeof address.sun_path - 1);
-    KV_CHECK(::connect(fd_, reinterpret_cast<const sockaddr*>(&address), sizeof address) == 0, "the port is open");
+  explicit Client(const std::string& token) : token_field_(token.empty() ? "" : field("authorization", token)) {
     send(std::string(kClientPreface) + frame(kSettings, 0, 0, "") + frame(kWindow, 0, 0, number(1 << 30, 4)));
   }
-  ~Client() { ::close(fd_); }
 
   // Opens the next stream.
   void open(std::string_view method, std::string_view path, const std::string& more_fields) {
     stream_ += stream_ == 0 ? 1 : 2;
     const std::string head = field(":method", method) + field(":scheme", "http") + field(":path", path) +
-                             field(":authority", "localhost") + more_fields;
+                             field(":authority", "localhost") + token_field_ + more_fields;
     send(frame(kHeaders, kEndHeaders, stream_, head));
   }
   void write(const std::string& bytes, bool last) { send(frame(kData, last ? kEndStream : 0, stream_, bytes)); }
@@ -161,17 +200,17 @@ class Client {
     return value;
   }
 
-  void send(const std::string& bytes) { (void)::send(fd_, bytes.data(), bytes.size(), MSG_NOSIGNAL | MSG_DONTWAIT); }
+  void send(const std::string& bytes) { socket_.send(bytes); }
 
   bool receive() {
-    pollfd readable{.fd = fd_, .events = POLLIN, .revents = 0};
-    std::array<char, 16384> buffer;
-    const ssize_t n = ::poll(&readable, 1, kAnswerWaitMs) > 0 ? ::read(fd_, buffer.data(), buffer.size()) : 0;
-    if (n > 0) received_.append(buffer.data(), static_cast<size_t>(n));
-    return n > 0;
+    const std::string bytes = socket_.receive(kAnswerWaitMs);
+    received_ += bytes;
+    KV_CHECK(token_field_.empty() || received_.find(kSecret) == std::string::npos, "a user has read another's key");
+    return !bytes.empty();
   }
 
-  const int fd_;
+  UnixClient socket_{scratch("port")};
+  const std::string token_field_;
   size_t stream_ = 0;
   std::string received_;
 };
@@ -206,7 +245,8 @@ class Requests {
                                           "http://localhost:1"sv};
     const size_t which = choices_.byte();
     if (which >= 250) return std::string(choices_.byte() * 8, 'a');
-    return std::string(which >= 230 ? choices_.bytes(which - 229) : kTexts[which % kTexts.size()]);
+    const std::string_view text = which >= 230 ? choices_.bytes(which - 229) : kTexts[which % kTexts.size()];
+    return std::string(text.substr(0, text.find(kSecret)));
   }
 
   int64_t integer() {
@@ -300,44 +340,66 @@ void call_v2(Client& client, Choices& choices, Requests& requests) {
   client.write("", /*last=*/true);
 }
 
-void run_member(std::string_view input) {
-  static auto member = std::make_unique<RunningMember>();
-  static const std::vector<Method> methods = member->methods();
+void make_calls(const std::vector<Method>& methods, std::string_view input, RunningMember& member) {
+  Choices choices(input);
+  Requests requests(choices, member.write());
+  Client client(member.token());
+  for (int calls = 0; calls < kCallsOfAnInput && !choices.empty(); ++calls) {
+    const size_t which = choices.byte();
+    if (which >= 224) {
+      call_v2(client, choices, requests);
+    } else {
+      call_grpc(client, methods[which % methods.size()], choices, requests);
+    }
+    const size_t then = choices.byte();
+    if (then < 192) client.wait_for_answer();
+    if (then % 8 == 7) client.reset_earlier(then / 8 % 4);
+  }
+}
+
+template <bool kAsUser>
+void run(std::string_view input) {
+  static std::unique_ptr<RunningMember> member;
+  static std::string protected_state;
   static int inputs = 0;
+  if (member == nullptr) {
+    member = std::make_unique<RunningMember>();
+    if (kAsUser) {
+      member->add_user_and_secrets();
+      protected_state = member->protected_state();
+    }
+  }
+  static const std::vector<Method> methods = member->methods();
   // The last handler to be registered runs first, so the member stops before anything that it uses.
   static const bool stops_at_exit = std::atexit([] { member.reset(); }) == 0;
   KV_CHECK(stops_at_exit, "atexit() works");
 
-  Choices choices(input);
-  Requests requests(choices, member->write());
-  {
-    Client client;
-    for (int calls = 0; calls < kCallsOfAnInput && !choices.empty(); ++calls) {
-      const size_t which = choices.byte();
-      if (which >= 224) {
-        call_v2(client, choices, requests);
-      } else {
-        call_grpc(client, methods[which % methods.size()], choices, requests);
-      }
-      const size_t then = choices.byte();
-      if (then < 192) client.wait_for_answer();
-      if (then % 8 == 7) client.reset_earlier(then / 8 % 4);
-    }
+  make_calls(methods, input, *member);
+  if (kAsUser) {
+    const std::string now = member->protected_state();
+    KV_CHECK(now == protected_state, "a user has changed what is another's:\n" + protected_state + "\nis now\n" + now);
   }
   if (++inputs % kInputsOfAMember != 0) return;
   member->check_restart();
   member.reset();
-  member = std::make_unique<RunningMember>();
+}
+
+// Each call once, with its first three fields.
+std::vector<std::string> seeds() {
+  std::vector<std::string> all;
+  for (int which = 0; which < 256; which += which < 64 ? 1 : 32)
+    all.push_back(static_cast<char>(which) + std::string("\1\3\0\2\1\1\2\1\0", 9));
+  return all;
 }
 
 }  // namespace
 
 Target member_target() {
-  Target target{.name = "member", .run = run_member, .seeds = {}, .words = {}, .has_passing_threads = true};
-  // Each call once, with its first three fields.
-  for (int which = 0; which < 256; which += which < 64 ? 1 : 32)
-    target.seeds.push_back(static_cast<char>(which) + std::string("\1\3\0\2\1\1\2\1\0", 9));
-  return target;
+  return {.name = "member", .run = run<false>, .seeds = seeds(), .words = {}, .has_passing_threads = true};
+}
+
+Target rights_target() {
+  return {.name = "rights", .run = run<true>, .seeds = seeds(), .words = {}, .has_passing_threads = true};
 }
 
 }  // namespace kv::fuzz

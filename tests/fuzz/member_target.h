@@ -6,5 +6,7 @@
 namespace kv::fuzz {
 
 Target member_target();
+// The same by a user who may read and write some keys. The others must stay secret and unchanged.
+Target rights_target();
 
 }  // namespace kv::fuzz

@@ -1,11 +1,15 @@
 #include "fuzz/text_targets.h"
 
+#include <absl/strings/escaping.h>
+#include <absl/strings/str_split.h>
 #include <openssl/evp.h>
+#include <openssl/hmac.h>
 #include <openssl/pem.h>
 
 #include <cstdio>
 #include <fstream>
 #include <memory>
+#include <set>
 
 #include "api/dns/lookup.h"
 #include "api/dns/zone.h"
@@ -23,34 +27,52 @@
 namespace kv::fuzz {
 namespace {
 
-void run_json(std::string_view input) {
-  Choices choices(input);
-  const size_t kind = choices.byte() % 3;
-  const std::string_view text = choices.rest();
-  const auto make = [&]() -> std::unique_ptr<google::protobuf::Message> {
-    if (kind == 0) return std::make_unique<etcdserverpb::TxnRequest>();
-    if (kind == 1) return std::make_unique<etcdserverpb::WatchRequest>();
-    return std::make_unique<etcdserverpb::LeaseGrantRequest>();
-  };
-  const auto message = make();
-  if (api::read_json(text, *message).ok()) {
-    // What was parsed can be printed, and parses to the same again.
-    std::string said;
-    api::append_json(*message, said);
-    const auto again = make();
-    const Status read = api::read_json(said, *again);
-    KV_CHECK(read.ok(), said + ": " + read.to_string());
-    KV_CHECK(again->SerializeAsString() == message->SerializeAsString(), said);
-  }
+// All requests of etcd's API. The first three have seeds.
+const std::vector<const google::protobuf::Descriptor*>& request_types() {
+  static const auto all = [] {
+    using namespace etcdserverpb;
+    std::vector types = {TxnRequest::descriptor(), WatchRequest::descriptor(), LeaseGrantRequest::descriptor()};
+    const google::protobuf::FileDescriptor& file = *types.front()->file();
+    for (int i = 0; i < file.message_type_count(); ++i)
+      if (file.message_type(i)->name().ends_with("Request")) types.push_back(file.message_type(i));
+    return types;
+  }();
+  return all;
+}
+
+// What a request holds can be printed, and parses to the same again.
+void check_round_trip(const google::protobuf::Message& message) {
+  std::string said;
+  api::append_json(message, said);
+  const std::unique_ptr<google::protobuf::Message> again(message.New());
+  const Status read = api::read_json(said, *again);
+  KV_CHECK(read.ok(), said + ": " + read.to_string());
+  KV_CHECK(again->SerializeAsString() == message.SerializeAsString(), said);
+}
+
+std::vector<std::string> split_json(std::string_view text, size_t piece_bytes) {
+  std::vector<std::string> values;
   api::JsonSplitter splitter;
   std::string_view value;
-  for (size_t at = 0; at < text.size(); at += 1 + kind) {
-    splitter.feed(text.substr(at, 1 + kind));
-    while (splitter.next(value)) {
-    }
+  for (size_t at = 0; at < text.size(); at += piece_bytes) {
+    splitter.feed(text.substr(at, piece_bytes));
+    while (splitter.next(value)) values.emplace_back(value);
   }
-  while (splitter.last(value)) {
-  }
+  while (splitter.last(value)) values.emplace_back(value);
+  return values;
+}
+
+void run_json(std::string_view input) {
+  Choices choices(input);
+  const size_t kind = choices.byte();
+  const std::string_view text = choices.rest();
+  const auto* const prototype = google::protobuf::MessageFactory::generated_factory()->GetPrototype(
+      request_types()[kind % request_types().size()]);
+  const std::unique_ptr<google::protobuf::Message> message(prototype->New()), first(prototype->New());
+  if (api::read_json(text, *message).ok()) check_round_trip(*message);
+  (void)api::read_first_json(text, *first);
+  KV_CHECK(split_json(text, 1 + kind % 7) == split_json(text, text.size()),
+           "a body's values don't depend on its pieces");
 }
 
 void run_rest(std::string_view input) {
@@ -70,22 +92,65 @@ void run_rest(std::string_view input) {
   }
 }
 
-// A key that exists only here: no input is signed with it.
-const server::Jwt& jwt() {
-  static const auto made = [] {
-    EVP_PKEY* key = EVP_EC_gen("P-256");
-    const std::string file = scratch("key");
-    FILE* out = std::fopen(file.c_str(), "w");
-    KV_CHECK(out != nullptr && PEM_write_PrivateKey(out, key, nullptr, nullptr, 0, nullptr, nullptr) == 1, "a key");
-    std::fclose(out);
-    EVP_PKEY_free(key);
-    return server::Jwt::make("sign-method=ES256,ttl=1h,priv-key=" + file).value();
-  }();
-  return *made;
+constexpr std::string_view kHmacKey = "a key that inputs are signed with";
+
+std::unique_ptr<server::Jwt> make_jwt(const std::string& method, EVP_PKEY* key) {
+  const std::string file = scratch("key");
+  FILE* out = std::fopen(file.c_str(), "w");
+  KV_CHECK(out != nullptr, "a file for the key");
+  if (key == nullptr) std::fwrite(kHmacKey.data(), 1, kHmacKey.size(), out);
+  if (key != nullptr) PEM_write_PrivateKey(out, key, nullptr, nullptr, 0, nullptr, nullptr);
+  std::fclose(out);
+  EVP_PKEY_free(key);
+  return server::Jwt::make("sign-method=" + method + ",ttl=1h,priv-key=" + file, /*cluster_id=*/7).value();
 }
 
+struct Signer {
+  std::unique_ptr<server::Jwt> jwt;
+  std::string token;  // the only one that it has issued
+};
+
+// One of each family. The first has kHmacKey.
+const std::vector<Signer>& signers() {
+  static const auto all = [] {
+    std::vector<Signer> made;
+    made.push_back({make_jwt("HS256", nullptr), ""});
+    made.push_back({make_jwt("ES256", EVP_EC_gen("P-256")), ""});
+    made.push_back({make_jwt("RS256", EVP_RSA_gen(2048)), ""});
+    made.push_back({make_jwt("PS256", EVP_RSA_gen(2048)), ""});
+    made.push_back({make_jwt("EdDSA", EVP_PKEY_Q_keygen(nullptr, nullptr, "ED25519")), ""});
+    for (Signer& signer : made) signer.token = signer.jwt->sign({"alice", 5}, 4'000'000'000).value();
+    return made;
+  }();
+  return all;
+}
+
+// Only a good signature lets a token's JSON be parsed.
+std::string signed_token(std::string_view head, std::string_view claims) {
+  const auto base64url = [](std::string_view bytes) { return absl::WebSafeBase64Escape({bytes.data(), bytes.size()}); };
+  const std::string text = base64url(head) + "." + base64url(claims);
+  unsigned char signature[EVP_MAX_MD_SIZE];
+  unsigned size = 0;
+  HMAC(EVP_sha256(), kHmacKey.data(), kHmacKey.size(), reinterpret_cast<const unsigned char*>(text.data()), text.size(),
+       signature, &size);
+  return text + "." + base64url({reinterpret_cast<const char*>(signature), size});
+}
+
+// An input is a head and claims, which are signed here; or bytes that replace a part of a good token.
 void run_token(std::string_view input) {
-  KV_CHECK(!jwt().verify(input), "a made-up token is good: " + std::string(input));
+  Choices choices(input);
+  const size_t which = choices.byte() % (2 * signers().size());
+  if (which >= signers().size()) {
+    const std::string_view head = choices.bytes(choices.byte());
+    const auto claims = signers().front().jwt->verify(signed_token(head, choices.rest()));
+    KV_CHECK(claims == nullptr || claims->identity.revision > 0, "a token has a revision");
+    return;
+  }
+  const Signer& signer = signers()[which];
+  const size_t at = choices.below(signer.token.size() + 1), replaced = choices.byte();
+  const std::string token = std::string(signer.token).replace(at, replaced, choices.rest());
+  const std::string_view signed_part = std::string_view(signer.token).substr(0, signer.token.rfind('.') + 1);
+  KV_CHECK(!signer.jwt->verify(token) || token.starts_with(signed_part), "a made-up token is good: " + token);
 }
 
 // Answers a question from one registration, whose key and value follow it in the input.
@@ -162,7 +227,7 @@ void run_config(std::string_view input) {
 }  // namespace
 
 Target json_target() {
-  return {
+  Target target{
       .name = "json",
       .run = run_json,
       .seeds = {std::string(1, '\0') +
@@ -174,6 +239,11 @@ Target json_target() {
                 R"({"TTL":"-1","ID":1e3,"unknown":[null,true,{"a":"\ud83d\ude00\u0000"}]})"},
       .words = {"{", "}", "[", "]", "\"", ",", ":", "null", "\\u", "\\ud800", "1e999", "-0",
                 "AA==", "\"key\":", "\"success\":[{"}};
+  std::set<std::string> fields;
+  for (const auto* type : request_types())
+    for (int i = 0; i < type->field_count(); ++i) fields.insert('"' + type->field(i)->name() + "\":");
+  target.words.insert(target.words.end(), fields.begin(), fields.end());
+  return target;
 }
 
 Target rest_target() {
@@ -186,12 +256,14 @@ Target rest_target() {
 }
 
 Target token_target() {
-  const std::string good = jwt().sign({"root", 5}, 4'000'000'000).value();
-  // The seeds are tokens with a part missing; a complete one is valid, and must not be an input.
-  return {.name = "token",
-          .run = run_token,
-          .seeds = {good.substr(0, good.size() - 2), "eyJhbGciOiJub25lIn0.eyJ1c2VybmFtZSI6InJvb3QifQ.", "a.b.c"},
-          .words = {".", "=", "eyJhbGciOiJub25lIn0", "eyJhbGciOiJIUzI1NiJ9"}};
+  Target target{.name = "token",
+                .run = run_token,
+                .seeds = {"\x05\x0f"
+                          R"({"alg":"HS256"}{"username":"a","revision":5,"exp":4e9,"nbf":1,"cluster":"7"})"},
+                .words = {".", "=", "eyJhbGciOiJub25lIn0", "eyJhbGciOiJIUzI1NiJ9", "\"crit\":[],", "\"none\"", "null",
+                          "1e999", "-1", "[[[[", "\\ud800"}};
+  for (char signer = 0; signer < 5; ++signer) target.seeds.push_back({signer, 0, 40, 1, 'A'});
+  return target;
 }
 
 Target dns_target() {
@@ -213,7 +285,7 @@ Target dns_target() {
 }
 
 Target config_target() {
-  return {
+  Target target{
       .name = "config",
       .run = run_config,
       .seeds = {std::string(1, '\0') + "name: m1\ndata-dir: /tmp/x\nlisten-client-urls: http://127.0.0.1:2379\n"
@@ -222,6 +294,16 @@ Target config_target() {
                 "--listen-peer-urls=https://127.0.0.1:2380"},
       .words = {"http://", "https://", "unix://", "[::1]", ":2380", ",", "=", "\n", "--", "- ", ": ", "&a ", "*a", "{",
                 "}", "1h", "--initial-cluster-state=existing", "--quota-backend-bytes=-1"}};
+  // Each flag of the help, so that a new one is fuzzed without a change here. A mutation would rarely spell it.
+  const char* arguments[] = {"kvd", "--help"};
+  const std::string help = kvd::parse(2, arguments).value().text;
+  for (const absl::string_view line : absl::StrSplit(help, '\n')) {
+    const std::vector<std::string> parts = absl::StrSplit(line, absl::ByAnyChar(" =,"), absl::SkipEmpty());
+    if (parts.empty() || !parts.front().starts_with("--")) continue;
+    target.words.push_back("\n" + parts.front() + "=");
+    target.words.push_back("\n" + parts.front().substr(2) + ": ");
+  }
+  return target;
 }
 
 }  // namespace kv::fuzz
