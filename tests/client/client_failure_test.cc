@@ -469,6 +469,51 @@ TEST(ClientFailure, Login_that_is_refused_ends_the_call_with_the_servers_words) 
   EXPECT_EQ(member.reads, 0);
 }
 
+TEST(ClientFailure, Threads_wait_for_one_login_together_each_until_its_own_deadline) {
+  FakeMember member("m");
+  std::atomic<bool> go{false};
+  member.auth.behaviour = [&](grpc::ServerContext&) {
+    while (!go) std::this_thread::sleep_for(milliseconds(1));
+    return grpc::Status::OK;
+  };
+  member.behaviour = only_with_token;
+  auto client = alice_for({member.endpoint()});
+  const auto put = [&](CallOptions call) { return client->put("k", "v", {}, call).status(); };
+  std::vector<std::future<Status>> puts;
+  for (int i = 0; i < 20; ++i) puts.push_back(std::async(put, CallOptions{.timeout = milliseconds(600'000)}));
+  EXPECT_TRUE(sees_login(member));
+
+  std::stop_source stop;
+  auto stopped = std::async(put, CallOptions{.timeout = milliseconds(600'000), .stop = stop.get_token()});
+  EXPECT_EQ(put({.timeout = milliseconds(300)}), timed_out(member));
+  stop.request_stop();
+  EXPECT_EQ(stopped.get().code(), Code::kCanceled);
+
+  go = true;
+  for (auto& done : puts) EXPECT_EQ(done.get(), Status());
+  EXPECT_EQ(member.auth.logins, 1);
+  EXPECT_EQ(member.writes, 20);
+}
+
+TEST(ClientFailure, Login_whose_thread_gives_up_is_done_again_for_the_others) {
+  FakeMember member("m");
+  member.auth.behaviour = [&](grpc::ServerContext& context) {
+    return member.auth.logins == 1 ? until_cancelled(context) : grpc::Status::OK;
+  };
+  member.behaviour = only_with_token;
+  auto client = alice_for({member.endpoint()});
+  const auto put = [&](CallOptions call) { return client->put("k", "v", {}, call).status(); };
+  std::stop_source stop;
+  auto first = std::async(put, CallOptions{.timeout = milliseconds(600'000), .stop = stop.get_token()});
+  EXPECT_TRUE(sees_login(member));
+  auto patient = std::async(put, CallOptions{.timeout = milliseconds(600'000)});
+  EXPECT_EQ(put({.timeout = milliseconds(300)}), timed_out(member));
+  stop.request_stop();
+  EXPECT_EQ(first.get().code(), Code::kCanceled);
+  EXPECT_EQ(patient.get(), Status());
+  EXPECT_EQ(member.auth.logins, 2);
+}
+
 TEST(ClientFailure, Async_calls_wait_for_one_login_together) {
   FakeMember member("m");
   std::atomic<bool> go{false};
@@ -528,10 +573,8 @@ TEST(ClientFailure, Async_login_whose_call_is_out_of_time_is_done_again_for_the_
 TEST(ClientFailure, Login_that_hangs_keeps_neither_a_lease_nor_the_client) {
   FakeMember member("m");
   member.auth.behaviour = until_cancelled;
-  auto client = Client::create({.endpoints = {member.endpoint()},
-                                .call_timeout = milliseconds(600'000),
-                                .user = "alice",
-                                .password = "secret"});
+  auto client = Client::create(
+      {.endpoints = {member.endpoint()}, .call_timeout = milliseconds(600'000), .user = "alice", .password = "secret"});
   ASSERT_TRUE(client.ok()) << client.status().to_string();
   const KeepAlive alive = (*client)->keep_alive(7, {.ttl = std::chrono::seconds(1)});
   EXPECT_EQ(alive.wait_lost(at_most(milliseconds(60'000))), Status()) << "a TTL after the last that was answered";

@@ -60,7 +60,8 @@ void put(grpc::ClientContext& context, const Metadata& metadata) {
 
 bool can_be_sent(const std::string& name, const std::string& value) {
   const auto slice_of = [](const std::string& text) { return grpc_slice_from_static_buffer(text.data(), text.size()); };
-  return grpc_header_key_is_legal(slice_of(name)) != 0 &&
+  // gRPC keeps a pointer under the name grpclb_client_stats, and aborts if it has to send that.
+  return !name.starts_with("grpclb_") && grpc_header_key_is_legal(slice_of(name)) != 0 &&
          (grpc_is_binary_header(slice_of(name)) != 0 || grpc_header_nonbin_value_is_legal(slice_of(value)) != 0);
 }
 
@@ -262,19 +263,24 @@ Result<Endpoint*> Calls::choose(Endpoint* only, SteadyTime deadline, const std::
   return only;
 }
 
+Result<std::string> Calls::log_in(Endpoint& endpoint, SteadyTime deadline, const std::stop_token& stop,
+                                  UnderWay::Kind kind) {
+  const auto request = login_.request();
+  if (!request.ok()) return request.status();
+  pb::AuthenticateResponse response;
+  grpc::ClientContext context;
+  set_deadline(context, deadline);
+  const Status status = send("Authenticate", endpoint, context, kind, stop, [&](Endpoint& e, grpc::ClientContext& c) {
+    return e.auth->Authenticate(&c, *request, &response);
+  });
+  return login_.answered(*request, status, std::move(response));
+}
+
 Status Calls::authorise(Endpoint& endpoint, grpc::ClientContext& context, SteadyTime deadline,
                         const std::stop_token& stop, UnderWay::Kind kind) {
   auto known = login_.token();
   if (!known) {
-    const auto request = login_.request();
-    if (!request.ok()) return request.status();
-    pb::AuthenticateResponse response;
-    grpc::ClientContext login_context;
-    set_deadline(login_context, deadline);
-    const Status status =
-        send("Authenticate", endpoint, login_context, kind, stop,
-             [&](Endpoint& e, grpc::ClientContext& c) { return e.auth->Authenticate(&c, *request, &response); });
-    auto got = login_.answered(*request, status, std::move(response));
+    auto got = login_.share(endpoint.name, deadline, stop, [&] { return log_in(endpoint, deadline, stop, kind); });
     if (!got.ok()) return got.status();
     known = *std::move(got);
   }

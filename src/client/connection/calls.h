@@ -109,6 +109,7 @@ class Calls {
                      const Attempt& attempt, Endpoint* only);
   bool pause_before(size_t attempt, SteadyTime deadline);
   Result<Endpoint*> choose(Endpoint* only, SteadyTime deadline, const std::stop_token& stop);
+  Result<std::string> log_in(Endpoint& endpoint, SteadyTime deadline, const std::stop_token& stop, UnderWay::Kind kind);
   // Sends one request and waits for its end.
   Status send(const char* method, Endpoint& endpoint, grpc::ClientContext& context, UnderWay::Kind kind,
               const std::stop_token& stop, const Attempt& attempt);

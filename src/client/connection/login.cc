@@ -1,5 +1,7 @@
 #include "client/connection/login.h"
 
+#include <absl/cleanup/cleanup.h>
+
 #include <algorithm>
 #include <utility>
 
@@ -75,6 +77,34 @@ Result<std::string> Login::answered(const pb::AuthenticateRequest& request, cons
     refusal_ = Refusal{std::move(tried), status, pause, steady_clock::now() + pause};
   }
   return status;
+}
+
+Result<std::string> Login::share(const std::string& server, SteadyTime deadline, const std::stop_token& stop,
+                                 const std::function<Result<std::string>()>& log_in) {
+  std::unique_lock lock(mutex_);
+  while (token_.empty() && running_.contains(server)) {
+    const std::shared_ptr<Outcome> outcome = running_[server];
+    if (!ended_.wait_until(lock, stop, deadline, [&] { return outcome->has_value(); })) {
+      return stop.stop_requested() ? Status(Code::kCanceled, "context canceled")
+                                   : Status(Code::kDeadlineExceeded, "context deadline exceeded");
+    }
+    // These two say that the other thread gave up, which is no reason for this one.
+    const Code code = (*outcome)->ok() ? Code::kOk : (*outcome)->status().code();
+    if (code != Code::kCanceled && code != Code::kDeadlineExceeded) return **outcome;
+  }
+  if (!token_.empty()) return token_;
+
+  const auto outcome = running_[server] = std::make_shared<Outcome>();
+  Result<std::string> result = Status(Code::kCanceled, "the login threw an exception");  // a callback of the program
+  const absl::Cleanup tell_others = [&] {
+    lock.lock();
+    *outcome = result;
+    running_.erase(server);
+    ended_.notify_all();
+  };
+  lock.unlock();
+  result = log_in();
+  return {result};  // a copy: the cleanup still reads it
 }
 
 }  // namespace kv::client

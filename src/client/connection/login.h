@@ -3,8 +3,13 @@
 #pragma once
 
 #include <chrono>
+#include <condition_variable>
+#include <functional>
+#include <map>
+#include <memory>
 #include <mutex>
 #include <optional>
+#include <stop_token>
 #include <string>
 
 #include "base/status.h"
@@ -36,7 +41,15 @@ class Login {
   Result<std::string> answered(const etcdserverpb::AuthenticateRequest& request, const Status& status,
                                etcdserverpb::AuthenticateResponse&& response);
 
+  // Returns the token, if there is one by now. Otherwise it runs `log_in`, unless another thread is logging in at the
+  // same `server`: then it waits for that result, until `deadline` or `stop`. A server compares only a few passwords in
+  // a second, so hundreds of threads must not each send theirs.
+  Result<std::string> share(const std::string& server, SteadyTime deadline, const std::stop_token& stop,
+                            const std::function<Result<std::string>()>& log_in);
+
  private:
+  using Outcome = std::optional<Result<std::string>>;  // empty while the login runs
+
   struct Refusal {
     Credentials credentials;
     Status why;
@@ -45,9 +58,11 @@ class Login {
   };
 
   const std::function<Result<Credentials>()> credentials_;
-  std::mutex mutex_;                  // guards the two below
-  std::string token_;                 // empty: none
-  std::optional<Refusal> refusal_{};  // the last one, until a login succeeds
+  std::mutex mutex_;                                         // guards all below
+  std::string token_;                                        // empty: none
+  std::optional<Refusal> refusal_{};                         // the last one, until a login succeeds
+  std::map<std::string, std::shared_ptr<Outcome>> running_;  // by server
+  std::condition_variable_any ended_;
 };
 
 }  // namespace kv::client

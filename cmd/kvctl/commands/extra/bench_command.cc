@@ -114,7 +114,7 @@ class Bench {
       clients_.push_back(std::get<0>(std::move(client)));
     }
     // Also reports early if the cluster can't be reached, or if we may not write the keys. Each client
-    // connects and logs in here: otherwise all its threads would log in at once, and be measured doing so.
+    // connects and logs in here: otherwise that would be measured.
     for (const auto& client : clients_) {
       const auto found = client->get(prefix_, {.range_end = client::prefix_end(prefix_), .limit = 1}, call());
       if (!found.ok()) return failed(found.status());
