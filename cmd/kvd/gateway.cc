@@ -52,6 +52,7 @@ constexpr auto kAwait = asio::as_tuple(asio::use_awaitable);  // errors come as 
 constexpr std::chrono::seconds kDialTimeout{5};
 constexpr std::chrono::milliseconds kAcceptPause{100};  // when there are no file descriptors left
 constexpr std::chrono::seconds kHeadTimeout{30};
+constexpr std::chrono::seconds kLinger{2};
 constexpr size_t kFilesKept = 32;
 constexpr size_t kPieceBytes = 16 << 10;
 
@@ -129,9 +130,26 @@ class Gateway {
       member.set_option(tcp::no_delay(true), ignored);
       client.set_option(asio::socket_base::keep_alive(true), ignored);
       member.set_option(asio::socket_base::keep_alive(true), ignored);
-      co_await (copy(client, member) && copy(member, client));
+      asio::steady_timer client_ended(client.get_executor(), steady_clock::time_point::max());
+      co_await (pass_requests(client, member, client_ended) && pass_answers(member, client, client_ended));
     }
     --connections_;
+  }
+
+  // `client_ended` is due when the client has sent everything.
+  static awaitable<void> pass_requests(tcp::socket& client, tcp::socket& member, asio::steady_timer& client_ended) {
+    co_await copy(client, member);
+    client_ended.expires_at({});
+  }
+
+  // Once the member has closed, a silent client must not keep its two files for ever.
+  static awaitable<void> pass_answers(tcp::socket& member, tcp::socket& client, asio::steady_timer& client_ended) {
+    co_await copy(member, client);
+    client_ended.expires_at(std::min(client_ended.expiry(), steady_clock::now() + kLinger));
+    co_await client_ended.async_wait(kAwait);
+    error_code ignored;
+    client.close(ignored);
+    member.close(ignored);
   }
 
   awaitable<void> serve_one_get(tcp::socket& client, tcp::socket& member) {

@@ -27,6 +27,8 @@ bool ServerStream::write_encoded(const google::protobuf::Message& prototype, std
 }
 
 void CallTable::add(Row row) {
+  constexpr size_t kStrangersRequestBytes = 64 << 10;
+  if (gate_ != nullptr && row.right == Right::kOpen) row.max_request_bytes = kStrangersRequestBytes;
   KV_CHECK(!by_path_.contains(row.path), "two rows for " + row.path);
   KV_CHECK((row.kind == Kind::kUnary) == static_cast<bool>(row.unary), "handler and kind disagree: " + row.path);
   row.activity = activity_.get();

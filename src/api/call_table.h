@@ -37,6 +37,7 @@ class ServerStream {
   virtual bool write_encoded(const google::protobuf::Message& prototype, std::string_view own,
                              std::shared_ptr<const void> owner, std::string_view shared);
   virtual bool sends_encoded() const { return false; }
+  virtual bool compresses() const { return false; }
   virtual void finish(Status status) = 0;
   virtual size_t queued_bytes() const = 0;
   virtual void on_drained(size_t below_bytes, absl::AnyInvocable<void()> ready) = 0;
@@ -62,6 +63,8 @@ struct Row {
   // The gate that the handler asks first, see CallTable. A codec may ask it before it parses a request, so that nothing
   // is parsed for callers without the right to call.
   Gate* gate = nullptr;
+  // Set by the table for calls that need no login. The front end's own limit applies too.
+  size_t max_request_bytes = SIZE_MAX;
   // Set by the table: where a front end reports the calls that have ended.
   Activity* activity = nullptr;
   Deed deed = Deed::kOther;

@@ -9,6 +9,8 @@
 #include <atomic>
 #include <cstddef>
 #include <cstdlib>
+#include <memory>
+#include <utility>
 
 namespace kv {
 
@@ -17,6 +19,9 @@ class MemoryBudget {
  public:
   // What every connection may hold, however little is left. Enough for health checks, keep-alives and small calls.
   static constexpr size_t kLeastShare = 256 << 10;
+
+  // A request up to this size costs about as much as its call does anyway.
+  static constexpr size_t kSmallRequestBytes = 8 << 10;
 
   // `max_extra_bytes`: how far stretch() may raise the limit.
   explicit MemoryBudget(size_t max_bytes, size_t max_extra_bytes = 0)
@@ -39,6 +44,9 @@ class MemoryBudget {
   size_t max() const { return max_bytes_ + extra_.load(std::memory_order_relaxed); }
   // Little is left, even after `freed_bytes` more are released.
   bool is_short(size_t freed_bytes = 0) const { return used() >= max() - max_bytes_ / 4 + freed_bytes; }
+  // Whether a request is refused although its connection has room for it. Closing connections brings the budget back
+  // before this happens, except for what their calls leave behind.
+  bool refuses(size_t request_bytes) const { return request_bytes > kSmallRequestBytes && used() > max() + max() / 4; }
   // What one connection may hold now, and never more than `most`: a quarter of what is left, so that four connections
   // that take all they can leave something for a fifth.
   size_t share(size_t most) const {
@@ -101,12 +109,20 @@ class MemoryAccount {
   int bursts_ = 0;
 };
 
+// What the calls of a connection tell it. When memory is short, it decides which connections give way.
+struct ClientRecord {
+  std::atomic<bool> user_seen{false};  // a call has proved a user
+  std::atomic<size_t> drawn_bytes{0};  // see DrawnMemory
+};
+
 // Memory for one client outside its connection: an answer that is being built, its watches. Takes only what is
 // available. One thread at a time; releases everything when it is destroyed.
 class DrawnMemory {
  public:
   // null: nothing is counted, and every request is granted. The budget must outlive this object.
-  explicit DrawnMemory(MemoryBudget* budget) : budget_(budget) {}
+  // `client`: for memory that the client can keep for as long as it likes. May be null.
+  explicit DrawnMemory(MemoryBudget* budget, std::shared_ptr<ClientRecord> client = nullptr)
+      : budget_(budget), client_(std::move(client)) {}
   ~DrawnMemory() { (void)resize(0); }
   DrawnMemory(const DrawnMemory&) = delete;
   DrawnMemory& operator=(const DrawnMemory&) = delete;
@@ -117,6 +133,7 @@ class DrawnMemory {
     if (budget_ == nullptr) return true;
     if (bytes > held_ && budget_->used() + (bytes - held_) > budget_->max()) return false;
     budget_->used_.fetch_add(bytes - held_, std::memory_order_relaxed);  // modulo 2^64, also downwards
+    if (client_) client_->drawn_bytes.fetch_add(bytes - held_, std::memory_order_relaxed);
     held_ = bytes;
     return true;
   }
@@ -124,6 +141,7 @@ class DrawnMemory {
 
  private:
   MemoryBudget* const budget_;
+  const std::shared_ptr<ClientRecord> client_;
   size_t held_ = 0;
 };
 

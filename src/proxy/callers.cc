@@ -20,16 +20,13 @@ constexpr size_t kMetadataBytesMax = 8 << 10;
 constexpr size_t kLoginsMax = 1000;
 constexpr std::chrono::seconds kLoginKept{10};
 
+// Only what a member reads. Some other names make it close the connection, and gRPC aborts the process for others.
+// Credentials come from the CallContext: a member must see the same user as the cache and the shared watches.
 bool is_passed_on(const std::string& key, const std::string& value) {
-  // These belong to the caller's own connection. HTTP/2 forbids some of them.
-  constexpr auto kOwn =
-      std::to_array<std::string_view>({"user-agent", "content-type", "content-length", "te", "host", "accept-encoding",
-                                       "connection", "proxy-connection", "keep-alive", "upgrade", "transfer-encoding"});
-  // A member must see the user that the cache and the shared watches see: only CallContext says who that is.
-  constexpr auto kCredentials =
-      std::to_array<std::string_view>({"token", "authorization", "grpcgateway-authorization", "grpcgateway-cookie"});
-  return !key.starts_with(':') && !key.starts_with("grpc-") && std::ranges::count(kOwn, key) == 0 &&
-         std::ranges::count(kCredentials, key) == 0 && client::can_be_sent(key, value);
+  constexpr auto kKnown =
+      std::to_array<std::string_view>({"hasleader", "client-api-version", "at-revision", "ask-member",
+                                       "kvd-backup-format", "traceparent", "tracestate"});
+  return std::ranges::count(kKnown, key) > 0 && client::can_be_sent(key, value);
 }
 
 Result<client::Metadata> metadata_of(const CallContext& call) {

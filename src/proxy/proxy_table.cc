@@ -113,7 +113,9 @@ class ClusterProxy final : public Proxy {
         // What a user may see is not for others: only watches without one are joined.
         const CallContext& call = *stream->call();
         const bool has_user = !call.token.empty() || !call.basic.empty() || call.certificate_user.has_value();
-        if (path == "/etcdserverpb.Watch/Watch" && !has_user) return watches_.serve(std::move(stream));
+        // Compressing an event for each of a stream's watches would hold up the thread that all joined watches share.
+        if (path == "/etcdserverpb.Watch/Watch" && !has_user && !stream->compresses())
+          return watches_.serve(std::move(stream));
         open_tunnel(*upstream_, callers_, path, *response, std::move(stream));
       };
     }
@@ -147,14 +149,12 @@ class ClusterProxy final : public Proxy {
       };
     }
     return [this, plain, once, path](const CallPtr& call, const MessagePtr& request, UnaryDone done) {
-      forget_what_changes(path, *request);
-      const std::shared_ptr<Message> kept(request->New());
-      kept->CopyFrom(*request);
-      plain(call, *request,
-            [this, path, kept, then = once(std::move(done))](const Status& status, const Message* answer) {
-              forget_what_changes(path, *kept);  // an answer from before the write may have arrived meanwhile
-              then(status, answer);
-            });
+      const auto forget = forgetter(path, *request);
+      forget();
+      plain(call, *request, [forget, then = once(std::move(done))](const Status& status, const Message* answer) {
+        forget();  // an answer from before the write may have arrived meanwhile
+        then(status, answer);
+      });
     };
   }
 
@@ -223,16 +223,19 @@ class ClusterProxy final : public Proxy {
           });
   }
 
-  void forget_what_changes(std::string_view path, const Message& request) {
-    if (path == "/etcdserverpb.KV/Put") return cache_.forget(as<etcdserverpb::PutRequest>(request).key(), {});
+  // Removes from the cache what the request may change. It does not keep the request, which may be large when parsed.
+  std::function<void()> forgetter(std::string_view path, const Message& request) {
+    if (path == "/etcdserverpb.KV/Put")
+      return [this, key = as<etcdserverpb::PutRequest>(request).key()] { cache_.forget(key, {}); };
     if (path == "/etcdserverpb.KV/DeleteRange") {
       const auto& range = as<etcdserverpb::DeleteRangeRequest>(request);
-      return cache_.forget(range.key(), range.range_end());
+      return [this, key = range.key(), end = range.range_end()] { cache_.forget(key, end); };
     }
     // A transaction, a lease or a compaction may change anything.
     if (path == "/etcdserverpb.KV/Txn" || path == "/etcdserverpb.KV/Compact" ||
         path == "/etcdserverpb.Lease/LeaseRevoke")
-      cache_.forget_all();
+      return [this] { cache_.forget_all(); };
+    return [] {};
   }
 
   // Whether the caller may watch, and where the cluster is.

@@ -48,7 +48,8 @@ RangeCache::Answer RangeCache::find(const etcdserverpb::RangeRequest& request, c
 void RangeCache::add(const etcdserverpb::RangeRequest& request, const std::string& token, Answer answer, Time asked,
                      uint64_t writes) {
   std::string name = name_of(request, token);
-  const size_t bytes = name.size() + answer->ByteSizeLong();
+  constexpr size_t kParsedKeyBytes = 160;  // besides its key and value
+  const size_t bytes = name.size() + answer->ByteSizeLong() + kParsedKeyBytes * static_cast<size_t>(answer->kvs_size());
   if (bytes > limits_.bytes / 8) return;
   const std::lock_guard lock(mutex_);
   // A write since then may have removed nothing yet, and this answer may be from before it.

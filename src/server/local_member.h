@@ -312,9 +312,14 @@ class LocalMember final : public Member, public MembershipObserver {
   void confirm_denial(CallPtr call, const kvdpb::Command& command, Denial denial,
                       absl::AnyInvocable<void(Status, kvdpb::Command*)> then);
 
-  // `permitted`: confirm_denial() has said so.
+  // Calls `then` soon with the command, which waits as bytes; or with an error, at the latest after `give_up_ms`.
+  void propose_later(CallPtr call, const kvdpb::Command& command, int64_t give_up_ms,
+                     absl::AnyInvocable<void(Status, kvdpb::Command*)> then);
+
+  // `permitted`: confirm_denial() has said so. `give_up_ms`: of a command that has waited for its turn to copy.
   template <typename Response>
-  void propose(const CallPtr& client, kvdpb::Command& command, Done<Response> done, bool permitted = false) {
+  void propose(const CallPtr& client, kvdpb::Command& command, Done<Response> done, bool permitted = false,
+               int64_t give_up_ms = 0) {
     const CallContext& call = *client;
     command.set_at_revision(call.at_revision);
     if (Status refused = require_leader(call); !refused.ok()) return done(std::move(refused), {});
@@ -328,10 +333,22 @@ class LocalMember final : public Member, public MembershipObserver {
                               propose<Response>(client, *same, std::move(done), /*permitted=*/true);
                             });
     }
+    const size_t copies = copied_values(command);
+    auto copying = copies > 0 ? space_.ask_to_copy(copies * options_.max_request_bytes) : nullptr;
+    if (copies > 0 && !copying) {
+      if (give_up_ms == 0) give_up_ms = now_ms() + request_timeout_ms();
+      return propose_later(client, command, give_up_ms,
+                           [=, this, done = std::move(done)](Status status, kvdpb::Command* same) mutable {
+                             if (!status.ok()) return done(std::move(status), {});
+                             propose<Response>(client, *same, std::move(done), /*permitted=*/true, give_up_ms);
+                           });
+    }
     const auto room = space_.ask(space_cost(command));
     if (room == SpaceGuard::Verdict::kQuota || (room == SpaceGuard::Verdict::kDisk && !others_go_on_))
       return raise_no_space(room, [done = std::move(done)]() mutable { done(errors::no_space(), {}); });
-    Completion completion = [done = std::move(done)](Status status, google::protobuf::Message* response) mutable {
+    Completion completion = [done = std::move(done), copying = std::move(copying)](
+                                Status status, google::protobuf::Message* response) mutable {
+      copying.reset();
       auto* const own = static_cast<Response*>(response);
       done(std::move(status), own != nullptr ? std::move(*own) : Response());
     };
@@ -443,6 +460,7 @@ class LocalMember final : public Member, public MembershipObserver {
   AutoCompaction auto_compaction_;  // the worker's
   enum class CompactionEnd : uint8_t { kNone, kDone, kFailed };
   std::atomic<CompactionEnd> compaction_end_{CompactionEnd::kNone};  // of the one it asked for; the worker takes it
+  SpaceGuard space_;                                                 // outlives the calls, which hold places in it
   PendingCalls calls_;
   PeerCalls peer_calls_;
   LeaseThread leases_;
@@ -470,7 +488,6 @@ class LocalMember final : public Member, public MembershipObserver {
   Passwords passwords_;
   LongReads long_reads_;
   Alarms alarms_;
-  SpaceGuard space_;
   SlowCalls slow_calls_;
   CorruptionCheck corruption_;
   std::atomic<bool> raising_no_space_{false};

@@ -58,6 +58,7 @@ LocalMember::LocalMember(const MemberOptions& options, std::function<void(Status
     : options_(options),
       failed_(first_of_all(std::move(failed))),
       auto_compaction_(options.auto_compaction, now_ms()),
+      space_({.quota_bytes = options.quota_bytes, .min_free_bytes = options.min_free_bytes}, space_ports()),
       calls_(options.max_pending_calls, options.max_pending_bytes, random_number()),
       peer_calls_(peer_call_ports(), random_number()),
       leases_(lease_options(options)),
@@ -69,7 +70,6 @@ LocalMember::LocalMember(const MemberOptions& options, std::function<void(Status
       stats_(Clock::system().wall_ms(), now_ms()),
       passwords_(options.bcrypt_cost),
       long_reads_(std::clamp(std::thread::hardware_concurrency() / 2, 2U, 4U)),
-      space_({.quota_bytes = options.quota_bytes, .min_free_bytes = options.min_free_bytes}, space_ports()),
       slow_calls_(options.slow_call_ms),
       corruption_(corruption_options(options)) {}
 
@@ -156,6 +156,7 @@ Status LocalMember::open() {
   if (options_.force_new_cluster) KV_RETURN_IF_ERROR(become_the_only_member(*configuration));
 
   store::WatchHubOptions watch_options;
+  watch_options.chunk_bytes = options_.watch_chunk_bytes;
   watch_options.progress_interval_ms = options_.watch_progress_interval_ms;
   watch_options.seed = random_number();
   watch_parts_.hub = std::make_shared<store::WatchHubThread>(store_->changes(), watch_options, Clock::system());

@@ -24,6 +24,14 @@ bool may_take_many_steps(const TxnRequest& request) {
   return any(request.success()) || any(request.failure()) || store::has_nested(request);
 }
 
+// Its compares and operations at all levels. Each takes some 150 bytes when it is parsed, and two on the wire.
+size_t count_parts(const TxnRequest& request) {
+  size_t parts = static_cast<size_t>(request.compare_size() + request.success_size() + request.failure_size());
+  for (const auto* ops : {&request.success(), &request.failure()})
+    for (const RequestOp& op : *ops) parts += op.has_request_txn() ? count_parts(op.request_txn()) : 0;
+  return parts;
+}
+
 // A single value is copied however large it is, without a limit.
 Status read(const store::Store& state, const RangeRequest& request, RangeResponse* response, store::AnswerRoom* room) {
   static const auto series = [](const char* success) {
@@ -190,6 +198,18 @@ void LocalMember::confirm_denial(CallPtr call, const kvdpb::Command& command, De
   });
 }
 
+void LocalMember::propose_later(CallPtr call, const kvdpb::Command& command, int64_t give_up_ms,
+                                absl::AnyInvocable<void(Status, kvdpb::Command*)> then) {
+  constexpr int64_t kBetweenTriesMs = 1;
+  if (now_ms() >= give_up_ms) return then(errors::too_many_requests(), nullptr);
+  auto again = [call, bytes = command.SerializeAsString(), then = std::move(then)](const Status& turn) mutable {
+    if (!turn.ok() || call->cancelled()) return then(turn.ok() ? errors::canceled() : turn, nullptr);
+    kvdpb::Command same;
+    same.ParseFromString(bytes) ? then(Status(), &same) : then(errors::too_large(), nullptr);
+  };
+  long_reads_.add(std::move(call), std::move(again), kBetweenTriesMs);
+}
+
 void LocalMember::put(CallPtr call, std::unique_ptr<PutRequest> request, Done<PutResponse> done) {
   if (Status bad = store::check(*request); !bad.ok()) return done(std::move(bad), {});
   propose(call, &kvdpb::Command::set_allocated_put, std::move(request), std::move(done));
@@ -236,10 +256,21 @@ void LocalMember::read_txn(CallPtr call, std::unique_ptr<TxnRequest> request, Do
   const bool local = asked && serializable(request->success()) && serializable(request->failure());
   if (Status refused = check_readable(local); !refused.ok()) return done(std::move(refused), {});
   CallContext& context = *call;
-  auto serve = [this, call = std::move(call), request = std::move(request),
+  // The budget counts a request's bytes, so one with many parts must wait as bytes.
+  constexpr size_t kFewParts = 32;
+  std::string bytes;
+  if (count_parts(*request) > kFewParts) bytes = std::exchange(request, nullptr)->SerializeAsString();
+  auto serve = [this, call = std::move(call), request = std::move(request), bytes = std::move(bytes),
                 done = std::move(done)](const Status& ready) mutable {
     if (!ready.ok()) return done(ready, {});
-    serve_read(std::move(call), std::move(request), std::move(done));
+    if (request) return serve_read(std::move(call), std::move(request), std::move(done));
+    auto attempt = [this, call, bytes = std::move(bytes)](store::AnswerRoom* room, Done<TxnResponse>& answer) {
+      TxnRequest same;
+      if (same.ParseFromString(bytes)) return try_read(*call, same, room, /*briefly=*/false, answer);
+      answer(errors::too_large(), {});  // JSON can be nested more deeply than protobuf parses
+      return true;
+    };
+    make_long_answer(long_reads_, std::move(call), std::move(attempt), std::move(done));
   };
   if (local && may_read_at_once(context)) return serve(Status());
   engine_->read_for(context, std::move(serve));

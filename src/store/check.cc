@@ -50,15 +50,14 @@ class Intervals {
  public:
   void add(std::string_view begin, std::string_view end) {
     if (begin >= end) return;
-    auto it = ends_.upper_bound(begin);
-    if (it != ends_.begin() && std::prev(it)->second >= begin) --it;
-    std::string from(begin), to(end);
-    while (it != ends_.end() && it->first <= to) {
-      from = std::min(from, it->first);
-      to = std::max(to, it->second);
-      it = ends_.erase(it);
-    }
-    ends_.emplace(std::move(from), std::move(to));
+    // Bounds may be long. Those that are here already are neither copied nor compared with each other.
+    auto next = ends_.upper_bound(begin);
+    const bool joins = next != ends_.begin() && std::prev(next)->second >= begin;
+    std::string& to = (joins ? std::prev(next) : ends_.emplace_hint(next, begin, ""))->second;
+    if (to >= end) return;
+    to = end;
+    for (; next != ends_.end() && next->first <= end; next = ends_.erase(next))
+      if (next->second > end) to = std::move(next->second);
   }
   void add(const Intervals& other) {
     for (const auto& [begin, end] : other.ends_) add(begin, end);

@@ -32,6 +32,8 @@ constexpr size_t kMaxBytesPerRead = 256 << 10;
 constexpr size_t kRecordBytes = 17 << 10;
 constexpr size_t kNoPause = SIZE_MAX;
 
+constexpr size_t kStateBytes = 13 << 10;  // of an idle stream; measured
+
 // What the BIO works on, and the state that it keeps.
 struct Wire {
   int fd;
@@ -181,6 +183,7 @@ class SslStream final : public Stream {
     while (done < size) {
       ERR_clear_error();
       const int n = SSL_write(ssl_.get(), data + done, static_cast<int>(std::min<size_t>(size - done, kMaxBytes)));
+      writing_ = n <= 0;
       if (n <= 0) {
         const Outcome outcome = why_not(n);
         if (done == 0) return outcome;
@@ -199,6 +202,13 @@ class SslStream final : public Stream {
     ERR_clear_error();
     SSL_shutdown(ssl_.get());
     ERR_clear_error();
+  }
+
+  size_t held_bytes() const override {
+    if (!ssl_) return 0;
+    // OpenSSL keeps a buffer only while a record is under way (SSL_MODE_RELEASE_BUFFERS). "RB": it waits for a body.
+    const bool reading = SSL_has_pending(ssl_.get()) == 1 || std::strcmp(SSL_rstate_string(ssl_.get()), "RB") == 0;
+    return kStateBytes + (reading ? kRecordBytes : 0) + (writing_ ? kRecordBytes : 0);
   }
 
   std::string_view protocol() const override {
@@ -321,8 +331,9 @@ class SslStream final : public Stream {
   SslPtr ssl_;
   const bool names_user_;
   bool more_ = false;
-  bool failed_ = false;  // nothing more is read or written
-  bool ended_ = false;   // ... because the other side ended without close_notify
+  bool writing_ = false;  // a record waits for the socket
+  bool failed_ = false;   // nothing more is read or written
+  bool ended_ = false;    // ... because the other side ended without close_notify
   std::string failure_;
   mutable bool user_known_ = false;
   mutable std::optional<std::string> user_;

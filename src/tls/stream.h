@@ -45,6 +45,8 @@ class Stream {
   virtual void end_write() = 0;
 
   // ---- once the handshake is done ----
+  // An estimate of the memory that OpenSSL holds for this stream. It changes with read() and write().
+  virtual size_t held_bytes() const = 0;
   // What ALPN chose; empty: nothing was negotiated.
   virtual std::string_view protocol() const = 0;
   // The CN of the dialling client's verified certificate, when client_cert_auth is set; empty when it has none. Nothing

@@ -154,6 +154,24 @@ TEST_F(Http1Test, Headers_above_the_limit_are_431) {
   EXPECT_EQ(status(ask(many + kClose)), 431);
 }
 
+TEST_F(Http1Test, A_head_has_its_limits_however_it_is_cut) {
+  start();
+  // The server reads each piece by itself, because it answers another client in between.
+  const auto send_in_pieces = [&](const std::string& piece, int pieces) {
+    RawPeer peer(port());
+    peer.send(std::string("GET /version HTTP/1.1\r\nHost: h\r\na"));
+    for (int i = 0; i < pieces; ++i) {
+      EXPECT_EQ(status(ask(std::string("GET /version HTTP/1.1\r\n") + kClose)), 200);
+      peer.send(piece);
+    }
+    peer.send(std::string(":\r\n\r\n"));
+    return status(peer.receive());
+  };
+  EXPECT_EQ(send_in_pieces(":" + std::string(3000, 'v') + "\r\na", 20), 200);
+  EXPECT_EQ(send_in_pieces(":" + std::string(3000, 'v') + "\r\na", 30), 431);
+  EXPECT_EQ(send_in_pieces(":\r\na:\r\na:\r\na:\r\na:\r\na:\r\na", 50), 431);
+}
+
 TEST_F(Http1Test, Many_short_headers_are_431) {
   start();
   std::string fields;

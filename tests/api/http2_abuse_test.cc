@@ -3,6 +3,7 @@
 
 #include <string>
 
+#include "api/net/wire/idle_resets.h"
 #include "api/net_fixture.h"
 
 namespace kv::test {
@@ -42,6 +43,33 @@ TEST_F(Http2AbuseTest, Rapid_resets_end_the_connection) {  // CVE-2023-44487
   EXPECT_EQ(goaway(client, &why), static_cast<int>(kEnhanceYourCalm));
   EXPECT_EQ(why, "too_many_resets");
   expect_others_are_served();
+}
+
+TEST_F(Http2AbuseTest, A_call_that_is_cancelled_before_it_is_sent_ends_no_other) {
+  start();
+  RawHttp2 client(port());
+  EXPECT_EQ(client.call(1, kEmptyCall, grpc_frame("")).grpc_status(), 0);
+  client.reset(3);
+  EXPECT_EQ(client.call(5, kEmptyCall, grpc_frame("")).grpc_status(), 0);
+}
+
+TEST(IdleResets, Only_these_frames_are_taken_out_however_the_bytes_are_cut) {
+  const auto reset = [](uint32_t id) {
+    return encode_frame({.type = kRstStream, .stream = id, .payload = big_endian_32(8)});
+  };
+  const std::string begin = std::string(24, 'p') + reset(1) + encode_frame({.type = kHeaders, .stream = 3});
+  const std::string middle = encode_frame({.type = kData, .stream = 3, .payload = reset(5)}) + reset(3) + reset(4);
+  const std::string all = begin + reset(5) + middle + reset(7) + reset(9) + reset(1);
+  for (size_t piece = 1; piece <= all.size(); ++piece) {
+    api::IdleResets filter;
+    std::string passed;
+    size_t resets = 0;
+    for (size_t at = 0; at < all.size(); at += piece)
+      resets +=
+          filter.filter(std::string_view(all).substr(at, piece), [&](std::string_view bytes) { passed += bytes; });
+    EXPECT_EQ(passed, begin + middle + reset(1)) << piece;
+    EXPECT_EQ(resets, 3U) << piece;
+  }
 }
 
 TEST_F(Http2AbuseTest, Resets_that_the_client_provokes_end_the_connection) {  // CVE-2025-8671

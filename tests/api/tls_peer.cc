@@ -70,6 +70,8 @@ bool TlsPeer::send(std::string_view bytes) {
   return bytes.empty() || SSL_write(state_->ssl, bytes.data(), static_cast<int>(bytes.size())) > 0;
 }
 
+void TlsPeer::send_raw(std::string_view bytes) { (void)::send(state_->fd, bytes.data(), bytes.size(), MSG_NOSIGNAL); }
+
 std::string TlsPeer::receive() {
   std::string bytes(64 << 10, '\0');
   const int n = SSL_read(state_->ssl, bytes.data(), static_cast<int>(bytes.size()));

@@ -27,6 +27,7 @@ class TlsPeer {
   bool shaken() const;           // the handshake succeeded on this side
   std::string protocol() const;  // what ALPN chose
   bool send(std::string_view bytes);
+  void send_raw(std::string_view bytes);  // outside TLS: a part of a record
   // The received bytes; empty at the end, for whatever reason, or when nothing arrives for kPatienceMs.
   std::string receive();
   std::string receive_until(std::string_view text);

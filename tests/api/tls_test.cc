@@ -282,7 +282,23 @@ TEST_F(TlsTest, An_idle_connection_does_not_keep_the_buffer_of_a_long_request) {
   TlsPeer peer(port());
   ASSERT_TRUE(peer.send("GET /version HTTP/1.1\r\nHost: h\r\nA: " + std::string(40'000, 'a') + "\r\n\r\n"));
   ASSERT_NE(peer.receive_until("one\n").find("200 OK"), std::string::npos);
-  EXPECT_TRUE(eventually([&] { return server_->memory_bytes() < 20'000; })) << server_->memory_bytes();
+  EXPECT_TRUE(eventually([&] { return server_->memory_bytes() < 30'000; })) << server_->memory_bytes();
+}
+
+TEST_F(TlsTest, The_budget_counts_what_OpenSSL_holds_for_a_connection) {
+  start_tls();
+  // The header of a record of 16 KiB, alone and with a part of its body.
+  for (const std::string part : {"", "body"}) {
+    {
+      TlsPeer peer(port());
+      ASSERT_TRUE(peer.send("GET /version HTTP/1.1\r\nHost: h\r\n\r\n"));
+      ASSERT_NE(peer.receive_until("one\n").find("200 OK"), std::string::npos);
+      EXPECT_TRUE(eventually([&] { return server_->memory_bytes() > 20'000 && server_->memory_bytes() < 30'000; }));
+      peer.send_raw("\x17\3\3\x40\1" + part);
+      EXPECT_TRUE(eventually([&] { return server_->memory_bytes() > 35'000; })) << server_->memory_bytes();
+    }
+    EXPECT_TRUE(eventually([&] { return server_->memory_bytes() == 0; })) << server_->memory_bytes();
+  }
 }
 
 TEST_F(TlsTest, Large_bodies_pass_both_ways_and_a_slow_reader_stops_nobody) {

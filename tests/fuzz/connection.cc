@@ -12,6 +12,7 @@
 #include "api/net/connection.h"
 #include "api/net/core.h"
 #include "api/net/io/io_thread.h"
+#include "base/check.h"
 #include "conformance/grpc/test_service.h"
 #include "etcdserverpb/rpc.pb.h"
 
@@ -46,7 +47,8 @@ class MemorySocket final : public api::Socket {
     first.erase(0, n);
     if (first.empty()) pieces_.pop_front();
     pauses_ = n == 0;
-    return {.bytes = n, .state = n > 0 ? api::Transfer::State::kOk : api::Transfer::State::kWouldBlock};
+    return {
+        .bytes = n, .state = n > 0 ? api::Transfer::State::kOk : api::Transfer::State::kWouldBlock, .more = n == room};
   }
   api::Transfer write(const char*, size_t size) override {
     if (slowness_ == 0) return {.bytes = size};
@@ -99,6 +101,7 @@ class Server {
     add_watch();
     std::vector<api::Route> routes = api::gateway_routes(table_, {});
     routes.push_back({"", "/echo/*", [](std::shared_ptr<api::HttpRequest> request, auto reply) {
+                        KV_CHECK(request->headers.size() <= 2048, "a head has a limit");
                         reply({.body = request->path + request->query + request->body});
                       }});
     api::ServerOptions options;

@@ -15,9 +15,26 @@ constexpr size_t kPausesAtEnd = 2;
 
 // ---- HTTP/1.1: text, cut into pieces ----
 
+// Limits are far beyond the length of an input. So the byte 0xfe repeats what is before it: the next two bytes say how
+// much of it, and how often.
+std::string inflate(std::string_view input) {
+  constexpr size_t kMaxBytes = 300'000;
+  std::string text;
+  for (Choices choices(input); !choices.empty();) {
+    text += static_cast<char>(choices.byte());
+    if (text.back() != '\xfe') continue;
+    text.pop_back();
+    const std::string part = text.substr(text.size() - std::min(text.size(), choices.byte()));
+    const size_t root = choices.byte();
+    for (size_t left = 2 * root * root; left > 0 && !part.empty() && text.size() < kMaxBytes; --left) text += part;
+  }
+  return text;
+}
+
 void run_http1(std::string_view input) {
-  Choices choices(input);
-  const size_t piece = 1 + choices.byte() * choices.byte();
+  const std::string text = inflate(input);
+  Choices choices(text);
+  const size_t piece = 1 + choices.byte() * choices.byte() * (text.size() > 65'536 ? 4 : 1) + text.size() / 1000;
   const size_t slowness = choices.byte();
   std::vector<std::string> pieces;
   while (!choices.empty()) pieces.emplace_back(choices.bytes(piece));
@@ -176,6 +193,9 @@ Target http1_target() {
                     whole + "POST /v3/watch HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n4a\r\n"
                             R"({"create_request":{"start_revision":99999,"prev_kv":true,"fragment":true}})"
                             "\r\n15\r\n{\"cancel_request\":{}}\r\n0\r\n\r\n",
+                    whole + "PUT /echo/ HTTP/1.1\r\nHost: h\r\nA: b\r\n\xfe\6\2Transfer-Encoding: chunked\r\n\r\n"
+                            "1\r\nx\r\n\xfe\6\x10"
+                            "0\r\nTrailer: t\xfe\1\x10\r\n\r\n",
                     whole + "HEAD /echo/x HTTP/1.1\r\nHost: h\r\nConnection: close\r\nExpect: 100-continue\r\n\r\n",
                     whole + "GET /v3/watch HTTP/1.1\r\n" + test::kWebSocketHeaders + "\r\n" +
                         test::client_frame(0x81, R"({"create_request":{"key":"YQ=="}})") +

@@ -51,6 +51,9 @@ class RunningMember {
     options_.bcrypt_cost = 4;
     options_.record_authors = true;
     options_.min_free_bytes = 0;
+    // So that small requests reach the code for large revisions.
+    options_.watch_chunk_bytes = 16;
+    options_.max_request_bytes = 4 << 10;
     options_.write_buffer_bytes = 4 << 20;
     std::filesystem::remove_all(options_.data_dir);
     start();

@@ -123,6 +123,65 @@ class CostlyRequests(OneMember):
         self.send_unread("/etcdserverpb.KV/Range", [body] * 900, compressed=True).wait_for_refusals(700)
         self.expect_little_memory()
 
+    def test_transactions_of_many_parts_wait_as_bytes(self):
+        self.member.put("k", LARGE, timeout=60)
+        body = b""
+        for _ in range(3):
+            body = field(2, field(4, body)) * 23
+        # The answers of the first ones fill the connection, so the others wait.
+        connection = self.send_unread("/etcdserverpb.KV/Txn", [field(2, field(1, field(1, b"k"))) * 3] * 20 + [body] * 250)
+        connection.request(1001, head("/nowhere", **GRPC))
+        connection.wait_for_refusals(1)
+        self.expect_little_memory()
+
+    def test_requests_that_were_reset_count_until_they_are_dropped(self):
+        slow = gzip.compress(field(15, b"") * 900_000)
+        block = head("/etcdserverpb.KV/Range", grpc_encoding="gzip", **GRPC)
+        # These keep the thread that parses busy.
+        for _ in range(20):
+            self.send_unread("/etcdserverpb.KV/Range", [slow] * 2, compressed=True)
+        connection = self.send_unread("/etcdserverpb.KV/Range", [])
+        with contextlib.suppress(ConnectionError):
+            for stream in range(1, 1200, 2):
+                connection.request(stream, block, message(field(1, bytes(1_000_000))))
+                connection.send(frame(3, 0, stream, bytes(4)))
+        self.expect_little_memory()
+
+    def test_a_long_trailer_is_refused(self):
+        with socket.create_connection(("127.0.0.1", self.member.client), timeout=60) as connection:
+            # The second request is read as a whole while the first one waits.
+            connection.sendall(b"GET /v2/keys/k?wait=true HTTP/1.1\r\nHost: h\r\n\r\n"
+                               b"PUT /v2/keys/a HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n"
+                               b"0\r\nA: " + b"a" * 65_600 + b"\r\n\r\n")
+            answers = connection.makefile("rb")
+            self.assertIn(b"200", answers.readline())
+            self.member.put("/k", "v", timeout=60)
+            self.assertIn(b"a line is too long", answers.read())
+
+    def test_unread_refusals_do_not_repeat_a_long_path(self):
+        start = literal(":method", "POST") + literal(":scheme", "http")
+        path, kind = literal(":path", "/" + "%" * 2100, index=True), literal("content-type", "application/grpc")
+        for _ in range(80):
+            connection = self.enterContext(contextlib.closing(Connection(self.member.client, receive=4096)))
+            with contextlib.suppress(ConnectionError):
+                connection.send(b"".join(frame(1, 5, n, start + (path if n == 1 else indexed(62)) + kind)
+                                         for n in range(1, 3600, 2)))
+            self.member.get("k")  # paces this client
+        self.expect_little_memory()
+
+    def test_an_idle_connection_keeps_nothing_of_a_long_head(self):
+        names = "content_type", "user_agent", "grpc_timeout", "grpc_encoding", "grpc_accept_encoding"
+        for _ in range(800):
+            connection = self.enterContext(contextlib.closing(Connection(self.member.client)))
+            connection.socket.settimeout(120)
+            for number, name in enumerate(names):
+                block = head("/etcdserverpb.KV/Put", **{name: "a" * 63_000})
+                pieces = [block[at:at + 16_000] for at in range(0, len(block), 16_000)]
+                connection.send(b"".join(frame(9 if n else 1, (n == 0) | 4 * (n == 3), 2 * number + 1, piece)
+                                         for n, piece in enumerate(pieces)))
+            connection.wait_for_refusals(len(names))
+        self.expect_little_memory()
+
     def test_contenders_for_a_lock_count_against_the_budget(self):
         body = gzip.compress(field(1, b"n" * 100_000))
         for _ in range(10):
@@ -209,6 +268,17 @@ class CostlyRequests(OneMember):
                 for _ in range(60):
                     stream.send({"create_request": {"key": b64(LARGE)}})
         self.expect_little_memory()
+
+    def test_the_last_fragment_of_a_revision_may_have_no_event(self):
+        puts = [{"request_put": {"key": b64(key), "value": b64(value)}} for key, value in (("a", LARGE), ("b", "1"))]
+        revision = self.member.call("/v3/kv/txn", {"success": puts}, timeout=60)["header"]["revision"]
+        stream = self.stream()
+        stream.send({"create_request": {"key": b64("a"), "start_revision": revision, "fragment": True}})
+        stream.result()
+        parts = [stream.result()]
+        while parts[-1].get("fragment"):
+            parts.append(stream.result())
+        self.assertEqual([event["kv"]["key"] for part in parts for event in part.get("events", [])], [b64("a")])
 
     def test_single_keys_of_a_transaction_count_against_the_budget(self):
         self.member.put("k", LARGE, timeout=60)
@@ -476,6 +546,34 @@ class DeepPaths(OneMember):
         self.member.put(path, "v", timeout=60)
         calls = ("GET", ""), ("PUT", "?prevValue=v&value=w"), ("PUT", "?prevExist=true&value=x"), ("DELETE", "")
         self.assertEqual([self.status(method, path + query) for method, query in calls], [200] * 4)
+
+
+class CopyingWrites(OneMember):
+    QUOTA = 32 << 20
+
+    def flags(self, directory):
+        return [f"--quota-backend-bytes={self.QUOTA}"]
+
+    def copy(self, times):
+        before = self.answers()
+        self.send_unread("/etcdserverpb.KV/Put", [field(1, b"k") + b"\x28\1"] * times)  # ignore_value
+        until(lambda: self.answers() == before + times, what="all answers")
+
+    def answers(self):
+        return self.metric('grpc_server_handled_total.*grpc_method="Put"')
+
+    def writes(self):
+        return self.metric("\netcd_mvcc_put_total")
+
+    def test_a_burst_of_them_ends_at_the_quota(self):
+        self.member.put("k", LARGE, timeout=60)
+        self.copy(300)
+        self.assertLess(self.writes() * len(LARGE), 3 * self.QUOTA)
+
+    def test_small_ones_all_succeed(self):
+        self.member.put("k", "small", timeout=60)
+        self.copy(30)
+        self.assertEqual(self.writes(), 31)
 
 
 class DeniedWrites(OneMember):

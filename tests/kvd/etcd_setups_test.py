@@ -282,6 +282,12 @@ class EtcdSetups(unittest.TestCase):
         self.addCleanup(gateway.wait)
         self.addCleanup(gateway.kill)
         self.assertIn("ready to proxy client requests", gateway.stderr.readline())
+        with socket.create_connection(("127.0.0.1", int(own.split(":")[1])), timeout=60) as silent:
+            silent.sendall(b"GET /version HTTP/1.1\r\nHost: h\r\n\r\n")
+            self.assertIn(b"200", silent.recv(100))
+            files = len(os.listdir(f"/proc/{gateway.pid}/fd"))
+            silent.sendall(b"GET /version HTTP/1.0\r\n\r\n")
+            until(lambda: len(os.listdir(f"/proc/{gateway.pid}/fd")) <= files - 2, what="it closes after the member")
         for _ in range(4):
             self.put_and_get(f"http://{own}")
         gateway.terminate()

@@ -107,9 +107,9 @@ class Proxy(unittest.TestCase):
     def test_headers_that_a_member_would_punish_are_not_passed_on(self):
         self.proxy(self.member())
         call = self.web()
-        for name in "Upgrade", "Keep-Alive", "Proxy-Connection", "Transfer-Encoding", "Content-Length":
+        for name in "Upgrade", "Keep-Alive", "Proxy-Connection", "Transfer-Encoding", "Content-Length", "grpclb_client_stats":
             self.assertEqual(call("/v3/kv/put", {"key": b64("a")}, {f"Grpc-Metadata-{name}": "1"})[0], 200, name)
-        self.assertIn("metadata larger", call("/v3/kv/put", {"key": b64("a")}, {"Grpc-Metadata-A": "a" * 20_000})[1])
+        self.assertIn("metadata larger", call("/v3/kv/put", {"key": b64("a")}, {"Grpc-Metadata-Tracestate": "a" * 20_000})[1])
 
     def test_progress_is_asked_once_for_all_watches(self):
         member = self.member()

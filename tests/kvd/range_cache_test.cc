@@ -26,7 +26,7 @@ class RangeCacheTest : public testing::Test {
   void add(const etcdserverpb::RangeRequest& request) { cache_.add(request, "", answer(), now_, cache_.writes()); }
   bool knows(const etcdserverpb::RangeRequest& request) { return cache_.find(request, "", now_) != nullptr; }
 
-  RangeCache cache_{{.answers = 3, .bytes = 1000, .age = milliseconds(100)}};
+  RangeCache cache_{{.answers = 3, .bytes = 4000, .age = milliseconds(100)}};
   RangeCache::Time now_{std::chrono::hours(1)};
 };
 

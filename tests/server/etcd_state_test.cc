@@ -114,6 +114,15 @@ class EtcdState : public testing::Test {
   int states_ = 0;
 };
 
+TEST_F(EtcdState, Damage_does_not_turn_authentication_off) {
+  for (const Bucket& damaged :
+       {Bucket{{"authEnabled", "\1"}}, Bucket{{"authEnabled", "\3"}, {"authRevision", big_endian(5)}},
+        Bucket{{"authEnabmed", "\1"}, {"authRevision", big_endian(5)}}}) {
+    database_["auth"] = damaged;
+    EXPECT_EQ(convert().code(), Code::kDataLoss);
+  }
+}
+
 TEST_F(EtcdState, Does_not_depend_on_how_much_of_the_log_etcd_had_applied) {
   ASSERT_TRUE(convert().ok());
   const auto early = open();

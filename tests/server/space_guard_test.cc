@@ -38,6 +38,22 @@ class SpaceGuardTest : public testing::Test {
   int measured_ = 0;
 };
 
+TEST_F(SpaceGuardTest, Copies_under_way_can_take_only_a_part_of_the_space_that_is_left) {
+  auto g = guard(9000, 0);
+  state_.bytes = 1000;
+  auto first = g.ask_to_copy(600), second = g.ask_to_copy(600);
+  EXPECT_TRUE(first && second);
+  EXPECT_FALSE(g.ask_to_copy(1));
+  EXPECT_EQ(g.ask(7000), Verdict::kRoom) << "what they might add refuses no write";
+
+  state_.bytes = 8999;
+  first.reset();
+  second.reset();
+  const auto alone = g.ask_to_copy(600);
+  EXPECT_TRUE(alone);
+  EXPECT_FALSE(g.ask_to_copy(1)) << "what they have added is measured at once";
+}
+
 TEST_F(SpaceGuardTest, A_write_must_fit_in_with_the_state) {
   auto g = guard(1000, 0);
   state_.bytes = 400;

@@ -28,6 +28,8 @@ Search::Search(const Zone& zone, const Name& name, Allowance allowance) : folder
     }
   }
   from_ = folder_;
+  // The key of the zone itself lies outside its prefix.
+  has_own_key_ = pattern_.empty() && first != last;
   wide_ = !pattern_.empty() || first == last;
 }
 
@@ -35,7 +37,7 @@ std::optional<etcdserverpb::TxnRequest> Search::next() const {
   if (!from_ || left().is_used_up()) return std::nullopt;
   etcdserverpb::TxnRequest request;
   // The key itself has a range of its own. One over both would have keys in between, such as "web-2" after "web".
-  if (reads_ == 0 && pattern_.empty() && folder_.size() > 1) {
+  if (reads_ == 0 && has_own_key_) {
     auto* const exact = request.add_success()->mutable_request_range();
     exact->set_key(folder_.substr(0, folder_.size() - 1));
     exact->set_serializable(true);

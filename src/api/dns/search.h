@@ -53,6 +53,7 @@ class Search {
   std::optional<std::string> from_;   // where the next read begins; nullopt: no key is left
   Allowance allowance_;
   bool wide_ = false;
+  bool has_own_key_ = false;
   int reads_ = 0;
   etcdserverpb::RangeResponse found_;
 };

@@ -49,7 +49,8 @@ class Gateway {
     const bool unary = entry.method->row->kind == Kind::kUnary;
     if (websocket) exchange = open_websocket(std::move(exchange), /*one_message=*/unary);
     if (!exchange) return;
-    (unary ? open_unary_call : open_stream_call)({std::move(exchange), *entry.method, options_.max_request_bytes});
+    const size_t max_bytes = std::min(options_.max_request_bytes, entry.method->row->max_request_bytes);
+    (unary ? open_unary_call : open_stream_call)({std::move(exchange), *entry.method, max_bytes});
   }
 
  private:

@@ -86,7 +86,7 @@ std::string code_text(Code code) { return std::to_string(static_cast<int>(code))
 Status fill_context(CallContext& context, const HttpRequest& request, int64_t* timeout_ms) {
   context.peer = request.peer;
   context.connection = request.connection;
-  context.user_seen = request.user_seen;
+  context.client = request.client;
   context.memory = request.memory;
   *timeout_ms = -1;
   std::string forwarded_for;

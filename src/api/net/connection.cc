@@ -91,9 +91,10 @@ void Connection::read_some() {
     const Transfer got = socket_->read(thread_.read_buffer(), most);
     if (got.state == Transfer::State::kFailed) return close();
     if (got.state == Transfer::State::kClosed) return on_end_of_input();
+    if (got.bytes > 0) receive({thread_.read_buffer(), got.bytes});
+    count_memory();
     // TLS records may hold no data.
     if (got.bytes == 0 && !got.more) break;
-    if (got.bytes > 0) receive({thread_.read_buffer(), got.bytes});
     if (!thread_.has_time()) return handshaking_ ? thread_.line_up_handshake(*this) : thread_.line_up(*this);
     if (!got.more) break;
   }
@@ -173,6 +174,12 @@ void Connection::on_writable() {
   want_write();
 }
 
+void Connection::count_memory() {
+  // Handshakes have a limit of their own: ServerCore::max_handshakes.
+  if (state_ != State::kTalking) return;
+  memory_.add(static_cast<ptrdiff_t>(unsent_.size() + socket_->held_bytes()) - memory_.held());
+}
+
 void Connection::give_up() {
   given_up_ = true;
   want_write();
@@ -185,7 +192,7 @@ void Connection::write_some() {
     unsent_.erase(0, write(unsent_.data(), unsent_.size()));
     if (!unsent_.empty()) return;
     if (unsent_.capacity() > kKeepBytes) unsent_.shrink_to_fit();
-    memory_.add(-memory_.held());
+    count_memory();
   }
   thread_.begin_slice(kSlice);
   do {
@@ -197,7 +204,7 @@ void Connection::write_some() {
     const size_t taken = write(thread_.write_buffer(), made);
     if (taken < made) {
       unsent_.assign(thread_.write_buffer() + taken, made - taken);
-      memory_.add(static_cast<ptrdiff_t>(unsent_.size()));
+      count_memory();
       unsent_since_ms_ = thread_.now_ms();
       return;
     }

@@ -39,8 +39,11 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   size_t overdue_bytes() const;
   void end_overdue();
   size_t standing_bytes() const { return state_ == State::kTalking ? session_->standing_bytes() : 0; }
-  size_t held_bytes() const { return state_ == State::kTalking ? session_->held_bytes() + unsent_.size() : 0; }
-  bool has_user() const { return user_seen_->load(std::memory_order_relaxed); }
+  size_t held_bytes() const {
+    if (state_ != State::kTalking) return 0;
+    return session_->held_bytes() + static_cast<size_t>(memory_.held()) + client_->drawn_bytes.load();
+  }
+  bool has_user() const { return client_->user_seen.load(std::memory_order_relaxed); }
   void room_may_have_grown() {
     if (state_ == State::kTalking) session_->room_may_have_grown();
   }
@@ -59,7 +62,7 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
 
   IoThread& thread() override { return thread_; }
   uint64_t number() const override { return number_; }
-  const std::shared_ptr<std::atomic<bool>>& user_seen() const override { return user_seen_; }
+  const std::shared_ptr<ClientRecord>& client() const override { return client_; }
   bool secure() const override { return socket_->secure(); }
   const std::optional<std::string>& certificate_user() const override { return certificate_user_; }
   void want_write() override { thread_.mark_dirty(*this); }
@@ -79,6 +82,7 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   // Returns how many bytes the socket accepted; fewer than `size` when it is full for now, or broken.
   size_t write(const char* data, size_t size);
   void on_writable();
+  void count_memory();
   void linger();
   void close();
 
@@ -86,7 +90,7 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   IoThread& thread_;
   const uint64_t number_;
   const Origin origin_;
-  const std::shared_ptr<std::atomic<bool>> user_seen_ = std::make_shared<std::atomic<bool>>(false);
+  const std::shared_ptr<ClientRecord> client_ = std::make_shared<ClientRecord>();
   const std::unique_ptr<Socket> socket_;
   std::unique_ptr<Session> session_;
   State state_ = State::kSniffing;
@@ -99,7 +103,7 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   std::optional<std::string> certificate_user_;
   std::string sniffed_;
   std::string unsent_;    // what the socket did not accept
-  MemoryAccount memory_;  // of that
+  MemoryAccount memory_;  // of that, and of the socket
   size_t lingered_bytes_ = 0;
   int64_t last_moved_ms_;        // when a byte was last received or sent
   int64_t unsent_since_ms_ = 0;  // when the socket last refused bytes

@@ -53,4 +53,8 @@ struct ServerCore {
   std::condition_variable last_closed_;
 };
 
+// A call may wait in a queue, with its request, long after its client has reset it or has gone. The result is for the
+// call to keep: until it is destroyed, the budget counts `request_bytes`. Null for a small request.
+std::shared_ptr<void> leave_behind(const std::shared_ptr<ServerCore>& core, size_t request_bytes);
+
 }  // namespace kv::api

@@ -58,7 +58,7 @@ void add_status(Fields& fields, const Status& status) {
 Status fill_context(CallContext& context, RequestHead& head, Http2Session& session) {
   context.peer = session.peer();
   context.connection = session.connection();
-  context.user_seen = session.user_seen();
+  context.client = session.client();
   // Only here: in the JSON gateway, a certificate does not identify the user (CVE-2018-16886).
   context.certificate_user = session.certificate_user();
   context.metadata = std::move(head.headers);
@@ -175,13 +175,14 @@ Result<Http2Stream*> open_grpc_call(const std::shared_ptr<ServerCore>& core, Htt
   // As in etcd's server: a client that compresses gets compressed answers.
   const bool gzip_out =
       gzip_in && (head.accept_encoding.empty() || head.accept_encoding.find("gzip") != std::string::npos);
-  const GrpcCall::Origin origin{.thread = session.thread(),
-                                .method = *method,
-                                .max_request_bytes = core->options.max_request_bytes,
-                                .max_response_bytes = core->options.max_response_bytes,
-                                .request_timeout_ms = core->options.body_timeout_ms,
-                                .gzip_in = gzip_in,
-                                .gzip_out = gzip_out};
+  const GrpcCall::Origin origin{
+      .thread = session.thread(),
+      .method = *method,
+      .max_request_bytes = std::min(core->options.max_request_bytes, method->row->max_request_bytes),
+      .max_response_bytes = core->options.max_response_bytes,
+      .request_timeout_ms = core->options.body_timeout_ms,
+      .gzip_in = gzip_in,
+      .gzip_out = gzip_out};
   if (method->row->kind == Kind::kUnary) {
     auto call = std::allocate_shared<GrpcUnaryCall>(PoolAllocator<GrpcUnaryCall>(), origin, core->parser);
     KV_RETURN_IF_ERROR(fill_context(*call, head, session));

@@ -69,8 +69,8 @@ void GrpcStreamCall::read_messages(std::string_view bytes) {
       backlog_ = bytes;
       break;
     }
-    // A few kilobytes can hold dozens of messages that each inflate a thousandfold.
-    if (gzip_in() && !thread().has_time()) {
+    // A few kilobytes can hold dozens of messages that each inflate a thousandfold. A backlog can hold a megabyte.
+    if ((gzip_in() || before > kMaxInflatedBytes) && !thread().has_time()) {
       backlog_ = bytes;
       session()->when_room(*this, Http2Session::Work::kRead, [self = shared_from_this()] { self->read_backlog(); });
       break;
@@ -84,6 +84,11 @@ void GrpcStreamCall::read_messages(std::string_view bytes) {
     if (!*got) break;
     if (method_.row->kind == Kind::kServerStream && requests_ > 0) {
       fail({Code::kInternal, "grpc: a server-streaming call takes exactly one request message"});
+      break;
+    }
+    // Empty blocks inflate to nothing, but slowly.
+    if (frame.compressed && frame.payload.size() > 2 * kMaxInflatedBytes) {
+      fail({Code::kResourceExhausted, "grpc: a compressed message of a stream is too long"});
       break;
     }
     if (frame.compressed && !session()->allow_costly()) {

@@ -28,6 +28,7 @@ class GrpcStreamCall final : public GrpcCall, public ServerStream, public std::e
   bool write_encoded(const google::protobuf::Message& prototype, std::string_view own,
                      std::shared_ptr<const void> owner, std::string_view shared) override;
   bool sends_encoded() const override { return !gzip_out(); }
+  bool compresses() const override { return gzip_out(); }
   void finish(Status status) override;
   size_t queued_bytes() const override { return waiters_.queued(); }
   void on_drained(size_t below_bytes, absl::AnyInvocable<void()> ready) override;

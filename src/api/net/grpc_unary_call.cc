@@ -46,8 +46,10 @@ void GrpcUnaryCall::on_data(std::string_view bytes) {
     if (!*got) break;
     if (request_ || unread_) return refuse({Code::kInternal, "grpc: a unary call takes exactly one request message"});
     // A short, complete message is parsed in place. All others are kept as they arrived: a message may be a hundred
-    // times as large when it is parsed, its end may never arrive, and its caller may have no rights.
-    const bool at_once = request_ends() && !frame.compressed && frame.payload.size() <= ParseThread::kFromBytes &&
+    // times as large when it is parsed, its end may never arrive, it may have to wait, and its caller may have no
+    // rights.
+    const bool at_once = request_ends() && !frame.compressed &&
+                         frame.payload.size() <= MemoryBudget::kSmallRequestBytes && session()->may_answer(work()) &&
                          (method_.row->gate == nullptr || !method_.row->gate->closed());
     if (at_once) {
       Result<MessagePtr> message = parse(frame);
@@ -81,10 +83,9 @@ void GrpcUnaryCall::on_end() {
   if (!request_ && !unread_) {
     return refuse({Code::kInternal, "grpc: the request ended before its message was complete"});
   }
-  const auto kind = method_.row->reads_only ? Http2Session::Work::kRead : Http2Session::Work::kWrite;
-  if (session()->may_answer(kind)) return request_ ? hand_over() : ask_gate();
+  if (session()->may_answer(work())) return request_ ? hand_over() : ask_gate();
   waits_for_room_ = true;
-  session()->when_room(*this, kind, [self = shared_from_this()] {
+  session()->when_room(*this, work(), [self = shared_from_this()] {
     if (self->session() == nullptr || self->answered_) return;
     self->waits_for_room_ = false;
     self->request_ ? self->hand_over() : self->ask_gate();

@@ -38,6 +38,9 @@ class GrpcUnaryCall final : public CallContext, public GrpcCall, public std::ena
   void deliver();
   void refuse(const Status& status);
   size_t unread_bytes() const;
+  Http2Session::Work work() const {
+    return method_.row->reads_only ? Http2Session::Work::kRead : Http2Session::Work::kWrite;
+  }
   // The steps of a complete request, until one of them refuses it. While authentication is on, nothing that a caller
   // sends is parsed before the gate has admitted the caller.
   void ask_gate();

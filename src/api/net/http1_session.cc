@@ -28,7 +28,9 @@ namespace {
 namespace http = boost::beast::http;
 using boost::system::error_code;
 
-constexpr size_t kMaxHeadFields = 256;
+constexpr size_t kMaxHeadLines = 1 + 256;   // a field takes some hundred bytes of memory, however short it is
+constexpr size_t kMaxHeadBytes = 64 << 10;  // Beast throws for a field of this size
+constexpr size_t kFirstLookBytes = 1 << 10;
 constexpr size_t kMaxLineBytes = 8 << 10;      // of a chunk's head, and of the trailers
 constexpr size_t kPipelinedBytes = 64 << 10;   // that are read ahead while a request is being answered
 constexpr size_t kIdleBufferBytes = 16 << 10;  // capacity that an empty buffer may keep
@@ -99,6 +101,7 @@ class Http1Exchange final : public OpenExchange {
   void read_again() override;
 
   Http1Session* session_;  // owned by the I/O thread; null once closed
+  std::shared_ptr<void> left_behind_;
 };
 
 class Http1Session final : public Session, private Timer {
@@ -147,8 +150,10 @@ class Http1Session final : public Session, private Timer {
   // Ends the lines of the head at `from` with \r\n if they end with \n alone, as in requests that are typed by hand: Go
   // accepts those, and Beast does not (RFC 9112, 2.2). False: more of the head is needed first.
   bool complete_line_ends(size_t from);
-  // Whether the head at the start of `input` has more lines than we accept. Continues where it stopped.
-  bool has_too_many_lines(std::string_view input);
+  // The length of the head at the start of `input`, once it has ended. Continues where it stopped.
+  std::optional<size_t> find_end_of_head(std::string_view input);
+  // How much of the input at `from` the parser gets next. 0: more is needed first, or the request was refused.
+  size_t next_piece_bytes(size_t from);
   void on_head();
   void refuse(HttpResponse response);
   // Moves what the exchange has written into output_, as much as may be sent next. False: there is nothing.
@@ -157,6 +162,7 @@ class Http1Session final : public Session, private Timer {
   size_t take_output();
   void write_head(const HttpResponse& head, bool whole);
   void end_exchange();
+  void close_exchange();
   // The bytes of the request or its answer, whichever waits for the client.
   size_t unsent_bytes() const { return output_.size() - sent_ + waiting_bytes_ + (head_ ? head_->body.size() : 0); }
   void count_memory();
@@ -253,25 +259,20 @@ void Http1Session::parse() {
     }
     if (!parser_) {
       parser_.emplace();
-      parser_->header_limit(static_cast<uint32_t>(core_->options.max_header_bytes));
-      parser_->body_limit(boost::none);  // the handler sets it
+      parser_->header_limit(UINT32_MAX);  // see next_piece_bytes()
+      parser_->body_limit(boost::none);   // the handler sets it
       head_seen_ = body_seen_ = false;
       line_ = lines_ = looked_ = 0;
       host_.thread().timers().set(*this, host_.thread().now_ms() + core_->options.header_timeout_ms);
     }
-    if (!head_seen_ && !complete_line_ends(parsed)) break;
-    // Checked before they are parsed: each line takes some hundred bytes of memory, however short it is.
-    if (!head_seen_ && has_too_many_lines(std::string_view(input_).substr(parsed))) {
-      refuse(plain_error(431, "too many request headers"));
-      break;
-    }
+    const size_t piece_bytes = next_piece_bytes(parsed);
+    if (piece_bytes == 0) break;
     error_code error;
-    const size_t taken = parser_->put(boost::asio::buffer(input_) + parsed, error);
+    const size_t taken = parser_->put(boost::asio::buffer(input_.data() + parsed, piece_bytes), error);
     parsed += taken;
-    if (error && error != http::error::need_more) {
-      const bool too_large = error == http::error::header_limit;
-      refuse(too_large ? plain_error(431, "request headers are too large")
-                       : plain_error(400, "bad request: " + error.message()));
+    // A head is given whole, so it needs no more.
+    if (error && (error != http::error::need_more || !head_seen_)) {
+      refuse(plain_error(400, "bad request: " + error.message()));
       break;
     }
     if (!head_seen_ && parser_->is_header_done()) on_head();
@@ -282,6 +283,7 @@ void Http1Session::parse() {
     }
     if (exchange_ && !deaf_ && parser_->is_done()) {
       body_seen_ = true;
+      parser_->get().clear();  // the trailers, which no handler reads
       Timer::cancel();
       exchange_->deliver_end();
     } else if (taken == 0) {
@@ -324,16 +326,39 @@ bool Http1Session::complete_line_ends(size_t from) {
   return false;
 }
 
-bool Http1Session::has_too_many_lines(std::string_view input) {
-  while (lines_ <= kMaxHeadFields + 1) {
+std::optional<size_t> Http1Session::find_end_of_head(std::string_view input) {
+  while (lines_ <= kMaxHeadLines) {
     const size_t end = input.find('\n', std::max(looked_, line_));
     looked_ = std::min(end, input.size());
-    if (end == input.npos) return false;
-    if (lines_ > 0 && input.substr(line_, end - line_).find_first_not_of('\r') == input.npos) return false;  // its end
+    if (end == input.npos) break;
+    if (lines_ > 0 && input.substr(line_, end - line_).find_first_not_of('\r') == input.npos) return end + 1;
     line_ = end + 1;
     ++lines_;
   }
-  return true;
+  return std::nullopt;
+}
+
+// Beast's limits hold for each piece that it is given, not for a head, and it has none for trailers. So all limits are
+// kept here, before it sees the bytes.
+size_t Http1Session::next_piece_bytes(size_t from) {
+  if (head_seen_) return std::min(input_.size() - from, parser_->chunked() ? kMaxLineBytes : SIZE_MAX);
+  const bool first_look = looked_ == 0;
+  if (!complete_line_ends(from)) return 0;
+  const std::string_view input = std::string_view(input_).substr(from);
+  const std::optional<size_t> whole = find_end_of_head(input);
+  if (lines_ > kMaxHeadLines) {
+    refuse(plain_error(431, "too many request headers"));
+  } else if (whole.value_or(input.size()) > std::min(core_->options.max_header_bytes, kMaxHeadBytes)) {
+    refuse(plain_error(431, "request headers are too large"));
+  } else if (whole) {
+    return *whole;
+  } else if (first_look) {
+    // A client of another protocol, such as TLS, would otherwise wait for the timeout.
+    error_code error;
+    Parser().put(boost::asio::buffer(input.data(), std::min(input.size(), kFirstLookBytes)), error);
+    if (error && error != http::error::need_more) refuse(plain_error(400, "bad request: " + error.message()));
+  }
+  return 0;
 }
 
 void Http1Session::on_head() {
@@ -361,9 +386,10 @@ void Http1Session::on_head() {
     request->headers.emplace_back(lower(std::string_view(field.name_string())), std::string_view(field.value()));
   }
   head_bytes_ *= HttpRequest::kCopiesOfHead;
+  if (core_->memory.refuses(head_bytes_)) return refuse(plain_error(429, "etcdserver: too many requests"));
   request->peer = host_.peer();
   request->connection = host_.number();
-  request->user_seen = host_.user_seen();
+  request->client = host_.client();
   request->memory = &core_->memory;
   request->secure = host_.secure();
   keep_alive_ = message.keep_alive();
@@ -394,6 +420,7 @@ void Http1Session::refuse(HttpResponse response) {
 
 bool Http1Session::end_of_input() {
   input_ended_ = true;
+  keep_alive_ = false;  // a stream that was sent behind this request would never learn that its client is gone
   host_.want_write();
   if (!exchange_) {
     closing_ = true;
@@ -432,6 +459,7 @@ void Http1Session::output_ready() {
 bool Http1Session::hold_body(ptrdiff_t bytes) {
   held_body_ += bytes;
   count_memory();
+  if (bytes > 0 && core_->memory.refuses(static_cast<size_t>(held_body_))) return false;
   return bytes <= 0 || held_body_ <= static_cast<ptrdiff_t>(core_->memory.share(core_->options.max_queued_bytes));
 }
 
@@ -516,10 +544,15 @@ void Http1Session::write_head(const HttpResponse& head, bool whole) {
   output_ += "\r\n";
 }
 
-void Http1Session::end_exchange() {
+void Http1Session::close_exchange() {
   const auto ended = std::exchange(exchange_, nullptr);
   ended->session_ = nullptr;
+  ended->left_behind_ = leave_behind(core_, head_bytes_ + static_cast<size_t>(held_body_));
   ended->close();
+}
+
+void Http1Session::end_exchange() {
+  close_exchange();
   parser_.reset();
   pieces_.clear();
   waiting_bytes_ = 0;
@@ -594,10 +627,7 @@ void Http1Session::disconnected() {
   Timer::cancel();
   backlog_timer_.cancel();
   closing_ = true;
-  if (const auto gone = std::exchange(exchange_, nullptr)) {
-    gone->session_ = nullptr;
-    gone->close();
-  }
+  if (exchange_) close_exchange();
   memory_.add(-memory_.held());  // now, because Relief goes on closing connections until it sees this
 }
 

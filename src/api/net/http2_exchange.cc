@@ -185,7 +185,7 @@ Http2Stream* open_http2_exchange(const std::shared_ptr<ServerCore>& core, Http2S
   if (!head.timeout.empty()) request->headers.emplace_back("grpc-timeout", head.timeout);
   request->peer = session.peer();
   request->connection = session.connection();
-  request->user_seen = session.user_seen();
+  request->client = session.client();
   request->memory = &core->memory;
   request->secure = session.secure();
   const auto exchange = std::make_shared<Http2Exchange>(core, session, std::move(request));

@@ -30,12 +30,14 @@ void NgHttp2Session::receive(std::string_view bytes) {
   if (dying_) return;
   const MemoryAccount::Burst burst(memory_);
   last_receive_ms_ = thread().now_ms();
-  const ssize_t taken = nghttp2_session_mem_recv(session_, bytes_of(bytes), bytes.size());
-  if (taken < 0 && !dying_) {
+  size_t resets = idle_resets_.filter(bytes, [this](std::string_view frames) {
+    if (dying_) return;
+    const ssize_t taken = nghttp2_session_mem_recv(session_, bytes_of(frames), frames.size());
     // Not HTTP/2, or a flood that nghttp2 itself has noticed. (Violations of the protocol are not errors here:
     // nghttp2 queues the GOAWAY and then wants no more.)
-    die(taken == NGHTTP2_ERR_FLOODED ? NGHTTP2_ENHANCE_YOUR_CALM : NGHTTP2_PROTOCOL_ERROR, "");
-  }
+    if (taken < 0) die(taken == NGHTTP2_ERR_FLOODED ? NGHTTP2_ENHANCE_YOUR_CALM : NGHTTP2_PROTOCOL_ERROR, "");
+  });
+  for (; resets > 0; --resets) count_reset();
   was_crowded_ = crowded();
   if (unreturned_bytes_ > 0) {
     nghttp2_session_consume_connection(session_, std::exchange(unreturned_bytes_, 0));
@@ -78,6 +80,7 @@ void NgHttp2Session::forgive(int32_t id) {
 }
 
 int NgHttp2Session::on_invalid_frame(const nghttp2_frame& frame) {
+  forget_head();
   // nghttp2 resets the stream, or refuses to open it.
   if (frame.hd.stream_id > 0) {
     forgive(frame.hd.stream_id);
@@ -87,9 +90,15 @@ int NgHttp2Session::on_invalid_frame(const nghttp2_frame& frame) {
   return dying_ ? NGHTTP2_ERR_CALLBACK_FAILURE : 0;
 }
 
-int NgHttp2Session::on_begin_headers(const nghttp2_frame& frame) {
+void NgHttp2Session::forget_head() {
+  // The buffers of a short head serve the next one. Those of a long one are counted nowhere.
+  constexpr size_t kKeptBytes = 2 << 10;
+  if (std::exchange(head_bytes_, 0) > kKeptBytes) (void)std::exchange(head_, {});
   head_.clear();
-  head_bytes_ = 0;
+}
+
+int NgHttp2Session::on_begin_headers(const nghttp2_frame& frame) {
+  forget_head();
   head_is_request_ = frame.headers.cat == NGHTTP2_HCAT_REQUEST;
   if (head_is_request_) last_opened_ = frame.hd.stream_id;
   rules_.begin(head_is_request_ ? HeadRules::Block::kHead : HeadRules::Block::kTrailers);
@@ -168,6 +177,7 @@ int NgHttp2Session::on_frame(const nghttp2_frame& frame) {
       } else {
         on_request_end(frame.hd.stream_id);
       }
+      forget_head();
       break;
     case NGHTTP2_DATA:
       if (ends) {
@@ -260,7 +270,8 @@ void NgHttp2Session::open_stream(int32_t id, bool ended) {
 
   constexpr ptrdiff_t kCopiesOfGrpcHead = 2;  // as metadata, and as the token
   const auto head_bytes = static_cast<ptrdiff_t>(head_bytes_) * (grpc ? kCopiesOfGrpcHead : HttpRequest::kCopiesOfHead);
-  if (held_requests_ + head_bytes + static_cast<ptrdiff_t>(open_streams_) * kStreamBytes > max_held()) {
+  if (held_requests_ + head_bytes + static_cast<ptrdiff_t>(open_streams_) * kStreamBytes > max_held() ||
+      core_->memory.refuses(static_cast<size_t>(head_bytes))) {
     // A few bytes can name a long head, again and again (HPACK's table).
     const Status status(Code::kResourceExhausted, "grpc: too many unfinished requests on this connection");
     return grpc ? refuse_grpc(id, status) : refuse(id, std::array{HeaderField{":status", "429", true}});
@@ -295,7 +306,10 @@ bool NgHttp2Session::allow_refusal() {
 void NgHttp2Session::refuse_grpc(int32_t id, const Status& status, int http_status) {
   if (!allow_refusal()) return;
   const std::string code = std::to_string(static_cast<int>(status.code()));
-  const std::string text = percent_encode(status.text());
+  // The text may repeat the client's path. A client that does not read gets only its beginning.
+  constexpr size_t kUnreadBytes = 64 << 10, kShortTextBytes = 64;
+  const std::string text =
+      percent_encode(status.text().substr(0, queued_refusal_bytes_ > kUnreadBytes ? kShortTextBytes : SIZE_MAX));
   const std::string http = std::to_string(http_status);
   const std::array fields{HeaderField{":status", http}, HeaderField{"content-type", "application/grpc", true},
                           HeaderField{"grpc-status", code}, HeaderField{"grpc-message", text},

@@ -178,6 +178,7 @@ void NgHttp2Session::end_stream(Http2Stream& stream) {
   held_requests_ -= stream.held_request_;
   held_heads_ -= stream.head_bytes_;
   memory_.add(-stream.held_request_ - kStreamBytes);
+  stream.left_behind_ = leave_behind(core_, static_cast<size_t>(stream.held_request_));
   stream.session_ = nullptr;
   const bool works_wait = stream.works_waiting_ > 0;
   stream.on_closed();  // which usually destroys it
@@ -200,6 +201,11 @@ void NgHttp2Session::drop_waiting(const Http2Stream* stream) {
 void NgHttp2Session::refuse(int32_t id, std::span<const HeaderField> fields) {
   const FieldArray array(fields);
   nghttp2_submit_response(session_, id, array.data(), array.size(), nullptr);
+  constexpr size_t kFrameBytes = 512;  // with its stream, in nghttp2
+  size_t bytes = kFrameBytes;
+  for (const HeaderField& field : fields) bytes += field.value.size();
+  queued_refusal_bytes_ += bytes;
+  memory_.add(static_cast<ptrdiff_t>(bytes));
 }
 
 void NgHttp2Session::respond(Http2Stream& stream, std::span<const HeaderField> fields) {
@@ -384,6 +390,7 @@ bool NgHttp2Session::hold_request(Http2Stream& stream, ptrdiff_t bytes) {
   stream.held_request_ += bytes;
   held_requests_ += bytes;
   memory_.add(bytes);
+  if (bytes > 0 && core_->memory.refuses(static_cast<size_t>(stream.held_request_))) return false;
   // A complete request is soon done, so it is refused only when very many wait. The others have some room for their
   // heads: sixteen callers with the largest messages at the same moment fill the limit to the byte.
   constexpr ptrdiff_t kHeads = 64 << 10;
@@ -434,6 +441,8 @@ size_t NgHttp2Session::produce(char* into, size_t room) {
   size_t made = take_frames(into, room);
   // nghttp2 closes a stream when it is asked for the frame after its last one: only now may there be room.
   while (made == 0 && use_room()) made = take_frames(into, room);
+  if (queued_refusal_bytes_ > 0 && nghttp2_session_get_outbound_queue_size(session_) == 0)
+    memory_.add(-static_cast<ptrdiff_t>(std::exchange(queued_refusal_bytes_, 0)));
   if (std::exchange(was_crowded_, crowded()) && !was_crowded_) host_.resume_reading();
   return made;
 }

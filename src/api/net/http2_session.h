@@ -116,8 +116,9 @@ class Http2Stream {
   bool in_pieces_ = false;
   bool takes_turns_ = false;
   ptrdiff_t held_request_ = 0;
-  ptrdiff_t head_bytes_ = 0;  // a part of it
-  int64_t promised_ = -1;     // bytes of the body, by content-length; -1: not given
+  std::shared_ptr<void> left_behind_;  // see leave_behind()
+  ptrdiff_t head_bytes_ = 0;           // a part of it
+  int64_t promised_ = -1;              // bytes of the body, by content-length; -1: not given
   int64_t received_ = 0;
   bool ending_ = false;       // the frame that ends the client's half has begun to arrive
   bool answered_ = false;     // a response was submitted
@@ -132,7 +133,7 @@ class Http2Session : public Session {
   virtual IoThread& thread() = 0;
   virtual const std::string& peer() const = 0;
   virtual uint64_t connection() const = 0;  // see CallContext, also for the next
-  virtual const std::shared_ptr<std::atomic<bool>>& user_seen() const = 0;
+  virtual const std::shared_ptr<ClientRecord>& client() const = 0;
   virtual bool secure() const = 0;
   virtual const std::optional<std::string>& certificate_user() const = 0;
   // Response headers, followed by what produce() gives.

@@ -17,6 +17,7 @@
 #include "api/net/io/rate_limit.h"
 #include "api/net/io/timer_wheel.h"
 #include "api/net/wire/head_rules.h"
+#include "api/net/wire/idle_resets.h"
 
 namespace kv::api {
 
@@ -59,7 +60,7 @@ class NgHttp2Session final : public Http2Session {
   IoThread& thread() override { return host_.thread(); }
   const std::string& peer() const override { return host_.peer(); }
   uint64_t connection() const override { return host_.number(); }
-  const std::shared_ptr<std::atomic<bool>>& user_seen() const override { return host_.user_seen(); }
+  const std::shared_ptr<ClientRecord>& client() const override { return host_.client(); }
   bool secure() const override { return host_.secure(); }
   const std::optional<std::string>& certificate_user() const override { return host_.certificate_user(); }
   void respond(Http2Stream& stream, std::span<const HeaderField> fields) override;
@@ -95,6 +96,7 @@ class NgHttp2Session final : public Http2Session {
   int on_stream_closed(int32_t id);
   ssize_t on_read(int32_t id, Http2Stream& stream, char* into, size_t room, uint32_t* flags);
 
+  void forget_head();
   void open_stream(int32_t id, bool ended);
   void refuse(int32_t id, std::span<const HeaderField> fields);
   bool allow_refusal();
@@ -154,8 +156,10 @@ class NgHttp2Session final : public Http2Session {
   std::array<std::deque<Waiting>, 2> waiting_;  // by Work; of streams that are open
   Progress progress_;                           // of all streams together
   ptrdiff_t held_requests_ = 0;
-  ptrdiff_t held_heads_ = 0;  // a part of it
+  ptrdiff_t held_heads_ = 0;         // a part of it
+  size_t queued_refusal_bytes_ = 0;  // since nghttp2's queue was last empty
 
+  IdleResets idle_resets_;
   RequestHead head_;  // of the block that is arriving; blocks never interleave
   HeadRules rules_;   // of the same
   size_t head_bytes_ = 0;

@@ -53,6 +53,16 @@ size_t cost_of(const pb::TxnRequest& txn) {
   return std::max(branch(txn.success()), branch(txn.failure()));
 }
 
+size_t copies_of(const pb::TxnRequest& txn) {
+  const auto branch = [](const auto& ops) {
+    size_t copies = 0;
+    for (const pb::RequestOp& op : ops)
+      copies += op.has_request_txn() ? copies_of(op.request_txn()) : size_t{op.request_put().ignore_value()};
+    return copies;
+  };
+  return std::max(branch(txn.success()), branch(txn.failure()));
+}
+
 size_t cost_of(const kvdpb::NodeRequest& node) {
   if (node.method() == kvdpb::NodeRequest::DELETE) return 0;
   return kKeyOverheadBytes + node.path().size() + node.value().size() + store::parent_bytes(node);
@@ -250,6 +260,7 @@ constexpr CommandRow kCommandRows[] = {
      .apply = apply_put,
      .permit = [](auto& c, auto& rights) { return rights.permit(c.put()); },
      .cost = [](auto& c) { return cost_of(c.put()); },
+     .copies = [](auto& c) { return size_t{c.put().ignore_value()}; },
      .returns_values = [](auto& c) { return c.put().prev_kv(); },
      .shape = [](auto& c) { return "put:<" + shape_of(c.put()) + ">"; }},
     {.request = Command::kDeleteRange,
@@ -265,6 +276,7 @@ constexpr CommandRow kCommandRows[] = {
      .apply = apply_txn,
      .permit = [](auto& c, auto& rights) { return rights.permit(c.txn()); },
      .cost = [](auto& c) { return cost_of(c.txn()); },
+     .copies = [](auto& c) { return copies_of(c.txn()); },
      .returns_values = [](auto&) { return true; },
      .shape = [](auto& c) { return "txn:<" + shape_of(c.txn()) + ">"; }},
     {.request = Command::kNode,
@@ -273,6 +285,7 @@ constexpr CommandRow kCommandRows[] = {
      .apply = apply_node,
      .permit = [](auto& c, auto& rights) { return rights.permit(c.node()); },
      .cost = [](auto& c) { return cost_of(c.node()); },
+     .copies = [](auto& c) { return size_t{c.node().refresh()}; },
      .returns_values = [](auto&) { return true; }},
     {.request = Command::kCompact,
      .needs = Needs::kRoot,
@@ -393,6 +406,11 @@ Status permit_in_advance(const Command& command, const store::AuthState& state, 
 size_t space_cost(const Command& command) {
   const CommandRow* const row = row_of(command);
   return row != nullptr && row->cost != nullptr ? row->cost(command) : 0;
+}
+
+size_t copied_values(const Command& command) {
+  const CommandRow* const row = row_of(command);
+  return row != nullptr && row->copies != nullptr ? row->copies(command) : 0;
 }
 
 std::string shape_of(const Command& command) {

@@ -60,6 +60,7 @@ struct CommandRow {
   // The others may be null.
   Status (*permit)(const kvdpb::Command&, const store::Rights&) = nullptr;
   size_t (*cost)(const kvdpb::Command&) = nullptr;
+  size_t (*copies)(const kvdpb::Command&) = nullptr;
   // Whether the answer may hold stored data, which can be much larger than the request suggests.
   bool (*returns_values)(const kvdpb::Command&) = nullptr;
   std::string (*shape)(const kvdpb::Command&) = nullptr;
@@ -79,6 +80,10 @@ Status permit_in_advance(const kvdpb::Command& command, const store::AuthState& 
 
 // Bytes of the quota, as etcd estimates them. A put: its key, its value and 256. A transaction: its larger branch.
 size_t space_cost(const kvdpb::Command& command);
+
+// How many stored values the command may write again: puts with ignore_value, and refreshes of /v2/keys. Their size is
+// not part of its cost, because it is known only when the command is applied.
+size_t copied_values(const kvdpb::Command& command);
 
 // The command as the log shows it, without values.
 std::string shape_of(const kvdpb::Command& command);

@@ -108,7 +108,8 @@ Status Authorizer::judge(CallContext& call, Right right) const {
 
 Result<store::Identity> Authorizer::who(const CallContext& call) const {
   auto identity = identify(call);
-  if (call.user_seen && identity.ok() && !identity->nobody()) call.user_seen->store(true, std::memory_order_relaxed);
+  if (call.client && identity.ok() && !identity->nobody())
+    call.client->user_seen.store(true, std::memory_order_relaxed);
   return identity;
 }
 

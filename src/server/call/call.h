@@ -78,9 +78,8 @@ class CallContext {
   // For the gate alone. A stream is judged for each of its messages, but its token's signature is verified once.
   mutable std::once_flag token_verified;
   mutable std::unique_ptr<const SignedClaims> claims;
-  // Shared by the calls of a connection. The gate sets it when one has proved a user: when memory is short, strangers
-  // give way first. May be null.
-  std::shared_ptr<std::atomic<bool>> user_seen;
+  // Shared by the calls of a connection. May be null.
+  std::shared_ptr<ClientRecord> client;
   // The budget for memory that is held for this caller besides the call itself (DrawnMemory). Null: not counted.
   // Outlives the call.
   MemoryBudget* memory = nullptr;

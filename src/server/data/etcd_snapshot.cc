@@ -178,13 +178,22 @@ struct AuthOfEtcd {
   bool enabled = false;
   uint64_t revision = 0;  // 0: there has never been a user or a role
 };
-Result<AuthOfEtcd> read_auth(const BoltFile& file) {
+// What is damaged here must not pass for "authentication is off".
+Result<AuthOfEtcd> read_auth(const std::string& path, const BoltFile& file) {
   AuthOfEtcd auth;
+  bool valid = true;
   KV_RETURN_IF_ERROR(file.each("auth", [&](std::string_view key, std::string_view value) {
-    if (key == "authEnabled") auth.enabled = value == std::string_view("\1", 1);
-    if (key == "authRevision") auth.revision = from_big_endian(value);
+    if (key == "authEnabled") {
+      auth.enabled = value == "\1";
+      valid &= auth.enabled || value == std::string_view("\0", 1);
+    } else if (key == "authRevision") {
+      auth.revision = from_big_endian(value);
+    } else {
+      valid = false;
+    }
     return Status();
   }));
+  if (!valid || (auth.enabled && auth.revision == 0)) return damaged(path, "its state of authentication is not valid");
   return auth;
 }
 
@@ -200,7 +209,7 @@ Status each_message(const std::string& path, const BoltFile& file, std::string_v
 }
 
 Status copy_users(const std::string& path, const BoltFile& file, StateBuilder& state) {
-  const auto auth = read_auth(file);
+  const auto auth = read_auth(path, file);
   if (!auth.ok()) return auth.status();
   const auto add = [&](const std::pair<std::string, std::string>& record) {
     return state.add_record(record.first, record.second);
@@ -239,7 +248,7 @@ Result<EtcdSnapshot> look_at_etcd_snapshot(const std::string& path, bool skip_ha
 Result<EtcdUsers> read_etcd_users(const std::string& path) {
   const auto file = BoltFile::open(path);
   if (!file.ok()) return file.status();
-  const auto auth = read_auth(**file);
+  const auto auth = read_auth(path, **file);
   if (!auth.ok()) return auth.status();
   EtcdUsers found{.enabled = auth->enabled};
   KV_RETURN_IF_ERROR(each_message<authpb::Role>(path, **file, "authRoles", [&](const authpb::Role& role) {

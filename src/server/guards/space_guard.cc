@@ -27,6 +27,7 @@ void SpaceGuard::measure(int64_t now_ms) {
     if (measured_ms_.load(std::memory_order_acquire) >= 0) return;
     lock.lock();
   }
+  copied_ = 0;
   const StateSize state = ports_.state();
   admitted_.store(0, std::memory_order_relaxed);
   if (options_.quota_bytes > 0) {
@@ -62,6 +63,18 @@ SpaceGuard::Verdict SpaceGuard::ask(size_t cost) {
   const Verdict answer = verdict(bytes);
   if (answer == Verdict::kRoom) admitted_.fetch_add(bytes, std::memory_order_relaxed);
   return answer;
+}
+
+std::unique_ptr<SpaceGuard::Copying> SpaceGuard::ask_to_copy(size_t most_bytes) {
+  const auto room = [this] {
+    return std::min(std::min(quota_left_.load(), disk_left_.load()) / kCopiesPart, kMaxCopyingBytes);
+  };
+  const int64_t now_ms = ports_.clock->monotonic_ms();
+  if (now_ms - measured_ms_.load() >= kFreshMs || (copied_ > 0 && copied_ >= room())) measure(now_ms);
+  const auto bytes = static_cast<int64_t>(most_bytes);
+  for (int64_t others = copying_; others == 0 || others < room();)
+    if (copying_.compare_exchange_weak(others, others + bytes)) return std::make_unique<Copying>(*this, bytes);
+  return nullptr;
 }
 
 SpaceGuard::Verdict SpaceGuard::look() {

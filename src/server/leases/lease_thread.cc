@@ -97,6 +97,10 @@ void LeaseThread::ask_leader(raft::NodeId leader, QuestionPtr question) {
 void LeaseThread::add_keys(LeaseCalls::Answer&& answer) {
   auto shared = std::make_shared<LeaseCalls::Answer>(std::move(answer));
   const bool taken = ports_.run_slowly([this, shared] {
+    // That thread has other duties, and a client may ask hundreds of times and leave.
+    const LeaseCalls::Question& question = *shared->question;
+    if (question.call && question.call->cancelled()) return shared->question->done(errors::canceled(), {});
+    if (ports_.clock->monotonic_ms() >= question.expires_ms) return shared->question->done(errors::timed_out(), {});
     auto keys = ports_.store->lease_keys(shared->question->lease());
     if (!keys.ok()) return shared->question->done(keys.status(), {});
     for (std::string& key : *keys) shared->response.mutable_lease_time_to_live()->add_keys(std::move(key));

@@ -179,8 +179,8 @@ class Observer : public std::enable_shared_from_this<Observer> {
   std::mutex mutex_;  // guards all below
   bool over_ = false;
   uint64_t looks_ = 0;
-  std::optional<LeaderResponse> newest_;  // for a slow observer
-  DrawnMemory memory_{call_->memory};     // of that
+  std::optional<LeaderResponse> newest_;              // for a slow observer
+  DrawnMemory memory_{call_->memory, call_->client};  // of that
   std::unique_ptr<OwnWatch> watch_;
 };
 

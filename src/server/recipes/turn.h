@@ -39,7 +39,7 @@ bool draw_for_contender(const CallContext& call, size_t request_bytes, Done<Resp
       24;  // seven in its transaction, which is encoded, logged and parsed; three in claims
   constexpr size_t kHarmlessBytes = 1024;
   if (request_bytes <= kHarmlessBytes) return true;
-  auto memory = std::make_unique<DrawnMemory>(call.memory);
+  auto memory = std::make_unique<DrawnMemory>(call.memory, call.client);
   // They may wait long, so they leave the last part of the budget to others.
   if ((call.memory != nullptr && call.memory->is_short()) || !memory->resize(kCopiesOfName * request_bytes)) {
     done(errors::too_many_requests(), {});

@@ -34,8 +34,8 @@
 namespace kv::server {
 
 struct EngineOptions : ReplicaOptions {
-  int pipeline_threads = 1;  // 1 or 3
-  size_t max_waiting_reads = 1 << 17;
+  int pipeline_threads = 1;            // 1 or 3
+  size_t max_waiting_reads = 1 << 15;  // each keeps its call of some 5 KiB, even if that was reset
 };
 
 class Engine {

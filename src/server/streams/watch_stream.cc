@@ -62,7 +62,7 @@ std::string reason(const Status& refusal) {
 class WatchStream::Connection final : public store::WatchSink, public std::enable_shared_from_this<Connection> {
  public:
   Connection(const Parts& parts, CallPtr call, std::shared_ptr<Responses> sink)
-      : parts_(parts), call_(std::move(call)), sink_(std::move(sink)), memory_(call_->memory) {}
+      : parts_(parts), call_(std::move(call)), sink_(std::move(sink)), memory_(call_->memory, call_->client) {}
 
   // ---- any thread ----
 
@@ -255,12 +255,20 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
     constexpr size_t kShortBytes = 512;
     std::shared_ptr<DrawnMemory> memory;
     if (const size_t bytes = spec.key.size() + spec.range_end.size(); bytes > kShortBytes) {
-      memory = std::make_shared<DrawnMemory>(call_->memory);
-      if (!memory->resize(bytes)) return create({.key = std::string(1, '\0'), .no_memory = true});
+      memory = std::make_shared<DrawnMemory>(call_->memory, call_->client);
+      if (!may_wait_with(bytes) || !memory->resize(bytes))
+        return create({.key = std::string(1, '\0'), .no_memory = true});
     }
     ask([spec = std::move(spec), memory = std::move(memory)](WatchHub& hub, WatchHub::Stream* stream) mutable {
       hub.create(stream, std::move(spec), std::move(memory));
     });
+  }
+
+  // The caller's rights are not checked yet, so it gets little once half of the budget is used.
+  bool may_wait_with(size_t bytes) const {
+    const MemoryBudget* const budget = call_->memory;
+    if (budget == nullptr || budget->used() + bytes <= budget->max() / 2) return true;
+    return (call_->client ? call_->client->drawn_bytes.load() : 0) + bytes <= MemoryBudget::kLeastShare;
   }
 
   template <typename Request>
@@ -321,7 +329,7 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
     put_number(&own, 7, more ? 1 : 0);
     // A small part of a large buffer is copied. Otherwise it would keep the whole buffer until the client reads.
     const std::string_view events = slice.bytes();
-    if (events.size() < slice.all->bytes.size() / 4) {
+    if (slice.empty() || events.size() < slice.all->bytes.size() / 4) {
       own += events;
       sink_->write_encoded(own, nullptr, {});
     } else {

@@ -26,7 +26,7 @@ struct WatchEvents {
 
 // Events [first, last) of a set that may be shared.
 struct WatchSlice {
-  std::shared_ptr<const WatchEvents> all;
+  std::shared_ptr<const WatchEvents> all;  // may be null for an empty slice
   size_t first = 0;
   size_t last = 0;
 

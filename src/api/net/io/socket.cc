@@ -161,6 +161,7 @@ class TlsSocket final : public PlainSocket {
   }
 
   bool secure() const override { return true; }
+  size_t held_bytes() const override { return stream_->held_bytes(); }
   std::string_view protocol() const override { return stream_->protocol(); }
   std::optional<std::string> certificate_user() const override { return stream_->user(); }
 
@@ -208,6 +209,7 @@ class EitherSocket final : public Socket {
   void close() override { socket_->close(); }
   const std::string& peer() const override { return socket_->peer(); }
   bool secure() const override { return !decided_ || socket_->secure(); }
+  size_t held_bytes() const override { return socket_->held_bytes(); }
   std::string_view protocol() const override { return socket_->protocol(); }
   std::optional<std::string> certificate_user() const override { return socket_->certificate_user(); }
 

@@ -48,6 +48,8 @@ class Socket {
 
   // TLS. The first read starts the handshake; until it is done, reads report that there is nothing yet.
   virtual bool secure() const { return false; }
+  // The memory that it takes once the handshake is done. It changes with read() and write().
+  virtual size_t held_bytes() const { return 0; }
   // What ALPN chose; empty: nothing was negotiated.
   virtual std::string_view protocol() const { return {}; }
   // The user that the client's verified certificate names, which may be ""; nullopt without a certificate.

@@ -29,7 +29,7 @@ struct HttpRequest {
   std::string body;    // complete for an HttpHandler; empty for an HttpStreamHandler, which gets it in pieces
   std::string peer;
   uint64_t connection = 0;  // see CallContext, also for the next two
-  std::shared_ptr<std::atomic<bool>> user_seen;
+  std::shared_ptr<ClientRecord> client;
   MemoryBudget* memory = nullptr;
   bool secure = false;  // it arrived over TLS
   // The request's exchange, for an HttpHandler that wants to know when its client is gone: it must set on_cancel before

@@ -10,6 +10,8 @@
 #include <string>
 #include <string_view>
 
+#include "base/memory_budget.h"
+
 namespace kv::api {
 
 class IoThread;
@@ -20,9 +22,9 @@ class SessionHost {
   virtual ~SessionHost() = default;
   virtual IoThread& thread() = 0;
   virtual const std::string& peer() const = 0;
-  // See CallContext::connection and user_seen.
+  // See CallContext::connection and client.
   virtual uint64_t number() const = 0;
-  virtual const std::shared_ptr<std::atomic<bool>>& user_seen() const = 0;
+  virtual const std::shared_ptr<ClientRecord>& client() const = 0;
   // See Socket.
   virtual bool secure() const = 0;
   virtual const std::optional<std::string>& certificate_user() const = 0;
