@@ -13,6 +13,9 @@
 
 namespace kv::api {
 
+// A call that answers one request with a stream keeps about this many copies of it, until the stream ends.
+inline constexpr size_t kCopiesOfOnlyRequest = 3;
+
 constexpr size_t kCodes = 17;
 
 // A row of the call table as it is served, with its counters under the names of go-grpc-prometheus. All front ends use

@@ -44,9 +44,6 @@ class MemoryBudget {
   size_t max() const { return max_bytes_ + extra_.load(std::memory_order_relaxed); }
   // Little is left, even after `freed_bytes` more are released.
   bool is_short(size_t freed_bytes = 0) const { return used() >= max() - max_bytes_ / 4 + freed_bytes; }
-  // Whether a request is refused although its connection has room for it. Closing connections brings the budget back
-  // before this happens, except for what their calls leave behind.
-  bool refuses(size_t request_bytes) const { return request_bytes > kSmallRequestBytes && used() > max() + max() / 4; }
   // What one connection may hold now, and never more than `most`: a quarter of what is left, so that four connections
   // that take all they can leave something for a fifth.
   size_t share(size_t most) const {

@@ -23,9 +23,8 @@ constexpr std::chrono::seconds kLoginKept{10};
 // Only what a member reads. Some other names make it close the connection, and gRPC aborts the process for others.
 // Credentials come from the CallContext: a member must see the same user as the cache and the shared watches.
 bool is_passed_on(const std::string& key, const std::string& value) {
-  constexpr auto kKnown =
-      std::to_array<std::string_view>({"hasleader", "client-api-version", "at-revision", "ask-member",
-                                       "kvd-backup-format", "traceparent", "tracestate"});
+  constexpr auto kKnown = std::to_array<std::string_view>(
+      {"hasleader", "client-api-version", "ask-member", "kvd-backup-format", "traceparent", "tracestate"});
   return std::ranges::count(kKnown, key) > 0 && client::can_be_sent(key, value);
 }
 
@@ -38,6 +37,8 @@ Result<client::Metadata> metadata_of(const CallContext& call) {
     bytes += kFieldBytes + key.size() + value.size();
     metadata.emplace_back(key, value);
   }
+  // As this process has parsed it. A member closes a connection on which it refuses many heads.
+  if (call.at_revision != 0) metadata.emplace_back("at-revision", std::to_string(call.at_revision));
   if (bytes > kMetadataBytesMax) return Status(Code::kResourceExhausted, "grpc-proxy: metadata larger than 8 KiB");
   return metadata;
 }

@@ -146,7 +146,16 @@ void SharedWatches::create(const std::shared_ptr<Caller>& caller, WatchCreateReq
   // etcd's rule: the empty key stands for the smallest one.
   if (request.key().empty()) request.set_key(std::string(1, '\0'));
   const auto watch = std::make_shared<Watch>(Watch{.caller = caller, .id = id, .wanted = request});
-  ask_(caller->stream->call(), request, [this, caller, watch](const Status& status, const ResponseHeader& header) {
+  // Long keys count while the member is asked, too.
+  constexpr size_t kShortBytes = 512;
+  const CallPtr& call = caller->stream->call();
+  const auto memory = std::make_shared<DrawnMemory>(call->memory, call->client);
+  if (request.ByteSizeLong() > kShortBytes && !memory->resize(memory_bytes(request))) {
+    created(*caller, watch, server::errors::too_many_requests(), {});
+    return read_next_request(caller->stream);
+  }
+  ask_(call, request, [this, caller, watch, memory](const Status& status, const ResponseHeader& header) {
+    (void)memory->resize(0);
     loop_.post([this, caller, watch, status, header] {
       if (caller->over) return;
       created(*caller, watch, status, header);

@@ -18,7 +18,6 @@
 namespace kv::proxy {
 namespace {
 
-constexpr size_t kCallBytes = 16 << 10;      // of an open call in gRPC; measured
 constexpr size_t kUnreadBytesMax = 4 << 20;  // for a client that reads slowly
 constexpr size_t kRequestsMax = 64;          // for a member that does
 constexpr size_t kRequestBytesMax = 256 << 10;
@@ -32,12 +31,9 @@ class Tunnel : public std::enable_shared_from_this<Tunnel> {
         path_(std::move(path)),
         prototype_(prototype),
         stream_(std::move(stream)),
-        own_memory_(stream_->call()->memory, stream_->call()->client),
         memory_(stream_->call()->memory, stream_->call()->client) {}
 
   void open(Callers& callers) {
-    if (!own_memory_.resize(kCallBytes))
-      return stream_->finish({Code::kResourceExhausted, "etcdserver: too many requests"});
     const auto self = shared_from_this();
     stream_->on_request = [self](const api::MessagePtr& request) {
       self->take(to_buffer(request->SerializeAsString()));
@@ -189,7 +185,6 @@ class Tunnel : public std::enable_shared_from_this<Tunnel> {
   const google::protobuf::Message& prototype_;
   const std::shared_ptr<api::ServerStream> stream_;
   const std::chrono::steady_clock::time_point opened_ = std::chrono::steady_clock::now();
-  DrawnMemory own_memory_;
   std::shared_ptr<void> place_;  // on the connection to the member
   std::stop_source login_;
   grpc::ClientContext context_;

@@ -34,6 +34,7 @@
 #include "server/data/backups.h"
 #include "server/data/scheduled_backups.h"
 #include "server/guards/auto_compaction.h"
+#include "server/guards/copy_turns.h"
 #include "server/guards/corruption_check.h"
 #include "server/guards/defragmenter.h"
 #include "server/guards/space_guard.h"
@@ -312,14 +313,21 @@ class LocalMember final : public Member, public MembershipObserver {
   void confirm_denial(CallPtr call, const kvdpb::Command& command, Denial denial,
                       absl::AnyInvocable<void(Status, kvdpb::Command*)> then);
 
-  // Calls `then` soon with the command, which waits as bytes; or with an error, at the latest after `give_up_ms`.
-  void propose_later(CallPtr call, const kvdpb::Command& command, int64_t give_up_ms,
-                     absl::AnyInvocable<void(Status, kvdpb::Command*)> then);
+  // Why a write of that cost must be refused. kRoom also for a short disk, if the other members go on without this one.
+  SpaceGuard::Verdict ask_for_space(size_t cost) {
+    const auto room = space_.ask(cost);
+    return room == SpaceGuard::Verdict::kDisk && others_go_on_ ? SpaceGuard::Verdict::kRoom : room;
+  }
+  // Hands the command of the pending call `number` to the engine.
+  void submit(std::string command, uint64_t number, int64_t deadline_ms);
+  void end_call(uint64_t number, const Status& why);
+  // The turn of a command that copies stored values. `completion` keeps it until the command is applied.
+  CopyTurns::TurnPtr make_turn_to_copy(size_t most_bytes, Completion& completion);
+  void submit_in_turn(const CopyTurns::TurnPtr& turn, std::string command, uint64_t number, int64_t deadline_ms);
 
-  // `permitted`: confirm_denial() has said so. `give_up_ms`: of a command that has waited for its turn to copy.
+  // `permitted`: confirm_denial() has said so.
   template <typename Response>
-  void propose(const CallPtr& client, kvdpb::Command& command, Done<Response> done, bool permitted = false,
-               int64_t give_up_ms = 0) {
+  void propose(const CallPtr& client, kvdpb::Command& command, Done<Response> done, bool permitted = false) {
     const CallContext& call = *client;
     command.set_at_revision(call.at_revision);
     if (Status refused = require_leader(call); !refused.ok()) return done(std::move(refused), {});
@@ -333,25 +341,15 @@ class LocalMember final : public Member, public MembershipObserver {
                               propose<Response>(client, *same, std::move(done), /*permitted=*/true);
                             });
     }
-    const size_t copies = copied_values(command);
-    auto copying = copies > 0 ? space_.ask_to_copy(copies * options_.max_request_bytes) : nullptr;
-    if (copies > 0 && !copying) {
-      if (give_up_ms == 0) give_up_ms = now_ms() + request_timeout_ms();
-      return propose_later(client, command, give_up_ms,
-                           [=, this, done = std::move(done)](Status status, kvdpb::Command* same) mutable {
-                             if (!status.ok()) return done(std::move(status), {});
-                             propose<Response>(client, *same, std::move(done), /*permitted=*/true, give_up_ms);
-                           });
-    }
-    const auto room = space_.ask(space_cost(command));
-    if (room == SpaceGuard::Verdict::kQuota || (room == SpaceGuard::Verdict::kDisk && !others_go_on_))
+    if (const auto room = ask_for_space(space_cost(command)); room != SpaceGuard::Verdict::kRoom)
       return raise_no_space(room, [done = std::move(done)]() mutable { done(errors::no_space(), {}); });
-    Completion completion = [done = std::move(done), copying = std::move(copying)](
-                                Status status, google::protobuf::Message* response) mutable {
-      copying.reset();
+    const size_t most_copied = std::min(copied_values(command) * options_.max_request_bytes, store::kMaxCopiedBytes);
+    if (most_copied > 0 && !space_.has_disk_for_copy(most_copied)) return done(errors::no_space(), {});
+    Completion completion = [done = std::move(done)](Status status, google::protobuf::Message* response) mutable {
       auto* const own = static_cast<Response*>(response);
       done(std::move(status), own != nullptr ? std::move(*own) : Response());
     };
+    const auto turn = most_copied > 0 ? make_turn_to_copy(most_copied, completion) : nullptr;
     const int64_t began_ms = now_ms();
     const auto number = calls_.add(bytes, began_ms + request_timeout_ms(), completion, client);
     if (!number.ok()) return completion(number.status(), nullptr);
@@ -369,10 +367,8 @@ class LocalMember final : public Member, public MembershipObserver {
       outer.mutable_repeated_change()->Swap(&command);
       command.Swap(&outer);
     }
-    if (!engine_->propose(command.SerializeAsString(), *number, call.deadline_ms)) {
-      for (Completion& taken : calls_.take({*number}))
-        if (taken) taken(errors::stopped(), nullptr);
-    }
+    if (turn) return submit_in_turn(turn, command.SerializeAsString(), *number, call.deadline_ms);
+    submit(command.SerializeAsString(), *number, call.deadline_ms);
   }
 
   // Adds the author and the time (--record-authors).
@@ -460,7 +456,9 @@ class LocalMember final : public Member, public MembershipObserver {
   AutoCompaction auto_compaction_;  // the worker's
   enum class CompactionEnd : uint8_t { kNone, kDone, kFailed };
   std::atomic<CompactionEnd> compaction_end_{CompactionEnd::kNone};  // of the one it asked for; the worker takes it
-  SpaceGuard space_;                                                 // outlives the calls, which hold places in it
+  SpaceGuard space_;
+  // Outlives the calls, which hold its turns.
+  CopyTurns copy_turns_{[this](size_t copied) { return stopped_ ? 0 : space_.room_for_copies(copied); }};
   PendingCalls calls_;
   PeerCalls peer_calls_;
   LeaseThread leases_;

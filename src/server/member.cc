@@ -333,6 +333,12 @@ void LocalMember::make_engine(const raft::Configuration& configuration, bool tak
   engine.core.max_cached_bytes = options_.log_cache_bytes;
   engine.truncation.snapshot_count = options_.snapshot_count;
   engine.truncation.catchup_entries = options_.snapshot_catchup_entries;
+  // Deletions and other writes that cost no space still fill the log. It must not fill a small disk.
+  if (const auto disk = disk_room(options_.data_dir); disk && disk->total_bytes > 0) {
+    engine.truncation.max_bytes = std::min(engine.truncation.max_bytes, disk->total_bytes / 40);
+    engine.truncation.catchup_bytes = engine.truncation.max_bytes / 2;
+    engine.truncation.held_bytes = std::min(engine.truncation.held_bytes, disk->total_bytes / 10);
+  }
   // Each table of the log is an open file.
   engine.truncation.held_bytes = std::clamp<uint64_t>(files_kept_from_clients() / 3 * options_.log_memtable_bytes,
                                                       engine.truncation.catchup_bytes, engine.truncation.held_bytes);

@@ -198,16 +198,35 @@ void LocalMember::confirm_denial(CallPtr call, const kvdpb::Command& command, De
   });
 }
 
-void LocalMember::propose_later(CallPtr call, const kvdpb::Command& command, int64_t give_up_ms,
-                                absl::AnyInvocable<void(Status, kvdpb::Command*)> then) {
-  constexpr int64_t kBetweenTriesMs = 1;
-  if (now_ms() >= give_up_ms) return then(errors::too_many_requests(), nullptr);
-  auto again = [call, bytes = command.SerializeAsString(), then = std::move(then)](const Status& turn) mutable {
-    if (!turn.ok() || call->cancelled()) return then(turn.ok() ? errors::canceled() : turn, nullptr);
-    kvdpb::Command same;
-    same.ParseFromString(bytes) ? then(Status(), &same) : then(errors::too_large(), nullptr);
+void LocalMember::submit(std::string command, uint64_t number, int64_t deadline_ms) {
+  if (!engine_->propose(std::move(command), number, deadline_ms)) end_call(number, errors::stopped());
+}
+
+void LocalMember::end_call(uint64_t number, const Status& why) {
+  for (Completion& taken : calls_.take({number}))
+    if (taken) taken(why, nullptr);
+}
+
+CopyTurns::TurnPtr LocalMember::make_turn_to_copy(size_t most_bytes, Completion& completion) {
+  CopyTurns::TurnPtr turn = copy_turns_.make(most_bytes);
+  completion = [this, turn, complete = std::move(completion)](Status status,
+                                                              google::protobuf::Message* response) mutable {
+    if (status.code() == Code::kUnavailable) copy_turns_.keep_until(turn, engine_->commit_index());
+    turn.reset();
+    complete(std::move(status), response);
   };
-  long_reads_.add(std::move(call), std::move(again), kBetweenTriesMs);
+  return turn;
+}
+
+void LocalMember::submit_in_turn(const CopyTurns::TurnPtr& turn, std::string command, uint64_t number,
+                                 int64_t deadline_ms) {
+  copy_turns_.line_up(turn, [this, command = std::move(command), number, deadline_ms]() mutable {
+    if (!calls_.wanted(number)) return end_call(number, errors::canceled());
+    // Those before it may have used up the space.
+    const auto room = ask_for_space(1);
+    if (room == SpaceGuard::Verdict::kRoom) return submit(std::move(command), number, deadline_ms);
+    raise_no_space(room, [this, number] { end_call(number, errors::no_space()); });
+  });
 }
 
 void LocalMember::put(CallPtr call, std::unique_ptr<PutRequest> request, Done<PutResponse> done) {

@@ -95,7 +95,7 @@ void LocalMember::keep_alive(CallPtr call, std::unique_ptr<LeaseKeepAliveRequest
   ResponseHeader header;
   fill(&header);
   kvdpb::PeerRequest question;
-  question.set_allocated_lease_keep_alive(request.release());
+  question.mutable_lease_keep_alive()->set_id(request->id());
   ask_leader(std::move(call), std::move(question),
              [header, done = std::move(done)](Status status, kvdpb::PeerResponse&& answer) mutable {
                *answer.mutable_lease_keep_alive()->mutable_header() = header;
@@ -161,7 +161,9 @@ void LocalMember::time_to_live_if_permitted(CallPtr call, std::unique_ptr<LeaseT
 void LocalMember::time_to_live(CallPtr call, std::unique_ptr<LeaseTimeToLiveRequest> request,
                                Done<LeaseTimeToLiveResponse> done) {
   kvdpb::PeerRequest question;
-  question.set_allocated_lease_time_to_live(request.release());
+  // Field by field: the leader closes the stream of a member that sends what it can't parse.
+  question.mutable_lease_time_to_live()->set_id(request->id());
+  question.mutable_lease_time_to_live()->set_keys(request->keys());
   ask_leader(std::move(call), std::move(question),
              [this, done = std::move(done)](Status status, kvdpb::PeerResponse&& answer) mutable {
                fill(answer.mutable_lease_time_to_live()->mutable_header());

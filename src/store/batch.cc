@@ -6,12 +6,6 @@
 #include "store/mvcc/range.h"
 
 namespace kv::store {
-namespace {
-
-// The limit for values that one command copies. Must be the same on all members, or their states would differ.
-constexpr size_t kMaxCopiedBytes = 128 << 20;
-
-}  // namespace
 
 // ---- BatchChanges ----
 

@@ -1,5 +1,7 @@
 #include "store/range_cursor.h"
 
+#include <absl/cleanup/cleanup.h>
+
 #include <algorithm>
 #include <string>
 #include <utility>
@@ -26,6 +28,7 @@ class ViewCursor final : public RangeCursor {
 
   Status next(int64_t max_keys, size_t max_bytes, RangeResponse* piece) override {
     KV_CHECK(!done_ && max_keys > 0, "a cursor is read until it is done");
+    const absl::Cleanup until_the_client_reads = [this] { view_->rest(); };
     if (range_.single || request_.count_only()) {
       done_ = true;
       AnswerRoom room;

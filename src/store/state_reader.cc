@@ -8,6 +8,7 @@
 #include "store/files/row_iterator.h"
 #include "store/leases.h"
 #include "store/mvcc/history.h"
+#include "store/nodes/node_records.h"
 
 namespace kv::store {
 namespace {
@@ -26,6 +27,10 @@ class Reader final : public StateReader {
     LeaseTable table;
     KV_RETURN_IF_ERROR(table.load(*database_));
     return table.all();
+  }
+
+  Result<std::vector<std::pair<std::string, std::string>>> node_records() const override {
+    return database_->records(kNodeRecordPrefix);
   }
 
   void rewind() override {

@@ -22,6 +22,23 @@
 namespace kv::tls {
 namespace {
 
+// OpenSSL keeps the lists of a ClientHello until the connection ends, in up to 35 times their bytes. Those of real
+// clients have some hundred bytes.
+int refuse_long_lists(SSL* ssl, int* alert, void*) {
+  constexpr size_t kMaxListBytes = 1024;
+  const unsigned char* list = nullptr;
+  size_t longest = SSL_client_hello_get0_ciphers(ssl, &list);
+  for (const unsigned type :
+       {TLSEXT_TYPE_status_request, TLSEXT_TYPE_supported_groups, TLSEXT_TYPE_signature_algorithms,
+        TLSEXT_TYPE_signature_algorithms_cert, TLSEXT_TYPE_certificate_authorities,
+        TLSEXT_TYPE_application_layer_protocol_negotiation}) {
+    if (size_t bytes = 0; SSL_client_hello_get0_ext(ssl, type, &list, &bytes) == 1) longest = std::max(longest, bytes);
+  }
+  if (longest <= kMaxListBytes) return SSL_CLIENT_HELLO_SUCCESS;
+  *alert = SSL_AD_ILLEGAL_PARAMETER;
+  return SSL_CLIENT_HELLO_ERROR;
+}
+
 constexpr int64_t kExpiresSoonHours = 14 * 24;
 // OpenSSL decodes the key of each certificate before it checks any: up to 2 ms for each KiB of a made-up chain.
 constexpr long kMaxClientChainBytes = 16 << 10;
@@ -264,6 +281,7 @@ class FileContext final : public Context {
     SSL_CTX_set_options(context, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_TICKET | SSL_OP_NO_COMPRESSION);
     SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
     SSL_CTX_set_num_tickets(context, 0);
+    SSL_CTX_set_client_hello_cb(context, refuse_long_lists, nullptr);
     SSL_CTX_set_mode(context,
                      SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER | SSL_MODE_RELEASE_BUFFERS);
     // The buffer stays at the size of one record: a connection keeps it for as long as a record is incomplete.

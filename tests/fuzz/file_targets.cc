@@ -249,7 +249,8 @@ Target snapshot_target() {
           .run = run_snapshot,
           .seeds = {make_snapshot_rows(), make_snapshot_rows() + row(server::kOwnBucket, "rest/d/a", "\x08\2")},
           .words = {"rest/l", "scheduledCompactRev", "term", server::big_endian(INT64_MAX)},
-          .has_passing_threads = true};
+          .has_passing_threads = true,
+          .max_bytes = 1024};
 }
 
 Target etcd_log_target() { return {.name = "etcd_log", .run = run_etcd_log, .seeds = {make_etcd_log()}, .words = {}}; }

@@ -207,7 +207,7 @@ Target http1_target() {
 }
 
 Target http2_target() {
-  Target target{.name = "http2", .run = run_http2, .seeds = {}, .words = {}};
+  Target target{.name = "http2", .run = run_http2, .seeds = {}, .words = {}, .max_bytes = 1024};
   // Each call with a plain and a compressed request, then some of each frame.
   for (const char call : {0, 1, 2}) {
     for (const char framing : {0, 5}) {

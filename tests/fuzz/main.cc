@@ -88,6 +88,8 @@ extern "C" int LLVMFuzzerInitialize(int* argc, char*** argv) {
     if (!g_target->words.empty()) arguments.push_back("-dict=" + files.words());
     // An input that takes longer has found something. With this many edges, the entropic schedule takes a third to
     // three quarters of the CPU. These stand before the user's options, which win.
+    if (g_target->max_bytes > 0)
+      arguments.insert(arguments.begin() + 1, {"-max_len=" + std::to_string(g_target->max_bytes), "-len_control=0"});
     arguments.insert(arguments.begin() + 1, {"-timeout=60", "-max_len=65536", "-entropic=0"});
     if (g_target->has_passing_threads) arguments.insert(arguments.begin() + 1, "-detect_leaks=0");
   }

@@ -9,6 +9,7 @@
 
 #include "api/services/all.h"
 #include "base/check.h"
+#include "base/random.h"
 #include "embed/serving_member.h"
 #include "fuzz/http2_frames.h"
 #include "fuzz/scratch.h"
@@ -23,12 +24,19 @@ using google::protobuf::FieldDescriptor;
 using server::Member;
 
 constexpr int kCallsOfAnInput = 24;
+constexpr size_t kInputBytes = 300;
 constexpr int kInputsOfAMember = 300;
 constexpr int kAnswerWaitMs = 10;  // locks and watches may never answer
 
 // After one of these a member rightly refuses other calls.
 const std::set<std::string_view> kLeftOut = {"/etcdserverpb.Auth/AuthEnable", "/etcdserverpb.Cluster/MemberAdd",
                                              "/etcdserverpb.Maintenance/Alarm"};
+
+// Most calls of an input are among these: they meet each other's keys.
+const std::set<std::string_view> kFrequent = {"/etcdserverpb.KV/Put",      "/etcdserverpb.KV/Txn",
+                                              "/etcdserverpb.KV/Range",    "/etcdserverpb.KV/DeleteRange",
+                                              "/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseGrant"};
+constexpr size_t kFrequentWeight = 12;
 
 // What the user of the target `rights` must never receive. No request holds it.
 constexpr std::string_view kSecret = "SECRET";
@@ -68,7 +76,8 @@ class RunningMember {
     std::vector<Method> all;
     for (const auto& row : table.rows())
       if (!kLeftOut.contains(row->path))
-        all.push_back({row->path, row->request_prototype, row->kind == api::Kind::kBidi});
+        all.insert(all.end(), kFrequent.contains(row->path) ? kFrequentWeight : 1,
+                   {row->path, row->request_prototype, row->kind == api::Kind::kBidi});
     return all;
   }
 
@@ -262,7 +271,11 @@ class Requests {
   void fill(google::protobuf::Message& message, int depth = 0) {
     const auto& type = *message.GetDescriptor();
     if (type.field_count() == 0 || depth > 8) return;
-    for (size_t more = choices_.byte() % 8; more > 0 && ++fields_ < kMaxFields; --more)
+    const size_t how_many = choices_.byte();
+    // Without its key or its kind, a message is refused at once.
+    if (const auto* key = type.FindFieldByName("key"); key != nullptr && how_many < 240) set(message, key, depth);
+    const bool is_choice = type.field(0)->containing_oneof() != nullptr;
+    for (size_t more = is_choice && how_many < 240 ? 1 : how_many % 8; more > 0 && ++fields_ < kMaxFields; --more)
       set(message, type.field(static_cast<int>(choices_.byte()) % type.field_count()), depth);
   }
 
@@ -387,22 +400,33 @@ void run(std::string_view input) {
   member.reset();
 }
 
-// Each call once, with its first three fields.
+// Random sequences of calls. The calls of an input are chosen by single bytes, so these have all of them.
 std::vector<std::string> seeds() {
-  std::vector<std::string> all;
-  for (int which = 0; which < 256; which += which < 64 ? 1 : 32)
-    all.push_back(static_cast<char>(which) + std::string("\1\3\0\2\1\1\2\1\0", 9));
+  Random random(1);
+  std::vector<std::string> all(40);
+  for (std::string& seed : all)
+    while (seed.size() < kInputBytes) seed += static_cast<char>(random.below(256));
   return all;
 }
 
 }  // namespace
 
 Target member_target() {
-  return {.name = "member", .run = run<false>, .seeds = seeds(), .words = {}, .has_passing_threads = true};
+  return {.name = "member",
+          .run = run<false>,
+          .seeds = seeds(),
+          .words = {},
+          .has_passing_threads = true,
+          .max_bytes = kInputBytes};
 }
 
 Target rights_target() {
-  return {.name = "rights", .run = run<true>, .seeds = seeds(), .words = {}, .has_passing_threads = true};
+  return {.name = "rights",
+          .run = run<true>,
+          .seeds = seeds(),
+          .words = {},
+          .has_passing_threads = true,
+          .max_bytes = kInputBytes};
 }
 
 }  // namespace kv::fuzz

@@ -157,7 +157,8 @@ Entry entry_of(uint64_t index, std::string data) {
 }  // namespace
 
 Target peer_target() {
-  Target target{.name = "peer", .run = run_peer, .seeds = {}, .words = {}, .has_passing_threads = true};
+  Target target{
+      .name = "peer", .run = run_peer, .seeds = {}, .words = {}, .has_passing_threads = true, .max_bytes = 4096};
   const auto add = [&](MessageBody body) {
     target.seeds.push_back('\x01' + bytes_of({NodeId(1), NodeId(2), Term(3), std::move(body)}));
   };

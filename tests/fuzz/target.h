@@ -16,6 +16,9 @@ struct Target {
   std::vector<std::string> words;  // inserted or exchanged occasionally
   // Threads begin and end between inputs. A search for leaks then finds false ones, so it runs only at the end.
   bool has_passing_threads = false;
+  // For a slow target: inputs may have this length from the start. Otherwise they grow to 64 KiB, over millions of
+  // runs.
+  size_t max_bytes = 0;
 };
 
 const std::vector<Target>& targets();

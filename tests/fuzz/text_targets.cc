@@ -293,7 +293,8 @@ Target config_target() {
                 "\x01--name=m1\n--initial-cluster=m1=http://[::1]:2380,m2=http://h:1\n--auto-compaction-retention=5m\n"
                 "--listen-peer-urls=https://127.0.0.1:2380"},
       .words = {"http://", "https://", "unix://", "[::1]", ":2380", ",", "=", "\n", "--", "- ", ": ", "&a ", "*a", "{",
-                "}", "1h", "--initial-cluster-state=existing", "--quota-backend-bytes=-1"}};
+                "}", "1h", "--initial-cluster-state=existing", "--quota-backend-bytes=-1"},
+      .max_bytes = 512};
   // Each flag of the help, so that a new one is fuzzed without a change here. A mutation would rarely spell it.
   const char* arguments[] = {"kvd", "--help"};
   const std::string help = kvd::parse(2, arguments).value().text;

@@ -21,7 +21,7 @@ from pathlib import Path
 
 from http2 import GRPC, Connection, field, frame, head, indexed, literal, message, varint
 from json_stream import JsonStream
-from kvd_process import Member, Refused, b64, free_port, until
+from kvd_process import Member, Refused, b64, cluster, free_port, until
 
 KVD = os.path.abspath(sys.argv.pop(1))
 BUDGET_MIB = 128
@@ -132,6 +132,50 @@ class CostlyRequests(OneMember):
         connection = self.send_unread("/etcdserverpb.KV/Txn", [field(2, field(1, field(1, b"k"))) * 3] * 20 + [body] * 250)
         connection.request(1001, head("/nowhere", **GRPC))
         connection.wait_for_refusals(1)
+        self.expect_little_memory()
+
+    def send_one_by_one(self, path, body, compressed=False):
+        """Makes 300 calls, each when the last has the head of its answer. Reads no more of any."""
+        connection = self.send_unread(path, [])
+        block = head(path, **GRPC, **({"grpc_encoding": "gzip"} if compressed else {}))
+        with connection.socket.makefile("rb") as frames:
+            for stream in range(1, 600, 2):
+                connection.request(stream, block, message(body, compressed))
+                kind = None
+                while kind != 1:
+                    start = frames.read(9)
+                    kind = start[3]
+                    frames.read(int.from_bytes(start[:3], "big"))
+
+    def test_the_keys_of_answered_calls_count_until_the_answer_is_sent(self):
+        self.send_one_by_one("/etcdserverpb.KV/Range", gzip.compress(field(1, bytes(1_400_000))), compressed=True)
+        self.expect_little_memory()
+
+    def test_so_do_those_of_streams(self):
+        self.send_one_by_one("/etcdserverpb.KV/RangeStream", field(1, bytes(900_000)))
+        self.expect_little_memory()
+
+    def test_requests_that_end_together_are_answered_in_turns(self):
+        connection = self.send_unread("/metrics", [])
+        streams = range(1, 4000, 2)
+        for stream in streams:
+            connection.request(stream, head("/metrics", method="GET"), end=False)
+        self.member.get("k")
+        # Cheap bytes make the member read more at once.
+        connection.send(frame(0x77, 0, 0, bytes(4000)) * 60 + b"".join(frame(0, 1, stream) for stream in streams))
+        self.expect_little_memory()
+
+    def test_a_range_stream_that_waits_keeps_no_memtable(self):
+        for number in range(6):
+            self.member.put(f"s{number}", LARGE[:400_000], timeout=60)
+        self.member.put("s0", "old", timeout=60)
+        self.member.put("s0", "new", timeout=60)
+        self.member.put("w", LARGE, timeout=60)
+        past = field(1, b"s") + field(2, b"t") + b"\x20" + varint(8)
+        for _ in range(30):
+            self.send_unread("/etcdserverpb.KV/RangeStream", [past])
+            for _ in range(8):
+                self.member.call("/v3/kv/put", {"key": b64("w"), "ignore_value": True}, timeout=60)
         self.expect_little_memory()
 
     def test_requests_that_were_reset_count_until_they_are_dropped(self):
@@ -298,7 +342,7 @@ class CostlyRequests(OneMember):
         self.assertLess(self.cpu_seconds() - before, 2)
 
     def test_reflection_looks_up_no_name_of_many_dots(self):
-        dots = b"." * 200_000
+        dots = b"." * 65_000  # a request that needs no login may have 64 KiB
         before = self.cpu_seconds()
         for asked, body in enumerate((field(3, dots), field(4, dots), field(5, field(1, dots)), field(6, dots)), 1):
             self.send_unread("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", [body])
@@ -574,6 +618,24 @@ class CopyingWrites(OneMember):
         self.member.put("k", "small", timeout=60)
         self.copy(30)
         self.assertEqual(self.writes(), 31)
+
+
+class BetweenMembers(unittest.TestCase):
+    def test_unknown_fields_of_a_request_do_not_reach_the_leader(self):
+        directory = self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-costly-"))
+        members = cluster(KVD, directory, 2)
+        for member in members:
+            self.addCleanup(member.start().end)
+        for member in members:
+            until(member.serves)
+        nested = b"\x7b" * 100 + b"\x7c" * 100  # groups, as deep as protobuf parses
+        for member in members:
+            with contextlib.closing(Connection(member.client)) as connection:
+                connection.socket.settimeout(120)
+                connection.request(1, head("/etcdserverpb.Lease/LeaseTimeToLive", **GRPC), message(b"\x08\5" + nested))
+                connection.wait_for_refusals(1)  # or the trailers of an answer
+        for member in members:
+            self.assertNotIn("invalid payload", member.log())
 
 
 class DeniedWrites(OneMember):

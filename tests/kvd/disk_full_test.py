@@ -6,6 +6,7 @@ usage: disk_full_test.py KVD
 Each test mounts a small tmpfs. For that it must be root or be allowed to create a mount namespace;
 otherwise it is skipped.
 """
+import base64
 import os
 import shutil
 import signal
@@ -233,6 +234,27 @@ class DiskFull(unittest.TestCase):
         until(member.serves, seconds=60)
         self.put(member, 1)
         self.nothing_is_lost(member)
+
+    def test_writes_that_cost_no_space_do_not_fill_a_small_disk(self):
+        disk = self.small_disk(96)
+        member = self.run_member(Member(KVD, "m0", os.path.join(disk, "data"), self.directory + "/log"))
+        until(member.serves)
+        for _ in range(110):
+            member.call("/v3/kv/deleterange", {"key": base64.b64encode(os.urandom(1_000_000)).decode()}, timeout=60)
+        until(member.serves)
+        self.assertNotIn("waiting for free space", member.log())
+
+    def test_a_write_that_may_copy_more_than_the_disk_takes_is_refused(self):
+        disk = self.small_disk(96)
+        member = self.run_member(Member(KVD, "m0", os.path.join(disk, "data"), self.directory + "/log"))
+        until(member.serves)
+        keys = [base64.b64encode(b"k%d" % number).decode() for number in range(25)]
+        for key in keys:
+            member.call("/v3/kv/put", {"key": key, "value": base64.b64encode(os.urandom(1_000_000)).decode()}, timeout=60)
+        copies = [{"request_put": {"key": key, "ignore_value": True}} for key in keys]
+        with self.assertRaisesRegex(Refused, NO_SPACE):
+            member.call("/v3/kv/txn", {"success": copies}, timeout=60)
+        member.call("/v3/kv/txn", {"success": copies[:1]}, timeout=60)
 
     def test_waiting_for_room_ends_by_a_signal(self):
         disk = self.small_disk(16)

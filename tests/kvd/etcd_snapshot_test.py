@@ -8,6 +8,7 @@ import subprocess
 import sys
 import tempfile
 import unittest
+import urllib.request
 
 from kvd_process import free_port, until
 
@@ -167,6 +168,21 @@ class EtcdSnapshot(unittest.TestCase):
             self.ctl(endpoint, "put", "key/1", "new", user="root:toor")
             self.ctl(endpoint, "compact", str(newest), user="root:toor")
             end()
+
+    def test_a_backup_in_etcds_format_keeps_the_directories_of_v2(self):
+        def node(endpoint, path, method="GET"):
+            with urllib.request.urlopen(urllib.request.Request(f"http://{endpoint}/v2/keys/{path}", method=method),
+                                        timeout=60) as answer:
+                return json.load(answer)["node"]
+
+        first, end = self.start(KVD, "first")
+        created = node(first, "empty?dir=true&ttl=3000", "PUT")
+        self.ctl(first, "snapshot", "save", self.path("backup.db"))
+        end()
+        self.assertEqual(self.restore(self.path("backup.db")).returncode, 0)
+        restored = node(self.start(KVD, "kvd")[0], "empty")
+        self.assertEqual((restored["dir"], restored["createdIndex"]), (True, created["createdIndex"]))
+        self.assertIn("ttl", restored)
 
     def test_a_copied_file_needs_a_word_and_a_damaged_one_is_refused(self):
         etcd, end = self.start("etcd", "etcd")

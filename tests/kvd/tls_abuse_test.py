@@ -103,6 +103,14 @@ class TlsAbuse(TlsCase):
             self.assertEqual(self.send(port, hello_13(X25519, os.urandom(32))).recv(1)[0], HANDSHAKE)
             self.assertEqual(self.send(port, hello_13(FFDHE8192, (4).to_bytes(1024, "big"))).recv(1)[0], ALERT)
 
+    def test_a_hello_with_thousands_of_names_of_cas_is_refused(self):
+        def names(count):
+            return extension(47, sized(2, sized(2, b"\x30\0") * count))
+
+        for port in self.both_ports():
+            self.assertEqual(self.send(port, hello_13(X25519, os.urandom(32), names(10))).recv(1)[0], HANDSHAKE)
+            self.assertEqual(self.send(port, hello_13(X25519, os.urandom(32), names(7000))).recv(1)[0], ALERT)
+
     def test_costly_handshakes_leave_most_of_the_peer_thread_to_the_members(self):
         _, peer = self.both_ports()
 

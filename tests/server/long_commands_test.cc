@@ -34,6 +34,18 @@ TEST(LongCommands, Ranges_directories_and_leases_are_and_single_keys_are_not) {
   EXPECT_TRUE(may_take_long(batch_of(command)));
 }
 
+TEST(LongCommands, So_is_a_transaction_that_reads_many_single_keys) {
+  kvdpb::Command command;
+  auto* nested = command.mutable_txn()->add_failure()->mutable_request_txn();
+  for (int i = 0; i < 8; ++i) {
+    command.mutable_txn()->add_compare()->set_key("k");
+    nested->add_success()->mutable_request_range()->set_key("k");
+  }
+  EXPECT_FALSE(may_take_long(batch_of(command)));
+  nested->add_compare()->set_key("k");
+  EXPECT_TRUE(may_take_long(batch_of(command)));
+}
+
 TEST(LongCommands, They_are_found_in_either_branch_of_a_transaction_and_below) {
   kvdpb::Command command;
   auto* txn = command.mutable_txn();

@@ -2,6 +2,10 @@
 
 #include <gtest/gtest.h>
 
+#include <map>
+
+#include "server/guards/copy_turns.h"
+
 #include <chrono>
 #include <future>
 
@@ -38,20 +42,54 @@ class SpaceGuardTest : public testing::Test {
   int measured_ = 0;
 };
 
-TEST_F(SpaceGuardTest, Copies_under_way_can_take_only_a_part_of_the_space_that_is_left) {
+TEST_F(SpaceGuardTest, Copies_may_take_a_part_of_the_space_that_is_left) {
   auto g = guard(9000, 0);
   state_.bytes = 1000;
-  auto first = g.ask_to_copy(600), second = g.ask_to_copy(600);
-  EXPECT_TRUE(first && second);
-  EXPECT_FALSE(g.ask_to_copy(1));
-  EXPECT_EQ(g.ask(7000), Verdict::kRoom) << "what they might add refuses no write";
+  EXPECT_EQ(g.room_for_copies(0), 1000U);
+  state_.bytes = 8200;
+  EXPECT_EQ(g.room_for_copies(600), 1000U);
+  EXPECT_EQ(g.room_for_copies(600), 100U) << "measured again when they may have used it";
+}
 
-  state_.bytes = 8999;
-  first.reset();
-  second.reset();
-  const auto alone = g.ask_to_copy(600);
-  EXPECT_TRUE(alone);
-  EXPECT_FALSE(g.ask_to_copy(1)) << "what they have added is measured at once";
+TEST_F(SpaceGuardTest, One_copy_needs_the_disk_for_its_worst_case) {
+  auto g = guard(0, 1 << 20);
+  state_.bytes = 100 << 20;
+  disk_->free_bytes = 200 << 20;
+  g.look();
+  EXPECT_TRUE(g.has_disk_for_copy(60 << 20));
+  EXPECT_FALSE(g.has_disk_for_copy(70 << 20));
+  state_.bytes = 1 << 20;
+  g.look();
+  EXPECT_TRUE(g.has_disk_for_copy(128 << 20)) << "there is little to copy";
+}
+
+TEST(CopyTurns, Begin_in_order_when_there_is_room) {
+  CopyTurns turns([](size_t) { return 10; });
+  std::string begun;
+  std::map<char, CopyTurns::TurnPtr> all;
+  for (const char name : std::string("abcde")) turns.line_up(all[name] = turns.make(6), [&, name] { begun += name; });
+  EXPECT_EQ(begun, "ab");
+  all.erase('c');
+  all.erase('a');
+  EXPECT_EQ(begun, "abd");
+
+  turns.keep_until(std::move(all['b']), 7);
+  turns.applied(6);
+  EXPECT_EQ(begun, "abd") << "a write that has timed out may still be applied";
+  turns.applied(7);
+  EXPECT_EQ(begun, "abde");
+}
+
+TEST(CopyTurns, Many_that_end_at_once_need_no_deep_stack) {
+  CopyTurns turns([](size_t) { return 0; });
+  std::vector<CopyTurns::TurnPtr> all(100'000);
+  for (size_t i = 0; i < all.size(); ++i) {
+    turns.line_up(all[i] = turns.make(1), [&all, i] {
+      if (i > 0) all[i].reset();
+    });
+  }
+  all.front().reset();
+  EXPECT_EQ(all.back(), nullptr);
 }
 
 TEST_F(SpaceGuardTest, A_write_must_fit_in_with_the_state) {

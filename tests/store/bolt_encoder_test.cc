@@ -82,6 +82,14 @@ TEST_F(BoltEncoderTest, Values_longer_than_pages) {
   expect_same({{"key", rows}});
 }
 
+TEST_F(BoltEncoderTest, Keys_longer_than_pages) {
+  for (const size_t bytes : {2'100, 70'000}) {
+    Rows rows;
+    for (size_t i = 0; i < 100; ++i) rows.emplace_back(number(i) + std::string(bytes, 'k'), "v");
+    expect_same({{"names", rows}});
+  }
+}
+
 // ---- damaged and crafted files ----
 
 class BoltDamageTest : public BoltEncoderTest {

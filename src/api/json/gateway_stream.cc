@@ -74,6 +74,7 @@ class StreamCall final : public ServerStream, public std::enable_shared_from_thi
   // Owned by the I/O thread.
   JsonSplitter input_;
   size_t held_input_ = 0;
+  size_t kept_bytes_ = 0;  // by the handler; a part of it
   size_t requests_ = 0;
   bool input_ended_ = false;
   bool half_close_told_ = false;
@@ -150,6 +151,7 @@ bool StreamCall::read_value(std::string_view text) {
     return false;
   }
   ++requests_;
+  if (one_request()) kept_bytes_ = kCopiesOfOnlyRequest * request->ByteSizeLong();
   call_.method.received->add();
   if (on_request) on_request(std::move(request));
   return true;
@@ -164,8 +166,8 @@ void StreamCall::tell_half_close() {
 void StreamCall::account_for_input() {
   if (half_close_told_ || context_->cancelled()) free_memory(input_);
   if (paused_.load(std::memory_order_relaxed)) call_.exchange->pause_reading();
-  const ptrdiff_t change = static_cast<ptrdiff_t>(input_.held()) - static_cast<ptrdiff_t>(held_input_);
-  held_input_ = input_.held();
+  const ptrdiff_t change = static_cast<ptrdiff_t>(input_.held() + kept_bytes_) - static_cast<ptrdiff_t>(held_input_);
+  held_input_ = input_.held() + kept_bytes_;
   if (!call_.exchange->hold_body(change)) fail(server::errors::too_many_requests());
 }
 

@@ -64,6 +64,7 @@ class UnaryCall final : public CallContext, public std::enable_shared_from_this<
   };
 
   void on_body(std::string_view piece) {
+    if (counted_) return;  // refused; a WebSocket goes on with the bytes that it has read
     body_ += piece;
     const bool held = call_.exchange->hold_body(static_cast<ptrdiff_t>(piece.size()));
     if (held && body_.size() <= call_.max_body_bytes()) return;
@@ -80,6 +81,7 @@ class UnaryCall final : public CallContext, public std::enable_shared_from_this<
   }
 
   void on_end() {
+    if (counted_) return;
     const Row& row = *call_.method.row;
     if (row.gate == nullptr || !row.gate->closed()) return read_request();
     // Nothing that a caller sends is parsed before the gate has admitted the caller.

@@ -67,16 +67,4 @@ void ServerCore::wait_for_no_connections(int64_t timeout_ms) {
                         [this] { return connections.load(std::memory_order_relaxed) == 0; });
 }
 
-std::shared_ptr<void> leave_behind(const std::shared_ptr<ServerCore>& core, size_t request_bytes) {
-  if (request_bytes <= MemoryBudget::kSmallRequestBytes) return nullptr;
-  struct LeftBehind {
-    explicit LeftBehind(std::shared_ptr<ServerCore> of) : core(std::move(of)) {}
-    const std::shared_ptr<ServerCore> core;
-    MemoryAccount memory{core->memory};
-  };
-  auto left = std::make_shared<LeftBehind>(core);
-  left->memory.add(static_cast<ptrdiff_t>(request_bytes));
-  return left;
-}
-
 }  // namespace kv::api

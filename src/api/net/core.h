@@ -13,6 +13,7 @@
 
 #include "api/call_table.h"
 #include "api/method.h"
+#include "api/net/io/left_behind.h"
 #include "api/net/io/parse_thread.h"
 #include "api/net/server.h"
 #include "api/net/wire/access.h"
@@ -45,6 +46,7 @@ struct ServerCore {
   std::unordered_map<std::string_view, Method> methods;  // keys point into the rows
   std::atomic<size_t> connections{0};
   MemoryBudget memory;
+  const std::shared_ptr<LeftBehind> left_behind = std::make_shared<LeftBehind>(memory.max());
   const size_t max_handshakes;  // the option, or less if the memory budget is small
   ParseThread parser;
 
@@ -52,9 +54,5 @@ struct ServerCore {
   std::mutex mutex_;  // only for the wait
   std::condition_variable last_closed_;
 };
-
-// A call may wait in a queue, with its request, long after its client has reset it or has gone. The result is for the
-// call to keep: until it is destroyed, the budget counts `request_bytes`. Null for a small request.
-std::shared_ptr<void> leave_behind(const std::shared_ptr<ServerCore>& core, size_t request_bytes);
 
 }  // namespace kv::api

@@ -142,10 +142,16 @@ void count_fields(const google::protobuf::Descriptor& type, std::string_view byt
   }
 }
 
-// protobuf keeps fields that it does not know, in up to thirty times the memory of their bytes.
+// protobuf keeps fields that it does not know, in up to thirty times the memory of their bytes. They would also travel
+// to other members, nested more deeply than those parse.
 MessagePtr without_unknown_fields(MessagePtr message, size_t wire_bytes) {
-  constexpr size_t kHarmlessBytes = 8 << 10;
-  if (wire_bytes <= kHarmlessBytes) return message;
+  constexpr size_t kHarmlessBytes = 256;  // thousands of requests may wait
+  const google::protobuf::Descriptor& type = *message->GetDescriptor();
+  bool flat = true;
+  for (int i = 0; i < type.field_count() && flat; ++i) flat = type.field(i)->message_type() == nullptr;
+  // The others are transactions, for whose depth the log has room, and watches, which stay at this member.
+  if (flat ? message->GetReflection()->GetUnknownFields(*message).empty() : wire_bytes <= kHarmlessBytes)
+    return message;
   message->DiscardUnknownFields();
   if (message->ByteSizeLong() + kHarmlessBytes >= wire_bytes) return message;
   MessagePtr copy(message->New());  // the original keeps the space that they had

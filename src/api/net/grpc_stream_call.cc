@@ -101,6 +101,7 @@ void GrpcStreamCall::read_messages(std::string_view bytes) {
       break;
     }
     ++requests_;
+    if (method_.row->kind == Kind::kServerStream) kept_bytes_ = kCopiesOfOnlyRequest * (*message)->ByteSizeLong();
     if (on_request) on_request(*std::move(message));
   }
   reader_.release();
@@ -120,7 +121,7 @@ void GrpcStreamCall::read_end() {
 }
 
 void GrpcStreamCall::account_for_input() {
-  const size_t held = backlog_.size() + reader_.buffered();
+  const size_t held = backlog_.size() + reader_.buffered() + kept_bytes_;
   if (held == held_input_) return;
   const ptrdiff_t change = static_cast<ptrdiff_t>(held) - static_cast<ptrdiff_t>(held_input_);
   held_input_ = held;

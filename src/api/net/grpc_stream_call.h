@@ -82,6 +82,7 @@ class GrpcStreamCall final : public GrpcCall, public ServerStream, public std::e
   // Owned by the I/O thread: the input,
   std::string backlog_;  // received while the handler had paused reading; at most a stream's window
   size_t held_input_ = 0;
+  size_t kept_bytes_ = 0;  // by the handler; a part of it
   uint64_t requests_ = 0;
   bool input_ended_ = false;  // the client has sent all
   bool half_close_told_ = false;

@@ -116,7 +116,10 @@ void GrpcUnaryCall::read_request() {
     call.request_ = *std::move(message);
     call.hand_over();
   };
-  if (!unread_->compressed && unread_->payload.size() <= ParseThread::kFromBytes) return read(*this);
+  // The ends of many requests may arrive together, long after their messages.
+  constexpr size_t kQuickBytes = 1 << 10;
+  const size_t most_bytes = thread().has_time() ? ParseThread::kFromBytes : kQuickBytes;
+  if (!unread_->compressed && unread_->payload.size() <= most_bytes) return read(*this);
   const bool taken = parser_.push(connection, [self = shared_from_this(), read] {
     if (!self->cancelled()) read(*self);
   });
@@ -170,7 +173,7 @@ void GrpcUnaryCall::finish(Status status, const google::protobuf::Message* respo
         response != nullptr ? frame_of(*response) : Result<FrameBytes>(Status(Code::kInternal, "no response"));
     // For reads that are answered however many answers already wait (for example, a lease's keys). A call that has
     // changed something must be told so.
-    const bool too_much = frame.ok() && method_.row->reads_only && memory != nullptr &&
+    const bool too_much = frame.ok() && method_.row->reads_only && memory != nullptr && !answer_has_memory &&
                           frame->size() > MemoryBudget::kLeastShare && memory->used() > memory->max();
     if (too_much) {
       status_ = server::errors::no_memory_for_answer();
@@ -189,7 +192,10 @@ void GrpcUnaryCall::deliver() {
   answered_ = true;
   if (described.load()) prefetch_line(subject.key.data());  // for the audit log
   Timer::cancel();
-  (void)session()->hold_request(*this, -static_cast<ptrdiff_t>(std::exchange(held_request_bytes_, 0)));
+  // The subject has copies of the request's keys, and stays until the answer is sent.
+  const bool keeps_keys =
+      described.load() && (subject.key.size() + subject.range_end.size() > 1024 || !subject.more.empty());
+  if (!keeps_keys) (void)session()->hold_request(*this, -static_cast<ptrdiff_t>(std::exchange(held_request_bytes_, 0)));
   status_.ok() ? send_headers(*this) : send_trailers_only(*this, status_);
   count(*this, status_.code());
   if (!status_.ok()) return;

@@ -294,6 +294,7 @@ void Http1Session::parse() {
   }
   input_.erase(0, parsed);
   parsing_ = false;
+  if (parser_ && parser_->get().body().capacity() > kIdleBufferBytes) parser_->get().body().shrink_to_fit();
   if (input_.empty() && input_.capacity() > kIdleBufferBytes) input_.shrink_to_fit();
   if (!backlog_timer_.is_set()) watch_backlog();
 }
@@ -385,8 +386,9 @@ void Http1Session::on_head() {
     if (message.version() < 11 && field.name() == http::field::upgrade) continue;
     request->headers.emplace_back(lower(std::string_view(field.name_string())), std::string_view(field.value()));
   }
-  head_bytes_ *= HttpRequest::kCopiesOfHead;
-  if (core_->memory.refuses(head_bytes_)) return refuse(plain_error(429, "etcdserver: too many requests"));
+  head_bytes_ = head_bytes_ * HttpRequest::kCopiesOfHead + core_->options.handler_bytes;
+  if (core_->left_behind->refuses(host_.origin(), head_bytes_))
+    return refuse(plain_error(429, "etcdserver: too many requests"));
   request->peer = host_.peer();
   request->connection = host_.number();
   request->client = host_.client();
@@ -459,7 +461,7 @@ void Http1Session::output_ready() {
 bool Http1Session::hold_body(ptrdiff_t bytes) {
   held_body_ += bytes;
   count_memory();
-  if (bytes > 0 && core_->memory.refuses(static_cast<size_t>(held_body_))) return false;
+  if (bytes > 0 && core_->left_behind->refuses(host_.origin(), static_cast<size_t>(held_body_))) return false;
   return bytes <= 0 || held_body_ <= static_cast<ptrdiff_t>(core_->memory.share(core_->options.max_queued_bytes));
 }
 
@@ -547,7 +549,7 @@ void Http1Session::write_head(const HttpResponse& head, bool whole) {
 void Http1Session::close_exchange() {
   const auto ended = std::exchange(exchange_, nullptr);
   ended->session_ = nullptr;
-  ended->left_behind_ = leave_behind(core_, head_bytes_ + static_cast<size_t>(held_body_));
+  ended->left_behind_ = core_->left_behind->add(host_.origin(), head_bytes_ + static_cast<size_t>(held_body_));
   ended->close();
 }
 

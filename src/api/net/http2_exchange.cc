@@ -58,7 +58,7 @@ class Http2Exchange final : public Http2Stream, public OpenExchange, private Tim
   void on_end() override {
     Timer::cancel();
     input_ended_ = true;
-    if (backlog_.empty() && !waits_for_room_) deliver_end();
+    if (backlog_.empty() && !waits_for_room_) end_body();
   }
 
   bool hold_body(ptrdiff_t bytes) override { return session() == nullptr || session()->hold_request(*this, bytes); }
@@ -113,7 +113,14 @@ class Http2Exchange final : public Http2Stream, public OpenExchange, private Tim
       session()->consumed(*this, bytes.size());
       deliver_body(bytes);
     }
-    if (input_ended_ && backlog_.empty()) deliver_end();
+    if (input_ended_ && backlog_.empty()) end_body();
+  }
+
+  // Most handlers answer now, and the ends of thousands of requests may arrive together.
+  void end_body() {
+    if (session() == nullptr || session()->may_answer(Http2Session::Work::kRead)) return deliver_end();
+    session()->when_room(*this, Http2Session::Work::kRead,
+                         [self = std::static_pointer_cast<Http2Exchange>(self_)] { self->deliver_end(); });
   }
 
   void output_ready() override {

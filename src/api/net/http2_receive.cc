@@ -38,6 +38,10 @@ void NgHttp2Session::receive(std::string_view bytes) {
     if (taken < 0) die(taken == NGHTTP2_ERR_FLOODED ? NGHTTP2_ENHANCE_YOUR_CALM : NGHTTP2_PROTOCOL_ERROR, "");
   });
   for (; resets > 0; --resets) count_reset();
+  // Also within a single frame: its last byte may never arrive.
+  if (head_bytes_ > 0 && !header_timer_.is_set())
+    thread().timers().set(header_timer_, thread().now_ms() + core_->options.header_timeout_ms);
+  count_own_memory();
   was_crowded_ = crowded();
   if (unreturned_bytes_ > 0) {
     nghttp2_session_consume_connection(session_, std::exchange(unreturned_bytes_, 0));
@@ -81,6 +85,7 @@ void NgHttp2Session::forgive(int32_t id) {
 
 int NgHttp2Session::on_invalid_frame(const nghttp2_frame& frame) {
   forget_head();
+  header_timer_.cancel();
   // nghttp2 resets the stream, or refuses to open it.
   if (frame.hd.stream_id > 0) {
     forgive(frame.hd.stream_id);
@@ -269,9 +274,11 @@ void NgHttp2Session::open_stream(int32_t id, bool ended) {
   }
 
   constexpr ptrdiff_t kCopiesOfGrpcHead = 2;  // as metadata, and as the token
-  const auto head_bytes = static_cast<ptrdiff_t>(head_bytes_) * (grpc ? kCopiesOfGrpcHead : HttpRequest::kCopiesOfHead);
+  const auto head_bytes =
+      static_cast<ptrdiff_t>(head_bytes_) * (grpc ? kCopiesOfGrpcHead : HttpRequest::kCopiesOfHead) +
+      static_cast<ptrdiff_t>(core_->options.handler_bytes);
   if (held_requests_ + head_bytes + static_cast<ptrdiff_t>(open_streams_) * kStreamBytes > max_held() ||
-      core_->memory.refuses(static_cast<size_t>(head_bytes))) {
+      core_->left_behind->refuses(host_.origin(), static_cast<size_t>(head_bytes))) {
     // A few bytes can name a long head, again and again (HPACK's table).
     const Status status(Code::kResourceExhausted, "grpc: too many unfinished requests on this connection");
     return grpc ? refuse_grpc(id, status) : refuse(id, std::array{HeaderField{":status", "429", true}});

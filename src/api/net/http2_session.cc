@@ -178,7 +178,7 @@ void NgHttp2Session::end_stream(Http2Stream& stream) {
   held_requests_ -= stream.held_request_;
   held_heads_ -= stream.head_bytes_;
   memory_.add(-stream.held_request_ - kStreamBytes);
-  stream.left_behind_ = leave_behind(core_, static_cast<size_t>(stream.held_request_));
+  stream.left_behind_ = core_->left_behind->add(host_.origin(), static_cast<size_t>(stream.held_request_));
   stream.session_ = nullptr;
   const bool works_wait = stream.works_waiting_ > 0;
   stream.on_closed();  // which usually destroys it
@@ -205,7 +205,17 @@ void NgHttp2Session::refuse(int32_t id, std::span<const HeaderField> fields) {
   size_t bytes = kFrameBytes;
   for (const HeaderField& field : fields) bytes += field.value.size();
   queued_refusal_bytes_ += bytes;
-  memory_.add(static_cast<ptrdiff_t>(bytes));
+  count_own_memory();
+}
+
+void NgHttp2Session::count_own_memory() {
+  constexpr size_t kTableBytes = 48;  // for a stream in nghttp2's table, which never shrinks
+  const size_t queued = nghttp2_session_get_outbound_queue_size(session_);
+  if (queued == 0) queued_refusal_bytes_ = 0;
+  most_streams_ = std::max(most_streams_, open_streams_ + queued);
+  const size_t head = 2 * std::min(head_bytes_, core_->options.max_header_bytes);
+  const auto now = static_cast<ptrdiff_t>(queued_refusal_bytes_ + most_streams_ * kTableBytes + head);
+  memory_.add(now - std::exchange(own_bytes_, now));
 }
 
 void NgHttp2Session::respond(Http2Stream& stream, std::span<const HeaderField> fields) {
@@ -390,7 +400,7 @@ bool NgHttp2Session::hold_request(Http2Stream& stream, ptrdiff_t bytes) {
   stream.held_request_ += bytes;
   held_requests_ += bytes;
   memory_.add(bytes);
-  if (bytes > 0 && core_->memory.refuses(static_cast<size_t>(stream.held_request_))) return false;
+  if (bytes > 0 && core_->left_behind->refuses(host_.origin(), static_cast<size_t>(stream.held_request_))) return false;
   // A complete request is soon done, so it is refused only when very many wait. The others have some room for their
   // heads: sixteen callers with the largest messages at the same moment fill the limit to the byte.
   constexpr ptrdiff_t kHeads = 64 << 10;
@@ -441,8 +451,7 @@ size_t NgHttp2Session::produce(char* into, size_t room) {
   size_t made = take_frames(into, room);
   // nghttp2 closes a stream when it is asked for the frame after its last one: only now may there be room.
   while (made == 0 && use_room()) made = take_frames(into, room);
-  if (queued_refusal_bytes_ > 0 && nghttp2_session_get_outbound_queue_size(session_) == 0)
-    memory_.add(-static_cast<ptrdiff_t>(std::exchange(queued_refusal_bytes_, 0)));
+  if (queued_refusal_bytes_ > 0) count_own_memory();
   if (std::exchange(was_crowded_, crowded()) && !was_crowded_) host_.resume_reading();
   return made;
 }

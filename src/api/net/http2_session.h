@@ -116,7 +116,7 @@ class Http2Stream {
   bool in_pieces_ = false;
   bool takes_turns_ = false;
   ptrdiff_t held_request_ = 0;
-  std::shared_ptr<void> left_behind_;  // see leave_behind()
+  std::shared_ptr<void> left_behind_;  // see LeftBehind
   ptrdiff_t head_bytes_ = 0;           // a part of it
   int64_t promised_ = -1;              // bytes of the body, by content-length; -1: not given
   int64_t received_ = 0;

@@ -97,6 +97,8 @@ class NgHttp2Session final : public Http2Session {
   ssize_t on_read(int32_t id, Http2Stream& stream, char* into, size_t room, uint32_t* flags);
 
   void forget_head();
+  // What belongs to no open stream: refusals, a head that is arriving, the table of streams.
+  void count_own_memory();
   void open_stream(int32_t id, bool ended);
   void refuse(int32_t id, std::span<const HeaderField> fields);
   bool allow_refusal();
@@ -158,6 +160,8 @@ class NgHttp2Session final : public Http2Session {
   ptrdiff_t held_requests_ = 0;
   ptrdiff_t held_heads_ = 0;         // a part of it
   size_t queued_refusal_bytes_ = 0;  // since nghttp2's queue was last empty
+  size_t most_streams_ = 0;          // at one time, with the refused ones
+  ptrdiff_t own_bytes_ = 0;          // as count_own_memory() last counted
 
   IdleResets idle_resets_;
   RequestHead head_;  // of the block that is arriving; blocks never interleave

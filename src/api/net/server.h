@@ -34,20 +34,21 @@ struct ServerOptions {
   int64_t least_idle_ms = 1000;  // beyond that, a new connection replaces the one that has been idle for longest,
                                  // if that has been idle for at least this long
   size_t max_header_bytes = 64 << 10;
-  size_t max_queued_bytes = 64 << 20;           // answers that wait for a slow client, per connection; and as much
-                                                // again for unfinished requests. Beyond it, others wait
-  size_t memory_budget_bytes = 0;               // for all connections together (memory_budget.h); 0: a quarter of the
-                                                // machine's memory
-  bool long_answers_exceed_budget = false;      // the budget grows by the longest one, up to a quarter of the machine's
-  int64_t header_timeout_ms = 10000;            // from accept, or from a request's first byte, to its headers' end;
-                                                // the TLS handshake is part of it
-  size_t max_handshakes = 1024;                 // TLS connections that have sent no byte inside TLS yet, per I/O
-                                                // thread; beyond that the oldest is closed
-  int64_t body_timeout_ms = 60000;              // plain HTTP: from there to the body's end, or to the answer
-  int64_t stall_timeout_ms = 60000;             // a client that reads nothing of what waits for it is closed
-  int64_t idle_timeout_ms = 0;                  // 0: never
-  int64_t slow_unary_ms = 0;                    // a unary call that takes longer is logged; 0: none is
-  int64_t keepalive_min_time_ms = 5000;         // more frequent pings: GOAWAY too_many_pings
+  size_t handler_bytes = 0;                 // that a handler takes for each open call; they count like the call's head
+  size_t max_queued_bytes = 64 << 20;       // answers that wait for a slow client, per connection; and as much
+                                            // again for unfinished requests. Beyond it, others wait
+  size_t memory_budget_bytes = 0;           // for all connections together (memory_budget.h); 0: a quarter of the
+                                            // machine's memory
+  bool long_answers_exceed_budget = false;  // the budget grows by the longest one, up to a quarter of the machine's
+  int64_t header_timeout_ms = 10000;        // from accept, or from a request's first byte, to its headers' end;
+                                            // the TLS handshake is part of it
+  size_t max_handshakes = 1024;             // TLS connections that have sent no byte inside TLS yet, per I/O
+                                            // thread; beyond that the oldest is closed
+  int64_t body_timeout_ms = 60000;          // plain HTTP: from there to the body's end, or to the answer
+  int64_t stall_timeout_ms = 60000;         // a client that reads nothing of what waits for it is closed
+  int64_t idle_timeout_ms = 0;              // 0: never
+  int64_t slow_unary_ms = 0;                // a unary call that takes longer is logged; 0: none is
+  int64_t keepalive_min_time_ms = 5000;     // more frequent pings: GOAWAY too_many_pings
   int64_t keepalive_interval_ms = 7200 * 1000;  // our ping to an idle connection
   int64_t keepalive_timeout_ms = 20000;
   // Plain HTTP (access.h): origins whose web pages may read answers, names that the Host header may have; "*": any.

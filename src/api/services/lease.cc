@@ -51,7 +51,9 @@ class KeepAliveStream : public std::enable_shared_from_this<KeepAliveStream> {
       if (over_) return;
       slots_.emplace_back();
       number = first_ + slots_.size() - 1;
-      if (!paused_ && (slots_.size() >= kMaxUnderWay || stream_->queued_bytes() >= kMaxQueuedBytes)) {
+      // Until its first answer, the stream may be a stranger's.
+      const size_t most = first_ == 0 && member_.gate().closed() ? 1 : kMaxUnderWay;
+      if (!paused_ && (slots_.size() >= most || stream_->queued_bytes() >= kMaxQueuedBytes)) {
         paused_ = true;
         stream_->pause_reading();
       }

@@ -53,19 +53,22 @@ bool copies_value(std::string_view put) {
          request.ignore_value();
 }
 
-bool txn_takes_long(std::string_view txn, int depth) {
+// `reads`: counts the single keys that are compared or read. Each may have a value of megabytes.
+bool txn_takes_long(std::string_view txn, int depth, int& reads) {
   using etcdserverpb::RequestOp;
   using etcdserverpb::TxnRequest;
+  constexpr int kFewReads = 16;
   if (depth > kDeepest) return true;
-  return any_field(txn, [depth](int field, std::string_view op) {
-    if (field == TxnRequest::kCompareFieldNumber) return has_range_end(op, etcdserverpb::Compare::kRangeEndFieldNumber);
+  return any_field(txn, [depth, &reads](int field, std::string_view op) {
+    if (field == TxnRequest::kCompareFieldNumber)
+      return ++reads > kFewReads || has_range_end(op, etcdserverpb::Compare::kRangeEndFieldNumber);
     if (field != TxnRequest::kSuccessFieldNumber && field != TxnRequest::kFailureFieldNumber) return false;
-    return any_field(op, [depth](int kind, std::string_view request) {
+    return any_field(op, [depth, &reads](int kind, std::string_view request) {
       if (kind == RequestOp::kRequestDeleteRangeFieldNumber) return deletes_range(request);
       if (kind == RequestOp::kRequestPutFieldNumber) return copies_value(request);
       if (kind == RequestOp::kRequestRangeFieldNumber)
-        return has_range_end(request, etcdserverpb::RangeRequest::kRangeEndFieldNumber);
-      return kind == RequestOp::kRequestTxnFieldNumber && txn_takes_long(request, depth + 1);
+        return ++reads > kFewReads || has_range_end(request, etcdserverpb::RangeRequest::kRangeEndFieldNumber);
+      return kind == RequestOp::kRequestTxnFieldNumber && txn_takes_long(request, depth + 1, reads);
     });
   });
 }
@@ -74,13 +77,17 @@ bool command_may_take_long(std::string_view command) {
   return any_field(command, [](int field, std::string_view request) {
     switch (field) {
       case Command::kDeleteRangeFieldNumber: return deletes_range(request);
-      case Command::kTxnFieldNumber: return txn_takes_long(request, 0);
+      case Command::kTxnFieldNumber: {
+        int reads = 0;
+        return txn_takes_long(request, 0, reads);
+      }
       case Command::kPutFieldNumber: return copies_value(request);
       case Command::kLeaseRevokeFieldNumber:
       case Command::kLeaseExpiryFieldNumber: return true;
       case Command::kNodeFieldNumber: {
         kvdpb::NodeRequest node;
-        return node.ParseFromArray(request.data(), static_cast<int>(request.size())) && node.recursive();
+        return node.ParseFromArray(request.data(), static_cast<int>(request.size())) &&
+               (node.recursive() || node.refresh());
       }
       default: return false;
     }

@@ -83,6 +83,8 @@ class CallContext {
   // The budget for memory that is held for this caller besides the call itself (DrawnMemory). Null: not counted.
   // Outlives the call.
   MemoryBudget* memory = nullptr;
+  // The answer's memory is drawn already, so it must not be refused when it is sent, whatever others hold by then.
+  std::atomic<bool> answer_has_memory{false};
   // Written before the call is worked on. Once `described` is set, neither this nor `identity` changes any more, and
   // any thread may read them.
   CallSubject subject;

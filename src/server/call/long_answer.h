@@ -34,12 +34,11 @@ void make_long_answer(LongReads& threads, CallPtr call, Attempt attempt, Done<Re
         if (budget != nullptr) budget->stretch(2 * room.used());
         drawn = memory.resize(2 * room.used());
         hopeless = !drawn && budget->never_fits(2 * room.used());
-        // An answer that has its memory must not be refused when it is sent, whatever others hold by then.
-        if (drawn) call->memory = nullptr;
+        call->answer_has_memory = drawn;
         return drawn && !call->cancelled();
       });
       if (attempt(&room, done)) return;
-      call->memory = budget;
+      call->answer_has_memory = false;
     }
     if (call->cancelled()) return done(errors::canceled(), {});
     if (drawn) return done(store::answer_too_large_error(), {});

@@ -68,12 +68,6 @@ Rows meta_rows(const StateReader& state) {
   return rows;
 }
 
-Rows own_rows(const StateReader& state) {
-  Rows rows = state.info().records;
-  std::erase_if(rows, [](const auto& record) { return !is_in_own_bucket(record.first); });
-  return rows;
-}
-
 Rows lease_rows(const std::vector<store::Lease>& leases) {
   Rows rows;
   for (const store::Lease& lease : leases) {
@@ -121,7 +115,9 @@ Result<std::unique_ptr<store::BackupBytes>> open_etcd_backup(const std::string& 
   const auto leases = (*state)->leases();
   if (!leases.ok()) return leases.status();
   AuthRows users = auth_rows(**auth);
-  Rows meta = meta_rows(**state), own = own_rows(**state);
+  auto own = (*state)->node_records();
+  if (!own.ok()) return own.status();
+  Rows meta = meta_rows(**state);
 
   std::vector<store::BoltBucket> buckets;
   const auto add = [&](const char* name, Rows rows) { buckets.push_back({name, store::bolt_rows(std::move(rows))}); };
@@ -131,7 +127,7 @@ Result<std::unique_ptr<store::BackupBytes>> open_etcd_backup(const std::string& 
   add("authUsers", std::move(users.users));
   add("cluster", {});
   buckets.push_back({"key", std::make_unique<History>(*std::move(state))});
-  add(kOwnBucket, std::move(own));
+  add(kOwnBucket, *std::move(own));
   add("lease", lease_rows(*leases));
   add("members", {});
   add("members_removed", {});

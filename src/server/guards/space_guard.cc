@@ -29,6 +29,7 @@ void SpaceGuard::measure(int64_t now_ms) {
   }
   copied_ = 0;
   const StateSize state = ports_.state();
+  state_bytes_ = state.bytes;
   admitted_.store(0, std::memory_order_relaxed);
   if (options_.quota_bytes > 0) {
     quota_left_.store(options_.quota_bytes - static_cast<int64_t>(state.bytes), std::memory_order_relaxed);
@@ -65,16 +66,21 @@ SpaceGuard::Verdict SpaceGuard::ask(size_t cost) {
   return answer;
 }
 
-std::unique_ptr<SpaceGuard::Copying> SpaceGuard::ask_to_copy(size_t most_bytes) {
-  const auto room = [this] {
-    return std::min(std::min(quota_left_.load(), disk_left_.load()) / kCopiesPart, kMaxCopyingBytes);
+size_t SpaceGuard::room_for_copies(size_t copied_bytes) {
+  constexpr int64_t kPart = 8, kMostBytes = 256 << 20;
+  const auto room = [&] {
+    return std::clamp<int64_t>(std::min(quota_left_.load(), disk_left_.load()) / kPart, 0, kMostBytes);
   };
   const int64_t now_ms = ports_.clock->monotonic_ms();
-  if (now_ms - measured_ms_.load() >= kFreshMs || (copied_ > 0 && copied_ >= room())) measure(now_ms);
-  const auto bytes = static_cast<int64_t>(most_bytes);
-  for (int64_t others = copying_; others == 0 || others < room();)
-    if (copying_.compare_exchange_weak(others, others + bytes)) return std::make_unique<Copying>(*this, bytes);
-  return nullptr;
+  const int64_t copied = copied_ += static_cast<int64_t>(copied_bytes);
+  if (now_ms - measured_ms_.load() >= kFreshMs || copied > room()) measure(now_ms);
+  return static_cast<size_t>(room());
+}
+
+bool SpaceGuard::has_disk_for_copy(size_t most_bytes) const {
+  // A write copies no value twice, so it adds at most what the state has.
+  const auto bytes = static_cast<int64_t>(std::min<uint64_t>(most_bytes, state_bytes_));
+  return 3 * bytes < disk_left_ + static_cast<int64_t>(reserve_bytes_);
 }
 
 SpaceGuard::Verdict SpaceGuard::look() {

@@ -7,9 +7,6 @@
 // branch. The cost plus the size of the state must fit. That size is what the state's files take and what waits in
 // memory to be written to them (StoreStats::bytes_on_disk). Compaction lowers it; the raft log does not count.
 //
-// A write that copies stored values is a few bytes long, and may add megabytes. Such writes are not refused for what
-// they might add. But only so many may be under way as could not fill the space that is left.
-//
 // On the disk a reserve stays free. A disk that is full to the last byte takes no deletion and no compaction either,
 // nor what other members commit meanwhile. What waits in memory counts as written.
 #pragma once
@@ -17,7 +14,6 @@
 #include <atomic>
 #include <cstdint>
 #include <functional>
-#include <memory>
 #include <mutex>
 #include <optional>
 #include <string>
@@ -57,12 +53,12 @@ class SpaceGuard {
 
   // Whether a write of that cost fits. If it does, it is counted. Any thread.
   Verdict ask(size_t cost);
-
-  // A place for a write that may copy up to `most_bytes`. Keep it until the write is applied; the guard must outlive
-  // it. Null: ask again when others have been applied. There is always a place for one. Any thread.
-  class Copying;
-  std::unique_ptr<Copying> ask_to_copy(size_t most_bytes);
-
+  // How much the writes under way may copy (copy_turns.h): a part of the space that is left, since other members admit
+  // theirs too. `copied_bytes`: the most that writes have copied since the last call. Any thread.
+  size_t room_for_copies(size_t copied_bytes);
+  // Whether the disk could take one write that copies up to `most_bytes`, at each of three members. It may use the
+  // reserve.
+  bool has_disk_for_copy(size_t most_bytes) const;
   // Measures, and gives the verdict without a write. Any thread.
   Verdict look();
   // Whether enough is free, as last measured, for a shortage to be over: the reserve and half as much again.
@@ -76,9 +72,6 @@ class SpaceGuard {
   // An admitted byte may be written to the log and to the state, and again when the state is rewritten.
   static constexpr int64_t kDiskBytesPerByte = 3;
   static constexpr int64_t kFreshMs = 20;
-  // What copies under way may add: a part of the space that is left, since other members admit theirs too.
-  static constexpr int64_t kCopiesPart = 8;
-  static constexpr int64_t kMaxCopyingBytes = 256 << 20;
 
   void measure(int64_t now_ms);
   Verdict verdict(int64_t cost) const;
@@ -89,26 +82,11 @@ class SpaceGuard {
   std::atomic<int64_t> measured_ms_{INT64_MIN / 2};
   std::atomic<int64_t> admitted_{0};  // since then
   std::atomic<int64_t> copied_{0};    // at most, since then
-  std::atomic<int64_t> copying_{0};   // at most
+  std::atomic<uint64_t> state_bytes_{0};
   std::atomic<int64_t> quota_left_{INT64_MAX / 4};
   std::atomic<int64_t> disk_left_{INT64_MAX / 4};  // beyond the reserve and what waits in memory
   std::atomic<uint64_t> free_bytes_{0};
   std::atomic<uint64_t> reserve_bytes_{0};
-};
-
-class SpaceGuard::Copying {
- public:
-  Copying(SpaceGuard& guard, int64_t bytes) : guard_(guard), bytes_(bytes) {}
-  ~Copying() {
-    guard_.copied_ += bytes_;
-    guard_.copying_ -= bytes_;
-  }
-  Copying(const Copying&) = delete;
-  Copying& operator=(const Copying&) = delete;
-
- private:
-  SpaceGuard& guard_;
-  const int64_t bytes_;
 };
 
 }  // namespace kv::server

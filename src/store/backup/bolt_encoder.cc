@@ -147,15 +147,19 @@ Status BoltEncoder::plan_leaves(BoltRows& rows, std::vector<Page>* leaves) {
 void BoltEncoder::plan_branches(Tree* tree) {
   while (tree->levels.back().size() > 1) {
     std::vector<Page> level;
-    size_t bytes = kPageBytes;
+    size_t bytes = 0;
     for (const Page& child : tree->levels.back()) {
       const size_t more = kElementBytes + child.first_key.size();
-      if (bytes + more > kPageBytes) {
-        level.push_back({.id = next_page_++, .first_key = child.first_key});
+      // A branch takes two children however long their keys are. Otherwise no level would be shorter than the last.
+      if (level.empty() || (level.back().elements >= 2 && bytes + more > kPageBytes)) {
+        level.push_back({.id = next_page_, .first_key = child.first_key});
         bytes = kPageHeaderBytes;
       }
-      ++level.back().elements;
+      Page& branch = level.back();
+      ++branch.elements;
       bytes += more;
+      branch.pages = pages_for(bytes);
+      next_page_ = branch.id + branch.pages;
     }
     tree->levels.push_back(std::move(level));
   }

@@ -10,6 +10,7 @@
 #include <string>
 #include <string_view>
 
+#include "accept/origin.h"
 #include "base/memory_budget.h"
 
 namespace kv::api {
@@ -22,6 +23,7 @@ class SessionHost {
   virtual ~SessionHost() = default;
   virtual IoThread& thread() = 0;
   virtual const std::string& peer() const = 0;
+  virtual const Origin& origin() const = 0;
   // See CallContext::connection and client.
   virtual uint64_t number() const = 0;
   virtual const std::shared_ptr<ClientRecord>& client() const = 0;
