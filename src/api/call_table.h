@@ -60,6 +60,9 @@ struct Row {
   // The call never changes anything, so it does no harm to carry it out twice (outcome.h). False is the safe value: the
   // call then counts as a write.
   bool reads_only = false;
+  // A stream that keeps its own queue very short. It never waits for other streams of its connection, which behind a
+  // proxy are those of other clients.
+  bool short_queue = false;
   // The gate that the handler asks first, see CallTable. A codec may ask it before it parses a request, so that nothing
   // is parsed for callers without the right to call.
   Gate* gate = nullptr;

@@ -73,6 +73,7 @@ class PrefixedStream final : public api::ServerStream {
 
   const CallPtr& call() const override { return client_->call(); }
   bool write(const Message& response) override { return client_->write(*without_key_prefix(prefix_, response)); }
+  bool compresses() const override { return client_->compresses(); }
   void finish(Status status) override { client_->finish(std::move(status)); }
   size_t queued_bytes() const override { return client_->queued_bytes(); }
   void on_drained(size_t below_bytes, absl::AnyInvocable<void()> ready) override {

@@ -323,7 +323,8 @@ class LocalMember final : public Member, public MembershipObserver {
   void end_call(uint64_t number, const Status& why);
   // The turn of a command that copies stored values. `completion` keeps it until the command is applied.
   CopyTurns::TurnPtr make_turn_to_copy(size_t most_bytes, Completion& completion);
-  void submit_in_turn(const CopyTurns::TurnPtr& turn, std::string command, uint64_t number, int64_t deadline_ms);
+  void submit_in_turn(const CopyTurns::TurnPtr& turn, size_t most_bytes, const CallContext& call, std::string command,
+                      uint64_t number);
 
   // `permitted`: confirm_denial() has said so.
   template <typename Response>
@@ -341,10 +342,14 @@ class LocalMember final : public Member, public MembershipObserver {
                               propose<Response>(client, *same, std::move(done), /*permitted=*/true);
                             });
     }
-    if (const auto room = ask_for_space(space_cost(command)); room != SpaceGuard::Verdict::kRoom)
+    const size_t cost = space_cost(command);
+    // A short deletion, or one alone, must always be possible: it is how space is freed.
+    constexpr size_t kShortBytes = 1 << 10;
+    if (cost == 0 && bytes > kShortBytes && !space_.admit_to_log(bytes) && calls_.size() > 0)
+      return done(errors::too_many_requests(), {});
+    if (const auto room = ask_for_space(cost); room != SpaceGuard::Verdict::kRoom)
       return raise_no_space(room, [done = std::move(done)]() mutable { done(errors::no_space(), {}); });
     const size_t most_copied = std::min(copied_values(command) * options_.max_request_bytes, store::kMaxCopiedBytes);
-    if (most_copied > 0 && !space_.has_disk_for_copy(most_copied)) return done(errors::no_space(), {});
     Completion completion = [done = std::move(done)](Status status, google::protobuf::Message* response) mutable {
       auto* const own = static_cast<Response*>(response);
       done(std::move(status), own != nullptr ? std::move(*own) : Response());
@@ -367,7 +372,7 @@ class LocalMember final : public Member, public MembershipObserver {
       outer.mutable_repeated_change()->Swap(&command);
       command.Swap(&outer);
     }
-    if (turn) return submit_in_turn(turn, command.SerializeAsString(), *number, call.deadline_ms);
+    if (turn) return submit_in_turn(turn, most_copied, call, command.SerializeAsString(), *number);
     submit(command.SerializeAsString(), *number, call.deadline_ms);
   }
 

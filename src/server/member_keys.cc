@@ -218,15 +218,18 @@ CopyTurns::TurnPtr LocalMember::make_turn_to_copy(size_t most_bytes, Completion&
   return turn;
 }
 
-void LocalMember::submit_in_turn(const CopyTurns::TurnPtr& turn, std::string command, uint64_t number,
-                                 int64_t deadline_ms) {
-  copy_turns_.line_up(turn, [this, command = std::move(command), number, deadline_ms]() mutable {
-    if (!calls_.wanted(number)) return end_call(number, errors::canceled());
-    // Those before it may have used up the space.
-    const auto room = ask_for_space(1);
-    if (room == SpaceGuard::Verdict::kRoom) return submit(std::move(command), number, deadline_ms);
-    raise_no_space(room, [this, number] { end_call(number, errors::no_space()); });
-  });
+void LocalMember::submit_in_turn(const CopyTurns::TurnPtr& turn, size_t most_bytes, const CallContext& call,
+                                 std::string command, uint64_t number) {
+  copy_turns_.line_up(
+      call.connection, turn,
+      [this, most_bytes, command = std::move(command), number, deadline_ms = call.deadline_ms]() mutable {
+        if (!calls_.wanted(number)) return end_call(number, errors::canceled());
+        // Those before it may have used up the space.
+        if (!space_.has_disk_for_copy(most_bytes)) return end_call(number, errors::no_space());
+        const auto room = ask_for_space(1);
+        if (room == SpaceGuard::Verdict::kRoom) return submit(std::move(command), number, deadline_ms);
+        raise_no_space(room, [this, number] { end_call(number, errors::no_space()); });
+      });
 }
 
 void LocalMember::put(CallPtr call, std::unique_ptr<PutRequest> request, Done<PutResponse> done) {

@@ -172,6 +172,14 @@ TEST_F(Http1Test, A_head_has_its_limits_however_it_is_cut) {
   EXPECT_EQ(send_in_pieces(":\r\na:\r\na:\r\na:\r\na:\r\na:\r\na", 50), 431);
 }
 
+TEST_F(Http1Test, An_empty_line_after_a_body_is_skipped) {
+  start();
+  const std::string both =
+      ask(std::string("PUT /echo/ HTTP/1.1\r\nHost: h\r\nContent-Length: 1\r\n\r\nx\r\nGET /version HTTP/1.1\r\n") +
+          kClose);
+  EXPECT_TRUE(both.ends_with("one\n")) << both;
+}
+
 TEST_F(Http1Test, Many_short_headers_are_431) {
   start();
   std::string fields;

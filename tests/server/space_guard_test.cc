@@ -63,11 +63,19 @@ TEST_F(SpaceGuardTest, One_copy_needs_the_disk_for_its_worst_case) {
   EXPECT_TRUE(g.has_disk_for_copy(128 << 20)) << "there is little to copy";
 }
 
+TEST_F(SpaceGuardTest, Writes_that_cost_nothing_may_use_half_of_the_reserve_for_the_log) {
+  auto g = guard(1, 1000);
+  disk_->free_bytes = 1100;
+  EXPECT_TRUE(g.admit_to_log(200));
+  EXPECT_FALSE(g.admit_to_log(200));
+}
+
 TEST(CopyTurns, Begin_in_order_when_there_is_room) {
   CopyTurns turns([](size_t) { return 10; });
   std::string begun;
   std::map<char, CopyTurns::TurnPtr> all;
-  for (const char name : std::string("abcde")) turns.line_up(all[name] = turns.make(6), [&, name] { begun += name; });
+  for (const char name : std::string("abcde"))
+    turns.line_up(1, all[name] = turns.make(6), [&, name] { begun += name; });
   EXPECT_EQ(begun, "ab");
   all.erase('c');
   all.erase('a');
@@ -80,11 +88,21 @@ TEST(CopyTurns, Begin_in_order_when_there_is_room) {
   EXPECT_EQ(begun, "abde");
 }
 
+TEST(CopyTurns, Connections_take_turns) {
+  CopyTurns turns([](size_t) { return 0; });
+  std::string begun;
+  std::map<char, CopyTurns::TurnPtr> all;
+  for (const char name : std::string("abcdX"))
+    turns.line_up(name == 'X' ? 2 : 1, all[name] = turns.make(1), [&, name] { begun += name; });
+  for (int i = 0; i < 4; ++i) all.erase(begun.back());
+  EXPECT_EQ(begun, "abXcd");
+}
+
 TEST(CopyTurns, Many_that_end_at_once_need_no_deep_stack) {
   CopyTurns turns([](size_t) { return 0; });
   std::vector<CopyTurns::TurnPtr> all(100'000);
   for (size_t i = 0; i < all.size(); ++i) {
-    turns.line_up(all[i] = turns.make(1), [&all, i] {
+    turns.line_up(1, all[i] = turns.make(1), [&all, i] {
       if (i > 0) all[i].reset();
     });
   }

@@ -84,6 +84,12 @@ TEST_F(NodeTest, Files_are_keys_and_directories_are_none) {
   EXPECT_EQ(read("/d").node().created_index(), 2);
 }
 
+TEST_F(NodeTest, A_key_that_is_no_path_hides_no_node) {
+  put("/a", "1");
+  store_.put("//x", "2");
+  EXPECT_EQ(tree(), "/a=1");
+}
+
 TEST_F(NodeTest, A_directory_alone_takes_a_revision_that_no_key_has) {
   EXPECT_EQ(make_directory("/d").node().created_index(), 2);
   EXPECT_EQ(store_->revision(), Revision(2));

@@ -46,7 +46,8 @@ struct ServerCore {
   std::unordered_map<std::string_view, Method> methods;  // keys point into the rows
   std::atomic<size_t> connections{0};
   MemoryBudget memory;
-  const std::shared_ptr<LeftBehind> left_behind = std::make_shared<LeftBehind>(memory.max());
+  const std::shared_ptr<LeftBehind> left_behind =
+      std::make_shared<LeftBehind>(memory.max(), MemoryBudget::kSmallRequestBytes + options.handler_bytes);
   const size_t max_handshakes;  // the option, or less if the memory budget is small
   ParseThread parser;
 

@@ -150,10 +150,10 @@ MessagePtr without_unknown_fields(MessagePtr message, size_t wire_bytes) {
   bool flat = true;
   for (int i = 0; i < type.field_count() && flat; ++i) flat = type.field(i)->message_type() == nullptr;
   // The others are transactions, for whose depth the log has room, and watches, which stay at this member.
-  if (flat ? message->GetReflection()->GetUnknownFields(*message).empty() : wire_bytes <= kHarmlessBytes)
-    return message;
-  message->DiscardUnknownFields();
-  if (message->ByteSizeLong() + kHarmlessBytes >= wire_bytes) return message;
+  if (flat ? !message->GetReflection()->GetUnknownFields(*message).empty() : wire_bytes > kHarmlessBytes)
+    message->DiscardUnknownFields();
+  // A field that was sent twice keeps the space of its longer value, too.
+  if (wire_bytes <= kHarmlessBytes || message->ByteSizeLong() + kHarmlessBytes >= wire_bytes) return message;
   MessagePtr copy(message->New());  // the original keeps the space that they had
   copy->CopyFrom(*message);
   return copy;
@@ -197,7 +197,7 @@ Result<Http2Stream*> open_grpc_call(const std::shared_ptr<ServerCore>& core, Htt
     call->keep(call);
     return call.get();
   }
-  auto call = std::make_shared<GrpcStreamCall>(origin, session.stream_room());
+  auto call = std::make_shared<GrpcStreamCall>(origin, method->row->short_queue ? nullptr : session.stream_room());
   KV_RETURN_IF_ERROR(fill_context(call->context(), head, session));
   call->trace(call->context());
   call->context().memory = &core->memory;

@@ -152,6 +152,8 @@ bool GrpcStreamCall::write(const google::protobuf::Message& response) {
     finish(frame.status());
     return false;
   }
+  if (const size_t bytes = frame->size(); bytes <= kShortMessageBytes)
+    return enqueue(bytes, [&] { std::copy_n(frame->data(), bytes, append(bytes)); });
   return enqueue({.own = *std::move(frame)});
 }
 

@@ -135,6 +135,7 @@ class ClusterCalls {
                                 const std::shared_ptr<HttpRequest>& http, Reply reply) {
                    auto request = std::make_unique<Request>();
                    const auto call = std::make_shared<OwnCall>();
+                   if (http->exchange) http->exchange->on_cancel = [call] { call->cancel(); };
                    int64_t timeout_ms = -1;
                    if (const Status bad = fill_context(*call, *http, &timeout_ms); !bad.ok())
                      return reply(self.with_id(message_response(bad)));

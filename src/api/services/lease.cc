@@ -17,7 +17,7 @@ constexpr const char* kKeepAlivePath = "/etcdserverpb.Lease/LeaseKeepAlive";
 
 // Requests of one stream that may be under way, and answers that may wait for its reader.
 constexpr size_t kMaxUnderWay = 64;
-constexpr size_t kMaxQueuedBytes = 64 << 10;
+constexpr size_t kMaxQueuedBytes = 8 << 10;
 
 // One stream. Answers leave in the order of the requests, as clients expect; an error ends the stream, as in etcd.
 class KeepAliveStream : public std::enable_shared_from_this<KeepAliveStream> {
@@ -164,10 +164,12 @@ void add_lease(CallTable& table, Member& member) {
   // Any user may create a lease; the keys attached to it decide which users may revoke it or see its keys.
   table.add(member_row("/etcdserverpb.Lease/LeaseGrant", Right::kUser, member, &Member::lease_grant));
   table.add(member_row("/etcdserverpb.Lease/LeaseRevoke", Right::kKeys, member, &Member::lease_revoke));
-  table.add(stream_row<LeaseKeepAliveRequest, LeaseKeepAliveResponse>(
+  Row keep_alive = stream_row<LeaseKeepAliveRequest, LeaseKeepAliveResponse>(
       kKeepAlivePath, Kind::kBidi, Right::kEach, [&member](std::shared_ptr<ServerStream> stream) {
         std::make_shared<KeepAliveStream>(member, std::move(stream))->start();
-      }));
+      });
+  keep_alive.short_queue = true;
+  table.add(std::move(keep_alive));
   table.add(read_row("/etcdserverpb.Lease/LeaseTimeToLive", Right::kKeys, member, &Member::lease_time_to_live));
   table.add(read_row("/etcdserverpb.Lease/LeaseLeases", Right::kKeys, member, &Member::lease_leases));
 }

@@ -26,14 +26,24 @@ class CopyTurns::Turn {
 
 CopyTurns::TurnPtr CopyTurns::make(size_t most_bytes) { return std::make_shared<Turn>(*this, most_bytes); }
 
-void CopyTurns::line_up(const TurnPtr& turn, absl::AnyInvocable<void()> begin) {
+void CopyTurns::line_up(uint64_t connection, const TurnPtr& turn, absl::AnyInvocable<void()> begin) {
   {
     const std::lock_guard lock(mutex_);
     turn->begin = std::move(begin);
-    while (!waiting_.empty() && waiting_.front().expired()) waiting_.pop_front();
-    waiting_.push_back(turn);
+    auto& line = waiting_[connection];
+    if (line.empty()) order_.push_back(connection);
+    line.push_back(turn);
   }
   begin_next();
+}
+
+CopyTurns::TurnPtr CopyTurns::take_next() {
+  const auto line = waiting_.find(order_.front());
+  order_.pop_front();
+  TurnPtr turn = line->second.front().lock();
+  line->second.pop_front();
+  line->second.empty() ? (void)waiting_.erase(line) : order_.push_back(line->first);
+  return turn;
 }
 
 // One thread at a time, in a loop: a turn that ends at once must not begin the next one by recursion.
@@ -46,9 +56,7 @@ void CopyTurns::begin_next() {
     const size_t room = room_(copied);
     lock.lock();
     if (copying_bytes_ > 0 && copying_bytes_ >= room) break;
-    if (waiting_.empty()) break;
-    TurnPtr turn = waiting_.front().lock();
-    waiting_.pop_front();
+    TurnPtr turn = take_next();
     if (!turn) continue;
     turn->begun = true;
     copying_bytes_ += turn->most_bytes;

@@ -27,7 +27,7 @@ void SpaceGuard::measure(int64_t now_ms) {
     if (measured_ms_.load(std::memory_order_acquire) >= 0) return;
     lock.lock();
   }
-  copied_ = 0;
+  copied_ = logged_ = 0;
   const StateSize state = ports_.state();
   state_bytes_ = state.bytes;
   admitted_.store(0, std::memory_order_relaxed);
@@ -64,6 +64,16 @@ SpaceGuard::Verdict SpaceGuard::ask(size_t cost) {
   const Verdict answer = verdict(bytes);
   if (answer == Verdict::kRoom) admitted_.fetch_add(bytes, std::memory_order_relaxed);
   return answer;
+}
+
+bool SpaceGuard::admit_to_log(size_t bytes) {
+  constexpr int64_t kCopiesInLog = 2;  // written ahead, and in a table
+  const int64_t now_ms = ports_.clock->monotonic_ms();
+  if (now_ms - measured_ms_.load() >= kFreshMs) measure(now_ms);
+  const int64_t logged = logged_ + static_cast<int64_t>(bytes);
+  if (kCopiesInLog * logged >= disk_left_ + static_cast<int64_t>(reserve_bytes_ / 2)) return false;
+  logged_ += static_cast<int64_t>(bytes);
+  return true;
 }
 
 size_t SpaceGuard::room_for_copies(size_t copied_bytes) {

@@ -53,6 +53,9 @@ class SpaceGuard {
 
   // Whether a write of that cost fits. If it does, it is counted. Any thread.
   Verdict ask(size_t cost);
+  // Whether the disk has room in the log for a write that costs nothing, such as a deletion. Those may use half of the
+  // reserve. If it has, the write is counted. Any thread.
+  bool admit_to_log(size_t bytes);
   // How much the writes under way may copy (copy_turns.h): a part of the space that is left, since other members admit
   // theirs too. `copied_bytes`: the most that writes have copied since the last call. Any thread.
   size_t room_for_copies(size_t copied_bytes);
@@ -82,6 +85,7 @@ class SpaceGuard {
   std::atomic<int64_t> measured_ms_{INT64_MIN / 2};
   std::atomic<int64_t> admitted_{0};  // since then
   std::atomic<int64_t> copied_{0};    // at most, since then
+  std::atomic<int64_t> logged_{0};    // by admit_to_log(), since then
   std::atomic<uint64_t> state_bytes_{0};
   std::atomic<int64_t> quota_left_{INT64_MAX / 4};
   std::atomic<int64_t> disk_left_{INT64_MAX / 4};  // beyond the reserve and what waits in memory

@@ -128,7 +128,7 @@ class Observer : public std::enable_shared_from_this<Observer> {
           self->look();
         });
     const std::lock_guard lock(mutex_);
-    if (!over_) watch_.swap(watch);
+    if (!over_ && looks_ == look) watch_.swap(watch);  // else it has fired, and must not replace the next one
   }
 
   void say(const ResponseHeader& header, const mvccpb::KeyValue& kv) {

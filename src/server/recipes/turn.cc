@@ -172,9 +172,9 @@ void Turn::watch(const std::string& key, int64_t after) {
                                  }
                                  self->look();
                                });
-  // The previous watch is destroyed outside the lock.
+  // The previous watch is destroyed outside the lock. This one may have fired already, and must not replace the next.
   const std::lock_guard lock(mutex_);
-  if (over_) watch_.swap(watch);
+  if (over_ && looks_ == look) watch_.swap(watch);
 }
 
 void Turn::verify() {

@@ -151,7 +151,9 @@ void BoltEncoder::plan_branches(Tree* tree) {
     for (const Page& child : tree->levels.back()) {
       const size_t more = kElementBytes + child.first_key.size();
       // A branch takes two children however long their keys are. Otherwise no level would be shorter than the last.
-      if (level.empty() || (level.back().elements >= 2 && bytes + more > kPageBytes)) {
+      // So the last child begins no branch either: etcd panics when it rebalances below one with a single child.
+      const bool last = &child == &tree->levels.back().back();
+      if (level.empty() || (!last && level.back().elements >= 2 && bytes + more > kPageBytes)) {
         level.push_back({.id = next_page_, .first_key = child.first_key});
         bytes = kPageHeaderBytes;
       }

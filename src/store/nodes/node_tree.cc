@@ -175,7 +175,7 @@ class Listing {
         } else if (shown) {
           return true;
         }
-        next = below_end(key.substr(0, skip + slash));
+        next = std::string(key.substr(0, skip + slash)) + '0';  // not below_end(): for "//x" that is the root's own
         return false;
       }));
       from = std::move(next);

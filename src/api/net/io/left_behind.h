@@ -4,6 +4,7 @@
 #pragma once
 
 #include <atomic>
+#include <bit>
 #include <cstddef>
 #include <cstdint>
 #include <memory>
@@ -18,38 +19,45 @@ namespace kv::api {
 // Any thread. Must be owned by a shared_ptr.
 class LeftBehind : public std::enable_shared_from_this<LeftBehind> {
  public:
-  explicit LeftBehind(size_t budget_bytes) : budget_bytes_(budget_bytes) {}
+  // Requests up to `small_bytes` are neither counted nor refused.
+  LeftBehind(size_t budget_bytes, size_t small_bytes) : budget_bytes_(budget_bytes), small_bytes_(small_bytes) {}
 
   // For the call to keep: `request_bytes` count until the result is destroyed. Null for a small request.
   std::shared_ptr<void> add(const Origin& origin, size_t request_bytes) {
-    if (request_bytes <= MemoryBudget::kSmallRequestBytes) return nullptr;
+    if (request_bytes <= small_bytes_) return nullptr;
     change(origin, request_bytes);
     return {nullptr,
             [self = shared_from_this(), origin, request_bytes](void*) { self->change(origin, -request_bytes); }};
   }
 
-  // Hosts are judged from an eighth of the budget on, and whole networks from half of it.
+  // Hosts are judged from an eighth of the budget on, whole networks from half of it, and all beyond it.
   bool refuses(const Origin& origin, size_t request_bytes) const {
-    if (request_bytes <= MemoryBudget::kSmallRequestBytes || all_bytes_ <= budget_bytes_ / 8) return false;
+    if (request_bytes <= small_bytes_ || all_bytes_ <= budget_bytes_ / 8) return false;
+    if (all_bytes_ > budget_bytes_) return true;
     const std::lock_guard lock(mutex_);
     const auto has_much = [](const Tally& tally, uint64_t who) {
       return tally.contains(who) && tally.at(who) > MemoryBudget::kLeastShare;
     };
-    return has_much(by_host_, origin.host) || (all_bytes_ > budget_bytes_ / 2 && has_much(by_network_, origin.network));
+    return has_much(by_host_, host_of(origin)) ||
+           (all_bytes_ > budget_bytes_ / 2 && has_much(by_network_, origin.network));
   }
 
  private:
   using Tally = std::unordered_map<uint64_t, size_t>;  // bytes
 
+  // Origin::host tells hosts apart only within their network.
+  static uint64_t host_of(const Origin& origin) { return std::rotl(origin.network, 32) ^ origin.host; }
+
   // Modulo 2^64, so also downwards.
   void change(const Origin& origin, size_t bytes) {
     const std::lock_guard lock(mutex_);
     all_bytes_ += bytes;
-    if ((by_host_[origin.host] += bytes) == 0) by_host_.erase(origin.host);
+    if ((by_host_[host_of(origin)] += bytes) == 0) by_host_.erase(host_of(origin));
     if ((by_network_[origin.network] += bytes) == 0) by_network_.erase(origin.network);
   }
 
   const size_t budget_bytes_;
+  const size_t small_bytes_;
   std::atomic<size_t> all_bytes_{0};
   mutable std::mutex mutex_;  // guards the two below
   Tally by_host_;
