@@ -338,6 +338,8 @@ void LocalMember::make_engine(const raft::Configuration& configuration, bool tak
     engine.truncation.max_bytes = std::min(engine.truncation.max_bytes, disk->total_bytes / 40);
     engine.truncation.catchup_bytes = engine.truncation.max_bytes / 2;
     engine.truncation.held_bytes = std::min(engine.truncation.held_bytes, disk->total_bytes / 10);
+    // All that waits is written before any of it can be cut.
+    calls_.limit_bytes(std::max<size_t>(disk->total_bytes / 40, 4 * options_.max_request_bytes));
   }
   // Each table of the log is an open file.
   engine.truncation.held_bytes = std::clamp<uint64_t>(files_kept_from_clients() / 3 * options_.log_memtable_bytes,

@@ -155,7 +155,8 @@ SpaceGuard::Ports LocalMember::space_ports() {
     // Proposals that are not applied yet will add to both.
     const size_t proposed = calls_.bytes();
     // The log's next table needs room too.
-    const size_t unwritten = stats.bytes_in_memory + proposed + options_.log_memtable_bytes;
+    const size_t unwritten =
+        stats.bytes_in_memory + SpaceGuard::kDiskBytesPerByte * proposed + options_.log_memtable_bytes;
     return SpaceGuard::StateSize{stats.bytes_on_disk + proposed, unwritten};
   };
   ports.disk = [path = options_.data_dir] { return disk_room(path); };

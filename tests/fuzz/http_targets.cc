@@ -203,7 +203,8 @@ Target http1_target() {
           .words = {"\r\n", "\r\n\r\n", "Transfer-Encoding: chunked\r\n", "Content-Length: ", "0\r\n\r\n", "HTTP/1.1",
                     "GET ", "Connection: close\r\n", "Upgrade: websocket\r\n", "Grpc-Timeout: 1m\r\n",
                     "Authorization: Basic YTpi\r\n", "ffffffffffffffff", "18446744073709551615", "%00", "/../",
-                    "{\"key\":"}};
+                    "{\"key\":"},
+          .max_bytes = 1024};
 }
 
 Target http2_target() {

@@ -7,6 +7,7 @@ Each test mounts a small tmpfs. For that it must be root or be allowed to create
 otherwise it is skipped.
 """
 import base64
+import contextlib
 import os
 import shutil
 import signal
@@ -16,6 +17,7 @@ import tempfile
 import threading
 import time
 import unittest
+from concurrent import futures
 
 from kvd_process import Member, Refused, Unreachable, cluster, until
 
@@ -239,8 +241,15 @@ class DiskFull(unittest.TestCase):
         disk = self.small_disk(96)
         member = self.run_member(Member(KVD, "m0", os.path.join(disk, "data"), self.directory + "/log"))
         until(member.serves)
-        for _ in range(110):
-            member.call("/v3/kv/deleterange", {"key": base64.b64encode(os.urandom(1_000_000)).decode()}, timeout=60)
+
+        def delete(_):
+            with contextlib.suppress(Refused):  # too many at once
+                member.call("/v3/kv/deleterange", {"key": base64.b64encode(os.urandom(1_000_000)).decode()}, timeout=60)
+
+        for number in range(110):
+            delete(number)
+        with futures.ThreadPoolExecutor(60) as clients:
+            list(clients.map(delete, range(120)))
         until(member.serves)
         self.assertNotIn("waiting for free space", member.log())
 

@@ -19,6 +19,11 @@ void count_failed(size_t proposals) {
 
 }  // namespace
 
+void PendingCalls::limit_bytes(size_t max_bytes) {
+  const std::lock_guard lock(mutex_);
+  max_bytes_ = std::min(max_bytes_, max_bytes);
+}
+
 Result<uint64_t> PendingCalls::add(size_t bytes, int64_t expires_ms, Completion& completion,
                                    std::shared_ptr<const CallContext> client) {
   const std::lock_guard lock(mutex_);

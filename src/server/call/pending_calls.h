@@ -35,6 +35,9 @@ class PendingCalls {
   PendingCalls(size_t max_calls, size_t max_bytes, uint64_t first_number)
       : max_calls_(max_calls), max_bytes_(max_bytes), last_number_(first_number), lost_up_to_(first_number) {}
 
+  // Lowers the limit of their bytes.
+  void limit_bytes(size_t max_bytes);
+
   // Returns the call's number, which goes into the command; or ResourceExhausted "etcdserver: too many requests", or
   // Unavailable "etcdserver: server stopped" after close(). `completion` is moved from only on success. `client`: the
   // caller, where it is known.
@@ -84,9 +87,9 @@ class PendingCalls {
   Status timed_out(const Expiry& expiry) const;
 
   const size_t max_calls_;
-  const size_t max_bytes_;
 
   mutable std::mutex mutex_;  // guards all below
+  size_t max_bytes_;
   uint64_t last_number_;
   uint64_t lost_up_to_;       // the number of the last call whose leader was lost
   uint64_t found_after_ = 0;  // the last of them that has seen a new leader since

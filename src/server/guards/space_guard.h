@@ -47,6 +47,8 @@ class SpaceGuard {
     std::function<std::optional<DiskRoom>()> disk;
     const Clock* clock = nullptr;
   };
+  // An admitted byte may be written to the log and to the state, and again when the state is rewritten.
+  static constexpr int64_t kDiskBytesPerByte = 3;
   enum class Verdict : uint8_t { kRoom, kQuota, kDisk };
 
   SpaceGuard(const Options& options, Ports ports) : options_(options), ports_(std::move(ports)) {}
@@ -72,8 +74,6 @@ class SpaceGuard {
   uint64_t reserve_bytes() const { return reserve_bytes_.load(std::memory_order_relaxed); }
 
  private:
-  // An admitted byte may be written to the log and to the state, and again when the state is rewritten.
-  static constexpr int64_t kDiskBytesPerByte = 3;
   static constexpr int64_t kFreshMs = 20;
 
   void measure(int64_t now_ms);
