@@ -3,6 +3,7 @@
 
 #include <string>
 
+#include "api/net/io/left_behind.h"
 #include "api/net/wire/idle_resets.h"
 #include "api/net_fixture.h"
 
@@ -51,6 +52,26 @@ TEST_F(Http2AbuseTest, A_call_that_is_cancelled_before_it_is_sent_ends_no_other)
   EXPECT_EQ(client.call(1, kEmptyCall, grpc_frame("")).grpc_status(), 0);
   client.reset(3);
   EXPECT_EQ(client.call(5, kEmptyCall, grpc_frame("")).grpc_status(), 0);
+}
+
+TEST(LeftBehind, Refuses_the_host_then_its_network_then_all_strangers) {
+  constexpr size_t kBudget = 64 << 20, kLarge = 100'000;
+  const auto left = std::make_shared<api::LeftBehind>(kBudget, 1000);
+  const Origin guilty{.network = 1, .host = 5}, neighbour{.network = 1, .host = 6}, other{.network = 2, .host = 5};
+  const ClientRecord stranger, user{.user_seen = true};
+  const auto refused = [&] {
+    return std::array{left->refuses(guilty, stranger, kLarge), left->refuses(neighbour, stranger, kLarge),
+                      left->refuses(other, stranger, kLarge), left->refuses(other, user, kLarge)};
+  };
+  std::vector<std::shared_ptr<void>> calls = {left->add(guilty, kBudget / 4)};
+  EXPECT_EQ(refused(), (std::array{true, false, false, false}));
+  EXPECT_FALSE(left->refuses(guilty, stranger, 1000));
+  calls.push_back(left->add(guilty, kBudget / 2));
+  EXPECT_EQ(refused(), (std::array{true, true, false, false}));
+  calls.push_back(left->add(guilty, kBudget / 2));
+  EXPECT_EQ(refused(), (std::array{true, true, true, false}));
+  calls.clear();
+  EXPECT_EQ(refused(), (std::array{false, false, false, false}));
 }
 
 TEST(IdleResets, Only_these_frames_are_taken_out_however_the_bytes_are_cut) {

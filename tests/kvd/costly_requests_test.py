@@ -46,8 +46,10 @@ class OneMember(unittest.TestCase):
 
     def expect_little_memory(self):
         self.member.put("still", "serves", timeout=60)
-        peak_mib = int(re.search(r"VmHWM:\s*(\d+)", (self.proc / "status").read_text())[1]) >> 10
-        self.assertLess(peak_mib, 2 * BUDGET_MIB)
+        self.assertLess(self.peak_mib(), 2 * BUDGET_MIB)
+
+    def peak_mib(self):
+        return int(re.search(r"VmHWM:\s*(\d+)", (self.proc / "status").read_text())[1]) >> 10
 
     def cpu_seconds(self, thread=None):
         """Of the process, or of its threads with that name."""
@@ -154,6 +156,15 @@ class CostlyRequests(OneMember):
     def test_so_do_those_of_streams(self):
         self.send_one_by_one("/etcdserverpb.KV/RangeStream", field(1, bytes(900_000)))
         self.expect_little_memory()
+
+    def test_short_answers_that_are_not_read_share_blocks(self):
+        before = self.peak_mib()
+        path = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo"
+        connection = self.send_unread(path, [])
+        for stream in range(1, 100, 2):
+            connection.request(stream, head(path, **GRPC), message(b"") * 6000, end=False)
+        until(lambda: self.metric("grpc_server_msg_sent_total.*ServerReflectionInfo") == 300_000, what="all answers")
+        self.assertLess(self.peak_mib() - before, 30)  # they have 10 MB
 
     def test_requests_that_end_together_are_answered_in_turns(self):
         connection = self.send_unread("/metrics", [])

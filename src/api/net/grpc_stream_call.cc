@@ -153,7 +153,7 @@ bool GrpcStreamCall::write(const google::protobuf::Message& response) {
     return false;
   }
   if (const size_t bytes = frame->size(); bytes <= kShortMessageBytes)
-    return enqueue(bytes, [&] { std::copy_n(frame->data(), bytes, append(bytes)); });
+    return enqueue(bytes, [&] { std::copy_n(frame->data(), bytes, append(written_, bytes)); });
   return enqueue({.own = *std::move(frame)});
 }
 
@@ -173,7 +173,7 @@ bool GrpcStreamCall::write_encoded(const google::protobuf::Message& prototype, s
   };
   if (size <= kShortMessageBytes) {
     const size_t bytes = kFrameHeaderBytes + size;
-    return enqueue(bytes, [&] { std::copy(shared.begin(), shared.end(), begin_frame(append(bytes))); });
+    return enqueue(bytes, [&] { std::copy(shared.begin(), shared.end(), begin_frame(append(written_, bytes))); });
   }
   Output output{.own = FrameBytes(kFrameHeaderBytes + own.size()), .owner = std::move(owner), .shared = shared};
   begin_frame(output.own.data());
@@ -202,13 +202,14 @@ bool GrpcStreamCall::enqueue(size_t bytes, Add add) {
 
 // The budget counts only the bytes that are used. So the first block of a row has the size of its frame, and each
 // further one twice that of the block before.
-char* GrpcStreamCall::append(size_t bytes) {
-  const size_t last_block = !written_.empty() && written_.back().is_block ? written_.back().own.size() : 0;
-  if (last_block == 0 || last_block - written_.back().own_size < bytes) {
-    written_.push_back(
+template <typename Queue>
+char* GrpcStreamCall::append(Queue& queue, size_t bytes) {
+  const size_t last_block = !queue.empty() && queue.back().is_block ? queue.back().own.size() : 0;
+  if (last_block == 0 || last_block - queue.back().own_size < bytes) {
+    queue.push_back(
         {.own = FrameBytes(std::clamp(2 * last_block, bytes, kMaxBlockBytes)), .own_size = 0, .is_block = true});
   }
-  Output& last = written_.back();
+  Output& last = queue.back();
   char* const place = last.own.data() + last.own_size;
   last.own_size += bytes;
   // The I/O thread's core has read this memory last. Unlocking would wait for each frame to get it back.
@@ -258,7 +259,12 @@ void GrpcStreamCall::take_output() {
   size_t bytes = 0;
   for (Output& output : taken) {
     bytes += output.size();
-    sending_.push_back(std::move(output));
+    // Short answers that arrive one by one and are not read would take four times their bytes.
+    if (output.is_block && output.size() <= kShortMessageBytes && !sending_.empty()) {
+      std::copy_n(output.own.data(), output.size(), append(sending_, output.size()));
+    } else {
+      sending_.push_back(std::move(output));
+    }
   }
   if (ended && !std::exchange(end_taken_, true)) {
     Timer::cancel();

@@ -61,8 +61,9 @@ class GrpcStreamCall final : public GrpcCall, public ServerStream, public std::e
   template <typename Add>
   bool enqueue(size_t bytes, Add add);
   bool enqueue(Output&& output);
-  // Returns room for `bytes` at the end of written_, which the caller must fill. Needs the lock.
-  char* append(size_t bytes);
+  // Returns room for `bytes` at the end of written_ or sending_, which the caller must fill.
+  template <typename Queue>
+  static char* append(Queue& queue, size_t bytes);
   // Passes requests to the handler until it pauses, the bytes end, or an error occurs.
   void read_messages(std::string_view bytes);
   void read_backlog();

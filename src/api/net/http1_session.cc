@@ -393,7 +393,7 @@ void Http1Session::on_head() {
     request->headers.emplace_back(lower(std::string_view(field.name_string())), std::string_view(field.value()));
   }
   head_bytes_ = head_bytes_ * HttpRequest::kCopiesOfHead + core_->options.handler_bytes;
-  if (core_->left_behind->refuses(host_.origin(), head_bytes_))
+  if (core_->left_behind->refuses(host_.origin(), *host_.client(), head_bytes_))
     return refuse(plain_error(429, "etcdserver: too many requests"));
   request->peer = host_.peer();
   request->connection = host_.number();
@@ -467,7 +467,8 @@ void Http1Session::output_ready() {
 bool Http1Session::hold_body(ptrdiff_t bytes) {
   held_body_ += bytes;
   count_memory();
-  if (bytes > 0 && core_->left_behind->refuses(host_.origin(), static_cast<size_t>(held_body_))) return false;
+  if (bytes > 0 && core_->left_behind->refuses(host_.origin(), *host_.client(), static_cast<size_t>(held_body_)))
+    return false;
   return bytes <= 0 || held_body_ <= static_cast<ptrdiff_t>(core_->memory.share(core_->options.max_queued_bytes));
 }
 

@@ -278,7 +278,7 @@ void NgHttp2Session::open_stream(int32_t id, bool ended) {
       static_cast<ptrdiff_t>(head_bytes_) * (grpc ? kCopiesOfGrpcHead : HttpRequest::kCopiesOfHead) +
       static_cast<ptrdiff_t>(core_->options.handler_bytes);
   if (held_requests_ + head_bytes + static_cast<ptrdiff_t>(open_streams_) * kStreamBytes > max_held() ||
-      core_->left_behind->refuses(host_.origin(), static_cast<size_t>(head_bytes))) {
+      core_->left_behind->refuses(host_.origin(), *host_.client(), static_cast<size_t>(head_bytes))) {
     // A few bytes can name a long head, again and again (HPACK's table).
     const Status status(Code::kResourceExhausted, "grpc: too many unfinished requests on this connection");
     return grpc ? refuse_grpc(id, status) : refuse(id, std::array{HeaderField{":status", "429", true}});

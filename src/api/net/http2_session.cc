@@ -400,7 +400,9 @@ bool NgHttp2Session::hold_request(Http2Stream& stream, ptrdiff_t bytes) {
   stream.held_request_ += bytes;
   held_requests_ += bytes;
   memory_.add(bytes);
-  if (bytes > 0 && core_->left_behind->refuses(host_.origin(), static_cast<size_t>(stream.held_request_))) return false;
+  if (bytes > 0 &&
+      core_->left_behind->refuses(host_.origin(), *host_.client(), static_cast<size_t>(stream.held_request_)))
+    return false;
   // A complete request is soon done, so it is refused only when very many wait. The others have some room for their
   // heads: sixteen callers with the largest messages at the same moment fill the limit to the byte.
   constexpr ptrdiff_t kHeads = 64 << 10;

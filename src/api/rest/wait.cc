@@ -279,6 +279,9 @@ class Wait : public std::enable_shared_from_this<Wait> {
                  [self = shared_from_this(), removal](const Status& status, const kvdpb::NodeResponse& now) {
                    const int64_t revision = removal.node().modified_index(), created = now.node().created_index();
                    if (now.node().dir() && created > 0 && created < revision) return self->watch_after(revision);
+                   // A key has taken its place since, and may hide a directory that stayed. That change is the news.
+                   const bool replaced = !now.node().dir() && now.node().modified_index() > revision;
+                   if (replaced && !self->has_index_) return self->watch_after(revision);
                    // The present does not show at which revision of the past the directory was removed.
                    !status.ok() || self->has_index_ ? self->ask_to_read_again() : self->finish_with(removal);
                  });

@@ -4,12 +4,12 @@
 #pragma once
 
 #include <atomic>
-#include <bit>
 #include <cstddef>
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <mutex>
-#include <unordered_map>
+#include <utility>
 
 #include "accept/origin.h"
 #include "base/memory_budget.h"
@@ -30,29 +30,27 @@ class LeftBehind : public std::enable_shared_from_this<LeftBehind> {
             [self = shared_from_this(), origin, request_bytes](void*) { self->change(origin, -request_bytes); }};
   }
 
-  // Hosts are judged from an eighth of the budget on, whole networks from half of it, and all beyond it.
-  bool refuses(const Origin& origin, size_t request_bytes) const {
+  // Hosts are judged from an eighth of the budget on, whole networks from half of it, and beyond it all strangers.
+  bool refuses(const Origin& origin, const ClientRecord& client, size_t request_bytes) const {
     if (request_bytes <= small_bytes_ || all_bytes_ <= budget_bytes_ / 8) return false;
-    if (all_bytes_ > budget_bytes_) return true;
+    if (all_bytes_ > budget_bytes_ && !client.user_seen) return true;
     const std::lock_guard lock(mutex_);
-    const auto has_much = [](const Tally& tally, uint64_t who) {
+    const auto has_much = [](const auto& tally, const auto& who) {
       return tally.contains(who) && tally.at(who) > MemoryBudget::kLeastShare;
     };
-    return has_much(by_host_, host_of(origin)) ||
+    return has_much(by_host_, Host(origin.network, origin.host)) ||
            (all_bytes_ > budget_bytes_ / 2 && has_much(by_network_, origin.network));
   }
 
  private:
-  using Tally = std::unordered_map<uint64_t, size_t>;  // bytes
-
-  // Origin::host tells hosts apart only within their network.
-  static uint64_t host_of(const Origin& origin) { return std::rotl(origin.network, 32) ^ origin.host; }
+  using Host = std::pair<uint64_t, uint64_t>;  // Origin::host tells hosts apart only within their network
 
   // Modulo 2^64, so also downwards.
   void change(const Origin& origin, size_t bytes) {
+    const Host host(origin.network, origin.host);
     const std::lock_guard lock(mutex_);
     all_bytes_ += bytes;
-    if ((by_host_[host_of(origin)] += bytes) == 0) by_host_.erase(host_of(origin));
+    if ((by_host_[host] += bytes) == 0) by_host_.erase(host);
     if ((by_network_[origin.network] += bytes) == 0) by_network_.erase(origin.network);
   }
 
@@ -60,8 +58,8 @@ class LeftBehind : public std::enable_shared_from_this<LeftBehind> {
   const size_t small_bytes_;
   std::atomic<size_t> all_bytes_{0};
   mutable std::mutex mutex_;  // guards the two below
-  Tally by_host_;
-  Tally by_network_;
+  std::map<Host, size_t> by_host_;
+  std::map<uint64_t, size_t> by_network_;
 };
 
 }  // namespace kv::api
