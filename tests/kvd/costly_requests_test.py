@@ -355,7 +355,7 @@ class CostlyRequests(OneMember):
     def test_reflection_looks_up_no_name_of_many_dots(self):
         dots = b"." * 65_000  # a request that needs no login may have 64 KiB
         before = self.cpu_seconds()
-        for asked, body in enumerate((field(3, dots), field(4, dots), field(5, field(1, dots)), field(6, dots)), 1):
+        for asked, body in enumerate((field(3, dots), field(4, dots), field(5, field(1, dots)), field(6, dots)) * 10, 1):
             self.send_unread("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", [body])
             until(lambda: self.metric("grpc_server_msg_sent_total.*ServerReflectionInfo") == asked, what="an answer")
         self.assertLess(self.cpu_seconds() - before, 2)
