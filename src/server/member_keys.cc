@@ -9,6 +9,7 @@
 #include "server/local_member.h"
 #include "server/streams/range_stream.h"
 #include "store/files/skip_limit.h"
+#include "store/mvcc/txn.h"
 
 namespace kv::server {
 namespace {
@@ -22,14 +23,6 @@ bool may_take_many_steps(const TxnRequest& request) {
                        [](const RequestOp& op) { return may_take_many_steps(op.request_range()); });
   };
   return any(request.success()) || any(request.failure()) || store::has_nested(request);
-}
-
-// Its compares and operations at all levels. Each takes some 150 bytes when it is parsed, and two on the wire.
-size_t count_parts(const TxnRequest& request) {
-  size_t parts = static_cast<size_t>(request.compare_size() + request.success_size() + request.failure_size());
-  for (const auto* ops : {&request.success(), &request.failure()})
-    for (const RequestOp& op : *ops) parts += op.has_request_txn() ? count_parts(op.request_txn()) : 0;
-  return parts;
 }
 
 // A single value is copied however large it is, without a limit.
@@ -281,7 +274,7 @@ void LocalMember::read_txn(CallPtr call, std::unique_ptr<TxnRequest> request, Do
   // The budget counts a request's bytes, so one with many parts must wait as bytes.
   constexpr size_t kFewParts = 32;
   std::string bytes;
-  if (count_parts(*request) > kFewParts) bytes = std::exchange(request, nullptr)->SerializeAsString();
+  if (store::count_parts(*request) > kFewParts) bytes = std::exchange(request, nullptr)->SerializeAsString();
   auto serve = [this, call = std::move(call), request = std::move(request), bytes = std::move(bytes),
                 done = std::move(done)](const Status& ready) mutable {
     if (!ready.ok()) return done(ready, {});

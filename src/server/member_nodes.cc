@@ -159,11 +159,11 @@ void LocalMember::add_ttls(CallPtr call, MemoryBudget* budget, NodeResponse&& re
   if (leader() == 0) leases.clear();
   const bool reads = response.action() == "get";  // on the call's own thread, or one for long reads
   if (leases.empty() && reads) return done(Status(), std::move(response));
-  const size_t bytes = response.ByteSizeLong();
-  const bool is_short = bytes <= kShortAnswerBytes;
+  const bool is_short = response.ByteSizeLong() <= kShortAnswerBytes;
   if (leases.empty() && is_short) return done(Status(), std::move(response));
 
-  const auto asking = std::make_shared<Asking>(is_short ? nullptr : budget);
+  const size_t bytes = is_short ? 0 : response.SpaceUsedLong();
+  const auto asking = std::make_shared<Asking>(budget);
   if (budget != nullptr && bytes > MemoryBudget::kLeastShare) budget->stretch(3 * bytes);  // see make_long_answer()
   // A call that has changed something must be told so.
   if (!asking->memory.resize(bytes) && (reads || response.error_code() != 0))
@@ -173,7 +173,7 @@ void LocalMember::add_ttls(CallPtr call, MemoryBudget* budget, NodeResponse&& re
   asking->missing = leases.size();
   const auto answer = [this, call, asking, is_short] {
     if (is_short) return asking->done(Status(), std::move(asking->response));
-    long_reads_.add(call, [asking](const Status&) { asking->done(Status(), std::move(asking->response)); });
+    long_reads_.add_first(call, [asking](const Status&) { asking->done(Status(), std::move(asking->response)); });
   };
   if (leases.empty()) return answer();
   for (const int64_t id : leases) {

@@ -1,11 +1,22 @@
 // Calls of /v2/keys, applied: the rules of node_tree.h over a batch.
 #include <algorithm>
 
+#include "base/free_memory.h"
 #include "store/batch.h"
 #include "store/files/errors.h"
 #include "store/nodes/node_tree.h"
 
 namespace kv::store {
+namespace {
+
+// For an answer that is not sent, but kept until its batch ends.
+void free_values(kvdpb::NodeResponse& response) {
+  free_memory(*response.mutable_cause());  // a failed compare quotes the stored value
+  if (response.has_node()) free_memory(*response.mutable_node()->mutable_value());
+  if (response.has_prev_node()) free_memory(*response.mutable_prev_node()->mutable_value());
+}
+
+}  // namespace
 
 class BatchNodes final : public NodeWriter {
  public:
@@ -92,7 +103,7 @@ Status Batch::node(const kvdpb::NodeRequest& request, kvdpb::NodeResponse* respo
   KV_RETURN_IF_ERROR(finish(write_node(nodes, request, response)));
   // The rules always need the node's previous state, and that is a single file.
   room_ = AnswerRoom(max_answer_bytes_);
-  room_.take(response->ByteSizeLong());
+  if (!room_.take(response->ByteSizeLong())) free_values(*response);
   response->mutable_header()->set_revision(revision_);
   context_.node_counts->add(operation_of(request), response->error_code() == 0);
   // Before any reader sees the revision.

@@ -1,4 +1,5 @@
 // The checks that need no state, in etcd's order (server/etcdserver/api/v3rpc/key.go).
+#include <algorithm>
 #include <limits>
 #include <map>
 #include <set>
@@ -6,6 +7,7 @@
 #include <string_view>
 
 #include "store/files/errors.h"
+#include "store/mvcc/txn.h"
 #include "store/store.h"
 
 namespace kv::store {
@@ -18,6 +20,7 @@ using etcdserverpb::TxnRequest;
 using Ops = google::protobuf::RepeatedPtrField<RequestOp>;
 
 Status no_key() { return {Code::kInvalidArgument, "etcdserver: key is not provided"}; }
+Status too_many_ops() { return {Code::kInvalidArgument, "etcdserver: too many operations in txn request"}; }
 Status duplicate_key() { return {Code::kInvalidArgument, "etcdserver: duplicate key given in txn request"}; }
 
 Status check_txn_ops(const TxnRequest& request, int64_t max_txn_ops);
@@ -36,13 +39,22 @@ Status check_op(const RequestOp& op, int64_t max_txn_ops) {
 // A nested transaction may use the operations that the outer one has left, so the depth is limited too.
 Status check_txn_ops(const TxnRequest& request, int64_t max_txn_ops) {
   const int64_t ops = std::max({request.compare_size(), request.success_size(), request.failure_size()});
-  if (ops > max_txn_ops) return {Code::kInvalidArgument, "etcdserver: too many operations in txn request"};
+  if (ops > max_txn_ops) return too_many_ops();
   for (const auto& compare : request.compare()) {
     if (compare.key().empty()) return no_key();
   }
   for (const RequestOp& op : request.success()) KV_RETURN_IF_ERROR(check_op(op, max_txn_ops - ops));
   for (const RequestOp& op : request.failure()) KV_RETURN_IF_ERROR(check_op(op, max_txn_ops - ops));
   return {};
+}
+
+using Keys = std::set<std::string_view>;
+
+// False when both had a key in common.
+bool unite(Keys& keys, Keys more) {
+  if (more.size() > keys.size()) keys.swap(more);
+  keys.merge(more);
+  return more.empty();
 }
 
 // A set of keys as disjoint intervals [begin, end).
@@ -59,12 +71,20 @@ class Intervals {
     for (; next != ends_.end() && next->first <= end; next = ends_.erase(next))
       if (next->second > end) to = std::move(next->second);
   }
-  void add(const Intervals& other) {
+  void add(Intervals other) {
+    if (other.ends_.size() > ends_.size()) ends_.swap(other.ends_);
     for (const auto& [begin, end] : other.ends_) add(begin, end);
   }
   bool contains(std::string_view key) const {
     const auto it = ends_.upper_bound(key);
     return it != ends_.begin() && key < std::prev(it)->second;
+  }
+  bool contains_any(const Keys& keys) const {
+    if (keys.size() < ends_.size()) return std::ranges::any_of(keys, [this](auto key) { return contains(key); });
+    return std::ranges::any_of(ends_, [&keys](const auto& interval) {
+      const auto first = keys.lower_bound(interval.first);
+      return first != keys.end() && *first < interval.second;
+    });
   }
 
  private:
@@ -72,13 +92,15 @@ class Intervals {
 };
 
 struct Touched {
-  std::set<std::string_view> puts;
+  Keys puts;
   Intervals deletes;
 };
 
 // Refuses what could change a key twice within one transaction. As in etcd, with two of its oddities: a delete "from
 // this key on" (range_end "\0") collides with nothing, and a delete in a later nested transaction doesn't
 // collide with a put in an earlier one.
+//
+// Of two sets, only the smaller one is walked. Otherwise every key would be visited at each level of nesting.
 Status check_intervals(const Ops& ops, Touched* touched) {
   for (const RequestOp& op : ops) {
     if (!op.has_request_delete_range()) continue;
@@ -94,16 +116,10 @@ Status check_intervals(const Ops& ops, Touched* touched) {
     Touched then, otherwise;
     KV_RETURN_IF_ERROR(check_intervals(op.request_txn().success(), &then));
     KV_RETURN_IF_ERROR(check_intervals(op.request_txn().failure(), &otherwise));
-    for (const std::string_view key : then.puts) {
-      if (touched->deletes.contains(key) || !touched->puts.insert(key).second) return duplicate_key();
-    }
-    for (const std::string_view key : otherwise.puts) {
-      // One of the two branches runs, so both may put the same key.
-      if (!touched->puts.insert(key).second && !then.puts.contains(key)) return duplicate_key();
-      if (touched->deletes.contains(key)) return duplicate_key();
-    }
-    touched->deletes.add(then.deletes);
-    touched->deletes.add(otherwise.deletes);
+    unite(then.puts, std::move(otherwise.puts));  // only one branch runs, so both may put the same key
+    if (touched->deletes.contains_any(then.puts) || !unite(touched->puts, std::move(then.puts))) return duplicate_key();
+    touched->deletes.add(std::move(then.deletes));
+    touched->deletes.add(std::move(otherwise.deletes));
   }
   for (const RequestOp& op : ops) {
     if (!op.has_request_put()) continue;
@@ -157,6 +173,9 @@ Status check(const etcdserverpb::LeaseGrantRequest& request) {
 
 Status check(const TxnRequest& request, size_t max_txn_ops) {
   KV_RETURN_IF_ERROR(check_txn_ops(request, static_cast<int64_t>(max_txn_ops)));
+  // etcd has no such limit. A megabyte of empty parts would take hundreds on every member.
+  constexpr size_t kPartsPerOp = 256;
+  if (count_parts(request) / kPartsPerOp > max_txn_ops) return too_many_ops();
   Touched success, failure;
   KV_RETURN_IF_ERROR(check_intervals(request.success(), &success));
   return check_intervals(request.failure(), &failure);

@@ -180,6 +180,16 @@ TEST_F(Http1Test, An_empty_line_after_a_body_is_skipped) {
   EXPECT_TRUE(both.ends_with("one\n")) << both;
 }
 
+TEST_F(Http1Test, That_line_may_be_cut_in_two) {
+  start();
+  RawPeer peer(port());
+  peer.send("PUT /echo/ HTTP/1.1\r\nHost: h\r\nContent-Length: 1\r\n\r\nx\r");
+  std::string all = peer.receive();
+  peer.send(std::string("\nGET /version HTTP/1.1\r\n") + kClose);
+  for (std::string more = peer.receive(); !more.empty(); more = peer.receive()) all += more;
+  EXPECT_TRUE(all.ends_with("one\n")) << all;
+}
+
 TEST_F(Http1Test, Many_short_headers_are_431) {
   start();
   std::string fields;

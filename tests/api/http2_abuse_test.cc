@@ -1,9 +1,12 @@
 // Attacks on HTTP/2 servers. Each is limited, none causes a crash, and other clients are served meanwhile.
 #include <gtest/gtest.h>
 
+#include <future>
 #include <string>
+#include <thread>
 
 #include "api/net/io/left_behind.h"
+#include "api/net/io/parse_thread.h"
 #include "api/net/wire/idle_resets.h"
 #include "api/net_fixture.h"
 
@@ -68,10 +71,37 @@ TEST(LeftBehind, Refuses_the_host_then_its_network_then_all_strangers) {
   EXPECT_FALSE(left->refuses(guilty, stranger, 1000));
   calls.push_back(left->add(guilty, kBudget / 2));
   EXPECT_EQ(refused(), (std::array{true, true, false, false}));
+  EXPECT_TRUE(left->refuses(guilty, user, 1));
   calls.push_back(left->add(guilty, kBudget / 2));
   EXPECT_EQ(refused(), (std::array{true, true, true, false}));
+  EXPECT_FALSE(left->refuses(other, stranger, 1));
   calls.clear();
   EXPECT_EQ(refused(), (std::array{false, false, false, false}));
+}
+
+TEST(ParseThread, A_user_waits_for_one_request_of_strangers_however_many_connections_they_have) {
+  api::ParseThread parser;
+  std::promise<void> filled, over;
+  std::string order;
+  const auto slow = [&order](char who) {
+    return [&order, who] {
+      order += who;
+      std::this_thread::sleep_for(std::chrono::milliseconds(2));  // longer than a turn
+    };
+  };
+  std::promise<void> began;
+  ASSERT_TRUE(parser.push({.connection = 1, .origin = {}}, [&] {
+    began.set_value();
+    filled.get_future().wait();
+  }));
+  began.get_future().wait();
+  for (uint64_t connection = 2; connection < 6; ++connection) ASSERT_TRUE(parser.push({connection, {}}, slow('s')));
+  ASSERT_TRUE(parser.push({.connection = 6, .origin = {.network = 1}}, slow('n')));
+  for (int i = 0; i < 2; ++i) ASSERT_TRUE(parser.push({7, {}, /*is_user=*/true}, slow('u')));
+  ASSERT_TRUE(parser.push({8, {}}, [&] { over.set_value(); }));
+  filled.set_value();
+  over.get_future().wait();
+  EXPECT_EQ(order, "usunsss");
 }
 
 TEST(IdleResets, Only_these_frames_are_taken_out_however_the_bytes_are_cut) {

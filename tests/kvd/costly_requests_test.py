@@ -7,6 +7,7 @@ import base64
 import contextlib
 import gzip
 import http.client
+import itertools
 import json
 import os
 import re
@@ -19,7 +20,7 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
-from http2 import GRPC, Connection, field, frame, head, indexed, literal, message, varint
+from http2 import DATA, GRPC, HEADERS, WINDOW_UPDATE, Connection, field, frame, head, indexed, literal, message, varint
 from json_stream import JsonStream
 from kvd_process import Member, Refused, b64, cluster, free_port, until
 
@@ -242,6 +243,46 @@ class CostlyRequests(OneMember):
         for _ in range(10):
             self.send_unread("/v3lockpb.Lock/Lock", [body] * 90, compressed=True).wait_for_refusals(50)
         self.expect_little_memory()
+
+    def test_so_do_those_with_short_names(self):
+        self.send_unread("/v3lockpb.Lock/Lock", [field(1, b"n" * 1000)] * 2500)
+        until(lambda: self.metric('"ResourceExhausted",grpc_method="Lock"') > 0, seconds=60, what="a refusal")
+
+    def test_answers_of_writes_are_not_compressed_on_the_thread_of_raft(self):
+        self.member.put("k", LARGE, timeout=60)
+        with contextlib.closing(Connection(self.member.client)) as connection:
+            connection.socket.settimeout(120)
+            block = head("/etcdserverpb.KV/Put", grpc_encoding="gzip", **GRPC)
+            connection.request(1, block, message(field(1, b"k") + b"\x20\1"))  # prev_kv
+            kind, payload = next((kind, payload) for kind, payload in connection.frames() if kind == DATA)
+        self.assertEqual(payload[0], 0, "the flag of a compressed message")
+
+    def test_failed_compares_of_v2_keep_no_values_when_they_are_replayed(self):
+        self.member.put("/k", LARGE, timeout=60)
+        url = f"http://127.0.0.1:{self.member.client}/v2/keys/k?prevValue=z"
+        for _ in range(250):
+            with self.assertRaises(urllib.error.HTTPError) as refusal:
+                urllib.request.urlopen(urllib.request.Request(url, method="DELETE"), timeout=60)
+            refusal.exception.close()
+        self.member.end()
+        self.member.start()
+        until(self.member.serves)
+        self.proc = Path(f"/proc/{self.member.process.pid}")
+        self.expect_little_memory()
+
+    def test_listings_that_wait_for_their_ttls_are_sent_before_the_next_is_made(self):
+        for first in range(0, 2000, 125):
+            puts = [{"request_put": {"key": b64(f"/d/{n}")}} for n in range(first, first + 125)]
+            self.member.call("/v3/kv/txn", {"success": puts}, timeout=60)
+        urllib.request.urlopen(f"http://127.0.0.1:{self.member.client}/v2/keys/d", b"ttl=3600", timeout=60).close()
+        before = self.peak_mib()
+        with contextlib.closing(Connection(self.member.client, window=1 << 30)) as connection:
+            connection.socket.settimeout(120)
+            connection.send(frame(WINDOW_UPDATE, 0, 0, (1 << 30).to_bytes(4, "big")))
+            for number in range(300):
+                connection.request(2 * number + 1, head("/v2/keys/d", method="GET"))
+            list(itertools.islice((kind for kind, _ in connection.frames() if kind == HEADERS), 300))
+        self.assertLess(self.peak_mib() - before, 70)
 
     def test_a_listing_counts_with_the_size_of_its_json(self):
         for number in range(20):
@@ -520,6 +561,21 @@ class DeletedRows(OneMember):
         self.assertLess(self.cost("kvd-apply", txn(nested)), 0.2)
         self.assertLess(self.cost("kvd-apply", txn(nested + [{"request_put": {"key": b64("z")}}])), 6)
 
+    def test_a_deep_path_passes_them_twice_and_not_at_each_level(self):
+        def delete(depth):
+            url = f"http://127.0.0.1:{self.member.client}/v2/keys" + "/d" * depth
+            for _ in range(5):
+                with self.assertRaises(urllib.error.HTTPError) as refusal:
+                    urllib.request.urlopen(urllib.request.Request(url, method="DELETE"), timeout=120)
+                refusal.exception.close()
+
+        deep = "/d" * 40
+        for first in range(0, 20_000, 125):
+            puts = [{"request_put": {"key": b64(f"{deep}/{n}")}} for n in range(first, first + 125)]
+            self.member.call("/v3/kv/txn", {"success": puts}, timeout=60)
+        self.member.call("/v3/kv/deleterange", {"key": b64("/d/"), "range_end": b64("/d0")}, timeout=60)
+        self.assertLess(self.cost(None, lambda: delete(40)), 0.2 + 8 * self.cost(None, lambda: delete(1)))
+
     def test_keep_alives_pass_them_on_a_worker(self):
         member = self.member
         for name in "root", "other":
@@ -663,13 +719,30 @@ class DeniedWrites(OneMember):
             with refusal:
                 return json.load(refusal)["message"]
 
-    def test_they_reach_no_log_and_raise_no_alarm(self):
+    def log_in(self):
+        """The tokens of root, and of a guest who has no role."""
         users = "root", "guest"
         for name in users:
             self.member.call("/v3/auth/user/add", {"name": name, "password": "p"})
         self.member.call("/v3/auth/user/grant", {"user": "root", "role": "root"})
         self.member.call("/v3/auth/enable", {})
-        root, guest = (self.member.call("/v3/auth/authenticate", {"name": n, "password": "p"})["token"] for n in users)
+        return (self.member.call("/v3/auth/authenticate", {"name": n, "password": "p"})["token"] for n in users)
+
+    def test_only_root_writes_very_long_keys(self):
+        root, guest = self.log_in()
+        permission = {"permType": "READWRITE", "key": b64("k"), "range_end": b64("l")}
+        self.call_as(root, "/v3/auth/role/add", {"name": "k"})
+        self.call_as(root, "/v3/auth/role/grant", {"name": "k", "perm": permission})
+        self.call_as(root, "/v3/auth/user/grant", {"user": "guest", "role": "k"})
+        self.assertIn("header", self.call_as(guest, "/v3/kv/put", {"key": b64("k" * 65536)}))
+        long = {"key": b64("k" * 65537)}
+        for method, body in ("put", long), ("txn", {"success": [{"request_txn": {"failure": [{"request_put": long}]}}]}):
+            self.assertIn("only root may write a key of more than 64 KiB", self.call_as(guest, "/v3/kv/" + method, body))
+        self.assertIn("header", self.call_as(root, "/v3/kv/put", long))
+        self.assertEqual(self.call_as(guest, "/v3/kv/deleterange", long)["deleted"], "1")
+
+    def test_they_reach_no_log_and_raise_no_alarm(self):
+        root, guest = self.log_in()
         before = self.call_as(root, "/v3/maintenance/status", {})["raftIndex"]
         keys = iter(range(30**3))
 

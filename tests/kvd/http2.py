@@ -77,6 +77,13 @@ class Connection:
             out += frame(DATA, END_STREAM if end and last else 0, stream, body[at:at + 16000])
         self.send(out)
 
+    def frames(self):
+        """The kind and the payload of each frame that arrives."""
+        with self.socket.makefile("rb") as frames:
+            while True:
+                size, kind = struct.unpack(">3sB5x", frames.read(9))
+                yield kind, frames.read(int.from_bytes(size, "big"))
+
     def wait_for_refusals(self, count):
         """Reads until this many streams have ended with headers. With a window of 0, only refused ones can."""
         with self.socket.makefile("rb") as frames:

@@ -176,6 +176,17 @@ TEST_F(ApplierTest, An_entry_that_was_applied_in_part_goes_on_where_it_stopped) 
   EXPECT_FALSE(store_->record("applied/part"));
 }
 
+TEST_F(ApplierTest, What_is_left_when_the_time_is_over_is_applied_later_and_once) {
+  const std::vector<kvdpb::Command> commands(40, put_command(kOther, 1, "k"));
+  const std::vector entries = {entry_of(1, commands), entry_of(2, commands)};
+  EXPECT_FALSE(applier_->apply_briefly(entries, std::chrono::seconds(0)).value());
+  EXPECT_GT(store_->revision().value(), 1);
+  EXPECT_EQ(store_->applied_index(), 0u);
+  ASSERT_TRUE(applier_->apply(entries).ok());
+  EXPECT_EQ(store_->revision().value(), 1 + 80);
+  EXPECT_TRUE(applier_->apply_briefly({entry_of(3, commands)}, std::chrono::hours(1)).value());
+}
+
 TEST_F(ApplierTest, A_command_may_copy_so_much_and_no_more) {
   kvdpb::Command large = put_command(kOther, 1, "k");
   large.mutable_put()->set_value(std::string(2 << 20, 'v'));

@@ -147,6 +147,22 @@ TEST(Lessor, A_round_has_a_limit) {
   EXPECT_EQ(expired(lessor.due(6000)).size(), 200u);
 }
 
+TEST(Lessor, Leases_expire_as_fast_as_their_ends_are_applied) {
+  auto options = quick();
+  options.expiries_per_round = 500;
+  Lessor lessor(options);
+  std::vector<store::Lease> leases;
+  for (int64_t id = 1; id <= 1200; ++id) leases.push_back({id, 2, 0});
+  lessor.lead(Term(1), leases, 0);
+  for (const size_t next : {500, 500, 200}) {
+    const auto commands = lessor.due(5000);
+    EXPECT_EQ(expired(commands).size(), next);
+    EXPECT_FALSE(lessor.is_due(5000));
+    for (const auto& command : commands) apply(lessor, command);
+  }
+  EXPECT_EQ(lessor.size(), 0u);
+}
+
 TEST(Lessor, The_heap_agrees_with_a_list_that_is_searched) {
   Random random(7);
   auto options = quick();

@@ -62,6 +62,13 @@ TEST_F(ProposalQueueTest, What_its_client_has_given_up_is_not_proposed_any_more)
   EXPECT_TRUE(queue_.term_applied(Term(2)));
   queue_.expire(0);
   EXPECT_EQ(propose(2), Keys{"another's"});
+  EXPECT_EQ(queue_.take_abandoned().size(), 2u);
+
+  const uint64_t still_wanted = write("late", 10);
+  queue_.expire(10);
+  EXPECT_TRUE(queue_.take_abandoned().empty());
+  (void)calls_.take({still_wanted});
+  EXPECT_EQ(queue_.take_abandoned(), std::vector{still_wanted});
 }
 
 TEST_F(ProposalQueueTest, Joins_as_many_as_fit_and_one_whatever_its_size) {

@@ -102,6 +102,14 @@ TEST(Check, Operations_are_counted_per_list_and_nested_ones_have_what_is_left) {
   EXPECT_EQ(check(txn({put(""), put("")}), 1), kTooMany);
 }
 
+TEST(Check, All_levels_together_have_a_limit_too) {
+  const auto cube = [](size_t n) {
+    return txn(std::vector(n, nested(std::vector(n, nested(std::vector(n, del("a")))))));
+  };
+  EXPECT_TRUE(check_txn(cube(31)).ok());
+  EXPECT_EQ(check_txn(cube(32)), kTooMany);
+}
+
 TEST(Check, One_key_is_put_at_most_once) {
   EXPECT_EQ(check_txn(txn({put("a"), put("a")})), kDuplicate);
   EXPECT_EQ(check_txn(txn({}, {put("a"), put("a")})), kDuplicate);
@@ -140,6 +148,17 @@ TEST(Check, Delete_from_a_key_on_collides_with_nothing) {
 
 TEST(Check, Delete_in_a_later_nested_transaction_may_follow_a_put_in_an_earlier) {
   EXPECT_TRUE(check_txn(txn({nested({put("a")}), nested({del("a")})})).ok());
+}
+
+TEST(Check, Nested_operations_collide_whichever_side_has_more) {
+  const RequestOp many = nested({put("b"), put("d")}, {put("d"), put("f"), put("h")});
+  EXPECT_TRUE(check_txn(txn({del("c", "d"), many})).ok());
+  EXPECT_EQ(check_txn(txn({del("c", "e"), many})), kDuplicate);
+  EXPECT_EQ(check_txn(txn({del("b"), many})), kDuplicate);
+  EXPECT_EQ(check_txn(txn({del("a"), del("c"), del("e"), nested({put("c")})})), kDuplicate);
+  EXPECT_EQ(check_txn(txn({nested({put("b")}), many})), kDuplicate);
+  EXPECT_EQ(check_txn(txn({many, nested({}, {put("h")})})), kDuplicate);
+  EXPECT_EQ(check_txn(txn({del("a"), nested({del("c"), del("e")}), put("a")})), kDuplicate);
 }
 
 TEST(Check, Many_overlapping_intervals_are_checked_in_little_time) {

@@ -19,6 +19,7 @@ constexpr int64_t kLingerMs = 1000;
 constexpr size_t kLingerBytes = 4 << 20;
 constexpr size_t kKeepBytes = 16 << 10;                // capacity that an idle connection may keep
 constexpr auto kSlice = std::chrono::milliseconds(1);  // for reading, or writing, before it is the others' turn
+constexpr auto kLongestRead = 4 * kSlice;              // for the bytes of one read; the rest is copied and waits
 
 uint64_t next_number() {
   static std::atomic<uint64_t> last{0};
@@ -64,7 +65,9 @@ Connection::~Connection() { core_->connection_closed(); }
 
 void Connection::wait_readable() {
   // In the line, go_on() will read.
-  if (reading_ || in_line() || state_ == State::kClosed || input_ended_) return;
+  if (in_line() || state_ == State::kClosed || input_ended_) return;
+  if (!unread_.empty()) return thread_.line_up(*this);
+  if (reading_) return;
   reading_ = true;
   socket_->wait_readable([self = std::static_pointer_cast<Connection>(shared_from_this())] {
     self->reading_ = false;
@@ -80,7 +83,7 @@ void Connection::resume_reading() { wait_readable(); }
 
 void Connection::go_on() {
   write_some();
-  if (!reading_ && !input_ended_) read_some();
+  if (!unread_.empty() || (!reading_ && !input_ended_)) read_some();
 }
 
 void Connection::read_some() {
@@ -88,10 +91,15 @@ void Connection::read_some() {
   for (size_t most = kFirstReadBytes;; most = std::min(2 * most, IoThread::kReadBytes)) {
     if (state_ == State::kClosed) return;
     if (state_ == State::kTalking && !session_->wants_read()) return;
+    if (!unread_.empty()) {
+      receive_in_time(std::exchange(unread_, {}));
+      count_memory();
+      return thread_.line_up(*this);
+    }
     const Transfer got = socket_->read(thread_.read_buffer(), most);
     if (got.state == Transfer::State::kFailed) return close();
     if (got.state == Transfer::State::kClosed) return on_end_of_input();
-    if (got.bytes > 0) receive({thread_.read_buffer(), got.bytes});
+    receive_in_time({thread_.read_buffer(), got.bytes});
     count_memory();
     // TLS records may hold no data.
     if (got.bytes == 0 && !got.more) break;
@@ -104,6 +112,19 @@ void Connection::read_some() {
 void Connection::on_end_of_input() {
   input_ended_ = true;
   if (state_ != State::kTalking || !session_->end_of_input()) close();
+}
+
+// Cheap bytes make the reads long, and costly ones may follow them.
+void Connection::receive_in_time(std::string_view bytes) {
+  if (bytes.empty()) return;
+  if (bytes.size() <= kFirstReadBytes) return receive(bytes);
+  const auto end = std::chrono::steady_clock::now() + kLongestRead;
+  do {
+    const std::string_view piece = bytes.substr(0, kFirstReadBytes);
+    bytes.remove_prefix(piece.size());
+    receive(piece);
+  } while (!bytes.empty() && std::chrono::steady_clock::now() < end);
+  unread_ = bytes;
 }
 
 void Connection::receive(std::string_view bytes) {
@@ -177,7 +198,7 @@ void Connection::on_writable() {
 void Connection::count_memory() {
   // Handshakes have a limit of their own: ServerCore::max_handshakes.
   if (state_ != State::kTalking) return;
-  memory_.add(static_cast<ptrdiff_t>(unsent_.size() + socket_->held_bytes()) - memory_.held());
+  memory_.add(static_cast<ptrdiff_t>(unread_.size() + unsent_.size() + socket_->held_bytes()) - memory_.held());
 }
 
 void Connection::give_up() {

@@ -31,6 +31,7 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   void abandon() override { close(); }
   const Origin& origin() const override { return origin_; }
   std::optional<int64_t> idle_since_ms() const override {
+    if (!unread_.empty()) return std::nullopt;
     // A connection whose protocol is not known yet has no request either.
     if (state_ != State::kSniffing && (state_ != State::kTalking || !session_->idle() || blocked_)) return std::nullopt;
     return last_moved_ms_;
@@ -75,6 +76,7 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   void read_some();
   void write_some();
   void on_end_of_input();
+  void receive_in_time(std::string_view bytes);
   void receive(std::string_view bytes);
   void start_session(bool http2);
   void queue_up();
@@ -102,8 +104,9 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   std::optional<ByOrigin<TurnMember*>::Place> handshaking_;  // our place among those
   std::optional<std::string> certificate_user_;
   std::string sniffed_;
+  std::string unread_;    // what was read from the socket, and had no time left
   std::string unsent_;    // what the socket did not accept
-  MemoryAccount memory_;  // of that, and of the socket
+  MemoryAccount memory_;  // of these two, and of the socket
   size_t lingered_bytes_ = 0;
   int64_t last_moved_ms_;        // when a byte was last received or sent
   int64_t unsent_since_ms_ = 0;  // when the socket last refused bytes

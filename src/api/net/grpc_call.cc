@@ -10,6 +10,7 @@
 #include "api/net/grpc_stream_call.h"
 #include "api/net/grpc_unary_call.h"
 #include "api/net/io/block_pool.h"
+#include "base/system/urgent_work.h"
 
 namespace kv::api {
 namespace {
@@ -213,6 +214,12 @@ GrpcCall::GrpcCall(const Origin& origin)
       max_response_bytes_(origin.max_response_bytes),
       gzip_in_(origin.gzip_in),
       gzip_out_(origin.gzip_out) {}
+
+// A megabyte takes some 30 ms, and the other clients of this thread wait meanwhile.
+size_t GrpcCall::most_gzip_bytes() const {
+  if (UrgentWork::on_this_thread()) return 0;
+  return thread_->is_current() ? 64 << 10 : 4 << 20;
+}
 
 Result<MessagePtr> GrpcCall::parse(const FrameReader::Frame& frame, size_t max_inflated, size_t max_fields) const {
   MessagePtr message(method_.row->request_prototype->New());

@@ -42,8 +42,7 @@ class GrpcCall : public Http2Stream, protected Timer {
   IoThread& thread() const { return *thread_; }
   Result<FrameBytes> frame_of(const google::protobuf::Message& message) const {
     const size_t bytes = gzip_out_ ? message.ByteSizeLong() : 0;
-    const bool quick = bytes <= kGzipAtOnceBytes || !thread_->is_current();
-    return make_frame(message, max_response_bytes_, bytes >= kGzipWorthBytes && quick);
+    return make_frame(message, max_response_bytes_, bytes >= kGzipWorthBytes && bytes <= most_gzip_bytes());
   }
   void count_sent(const FrameBytes& frame) const;
   bool gzip_in() const { return gzip_in_; }
@@ -64,14 +63,15 @@ class GrpcCall : public Http2Stream, protected Timer {
   // Counts the call as handled, once.
   void count(const CallContext& context, Code code);
 
-  static constexpr size_t kGzipWorthBytes = 1024;       // below, compression costs more than it saves
-  static constexpr size_t kGzipAtOnceBytes = 64 << 10;  // above, other clients of an I/O thread would wait for it
+  static constexpr size_t kGzipWorthBytes = 1024;  // below, compression costs more than it saves
 
   const std::shared_ptr<IoThread> thread_;
   const Method& method_;
   FrameReader reader_;
 
  private:
+  size_t most_gzip_bytes() const;
+
   const size_t max_request_bytes_;
   const size_t max_response_bytes_;
   const bool gzip_in_;

@@ -357,7 +357,7 @@ void GrpcStreamCall::let_go(bool tell_handler) {
   waiters_.run();
 }
 
-void GrpcStreamCall::on_closed() {
+std::shared_ptr<void> GrpcStreamCall::on_closed() {
   bool finished_by_handler = false;
   {
     const std::lock_guard lock(mutex_);
@@ -370,7 +370,7 @@ void GrpcStreamCall::on_closed() {
   let_go(!finished_by_handler);
   on_request = nullptr;
   on_half_close = nullptr;
-  const auto last = std::move(self_);
+  return std::move(self_);
 }
 
 }  // namespace kv::api

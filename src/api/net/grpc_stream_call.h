@@ -39,7 +39,7 @@ class GrpcStreamCall final : public GrpcCall, public ServerStream, public std::e
   void on_start() override;
   void on_data(std::string_view bytes) override;
   void on_end() override;
-  void on_closed() override;
+  std::shared_ptr<void> on_closed() override;
   std::pair<size_t, Next> produce(char* into, size_t room) override;
   void on_room() override { waiters_.run(); }
 

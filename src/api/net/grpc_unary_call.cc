@@ -39,12 +39,19 @@ void GrpcUnaryCall::on_start() {
 void GrpcUnaryCall::on_data(std::string_view bytes) {
   if (answered_) return;
   session()->consumed(*this, bytes.size());
+  // The message so far is not counted yet, and the refusal may never be read.
+  const auto refuse_input = [this](const Status& status) {
+    request_.reset();
+    unread_.reset();
+    refuse(status);
+  };
   while (!bytes.empty()) {
     FrameReader::Frame frame;
     const Result<bool> got = reader_.next(bytes, frame);
-    if (!got.ok()) return refuse(got.status());
+    if (!got.ok()) return refuse_input(got.status());
     if (!*got) break;
-    if (request_ || unread_) return refuse({Code::kInternal, "grpc: a unary call takes exactly one request message"});
+    if (request_ || unread_)
+      return refuse_input({Code::kInternal, "grpc: a unary call takes exactly one request message"});
     // A short, complete message is parsed in place. All others are kept as they arrived: a message may be a hundred
     // times as large when it is parsed, its end may never arrive, it may have to wait, and its caller may have no
     // rights.
@@ -120,9 +127,10 @@ void GrpcUnaryCall::read_request() {
   constexpr size_t kQuickBytes = 1 << 10;
   const size_t most_bytes = thread().has_time() ? ParseThread::kFromBytes : kQuickBytes;
   if (!unread_->compressed && unread_->payload.size() <= most_bytes) return read(*this);
-  const bool taken = parser_.push(connection, [self = shared_from_this(), read] {
-    if (!self->cancelled()) read(*self);
-  });
+  const bool taken =
+      parser_.push({connection, session()->origin(), client->user_seen}, [self = shared_from_this(), read] {
+        if (!self->cancelled()) read(*self);
+      });
   if (!taken) refuse(server::errors::stopped());
 }
 
@@ -212,7 +220,7 @@ std::pair<size_t, Http2Stream::Next> GrpcUnaryCall::produce(char* into, size_t r
   return {n, Next::kTrail};
 }
 
-void GrpcUnaryCall::on_closed() {
+std::shared_ptr<void> GrpcUnaryCall::on_closed() {
   Timer::cancel();
   if (!answered_) {
     CallContext::cancel();
@@ -223,7 +231,7 @@ void GrpcUnaryCall::on_closed() {
     request_.reset();
     unread_.reset();
   }
-  const auto last = std::move(self_);
+  return std::move(self_);
 }
 
 }  // namespace kv::api

@@ -25,7 +25,7 @@ class GrpcUnaryCall final : public CallContext, public GrpcCall, public std::ena
   void on_data(std::string_view bytes) override;
   void on_end() override;
   void on_stop() override;
-  void on_closed() override;
+  std::shared_ptr<void> on_closed() override;
   std::pair<size_t, Next> produce(char* into, size_t room) override;
 
  private:

@@ -260,6 +260,7 @@ void Http1Session::parse() {
     }
     if (!parser_) {
       // Some clients send an empty line after a body (RFC 9112, 2.2).
+      if (follows_request_ && std::string_view(input_).substr(parsed) == "\r") break;
       if (std::exchange(follows_request_, false) && input_.compare(parsed, 2, "\r\n") == 0) {
         parsed += 2;
         continue;
@@ -396,6 +397,7 @@ void Http1Session::on_head() {
   if (core_->left_behind->refuses(host_.origin(), *host_.client(), head_bytes_))
     return refuse(plain_error(429, "etcdserver: too many requests"));
   request->peer = host_.peer();
+  request->origin = host_.origin();
   request->connection = host_.number();
   request->client = host_.client();
   request->memory = &core_->memory;
@@ -556,8 +558,9 @@ void Http1Session::write_head(const HttpResponse& head, bool whole) {
 void Http1Session::close_exchange() {
   const auto ended = std::exchange(exchange_, nullptr);
   ended->session_ = nullptr;
-  ended->left_behind_ = core_->left_behind->add(host_.origin(), head_bytes_ + static_cast<size_t>(held_body_));
+  const size_t request_bytes = head_bytes_ + static_cast<size_t>(held_body_);
   ended->close();
+  if (ended.use_count() > 1) ended->left_behind_ = core_->left_behind->add(host_.origin(), request_bytes);
 }
 
 void Http1Session::end_exchange() {

@@ -87,12 +87,13 @@ class Http2Exchange final : public Http2Stream, public OpenExchange, private Tim
     if (!ended() && !tell_of_stop() && !head_sent_) refuse(plain_error(503, "etcdserver: server stopped"));
   }
 
-  void on_closed() override {
+  std::shared_ptr<void> on_closed() override {
     Timer::cancel();
-    const auto last = std::move(self_);
+    auto last = std::move(self_);
     sending_.clear();
     if (waits_for_room_) free_memory(backlog_);
     close();
+    return last;
   }
 
  private:
@@ -191,6 +192,7 @@ Http2Stream* open_http2_exchange(const std::shared_ptr<ServerCore>& core, Http2S
   if (!head.user_agent.empty()) request->headers.emplace_back("user-agent", head.user_agent);
   if (!head.timeout.empty()) request->headers.emplace_back("grpc-timeout", head.timeout);
   request->peer = session.peer();
+  request->origin = session.origin();
   request->connection = session.connection();
   request->client = session.client();
   request->memory = &core->memory;

@@ -178,11 +178,11 @@ void NgHttp2Session::end_stream(Http2Stream& stream) {
   held_requests_ -= stream.held_request_;
   held_heads_ -= stream.head_bytes_;
   memory_.add(-stream.held_request_ - kStreamBytes);
-  stream.left_behind_ = core_->left_behind->add(host_.origin(), static_cast<size_t>(stream.held_request_));
   stream.session_ = nullptr;
-  const bool works_wait = stream.works_waiting_ > 0;
-  stream.on_closed();  // which usually destroys it
-  if (works_wait) drop_waiting(&stream);
+  const std::shared_ptr<void> owner = stream.on_closed();
+  if (stream.works_waiting_ > 0) drop_waiting(&stream);
+  if (owner.use_count() > 1)
+    stream.left_behind_ = core_->left_behind->add(host_.origin(), static_cast<size_t>(stream.held_request_));
 }
 
 // The work keeps its call with all its metadata, and a client may reset one call after another.

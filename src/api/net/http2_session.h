@@ -82,8 +82,8 @@ class Http2Stream {
   // See Session::end_calls.
   virtual void on_stop() {}
   // The stream has ended: it was answered in full or reset by either side, or its connection is gone. The last call;
-  // the session must not be used afterwards.
-  virtual void on_closed() = 0;
+  // the session must not be used afterwards. Returns the pointer by which the stream has kept itself alive.
+  virtual std::shared_ptr<void> on_closed() = 0;
 
   // Fills `into` with the next part of the response's body.
   enum class Next : uint8_t {
@@ -132,6 +132,7 @@ class Http2Session : public Session {
  public:
   virtual IoThread& thread() = 0;
   virtual const std::string& peer() const = 0;
+  virtual const Origin& origin() const = 0;
   virtual uint64_t connection() const = 0;  // see CallContext, also for the next
   virtual const std::shared_ptr<ClientRecord>& client() const = 0;
   virtual bool secure() const = 0;

@@ -33,7 +33,7 @@ class OpenExchange : public HttpExchange, public std::enable_shared_from_this<Op
   void on_drained(size_t below_bytes, absl::AnyInvocable<void()> ready) override;
   void post(absl::AnyInvocable<void()> work) override { thread_->post(std::move(work)); }
   void read_apart(absl::AnyInvocable<void()> work) override {
-    (void)core_->parser.push(request_->connection, std::move(work));
+    (void)core_->parser.push({request_->connection, request_->origin, request_->client->user_seen}, std::move(work));
   }
   void call_after(int64_t ms, absl::AnyInvocable<void()> due) override;
 

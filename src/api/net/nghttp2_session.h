@@ -59,6 +59,7 @@ class NgHttp2Session final : public Http2Session {
 
   IoThread& thread() override { return host_.thread(); }
   const std::string& peer() const override { return host_.peer(); }
+  const Origin& origin() const override { return host_.origin(); }
   uint64_t connection() const override { return host_.number(); }
   const std::shared_ptr<ClientRecord>& client() const override { return host_.client(); }
   bool secure() const override { return host_.secure(); }

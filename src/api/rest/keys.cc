@@ -143,7 +143,7 @@ HttpResponse node_failure(const Status& status, uint64_t cluster_id) {
   }
   const bool election = text == "etcdserver: no leader" || text == "etcdserver: leader changed";
   HttpResponse response = node_error_response({election ? 301 : 300, text}, cluster_id, 0);
-  if (text == "etcdserver: request is too large") response.status = 413;
+  if (text.starts_with(server::errors::too_large().text())) response.status = 413;
   if (status == server::errors::too_many_requests() || status == server::errors::no_memory_for_answer() ||
       status == server::errors::too_many_leases())
     response.status = 429;

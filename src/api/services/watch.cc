@@ -1,4 +1,6 @@
 // Watch as a row of the call table: requests go to the member's watch stream, its responses to the front end.
+#include <algorithm>
+
 #include "api/outcome.h"
 #include "api/services/services.h"
 #include "server/streams/watch_stream.h"
@@ -56,9 +58,9 @@ void add_watch(CallTable& table, server::Member& member) {
         // The front end drops its callbacks when the call is over, and all watches with them.
         stream->on_request = [watches, door = stream.get(), keep = std::weak_ptr(stream)](MessagePtr message) {
           watches->request(static_cast<const WatchRequest&>(*message));
-          if (watches->waiting() < WatchStream::kWaitingMax) return;
+          if (!watches->is_full()) return;
           door->pause_reading();
-          watches->when_waiting(WatchStream::kWaitingMax / 2, [keep] {
+          watches->when_waiting(std::max<size_t>(watches->waiting() / 2, 1), [keep] {
             if (const auto kept = keep.lock()) kept->resume_reading();
           });
         };

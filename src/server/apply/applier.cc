@@ -9,6 +9,7 @@
 #include <deque>
 
 #include "base/log.h"
+#include "base/system/urgent_work.h"
 #include "base/system/waker.h"
 #include "kvdpb/command.pb.h"
 #include "kvdpb/peer.pb.h"
@@ -33,6 +34,8 @@ constexpr size_t kMaxHandedOverBytes = 2 << 20;
 // How much a batch may write before it is committed, if necessary in the middle of an entry. An entry joins the
 // commands of many callers, and a command of a few bytes can rewrite a stored megabyte.
 constexpr size_t kMaxWrittenBytes = 16 << 20;
+// About what short puts take when they are parsed.
+constexpr size_t kParsedBytesPerByte = 8;
 
 std::vector<std::string_view> keys_of_puts(const kvdpb::Batch& batch) {
   std::vector<std::string_view> keys;
@@ -77,19 +80,19 @@ class ValueAnswers {
   // answers before it can judge the next.
   bool is_crowded() const { return left_ < most_each_ || used_ > least_room_; }
   size_t used() const { return used_; }
-  // Call after the command is applied.
-  void end(Status* status, Message** response) {
+  // Call after the command is applied. `own`: this member has proposed it.
+  void end(bool own, Status* status, Message** response) {
     const store::AnswerRoom& room = batch_.answer_room();
     left_ -= std::min(left_, room.used());
     used_ += room.used();
     if (status->ok() && !room.full()) return;
-    if (status->ok() && !has_caller_) {
+    if (status->ok() && own && !has_caller_) {
       // The command took effect, but its client has left. Code that cleans up after the client, and gives up a lock for
       // example, needs the response; the status tells it that this is no answer.
       *status = errors::canceled();
       return;
     }
-    if (status->ok()) *status = errors::answer_too_large(batch_.revision());
+    if (status->ok() && own) *status = errors::answer_too_large(batch_.revision());
     *response = nullptr;
     arenas_.pop_back();
   }
@@ -129,7 +132,7 @@ struct Applier::Batch {
     answers.push_back({std::move(status), response});
   }
   bool is_full(const store::ApplyBatch& changes) const {
-    return !changes.takes_more() || changes.bytes() >= kMaxWrittenBytes || values.is_crowded();
+    return is_late || !changes.takes_more() || changes.bytes() >= kMaxWrittenBytes || values.is_crowded();
   }
   // Several batches are in a pipeline at once, and the budget for clients sees their answers late: they must be small.
   bool suits_pipeline(const store::ApplyBatch& changes) const {
@@ -145,6 +148,7 @@ struct Applier::Batch {
   std::vector<kvdpb::MembershipResponse*> membership;  // answers that still need the member list
   LeaseNews news;
   bool members_changed = false;
+  bool is_late = false;  // for apply_briefly()
   // For the ApplyTimer.
   int64_t began_ms = 0;
   const CommittedEntry* first = nullptr;
@@ -186,8 +190,19 @@ Status Applier::apply(const std::vector<CommittedEntry>& entries, Pipeline* pipe
   const CommittedEntry* next = entries.data();
   const CommittedEntry* const end = next + entries.size();
   while (next != end && next->entry.index.value() <= applied_index()) ++next;
-  while (next != end && !stopped_) KV_RETURN_IF_ERROR(apply_batch(&next, end, pipeline));
+  while (next != end && !stopped_) {
+    KV_RETURN_IF_ERROR(apply_batch(&next, end, pipeline));
+    if (next != end && is_late()) break;
+  }
   return {};
+}
+
+Result<bool> Applier::apply_briefly(const std::vector<CommittedEntry>& entries, std::chrono::nanoseconds time) {
+  time_ends_ = std::chrono::steady_clock::now() + time;
+  const Status status = apply(entries);
+  time_ends_.reset();
+  if (!status.ok()) return status;
+  return applied_index() >= entries.back().entry.index.value();
 }
 
 Status Applier::apply_batch(const CommittedEntry** next, const CommittedEntry* end, Pipeline* pipeline) {
@@ -222,6 +237,8 @@ Status Applier::apply_batch(const CommittedEntry** next, const CommittedEntry* e
     }
     if (e->entry.type == raft::EntryType::kCommand) KV_RETURN_IF_ERROR(apply_commands(e->entry, round, *batch, &part));
     if (part.index != 0) break;
+    // A transaction of many parts is thirty times as large when it is parsed, and so is its answer.
+    log_bytes = std::max<size_t>(log_bytes, batch->arena.SpaceAllocated() / kParsedBytesPerByte);
   }
   if (part.index != 0) {
     changes->put_record(kPartRecord, std::to_string(part.index) + " " + std::to_string(part.commands));
@@ -283,7 +300,9 @@ Status Applier::apply_commands(const raft::Entry& entry, Round& round, Batch& ba
     Status status = apply_command(*row, command, round);
     ++batch.commands;
     Message* response = round.response;
-    if (with_values) batch.values.end(&status, &response);
+    if (with_values) batch.values.end(own, &status, &response);
+    constexpr size_t kQuickCommands = 16;  // reading the clock would add 2 % to a put
+    if (with_values || batch.commands % kQuickCommands == 0) batch.is_late = is_late();
     if (!own) continue;
     if (command.has_member_update() && status.ok())
       batch.membership.push_back(static_cast<kvdpb::MembershipResponse*>(response));
@@ -307,6 +326,7 @@ void Applier::announce(const Batch& batch) {
 }
 
 void Applier::answer(Batch& batch) {
+  const UrgentWork urgent;
   const Waker::Burst burst;
   std::vector<Completion> completions = calls_.take(batch.calls);
   for (size_t i = 0; i < completions.size(); ++i) {

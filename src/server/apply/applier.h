@@ -10,8 +10,10 @@
 
 #include <algorithm>
 #include <atomic>
+#include <chrono>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <vector>
 
 #include "base/status.h"
@@ -130,6 +132,9 @@ class Applier {
   // is harmless. An error means that the store failed, and the member must stop.
   // Batches that were handed over must be committed before a call without `pipeline`, and before install().
   Status apply(const std::vector<CommittedEntry>& entries, Pipeline* pipeline = nullptr);
+  // The same without a pipeline, for a thread that has other duties. It stops between two commands when `time` is over,
+  // and returns false. apply() with the same entries then does the rest. `entries` must not be empty.
+  Result<bool> apply_briefly(const std::vector<CommittedEntry>& entries, std::chrono::nanoseconds time);
   // For a Pipeline. Any thread.
   Status commit(const Batch& batch);
   void answer(Batch& batch);
@@ -155,6 +160,7 @@ class Applier {
   // Tells the observers that the store shows the batch.
   void announce(const Batch& batch);
   uint64_t applied_index() const { return std::max(store_.applied_index(), handed_over_index_); }
+  bool is_late() const { return time_ends_ && std::chrono::steady_clock::now() >= *time_ends_; }
   void load_part();
 
   store::Store& store_;
@@ -172,6 +178,7 @@ class Applier {
   uint64_t handed_over_index_ = 0;
   std::function<bool(const kvdpb::Command&, int64_t)> stop_before_;
   bool stopped_ = false;
+  std::optional<std::chrono::steady_clock::time_point> time_ends_;  // during apply_briefly()
 };
 
 }  // namespace kv::server

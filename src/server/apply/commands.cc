@@ -63,6 +63,23 @@ size_t copies_of(const pb::TxnRequest& txn) {
   return std::max(branch(txn.success()), branch(txn.failure()));
 }
 
+// RocksDB keeps the first and the last key of each table in memory, outside every cache and budget.
+constexpr size_t kMaxUserKeyBytes = 64 << 10;
+
+size_t longest_key_of(const pb::TxnRequest& txn) {
+  size_t longest = 0;
+  for (const auto* ops : {&txn.success(), &txn.failure()}) {
+    for (const pb::RequestOp& op : *ops)
+      longest =
+          std::max(longest, op.has_request_txn() ? longest_key_of(op.request_txn()) : op.request_put().key().size());
+  }
+  return longest;
+}
+
+size_t longest_key_of(const kvdpb::NodeRequest& node) {
+  return node.method() == kvdpb::NodeRequest::DELETE ? 0 : node.path().size();
+}
+
 size_t cost_of(const kvdpb::NodeRequest& node) {
   if (node.method() == kvdpb::NodeRequest::DELETE) return 0;
   return kKeyOverheadBytes + node.path().size() + node.value().size() + store::parent_bytes(node);
@@ -261,6 +278,7 @@ constexpr CommandRow kCommandRows[] = {
      .permit = [](auto& c, auto& rights) { return rights.permit(c.put()); },
      .cost = [](auto& c) { return cost_of(c.put()); },
      .copies = [](auto& c) { return size_t{c.put().ignore_value()}; },
+     .longest_key = [](auto& c) { return c.put().key().size(); },
      .returns_values = [](auto& c) { return c.put().prev_kv(); },
      .shape = [](auto& c) { return "put:<" + shape_of(c.put()) + ">"; }},
     {.request = Command::kDeleteRange,
@@ -277,6 +295,7 @@ constexpr CommandRow kCommandRows[] = {
      .permit = [](auto& c, auto& rights) { return rights.permit(c.txn()); },
      .cost = [](auto& c) { return cost_of(c.txn()); },
      .copies = [](auto& c) { return copies_of(c.txn()); },
+     .longest_key = [](auto& c) { return longest_key_of(c.txn()); },
      .returns_values = [](auto&) { return true; },
      .shape = [](auto& c) { return "txn:<" + shape_of(c.txn()) + ">"; }},
     {.request = Command::kNode,
@@ -286,6 +305,7 @@ constexpr CommandRow kCommandRows[] = {
      .permit = [](auto& c, auto& rights) { return rights.permit(c.node()); },
      .cost = [](auto& c) { return cost_of(c.node()); },
      .copies = [](auto& c) { return size_t{c.node().refresh()}; },
+     .longest_key = [](auto& c) { return longest_key_of(c.node()); },
      .returns_values = [](auto&) { return true; }},
     {.request = Command::kCompact,
      .needs = Needs::kRoot,
@@ -400,7 +420,11 @@ Status apply_command(const CommandRow& row, const Command& command, Round& round
 
 Status permit_in_advance(const Command& command, const store::AuthState& state, const store::Identity& who) {
   const CommandRow* const row = row_of(command);
-  return row != nullptr && state.enabled() ? permit_caller(*row, command, state, who, EmptyLeases()) : Status();
+  if (row == nullptr || !state.enabled()) return {};
+  KV_RETURN_IF_ERROR(permit_caller(*row, command, state, who, EmptyLeases()));
+  const bool too_long = row->longest_key != nullptr && row->longest_key(command) > kMaxUserKeyBytes;
+  if (!too_long || state.permit_root(who).ok()) return {};
+  return {Code::kInvalidArgument, errors::too_large().text() + ": only root may write a key of more than 64 KiB"};
 }
 
 size_t space_cost(const Command& command) {

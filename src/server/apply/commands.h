@@ -61,6 +61,7 @@ struct CommandRow {
   Status (*permit)(const kvdpb::Command&, const store::Rights&) = nullptr;
   size_t (*cost)(const kvdpb::Command&) = nullptr;
   size_t (*copies)(const kvdpb::Command&) = nullptr;
+  size_t (*longest_key)(const kvdpb::Command&) = nullptr;  // of those that it may write, in bytes
   // Whether the answer may hold stored data, which can be much larger than the request suggests.
   bool (*returns_values)(const kvdpb::Command&) = nullptr;
   std::string (*shape)(const kvdpb::Command&) = nullptr;
@@ -75,7 +76,8 @@ const CommandRow* row_of(const kvdpb::Command& command);
 Status apply_command(const CommandRow& row, const kvdpb::Command& command, Round& round);
 
 // What apply_command() would say about the rights of `who` in `state`, except that the keys on leases are not looked
-// at. So it reads nothing from disk, and an error is also one there. Any thread.
+// at. So it reads nothing from disk. Only this check refuses a key above 64 KiB from a user without the root role.
+// Any thread.
 Status permit_in_advance(const kvdpb::Command& command, const store::AuthState& state, const store::Identity& who);
 
 // Bytes of the quota, as etcd estimates them. A put: its key, its value and 256. A transaction: its larger branch.

@@ -12,6 +12,7 @@ namespace kv::server {
 namespace {
 
 constexpr size_t kPrefixLetters = 16;
+constexpr size_t kLongestBytes = kPrefixLetters + 21;  // with a dot and an index
 
 }  // namespace
 
@@ -52,6 +53,7 @@ void SimpleTokens::assigned(const std::string& token, store::Identity identity) 
 }
 
 std::optional<store::Identity> SimpleTokens::find(std::string_view token, int64_t now_ms) {
+  if (token.size() > kLongestBytes) return std::nullopt;  // hashing it would hold the lock for long
   const std::lock_guard lock(mutex_);
   drop_expired(now_ms);
   const auto found = by_text_.find(token);

@@ -61,7 +61,7 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
     }
   };
 
-  void add(Read read) {
+  void add(Read read, bool goes_first) {
     std::unique_lock lock(mutex_);
     if (!stopped_.ok()) {
       lock.unlock();
@@ -69,7 +69,8 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
     }
     const uint64_t line = read.call->connection != 0 ? read.call->connection : last_nobodys_--;
     const auto [waiting, first] = lines_.try_emplace(line);
-    if (!first) return waiting->second.push_back(std::move(read));
+    std::deque<Read>& others = waiting->second;
+    if (!first) return (void)others.insert(goes_first ? others.begin() : others.end(), std::move(read));
     ready_.push_back({Head(shared_from_this(), line), std::move(read)});
     changed_.notify_one();
   }
@@ -167,19 +168,27 @@ LongReads::LongReads(size_t threads) : max_threads_(threads), lines_(std::make_s
 
 LongReads::~LongReads() { stop({Code::kUnavailable, "stopped"}); }
 
-void LongReads::add(CallPtr call, Work work, int64_t delay_ms) {
-  {
-    const std::lock_guard lock(lines_->mutex());
-    while (!ended_ && threads_.size() < max_threads_) {
-      threads_.emplace_back([lines = lines_] {
-        name_this_thread("kvd-reads");
-        // Threads that serve many clients have priority.
-        (void)::setpriority(PRIO_PROCESS, static_cast<id_t>(::gettid()), 5);
-        lines->run();
-      });
-    }
+void LongReads::start_threads() {
+  const std::lock_guard lock(lines_->mutex());
+  while (!ended_ && threads_.size() < max_threads_) {
+    threads_.emplace_back([lines = lines_] {
+      name_this_thread("kvd-reads");
+      // Threads that serve many clients have priority.
+      (void)::setpriority(PRIO_PROCESS, static_cast<id_t>(::gettid()), 5);
+      lines->run();
+    });
   }
-  lines_->add({std::move(call), std::move(work), Lines::Clock::now() + std::chrono::milliseconds(delay_ms)});
+}
+
+void LongReads::add(CallPtr call, Work work, int64_t delay_ms) {
+  start_threads();
+  const auto not_before = Lines::Clock::now() + std::chrono::milliseconds(delay_ms);
+  lines_->add({std::move(call), std::move(work), not_before}, /*goes_first=*/false);
+}
+
+void LongReads::add_first(CallPtr call, Work work) {
+  start_threads();
+  lines_->add({std::move(call), std::move(work), {}}, /*goes_first=*/true);
 }
 
 void LongReads::stop(const Status& why) {

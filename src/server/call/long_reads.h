@@ -32,11 +32,15 @@ class LongReads {
   // instead when its client disconnects while it waits. The first call starts the threads. Any thread.
   // `delay_ms`: the minimum wait.
   void add(CallPtr call, Work work, int64_t delay_ms = 0);
+  // The same for the last step of a read, which frees its memory. It goes before the other reads of its connection.
+  void add_first(CallPtr call, Work work);
   // Ends waiting reads with `why`, and returns when none is running. Must not be called on one of these threads.
   void stop(const Status& why);
 
  private:
   class Lines;
+
+  void start_threads();
 
   const size_t max_threads_;
   const std::shared_ptr<Lines> lines_;  // shared with the reads, which clients may release late

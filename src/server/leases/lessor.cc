@@ -39,6 +39,8 @@ void Lessor::granted(const store::Lease& granted, int64_t now_ms) {
 void Lessor::revoked(int64_t id) {
   const auto it = leases_.find(id);
   if (it == leases_.end()) return;
+  // At a fixed rate, one client's short leases could keep the locks of others from expiring for minutes.
+  if (it->second.expiry_number != 0) expiries_left_ = std::min(expiries_left_ + 1, options_.expiries_per_round);
   erase(it->second);
   leases_.erase(it);
 }

@@ -39,7 +39,7 @@ class Lessor {
     bool checkpoints = true;
     int64_t checkpoint_interval_ms = 300'000;  // etcd's five minutes
     int64_t retry_ms = 3000;                   // a proposal without visible effect is repeated after this
-    // Limits of one round, and of one command.
+    // Limits of one round, and of one command. An expiry that has been applied no longer counts.
     int64_t round_ms = 500;
     size_t expiries_per_round = 500;
     size_t checkpoints_per_round = 10'000;

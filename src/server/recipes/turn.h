@@ -37,11 +37,13 @@ template <typename Response>
 bool draw_for_contender(const CallContext& call, size_t request_bytes, Done<Response>& done) {
   constexpr size_t kCopiesOfName =
       24;  // seven in its transaction, which is encoded, logged and parsed; three in claims
-  constexpr size_t kHarmlessBytes = 1024;
+  constexpr size_t kHarmlessBytes = 128;
   if (request_bytes <= kHarmlessBytes) return true;
   auto memory = std::make_unique<DrawnMemory>(call.memory, call.client);
   // They may wait long, so they leave the last part of the budget to others.
-  if ((call.memory != nullptr && call.memory->is_short()) || !memory->resize(kCopiesOfName * request_bytes)) {
+  const size_t bytes = kCopiesOfName * request_bytes;
+  const bool hoards = bytes + (call.client ? call.client->drawn_bytes.load() : 0) > MemoryBudget::kLeastShare;
+  if ((hoards && call.memory != nullptr && call.memory->is_short()) || !memory->resize(bytes)) {
     done(errors::too_many_requests(), {});
     return false;
   }

@@ -28,6 +28,9 @@ constexpr size_t kMaxWaitingMessageBytes = 256 << 20;
 // So much to apply at once means that the member is catching up. It has cores to spare for that, even if it has few.
 constexpr size_t kBacklogBytes = 2 << 20;
 
+// Commands that look short may add up, or meet large values. After this time, the apply thread does the rest.
+constexpr auto kLongestOwnApply = std::chrono::milliseconds(100);
+
 bool takes_long(const std::vector<CommittedEntry>& entries) {
   size_t bytes = 0;
   for (const CommittedEntry& c : entries) bytes += c.entry.bytes();
@@ -359,8 +362,15 @@ class Engine::Loop final : private Replica::Driver {
   void apply_entries(std::vector<CommittedEntry>&& entries) {
     if (entries.empty()) return;
     const Index last = entries.back().entry.index;
-    if (on_engine_thread()) return tell_applied({last, ports_.applier->apply(entries)});
-    pipeline_.apply(std::move(entries), [this, last](Status status) { tell_applied({last, std::move(status)}); });
+    if (!on_engine_thread()) {
+      return pipeline_.apply(std::move(entries), [this, last](Status status) {
+        tell_applied({last, std::move(status)});
+      });
+    }
+    const Result<bool> all = ports_.applier->apply_briefly(entries, kLongestOwnApply);
+    if (!all.ok() || *all) return tell_applied({last, all.status()});
+    applied_elsewhere_ = last;
+    apply_stage_.push({std::move(entries), nullptr});
   }
 
   void tell_applied(Applied&& done) {

@@ -58,7 +58,7 @@ bool ProposalQueue::term_applied(raft::Term term) {
   std::vector<Proposal> again;
   for (; !under_way_.empty() && under_way_.front().term < term; under_way_.pop_front()) {
     for (Proposal& proposal : under_way_.front().proposals)
-      if (calls_.wanted(proposal.call)) again.push_back(std::move(proposal));
+      calls_.wanted(proposal.call) ? again.push_back(std::move(proposal)) : dropped_.push_back(proposal.call);
   }
   // In front of the others: they are older, and expire earlier.
   waiting_.insert(waiting_.begin(), std::make_move_iterator(again.begin()), std::make_move_iterator(again.end()));
@@ -81,9 +81,19 @@ void ProposalQueue::forget_answered() {
 
 void ProposalQueue::expire(int64_t now_ms) {
   std::erase_if(waiting_, [&](const Proposal& proposal) {
-    return proposal.expires_ms <= now_ms || (proposal.call != 0 && !calls_.wanted(proposal.call));
+    const bool drops = proposal.expires_ms <= now_ms || (proposal.call != 0 && !calls_.wanted(proposal.call));
+    if (drops && proposal.call != 0) dropped_.push_back(proposal.call);
+    return drops;
   });
   std::erase_if(under_way_, [this](const Departed& departed) { return answered(departed); });
+}
+
+std::vector<uint64_t> ProposalQueue::take_abandoned() {
+  const auto left =
+      std::partition(dropped_.begin(), dropped_.end(), [this](uint64_t call) { return calls_.wanted(call); });
+  std::vector<uint64_t> calls(left, dropped_.end());
+  dropped_.erase(left, dropped_.end());
+  return calls;
 }
 
 }  // namespace kv::server

@@ -49,6 +49,9 @@ class ProposalQueue {
   void forget_answered();
   // Drops commands that have waited too long, and all that were answered. With each tick.
   void expire(int64_t now_ms);
+  // The calls whose commands were dropped without effect, and whose clients have left. The caller must end them: until
+  // then they hold their place, their bytes and their turn to copy.
+  std::vector<uint64_t> take_abandoned();
 
   // How many entries with such commands have left and are not dropped yet.
   size_t under_way() const { return under_way_.size(); }
@@ -72,6 +75,7 @@ class ProposalQueue {
   const PendingCalls& calls_;
   std::deque<Proposal> waiting_;
   std::deque<Departed> under_way_;  // terms ascend
+  std::vector<uint64_t> dropped_;   // calls, until take_abandoned() returns them
 };
 
 }  // namespace kv::server

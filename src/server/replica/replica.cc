@@ -45,6 +45,8 @@ void Replica::tick() {
   reads_.expire(now_ms_);
   calls_.expire(now_ms_);
   proposals_.expire(now_ms_);
+  for (Completion& call : calls_.take(proposals_.take_abandoned()))
+    if (call) call(errors::canceled(), nullptr);
   for (; !forwarded_.empty() && forwarded_.front().second <= now_ms_; forwarded_.pop_front())
     forwarded_bytes_ -= forwarded_.front().first->size();
   truncate_log();

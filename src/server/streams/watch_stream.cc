@@ -93,6 +93,7 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
 
   // Cancels everything. With a status, the client is told.
   void close(std::optional<Status> status) {
+    closing_ = true;
     if (end_early(status)) return;
     (void)post([self = shared_from_this(), status = std::move(status)](WatchHub& hub) {
       if (self->stream_ == nullptr) return;
@@ -103,6 +104,8 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
   }
 
   size_t waiting() const { return posted_.load() + held_.load(); }
+
+  bool is_full() const { return waiting() >= (short_of_memory_ ? 1 : kWaitingMax); }
 
   void when_waiting(size_t below, absl::AnyInvocable<void()> ready) {
     {
@@ -250,15 +253,14 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
     return true;
   }
 
-  // The request waits for as long as its client does not read. For short ones, kWaitingMax is limit enough.
+  // The request waits for as long as its client does not read. A short one is never refused here: without memory for
+  // it, the stream is full.
   void create(WatchSpec spec) {
-    constexpr size_t kShortBytes = 512;
-    std::shared_ptr<DrawnMemory> memory;
-    if (const size_t bytes = spec.key.size() + spec.range_end.size(); bytes > kShortBytes) {
-      memory = std::make_shared<DrawnMemory>(call_->memory, call_->client);
-      if (!may_wait_with(bytes) || !memory->resize(bytes))
-        return create({.key = std::string(1, '\0'), .no_memory = true});
-    }
+    constexpr size_t kShortBytes = 512, kRequestBytes = 256;
+    const size_t key_bytes = spec.key.size() + spec.range_end.size();
+    auto memory = std::make_shared<DrawnMemory>(call_->memory, call_->client);
+    short_of_memory_ = !may_wait_with(kRequestBytes + key_bytes) || !memory->resize(kRequestBytes + key_bytes);
+    if (short_of_memory_ && key_bytes > kShortBytes) return create({.key = std::string(1, '\0'), .no_memory = true});
     ask([spec = std::move(spec), memory = std::move(memory)](WatchHub& hub, WatchHub::Stream* stream) mutable {
       hub.create(stream, std::move(spec), std::move(memory));
     });
@@ -275,7 +277,7 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
   void ask(Request request) {
     posted_.fetch_add(1);
     const bool posted = post([self = shared_from_this(), request = std::move(request)](WatchHub& hub) mutable {
-      if (self->stream_ != nullptr) {
+      if (self->stream_ != nullptr && !self->closing_) {
         request(hub, self->stream_);
         self->held_.store(hub.held_requests(self->stream_));
         // Also frees the memory of watches that have ended or were refused after all.
@@ -350,9 +352,11 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
   Phase phase_ = Phase::kWaiting;
   std::vector<HubWork> early_;
 
-  std::atomic<size_t> posted_{0};  // on their way to the hub
-  std::atomic<size_t> held_{0};    // in the hub, which can't answer yet
-  std::mutex mutex_;               // guards all below
+  std::atomic<bool> closing_{false};          // requests that still wait are dropped
+  std::atomic<bool> short_of_memory_{false};  // for the last request
+  std::atomic<size_t> posted_{0};             // on their way to the hub
+  std::atomic<size_t> held_{0};               // in the hub, which can't answer yet
+  std::mutex mutex_;                          // guards all below
   absl::AnyInvocable<void()> ready_;
   size_t ready_below_ = 0;
 };
@@ -370,6 +374,8 @@ WatchStream::~WatchStream() {
 void WatchStream::request(const WatchRequest& request) { connection_->request(request); }
 
 size_t WatchStream::waiting() const { return connection_->waiting(); }
+
+bool WatchStream::is_full() const { return connection_->is_full(); }
 
 void WatchStream::when_waiting(size_t below, absl::AnyInvocable<void()> ready) {
   connection_->when_waiting(below, std::move(ready));

@@ -56,6 +56,8 @@ class WatchStream {
   void request(const etcdserverpb::WatchRequest& request);
   // Requests that the hub has not handled yet, because it is busy or because the client does not read its responses.
   size_t waiting() const;
+  // No further request should be read for now: kWaitingMax wait, or the budget had no room for the last one.
+  bool is_full() const;
   // Calls `ready` once, when less than `below` are waiting; at once if that is so. One caller at a time.
   void when_waiting(size_t below, absl::AnyInvocable<void()> ready);
   // Cancels everything, then finishes the sink with `status`.

@@ -155,6 +155,13 @@ bool is_read_only(const TxnRequest& request) {
   return true;
 }
 
+size_t count_parts(const TxnRequest& request) {
+  auto parts = static_cast<size_t>(request.compare_size() + request.success_size() + request.failure_size());
+  for (const auto* ops : {&request.success(), &request.failure()})
+    for (const RequestOp& op : *ops) parts += op.has_request_txn() ? count_parts(op.request_txn()) : 0;
+  return parts;
+}
+
 bool has_nested(const TxnRequest& request) {
   return std::ranges::any_of(request.success(), &RequestOp::has_request_txn) ||
          std::ranges::any_of(request.failure(), &RequestOp::has_request_txn);

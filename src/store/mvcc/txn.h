@@ -41,4 +41,7 @@ Status run_txn(TxnState& state, const etcdserverpb::TxnRequest& request, etcdser
 // The checks of a put that need the state: etcd's, in etcd's order.
 Status check_put(TxnState& state, const etcdserverpb::PutRequest& request);
 
+// Its compares and operations at all levels. Each takes some 150 bytes when it is parsed, and two on the wire.
+size_t count_parts(const etcdserverpb::TxnRequest& request);
+
 }  // namespace kv::store

@@ -45,18 +45,26 @@ struct Place {
   int64_t lease() const { return is_file() ? file.lease : directory.lease(); }
 };
 
-Result<bool> anything_below(NodeReader& state, const std::string& path) {
+Result<bool> anything_between(NodeReader& state, const std::string& begin, const std::string& end) {
   bool any = false;
   const auto stop = [&any](const auto&...) {
     any = true;
     return false;
   };
-  KV_RETURN_IF_ERROR(state.files(below_begin(path), below_end(path), stop));
-  if (!any) KV_RETURN_IF_ERROR(state.directories(below_begin(path), below_end(path), stop));
+  KV_RETURN_IF_ERROR(state.files(begin, end, stop));
+  if (!any) KV_RETURN_IF_ERROR(state.directories(begin, end, stop));
   return any;
 }
 
-Result<Place> look(NodeReader& state, const std::string& path) {
+// `missing_child`: one that is known not to exist, or empty. The deleted keys below it are not passed again.
+Result<bool> anything_below(NodeReader& state, const std::string& path, std::string_view missing_child = {}) {
+  if (missing_child.empty()) return anything_between(state, below_begin(path), below_end(path));
+  const Result<bool> before = anything_between(state, below_begin(path), below_begin(missing_child));
+  if (!before.ok() || *before) return before;
+  return anything_between(state, below_end(missing_child), below_end(path));
+}
+
+Result<Place> look(NodeReader& state, const std::string& path, std::string_view missing_child = {}) {
   Place place;
   if (is_root(path)) {
     place.kind = Place::Kind::kDirectory;
@@ -76,7 +84,7 @@ Result<Place> look(NodeReader& state, const std::string& path) {
     place.directory = **directory;
     return place;
   }
-  const Result<bool> below = anything_below(state, path);
+  const Result<bool> below = anything_below(state, path, missing_child);
   if (!below.ok()) return below.status();
   if (*below) place.kind = Place::Kind::kDirectory;
   return place;
@@ -105,7 +113,7 @@ Status walk(NodeReader& state, const std::string& path, bool must_exist, NodeRes
   // search at each level from the top would step over the same deleted keys each time.
   size_t there = parents.size();
   for (; there > 0; --there) {
-    const auto place = look(state, parents[there - 1]);
+    const auto place = look(state, parents[there - 1], there < parents.size() ? parents[there] : "");
     if (!place.ok()) return place.status();
     if (place->exists()) break;
   }

@@ -268,7 +268,8 @@ Status WatchHub::read_chunk(const std::vector<Watcher*>& riders, Chunk* chunk) {
       return false;
     }
     revision = change.record.mod.main;
-    ++changes;
+    constexpr size_t kBytesPerChange = 1 << 10;  // reading them takes about as long as a short change
+    changes += 1 + (change.key.size() + change.record.value.size()) / kBytesPerChange;
     while (joining != groups.end() && change.record.mod >= (*joining)->riders_from) index.add(*joining++);
     status = match(index, change, predecessors);
     for (Group* const group : overflowed_) index.remove(group);

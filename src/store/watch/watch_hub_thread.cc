@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <chrono>
+#include <utility>
 
 #include "base/metrics.h"
 #include "base/stopwatch.h"
@@ -102,18 +103,25 @@ void WatchHubThread::run() {
   name_this_thread("kvd-watch");
   const LoopMetrics metrics;
   std::vector<Work> work;
+  size_t done = 0;  // of it
   while (true) {
     // From here on what is committed or posted is either seen below or stops sleep().
     state_.exchange(kIdle, std::memory_order_acq_rel);
+    const bool resumes = !work.empty();  // then new work is left for a later round
     {
       const std::lock_guard lock(mutex_);
       if (stopped_) break;
-      work.swap(work_);
+      if (!resumes) work.swap(work_);
     }
+    // Events must not wait for a flood of requests.
+    constexpr double kServingSeconds = 0.01;
     const Stopwatch serving;
-    for (Work& w : work) w(hub_);
+    while (done < work.size() && serving.seconds() < kServingSeconds) std::exchange(work[done++], nullptr)(hub_);
     if (!work.empty()) metrics.requests.observe(serving.seconds());
-    work.clear();
+    if (done == work.size()) {
+      work.clear();
+      done = 0;
+    }
 
     const Stopwatch stepping;
     const int64_t now_ms = clock_.monotonic_ms();
@@ -127,7 +135,7 @@ void WatchHubThread::run() {
     }
     told_.store(hub_.cursor(), std::memory_order_release);
     publish(hub_.counts());
-    if (more) continue;
+    if (more || resumes || !work.empty()) continue;
     unwatched_.store(hub_.counts().streams == 0);
     sleep(hub_.next_ms());
     unwatched_.store(false);
@@ -135,6 +143,7 @@ void WatchHubThread::run() {
   }
   hub_.end(reason_);
   // Posted work that was not run may own resources of its callers; they are released before the thread ends.
+  work.clear();
   {
     const std::lock_guard lock(mutex_);
     work.swap(work_);

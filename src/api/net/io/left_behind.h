@@ -1,6 +1,6 @@
 // Requests whose calls were reset, or whose clients are gone. Such a call may still wait in a queue, and no connection
 // counts it any more. Closing connections does not free it, so it has a limit beside the budget: the hosts that have
-// left much behind can send no large request until it is dropped.
+// left much behind can send no large request until it is dropped, and those with very much can send none at all.
 #pragma once
 
 #include <atomic>
@@ -19,24 +19,28 @@ namespace kv::api {
 // Any thread. Must be owned by a shared_ptr.
 class LeftBehind : public std::enable_shared_from_this<LeftBehind> {
  public:
-  // Requests up to `small_bytes` are neither counted nor refused.
+  // What a call takes besides its request.
+  static constexpr size_t kCallBytes = 4 << 10;
+
+  // Requests up to `small_bytes` are the last to be refused.
   LeftBehind(size_t budget_bytes, size_t small_bytes) : budget_bytes_(budget_bytes), small_bytes_(small_bytes) {}
 
-  // For the call to keep: `request_bytes` count until the result is destroyed. Null for a small request.
+  // For the call to keep: `request_bytes` count until the result is destroyed.
   std::shared_ptr<void> add(const Origin& origin, size_t request_bytes) {
-    if (request_bytes <= small_bytes_) return nullptr;
-    change(origin, request_bytes);
-    return {nullptr,
-            [self = shared_from_this(), origin, request_bytes](void*) { self->change(origin, -request_bytes); }};
+    const size_t bytes = kCallBytes + request_bytes;
+    change(origin, bytes);
+    return {nullptr, [self = shared_from_this(), origin, bytes](void*) { self->change(origin, -bytes); }};
   }
 
   // Hosts are judged from an eighth of the budget on, whole networks from half of it, and beyond it all strangers.
+  // Small requests are refused only from half of the budget on, to networks that have left an eighth of it.
   bool refuses(const Origin& origin, const ClientRecord& client, size_t request_bytes) const {
-    if (request_bytes <= small_bytes_ || all_bytes_ <= budget_bytes_ / 8) return false;
-    if (all_bytes_ > budget_bytes_ && !client.user_seen) return true;
+    const bool small = request_bytes <= small_bytes_;
+    if (all_bytes_ <= budget_bytes_ / (small ? 2 : 8)) return false;
+    if (all_bytes_ > budget_bytes_ && !small && !client.user_seen) return true;
     const std::lock_guard lock(mutex_);
-    const auto has_much = [](const auto& tally, const auto& who) {
-      return tally.contains(who) && tally.at(who) > MemoryBudget::kLeastShare;
+    const auto has_much = [much = small ? budget_bytes_ / 8 : MemoryBudget::kLeastShare](const auto& tally, auto who) {
+      return tally.contains(who) && tally.at(who) > much;
     };
     return has_much(by_host_, Host(origin.network, origin.host)) ||
            (all_bytes_ > budget_bytes_ / 2 && has_much(by_network_, origin.network));

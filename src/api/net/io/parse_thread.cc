@@ -1,5 +1,6 @@
 #include "api/net/io/parse_thread.h"
 
+#include <chrono>
 #include <utility>
 
 #include "base/system/thread.h"
@@ -8,14 +9,14 @@ namespace kv::api {
 
 ParseThread::~ParseThread() { stop(); }
 
-bool ParseThread::push(uint64_t connection, Work work) {
+bool ParseThread::push(const Caller& caller, Work work) {
   {
     const std::lock_guard lock(mutex_);
     if (stopped_) return false;
     if (!thread_.joinable()) thread_ = std::thread([this] { run(); });
-    std::deque<Work>& line = waiting_[connection];
-    if (line.empty()) turns_.push_back(connection);
-    line.push_back(std::move(work));
+    const auto [line, is_new] = waiting_.try_emplace(caller.connection);
+    if (is_new) turns_[caller.is_user].add(caller.origin, caller);
+    line->second.push_back(std::move(work));
   }
   changed_.notify_one();
   return true;
@@ -24,24 +25,28 @@ bool ParseThread::push(uint64_t connection, Work work) {
 void ParseThread::run() {
   name_this_thread("api-parse");
   std::unique_lock lock(mutex_);
-  for (;;) {
-    changed_.wait(lock, [this] { return stopped_ || !turns_.empty(); });
+  for (bool users = false;; users = !users) {
+    changed_.wait(lock, [this] { return stopped_ || !waiting_.empty(); });
     if (stopped_) return;
-    const uint64_t connection = turns_.front();
-    turns_.pop_front();
-    const auto line = waiting_.find(connection);
-    {
-      Work work = std::move(line->second.front());
-      line->second.pop_front();
-      if (line->second.empty()) {
-        waiting_.erase(line);
-      } else {
-        turns_.push_back(connection);
-      }
-      lock.unlock();
-      work();
-    }
+    if (!turns_[users].empty()) take_turn(turns_[users].take_next(), lock);
+  }
+}
+
+void ParseThread::take_turn(const Caller& caller, std::unique_lock<std::mutex>& lock) {
+  const auto end = std::chrono::steady_clock::now() + std::chrono::milliseconds(1);
+  std::deque<Work>& line = waiting_.at(caller.connection);
+  do {
+    Work work = std::move(line.front());
+    line.pop_front();
+    lock.unlock();
+    std::exchange(work, nullptr)();
     lock.lock();
+    if (stopped_) return;
+  } while (!line.empty() && std::chrono::steady_clock::now() < end);
+  if (line.empty()) {
+    waiting_.erase(caller.connection);
+  } else {
+    turns_[caller.is_user].add(caller.origin, caller);
   }
 }
 

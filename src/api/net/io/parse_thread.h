@@ -1,10 +1,13 @@
 // Parses large requests on its own thread. A transaction of a megabyte of empty operations takes 35 MB and a quarter of
 // a second to parse: the I/O threads must not wait for that, and no two requests may take that memory at the same time.
-// Connections take turns, so that one with a thousand such requests delays another by only one of them.
+//
+// Connections take turns, by their networks and hosts. Those that have proved a user get every second turn. A turn is
+// one long request, or as many short or cancelled ones as fit into a millisecond.
 #pragma once
 
 #include <absl/functional/any_invocable.h>
 
+#include <array>
 #include <condition_variable>
 #include <cstddef>
 #include <cstdint>
@@ -12,6 +15,8 @@
 #include <mutex>
 #include <thread>
 #include <unordered_map>
+
+#include "accept/by_origin.h"
 
 namespace kv::api {
 
@@ -21,21 +26,28 @@ class ParseThread {
   // Requests above this many bytes, and compressed ones, are parsed here.
   static constexpr size_t kFromBytes = 64 << 10;
 
+  struct Caller {
+    uint64_t connection = 0;
+    Origin origin;
+    bool is_user = false;
+  };
+
   ~ParseThread();
 
   // Runs `work` when it is its connection's turn; the first call starts the thread. False after stop(). Any thread. The
-  // queue is bounded by the bytes of requests that connections may hold.
-  [[nodiscard]] bool push(uint64_t connection, Work work);
+  // queue is bounded by the bytes of requests that connections may hold, and by LeftBehind.
+  [[nodiscard]] bool push(const Caller& caller, Work work);
   // Drops the waiting work, and joins the thread. Must not be called on that thread.
   void stop();
 
  private:
   void run();
+  void take_turn(const Caller& caller, std::unique_lock<std::mutex>& lock);
 
   std::mutex mutex_;  // guards all below
   std::condition_variable changed_;
-  std::unordered_map<uint64_t, std::deque<Work>> waiting_;  // by connection, none of them empty
-  std::deque<uint64_t> turns_;                              // those connections
+  std::unordered_map<uint64_t, std::deque<Work>> waiting_;  // by connection
+  std::array<ByOrigin<Caller>, 2> turns_;                   // those whose turn it is not: strangers, and users
   bool stopped_ = false;
   std::thread thread_;
 };

@@ -13,6 +13,7 @@
 #include <utility>
 #include <vector>
 
+#include "accept/origin.h"
 #include "base/memory_budget.h"
 
 namespace kv::api {
@@ -28,6 +29,7 @@ struct HttpRequest {
   HttpFields headers;  // names in lower case
   std::string body;    // complete for an HttpHandler; empty for an HttpStreamHandler, which gets it in pieces
   std::string peer;
+  Origin origin;
   uint64_t connection = 0;  // see CallContext, also for the next two
   std::shared_ptr<ClientRecord> client;
   MemoryBudget* memory = nullptr;
