@@ -92,7 +92,7 @@ class CommittedNodes final : public NodeReader {
     const Result<bool> found = view_.get(path, view_.current(), Values::kNeeded, &record);
     if (!found.ok()) return found.status();
     if (!*found) return std::optional<NodeFile>();
-    if (room_ != nullptr) room_->take(record.value.size());
+    keep(record.value.size());
     return std::optional<NodeFile>(node_file(record));
   }
   Status files(const std::string& begin, const std::string& end, VisitFile visit) override {
@@ -107,6 +107,7 @@ class CommittedNodes final : public NodeReader {
       return (room_ == nullptr || room_->look(0)) && visit(path, directory);
     });
   }
+  bool keep(size_t bytes) override { return room_ == nullptr || room_->take(bytes); }
 
  private:
   CommittedView& view_;

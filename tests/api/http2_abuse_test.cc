@@ -74,7 +74,7 @@ TEST(LeftBehind, Refuses_the_host_then_its_network_then_all_strangers) {
   EXPECT_TRUE(left->refuses(guilty, user, 1));
   calls.push_back(left->add(guilty, kBudget / 2));
   EXPECT_EQ(refused(), (std::array{true, true, true, false}));
-  EXPECT_FALSE(left->refuses(other, stranger, 1));
+  EXPECT_FALSE(left->refuses(neighbour, stranger, 1));
   calls.clear();
   EXPECT_EQ(refused(), (std::array{false, false, false, false}));
 }
@@ -98,6 +98,9 @@ TEST(ParseThread, A_user_waits_for_one_request_of_strangers_however_many_connect
   for (uint64_t connection = 2; connection < 6; ++connection) ASSERT_TRUE(parser.push({connection, {}}, slow('s')));
   ASSERT_TRUE(parser.push({.connection = 6, .origin = {.network = 1}}, slow('n')));
   for (int i = 0; i < 2; ++i) ASSERT_TRUE(parser.push({7, {}, /*is_user=*/true}, slow('u')));
+  const auto held = std::make_shared<int>();
+  parser.drop(9, parser.push({9, {}}, [held, work = slow('d')] { work(); }));
+  EXPECT_EQ(held.use_count(), 1) << "dropped work is destroyed at once";
   ASSERT_TRUE(parser.push({8, {}}, [&] { over.set_value(); }));
   filled.set_value();
   over.get_future().wait();

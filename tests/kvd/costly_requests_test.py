@@ -284,6 +284,15 @@ class CostlyRequests(OneMember):
             list(itertools.islice((kind for kind, _ in connection.frames() if kind == HEADERS), 300))
         self.assertLess(self.peak_mib() - before, 70)
 
+    def test_a_recursive_listing_counts_what_waits_at_each_level(self):
+        for depth in range(1, 7):
+            for number in range(40):
+                self.member.put("/a" * depth + f"/z{number}", "\0" * 1_400_000, timeout=60)
+        with self.assertRaises(urllib.error.HTTPError) as refusal:
+            urllib.request.urlopen(f"http://127.0.0.1:{self.member.client}/v2/keys/a?recursive=true", timeout=120)
+        refusal.exception.close()
+        self.expect_little_memory()
+
     def test_a_listing_counts_with_the_size_of_its_json(self):
         for number in range(20):
             self.member.put(f"/dir/{number}", "\1" * 1_000_000, timeout=60)

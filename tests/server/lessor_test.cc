@@ -163,6 +163,25 @@ TEST(Lessor, Leases_expire_as_fast_as_their_ends_are_applied) {
   EXPECT_EQ(lessor.size(), 0u);
 }
 
+TEST(Lessor, Checkpoints_that_wait_for_their_round_hold_back_no_expiry) {
+  auto options = quick();
+  options.checkpoints_per_round = 10;
+  Lessor lessor(options);
+  std::vector<store::Lease> leases = {{100, 11, 0}};
+  for (int64_t id = 1; id <= 50; ++id) leases.push_back({id, 3600, 0});
+  lessor.lead(Term(1), leases, 0);
+  std::set<int64_t> noted;
+  for (int64_t now = 10'000; now <= 12'600; now += 100) {
+    for (const auto& command : lessor.due(now)) {
+      for (const auto& checkpoint : command.lease_checkpoints().checkpoints()) noted.insert(checkpoint.id());
+      apply(lessor, command);
+    }
+    EXPECT_EQ(lessor.remaining(100, now).has_value(), now <= 11'000) << now;
+  }
+  noted.erase(100);
+  EXPECT_EQ(noted.size(), 50u);
+}
+
 TEST(Lessor, The_heap_agrees_with_a_list_that_is_searched) {
   Random random(7);
   auto options = quick();

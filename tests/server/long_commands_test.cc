@@ -46,6 +46,13 @@ TEST(LongCommands, So_is_a_transaction_that_reads_many_single_keys) {
   EXPECT_TRUE(may_take_long(batch_of(command)));
 }
 
+TEST(LongCommands, And_one_with_hundreds_of_operations_of_any_kind) {
+  kvdpb::Command command;
+  auto* nested = command.mutable_txn()->add_success()->mutable_request_txn();
+  for (int i = 0; i < 300; ++i) nested->add_success()->mutable_request_delete_range()->set_key("k");
+  EXPECT_TRUE(may_take_long(batch_of(command)));
+}
+
 TEST(LongCommands, They_are_found_in_either_branch_of_a_transaction_and_below) {
   kvdpb::Command command;
   auto* txn = command.mutable_txn();

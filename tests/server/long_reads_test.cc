@@ -97,6 +97,22 @@ TEST_F(LongReadsTest, A_host_with_many_connections_gets_one_turn_like_any_other)
   EXPECT_EQ(done(), (std::vector<std::string>{"1", "4", "2", "3"}));
 }
 
+TEST_F(LongReadsTest, One_user_leaves_a_thread_to_the_others) {
+  LongReads two(2);
+  std::promise<void> other_ran;
+  const std::shared_future<void> go = other_ran.get_future().share();
+  for (uint64_t connection = 1; connection <= 3; ++connection) {
+    const auto client = std::make_shared<Client>(connection);
+    client->identity.user = connection < 3 ? "greedy" : "other";
+    two.add(client, [&, go, connection](const Status&) {
+      if (connection == 3) return other_ran.set_value();
+      go.wait_for(std::chrono::seconds(120));
+    });
+  }
+  EXPECT_EQ(go.wait_for(std::chrono::seconds(60)), std::future_status::ready);
+  two.stop(Status(Code::kUnavailable, "stopped"));
+}
+
 TEST_F(LongReadsTest, A_client_that_goes_away_does_not_hold_up_its_other_reads) {
   const auto one = std::make_shared<Client>(1);
   add_together(one, {"a", "b", "c"});

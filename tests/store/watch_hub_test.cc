@@ -490,6 +490,22 @@ TEST_F(SmallRing, What_the_ring_has_lost_is_read_from_history) {
   EXPECT_EQ(next, 1002);
 }
 
+TEST_F(SmallRing, Watches_of_a_future_that_the_ring_has_lost_begin_at_their_revisions) {
+  Open o = open();
+  hub().create(o.stream, {.key = "b"});
+  for (const int64_t start : {4, 1001, 1002})
+    hub().create(o.stream, {.watch_id = start, .key = "a", .start_revision = start});
+  (void)told(o);
+  for (int i = 0; i < 3; ++i) store_.put("a", "");
+  for (int i = 0; i < 996; ++i) store_.put("c", std::string(100, 'v'));
+  store_.put("a", "");
+  Told events = told(o);
+  std::ranges::sort(events);
+  EXPECT_EQ(events, (Told{"1001: put a=@1001", "4: put a=@4 put a=@1001"}));
+  store_.put("a", "");
+  EXPECT_EQ(told(o).size(), 3u);
+}
+
 TEST(WatchHubThreadTest, Is_woken_by_commits_and_ends_its_streams) {
   TempStore store{StoreOptions()};
   struct Sink final : WatchSink {

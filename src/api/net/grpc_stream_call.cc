@@ -70,7 +70,7 @@ void GrpcStreamCall::read_messages(std::string_view bytes) {
       break;
     }
     // A few kilobytes can hold dozens of messages that each inflate a thousandfold. A backlog can hold a megabyte.
-    if ((gzip_in() || before > kMaxInflatedBytes) && !thread().has_time()) {
+    if ((gzip_in() || before > MemoryBudget::kSmallRequestBytes) && !thread().has_time()) {
       backlog_ = bytes;
       session()->when_room(*this, Http2Session::Work::kRead, [self = shared_from_this()] { self->read_backlog(); });
       break;

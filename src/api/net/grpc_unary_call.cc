@@ -127,11 +127,10 @@ void GrpcUnaryCall::read_request() {
   constexpr size_t kQuickBytes = 1 << 10;
   const size_t most_bytes = thread().has_time() ? ParseThread::kFromBytes : kQuickBytes;
   if (!unread_->compressed && unread_->payload.size() <= most_bytes) return read(*this);
-  const bool taken =
-      parser_.push({connection, session()->origin(), client->user_seen}, [self = shared_from_this(), read] {
-        if (!self->cancelled()) read(*self);
-      });
-  if (!taken) refuse(server::errors::stopped());
+  parse_ticket_ = parser_.push({connection, session()->origin(), client->user_seen}, [self = shared_from_this(), read] {
+    if (!self->cancelled()) read(*self);
+  });
+  if (parse_ticket_ == 0) refuse(server::errors::stopped());
 }
 
 void GrpcUnaryCall::post(absl::AnyInvocable<void()> work) {
@@ -226,6 +225,7 @@ std::shared_ptr<void> GrpcUnaryCall::on_closed() {
     CallContext::cancel();
     count(*this, Code::kCanceled);
   }
+  if (parse_ticket_ != 0) parser_.drop(connection, parse_ticket_);
   if (waits_for_room_) {
     // The session keeps this object until it has room, and a client may reset one call after another.
     request_.reset();

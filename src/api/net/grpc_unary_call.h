@@ -63,6 +63,7 @@ class GrpcUnaryCall final : public CallContext, public GrpcCall, public std::ena
   bool request_ended_ = false;
   bool waits_for_room_ = false;
   size_t held_request_bytes_ = 0;
+  uint64_t parse_ticket_ = 0;
   bool answered_ = false;
   size_t sent_bytes_ = 0;
 

@@ -181,7 +181,7 @@ class Http1Session final : public Session, private Timer {
   bool body_seen_ = false;  // all of it
   bool switched_ = false;   // to another protocol: the rest of the input is the handler's
   bool parsing_ = false;
-  bool follows_request_ = false;  // the next byte of the input does
+  std::string_view empty_line_;  // what may still be skipped after the last request
   bool draining_ = false;
   bool input_ended_ = false;
   bool deaf_ = false;     // what the client sends is now ignored
@@ -260,11 +260,12 @@ void Http1Session::parse() {
     }
     if (!parser_) {
       // Some clients send an empty line after a body (RFC 9112, 2.2).
-      if (follows_request_ && std::string_view(input_).substr(parsed) == "\r") break;
-      if (std::exchange(follows_request_, false) && input_.compare(parsed, 2, "\r\n") == 0) {
-        parsed += 2;
+      if (empty_line_.starts_with(input_[parsed])) {
+        empty_line_.remove_prefix(1);
+        ++parsed;
         continue;
       }
+      empty_line_ = {};
       parser_.emplace();
       parser_->header_limit(UINT32_MAX);  // see next_piece_bytes()
       parser_->body_limit(boost::none);   // the handler sets it
@@ -577,7 +578,7 @@ void Http1Session::end_exchange() {
     return;
   }
   all_taken_ = false;
-  follows_request_ = true;
+  empty_line_ = "\r\n";
   head_seen_ = body_seen_ = false;
   if (draining_ && input_.empty()) {  // its head was written before the drain
     closing_ = true;

@@ -449,6 +449,7 @@ int NgHttp2Session::on_frame_sent(const nghttp2_frame& frame) {
 
 size_t NgHttp2Session::produce(char* into, size_t room) {
   const MemoryAccount::Burst burst(memory_);
+  was_crowded_ |= crowded();  // answers may have made it so since the last receive()
   (void)use_room();
   size_t made = take_frames(into, room);
   // nghttp2 closes a stream when it is asked for the frame after its last one: only now may there be room.

@@ -29,6 +29,8 @@ struct NamedCheck {
 };
 using Checks = std::vector<NamedCheck>;
 
+constexpr const char* kLinearizableRead = "linearizable_read";
+
 // ---- the query ----
 
 // The values of `name` in the query, each once and none of them empty.
@@ -76,7 +78,7 @@ void check_non_learner(Member& member, std::function<void(Status)> done) {
 }
 
 NamedCheck read_check(bool serializable) {
-  return {serializable ? "serializable_read" : "linearizable_read",
+  return {serializable ? "serializable_read" : kLinearizableRead,
           [serializable](Member& member, std::function<void(Status)> done) {
             member.check_health(serializable, std::move(done));
           }};
@@ -97,11 +99,12 @@ void count(const std::string& type, const std::string& name, bool ok) {
 // Runs the checks one after another and answers; the callbacks that it passes on own it.
 class CheckRun : public std::enable_shared_from_this<CheckRun> {
  public:
-  CheckRun(Member& member, std::string type, Checks checks, bool verbose, Reply reply)
+  CheckRun(Member& member, std::string type, Checks checks, const HttpRequest& request, Reply reply)
       : member_(member),
         type_(std::move(type)),
         checks_(std::move(checks)),
-        verbose_(verbose),
+        verbose_(is_given(request.query, "verbose")),
+        exchange_(request.exchange),
         reply_(std::move(reply)) {}
 
   void next() {
@@ -112,7 +115,9 @@ class CheckRun : public std::enable_shared_from_this<CheckRun> {
       self->failed_ = self->failed_ || !status.ok();
       self->lines_ +=
           status.ok() ? "[+]" + name + " ok\n" : "[-]" + name + " failed: " + std::string(status.text()) + "\n";
-      self->next();
+      // That one ends on raft's thread, which must not do the next.
+      if (name != kLinearizableRead || !self->exchange_) return self->next();
+      self->exchange_->post([self] { self->next(); });
     });
   }
 
@@ -136,6 +141,7 @@ class CheckRun : public std::enable_shared_from_this<CheckRun> {
   const std::string type_;
   const Checks checks_;
   const bool verbose_;
+  const std::shared_ptr<HttpExchange> exchange_;  // may be null
   Reply reply_;
   size_t at_ = 0;
   bool failed_ = false;
@@ -156,16 +162,12 @@ void add_checks(std::vector<Route>& routes, Member& member, const std::string& t
            log_warning("unknown health check in the parameter \"exclude\"",
                        {{"path", "/" + type}, {"check", excluded.begin()->substr(0, 64)}, {"suppressed", *suppressed}});
          }
-         std::make_shared<CheckRun>(member, type, std::move(chosen), is_given(request->query, "verbose"),
-                                    std::move(reply))
-             ->next();
+         std::make_shared<CheckRun>(member, type, std::move(chosen), *request, std::move(reply))->next();
        }});
   for (const NamedCheck& check : checks) {
     routes.push_back({"GET", "/" + type + "/" + check.name,
                       [&member, type, check](const std::shared_ptr<HttpRequest>& request, Reply reply) {
-                        std::make_shared<CheckRun>(member, type, Checks{check}, is_given(request->query, "verbose"),
-                                                   std::move(reply))
-                            ->next();
+                        std::make_shared<CheckRun>(member, type, Checks{check}, *request, std::move(reply))->next();
                       }});
   }
 }

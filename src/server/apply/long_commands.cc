@@ -53,22 +53,27 @@ bool copies_value(std::string_view put) {
          request.ignore_value();
 }
 
-// `reads`: counts the single keys that are compared or read. Each may have a value of megabytes.
-bool txn_takes_long(std::string_view txn, int depth, int& reads) {
+struct TxnParts {
+  int reads = 0;  // single keys that are compared or read. Each may have a value of megabytes
+  int ops = 0;    // of any kind. Each may have to read a block of the state
+};
+
+bool txn_takes_long(std::string_view txn, int depth, TxnParts& parts) {
   using etcdserverpb::RequestOp;
   using etcdserverpb::TxnRequest;
-  constexpr int kFewReads = 16;
+  constexpr int kFewReads = 16, kFewOps = 256;
   if (depth > kDeepest) return true;
-  return any_field(txn, [depth, &reads](int field, std::string_view op) {
+  return any_field(txn, [depth, &parts](int field, std::string_view op) {
     if (field == TxnRequest::kCompareFieldNumber)
-      return ++reads > kFewReads || has_range_end(op, etcdserverpb::Compare::kRangeEndFieldNumber);
+      return ++parts.reads > kFewReads || has_range_end(op, etcdserverpb::Compare::kRangeEndFieldNumber);
     if (field != TxnRequest::kSuccessFieldNumber && field != TxnRequest::kFailureFieldNumber) return false;
-    return any_field(op, [depth, &reads](int kind, std::string_view request) {
+    if (++parts.ops > kFewOps) return true;
+    return any_field(op, [depth, &parts](int kind, std::string_view request) {
       if (kind == RequestOp::kRequestDeleteRangeFieldNumber) return deletes_range(request);
       if (kind == RequestOp::kRequestPutFieldNumber) return copies_value(request);
       if (kind == RequestOp::kRequestRangeFieldNumber)
-        return ++reads > kFewReads || has_range_end(request, etcdserverpb::RangeRequest::kRangeEndFieldNumber);
-      return kind == RequestOp::kRequestTxnFieldNumber && txn_takes_long(request, depth + 1, reads);
+        return ++parts.reads > kFewReads || has_range_end(request, etcdserverpb::RangeRequest::kRangeEndFieldNumber);
+      return kind == RequestOp::kRequestTxnFieldNumber && txn_takes_long(request, depth + 1, parts);
     });
   });
 }
@@ -78,8 +83,8 @@ bool command_may_take_long(std::string_view command) {
     switch (field) {
       case Command::kDeleteRangeFieldNumber: return deletes_range(request);
       case Command::kTxnFieldNumber: {
-        int reads = 0;
-        return txn_takes_long(request, 0, reads);
+        TxnParts parts;
+        return txn_takes_long(request, 0, parts);
       }
       case Command::kPutFieldNumber: return copies_value(request);
       case Command::kLeaseRevokeFieldNumber:

@@ -9,6 +9,8 @@
 #include <cstdint>
 #include <deque>
 #include <mutex>
+#include <set>
+#include <string>
 #include <unordered_map>
 #include <utility>
 #include <vector>
@@ -20,6 +22,8 @@ namespace kv::server {
 
 class LongReads::Lines : public std::enable_shared_from_this<Lines> {
  public:
+  explicit Lines(size_t most_of_one) : most_of_one_(most_of_one) {}
+
   // The head of a connection's line. When it is released, with its read done or not, the next read follows.
   class Head {
    public:
@@ -50,6 +54,7 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
     Read read;
     Clock::time_point since = Clock::now();
     std::string host = network_of(read.call->peer);
+    std::string caller = read.call->identity.nobody() ? host : "user " + read.call->identity.user;
 
     // While the memory for clients is short, a read waits for other calls to free theirs. Not forever: what is left may
     // still be enough for this one.
@@ -89,11 +94,14 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
     constexpr auto kLook = std::chrono::milliseconds(20);
     std::unique_lock lock(mutex_);
     while (stopped_.ok()) {
-      const auto next = std::find_if(ready_.begin(), ready_.end(), [](const Ready& ready) { return ready.may_run(); });
+      const auto next = std::find_if(ready_.begin(), ready_.end(), [this](const Ready& ready) {
+        return running_.count(ready.caller) < most_of_one_ && ready.may_run();
+      });
       if (next == ready_.end()) {
         ready_.empty() ? changed_.wait(lock) : (void)changed_.wait_for(lock, kLook);
         continue;
       }
+      const auto running = running_.insert(next->caller);
       {
         Ready taken = std::move(*next);
         ready_.erase(next);
@@ -102,6 +110,7 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
         taken.read.work(Status());
       }
       lock.lock();
+      running_.erase(running);
     }
   }
 
@@ -155,16 +164,19 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
     call.post([self = shared_from_this(), next = std::move(next)]() mutable { self->make_ready(std::move(next)); });
   }
 
+  const size_t most_of_one_;
   std::mutex mutex_;  // guards all below
   std::condition_variable changed_;
   Status stopped_;  // Ok while running; final once it is an error
   std::deque<Ready> ready_;
+  std::multiset<std::string> running_;  // callers
   // By connection, while one of its reads is ready, runs, or waits for room: the reads behind that one.
   std::unordered_map<uint64_t, std::deque<Read>> lines_;
   uint64_t last_nobodys_ = UINT64_MAX;  // calls without a connection have lines of their own, counted down from here
 };
 
-LongReads::LongReads(size_t threads) : max_threads_(threads), lines_(std::make_shared<Lines>()) {}
+LongReads::LongReads(size_t threads)
+    : max_threads_(threads), lines_(std::make_shared<Lines>(std::max<size_t>(threads - 1, 1))) {}
 
 LongReads::~LongReads() { stop({Code::kUnavailable, "stopped"}); }
 

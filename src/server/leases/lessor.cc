@@ -87,14 +87,19 @@ bool Lessor::is_due(int64_t now_ms) {
       set_key(first, due);
       continue;
     }
-    return expiries_left_ > 0 && checkpoints_left_ > 0;
+    if (first.expiry_ms <= now_ms) return expiries_left_ > 0;
+    if (checkpoints_left_ > 0) return true;
+    // Expiries must not wait behind checkpoints. These are spread over as many rounds as they need.
+    const auto rounds = static_cast<int64_t>(postponed_++ / options_.checkpoints_per_round);
+    first.checkpoint_ms = round_end_ms_ + rounds * options_.round_ms;
+    set_key(first, due_ms(first));
   }
   return false;
 }
 
 int64_t Lessor::next_ms() const {
   if (heap_.empty()) return kNever;
-  const bool held_back = round_end_ms_ > 0 && (expiries_left_ == 0 || checkpoints_left_ == 0);
+  const bool held_back = round_end_ms_ > 0 && expiries_left_ == 0;
   return held_back ? std::max(round_end_ms_, heap_[0]->key_ms) : heap_[0]->key_ms;
 }
 
@@ -183,6 +188,7 @@ void Lessor::begin_round(int64_t now_ms) {
   round_end_ms_ = now_ms + options_.round_ms;
   expiries_left_ = options_.expiries_per_round;
   checkpoints_left_ = options_.checkpoints_per_round;
+  postponed_ = 0;
 }
 
 // ---- the heap ----

@@ -138,6 +138,7 @@ class Lessor {
   int64_t round_end_ms_ = 0;
   size_t expiries_left_ = 0;
   size_t checkpoints_left_ = 0;
+  size_t postponed_ = 0;  // checkpoints, in this round
 };
 
 }  // namespace kv::server

@@ -141,27 +141,32 @@ class Listing {
     if (static_cast<size_t>(std::count(directory.begin(), directory.end(), '/')) >= kMaxNodeDepth) return {};
     std::map<std::string, Place> children;
     KV_RETURN_IF_ERROR(collect(directory, &children));
-    for (const auto& [name, place] : children) {
+    for (; !children.empty() && !too_large(); children.erase(children.begin())) {
+      const auto& [name, place] = *children.begin();
       const std::string path = join(directory, name);
       Node* child = node->add_nodes();
       fill(path, place, child);
-      bytes_ += path.size() + place.file.value.size() + 64;
-      if (too_large()) return {};
       if (recursive_ && place.is_directory()) KV_RETURN_IF_ERROR(of(path, child));
     }
     return {};
   }
 
-  bool too_large() const { return bytes_ > max_bytes_; }
+  bool too_large() const { return bytes_ > max_bytes_ || !has_room_; }
 
  private:
+  // Children count when they are found: those of all levels above wait while a directory is listed.
+  bool count(size_t bytes) {
+    bytes_ += bytes + 64;
+    has_room_ = state_.keep(bytes);
+    return !too_large();
+  }
+
   Status collect(const std::string& directory, std::map<std::string, Place>* children) {
     const size_t skip = below_begin(directory).size();
     const std::string end = below_end(directory);
-    size_t bytes = bytes_;
     // One scan finds the next child; everything below a child that is a directory is skipped.
     std::string from = below_begin(directory);
-    while (!from.empty()) {
+    while (!from.empty() && !too_large()) {
       std::string next;
       KV_RETURN_IF_ERROR(state_.files(from, end, [&](std::string_view key, const NodeFile& file) {
         const std::string_view rest = key.substr(skip);
@@ -173,12 +178,12 @@ class Listing {
           Place& place = (*children)[std::string(name)];
           place.kind = Place::Kind::kFile;
           place.file = file;
-          bytes += key.size() + file.value.size() + 64;
-          return bytes <= max_bytes_;
+          return count(key.size() + file.value.size());
         }
         // One key that is a node is enough to show a directory.
         if (shown && clean_below(rest.substr(slash + 1))) {
           Place& place = (*children)[std::string(name)];
+          if (!place.exists()) count(skip + slash);
           if (!place.is_file()) place.kind = Place::Kind::kDirectory;
         } else if (shown) {
           return true;
@@ -188,15 +193,16 @@ class Listing {
       }));
       from = std::move(next);
     }
-    if (bytes > max_bytes_) bytes_ = bytes;
+    if (too_large()) return {};
     return state_.directories(below_begin(directory), end, [&](const std::string& path, const NodeDirectory& made) {
       const std::string_view rest = std::string_view(path).substr(skip);
       if (rest.find('/') != std::string_view::npos || hidden(rest)) return true;
       Place& place = (*children)[std::string(rest)];
       if (place.is_file()) return true;
+      if (!place.exists()) count(path.size());
       place.kind = Place::Kind::kDirectory;
       place.directory = made;
-      return true;
+      return !too_large();
     });
   }
 
@@ -213,6 +219,7 @@ class Listing {
   const bool recursive_;
   const size_t max_bytes_;
   size_t bytes_ = 0;
+  bool has_room_ = true;
 };
 
 // ---- writing ----

@@ -52,6 +52,9 @@ class NodeReader {
   virtual Result<std::optional<kvdpb::NodeDirectory>> directory(const std::string& path) = 0;
   using VisitDirectory = absl::FunctionRef<bool(const std::string& path, const kvdpb::NodeDirectory& directory)>;
   virtual Status directories(const std::string& begin, const std::string& end, VisitDirectory visit) = 0;
+
+  // Takes room for bytes that an answer keeps. False: there is none, and the answer will not be sent.
+  virtual bool keep(size_t /*bytes*/) { return true; }
 };
 
 // ... and what they change, all at the index next(). Nothing is changed before everything has been read.

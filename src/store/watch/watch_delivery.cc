@@ -21,7 +21,16 @@ void WatchHub::deliver_new() {
       detach(watcher);
       sync(watcher);
     }
+    const bool had_synced = synced_ > 0;
     deliver_up_to(waiting_.empty() ? present : std::min(present, waiting_.begin()->first - 1));
+    if (!had_synced || synced_ > 0) continue;
+    // All have to read history. Finding that out again for each start revision would walk all watchers each time.
+    cursor_ = present;
+    while (!waiting_.empty() && waiting_.begin()->first <= present) {
+      Watcher& watcher = *waiting_.begin()->second;
+      detach(watcher);
+      unsync(watcher, {watcher.start_revision, 0});
+    }
   }
 }
 

@@ -9,17 +9,31 @@ namespace kv::api {
 
 ParseThread::~ParseThread() { stop(); }
 
-bool ParseThread::push(const Caller& caller, Work work) {
-  {
-    const std::lock_guard lock(mutex_);
-    if (stopped_) return false;
-    if (!thread_.joinable()) thread_ = std::thread([this] { run(); });
-    const auto [line, is_new] = waiting_.try_emplace(caller.connection);
-    if (is_new) turns_[caller.is_user].add(caller.origin, caller);
-    line->second.push_back(std::move(work));
+uint64_t ParseThread::push(const Caller& caller, Work work) {
+  const std::lock_guard lock(mutex_);
+  if (stopped_) return 0;
+  if (!thread_.joinable()) thread_ = std::thread([this] { run(); });
+  const auto [found, is_new] = waiting_.try_emplace(caller.connection);
+  Line& line = found->second;
+  if (is_new) {
+    line.is_user = caller.is_user;
+    line.place = turns_[line.is_user].add(caller.origin, caller);
   }
+  line.work.emplace(++last_ticket_, std::move(work));
   changed_.notify_one();
-  return true;
+  return last_ticket_;
+}
+
+void ParseThread::drop(uint64_t connection, uint64_t ticket) {
+  decltype(Line::work)::node_type dropped;  // destroyed without the lock
+  const std::lock_guard lock(mutex_);
+  const auto found = waiting_.find(connection);
+  if (found == waiting_.end()) return;
+  Line& line = found->second;
+  dropped = line.work.extract(ticket);
+  if (!line.work.empty() || !line.place) return;
+  turns_[line.is_user].remove(*line.place);
+  waiting_.erase(found);
 }
 
 void ParseThread::run() {
@@ -34,24 +48,24 @@ void ParseThread::run() {
 
 void ParseThread::take_turn(const Caller& caller, std::unique_lock<std::mutex>& lock) {
   const auto end = std::chrono::steady_clock::now() + std::chrono::milliseconds(1);
-  std::deque<Work>& line = waiting_.at(caller.connection);
+  Line& line = waiting_.at(caller.connection);
+  line.place.reset();
   do {
-    Work work = std::move(line.front());
-    line.pop_front();
+    Work work = std::move(line.work.extract(line.work.begin()).mapped());
     lock.unlock();
     std::exchange(work, nullptr)();
     lock.lock();
     if (stopped_) return;
-  } while (!line.empty() && std::chrono::steady_clock::now() < end);
-  if (line.empty()) {
+  } while (!line.work.empty() && std::chrono::steady_clock::now() < end);
+  if (line.work.empty()) {
     waiting_.erase(caller.connection);
   } else {
-    turns_[caller.is_user].add(caller.origin, caller);
+    line.place = turns_[line.is_user].add(caller.origin, caller);
   }
 }
 
 void ParseThread::stop() {
-  std::unordered_map<uint64_t, std::deque<Work>> dropped;
+  std::unordered_map<uint64_t, Line> dropped;
   {
     const std::lock_guard lock(mutex_);
     stopped_ = true;

@@ -2,7 +2,7 @@
 // a second to parse: the I/O threads must not wait for that, and no two requests may take that memory at the same time.
 //
 // Connections take turns, by their networks and hosts. Those that have proved a user get every second turn. A turn is
-// one long request, or as many short or cancelled ones as fit into a millisecond.
+// one long request, or as many short ones as fit into a millisecond.
 #pragma once
 
 #include <absl/functional/any_invocable.h>
@@ -11,8 +11,9 @@
 #include <condition_variable>
 #include <cstddef>
 #include <cstdint>
-#include <deque>
+#include <map>
 #include <mutex>
+#include <optional>
 #include <thread>
 #include <unordered_map>
 
@@ -34,20 +35,31 @@ class ParseThread {
 
   ~ParseThread();
 
-  // Runs `work` when it is its connection's turn; the first call starts the thread. False after stop(). Any thread. The
-  // queue is bounded by the bytes of requests that connections may hold, and by LeftBehind.
-  [[nodiscard]] bool push(const Caller& caller, Work work);
+  // Runs `work` when it is its connection's turn; the first call starts the thread. Returns a ticket for drop(), or 0
+  // after stop(). Any thread. The queue is bounded by the bytes of requests that connections may hold, and by
+  // LeftBehind.
+  [[nodiscard]] uint64_t push(const Caller& caller, Work work);
+  // Destroys that work, unless it has begun. Any thread.
+  void drop(uint64_t connection, uint64_t ticket);
   // Drops the waiting work, and joins the thread. Must not be called on that thread.
   void stop();
 
  private:
+  using Turns = ByOrigin<Caller>;
+  struct Line {
+    std::map<uint64_t, Work> work;  // by ticket
+    bool is_user = false;
+    std::optional<Turns::Place> place;  // none during its turn
+  };
+
   void run();
   void take_turn(const Caller& caller, std::unique_lock<std::mutex>& lock);
 
   std::mutex mutex_;  // guards all below
   std::condition_variable changed_;
-  std::unordered_map<uint64_t, std::deque<Work>> waiting_;  // by connection
-  std::array<ByOrigin<Caller>, 2> turns_;                   // those whose turn it is not: strangers, and users
+  std::unordered_map<uint64_t, Line> waiting_;  // by connection
+  std::array<Turns, 2> turns_;                  // strangers, and users
+  uint64_t last_ticket_ = 0;
   bool stopped_ = false;
   std::thread thread_;
 };
