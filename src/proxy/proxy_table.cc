@@ -80,18 +80,26 @@ class ClusterProxy final : public Proxy {
   void check_health(std::function<void(Status)> done) override {
     etcdserverpb::RangeRequest request;
     request.set_key("health");
-    upstream_->call(
-        {.path = "/etcdserverpb.KV/Range",
-         .bytes = request.SerializeAsString(),
-         .timeout = std::chrono::seconds(5),
-         .reads_only = true},
-        [done = std::move(done)](const Status& status, const std::string&) {
-          // A refusal shows that there is a quorum.
-          done(status.code() == Code::kPermissionDenied || status.code() == Code::kInvalidArgument ? Status() : status);
-        });
+    Upstream& upstream = *upstream_;
+    upstream.call(probe("/etcdserverpb.KV/Range", request.SerializeAsString()),
+                  [&upstream, done = std::move(done)](const Status& read, const std::string&) {
+                    if (!is_refusal(read)) return done(read);
+                    // A member refuses a read without asking a quorum. For this call it asks one, as etcd does.
+                    upstream.call(probe("/etcdserverpb.Auth/AuthStatus", ""),
+                                  [done](const Status& asked, const std::string&) {
+                                    done(is_refusal(asked) ? Status() : asked);
+                                  });
+                  });
   }
 
  private:
+  static Upstream::Request probe(std::string path, std::string bytes) {
+    return {.path = std::move(path), .bytes = std::move(bytes), .timeout = std::chrono::seconds(5), .reads_only = true};
+  }
+  static bool is_refusal(const Status& status) {
+    return status.code() == Code::kPermissionDenied || status.code() == Code::kInvalidArgument;
+  }
+
   using Then = std::function<void(const Status&, const Message*)>;
 
   Row row_of(const MethodDescriptor& method) {
@@ -164,15 +172,23 @@ class ClusterProxy final : public Proxy {
                            .bytes = request.SerializeAsString(),
                            .reads_only = reads_only,
                            .waits = path == "/v3lockpb.Lock/Lock" || path == "/v3electionpb.Election/Campaign"};
+    // The front end counts a request once. gRPC, the cache and the call's subject each keep a copy until the answer.
+    constexpr size_t kMoreCopies = 3;
+    const auto memory = std::make_shared<DrawnMemory>(call->memory, call->client);
+    if (sent.bytes.size() > MemoryBudget::kSmallRequestBytes && !memory->resize(kMoreCopies * sent.bytes.size()))
+      return then({Code::kResourceExhausted, "etcdserver: too many requests"}, nullptr);
     if (call->deadline_ms != CallContext::kNoDeadline) {
       const int64_t left_ms = call->deadline_ms - Clock::system().monotonic_ms();
-      sent.timeout = std::chrono::milliseconds(std::max<int64_t>(left_ms, 1));
+      // A timeout turns the calls of all clients to another member. A shorter one only cancels its own call.
+      constexpr int64_t kLeastTimeoutMs = 1000;
+      sent.timeout = std::chrono::milliseconds(std::max(left_ms, kLeastTimeoutMs));
     }
     const auto stop = std::make_shared<std::stop_source>();
     call->on_cancel([stop] { stop->request_stop(); });
     sent.stop = stop->get_token();
     call_for(*call, std::move(sent),
-             [&response, stop, then = std::move(then)](const Status& status, const std::string& bytes) {
+             [&response, stop, memory, then = std::move(then)](const Status& status, const std::string& bytes) {
+               (void)memory->resize(0);  // now, while the call keeps the budget alive
                if (!status.ok()) return then(status, nullptr);
                const std::unique_ptr<Message> answer(response.New());
                if (!answer->ParseFromString(bytes))

@@ -139,6 +139,7 @@ bool LocalMember::try_node(const CallPtr& call, MemoryBudget* budget, const Node
     return true;
   }
   if (room->full()) return false;
+  room->give_back();  // add_ttls() and the front end draw what they keep
   fill(response.mutable_header());
   response.set_raft_index(static_cast<int64_t>(store_->applied_index()));
   add_ttls(call, budget, std::move(response), std::move(done));

@@ -1,11 +1,21 @@
 #include "store/batch.h"
 
 #include <algorithm>
+#include <ctime>
 
 #include "store/files/errors.h"
 #include "store/mvcc/range.h"
 
 namespace kv::store {
+namespace {
+
+double cpu_seconds_of_this_thread() {
+  timespec time{};
+  ::clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time);
+  return static_cast<double>(time.tv_sec) + static_cast<double>(time.tv_nsec) / 1e9;
+}
+
+}  // namespace
 
 // ---- BatchChanges ----
 
@@ -456,7 +466,14 @@ Status Batch::delete_range(const etcdserverpb::DeleteRangeRequest& request,
 }
 
 Status Batch::txn(const etcdserverpb::TxnRequest& request, etcdserverpb::TxnResponse* response) {
-  room_ = AnswerRoom::of_command(max_answer_bytes_);
+  // All later commands wait while its ranges are read. Answers don't decide the state, so a clock may limit them.
+  room_ = AnswerRoom(max_answer_bytes_, [began = std::optional<double>()]() mutable {
+    constexpr double kLongestSeconds = 3;
+    const double now = cpu_seconds_of_this_thread();
+    if (!began) began = now;
+    return now - *began < kLongestSeconds;
+  });
+  room_.limit_looks();
   return finish(run_txn(*this, request, response));
 }
 

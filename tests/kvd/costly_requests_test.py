@@ -293,6 +293,12 @@ class CostlyRequests(OneMember):
         refusal.exception.close()
         self.expect_little_memory()
 
+    def test_a_listing_of_a_fifth_of_the_budget_is_answered(self):
+        for number in range(18):
+            self.member.put(f"/dir/{number}", LARGE, timeout=60)
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.member.client}/v2/keys/dir", timeout=120) as answer:
+            self.assertEqual(len(json.load(answer)["node"]["nodes"]), 18)
+
     def test_a_listing_counts_with_the_size_of_its_json(self):
         for number in range(20):
             self.member.put(f"/dir/{number}", "\1" * 1_000_000, timeout=60)

@@ -2,6 +2,7 @@
 """kvd grpc-proxy: etcd's clients work through it, equal watches are one, and reads that may be old come from its cache.
 And traces: a collector gets the spans of calls."""
 import contextlib
+import gzip
 import http.client
 import json
 import os
@@ -166,6 +167,26 @@ class Proxy(unittest.TestCase):
             list(pool.map(fill, range(6)))
         with open(f"/proc/{proxy.pid}/status", encoding="utf-8") as status:
             self.assertLess(int(re.search(r"VmHWM:\s*(\d+)", status.read())[1]) >> 10, 200)
+
+    def test_so_do_the_copies_of_unary_ones(self):
+        member = self.member()
+        self.proxy(member, f"--memory-budget={32 << 20}")
+        member.process.send_signal(signal.SIGSTOP)
+        body = message(gzip.compress(field(1, b"k" * 1_500_000)), compressed=True)
+        for _ in range(2):  # 12 MB in all, and the proxy keeps them four times
+            connection = self.enterContext(contextlib.closing(Connection(self.port)))
+            for stream in 1, 3, 5, 7:
+                connection.request(stream, head("/etcdserverpb.KV/Range", grpc_encoding="gzip", **GRPC), body)
+        refused = r'"ResourceExhausted",grpc_method="Range".* [1-9]'
+        until(lambda: re.search(refused, self.page("/metrics")), seconds=60, what="a refusal")
+
+    def test_health_needs_a_quorum_also_with_authentication(self):
+        member = self.member("--strict-reconfig-check=false")
+        self.proxy(member)
+        token = self.enable_auth(member)
+        self.assertIn("true", self.page("/health"))
+        self.web()("/v3/cluster/member/add", {"peerURLs": [f"http://127.0.0.1:{free_port()}"]}, {"Authorization": token})
+        until(lambda: "true" not in self.page("/health"), seconds=60, what="the loss of the quorum shows")
 
     def test_foreign_pages_and_host_names_are_refused(self):
         self.proxy(self.member(), "--cors=https://good.example", "--host-whitelist=127.0.0.1")

@@ -78,6 +78,14 @@ TEST(LongCommands, A_short_put_can_write_a_long_value_again) {
   EXPECT_FALSE(may_take_long(batch_of(command)));
   command.mutable_put()->set_ignore_value(true);
   EXPECT_TRUE(may_take_long(batch_of(command)));
+  command.mutable_put()->set_key(std::string(60'000, 'k'));
+  EXPECT_TRUE(may_take_long(batch_of(command)));
+}
+
+TEST(LongCommands, A_read_of_the_past_can_take_many_steps) {
+  kvdpb::Command command;
+  command.mutable_txn()->add_success()->mutable_request_range()->set_revision(2);
+  EXPECT_TRUE(may_take_long(batch_of(command)));
 }
 
 TEST(LongCommands, Damaged_bytes_are_left_to_the_applier) {

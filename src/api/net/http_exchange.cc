@@ -228,6 +228,11 @@ bool OpenExchange::tell_of_stop() {
   return tell != nullptr;
 }
 
+void OpenExchange::read_apart(absl::AnyInvocable<void()> work) {
+  parse_ticket_ =
+      core_->parser.push({request_->connection, request_->origin, request_->client->user_seen}, std::move(work));
+}
+
 void OpenExchange::close() {
   bool ended_before = false;
   {
@@ -236,6 +241,7 @@ void OpenExchange::close() {
     written_ = {};
   }
   let_go(!ended_before);
+  if (const uint64_t ticket = parse_ticket_) core_->parser.drop(request_->connection, ticket);
   alarm_.cancel();
   alarm_.due = nullptr;
   on_body = nullptr;

@@ -32,9 +32,7 @@ class OpenExchange : public HttpExchange, public std::enable_shared_from_this<Op
   size_t queued_bytes() const override { return waiters_.queued(); }
   void on_drained(size_t below_bytes, absl::AnyInvocable<void()> ready) override;
   void post(absl::AnyInvocable<void()> work) override { thread_->post(std::move(work)); }
-  void read_apart(absl::AnyInvocable<void()> work) override {
-    (void)core_->parser.push({request_->connection, request_->origin, request_->client->user_seen}, std::move(work));
-  }
+  void read_apart(absl::AnyInvocable<void()> work) override;
   void call_after(int64_t ms, absl::AnyInvocable<void()> due) override;
 
  protected:
@@ -96,6 +94,7 @@ class OpenExchange : public HttpExchange, public std::enable_shared_from_this<Op
   bool streaming_ = false;
   bool end_told_ = false;
   Alarm alarm_;
+  std::atomic<uint64_t> parse_ticket_{0};  // of the last read_apart()
   std::atomic<bool> paused_{false};
   std::atomic<size_t> queued_bytes_{0};
   std::atomic<bool> over_{false};  // write() refuses

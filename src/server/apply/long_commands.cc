@@ -45,12 +45,24 @@ bool deletes_range(std::string_view delete_range) {
   return has_range_end(delete_range, etcdserverpb::DeleteRangeRequest::kRangeEndFieldNumber);
 }
 
+// A number or a flag that is 0 is not encoded.
+bool has_field(std::string_view message, int field) {
+  CodedInputStream in(reinterpret_cast<const uint8_t*>(message.data()), static_cast<int>(message.size()));
+  while (const uint32_t tag = in.ReadTag()) {
+    if (WireFormatLite::GetTagFieldNumber(tag) == field) return true;
+    if (!WireFormatLite::SkipField(&in, tag)) break;
+  }
+  return false;
+}
+
 // Whether the put writes the stored value again, however large it is.
-bool copies_value(std::string_view put) {
-  etcdserverpb::PutRequest request;
-  constexpr size_t kLongest = 4096;  // a put with a value of its own copies none
-  return put.size() <= kLongest && request.ParseFromArray(put.data(), static_cast<int>(put.size())) &&
-         request.ignore_value();
+bool copies_value(std::string_view put) { return has_field(put, etcdserverpb::PutRequest::kIgnoreValueFieldNumber); }
+
+// A read of the past may take many steps, also of a single key.
+bool reads_much(std::string_view range) {
+  using etcdserverpb::RangeRequest;
+  return has_range_end(range, RangeRequest::kRangeEndFieldNumber) ||
+         has_field(range, RangeRequest::kRevisionFieldNumber);
 }
 
 struct TxnParts {
@@ -71,8 +83,7 @@ bool txn_takes_long(std::string_view txn, int depth, TxnParts& parts) {
     return any_field(op, [depth, &parts](int kind, std::string_view request) {
       if (kind == RequestOp::kRequestDeleteRangeFieldNumber) return deletes_range(request);
       if (kind == RequestOp::kRequestPutFieldNumber) return copies_value(request);
-      if (kind == RequestOp::kRequestRangeFieldNumber)
-        return ++parts.reads > kFewReads || has_range_end(request, etcdserverpb::RangeRequest::kRangeEndFieldNumber);
+      if (kind == RequestOp::kRequestRangeFieldNumber) return ++parts.reads > kFewReads || reads_much(request);
       return kind == RequestOp::kRequestTxnFieldNumber && txn_takes_long(request, depth + 1, parts);
     });
   });

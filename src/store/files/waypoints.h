@@ -5,8 +5,8 @@
 // in a separate column family under the key's hash and the change's revision. A reader that looks for a revision seeks
 // the first waypoint after it and continues from there, for a few steps, however long the chain is.
 //
-// The revision alone decides which changes have one: the apply thread has nothing to remember, and no write
-// pattern makes the gaps longer.
+// The revision alone decides which changes have one: the apply thread has nothing to remember, and no regular
+// pattern of writes makes the gaps longer. A client that knows the rule can, so reads of the past count as long.
 //
 // They are hints. The change that one leads to contains its key and revision, so a wrong waypoint can't cause a wrong
 // answer, and a missing one only costs steps. A state that was written by a version without waypoints has none; a

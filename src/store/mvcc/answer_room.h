@@ -35,12 +35,6 @@ class AnswerRoom {
     room.looks_left_ = 256;
     return room;
   }
-  // For the answer of a command, while whose ranges are read all later commands wait.
-  static AnswerRoom of_command(size_t max_bytes) {
-    AnswerRoom room(max_bytes);
-    room.limit_looks();
-    return room;
-  }
   // The answer may take some seconds at most.
   void limit_looks() { looks_left_ = std::min(looks_left_, kMaxCommandLooks); }
   // For a long answer. `wanted` is called now and then to check whether the caller still waits for it.
@@ -71,6 +65,11 @@ class AnswerRoom {
   }
   // Nothing that is read from now on is added to the answer.
   void close() { full_ = true; }
+  // The reader counts the answer's memory itself from now on.
+  void give_back() {
+    used_ = 0;
+    if (wanted_) (void)wanted_();
+  }
   bool full() const { return full_; }
   size_t used() const { return used_; }
   size_t left() const { return full_ ? 0 : max_bytes_ - used_; }

@@ -99,7 +99,7 @@ class HttpExchange {
   // Runs `work` soon on the I/O thread that owns this exchange. Any thread.
   virtual void post(absl::AnyInvocable<void()> work) = 0;
   // Runs `work`, which parses a large message, on the parse thread (parse_thread.h), in the order of the calls. Drops
-  // it when the server stops. Any thread.
+  // it when the server stops, and may do so when the exchange is over. Any thread.
   virtual void read_apart(absl::AnyInvocable<void()> work) = 0;
   // Calls `due` once in `ms`, unless the exchange is over by then or this is called again. On the I/O thread.
   virtual void call_after(int64_t ms, absl::AnyInvocable<void()> due) = 0;
