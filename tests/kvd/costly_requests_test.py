@@ -77,6 +77,9 @@ class OneMember(unittest.TestCase):
 
 
 class CostlyRequests(OneMember):
+    def flags(self, directory):
+        return ["--max-txn-ops=512"]  # for nested transactions of 64,000 parts
+
     def test_a_stream_keeps_nothing_of_a_long_message_when_the_next_has_begun(self):
         for _ in range(150):
             stream = self.stream()
@@ -621,6 +624,9 @@ class DeletedRows(OneMember):
 
 class ManyWatches(OneMember):
     """A revision must not cost its changes times the watches."""
+
+    def flags(self, directory):
+        return ["--max-txn-ops=512"]  # for nested transactions of 64,000 parts
 
     def hub_seconds_for_a_large_revision(self, options):
         for first in range(0, 10_000, 500):

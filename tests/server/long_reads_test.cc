@@ -103,7 +103,7 @@ TEST_F(LongReadsTest, One_user_leaves_a_thread_to_the_others) {
   const std::shared_future<void> go = other_ran.get_future().share();
   for (uint64_t connection = 1; connection <= 3; ++connection) {
     const auto client = std::make_shared<Client>(connection);
-    client->identity.user = connection < 3 ? "greedy" : "other";
+    client->identity = {connection < 3 ? "greedy" : "other", 1};
     two.add(client, [&, go, connection](const Status&) {
       if (connection == 3) return other_ran.set_value();
       go.wait_for(std::chrono::seconds(120));

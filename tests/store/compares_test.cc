@@ -140,7 +140,7 @@ TEST_F(CostlyTxn, Compares_of_everything_cost_no_more_than_a_few) {
     compare->set_target(Compare::CREATE);
   });
   txn.add_success()->mutable_request_put()->set_key("done");
-  ASSERT_TRUE(check(txn, 3 * kEach + 1).ok());
+  ASSERT_TRUE(check(txn, /*max_txn_ops=*/1024).ok());
   const auto response = store_.txn(txn);
   ASSERT_TRUE(response.ok());
   for (const auto& middle : response->responses())
