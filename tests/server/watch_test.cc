@@ -231,17 +231,21 @@ TEST_F(LoneWatch, Requests_of_a_client_that_does_not_read_wait) {
 
 TEST_F(LoneWatch, Short_requests_that_wait_are_counted_and_fill_the_stream_when_memory_is_short) {
   MemoryBudget budget(16 << 10);
-  {
-    const auto call = std::make_shared<InlineCall>();
-    call->memory = &budget;
-    Watching w(member(), call);
-    w.inbox->queued = 1U << 30;
-    size_t requests = 0;
-    for (; !w.stream->is_full(); ++requests) w.stream->request(create(std::string(500, 'k')));
-    EXPECT_LT(requests, WatchStream::kWaitingMax);
-    EXPECT_GT(budget.used(), budget.max() / 2);
-  }
-  EXPECT_TRUE(eventually([&] { return budget.used() == 0; }));
+  const auto call = std::make_shared<InlineCall>();
+  call->memory = &budget;
+  Watching w(member(), call);
+  w.inbox->queued = 1U << 30;
+  size_t requests = 0;
+  for (; !w.stream->is_full(); ++requests) w.stream->request(create(std::string(500, 'k')));
+  EXPECT_LT(requests, WatchStream::kWaitingMax);
+  EXPECT_GT(budget.used(), budget.max() / 2);
+
+  w.stream.reset();
+  EXPECT_TRUE(eventually([&] {
+    w.inbox->drain();
+    return w.inbox.use_count() == 1;
+  }));
+  EXPECT_EQ(budget.used(), 0u);
 }
 
 TEST_F(LoneWatch, What_its_watches_take_is_bounded_and_given_back) {
