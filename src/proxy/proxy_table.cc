@@ -21,6 +21,7 @@
 #include "proxy/shared_watches.h"
 #include "proxy/tunnel.h"
 #include "proxy/upstream.h"
+#include "server/call/errors.h"
 #include "v3electionpb/v3election.pb.h"
 #include "v3lockpb/v3lock.pb.h"
 
@@ -84,7 +85,7 @@ class ClusterProxy final : public Proxy {
     upstream.call(probe("/etcdserverpb.KV/Range", request.SerializeAsString()),
                   [&upstream, done = std::move(done)](const Status& read, const std::string&) {
                     if (!is_refusal(read)) return done(read);
-                    // A member refuses a read without asking a quorum. For this call it asks one, as etcd does.
+                    // A member refuses a read without asking a quorum. For this call it asks one.
                     upstream.call(probe("/etcdserverpb.Auth/AuthStatus", ""),
                                   [done](const Status& asked, const std::string&) {
                                     done(is_refusal(asked) ? Status() : asked);
@@ -174,9 +175,10 @@ class ClusterProxy final : public Proxy {
                            .waits = path == "/v3lockpb.Lock/Lock" || path == "/v3electionpb.Election/Campaign"};
     // The front end counts a request once. gRPC, the cache and the call's subject each keep a copy until the answer.
     constexpr size_t kMoreCopies = 3;
-    const auto memory = std::make_shared<DrawnMemory>(call->memory, call->client);
-    if (sent.bytes.size() > MemoryBudget::kSmallRequestBytes && !memory->resize(kMoreCopies * sent.bytes.size()))
-      return then({Code::kResourceExhausted, "etcdserver: too many requests"}, nullptr);
+    const bool large = sent.bytes.size() > MemoryBudget::kSmallRequestBytes;
+    const auto memory = large ? std::make_shared<DrawnMemory>(call->memory, call->client) : nullptr;
+    if (memory && !memory->resize(kMoreCopies * sent.bytes.size()))
+      return then(server::errors::too_many_requests(), nullptr);
     if (call->deadline_ms != CallContext::kNoDeadline) {
       const int64_t left_ms = call->deadline_ms - Clock::system().monotonic_ms();
       // A timeout turns the calls of all clients to another member. A shorter one only cancels its own call.
@@ -188,7 +190,7 @@ class ClusterProxy final : public Proxy {
     sent.stop = stop->get_token();
     call_for(*call, std::move(sent),
              [&response, stop, memory, then = std::move(then)](const Status& status, const std::string& bytes) {
-               (void)memory->resize(0);  // now, while the call keeps the budget alive
+               if (memory) (void)memory->resize(0);  // now, while the call keeps the budget alive
                if (!status.ok()) return then(status, nullptr);
                const std::unique_ptr<Message> answer(response.New());
                if (!answer->ParseFromString(bytes))

@@ -301,7 +301,7 @@ Status Applier::apply_commands(const raft::Entry& entry, Round& round, Batch& ba
     ++batch.commands;
     Message* response = round.response;
     if (with_values) batch.values.end(own, &status, &response);
-    constexpr size_t kQuickCommands = 16;  // reading the clock would add 2 % to a put
+    constexpr size_t kQuickCommands = 16;  // a put is too short to read the clock for each
     if (with_values || batch.commands % kQuickCommands == 0) batch.is_late = is_late();
     if (!own) continue;
     if (command.has_member_update() && status.ok())

@@ -53,7 +53,7 @@ class NodeReader {
   using VisitDirectory = absl::FunctionRef<bool(const std::string& path, const kvdpb::NodeDirectory& directory)>;
   virtual Status directories(const std::string& begin, const std::string& end, VisitDirectory visit) = 0;
 
-  // Takes room for bytes that an answer keeps. False: there is none, and the answer will not be sent.
+  // Counts bytes that an answer keeps. False: they exceed its limit, and the answer will not be sent.
   virtual bool keep(size_t /*bytes*/) { return true; }
 };
 
