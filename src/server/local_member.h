@@ -296,10 +296,13 @@ class LocalMember final : public Member, public MembershipObserver {
   // the lease has had many keys.
   void check_lease(const CallPtr& call, std::function<Status()> check, absl::AnyInvocable<void(Status)> then);
   void keep_alive(CallPtr call, std::unique_ptr<LeaseKeepAliveRequest> request, Done<LeaseKeepAliveResponse> done);
-  // Checks the caller's rights to what the leader answers.
-  void time_to_live_if_permitted(CallPtr call, std::unique_ptr<LeaseTimeToLiveRequest> request,
-                                 Done<LeaseTimeToLiveResponse> done);
-  void time_to_live(CallPtr call, std::unique_ptr<LeaseTimeToLiveRequest> request, Done<LeaseTimeToLiveResponse> done);
+  // Asks the leader, and checks no rights. The answer has no keys.
+  void time_to_live(CallPtr call, int64_t id, Done<LeaseTimeToLiveResponse> done);
+  // Adds the keys to what the leader has answered, and checks the caller's rights.
+  void complete_time_to_live(CallPtr call, bool with_keys, LeaseTimeToLiveResponse of_leader,
+                             Done<LeaseTimeToLiveResponse> done);
+  // The response must not be used if `room` is full afterwards.
+  Status add_lease_keys(const CallContext& call, store::AnswerRoom* room, LeaseTimeToLiveResponse* response);
   void ask_leader(CallPtr call, kvdpb::PeerRequest question, LeaseThread::Done done);
 
   // A command that will be denied must not reach the log, where it costs every member time, nor raise an alarm. This

@@ -3,6 +3,7 @@
 
 #include <algorithm>
 
+#include "server/call/long_answer.h"
 #include "server/local_member.h"
 #include "store/files/skip_limit.h"
 
@@ -105,70 +106,74 @@ void LocalMember::keep_alive(CallPtr call, std::unique_ptr<LeaseKeepAliveRequest
 
 void LocalMember::lease_time_to_live(CallPtr call, std::unique_ptr<LeaseTimeToLiveRequest> request,
                                      Done<LeaseTimeToLiveResponse> done) {
-  if (!request->keys() || is_open_to_all())
-    return time_to_live_if_permitted(std::move(call), std::move(request), std::move(done));
-  // A lease may have millions of keys. The leader must not read them for a caller who will be refused.
-  CallContext& context = *call;
-  engine_->read_for(context, [this, call = std::move(call), request = std::move(request),
-                              done = std::move(done)](const Status& ready) mutable {
-    if (!ready.ok()) return done(ready, {});
-    auto may_read = [this, call, id = request->id()] {
-      return read_permitted(
-          *call, [id](const store::Rights& rights) { return rights.permit_to_read_lease(id); },
-          [] { return Status(); });
-    };
-    check_lease(call, std::move(may_read),
-                [this, call, request = std::move(request), done = std::move(done)](Status status) mutable {
-                  if (!status.ok()) return done(std::move(status), {});
-                  time_to_live_if_permitted(std::move(call), std::move(request), std::move(done));
-                });
-  });
+  // The leader knows the time. This member reads the keys and the rights, once it has all that is committed.
+  time_to_live(call, request->id(),
+               [this, call, keys = request->keys(), done = std::move(done)](
+                   Status status, LeaseTimeToLiveResponse&& response) mutable {
+                 if (!status.ok() || (!keys && is_open_to_all())) return done(std::move(status), std::move(response));
+                 complete_time_to_live(std::move(call), keys, std::move(response), std::move(done));
+               });
 }
 
-void LocalMember::time_to_live_if_permitted(CallPtr call, std::unique_ptr<LeaseTimeToLiveRequest> request,
-                                            Done<LeaseTimeToLiveResponse> done) {
-  const bool keys = request->keys();
-  if (!keys && is_open_to_all()) return time_to_live(std::move(call), std::move(request), std::move(done));
-  // The leader names the keys. This member checks the rights once it has everything committed: at least as new.
-  auto permitted = [this, call, keys](Status status, LeaseTimeToLiveResponse&& response,
-                                      Done<LeaseTimeToLiveResponse>& answer) {
-    if (status.ok()) {
-      status = read_permitted(
-          *call,
-          [&](const store::Rights& rights) {
-            if (keys) KV_RETURN_IF_ERROR(rights.permit_to_read_keys({response.keys().begin(), response.keys().end()}));
-            return rights.permit_to_read_directory_on(response.id());
-          },
-          [] { return Status(); });
-    }
-    answer(status, status.ok() ? std::move(response) : LeaseTimeToLiveResponse());
-  };
-  CallPtr same = call;
-  time_to_live(
-      std::move(same), std::move(request),
-      [this, call, permitted, done = std::move(done)](Status status, LeaseTimeToLiveResponse&& response) mutable {
-        if (!status.ok() || is_open_to_all()) return permitted(std::move(status), std::move(response), done);
-        // The keys wait there until the client has read its earlier answers.
-        auto memory = std::make_unique<DrawnMemory>(call->memory);
-        if (response.keys_size() > 0 && !memory->resize(response.SpaceUsedLong()))
-          return done(errors::no_memory_for_answer(), {});
-        engine_->read_for(
-            *call, [permitted, memory = std::move(memory), response = std::move(response), done = std::move(done)](
-                       const Status& ready) mutable { permitted(ready, std::move(response), done); });
-      });
-}
-
-void LocalMember::time_to_live(CallPtr call, std::unique_ptr<LeaseTimeToLiveRequest> request,
-                               Done<LeaseTimeToLiveResponse> done) {
+void LocalMember::time_to_live(CallPtr call, int64_t id, Done<LeaseTimeToLiveResponse> done) {
   kvdpb::PeerRequest question;
-  // Field by field: the leader closes the stream of a member that sends what it can't parse.
-  question.mutable_lease_time_to_live()->set_id(request->id());
-  question.mutable_lease_time_to_live()->set_keys(request->keys());
+  question.mutable_lease_time_to_live()->set_id(id);
   ask_leader(std::move(call), std::move(question),
              [this, done = std::move(done)](Status status, kvdpb::PeerResponse&& answer) mutable {
                fill(answer.mutable_lease_time_to_live()->mutable_header());
                done(std::move(status), std::move(*answer.mutable_lease_time_to_live()));
              });
+}
+
+void LocalMember::complete_time_to_live(CallPtr call, bool with_keys, LeaseTimeToLiveResponse of_leader,
+                                        Done<LeaseTimeToLiveResponse> done) {
+  auto attempt = [this, call, with_keys, of_leader = std::move(of_leader)](
+                     store::AnswerRoom* room, Done<LeaseTimeToLiveResponse>& answer, bool briefly = false) {
+    LeaseTimeToLiveResponse response = of_leader;
+    Status status;
+    {
+      const store::SkipLimit limit(briefly);
+      status = with_keys ? add_lease_keys(*call, room, &response) : Status();
+      if (limit.reached() || (status.ok() && room->full())) return false;
+    }
+    const auto may_read = [&](const store::Rights& rights) {
+      return rights.permit_to_read_directory_on(response.id());
+    };
+    if (status.ok()) status = read_permitted(*call, may_read, [] { return Status(); });
+    answer(status, status.ok() ? std::move(response) : LeaseTimeToLiveResponse());
+    return true;
+  };
+  CallContext& context = *call;
+  engine_->read_for(context, [this, call = std::move(call), attempt = std::move(attempt),
+                              done = std::move(done)](const Status& ready) mutable {
+    if (!ready.ok()) return done(ready, {});
+    auto brief = store::AnswerRoom::brief();
+    if (attempt(&brief, done, /*briefly=*/true)) return;
+    make_long_answer(long_reads_, std::move(call), std::move(attempt), std::move(done));
+  });
+}
+
+Status LocalMember::add_lease_keys(const CallContext& call, store::AnswerRoom* room,
+                                   LeaseTimeToLiveResponse* response) {
+  const int64_t id = response->id();
+  // A lease may have millions of keys. They must not be read for a caller who will be refused.
+  KV_RETURN_IF_ERROR(read_permitted(
+      call, [id](const store::Rights& rights) { return rights.permit_to_read_lease(id); }, [] { return Status(); }));
+  const bool had_lease = response->grantedttl() != 0;
+  if (!had_lease) return {};
+  auto keys = store_->lease_keys(id, room);
+  if (!keys.ok() || room->full()) return keys.status();
+  // The lease may have got more keys since that check, or have ended since the leader's answer.
+  KV_RETURN_IF_ERROR(read_permitted(
+      call, [&](const store::Rights& rights) { return rights.permit_to_read_keys(*keys); }, [] { return Status(); }));
+  if (store_->lease(id)) {
+    for (std::string& key : *keys) response->add_keys(std::move(key));
+  } else {
+    response->set_ttl(-1);
+    response->clear_grantedttl();
+  }
+  fill(response->mutable_header());
+  return {};
 }
 
 void LocalMember::lease_leases(CallPtr call, std::unique_ptr<LeaseLeasesRequest>, Done<LeaseLeasesResponse> done) {

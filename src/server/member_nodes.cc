@@ -178,10 +178,8 @@ void LocalMember::add_ttls(CallPtr call, MemoryBudget* budget, NodeResponse&& re
   };
   if (leases.empty()) return answer();
   for (const int64_t id : leases) {
-    auto question = std::make_unique<LeaseTimeToLiveRequest>();
-    question->set_id(id);
     // A TTL that is not known now (there is no leader) is left out. The rest of the answer is still valid.
-    time_to_live(call, std::move(question), [asking, id, answer](const Status& status, LeaseTimeToLiveResponse&& left) {
+    time_to_live(call, id, [asking, id, answer](const Status& status, LeaseTimeToLiveResponse&& left) {
       std::unique_lock lock(asking->mutex);
       // etcd 2 rounds the remaining time up, etcd 3 down.
       if (status.ok() && left.ttl() >= 0) asking->ttls_s.emplace(id, std::min(left.ttl() + 1, left.grantedttl()));

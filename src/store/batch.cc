@@ -15,6 +15,11 @@ double cpu_seconds_of_this_thread() {
   return static_cast<double>(time.tv_sec) + static_cast<double>(time.tv_nsec) / 1e9;
 }
 
+void tell_deleted(std::string_view key, const Record& record, AnswerRoom& room,
+                  etcdserverpb::DeleteRangeResponse* response) {
+  if (room.take(key.size() + record.value.size())) fill_key_value(key, record, true, response->add_prev_kvs());
+}
+
 }  // namespace
 
 // ---- BatchChanges ----
@@ -73,6 +78,15 @@ void BatchChanges::truncate(size_t count) {
     record.truncate(record.count() - 1, p.place.offset);
     if (record.count() == 0) records_.pop_back();
   }
+}
+
+void BatchChanges::clear() {
+  last_ordered_.reset();
+  is_ordered_ = false;
+  ordered_.clear();
+  newest_.clear();
+  changes_.clear();
+  records_.clear();
 }
 
 Change BatchChanges::at(size_t i) const {
@@ -206,10 +220,10 @@ Result<bool> Batch::settle_in_batch(std::string_view key, Record* record, int64_
     return !record->tombstone;
   }
   return settle(key, record, at, compact_revision_, history(), [this](Rev rev, Change* change) -> Result<bool> {
-    if (rev.main <= context_.revision) return history_->find(rev, change);
-    const std::optional<Change> found = changes_.find(rev);
-    if (found) *change = *found;
-    return found.has_value();
+    const std::optional<Change> found = rev.main > context_.revision ? changes_.find(rev) : std::nullopt;
+    if (!found) return history_->find(rev, change);
+    *change = *found;
+    return true;
   });
 }
 
@@ -274,11 +288,14 @@ Result<int64_t> Batch::count_keys(const KeyRange& range, int64_t at, AnswerRoom*
     if (change.record.mod.main > at || (room != nullptr && !room->look(0))) break;
     if (inner.contains(change.key)) keys += count_delta(change.record);
   }
-  KV_RETURN_IF_ERROR(
-      scan_history(history_files(), context_.recent, at, inner.revision, [&](const Change& change, std::string_view) {
-        if (inner.contains(change.key)) keys -= count_delta(change.record);
-        return room == nullptr || room->look(change.key.size() + change.record.value.size());
-      }));
+  const auto add_history = [&](int64_t after, int64_t upto, int sign) {
+    return scan_history(history_files(), context_.recent, after, upto, [&](const Change& change, std::string_view) {
+      if (inner.contains(change.key)) keys += sign * count_delta(change.record);
+      return room == nullptr || room->look(change.key.size() + change.record.value.size());
+    });
+  };
+  if (pieces_) KV_RETURN_IF_ERROR(add_history(inner.revision, at, 1));
+  KV_RETURN_IF_ERROR(add_history(at, inner.revision, -1));
   for (const KeyRange& edge : edges(range, inner)) {
     const Result<int64_t> n = walk(edge);
     if (!n.ok()) return n;
@@ -305,11 +322,16 @@ void Batch::change(std::string_view key, Record record, const Record* before) {
   }
   if (!record.prev.none() && has_waypoint(record.mod)) waypoints_.push_back(static_cast<uint32_t>(changes_.size()));
   changes_.add(key, record);
-  constexpr size_t kAroundChange = 64;
-  command_bytes_ += key.size() + record.value.size() + kAroundChange;
+  const size_t bytes = key.size() + record.value.size() + kAroundChange;
+  command_bytes_ += bytes;
+  unwritten_bytes_ += bytes;
 }
 
 void Batch::undo() {
+  if (command_has_pieces_) {
+    if (failure_.ok()) failure_ = roll_back_command();
+    return;
+  }
   while (changes_.size() > changes_before_) {
     const Change last = changes_.at(changes_.size() - 1);
     const std::string key(last.key);
@@ -339,6 +361,7 @@ Status Batch::finish(Status status) {
   bytes_ += std::exchange(command_bytes_, 0);
   next_sub_ = 0;
   nodes_changed_ = false;
+  command_has_pieces_ = false;
   changes_before_ = changes_.size();
   return status;
 }
@@ -369,12 +392,14 @@ Status Batch::txn_put(const etcdserverpb::PutRequest& request, etcdserverpb::Put
   ++counts_.puts;
   counts_.put_bytes += request.key().size() + record.value.size();
   response->mutable_header()->set_revision(current_revision());
-  return {};
+  return request.ignore_value() ? write_piece_if_full() : Status();
 }
 
 // A transaction has room for tens of thousands of deletes, each of the whole key space.
 Status Batch::scan_undeleted(const KeyRange& range, Values values, Visitor visit) {
   std::string from(range.begin);
+  bool more = true;
+  const auto until_told = [&](std::string_view key, const Record& record) { return more = visit(key, record); };
   while (range.unbounded || from < range.end) {
     if (const KeySet::End* end = deleted_.end_after(from)) {
       if (!*end) return {};
@@ -389,61 +414,72 @@ Status Batch::scan_undeleted(const KeyRange& range, Values values, Visitor visit
       part.end = *next;
       part.unbounded = false;
     }
-    KV_RETURN_IF_ERROR(scan(part, current_revision(), false, values, visit));
-    if (is_last) return {};
+    KV_RETURN_IF_ERROR(scan(part, current_revision(), false, values, until_told));
+    if (is_last || !more) return {};
     from = *next;
   }
   return {};
+}
+
+Result<int64_t> Batch::delete_keys(KeyRange range, etcdserverpb::DeleteRangeResponse* prev_kvs) {
+  // Keys can't be deleted during a scan, so each scan collects a piece, with only what is needed to delete each key.
+  struct Found {
+    size_t key_end;
+    Rev mod;
+    int64_t lease;
+  };
+  std::vector<Found> found;
+  std::string keys;  // one after the other
+  std::string from;
+  int64_t deleted = 0;
+  for (bool more = true; more;) {
+    found.clear();
+    keys.clear();
+    more = false;
+    const Values values = values_if(prev_kvs != nullptr && !room_.full());
+    KV_RETURN_IF_ERROR(scan_undeleted(range, values, [&](std::string_view key, const Record& record) {
+      if (prev_kvs != nullptr) tell_deleted(key, record, room_, prev_kvs);
+      keys.append(key);
+      found.push_back({keys.size(), record.mod, record.lease});
+      more = fills_piece(keys.size() + found.size() * kAroundChange);
+      return !more;
+    }));
+    changes_.reserve(found.size());
+    std::string_view key;
+    size_t key_begin = 0;
+    for (const Found& f : found) {
+      key = std::string_view(keys).substr(key_begin, f.key_end - key_begin);
+      key_begin = f.key_end;
+      Record before;
+      before.mod = f.mod;
+      before.lease = f.lease;
+      change(key, tombstone(), &before);
+    }
+    deleted += static_cast<int64_t>(found.size());
+    if (more) range.begin = from = std::string(key) + '\0';
+    KV_RETURN_IF_ERROR(write_piece_if_full());
+  }
+  return deleted;
 }
 
 Status Batch::txn_delete_range(const etcdserverpb::DeleteRangeRequest& request,
                                etcdserverpb::DeleteRangeResponse* response) {
   ++counts_.deletes;
   const KeyRange range = KeyRange::of(request.key(), request.range_end());
-  const auto take = [&](std::string_view key, const Record& record) {
-    if (request.prev_kv() && room_.take(key.size() + record.value.size())) {
-      fill_key_value(key, record, true, response->add_prev_kvs());
-    }
-  };
-  Record tombstone;
-  tombstone.tombstone = true;
-  const Values values = values_if(request.prev_kv() && !room_.full());
   int64_t deleted = 0;
   if (range.single) {
     Record before;
-    const Result<bool> found = newest(request.key(), values, &before);
+    const Result<bool> found = newest(request.key(), values_if(request.prev_kv() && !room_.full()), &before);
     if (!found.ok()) return found.status();
     if (*found && !before.tombstone) {
-      take(request.key(), before);
-      change(request.key(), tombstone, &before);
+      if (request.prev_kv()) tell_deleted(request.key(), before, room_, response);
+      change(request.key(), tombstone(), &before);
       deleted = 1;
     }
   } else {
-    // Keys can't be deleted during the scan, so they are collected first. There may be very many, so only what is
-    // needed to delete each is kept.
-    struct Found {
-      size_t key_end;
-      Rev mod;
-      int64_t lease;
-    };
-    std::vector<Found> found;
-    std::string keys;  // one after the other
-    KV_RETURN_IF_ERROR(scan_undeleted(range, values, [&](std::string_view key, const Record& record) {
-      take(key, record);
-      keys.append(key);
-      found.push_back({keys.size(), record.mod, record.lease});
-      return true;
-    }));
-    changes_.reserve(found.size());
-    size_t key_begin = 0;
-    for (const Found& f : found) {
-      Record before;
-      before.mod = f.mod;
-      before.lease = f.lease;
-      change(std::string_view(keys).substr(key_begin, f.key_end - key_begin), tombstone, &before);
-      key_begin = f.key_end;
-    }
-    deleted = static_cast<int64_t>(found.size());
+    const Result<int64_t> count = delete_keys(range, request.prev_kv() ? response : nullptr);
+    if (!count.ok()) return count.status();
+    deleted = *count;
     deleted_.add(request.key(), request.range_end());
   }
   response->set_deleted(deleted);
@@ -508,17 +544,21 @@ Status Batch::lease_grant_uncounted(const etcdserverpb::LeaseGrantRequest& reque
 }
 
 Status Batch::delete_keys_of(int64_t lease) {
-  const Result<std::vector<std::string>> keys = leases_.keys(*context_.database, lease);
-  if (!keys.ok()) return keys.status();
-  Record tombstone;
-  tombstone.tombstone = true;
-  for (const std::string& key : *keys) {
-    Record before;
-    const Result<bool> found = newest(key, Values::kIgnored, &before);
-    if (!found.ok()) return found.status();
-    if (*found && !before.tombstone && before.lease == lease) change(key, tombstone, &before);
+  for (std::string from;;) {
+    const Result<std::vector<std::string>> keys = leases_.keys(*context_.database, lease, from, context_.piece_bytes);
+    if (!keys.ok() || keys->empty()) return keys.status();
+    size_t bytes = 0;
+    for (const std::string& key : *keys) {
+      Record before;
+      const Result<bool> found = newest(key, Values::kIgnored, &before);
+      if (!found.ok()) return found.status();
+      if (*found && !before.tombstone && before.lease == lease) change(key, tombstone(), &before);
+      KV_RETURN_IF_ERROR(write_piece_if_full());
+      bytes += key.size() + kAroundChange;
+    }
+    if (bytes < context_.piece_bytes) return {};
+    from = keys->back() + '\0';
   }
-  return {};
 }
 
 // A member that can't read what is attached to a lease would decide differently from the others.

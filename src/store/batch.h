@@ -1,5 +1,6 @@
 // One batch of commands being applied. Its changes are encoded as they arrive, into the history records that commit()
-// will write; an overlay on top of the committed state finds a key's newest change among them.
+// will write; an overlay on top of the committed state finds a key's newest change among them. A batch that
+// grows too large for memory is written in pieces before its commit (rollback.h).
 #pragma once
 
 #include <absl/container/btree_set.h>
@@ -7,6 +8,7 @@
 #include <rocksdb/write_batch.h>
 
 #include <deque>
+#include <mutex>
 #include <optional>
 #include <string>
 #include <vector>
@@ -41,8 +43,9 @@ struct ApplyContext {
   CommitQueue* queue = nullptr;
   NodeActions* node_actions = nullptr;
   NodeCounts* node_counts = nullptr;
-  const std::atomic<int64_t>* compacted = nullptr;  // CommittedView::Published's
-  int64_t revision = 1;                             // of the last batch, also if it is only queued
+  Published* published = nullptr;
+  size_t piece_bytes = 0;  // as in StoreOptions
+  int64_t revision = 1;    // of the last batch, also if it is only queued
   int64_t compact_revision = -1;
 };
 
@@ -59,6 +62,7 @@ class BatchChanges {
   void reserve(size_t more);
   // Undoes the changes after the first `count`.
   void truncate(size_t count);
+  void clear();
 
   size_t size() const { return changes_.size(); }
   Change at(size_t i) const;
@@ -164,6 +168,8 @@ class Batch final : public ApplyBatch, private View, private TxnState {
   };
 
   Batch(ApplyContext& context, Listener& listener);
+  // Rolls back the pieces of a batch that was not committed.
+  ~Batch() override;
 
   void limit_answer(size_t max_bytes) override { max_answer_bytes_ = max_bytes; }
   const AnswerRoom& answer_room() const override { return room_; }
@@ -204,6 +210,16 @@ class Batch final : public ApplyBatch, private View, private TxnState {
 
  private:
   friend class BatchNodes;
+
+  static constexpr size_t kAroundChange = 64;  // about what a change takes besides its key and value
+
+  // What a batch has from its first piece to its commit.
+  struct Pieces {
+    std::unique_lock<std::mutex> no_checkpoints;
+    int64_t after = 0;  // the revision before the batch
+    size_t changes = 0;
+    uint32_t undo_rows = 0;
+  };
 
   // View: the state with this batch's changes so far.
   Result<bool> get(std::string_view key, int64_t at, Values values, Record* record) override;
@@ -252,7 +268,7 @@ class Batch final : public ApplyBatch, private View, private TxnState {
   // Must come before every read of head and history, except for the newest record of a key.
   void write_earlier();
   HistoryFiles history_files() const {
-    return {*context_.database, nullptr, context_.compacted->load(std::memory_order_acquire)};
+    return {*context_.database, nullptr, context_.published->compacted.load(std::memory_order_acquire)};
   }
   HistoryCursor& history();
   // Fills in the value if it is needed and head lacks it.
@@ -261,6 +277,9 @@ class Batch final : public ApplyBatch, private View, private TxnState {
   void change(std::string_view key, Record record, const Record* before);
   // Visits the keys of a range, without reading again what the current command has deleted.
   Status scan_undeleted(const KeyRange& range, Values values, Visitor visit);
+  // Deletes a range that is not single, and returns how many keys it had. They are added to `prev_kvs`, which may be
+  // null.
+  Result<int64_t> delete_keys(KeyRange range, etcdserverpb::DeleteRangeResponse* prev_kvs);
   Status delete_keys_of(int64_t lease);
   // Deletes the record of the node that the lease was granted for, and the directory that is removed with the lease.
   Status delete_node_of(int64_t lease);
@@ -269,14 +288,26 @@ class Batch final : public ApplyBatch, private View, private TxnState {
   // Ends a command: its changes become one revision or, after an error, are undone.
   Status finish(Status status);
 
+  // Whether the changes in memory and this many more bytes are a piece.
+  bool fills_piece(size_t more) const { return unwritten_bytes_ + nodes_.bytes() + more >= context_.piece_bytes; }
+  // Moves the changes from memory to the database, if they are a piece. Nothing that was read before stays valid.
+  Status write_piece_if_full();
+  Status write_piece();
+  // Undoes a command that has written pieces.
+  Status roll_back_command();
+  void forget_changes();
+  // After a rollback to `revision`.
+  void forget_cached(int64_t revision);
+
   // The steps of commit(). `newest`: of BatchChanges.
-  void write_head(const std::vector<uint32_t>& newest);
-  void write_history();
+  void write_changes(const std::vector<uint32_t>& newest, rocksdb::WriteBatch* batch);
+  void write_history(rocksdb::WriteBatch* batch);
+  void write_nodes(rocksdb::WriteBatch* batch) const;
   void write_meta(const Applied& applied);
   void update_head_cache(const std::vector<uint32_t>& newest);
   void update_read_caches();
   // True when the housekeeper has work with the counts.
-  bool update_counts();
+  Result<bool> update_counts();
 
   ApplyContext& context_;
   Listener& listener_;
@@ -298,6 +329,9 @@ class Batch final : public ApplyBatch, private View, private TxnState {
   size_t command_bytes_ = 0;    // keys and values that it has written
   KeySet deleted_;              // ranges that it has deleted, without keys that it has written since
   size_t bytes_ = 0;            // ... and those before it
+  size_t unwritten_bytes_ = 0;  // of changes_
+  std::optional<Pieces> pieces_;
+  bool command_has_pieces_ = false;
   bool has_node_calls_ = false;
   std::optional<Applied> sealed_;
   size_t max_answer_bytes_ = SIZE_MAX;

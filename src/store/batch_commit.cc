@@ -1,5 +1,6 @@
 // How a batch is written to the database and shown to readers.
 #include "store/batch.h"
+#include "store/rollback.h"
 
 namespace kv::store {
 namespace {
@@ -13,7 +14,7 @@ constexpr size_t kMaxDeletedInCache = 4096;
 // A call of /v2/keys also adds to NodeActions. Queued ones would push out actions that watchers have yet to ask for.
 bool Batch::changes_only_keys() const {
   return writes_.Count() == 0 && leases_.empty() && !auth_.changed() && !has_node_calls_ && nodes_.changed().empty() &&
-         takes_more();
+         takes_more() && !pieces_;
 }
 
 Status Batch::commit(uint64_t applied_index, uint64_t applied_term) {
@@ -28,9 +29,8 @@ Status Batch::seal(uint64_t applied_index, uint64_t applied_term) {
   KV_RETURN_IF_ERROR(failure_);
   const std::vector<uint32_t> newest = changes_.newest();
   // Room for head and history, so that the bytes are not copied each time the buffer grows.
-  if (writes_.Count() == 0) writes_ = rocksdb::WriteBatch(2 * bytes_);
-  write_head(newest);
-  write_history();
+  if (writes_.Count() == 0) writes_ = rocksdb::WriteBatch(2 * unwritten_bytes_);
+  write_changes(newest, &writes_);
   write_meta(*sealed_);
   update_head_cache(newest);
   context_.revision = revision_;
@@ -55,12 +55,16 @@ Status Batch::write() {
   // The caches are updated before the counts, and the counts before the revision: a reader that sees one finds the
   // earlier ones at least as new.
   update_read_caches();
-  const bool counts_have_work = update_counts();
-  listener_.committed(*sealed_, compact_revision_, changes_.size(), counts_have_work);
+  const Result<bool> counts_have_work = update_counts();
+  if (!counts_have_work.ok()) return counts_have_work.status();
+  const size_t changes = changes_.size() + (pieces_ ? pieces_->changes : 0);
+  if (pieces_) context_.published->resume();
+  pieces_.reset();
+  listener_.committed(*sealed_, compact_revision_, changes, *counts_have_work);
   return {};
 }
 
-void Batch::write_head(const std::vector<uint32_t>& newest) {
+void Batch::write_changes(const std::vector<uint32_t>& newest, rocksdb::WriteBatch* batch) {
   Database& database = *context_.database;
   std::string short_record;
   for (const uint32_t i : newest) {
@@ -70,43 +74,53 @@ void Batch::write_head(const std::vector<uint32_t>& newest) {
       encode_record(without_value(change.record), &short_record);
       change.encoded = short_record;
     }
-    writes_.Put(database.head(), slice(change.key), slice(change.encoded));
+    batch->Put(database.head(), slice(change.key), slice(change.encoded));
   }
-  if (!short_record.empty()) database.raise_format(&writes_);
-  leases_.write(database, &writes_, [this](std::string_view key) -> std::optional<int64_t> {
+  if (!short_record.empty()) database.raise_format(batch);
+  leases_.write_keys(database, batch, [this](std::string_view key) -> std::optional<int64_t> {
     const std::optional<Change> change = changes_.find(key);
     if (!change) return std::nullopt;
     return change->record.lease;
   });
+  write_history(batch);
 }
 
-void Batch::write_history() {
+void Batch::write_history(rocksdb::WriteBatch* batch) {
   const Database& database = *context_.database;
   for (const uint32_t i : waypoints_) {
     const Change change = changes_.at(i);
-    writes_.Put(database.waypoints(), database.waypoint_keys().row(change.key, change.record.mod), rocksdb::Slice());
-  }
-  if (!authors_.empty()) {
-    const std::string key = author_key(authors_.last());
-    writes_.Put(database.waypoints(), key, authors_.finish());
+    batch->Put(database.waypoints(), database.waypoint_keys().row(change.key, change.record.mod), rocksdb::Slice());
   }
   size_t end = 0;
   for (HistoryBuilder& record : changes_.records()) {
     end += record.count();
     // Finishing a record only appends to its bytes.
-    writes_.Put(database.history(), history_key(record.first()), record.finish());
+    batch->Put(database.history(), history_key(record.first()), record.finish());
     finished_.push_back({record.first(), changes_.at(end - 1).record.mod, record.share_bytes()});
   }
 }
 
-void Batch::write_meta(const Applied& applied) {
+void Batch::write_nodes(rocksdb::WriteBatch* batch) const {
   auto* const meta = context_.database->meta();
-  writes_.Put(meta, slice(kMetaApplied), encode_applied(applied));
-  if (compact_revision_ != context_.compact_revision)
-    writes_.Put(meta, slice(kMetaCompact), encode_int64(compact_revision_));
-  for (const auto* records : {&auth_.records(), &nodes_.changed()}) {
-    for (const auto& [name, value] : *records) value ? put_record(name, *value) : delete_record(name);
+  for (const auto& [name, value] : nodes_.changed()) {
+    const std::string row = std::string(kMetaRecordPrefix).append(name);
+    value ? batch->Put(meta, row, *value) : batch->Delete(meta, row);
   }
+}
+
+void Batch::write_meta(const Applied& applied) {
+  const Database& database = *context_.database;
+  writes_.Put(database.meta(), slice(kMetaApplied), encode_applied(applied));
+  if (compact_revision_ != context_.compact_revision)
+    writes_.Put(database.meta(), slice(kMetaCompact), encode_int64(compact_revision_));
+  for (const auto& [name, value] : auth_.records()) value ? put_record(name, *value) : delete_record(name);
+  write_nodes(&writes_);
+  leases_.write_leases(database, &writes_);
+  if (!authors_.empty()) {
+    const std::string key = author_key(authors_.last());
+    writes_.Put(database.waypoints(), key, authors_.finish());
+  }
+  for (uint32_t i = 0; pieces_ && i < pieces_->undo_rows; ++i) writes_.Delete(database.meta(), undo_row(i));
 }
 
 void Batch::update_head_cache(const std::vector<uint32_t>& newest) {
@@ -125,7 +139,16 @@ void Batch::update_read_caches() {
   for (RecentChanges::Entry& record : finished_) context_.recent->add(std::move(record));
 }
 
-bool Batch::update_counts() {
+Result<bool> Batch::update_counts() {
+  if (pieces_) {
+    return context_.counts->update_slowly(revision_, [this](BlockCounts::Update& update) {
+      return scan_history(history_files(), context_.recent, pieces_->after, revision_,
+                          [&](const Change& change, std::string_view) {
+                            if (const int delta = count_delta(change.record)) update.add(change.key, delta);
+                            return true;
+                          });
+    });
+  }
   // Collected first: readers wait while an update lasts.
   std::vector<std::pair<std::string_view, int>> deltas;
   for (size_t i = 0; i < changes_.size(); ++i) {
@@ -135,6 +158,75 @@ bool Batch::update_counts() {
   BlockCounts::Update update(*context_.counts);
   for (const auto& [key, delta] : deltas) update.add(key, delta);
   return update.finish(revision_);
+}
+
+// ---- Pieces ----
+
+Status Batch::write_piece_if_full() {
+  if (!fills_piece(0)) return {};
+  write_earlier();
+  if (failure_.ok()) failure_ = write_piece();
+  return failure_;
+}
+
+Status Batch::write_piece() {
+  const Database& database = *context_.database;
+  earlier_.clear();  // the database has them, and what they know is about to be out of date
+  rocksdb::WriteBatch piece(2 * unwritten_bytes_);
+  if (!pieces_) {
+    KV_RETURN_IF_ERROR(mark_unfinished(database, &piece));
+    pieces_ = Pieces{database.delay_checkpoints(), context_.revision};
+    context_.published->freeze(database);
+  }
+  command_has_pieces_ = true;
+  write_changes(changes_.newest(), &piece);
+  if (!nodes_.changed().empty()) {
+    KV_RETURN_IF_ERROR(save_for_undo(database, nodes_.changed(), pieces_->undo_rows++, &piece));
+    write_nodes(&piece);
+    bytes_ += nodes_.bytes();
+    nodes_.forget_changes();
+  }
+  KV_RETURN_IF_ERROR(listener_.write(&piece, changes_));
+  for (size_t i = 0; i < changes_.size(); ++i) context_.cache->erase(changes_.key_at(i));
+  update_read_caches();
+  pieces_->changes += changes_.size();
+  forget_changes();
+  return {};
+}
+
+void Batch::forget_changes() {
+  changes_.clear();
+  changes_before_ = 0;
+  unwritten_bytes_ = 0;
+  waypoints_.clear();
+  finished_.clear();
+  leases_.forget_moves();
+  history_.reset();  // its iterator does not see later writes
+}
+
+// Its first piece has also written the earlier commands, so all changes in memory are its own.
+Status Batch::roll_back_command() {
+  forget_changes();
+  KV_RETURN_IF_ERROR(roll_back_changes(history_files(), revision_));
+  forget_cached(revision_);
+  return {};
+}
+
+void Batch::forget_cached(int64_t revision) {
+  leases_.rolled_back();
+  context_.recent->clear(revision);
+  context_.read_cache->clear();
+}
+
+Batch::~Batch() {
+  if (!pieces_) return;
+  // After a failure the member stops, and its next start rolls back.
+  if (failure_.ok() && !sealed_) {
+    const Status status = roll_back_batch(*context_.database);
+    KV_CHECK(status.ok(), "state: rolling back a batch: " + status.to_string());
+    forget_cached(context_.revision);
+  }
+  context_.published->resume();
 }
 
 }  // namespace kv::store

@@ -59,9 +59,7 @@ class BatchNodes final : public NodeWriter {
     const Result<bool> found = batch_.newest(path, Values::kIgnored, &before);
     if (!found.ok()) return found.status();
     if (!*found || before.tombstone) return {};
-    Record tombstone;
-    tombstone.tombstone = true;
-    batch_.change(path, tombstone, &before);
+    batch_.change(path, tombstone(), &before);
     ++batch_.counts_.deletes;
     return {};
   }
@@ -69,9 +67,15 @@ class BatchNodes final : public NodeWriter {
     batch_.nodes_.put_directory(path, directory);
     batch_.nodes_changed_ = true;
   }
-  void remove_directory(const std::string& path) override {
+  Status remove_tree(const std::string& path) override {
+    const std::string begin = below_begin(path), end = below_end(path);
+    const Result<int64_t> deleted = batch_.delete_keys(KeyRange::of(begin, end), nullptr);
+    if (!deleted.ok()) return deleted.status();
+    batch_.counts_.deletes += static_cast<uint64_t>(*deleted);
+    KV_RETURN_IF_ERROR(remove_directories(begin, end));
     batch_.nodes_.remove_directory(path);
     batch_.nodes_changed_ = true;
+    return {};
   }
   Status grant(int64_t lease, int64_t ttl_s, const kvdpb::NodeLease& node) override {
     batch_.leases_.put({lease, std::clamp<int64_t>(ttl_s, 1, kMaxLeaseTtlS), 0, batch_.leases_.count_grant()});
@@ -92,6 +96,25 @@ class BatchNodes final : public NodeWriter {
   }
 
  private:
+  // Nothing can be deleted during a scan, so each scan collects a piece.
+  Status remove_directories(std::string from, const std::string& end) {
+    for (bool more = true; more;) {
+      std::vector<std::string> paths;
+      size_t bytes = 0;
+      more = false;
+      KV_RETURN_IF_ERROR(directories(from, end, [&](const std::string& path, const kvdpb::NodeDirectory&) {
+        paths.push_back(path);
+        bytes += path.size() + Batch::kAroundChange;
+        more = batch_.fills_piece(bytes);
+        return !more;
+      }));
+      if (more) from = paths.back() + '\0';
+      for (const std::string& path : paths) batch_.nodes_.remove_directory(path);
+      KV_RETURN_IF_ERROR(batch_.write_piece_if_full());
+    }
+    return {};
+  }
+
   Batch& batch_;
 };
 
@@ -125,8 +148,7 @@ Status Batch::delete_node_of(int64_t lease) {
   if (!path.ok()) return path.status();
   nodes_.remove_lease(lease);
   if (!*path) return {};
-  BatchNodes nodes(*this);
-  return remove_tree(nodes, **path);
+  return BatchNodes(*this).remove_tree(**path);
 }
 
 }  // namespace kv::store

@@ -31,17 +31,13 @@ Result<StateInfo> make_checkpoint(const Database& database, const std::string& p
 
 Result<StateInfo> read_state_info(const Database& database) {
   StateInfo info;
-  Applied applied;
+  const Result<Applied> applied = database.applied();
+  if (!applied.ok()) return applied.status();
+  info.applied_index = applied->index;
+  info.applied_term = applied->term;
+  info.revision = applied->revision;
   std::string bytes;
-  Result<bool> found = database.get_meta(kMetaApplied, &bytes);
-  if (!found.ok()) return found.status();
-  if (*found && !decode_applied(bytes, &applied)) {
-    return Status(Code::kDataLoss, "state: " + database.path() + ": meta record \"applied\" is damaged");
-  }
-  info.applied_index = applied.index;
-  info.applied_term = applied.term;
-  info.revision = applied.revision;
-  found = database.get_meta(kMetaCompact, &bytes);
+  const Result<bool> found = database.get_meta(kMetaCompact, &bytes);
   if (!found.ok()) return found.status();
   if (*found && !decode_int64(bytes, &info.compact_revision)) {
     return Status(Code::kDataLoss, "state: " + database.path() + ": meta record \"compact\" is damaged");

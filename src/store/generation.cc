@@ -23,7 +23,8 @@ Generation::Generation(const StoreOptions& options, const std::string& where, st
   context.cache = &cache;
   context.read_cache = &read_cache;
   context.leases = &leases;
-  context.compacted = &published.compacted;
+  context.published = &published;
+  context.piece_bytes = options.piece_bytes;
   context.revision = info.revision;
   context.compact_revision = info.compact_revision;
   published.compact_revision.store(info.compact_revision, std::memory_order_release);

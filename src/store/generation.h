@@ -33,6 +33,9 @@ struct Generation {
     return CommittedView(*database, recent, counts, published, with_snapshot, &read_cache);
   }
 
+  // For rows that have no revision.
+  std::shared_ptr<const rocksdb::Snapshot> snapshot() const { return published.moment(*database).snapshot; }
+
   // As they are now.
   HistoryFiles history_files() const {
     return {*database, nullptr, published.compacted.load(std::memory_order_acquire)};
@@ -48,7 +51,7 @@ struct Generation {
   mutable ReadCache read_cache;
   LeaseTable leases;
   HeadGuard guard;
-  CommittedView::Published published;
+  Published published;
   ApplyContext context;     // used by the apply thread
   Housekeeper housekeeper;  // works on all the above: created last, destroyed first
   bool replaced = false;    // set before the last owner releases it

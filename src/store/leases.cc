@@ -48,18 +48,22 @@ bool decode_lease(std::string_view bytes, Lease* lease) {
   return true;
 }
 
-Result<std::vector<std::string>> read_lease_keys(const Database& database, int64_t id) {
+Result<std::vector<std::string>> read_lease_keys(const Database& database, const rocksdb::Snapshot* snapshot,
+                                                 int64_t id, AnswerRoom& room) {
   const std::string prefix = lease_key_row(id, "");
   std::vector<std::string> keys;
-  RowIterator it(database, database.lease(), RowRange::with_prefix(prefix));
-  for (it.first(); it.valid(); it.next()) keys.emplace_back(it.key().substr(prefix.size()));
+  RowIterator it(database, database.lease(), RowRange::with_prefix(prefix), {.snapshot = snapshot});
+  for (it.first(); it.valid() && room.take(it.key().size()) && room.look(0); it.next())
+    keys.emplace_back(it.key().substr(prefix.size()));
   KV_RETURN_IF_ERROR(it.status("state: reading the keys of a lease"));
   return keys;
 }
 
-Result<std::optional<std::string>> next_lease_key(const Database& database, int64_t id, std::string_view from) {
+Result<std::optional<std::string>> next_lease_key(const Database& database, const rocksdb::Snapshot* snapshot,
+                                                  int64_t id, std::string_view from) {
   const std::string prefix = lease_key_row(id, "");
-  RowIterator it(database, database.lease(), {prefix + std::string(from), RowRange::with_prefix(prefix).end});
+  RowIterator it(database, database.lease(), {prefix + std::string(from), RowRange::with_prefix(prefix).end},
+                 {.snapshot = snapshot});
   it.first();
   std::optional<std::string> key;
   if (it.valid()) key = it.key().substr(prefix.size());
@@ -152,16 +156,20 @@ std::optional<int64_t> LeaseChanges::before(std::string_view key) const {
   return it->second;
 }
 
-Result<std::vector<std::string>> LeaseChanges::keys(const Database& database, int64_t id) const {
+Result<std::vector<std::string>> LeaseChanges::keys(const Database& database, int64_t id, std::string_view from,
+                                                    size_t max_bytes) const {
   std::vector<std::string> keys;
-  KV_RETURN_IF_ERROR(table_.detached_.scan(database, database.lease(), RowRange::with_prefix(lease_key_row(id, "")),
-                                           [&](std::string_view row) {
-                                             const std::string_view key = row.substr(kRowPrefix);
-                                             if (!before_.contains(key)) keys.emplace_back(key);
-                                             return true;
-                                           }));
+  size_t bytes = 0;
+  const RowRange rest{lease_key_row(id, from), RowRange::with_prefix(lease_key_row(id, "")).end};
+  KV_RETURN_IF_ERROR(table_.detached_.scan(database, database.lease(), rest, [&](std::string_view row) {
+    if (before_.contains(row.substr(kRowPrefix))) return true;
+    keys.emplace_back(row.substr(kRowPrefix));
+    bytes += keys.back().size() + 64;
+    return bytes < max_bytes;
+  }));
   const size_t committed = keys.size();
-  for (auto it = attached_.lower_bound({id, ""}); it != attached_.end() && it->first == id; ++it) {
+  for (auto it = attached_.lower_bound({id, std::string(from)}); it != attached_.end() && it->first == id; ++it) {
+    if (bytes >= max_bytes && it->second > keys[committed - 1]) break;
     keys.push_back(it->second);
   }
   std::inplace_merge(keys.begin(), keys.begin() + static_cast<ptrdiff_t>(committed), keys.end());
@@ -184,7 +192,7 @@ Result<std::optional<std::string>> LeaseChanges::next_key(const Database& databa
   return key;
 }
 
-void LeaseChanges::write(const Database& database, rocksdb::WriteBatch* batch, LeaseNow lease_now) const {
+void LeaseChanges::write_leases(const Database& database, rocksdb::WriteBatch* batch) const {
   // A lease that was granted and ended within the batch counts too.
   if (!changed_.empty()) {
     std::string count;
@@ -198,6 +206,9 @@ void LeaseChanges::write(const Database& database, rocksdb::WriteBatch* batch, L
       batch->Delete(database.lease(), lease_row(id));
     }
   }
+}
+
+void LeaseChanges::write_keys(const Database& database, rocksdb::WriteBatch* batch, LeaseNow lease_now) const {
   for (const auto& [key, before] : before_) {
     const int64_t now = lease_now(key).value_or(before);
     if (now == before) continue;
@@ -207,6 +218,17 @@ void LeaseChanges::write(const Database& database, rocksdb::WriteBatch* batch, L
     batch->Put(database.lease(), row, rocksdb::Slice());
     table_.detached_.added(row);
   }
+}
+
+void LeaseChanges::forget_moves() {
+  before_.clear();
+  attached_.clear();
+  next_unmoved_.clear();
+}
+
+void LeaseChanges::rolled_back() {
+  forget_moves();
+  table_.detached_ = {};
 }
 
 void LeaseChanges::publish() const {

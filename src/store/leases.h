@@ -41,10 +41,12 @@ std::string encode_lease(const Lease& lease);
 // False when the bytes are not a valid lease; they do not contain the id.
 [[nodiscard]] bool decode_lease(std::string_view bytes, Lease* lease);
 
-// The keys of a lease as the database has them, in order.
-Result<std::vector<std::string>> read_lease_keys(const Database& database, int64_t id);
+// The keys of a lease as the database has them, in order. They are incomplete if `room` is full afterwards.
+Result<std::vector<std::string>> read_lease_keys(const Database& database, const rocksdb::Snapshot* snapshot,
+                                                 int64_t id, AnswerRoom& room);
 // The first of them at or after `from`.
-Result<std::optional<std::string>> next_lease_key(const Database& database, int64_t id, std::string_view from);
+Result<std::optional<std::string>> next_lease_key(const Database& database, const rocksdb::Snapshot* snapshot,
+                                                  int64_t id, std::string_view from);
 
 // All leases, in memory. Changed by the apply thread, read by any thread.
 class LeaseTable {
@@ -84,15 +86,22 @@ class LeaseChanges {
   // The lease that `key` had before the batch, if the batch has moved it.
   std::optional<int64_t> before(std::string_view key) const;
 
-  // The keys attached to the lease, in order.
-  Result<std::vector<std::string>> keys(const Database& database, int64_t id) const;
-  // The first of them at or after `from`.
+  // The first keys of the lease at or after `from`, in order. They end early only when they have `max_bytes`, counting
+  // 64 more for each.
+  Result<std::vector<std::string>> keys(const Database& database, int64_t id, std::string_view from,
+                                        size_t max_bytes) const;
+  // Only the first of them.
   Result<std::optional<std::string>> next_key(const Database& database, int64_t id, std::string_view from) const;
 
   bool empty() const { return changed_.empty() && before_.empty(); }
 
   // The rows that change. Called before the batch is written.
-  void write(const Database& database, rocksdb::WriteBatch* batch, LeaseNow lease_now) const;
+  void write_leases(const Database& database, rocksdb::WriteBatch* batch) const;
+  void write_keys(const Database& database, rocksdb::WriteBatch* batch, LeaseNow lease_now) const;
+  // The database says again which keys each lease has: the moves so far were written, or are given up.
+  void forget_moves();
+  // The same, after rows were put back by a rollback.
+  void rolled_back();
   // The rows are in the database: readers may see the changes now.
   void publish() const;
 

@@ -5,6 +5,7 @@
 
 #include "store/checkpoint.h"
 #include "store/files/database.h"
+#include "store/files/errors.h"
 #include "store/files/row_iterator.h"
 #include "store/leases.h"
 #include "store/mvcc/history.h"
@@ -76,6 +77,9 @@ Result<std::unique_ptr<StateReader>> StateReader::open(const std::string& path) 
   if (!database.ok()) return database.status();
   auto info = read_state_info(**database);
   if (!info.ok()) return info.status();
+  const Result<Applied> applied = (*database)->applied();
+  if (!applied.ok()) return applied.status();
+  if (applied->unfinished) return unfinished_state_error(path);
   std::string bytes;
   const Result<bool> found = (*database)->get_meta(kMetaCompacted, &bytes);
   if (!found.ok()) return found.status();

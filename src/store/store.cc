@@ -22,6 +22,7 @@
 #include "store/nodes/node_records.h"
 #include "store/nodes/node_tree.h"
 #include "store/range_cursor.h"
+#include "store/rollback.h"
 
 namespace kv::store {
 namespace {
@@ -118,6 +119,7 @@ class CommittedNodes final : public NodeReader {
 Result<std::unique_ptr<Generation>> open_generation(const StoreOptions& options) {
   Result<std::unique_ptr<Database>> database = Database::open(options);
   if (!database.ok()) return database.status();
+  KV_RETURN_IF_ERROR(roll_back_batch(**database));
   const Result<StateInfo> info = read_state_info(**database);
   if (!info.ok()) return info.status();
   auto generation = std::make_unique<Generation>(options, options.path, std::move(*database), *info);
@@ -266,16 +268,19 @@ class RocksStore final : public Store, public Batch::Listener {
   std::vector<Lease> leases() const override { return current_.get()->leases.all(); }
   size_t lease_count() const override { return current_.get()->leases.size(); }
   std::optional<Lease> lease(int64_t id) const override { return current_.get()->leases.find(id); }
-  Result<std::vector<std::string>> lease_keys(int64_t id) const override {
-    return read_lease_keys(*current_.get()->database, id);
+  Result<std::vector<std::string>> lease_keys(int64_t id, AnswerRoom* room) const override {
+    const auto now = current_.get();
+    AnswerRoom unlimited;
+    return read_lease_keys(*now->database, now->snapshot().get(), id, room != nullptr ? *room : unlimited);
   }
 
   Result<std::optional<std::string>> next_key_on(int64_t lease, std::string_view from) const override {
-    return next_lease_key(*current_.get()->database, lease, from);
+    const auto now = current_.get();
+    return next_lease_key(*now->database, now->snapshot().get(), lease, from);
   }
   Result<std::optional<std::string>> directory_on(int64_t lease) const override {
     const auto now = current_.get();
-    return NodeRecords(*now->database, nullptr).directory_on(lease);
+    return NodeRecords(*now->database, now->snapshot().get()).directory_on(lease);
   }
 
   bool auth_enabled() const override { return auth_.enabled(); }
@@ -347,7 +352,7 @@ class RocksStore final : public Store, public Batch::Listener {
     return status;
   }
   void committed(const Applied& applied, int64_t compact_revision, size_t changes, bool counts_have_work) override {
-    CommittedView::Published& published = applying_->published;
+    Published& published = applying_->published;
     const bool compacted = compact_revision != published.compact_revision.load(std::memory_order_relaxed);
     published.compact_revision.store(compact_revision, std::memory_order_release);
     published.revision.store(applied.revision, std::memory_order_release);

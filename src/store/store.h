@@ -88,7 +88,7 @@ class ApplyBatch : public LeaseHoldings {
   // With this batch's changes so far, like the LeaseHoldings.
   virtual std::optional<Lease> lease(int64_t id) const = 0;
   virtual int64_t revision() const = 0;
-  // About how much memory the changes take until commit(). A put of a few bytes can write a megabyte that is already
+  // About how much the changes write. A put of a few bytes can write a megabyte that is already
   // there (ignore_value), so the code that fills a batch must look at this, not at the size of the commands.
   virtual size_t bytes() const = 0;
   // False after a compaction: it must be the last command of its batch. A key that is written anew after it no longer
@@ -228,10 +228,11 @@ class Store : public LeaseHoldings {
   // same on every member that is at that revision, however far its background compaction has progressed.
   virtual Result<HashResult> hash_kv(int64_t revision, const HashPace& pace = {}) const = 0;
 
-  // All leases, by id; one; and the keys attached to one, in order (none when there is no such lease).
+  // All leases, by id; one; and the keys attached to one, in order (none when there is no such lease). `room`
+  // is as for range().
   virtual std::vector<Lease> leases() const = 0;
   virtual std::optional<Lease> lease(int64_t id) const = 0;
-  virtual Result<std::vector<std::string>> lease_keys(int64_t id) const = 0;
+  virtual Result<std::vector<std::string>> lease_keys(int64_t id, AnswerRoom* room = nullptr) const = 0;
   virtual size_t lease_count() const = 0;
 
   // Whether calls must be authenticated: one atomic load, so that it costs nothing where authentication is off.

@@ -9,11 +9,8 @@ import gzip
 import http.client
 import itertools
 import json
-import os
-import re
 import socket
 import subprocess
-import sys
 import tempfile
 import unittest
 import urllib.error
@@ -21,59 +18,8 @@ import urllib.request
 from pathlib import Path
 
 from http2 import DATA, GRPC, HEADERS, WINDOW_UPDATE, Connection, field, frame, head, indexed, literal, message, varint
-from json_stream import JsonStream
-from kvd_process import Member, Refused, b64, cluster, free_port, until
-
-KVD = os.path.abspath(sys.argv.pop(1))
-BUDGET_MIB = 128
-LARGE = os.urandom(700_000).hex()
-
-
-class OneMember(unittest.TestCase):
-    def flags(self, directory):
-        return []
-
-    def setUp(self):
-        directory = self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-costly-"))
-        self.dns = free_port()
-        flags = [f"--memory-budget={BUDGET_MIB}MiB", f"--listen-dns=127.0.0.1:{self.dns}", *self.flags(directory)]
-        self.member = Member(KVD, "m", directory + "/m", directory + "/log", flags).start()
-        self.addCleanup(self.member.end)
-        until(self.member.serves)
-        self.proc = Path(f"/proc/{self.member.process.pid}")
-
-    def stream(self):
-        return self.enterContext(JsonStream(self.member.client))
-
-    def expect_little_memory(self):
-        self.member.put("still", "serves", timeout=60)
-        self.assertLess(self.peak_mib(), 2 * BUDGET_MIB)
-
-    def peak_mib(self):
-        return int(re.search(r"VmHWM:\s*(\d+)", (self.proc / "status").read_text())[1]) >> 10
-
-    def cpu_seconds(self, thread=None):
-        """Of the process, or of its threads with that name."""
-        parts = [t for t in self.proc.glob("task/*") if (t / "comm").read_text() == f"{thread}\n"] if thread else [self.proc]
-        self.assertTrue(parts)
-        return sum(int(n) for p in parts for n in (p / "stat").read_text().split()[13:15]) / os.sysconf("SC_CLK_TCK")
-
-    def refused_watch_streams(self):
-        return self.metric('"ResourceExhausted",grpc_method="Watch"')
-
-    def metric(self, pattern):
-        """The sum of the series that match."""
-        with urllib.request.urlopen(f"http://127.0.0.1:{self.member.client}/metrics", timeout=60) as page:
-            return sum(map(float, re.findall(pattern + r".* (\S+)\n", page.read().decode())))
-
-    def send_unread(self, path, bodies, compressed=False):
-        """Makes a call for each body, all on one connection, and reads no answer."""
-        connection = self.enterContext(contextlib.closing(Connection(self.member.client, window=0)))
-        connection.socket.settimeout(120)
-        block = head(path, **GRPC, **({"grpc_encoding": "gzip"} if compressed else {}))
-        for number, body in enumerate(bodies):
-            connection.request(2 * number + 1, block, message(body, compressed))
-        return connection
+from kvd_process import Refused, b64, cluster, until
+from one_member import KVD, LARGE, OneMember
 
 
 class CostlyRequests(OneMember):
@@ -547,81 +493,6 @@ class Crowds(OneMember):
             self.assertIn(b"too many fields", answer.read())
 
 
-class DeletedRows(OneMember):
-    def flags(self, directory):
-        return ["--memory-budget=2GiB"]  # so that RocksDB merges nothing away meanwhile
-
-    def setUp(self):
-        super().setUp()
-        member, everything = self.member, {"key": b64("/a/"), "range_end": b64("/a0")}
-        member.call("/v3/lease/grant", {"TTL": 3600, "ID": 7}, timeout=60)
-        for first in range(0, 50_000, 125):
-            puts = [{"request_put": {"key": b64(f"/a/{n}"), "lease": 7}} for n in range(first, first + 125)]
-            member.call("/v3/kv/txn", {"success": puts}, timeout=60)
-        member.call("/v3/kv/deleterange", everything, timeout=60)
-        revision = member.put("z", "", timeout=60)["header"]["revision"]
-        member.call("/v3/kv/compaction", {"revision": revision, "physical": True}, timeout=60)
-        self.ranges = [{"request_range": everything}] * 60
-
-    def cost(self, thread, work):
-        """The CPU seconds that `work` takes on that thread."""
-        before = self.cpu_seconds(thread)
-        with contextlib.suppress(Refused):
-            work()
-        return self.cpu_seconds(thread) - before
-
-    def test_transactions_do_not_pass_them_on_a_thread_that_others_need(self):
-        def txn(operations):
-            return lambda: self.member.call("/v3/kv/txn", {"success": operations}, timeout=120)
-
-        nested = [{"request_txn": {"success": self.ranges}}] * 60
-        self.assertLess(self.cost("api-io-0", txn(self.ranges * 2)), 0.2)
-        self.assertLess(self.cost("kvd-apply", txn(nested)), 0.2)
-        self.assertLess(self.cost("kvd-apply", txn(nested + [{"request_put": {"key": b64("z")}}])), 6)
-
-    def test_a_deep_path_passes_them_twice_and_not_at_each_level(self):
-        def delete(depth):
-            url = f"http://127.0.0.1:{self.member.client}/v2/keys" + "/d" * depth
-            for _ in range(5):
-                with self.assertRaises(urllib.error.HTTPError) as refusal:
-                    urllib.request.urlopen(urllib.request.Request(url, method="DELETE"), timeout=120)
-                refusal.exception.close()
-
-        deep = "/d" * 40
-        for first in range(0, 20_000, 125):
-            puts = [{"request_put": {"key": b64(f"{deep}/{n}")}} for n in range(first, first + 125)]
-            self.member.call("/v3/kv/txn", {"success": puts}, timeout=60)
-        self.member.call("/v3/kv/deleterange", {"key": b64("/d/"), "range_end": b64("/d0")}, timeout=60)
-        self.assertLess(self.cost(None, lambda: delete(40)), 0.2 + 8 * self.cost(None, lambda: delete(1)))
-
-    def test_keep_alives_pass_them_on_a_worker(self):
-        member = self.member
-        for name in "root", "other":
-            member.call("/v3/auth/user/add", {"name": name, "password": "password"}, timeout=60)
-        member.call("/v3/auth/user/grant", {"user": "root", "role": "root"}, timeout=60)
-        member.call("/v3/auth/enable", {}, timeout=60)
-        token = member.call("/v3/auth/authenticate", {"name": "other", "password": "password"}, timeout=60)["token"]
-
-        def keep_alive():
-            with contextlib.closing(Connection(member.client)) as connection:
-                block = head("/etcdserverpb.Lease/LeaseKeepAlive", token=token, **GRPC)
-                connection.request(1, block, message(b"\x08\7") * 300, end=False)
-                until(lambda: self.metric("grpc_server_msg_sent_total.*LeaseKeepAlive") == 300, what="answers")
-
-        self.assertLess(self.cost("api-io-0", keep_alive), self.cpu_seconds("kvd-reads"))
-
-    def test_revocations_pass_them_once(self):
-        def cost(lease):
-            before = self.cpu_seconds()
-            for _ in range(300):
-                self.member.call("/v3/lease/revoke", {"ID": lease}, timeout=60)
-                self.member.call("/v3/lease/grant", {"TTL": 3600, "ID": lease}, timeout=60)
-            return self.cpu_seconds() - before
-
-        self.member.call("/v3/lease/grant", {"TTL": 3600, "ID": 8}, timeout=60)
-        self.assertLess(cost(7), 2 * cost(8) + 0.3)
-
-
 class ManyWatches(OneMember):
     """A revision must not cost its changes times the watches."""
 
@@ -656,56 +527,6 @@ class ManyWatches(OneMember):
 
     def test_that_have_no_room_for_it(self):
         self.assertLess(self.hub_seconds_for_a_large_revision(b""), 2)
-
-
-class DeepPaths(OneMember):
-    def status(self, method, path):
-        request = urllib.request.Request(f"http://127.0.0.1:{self.member.client}/v2/keys{path}", method=method)
-        try:
-            with urllib.request.urlopen(request, timeout=60) as answer:
-                return answer.status
-        except urllib.error.HTTPError as refusal:
-            with refusal:
-                return json.load(refusal)["errorCode"]
-
-    def test_a_write_creates_only_so_many_bytes_of_directories(self):
-        long = "/" + "x" * 4000
-        self.assertEqual([self.status("PUT", path) for path in (long + "/d/k", "/d" * 48)], [201, 201])
-        self.assertEqual([self.status("PUT", long + "/d/d/k"), self.status("POST", long + "/d/d")], [210, 210])
-
-    def test_a_deeper_key_that_exists_can_be_changed_and_deleted(self):
-        path = "/" + "x" * 4000 + "/d" * 40
-        self.member.put(path, "v", timeout=60)
-        calls = ("GET", ""), ("PUT", "?prevValue=v&value=w"), ("PUT", "?prevExist=true&value=x"), ("DELETE", "")
-        self.assertEqual([self.status(method, path + query) for method, query in calls], [200] * 4)
-
-
-class CopyingWrites(OneMember):
-    QUOTA = 32 << 20
-
-    def flags(self, directory):
-        return [f"--quota-backend-bytes={self.QUOTA}"]
-
-    def copy(self, times):
-        before = self.answers()
-        self.send_unread("/etcdserverpb.KV/Put", [field(1, b"k") + b"\x28\1"] * times)  # ignore_value
-        until(lambda: self.answers() == before + times, what="all answers")
-
-    def answers(self):
-        return self.metric('grpc_server_handled_total.*grpc_method="Put"')
-
-    def writes(self):
-        return self.metric("\netcd_mvcc_put_total")
-
-    def test_a_burst_of_them_ends_at_the_quota(self):
-        self.member.put("k", LARGE, timeout=60)
-        self.copy(300)
-        self.assertLess(self.writes() * len(LARGE), 3 * self.QUOTA)
-
-    def test_small_ones_all_succeed(self):
-        self.member.put("k", "small", timeout=60)
-        self.copy(30)
-        self.assertEqual(self.writes(), 31)
 
 
 class BetweenMembers(unittest.TestCase):

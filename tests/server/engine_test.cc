@@ -297,6 +297,19 @@ TEST_P(EngineTest, The_thread_that_delivers_a_read_index_releases_the_read) {
   }));
 }
 
+TEST_P(EngineTest, One_caller_cannot_fill_the_queue_of_reads) {
+  const auto read_from = [this](const std::string& peer) {
+    OwnCall call;
+    call.peer = peer;
+    Engine::ReadReady ready = [](const Status&) {};  // there is no leader, so it waits
+    return engine_->read(ready, &call).ok();
+  };
+  size_t taken = 0;
+  while (read_from("192.0.2.1:1000")) ++taken;
+  EXPECT_GE(taken, EngineOptions().max_waiting_reads / 2);
+  EXPECT_TRUE(read_from("198.51.100.1:1000") || read_from("198.51.101.1:1000") || read_from("198.51.102.1:1000"));
+}
+
 // Each heartbeat here begins a term and commits an entry.
 TEST_P(EngineTest, The_thread_that_delivers_a_heartbeat_leaves_the_disk_to_the_engine) {
   for (uint64_t i = 1; i <= 20; ++i) {

@@ -75,6 +75,7 @@ inline StoreOptions crash_options(const std::string& path) {
   o.large_value_bytes = 400;
   o.head_cache_bytes = 16 << 10;
   o.keys_per_block = 4;
+  o.piece_bytes = 1000;
   o.changes_per_checkpoint = 500;
   o.changes_per_compaction_step = 100;
   return o;

@@ -20,7 +20,14 @@ class ModelTest : public testing::TestWithParam<uint64_t> {
  protected:
   ModelTest() : ModelTest(RandomRequests(GetParam()), 8) {}
   ModelTest(RandomRequests requests, uint64_t compacts_once_in)
-      : requests_(std::move(requests)), compacts_once_in_(compacts_once_in) {}
+      : requests_(std::move(requests)), compacts_once_in_(compacts_once_in), store_(options()) {}
+
+  // With every other seed, a few changes are already a piece.
+  static StoreOptions options() {
+    StoreOptions o = TempStore::small();
+    if (GetParam() % 2 == 0) o.piece_bytes = 40 * GetParam();
+    return o;
+  }
 
   template <typename Request, typename Response>
   void expect_same(const Request& request, const Status& expected_status, const Response& expected,

@@ -17,6 +17,7 @@
 
 #include "base/system/network.h"
 #include "base/system/thread.h"
+#include "server/call/caller_shares.h"
 
 namespace kv::server {
 
@@ -54,7 +55,7 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
     Read read;
     Clock::time_point since = Clock::now();
     std::string host = network_of(read.call->peer);
-    std::string caller = read.call->identity.nobody() ? host : "user " + read.call->identity.user;
+    std::string caller = caller_of(*read.call);
 
     // While the memory for clients is short, a read waits for other calls to free theirs. Not forever: what is left may
     // still be enough for this one.

@@ -67,13 +67,14 @@ void LeaseThread::carry_out(Work&& work) {
 }
 
 void LeaseThread::confirm(QuestionPtr question) {
+  const CallPtr caller = question->call;
   // Shared, because it must still be there when the read is refused.
   auto shared = std::make_shared<QuestionPtr>(std::move(question));
   Engine::ReadReady ready = [this, shared](Status status) {
     thread_.input(
         [&](int64_t now_ms, Work* work) { calls_.confirmed(std::move(*shared), std::move(status), now_ms, work); });
   };
-  if (Status refused = ports_.engine->read(ready); !refused.ok()) ready(std::move(refused));
+  if (Status refused = ports_.engine->read(ready, caller.get()); !refused.ok()) ready(std::move(refused));
 }
 
 void LeaseThread::confirm_round() {
@@ -94,6 +95,7 @@ void LeaseThread::ask_leader(raft::NodeId leader, QuestionPtr question) {
   });
 }
 
+// Only members of earlier versions ask the leader for keys.
 void LeaseThread::add_keys(LeaseCalls::Answer&& answer) {
   auto shared = std::make_shared<LeaseCalls::Answer>(std::move(answer));
   const bool taken = ports_.run_slowly([this, shared] {
@@ -101,8 +103,10 @@ void LeaseThread::add_keys(LeaseCalls::Answer&& answer) {
     const LeaseCalls::Question& question = *shared->question;
     if (question.call && question.call->cancelled()) return shared->question->done(errors::canceled(), {});
     if (ports_.clock->monotonic_ms() >= question.expires_ms) return shared->question->done(errors::timed_out(), {});
-    auto keys = ports_.store->lease_keys(shared->question->lease());
+    store::AnswerRoom room(64 << 20);  // more than fits in a message between members
+    auto keys = ports_.store->lease_keys(shared->question->lease(), &room);
     if (!keys.ok()) return shared->question->done(keys.status(), {});
+    if (room.full()) return shared->question->done(errors::no_memory_for_answer(), {});
     for (std::string& key : *keys) shared->response.mutable_lease_time_to_live()->add_keys(std::move(key));
     shared->question->done(Status(), std::move(shared->response));
   });

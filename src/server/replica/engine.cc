@@ -12,6 +12,7 @@
 #include "base/system/thread.h"
 #include "base/system/waker.h"
 #include "server/apply/long_commands.h"
+#include "server/call/caller_shares.h"
 #include "server/call/errors.h"
 #include "server/replica/apply_pipeline.h"
 #include "server/replica/stages.h"
@@ -108,12 +109,21 @@ class Engine::Loop final : private Replica::Driver {
     return report([&](Arrivals& a) { a.proposals.push_back({std::move(command), call, give_up_ms}); });
   }
 
-  Status read(ReadReady& ready) {
+  Status read(ReadReady& ready, const CallContext* caller) {
     {
       const std::lock_guard lock(mutex_);
       if (closed_) return errors::stopped();
-      if (arrivals_.reads.size() + replica_.reads_waiting() >= options_.max_waiting_reads)
-        return errors::too_many_requests();
+      const size_t waiting = arrivals_.reads.size() + replica_.reads_waiting();
+      if (waiting >= options_.max_waiting_reads) return errors::too_many_requests();
+      // Counting costs time, so it begins when the queue is a quarter full.
+      if (caller != nullptr && waiting >= options_.max_waiting_reads / 4) {
+        CallerShares::Place place = read_shares_.take(*caller, options_.max_waiting_reads - waiting);
+        if (!place) return errors::too_many_requests();
+        ready = [place = std::move(place), next = std::move(ready)](Status status) mutable {
+          place.reset();
+          next(std::move(status));
+        };
+      }
       arrivals_.reads.push_back(std::move(ready));
       if (!sleeping_) return {};
     }
@@ -441,6 +451,8 @@ class Engine::Loop final : private Replica::Driver {
   const EngineOptions options_;
   const Ports ports_;
 
+  CallerShares read_shares_;  // outlives the reads
+
   std::mutex mutex_;  // guards arrivals_, closed_, sleeping_, lent_
   std::condition_variable wake_;
   Arrivals arrivals_;
@@ -481,14 +493,14 @@ void Engine::stop() { loop_->stop(); }
 bool Engine::propose(std::string command, uint64_t call, int64_t give_up_ms) {
   return loop_->propose(std::move(command), call, give_up_ms);
 }
-Status Engine::read(ReadReady& ready) { return loop_->read(ready); }
+Status Engine::read(ReadReady& ready, const CallContext* caller) { return loop_->read(ready, caller); }
 void Engine::read_for(CallContext& call, ReadReady next) {
   if (leads_alone() && call.may_go_on()) return next(Status());
   auto shared = std::make_shared<ReadReady>(std::move(next));
   ReadReady ready = [&call, shared](Status status) {
     call.post([shared, status = std::move(status)]() mutable { (*shared)(std::move(status)); });
   };
-  if (Status refused = read(ready); !refused.ok()) (*shared)(std::move(refused));
+  if (Status refused = read(ready, &call); !refused.ok()) (*shared)(std::move(refused));
 }
 void Engine::deliver(std::vector<raft::Message>&& messages) { loop_->deliver(std::move(messages)); }
 void Engine::run(absl::AnyInvocable<void(raft::Core&)> work) { loop_->run(std::move(work)); }

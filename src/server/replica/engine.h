@@ -87,8 +87,9 @@ class Engine {
   // Calls `ready` when the state has reached what was committed when read() was called, as confirmed by a quorum
   // (thesis 6.4): ok, or Unavailable. The call may come on the engine's thread or within deliver(), so it must not
   // block. An error ("too many requests", "server stopped") is returned at once, and `ready` is then untouched.
+  // `caller`: the client, if there is one. In a crowded queue it gets no more places than are left for others.
   using ReadReady = ReadQueue::Ready;
-  Status read(ReadReady& ready);
+  Status read(ReadReady& ready, const CallContext* caller = nullptr);
   // The same for a client's call. `next` keeps the call alive, gets errors too, and runs on the call's own thread: at
   // once, if this is that thread and no other member need be asked.
   void read_for(CallContext& call, ReadReady next);

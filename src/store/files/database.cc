@@ -305,14 +305,12 @@ Database::~Database() {
   if (!s.ok()) log_error("state: failed to close", {{"error", s.ToString()}});
 }
 
-const rocksdb::Snapshot* Database::take_snapshot() const {
+std::shared_ptr<const rocksdb::Snapshot> Database::take_snapshot() const {
   store_metrics().open_snapshots.add(1);
-  return db_->GetSnapshot();
-}
-
-void Database::release(const rocksdb::Snapshot* snapshot) const {
-  db_->ReleaseSnapshot(snapshot);
-  store_metrics().open_snapshots.add(-1);
+  return {db_->GetSnapshot(), [this](const rocksdb::Snapshot* snapshot) {
+            db_->ReleaseSnapshot(snapshot);
+            store_metrics().open_snapshots.add(-1);
+          }};
 }
 
 Status Database::write(rocksdb::WriteBatch* batch) const {
@@ -372,6 +370,16 @@ Result<bool> Database::get_meta(std::string_view key, std::string* value, bool p
   return true;
 }
 
+Result<Applied> Database::applied() const {
+  Applied applied;
+  std::string bytes;
+  const Result<bool> found = get_meta(kMetaApplied, &bytes);
+  if (!found.ok()) return found.status();
+  if (*found && !decode_applied(bytes, &applied))
+    return Status(Code::kDataLoss, "state: " + path() + ": meta record \"applied\" is damaged");
+  return applied;
+}
+
 Result<std::vector<std::pair<std::string, std::string>>> Database::records(std::string_view prefix,
                                                                            std::string_view without) const {
   std::vector<std::pair<std::string, std::string>> out;
@@ -423,6 +431,7 @@ Status Database::checkpoint(const std::string& path) const {
   // Flushes first, all column families at one point (atomic_flush), because there is no WAL to copy. What is applied
   // meanwhile may or may not be in it; what was applied before the call is. RocksDB then flushes once more by itself,
   // and finds next to nothing.
+  const std::lock_guard lock(checkpoint_mutex_);
   KV_RETURN_IF_ERROR(flush());
   std::error_code error;
   const std::string full = std::filesystem::absolute(path, error);

@@ -11,6 +11,7 @@
 #include <atomic>
 #include <chrono>
 #include <memory>
+#include <mutex>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -47,6 +48,7 @@ class Database {
 
   // Whether rows of format 2 may be written. A batch that has such a row must be passed to raise_format().
   bool may_use_format_2() const { return format_2_.load() || !may_raise_format_ || may_raise_format_(); }
+  bool has_format_2() const { return format_2_.load(); }
   void raise_format(rocksdb::WriteBatch* batch) const;
   // As in StoreOptions; SIZE_MAX while the state must keep format 1.
   size_t large_value_bytes() const { return may_use_format_2() ? large_value_bytes_ : SIZE_MAX; }
@@ -56,9 +58,8 @@ class Database {
   rocksdb::Status get(rocksdb::ColumnFamilyHandle* family, std::string_view row, rocksdb::PinnableSlice* value,
                       const rocksdb::Snapshot* snapshot = nullptr) const;
 
-  // The caller must release it.
-  const rocksdb::Snapshot* take_snapshot() const;
-  void release(const rocksdb::Snapshot* snapshot) const;
+  // The database must outlive it.
+  std::shared_ptr<const rocksdb::Snapshot> take_snapshot() const;
 
   // Without WAL.
   Status write(rocksdb::WriteBatch* batch) const;
@@ -74,6 +75,9 @@ class Database {
   // A value of meta; false when there is none. With `persisted`, as it is in the files: what a crash would leave.
   Result<bool> get_meta(std::string_view key, std::string* value, bool persisted = false) const;
 
+  // The record that each batch writes. DataLoss when it is damaged.
+  Result<Applied> applied() const;
+
   // The records (put_record) whose names start with `prefix`, by name. `without`: leaves out names with
   // this prefix; empty: none.
   Result<std::vector<std::pair<std::string, std::string>>> records(std::string_view prefix,
@@ -88,6 +92,8 @@ class Database {
 
   // Creates a separate database at `path`, which must not exist, with everything that was written before the call.
   Status checkpoint(const std::string& path) const;
+  // No checkpoint is made while this lock is held. Waits for one that is being made.
+  std::unique_lock<std::mutex> delay_checkpoints() const { return std::unique_lock(checkpoint_mutex_); }
 
   // One of RocksDB's numbers about a column family, by its name; 0 when it has none.
   uint64_t property(rocksdb::ColumnFamilyHandle* family, const std::string& name) const;
@@ -134,6 +140,7 @@ class Database {
   rocksdb::ColumnFamilyHandle* handles_[kFamilies] = {};
   uint64_t empty_memtable_bytes_[kFamilies] = {};
   WaypointKeys waypoint_keys_;
+  mutable std::mutex checkpoint_mutex_;
   std::function<bool()> may_raise_format_;
   mutable std::atomic<bool> format_2_{false};
   size_t large_value_bytes_ = 0;
@@ -148,6 +155,7 @@ constexpr std::string_view kMetaWaypointSecret = "waypoints.secret";
 constexpr std::string_view kMetaApplied = "applied";
 constexpr std::string_view kMetaCompact = "compact";         // the compact revision, durable before its effect
 constexpr std::string_view kMetaCompacted = "compact.done";  // history below this revision is compacted
+constexpr std::string_view kMetaUndoPrefix = "u/";           // rollback.h
 constexpr std::string_view kMetaRecordPrefix = "r/";         // put_record's
 
 inline rocksdb::Slice slice(std::string_view s) { return {s.data(), s.size()}; }

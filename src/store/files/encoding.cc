@@ -223,16 +223,21 @@ size_t HistoryReader::lower_bound(Rev wanted) const {
   return low;
 }
 
+constexpr char kUnfinished = 'u';
+
 std::string encode_applied(const Applied& a) {
   std::string out;
   put_fixed(&out, a.index);
   put_fixed(&out, a.term);
   put_fixed(&out, a.revision);
+  // Versions that can't roll pieces back refuse a record of this size.
+  if (a.unfinished) out += kUnfinished;
   return out;
 }
 
 bool decode_applied(std::string_view bytes, Applied* a) {
-  if (bytes.size() != 24) return false;
+  a->unfinished = bytes.size() == 25 && bytes.back() == kUnfinished;
+  if (bytes.size() != 24 && !a->unfinished) return false;
   a->index = get_fixed<uint64_t>(bytes.data());
   a->term = get_fixed<uint64_t>(bytes.data() + 8);
   a->revision = get_fixed<int64_t>(bytes.data() + 16);

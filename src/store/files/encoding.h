@@ -39,6 +39,12 @@ void encode_record(const Record& record, std::string* out);
 // False when the bytes are not a valid record. `value` points into `bytes`.
 [[nodiscard]] bool decode_record(std::string_view bytes, Record* record);
 
+inline Record tombstone() {
+  Record record;
+  record.tombstone = true;
+  return record;
+}
+
 // The record as head has it when its value is large.
 inline Record without_value(Record record) {
   record.value = {};
@@ -129,6 +135,7 @@ struct Applied {
   uint64_t index = 0;
   uint64_t term = 0;
   int64_t revision = 1;
+  bool unfinished = false;  // the state also holds pieces of the next batch (rollback.h)
 };
 std::string encode_applied(const Applied& applied);
 [[nodiscard]] bool decode_applied(std::string_view bytes, Applied* applied);

@@ -32,4 +32,9 @@ inline Status from_rocksdb(const rocksdb::Status& s, std::string_view what) {
   return {code, std::string(what) + ": " + s.ToString()};
 }
 
+// For code that needs a checkpoint, and got a copy of the state that a crash has left (rollback.h).
+inline Status unfinished_state_error(const std::string& path) {
+  return {Code::kDataLoss, "state: " + path + " holds a part of an unfinished command"};
+}
+
 }  // namespace kv::store

@@ -17,12 +17,10 @@ Result<int64_t> rewrite(const std::string& path, const Rewrite& change) {
   auto database = Database::open(options);
   if (!database.ok()) return database.status();
 
-  Applied applied;
-  std::string bytes;
-  const Result<bool> found = (*database)->get_meta(kMetaApplied, &bytes);
+  const Result<Applied> found = (*database)->applied();
   if (!found.ok()) return found.status();
-  if (*found && !decode_applied(bytes, &applied))
-    return Status(Code::kDataLoss, "state: " + path + ": meta record \"applied\" is damaged");
+  Applied applied = *found;
+  if (applied.unfinished) return unfinished_state_error(path);
   KV_CHECK(change.applied_index >= applied.index && change.applied_term >= applied.term,
            "a rewritten state does not go back");
   KV_CHECK(change.bump_revision >= 0, "a revision is never moved back");

@@ -35,6 +35,9 @@ struct StoreOptions {
   size_t read_cache_bytes = 32 << 20;  // keys that were read one by one, with their values
   // A value of this size or more is stored once, in history. A smaller one is in head too, which makes ranges quick.
   size_t large_value_bytes = 4 << 10;
+  // A batch that deletes or copies more than this is written in pieces of this size (rollback.h). A piece takes about
+  // five times as much memory.
+  size_t piece_bytes = 4 << 20;
   // Whether a state of format 1 may become one of format 2, which earlier versions can't read (docs/formats.md). Called
   // for each batch, on any thread. Empty: it may.
   std::function<bool()> may_raise_format;

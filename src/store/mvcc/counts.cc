@@ -113,6 +113,25 @@ int64_t BlockCounts::revision() const {
   return revision_;
 }
 
+Result<bool> BlockCounts::update_slowly(int64_t revision, absl::FunctionRef<Status(Update&)> add) {
+  const std::lock_guard reshaping(reshaping_);
+  BlockCounts copy(revision, {static_cast<size_t>(keys_per_block_), blocks_per_chunk_});
+  {
+    const std::lock_guard lock(mutex_);
+    copy.chunks_ = chunks_;
+    copy.epoch_ = ++epoch_;  // so it copies each chunk before it changes it
+  }
+  {
+    Update on_copy(copy);
+    KV_RETURN_IF_ERROR(add(on_copy));
+  }
+  Update update(*this);
+  chunks_.swap(copy.chunks_);
+  oversized_.merge(copy.oversized_);
+  undersized_.merge(copy.undersized_);
+  return update.finish(revision);
+}
+
 std::optional<BlockCounts::Range> BlockCounts::take_oversized() {
   const std::lock_guard lock(mutex_);
   while (!oversized_.empty()) {
@@ -127,7 +146,7 @@ std::optional<BlockCounts::Range> BlockCounts::take_oversized() {
 }
 
 void BlockCounts::merge_undersized() {
-  const std::lock_guard lock(mutex_);
+  const std::lock_guard reshaping(reshaping_), lock(mutex_);
   while (!undersized_.empty()) {
     const std::string begin = *undersized_.begin();
     undersized_.erase(undersized_.begin());
@@ -158,7 +177,7 @@ void BlockCounts::merge_undersized() {
 
 Status BlockCounts::split(const std::string& begin, std::vector<Block> pieces, int64_t revision,
                           const Difference& difference) {
-  const std::lock_guard lock(mutex_);
+  const std::lock_guard reshaping(reshaping_), lock(mutex_);
   KV_RETURN_IF_ERROR(difference(revision, revision_, &pieces));
   const Position p = locate(begin);
   KV_CHECK(block(p).begin == begin && pieces.front().begin == begin, "blocks are split and joined by one thread");

@@ -8,6 +8,7 @@
 #pragma once
 
 #include <absl/container/flat_hash_set.h>
+#include <absl/functional/function_ref.h>
 
 #include <cstdint>
 #include <functional>
@@ -90,6 +91,10 @@ class BlockCounts {
     std::optional<Position> at_;
   };
 
+  // The same for an update that takes long. `add` changes a copy, so only the housekeeper waits for it. Returns what
+  // Update::finish() does.
+  Result<bool> update_slowly(int64_t revision, absl::FunctionRef<Status(Update&)> add);
+
   // ---- housekeeping: one thread in the background ----
   struct Range {
     std::string begin, end;  // end empty: to the last key
@@ -128,6 +133,7 @@ class BlockCounts {
   const int64_t keys_per_block_;
   const size_t blocks_per_chunk_;
 
+  std::mutex reshaping_;      // held while blocks are split or joined, or a copy is changed; taken before mutex_
   mutable std::mutex mutex_;  // guards all below
   MutableChunks chunks_;      // never empty, nor is any chunk
   int64_t revision_;

@@ -125,4 +125,12 @@ void ReadCache::erase(std::string_view key) {
   if (shard.used) shard.cache.erase(key);
 }
 
+void ReadCache::clear() {
+  for (Shard& shard : shards_) {
+    const std::lock_guard lock(shard.mutex);
+    ++shard.erased;
+    shard.cache.clear();
+  }
+}
+
 }  // namespace kv::store

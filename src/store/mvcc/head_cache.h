@@ -30,6 +30,7 @@ class HeadCache {
   // Replaces the key's entry. One that is too large for this cache is left out.
   void set(std::string_view key, std::string_view value);
   void erase(std::string_view key);
+  void clear() { end_ += ring_bytes_; }  // all entries count as overwritten
   // Starts to load what find() will read into the CPU's cache.
   void prefetch(std::span<const std::string_view> keys) const;
 
@@ -70,6 +71,7 @@ class ReadCache {
   // Does nothing if the key may have changed since the ticket was given.
   void add(std::string_view key, std::string_view record, uint64_t ticket);
   void erase(std::string_view key);
+  void clear();
 
  private:
   struct alignas(64) Shard {

@@ -30,6 +30,13 @@ void RecentChanges::add(Entry entry) {
   }
 }
 
+void RecentChanges::clear(int64_t since) {
+  const std::lock_guard lock(mutex_);
+  entries_.clear();
+  bytes_ = 0;
+  since_ = since;
+}
+
 std::shared_ptr<const std::string> RecentChanges::find(Rev rev, Rev* first) const {
   const std::lock_guard lock(mutex_);
   auto it = std::upper_bound(entries_.begin(), entries_.end(), rev,

@@ -38,6 +38,8 @@ class RecentChanges {
 
   // Called on one thread, before the records' revision becomes visible to readers.
   void add(Entry entry);
+  // Drops all records. The next one follows the revision `since`.
+  void clear(int64_t since);
 
   // The record that holds `rev`, if the ring reaches back that far. Any thread.
   std::shared_ptr<const std::string> find(Rev rev, Rev* first) const;

@@ -29,7 +29,7 @@ class Housekeeper {
     HeadGuard& guard;
     BlockCounts& counts;
     const RecentChanges& recent;
-    CommittedView::Published& published;
+    Published& published;
     uint64_t changes_per_checkpoint;
     size_t changes_per_compaction_step;
     size_t compaction_batch;

@@ -40,6 +40,24 @@ Status HeadIterator::record(Record* record) const {
   return decode_record(rows_.value(), record) ? Status() : damaged_head(key());
 }
 
+Moment Published::moment(const Database& database) const {
+  const std::lock_guard lock(mutex_);
+  if (frozen_.snapshot) return frozen_;
+  const int64_t below = compacted.load(std::memory_order_acquire);
+  return {database.take_snapshot(), below};
+}
+
+void Published::freeze(const Database& database) {
+  Moment now = moment(database);
+  const std::lock_guard lock(mutex_);
+  frozen_ = std::move(now);
+}
+
+void Published::resume() {
+  const std::lock_guard lock(mutex_);
+  frozen_ = {};
+}
+
 CommittedView::CommittedView(const Database& database, const RecentChanges& recent, const BlockCounts& counts,
                              const Published& published, bool with_snapshot, ReadCache* cache)
     : database_(database),
@@ -48,20 +66,14 @@ CommittedView::CommittedView(const Database& database, const RecentChanges& rece
       published_(published),
       cache_(with_snapshot ? nullptr : cache) {
   do {
-    if (snapshot_ != nullptr) database_.release(snapshot_);
     // Everything up to this revision is visible to all later reads. What they find may be newer;
     // then the chain leads back.
     current_ = published_.revision.load(std::memory_order_acquire);
-    compacted_ = published_.compacted.load(std::memory_order_acquire);
-    if (with_snapshot) snapshot_ = database_.take_snapshot();
+    moment_ = with_snapshot ? published_.moment(database_)
+                            : Moment{nullptr, published_.compacted.load(std::memory_order_acquire)};
     compact_revision_ = published_.compact_revision.load(std::memory_order_acquire);
     // A tombstone that is newer than current_ may already be gone when a compaction has passed it.
   } while (compact_revision_ > current_);
-}
-
-CommittedView::~CommittedView() {
-  history_.reset();
-  if (snapshot_ != nullptr) database_.release(snapshot_);
 }
 
 Result<bool> CommittedView::settle_committed(std::string_view key, Record* record, int64_t at, Values values) {
@@ -72,9 +84,9 @@ Result<bool> CommittedView::settle_committed(std::string_view key, Record* recor
     const Status loaded = history_->load_value(key, record);
     if (loaded.ok()) return true;
     // Without a snapshot, the value may have been replaced and compacted meanwhile.
-    return snapshot_ == nullptr ? commit_came_between() : loaded;
+    return snapshot() == nullptr ? commit_came_between() : loaded;
   }
-  if (snapshot_ == nullptr) return commit_came_between();
+  if (snapshot() == nullptr) return commit_came_between();
   return settle(key, record, at, compact_revision_, *history_,
                 [this](Rev rev, Change* change) { return history_->find(rev, change); });
 }
@@ -85,7 +97,7 @@ Result<bool> CommittedView::newest(std::string_view key, Record* record) {
     KV_CHECK(decode_record(*value_.GetSelf(), record), "it was decoded before it was cached");
     return true;
   }
-  const rocksdb::Status s = database_.get(database_.head(), key, &value_, snapshot_);
+  const rocksdb::Status s = database_.get(database_.head(), key, &value_, snapshot());
   if (s.IsNotFound()) return false;
   if (!s.ok()) return from_rocksdb(s, "state: reading head");
   if (!decode_record(view(value_), record)) return damaged_head(key);
@@ -102,14 +114,14 @@ Result<bool> CommittedView::get(std::string_view key, int64_t at, Values values,
     return there;
   }
   // The key may have existed at current(), and its tombstone may already be gone.
-  const bool unsure = snapshot_ == nullptr && published_.compact_revision.load(std::memory_order_acquire) > current_;
+  const bool unsure = snapshot() == nullptr && published_.compact_revision.load(std::memory_order_acquire) > current_;
   if (unsure) return commit_came_between();
   return false;
 }
 
 Status CommittedView::scan(const KeyRange& range, int64_t at, bool reverse, Values values, Visitor visit) {
-  KV_CHECK(snapshot_ != nullptr, "a scan needs a snapshot");
-  HeadIterator it(database_, snapshot_, range, reverse, room_);
+  KV_CHECK(snapshot() != nullptr, "a scan needs a snapshot");
+  HeadIterator it(database_, snapshot(), range, reverse, room_);
   for (; it.valid(); it.next()) {
     Record record;
     KV_RETURN_IF_ERROR(it.record(&record));

@@ -11,11 +11,12 @@
 #include <array>
 #include <atomic>
 #include <memory>
+#include <mutex>
 #include <optional>
 #include <string>
 #include <string_view>
-
 #include <utility>
+
 #include "base/status.h"
 #include "store/files/database.h"
 #include "store/keys/key_range.h"
@@ -84,27 +85,44 @@ class View {
   size_t walked_bytes_ = 0;
 };
 
+// The rows at one point in time.
+struct Moment {
+  std::shared_ptr<const rocksdb::Snapshot> snapshot;
+  int64_t compacted = 0;  // as in HistoryFiles
+};
+
+// What readers may see of a database. Any thread.
+class Published {
+ public:
+  // Of the last commit, and of the last compaction; the latter is set before anything is removed.
+  std::atomic<int64_t> revision{1};
+  std::atomic<int64_t> compact_revision{-1};
+  // History below this revision is compacted; set after that is done.
+  std::atomic<int64_t> compacted{0};
+
+  // Has all that was committed before the call, and whole batches only.
+  Moment moment(const Database& database) const;
+  // Readers stay at the present moment until resume(), while a batch is written in pieces.
+  void freeze(const Database& database);
+  void resume();
+
+ private:
+  mutable std::mutex mutex_;  // guards the next
+  Moment frozen_;
+};
+
 // The committed state, for readers on any thread. A view is used by one thread, for one request.
 class CommittedView final : public View {
  public:
-  struct Published {
-    // Of the last commit, and of the last compaction; the latter is set before anything is removed.
-    std::atomic<int64_t> revision{1};
-    std::atomic<int64_t> compact_revision{-1};
-    // History below this revision is compacted; set after that is done.
-    std::atomic<int64_t> compacted{0};
-  };
-
   // Without a snapshot it costs least and serves one call of get(), at current() only. It returns kAborted when a
   // commit happened in between; the caller must then ask again. Only such a view uses `cache`.
   CommittedView(const Database& database, const RecentChanges& recent, const BlockCounts& counts,
                 const Published& published, bool with_snapshot, ReadCache* cache = nullptr);
-  ~CommittedView() override;
 
   int64_t current() const { return current_; }
   int64_t compact_revision() const { return compact_revision_; }
-  const rocksdb::Snapshot* snapshot() const { return snapshot_; }
-  HistoryFiles history_files() const { return {database_, snapshot_, compacted_}; }
+  const rocksdb::Snapshot* snapshot() const { return moment_.snapshot.get(); }
+  HistoryFiles history_files() const { return {database_, snapshot(), moment_.compacted}; }
 
   // Each row that scan() and count() pass counts as a look, returned or not: a reader may ask for keys that are all
   // deleted, or did not exist yet. Both end early when the room is full, and their results must then not be used.
@@ -133,10 +151,9 @@ class CommittedView final : public View {
   const Published& published_;
   ReadCache* const cache_;
   AnswerRoom* room_ = nullptr;
-  const rocksdb::Snapshot* snapshot_ = nullptr;
+  Moment moment_;  // outlives history_
   int64_t current_ = 0;
   int64_t compact_revision_ = -1;
-  int64_t compacted_ = 0;
   rocksdb::PinnableSlice value_;
   std::optional<HistoryCursor> history_;
 };

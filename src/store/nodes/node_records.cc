@@ -102,7 +102,8 @@ Result<std::optional<std::string>> NodeRecords::directory_on(int64_t lease) cons
 }
 
 void NodeRecords::change(std::string name, std::optional<std::string> value) {
-  bytes_ += name.size() + (value ? value->size() : 0);
+  constexpr size_t kAroundChange = 64;
+  bytes_ += name.size() + (value ? value->size() : 0) + kAroundChange;
   changed_[std::move(name)] = std::move(value);
 }
 

@@ -50,6 +50,11 @@ class NodeRecords {
   const Changed& changed() const { return changed_; }
   // About the size of changed().
   size_t bytes() const { return bytes_; }
+  // The database has the changes now.
+  void forget_changes() {
+    changed_.clear();
+    bytes_ = 0;
+  }
 
  private:
   void change(std::string name, std::optional<std::string> value);

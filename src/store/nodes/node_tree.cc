@@ -363,7 +363,7 @@ class Writing {
       KV_RETURN_IF_ERROR(state_.remove(path()));
       KV_RETURN_IF_ERROR(release(*before));
     } else {
-      KV_RETURN_IF_ERROR(remove_tree(state_, path()));
+      KV_RETURN_IF_ERROR(state_.remove_tree(path()));
       KV_RETURN_IF_ERROR(release(*before));
     }
     Node* node = response_->mutable_node();
@@ -479,24 +479,6 @@ Result<bool> read_node(NodeReader& state, const NodeRequest& request, size_t max
 
 Status write_node(NodeWriter& state, const NodeRequest& request, NodeResponse* response) {
   return Writing(state, request, response).run();
-}
-
-Status remove_tree(NodeWriter& state, const std::string& path) {
-  // Nothing can be deleted during the scans, so they only collect.
-  std::vector<std::string> files, directories;
-  KV_RETURN_IF_ERROR(state.files(below_begin(path), below_end(path), [&files](std::string_view key, const NodeFile&) {
-    files.emplace_back(key);
-    return true;
-  }));
-  KV_RETURN_IF_ERROR(state.directories(below_begin(path), below_end(path),
-                                       [&directories](const std::string& directory, const NodeDirectory&) {
-                                         directories.push_back(directory);
-                                         return true;
-                                       }));
-  for (const std::string& file : files) KV_RETURN_IF_ERROR(state.remove(file));
-  for (const std::string& directory : directories) state.remove_directory(directory);
-  state.remove_directory(path);
-  return {};
 }
 
 }  // namespace kv::store

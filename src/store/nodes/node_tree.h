@@ -65,7 +65,8 @@ class NodeWriter : public NodeReader {
   virtual Result<int64_t> put(const std::string& path, const std::string& value, int64_t lease) = 0;
   virtual Status remove(const std::string& path) = 0;
   virtual void put_directory(const std::string& path, const kvdpb::NodeDirectory& directory) = 0;
-  virtual void remove_directory(const std::string& path) = 0;
+  // Removes the directory with all keys and directories below it.
+  virtual Status remove_tree(const std::string& path) = 0;
   // Grants a lease for one node.
   virtual Status grant(int64_t lease, int64_t ttl_s, const kvdpb::NodeLease& node) = 0;
   // Ends `lease` if it was granted for this node and nothing is attached to it any more. Returns what the
@@ -91,8 +92,6 @@ Result<bool> read_node(NodeReader& state, const kvdpb::NodeRequest& request, siz
                        kvdpb::NodeResponse* response);
 // PUT, POST and DELETE. A call that answers with an error code has changed nothing.
 Status write_node(NodeWriter& state, const kvdpb::NodeRequest& request, kvdpb::NodeResponse* response);
-// The directory's lease has ended: removes it with everything below.
-Status remove_tree(NodeWriter& state, const std::string& path);
 
 // [begin, end) of the keys below a directory.
 std::string below_begin(std::string_view directory);

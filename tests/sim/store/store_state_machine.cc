@@ -47,6 +47,7 @@ void StoreStateMachine::open() {
   options.read_cache_bytes = 64 << 10;
   options.large_value_bytes = 30;  // so that both kinds of values occur
   options.keys_per_block = 8;
+  options.piece_bytes = 300;
   options.changes_per_checkpoint = 50;
   options.changes_per_compaction_step = world_.options->changes_per_compaction_step;
   options.flush_on_close = false;

@@ -1,0 +1,213 @@
+#!/usr/bin/env python3
+"""Short requests that make the store read or write much.
+
+usage: large_commands_test.py KVD
+"""
+import contextlib
+import http.client
+import json
+import tempfile
+import unittest
+import urllib.error
+import urllib.request
+from concurrent.futures import ThreadPoolExecutor
+
+from http2 import GRPC, Connection, field, head, message
+from kvd_process import Refused, b64, cluster, until
+from one_member import KVD, LARGE, OneMember
+
+EVERYTHING = {"key": b64("\0"), "range_end": b64("\0")}
+
+
+def fill(member, keys, key_bytes):
+    """With keys below /d that have the lease 7."""
+    member.call("/v3/lease/grant", {"TTL": 3600, "ID": 7}, timeout=60)
+    for first in range(0, keys, 25):
+        puts = [{"request_put": {"key": b64(f"/d/{n}".ljust(key_bytes, "x")), "lease": 7}} for n in range(first, first + 25)]
+        member.call("/v3/kv/txn", {"success": puts}, timeout=60)
+
+
+def count(member):
+    return int(member.call("/v3/kv/range", {**EVERYTHING, "count_only": True}, timeout=60).get("count", 0))
+
+
+class LargeDeletions(OneMember):
+    """Each deletes 120 MB of keys or directories."""
+    KEYS, KEY_BYTES = 6000, 20_000
+
+    def v2(self, method, path):
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.member.client, timeout=120)) as connection:
+            connection.request(method, "/v2/keys" + path)
+            return connection.getresponse().status
+
+    def keys_are_gone(self):
+        with contextlib.suppress(Refused):  # reads wait for the deletion
+            return count(self.member) == 0
+
+    def delete(self, path, request):
+        fill(self.member, self.KEYS, self.KEY_BYTES)
+        with contextlib.suppress(Refused):  # it may time out on a slow machine
+            self.member.call(path, request, timeout=120)
+        until(self.keys_are_gone)
+        self.expect_little_memory()
+
+    def test_of_a_range(self):
+        self.delete("/v3/kv/deleterange", EVERYTHING)
+
+    def test_of_a_lease(self):
+        self.delete("/v3/lease/revoke", {"ID": 7})
+
+    def test_of_directories(self):
+        paths = [f"/d/{n}".ljust(4000, "x") + "/a/b?dir=true" for n in range(10_000)]  # three directories each
+        with ThreadPoolExecutor(8) as threads:
+            self.assertEqual(set(threads.map(lambda path: self.v2("PUT", path), paths)), {201})
+        self.v2("DELETE", "/d?recursive=true")
+        until(lambda: self.v2("GET", "/d") == 404)
+        self.expect_little_memory()
+
+    def test_the_keys_of_a_lease_count_against_the_budget(self):
+        fill(self.member, 2 * self.KEYS, self.KEY_BYTES)
+        with self.assertRaisesRegex(Refused, "memory"):
+            self.member.call("/v3/lease/timetolive", {"ID": 7, "keys": True}, timeout=120)
+        self.expect_little_memory()
+
+
+class KeysOfALease(unittest.TestCase):
+    def test_a_follower_lists_more_than_fits_in_a_message_between_members(self):
+        members = cluster(KVD, self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-large-")), 2)
+        for member in members:
+            self.addCleanup(member.start().end)
+        for member in members:
+            until(member.serves)
+        fill(members[0], 500, 10_000)
+        for member in members:
+            self.assertEqual(len(member.call("/v3/lease/timetolive", {"ID": 7, "keys": True}, timeout=60)["keys"]), 500)
+
+
+class DeletedRows(OneMember):
+    def flags(self, directory):
+        return ["--memory-budget=2GiB"]  # so that RocksDB merges nothing away meanwhile
+
+    def setUp(self):
+        super().setUp()
+        member, everything = self.member, {"key": b64("/a/"), "range_end": b64("/a0")}
+        member.call("/v3/lease/grant", {"TTL": 3600, "ID": 7}, timeout=60)
+        for first in range(0, 50_000, 125):
+            puts = [{"request_put": {"key": b64(f"/a/{n}"), "lease": 7}} for n in range(first, first + 125)]
+            member.call("/v3/kv/txn", {"success": puts}, timeout=60)
+        member.call("/v3/kv/deleterange", everything, timeout=60)
+        revision = member.put("z", "", timeout=60)["header"]["revision"]
+        member.call("/v3/kv/compaction", {"revision": revision, "physical": True}, timeout=60)
+        self.ranges = [{"request_range": everything}] * 60
+
+    def cost(self, thread, work):
+        """The CPU seconds that `work` takes on that thread."""
+        before = self.cpu_seconds(thread)
+        with contextlib.suppress(Refused):
+            work()
+        return self.cpu_seconds(thread) - before
+
+    def test_transactions_do_not_pass_them_on_a_thread_that_others_need(self):
+        def txn(operations):
+            return lambda: self.member.call("/v3/kv/txn", {"success": operations}, timeout=120)
+
+        nested = [{"request_txn": {"success": self.ranges}}] * 60
+        self.assertLess(self.cost("api-io-0", txn(self.ranges * 2)), 0.2)
+        self.assertLess(self.cost("kvd-apply", txn(nested)), 0.2)
+        self.assertLess(self.cost("kvd-apply", txn(nested + [{"request_put": {"key": b64("z")}}])), 6)
+
+    def test_a_deep_path_passes_them_twice_and_not_at_each_level(self):
+        def delete(depth):
+            url = f"http://127.0.0.1:{self.member.client}/v2/keys" + "/d" * depth
+            for _ in range(5):
+                with self.assertRaises(urllib.error.HTTPError) as refusal:
+                    urllib.request.urlopen(urllib.request.Request(url, method="DELETE"), timeout=120)
+                refusal.exception.close()
+
+        deep = "/d" * 40
+        for first in range(0, 20_000, 125):
+            puts = [{"request_put": {"key": b64(f"{deep}/{n}")}} for n in range(first, first + 125)]
+            self.member.call("/v3/kv/txn", {"success": puts}, timeout=60)
+        self.member.call("/v3/kv/deleterange", {"key": b64("/d/"), "range_end": b64("/d0")}, timeout=60)
+        self.assertLess(self.cost(None, lambda: delete(40)), 0.2 + 8 * self.cost(None, lambda: delete(1)))
+
+    def test_keep_alives_pass_them_on_a_worker(self):
+        member = self.member
+        for name in "root", "other":
+            member.call("/v3/auth/user/add", {"name": name, "password": "password"}, timeout=60)
+        member.call("/v3/auth/user/grant", {"user": "root", "role": "root"}, timeout=60)
+        member.call("/v3/auth/enable", {}, timeout=60)
+        token = member.call("/v3/auth/authenticate", {"name": "other", "password": "password"}, timeout=60)["token"]
+
+        def keep_alive():
+            with contextlib.closing(Connection(member.client)) as connection:
+                block = head("/etcdserverpb.Lease/LeaseKeepAlive", token=token, **GRPC)
+                connection.request(1, block, message(b"\x08\7") * 300, end=False)
+                until(lambda: self.metric("grpc_server_msg_sent_total.*LeaseKeepAlive") == 300, what="answers")
+
+        self.assertLess(self.cost("api-io-0", keep_alive), self.cpu_seconds("kvd-reads"))
+
+    def test_revocations_pass_them_once(self):
+        def cost(lease):
+            before = self.cpu_seconds()
+            for _ in range(300):
+                self.member.call("/v3/lease/revoke", {"ID": lease}, timeout=60)
+                self.member.call("/v3/lease/grant", {"TTL": 3600, "ID": lease}, timeout=60)
+            return self.cpu_seconds() - before
+
+        self.member.call("/v3/lease/grant", {"TTL": 3600, "ID": 8}, timeout=60)
+        self.assertLess(cost(7), 2 * cost(8) + 0.3)
+
+
+class DeepPaths(OneMember):
+    def status(self, method, path):
+        request = urllib.request.Request(f"http://127.0.0.1:{self.member.client}/v2/keys{path}", method=method)
+        try:
+            with urllib.request.urlopen(request, timeout=60) as answer:
+                return answer.status
+        except urllib.error.HTTPError as refusal:
+            with refusal:
+                return json.load(refusal)["errorCode"]
+
+    def test_a_write_creates_only_so_many_bytes_of_directories(self):
+        long = "/" + "x" * 4000
+        self.assertEqual([self.status("PUT", path) for path in (long + "/d/k", "/d" * 48)], [201, 201])
+        self.assertEqual([self.status("PUT", long + "/d/d/k"), self.status("POST", long + "/d/d")], [210, 210])
+
+    def test_a_deeper_key_that_exists_can_be_changed_and_deleted(self):
+        path = "/" + "x" * 4000 + "/d" * 40
+        self.member.put(path, "v", timeout=60)
+        calls = ("GET", ""), ("PUT", "?prevValue=v&value=w"), ("PUT", "?prevExist=true&value=x"), ("DELETE", "")
+        self.assertEqual([self.status(method, path + query) for method, query in calls], [200] * 4)
+
+
+class CopyingWrites(OneMember):
+    QUOTA = 32 << 20
+
+    def flags(self, directory):
+        return [f"--quota-backend-bytes={self.QUOTA}"]
+
+    def copy(self, times):
+        before = self.answers()
+        self.send_unread("/etcdserverpb.KV/Put", [field(1, b"k") + b"\x28\1"] * times)  # ignore_value
+        until(lambda: self.answers() == before + times, what="all answers")
+
+    def answers(self):
+        return self.metric('grpc_server_handled_total.*grpc_method="Put"')
+
+    def writes(self):
+        return self.metric("\netcd_mvcc_put_total")
+
+    def test_a_burst_of_them_ends_at_the_quota(self):
+        self.member.put("k", LARGE, timeout=60)
+        self.copy(300)
+        self.assertLess(self.writes() * len(LARGE), 3 * self.QUOTA)
+
+    def test_small_ones_all_succeed(self):
+        self.member.put("k", "small", timeout=60)
+        self.copy(30)
+        self.assertEqual(self.writes(), 31)
+
+
+if __name__ == "__main__":
+    unittest.main()

@@ -1,0 +1,64 @@
+"""A test case with one member that has a small memory budget. Takes the path of kvd from the command line."""
+import contextlib
+import os
+import re
+import sys
+import tempfile
+import unittest
+import urllib.request
+from pathlib import Path
+
+from http2 import GRPC, Connection, head, message
+from json_stream import JsonStream
+from kvd_process import Member, free_port, until
+
+KVD = os.path.abspath(sys.argv.pop(1))
+BUDGET_MIB = 128
+LARGE = os.urandom(700_000).hex()
+
+
+class OneMember(unittest.TestCase):
+    def flags(self, directory):
+        return []
+
+    def setUp(self):
+        directory = self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-costly-"))
+        self.dns = free_port()
+        flags = [f"--memory-budget={BUDGET_MIB}MiB", f"--listen-dns=127.0.0.1:{self.dns}", *self.flags(directory)]
+        self.member = Member(KVD, "m", directory + "/m", directory + "/log", flags).start()
+        self.addCleanup(self.member.end)
+        until(self.member.serves)
+        self.proc = Path(f"/proc/{self.member.process.pid}")
+
+    def stream(self):
+        return self.enterContext(JsonStream(self.member.client))
+
+    def expect_little_memory(self):
+        self.member.put("still", "serves", timeout=60)
+        self.assertLess(self.peak_mib(), 2 * BUDGET_MIB)
+
+    def peak_mib(self):
+        return int(re.search(r"VmHWM:\s*(\d+)", (self.proc / "status").read_text())[1]) >> 10
+
+    def cpu_seconds(self, thread=None):
+        """Of the process, or of its threads with that name."""
+        parts = [t for t in self.proc.glob("task/*") if (t / "comm").read_text() == f"{thread}\n"] if thread else [self.proc]
+        self.assertTrue(parts)
+        return sum(int(n) for p in parts for n in (p / "stat").read_text().split()[13:15]) / os.sysconf("SC_CLK_TCK")
+
+    def refused_watch_streams(self):
+        return self.metric('"ResourceExhausted",grpc_method="Watch"')
+
+    def metric(self, pattern):
+        """The sum of the series that match."""
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.member.client}/metrics", timeout=60) as page:
+            return sum(map(float, re.findall(pattern + r".* (\S+)\n", page.read().decode())))
+
+    def send_unread(self, path, bodies, compressed=False):
+        """Makes a call for each body, all on one connection, and reads no answer."""
+        connection = self.enterContext(contextlib.closing(Connection(self.member.client, window=0)))
+        connection.socket.settimeout(120)
+        block = head(path, **GRPC, **({"grpc_encoding": "gzip"} if compressed else {}))
+        for number, body in enumerate(bodies):
+            connection.request(2 * number + 1, block, message(body, compressed))
+        return connection
