@@ -188,7 +188,7 @@ void LocalMember::lease_leases(CallPtr call, std::unique_ptr<LeaseLeasesRequest>
         *call,
         [&](const store::Rights& rights) {
           KV_RETURN_IF_ERROR(rights.permit_to_read_keys({}));  // there may be no lease, but there must be a user
-          for (const store::Lease& lease : leases_.leases()) {
+          for (const store::Lease& lease : store_->leases()) {
             if (call->cancelled()) return errors::canceled();
             KV_RETURN_IF_ERROR(rights.permit_to_read_lease(lease.id));
           }
@@ -196,7 +196,7 @@ void LocalMember::lease_leases(CallPtr call, std::unique_ptr<LeaseLeasesRequest>
         },
         [&] {
           response.Clear();
-          for (const store::Lease& lease : leases_.leases()) response.add_leases()->set_id(lease.id);
+          for (const int64_t id : leases_.lease_ids()) response.add_leases()->set_id(id);
           return Status();
         });
     if (!read.ok()) return done(std::move(read), {});

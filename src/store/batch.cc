@@ -328,10 +328,6 @@ void Batch::change(std::string_view key, Record record, const Record* before) {
 }
 
 void Batch::undo() {
-  if (command_has_pieces_) {
-    if (failure_.ok()) failure_ = roll_back_command();
-    return;
-  }
   while (changes_.size() > changes_before_) {
     const Change last = changes_.at(changes_.size() - 1);
     const std::string key(last.key);
@@ -354,7 +350,7 @@ Status Batch::finish(Status status) {
   } else {
     undo();
     // Other members may not get this error: this member's state would diverge from theirs.
-    if (status.code() == Code::kInternal || status.code() == Code::kDataLoss) failure_ = status;
+    if (status.code() == Code::kInternal || status.code() == Code::kDataLoss || command_has_pieces_) failure_ = status;
   }
   counts_ = {};
   if (!deleted_.empty()) deleted_ = {};
@@ -380,7 +376,6 @@ Status Batch::txn_put(const etcdserverpb::PutRequest& request, etcdserverpb::Put
   Record record;
   std::string kept;
   if (request.ignore_value()) {
-    if (command_bytes_ + before.value.size() > kMaxCopiedBytes) return writes_too_much_error();
     kept = before.value;  // may be in the record that is about to grow
     record.value = kept;
   } else {

@@ -293,11 +293,6 @@ class Batch final : public ApplyBatch, private View, private TxnState {
   // Moves the changes from memory to the database, if they are a piece. Nothing that was read before stays valid.
   Status write_piece_if_full();
   Status write_piece();
-  // Undoes a command that has written pieces.
-  Status roll_back_command();
-  void forget_changes();
-  // After a rollback to `revision`.
-  void forget_cached(int64_t revision);
 
   // The steps of commit(). `newest`: of BatchChanges.
   void write_changes(const std::vector<uint32_t>& newest, rocksdb::WriteBatch* batch);
@@ -331,7 +326,7 @@ class Batch final : public ApplyBatch, private View, private TxnState {
   size_t bytes_ = 0;            // ... and those before it
   size_t unwritten_bytes_ = 0;  // of changes_
   std::optional<Pieces> pieces_;
-  bool command_has_pieces_ = false;
+  bool command_has_pieces_ = false;  // so undo() can no longer undo it
   bool has_node_calls_ = false;
   std::optional<Applied> sealed_;
   size_t max_answer_bytes_ = SIZE_MAX;

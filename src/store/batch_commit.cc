@@ -190,11 +190,6 @@ Status Batch::write_piece() {
   for (size_t i = 0; i < changes_.size(); ++i) context_.cache->erase(changes_.key_at(i));
   update_read_caches();
   pieces_->changes += changes_.size();
-  forget_changes();
-  return {};
-}
-
-void Batch::forget_changes() {
   changes_.clear();
   changes_before_ = 0;
   unwritten_bytes_ = 0;
@@ -202,30 +197,17 @@ void Batch::forget_changes() {
   finished_.clear();
   leases_.forget_moves();
   history_.reset();  // its iterator does not see later writes
-}
-
-// Its first piece has also written the earlier commands, so all changes in memory are its own.
-Status Batch::roll_back_command() {
-  forget_changes();
-  KV_RETURN_IF_ERROR(roll_back_changes(history_files(), revision_));
-  forget_cached(revision_);
   return {};
 }
 
-void Batch::forget_cached(int64_t revision) {
-  leases_.rolled_back();
-  context_.recent->clear(revision);
-  context_.read_cache->clear();
-}
-
 Batch::~Batch() {
-  if (!pieces_) return;
-  // After a failure the member stops, and its next start rolls back.
-  if (failure_.ok() && !sealed_) {
-    const Status status = roll_back_batch(*context_.database);
-    KV_CHECK(status.ok(), "state: rolling back a batch: " + status.to_string());
-    forget_cached(context_.revision);
-  }
+  // After a failure readers stay where they are. The member stops, and its next start rolls back.
+  if (!pieces_ || !failure_.ok() || sealed_) return;
+  const Status status = roll_back_batch(*context_.database);
+  KV_CHECK(status.ok(), "state: rolling back a batch: " + status.to_string());
+  leases_.rolled_back();
+  context_.recent->clear(context_.revision);
+  context_.read_cache->clear();
   context_.published->resume();
 }
 

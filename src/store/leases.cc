@@ -178,15 +178,21 @@ Result<std::vector<std::string>> LeaseChanges::keys(const Database& database, in
 
 Result<std::optional<std::string>> LeaseChanges::next_key(const Database& database, int64_t id,
                                                           std::string_view from) const {
-  std::string& unmoved = next_unmoved_.try_emplace({id, std::string(from)}, from).first->second;
-  const std::string prefix = lease_key_row(id, "");
-  const RowRange rest{prefix + unmoved, RowRange::with_prefix(prefix).end};
+  std::pair<int64_t, std::string> search(id, from);
+  const auto known = last_moved_.find(search);
+  const RowRange rest{lease_key_row(id, known != last_moved_.end() ? known->second : from),
+                      RowRange::with_prefix(lease_key_row(id, "")).end};
   std::optional<std::string> key;
+  std::string_view moved;
   KV_RETURN_IF_ERROR(table_.detached_.scan(database, database.lease(), rest, [&](std::string_view row) {
-    unmoved = row.substr(kRowPrefix);
-    if (!before_.contains(unmoved)) key = unmoved;
+    if (const auto it = before_.find(row.substr(kRowPrefix)); it != before_.end()) {
+      moved = it->first;
+    } else {
+      key = row.substr(kRowPrefix);
+    }
     return !key;
   }));
+  if (!moved.empty()) last_moved_[std::move(search)] = moved;
   const auto attached = attached_.lower_bound({id, std::string(from)});
   if (attached != attached_.end() && attached->first == id && (!key || attached->second < *key)) key = attached->second;
   return key;
@@ -223,7 +229,7 @@ void LeaseChanges::write_keys(const Database& database, rocksdb::WriteBatch* bat
 void LeaseChanges::forget_moves() {
   before_.clear();
   attached_.clear();
-  next_unmoved_.clear();
+  last_moved_.clear();
 }
 
 void LeaseChanges::rolled_back() {

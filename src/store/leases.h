@@ -113,9 +113,9 @@ class LeaseChanges {
   std::map<std::string, int64_t, std::less<>> before_;
   // The leases that these keys have now, if any, and the keys.
   std::set<std::pair<int64_t, std::string>> attached_;
-  // Where the search for the next key of a lease, from some key on, reached a key that the batch has not moved. Later
-  // searches need not start before it: moved keys are found in attached_.
-  mutable std::map<std::pair<int64_t, std::string>, std::string> next_unmoved_;
+  // The last moved key that the search for the next key of a lease, from some key on, has passed. Later searches need
+  // not start before it: moved keys are found in attached_. The values point into before_.
+  mutable std::map<std::pair<int64_t, std::string>, std::string_view> last_moved_;
 };
 
 }  // namespace kv::store

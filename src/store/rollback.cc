@@ -4,6 +4,7 @@
 #include "store/files/errors.h"
 #include "store/files/row_iterator.h"
 #include "store/leases.h"
+#include "store/mvcc/history.h"
 
 namespace kv::store {
 namespace {
@@ -38,13 +39,8 @@ class KeyRestorer {
     return batch_.GetDataSize() >= kRestoredBytesPerWrite ? write() : Status();
   }
 
-  // Keeps only the first `count` changes of a history record. The others must have been undone.
-  void shorten(const HistoryReader& record, size_t count) {
-    const std::string row = history_key(record.rev(0));
-    HistoryBuilder kept;
-    for (size_t i = 0; i < count; ++i) kept.add_encoded(record.rev(i), record.change_bytes(i));
-    count > 0 ? batch_.Put(database_.history(), row, kept.finish()) : batch_.Delete(database_.history(), row);
-  }
+  // All its changes must have been undone.
+  void remove_record(Rev first) { batch_.Delete(database_.history(), history_key(first)); }
 
   Status write() {
     KV_RETURN_IF_ERROR(database_.write(&batch_));
@@ -59,18 +55,12 @@ class KeyRestorer {
     if (!found.ok()) return found.status();
     if (!*found || before.key != key) return damaged_history(rev);
     std::string encoded;
-    encode_record(may_stay_in_history(before.record) ? without_value(before.record) : before.record, &encoded);
+    encode_record(database_.has_format_2() && !before.record.tombstone ? without_value(before.record) : before.record,
+                  &encoded);
     batch_.Put(database_.head(), slice(key), encoded);
     if (before.record.lease != 0)
       batch_.Put(database_.lease(), lease_key_row(before.record.lease, key), rocksdb::Slice());
     return {};
-  }
-
-  // A large value from before format 2 may be in the middle of a history record.
-  bool may_stay_in_history(const Record& record) const {
-    if (!database_.has_format_2() || record.value.size() < database_.large_value_bytes()) return false;
-    rocksdb::PinnableSlice unused;
-    return database_.get(database_.history(), history_key(record.mod), &unused).ok();
   }
 
   const Database& database_;
@@ -78,6 +68,25 @@ class KeyRestorer {
   HistoryCursor history_;
   rocksdb::WriteBatch batch_;
 };
+
+// Undoes the changes after `revision`, the last one first.
+Status roll_back_keys(const Database& database, int64_t revision) {
+  KeyRestorer keys({database, nullptr, /*compacted=*/0});
+  RowIterator rows(database, database.history(), {history_key({revision + 1, 0}), std::nullopt}, {.fill_cache = false});
+  for (rows.last(); rows.valid(); rows.previous()) {
+    Rev first;
+    HistoryReader record;
+    if (!decode_history_key(rows.key(), &first) || !record.open(first, rows.value())) return damaged_history(first);
+    for (size_t i = record.count(); i > 0; --i) {
+      Change change;
+      if (!record.change(i - 1, &change)) return damaged_history(first);
+      KV_RETURN_IF_ERROR(keys.undo(change));
+    }
+    keys.remove_record(first);
+  }
+  KV_RETURN_IF_ERROR(rows.status("state: reading history"));
+  return keys.write();
+}
 
 Status roll_back_records(const Database& database) {
   RowIterator rows(database, database.meta(), RowRange::with_prefix(kMetaUndoPrefix), {.fill_cache = false});
@@ -103,6 +112,7 @@ Status mark_unfinished(const Database& database, rocksdb::WriteBatch* piece) {
   Result<Applied> applied = database.applied();
   if (!applied.ok()) return applied.status();
   applied->unfinished = true;
+  if (database.may_use_format_2()) database.raise_format(piece);  // for a rollback that leaves values in history
   piece->Put(database.meta(), slice(kMetaApplied), encode_applied(*applied));
   return {};
 }
@@ -124,32 +134,11 @@ Status save_for_undo(const Database& database, const NodeRecords::Changed& recor
   return {};
 }
 
-Status roll_back_changes(const HistoryFiles& files, int64_t revision) {
-  const Rev from{revision + 1, 0};
-  KeyRestorer keys(files);
-  RowIterator rows(files.database, files.database.history(), files.rows(from, INT64_MAX), {.fill_cache = false});
-  for (rows.last(); rows.valid(); rows.previous()) {
-    Rev first;
-    HistoryReader record;
-    if (!decode_history_key(rows.key(), &first) || !record.open(first, rows.value())) return damaged_history(first);
-    const size_t kept = record.lower_bound(from);
-    if (kept == record.count()) break;
-    for (size_t i = record.count(); i > kept; --i) {
-      Change change;
-      if (!record.change(i - 1, &change)) return damaged_history(first);
-      KV_RETURN_IF_ERROR(keys.undo(change));
-    }
-    keys.shorten(record, kept);
-  }
-  KV_RETURN_IF_ERROR(rows.status("state: reading history"));
-  return keys.write();
-}
-
 Status roll_back_batch(const Database& database) {
   Result<Applied> applied = database.applied();
   if (!applied.ok() || !applied->unfinished) return applied.status();
   log_info("state: rolling back a large command that was interrupted", {{"revision", applied->revision}});
-  KV_RETURN_IF_ERROR(roll_back_changes({database, nullptr, /*compacted=*/0}, applied->revision));
+  KV_RETURN_IF_ERROR(roll_back_keys(database, applied->revision));
   KV_RETURN_IF_ERROR(roll_back_records(database));
   applied->unfinished = false;
   rocksdb::WriteBatch batch;

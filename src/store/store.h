@@ -124,9 +124,6 @@ Status check(const etcdserverpb::TxnRequest& request, size_t max_txn_ops);
 Status check_repeated(const etcdserverpb::TxnRequest& request);
 Status check(const etcdserverpb::LeaseGrantRequest& request);
 
-// The limit for values that one command copies. Must be the same on all members, or their states would differ.
-inline constexpr size_t kMaxCopiedBytes = 128 << 20;
-
 // True for a transaction of ranges only: it needs no log entry, Store::txn answers it. etcd counts a nested
 // transaction as a write. Here a user who may only read can't give work to the thread that applies.
 bool is_read_only(const etcdserverpb::TxnRequest& request);

@@ -12,12 +12,14 @@ import json
 import socket
 import subprocess
 import tempfile
+import time
 import unittest
 import urllib.error
 import urllib.request
 from pathlib import Path
 
 from http2 import DATA, GRPC, HEADERS, WINDOW_UPDATE, Connection, field, frame, head, indexed, literal, message, varint
+from json_stream import JsonStream
 from kvd_process import Refused, b64, cluster, until
 from one_member import KVD, LARGE, OneMember
 
@@ -328,6 +330,23 @@ class CostlyRequests(OneMember):
                 for _ in range(60):
                     stream.send({"create_request": {"key": b64(LARGE)}})
         self.expect_little_memory()
+
+    def test_json_watchers_that_leave_keep_no_thread_busy(self):
+        for _ in range(8):
+            self.member.put("k", LARGE, timeout=60)
+        for _ in range(15):
+            streams = [JsonStream(self.member.client) for _ in range(10)]
+            for stream in streams:
+                stream.send({"create_request": {"key": b64("k"), "start_revision": 2}})
+            for number, stream in enumerate(streams):
+                with stream:
+                    time.sleep(0.002 * number)  # each leaves at another step of its events
+
+        def rests():
+            before = self.cpu_seconds("api-parse")
+            time.sleep(0.5)
+            return self.cpu_seconds("api-parse") == before
+        until(rests, seconds=60, what="an idle thread")
 
     def test_the_last_fragment_of_a_revision_may_have_no_event(self):
         puts = [{"request_put": {"key": b64(key), "value": b64(value)}} for key, value in (("a", LARGE), ("b", "1"))]

@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from http2 import GRPC, Connection, field, head, message
 from kvd_process import Refused, b64, cluster, until
-from one_member import KVD, LARGE, OneMember
+from one_member import BUDGET_MIB, KVD, LARGE, OneMember
 
 EVERYTHING = {"key": b64("\0"), "range_end": b64("\0")}
 
@@ -70,6 +70,29 @@ class LargeDeletions(OneMember):
         with self.assertRaisesRegex(Refused, "memory"):
             self.member.call("/v3/lease/timetolive", {"ID": 7, "keys": True}, timeout=120)
         self.expect_little_memory()
+
+
+class ManyLeases(OneMember):
+    def test_the_check_of_a_users_rights_keeps_none_of_their_keys(self):
+        leases = range(1, 3001)
+        with ThreadPoolExecutor(8) as threads:
+            list(threads.map(self.grant_with_long_key, leases))
+        for path, request in (("user/add", {"name": "root", "password": "p"}), ("user/grant", {"user": "root", "role": "root"}),
+                              ("user/add", {"name": "u", "password": "p"}), ("role/add", {"name": "r"}),
+                              ("role/grant", {"name": "r", "perm": {"permType": "READWRITE", **EVERYTHING, "range_end": b64("z")}}),
+                              ("user/grant", {"user": "u", "role": "r"}), ("enable", {})):
+            self.member.call("/v3/auth/" + path, request, timeout=60)
+        token = self.member.call("/v3/auth/authenticate", {"name": "u", "password": "p"}, timeout=60)["token"]
+        puts = [{"request_put": {"key": b64(f"k{lease}"), "lease": lease}} for lease in leases]
+        never = {"failure": [{"request_txn": {"success": puts[n:n + 60]}} for n in range(0, len(puts), 60)]}
+        request = urllib.request.Request(f"http://127.0.0.1:{self.member.client}/v3/kv/txn", json.dumps(never).encode(),
+                                         {"Authorization": token})
+        urllib.request.urlopen(request, timeout=60).close()
+        self.assertLess(self.peak_mib(), 2 * BUDGET_MIB)
+
+    def grant_with_long_key(self, lease):
+        self.member.call("/v3/lease/grant", {"TTL": 3600, "ID": lease}, timeout=60)
+        self.member.call("/v3/kv/put", {"key": b64(f"{lease}".ljust(65_000, "x")), "lease": lease}, timeout=60)
 
 
 class KeysOfALease(unittest.TestCase):

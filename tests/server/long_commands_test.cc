@@ -29,8 +29,6 @@ TEST(LongCommands, Ranges_directories_and_leases_are_and_single_keys_are_not) {
   command.mutable_lease_revoke()->set_id(1);
   EXPECT_TRUE(may_take_long(batch_of(command)));
   command.mutable_node()->set_path("/d");
-  EXPECT_FALSE(may_take_long(batch_of(command)));
-  command.mutable_node()->set_recursive(true);
   EXPECT_TRUE(may_take_long(batch_of(command)));
 }
 

@@ -1,11 +1,11 @@
-// A batch that is written in pieces is still atomic: for readers, for checkpoints, and after a crash or an error.
+// A batch that is written in pieces is still atomic: for readers, for checkpoints, and after a crash.
 // model_test.cc and crash_test.cc run random commands in pieces.
 #include <atomic>
 #include <filesystem>
-#include <functional>
 #include <future>
 #include <thread>
 
+#include "store/files/errors.h"
 #include "store/files/rewrite.h"
 #include "store/state_reader.h"
 #include "temp_store.h"
@@ -181,20 +181,66 @@ TEST_F(PiecesTest, A_checkpoint_waits_for_the_commit) {
   EXPECT_EQ(checkpoint.get().value().applied_index, 2u);
 }
 
-TEST_F(PiecesTest, Readers_see_nothing_of_commands_that_fail_and_batches_that_are_dropped) {
+TEST_F(PiecesTest, Readers_see_nothing_of_batches_that_are_dropped) {
   std::atomic<int> reads{0};
   std::jthread reader([&](const std::stop_token& stop) {
     for (; !stop.stop_requested(); ++reads) EXPECT_TRUE(contents(*store_) == before_);
   });
-  for (uint64_t index = 2; index < 20 || reads < 20; ++index) {
-    const auto batch = store_->begin();
-    fail(*batch);
-    if (index % 2 == 0) {
-      EXPECT_TRUE(batch->commit(index, 1).ok());
-    } else {
-      remove_tree(*batch);
-    }
+  for (int round = 0; round < 20 || reads < 20; ++round) remove_tree(*store_->begin());
+}
+
+TEST_F(PiecesTest, A_transaction_that_fails_late_writes_none) {
+  const auto batch = store_->begin();
+  fail(*batch);
+  EXPECT_TRUE(StateReader::open(crash()).ok());
+  ASSERT_TRUE(batch->commit(2, 1).ok());
+  EXPECT_TRUE(contents(*store_) == before_);
+}
+
+TEST_F(PiecesTest, A_rollback_writes_no_value_again) {
+  store_.options.large_value_bytes = 4096;
+  store_.options.write_buffer_bytes = 64 << 20;
+  store_.reopen();
+  const std::string value(4000, 'v');
+  for (int i = 0; i < kKeys; ++i) store_.put("/d/" + std::to_string(i) + "/k", value);
+  before_ = contents(*store_);
+  ASSERT_TRUE(store_->flush().ok());
+  const uint64_t bytes = store_->stats().bytes_on_disk;
+  delete_range(*store_->begin());
+  ASSERT_TRUE(store_->flush().ok());
+  EXPECT_LT(store_->stats().bytes_on_disk, bytes + kKeys * value.size() / 2);
+  EXPECT_TRUE(contents(*store_) == before_);
+}
+
+TEST_F(PiecesTest, A_value_is_found_after_a_rollback_although_its_record_spans_many_revisions) {
+  const auto batch = store_->begin();
+  etcdserverpb::PutResponse response;
+  ASSERT_TRUE(batch->put(put_request("/d/0/k", "first"), &response).ok());
+  for (int i = 0; i < 300; ++i) {
+    kvdpb::NodeRequest request;
+    kvdpb::NodeResponse made;
+    request.set_method(kvdpb::NodeRequest::PUT);
+    request.set_path("/e/" + std::to_string(i));
+    request.set_dir(true);
+    ASSERT_TRUE(batch->node(request, &made).ok());
   }
+  ASSERT_TRUE(batch->put(put_request("/d/1/k", "last"), &response).ok());
+  ASSERT_TRUE(batch->commit(2, 1).ok());
+  delete_range(*store_->begin());
+  EXPECT_EQ(store_.get("/d/1/k"), "last");
+}
+
+TEST_F(PiecesTest, A_transaction_may_copy_only_so_much) {
+  const std::string value(kMaxCopiedBytes / 8, 'v');
+  etcdserverpb::TxnRequest copies;
+  for (int i = 0; i < 9; ++i) {
+    store_.put(std::to_string(i), value);
+    auto& put = *copies.add_success()->mutable_request_put() = put_request(std::to_string(i), "");
+    put.set_ignore_value(true);
+  }
+  EXPECT_EQ(store_.txn(copies).status(), writes_too_much_error());
+  copies.mutable_success()->RemoveLast();
+  EXPECT_TRUE(store_.txn(copies).ok());
 }
 
 }  // namespace

@@ -1,4 +1,6 @@
 // A streaming call of the gateway: it receives JSON objects one after another, and sends one line per result.
+#include <absl/cleanup/cleanup.h>
+
 #include <algorithm>
 #include <mutex>
 #include <string>
@@ -184,9 +186,11 @@ void StreamCall::resume_reading() {
 
 void StreamCall::defer(size_t bytes, absl::AnyInvocable<void()> step) {
   deferred_bytes_ += bytes;
-  call_.exchange->read_apart([self = shared_from_this(), bytes, step = std::move(step)]() mutable {
+  // The step is dropped if the exchange closes first.
+  auto done = absl::MakeCleanup([self = shared_from_this(), bytes] { self->deferred_bytes_ -= bytes; });
+  call_.exchange->read_apart([done = std::move(done), step = std::move(step)]() mutable {
     step();
-    self->deferred_bytes_ -= bytes;
+    std::move(done).Invoke();
   });
 }
 

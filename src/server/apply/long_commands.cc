@@ -99,12 +99,9 @@ bool command_may_take_long(std::string_view command) {
       }
       case Command::kPutFieldNumber: return copies_value(request);
       case Command::kLeaseRevokeFieldNumber:
-      case Command::kLeaseExpiryFieldNumber: return true;
-      case Command::kNodeFieldNumber: {
-        kvdpb::NodeRequest node;
-        return node.ParseFromArray(request.data(), static_cast<int>(request.size())) &&
-               (node.recursive() || node.refresh());
-      }
+      case Command::kLeaseExpiryFieldNumber:
+      // Any write of /v2/keys may look for keys below its path, past millions that are deleted.
+      case Command::kNodeFieldNumber: return true;
       default: return false;
     }
   });

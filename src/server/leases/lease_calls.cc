@@ -82,15 +82,9 @@ void LeaseCalls::applied(const LeaseNews& news, absl::FunctionRef<std::vector<st
   }
 }
 
-void LeaseCalls::sort(std::vector<store::Lease>* leases, int64_t now_ms) const {
-  if (!lessor_.term()) return;
-  std::vector<std::pair<int64_t, store::Lease>> by_end;
-  for (const store::Lease& lease : *leases) {
-    const auto remaining = lessor_.remaining(lease.id, now_ms);
-    by_end.emplace_back(remaining ? remaining->ms : 0, lease);
-  }
-  std::stable_sort(by_end.begin(), by_end.end(), [](const auto& a, const auto& b) { return a.first < b.first; });
-  for (size_t i = 0; i < by_end.size(); ++i) (*leases)[i] = by_end[i].second;
+int64_t LeaseCalls::remaining_ms(int64_t id, int64_t now_ms) const {
+  const auto remaining = lessor_.remaining(id, now_ms);
+  return remaining ? remaining->ms : 0;
 }
 
 // ---- questions ----

@@ -99,8 +99,8 @@ class LeaseCalls {
 
   // The term in which this member runs the lease clock; 0: none.
   raft::Term counts_in() const { return lessor_.term(); }
-  // Sorts as etcd does: on the leader, the leases that end first come first.
-  void sort(std::vector<store::Lease>* leases, int64_t now_ms) const;
+  // 0 for a lease that this member does not count time for.
+  int64_t remaining_ms(int64_t id, int64_t now_ms) const;
 
  private:
   void keep_alive(QuestionPtr question, int64_t now_ms, Work* work);

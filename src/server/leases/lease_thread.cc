@@ -1,5 +1,7 @@
 #include "server/leases/lease_thread.h"
 
+#include <algorithm>
+#include <thread>
 #include <utility>
 
 #include "server/call/errors.h"
@@ -37,10 +39,25 @@ void LeaseThread::applied(const LeaseNews& news) {
   });
 }
 
-std::vector<store::Lease> LeaseThread::leases() const {
-  std::vector<store::Lease> leases = ports_.store->leases();
-  thread_.look([&] { calls_.sort(&leases, ports_.clock->monotonic_ms()); });
-  return leases;
+std::vector<int64_t> LeaseThread::lease_ids() const {
+  const std::vector<store::Lease> leases = ports_.store->leases();
+  const int64_t now_ms = ports_.clock->monotonic_ms();
+  std::vector<std::pair<int64_t, int64_t>> by_end;
+  by_end.reserve(leases.size());
+  // Applying and keep-alives wait for the same lock, so it is held for a slice at a time.
+  constexpr size_t kSlice = 1024;
+  while (by_end.size() < leases.size()) {
+    const size_t end = std::min(by_end.size() + kSlice, leases.size());
+    thread_.look([&] {
+      for (size_t i = by_end.size(); i < end; ++i)
+        by_end.emplace_back(calls_.remaining_ms(leases[i].id, now_ms), leases[i].id);
+    });
+    std::this_thread::yield();
+  }
+  std::sort(by_end.begin(), by_end.end());
+  std::vector<int64_t> ids;
+  for (const auto& [remaining_ms, id] : by_end) ids.push_back(id);
+  return ids;
 }
 
 void LeaseThread::ask(kvdpb::PeerRequest request, CallPtr call, int64_t expires_ms, Done done) {
@@ -67,7 +84,9 @@ void LeaseThread::carry_out(Work&& work) {
 }
 
 void LeaseThread::confirm(QuestionPtr question) {
-  const CallPtr caller = question->call;
+  // The clients of other members can't be told apart, so they count as one.
+  static const CallPtr of_peers = std::make_shared<OwnCall>();
+  const CallPtr caller = question->call ? question->call : of_peers;
   // Shared, because it must still be there when the read is refused.
   auto shared = std::make_shared<QuestionPtr>(std::move(question));
   Engine::ReadReady ready = [this, shared](Status status) {

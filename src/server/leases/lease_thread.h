@@ -45,7 +45,7 @@ class LeaseThread final : public LeaseObserver {
   void serve(kvdpb::PeerRequest request, int64_t expires_ms, PeerCalls::Reply reply);
 
   // Leases in etcd's order: on the leader, those that end first come first. Any thread.
-  std::vector<store::Lease> leases() const;
+  std::vector<int64_t> lease_ids() const;
 
   // Called on the engine's thread, before anything that depends on the change.
   void soft_state_changed(raft::SoftState soft, raft::Term term);

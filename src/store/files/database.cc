@@ -432,6 +432,7 @@ Status Database::checkpoint(const std::string& path) const {
   // meanwhile may or may not be in it; what was applied before the call is. RocksDB then flushes once more by itself,
   // and finds next to nothing.
   const std::lock_guard lock(checkpoint_mutex_);
+  if (const Result<Applied> now = applied(); now.ok() && now->unfinished) return unfinished_state_error(db_->GetName());
   KV_RETURN_IF_ERROR(flush());
   std::error_code error;
   const std::string full = std::filesystem::absolute(path, error);

@@ -28,7 +28,7 @@ struct Record {
   Rev prev;                // the key's change before this one; none when there is none, or only a tombstone at or
                            // below the compact revision of that time
   bool tombstone = false;  // the key was deleted; everything below is then empty
-  bool value_in_history = false;  // `value` is empty: the history record at `mod` begins with it
+  bool value_in_history = false;  // `value` is empty: the change at `mod` in history has it
   int64_t create_revision = 0;
   int64_t version = 0;
   int64_t lease = 0;

@@ -18,6 +18,9 @@ using Revision = Strong<struct RevisionTag, int64_t>;
 // etcd's limit: it does not overflow when a client converts it to nanoseconds.
 inline constexpr int64_t kMaxLeaseTtlS = 9'000'000'000;
 
+// The limit for values that one command copies. Must be the same on all members, or their states would differ.
+inline constexpr size_t kMaxCopiedBytes = 128 << 20;
+
 struct Lease {
   int64_t id = 0;           // never 0
   int64_t ttl_s = 0;        // as granted

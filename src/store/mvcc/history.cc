@@ -11,6 +11,14 @@ constexpr uint32_t kWaypointsPerWrite = 256;
 
 size_t memory_of(const RecentChanges::Entry& entry) { return entry.bytes->capacity() + 2 * sizeof entry; }
 
+// Whether `rows` is at a record that begins at or before `rev`, and ends at or after it.
+bool holds(const RowIterator& rows, Rev rev) {
+  Rev first;
+  HistoryReader record;
+  return rows.valid() && decode_history_key(rows.key(), &first) && first <= rev && record.open(first, rows.value()) &&
+         record.lower_bound(rev) < record.count();
+}
+
 }  // namespace
 
 Status damaged_history(Rev first) {
@@ -104,7 +112,9 @@ Result<bool> read_compacted_record(const Database& database, const rocksdb::Snap
 
 Status HistoryCursor::load_value(std::string_view key, Record* record) {
   Change change;
-  const Result<bool> found = find(record->mod, true, &change);
+  Result<bool> found = find(record->mod, true, &change);
+  // A rollback also leaves values in history that are far from the start of their record.
+  if (found.ok() && !*found) found = find(record->mod, false, &change);
   if (!found.ok()) return found.status();
   if (!*found || change.key != key) return damaged_history(record->mod);
   *record = change.record;
@@ -126,7 +136,8 @@ Result<bool> HistoryCursor::find(Rev rev, bool begins_record, Change* change) {
       rows_.emplace(files_.database, files_.database.history(), files_.rows({files_.compacted, 0}, INT64_MAX),
                     RowIterator::Options{.snapshot = files_.snapshot});
     }
-    rows_->seek_back(history_key(rev));
+    // Neighbouring keys were often written together.
+    if (!holds(*rows_, rev)) rows_->seek_back(history_key(rev));
     if (!rows_->valid()) {
       KV_RETURN_IF_ERROR(rows_->status("state: reading history"));
       return false;

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "store/files/errors.h"
+#include "store/keys/key_set.h"
 #include "store/mvcc/compares.h"
 #include "store/mvcc/range.h"
 
@@ -81,19 +82,58 @@ Status check_range_revision(const TxnState& state, const RangeRequest& request) 
   return {};
 }
 
-// `at` moves along the path.
-Status check_ops(TxnState& state, const TxnRequest& request, Path::const_iterator& at) {
+bool keeps_something(const etcdserverpb::PutRequest& put) { return put.ignore_value() || put.ignore_lease(); }
+
+// `at` moves along the path. `*keeps` is set if a put keeps the value or the lease of its key.
+Status check_ops(TxnState& state, const TxnRequest& request, Path::const_iterator& at, bool* keeps) {
   const bool succeeded = *at++;
   for (const RequestOp& op : chosen_ops(request, succeeded)) {
     switch (op.request_case()) {
       case RequestOp::kRequestRange: KV_RETURN_IF_ERROR(check_range_revision(state, op.request_range())); break;
-      case RequestOp::kRequestPut: KV_RETURN_IF_ERROR(check_put(state, op.request_put())); break;
-      case RequestOp::kRequestTxn: KV_RETURN_IF_ERROR(check_ops(state, op.request_txn(), at)); break;
+      case RequestOp::kRequestPut:
+        KV_RETURN_IF_ERROR(check_put(state, op.request_put()));
+        *keeps = *keeps || keeps_something(op.request_put());
+        break;
+      case RequestOp::kRequestTxn: KV_RETURN_IF_ERROR(check_ops(state, op.request_txn(), at, keeps)); break;
       default: break;
     }
   }
   return {};
 }
+
+// Finds the puts that would fail after earlier operations have changed something: their key is deleted by then, or they
+// copy too much.
+class LateFailures {
+ public:
+  explicit LateFailures(TxnState& state) : state_(state) {}
+
+  Status check(const TxnRequest& request, Path::const_iterator& at) {
+    const bool succeeded = *at++;
+    for (const RequestOp& op : chosen_ops(request, succeeded)) {
+      if (op.has_request_delete_range())
+        deleted_.add(op.request_delete_range().key(), op.request_delete_range().range_end());
+      if (op.has_request_put()) KV_RETURN_IF_ERROR(check(op.request_put()));
+      if (op.has_request_txn()) KV_RETURN_IF_ERROR(check(op.request_txn(), at));
+    }
+    return {};
+  }
+
+ private:
+  Status check(const etcdserverpb::PutRequest& put) {
+    if (keeps_something(put) && deleted_.covers(put.key(), "")) return key_not_found_error();
+    deleted_.remove(put.key());
+    if (!put.ignore_value()) return {};
+    Record record;
+    const Result<bool> found = state_.view().get(put.key(), state_.current_revision(), Values::kNeeded, &record);
+    if (!found.ok()) return found.status();
+    copied_bytes_ += record.value.size();
+    return copied_bytes_ > kMaxCopiedBytes ? writes_too_much_error() : Status();
+  }
+
+  TxnState& state_;
+  KeySet deleted_;
+  size_t copied_bytes_ = 0;
+};
 
 Status run_ops(TxnState& state, const TxnRequest& request, Path::const_iterator& at, TxnResponse* response) {
   const bool succeeded = *at++;
@@ -139,7 +179,10 @@ Status run_txn(TxnState& state, const TxnRequest& request, TxnResponse* response
   Path path;
   KV_RETURN_IF_ERROR(choose_outer_path(state, request, &path));
   Path::const_iterator at = path.begin();
-  KV_RETURN_IF_ERROR(check_ops(state, request, at));
+  bool keeps = false;
+  KV_RETURN_IF_ERROR(check_ops(state, request, at, &keeps));
+  at = path.begin();
+  if (keeps) KV_RETURN_IF_ERROR(LateFailures(state).check(request, at));
   at = path.begin();
   KV_RETURN_IF_ERROR(run_ops(state, request, at, response));
   response->mutable_header()->set_revision(state.current_revision());

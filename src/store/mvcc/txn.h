@@ -28,7 +28,7 @@ class TxnState {
   // For what is read only for the answer.
   virtual AnswerRoom& room() = 0;
 
-  // An error from here, where check_txn found none, must leave no trace: the caller rolls back.
+  // run_txn() finds every error of a request before it calls these. So only the disk can make them fail.
   virtual Status txn_put(const etcdserverpb::PutRequest& request, etcdserverpb::PutResponse* response) = 0;
   virtual Status txn_delete_range(const etcdserverpb::DeleteRangeRequest& request,
                                   etcdserverpb::DeleteRangeResponse* response) = 0;
