@@ -59,7 +59,7 @@ class Tunnel : public std::enable_shared_from_this<Tunnel> {
 
   void connect() {
     if (stream_->call()->cancelled()) return stream_->finish({Code::kCanceled, "context canceled"});
-    auto member = upstream_.endpoint_for(opened_);
+    auto member = upstream_.endpoint_for(path_, opened_);
     if (!member.ok()) return stream_->finish(member.status());
     place_ = std::move(member->place);
     self_ = shared_from_this();

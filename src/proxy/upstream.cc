@@ -16,6 +16,8 @@ namespace {
 constexpr std::chrono::hours kForever{24 * 365};
 // A member that is late by a few seconds reads two rounds of resets at once. These must still be fewer than its limit.
 constexpr size_t kPlaces = 450;
+// A member refuses requests when those of one connection have 16 times its largest one.
+constexpr size_t kBytesPerConnection = 8 << 20;
 constexpr std::chrono::seconds kKeptAfterReset{2};
 constexpr size_t kCallConnectionsMax = 128;  // of each kind: they have a thread each
 
@@ -25,6 +27,9 @@ struct Upstream::Connection {
   std::shared_ptr<client::Calls> calls;
   std::shared_ptr<client::AsyncCalls> async;  // null: for streams
   std::atomic<size_t> places_taken{0};
+  std::atomic<size_t> request_bytes{0};
+
+  bool has_room() const { return places_taken.load() < kPlaces && request_bytes.load() < kBytesPerConnection; }
 };
 
 Result<std::unique_ptr<Upstream>> Upstream::create(client::ClientOptions options) {
@@ -52,14 +57,16 @@ Upstream::~Upstream() {
   for (const auto& one : all) one->async->stop();
 }
 
-Result<std::shared_ptr<Upstream::Connection>> Upstream::take_place(Connections& among) {
+Result<std::shared_ptr<Upstream::Connection>> Upstream::take_place(Connections& among, size_t request_bytes) {
   const std::lock_guard lock(mutex_);
   if (stopped_) return Status(Code::kUnavailable, "etcdserver: server stopped");
-  auto found = std::ranges::find_if(among, [](const auto& one) { return one->places_taken.load() < kPlaces; });
+  auto found = std::ranges::find_if(among, [](const auto& one) { return one->has_room(); });
   if (found == among.end()) {
-    const bool unary = &among != &for_streams_;
+    const bool unary = &among != &for_streams_ && &among != &for_backups_;
     if (unary && among.size() == kCallConnectionsMax) return server::errors::too_many_requests();
-    auto calls = client::Calls::create(options_);
+    client::ClientOptions options = options_;
+    if (&among == &for_streams_) options.read_ahead = false;
+    auto calls = client::Calls::create(options);
     if (!calls.ok()) return calls.status();
     auto made = std::make_shared<Connection>();
     made->calls = *std::move(calls);
@@ -67,7 +74,11 @@ Result<std::shared_ptr<Upstream::Connection>> Upstream::take_place(Connections& 
     found = among.insert(among.end(), std::move(made));
   }
   ++(*found)->places_taken;
-  return std::shared_ptr<Connection>(found->get(), [taken = *found](Connection*) { --taken->places_taken; });
+  (*found)->request_bytes += request_bytes;
+  return std::shared_ptr<Connection>(found->get(), [taken = *found, request_bytes](Connection*) {
+    --taken->places_taken;
+    taken->request_bytes -= request_bytes;
+  });
 }
 
 void Upstream::leave(std::shared_ptr<void> place, const Status& status) {
@@ -77,9 +88,9 @@ void Upstream::leave(std::shared_ptr<void> place, const Status& status) {
     loop_->post_at(std::chrono::steady_clock::now() + kKeptAfterReset, [place = std::move(place)] {});
 }
 
-Result<Upstream::ForStream> Upstream::endpoint_for(std::chrono::steady_clock::time_point since) {
+Result<Upstream::ForStream> Upstream::endpoint_for(std::string_view path, std::chrono::steady_clock::time_point since) {
   if (since < failed_at_) return failure_;
-  const auto connection = take_place(for_streams_);
+  const auto connection = take_place(path == "/etcdserverpb.Maintenance/Snapshot" ? for_backups_ : for_streams_);
   if (!connection.ok()) return connection.status();
   const auto endpoint = (*connection)->calls->pick(client::SteadyTime::max(), {});
   if (!endpoint.ok()) {
@@ -91,7 +102,7 @@ Result<Upstream::ForStream> Upstream::endpoint_for(std::chrono::steady_clock::ti
 }
 
 void Upstream::call(Request request, Answered answered) {
-  const auto place = take_place(request.waits ? for_waiting_calls_ : for_calls_);
+  const auto place = take_place(request.waits ? for_waiting_calls_ : for_calls_, request.bytes.size());
   if (!place.ok()) return answered(place.status(), {});
   struct Exchange {
     Request request;

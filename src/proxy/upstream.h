@@ -14,6 +14,7 @@
 #include <mutex>
 #include <stop_token>
 #include <string>
+#include <string_view>
 #include <utility>
 #include <vector>
 
@@ -56,7 +57,10 @@ class Upstream {
   };
   // Waits for a member, on the loop's thread. A stream that was opened at `since`, before the last wait failed, fails
   // with it: so a line of streams does not wait one after the other.
-  Result<ForStream> endpoint_for(std::chrono::steady_clock::time_point since);
+  //
+  // gRPC reads ahead for backups only. What it has read waits outside the budget, for as long as the client reads
+  // nothing.
+  Result<ForStream> endpoint_for(std::string_view path, std::chrono::steady_clock::time_point since);
   // Gives up the place of a call that has ended with `status`.
   void leave(std::shared_ptr<void> place, const Status& status);
   client::Poller& poller() { return *poller_; }
@@ -68,17 +72,19 @@ class Upstream {
   using Connections = std::vector<std::shared_ptr<Connection>>;
 
   explicit Upstream(client::ClientOptions options);
-  // A connection with a free place. The place is taken while the pointer or a copy of it lives.
-  Result<std::shared_ptr<Connection>> take_place(Connections& among);
+  // A connection with a free place, and with room for a request of that size. The place is taken while the pointer or a
+  // copy of it lives.
+  Result<std::shared_ptr<Connection>> take_place(Connections& among, size_t request_bytes = 0);
 
   const client::ClientOptions options_;
   const std::shared_ptr<client::Poller> poller_;
   const std::shared_ptr<client::Loop> loop_;
 
-  std::mutex mutex_;  // guards the next four
+  std::mutex mutex_;  // guards the next five
   Connections for_calls_{};
   Connections for_waiting_calls_{};
   Connections for_streams_{};
+  Connections for_backups_{};
   bool stopped_ = false;
 
   // When no member could be reached, and why. The loop's own.

@@ -13,6 +13,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import time
 import unittest
 import urllib.request
 from concurrent import futures
@@ -148,6 +149,34 @@ class Proxy(unittest.TestCase):
             stream.send(watch)
             self.assertTrue(stream.result()["created"])
             self.assertIn(expected, next(line for line in stream.lines if line.startswith(b"{"))[:500].decode())
+
+    def test_streams_that_are_not_read_make_grpc_read_no_further(self):
+        member = self.member()
+        for _ in range(100):
+            member.put("k", os.urandom(100_000).hex())
+        proxy = self.proxy(member, f"--memory-budget={1 << 30}")  # so that it closes no connection
+        connection = self.enterContext(contextlib.closing(Connection(self.port, window=0)))
+        history = message(field(1, field(1, b"k") + b"\x18\2"))
+        for number in range(40):  # a stream with a token is not shared
+            connection.request(2 * number + 1, head("/etcdserverpb.Watch/Watch", token="t", **GRPC), history, end=False)
+
+        def peak_mib():
+            with open(f"/proc/{proxy.pid}/status", encoding="utf-8") as status:
+                return int(re.search(r"VmHWM:\s*(\d+)", status.read())[1]) >> 10
+
+        def settles():
+            before = peak_mib()
+            time.sleep(2)
+            return peak_mib() == before > 150
+        until(settles, what="the proxy has filled the queue of each stream")
+        self.assertLess(peak_mib(), 500)
+
+    def test_large_writes_at_one_moment_use_several_connections(self):
+        self.proxy(self.member("--memory-budget=4GiB"), f"--memory-budget={1 << 30}")
+        channels = [self.enterContext(grpc.insecure_channel(self.at, [("grpc.use_local_subchannel_pool", 1)])) for _ in range(60)]
+        put = field(1, b"k") + field(2, bytes(1_400_000))
+        calls = [channel.unary_unary("/etcdserverpb.KV/Put").future(put, timeout=120) for channel in channels]
+        self.assertNotIn(grpc.StatusCode.RESOURCE_EXHAUSTED, [call.code() for call in calls])
 
     def test_requests_that_wait_for_the_member_count_against_the_budget(self):
         member = self.member()
