@@ -397,7 +397,7 @@ Status Batch::scan_undeleted(const KeyRange& range, Values values, Visitor visit
   const auto until_told = [&](std::string_view key, const Record& record) { return more = visit(key, record); };
   while (range.unbounded || from < range.end) {
     if (const KeySet::End* end = deleted_.end_after(from)) {
-      if (!*end) return {};
+      if (!*end || (!range.unbounded && **end >= range.end)) return {};
       from = **end;
       continue;
     }

@@ -143,6 +143,7 @@ class Builder final : public StateBuilder {
   Status count_keys(int64_t revision) {
     BlockCounts::Chunk chunk;
     chunk.blocks.push_back({});
+    BlockCutter cutter(kKeysPerBlock);
     size_t chunks = 0;
     const auto end_chunk = [&] {
       batch_.Put(database_->meta(), counts_chunk_key(1, chunks++), encode_chunk(chunk));
@@ -154,8 +155,8 @@ class Builder final : public StateBuilder {
       KV_CHECK(decode_record(it.value(), &record), "written by this builder");
       if (record.tombstone) continue;
       if (record.lease != 0) batch_.Put(database_->lease(), lease_key_row(record.lease, it.key()), rocksdb::Slice());
-      if (chunk.blocks.back().keys >= kKeysPerBlock) {
-        const BlockCounts::Block next{std::string(it.key()), 0};
+      if (const auto bound = cutter.bound_at(it.key(), chunk.blocks.back().keys)) {
+        const BlockCounts::Block next{std::string(*bound), 0};
         if (chunk.blocks.size() >= kBlocksPerChunk) end_chunk();
         chunk.blocks.push_back(next);
       }

@@ -19,6 +19,7 @@ class Reader final : public StateReader {
   Reader(std::unique_ptr<Database> database, StateInfo info, int64_t compacted)
       : database_(std::move(database)), info_(std::move(info)), compacted_(compacted) {
     rewind();
+    rewind_node_records();
   }
 
   const StateInfo& info() const override { return info_; }
@@ -30,8 +31,22 @@ class Reader final : public StateReader {
     return table.all();
   }
 
-  Result<std::vector<std::pair<std::string, std::string>>> node_records() const override {
-    return database_->records(kNodeRecordPrefix);
+  void rewind_node_records() override {
+    nodes_.emplace(*database_, database_->meta(),
+                   RowRange::with_prefix(std::string(kMetaRecordPrefix).append(kNodeRecordPrefix)),
+                   RowIterator::Options{.fill_cache = false});
+    nodes_->first();
+  }
+
+  Result<bool> next_node_record(std::string* name, std::string* value) override {
+    if (!nodes_->valid()) {
+      KV_RETURN_IF_ERROR(nodes_->status("state: reading meta"));
+      return false;
+    }
+    *name = nodes_->key().substr(kMetaRecordPrefix.size());
+    *value = nodes_->value();
+    nodes_->next();
+    return true;
   }
 
   void rewind() override {
@@ -64,6 +79,7 @@ class Reader final : public StateReader {
   const std::unique_ptr<Database> database_;
   const StateInfo info_;
   const int64_t compacted_;
+  std::optional<RowIterator> nodes_;
   std::optional<RowIterator> rows_;
   std::optional<HistoryReader> reader_;  // of the row; none before it is looked at
   Rev first_;

@@ -24,8 +24,11 @@ class StateReader {
   // higher, it holds more than can be read. 0: nothing is compacted.
   virtual int64_t compacted() const = 0;
   virtual Result<std::vector<Lease>> leases() const = 0;  // by id
-  // The records of /v2/keys, which info() leaves out.
-  virtual Result<std::vector<std::pair<std::string, std::string>>> node_records() const = 0;
+
+  // The records of /v2/keys, which info() leaves out, by name. There may be as many as keys.
+  virtual void rewind_node_records() = 0;
+  // False after the last one.
+  virtual Result<bool> next_node_record(std::string* name, std::string* value) = 0;
 
   // All that is left of history, in order.
   virtual void rewind() = 0;

@@ -57,10 +57,14 @@ class LargeDeletions(OneMember):
     def test_of_a_lease(self):
         self.delete("/v3/lease/revoke", {"ID": 7})
 
-    def test_of_directories(self):
+    def test_of_directories_and_a_backup_of_them(self):
         paths = [f"/d/{n}".ljust(4000, "x") + "/a/b?dir=true" for n in range(10_000)]  # three directories each
         with ThreadPoolExecutor(8) as threads:
             self.assertEqual(set(threads.map(lambda path: self.v2("PUT", path), paths)), {201})
+        before = self.peak_mib()
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.member.client}/v3/maintenance/snapshot", b"{}", timeout=120) as backup:
+            self.assertIn(b"blob", backup.readline())
+        self.assertLess(self.peak_mib(), before + 50)
         self.v2("DELETE", "/d?recursive=true")
         until(lambda: self.v2("GET", "/d") == 404)
         self.expect_little_memory()

@@ -27,9 +27,10 @@ class CountsTest : public testing::Test {
     counts_.merge_undersized();
     while (const auto range = counts_.take_oversized()) {
       std::vector<BlockCounts::Block> pieces = {{range->begin, 0}};
+      BlockCutter cutter(counts_.keys_per_block());
       for (const std::string& key : keys_) {
         if (!range->contains(key)) continue;
-        if (pieces.back().keys >= counts_.keys_per_block()) pieces.push_back({key, 0});
+        if (const auto bound = cutter.bound_at(key, pieces.back().keys)) pieces.push_back({std::string(*bound), 0});
         ++pieces.back().keys;
       }
       ASSERT_TRUE(
@@ -142,6 +143,24 @@ TEST_F(CountsTest, Blocks_stay_few) {
     keep_house();
   }
   EXPECT_LE(blocks(), 3000u / 8);
+}
+
+TEST(CountsOfFewKeys, Blocks_that_shrink_from_right_to_left_are_joined) {
+  std::vector<BlockCounts::Block> blocks = {{"", 256}};
+  for (char c = 'a'; c <= 'z'; ++c) blocks.push_back({{c}, 256});
+  BlockCounts counts(1, {});
+  counts.restore(blocks);
+  for (char c = 'z'; c >= 'a'; --c) {
+    {
+      BlockCounts::Update update(counts);
+      for (int i = 0; i < 255; ++i) update.add({&c, 1}, -1);
+    }
+    counts.merge_undersized();
+  }
+  int64_t revision;
+  const BlockCounts::Chunks chunks = counts.checkpoint(&revision);
+  ASSERT_EQ(chunks.size(), 1u);
+  EXPECT_EQ(chunks[0]->blocks.size(), 2u);
 }
 
 TEST(CountsEncoding, Damaged_chunk_is_refused) {

@@ -1,8 +1,10 @@
-// Tests that long keys don't make RocksDB keep more in memory than its cache may hold.
+// Tests that long keys don't stay in memory: in RocksDB beyond its cache, or as the bounds of counted blocks.
 #include <gtest/gtest.h>
 
 #include "base/random.h"
 #include "store/files/database.h"
+#include "store/files/row_iterator.h"
+#include "store/mvcc/counts.h"
 #include "temp_store.h"
 
 namespace kv::store {
@@ -40,6 +42,28 @@ TEST_P(LongKeys, Are_found_with_little_pinned_in_the_cache) {
   std::atomic<bool> cancel = false;
   ASSERT_TRUE(database->defragment(cancel).ok());
   expect_pinned_below(kKeyBytes / 200);
+}
+
+TEST_P(LongKeys, Are_counted_with_short_bounds) {
+  TempStore store;
+  const auto key = [](int i) {
+    return std::to_string(1000 + i / GetParam()) + std::string(4000, 'x') + std::to_string(1000 + i);
+  };
+  for (int i = 0; i < 300; ++i) store.put(key(i), "");
+  // The housekeeper cuts the blocks and saves them before it compacts.
+  ASSERT_TRUE(store.compact(300).ok());
+  ASSERT_TRUE(store.wait_compacted(300).ok());
+  auto request = range_request(key(7), key(290));
+  request.set_count_only(true);
+  EXPECT_EQ(store.range(request).value().count(), 283);
+  store.close();
+
+  const auto database = Database::open_for_reading(store.path()).value();
+  RowIterator chunks(*database, database->meta(), RowRange::with_prefix(kCountsChunkPrefix));
+  size_t bytes = 0;
+  for (chunks.first(); chunks.valid(); chunks.next()) bytes += chunks.value().size();
+  EXPECT_GT(bytes, 0u);
+  EXPECT_LT(bytes, 2000u);
 }
 
 INSTANTIATE_TEST_SUITE_P(Shared, LongKeys, testing::Values(1, 2, 50, 3000));

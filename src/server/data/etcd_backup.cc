@@ -27,7 +27,7 @@ std::string revision_bytes(store::Rev rev) {
 // The bucket `key`.
 class History final : public BoltRows {
  public:
-  explicit History(std::unique_ptr<StateReader> state) : state_(std::move(state)) {}
+  explicit History(std::shared_ptr<StateReader> state) : state_(std::move(state)) {}
 
   Status rewind() override {
     state_->rewind();
@@ -55,8 +55,23 @@ class History final : public BoltRows {
   }
 
  private:
-  const std::unique_ptr<StateReader> state_;
+  const std::shared_ptr<StateReader> state_;
   mvccpb::KeyValue kv_;
+};
+
+// kvd's own bucket.
+class NodeRows final : public BoltRows {
+ public:
+  explicit NodeRows(std::shared_ptr<StateReader> state) : state_(std::move(state)) {}
+
+  Status rewind() override {
+    state_->rewind_node_records();
+    return {};
+  }
+  Result<bool> next(std::string* key, std::string* value) override { return state_->next_node_record(key, value); }
+
+ private:
+  const std::shared_ptr<StateReader> state_;
 };
 
 Rows meta_rows(const StateReader& state) {
@@ -108,16 +123,15 @@ AuthRows auth_rows(const store::AuthState& auth) {
 }  // namespace
 
 Result<std::unique_ptr<store::BackupBytes>> open_etcd_backup(const std::string& directory) {
-  auto state = StateReader::open(directory);
-  if (!state.ok()) return state.status();
-  const auto auth = store::AuthTable::read((*state)->info().records);
+  auto opened = StateReader::open(directory);
+  if (!opened.ok()) return opened.status();
+  const std::shared_ptr<StateReader> state = *std::move(opened);
+  const auto auth = store::AuthTable::read(state->info().records);
   if (!auth.ok()) return auth.status();
-  const auto leases = (*state)->leases();
+  const auto leases = state->leases();
   if (!leases.ok()) return leases.status();
   AuthRows users = auth_rows(**auth);
-  auto own = (*state)->node_records();
-  if (!own.ok()) return own.status();
-  Rows meta = meta_rows(**state);
+  Rows meta = meta_rows(*state);
 
   std::vector<store::BoltBucket> buckets;
   const auto add = [&](const char* name, Rows rows) { buckets.push_back({name, store::bolt_rows(std::move(rows))}); };
@@ -126,8 +140,8 @@ Result<std::unique_ptr<store::BackupBytes>> open_etcd_backup(const std::string& 
   add("authRoles", std::move(users.roles));
   add("authUsers", std::move(users.users));
   add("cluster", {});
-  buckets.push_back({"key", std::make_unique<History>(*std::move(state))});
-  add(kOwnBucket, *std::move(own));
+  buckets.push_back({"key", std::make_unique<History>(state)});
+  buckets.push_back({kOwnBucket, std::make_unique<NodeRows>(state)});
   add("lease", lease_rows(*leases));
   add("members", {});
   add("members_removed", {});

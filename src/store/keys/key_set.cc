@@ -25,9 +25,13 @@ void KeySet::add(std::string_view key, std::string_view range_end) {
     if (!before->second || *before->second >= begin) it = before;
   }
   while (it != ranges_.end() && (!end || it->first <= *end)) {
-    if (it->first < begin) begin = it->first;
-    if (!it->second || (end && *end < *it->second)) end = it->second;
-    it = ranges_.erase(it);
+    // Bounds may be long, so they are moved.
+    auto merged = ranges_.extract(it++);
+    if (merged.key() < begin) begin = std::move(merged.key());
+    if (!merged.mapped() || (end && *end < *merged.mapped())) {
+      end = std::move(merged.mapped());
+      break;
+    }
   }
   ranges_.emplace(std::move(begin), std::move(end));
 }
@@ -36,8 +40,8 @@ void KeySet::remove(std::string_view key) {
   auto it = ranges_.upper_bound(key);
   if (it == ranges_.begin()) return;
   --it;
-  End end = it->second;
-  if (end && *end <= key) return;
+  if (it->second && *it->second <= key) return;
+  End end = std::move(it->second);
   std::string after = std::string(key) + '\0';
   if (it->first == key) {
     ranges_.erase(it);

@@ -27,6 +27,7 @@ void BlockCounts::restore(std::vector<Block> blocks) {
       chunks_.push_back(std::make_shared<Chunk>());
       chunks_.back()->epoch = epoch_;
     }
+    if (b.keys > most_keys(b)) b.cut_above = b.keys;
     chunks_.back()->keys += b.keys;
     chunks_.back()->blocks.push_back(std::move(b));
   }
@@ -68,8 +69,8 @@ void BlockCounts::add(Position p, int delta) {
   b.keys += delta;
   chunk.keys += delta;
   KV_CHECK(b.keys >= 0, "a block has no fewer than no keys");
-  if (delta > 0 && b.keys == 2 * keys_per_block_ + 1) oversized_.insert(b.begin);
-  if (delta < 0 && b.keys == merge_below() - 1) undersized_.insert(b.begin);
+  if (delta > 0 && b.keys == most_keys(b) + 1) oversized_.insert(b.begin);
+  if (delta < 0 && (b.keys == merge_below() - 1 || b.keys == 0)) undersized_.insert(b.begin);
 }
 
 BlockCounts::Inner BlockCounts::inner(const KeyRange& range) const {
@@ -139,7 +140,7 @@ std::optional<BlockCounts::Range> BlockCounts::take_oversized() {
     oversized_.erase(oversized_.begin());
     Position p = locate(begin);
     // It may have been joined or have shrunk meanwhile.
-    if (block(p).begin != begin || block(p).keys <= 2 * keys_per_block_) continue;
+    if (block(p).begin != begin || block(p).keys <= most_keys(block(p))) continue;
     return Range{begin, next(&p) ? block(p).begin : ""};
   }
   return std::nullopt;
@@ -152,27 +153,30 @@ void BlockCounts::merge_undersized() {
     undersized_.erase(undersized_.begin());
     const Position p = locate(begin);
     if (block(p).begin != begin || block(p).keys >= merge_below()) continue;
-    // Joins it with the one before, or else with the one after.
-    Position second = p;
-    if (p == Position{0, 0} && !next(&second)) continue;
-    Position first = second;
-    if (first.block > 0) {
-      --first.block;
-    } else {
-      --first.chunk;
-      first.block = chunks_[first.chunk]->blocks.size() - 1;
-    }
-    const int64_t keys = block(second).keys;
-    if (block(first).keys + keys > keys_per_block_) continue;
-    Chunk& to = writable(first.chunk);
-    to.blocks[first.block].keys += keys;
-    to.keys += keys;
-    Chunk& from = writable(second.chunk);
-    from.keys -= keys;
-    from.blocks.erase(from.blocks.begin() + static_cast<ptrdiff_t>(second.block));
-    if (from.blocks.empty()) chunks_.erase(chunks_.begin() + static_cast<ptrdiff_t>(second.chunk));
-    if (block(first).keys < merge_below()) undersized_.insert(block(first).begin);
+    if (p != Position{0, 0} && join(p)) continue;
+    if (Position after = p; next(&after)) join(after);
   }
+}
+
+bool BlockCounts::join(Position second) {
+  Position first = second;
+  if (first.block > 0) {
+    --first.block;
+  } else {
+    --first.chunk;
+    first.block = chunks_[first.chunk]->blocks.size() - 1;
+  }
+  const int64_t keys = block(second).keys;
+  if (keys > 0 && block(first).keys + keys > keys_per_block_) return false;
+  Chunk& to = writable(first.chunk);
+  to.blocks[first.block].keys += keys;
+  to.keys += keys;
+  Chunk& from = writable(second.chunk);
+  from.keys -= keys;
+  from.blocks.erase(from.blocks.begin() + static_cast<ptrdiff_t>(second.block));
+  if (from.blocks.empty()) chunks_.erase(chunks_.begin() + static_cast<ptrdiff_t>(second.chunk));
+  if (block(first).keys < merge_below()) undersized_.insert(block(first).begin);
+  return true;
 }
 
 Status BlockCounts::split(const std::string& begin, std::vector<Block> pieces, int64_t revision,
@@ -184,7 +188,7 @@ Status BlockCounts::split(const std::string& begin, std::vector<Block> pieces, i
   int64_t keys = 0;
   for (const Block& piece : pieces) {
     keys += piece.keys;
-    if (piece.keys > 2 * keys_per_block_) oversized_.insert(piece.begin);
+    if (piece.keys > most_keys(piece)) oversized_.insert(piece.begin);
   }
   KV_CHECK(keys == block(p).keys,
            "a block of " + std::to_string(block(p).keys) + " keys was found to have " + std::to_string(keys));
@@ -216,6 +220,18 @@ BlockCounts::Chunks BlockCounts::checkpoint(int64_t* revision) {
   *revision = revision_;
   ++epoch_;
   return Chunks(chunks_.begin(), chunks_.end());
+}
+
+std::optional<std::string_view> BlockCutter::bound_at(std::string_view key, int64_t keys_before) {
+  constexpr int64_t kShortBytes = 256;
+  std::optional<std::string_view> bound;
+  if (keys_before >= keys_per_block_) {
+    const int64_t bytes =
+        1 + (std::mismatch(key.begin(), key.end(), previous_.begin(), previous_.end()).first - key.begin());
+    if (bytes <= std::max(kShortBytes, keys_before)) bound = key.substr(0, static_cast<size_t>(bytes));
+  }
+  previous_ = key;
+  return bound;
 }
 
 std::string counts_mark(uint64_t checkpoint, int64_t revision) {

@@ -10,6 +10,7 @@
 #include <absl/container/flat_hash_set.h>
 #include <absl/functional/function_ref.h>
 
+#include <algorithm>
 #include <cstdint>
 #include <functional>
 #include <memory>
@@ -38,8 +39,9 @@ class BlockCounts {
   };
 
   struct Block {
-    std::string begin;  // the first key that belongs here; empty for the very first block
+    std::string begin;  // the lowest key that would belong here; empty for the very first block
     int64_t keys = 0;
+    int64_t cut_above = 0;  // of a large block that could not be split: it is tried again with more keys. Not saved
   };
   // Blocks in order. Chunks are immutable once a checkpoint refers to them: later changes are made to a copy.
   struct Chunk {
@@ -129,6 +131,9 @@ class BlockCounts {
   bool next(Position* p) const;
   Chunk& writable(size_t chunk);
   void divide_chunk(size_t chunk);
+  int64_t most_keys(const Block& b) const { return std::max(2 * keys_per_block_, b.cut_above); }
+  // Joins the block with the one before it, unless that would be too large.
+  bool join(Position second);
 
   const int64_t keys_per_block_;
   const size_t blocks_per_chunk_;
@@ -139,6 +144,21 @@ class BlockCounts {
   int64_t revision_;
   uint64_t epoch_ = 1;
   absl::flat_hash_set<std::string> oversized_, undersized_;  // first keys of blocks
+};
+
+// Finds the bounds of blocks among ascending keys. Bounds stay in memory, and keys may be long. So a bound is only as
+// long as it must be, and a long one needs a block of as many keys as it has bytes.
+class BlockCutter {
+ public:
+  explicit BlockCutter(int64_t keys_per_block) : keys_per_block_(keys_per_block) {}
+
+  // Must see each key. Returns the bound, a prefix of `key`, if a new block should begin there. `keys_before`: of the
+  // present block.
+  std::optional<std::string_view> bound_at(std::string_view key, int64_t keys_before);
+
+ private:
+  const int64_t keys_per_block_;
+  std::string previous_;
 };
 
 // A checkpoint in meta: which one is in force, and its chunks under its number.

@@ -206,13 +206,14 @@ Status Housekeeper::cut_blocks() {
   while (const std::optional<BlockCounts::Range> range = parts_.counts.take_oversized()) {
     if (stopping()) return {};
     std::vector<BlockCounts::Block> pieces = {{range->begin, 0}};
+    BlockCutter cutter(parts_.counts.keys_per_block());
     int64_t revision;
     {
       CommittedView view(parts_.database, parts_.recent, parts_.counts, parts_.published, true);
       revision = view.current();
       KV_RETURN_IF_ERROR(
           view.scan(key_range(*range), revision, false, Values::kIgnored, [&](std::string_view key, const Record&) {
-            if (pieces.back().keys >= parts_.counts.keys_per_block()) pieces.push_back({std::string(key), 0});
+            if (const auto bound = cutter.bound_at(key, pieces.back().keys)) pieces.push_back({std::string(*bound), 0});
             ++pieces.back().keys;
             return !stopping();
           }));
@@ -223,6 +224,8 @@ Status Housekeeper::cut_blocks() {
       pieces.pop_back();
       pieces.back().keys += keys;
     }
+    for (BlockCounts::Block& piece : pieces)
+      if (piece.keys > 2 * parts_.counts.keys_per_block()) piece.cut_above = 2 * piece.keys;
     // What has changed since the scan. The compaction runs on this thread, so history has it all.
     const auto difference = [&](int64_t from, int64_t to, std::vector<BlockCounts::Block>* out) {
       return scan_history(history_files(), &parts_.recent, from, to, [&](const Change& change, std::string_view) {
