@@ -348,6 +348,13 @@ class CostlyRequests(OneMember):
             return self.cpu_seconds("api-parse") == before
         until(rests, seconds=60, what="an idle thread")
 
+    def test_a_new_member_has_few_urls(self):
+        request = urllib.request.Request(f"http://127.0.0.1:{self.member.client}/v2/members",
+                                         json.dumps({"peerURLs": [""] * 10_000}).encode(), {"Content-Type": "application/json"})
+        with self.assertRaises(urllib.error.HTTPError) as refused:
+            urllib.request.urlopen(request, timeout=60)
+        self.assertIn(b"at most 64 peer URLs", refused.exception.read())
+
     def test_the_last_fragment_of_a_revision_may_have_no_event(self):
         puts = [{"request_put": {"key": b64(key), "value": b64(value)}} for key, value in (("a", LARGE), ("b", "1"))]
         revision = self.member.call("/v3/kv/txn", {"success": puts}, timeout=60)["header"]["revision"]

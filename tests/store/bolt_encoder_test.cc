@@ -85,7 +85,8 @@ TEST_F(BoltEncoderTest, Values_longer_than_pages) {
 TEST_F(BoltEncoderTest, Keys_longer_than_pages) {
   for (const size_t bytes : {2'100, 70'000}) {
     Rows rows;
-    for (size_t i = 0; i < 100; ++i) rows.emplace_back(number(i) + std::string(bytes, 'k'), "v");
+    // Leaves with long keys are large. The values fill enough of them for several levels of branches.
+    for (size_t i = 0; i < 100; ++i) rows.emplace_back(number(i) + std::string(bytes, 'k'), std::string(500'000, 'v'));
     expect_same({{"names", rows}});
   }
 }

@@ -112,6 +112,9 @@ std::optional<HttpResponse> read_change(const HttpRequest& http, Request* reques
   if (strcasecmp(bare.c_str(), "application/json") != 0)
     return message_response(415, "Bad Content-Type " + bare + ", accept application/json");
   if (const Status bad = read_first_json(http.body, *request); !bad.ok()) return message_response(400, bad.text());
+  // The request waits at the gate as it is now, and the budget counts only its body.
+  constexpr int kMaxUrls = 64;
+  if (request->peerurls_size() > kMaxUrls) return message_response(400, "a member may have at most 64 peer URLs");
   return std::nullopt;
 }
 

@@ -15,6 +15,9 @@ namespace {
 constexpr uint32_t kPageBytes = 4096;
 // Leaves are larger than bbolt's own, so that there is less to remember. bbolt splits what it changes.
 constexpr size_t kLeafBytes = 64 << 10;
+// The plan keeps the first key of each leaf. So a leaf that begins with a long key is larger still.
+constexpr size_t kLeafBytesPerKeyByte = 1024;
+constexpr size_t kLargestLeafBytes = 4 << 20;
 constexpr uint16_t kElementsMax = 0xFFFE;
 constexpr uint64_t kFreelistPage = 2;
 
@@ -132,7 +135,8 @@ Status BoltEncoder::plan_leaves(BoltRows& rows, std::vector<Page>* leaves) {
     if (!found.ok()) return found.status();
     if (!*found) break;
     const size_t more = kElementBytes + key.size() + value.size();
-    if (page.elements > 0 && (bytes + more > kLeafBytes || page.elements == kElementsMax)) {
+    const size_t room = std::clamp(page.first_key.size() * kLeafBytesPerKeyByte, kLeafBytes, kLargestLeafBytes);
+    if (page.elements > 0 && (bytes + more > room || page.elements == kElementsMax)) {
       end_page();
       page = {.id = next_page_};
       bytes = kPageHeaderBytes;

@@ -69,6 +69,7 @@ void BlockCounts::add(Position p, int delta) {
   b.keys += delta;
   chunk.keys += delta;
   KV_CHECK(b.keys >= 0, "a block has no fewer than no keys");
+  if (b.keys <= keys_per_block_) b.cut_above = 0;
   if (delta > 0 && b.keys == most_keys(b) + 1) oversized_.insert(b.begin);
   if (delta < 0 && (b.keys == merge_below() - 1 || b.keys == 0)) undersized_.insert(b.begin);
 }
