@@ -244,7 +244,7 @@ inline std::vector<FramePlace> frames_of(const std::string& content, const std::
     std::memcpy(&in_salt, content.data() + at + 16, 8);
     std::memcpy(&in_number, content.data() + at + 24, 8);
     if (frames.empty()) salt = in_salt;
-    if (magic != 0x4c46766b || number != wal || in_salt != salt || in_number != frames.size()) break;
+    if (magic != 0x4c46766b || length == 0 || number != wal || in_salt != salt || in_number != frames.size()) break;
     FramePlace frame{at, at + 40 + length, 0};
     frame.padded = (frame.end + 7) / 8 * 8;
     frames.push_back(frame);

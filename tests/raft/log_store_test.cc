@@ -319,7 +319,8 @@ TEST_F(LogStoreTest, Readers_may_read_while_the_writer_writes) {
         ASSERT_EQ(entries[i].index, from + i);
         ASSERT_EQ((*entries[i].data)[0], static_cast<char>('a' + entries[i].index.value() % 26));
       }
-      ASSERT_EQ(log_->term(last), Term(1));
+      // This thread may have paused until even that entry was removed.
+      ASSERT_TRUE(log_->term(last) == Term(1) || log_->first_index() > last);
       (void)log_->hard_state();
     }
   });

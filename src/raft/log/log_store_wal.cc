@@ -64,6 +64,12 @@ uint64_t frame_checksum(const FrameHeader& header, uint64_t body_checksum) {
   return checksum({reinterpret_cast<const char*>(&header), offsetof(FrameHeader, checksum)}, body_checksum);
 }
 
+// A salt has 48 random bits and 16 that check them. So a reader can trust the salt of a frame that is not complete.
+uint64_t with_check(uint64_t salt) {
+  const uint64_t check = (salt ^ salt >> 16 ^ salt >> 32 ^ 0x5a17) & 0xffff;
+  return (salt & 0xffff'ffff'ffff) | check << 48;
+}
+
 // The histogram has all syncs since the start, so one look at it does not show a disk that has become slow.
 void observe_recent_sync(double seconds) {
   static std::array<std::atomic<double>, 8> recent{};
@@ -118,15 +124,22 @@ std::optional<uint64_t> wal_number(const std::string& name) {
 
 // ---- writing -----------------------------------------------------------------------------------------------
 
+// Begins a new use of the file: writes and syncs a header without a body, which the first frame replaces. The file may
+// be full of clients' values, and only a salt that the reader knows tells frames from those.
+IOStatus claim(FSRandomRWFile& file, uint64_t wal, FrameHeader* header) {
+  *header = {.wal = wal};
+  KV_CHECK(getrandom(&header->salt, sizeof header->salt, 0) == sizeof header->salt, "no random bytes");
+  header->salt = with_check(header->salt);
+  const IOStatus written = file.Write(0, {reinterpret_cast<const char*>(header), sizeof *header}, IOOptions(), nullptr);
+  return written.ok() ? file.Sync(IOOptions(), nullptr) : written;
+}
+
 class WalWritableFile final : public FSWritableFile {
  public:
   // Asks for a spare when the file has grown to `ask_at`.
-  WalWritableFile(std::unique_ptr<FSRandomRWFile> file, uint64_t wal, WalFileSystem& files, uint64_t ask_at)
-      : file_(std::move(file)), files_(files), ask_at_(ask_at) {
-    header_.wal = wal;
-    // Frames from earlier uses of the file have other salts, and no client that sends data can guess this one, so no
-    // value inside a frame can look like a frame.
-    KV_CHECK(getrandom(&header_.salt, sizeof header_.salt, 0) == sizeof header_.salt, "no random bytes");
+  WalWritableFile(std::unique_ptr<FSRandomRWFile> file, const FrameHeader& claimed, WalFileSystem& files,
+                  uint64_t ask_at)
+      : file_(std::move(file)), files_(files), ask_at_(ask_at), header_(claimed) {
     start_frame();
   }
   ~WalWritableFile() override { file_->Close(IOOptions(), nullptr).PermitUncheckedError(); }
@@ -229,22 +242,22 @@ class WalReader {
     FrameHeader header;
     bool good = false;
     if (IOStatus s = read_frame(offset_, header, body, good); !s.ok()) return s;
-    if (good && header.number == number_ && (number_ == 0 || header.salt == salt_)) {
-      salt_ = header.salt;
+    if (number_ == 0 && is_ours(header) && (good || header.salt == with_check(header.salt))) salt_ = header.salt;
+    if (good && header.number == number_) {
       ++number_;
       offset_ = aligned(offset_ + sizeof header + header.length);
       return IOStatus::OK();
     }
     body.clear();
     ended_ = true;
-    torn_ = is_ours(header);
+    torn_ = is_ours(header) && header.length > 0;
     return judge_rest();
   }
 
  private:
   // Whether that header is from the current use of the file.
   bool is_ours(const FrameHeader& header) const {
-    return header.magic == kFrameMagic && header.wal == wal_ && (number_ == 0 || header.salt == salt_);
+    return header.magic == kFrameMagic && header.wal == wal_ && (!salt_ || header.salt == *salt_);
   }
 
   // Up to n bytes; fewer only at the end of the file.
@@ -306,8 +319,8 @@ class WalReader {
   const std::string name_;
   const uint64_t wal_;
   uint64_t offset_ = 0;
-  uint64_t number_ = 0;  // of the frame that is expected next
-  uint64_t salt_ = 0;    // known once frame 0 is read
+  uint64_t number_ = 0;           // of the frame that is expected next
+  std::optional<uint64_t> salt_;  // unknown while the first header is damaged, or in files of earlier versions
   bool ended_ = false;
   bool torn_ = false;
   std::string window_;  // what the file holds at window_at_
@@ -450,19 +463,17 @@ IOStatus WalFileSystem::write_zeros(const std::string& name) {
   return file->Close(IOOptions(), nullptr);
 }
 
-bool WalFileSystem::reuse_spare(const std::string& name) {
+bool WalFileSystem::reuse_spare(const std::string& name, absl::FunctionRef<IOStatus(const std::string&)> prepare) {
   const std::lock_guard lock(mutex_);
   switch_hint_ = false;
   while (!spares_.empty()) {
     const std::string spare = std::move(spares_.back());
     spares_.pop_back();
-    // A file that belongs to another log is of no use here, and must not become the log.
-    std::unique_ptr<FSRandomRWFile> writable;
-    if (!target()->NewRandomRWFile(spare, FileOptions(), &writable, nullptr).ok()) {
+    // A file that can't be written, as one of another user, must not become the log.
+    if (!prepare(spare).ok()) {
       target()->DeleteFile(spare, IOOptions(), nullptr).PermitUncheckedError();
       continue;
     }
-    writable.reset();
     if (target()->RenameFile(spare, name, IOOptions(), nullptr).ok()) {
       grows_ = false;
       return true;
@@ -498,16 +509,23 @@ IOStatus WalFileSystem::NewWritableFile(const std::string& name, const FileOptio
                                         std::unique_ptr<FSWritableFile>* file, IODebugContext* debug) {
   const auto wal = wal_number(name);
   if (!wal) return target()->NewWritableFile(name, options, file, debug);
-  const bool reused = reuse_spare(name);
+  FrameHeader header;
+  const auto claim_file = [&](const std::string& path) {
+    std::unique_ptr<FSRandomRWFile> writable;
+    const IOStatus s = target()->NewRandomRWFile(path, options, &writable, debug);
+    return s.ok() ? claim(*writable, *wal, &header) : s;
+  };
+  const bool reused = reuse_spare(name, claim_file);
   if (!reused) {
     std::unique_ptr<FSWritableFile> created;
     if (IOStatus s = target()->NewWritableFile(name, options, &created, debug); !s.ok()) return s;
     if (IOStatus s = created->Close(options.io_options, debug); !s.ok()) return s;
+    if (IOStatus s = claim_file(name); !s.ok()) return s;
   }
   std::unique_ptr<FSRandomRWFile> opened;
   if (IOStatus s = target()->NewRandomRWFile(name, options, &opened, debug); !s.ok()) return s;
   const uint64_t quarter = std::max<uint64_t>(1, prepared_bytes_ / 4);
-  *file = std::make_unique<WalWritableFile>(std::move(opened), *wal, *this,
+  *file = std::make_unique<WalWritableFile>(std::move(opened), header, *this,
                                             reused ? quarter : std::min(kFirstAskBytes, quarter));
   return IOStatus::OK();
 }

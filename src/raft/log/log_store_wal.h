@@ -13,6 +13,7 @@
 // Format: docs/formats.md, "The log's frames".
 #pragma once
 
+#include <absl/functional/function_ref.h>
 #include <rocksdb/file_system.h>
 
 #include <atomic>
@@ -65,8 +66,8 @@ class WalFileSystem final : public rocksdb::FileSystemWrapper {
   void want_spare();
 
  private:
-  // Renames a spare to `name`; false when there is none.
-  bool reuse_spare(const std::string& name);
+  // Prepares a spare, and then renames it to `name`; false when there is none.
+  bool reuse_spare(const std::string& name, absl::FunctionRef<rocksdb::IOStatus(const std::string& spare)> prepare);
 
   std::string new_spare_name() const;
   void prepare_spares();
