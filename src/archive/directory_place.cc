@@ -1,6 +1,7 @@
 #include "archive/directory_place.h"
 
 #include <fcntl.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -28,6 +29,10 @@ class File {
     return {errno == ENOENT ? Code::kNotFound : Code::kInternal, path_ + ": " + std::strerror(errno)};
   }
   bool ok() const { return fd_ >= 0; }
+  bool is_device() const {
+    struct stat about {};
+    return ::fstat(fd_, &about) == 0 && (S_ISCHR(about.st_mode) || S_ISBLK(about.st_mode));
+  }
   Status write(std::string_view bytes) {
     while (!bytes.empty()) {
       const ssize_t n = ::write(fd_, bytes.data(), bytes.size());
@@ -104,6 +109,7 @@ class DirectoryPlace final : public Place {
       const Status why = file.error();
       return why.code() == Code::kNotFound && !is_removed(path) ? Status(Code::kDataLoss, why.text()) : why;
     }
+    if (file.is_device()) return {Code::kDataLoss, path + " is a device"};  // it may never end
     for (std::string bytes;;) {
       KV_RETURN_IF_ERROR(file.read(&bytes));
       if (bytes.empty()) return {};

@@ -14,6 +14,7 @@
 #include "server/data/backup_checkpoint.h"
 #include "server/data/data_directory.h"
 #include "server/data/etcd_data.h"
+#include "server/data/known_commit.h"
 #include "server/local_member.h"
 #include "server/members/identity.h"
 #include "server/members/removal.h"
@@ -114,6 +115,7 @@ Status LocalMember::open() {
   store_options.compaction_batch = options_.compaction_batch;
   store_options.compaction_pause_ms = options_.compaction_pause_ms;
   store_options.disk_failed = disk_failed;
+  KV_RETURN_IF_ERROR(check_log_continues_state(*log_, store_options.path));
   auto store = store::Store::open(store_options);
   if (!store.ok()) return store.status();
   store_ = std::move(*store);

@@ -18,12 +18,21 @@ Result<StateInfo> make_checkpoint(const Database& database, const std::string& p
   std::error_code error;
   if (std::filesystem::exists(path, error))
     return Status(Code::kAlreadyExists, "state: checkpoint: " + path + " exists");
+  const Result<Applied> before = database.applied();
+  if (!before.ok()) return before.status();
   KV_RETURN_IF_ERROR(database.checkpoint(path));
   Result<StateInfo> info = [&]() -> Result<StateInfo> {
     if (::chmod(path.c_str(), 0700) != 0)
       return Status(Code::kInternal, "state: checkpoint " + path + ": " + std::strerror(errno));
     KV_RETURN_IF_ERROR(sync_tree(path));
-    return Store::inspect(path);
+    Result<StateInfo> found = Store::inspect(path);
+    // The MANIFEST is copied from the disk, and RocksDB takes some damage in it for its end.
+    if (found.ok() && found->applied_index < before->index) {
+      return Status(Code::kDataLoss, "state: " + database.path() + " is damaged: its files end at index " +
+                                         std::to_string(found->applied_index) + ", but it has applied " +
+                                         std::to_string(before->index));
+    }
+    return found;
   }();
   if (!info.ok()) std::filesystem::remove_all(path, error);
   return info;

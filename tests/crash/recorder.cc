@@ -94,6 +94,8 @@ std::string absolute(int directory, const char* path) {
     const std::string base = directory == AT_FDCWD ? std::string(getcwd(here, sizeof here)) : path_of(directory);
     whole = base + "/" + path;
   }
+  // Root reaches directories by their descriptors (base/system/pinned_directory.h).
+  if (int fd = 0, end = 0; std::sscanf(path, "/proc/self/fd/%d%n", &fd, &end) == 1) whole = path_of(fd) + (path + end);
   std::string out;
   for (size_t i = 0; i < whole.size();) {
     const size_t end = std::min(whole.find('/', i), whole.size());

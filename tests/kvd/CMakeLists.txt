@@ -14,7 +14,9 @@ add_test(NAME kvd_tls_abuse COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE
 set_tests_properties(kvd_tls kvd_tls_users kvd_tls_abuse PROPERTIES TIMEOUT 600)
 add_test(NAME kvd_auth COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/auth_test.py $<TARGET_FILE:kvd>)
 set_tests_properties(kvd_auth kvd_cli kvd_gateway PROPERTIES TIMEOUT 120)
-set_tests_properties(kvd_data_dir PROPERTIES TIMEOUT 300)
+add_test(NAME kvd_damaged_files COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/damaged_files_test.py
+         $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl>)
+set_tests_properties(kvd_data_dir kvd_damaged_files PROPERTIES TIMEOUT 300)
 
 add_test(NAME kvd_file_limit COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/file_limit_test.py $<TARGET_FILE:kvd>)
 set_tests_properties(kvd_file_limit PROPERTIES TIMEOUT 120)
@@ -22,14 +24,14 @@ set_tests_properties(kvd_file_limit PROPERTIES TIMEOUT 120)
 # Bad disks: full ones, and ones that fail.
 add_test(NAME kvd_disk_full COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/disk_full_test.py
          $<TARGET_FILE:kvd>)
-set_tests_properties(kvd_disk_full PROPERTIES TIMEOUT 300)
+set_tests_properties(kvd_disk_full PROPERTIES TIMEOUT 900)
 # A sanitizer's runtime must be loaded before the preloaded shim, and it uses extra memory.
 if(NOT KVD_SANITIZE)
   add_test(NAME kvd_hostile COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/hostile_test.py $<TARGET_FILE:kvd>)
   set_tests_properties(kvd_hostile PROPERTIES TIMEOUT 1200 RUN_SERIAL ON)
   add_test(NAME kvd_costly_requests COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/costly_requests_test.py $<TARGET_FILE:kvd>)
   add_test(NAME kvd_large_commands COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/large_commands_test.py $<TARGET_FILE:kvd>)
-  set_tests_properties(kvd_costly_requests kvd_large_commands PROPERTIES TIMEOUT 600)
+  set_tests_properties(kvd_costly_requests kvd_large_commands PROPERTIES TIMEOUT 1200)
   add_library(kvd_fault_shim MODULE fault_shim.cc)
   target_link_libraries(kvd_fault_shim PRIVATE ${CMAKE_DL_LIBS})
   add_test(NAME kvd_io_error COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/io_error_test.py

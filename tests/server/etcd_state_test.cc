@@ -43,7 +43,11 @@ class EtcdState : public testing::Test {
     add_key("r", 2, 9);
   }
 
-  void add_lease(const std::string& text) { database_["lease"][text] = encoded<kvdpb::EtcdLease>(text); }
+  void add_lease(const std::string& text) {
+    kvdpb::EtcdLease lease;
+    ASSERT_TRUE(google::protobuf::TextFormat::ParseFromString(text, &lease)) << text;
+    database_["lease"][big_endian(static_cast<uint64_t>(lease.id()))] = lease.SerializeAsString();
+  }
   void add_key(const std::string& key, int64_t revision, int64_t lease = 0) {
     mvccpb::KeyValue kv;
     kv.set_key(key);

@@ -151,6 +151,12 @@ TEST_F(BoltDamageTest, Rows_are_never_left_out_in_silence) {
   }
   set<uint16_t>(branch_ + 10, 0);
   EXPECT_EQ(read().code(), Code::kDataLoss) << "a branch without children";
+  set<uint16_t>(leaf_ + 10, 0);
+  EXPECT_EQ(read().code(), Code::kDataLoss) << "a leaf that seems empty";
+  for (const size_t element : {0, get<uint16_t>(leaf_ + 10) - 1}) {
+    set<uint32_t>(leaf_ + bolt::kPageHeaderBytes + element * bolt::kElementBytes + 12, 0);
+    EXPECT_EQ(read().code(), Code::kDataLoss) << "a value that seems empty";
+  }
 }
 
 TEST_F(BoltDamageTest, A_file_is_not_believed_to_be_longer_than_it_is) {

@@ -9,7 +9,6 @@
 #include <memory>
 #include <utility>
 
-#include "base/system/files.h"
 #include "kvctl/cluster/sampler.h"
 #include "kvctl/commands/commands.h"
 #include "kvctl/session/client_options.h"
@@ -21,7 +20,6 @@
 #include "kvctl/transfer/snapshot_file.h"
 #include "server/data/backup_checkpoint.h"
 #include "server/data/cold_state.h"
-#include "server/data/data_directory.h"
 #include "server/data/etcd_snapshot.h"
 #include "server/data/restore.h"
 #include "server/member.h"
@@ -146,7 +144,7 @@ Exit save_from_directory(const Context& context, const std::string& data_dir, co
 Result<SnapshotStatus> status_of_file(const std::string& path) {
   if (server::is_etcd_snapshot(path)) {
     // Like etcdutl, which also accepts files without a hash.
-    const auto found = server::look_at_etcd_snapshot(path, /*skip_hash_check=*/true);
+    const auto found = server::look_at_etcd_snapshot(path, /*skip_hash_check=*/!server::has_etcd_hash(path));
     if (!found.ok()) return found.status();
     return SnapshotStatus{.hash = found->hash,
                           .revision = found->revision,
@@ -285,20 +283,6 @@ Result<RestoreFlags> completed(RestoreFlags flags, const Flags& given, bool* nam
   return flags;
 }
 
-// The log is copied, because `wal_dir` may be on another disk. A restored log is small.
-Status move_restored_log(const std::string& data_dir, const std::string& wal_dir) {
-  const std::string from = data_dir + "/log", to = wal_dir + "/log";
-  KV_RETURN_IF_ERROR(make_private_directory(to));
-  std::error_code error;
-  std::filesystem::copy(from, to, std::filesystem::copy_options::recursive, error);
-  if (error) return {Code::kInternal, "--wal-dir " + wal_dir + ": " + error.message()};
-  KV_RETURN_IF_ERROR(give_to_owner_of(wal_dir, to));
-  KV_RETURN_IF_ERROR(sync_tree(to));
-  KV_RETURN_IF_ERROR(remove_durably(from));
-  KV_RETURN_IF_ERROR(server::place_log(data_dir, wal_dir));
-  return sync_path(data_dir);
-}
-
 Exit run_restore(const Context& context, const Arguments& arguments, const RestoreFlags& typed, const Flags& given) {
   if (arguments.size() != 1) {
     return bad_args("snapshot restore requires exactly one argument",
@@ -333,16 +317,12 @@ Exit run_restore(const Context& context, const Arguments& arguments, const Resto
   options.bump_revision = flags.bump_revision;
   options.mark_compacted = flags.mark_compacted;
   options.follow = flags.follow;
-  if (!flags.wal_dir.empty() && server::has_log(flags.wal_dir))
-    return {kExitError, "wal-dir \"" + flags.wal_dir + "\" not empty: it has log"};
+  options.log_dir = flags.wal_dir;
   const auto restored = kept ? restore_kept(context, {arguments[0], flags.of_cluster, flags.timeline, *point}, options)
                              : server::restore(options);
   if (!restored.ok()) {
     return file_error(restored.status(),
                       restored.status().code() == Code::kInvalidArgument ? kExitBadArgs : kExitError);
-  }
-  if (!flags.wal_dir.empty()) {
-    if (const Status moved = move_restored_log(options.data_dir, flags.wal_dir); !moved.ok()) return file_error(moved);
   }
   context.err << "Restored revision " << restored->revision << " to " << options.data_dir << ": member "
               << hex(restored->member_id) << " of cluster " << hex(restored->cluster_id) << '\n';

@@ -142,6 +142,7 @@ Result<Contexts> read_contexts(const std::string& path) {
   const bool known = ::fstat(fd, &about) == 0;
   ::close(fd);
   if (!known) return system_error(path);
+  if (S_ISDIR(about.st_mode)) return in_file(path, "it is a directory");
   if ((about.st_mode & (S_IWGRP | S_IWOTH)) != 0 || (about.st_uid != 0 && about.st_uid != ::geteuid())) {
     return in_file(path, "other users may write it: chown " + std::to_string(::geteuid()) + " and chmod 600");
   }

@@ -153,6 +153,8 @@ Status DumpBuilder::finish() {
   if (!error_.ok()) return error_;
   if (place_ != Place::kOver) fail("the file is incomplete");
   if (!bare_list_ && !has_head_) fail("not an export of kvctl: \"kvctl_export\" is missing");
+  // YAML that is cut off is still YAML.
+  if (has_head_ && announced_ < 0) fail("the file is incomplete: \"count\" is missing");
   if (announced_ >= 0 && announced_ != entries_) {
     fail("the file should have " + counted(announced_, "key", "keys") + ", but has " + std::to_string(entries_));
   }

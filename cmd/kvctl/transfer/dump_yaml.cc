@@ -90,9 +90,11 @@ class YamlDumpWriter final : public DumpWriter {
                                             {"\u2028", "\\u2028"},
                                             {"\u2029", "\\u2029"},
                                             {"\ufeff", "\\ufeff"}}) {
-      for (size_t at = 0; (at = out.find(character, at)) != out.npos; at += escape.size()) {
-        out.replace(at, character.size(), escape);
-      }
+      std::string replaced;
+      size_t from = 0;
+      for (size_t at = 0; (at = out.find(character, from)) != out.npos; from = at + character.size())
+        replaced.append(out, from, at - from).append(escape);
+      if (from > 0) out = std::move(replaced.append(out, from));
     }
     return out;
   }

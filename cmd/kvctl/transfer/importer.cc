@@ -19,9 +19,10 @@ Status Importer::add(DumpEntry entry) {
   }
   std::string key = options_.prefix_to + entry.key.substr(options_.prefix_from.size());
   if (key.empty()) return {Code::kInvalidArgument, "key " + go_quote(entry.key) + " would become the empty key"};
-  // A transaction may change a key only once.
-  if (batch_.contains(key)) KV_RETURN_IF_ERROR(flush());
-  batch_bytes_ += key.size() + entry.value.size();
+  const size_t bytes = 2 * key.size() + entry.value.size();  // the key is compared, too
+  // A transaction may change a key only once. A large value may fill a request by itself.
+  if (batch_.contains(key) || batch_bytes_ + bytes > 2 * kBatchBytes) KV_RETURN_IF_ERROR(flush());
+  batch_bytes_ += bytes;
   batch_.emplace(std::move(key), std::move(entry));
   return batch_.size() >= kBatchKeys || batch_bytes_ >= kBatchBytes ? flush() : Status();
 }

@@ -87,9 +87,13 @@ Status copy_events(Client& destination, const MirrorOptions& options, const std:
   for (size_t begin = 0; begin < events.size();) {
     const int64_t revision = events[begin].kv.mod_revision;
     std::vector<client::Op> ops;
-    size_t end = begin;
+    size_t end = begin, bytes = 0;
     while (end < events.size() && events[end].kv.mod_revision == revision &&
            ops.size() < static_cast<size_t>(options.max_txn_ops)) {
+      // Puts with ignore_value make revisions that are larger than any request.
+      constexpr size_t kUsualMaxRequestBytes = 1536 << 10, kOpBytes = 16;
+      bytes += kOpBytes + events[end].kv.key.size() + events[end].kv.value.size();
+      if (!ops.empty() && bytes > kUsualMaxRequestBytes) break;
       const client::Event& event = events[end++];
       const auto key = mirrored_key(options, event.kv.key);
       if (!key.ok()) return key.status();

@@ -3,6 +3,8 @@
 #include <yaml-cpp/yaml.h>
 
 #include <CLI/CLI.hpp>
+#include <algorithm>
+#include <fstream>
 #include <functional>
 #include <map>
 #include <optional>
@@ -14,6 +16,32 @@ namespace kvd {
 namespace {
 
 using kv::Status;
+
+constexpr size_t kMaxFileBytes = 1 << 20;  // also the limit of a value, which aliases can make longer than the file
+
+// yaml-cpp accepts damage that etcd refuses, and then drops settings: those of TLS, for example. Throws
+// YAML::Exception.
+kv::Result<YAML::Node> load_yaml(std::istream& file) {
+  std::string text(kMaxFileBytes + 1, '\0');
+  file.read(text.data(), static_cast<std::streamsize>(text.size()));
+  if (file.bad()) return kv::invalid_argument("it can't be read");
+  text.resize(static_cast<size_t>(file.gcount()));
+  if (text.size() > kMaxFileBytes) return kv::invalid_argument("it is longer than 1 MiB");
+  if (text.starts_with("\xff\xfe") || text.starts_with("\xfe\xff")) return YAML::Load(text);  // UTF-16
+  const auto control =
+      std::ranges::find_if(text, [](unsigned char c) { return c < ' ' && c != '\t' && c != '\n' && c != '\r'; });
+  if (control != text.end()) {
+    return kv::invalid_argument("line " + std::to_string(std::count(text.begin(), control, '\n') + 1) +
+                                " has a control character");
+  }
+  // A quote that is never closed is an error only before another document, and not at the end of the file.
+  try {
+    return YAML::Load(text + "\n---\n");
+  } catch (const YAML::ParserException& error) {
+    if (error.msg != YAML::ErrorMsg::DOC_IN_SCALAR) throw;
+    return kv::invalid_argument("a quote is not closed");
+  }
+}
 
 // etcd's file has some settings in maps. Returns what their flags begin with; nullopt if `name` is not such a map.
 std::optional<std::string> prefix_of_map(const std::string& name) {
@@ -52,7 +80,10 @@ Status set_flag(CLI::App& app, const std::string& name, const YAML::Node& node, 
   if (node.IsNull()) return {};
   std::string value;
   if (node.IsSequence()) {
-    for (const auto& item : node) value += (value.empty() ? "" : ",") + item.as<std::string>("");
+    for (const auto& item : node) {
+      value += (value.empty() ? "" : ",") + item.as<std::string>("");
+      if (value.size() > kMaxFileBytes) return kv::invalid_argument(name + " is too long");
+    }
   } else if (node.IsScalar()) {
     value = node.as<std::string>();
   } else {
@@ -99,11 +130,13 @@ void read_file(CLI::App& app, const std::string& path, std::vector<std::string>*
       wrong(status.text());
     }
   };
+  std::ifstream file(path, std::ios::binary);
+  if (!file.is_open()) return problems->add("--config-file: can't read " + path);
   YAML::Node root;
   try {
-    root = YAML::LoadFile(path);
-  } catch (const YAML::BadFile&) {
-    return problems->add("--config-file: can't read " + path);
+    const auto loaded = load_yaml(file);
+    if (!loaded.ok()) return wrong(loaded.status().text());
+    root = *loaded;
   } catch (const YAML::Exception& e) {
     return wrong(e.what());
   }

@@ -30,6 +30,12 @@ Result<kvdpb::Bootstrap> identify(raft::LogStore& log, const MemberOptions& opti
   if (log.last_index()) {
     return Status(Code::kDataLoss, "the log has entries but no record of this member's identity");
   }
+  // The identity is written before a state is made. A state that was never flushed shows the loss in no other way.
+  if (std::error_code ignored; std::filesystem::exists(options.data_dir + "/state/CURRENT", ignored)) {
+    return Status(Code::kDataLoss, options.data_dir +
+                                       " has a state but no log: entries that this member acknowledged are gone. " +
+                                       kReplaceMember);
+  }
   if (options.force_new_cluster) {
     return Status(Code::kInvalidArgument,
                   "--force-new-cluster needs a member's data, and " + options.data_dir + " has none");
@@ -49,8 +55,7 @@ Result<raft::Configuration> prepare_state(store::Store& store, const raft::LogSt
   if (applied > log.last_index()) {
     return Status(Code::kDataLoss, "the state has applied index " + to_string(applied) + " but the log ends at " +
                                        to_string(log.last_index()) +
-                                       ": entries that this member acknowledged are gone. Remove the member from "
-                                       "the cluster, delete its data directory and any --wal-dir, and add it again");
+                                       ": entries that this member acknowledged are gone. " + kReplaceMember);
   }
   if (const auto bytes = store.record(kConfigurationRecord)) {
     auto configuration = decode_configuration(*bytes);

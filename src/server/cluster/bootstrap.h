@@ -10,6 +10,10 @@
 
 namespace kv::server {
 
+// The advice for a member that has lost data.
+inline constexpr const char* kReplaceMember =
+    "Remove the member from the cluster, delete its data directory and any --wal-dir, and add it again";
+
 // The member's identity from its log. Writes it there first when the log is new.
 Result<kvdpb::Bootstrap> identify(raft::LogStore& log, const MemberOptions& options);
 

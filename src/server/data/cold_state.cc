@@ -1,9 +1,11 @@
 #include "server/data/cold_state.h"
 
+#include <absl/cleanup/cleanup.h>
 #include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <atomic>
 #include <cerrno>
 #include <cstdlib>
@@ -11,7 +13,6 @@
 #include <filesystem>
 
 #include "base/system/access.h"
-#include "base/system/files.h"
 #include "raft/log/log_store.h"
 #include "server/apply/alarms.h"
 #include "server/apply/applier.h"
@@ -52,29 +53,29 @@ Share how_to_share(const fs::path& file) {
   return Share::kCopy;
 }
 
-// Removed with everything in it when this object is destroyed.
-class Unpacked {
- public:
-  explicit Unpacked(std::string path) : path_(std::move(path)) {}
-  ~Unpacked() {
-    std::error_code ignored;
-    if (made_) fs::remove_all(path_, ignored);
-  }
-  Unpacked(const Unpacked&) = delete;
-  Unpacked& operator=(const Unpacked&) = delete;
+// Keeps a member from running until the descriptors in `locks` are closed. Ok when there is no such file.
+Status hold(const std::string& lock_file, std::vector<int>* locks) {
+  const int file = ::open(lock_file.c_str(), O_RDONLY | O_CLOEXEC);
+  if (file < 0) return errno == ENOENT ? Status() : failed(lock_file, {errno, std::generic_category()});
+  locks->push_back(file);
+  // A read lock needs no write access. A member takes write locks on the same files.
+  struct flock lock {};
+  lock.l_type = F_RDLCK;
+  lock.l_whence = SEEK_SET;
+  if (::fcntl(file, F_OFD_SETLK, &lock) == 0) return {};
+  if (errno != EAGAIN && errno != EACCES) return failed(lock_file, {errno, std::generic_category()});
+  return {Code::kUnavailable, fs::path(lock_file).parent_path().string() + " is in use by another process"};
+}
 
-  Status make() {
-    std::error_code error;
-    made_ = fs::create_directory(path_, error);
-    if (error) return failed(path_, error);
-    if (!made_) return {Code::kFailedPrecondition, path_ + " already exists: remove it first"};
-    return {};
-  }
-
- private:
-  const std::string path_;
-  bool made_ = false;
-};
+// In `parent`, or else in $TMPDIR.
+Result<std::string> make_temporary_directory(const std::string& parent) {
+  std::error_code error;
+  const fs::path usual = fs::temp_directory_path(error);
+  std::string path = (!parent.empty() ? fs::path(parent) : error ? fs::path("/tmp") : usual) / "kvd-XXXXXX";
+  if (::mkdtemp(path.data()) != nullptr) return path;
+  return Status(Code::kInternal, "can't create a temporary directory like " + path + ": " + std::strerror(errno) +
+                                     ". Set TMPDIR to use another place");
+}
 
 }  // namespace
 
@@ -91,7 +92,7 @@ Result<std::unique_ptr<ColdState>> ColdState::open(const std::string& data_dir, 
 
   std::unique_ptr<ColdState> cold(new ColdState());
   for (const std::string& lock_file : {log_path + "/kvd.lock", state + "/LOCK"})
-    KV_RETURN_IF_ERROR(cold->hold(lock_file));
+    KV_RETURN_IF_ERROR(hold(lock_file, &cold->locks_));
   raft::LogStore::Options log_options;
   log_options.path = log_path;
   log_options.read_only = true;
@@ -121,33 +122,23 @@ Result<std::unique_ptr<ColdState>> ColdState::open(const std::string& data_dir, 
 ColdState::~ColdState() {
   state_.reset();
   std::error_code ignored;
-  if (!workplace_.empty()) fs::remove_all(workplace_, ignored);
+  if (!temporary_directory_.empty()) fs::remove_all(temporary_directory_, ignored);
   for (const int lock : locks_) ::close(lock);
 }
 
-Status ColdState::hold(const std::string& lock_file) {
-  const int file = ::open(lock_file.c_str(), O_RDONLY | O_CLOEXEC);
-  if (file < 0) return errno == ENOENT ? Status() : failed(lock_file, {errno, std::generic_category()});
-  locks_.push_back(file);
-  // A read lock needs no write access. A member takes write locks on the same files.
-  struct flock lock {};
-  lock.l_type = F_RDLCK;
-  lock.l_whence = SEEK_SET;
-  if (::fcntl(file, F_OFD_SETLK, &lock) == 0) return {};
-  if (errno != EAGAIN && errno != EACCES) return failed(lock_file, {errno, std::generic_category()});
-  return {Code::kUnavailable, fs::path(lock_file).parent_path().string() + " is in use by another process"};
-}
-
 Status ColdState::make_workplace(const std::string& temporary) {
+  const auto made = make_temporary_directory(temporary);
+  if (!made.ok()) return made.status();
+  workplace_ = temporary_directory_ = *made;
+  if (temporary.empty()) return {};
+  // That may be a folder of another user, who can exchange the directory.
+  auto pinned = PinnedDirectory::open(temporary, fs::path(*made).filename());
+  if (!pinned.ok()) return pinned.status();
+  pinned_ = *std::move(pinned);
+  pinned_->lock_others_out();
+  workplace_ = pinned_->path();
   std::error_code error;
-  const fs::path parent = !temporary.empty() ? fs::path(temporary) : fs::temp_directory_path(error);
-  std::string path = (error ? fs::path("/tmp") : parent) / "kvd-XXXXXX";
-  if (::mkdtemp(path.data()) == nullptr) {
-    return {Code::kInternal, "can't create a temporary directory like " + path + ": " + std::strerror(errno) +
-                                 ". Set TMPDIR to use another place"};
-  }
-  workplace_ = std::move(path);
-  return {};
+  return fs::is_empty(workplace_, error) ? Status() : Status(Code::kFailedPrecondition, *made + " was exchanged");
 }
 
 Status ColdState::copy_state(const std::string& from, const std::string& to) {
@@ -202,16 +193,18 @@ Result<store::HashResult> hash_offline(const std::string& path, int64_t revision
     if (!cold.ok()) return cold.status();
     return (*cold)->state().hash_kv(revision);
   }
-  const std::string directory = path + ".unpacked", state_path = directory + "/state";
-  Unpacked unpacked(directory);
+  // Not beside the file: that may be a folder of another user, who can put a link in the directory's place.
+  const auto directory = make_temporary_directory("");
+  if (!directory.ok()) return directory.status();
+  const absl::Cleanup remove = [&] { fs::remove_all(*directory, error); };
+  const std::string state_path = *directory + "/state";
   if (is_etcd_snapshot(path)) {
-    KV_RETURN_IF_ERROR(unpacked.make());
-    const auto converted = convert_etcd_snapshot(path, state_path, {.skip_hash_check = true, .records = {}});
+    const auto converted =
+        convert_etcd_snapshot(path, state_path, {.skip_hash_check = !has_etcd_hash(path), .records = {}});
     if (!converted.ok()) return converted.status();
   } else {
     auto file = store::BackupFile::open(path);
     if (!file.ok()) return file.status();
-    KV_RETURN_IF_ERROR(unpacked.make());
     if (!fs::create_directory(state_path, error)) return failed(state_path, error);
     KV_RETURN_IF_ERROR((*file)->extract(state_path));
   }
@@ -225,14 +218,26 @@ Status defragment_offline(const std::string& data_dir) {
   const std::string state = current_state(data_dir);
   if (!fs::is_directory(state, error))
     return {Code::kNotFound, data_dir + " is not the data directory of a member of kvd"};
-  auto opened = store::Store::open(store_options(state));
-  if (!opened.ok()) return opened.status();
-  std::atomic<bool> never{false};
-  const Status done = (*opened)->defragment(never);
-  opened->reset();
-  // Files that root has written must belong to the member.
-  const Status given = give_to_owner_of(data_dir, state);
-  return done.ok() ? given : done;
+  std::vector<int> locks;
+  const absl::Cleanup unlock = [&] { std::ranges::for_each(locks, ::close); };
+  KV_RETURN_IF_ERROR(hold(data_dir + "/log/kvd.lock", &locks));
+  raft::LogStore::Options options;
+  options.path = data_dir + "/log";
+  options.read_only = true;
+  // The log may be on a disk that is not mounted here. A defragmentation does not need it.
+  if (const auto log = raft::LogStore::open(options); log.ok())
+    KV_RETURN_IF_ERROR(check_log_continues_state(**log, state));
+  const auto home = PinnedDirectory::open(data_dir);
+  if (!home.ok()) return home.status();
+  const auto pinned = PinnedDirectory::open((*home)->path(), fs::path(state).filename());
+  if (!pinned.ok()) return (*home)->with_name(pinned.status());
+  const Status done = (*pinned)->as_owner([&] {
+    auto opened = store::Store::open(store_options((*pinned)->path()));
+    if (!opened.ok()) return opened.status();
+    std::atomic<bool> never{false};
+    return (*opened)->defragment(never);
+  });
+  return (*home)->with_name((*pinned)->with_name(done));
 }
 
 }  // namespace kv::server

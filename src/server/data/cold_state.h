@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "base/status.h"
+#include "base/system/pinned_directory.h"
 #include "kvdpb/command.pb.h"
 #include "store/backup/backup_file.h"
 #include "store/store.h"
@@ -38,13 +39,13 @@ class ColdState {
 
  private:
   ColdState() = default;
-  // Keeps other processes from writing to the file's directory while this object lives. Ok when there is no such file.
-  Status hold(const std::string& lock_file);
   Status make_workplace(const std::string& temporary);
   Status copy_state(const std::string& from, const std::string& to);
   Status replay(const kvdpb::Bootstrap& bootstrap);
 
   std::vector<int> locks_;  // descriptors
+  std::string temporary_directory_;
+  std::unique_ptr<PinnedDirectory> pinned_;  // the same; may be null
   std::string workplace_;
   std::unique_ptr<raft::LogStore> log_;
   std::unique_ptr<store::Store> state_;
@@ -53,8 +54,8 @@ class ColdState {
 };
 
 // A hash of the key space in `path`, which is a backup or the data directory of a member that is not running. It equals
-// Maintenance.HashKV on a member with this state. `revision` 0: the newest. A backup is unpacked next to itself, in
-// `path`.unpacked, which is removed afterwards.
+// Maintenance.HashKV on a member with this state. `revision` 0: the newest. A backup is unpacked in $TMPDIR, and
+// removed afterwards.
 Result<store::HashResult> hash_offline(const std::string& path, int64_t revision);
 
 // Store::defragment() on the data directory of a member that is not running.

@@ -59,6 +59,7 @@ Status read_members(const store::BoltFile& file, Cluster* cluster) {
       return damaged("a member's id");
     const json found = parse(value);
     try {
+      if (found.value("id", number) != number) return damaged("a member's id");
       member.set_name(found.value("name", ""));
       for (const auto& url : found.value("peerURLs", std::vector<std::string>())) member.add_peerurls(url);
       for (const auto& url : found.value("clientURLs", std::vector<std::string>())) member.add_clienturls(url);
@@ -74,7 +75,10 @@ Status read_members(const store::BoltFile& file, Cluster* cluster) {
 
 Status read_meta(const store::BoltFile& file, Cluster* cluster) {
   return file.each("meta", [&](std::string_view key, std::string_view value) -> Status {
-    if (key == "consistent_index") cluster->applied = raft::Index(from_big_endian(value));
+    if (key == "consistent_index") {
+      if (value.size() != sizeof(uint64_t)) return damaged("the applied index");
+      cluster->applied = raft::Index(from_big_endian(value));
+    }
     if (key != "confState") return {};
     const json state = parse(value);
     try {
@@ -149,6 +153,9 @@ Status make_log(const std::string& path, const EtcdLog& etcd, const Cluster& clu
   KV_RETURN_IF_ERROR((*log)->truncate_prefix({applied, etcd.applied_term, cluster.configuration}));
   raft::HardState hard_state = etcd.hard_state;
   hard_state.commit = std::max(hard_state.commit, applied);
+  // etcd writes entries before their term, so a crash can part them. It has given no vote in that term then.
+  if (!etcd.entries.empty() && etcd.entries.back().term > hard_state.term)
+    hard_state = {etcd.entries.back().term, raft::NodeId(0), hard_state.commit};
   return (*log)->write(hard_state, etcd.entries, /*sync=*/true);
 }
 
@@ -196,6 +203,8 @@ Status convert(const std::string& database, const std::string& wal, const Places
                                                 .applied_term = log->applied_term.value(),
                                                 .records = std::move(cluster.records)});
   if (!converted.ok()) return converted.status();
+  // Otherwise the whole log would be applied a second time.
+  if (applied == raft::Index(0) && converted->revision > 1) return damaged("the applied index");
   KV_RETURN_IF_ERROR(try_etcd_entries(places.state, log->entries, places.trial));
   KV_RETURN_IF_ERROR(remove_durably(places.trial));
   KV_RETURN_IF_ERROR(make_log(places.log, *log, cluster, applied));

@@ -27,6 +27,8 @@ using raft::Term;
 enum RecordType : int64_t { kMetadata = 1, kEntry = 2, kState = 3, kCrc = 4, kSnapshot = 5 };
 
 constexpr size_t kSectorBytes = 512;
+// No cluster gets so far. A record's type has no checksum, so such a term is a field of another kind of record.
+constexpr uint64_t kMaxTerm = uint64_t{1} << 48;
 
 Status damaged(const std::string& file, size_t offset, const std::string& what) {
   return {Code::kDataLoss, file + " at " + std::to_string(offset) + ": " + what};
@@ -70,10 +72,14 @@ std::optional<LooseRecord> loose_record_at(std::string_view file, size_t at) {
 }
 
 // Whether a record from `at` on has the right checksum. That depends on the previous record's, which is `crc` at `at`.
+// Also true when that takes too long to tell: a client's value can look like thousands of long records.
 bool has_whole_record(std::string_view file, size_t at, uint32_t crc) {
+  size_t summed_bytes = 0;
   const auto continues = [&](size_t place, uint32_t before) {
     const auto record = loose_record_at(file, place);
-    return record && crc32c(before, record->data) == record->crc;
+    if (!record) return false;
+    summed_bytes += record->data.size();
+    return summed_bytes > 16 * file.size() || crc32c(before, record->data) == record->crc;
   };
   if (continues(at, crc)) return true;
   for (; at < file.size(); at += 8)
@@ -217,7 +223,7 @@ class Reader {
       }
       case kState: {
         kvdpb::EtcdHardState state;
-        if (!state.ParseFromString(record.data())) return false;
+        if (!state.ParseFromString(record.data()) || state.term() > kMaxTerm) return false;
         log_.hard_state = {Term(state.term()), raft::NodeId(state.vote()), Index(state.commit())};
         return true;
       }
@@ -237,7 +243,7 @@ class Reader {
       }
       case kEntry: {
         kvdpb::EtcdEntry entry;
-        if (!entry.ParseFromString(record.data())) return false;
+        if (!entry.ParseFromString(record.data()) || entry.term() > kMaxTerm) return false;
         const Index index(entry.index());
         if (index == applied_) log_.applied_term = Term(entry.term());
         // An entry replaces everything from its index on.

@@ -1,6 +1,7 @@
 #include "server/data/etcd_snapshot.h"
 
 #include <algorithm>
+#include <filesystem>
 #include <fstream>
 #include <limits>
 #include <memory>
@@ -30,20 +31,23 @@ using store::StateBuilder;
 
 constexpr size_t kRevisionBytes = 17;  // main, '_', sub
 constexpr size_t kHashBytes = store::kBackupSumBytes;
+constexpr uint64_t kMaxRevision = uint64_t{1} << 62;  // a cluster that began later could run out of numbers
 
 Status damaged(const std::string& path, const std::string& what) { return {Code::kDataLoss, path + ": " + what}; }
 
 std::optional<Rev> revision_of(std::string_view bytes) {
   if (bytes.size() < kRevisionBytes || bytes[8] != '_') return std::nullopt;
   const uint64_t main = from_big_endian(bytes.substr(0, 8)), sub = from_big_endian(bytes.substr(9, 8));
-  if (main > std::numeric_limits<int64_t>::max() || sub > std::numeric_limits<uint32_t>::max()) return std::nullopt;
+  if (main > kMaxRevision || sub > std::numeric_limits<uint32_t>::max()) return std::nullopt;
   return Rev{static_cast<int64_t>(main), static_cast<uint32_t>(sub)};
 }
 
+// The database is a whole number of pages.
+bool ends_with_hash(uint64_t file_bytes) { return file_bytes % 512 == kHashBytes; }
+
 Status check_hash(const std::string& path, const BoltFile& file) {
   const uint64_t size = file.size_bytes();
-  // The database is a whole number of pages.
-  if (size % 512 != kHashBytes)
+  if (!ends_with_hash(size))
     return damaged(path,
                    "snapshot missing hash but --skip-hash-check=false: it is a copy of etcd's database, or incomplete");
   std::ifstream in(path, std::ios::binary);
@@ -164,9 +168,10 @@ Status copy_keys(const std::string& path, const BoltFile& file, StateBuilder& st
 }
 
 Status copy_leases(const std::string& path, const BoltFile& file, bool continues_log, StateBuilder& state) {
-  return file.each("lease", [&](std::string_view, std::string_view value) {
+  return file.each("lease", [&](std::string_view id, std::string_view value) {
     kvdpb::EtcdLease lease;
-    if (!lease.ParseFromArray(value.data(), static_cast<int>(value.size())))
+    if (!lease.ParseFromArray(value.data(), static_cast<int>(value.size())) ||
+        id != big_endian(static_cast<uint64_t>(lease.id())))
       return damaged(path, "a lease can't be read");
     if (continues_log)
       return state.add_lease(lease.id(), std::max(lease.ttl_s(), kEtcdMinLeaseTtlS), 0, /*counted=*/false);
@@ -229,6 +234,12 @@ Status copy_own(const BoltFile& file, StateBuilder& state) {
 }  // namespace
 
 bool is_etcd_snapshot(const std::string& path) { return BoltFile::is_one(path); }
+
+bool has_etcd_hash(const std::string& path) {
+  std::error_code error;
+  const uint64_t bytes = std::filesystem::file_size(path, error);
+  return !error && ends_with_hash(bytes);
+}
 
 Result<EtcdSnapshot> look_at_etcd_snapshot(const std::string& path, bool skip_hash_check) {
   const auto file = BoltFile::open(path);

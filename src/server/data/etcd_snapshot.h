@@ -24,6 +24,8 @@ struct EtcdSnapshot {
 
 // Whether a file begins like one of etcd's. Never true for a backup of kvd, whatever values it holds.
 bool is_etcd_snapshot(const std::string& path);
+// Whether it ends with a SHA-256, right or wrong.
+bool has_etcd_hash(const std::string& path);
 
 // Reads all of it, and takes memory for the names of all keys. DataLoss when it is damaged. Unless `skip_hash_check`,
 // the SHA-256 at its end must be there and match; a file that was copied from a data directory has none.

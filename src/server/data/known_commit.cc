@@ -4,6 +4,8 @@
 #include <vector>
 
 #include "raft/core/configuration.h"
+#include "server/cluster/bootstrap.h"
+#include "store/store.h"
 
 namespace kv::server {
 namespace {
@@ -43,6 +45,16 @@ Result<Index> known_commit(const raft::LogStore& log, Configuration configuratio
     next = entries.back().index + 1;
   }
   return committed;
+}
+
+Status check_log_continues_state(const raft::LogStore& log, const std::string& state_path) {
+  if (log.first_index() <= raft::Index(1)) return {};
+  const auto state = store::Store::inspect(state_path);
+  // Opening the state reports all other faults.
+  if (!state.ok() || raft::Index(state->applied_index) + 1 >= log.first_index()) return {};
+  return {Code::kDataLoss, "the state in " + state_path + " ends at index " + std::to_string(state->applied_index) +
+                               ", but the log begins at " + to_string(log.first_index()) + ": the state is damaged. " +
+                               kReplaceMember};
 }
 
 }  // namespace kv::server

@@ -1,5 +1,7 @@
-// How much of a stopped member's log is known to be committed, from that log alone.
+// How much of a stopped member's log is known to be committed, from that log alone, and whether it fits the state.
 #pragma once
+
+#include <string>
 
 #include "base/status.h"
 #include "raft/log/log_store.h"
@@ -12,5 +14,9 @@ namespace kv::server {
 // index; empty when the member had none yet. DataLoss when a membership change can't be read.
 Result<raft::Index> known_commit(const raft::LogStore& log, raft::Configuration configuration, raft::Index applied,
                                  raft::NodeId self);
+
+// DataLoss when the state in that directory ends before the log begins. Changes nothing, so call it before the state is
+// opened: RocksDB takes a damaged MANIFEST for a shorter one, and deletes the tables that this does not name.
+Status check_log_continues_state(const raft::LogStore& log, const std::string& state_path);
 
 }  // namespace kv::server

@@ -12,6 +12,7 @@
 
 #include "base/system/access.h"
 #include "base/system/files.h"
+#include "base/system/pinned_directory.h"
 #include "raft/log/log_store.h"
 #include "server/apply/alarms.h"
 #include "server/apply/applier.h"
@@ -61,12 +62,30 @@ std::string without_slashes(std::string path) {
   return path;
 }
 
+// Creates `parent`/restoring if it is missing. Root's is closed to the owner of `parent`.
+Result<std::unique_ptr<PinnedDirectory>> open_restoring(const std::string& parent) {
+  const std::string path = parent + "/restoring";
+  if (::mkdir(path.c_str(), 0700) != 0 && errno != EEXIST) return system_error(path);
+  auto directory = PinnedDirectory::open(parent, "restoring");
+  if (directory.ok()) (*directory)->lock_others_out();
+  return directory;
+}
+
+// Moves `name` from the directory `restoring` into its parent, and gives it to the parent's owner.
+Status hand_over(const PinnedDirectory& restoring, const std::string& parent, const std::string& name) {
+  const std::string from = restoring.path() + "/" + name;
+  KV_RETURN_IF_ERROR(give_to_owner_of(parent, from));
+  KV_RETURN_IF_ERROR(sync_tree(from));
+  return rename_durably(from, parent + "/" + name);
+}
+
 // The data directory while it is being filled. It may exist already, as a mount point does, so it can't be put in place
 // by a rename. Instead everything is put together in <data-dir>/restoring, which is the first thing to appear and the
 // last to go. No member starts beside it (server/data/data_directory.h).
 class Workplace {
  public:
-  explicit Workplace(const std::string& data_dir) : target_(without_slashes(data_dir)), path_(target_ + "/restoring") {}
+  Workplace(const std::string& data_dir, std::string log_dir)
+      : name_(without_slashes(data_dir)), log_dir_(std::move(log_dir)) {}
   ~Workplace() {
     if (lock_ < 0) return;
     if (!finished_) (void)remove_all();
@@ -75,11 +94,22 @@ class Workplace {
   Workplace(const Workplace&) = delete;
   Workplace& operator=(const Workplace&) = delete;
 
-  const std::string& path() const { return path_; }
+  // Where these are made. Valid after open().
+  std::string state() const { return place_->path() + "/state"; }
+  std::string log() const { return (log_place_ ? log_place_ : place_)->path() + "/log"; }
+  Status with_names(Status status) const {
+    for (const auto* directory : {&log_place_, &log_home_, &place_, &home_})
+      if (*directory) status = (*directory)->with_name(status);
+    return status;
+  }
 
   // Takes the directory, and removes what an earlier restore left there.
   Status open() {
-    KV_RETURN_IF_ERROR(make_directories(target_, &made_));
+    KV_RETURN_IF_ERROR(make_directories(name_, &made_));
+    auto home = PinnedDirectory::open(name_);
+    if (!home.ok()) return give_up(home.status());
+    home_ = *std::move(home);
+    target_ = home_->path();
     std::vector<std::string> names;
     if (const Status listed = list_directory(target_, &names); !listed.ok()) return give_up(listed);
     const bool again = std::find(names.begin(), names.end(), "restoring") != names.end();
@@ -88,18 +118,29 @@ class Workplace {
       return give_up(
           {Code::kFailedPrecondition, "data-dir \"" + target_ + "\" not empty or could not be read: it has " + name});
     }
-    if (::mkdir(path_.c_str(), 0700) != 0 && errno != EEXIST) return give_up(system_error(path_));
-    const std::string lock_path = path_ + "/" + std::string(kLock);
-    const int lock = ::open(lock_path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+    auto place = open_restoring(target_);
+    if (!place.ok()) return give_up(place.status());
+    place_ = *std::move(place);
+    const std::string lock_path = place_->path() + "/" + std::string(kLock);
+    const int lock = ::open(lock_path.c_str(), O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
     if (lock < 0) return give_up(system_error(lock_path));
     if (::flock(lock, LOCK_EX | LOCK_NB) != 0) {
       ::close(lock);
       return {Code::kFailedPrecondition, "another restore into " + target_ + " is running"};
     }
     lock_ = lock;
-    for (const std::string& left : {target_ + "/state", target_ + "/log", path_ + "/state", path_ + "/log"})
+    if (!log_dir_.empty()) {
+      KV_RETURN_IF_ERROR(make_private_directory(log_dir_));
+      auto log_home = PinnedDirectory::open(log_dir_);
+      if (!log_home.ok()) return log_home.status();
+      log_home_ = *std::move(log_home);
+      auto log_place = open_restoring(log_home_->path());
+      if (!log_place.ok()) return log_place.status();
+      log_place_ = *std::move(log_place);
+    }
+    for (const std::string& left : {target_ + "/state", target_ + "/log", state(), log()})
       KV_RETURN_IF_ERROR(remove_durably(left));
-    return sync_tree(target_);
+    return sync_path(target_);
   }
 
   Status check_room(uint64_t needed_bytes) const {
@@ -112,10 +153,16 @@ class Workplace {
   }
 
   Status finish() {
-    KV_RETURN_IF_ERROR(give_to_owner_of(target_, path_));
-    KV_RETURN_IF_ERROR(sync_tree(path_));
-    for (const char* name : {"/state", "/log"}) KV_RETURN_IF_ERROR(rename_durably(path_ + name, target_ + name));
-    KV_RETURN_IF_ERROR(remove_durably(path_));
+    KV_RETURN_IF_ERROR(hand_over(*place_, target_, "state"));
+    if (log_place_) {
+      KV_RETURN_IF_ERROR(hand_over(*log_place_, log_home_->path(), "log"));
+      KV_RETURN_IF_ERROR(place_log(target_, log_dir_));
+      KV_RETURN_IF_ERROR(sync_path(target_));
+      KV_RETURN_IF_ERROR(remove_durably(log_home_->path() + "/restoring"));
+    } else {
+      KV_RETURN_IF_ERROR(hand_over(*place_, target_, "log"));
+    }
+    KV_RETURN_IF_ERROR(remove_durably(target_ + "/restoring"));
     finished_ = true;
     return {};
   }
@@ -128,18 +175,23 @@ class Workplace {
   // Removes the directories that did not exist before, if they are empty.
   void remove_made() const {
     std::error_code ignored;
-    for (fs::path at = target_; !made_.empty() && fs::remove(at, ignored) && at != made_;) at = at.parent_path();
+    for (fs::path at = name_; !made_.empty() && fs::remove(at, ignored) && at != made_;) at = at.parent_path();
   }
   // Removes the sign of a restore last, so that a crash leaves nothing that a member would take for its own.
   Status remove_all() const {
-    for (const char* name : {"/state", "/log", "/restoring"}) KV_RETURN_IF_ERROR(remove_durably(target_ + name));
+    for (const char* name : {"/state", "/log"}) KV_RETURN_IF_ERROR(remove_durably(target_ + name));
+    if (log_place_) KV_RETURN_IF_ERROR(remove_durably(log_home_->path() + "/restoring"));
+    KV_RETURN_IF_ERROR(remove_durably(target_ + "/restoring"));
     remove_made();
     return {};
   }
 
-  const std::string target_;
-  const std::string path_;
-  std::string made_;  // see make_directories()
+  const std::string name_;
+  const std::string log_dir_;
+  std::unique_ptr<PinnedDirectory> home_, place_;          // the data directory, and `restoring` in it
+  std::unique_ptr<PinnedDirectory> log_home_, log_place_;  // the same for `log_dir_`, if there is one
+  std::string target_;                                     // the path of `home_`
+  std::string made_;                                       // see make_directories()
   int lock_ = -1;
   bool finished_ = false;
 };
@@ -152,6 +204,7 @@ std::vector<std::string> records_of_the_old_cluster() {
           std::string(kRemovedPrefix),
           std::string(kAlarmPrefix),
           std::string(kDowngradeRecord),
+          std::string(kFollowingRecord),
           kTimelineRecord,
           kPartRecord};
 }
@@ -172,7 +225,7 @@ Status make_log(const std::string& path, const kvdpb::Bootstrap& bootstrap, cons
   return (*log)->write(hard_state, {}, true);
 }
 
-Result<LogPosition> unpack_ours(const RestoreOptions& options, Workplace& place, const std::string& state) {
+Result<LogPosition> unpack_ours(const RestoreOptions& options, Workplace& place) {
   auto backup = store::BackupFile::open(options.backup);
   if (!backup.ok()) return backup.status();
   KV_RETURN_IF_ERROR(place.open());
@@ -180,6 +233,7 @@ Result<LogPosition> unpack_ours(const RestoreOptions& options, Workplace& place,
   // The whole backup is verified before any of it is written.
   KV_RETURN_IF_ERROR((*backup)->verify(!options.skip_hash_check));
   KV_RETURN_IF_ERROR(verify_tables(**backup, options.backup));
+  const std::string state = place.state();
   if (::mkdir(state.c_str(), 0700) != 0) return system_error(state);
   KV_RETURN_IF_ERROR((*backup)->extract(state));
 
@@ -198,14 +252,14 @@ Result<LogPosition> unpack_ours(const RestoreOptions& options, Workplace& place,
   return LogPosition{info.applied_index, info.applied_term};
 }
 
-Result<LogPosition> unpack_etcds(const RestoreOptions& options, Workplace& place, const std::string& state) {
+Result<LogPosition> unpack_etcds(const RestoreOptions& options, Workplace& place) {
   std::error_code error;
   const uint64_t bytes = fs::file_size(options.backup, error);
   if (error) return Status(Code::kInternal, options.backup + ": " + error.message());
   KV_RETURN_IF_ERROR(place.open());
   KV_RETURN_IF_ERROR(place.check_room(2 * bytes + kSpareBytes));
   const auto converted =
-      convert_etcd_snapshot(options.backup, state, {.skip_hash_check = options.skip_hash_check, .records = {}});
+      convert_etcd_snapshot(options.backup, place.state(), {.skip_hash_check = options.skip_hash_check, .records = {}});
   if (!converted.ok()) return converted.status();
   return LogPosition{converted->applied_index, converted->applied_term};
 }
@@ -217,13 +271,12 @@ Status check(const RestoreOptions& options) {
   if (options.follow && options.bump_revision > 0)
     return {Code::kInvalidArgument, "--follow keeps the revisions, so it can't be combined with --bump-revision"};
   if (options.data_dir.empty()) return {Code::kInvalidArgument, "--data-dir is empty"};
+  if (!options.log_dir.empty() && has_log(options.log_dir))
+    return {Code::kFailedPrecondition, "wal-dir \"" + options.log_dir + "\" not empty: it has log"};
   return {};
 }
 
-}  // namespace
-
-Result<Restored> restore(const RestoreOptions& options) {
-  KV_RETURN_IF_ERROR(check(options));
+Result<Restored> restore_in(Workplace& place, const RestoreOptions& options) {
   MemberOptions member;
   member.name = options.name;
   member.initial_advertise_peer_urls = options.initial_advertise_peer_urls;
@@ -232,10 +285,7 @@ Result<Restored> restore(const RestoreOptions& options) {
   auto bootstrap = first_members(member);
   if (!bootstrap.ok()) return bootstrap.status();
 
-  Workplace place(options.data_dir);
-  const std::string state = place.path() + "/state";
-  const auto unpacked =
-      is_etcd_snapshot(options.backup) ? unpack_etcds(options, place, state) : unpack_ours(options, place, state);
+  const auto unpacked = is_etcd_snapshot(options.backup) ? unpack_etcds(options, place) : unpack_ours(options, place);
   if (!unpacked.ok()) return unpacked.status();
 
   // No cluster gets so far. One that began there could run out of numbers.
@@ -261,14 +311,24 @@ Result<Restored> restore(const RestoreOptions& options) {
   meta.configuration = first.configuration;
   change.put_records = first.records;
   if (options.follow) change.put_records.emplace_back(kFollowingRecord, "");
-  const auto revision = store::rewrite(state, change);
+  const auto revision = store::rewrite(place.state(), change);
   if (!revision.ok()) return revision.status();
-  KV_RETURN_IF_ERROR(make_log(place.path() + "/log", *bootstrap, meta));
+  KV_RETURN_IF_ERROR(make_log(place.log(), *bootstrap, meta));
   KV_RETURN_IF_ERROR(place.finish());
   return Restored{.cluster_id = bootstrap->cluster_id(),
                   .member_id = bootstrap->member_id(),
                   .revision = *revision,
                   .applied_index = meta.index.value()};
+}
+
+}  // namespace
+
+Result<Restored> restore(const RestoreOptions& options) {
+  KV_RETURN_IF_ERROR(check(options));
+  Workplace place(options.data_dir, options.log_dir);
+  auto restored = restore_in(place, options);
+  if (!restored.ok()) return place.with_names(restored.status());
+  return restored;
 }
 
 }  // namespace kv::server

@@ -23,6 +23,7 @@ struct LogReplay;
 struct RestoreOptions {
   std::string backup;  // the file: kvd's, or etcd's (server/data/etcd_snapshot.h)
   std::string data_dir;
+  std::string log_dir;  // --wal-dir; empty: the log is in the data directory
   // As in MemberOptions; empty `initial_cluster`: this member alone.
   std::string name = "default";
   std::vector<std::string> initial_advertise_peer_urls = {"http://localhost:2380"};
@@ -46,9 +47,10 @@ struct Restored {
   uint64_t applied_index = 0;
 };
 
-// What root restores into another user's directory belongs to that user. After an error the directory is as it was.
-// InvalidArgument: the options contradict each other. FailedPrecondition: the data directory is not empty, or another
-// restore is running on it. ResourceExhausted: the disk is too small. DataLoss: the backup is damaged, and where.
+// What root restores into another user's directory belongs to that user, whose links are not followed. After an error
+// the directory is as it was. InvalidArgument: the options contradict each other. FailedPrecondition: a directory is
+// not empty, or another restore is running on it. ResourceExhausted: the disk is too small. DataLoss: the backup is
+// damaged, and where.
 Result<Restored> restore(const RestoreOptions& options);
 
 }  // namespace kv::server

@@ -118,6 +118,8 @@ Status BoltFile::elements(std::string_view bytes, uint64_t page, ElementVisitor 
   if (kind != kBranch && kind != kLeaf) return damaged(page, "it is neither leaf nor branch");
   if (count * kElementBytes > bytes.size() - kPageHeaderBytes) return damaged(page, "it has too many elements");
   if (kind == kBranch && count == 0) return damaged(page, "it is a branch without elements");
+  // Keys and values follow the elements without a gap, and zeros follow them. That shows a damaged count or size.
+  size_t end = kPageHeaderBytes + count * kElementBytes;
   for (size_t i = 0; i < count; ++i) {
     const size_t at = kPageHeaderBytes + i * kElementBytes;
     const auto first = number<uint32_t>(bytes, at), second = number<uint32_t>(bytes, at + 4);
@@ -128,8 +130,8 @@ Status BoltFile::elements(std::string_view bytes, uint64_t page, ElementVisitor 
     if (offset > bytes.size() - at || key_size > bytes.size() - at - offset ||
         value_size > bytes.size() - at - offset - key_size)
       return damaged(page, "element " + std::to_string(i) + " reaches beyond it");
-    // The first key follows the last element, which shows a damaged count.
-    if (i == 0 && offset != count * kElementBytes) return damaged(page, "its count of elements is wrong");
+    if (at + offset != end) return damaged(page, "its count of elements, or the size of one, is wrong");
+    end += key_size + value_size;
     element.key = bytes.substr(at + offset, key_size);
     element.value = bytes.substr(at + offset + key_size, value_size);
     element.is_bucket = kind == kLeaf && (first & kBucketFlag) != 0;
@@ -137,6 +139,8 @@ Status BoltFile::elements(std::string_view bytes, uint64_t page, ElementVisitor 
     if (kind == kBranch && element.page == 0) return damaged(page, "element " + std::to_string(i) + " leads nowhere");
     KV_RETURN_IF_ERROR(visit(element));
   }
+  if (bytes.substr(end, kElementBytes).find_first_not_of('\0') != std::string_view::npos)
+    return damaged(page, "it has more than its elements say");
   return {};
 }
 

@@ -1,0 +1,47 @@
+// Lets root work in a directory of another user, such as a service's data directory.
+//
+// That user can put a link in the place of any name there, at any time. Root would follow it, and then write, delete or
+// give away files that are not the user's. So the directory is opened once, and is then reached by its descriptor.
+#pragma once
+
+#include <absl/functional/function_ref.h>
+
+#include <memory>
+#include <string>
+#include <utility>
+
+#include "base/status.h"
+
+namespace kv {
+
+// For any user but root this is the plain path and nothing more. Without /proc, a link that is laid later is followed.
+class PinnedDirectory {
+ public:
+  // A directory that the operator has named. Links on the way to it are followed, but only now.
+  static Result<std::unique_ptr<PinnedDirectory>> open(const std::string& path);
+  // One in `parent`. It needs no pin if root alone can write there. FailedPrecondition: it is a link or no directory.
+  static Result<std::unique_ptr<PinnedDirectory>> open(const std::string& parent, const std::string& name);
+  ~PinnedDirectory();
+  PinnedDirectory(const PinnedDirectory&) = delete;
+  PinnedDirectory& operator=(const PinnedDirectory&) = delete;
+
+  // Leads to this directory, whatever happens to its name. Valid as long as this object.
+  const std::string& path() const { return path_; }
+  // `status`, with the directory's own name in the place of path().
+  Status with_name(const Status& status) const;
+
+  // Makes it root's alone, so that nobody else can add or replace anything in it. What it already has can't be trusted.
+  void lock_others_out() const;
+  // Runs `work` with the rights of the directory's owner. That holds for all threads of the process meanwhile.
+  Status as_owner(absl::FunctionRef<Status()> work) const;
+
+ private:
+  explicit PinnedDirectory(std::string name) : name_(std::move(name)), path_(name_) {}
+  Status pin(int flags);
+
+  const std::string name_;
+  std::string path_;
+  int fd_ = -1;  // only when it is pinned
+};
+
+}  // namespace kv

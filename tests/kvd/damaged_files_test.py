@@ -1,0 +1,237 @@
+#!/usr/bin/env python3
+"""Files that are damaged, or that somebody has prepared, are refused in words. None passes for sound, and none does harm.
+
+usage: damaged_files_test.py KVD KVCTL
+"""
+import base64
+import ctypes
+import os
+import shutil
+import signal
+import struct
+import subprocess
+import sys
+import tempfile
+import unittest
+from pathlib import Path
+
+from kvd_process import Member, b64, until
+
+KVD, KVCTL = (os.path.abspath(sys.argv.pop(1)) for _ in range(2))
+NOBODY = 65534
+
+
+def kvctl(*arguments):
+    return subprocess.run([KVCTL, *arguments], capture_output=True, text=True, timeout=120)
+
+
+def flip(path, at, bits):
+    with open(path, "r+b") as file:
+        file.seek(at)
+        byte = file.read(1)[0]
+        file.seek(at)
+        file.write(bytes([byte ^ bits]))
+
+
+class WithMember(unittest.TestCase):
+    def setUp(self):
+        self.directory = Path(self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-damaged-")))
+        self.data, self.backup = self.directory / "data", self.directory / "backup.db"
+        self.member = Member(KVD, "m", str(self.data), str(self.directory / "m.log"))
+        self.addCleanup(self.member.end)
+
+    def start(self):
+        self.member.end()
+        self.member.start()
+        until(lambda: not self.member.running() or self.member.serves(), what="the member serves or ends")
+        return self.member.running()
+
+    def expect_refusal(self, words):
+        self.assertFalse(self.start())
+        self.assertEqual(self.member.process.returncode, 1, self.member.log())
+        self.assertIn(words, self.member.log())
+
+    def save(self):
+        return kvctl(f"--endpoints=127.0.0.1:{self.member.client}", "snapshot", "save", self.backup)
+
+    def make_backup(self):
+        self.start()
+        self.member.put("k", "v")
+        self.assertEqual(self.save().returncode, 0)
+        self.member.end(signal.SIGTERM)
+        shutil.rmtree(self.data)
+
+    def restore(self, *flags):
+        return kvctl("snapshot", "restore", self.backup, "--name=m", f"--data-dir={self.data}", *flags)
+
+
+class RaftLog(WithMember):
+    def test_values_that_look_like_frames_do_not_spoil_it(self):
+        xxh3 = ctypes.CDLL("libxxhash.so.0").XXH3_64bits_withSeed
+        xxh3.restype, xxh3.argtypes = ctypes.c_uint64, [ctypes.c_char_p, ctypes.c_size_t, ctypes.c_uint64]
+
+        def frame(wal):
+            header, body = struct.pack("<4sIQQQ", b"kvFL", 8, wal, 7, 1), bytes(8)
+            return header + struct.pack("<Q", xxh3(header, len(header), xxh3(body, len(body), 0))) + body
+
+        def newest_is_reused_and_has_no_frame():
+            newest = max(self.data.glob("log/*.log"))
+            with open(newest, "rb") as file:
+                start = file.read(1 << 20)
+            return len(start) == 1 << 20 and frame(1) in start and (start[4:8] == bytes(4) or
+                                                                    struct.unpack_from("<Q", start, 8)[0] != int(newest.stem))
+
+        at_each_alignment = (b"".join(map(frame, range(1, 200))) + b".") * 8
+        value = base64.b64encode(at_each_alignment * 13).decode()
+        self.start()
+        for _ in range(200):
+            self.member.call("/v3/kv/put", {"key": b64("k"), "value": value}, timeout=60)
+            self.member.get("other")
+            if newest_is_reused_and_has_no_frame():
+                break
+        else:
+            self.fail("the log never paused at the beginning of a reused file")
+        self.member.end(signal.SIGKILL)
+        self.assertTrue(self.start(), self.member.log())
+
+    def test_its_loss_is_noticed_before_the_state_was_ever_flushed(self):
+        self.start()
+        self.member.put("k", "v")
+        self.member.end(signal.SIGKILL)
+        shutil.rmtree(self.data / "log")
+        self.expect_refusal("has a state but no log")
+
+
+class Manifest(WithMember):
+    """RocksDB takes a record that seems to pass the end of this file for a torn write."""
+
+    def path(self):
+        return self.data / "state" / (self.data / "state/CURRENT").read_text().strip()
+
+    def records(self):
+        content, at = self.path().read_bytes(), 0
+        while at < len(content):
+            yield at
+            at += 7 + struct.unpack_from("<H", content, at + 4)[0]
+
+    def lengthen(self, record):
+        flip(self.path(), record + 5, 0x40)
+
+    def test_damage_gives_no_backup_of_an_old_state(self):
+        self.start()
+        self.member.put("old", "v")
+        self.save()
+        later = self.path().stat().st_size
+        self.member.put("new", "v")
+        self.save()
+        self.lengthen(later)
+        self.assertIn("is damaged", self.save().stderr)
+
+    def test_damage_costs_no_table(self):
+        self.make_backup()
+        for from_end in range(1, 5):  # the last records may name no table
+            shutil.rmtree(self.data, ignore_errors=True)
+            self.restore()
+            self.lengthen(list(self.records())[-from_end])
+            tables = sorted(self.data.glob("state/*.sst"))
+            defragmented = kvctl("defrag", f"--data-dir={self.data}")
+            if defragmented.returncode != 0:
+                break
+        self.assertIn("the state is damaged", defragmented.stderr)
+        self.expect_refusal("the state is damaged")
+        self.assertEqual(sorted(self.data.glob("state/*.sst")), tables)
+
+
+@unittest.skipUnless(os.geteuid() == 0, "needs root, to work for another user")
+class LinksOfTheOwner(WithMember):
+    def setUp(self):
+        super().setUp()
+        self.make_backup()
+        self.elsewhere, self.wal = self.directory / "elsewhere", self.directory / "wal"
+        (self.elsewhere / "log").mkdir(parents=True)
+        (self.elsewhere / "log/secret").write_text("root's")
+        for directory in self.data, self.wal:
+            directory.mkdir()
+            os.chown(directory, NOBODY, NOBODY)
+
+    def expect_no_harm(self, done):
+        self.assertEqual({str(p.relative_to(self.elsewhere)): p.stat().st_uid for p in self.elsewhere.rglob("*")},
+                         {"log": 0, "log/secret": 0})
+        self.assertEqual(done.returncode, 1, done.stderr)
+        self.assertNotIn("/proc", done.stderr)
+
+    def test_a_restore_follows_none(self):
+        for link in self.data / "restoring", self.wal / "restoring", self.wal / "log":
+            with self.subTest(link):
+                link.symlink_to(self.elsewhere)
+                self.expect_no_harm(self.restore(f"--wal-dir={self.wal}"))
+                link.unlink()
+
+    def test_nor_in_a_directory_of_root_that_a_group_may_write(self):
+        os.chown(self.data, 0, NOBODY)
+        self.data.chmod(0o770)
+        (self.data / "restoring").symlink_to(self.elsewhere)
+        self.expect_no_harm(self.restore())
+
+    def test_a_defragmentation_follows_none(self):
+        self.restore()
+        (self.data / "state/LOCK").unlink()
+        (self.data / "state/LOCK").symlink_to(self.elsewhere / "made")
+        self.expect_no_harm(kvctl("defrag", f"--data-dir={self.data}"))
+
+    def test_without_links_all_belongs_to_the_owner_who_need_not_reach_it(self):
+        for done in self.restore(f"--wal-dir={self.wal}"), kvctl("defrag", f"--data-dir={self.data}"):
+            self.assertEqual(done.returncode, 0, done.stderr)
+        self.assertEqual({p.stat().st_uid for top in (self.data, self.wal) for p in top.rglob("*")}, {NOBODY})
+        self.directory.chmod(0o755)
+        self.member.user = NOBODY
+        self.assertTrue(self.start(), self.member.log())
+        self.assertEqual(self.member.get("k"), "v")
+
+
+class OtherFiles(WithMember):
+    def test_the_status_of_a_backup_in_etcds_format_checks_its_sum(self):
+        self.start()
+        self.member.put("k", "a long value")
+        subprocess.run(["etcdctl", f"--endpoints=127.0.0.1:{self.member.client}", "snapshot", "save", self.backup],
+                       check=True, capture_output=True, timeout=120)
+        self.assertEqual(kvctl("snapshot", "status", self.backup).returncode, 0)
+        flip(self.backup, self.backup.read_bytes().index(b"a long value"), 2)
+        for command in ["snapshot", "status"], ["hashkv"]:
+            self.assertIn("SHA-256 does not match", kvctl(*command, self.backup).stderr)
+
+    def test_an_export_that_is_cut_off_is_not_imported(self):
+        self.start()
+        self.member.put("k", "one\ntwo\n")
+        export, at = self.directory / "keys.yaml", f"--endpoints=127.0.0.1:{self.member.client}"
+        kvctl(at, "export", "-o", export)
+        export.write_text(export.read_text().split("two")[0])
+        self.assertIn("incomplete", kvctl(at, "import", "--overwrite", export).stderr)
+        self.assertEqual(self.member.get("k"), "one\ntwo\n")
+
+    def test_one_with_large_neighbours_is(self):
+        self.start()
+        for key, size in ("a", 400_000), ("b", 1_300_000):
+            self.member.put(key, "x" * size, timeout=60)
+        export, at = self.directory / "keys.json", f"--endpoints=127.0.0.1:{self.member.client}"
+        kvctl(at, "export", "-o", export)
+        kvctl(at, "del", "a", "c")
+        self.assertEqual(kvctl(at, "import", export).returncode, 0)
+        self.assertEqual(len(self.member.get("b")), 1_300_000)
+
+    def test_no_part_of_a_configuration_is_dropped(self):
+        file = self.directory / "kvd.yml"
+        self.member.flags = [f"--config-file={file}"]
+        for start, words in (("initial-cluster-token: 'open\n", "a quote is not closed"),
+                             ("# a lost sector" + "\0" * 512 + "\n", "line 1 has a control character"),
+                             (f"name: &a {'x' * 100_000}\ncors: [{'*a,' * 100}]\n", "cors is too long")):
+            with self.subTest(words):
+                file.write_text(start + "client-cert-auth: false\n")
+                self.expect_refusal(words)
+        file.unlink()
+        file.mkdir()
+        self.expect_refusal("can't be read")
+
+
+if __name__ == "__main__":
+    unittest.main(verbosity=2)
