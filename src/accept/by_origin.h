@@ -3,6 +3,8 @@
 // aside, nor one host its neighbours.
 #pragma once
 
+#include <absl/hash/hash.h>
+
 #include <algorithm>
 #include <cstddef>
 #include <cstdint>
@@ -61,7 +63,7 @@ class ByOrigin {
 
    private:
     std::list<Numbered> order_;
-    std::unordered_map<uint64_t, At> index_;
+    std::unordered_map<uint64_t, At, absl::Hash<uint64_t>> index_;  // with IPv6, a client chooses its numbers
   };
 
   struct Network {

@@ -50,19 +50,7 @@ void add_key_prefix(const std::string& prefix, Message& request) {
 std::unique_ptr<Message> without_key_prefix(const std::string& prefix, const Message& response) {
   std::unique_ptr<Message> copy(response.New());
   copy->CopyFrom(response);
-  visit_bytes(*copy, [&](Message& message, const FieldDescriptor* field) {
-    if (!holds_key(field)) return;
-    const std::string key = message.GetReflection()->GetString(message, field);
-    if (key.starts_with(prefix)) message.GetReflection()->SetString(&message, field, key.substr(prefix.size()));
-  });
-  // A lease may have keys elsewhere, too.
-  using Lease = etcdserverpb::LeaseTimeToLiveResponse;
-  if (response.GetDescriptor() == Lease::descriptor()) {
-    auto& lease = static_cast<Lease&>(*copy);
-    lease.clear_keys();
-    for (const std::string& key : static_cast<const Lease&>(response).keys())
-      if (key.starts_with(prefix)) lease.add_keys(key.substr(prefix.size()));
-  }
+  remove_key_prefix(prefix, *copy);
   return copy;
 }
 
@@ -99,15 +87,29 @@ class PrefixedStream final : public api::ServerStream {
 
 }  // namespace
 
+void remove_key_prefix(const std::string& prefix, Message& response) {
+  visit_bytes(response, [&](Message& message, const FieldDescriptor* field) {
+    if (!holds_key(field)) return;
+    const std::string key = message.GetReflection()->GetString(message, field);
+    if (key.starts_with(prefix)) message.GetReflection()->SetString(&message, field, key.substr(prefix.size()));
+  });
+  // A lease may have keys elsewhere, too.
+  using Lease = etcdserverpb::LeaseTimeToLiveResponse;
+  if (response.GetDescriptor() == Lease::descriptor()) {
+    auto& lease = static_cast<Lease&>(response);
+    for (const std::string& key : std::exchange(*lease.mutable_keys(), {}))
+      if (key.starts_with(prefix)) lease.add_keys(key.substr(prefix.size()));
+  }
+}
+
+bool is_prefixed(std::string_view path) { return !path.starts_with("/etcdserverpb.Auth/"); }
+
 api::Row below_prefix(api::Row row, const std::string& prefix) {
-  if (prefix.empty() || row.path.starts_with("/etcdserverpb.Auth/")) return row;
+  if (prefix.empty() || !is_prefixed(row.path)) return row;
   if (row.kind == api::Kind::kUnary) {
     row.unary = [prefix, serve = std::move(row.unary)](CallPtr call, api::MessagePtr request, api::UnaryDone done) {
       add_key_prefix(prefix, *request);
-      serve(std::move(call), std::move(request),
-            [prefix, done = std::move(done)](Status status, const Message* response) mutable {
-              done(std::move(status), response == nullptr ? nullptr : without_key_prefix(prefix, *response).get());
-            });
+      serve(std::move(call), std::move(request), std::move(done));
     };
   } else {
     row.stream = [prefix, serve = std::move(row.stream)](std::shared_ptr<api::ServerStream> client) {

@@ -2,13 +2,19 @@
 #pragma once
 
 #include <string>
+#include <string_view>
 
 #include "api/call_table.h"
 
 namespace kv::proxy {
 
-// Returns `row` with handlers that add `prefix` to the keys of requests, and remove it from those of responses. Names
-// of locks and elections are keys. Permissions of roles are left alone, as in etcd. An empty prefix changes nothing.
+// Returns `row` with handlers that add `prefix` to the keys of requests, and remove it from the responses of streams.
+// Names of locks and elections are keys. An empty prefix changes nothing.
 api::Row below_prefix(api::Row row, const std::string& prefix);
+
+// A unary handler calls this itself, if its method is_prefixed(): it owns the response, which may be too long to copy.
+void remove_key_prefix(const std::string& prefix, google::protobuf::Message& response);
+// Permissions of roles are left alone, as in etcd.
+bool is_prefixed(std::string_view path);
 
 }  // namespace kv::proxy

@@ -6,17 +6,22 @@
 #include <array>
 #include <chrono>
 #include <functional>
+#include <optional>
 #include <stop_token>
 #include <string_view>
 #include <utility>
 
 #include "api/net/server.h"
+#include "api/net/wire/grpc_wire.h"
 #include "base/clock.h"
+#include "base/free_memory.h"
 #include "base/metrics.h"
+#include "client/connection/loop.h"
 #include "client/registry.h"
 #include "etcdserverpb/rpc.pb.h"
 #include "proxy/callers.h"
 #include "proxy/key_prefix.h"
+#include "proxy/large_message.h"
 #include "proxy/range_cache.h"
 #include "proxy/shared_watches.h"
 #include "proxy/tunnel.h"
@@ -61,12 +66,35 @@ const Message& prototype(const google::protobuf::Descriptor* type) {
   return *MessageFactory::generated_factory()->GetPrototype(type);
 }
 
+// A longer answer is drawn from the budget, and is converted on a thread of its own.
+constexpr size_t kLongAnswerBytes = 1 << 20;
+constexpr size_t kParsedFieldBytes = 24;  // besides its bytes; a short key with its five fields takes some 130
+
+// A unary call that waits for a member.
+struct Pending {
+  explicit Pending(MemoryBudget* of_clients) : budget(of_clients) {}
+
+  Status hold(size_t bytes) {
+    if (!answer_memory) answer_memory.emplace(budget);
+    const Status drawn = draw_for_message(budget, *answer_memory, bytes);
+    if (drawn.ok()) return {};
+    answer_memory.reset();
+    return {Code::kResourceExhausted, drawn.text()};  // clients repeat calls after Unavailable, and this one was done
+  }
+
+  MemoryBudget* const budget;
+  std::stop_source stop;
+  std::optional<DrawnMemory> answer_memory;  // must be released while the call keeps the budget alive
+  std::string answer;
+};
+
 class ClusterProxy final : public Proxy {
  public:
   ClusterProxy(std::unique_ptr<Upstream> upstream, std::unique_ptr<Client> client, const Options& options,
                std::unique_ptr<client::Registration> registration, std::unique_ptr<client::Resolver> proxies)
       : client_(std::move(client)),
         advertise_client_url_(options.advertise_client_url),
+        key_prefix_(options.key_prefix),
         registration_(std::move(registration)),
         proxies_(std::move(proxies)),
         watches_(*client_, [this](const CallPtr& call, const auto& watch, auto then) { ask(call, watch, then); }),
@@ -185,18 +213,39 @@ class ClusterProxy final : public Proxy {
       constexpr int64_t kLeastTimeoutMs = 1000;
       sent.timeout = std::chrono::milliseconds(std::max(left_ms, kLeastTimeoutMs));
     }
-    const auto stop = std::make_shared<std::stop_source>();
-    call->on_cancel([stop] { stop->request_stop(); });
-    sent.stop = stop->get_token();
-    call_for(*call, std::move(sent),
-             [&response, stop, memory, then = std::move(then)](const Status& status, const std::string& bytes) {
-               if (memory) (void)memory->resize(0);  // now, while the call keeps the budget alive
-               if (!status.ok()) return then(status, nullptr);
-               const std::unique_ptr<Message> answer(response.New());
-               if (!answer->ParseFromString(bytes))
-                 return then({Code::kInternal, "the member's answer can't be read"}, nullptr);
-               then({}, answer.get());
-             });
+    const auto pending = std::make_shared<Pending>(call->memory);
+    call->on_cancel([pending] { pending->stop.request_stop(); });
+    sent.stop = pending->stop.get_token();
+    sent.room_for_answer = [pending](size_t bytes) {
+      return bytes <= kLongAnswerBytes ? Status() : pending->hold(2 * bytes);  // its bytes, and parsed
+    };
+    const bool prefixed = !key_prefix_.empty() && is_prefixed(path);
+    call_for(
+        *call, std::move(sent),
+        [this, &response, prefixed, pending, memory, then = std::move(then)](const Status& status, std::string bytes) {
+          if (memory) (void)memory->resize(0);  // now, while the call keeps the budget alive
+          if (!status.ok()) return then(status, nullptr);
+          if (!pending->answer_memory) return pass_on(response, std::move(bytes), prefixed, then);
+          pending->answer = std::move(bytes);
+          // The cleanup runs before `then` lets go of the call, also when the task is dropped.
+          const auto done = std::shared_ptr<void>(nullptr, [pending, then](void*) { pending->answer_memory.reset(); });
+          long_answers_.post([this, &response, prefixed, pending, then, done] {
+            std::string answer = std::move(pending->answer);
+            size_t fields = 0;
+            api::count_fields(*response.GetDescriptor(), answer, SIZE_MAX, &fields);
+            if (const Status room = pending->hold(2 * answer.size() + fields * kParsedFieldBytes); !room.ok())
+              return then(room, nullptr);
+            pass_on(response, std::move(answer), prefixed, then);
+          });
+        });
+  }
+
+  void pass_on(const Message& prototype, std::string bytes, bool prefixed, const Then& then) const {
+    const std::unique_ptr<Message> answer(prototype.New());
+    if (!answer->ParseFromString(bytes)) return then({Code::kInternal, "the member's answer can't be read"}, nullptr);
+    free_memory(bytes);
+    if (prefixed) remove_key_prefix(key_prefix_, *answer);
+    then({}, answer.get());
   }
 
   void call_for(const CallContext& call, Upstream::Request request, Upstream::Answered answered) {
@@ -209,9 +258,9 @@ class ClusterProxy final : public Proxy {
                          if (!metadata.ok()) return answered(metadata.status(), {});
                          request.metadata = *std::move(metadata);
                          upstream.call(std::move(request), [this, connection, answered = std::move(answered)](
-                                                               const Status& status, const std::string& bytes) {
+                                                               const Status& status, std::string bytes) {
                            callers_.answered(connection, status);
-                           answered(status, bytes);
+                           answered(status, std::move(bytes));
                          });
                        });
   }
@@ -233,7 +282,7 @@ class ClusterProxy final : public Proxy {
     plain(call, request,
           [this, request, token, asked, writes = cache_.writes(), then = std::move(then)](const Status& status,
                                                                                           const Message* answer) {
-            if (status.ok()) {
+            if (status.ok() && answer->ByteSizeLong() <= cache_.max_answer_bytes()) {
               auto kept = std::make_shared<const etcdserverpb::RangeResponse>(as<etcdserverpb::RangeResponse>(*answer));
               cache_.add(request, token, std::move(kept), asked, writes);
             }
@@ -277,12 +326,14 @@ class ClusterProxy final : public Proxy {
 
   const std::unique_ptr<Client> client_;
   const std::string advertise_client_url_;
+  const std::string key_prefix_;
   const std::unique_ptr<client::Registration> registration_;  // null, as the next: this proxy is not registered
   const std::unique_ptr<client::Resolver> proxies_;
   RangeCache cache_{RangeCache::Limits()};
   Callers callers_;
   SharedWatches watches_;
   api::CallTable table_{nullptr};
+  client::Loop long_answers_{"kvd-proxy-long"};
   const std::unique_ptr<Upstream> upstream_;  // goes first, and answers what is under way
 };
 

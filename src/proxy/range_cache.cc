@@ -49,8 +49,10 @@ void RangeCache::add(const etcdserverpb::RangeRequest& request, const std::strin
                      uint64_t writes) {
   std::string name = name_of(request, token);
   constexpr size_t kParsedKeyBytes = 160;  // besides its key and value
-  const size_t bytes = name.size() + answer->ByteSizeLong() + kParsedKeyBytes * static_cast<size_t>(answer->kvs_size());
-  if (bytes > limits_.bytes / 8) return;
+  // The name has the keys, and so has the entry.
+  const size_t bytes = name.size() + request.key().size() + request.range_end().size() + answer->ByteSizeLong() +
+                       kParsedKeyBytes * static_cast<size_t>(answer->kvs_size());
+  if (bytes > max_answer_bytes()) return;
   const std::lock_guard lock(mutex_);
   // A write since then may have removed nothing yet, and this answer may be from before it.
   if (writes != writes_) return;

@@ -27,6 +27,8 @@ class RangeCache {
 
   explicit RangeCache(const Limits& limits) : limits_(limits) {}
 
+  size_t max_answer_bytes() const { return limits_.bytes / 8; }  // a longer one is not kept
+
   // Any thread, as all below. `token` is the caller's: what one user may read is not for another. Null: not here.
   Answer find(const etcdserverpb::RangeRequest& request, const std::string& token, Time now);
   // `asked`: when the request was sent. `writes`: as writes() was then.

@@ -129,7 +129,11 @@ void Upstream::call(Request request, Answered answered) {
       [this, exchange, place = *place, answered = std::move(answered)](const Status& status,
                                                                        const std::shared_ptr<void>&) mutable {
         leave(std::move(place), status);
-        answered(status, status.ok() ? to_string(exchange->response) : std::string());
+        const auto& room_for = exchange->request.room_for_answer;
+        const Status outcome = status.ok() && room_for ? room_for(exchange->response.Length()) : status;
+        std::string bytes = outcome.ok() ? to_string(exchange->response) : std::string();
+        exchange->response.Clear();
+        answered(outcome, std::move(bytes));
       });
 }
 

@@ -44,9 +44,11 @@ class Upstream {
     std::stop_token stop{};
     bool reads_only = false;  // may be sent again
     bool waits = false;       // perhaps for long: such calls have connections of their own
+    // Asked before an answer of that many bytes is copied. An error takes the answer's place. May be null.
+    std::function<Status(size_t bytes)> room_for_answer{};
   };
   // Called once, on any thread.
-  using Answered = std::function<void(const Status& status, const std::string& response)>;
+  using Answered = std::function<void(const Status& status, std::string response)>;
   void call(Request request, Answered answered);
 
   // A member for a stream. Streams have connections of their own, because members limit how many calls one may carry:

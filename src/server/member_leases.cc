@@ -63,6 +63,7 @@ void LocalMember::lease_keep_alive(CallPtr call, std::unique_ptr<LeaseKeepAliveR
   engine_->read_for(context, [this, call = std::move(call), request = std::move(request),
                               done = std::move(done)](const Status& ready) mutable {
     if (!ready.ok()) return done(ready, {});
+    if (call->cancelled()) return done(errors::canceled(), {});
     const auto who = authorizer_->who(*call);
     if (!who.ok()) return done(who.status(), {});
     auto may_write = [this, who = *who, id = request->id()] {

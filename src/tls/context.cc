@@ -23,17 +23,23 @@ namespace kv::tls {
 namespace {
 
 // OpenSSL keeps the lists of a ClientHello until the connection ends, in up to 35 times their bytes. Those of real
-// clients have some hundred bytes.
+// clients have some hundred bytes. The SSL's app data is the size_t in which its stream counts that memory.
 int refuse_long_lists(SSL* ssl, int* alert, void*) {
   constexpr size_t kMaxListBytes = 1024;
   const unsigned char* list = nullptr;
   size_t longest = SSL_client_hello_get0_ciphers(ssl, &list);
+  size_t kept_bytes = 4 * longest;
   for (const unsigned type :
        {TLSEXT_TYPE_status_request, TLSEXT_TYPE_supported_groups, TLSEXT_TYPE_signature_algorithms,
         TLSEXT_TYPE_signature_algorithms_cert, TLSEXT_TYPE_certificate_authorities,
         TLSEXT_TYPE_application_layer_protocol_negotiation}) {
-    if (size_t bytes = 0; SSL_client_hello_get0_ext(ssl, type, &list, &bytes) == 1) longest = std::max(longest, bytes);
+    size_t bytes = 0;
+    if (SSL_client_hello_get0_ext(ssl, type, &list, &bytes) != 1) continue;
+    longest = std::max(longest, bytes);
+    const bool has_names = type == TLSEXT_TYPE_status_request || type == TLSEXT_TYPE_certificate_authorities;
+    kept_bytes += (has_names ? 40 : 4) * bytes;
   }
+  *static_cast<size_t*>(SSL_get_app_data(ssl)) += kept_bytes;
   if (longest <= kMaxListBytes) return SSL_CLIENT_HELLO_SUCCESS;
   *alert = SSL_AD_ILLEGAL_PARAMETER;
   return SSL_CLIENT_HELLO_ERROR;

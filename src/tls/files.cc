@@ -77,6 +77,10 @@ Result<std::vector<CrlPtr>> read_revocation_lists(const std::string& path) {
   std::vector<CrlPtr> all;
   while (X509_CRL* const one = PEM_read_bio_X509_CRL(bio.get(), nullptr, no_passphrase, nullptr)) all.emplace_back(one);
   if (!is_end_of_pem()) return bad(path, openssl_error());
+  // OpenSSL skips a list whose first line is damaged, as it skips a comment.
+  size_t ends = 0;
+  for (size_t at = 0; (at = text->find("-----END X509 CRL", at)) != std::string::npos; ++at) ++ends;
+  if (ends > all.size()) return bad(path, "has a revocation list whose BEGIN line is damaged");
   if (!all.empty()) return all;
   const auto* at = reinterpret_cast<const unsigned char*>(text->data());
   const auto* const end = at + text->size();

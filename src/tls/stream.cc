@@ -33,6 +33,9 @@ constexpr size_t kRecordBytes = 17 << 10;
 constexpr size_t kNoPause = SIZE_MAX;
 
 constexpr size_t kStateBytes = 13 << 10;  // of an idle stream; measured
+constexpr size_t kParsedChainFactor = 8;
+// An unfinished handshake message after the handshake: its buffers, and up to 128 KiB that its header claims.
+constexpr size_t kLateMessageBytes = 176 << 10;
 
 // What the BIO works on, and the state that it keeps.
 struct Wire {
@@ -45,6 +48,7 @@ struct Wire {
   const char* cut = nullptr;  // why nothing more is read
   size_t handshake_bytes_left = 0;
   size_t bytes_until_pause = kNoPause;  // 0: the socket is treated as empty
+  size_t kept_bytes = 0;                // of what the other side has sent in its handshake
   int late_messages = 0;
   int64_t second_began_ms = 0;
 };
@@ -106,9 +110,13 @@ long bio_control(BIO* bio, int command, long, void*) {
 void count_late_messages(int writing, int, int what, const void* bytes, size_t size, SSL* ssl, void* arg) {
   auto& wire = *static_cast<Wire*>(arg);
   if (writing != 0 || size == 0) return;
+  if (what == SSL3_RT_HANDSHAKE && *static_cast<const unsigned char*>(bytes) == SSL3_MT_CERTIFICATE)
+    wire.kept_bytes += kParsedChainFactor * size;
   if (what != SSL3_RT_HEADER && what != SSL3_RT_INNER_CONTENT_TYPE) return;
   if (*static_cast<const unsigned char*>(bytes) != SSL3_RT_HANDSHAKE) return;
   if (!wire.ready && SSL_is_init_finished(ssl) == 0) return;
+  // Only TLS 1.2 shows the type in the header. OpenSSL would refuse too, but only after it has kept up to 128 KiB.
+  if (what == SSL3_RT_HEADER && SSL_is_server(ssl) == 1) wire.cut = "the client tried to renegotiate";
   const int64_t now_ms = Clock::system().monotonic_ms();
   if (now_ms - wire.second_began_ms >= 1000) {
     wire.second_began_ms = now_ms;
@@ -145,6 +153,7 @@ class SslStream final : public Stream {
     SSL_set_bio(ssl_.get(), bio, bio);
     SSL_set_msg_callback(ssl_.get(), count_late_messages);
     SSL_set_msg_callback_arg(ssl_.get(), &wire_);
+    SSL_set_app_data(ssl_.get(), &hello_bytes_);
     if (role.dialled) {
       expect(role.host);
     } else {
@@ -208,7 +217,9 @@ class SslStream final : public Stream {
     if (!ssl_) return 0;
     // OpenSSL keeps a buffer only while a record is under way (SSL_MODE_RELEASE_BUFFERS). "RB": it waits for a body.
     const bool reading = SSL_has_pending(ssl_.get()) == 1 || std::strcmp(SSL_rstate_string(ssl_.get()), "RB") == 0;
-    return kStateBytes + (reading ? kRecordBytes : 0) + (writing_ ? kRecordBytes : 0);
+    const bool late = wire_.ready && SSL_in_init(ssl_.get()) == 1;
+    return kStateBytes + hello_bytes_ + wire_.kept_bytes + (late ? kLateMessageBytes : 0) +
+           (reading ? kRecordBytes : 0) + (writing_ ? kRecordBytes : 0);
   }
 
   std::string_view protocol() const override {
@@ -327,6 +338,7 @@ class SslStream final : public Stream {
   }
 
   const std::shared_ptr<const void> kept_;
+  size_t hello_bytes_ = 0;  // that OpenSSL keeps of the lists of a ClientHello; set in context.cc
   mutable Wire wire_;
   SslPtr ssl_;
   const bool names_user_;

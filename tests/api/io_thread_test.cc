@@ -5,7 +5,10 @@
 #include <chrono>
 #include <future>
 #include <memory>
+#include <thread>
 #include <vector>
+
+#include "api/net/io/work_line.h"
 
 namespace kv::api {
 namespace {
@@ -21,7 +24,7 @@ class BusyMember final : public TurnMember {
   BusyMember(IoThread& thread, const Origin& origin, std::vector<uint64_t>& served)
       : thread_(thread), origin_(origin), served_(served) {}
 
-  void end_of_turn() override {}
+  void end_of_turn() override { go_on(); }
   void go_on() override {
     served_.push_back(origin_.network);
     const auto end = steady_clock::now() + kWork;
@@ -63,6 +66,41 @@ TEST(IoThread, Members_with_much_to_do_delay_no_one_and_take_turns_by_network) {
   thread->stop();
   // Every second turn is that of the network with a single member.
   for (size_t i = 0; i + 1 < 20; ++i) EXPECT_NE(served[i], served[i + 1]) << i;
+}
+
+TEST(IoThread, Members_that_are_woken_together_write_in_turns) {
+  std::vector<uint64_t> served;  // on the thread
+  const auto thread = std::make_shared<IoThread>("test", nullptr);
+  thread->start();
+  std::promise<size_t> first_turn;
+  thread->post([&] {
+    for (int i = 0; i < 50; ++i) thread->mark_dirty(*std::make_shared<BusyMember>(*thread, Origin{1, 1}, served));
+    thread->post([&] { first_turn.set_value(served.size()); });
+  });
+  EXPECT_LE(first_turn.get_future().get(), 2U);
+  thread->stop();
+}
+
+TEST(IoThread, Work_for_one_connection_takes_turns_and_keeps_its_order) {
+  constexpr size_t kWorks = 50;
+  const auto thread = std::make_shared<IoThread>("test", nullptr);
+  const auto line = std::make_shared<WorkLine>(*thread, Origin{1, 1});
+  size_t done = 0;  // on the thread
+  for (size_t i = 0; i < kWorks; ++i) {
+    line->post([&, i] {
+      std::this_thread::sleep_for(BusyMember::kWork);
+      EXPECT_EQ(done++, i);
+    });
+  }
+  std::promise<size_t> before_another, at_last;
+  thread->post([&] {
+    before_another.set_value(done);
+    line->post([&] { at_last.set_value(done); });
+  });
+  thread->start();
+  EXPECT_LE(before_another.get_future().get(), 2U);
+  EXPECT_EQ(at_last.get_future().get(), kWorks);
+  thread->stop();
 }
 
 // Counts as a connection that is in use, or idle since then.

@@ -1,5 +1,7 @@
 #include "fuzz/http_targets.h"
 
+#include <absl/strings/str_split.h>
+
 #include <array>
 
 #include "api/net/wire/grpc_wire.h"
@@ -37,7 +39,10 @@ void run_http1(std::string_view input) {
   const size_t piece = 1 + choices.byte() * choices.byte() * (text.size() > 65'536 ? 4 : 1) + text.size() / 1000;
   const size_t slowness = choices.byte();
   std::vector<std::string> pieces;
-  while (!choices.empty()) pieces.emplace_back(choices.bytes(piece));
+  // The byte 0xfd ends a piece, too. A parser's faults often need a cut at one place, and whole pieces elsewhere.
+  while (!choices.empty())
+    for (const absl::string_view part : absl::StrSplit(std::string(choices.bytes(piece)), '\xfd'))
+      pieces.emplace_back(part);
   pieces.resize(pieces.size() + kPausesAtEnd);
   talk(std::move(pieces), slowness);
 }
@@ -196,6 +201,7 @@ Target http1_target() {
                     whole + "PUT /echo/ HTTP/1.1\r\nHost: h\r\nA: b\r\n\xfe\6\2Transfer-Encoding: chunked\r\n\r\n"
                             "1\r\nx\r\n\xfe\6\x10"
                             "0\r\nTrailer: t\xfe\1\x10\r\n\r\n",
+                    whole + "PUT /echo/ HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
                     whole + "HEAD /echo/x HTTP/1.1\r\nHost: h\r\nConnection: close\r\nExpect: 100-continue\r\n\r\n",
                     whole + "GET /v3/watch HTTP/1.1\r\n" + test::kWebSocketHeaders + "\r\n" +
                         test::client_frame(0x81, R"({"create_request":{"key":"YQ=="}})") +
@@ -203,7 +209,7 @@ Target http1_target() {
           .words = {"\r\n", "\r\n\r\n", "Transfer-Encoding: chunked\r\n", "Content-Length: ", "0\r\n\r\n", "HTTP/1.1",
                     "GET ", "Connection: close\r\n", "Upgrade: websocket\r\n", "Grpc-Timeout: 1m\r\n",
                     "Authorization: Basic YTpi\r\n", "ffffffffffffffff", "18446744073709551615", "%00", "/../",
-                    "{\"key\":"},
+                    "{\"key\":", "\xfd", "\xfd\r\xfd"},
           .max_bytes = 1024};
 }
 

@@ -9,16 +9,19 @@ import gzip
 import http.client
 import itertools
 import json
+import resource
 import socket
 import subprocess
 import tempfile
+import threading
 import time
 import unittest
 import urllib.error
 import urllib.request
 from pathlib import Path
 
-from http2 import DATA, GRPC, HEADERS, WINDOW_UPDATE, Connection, field, frame, head, indexed, literal, message, varint
+from http2 import (CONTINUATION, DATA, GRPC, HEADERS, PREFACE, SETTINGS, WINDOW_UPDATE, Connection, field, frame, head, hpack_int,
+                   indexed, literal, message, varint)
 from json_stream import JsonStream
 from kvd_process import Refused, b64, cluster, until
 from one_member import KVD, LARGE, OneMember
@@ -41,6 +44,49 @@ class CostlyRequests(OneMember):
             connection.socket.settimeout(120)
             connection.request(1, head("/etcdserverpb.Watch/Watch", **GRPC), message(field(15, b"x" * 1_000_000)), end=False)
             self.member.get("k")  # paces this client
+        self.expect_little_memory()
+
+    def test_the_end_of_a_chunked_body_may_be_cut_anywhere(self):
+        for body in b"0\r\n\r\n", b"00;a\r\n\r\n", b"0\r\na:\r\n\r\n", b"1\r\nx\r\n0\r\n\r\n":
+            with socket.create_connection(("127.0.0.1", self.member.client), 60) as connection:
+                connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                connection.sendall(b"GET /version HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n")
+                for byte in body:
+                    self.member.get("k")  # so that each byte is read by itself
+                    connection.sendall(bytes([byte]))
+                self.assertIn(b" 200 ", connection.recv(100))
+
+    def hold_on_many_connections(self, count, data):
+        most_files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+        resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
+        with contextlib.ExitStack() as connections:
+            for number in range(count):
+                connection = connections.enter_context(socket.create_connection(("127.0.0.1", self.member.client), 60))
+                with contextlib.suppress(OSError):
+                    connection.sendall(data)
+                if number % 20 == 0:
+                    until(self.member.serves)  # paces this client
+            self.expect_little_memory()
+
+    def test_a_long_method_counts(self):
+        self.hold_on_many_connections(2500, b"A" * 65_000 + b" /v2/keys HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n")
+
+    def test_so_does_a_field_of_a_head_that_never_ends(self):
+        huffman = hpack_int(65_535, 7, 0x80)
+        block = b"\0" + huffman + bytes(65_535) + huffman + bytes(65_000)
+        frames = [frame(CONTINUATION if at else HEADERS, 0, 1, block[at:at + 16_384]) for at in range(0, len(block), 16_384)]
+        self.hold_on_many_connections(1500, PREFACE + frame(SETTINGS, 0, 0) + b"".join(frames))
+
+    def test_a_message_that_is_almost_read_counts_whole(self):
+        self.member.put("k", LARGE, timeout=60)
+        connection = self.enterContext(contextlib.closing(Connection(self.member.client, window=len(LARGE) - 1000)))
+        connection.socket.settimeout(120)
+        connection.send(frame(WINDOW_UPDATE, 0, 0, (1 << 30).to_bytes(4, "big")))
+        threading.Thread(target=connection.discard_answers, daemon=True).start()
+        with contextlib.suppress(OSError):
+            for number in range(250):
+                connection.request(2 * number + 1, head("/etcdserverpb.KV/RangeStream", **GRPC), message(field(1, b"k")))
+                self.member.get("k")  # paces this client
         self.expect_little_memory()
 
     def test_a_message_of_a_stream_has_few_fields(self):
@@ -427,7 +473,9 @@ class CostlyRequests(OneMember):
             connection = self.enterContext(contextlib.closing(Connection(self.member.client, window=0)))
             watch = field(1, field(1, b"/big/") + field(2, b"/big/z%d" % number) + since_then)
             connection.request(1, head("/etcdserverpb.Watch/Watch", **GRPC), message(watch), end=False)
-        until(lambda: self.metric('"Unavailable",grpc_method="Watch"') >= 10, what="watches that are told to resume")
+        # Each is created, and then gets its events or is told to resume. How many get them depends on who is closed meanwhile.
+        until(lambda: self.metric('grpc_server_msg_sent_total.*"Watch"') + self.metric('"Unavailable",grpc_method="Watch"') >= 40,
+              what="an outcome for each watch")
         self.expect_little_memory()
 
     def test_a_key_of_a_million_labels_does_not_stop_dns(self):

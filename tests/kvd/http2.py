@@ -1,9 +1,11 @@
 """HTTP/2 frames by hand, for clients that behave as no library would."""
+import contextlib
 import socket
 import struct
 
-DATA, HEADERS, RST_STREAM, SETTINGS, GOAWAY, WINDOW_UPDATE = 0, 1, 3, 4, 7, 8
+DATA, HEADERS, RST_STREAM, SETTINGS, GOAWAY, WINDOW_UPDATE, CONTINUATION = 0, 1, 3, 4, 7, 8, 9
 END_STREAM, ACK, END_HEADERS = 1, 1, 4
+PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
 
 def frame(kind, flags, stream, payload=b""):
@@ -64,8 +66,7 @@ class Connection:
             self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, receive)
         self.socket.settimeout(5)
         self.socket.connect(("127.0.0.1", port))
-        self.send(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(SETTINGS, 0, 0, struct.pack(">HI", 4, window)) +
-                  frame(SETTINGS, ACK, 0))
+        self.send(PREFACE + frame(SETTINGS, 0, 0, struct.pack(">HI", 4, window)) + frame(SETTINGS, ACK, 0))
 
     def send(self, data):
         self.socket.sendall(data)
@@ -83,6 +84,12 @@ class Connection:
             while True:
                 size, kind = struct.unpack(">3sB5x", frames.read(9))
                 yield kind, frames.read(int.from_bytes(size, "big"))
+
+    def discard_answers(self):
+        """Until the connection ends. It gives no window back."""
+        with contextlib.suppress(OSError):
+            while self.socket.recv(1 << 20):
+                pass
 
     def wait_for_refusals(self, count):
         """Reads until this many streams have ended with headers. With a window of 0, only refused ones can."""

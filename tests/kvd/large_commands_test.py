@@ -76,6 +76,22 @@ class LargeDeletions(OneMember):
         self.expect_little_memory()
 
 
+class LargeRevision(OneMember):
+    def test_the_list_of_changes_gets_past_it(self):
+        self.member.put("other", "v")
+        keys = [b64(f"k{i}") for i in range(55)]
+        for key in keys:
+            self.member.call("/v3/kv/put", {"key": key, "value": b64(LARGE)}, timeout=60)
+        self.member.call("/v3/kv/txn", {"success": [{"request_put": {"key": key, "ignore_value": True}} for key in keys]}, timeout=120)
+        request = {"key": b64("o"), "range_end": b64("p")}
+        for _ in range(10):
+            page = self.member.call("/v3/kv/changes", request, timeout=120)
+            if "changes" in page:
+                return
+            request.update(before_revision=page["next_revision"], before_sub=page.get("next_sub", 0))
+        self.fail(f"it stays at {request}")
+
+
 class ManyLeases(OneMember):
     def test_the_check_of_a_users_rights_keeps_none_of_their_keys(self):
         leases = range(1, 3001)

@@ -171,6 +171,16 @@ class Proxy(unittest.TestCase):
         until(settles, what="the proxy has filled the queue of each stream")
         self.assertLess(peak_mib(), 500)
 
+    def test_a_long_answer_needs_room_in_the_budget(self):
+        member = self.member()
+        member.put("/k", "x" * 1_000_000)
+        self.proxy(member, f"--memory-budget={32 << 20}", "--namespace=/")
+        channel = self.enterContext(grpc.insecure_channel(self.at, [("grpc.max_receive_message_length", -1)]))
+        txn, read = channel.unary_unary("/etcdserverpb.KV/Txn"), field(2, field(1, field(1, b"k")))
+        for _ in range(5):  # the room is given back
+            self.assertEqual(txn(read * 5, timeout=120).count(field(1, b"k")), 5)
+        self.assertEqual(txn.future(read * 40, timeout=120).code(), grpc.StatusCode.RESOURCE_EXHAUSTED)
+
     def test_large_writes_at_one_moment_use_several_connections(self):
         self.proxy(self.member("--memory-budget=4GiB"), f"--memory-budget={1 << 30}")
         channels = [self.enterContext(grpc.insecure_channel(self.at, [("grpc.use_local_subchannel_pool", 1)])) for _ in range(60)]

@@ -166,6 +166,31 @@ TEST_F(BasicLoginsTest, Whoever_guesses_from_the_same_address_does_not_cut_off_a
   }
 }
 
+TEST_F(BasicLoginsTest, Guesses_that_are_not_counted_yet_get_no_answer_from_memory) {
+  logins_.prove(call_of("alice:x", "10.0.0.1:5000", 7), [](const Result<store::Identity>&) {});
+  answer(0, store::Identity{"alice", 3});
+  EXPECT_FALSE(find("alice:y"));
+  EXPECT_FALSE(find("alice:x"));
+  EXPECT_TRUE(*logins_.find(*call_of("alice:x", "10.0.0.1:5000", 7))) << "it was right on this connection";
+  prove("alice:x");
+  answer(1, store::Identity{"alice", 3});
+  EXPECT_TRUE(find("alice:x"));
+}
+
+TEST_F(BasicLoginsTest, Nor_do_they_on_the_users_own_connection) {
+  logins_.prove(call_of("alice:x", "10.0.0.1:5000", 7), [](const Result<store::Identity>&) {});
+  answer(0, store::Identity{"alice", 3});
+  for (const char* guess : {"alice:y", "alice:x"}) EXPECT_FALSE(*logins_.find(*call_of(guess, "10.0.0.1:5000", 7)));
+}
+
+TEST_F(BasicLoginsTest, Nor_do_they_join_the_users_own_comparison) {
+  const auto own = prove("alice:x"), wrong = prove("alice:y"), right = prove("alice:x");
+  answer(0, store::Identity{"alice", 3});
+  EXPECT_TRUE(*own);
+  EXPECT_FALSE(*right);
+  EXPECT_EQ(asked_.size(), 3u);
+}
+
 TEST_F(BasicLoginsTest, A_wrong_password_is_compared_anew_for_those_who_came_later) {
   const auto first = prove("alice:x"), second = prove("alice:x"), third = prove("alice:x");
   answer(0, store::auth_failed_error());

@@ -342,6 +342,8 @@ TEST_F(TlsContext, Renegotiation_is_refused) {
   }
   // A no_renegotiation warning, after which the client gives up: it never gets a second handshake.
   EXPECT_NE(result, 1);
+  // The stream ends, or it would wait for the rest of a hello that can be 128 KiB long.
+  EXPECT_EQ(pair.accepted->read(&byte, 1).state, Outcome::State::kFailed);
   SSL_free(ssl);
   SSL_CTX_free(bare);
 }
@@ -376,6 +378,31 @@ TEST_F(TlsContext, A_flood_of_key_updates_ends_the_stream_and_a_few_do_not) {
   EXPECT_EQ(pair.accepted->failure(), "too many handshake messages after the handshake");
   SSL_free(ssl);
   SSL_CTX_free(bare);
+}
+
+TEST_F(TlsContext, What_a_hello_leaves_behind_counts) {
+  auto server = make(with(server_, false));
+  const auto held_with = [&](int names_of_cas) {
+    SSL_CTX* const bare = SSL_CTX_new(TLS_client_method());
+    STACK_OF(X509_NAME)* const names = sk_X509_NAME_new_null();
+    for (int i = 0; i < names_of_cas; ++i) sk_X509_NAME_push(names, X509_NAME_new());
+    SSL_CTX_set0_CA_list(bare, names);
+    StreamPair pair;
+    pair.accepted = server->accept(pair.fds[0]);
+    SSL* const ssl = SSL_new(bare);
+    SSL_set_fd(ssl, pair.fds[1]);
+    SSL_set_connect_state(ssl);
+    for (int i = 0; i < 10; ++i) {
+      SSL_do_handshake(ssl);
+      pair.accepted->handshake();
+    }
+    EXPECT_TRUE(pair.accepted->ready());
+    SSL_free(ssl);
+    SSL_CTX_free(bare);
+    return pair.accepted->held_bytes();
+  };
+  EXPECT_LT(held_with(0), 16U << 10);
+  EXPECT_GT(held_with(250), 48U << 10);
 }
 
 TEST_F(TlsContext, Plain_HTTP_is_recognised_and_noise_is_not) {

@@ -198,7 +198,9 @@ void Connection::on_writable() {
 void Connection::count_memory() {
   // Handshakes have a limit of their own: ServerCore::max_handshakes.
   if (state_ != State::kTalking) return;
-  memory_.add(static_cast<ptrdiff_t>(unread_.size() + unsent_.size() + socket_->held_bytes()) - memory_.held());
+  memory_.add(
+      static_cast<ptrdiff_t>(unread_.size() + (unsent_.empty() ? 0 : unsent_.capacity()) + socket_->held_bytes()) -
+      memory_.held());
 }
 
 void Connection::give_up() {

@@ -1,7 +1,5 @@
 #include "api/net/grpc_call.h"
 
-#include <google/protobuf/wire_format_lite.h>
-
 #include <algorithm>
 #include <array>
 #include <charconv>
@@ -121,28 +119,6 @@ Status unknown_method(const ServerCore& core, const std::string& path) {
   return {Code::kUnimplemented, "unknown method " + path.substr(slash + 1) + " for service " + service};
 }
 
-// Counts the fields of an encoded message, also nested ones, until they are too many. The parser reports wrong bytes.
-void count_fields(const google::protobuf::Descriptor& type, std::string_view bytes, size_t most, size_t* fields) {
-  using Wire = google::protobuf::internal::WireFormatLite;
-  google::protobuf::io::CodedInputStream in(reinterpret_cast<const uint8_t*>(bytes.data()),
-                                            static_cast<int>(bytes.size()));
-  for (uint32_t tag = in.ReadTag(); tag != 0 && ++*fields <= most; tag = in.ReadTag()) {
-    const Wire::WireType kind = Wire::GetTagWireType(tag);
-    if (kind == Wire::WIRETYPE_START_GROUP || kind == Wire::WIRETYPE_END_GROUP) continue;
-    if (kind != Wire::WIRETYPE_LENGTH_DELIMITED) {
-      if (!Wire::SkipField(&in, tag)) return;
-      continue;
-    }
-    int size = 0;
-    if (!in.ReadVarintSizeAsInt(&size)) return;
-    const auto value = bytes.substr(static_cast<size_t>(in.CurrentPosition()), static_cast<size_t>(size));
-    const auto* const field = type.FindFieldByNumber(Wire::GetTagFieldNumber(tag));
-    if (field != nullptr && field->is_packable()) *fields += value.size();
-    if (field != nullptr && field->message_type() != nullptr) count_fields(*field->message_type(), value, most, fields);
-    if (!in.Skip(size)) return;
-  }
-}
-
 // protobuf keeps fields that it does not know, in up to thirty times the memory of their bytes. They would also travel
 // to other members, nested more deeply than those parse.
 MessagePtr without_unknown_fields(MessagePtr message, size_t wire_bytes) {
@@ -198,7 +174,8 @@ Result<Http2Stream*> open_grpc_call(const std::shared_ptr<ServerCore>& core, Htt
     call->keep(call);
     return call.get();
   }
-  auto call = std::make_shared<GrpcStreamCall>(origin, method->row->short_queue ? nullptr : session.stream_room());
+  auto call = std::make_shared<GrpcStreamCall>(origin, method->row->short_queue ? nullptr : session.stream_room(),
+                                               session.work_line());
   KV_RETURN_IF_ERROR(fill_context(call->context(), head, session));
   call->trace(call->context());
   call->context().memory = &core->memory;

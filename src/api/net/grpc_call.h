@@ -47,6 +47,7 @@ class GrpcCall : public Http2Stream, protected Timer {
   void count_sent(const FrameBytes& frame) const;
   bool gzip_in() const { return gzip_in_; }
   bool gzip_out() const { return gzip_out_; }
+  size_t most_gzip_bytes() const;  // a longer message is sent as it is
   size_t max_request_bytes() const { return max_request_bytes_; }
   size_t max_response_bytes() const { return max_response_bytes_; }
 
@@ -70,8 +71,6 @@ class GrpcCall : public Http2Stream, protected Timer {
   FrameReader reader_;
 
  private:
-  size_t most_gzip_bytes() const;
-
   const size_t max_request_bytes_;
   const size_t max_response_bytes_;
   const bool gzip_in_;

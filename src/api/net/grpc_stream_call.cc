@@ -4,6 +4,7 @@
 #include <cstring>
 #include <utility>
 
+#include "api/net/io/work_line.h"
 #include "base/free_memory.h"
 #include "base/system/prefetch.h"
 
@@ -12,11 +13,11 @@ namespace {
 
 class StreamContext final : public CallContext {
  public:
-  explicit StreamContext(IoThread& thread) : thread_(thread.shared_from_this()) {}
-  void post(absl::AnyInvocable<void()> work) override { thread_->post(std::move(work)); }
+  explicit StreamContext(std::shared_ptr<WorkLine> line) : line_(std::move(line)) {}
+  void post(absl::AnyInvocable<void()> work) override { line_->post(std::move(work)); }
 
  private:
-  const std::shared_ptr<IoThread> thread_;
+  const std::shared_ptr<WorkLine> line_;
 };
 
 // Copying a short message is cheaper than keeping a reference to its shared bytes. Several are copied into one block.
@@ -31,9 +32,10 @@ constexpr size_t kMaxStreamFields = 4096;
 
 }  // namespace
 
-GrpcStreamCall::GrpcStreamCall(const Origin& origin, std::shared_ptr<const StreamRoom> room)
+GrpcStreamCall::GrpcStreamCall(const Origin& origin, std::shared_ptr<const StreamRoom> room,
+                               std::shared_ptr<WorkLine> line)
     : GrpcCall(origin),
-      context_(std::make_shared<StreamContext>(origin.thread)),
+      context_(std::make_shared<StreamContext>(std::move(line))),
       waiters_(queued_bytes_, over_, std::move(room)) {
   answer_in_pieces();
 }
@@ -161,7 +163,7 @@ bool GrpcStreamCall::write_encoded(const google::protobuf::Message& prototype, s
                                    std::shared_ptr<const void> owner, std::string_view shared) {
   if (over_.load(std::memory_order_acquire)) return false;
   const size_t size = own.size() + shared.size();
-  if (gzip_out() || size > max_response_bytes() || size > INT32_MAX) {
+  if ((gzip_out() && size <= most_gzip_bytes()) || size > max_response_bytes() || size > INT32_MAX) {
     return ServerStream::write_encoded(prototype, own, std::move(owner), shared);
   }
   // Returns where `shared` follows.
@@ -284,18 +286,19 @@ void GrpcStreamCall::take_output() {
 
 std::pair<size_t, Http2Stream::Next> GrpcStreamCall::produce(char* into, size_t room) {
   size_t made = 0;
+  size_t freed = 0;  // a message counts whole until its last byte is sent, which the client may put off
   while (made < room && !sending_.empty()) {
     const Output& first = sending_.front();
     const size_t n = first.copy(sent_of_first_, room - made, into + made);
     made += n;
     sent_of_first_ += n;
     if (sent_of_first_ < first.size()) continue;
+    freed += std::exchange(sent_of_first_, 0);
     sending_.pop_front();
-    sent_of_first_ = 0;
   }
-  if (made > 0) {
-    session()->hold_answer(*this, -static_cast<ptrdiff_t>(made));
-    queued_bytes_.fetch_sub(made);
+  if (freed > 0) {
+    session()->hold_answer(*this, -static_cast<ptrdiff_t>(freed));
+    queued_bytes_.fetch_sub(freed);
     // Post it: nghttp2 is on the stack here, and a handler will write.
     if (waiters_.is_due()) {
       thread().post([self = shared_from_this()] { self->waiters_.run(); });

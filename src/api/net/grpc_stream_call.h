@@ -16,7 +16,7 @@ namespace kv::api {
 
 class GrpcStreamCall final : public GrpcCall, public ServerStream, public std::enable_shared_from_this<GrpcStreamCall> {
  public:
-  GrpcStreamCall(const Origin& origin, std::shared_ptr<const StreamRoom> room);
+  GrpcStreamCall(const Origin& origin, std::shared_ptr<const StreamRoom> room, std::shared_ptr<WorkLine> line);
 
   CallContext& context() { return *context_; }
   // Keeps this object alive until on_closed(). `self` is this.

@@ -34,6 +34,7 @@ constexpr size_t kFirstLookBytes = 1 << 10;
 constexpr size_t kMaxLineBytes = 8 << 10;      // of a chunk's head, and of the trailers
 constexpr size_t kPipelinedBytes = 64 << 10;   // that are read ahead while a request is being answered
 constexpr size_t kIdleBufferBytes = 16 << 10;  // capacity that an empty buffer may keep
+constexpr std::string_view kEmptyChunkedBody = "0\r\n\r\n";
 
 std::string lower(std::string_view text) {
   std::string out(text);
@@ -178,6 +179,7 @@ class Http1Session final : public Session, private Timer {
   size_t lines_ = 0;  // how many there are before it
   size_t looked_ = 0;
   bool head_seen_ = false;
+  bool chunks_begun_ = false;
   bool body_seen_ = false;  // all of it
   bool switched_ = false;   // to another protocol: the rest of the input is the handler's
   bool parsing_ = false;
@@ -269,7 +271,7 @@ void Http1Session::parse() {
       parser_.emplace();
       parser_->header_limit(UINT32_MAX);  // see next_piece_bytes()
       parser_->body_limit(boost::none);   // the handler sets it
-      head_seen_ = body_seen_ = false;
+      head_seen_ = chunks_begun_ = body_seen_ = false;
       line_ = lines_ = looked_ = 0;
       host_.thread().timers().set(*this, host_.thread().now_ms() + core_->options.header_timeout_ms);
     }
@@ -302,6 +304,7 @@ void Http1Session::parse() {
   }
   input_.erase(0, parsed);
   parsing_ = false;
+  if (deaf_) parser_.reset();  // it may hold thousands of fields of the refused request
   if (parser_ && parser_->get().body().capacity() > kIdleBufferBytes) parser_->get().body().shrink_to_fit();
   if (input_.empty() && input_.capacity() > kIdleBufferBytes) input_.shrink_to_fit();
   if (!backlog_timer_.is_set()) watch_backlog();
@@ -350,7 +353,13 @@ std::optional<size_t> Http1Session::find_end_of_head(std::string_view input) {
 // Beast's limits hold for each piece that it is given, not for a head, and it has none for trailers. So all limits are
 // kept here, before it sees the bytes.
 size_t Http1Session::next_piece_bytes(size_t from) {
-  if (head_seen_) return std::min(input_.size() - from, parser_->chunked() ? kMaxLineBytes : SIZE_MAX);
+  if (head_seen_) {
+    // Beast 1.81 fails an assertion when it is asked twice for less than the shortest chunked body.
+    const bool may_be_empty = parser_->chunked() && !chunks_begun_ && input_[from] == '0';
+    if (may_be_empty && input_.size() - from < kEmptyChunkedBody.size()) return 0;
+    chunks_begun_ = true;
+    return std::min(input_.size() - from, parser_->chunked() ? kMaxLineBytes : SIZE_MAX);
+  }
   const bool first_look = looked_ == 0;
   if (!complete_line_ends(from)) return 0;
   const std::string_view input = std::string_view(input_).substr(from);
@@ -387,7 +396,7 @@ void Http1Session::on_head() {
   request->method = std::string(std::string_view(message.method_string()));
   std::tie(request->path, request->query) = split_target(std::string_view(message.target()));
   constexpr size_t kFieldBytes = 64;  // without its name and value
-  head_bytes_ = message.target().size();
+  head_bytes_ = request->method.size() + message.target().size();
   for (const auto& field : message) {
     head_bytes_ += kFieldBytes + field.name_string().size() + field.value().size();
     // HTTP/1.0 has no way to another protocol (RFC 9110, 7.8).

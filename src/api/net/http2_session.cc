@@ -26,10 +26,22 @@ constexpr int kWorkAtOnce = 16;                  // reads that have waited for r
 constexpr int64_t kDrainNoticeMs = 1000;  // the first GOAWAY is followed by the second after a round trip, or this
 constexpr std::string_view kDrainPing = "draining";  // 8 bytes, which the answer has too
 
-void* allocate_zeroed(size_t n, size_t size) {
-  void* const block = pool_allocate(n * size);  // nghttp2 asks for a few structs at a time: no overflow
+// nghttp2's allocator. `sum` is the size_t that counts its bytes.
+void* counted_reallocate(void* block, size_t size, void* sum) {
+  const size_t before = pool_bytes_of(block);
+  void* const now = pool_reallocate(block, size);
+  if (now != nullptr) *static_cast<size_t*>(sum) += pool_bytes_of(now) - before;
+  return now;
+}
+void* counted_allocate(size_t size, void* sum) { return counted_reallocate(nullptr, size, sum); }
+void* counted_zeros(size_t n, size_t size, void* sum) {
+  void* const block = counted_allocate(n * size, sum);  // nghttp2 asks for a few structs at a time: no overflow
   if (block != nullptr) std::memset(block, 0, n * size);
   return block;
+}
+void counted_free(void* block, void* sum) {
+  *static_cast<size_t*>(sum) -= pool_bytes_of(block);
+  pool_free(block);
 }
 
 class FieldArray {
@@ -117,11 +129,11 @@ NgHttp2Session::NgHttp2Session(std::shared_ptr<ServerCore> core, SessionHost& ho
   nghttp2_option_set_no_closed_streams(option, 1);  // see on_begin_frame()
   // Our own limit, which spares streams that were answered, is the one that counts.
   nghttp2_option_set_stream_reset_rate_limit(option, kUnlimited, kUnlimited);
-  nghttp2_mem memory{.mem_user_data = nullptr,
-                     .malloc = [](size_t size, void*) { return pool_allocate(size); },
-                     .free = [](void* block, void*) { pool_free(block); },
-                     .calloc = [](size_t n, size_t size, void*) { return allocate_zeroed(n, size); },
-                     .realloc = [](void* block, size_t size, void*) { return pool_reallocate(block, size); }};
+  nghttp2_mem memory{.mem_user_data = &library_bytes_,
+                     .malloc = counted_allocate,
+                     .free = counted_free,
+                     .calloc = counted_zeros,
+                     .realloc = counted_reallocate};
   const int made = nghttp2_session_server_new3(&session_, Callbacks::get(), this, option, &memory);
   nghttp2_option_del(option);
   KV_CHECK(made == 0, nghttp2_strerror(made));
@@ -135,6 +147,8 @@ NgHttp2Session::NgHttp2Session(std::shared_ptr<ServerCore> core, SessionHost& ho
   };
   nghttp2_submit_settings(session_, NGHTTP2_FLAG_NONE, settings.data(), settings.size());
   nghttp2_session_set_local_window_size(session_, NGHTTP2_FLAG_NONE, 0, kConnectionWindowBytes);
+  constexpr size_t kUsualTableBytes = 4 << 10;  // HPACK's, of an ordinary client
+  usual_library_bytes_ = library_bytes_ + kUsualTableBytes;
   memory_.add(kConnectionBytes);
   host_.want_write();
   check_liveness();
@@ -151,6 +165,11 @@ void NgHttp2Session::disconnected() {
   const auto dropped = std::exchange(waiting_, {});
   while (streams_ != nullptr) end_stream(*streams_);
   memory_.add(-memory_.held());  // now, because Relief goes on closing connections until it sees this
+}
+
+const std::shared_ptr<WorkLine>& NgHttp2Session::work_line() {
+  if (!work_line_) work_line_ = std::make_shared<WorkLine>(thread(), origin());
+  return work_line_;
 }
 
 // ---- Streams
@@ -209,12 +228,11 @@ void NgHttp2Session::refuse(int32_t id, std::span<const HeaderField> fields) {
 }
 
 void NgHttp2Session::count_own_memory() {
-  constexpr size_t kTableBytes = 48;  // for a stream in nghttp2's table, which never shrinks
-  const size_t queued = nghttp2_session_get_outbound_queue_size(session_);
-  if (queued == 0) queued_refusal_bytes_ = 0;
-  most_streams_ = std::max(most_streams_, open_streams_ + queued);
+  constexpr size_t kUsualStreamBytes = 1 << 10;  // nghttp2's part of kStreamBytes
+  if (nghttp2_session_get_outbound_queue_size(session_) == 0) queued_refusal_bytes_ = 0;
+  const size_t counted = usual_library_bytes_ + open_streams_ * kUsualStreamBytes;
   const size_t head = 2 * std::min(head_bytes_, core_->options.max_header_bytes);
-  const auto now = static_cast<ptrdiff_t>(queued_refusal_bytes_ + most_streams_ * kTableBytes + head);
+  const auto now = static_cast<ptrdiff_t>(library_bytes_ - std::min(library_bytes_, counted) + head);
   memory_.add(now - std::exchange(own_bytes_, now));
 }
 
@@ -454,7 +472,7 @@ size_t NgHttp2Session::produce(char* into, size_t room) {
   size_t made = take_frames(into, room);
   // nghttp2 closes a stream when it is asked for the frame after its last one: only now may there be room.
   while (made == 0 && use_room()) made = take_frames(into, room);
-  if (queued_refusal_bytes_ > 0) count_own_memory();
+  count_own_memory();
   if (std::exchange(was_crowded_, crowded()) && !was_crowded_) host_.resume_reading();
   return made;
 }

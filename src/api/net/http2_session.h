@@ -42,6 +42,7 @@ struct HeaderField {
 };
 
 class Http2Session;
+class WorkLine;
 
 // When a client last took a fair amount of what waits for it. One that takes a byte now and then would otherwise hold
 // an answer, and the state that it is read from, for ever.
@@ -168,6 +169,7 @@ class Http2Session : public Session {
   virtual void when_room(Http2Stream& stream, Work kind, absl::AnyInvocable<void()> work) = 0;
   // For streams that answer in pieces.
   virtual std::shared_ptr<const StreamRoom> stream_room() const = 0;
+  virtual const std::shared_ptr<WorkLine>& work_line() = 0;
 };
 
 std::unique_ptr<Session> make_http2_session(std::shared_ptr<ServerCore> core, SessionHost& host);

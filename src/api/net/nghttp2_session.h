@@ -16,6 +16,7 @@
 #include "api/net/io/io_thread.h"
 #include "api/net/io/rate_limit.h"
 #include "api/net/io/timer_wheel.h"
+#include "api/net/io/work_line.h"
 #include "api/net/wire/head_rules.h"
 #include "api/net/wire/idle_resets.h"
 
@@ -77,6 +78,7 @@ class NgHttp2Session final : public Http2Session {
   }
   void when_room(Http2Stream& stream, Work kind, absl::AnyInvocable<void()> work) override;
   std::shared_ptr<const StreamRoom> stream_room() const override { return stream_room_; }
+  const std::shared_ptr<WorkLine>& work_line() override;
 
  private:
   struct SessionTimer final : Timer {
@@ -98,7 +100,7 @@ class NgHttp2Session final : public Http2Session {
   ssize_t on_read(int32_t id, Http2Stream& stream, char* into, size_t room, uint32_t* flags);
 
   void forget_head();
-  // What belongs to no open stream: refusals, a head that is arriving, the table of streams.
+  // What belongs to no open stream: a head that is arriving, and all that nghttp2 holds beyond the usual.
   void count_own_memory();
   void open_stream(int32_t id, bool ended);
   void refuse(int32_t id, std::span<const HeaderField> fields);
@@ -150,6 +152,7 @@ class NgHttp2Session final : public Http2Session {
   // A whole answer that is longer than the limit by itself: it is being sent, and others need not wait for its end.
   const Http2Stream* largest_ = nullptr;
   const std::shared_ptr<StreamRoom> stream_room_;
+  std::shared_ptr<WorkLine> work_line_;  // made for the first stream
   bool streams_may_go_on_ = false;
   bool was_crowded_ = false;
   struct Waiting {
@@ -161,7 +164,8 @@ class NgHttp2Session final : public Http2Session {
   ptrdiff_t held_requests_ = 0;
   ptrdiff_t held_heads_ = 0;         // a part of it
   size_t queued_refusal_bytes_ = 0;  // since nghttp2's queue was last empty
-  size_t most_streams_ = 0;          // at one time, with the refused ones
+  size_t library_bytes_ = 0;         // that nghttp2 has allocated
+  size_t usual_library_bytes_ = 0;   // its part of kConnectionBytes; much of that is never touched
   ptrdiff_t own_bytes_ = 0;          // as count_own_memory() last counted
 
   IdleResets idle_resets_;

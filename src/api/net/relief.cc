@@ -112,7 +112,8 @@ void Relief::close_largest(size_t freed) {
 }
 
 void Relief::close_heaviest(const char* who, size_t most_bytes, absl::FunctionRef<size_t(const Connection&)> weight) {
-  std::unordered_map<uint64_t, std::unordered_map<uint64_t, HeldHost>> by_origin;
+  using Hash = absl::Hash<uint64_t>;  // with IPv6, a client chooses its numbers
+  std::unordered_map<uint64_t, std::unordered_map<uint64_t, HeldHost, Hash>, Hash> by_origin;
   thread_.for_each_member([&](TurnMember& member) {
     auto& connection = static_cast<Connection&>(member);
     if (const size_t bytes = weight(connection); bytes > 0)

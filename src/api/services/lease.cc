@@ -17,12 +17,15 @@ constexpr const char* kKeepAlivePath = "/etcdserverpb.Lease/LeaseKeepAlive";
 
 // Requests of one stream that may be under way, and answers that may wait for its reader.
 constexpr size_t kMaxUnderWay = 64;
+// More than a few need room in the budget.
+constexpr size_t kFewUnderWay = 4, kRequestBytes = 400;
 constexpr size_t kMaxQueuedBytes = 8 << 10;
 
 // One stream. Answers leave in the order of the requests, as clients expect; an error ends the stream, as in etcd.
 class KeepAliveStream : public std::enable_shared_from_this<KeepAliveStream> {
  public:
-  KeepAliveStream(Member& member, std::shared_ptr<ServerStream> stream) : member_(member), stream_(std::move(stream)) {}
+  KeepAliveStream(Member& member, std::shared_ptr<ServerStream> stream)
+      : member_(member), stream_(std::move(stream)), memory_(stream_->call()->memory, stream_->call()->client) {}
 
   void start() {
     // As in etcd: a client that asks for this must not stay with a member that is cut off.
@@ -52,7 +55,8 @@ class KeepAliveStream : public std::enable_shared_from_this<KeepAliveStream> {
       slots_.emplace_back();
       number = first_ + slots_.size() - 1;
       // Until its first answer, the stream may be a stranger's.
-      const size_t most = first_ == 0 && member_.gate().closed() ? 1 : kMaxUnderWay;
+      const bool has_room = slots_.size() < kFewUnderWay || memory_.resize(kMaxUnderWay * kRequestBytes);
+      const size_t most = !has_room || (first_ == 0 && member_.gate().closed()) ? 1 : kMaxUnderWay;
       if (!paused_ && (slots_.size() >= most || stream_->queued_bytes() >= kMaxQueuedBytes)) {
         paused_ = true;
         stream_->pause_reading();
@@ -111,6 +115,8 @@ class KeepAliveStream : public std::enable_shared_from_this<KeepAliveStream> {
       stream_->on_drained(kMaxQueuedBytes / 2, [self = shared_from_this()] { self->drained(); });
       lock.lock();
     }
+    // The requests of a stream that is over may still wait, and keep this object.
+    if (!over_ && slots_.empty() && memory_.held() > 0) (void)memory_.resize(0);
     if (over_) slots_.clear();
     working_ = false;
   }
@@ -149,6 +155,7 @@ class KeepAliveStream : public std::enable_shared_from_this<KeepAliveStream> {
 
   std::mutex mutex_;  // guards all below
   std::deque<Slot> slots_;
+  DrawnMemory memory_;
   uint64_t first_ = 0;    // number of the first slot
   bool working_ = false;  // a thread is in go_on()
   bool again_ = false;    // ... and must run once more

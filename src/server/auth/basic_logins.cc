@@ -28,10 +28,10 @@ BasicLogins::BasicLogins(Prove prove, MayTry may_try, size_t max_remembered)
   KV_CHECK(RAND_bytes(secret_.data(), static_cast<int>(secret_.size())) == 1, "the system has random numbers");
 }
 
-BasicLogins::Key BasicLogins::key_of(const CallContext& call) const {
+BasicLogins::Key BasicLogins::key_of(const CallContext& call, std::string_view credentials) const {
   const std::string_view host = host_of(call);
   std::string text = std::to_string(host.size());
-  text.append(" ").append(host).append(call.basic);
+  text.append(" ").append(host).append(credentials);
   Key key(32, '\0');
   const auto* made = HMAC(EVP_sha256(), secret_.data(), static_cast<int>(secret_.size()),
                           reinterpret_cast<const unsigned char*>(text.data()), text.size(),
@@ -43,13 +43,19 @@ BasicLogins::Key BasicLogins::key_of(const CallContext& call) const {
 
 Result<std::optional<store::Identity>> BasicLogins::find(const CallContext& call) {
   const Status may_try = may_try_(user_of(call), call.peer);
-  const Key key = key_of(call);
+  const Key caller = key_of(call, user_of(call)), key = key_of(call, call.basic);
+  const auto unknown = [&] { return may_try.ok() ? Result(std::optional<store::Identity>()) : may_try; };
   const std::lock_guard lock(mutex_);
-  const auto found = by_key_.find(key);
-  if (found == by_key_.end()) return may_try.ok() ? Result(std::optional<store::Identity>()) : may_try;
+  const auto found = by_caller_.find(caller);
+  if (found == by_caller_.end()) return unknown();
   Login& login = *found->second;
+  if (login.key != key) {
+    login.doubted |= may_try.ok();
+    std::erase(login.connections, call.connection);  // a reverse proxy sends the calls of many on one
+    return unknown();
+  }
   const bool proved_here = std::ranges::find(login.connections, call.connection) != login.connections.end();
-  if (!may_try.ok() && !proved_here) return may_try;
+  if ((!may_try.ok() || login.doubted) && !proved_here) return unknown();
   if (!proved_here) remember(login, call.connection);
   logins_.splice(logins_.end(), logins_, found->second);
   return std::optional<store::Identity>(login.identity);
@@ -58,11 +64,10 @@ Result<std::optional<store::Identity>> BasicLogins::find(const CallContext& call
 void BasicLogins::prove(CallPtr call, Proved done) {
   std::vector<Waiting> one;
   one.push_back({std::move(call), std::move(done)});
-  const Key key = key_of(*one.front().call);
-  wait(key, std::move(one));
+  wait(std::move(one));
 }
 
-void BasicLogins::wait(const Key& key, std::vector<Waiting> calls) {
+void BasicLogins::wait(std::vector<Waiting> calls) {
   // The first caller may go away before the others.
   const CallContext& first = *calls.front().call;
   const auto login = std::make_shared<OwnCall>();
@@ -71,22 +76,23 @@ void BasicLogins::wait(const Key& key, std::vector<Waiting> calls) {
   std::string password = first.basic.substr(user.size() + 1);
   Secret secret(&password);
   std::vector<Waiting> gone;
-  bool begins = false;
+  const Key caller = key_of(first, user), key = key_of(first, first.basic);
+  std::shared_ptr<Comparison> begun;
   {
     const std::lock_guard lock(mutex_);
-    const auto [found, added] = asked_.try_emplace(key);
-    begins = added;
-    Comparison& comparison = found->second;
+    std::shared_ptr<Comparison>& newest = asked_[caller];
+    if (!newest || newest->key != key) newest = begun = std::make_shared<Comparison>(Comparison{caller, key});
+    Comparison& comparison = *newest;
     for (Waiting& one : calls) {
-      one.is_covered |= begins;
+      one.is_covered |= begun != nullptr;
       comparison.waiting.push_back(std::move(one));
     }
     if (comparison.waiting.size() >= comparison.sweep_at) gone = comparison.take_cancelled();
   }
   for (Waiting& one : gone) one.done(errors::canceled());
-  if (!begins) return;
+  if (!begun) return;
   prove_(login, std::move(user), std::move(secret),
-         [this, key](const Result<store::Identity>& proved) { finish(key, proved); });
+         [this, begun](const Result<store::Identity>& proved) { finish(*begun, proved); });
 }
 
 std::vector<BasicLogins::Waiting> BasicLogins::Comparison::take_cancelled() {
@@ -97,14 +103,14 @@ std::vector<BasicLogins::Waiting> BasicLogins::Comparison::take_cancelled() {
   return gone;
 }
 
-void BasicLogins::finish(const Key& key, const Result<store::Identity>& proved) {
+void BasicLogins::finish(Comparison& comparison, const Result<store::Identity>& proved) {
   std::vector<Waiting> waiting;
   {
     const std::lock_guard lock(mutex_);
-    const auto found = asked_.find(key);
-    waiting = std::move(found->second.waiting);
-    asked_.erase(found);
-    if (proved.ok()) remember(key, *proved, waiting);
+    if (proved.ok()) remember(comparison, *proved);
+    waiting = std::move(comparison.waiting);
+    const auto newest = asked_.find(comparison.caller);
+    if (newest != asked_.end() && newest->second.get() == &comparison) asked_.erase(newest);
   }
   const bool wrong = !proved.ok() && proved.status() == store::auth_failed_error();
   std::vector<Waiting> later;  // the password may have become right since the comparison began
@@ -118,21 +124,24 @@ void BasicLogins::finish(const Key& key, const Result<store::Identity>& proved) 
       later.push_back(std::move(one));
     }
   }
-  if (!later.empty()) wait(key, std::move(later));
+  if (!later.empty()) wait(std::move(later));
 }
 
-void BasicLogins::remember(const Key& key, const store::Identity& identity, const std::vector<Waiting>& waiting) {
-  auto found = by_key_.find(key);
-  if (found == by_key_.end()) {
+void BasicLogins::remember(const Comparison& proved, const store::Identity& identity) {
+  auto found = by_caller_.find(proved.caller);
+  if (found == by_caller_.end()) {
     if (logins_.size() >= max_remembered_) {
-      by_key_.erase(logins_.front().key);
+      by_caller_.erase(logins_.front().caller);
       logins_.pop_front();
     }
-    logins_.push_back({.key = key, .identity = identity, .connections = {}});
-    found = by_key_.emplace(logins_.back().key, std::prev(logins_.end())).first;
+    logins_.push_back({.caller = proved.caller});
+    found = by_caller_.emplace(logins_.back().caller, std::prev(logins_.end())).first;
   }
-  found->second->identity = identity;
-  for (const Waiting& one : waiting) remember(*found->second, one.call->connection);
+  Login& login = *found->second;
+  if (std::exchange(login.key, proved.key) != proved.key) login.connections.clear();
+  login.doubted = false;
+  login.identity = identity;
+  for (const Waiting& one : proved.waiting) remember(login, one.call->connection);
 }
 
 void BasicLogins::remember(Login& login, uint64_t connection) {

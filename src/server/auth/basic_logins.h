@@ -3,7 +3,8 @@
 // hash that does not reveal the password. Simultaneous requests with the same credentials wait for one comparison. A
 // remembered login does not count while the caller must wait after too many guesses (login_limit.h). Otherwise the
 // answers would tell whether a guess is right. The exception is a connection on which the same password was right
-// before, whatever others guess from that address: it learns nothing new.
+// before, and no other was sent since: it learns nothing new. A wrong guess is counted only when it has
+// been compared, and thousands may arrive before that. So after another password, the right one is compared again, too.
 #pragma once
 
 #include <absl/functional/any_invocable.h>
@@ -13,6 +14,7 @@
 #include <deque>
 #include <functional>
 #include <list>
+#include <memory>
 #include <mutex>
 #include <optional>
 #include <string>
@@ -53,7 +55,9 @@ class BasicLogins {
   // How many connections are remembered with a login: the newest ones. More than most client pools have.
   static constexpr size_t kMaxConnections = 64;
   struct Login {
-    Key key;
+    Key caller;            // of the address and the user
+    Key key;               // of these and the password
+    bool doubted = false;  // the caller has sent another password since the last comparison
     store::Identity identity;
     std::deque<uint64_t> connections;
   };
@@ -65,27 +69,29 @@ class BasicLogins {
   };
   // A client may send calls and disconnect much faster than passwords are compared.
   struct Comparison {
+    Key caller, key;  // as in Login
     std::vector<Waiting> waiting;
     size_t sweep_at = 2;  // at this length, cancelled calls are removed
     std::vector<Waiting> take_cancelled();
   };
 
-  Key key_of(const CallContext& call) const;
-  void remember(const Key& key, const store::Identity& identity, const std::vector<Waiting>& waiting);
+  Key key_of(const CallContext& call, std::string_view credentials) const;
+  void remember(const Comparison& proved, const store::Identity& identity);
   static void remember(Login& login, uint64_t connection);
   // Adds calls with the same credentials to their comparison, and starts one if needed.
-  void wait(const Key& key, std::vector<Waiting> calls);
-  void finish(const Key& key, const Result<store::Identity>& proved);
+  void wait(std::vector<Waiting> calls);
+  void finish(Comparison& comparison, const Result<store::Identity>& proved);
 
   const Prove prove_;
   const MayTry may_try_;
   const size_t max_remembered_;
   std::array<unsigned char, 32> secret_;
 
-  std::mutex mutex_;                                              // guards all below
-  Order logins_;                                                  // by their last use
-  std::unordered_map<std::string_view, Order::iterator> by_key_;  // keys point into logins_
-  std::unordered_map<Key, Comparison> asked_;
+  std::mutex mutex_;                                                 // guards all below
+  Order logins_;                                                     // by their last use
+  std::unordered_map<std::string_view, Order::iterator> by_caller_;  // keys point into logins_
+  // The newest of each caller. Only that one can be joined: otherwise any number of guesses would be tested against it.
+  std::unordered_map<Key, std::shared_ptr<Comparison>> asked_;
 };
 
 }  // namespace kv::server

@@ -5,6 +5,7 @@
 #include <openssl/rand.h>
 
 #include <algorithm>
+#include <array>
 #include <functional>
 #include <memory>
 #include <optional>
@@ -39,8 +40,13 @@ Result<std::string> bcrypt_hash(const std::string& password, int cost) {
 }
 
 bool bcrypt_fits(const std::string& password, const std::string& hash) {
+  // bcrypt reads no more. libcrypt refuses a long password at once, and that time would show that the user exists.
+  constexpr size_t kReadBytes = 72;
+  std::array<char, kReadBytes + 1> beginning{};
+  password.copy(beginning.data(), kReadBytes);
   Scratch scratch;
-  const char* again = crypt_r(password.c_str(), hash.c_str(), scratch.data.get());
+  const char* again = crypt_r(beginning.data(), hash.c_str(), scratch.data.get());
+  OPENSSL_cleanse(beginning.data(), beginning.size());
   if (again == nullptr || again[0] == '*') return false;
   const std::string_view computed(again);
   return computed.size() == hash.size() && CRYPTO_memcmp(computed.data(), hash.data(), hash.size()) == 0;

@@ -188,10 +188,12 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
   }
 
   size_t queued_bytes() const override { return sink_->queued_bytes(); }
-  Status room_for(size_t bytes) override {
+  Status room_for(size_t bytes, size_t events) override {
     MemoryBudget* const budget = call_->memory;
     if (budget == nullptr) return {};
-    if (converts()) bytes *= 3;  // also parsed, and as text
+    // Also parsed, and as text. A short event takes ten times its bytes then.
+    constexpr size_t kConvertedEventBytes = 300;
+    if (converts()) bytes = 3 * bytes + events * kConvertedEventBytes;
     if (budget->never_fits(bytes))
       return {Code::kResourceExhausted, "watch: the events of one revision exceed --memory-budget: ask for fragments"};
     budget->stretch(bytes);

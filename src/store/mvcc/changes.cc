@@ -90,7 +90,8 @@ class ChangeList {
     RowIterator rows(database_, database_.history(), files.rows({complete_since_, 0}, newest),
                      {.snapshot = view_.snapshot(), .fill_cache = false});
     size_t changes_read = 0, bytes_read = 0;
-    for (rows.last(); rows.valid(); rows.previous()) {
+    // One revision may have more than a page reads.
+    for (rows.seek_back(history_key(before_)); rows.valid(); rows.previous()) {
       Rev first;
       HistoryReader reader;
       if (!decode_history_key(rows.key(), &first) || !reader.open(first, rows.value())) return damaged_history(first);
@@ -106,7 +107,7 @@ class ChangeList {
         const Result<bool> more = add(change.key, change.record);
         if (!more.ok() || !*more) return more.status();
       }
-      if (changes_read < kMaxChangesRead && bytes_read < kMaxBytesRead) continue;
+      if (first == before_ || (changes_read < kMaxChangesRead && bytes_read < kMaxBytesRead)) continue;
       const Result<Author> author = authors_.of(first);
       if (!author.ok()) return author.status();
       if (!too_old(first, *author)) go_on_before(first);

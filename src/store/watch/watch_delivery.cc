@@ -118,9 +118,10 @@ Status WatchHub::add_event(Group& group, const Change& change, Predecessors& pre
   }
   if (const size_t bytes = pending.bytes.size() + event->size(); must_have && bytes > options_.stream_bytes_max) {
     // Offsets are of 32 bits; a revision of four gigabytes can't be sent in one message anyway.
-    Status room = bytes <= INT32_MAX ? lanes_[lane_].turns.front()->stream->sink->room_for(bytes)
-                                     : Status(Code::kResourceExhausted,
-                                              "watch: the events of one revision are too large for one response");
+    Status room =
+        bytes <= INT32_MAX
+            ? lanes_[lane_].turns.front()->stream->sink->room_for(bytes, pending.events.size() + 1)
+            : Status(Code::kResourceExhausted, "watch: the events of one revision are too large for one response");
     turn_has_no_room_ = !room.ok();
     KV_RETURN_IF_ERROR(room);
   }

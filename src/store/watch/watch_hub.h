@@ -92,7 +92,7 @@ class WatchSink {
   // Bytes that wait to be sent.
   virtual size_t queued_bytes() const = 0;
   // Whether a response of this size, which is above stream_bytes_max, may be made now. An error ends the stream.
-  virtual Status room_for(size_t /*bytes*/) { return {}; }
+  virtual Status room_for(size_t /*bytes*/, size_t /*events*/) { return {}; }
   // Whether events() converts the events, and so takes long.
   virtual bool converts() const { return false; }
   // Asks for a call of WatchHub::drained() once fewer than this many bytes wait, but not from within this call.

@@ -80,6 +80,10 @@ void pool_free(void* memory) {
   ++t_lists.count[c];
 }
 
+size_t pool_bytes_of(const void* memory) {
+  return memory == nullptr ? 0 : sizeof(Header) + (static_cast<const Header*>(memory) - 1)->size;
+}
+
 void* pool_reallocate(void* memory, size_t size) {
   if (memory == nullptr) return pool_allocate(size);
   const size_t have = (static_cast<Header*>(memory) - 1)->size;

@@ -14,6 +14,8 @@ namespace kv::api {
 void* pool_allocate(size_t size);
 void* pool_reallocate(void* block, size_t size);
 void pool_free(void* block);
+// The memory that a block takes; 0 for null.
+size_t pool_bytes_of(const void* block);
 
 // For std::allocate_shared and containers.
 template <typename T>

@@ -190,6 +190,17 @@ void IoThread::run_inbox() {
   taken_.clear();
 }
 
+void IoThread::end_turn() {
+  writing_.swap(dirty_);
+  const auto end = std::chrono::steady_clock::now() + kLineTime;
+  for (const auto& member : writing_) {
+    member->dirty_ = false;
+    // Thousands may be woken together, by their deadlines for example, and each may use a whole slice.
+    std::chrono::steady_clock::now() < end ? member->end_of_turn() : line_up(*member);
+  }
+  writing_.clear();
+}
+
 void IoThread::arm_timer() {
   const int64_t next = std::min(timers_.next_ms(), handshake_line_.empty() ? TimerWheel::kNever : handshakes_due_ms_);
   if (next >= armed_ms_) return;  // the armed timer fires first, and arms the next
@@ -218,12 +229,7 @@ void IoThread::run() {
       serve(line_);
       serve_handshakes();
     }
-    writing_.swap(dirty_);
-    for (const auto& member : writing_) {
-      member->dirty_ = false;
-      member->end_of_turn();
-    }
-    writing_.clear();
+    end_turn();
     if (!dirty_.empty() || !line_.empty()) asio::post(context_, [] {});
     released_.clear();
     arm_timer();

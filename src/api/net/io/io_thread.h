@@ -29,9 +29,10 @@ namespace kv::api {
 class TurnMember : public std::enable_shared_from_this<TurnMember> {
  public:
   virtual ~TurnMember() = default;
-  // Called at the end of a turn in which mark_dirty() was called: write. On the thread.
+  // Called at the end of a turn in which mark_dirty() was called: write. On the thread. When the turn has no time left,
+  // the member is lined up instead.
   virtual void end_of_turn() = 0;
-  // Called once after line_up(): do some more. On the thread.
+  // Called once after line_up(): write, and do some more. On the thread.
   virtual void go_on() = 0;
   // The thread stops, or another connection needs this one's place: close without sending anything. On the thread.
   virtual void abandon() = 0;
@@ -118,6 +119,7 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   using Line = ByOrigin<std::shared_ptr<TurnMember>>;
   void serve(Line& line);
   void serve_handshakes();
+  void end_turn();
   void arm_timer();
 
   static thread_local IoThread* current_;

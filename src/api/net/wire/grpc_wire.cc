@@ -1,5 +1,7 @@
 #include "api/net/wire/grpc_wire.h"
 
+#include <google/protobuf/descriptor.h>
+#include <google/protobuf/wire_format_lite.h>
 #include <zlib.h>
 
 #include <algorithm>
@@ -229,6 +231,27 @@ std::string FrameReader::take(const Frame& frame) {
   std::string payload = std::exchange(buffer_, {});
   payload.erase(0, kFrameHeaderBytes);
   return payload;
+}
+
+void count_fields(const google::protobuf::Descriptor& type, std::string_view bytes, size_t most, size_t* fields) {
+  using Wire = google::protobuf::internal::WireFormatLite;
+  google::protobuf::io::CodedInputStream in(reinterpret_cast<const uint8_t*>(bytes.data()),
+                                            static_cast<int>(bytes.size()));
+  for (uint32_t tag = in.ReadTag(); tag != 0 && ++*fields <= most; tag = in.ReadTag()) {
+    const Wire::WireType kind = Wire::GetTagWireType(tag);
+    if (kind == Wire::WIRETYPE_START_GROUP || kind == Wire::WIRETYPE_END_GROUP) continue;
+    if (kind != Wire::WIRETYPE_LENGTH_DELIMITED) {
+      if (!Wire::SkipField(&in, tag)) return;
+      continue;
+    }
+    int size = 0;
+    if (!in.ReadVarintSizeAsInt(&size)) return;
+    const auto value = bytes.substr(static_cast<size_t>(in.CurrentPosition()), static_cast<size_t>(size));
+    const auto* const field = type.FindFieldByNumber(Wire::GetTagFieldNumber(tag));
+    if (field != nullptr && field->is_packable()) *fields += value.size();
+    if (field != nullptr && field->message_type() != nullptr) count_fields(*field->message_type(), value, most, fields);
+    if (!in.Skip(size)) return;
+  }
 }
 
 }  // namespace kv::api

@@ -87,4 +87,7 @@ class FrameReader {
   bool delivered_ = false;  // buffer_ holds what the last next() returned
 };
 
+// Counts the fields of an encoded message, also nested ones, until they are too many. The parser reports wrong bytes.
+void count_fields(const google::protobuf::Descriptor& type, std::string_view bytes, size_t most, size_t* fields);
+
 }  // namespace kv::api
