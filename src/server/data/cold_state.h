@@ -4,6 +4,8 @@
 // Changes nothing in the member's directory, and needs only read access. The log is read in place, and applied to a
 // copy of the state in a temporary directory. The copy refers to the state's tables, so it takes little space. The
 // member can't be started meanwhile.
+//
+// Not for the process of a running member: closing a lock file ends that process's POSIX lock on it.
 #pragma once
 
 #include <memory>
