@@ -39,9 +39,11 @@ void run_http1(std::string_view input) {
   const size_t piece = 1 + choices.byte() * choices.byte() * (text.size() > 65'536 ? 4 : 1) + text.size() / 1000;
   const size_t slowness = choices.byte();
   std::vector<std::string> pieces;
+  const int most_cuts = text.size() > 4096 ? 0 : 8;  // for each piece; thousands make an input slow
   // The byte 0xfd ends a piece, too. A parser's faults often need a cut at one place, and whole pieces elsewhere.
   while (!choices.empty())
-    for (const absl::string_view part : absl::StrSplit(std::string(choices.bytes(piece)), '\xfd'))
+    for (const absl::string_view part :
+         absl::StrSplit(std::string(choices.bytes(piece)), absl::MaxSplits('\xfd', most_cuts)))
       pieces.emplace_back(part);
   pieces.resize(pieces.size() + kPausesAtEnd);
   talk(std::move(pieces), slowness);
@@ -185,32 +187,36 @@ void run_http2(std::string_view input) {
 
 Target http1_target() {
   const std::string whole("\xff\xff\0", 3);  // in one piece, by a client that reads at once
-  return {.name = "http1",
-          .run = run_http1,
-          .seeds = {whole + "GET /echo/a HTTP/1.1\r\nHost: h\r\n\r\n",
-                    whole + "POST /v3/kv/put HTTP/1.1\r\nHost: h\r\nContent-Length: 20\r\n\r\n{\"key\":\"YQ==\"}      "
-                            "GET /echo/b HTTP/1.0\r\n\r\n",
-                    std::string("\x03\x02\x09") +
-                        "POST /v3/kv/range HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n"
-                        "3;x=y\r\n{}\n\r\n0\r\nTrailer: t\r\n\r\n",
-                    whole + "POST /v3/kv/range HTTP/1.1\r\nHost: h\r\nAccept-Encoding: gzip\r\nOrigin: http://h\r\n"
-                            "Content-Length: 15\r\n\r\n{\"limit\":99999}OPTIONS /v3/kv/put HTTP/1.1\r\nHost: h\r\n\r\n",
-                    whole + "POST /v3/watch HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n4a\r\n"
-                            R"({"create_request":{"start_revision":99999,"prev_kv":true,"fragment":true}})"
-                            "\r\n15\r\n{\"cancel_request\":{}}\r\n0\r\n\r\n",
-                    whole + "PUT /echo/ HTTP/1.1\r\nHost: h\r\nA: b\r\n\xfe\6\2Transfer-Encoding: chunked\r\n\r\n"
-                            "1\r\nx\r\n\xfe\6\x10"
-                            "0\r\nTrailer: t\xfe\1\x10\r\n\r\n",
-                    whole + "PUT /echo/ HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
-                    whole + "HEAD /echo/x HTTP/1.1\r\nHost: h\r\nConnection: close\r\nExpect: 100-continue\r\n\r\n",
-                    whole + "GET /v3/watch HTTP/1.1\r\n" + test::kWebSocketHeaders + "\r\n" +
-                        test::client_frame(0x81, R"({"create_request":{"key":"YQ=="}})") +
-                        test::client_frame(0x89, "ping") + test::client_frame(0x88, "")},
-          .words = {"\r\n", "\r\n\r\n", "Transfer-Encoding: chunked\r\n", "Content-Length: ", "0\r\n\r\n", "HTTP/1.1",
-                    "GET ", "Connection: close\r\n", "Upgrade: websocket\r\n", "Grpc-Timeout: 1m\r\n",
-                    "Authorization: Basic YTpi\r\n", "ffffffffffffffff", "18446744073709551615", "%00", "/../",
-                    "{\"key\":", "\xfd", "\xfd\r\xfd"},
-          .max_bytes = 1024};
+  Target target{
+      .name = "http1",
+      .run = run_http1,
+      .seeds = {whole + "GET /echo/a HTTP/1.1\r\nHost: h\r\n\r\n",
+                whole + "POST /v3/kv/put HTTP/1.1\r\nHost: h\r\nContent-Length: 20\r\n\r\n{\"key\":\"YQ==\"}      "
+                        "GET /echo/b HTTP/1.0\r\n\r\n",
+                std::string("\x03\x02\x09") +
+                    "POST /v3/kv/range HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n"
+                    "3;x=y\r\n{}\n\r\n0\r\nTrailer: t\r\n\r\n",
+                whole + "POST /v3/kv/range HTTP/1.1\r\nHost: h\r\nAccept-Encoding: gzip\r\nOrigin: http://h\r\n"
+                        "Content-Length: 15\r\n\r\n{\"limit\":99999}OPTIONS /v3/kv/put HTTP/1.1\r\nHost: h\r\n\r\n",
+                whole + "POST /v3/watch HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n4a\r\n"
+                        R"({"create_request":{"start_revision":99999,"prev_kv":true,"fragment":true}})"
+                        "\r\n15\r\n{\"cancel_request\":{}}\r\n0\r\n\r\n",
+                whole + "PUT /echo/ HTTP/1.1\r\nHost: h\r\nA: b\r\n\xfe\6\2Transfer-Encoding: chunked\r\n\r\n"
+                        "1\r\nx\r\n\xfe\6\x10"
+                        "0\r\nTrailer: t\xfe\1\x10\r\n\r\n",
+                whole + "PUT /echo/ HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
+                whole + "HEAD /echo/x HTTP/1.1\r\nHost: h\r\nConnection: close\r\nExpect: 100-continue\r\n\r\n",
+                whole + "GET /v3/watch HTTP/1.1\r\n" + test::kWebSocketHeaders + "\r\n" +
+                    test::client_frame(0x81, R"({"create_request":{"key":"YQ=="}})") +
+                    test::client_frame(0x89, "ping") + test::client_frame(0x88, "")},
+      .words = {"\r\n", "\r\n\r\n", "Transfer-Encoding: chunked\r\n", "Content-Length: ", "0\r\n\r\n", "HTTP/1.1",
+                "GET ", "Connection: close\r\n", "Upgrade: websocket\r\n", "Grpc-Timeout: 1m\r\n",
+                "Authorization: Basic YTpi\r\n", "ffffffffffffffff", "18446744073709551615", "%00", "/../",
+                "{\"key\":", "\xfd", "\xfd\r\xfd"},
+      .max_bytes = 1024};
+  // Each also byte by byte, which mutations rarely arrive at.
+  for (const std::string& seed : std::vector(target.seeds)) target.seeds.push_back('\0' + seed.substr(1));
+  return target;
 }
 
 Target http2_target() {
