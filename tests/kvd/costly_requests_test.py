@@ -473,9 +473,7 @@ class CostlyRequests(OneMember):
             connection = self.enterContext(contextlib.closing(Connection(self.member.client, window=0)))
             watch = field(1, field(1, b"/big/") + field(2, b"/big/z%d" % number) + since_then)
             connection.request(1, head("/etcdserverpb.Watch/Watch", **GRPC), message(watch), end=False)
-        # Each is created, and then gets its events or is told to resume. How many get them depends on who is closed meanwhile.
-        until(lambda: self.metric('grpc_server_msg_sent_total.*"Watch"') + self.metric('"Unavailable",grpc_method="Watch"') >= 40,
-              what="an outcome for each watch")
+        until(lambda: self.metric('"Unavailable",grpc_method="Watch"') >= 10, what="watches that are told to resume")
         self.expect_little_memory()
 
     def test_a_key_of_a_million_labels_does_not_stop_dns(self):

@@ -340,6 +340,7 @@ TEST_F(RestoreTest, The_directory_of_a_stopped_member_has_the_same_state) {
   const auto of_backup = hash_offline(backup(), 0);
   ASSERT_TRUE(of_backup.ok()) << of_backup.status().to_string();
   EXPECT_EQ(of_backup->hash, before.hash());
+  EXPECT_FALSE(fs::exists(backup() + ".unpacked"));
   const auto of_directory = hash_offline(options_.data_dir, 0);
   ASSERT_TRUE(of_directory.ok()) << of_directory.status().to_string();
   EXPECT_EQ(of_directory->hash, before.hash());

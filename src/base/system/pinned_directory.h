@@ -30,7 +30,7 @@ class PinnedDirectory {
   // `status`, with the directory's own name in the place of path().
   Status with_name(const Status& status) const;
 
-  // Makes it root's alone, so that nobody else can add or replace anything in it. What it already has can't be trusted.
+  // Gives the directory to root, with mode 0700. Other users may have put files there before.
   void lock_others_out() const;
   // Runs `work` with the rights of the directory's owner. That holds for all threads of the process meanwhile.
   Status as_owner(absl::FunctionRef<Status()> work) const;

@@ -66,7 +66,7 @@ class WalFileSystem final : public rocksdb::FileSystemWrapper {
   void want_spare();
 
  private:
-  // Prepares a spare, and then renames it to `name`; false when there is none.
+  // Calls `prepare` for a spare file and renames that file to `name`. Returns false if no spare is usable.
   bool reuse_spare(const std::string& name, absl::FunctionRef<rocksdb::IOStatus(const std::string& spare)> prepare);
 
   std::string new_spare_name() const;
