@@ -159,7 +159,7 @@ Result<kv::api::ServerOptions> server_options(const ProxyFlags& f) {
   options.tls = *std::move(tls);
   options.max_request_bytes = f.max_send_bytes + 512 * 1024;
   options.memory_budget_bytes = f.memory_budget;
-  options.handler_bytes = 14 << 10;  // the call to the member; measured
+  options.handler_bytes = 18 << 10;  // a stream to the member; measured
   options.cors = comma_list(f.cors);
   options.host_whitelist = comma_list(f.host_whitelist);
   options.max_concurrent_streams = f.max_concurrent_streams;

@@ -8,8 +8,11 @@
 #include <algorithm>
 #include <atomic>
 #include <cstddef>
+#include <cstdint>
 #include <cstdlib>
 #include <memory>
+#include <mutex>
+#include <set>
 #include <utility>
 
 namespace kv {
@@ -23,25 +26,26 @@ class MemoryBudget {
   // A request up to this size costs about as much as its call does anyway.
   static constexpr size_t kSmallRequestBytes = 8 << 10;
 
-  // `max_extra_bytes`: how far stretch() may raise the limit.
+  // `max_extra_bytes`: how far DrawnMemory::stretch() may raise the limit.
   explicit MemoryBudget(size_t max_bytes, size_t max_extra_bytes = 0)
       : max_bytes_(max_bytes), max_extra_bytes_(max_extra_bytes) {}
 
-  // Raises the limit by the size of a long answer, unless it is already raised for a longer one.
-  void stretch(size_t answer_bytes) {
-    const size_t wanted = std::min(answer_bytes, max_extra_bytes_);
-    for (size_t extra = extra_.load(); extra < wanted && !extra_.compare_exchange_weak(extra, wanted);) {
-    }
+  // Lowers the limit to what the answers of the last second have needed. Call it several times a second. The delay lets
+  // an answer pass from the thread that made it to its connection.
+  void relax(int64_t now_ms) {
+    constexpr int64_t kDelayMs = 1000;
+    const std::lock_guard lock(mutex_);
+    if (now_ms < next_relax_ms_) return;
+    next_relax_ms_ = now_ms + kDelayMs;
+    extra_ = std::exchange(recent_extra_, stretches_.empty() ? 0 : *stretches_.rbegin());
   }
-  // Lowers it again as far as memory was released. Call it now and then.
-  void relax() {
-    if (size_t extra = extra_.load(), now = used(); now < extra) extra_.compare_exchange_strong(extra, now);
-  }
+  // How far the limit is raised now.
+  size_t extra() const { return extra_.load(std::memory_order_relaxed); }
   // Whether an answer of this size can't be made even when nothing else is held.
   bool never_fits(size_t answer_bytes) const { return answer_bytes > max_bytes_ + max_extra_bytes_; }
 
   size_t used() const { return used_.load(std::memory_order_relaxed); }
-  size_t max() const { return max_bytes_ + extra_.load(std::memory_order_relaxed); }
+  size_t max() const { return max_bytes_ + extra(); }
   // Little is left, even after `freed_bytes` more are released.
   bool is_short(size_t freed_bytes = 0) const { return used() >= max() - max_bytes_ / 4 + freed_bytes; }
   // What one connection may hold now, and never more than `most`: a quarter of what is left, so that four connections
@@ -55,10 +59,25 @@ class MemoryBudget {
  private:
   friend class MemoryAccount;
   friend class DrawnMemory;
+
+  // 0: none.
+  void replace_stretch(size_t old_bytes, size_t new_bytes) {
+    const std::lock_guard lock(mutex_);
+    if (old_bytes > 0) stretches_.erase(stretches_.find(old_bytes));
+    if (new_bytes > 0) stretches_.insert(new_bytes);
+    recent_extra_ = std::max(recent_extra_, new_bytes);
+    extra_ = std::max(extra(), new_bytes);
+  }
+
   const size_t max_bytes_;
   const size_t max_extra_bytes_;
   std::atomic<size_t> extra_{0};
   std::atomic<size_t> used_{0};
+
+  std::mutex mutex_;                 // guards all below, and changes of extra_
+  std::multiset<size_t> stretches_;  // of the answers under way
+  size_t recent_extra_ = 0;          // the largest since the limit was last lowered
+  int64_t next_relax_ms_ = 0;
 };
 
 // One connection's part of it, which may exceed the budget: the connection checks its share. Owned by the connection's
@@ -120,7 +139,10 @@ class DrawnMemory {
   // `client`: for memory that the client can keep for as long as it likes. May be null.
   explicit DrawnMemory(MemoryBudget* budget, std::shared_ptr<ClientRecord> client = nullptr)
       : budget_(budget), client_(std::move(client)) {}
-  ~DrawnMemory() { (void)resize(0); }
+  ~DrawnMemory() {
+    (void)resize(0);
+    stretch(0);
+  }
   DrawnMemory(const DrawnMemory&) = delete;
   DrawnMemory& operator=(const DrawnMemory&) = delete;
 
@@ -136,10 +158,19 @@ class DrawnMemory {
   }
   size_t held() const { return held_; }
 
+  // Raises the budget's limit by the size of a long answer, until the next call or the end of this object. Of several
+  // answers only the longest counts.
+  void stretch(size_t answer_bytes) {
+    if (budget_ == nullptr) return;
+    const size_t wanted = std::min(answer_bytes, budget_->max_extra_bytes_);
+    if (wanted != stretch_) budget_->replace_stretch(std::exchange(stretch_, wanted), wanted);
+  }
+
  private:
   MemoryBudget* const budget_;
   const std::shared_ptr<ClientRecord> client_;
   size_t held_ = 0;
+  size_t stretch_ = 0;
 };
 
 }  // namespace kv

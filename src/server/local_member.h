@@ -156,7 +156,7 @@ class LocalMember final : public Member, public MembershipObserver {
   std::string cluster_version() const override { return store_->record(kClusterVersionRecord).value_or("not_decided"); }
 
   std::string why_no_leader() const override;
-  void check_health(bool serializable, std::function<void(Status)> done) override;
+  void check_health(const std::string& peer, bool serializable, std::function<void(Status)> done) override;
 
   bool was_removed(uint64_t id) const override { return removed_members(*store_).contains(id); }
   MemberStats stats() const override;

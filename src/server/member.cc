@@ -140,9 +140,9 @@ Status LocalMember::open() {
   }
   auto authorizer = Authorizer::make(
       {options_.auth_token, options_.auth_token_ttl_ms, cluster_id_}, *store_, Clock::system(),
-      [this](const std::function<void(const Status&)>& ready) {
+      [this](const CallContext& call, const std::function<void(const Status&)>& ready) {
         Engine::ReadReady confirmed = [ready](const Status& s) { ready(s); };
-        if (const Status s = engine_->read(confirmed); !s.ok()) ready(s);
+        if (const Status s = engine_->read(confirmed, Caller(call)); !s.ok()) ready(s);
       },
       [this](CallPtr call, std::string user, Secret password, Proved done) {
         prove(std::move(call), std::move(user), std::move(password), std::move(done));
@@ -171,9 +171,9 @@ Status LocalMember::open() {
   watch_parts_.permit = [this](const store::Identity& who, const std::string& key, const std::string& range_end) {
     return store_->auth_enabled() ? store_->auth()->permit_read(who, key, range_end) : Status();
   };
-  watch_parts_.wait_for_state = [this](Engine::ReadReady ready) {
+  watch_parts_.wait_for_state = [this](const CallContext& call, Engine::ReadReady ready) {
     if (trusts_own_state()) return ready(Status());
-    if (Status refused = engine_->read(ready); !refused.ok()) ready(std::move(refused));
+    if (Status refused = engine_->read(ready, Caller(call)); !refused.ok()) ready(std::move(refused));
   };
   store_->set_commit_listener(watch_parts_.hub.get());
 

@@ -165,7 +165,7 @@ void LocalMember::add_ttls(CallPtr call, MemoryBudget* budget, NodeResponse&& re
 
   const size_t bytes = is_short ? 0 : response.SpaceUsedLong();
   const auto asking = std::make_shared<Asking>(budget);
-  if (budget != nullptr && bytes > MemoryBudget::kLeastShare) budget->stretch(3 * bytes);  // see make_long_answer()
+  if (bytes > MemoryBudget::kLeastShare) asking->memory.stretch(3 * bytes);  // see make_long_answer()
   // A call that has changed something must be told so.
   if (!asking->memory.resize(bytes) && (reads || response.error_code() != 0))
     return done(errors::no_memory_for_answer(), {});

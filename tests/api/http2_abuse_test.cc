@@ -7,7 +7,7 @@
 
 #include "api/net/io/left_behind.h"
 #include "api/net/io/parse_thread.h"
-#include "api/net/wire/idle_resets.h"
+#include "api/net/wire/frame_scanner.h"
 #include "api/net_fixture.h"
 
 namespace kv::test {
@@ -107,7 +107,7 @@ TEST(ParseThread, A_user_waits_for_one_request_of_strangers_however_many_connect
   EXPECT_EQ(order, "usunsss");
 }
 
-TEST(IdleResets, Only_these_frames_are_taken_out_however_the_bytes_are_cut) {
+TEST(FrameScanner, Only_these_frames_are_taken_out_however_the_bytes_are_cut) {
   const auto reset = [](uint32_t id) {
     return encode_frame({.type = kRstStream, .stream = id, .payload = big_endian_32(8)});
   };
@@ -115,7 +115,7 @@ TEST(IdleResets, Only_these_frames_are_taken_out_however_the_bytes_are_cut) {
   const std::string middle = encode_frame({.type = kData, .stream = 3, .payload = reset(5)}) + reset(3) + reset(4);
   const std::string all = begin + reset(5) + middle + reset(7) + reset(9) + reset(1);
   for (size_t piece = 1; piece <= all.size(); ++piece) {
-    api::IdleResets filter;
+    api::FrameScanner filter;
     std::string passed;
     size_t resets = 0;
     for (size_t at = 0; at < all.size(); at += piece)
@@ -124,6 +124,22 @@ TEST(IdleResets, Only_these_frames_are_taken_out_however_the_bytes_are_cut) {
     EXPECT_EQ(passed, begin + middle + reset(1)) << piece;
     EXPECT_EQ(resets, 3U) << piece;
   }
+}
+
+TEST(FrameScanner, A_head_is_unfinished_until_its_last_byte) {
+  api::FrameScanner scanner;
+  const auto after = [&](std::string_view bytes) {
+    scanner.filter(bytes, [](std::string_view) {});
+    return scanner.unfinished_head();
+  };
+  const auto whole = [](uint8_t type) {
+    return encode_frame({.type = type, .flags = kEndHeaders, .stream = 1, .payload = "ab"});
+  };
+  EXPECT_EQ(after(std::string(24, 'p') + whole(kHeaders)), 0U);
+  EXPECT_EQ(after(encode_frame({.type = kHeaders, .stream = 1})), 2U);
+  EXPECT_EQ(after(whole(kContinuation).substr(0, 10)), 2U);
+  EXPECT_EQ(after("b" + whole(kHeaders).substr(0, 10)), 3U);
+  EXPECT_EQ(after("b" + whole(kData).substr(0, 10)), 0U);
 }
 
 TEST_F(Http2AbuseTest, Resets_that_the_client_provokes_end_the_connection) {  // CVE-2025-8671
@@ -326,6 +342,18 @@ TEST_F(Http2AbuseTest, Headers_that_do_not_end_are_cut_off) {
   RawHttp2 client(port());
   client.send_headers(1, grpc_fields(kEmptyCall), 0);
   EXPECT_EQ(goaway(client), static_cast<int>(kEnhanceYourCalm));
+}
+
+TEST_F(Http2AbuseTest, So_are_those_of_a_stream_that_was_refused) {
+  options_.header_timeout_ms = 50;
+  start();
+  RawHttp2 client(port());
+  client.send_headers(1, grpc_fields("/no.Such/Call"), kEndHeaders);
+  ASSERT_TRUE(client.next_of(kRstStream));
+  client.send_headers(1, grpc_fields(kEmptyCall), 0);
+  std::string why;
+  EXPECT_EQ(goaway(client, &why), static_cast<int>(kEnhanceYourCalm));
+  EXPECT_EQ(why, "slow_headers");
 }
 
 TEST_F(Http2AbuseTest, A_writer_that_ignores_its_queue_loses_a_peer_that_never_reads) {

@@ -72,16 +72,35 @@ TEST(StreamRoom, Its_limit_follows_the_budget) {
 TEST(MemoryBudget, Grows_for_one_long_answer_only_and_shrinks_after_it) {
   MemoryBudget budget(100, 1000);
   DrawnMemory first(&budget), second(&budget);
-  budget.stretch(500);
+  first.stretch(500);
   ASSERT_TRUE(first.resize(500));
   EXPECT_FALSE(budget.is_short());
-  budget.stretch(400);
+  second.stretch(400);
   EXPECT_FALSE(second.resize(400));
   ASSERT_TRUE(first.resize(0));
-  budget.relax();
+  first.stretch(0);
+  second.stretch(0);
+  budget.relax(1000);
+  budget.relax(2000);
   EXPECT_EQ(budget.max(), 100u);
-  budget.stretch(5000);
+  first.stretch(5000);
   EXPECT_EQ(budget.max(), 1100u);
+}
+
+TEST(MemoryBudget, The_room_of_a_long_answer_ends_with_it_though_others_have_filled_it) {
+  MemoryBudget budget(100, 1000);
+  MemoryAccount others(budget);
+  {
+    DrawnMemory answer(&budget);
+    answer.stretch(500);
+    for (const int64_t now_ms : {1000, 2000, 3000}) budget.relax(now_ms);
+    EXPECT_EQ(budget.max(), 600u);
+  }
+  others.add(600);
+  for (const int64_t now_ms : {4000, 4500}) budget.relax(now_ms);
+  EXPECT_EQ(budget.max(), 600u);  // the answer may be on its way to its connection
+  budget.relax(5000);
+  EXPECT_EQ(budget.max(), 100u);
 }
 
 }  // namespace

@@ -3,7 +3,7 @@ if(NOT KVD_FUZZ)
   return()
 endif()
 add_executable(kvd_fuzz
-  connection.cc file_targets.cc http_targets.cc main.cc member_target.cc peer_targets.cc targets.cc text_targets.cc)
+  connection.cc file_targets.cc http_targets.cc log_target.cc main.cc member_target.cc peer_targets.cc targets.cc text_targets.cc)
 target_link_libraries(kvd_fuzz PRIVATE kvd_options kv_test_ports kv_test_service kv_api_json kv_api_rest kv_api_net kv_server kv_tls
   kv_api_dns kv_api_services kv_dns kv_embed kvd_settings OpenSSL::Crypto)
 target_include_directories(kvd_fuzz PRIVATE ${CMAKE_SOURCE_DIR}/tests ${CMAKE_SOURCE_DIR})

@@ -6,7 +6,6 @@
 #include "base/check.h"
 #include "fuzz/scratch.h"
 #include "fuzz/unix_client.h"
-#include "raft/log/log_store_record.h"
 #include "raft/transport/transport.h"
 #include "raft/transport/transport_wire.h"
 
@@ -135,21 +134,6 @@ void run_peer(std::string_view input) {
   }
 }
 
-void run_log(std::string_view input) {
-  Choices choices(input);
-  const Index index(choices.byte());
-  const std::string_view record = choices.rest();
-  (void)index_of_entry_key(record);
-  if (const auto entry = decode_entry(index, record))
-    KV_CHECK(entry_header(*entry) + (entry->data ? *entry->data : "") == record, "an entry has one encoding");
-  if (const auto log_head = decode_head(record)) KV_CHECK(encode(*log_head) == record, "a head has one encoding");
-  if (const auto snapshot = decode_snapshot(record))
-    KV_CHECK(encode_snapshot(*snapshot) == record, "a snapshot's record has one encoding");
-  (void)decode_meta("name", record);
-  (void)decode_config_change(record);
-  (void)decode_configuration(record);
-}
-
 Entry entry_of(uint64_t index, std::string data) {
   return {Index(index), Term(3), EntryType::kCommand, std::make_shared<const std::string>(std::move(data))};
 }
@@ -179,19 +163,6 @@ Target peer_target() {
   target.seeds.push_back(std::string{2, /*hello*/ 0, 9, 2, 1, /*ping*/ 3, 2, /*payload*/ 2, 1, 'p', /*message*/ 1} +
                          static_cast<char>(heartbeat.size()) + heartbeat);
   target.seeds.push_back("\2\4\x20GET /members HTTP/1.1\r\nA: bc\r\n\r\n");
-  return target;
-}
-
-Target log_target() {
-  Target target{.name = "log", .run = run_log, .seeds = {}, .words = {}};
-  const Entry entry = entry_of(5, "data");
-  target.seeds.push_back('\x05' + entry_header(entry) + *entry.data);
-  target.seeds.push_back('\0' + encode(LogHead{}));
-  SnapshotMeta meta;
-  meta.configuration.voters = {NodeId(1), NodeId(2), NodeId(3)};
-  target.seeds.push_back('\0' + encode_snapshot(meta));
-  target.seeds.push_back('\0' + encode_meta("name", "value"));
-  target.seeds.push_back('\0' + encode(ConfigChange{.changes = {{ChangeType::kAddVoter, NodeId(4)}}}));
   return target;
 }
 

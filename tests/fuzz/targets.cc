@@ -1,5 +1,6 @@
 #include "fuzz/file_targets.h"
 #include "fuzz/http_targets.h"
+#include "fuzz/log_target.h"
 #include "fuzz/member_target.h"
 #include "fuzz/peer_targets.h"
 #include "fuzz/target.h"

@@ -351,6 +351,14 @@ class CostlyRequests(OneMember):
                 pass
         self.assertTrue(all(watch(other, 1000) for _ in range(100)))
 
+    def test_watches_with_long_keys_take_what_they_count(self):
+        stream, before = self.stream(), self.peak_mib()
+        for number in itertools.count():
+            stream.send({"create_request": {"key": b64(f"{number:0>100000}")}})
+            if "canceled" in stream.result():
+                break
+        self.assertLess(self.peak_mib() - before, 70)  # they count 48 MiB
+
     def test_steps_through_history_count_against_the_limit_of_a_transaction(self):
         for _ in range(10):
             self.member.put("k", LARGE, timeout=60)

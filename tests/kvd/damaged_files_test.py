@@ -223,6 +223,8 @@ class OtherFiles(WithMember):
         file = self.directory / "kvd.yml"
         self.member.flags = [f"--config-file={file}"]
         for start, words in (("initial-cluster-token: 'open\n", "a quote is not closed"),
+                             (",name: a\n", "line 1 does not fit"),
+                             ("  name: a\n", "line 2 does not fit"),
                              ("# a lost sector" + "\0" * 512 + "\n", "line 1 has a control character"),
                              (f"name: &a {'x' * 100_000}\ncors: [{'*a,' * 100}]\n", "cors is too long")):
             with self.subTest(words):

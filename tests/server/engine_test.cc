@@ -302,12 +302,27 @@ TEST_P(EngineTest, One_caller_cannot_fill_the_queue_of_reads) {
     OwnCall call;
     call.peer = peer;
     Engine::ReadReady ready = [](const Status&) {};  // there is no leader, so it waits
-    return engine_->read(ready, &call).ok();
+    return engine_->read(ready, Caller(call)).ok();
   };
   size_t taken = 0;
   while (read_from("192.0.2.1:1000")) ++taken;
   EXPECT_GE(taken, EngineOptions().max_waiting_reads / 2);
   EXPECT_TRUE(read_from("198.51.100.1:1000") || read_from("198.51.101.1:1000") || read_from("198.51.102.1:1000"));
+}
+
+TEST_P(EngineTest, Many_callers_leave_places_for_health_checks_and_for_the_member) {
+  const auto read = [this](const std::optional<Caller>& caller) {
+    Engine::ReadReady ready = [](const Status&) {};  // there is no leader, so it waits
+    return engine_->read(ready, caller).ok();
+  };
+  size_t taken = 0;
+  for (uint64_t client = 0; client < 1024; ++client)
+    while (read(Caller::elsewhere(client))) ++taken;
+  EXPECT_GE(taken, EngineOptions().max_waiting_reads);
+  while (read(Caller::checking_health("192.0.2.1:1000"))) continue;
+  EXPECT_TRUE(read(Caller::checking_health("198.51.100.1:1")) || read(Caller::checking_health("198.51.101.1:1")) ||
+              read(Caller::checking_health("198.51.102.1:1")));
+  EXPECT_TRUE(read(std::nullopt));
 }
 
 // Each heartbeat here begins a term and commits an entry.

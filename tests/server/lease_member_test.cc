@@ -4,6 +4,7 @@
 #include <chrono>
 
 #include "members_fixture.h"
+#include "server/leases/lease_calls.h"
 
 namespace kv::server {
 namespace {
@@ -189,6 +190,24 @@ TEST_F(ThreeMembers, Keep_alives_on_a_follower_outlive_their_leader) {
   ASSERT_TRUE(kept.status.ok()) << kept.status.to_string();
   EXPECT_EQ(kept.response.ttl(), 3600);
   EXPECT_GE(time_to_live(*members_[follower], id).response.ttl(), 3500);
+}
+
+TEST_F(ThreeMembers, One_client_cannot_take_the_places_of_all_keep_alives_that_wait_for_a_leader) {
+  members_[1].reset();
+  members_[2].reset();
+  ASSERT_TRUE(eventually([&] { return members_[0]->leader() == 0; }));
+  const auto is_refused = [this](const std::string& peer) {
+    const auto context = std::make_shared<InlineCall>();
+    context->peer = peer;
+    const auto refused = std::make_shared<std::atomic<bool>>(false);
+    members_[0]->lease_keep_alive(context, std::make_unique<LeaseKeepAliveRequest>(),
+                                  [refused](const Status& status, LeaseKeepAliveResponse&&) {
+                                    *refused = status.code() == Code::kResourceExhausted;
+                                  });
+    return refused->load();
+  };
+  for (size_t asked = 0; asked <= LeaseCalls::Options().max_questions; ++asked) is_refused("192.0.2.1:1000");
+  EXPECT_FALSE(is_refused("198.51.100.1:1") && is_refused("198.51.101.1:1") && is_refused("198.51.102.1:1"));
 }
 
 TEST_F(ThreeMembers, A_lease_ends_under_the_next_leader_too) {

@@ -1,5 +1,7 @@
 #include "kvd/settings/config_file.h"
 
+#include <absl/strings/str_split.h>
+#include <yaml-cpp/eventhandler.h>
 #include <yaml-cpp/yaml.h>
 
 #include <CLI/CLI.hpp>
@@ -8,6 +10,7 @@
 #include <functional>
 #include <map>
 #include <optional>
+#include <sstream>
 
 #include "kvd/settings/etcd_flags.h"
 #include "kvd/settings/unknown_flag.h"
@@ -18,6 +21,39 @@ namespace {
 using kv::Status;
 
 constexpr size_t kMaxFileBytes = 1 << 20;  // also the limit of a value, which aliases can make longer than the file
+
+// Notes where the last document began.
+struct DocumentStart final : YAML::EventHandler {
+  void OnDocumentStart(const YAML::Mark& mark) override { line = mark.line; }
+  void OnDocumentEnd() override {}
+  void OnNull(const YAML::Mark&, YAML::anchor_t) override {}
+  void OnAlias(const YAML::Mark&, YAML::anchor_t) override {}
+  void OnScalar(const YAML::Mark&, const std::string&, YAML::anchor_t, const std::string&) override {}
+  void OnSequenceStart(const YAML::Mark&, const std::string&, YAML::anchor_t, YAML::EmitterStyle::value) override {}
+  void OnSequenceEnd() override {}
+  void OnMapStart(const YAML::Mark&, const std::string&, YAML::anchor_t, YAML::EmitterStyle::value) override {}
+  void OnMapEnd() override {}
+
+  int line = -1;  // from 0
+};
+
+// yaml-cpp begins a second document at a line that does not fit into the first, and so drops the rest of the file.
+// Only `---` and `...` may end a document.
+Status check_first_document_is_whole(const std::string& text) {
+  std::istringstream in(text);
+  YAML::Parser parser(in);
+  DocumentStart first, second;
+  parser.HandleNextDocument(first);
+  try {
+    parser.HandleNextDocument(second);
+  } catch (const YAML::Exception&) {  // NOLINT(bugprone-empty-catch): as in etcd, later documents don't matter
+  }
+  if (second.line < 0) return {};
+  const std::vector<absl::string_view> lines = absl::StrSplit(text, '\n');
+  for (auto line = static_cast<size_t>(first.line) + 1; line <= static_cast<size_t>(second.line); ++line)
+    if (line < lines.size() && (lines[line].substr(0, 3) == "---" || lines[line].substr(0, 3) == "...")) return {};
+  return kv::invalid_argument("line " + std::to_string(second.line + 1) + " does not fit the lines before it");
+}
 
 // yaml-cpp accepts damage that etcd refuses, and then drops settings: those of TLS, for example. Throws
 // YAML::Exception.
@@ -36,7 +72,9 @@ kv::Result<YAML::Node> load_yaml(std::istream& file) {
   }
   // A quote that is never closed is an error only before another document, and not at the end of the file.
   try {
-    return YAML::Load(text + "\n---\n");
+    text += "\n---\n";
+    KV_RETURN_IF_ERROR(check_first_document_is_whole(text));
+    return YAML::Load(text);
   } catch (const YAML::ParserException& error) {
     if (error.msg != YAML::ErrorMsg::DOC_IN_SCALAR) throw;
     return kv::invalid_argument("a quote is not closed");

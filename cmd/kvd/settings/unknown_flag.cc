@@ -29,7 +29,10 @@ std::string flag_meant(const CLI::App& app, const std::string& wrong) {
   size_t best_distance = std::max<size_t>(2, wrong.size() / 3) + 1;
   for (const CLI::Option* option : app.get_options()) {
     for (const std::string& name : option->get_lnames()) {
-      const size_t d = name.starts_with("no-") ? best_distance : edit_distance(wrong, name);
+      // The difference in length is a lower bound, and spares comparing a long line of a damaged file with each flag.
+      const size_t least = std::max(wrong.size(), name.size()) - std::min(wrong.size(), name.size());
+      if (least >= best_distance || name.starts_with("no-")) continue;
+      const size_t d = edit_distance(wrong, name);
       if (d >= best_distance) continue;
       best = name;
       best_distance = d;

@@ -40,6 +40,7 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   size_t overdue_bytes() const;
   void end_overdue();
   size_t standing_bytes() const { return state_ == State::kTalking ? session_->standing_bytes() : 0; }
+  size_t sending_bytes() const { return state_ == State::kTalking ? session_->sending_bytes() : 0; }
   size_t held_bytes() const {
     if (state_ != State::kTalking) return 0;
     return session_->held_bytes() + static_cast<size_t>(memory_.held()) + client_->drawn_bytes.load();

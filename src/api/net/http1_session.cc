@@ -91,8 +91,8 @@ class Http1Session;
 class Http1Exchange final : public OpenExchange {
  public:
   Http1Exchange(Http1Session& session, std::shared_ptr<ServerCore> core, IoThread& thread,
-                std::shared_ptr<HttpRequest> request)
-      : OpenExchange(std::move(core), thread, std::move(request), nullptr), session_(&session) {}
+                std::shared_ptr<WorkLine> line, std::shared_ptr<HttpRequest> request)
+      : OpenExchange(std::move(core), thread, std::move(line), std::move(request), nullptr), session_(&session) {}
 
   bool hold_body(ptrdiff_t bytes) override;
 
@@ -122,6 +122,9 @@ class Http1Session final : public Session, private Timer {
   void drain() override;
   size_t held_bytes() const override { return static_cast<size_t>(memory_.held()); }
   size_t standing_bytes() const override { return exchange_ ? head_bytes_ + (body_seen_ ? input_.size() : 0) : 0; }
+  size_t sending_bytes() const override {
+    return output_.capacity() + waiting_bytes_ + (head_ ? head_->body.size() : 0);
+  }
   size_t overdue_bytes() const override;
   void end_overdue() override { host_.give_up(); }
   void end_calls() override;
@@ -171,6 +174,7 @@ class Http1Session final : public Session, private Timer {
   const std::shared_ptr<ServerCore> core_;
   SessionHost& host_;
   MemoryAccount memory_;
+  const std::shared_ptr<WorkLine> work_line_ = std::make_shared<WorkLine>(host_.thread(), host_.origin());
 
   std::string input_;
   BacklogTimer backlog_timer_{*this};
@@ -415,7 +419,7 @@ void Http1Session::on_head() {
   keep_alive_ = message.keep_alive();
   http10_ = message.version() < 11;
   const bool waits = !parser_->is_done() && !http10_ && lower(request->header("expect")) == "100-continue";
-  exchange_ = std::make_shared<Http1Exchange>(*this, core_, host_.thread(), std::move(request));
+  exchange_ = std::make_shared<Http1Exchange>(*this, core_, host_.thread(), work_line_, std::move(request));
   exchange_->begin();
   switched_ = head_ && head_->status == 101;
   if (waits && !exchange_->ended()) {

@@ -18,7 +18,8 @@ namespace {
 class Http2Exchange final : public Http2Stream, public OpenExchange, private Timer {
  public:
   Http2Exchange(std::shared_ptr<ServerCore> core, Http2Session& session, std::shared_ptr<HttpRequest> request)
-      : OpenExchange(std::move(core), session.thread(), std::move(request), session.stream_room()) {}
+      : OpenExchange(std::move(core), session.thread(), session.work_line(), std::move(request),
+                     session.stream_room()) {}
 
   void keep(std::shared_ptr<OpenExchange> self) { self_ = std::move(self); }
 
@@ -45,7 +46,13 @@ class Http2Exchange final : public Http2Stream, public OpenExchange, private Tim
   }
 
   void on_data(std::string_view bytes) override {
-    if (!ended() && (waits_for_room_ || paused() || !backlog_.empty())) {
+    // One more byte may complete a long message, and one packet may have that byte for hundreds of streams.
+    constexpr size_t kLongBodyBytes = 64 << 10;
+    body_bytes_ += bytes.size();
+    const bool waits = waits_for_room_ || paused() || !backlog_.empty();
+    const bool gives_way = !waits && body_bytes_ > kLongBodyBytes && !thread_->has_time();
+    if (!ended() && (waits || gives_way)) {
+      if (gives_way) read_later();
       backlog_ += bytes;  // the window is returned as it is read
       if (!hold_body(static_cast<ptrdiff_t>(bytes.size())) && !refuse(plain_error(413, "too much unread data")))
         break_off();
@@ -169,7 +176,8 @@ class Http2Exchange final : public Http2Stream, public OpenExchange, private Tim
   }
 
   std::shared_ptr<OpenExchange> self_;
-  std::string backlog_;  // received while the handler had paused reading; at most a stream's window
+  std::string backlog_;    // received, and not delivered yet; at most a stream's window
+  size_t body_bytes_ = 0;  // received so far
   bool input_ended_ = false;
   bool waits_for_room_ = false;  // not started yet: too much waits for this client
   std::deque<std::string> sending_;

@@ -30,7 +30,7 @@ void NgHttp2Session::receive(std::string_view bytes) {
   if (dying_) return;
   const MemoryAccount::Burst burst(memory_);
   last_receive_ms_ = thread().now_ms();
-  size_t resets = idle_resets_.filter(bytes, [this](std::string_view frames) {
+  size_t resets = scanner_.filter(bytes, [this](std::string_view frames) {
     if (dying_) return;
     const ssize_t taken = nghttp2_session_mem_recv(session_, bytes_of(frames), frames.size());
     // Not HTTP/2, or a flood that nghttp2 itself has noticed. (Violations of the protocol are not errors here:
@@ -38,9 +38,10 @@ void NgHttp2Session::receive(std::string_view bytes) {
     if (taken < 0) die(taken == NGHTTP2_ERR_FLOODED ? NGHTTP2_ENHANCE_YOUR_CALM : NGHTTP2_PROTOCOL_ERROR, "");
   });
   for (; resets > 0; --resets) count_reset();
-  // Also within a single frame: its last byte may never arrive.
-  if (head_bytes_ > 0 && !header_timer_.is_set())
-    thread().timers().set(header_timer_, thread().now_ms() + core_->options.header_timeout_ms);
+  if (const uint64_t head = scanner_.unfinished_head(); head != std::exchange(timed_head_, head)) {
+    header_timer_.cancel();
+    if (head != 0) thread().timers().set(header_timer_, thread().now_ms() + core_->options.header_timeout_ms);
+  }
   count_own_memory();
   was_crowded_ = crowded();
   if (unreturned_bytes_ > 0) {
@@ -85,7 +86,6 @@ void NgHttp2Session::forgive(int32_t id) {
 
 int NgHttp2Session::on_invalid_frame(const nghttp2_frame& frame) {
   forget_head();
-  header_timer_.cancel();
   // nghttp2 resets the stream, or refuses to open it.
   if (frame.hd.stream_id > 0) {
     forgive(frame.hd.stream_id);
@@ -107,9 +107,6 @@ int NgHttp2Session::on_begin_headers(const nghttp2_frame& frame) {
   head_is_request_ = frame.headers.cat == NGHTTP2_HCAT_REQUEST;
   if (head_is_request_) last_opened_ = frame.hd.stream_id;
   rules_.begin(head_is_request_ ? HeadRules::Block::kHead : HeadRules::Block::kTrailers);
-  if ((frame.hd.flags & NGHTTP2_FLAG_END_HEADERS) == 0) {
-    thread().timers().set(header_timer_, thread().now_ms() + core_->options.header_timeout_ms);
-  }
   return 0;
 }
 
@@ -174,7 +171,6 @@ int NgHttp2Session::on_frame(const nghttp2_frame& frame) {
   bool control = false;
   switch (frame.hd.type) {
     case NGHTTP2_HEADERS:
-      header_timer_.cancel();
       if (!rules_.end(ends)) {
         malformed(frame.hd.stream_id);
       } else if (head_is_request_) {

@@ -373,6 +373,13 @@ void NgHttp2Session::check_stalls() {
   if (next_ms != TimerWheel::kNever) thread().timers().set(stall_timer_, next_ms);
 }
 
+size_t NgHttp2Session::sending_bytes() const {
+  ptrdiff_t most = 0;
+  for (const Http2Stream* stream = streams_; stream != nullptr; stream = stream->next_)
+    most = std::max(most, stream->held_answer_);
+  return static_cast<size_t>(most);
+}
+
 size_t NgHttp2Session::overdue_bytes(const Http2Stream& stream) const {
   if (stream.cut_off_) return 0;
   // An answer in pieces has no end: its client only has to read what there is.

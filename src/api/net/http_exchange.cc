@@ -71,10 +71,11 @@ std::string_view HttpRequest::header(std::string_view name) const {
   return {};
 }
 
-OpenExchange::OpenExchange(std::shared_ptr<ServerCore> core, IoThread& thread, std::shared_ptr<HttpRequest> request,
-                           std::shared_ptr<const StreamRoom> room)
+OpenExchange::OpenExchange(std::shared_ptr<ServerCore> core, IoThread& thread, std::shared_ptr<WorkLine> line,
+                           std::shared_ptr<HttpRequest> request, std::shared_ptr<const StreamRoom> room)
     : core_(std::move(core)),
       thread_(thread.shared_from_this()),
+      line_(std::move(line)),
       request_(std::move(request)),
       waiters_(queued_bytes_, over_, std::move(room)) {}
 
@@ -104,8 +105,11 @@ void OpenExchange::deliver_end() {
 }
 
 void OpenExchange::resume_reading() {
-  if (!paused_.exchange(false, std::memory_order_relaxed)) return;
-  thread_->post([self = shared_from_this()] {
+  if (paused_.exchange(false, std::memory_order_relaxed)) read_later();
+}
+
+void OpenExchange::read_later() {
+  line_->post([self = shared_from_this()] {
     if (!self->paused()) self->read_again();
   });
 }

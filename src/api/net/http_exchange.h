@@ -14,6 +14,7 @@
 #include "api/net/core.h"
 #include "api/net/io/io_thread.h"
 #include "api/net/io/timer_wheel.h"
+#include "api/net/io/work_line.h"
 #include "api/net/wire/drain_waiters.h"
 #include "api/net/wire/http.h"
 
@@ -31,7 +32,7 @@ class OpenExchange : public HttpExchange, public std::enable_shared_from_this<Op
   void break_off() override { end(true); }
   size_t queued_bytes() const override { return waiters_.queued(); }
   void on_drained(size_t below_bytes, absl::AnyInvocable<void()> ready) override;
-  void post(absl::AnyInvocable<void()> work) override { thread_->post(std::move(work)); }
+  void post(absl::AnyInvocable<void()> work) override { line_->post(std::move(work)); }
   void read_apart(absl::AnyInvocable<void()> work) override;
   void call_after(int64_t ms, absl::AnyInvocable<void()> due) override;
 
@@ -45,14 +46,16 @@ class OpenExchange : public HttpExchange, public std::enable_shared_from_this<Op
     bool broken_off = false;
   };
 
-  // `room`: see DrainWaiters.
-  OpenExchange(std::shared_ptr<ServerCore> core, IoThread& thread, std::shared_ptr<HttpRequest> request,
-               std::shared_ptr<const StreamRoom> room);
+  // `line`: the connection's. `room`: see DrainWaiters.
+  OpenExchange(std::shared_ptr<ServerCore> core, IoThread& thread, std::shared_ptr<WorkLine> line,
+               std::shared_ptr<HttpRequest> request, std::shared_ptr<const StreamRoom> room);
 
   // All below: on the I/O thread.
   // Finds the handler and calls it; or answers that there is none.
   void begin();
   bool paused() const { return paused_.load(std::memory_order_relaxed); }
+  // Calls read_again() in the connection's next turn, unless the handler has paused by then. Any thread.
+  void read_later();
   void deliver_body(std::string_view piece);
   void deliver_end();
   // Ends a request that the front end refuses: sends `response`, unless the answer has begun (false),
@@ -77,6 +80,7 @@ class OpenExchange : public HttpExchange, public std::enable_shared_from_this<Op
 
   const std::shared_ptr<ServerCore> core_;
   const std::shared_ptr<IoThread> thread_;
+  const std::shared_ptr<WorkLine> line_;
 
  private:
   struct Alarm final : Timer {

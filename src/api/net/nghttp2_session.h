@@ -17,8 +17,8 @@
 #include "api/net/io/rate_limit.h"
 #include "api/net/io/timer_wheel.h"
 #include "api/net/io/work_line.h"
+#include "api/net/wire/frame_scanner.h"
 #include "api/net/wire/head_rules.h"
-#include "api/net/wire/idle_resets.h"
 
 namespace kv::api {
 
@@ -51,6 +51,7 @@ class NgHttp2Session final : public Http2Session {
     return static_cast<size_t>(held_heads_) + open_streams_ * static_cast<size_t>(kStreamBytes);
   }
   bool allow_costly() override { return control_frames_.allow(host_.thread().now_ms()); }
+  size_t sending_bytes() const override;
   size_t overdue_bytes() const override;
   void end_overdue() override;
   void room_may_have_grown() override;
@@ -168,9 +169,10 @@ class NgHttp2Session final : public Http2Session {
   size_t usual_library_bytes_ = 0;   // its part of kConnectionBytes; much of that is never touched
   ptrdiff_t own_bytes_ = 0;          // as count_own_memory() last counted
 
-  IdleResets idle_resets_;
-  RequestHead head_;  // of the block that is arriving; blocks never interleave
-  HeadRules rules_;   // of the same
+  FrameScanner scanner_;
+  uint64_t timed_head_ = 0;  // the head that header_timer_ is set for
+  RequestHead head_;         // of the block that is arriving; blocks never interleave
+  HeadRules rules_;          // of the same
   size_t head_bytes_ = 0;
   bool head_is_request_ = false;
 

@@ -53,7 +53,8 @@ using HeldNetwork = HeldGroup<HeldHost>;
 void Relief::on_timer() {
   MemoryBudget& memory = core_.memory;
   thread_.timers().set(*this, thread_.now_ms() + (memory.used() > memory.max() / 2 ? kEveryMsWhenHalfUsed : kEveryMs));
-  memory.relax();
+  keep_room_for_answers();
+  memory.relax(thread_.now_ms());
   const size_t most = core_.options.max_queued_bytes;
   // While connections have less than their full share, one may have to wait until another releases memory.
   const bool tight = memory.share(most) < most;
@@ -71,6 +72,15 @@ void Relief::on_timer() {
   close_largest(freed);
   if (memory.used() > memory.max() + memory.max() / kExcessPart + freed)
     close_heaviest("the host that holds the most", memory.max(), &Connection::held_bytes);
+}
+
+void Relief::keep_room_for_answers() {
+  size_t largest = 0;
+  if (core_.memory.extra() > 0) {
+    thread_.for_each_member(
+        [&](TurnMember& member) { largest = std::max(largest, static_cast<Connection&>(member).sending_bytes()); });
+  }
+  answers_.stretch(std::min(largest, core_.memory.extra()));
 }
 
 size_t Relief::end_overdue() {

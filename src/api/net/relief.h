@@ -31,7 +31,7 @@ class Connection;
 // Serves the connections of one I/O thread, which it must outlive, and runs on that thread.
 class Relief final : private Timer {
  public:
-  Relief(ServerCore& core, IoThread& thread) : core_(core), thread_(thread) {}
+  Relief(ServerCore& core, IoThread& thread) : core_(core), thread_(thread), answers_(&core.memory) {}
   void start() { on_timer(); }
 
  private:
@@ -44,6 +44,8 @@ class Relief final : private Timer {
   static constexpr size_t kExcessPart = 8;     // busy clients may exceed it by this part for a moment
 
   void on_timer() override;
+  // A long answer has raised the limit while it was made. It needs that room until it has been sent.
+  void keep_room_for_answers();
   // Returns the bytes that will be released when the ends of these streams have been sent.
   size_t end_overdue();
   void close_largest(size_t freed);
@@ -53,6 +55,7 @@ class Relief final : private Timer {
 
   ServerCore& core_;
   IoThread& thread_;
+  DrawnMemory answers_;  // holds nothing: their connections do
   bool was_tight_ = false;
 };
 

@@ -67,9 +67,8 @@ class KeysCall : public std::enable_shared_from_this<KeysCall> {
   // The JSON of a listing may be six times as long as the listing.
   void answer_within_budget(const NodeResponse& response) {
     const size_t bytes = response.node().nodes().empty() ? 0 : node_bytes_at_most(response.node());
-    MemoryBudget* const budget = bytes > MemoryBudget::kLeastShare ? budget_ : nullptr;
-    if (budget != nullptr) budget->stretch(3 * bytes);  // the listing itself holds up to two of these
-    DrawnMemory memory(budget);
+    DrawnMemory memory(bytes > MemoryBudget::kLeastShare ? budget_ : nullptr);
+    memory.stretch(3 * bytes);  // the listing itself holds up to two of these
     if (!memory.resize(bytes)) return fail(server::errors::no_memory_for_answer());
     report_.end(Code::kOk);
     answer(response, bytes);

@@ -229,8 +229,8 @@ class WalWritableFile final : public FSWritableFile {
 // Reads the frames of one file in order and judges what follows the last good one.
 class WalReader {
  public:
-  WalReader(std::unique_ptr<FSRandomAccessFile> file, std::string name, uint64_t wal)
-      : file_(std::move(file)), name_(std::move(name)), wal_(wal) {}
+  WalReader(std::unique_ptr<FSRandomAccessFile> file, uint64_t file_bytes, std::string name, uint64_t wal)
+      : file_(std::move(file)), file_bytes_(file_bytes), name_(std::move(name)), wal_(wal) {}
 
   bool found_torn_tail() const { return torn_; }
   const std::string& name() const { return name_; }
@@ -287,6 +287,8 @@ class WalReader {
     if (bytes.size() < sizeof header) return IOStatus::OK();
     std::memcpy(&header, bytes.data(), sizeof header);
     if (!is_ours(header) || header.length == 0 || header.length > kMaxFrameBytes) return IOStatus::OK();
+    // A damaged length must not take a gigabyte of memory.
+    if (at + sizeof header + header.length > file_bytes_) return IOStatus::OK();
     if (IOStatus s = read_at(at + sizeof header, header.length, body); !s.ok()) return s;
     good = body.size() == header.length && header.checksum == frame_checksum(header, checksum(body));
     return IOStatus::OK();
@@ -316,6 +318,7 @@ class WalReader {
   }
 
   std::unique_ptr<FSRandomAccessFile> file_;
+  const uint64_t file_bytes_;
   const std::string name_;
   const uint64_t wal_;
   uint64_t offset_ = 0;
@@ -501,7 +504,9 @@ IOStatus WalFileSystem::NewSequentialFile(const std::string& name, const FileOpt
   if (!wal) return target()->NewSequentialFile(name, options, file, debug);
   std::unique_ptr<FSRandomAccessFile> opened;
   if (IOStatus s = target()->NewRandomAccessFile(name, options, &opened, debug); !s.ok()) return s;
-  *file = std::make_unique<WalSequentialFile>(WalReader(std::move(opened), name, *wal), *this);
+  uint64_t bytes = 0;
+  if (IOStatus s = target()->GetFileSize(name, options.io_options, &bytes, debug); !s.ok()) return s;
+  *file = std::make_unique<WalSequentialFile>(WalReader(std::move(opened), bytes, name, *wal), *this);
   return IOStatus::OK();
 }
 

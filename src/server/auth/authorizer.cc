@@ -56,7 +56,7 @@ void Authorizer::admit(CallPtr call, Right right, absl::AnyInvocable<void(Status
   // Once this member has applied everything committed by now, it knows the token, whose entry was committed earlier.
   // One confirmation serves all waiting calls, so a made-up token costs no more than a linearizable read.
   auto shared = std::make_shared<absl::AnyInvocable<void(Status)>>(std::move(admitted));
-  confirm_([this, call = std::move(call), right, shared](const Status& confirmed) {
+  confirm_(*call, [this, call, right, shared](const Status& confirmed) {
     (*shared)(confirmed.ok() ? judge(*call, right) : confirmed);
   });
 }

@@ -28,7 +28,7 @@ struct TokenOptions {
 class Authorizer final : public Gate {
  public:
   // Calls `ready` once this member has applied everything committed before, or with an error when that can't be known.
-  using Confirm = std::function<void(std::function<void(const Status&)> ready)>;
+  using Confirm = std::function<void(const CallContext& call, std::function<void(const Status&)> ready)>;
 
   // InvalidArgument for invalid options, with a human-readable text. `store` and `clock` must outlive it.
   static Result<std::unique_ptr<Authorizer>> make(const TokenOptions& options, const store::Store& store,

@@ -5,6 +5,7 @@
 
 #include <array>
 #include <atomic>
+#include <cstdint>
 #include <memory>
 #include <string>
 
@@ -18,7 +19,29 @@ inline std::string caller_of(const CallContext& call) {
   return call.identity.nobody() ? network_of(call.peer) : "user " + call.identity.user;
 }
 
-// Callers are told apart by a salted hash, so two of them rarely share a count. Any thread.
+// Who asks for a place. Callers are told apart by a salted hash, so two of them rarely share a count.
+class Caller {
+ public:
+  // `call` must outlive this object.
+  explicit Caller(const CallContext& call) : call_(&call) {}
+  // A client of another member, by the number() that it has there.
+  static Caller elsewhere(uint64_t number) { return {number, false}; }
+  // `peer`: as in CallContext.
+  static Caller checking_health(const std::string& peer) { return {number_of("health " + network_of(peer)), true}; }
+
+  uint64_t number() const { return call_ != nullptr ? number_of(caller_of(*call_)) : number_; }
+  bool checks_health() const { return checks_health_; }
+
+ private:
+  Caller(uint64_t number, bool checks_health) : number_(number), checks_health_(checks_health) {}
+  static uint64_t number_of(const std::string& name) { return absl::Hash<std::string>()(name); }
+
+  const CallContext* call_ = nullptr;
+  uint64_t number_ = 0;
+  bool checks_health_ = false;
+};
+
+// Any thread.
 class CallerShares {
   struct Leave {
     void operator()(std::atomic<size_t>* count) const { --*count; }
@@ -29,8 +52,8 @@ class CallerShares {
   using Place = std::unique_ptr<std::atomic<size_t>, Leave>;
 
   // Null when the caller has `max_places` already.
-  Place take(const CallContext& call, size_t max_places) {
-    std::atomic<size_t>& count = counts_[absl::Hash<std::string>()(caller_of(call)) % counts_.size()];
+  Place take(const Caller& caller, size_t max_places) {
+    std::atomic<size_t>& count = counts_[caller.number() % counts_.size()];
     const bool has_room = ++count <= max_places;
     Place place(&count);
     return has_room ? std::move(place) : nullptr;

@@ -31,7 +31,7 @@ void make_long_answer(LongReads& threads, CallPtr call, Attempt attempt, Done<Re
       MemoryBudget* const budget = call->memory;
       DrawnMemory memory(budget);
       store::AnswerRoom room(store::kMaxAnswerBytes, [&] {
-        if (budget != nullptr) budget->stretch(2 * room.used());
+        memory.stretch(2 * room.used());
         drawn = memory.resize(2 * room.used());
         hopeless = !drawn && budget->never_fits(2 * room.used());
         call->answer_has_memory = drawn;

@@ -22,6 +22,7 @@
 #include "raft/core/core.h"
 #include "server/apply/applier.h"
 #include "server/call/call.h"
+#include "server/call/caller_shares.h"
 #include "server/leases/lessor.h"
 #include "store/store.h"
 
@@ -49,6 +50,9 @@ class LeaseCalls {
     // While it waits here:
     int64_t retry_ms = 0;
     Status last_trouble;  // what it ends with when it expires
+
+    // For the driver: they count it among all questions, and among those of its caller.
+    CallerShares::Place counted, place;
   };
   using QuestionPtr = std::unique_ptr<Question>;
   // A question from a peer; `reply` gets the response with the status in it.

@@ -62,6 +62,13 @@ std::vector<int64_t> LeaseThread::lease_ids() const {
 
 void LeaseThread::ask(kvdpb::PeerRequest request, CallPtr call, int64_t expires_ms, Done done) {
   auto question = std::make_unique<Question>();
+  // Counting by caller costs time, so it begins when a quarter of the places is taken.
+  const size_t waiting = questions_++;
+  question->counted = CallerShares::Place(&questions_);
+  if (call && waiting >= max_questions_ / 4) {
+    question->place = shares_.take(Caller(*call), max_questions_ - std::min(waiting, max_questions_));
+    if (!question->place) return done(errors::too_many_requests(), {});
+  }
   question->request = std::move(request);
   question->call = std::move(call);
   question->expires_ms = expires_ms;
@@ -84,16 +91,14 @@ void LeaseThread::carry_out(Work&& work) {
 }
 
 void LeaseThread::confirm(QuestionPtr question) {
-  // The clients of other members can't be told apart, so they count as one.
-  static const CallPtr of_peers = std::make_shared<OwnCall>();
-  const CallPtr caller = question->call ? question->call : of_peers;
+  const Caller caller = question->call ? Caller(*question->call) : Caller::elsewhere(question->request.caller());
   // Shared, because it must still be there when the read is refused.
   auto shared = std::make_shared<QuestionPtr>(std::move(question));
   Engine::ReadReady ready = [this, shared](Status status) {
     thread_.input(
         [&](int64_t now_ms, Work* work) { calls_.confirmed(std::move(*shared), std::move(status), now_ms, work); });
   };
-  if (Status refused = ports_.engine->read(ready, caller.get()); !refused.ok()) ready(std::move(refused));
+  if (Status refused = ports_.engine->read(ready, caller); !refused.ok()) ready(std::move(refused));
 }
 
 void LeaseThread::confirm_round() {
@@ -104,14 +109,16 @@ void LeaseThread::confirm_round() {
 }
 
 void LeaseThread::ask_leader(raft::NodeId leader, QuestionPtr question) {
-  const kvdpb::PeerRequest request = question->request;
+  kvdpb::PeerRequest request = question->request;
+  if (question->call) request.set_caller(Caller(*question->call).number());
   const int64_t expires_ms = question->expires_ms;
   auto shared = std::make_shared<QuestionPtr>(std::move(question));
-  ports_.peers->call(leader, request, expires_ms, [this, shared](Status way, kvdpb::PeerResponse&& response) {
-    thread_.input([&](int64_t now_ms, Work* work) {
-      calls_.leader_answered(std::move(*shared), std::move(way), std::move(response), now_ms, work);
-    });
-  });
+  ports_.peers->call(leader, std::move(request), expires_ms,
+                     [this, shared](Status way, kvdpb::PeerResponse&& response) {
+                       thread_.input([&](int64_t now_ms, Work* work) {
+                         calls_.leader_answered(std::move(*shared), std::move(way), std::move(response), now_ms, work);
+                       });
+                     });
 }
 
 // Only members of earlier versions ask the leader for keys.

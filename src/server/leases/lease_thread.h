@@ -29,7 +29,7 @@ class LeaseThread final : public LeaseObserver {
     std::function<bool(absl::AnyInvocable<void()>)> run_slowly;
   };
 
-  explicit LeaseThread(const LeaseCalls::Options& options) : calls_(options) {}
+  explicit LeaseThread(const LeaseCalls::Options& options) : max_questions_(options.max_questions), calls_(options) {}
   ~LeaseThread() override { stop(); }
 
   // `ports` must outlive stop(). Entries may be applied before start(), but no calls may be made.
@@ -39,7 +39,8 @@ class LeaseThread final : public LeaseObserver {
 
   // A call's answer: the status for the client, and the response without its header.
   using Done = absl::AnyInvocable<void(Status, kvdpb::PeerResponse&&)>;
-  // Any thread. `call` may be null; when it is cancelled, no client waits for the answer any more.
+  // Any thread. `call` may be null; when it is cancelled, no client waits for the answer any more. When
+  // many questions wait, a caller gets no more places than are left for others.
   void ask(kvdpb::PeerRequest request, CallPtr call, int64_t expires_ms, Done done);
   // A peer asks because it believes that this member leads. Any thread.
   void serve(kvdpb::PeerRequest request, int64_t expires_ms, PeerCalls::Reply reply);
@@ -62,6 +63,9 @@ class LeaseThread final : public LeaseObserver {
   void propose(const LeaseCalls::Work& work);
 
   Ports ports_;
+  const size_t max_questions_;
+  std::atomic<size_t> questions_{0};  // of this member's clients, wherever they wait
+  CallerShares shares_;               // the same, by caller
   LeaseCalls calls_;
   MachineThread<LeaseCalls> thread_{calls_};
   std::atomic<bool> running_{false};

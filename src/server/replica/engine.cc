@@ -12,7 +12,6 @@
 #include "base/system/thread.h"
 #include "base/system/waker.h"
 #include "server/apply/long_commands.h"
-#include "server/call/caller_shares.h"
 #include "server/call/errors.h"
 #include "server/replica/apply_pipeline.h"
 #include "server/replica/stages.h"
@@ -109,15 +108,17 @@ class Engine::Loop final : private Replica::Driver {
     return report([&](Arrivals& a) { a.proposals.push_back({std::move(command), call, give_up_ms}); });
   }
 
-  Status read(ReadReady& ready, const CallContext* caller) {
+  Status read(ReadReady& ready, const std::optional<Caller>& caller) {
     {
       const std::lock_guard lock(mutex_);
       if (closed_) return errors::stopped();
       const size_t waiting = arrivals_.reads.size() + replica_.reads_waiting();
-      if (waiting >= options_.max_waiting_reads) return errors::too_many_requests();
+      const size_t reserve = !caller || caller->checks_health() ? options_.max_waiting_reads / 8 : 0;
+      const size_t places = options_.max_waiting_reads + reserve;
+      if (waiting >= places) return errors::too_many_requests();
       // Counting costs time, so it begins when the queue is a quarter full.
-      if (caller != nullptr && waiting >= options_.max_waiting_reads / 4) {
-        CallerShares::Place place = read_shares_.take(*caller, options_.max_waiting_reads - waiting);
+      if (caller && waiting >= options_.max_waiting_reads / 4) {
+        CallerShares::Place place = read_shares_.take(*caller, places - waiting);
         if (!place) return errors::too_many_requests();
         ready = [place = std::move(place), next = std::move(ready)](Status status) mutable {
           place.reset();
@@ -493,14 +494,14 @@ void Engine::stop() { loop_->stop(); }
 bool Engine::propose(std::string command, uint64_t call, int64_t give_up_ms) {
   return loop_->propose(std::move(command), call, give_up_ms);
 }
-Status Engine::read(ReadReady& ready, const CallContext* caller) { return loop_->read(ready, caller); }
+Status Engine::read(ReadReady& ready, const std::optional<Caller>& caller) { return loop_->read(ready, caller); }
 void Engine::read_for(CallContext& call, ReadReady next) {
   if (leads_alone() && call.may_go_on()) return next(Status());
   auto shared = std::make_shared<ReadReady>(std::move(next));
   ReadReady ready = [&call, shared](Status status) {
     call.post([shared, status = std::move(status)]() mutable { (*shared)(std::move(status)); });
   };
-  if (Status refused = read(ready, &call); !refused.ok()) (*shared)(std::move(refused));
+  if (Status refused = read(ready, Caller(call)); !refused.ok()) (*shared)(std::move(refused));
 }
 void Engine::deliver(std::vector<raft::Message>&& messages) { loop_->deliver(std::move(messages)); }
 void Engine::run(absl::AnyInvocable<void(raft::Core&)> work) { loop_->run(std::move(work)); }

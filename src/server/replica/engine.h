@@ -15,6 +15,7 @@
 #include <atomic>
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -25,6 +26,7 @@
 #include "raft/transport/transport.h"
 #include "server/apply/applier.h"
 #include "server/call/call.h"
+#include "server/call/caller_shares.h"
 #include "server/call/pending_calls.h"
 #include "server/replica/log_truncation.h"
 #include "server/replica/read_queue.h"
@@ -88,8 +90,9 @@ class Engine {
   // (thesis 6.4): ok, or Unavailable. The call may come on the engine's thread or within deliver(), so it must not
   // block. An error ("too many requests", "server stopped") is returned at once, and `ready` is then untouched.
   // `caller`: the client, if there is one. In a crowded queue it gets no more places than are left for others.
+  // The queue has some more places for health checks and for the member's own reads.
   using ReadReady = ReadQueue::Ready;
-  Status read(ReadReady& ready, const CallContext* caller = nullptr);
+  Status read(ReadReady& ready, const std::optional<Caller>& caller = std::nullopt);
   // The same for a client's call. `next` keeps the call alive, gets errors too, and runs on the call's own thread: at
   // once, if this is that thread and no other member need be asked.
   void read_for(CallContext& call, ReadReady next);

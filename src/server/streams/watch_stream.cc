@@ -72,7 +72,7 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
       self->stream_ = hub.open(self, Clock::system().monotonic_ms());
     });
     if (!parts_.wait_for_state) return begin();
-    parts_.wait_for_state([self = shared_from_this()](Status ready) {
+    parts_.wait_for_state(*call_, [self = shared_from_this()](Status ready) {
       if (ready.ok()) return self->begin();
       (void)self->end_early(std::move(ready));
     });
@@ -196,8 +196,9 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
     if (converts()) bytes = 3 * bytes + events * kConvertedEventBytes;
     if (budget->never_fits(bytes))
       return {Code::kResourceExhausted, "watch: the events of one revision exceed --memory-budget: ask for fragments"};
-    budget->stretch(bytes);
-    if (DrawnMemory(budget).resize(bytes)) return {};
+    DrawnMemory memory(budget);
+    memory.stretch(bytes);
+    if (memory.resize(bytes)) return {};
     // Clients resume their watches after this code.
     return {Code::kUnavailable, "watch: too much memory is held for clients to send a large revision now"};
   }

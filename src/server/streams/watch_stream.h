@@ -38,7 +38,7 @@ class WatchStream {
     std::function<Status(const store::Identity& who, const std::string& key, const std::string& range_end)> permit;
     // A stream begins when this has called `ready`, at once or later on any thread. It ends if `ready` gets an error.
     // Its requests wait until then. Empty: streams begin at once.
-    std::function<void(absl::AnyInvocable<void(Status)> ready)> wait_for_state;
+    std::function<void(const CallContext& call, absl::AnyInvocable<void(Status)> ready)> wait_for_state;
   };
 
   // No more requests than this should wait (see waiting()).

@@ -249,15 +249,15 @@ void WatchHub::fail(const std::vector<Stream*>& streams, const Status& status) {
 
 WatchHub::Group* WatchHub::group_of(const WatchSpec& spec) {
   const int flags = spec.no_put | spec.no_delete << 1 | spec.prev_kv << 2 | spec.fragment << 3;
-  GroupKey key{{spec.key, spec.range_end}, flags};
-  std::unique_ptr<Group>& group = groups_[key];
-  if (!group) {
-    group = std::make_unique<Group>();
-    group->key = std::move(key);
+  auto found = groups_.find(GroupKey(spec.key, spec.range_end, flags));
+  if (found == groups_.end()) {
+    auto group = std::make_unique<Group>();
     group->spec = spec;
+    const GroupKey key = group->key = GroupKey(group->spec.key, group->spec.range_end, flags);
+    found = groups_.emplace(key, std::move(group)).first;
   }
-  ++group->watchers;
-  return group.get();
+  ++found->second->watchers;
+  return found->second.get();
 }
 
 void WatchHub::sync(Watcher& watcher) {
@@ -325,7 +325,7 @@ void WatchHub::remove(Watcher& watcher) {
   if (stream.exclusive == &watcher) stream.exclusive = nullptr;
   Group& group = *watcher.group;
   stream.memory_bytes -= memory_bytes(group.spec);
-  if (--group.watchers == 0) groups_.erase(GroupKey(group.key));
+  if (--group.watchers == 0) groups_.erase(groups_.find(group.key));
   --watchers_;
   stream.watchers.erase(watcher.id);
 }

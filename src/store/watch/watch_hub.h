@@ -25,6 +25,7 @@
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
+#include <absl/strings/string_view.h>
 
 #include <atomic>
 #include <cstdint>
@@ -33,6 +34,7 @@
 #include <memory>
 #include <string>
 #include <string_view>
+#include <tuple>
 #include <utility>
 #include <vector>
 
@@ -138,7 +140,7 @@ class WatchHub {
   // Requests of the stream that wait for its queue to drain. The caller must limit them.
   size_t held_requests(const Stream* stream) const;
   void drained(Stream* stream);
-  // The estimated memory that its watchers take here.
+  // The estimated memory that its watchers take here. Their group and the index each have a copy of the keys.
   size_t memory_bytes(const Stream* stream) const;
   static size_t memory_bytes(const WatchSpec& spec) { return 512 + 2 * (spec.key.size() + spec.range_end.size()); }
 
@@ -175,7 +177,7 @@ class WatchHub {
   struct Group;
   struct Watcher;
   struct Chunk;
-  using GroupKey = std::pair<std::pair<std::string, std::string>, int>;
+  using GroupKey = std::tuple<absl::string_view, absl::string_view, int>;  // points into the group's spec
   using Place = std::pair<Rev, uint64_t>;  // with the watcher's number, so that it is unique
   // Unsynced watchers whose streams can take more.
   struct Lane {

@@ -1,8 +1,11 @@
-// Takes the resets of streams that were never opened out of a client's HTTP/2 bytes.
+// Reads the headers of a client's HTTP/2 frames before nghttp2 does, for two purposes.
 //
-// gRPC's C core (Python, C++, Ruby) sends one when a call is cancelled before its headers were written. RFC 9113, 5.1
-// makes that an error of the whole connection, and nghttp2 can't be told otherwise. etcd ignores the frame. So does
-// kvd, except on a connection that has not opened any stream yet, where no other call is harmed.
+// It tells whether a head is arriving. nghttp2 reports nothing about the head of a stream that it has refused or reset.
+//
+// It takes out the resets of streams that were never opened. gRPC's C core (Python, C++, Ruby) sends one when a call is
+// cancelled before its headers were written. RFC 9113, 5.1 makes that an error of the whole connection, and nghttp2
+// can't be told otherwise. etcd ignores the frame. So does kvd, except on a connection that has not opened any stream
+// yet, where no other call is harmed.
 #pragma once
 
 #include <absl/functional/function_ref.h>
@@ -15,7 +18,7 @@
 
 namespace kv::api {
 
-class IdleResets {
+class FrameScanner {
  public:
   // Calls `pass` with the bytes that remain, in order. The beginning of a frame's header waits here for its end.
   // Returns the number of resets that were taken out.
@@ -53,6 +56,9 @@ class IdleResets {
     return resets;
   }
 
+  // The number of the head that has begun and not ended, counted from 1; 0: there is none. Trailers count as heads.
+  uint64_t unfinished_head() const { return in_head_ && (!head_ends_ || left_ > 0) ? heads_ : 0; }
+
  private:
   static constexpr size_t kPrefaceBytes = 24;
   static constexpr size_t kHeaderBytes = 9;
@@ -64,18 +70,27 @@ class IdleResets {
   }
 
   void begin_frame(std::string_view header) {
-    constexpr char kHeaders = 1, kReset = 3;
+    constexpr char kHeaders = 1, kReset = 3, kContinuation = 9, kEndHeaders = 4;
     constexpr size_t kResetBytes = 4;
     left_ = number(header.substr(0, 3));
     const uint32_t stream = number(header.substr(5)) & INT32_MAX;
-    if (header[3] == kHeaders) newest_ = std::max(newest_, stream);
+    if (header[3] == kHeaders) {
+      newest_ = std::max(newest_, stream);
+      ++heads_;
+    }
     dropping_ = header[3] == kReset && left_ == kResetBytes && stream % 2 == 1 && newest_ > 0 && stream > newest_;
+    const bool of_head = header[3] == kHeaders || header[3] == kContinuation;
+    in_head_ = of_head || (in_head_ && !head_ends_);
+    head_ends_ = of_head && (header[4] & kEndHeaders) != 0;
   }
 
   size_t left_ = kPrefaceBytes;  // of the current frame's payload
   bool dropping_ = false;        // that frame
-  std::string header_;           // of the next frame, while it is incomplete
-  uint32_t newest_ = 0;          // the highest stream that the client has opened
+  bool in_head_ = false;         // that frame lies within a head,
+  bool head_ends_ = false;       // and is its last one
+  uint64_t heads_ = 0;
+  std::string header_;   // of the next frame, while it is incomplete
+  uint32_t newest_ = 0;  // the highest stream that the client has opened
 };
 
 }  // namespace kv::api
