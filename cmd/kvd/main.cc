@@ -289,7 +289,7 @@ int run(kvd::Config config, char* const* argv) {
   while (stop == 0) {
     if (*read == Read::kNotAsked && member.leader() != 0) {
       *read = Read::kUnderWay;
-      member.check_health(/*peer=*/"", /*serializable=*/false,
+      member.check_health(/*serializable=*/false,
                           [read](const kv::Status& status) { *read = status.ok() ? Read::kDone : Read::kNotAsked; });
     }
     if (!ready && *read == Read::kDone) {

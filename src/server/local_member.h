@@ -28,6 +28,7 @@
 #include "server/call/errors.h"
 #include "server/call/long_reads.h"
 #include "server/call/peer_calls.h"
+#include "server/call/shared_reads.h"
 #include "server/call/transfers.h"
 #include "server/cluster/first_start_inquiry.h"
 #include "server/cluster/member_changes_thread.h"
@@ -156,7 +157,7 @@ class LocalMember final : public Member, public MembershipObserver {
   std::string cluster_version() const override { return store_->record(kClusterVersionRecord).value_or("not_decided"); }
 
   std::string why_no_leader() const override;
-  void check_health(const std::string& peer, bool serializable, std::function<void(Status)> done) override;
+  void check_health(bool serializable, std::function<void(Status)> done) override;
 
   bool was_removed(uint64_t id) const override { return removed_members(*store_).contains(id); }
   MemberStats stats() const override;
@@ -265,6 +266,7 @@ class LocalMember final : public Member, public MembershipObserver {
   bool is_open_to_all() const { return trusts_own_state() && !store_->auth_enabled(); }
   // Asks for the read barrier that catch_up_ waits for, if it does. Any thread.
   void catch_up();
+  void read_for_health(const SharedReads::Done& done);
 
   // ---- how calls are served ----
 
@@ -469,6 +471,7 @@ class LocalMember final : public Member, public MembershipObserver {
   CopyTurns copy_turns_{[this](size_t copied) { return stopped_ ? 0 : space_.room_for_copies(copied); }};
   PendingCalls calls_;
   PeerCalls peer_calls_;
+  SharedReads health_reads_{[this](const SharedReads::Done& done) { read_for_health(done); }};
   LeaseThread leases_;
   std::unique_ptr<MemberChangesThread> changes_;
   PeerTable peer_table_;

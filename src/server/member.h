@@ -127,8 +127,8 @@ class Member {
   virtual std::string why_no_leader() const = 0;
   virtual std::string cluster_version() const = 0;
   // Ok when it could answer a linearizable read now, for which it asks a quorum. With `serializable`: when it has read
-  // from its own state, whether or not there is a leader. `peer`: who asks, as in CallContext.
-  virtual void check_health(const std::string& peer, bool serializable, std::function<void(Status)> done) = 0;
+  // from its own state, whether or not there is a leader.
+  virtual void check_health(bool serializable, std::function<void(Status)> done) = 0;
   // The cluster's alarms as this member knows them, but only those that restrict this member or the cluster.
   virtual std::vector<etcdserverpb::AlarmMember> alarms() const = 0;
   virtual std::vector<uint16_t> peer_ports() const = 0;

@@ -37,7 +37,7 @@ MemberStats LocalMember::stats() const {
   return stats;
 }
 
-void LocalMember::check_health(const std::string& peer, bool serializable, std::function<void(Status)> done) {
+void LocalMember::check_health(bool serializable, std::function<void(Status)> done) {
   if (serializable) {
     if (Status refused = check_readable(/*from_own_state=*/true); !refused.ok()) return done(std::move(refused));
     RangeRequest request;
@@ -47,8 +47,12 @@ void LocalMember::check_health(const std::string& peer, bool serializable, std::
     return done(store_->range(request, &response));
   }
   if (leader() == 0) return done(errors::no_leader());
+  health_reads_.add(std::move(done));
+}
+
+void LocalMember::read_for_health(const SharedReads::Done& done) {
   Engine::ReadReady ready = [done](const Status& status) { done(status); };
-  if (const Status refused = engine_->read(ready, Caller::checking_health(peer)); !refused.ok()) done(refused);
+  if (const Status refused = engine_->read(ready); !refused.ok()) done(refused);
 }
 
 std::string LocalMember::why_no_leader() const {

@@ -16,6 +16,7 @@
 #include "tls/cipher_suites.h"
 #include "tls/files.h"
 #include "tls/handle.h"
+#include "tls/signed_chain.h"
 #include "tls/stream_factory.h"
 #include "tls/verify.h"
 
@@ -288,6 +289,7 @@ class FileContext final : public Context {
     SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
     SSL_CTX_set_num_tickets(context, 0);
     SSL_CTX_set_client_hello_cb(context, refuse_long_lists, nullptr);
+    SSL_CTX_set_cert_verify_callback(context, verify_signed_chain, nullptr);
     SSL_CTX_set_mode(context,
                      SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER | SSL_MODE_RELEASE_BUFFERS);
     // The buffer stays at the size of one record: a connection keeps it for as long as a record is incomplete.

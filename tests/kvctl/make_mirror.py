@@ -137,6 +137,9 @@ def keeps_to_the_limits(bench, source, destination):
     mirror = bench.start([bench.kvctl, "--endpoints", source, "make-mirror", "--prefix", "/limits/", destination],
                          "mirror-limits")
     bench.wait_for("all keys", lambda: len(bench.ok(destination, "get", "/", "--prefix", "--keys-only").split()) == 33)
+    # The largest value that a put may have is too large for a transaction.
+    bench.ok(source, "put", "/limits/z", text="x" * (1536 * 1024 - 20))
+    bench.wait_for("the largest value", lambda: bench.ok(destination, "get", "/limits/z", "--keys-only").strip())
     bench.end(mirror)
 
 

@@ -225,6 +225,9 @@ class OtherFiles(WithMember):
         for start, words in (("initial-cluster-token: 'open\n", "a quote is not closed"),
                              (",name: a\n", "line 1 does not fit"),
                              ("  name: a\n", "line 2 does not fit"),
+                             ("%ame: a\n", "line 1 does not fit"),
+                             ("name: a\n%YAML 1.2\n", "line 2 does not fit"),
+                             ("cors:\n- a: b\n", "cors must be a value or a list of values"),
                              ("# a lost sector" + "\0" * 512 + "\n", "line 1 has a control character"),
                              (f"name: &a {'x' * 100_000}\ncors: [{'*a,' * 100}]\n", "cors is too long")):
             with self.subTest(words):

@@ -6,11 +6,14 @@ Usage: tls_abuse_test.py KVD KVCTL
 import contextlib
 import glob
 import os
+import re
 import shutil
 import socket
 import struct
+import subprocess
 import time
 import unittest
+from pathlib import Path
 from unittest import mock
 
 from tls_case import PATIENCE_S, TlsCase, eventually, free_ports
@@ -42,16 +45,34 @@ def hello_13(group, share, more=b""):
     return hello(b"\x13\x01", group, extension(43, sized(1, b"\3\4")) + shares + more)
 
 
-def made_up_chain(size):
-    """A hello of TLS 1.2, and as many of the smallest certificates as fit into `size` bytes."""
-    def der(tag, data=b""):
-        return bytes([tag]) + sized(1, data)
+def der(tag, data=b""):
+    return bytes([tag]) + (b"" if len(data) < 128 else b"\x81" if len(data) < 256 else b"\x82") + sized(1 + (len(data) > 255), data)
 
+
+def flight(*certificates):
+    """A hello of TLS 1.2, and the client's chain."""
+    chain = sized(3, b"".join(sized(3, one) for one in certificates))
+    return hello(b"\xc0\x2b", 23, extension(11, b"\1\0")) + message(11, chain)
+
+
+def costly_certificate(key_file):
+    """OpenSSL copies the long name of its issuer for each of its many distribution points."""
+    key = subprocess.check_output(["openssl", "pkey", "-in", key_file, "-pubout", "-outform", "DER"])
+    algorithm = der(48, der(6, bytes.fromhex("2a8648ce3d040302")))
+    issuer = der(48, der(49, der(48, der(6, b"\x2a") + der(12)) * 1050))
+    points = der(48, der(6, b"\x55\x1d\x1f") + der(4, der(48, bytes.fromhex("3004a002a100") * 1250)))
+    validity = der(48, der(23, b"200101000000Z") + der(23, b"400101000000Z"))
+    signed = der(0xa0, der(2, b"\2")) + der(2, b"\1") + algorithm + issuer + validity + der(48) + key + der(0xa3, der(48, points))
+    return der(48, der(48, signed) + algorithm + der(3, b"\0"))
+
+
+def made_up_chain(size):
+    """As many of the smallest certificates as fit into `size` bytes."""
     algorithm = der(48, der(6, b"\x2a"))
     key = der(48, der(48, der(6, bytes.fromhex("2a8648ce3d0201"))) + der(3, b"\0"))
     signed = der(48, der(2, b"\1") + algorithm + der(48) + der(48, der(23) * 2) + der(48) + key)
-    one = sized(3, der(48, signed + algorithm + der(3, b"\0")))
-    return hello(b"\xc0\x2b", 23, extension(11, b"\1\0")) + message(11, sized(3, one * (size // len(one))))
+    one = der(48, signed + algorithm + der(3, b"\0"))
+    return flight(*[one] * (size // len(sized(3, one))))
 
 
 def wait_until_closed(connection):
@@ -94,6 +115,42 @@ class TlsAbuse(TlsCase):
 
     def test_a_long_chain_is_refused_before_it_is_decoded(self):
         self.refuses_on_both_ports(made_up_chain(20000), "excessive message size")
+
+    def test_the_extensions_of_a_made_up_certificate_are_not_interpreted(self):
+        def peak_mib():
+            return int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{self.pid}/status").read_text())[1]) >> 10
+
+        ports = self.both_ports()
+        before = peak_mib()
+        for port in ports:
+            wait_until_closed(self.send(port, flight(costly_certificate(self.alice[1]))))
+        self.assertIn("unable to get local issuer certificate", self.said())
+        self.assertLess(peak_mib() - before, 50)  # OpenSSL would take 125
+
+    def test_a_chain_leads_through_cas_only(self):
+        def issue(name, issuer, is_ca):
+            Path(self.ca.path("ext")).write_text(f"basicConstraints=CA:{str(is_ca).upper()}\n")
+            self.ca.openssl("req", "-new", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", f"/CN={name}",
+                            "-keyout", f"{name}-key.pem", "-out", "csr")
+            self.ca.openssl("x509", "-req", "-in", "csr", "-CA", f"{issuer}.pem", "-CAkey", f"{issuer}-key.pem", "-set_serial", "1",
+                            "-extfile", "ext", "-out", f"{name}.pem")
+
+        def gets_in(port, *chain):
+            file = Path(self.ca.path("chain.pem"))
+            file.write_text("".join(Path(self.ca.path(f"{name}.pem")).read_text() for name in chain))
+            who = str(file), self.ca.path(f"{chain[0]}-key.pem")
+            return self.curl(f"https://127.0.0.1:{port}/version", who=who).returncode == 0
+
+        for name, issuer, is_ca in ("upper", "ca", True), ("lower", "upper", True), ("user", "lower", False), ("forged", "user", False):
+            issue(name, issuer, is_ca)
+        port = self.serve("--client-cert-auth", trusted_ca_file=self.ca.ca)
+        self.assertTrue(gets_in(port, "user", "lower", "upper"))
+        self.assertTrue(gets_in(port, "user", "ca", "upper", "forged", "lower"))
+        self.assertFalse(gets_in(port, "user", "lower"))
+        self.assertFalse(gets_in(port, "forged", "user", "lower", "upper"))
+        # Any certificate of the file is trusted, also one that is no root.
+        for trusted in "lower", "user":
+            self.assertTrue(gets_in(self.serve("--client-cert-auth", trusted_ca_file=self.ca.path(f"{trusted}.pem")), "user"))
 
     def test_key_exchanges_in_finite_fields_are_refused(self):
         # The system's settings may already leave them out.

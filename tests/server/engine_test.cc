@@ -4,6 +4,7 @@
 #include <gtest/gtest.h>
 
 #include <condition_variable>
+#include <deque>
 #include <future>
 #include <map>
 #include <mutex>
@@ -11,6 +12,7 @@
 
 #include "fixture.h"
 #include "kvdpb/command.pb.h"
+#include "server/call/shared_reads.h"
 
 namespace kv::server {
 namespace {
@@ -319,10 +321,23 @@ TEST_P(EngineTest, Many_callers_leave_places_for_health_checks_and_for_the_membe
   for (uint64_t client = 0; client < 1024; ++client)
     while (read(Caller::elsewhere(client))) ++taken;
   EXPECT_GE(taken, EngineOptions().max_waiting_reads);
-  while (read(Caller::checking_health("192.0.2.1:1000"))) continue;
-  EXPECT_TRUE(read(Caller::checking_health("198.51.100.1:1")) || read(Caller::checking_health("198.51.101.1:1")) ||
-              read(Caller::checking_health("198.51.102.1:1")));
+  for (size_t check = 0; check < SharedReads::kMaxUnderWay; ++check) EXPECT_TRUE(read(std::nullopt));
   EXPECT_TRUE(read(std::nullopt));
+}
+
+TEST(SharedReads, Those_who_find_no_place_share_a_read_that_begins_later) {
+  std::deque<SharedReads::Done> under_way;
+  SharedReads reads([&](SharedReads::Done done) { under_way.push_back(std::move(done)); });
+  size_t answered = 0;
+  for (size_t i = 0; i < SharedReads::kMaxUnderWay + 1000; ++i) reads.add([&](const Status& s) { answered += s.ok(); });
+  ASSERT_EQ(under_way.size(), SharedReads::kMaxUnderWay);
+  for (size_t i = 0; i < SharedReads::kMaxUnderWay; ++i) under_way[i](Status());
+  EXPECT_EQ(answered, SharedReads::kMaxUnderWay);
+  ASSERT_EQ(under_way.size(), SharedReads::kMaxUnderWay + 1);
+  under_way.back()(Status());
+  EXPECT_EQ(answered, SharedReads::kMaxUnderWay + 1000);
+  reads.add([](const Status&) {});
+  EXPECT_EQ(under_way.size(), SharedReads::kMaxUnderWay + 2);
 }
 
 // Each heartbeat here begins a term and commits an entry.

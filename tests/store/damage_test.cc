@@ -5,6 +5,7 @@
 
 #include "base/random.h"
 #include "store/files/database.h"
+#include "store/files/watched_files.h"
 #include "temp_store.h"
 
 namespace kv::store {
@@ -56,6 +57,16 @@ TEST_F(DamageTest, Missing_CURRENT_beside_tables_is_data_loss_not_a_new_store) {
   const Status s = open();
   EXPECT_EQ(s.code(), Code::kDataLoss);
   EXPECT_THAT(s.text(), testing::HasSubstr(store_.path()));
+}
+
+TEST_F(DamageTest, A_new_table_is_not_written_through_a_link) {
+  const std::string table = store_.path() + "/999999.sst", other = store_.path() + "/other";
+  std::ofstream(other) << "content";
+  fs::create_symlink(other, table);
+  const auto watched = watch_files(rocksdb::FileSystem::Default(), store_.path(), "writing", [](const Status&) {});
+  std::unique_ptr<rocksdb::FSWritableFile> file;
+  ASSERT_TRUE(watched->NewWritableFile(table, {}, &file, nullptr).ok());
+  EXPECT_EQ(fs::file_size(other), 7U);
 }
 
 TEST_F(DamageTest, Missing_table_is_data_loss) {

@@ -92,7 +92,7 @@ Status copy_events(Client& destination, const MirrorOptions& options, const std:
            ops.size() < static_cast<size_t>(options.max_txn_ops)) {
       // Puts with ignore_value make revisions that are larger than any request.
       constexpr size_t kUsualMaxRequestBytes = 1536 << 10, kOpBytes = 16;
-      bytes += kOpBytes + events[end].kv.key.size() + events[end].kv.value.size();
+      bytes += kOpBytes + options.dest_prefix.size() + events[end].kv.key.size() + events[end].kv.value.size();
       if (!ops.empty() && bytes > kUsualMaxRequestBytes) break;
       const client::Event& event = events[end++];
       const auto key = mirrored_key(options, event.kv.key);
@@ -100,8 +100,9 @@ Status copy_events(Client& destination, const MirrorOptions& options, const std:
       ops.push_back(event.type == client::EventType::kDelete ? client::remove_op(*key)
                                                              : client::put_op(*key, event.kv.value));
     }
-    const auto done = destination.commit(client::Txn().then(std::move(ops)), options.call);
-    if (!done.ok()) return done.status();
+    const bool one_put = ops.size() == 1 && events[begin].type != client::EventType::kDelete;
+    KV_RETURN_IF_ERROR(one_put ? put_together(destination, {&events[begin].kv, 1}, options)
+                               : destination.commit(client::Txn().then(std::move(ops)), options.call).status());
     progress.copied.fetch_add(static_cast<int64_t>(end - begin), std::memory_order_relaxed);
     begin = end;
     if (end < events.size() && events[end].kv.mod_revision == revision) continue;

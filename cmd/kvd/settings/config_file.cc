@@ -48,11 +48,19 @@ Status check_first_document_is_whole(const std::string& text) {
     parser.HandleNextDocument(second);
   } catch (const YAML::Exception&) {  // NOLINT(bugprone-empty-catch): as in etcd, later documents don't matter
   }
-  if (second.line < 0) return {};
-  const std::vector<absl::string_view> lines = absl::StrSplit(text, '\n');
-  for (auto line = static_cast<size_t>(first.line) + 1; line <= static_cast<size_t>(second.line); ++line)
-    if (line < lines.size() && (lines[line].substr(0, 3) == "---" || lines[line].substr(0, 3) == "...")) return {};
-  return kv::invalid_argument("line " + std::to_string(second.line + 1) + " does not fit the lines before it");
+  const auto misfit = [](int line) {
+    return kv::invalid_argument("line " + std::to_string(line + 1) + " does not fit the lines before it");
+  };
+  int number = 0;
+  for (const absl::string_view line : absl::StrSplit(text, '\n')) {
+    const absl::string_view word = line.substr(0, line.find_first_of(" \t\r"));
+    if (number > first.line && (word == "---" || word == "...")) return {};
+    // yaml-cpp skips any line that begins like a directive.
+    const bool is_directive = number < first.line && (word == "%YAML" || word == "%TAG");
+    if (number == second.line || (word.substr(0, 1) == "%" && !is_directive)) return misfit(number);
+    ++number;
+  }
+  return {};
 }
 
 // yaml-cpp accepts damage that etcd refuses, and then drops settings: those of TLS, for example. Throws
@@ -119,6 +127,7 @@ Status set_flag(CLI::App& app, const std::string& name, const YAML::Node& node, 
   std::string value;
   if (node.IsSequence()) {
     for (const auto& item : node) {
+      if (item.IsMap() || item.IsSequence()) return kv::invalid_argument(name + " must be a value or a list of values");
       value += (value.empty() ? "" : ",") + item.as<std::string>("");
       if (value.size() > kMaxFileBytes) return kv::invalid_argument(name + " is too long");
     }

@@ -47,14 +47,16 @@ class Http2Exchange final : public Http2Stream, public OpenExchange, private Tim
 
   void on_data(std::string_view bytes) override {
     // One more byte may complete a long message, and one packet may have that byte for hundreds of streams.
-    constexpr size_t kLongBodyBytes = 64 << 10;
-    body_bytes_ += bytes.size();
+    constexpr size_t kLongBodyBytes = 4 << 10;
+    const bool continues_long_body = std::exchange(body_bytes_, body_bytes_ + bytes.size()) > kLongBodyBytes;
     const bool waits = waits_for_room_ || paused() || !backlog_.empty();
-    const bool gives_way = !waits && body_bytes_ > kLongBodyBytes && !thread_->has_time();
+    const bool gives_way = !waits && continues_long_body && !thread_->has_time();
     if (!ended() && (waits || gives_way)) {
       if (gives_way) read_later();
       backlog_ += bytes;  // the window is returned as it is read
-      if (!hold_body(static_cast<ptrdiff_t>(bytes.size())) && !refuse(plain_error(413, "too much unread data")))
+      if (hold_body(static_cast<ptrdiff_t>(bytes.size()))) return;
+      const bool handler_waits = waits_for_room_ || paused();
+      if (!refuse(handler_waits ? plain_error(413, "too much unread data") : plain_error(429, "too many requests")))
         break_off();
       return;
     }

@@ -80,7 +80,8 @@ void Relief::keep_room_for_answers() {
     thread_.for_each_member(
         [&](TurnMember& member) { largest = std::max(largest, static_cast<Connection&>(member).sending_bytes()); });
   }
-  answers_.stretch(std::min(largest, core_.memory.extra()));
+  // Twice its size, as while it was made: other answers were begun under that limit.
+  answers_.stretch(std::min(2 * largest, core_.memory.extra()));
 }
 
 size_t Relief::end_overdue() {

@@ -68,7 +68,7 @@ class KeysCall : public std::enable_shared_from_this<KeysCall> {
   void answer_within_budget(const NodeResponse& response) {
     const size_t bytes = response.node().nodes().empty() ? 0 : node_bytes_at_most(response.node());
     DrawnMemory memory(bytes > MemoryBudget::kLeastShare ? budget_ : nullptr);
-    memory.stretch(3 * bytes);  // the listing itself holds up to two of these
+    if (bytes > MemoryBudget::kLeastShare) memory.stretch(bytes + 2 * response.SpaceUsedLong());  // with the listing
     if (!memory.resize(bytes)) return fail(server::errors::no_memory_for_answer());
     report_.end(Code::kOk);
     answer(response, bytes);

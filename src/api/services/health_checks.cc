@@ -22,7 +22,7 @@ using server::Member;
 
 using Reply = absl::AnyInvocable<void(HttpResponse)>;
 // Calls `done` once, from any thread: with ok, or why the check failed.
-using Check = std::function<void(Member& member, const std::string& peer, std::function<void(Status)> done)>;
+using Check = std::function<void(Member& member, std::function<void(Status)> done)>;
 struct NamedCheck {
   std::string name;
   Check run;
@@ -61,7 +61,7 @@ bool is_given(std::string_view query, std::string_view name) {
 
 // Uses the member's own view of the alarms. When a member is cut off, only the checks that ask a quorum may report it;
 // no other check may fail or wait because of it.
-void check_corruption(Member& member, const std::string&, const std::function<void(Status)>& done) {
+void check_corruption(Member& member, const std::function<void(Status)>& done) {
   Status status;
   for (const auto& alarm : member.alarms()) {
     if (alarm.alarm() == AlarmType::CORRUPT) status = {Code::kDataLoss, "alarm activated: CORRUPT"};
@@ -69,7 +69,7 @@ void check_corruption(Member& member, const std::string&, const std::function<vo
   done(std::move(status));
 }
 
-void check_non_learner(Member& member, const std::string&, std::function<void(Status)> done) {
+void check_non_learner(Member& member, std::function<void(Status)> done) {
   member.status(std::make_shared<OwnCall>(), std::make_unique<etcdserverpb::StatusRequest>(),
                 [done = std::move(done)](Status status, etcdserverpb::StatusResponse&& response) {
                   if (response.islearner()) status = {Code::kUnavailable, "not supported for learner"};
@@ -79,8 +79,8 @@ void check_non_learner(Member& member, const std::string&, std::function<void(St
 
 NamedCheck read_check(bool serializable) {
   return {serializable ? "serializable_read" : kLinearizableRead,
-          [serializable](Member& member, const std::string& peer, std::function<void(Status)> done) {
-            member.check_health(peer, serializable, std::move(done));
+          [serializable](Member& member, std::function<void(Status)> done) {
+            member.check_health(serializable, std::move(done));
           }};
 }
 
@@ -103,14 +103,13 @@ class CheckRun : public std::enable_shared_from_this<CheckRun> {
       : member_(member),
         type_(std::move(type)),
         checks_(std::move(checks)),
-        peer_(request.peer),
         verbose_(is_given(request.query, "verbose")),
         exchange_(request.exchange),
         reply_(std::move(reply)) {}
 
   void next() {
     if (at_ == checks_.size()) return answer();
-    checks_[at_].run(member_, peer_, [self = shared_from_this()](const Status& status) {
+    checks_[at_].run(member_, [self = shared_from_this()](const Status& status) {
       const std::string& name = self->checks_[self->at_++].name;
       count(self->type_, name, status.ok());
       self->failed_ = self->failed_ || !status.ok();
@@ -141,7 +140,6 @@ class CheckRun : public std::enable_shared_from_this<CheckRun> {
   Member& member_;
   const std::string type_;
   const Checks checks_;
-  const std::string peer_;
   const bool verbose_;
   const std::shared_ptr<HttpExchange> exchange_;  // may be null
   Reply reply_;
@@ -208,7 +206,7 @@ void health(Member& member, const HttpRequest& request, Reply reply) {
   }
   if (!serializable && member.leader() == 0) return answer_health(reply, "RAFT NO LEADER", member.why_no_leader());
   auto shared = std::make_shared<Reply>(std::move(reply));
-  member.check_health(request.peer, serializable, [shared](const Status& read) {
+  member.check_health(serializable, [shared](const Status& read) {
     answer_health(*shared, read.ok() ? "" : "RANGE ERROR:" + std::string(read.text()));
   });
 }

@@ -25,20 +25,15 @@ class Caller {
   // `call` must outlive this object.
   explicit Caller(const CallContext& call) : call_(&call) {}
   // A client of another member, by the number() that it has there.
-  static Caller elsewhere(uint64_t number) { return {number, false}; }
-  // `peer`: as in CallContext.
-  static Caller checking_health(const std::string& peer) { return {number_of("health " + network_of(peer)), true}; }
+  static Caller elsewhere(uint64_t number) { return Caller(number); }
 
-  uint64_t number() const { return call_ != nullptr ? number_of(caller_of(*call_)) : number_; }
-  bool checks_health() const { return checks_health_; }
+  uint64_t number() const { return call_ != nullptr ? absl::Hash<std::string>()(caller_of(*call_)) : number_; }
 
  private:
-  Caller(uint64_t number, bool checks_health) : number_(number), checks_health_(checks_health) {}
-  static uint64_t number_of(const std::string& name) { return absl::Hash<std::string>()(name); }
+  explicit Caller(uint64_t number) : number_(number) {}
 
   const CallContext* call_ = nullptr;
   uint64_t number_ = 0;
-  bool checks_health_ = false;
 };
 
 // Any thread.

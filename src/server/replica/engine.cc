@@ -113,7 +113,7 @@ class Engine::Loop final : private Replica::Driver {
       const std::lock_guard lock(mutex_);
       if (closed_) return errors::stopped();
       const size_t waiting = arrivals_.reads.size() + replica_.reads_waiting();
-      const size_t reserve = !caller || caller->checks_health() ? options_.max_waiting_reads / 8 : 0;
+      const size_t reserve = caller ? 0 : options_.max_waiting_reads / 8;
       const size_t places = options_.max_waiting_reads + reserve;
       if (waiting >= places) return errors::too_many_requests();
       // Counting costs time, so it begins when the queue is a quarter full.

@@ -90,7 +90,7 @@ class Engine {
   // (thesis 6.4): ok, or Unavailable. The call may come on the engine's thread or within deliver(), so it must not
   // block. An error ("too many requests", "server stopped") is returned at once, and `ready` is then untouched.
   // `caller`: the client, if there is one. In a crowded queue it gets no more places than are left for others.
-  // The queue has some more places for health checks and for the member's own reads.
+  // The queue has a reserve for reads without a caller: the member's own, and those for health checks.
   using ReadReady = ReadQueue::Ready;
   Status read(ReadReady& ready, const std::optional<Caller>& caller = std::nullopt);
   // The same for a client's call. `next` keeps the call alive, gets errors too, and runs on the call's own thread: at
