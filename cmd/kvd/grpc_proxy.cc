@@ -16,6 +16,7 @@
 #include "base/system/dns_service.h"
 #include "base/system/file_limit.h"
 #include "kvd/settings/durations.h"
+#include "kvd/settings/flags.h"
 #include "kvd/settings/lists.h"
 #include "kvd/settings/tls_setup.h"
 #include "kvd/subcommand.h"
@@ -103,6 +104,7 @@ void declare_proxy(CLI::App& start, ProxyFlags& f) {
   add("--grpc-keepalive-timeout", f.keepalive_timeout, "close a connection if a ping is not answered for this long");
   add("--memory-budget", f.memory_budget,
       "bytes of memory for clients and their watches; 0: a quarter of the machine's");
+  start.get_option("--memory-budget")->transform(in_bytes);
   add("--cors", f.cors, "origins whose web pages may read answers and write, separated by commas; *: all");
   add("--host-whitelist", f.host_whitelist, "host names to accept in plain HTTP requests, separated by commas; *: all");
   start.add_flag("--debug", f.debug, "log more");

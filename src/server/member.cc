@@ -332,6 +332,8 @@ void LocalMember::make_engine(const raft::Configuration& configuration, bool tak
   engine.tick_ms = options_.heartbeat_interval_ms;
   engine.pipeline_threads = pipeline_threads(options_);
   engine.request_timeout_ms = request_timeout_ms();
+  engine.max_bytes_under_way = options_.max_bytes_under_way;
+  engine.core.max_inflight_bytes = 4 * options_.max_bytes_under_way;
   engine.core.max_cached_bytes = options_.log_cache_bytes;
   engine.truncation.snapshot_count = options_.snapshot_count;
   engine.truncation.catchup_entries = options_.snapshot_catchup_entries;

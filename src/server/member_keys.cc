@@ -238,7 +238,10 @@ void LocalMember::delete_range(CallPtr call, std::unique_ptr<DeleteRangeRequest>
 
 void LocalMember::txn(CallPtr call, std::unique_ptr<TxnRequest> request, Done<TxnResponse> done) {
   if (call->at_revision != 0 && !alarms_.following()) return done(errors::not_following(), {});
-  Status bad = call->at_revision != 0 ? store::check_repeated(*request) : store::check(*request, options_.max_txn_ops);
+  // Only root repeats the writes of another cluster, whose limits may be higher.
+  const bool repeats =
+      call->at_revision != 0 && (!store_->auth_enabled() || store_->auth()->permit_root(call->identity).ok());
+  Status bad = repeats ? store::check_repeated(*request) : store::check(*request, options_.max_txn_ops);
   if (!bad.ok()) return done(std::move(bad), {});
   if (store::is_read_only(*request)) return read_txn(std::move(call), std::move(request), std::move(done));
   propose(call, &kvdpb::Command::set_allocated_txn, std::move(request), std::move(done));

@@ -1,5 +1,5 @@
 # The only module that links libssl.
 kvd_library(kv_tls
-  SOURCES cipher_suites.cc context.cc files.cc refusals.cc self_signed.cc signed_chain.cc stream.cc verify.cc
+  SOURCES chain_screen.cc cipher_suites.cc context.cc files.cc refusals.cc self_signed.cc signed_chain.cc stream.cc verify.cc
   DEPS kv_base
   PRIVATE_DEPS OpenSSL::SSL OpenSSL::Crypto)

@@ -47,7 +47,7 @@ int refuse_long_lists(SSL* ssl, int* alert, void*) {
 }
 
 constexpr int64_t kExpiresSoonHours = 14 * 24;
-// OpenSSL decodes the key of each certificate before it checks any: up to 2 ms for each KiB of a made-up chain.
+// What a chain may contain is in chain_screen.h.
 constexpr long kMaxClientChainBytes = 16 << 10;
 constexpr long kMaxServerChainBytes = 64 << 10;  // also limits the names of the server's CAs
 // Go's key exchanges; the first list that this OpenSSL has is used. OpenSSL's own list has finite fields as well, with
@@ -286,6 +286,9 @@ class FileContext final : public Context {
     SSL_CTX_set_min_proto_version(context, version_number(options_.min_version));
     SSL_CTX_set_max_proto_version(context, version_number(options_.max_version));
     SSL_CTX_set_options(context, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_TICKET | SSL_OP_NO_COMPRESSION);
+#ifdef SSL_OP_NO_RX_CERTIFICATE_COMPRESSION  // since OpenSSL 3.2; such a chain would not be screened
+    SSL_CTX_set_options(context, SSL_OP_NO_RX_CERTIFICATE_COMPRESSION);
+#endif
     SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
     SSL_CTX_set_num_tickets(context, 0);
     SSL_CTX_set_client_hello_cb(context, refuse_long_lists, nullptr);

@@ -10,6 +10,7 @@
 #include <utility>
 
 #include "base/clock.h"
+#include "tls/chain_screen.h"
 #include "tls/files.h"
 #include "tls/stream_factory.h"
 #include "tls/verify.h"
@@ -45,7 +46,8 @@ struct Wire {
   size_t first_size = 0;
   int error = 0;  // errno of the last failure
   bool ready = false;
-  const char* cut = nullptr;  // why nothing more is read
+  const char* cut = nullptr;            // why nothing more is read
+  const char* refused_chain = nullptr;  // why
   size_t handshake_bytes_left = 0;
   size_t bytes_until_pause = kNoPause;  // 0: the socket is treated as empty
   size_t kept_bytes = 0;                // of what the other side has sent in its handshake
@@ -106,14 +108,19 @@ long bio_control(BIO* bio, int command, long, void*) {
   return 0;
 }
 
+// `message` is OpenSSL's own buffer, which it decodes next. No callback can fail the handshake before that. So a
+// refused message is overwritten, and OpenSSL stops at its first length.
+void screen_chain(Wire& wire, const SSL* ssl, char* message, size_t size) {
+  wire.kept_bytes += kParsedChainFactor * size;
+  if (size < SSL3_HM_HEADER_LENGTH) return;
+  char* const body = message + SSL3_HM_HEADER_LENGTH;
+  const size_t body_bytes = size - SSL3_HM_HEADER_LENGTH;
+  wire.refused_chain = refusal_of_chain({body, body_bytes}, SSL_version(ssl) >= TLS1_3_VERSION);
+  if (wire.refused_chain != nullptr) std::memset(body, 0xff, body_bytes);
+}
+
 // OpenSSL continues to read until it has bytes for us, and so would process a flood of them in one call.
-void count_late_messages(int writing, int, int what, const void* bytes, size_t size, SSL* ssl, void* arg) {
-  auto& wire = *static_cast<Wire*>(arg);
-  if (writing != 0 || size == 0) return;
-  if (what == SSL3_RT_HANDSHAKE && *static_cast<const unsigned char*>(bytes) == SSL3_MT_CERTIFICATE)
-    wire.kept_bytes += kParsedChainFactor * size;
-  if (what != SSL3_RT_HEADER && what != SSL3_RT_INNER_CONTENT_TYPE) return;
-  if (*static_cast<const unsigned char*>(bytes) != SSL3_RT_HANDSHAKE) return;
+void count_late_message(Wire& wire, const SSL* ssl, int what) {
   if (!wire.ready && SSL_is_init_finished(ssl) == 0) return;
   // Only TLS 1.2 shows the type in the header. OpenSSL would refuse too, but only after it has kept up to 128 KiB.
   if (what == SSL3_RT_HEADER && SSL_is_server(ssl) == 1) wire.cut = "the client tried to renegotiate";
@@ -123,6 +130,17 @@ void count_late_messages(int writing, int, int what, const void* bytes, size_t s
     wire.late_messages = 0;
   }
   if (++wire.late_messages > kMaxLateMessages) wire.cut = "too many handshake messages after the handshake";
+}
+
+// OpenSSL calls this with each record's header and each whole message, before it acts on them.
+void on_message(int writing, int, int what, const void* bytes, size_t size, SSL* ssl, void* arg) {
+  auto& wire = *static_cast<Wire*>(arg);
+  if (writing != 0 || size == 0) return;
+  const unsigned char type = *static_cast<const unsigned char*>(bytes);
+  if (what == SSL3_RT_HANDSHAKE && type == SSL3_MT_CERTIFICATE)
+    screen_chain(wire, ssl, static_cast<char*>(const_cast<void*>(bytes)), size);
+  if ((what == SSL3_RT_HEADER || what == SSL3_RT_INNER_CONTENT_TYPE) && type == SSL3_RT_HANDSHAKE)
+    count_late_message(wire, ssl, what);
 }
 
 BIO_METHOD* wire_method() {
@@ -151,7 +169,7 @@ class SslStream final : public Stream {
     BIO_set_data(bio, &wire_);
     BIO_set_init(bio, 1);
     SSL_set_bio(ssl_.get(), bio, bio);
-    SSL_set_msg_callback(ssl_.get(), count_late_messages);
+    SSL_set_msg_callback(ssl_.get(), on_message);
     SSL_set_msg_callback_arg(ssl_.get(), &wire_);
     SSL_set_app_data(ssl_.get(), &hello_bytes_);
     if (role.dialled) {
@@ -319,6 +337,7 @@ class SslStream final : public Stream {
         return fail(wire_.error != 0 ? std::strerror(wire_.error) : "closed during the handshake");
       default: break;
     }
+    if (wire_.refused_chain != nullptr) return fail(wire_.refused_chain);
     if (ERR_GET_REASON(ERR_peek_error()) == SSL_R_UNEXPECTED_EOF_WHILE_READING) {
       // Many clients end without close_notify. The protocol inside (HTTP's lengths, frames) shows whether the
       // data was complete.

@@ -4,6 +4,7 @@
 usage: costly_requests_test.py KVD
 """
 import base64
+import concurrent.futures
 import contextlib
 import gzip
 import http.client
@@ -146,6 +147,12 @@ class CostlyRequests(OneMember):
                     start = frames.read(9)
                     kind = start[3]
                     frames.read(int.from_bytes(start[:3], "big"))
+
+    def test_a_transaction_with_an_unknown_field_is_not_held_twice(self):
+        before = self.peak_mib()
+        body = gzip.compress(b"\x0a\0" * 1_000_000 + field(15, bytes(400)))
+        self.send_unread("/etcdserverpb.KV/Txn", [body], compressed=True).wait_for_refusals(1)
+        self.assertLess(self.peak_mib() - before, 170)  # its compares take 110 when they are parsed
 
     def test_the_keys_of_answered_calls_count_until_the_answer_is_sent(self):
         self.send_one_by_one("/etcdserverpb.KV/Range", gzip.compress(field(1, bytes(1_400_000))), compressed=True)
@@ -357,7 +364,23 @@ class CostlyRequests(OneMember):
             stream.send({"create_request": {"key": b64(f"{number:0>100000}")}})
             if "canceled" in stream.result():
                 break
-        self.assertLess(self.peak_mib() - before, 70)  # they count 48 MiB
+        counted_mib = 2 * number * 100_000 >> 20
+        self.assertLess(self.peak_mib() - before, 1.6 * counted_mib)
+
+    def test_a_short_list_does_not_wait_for_the_memory_of_idle_watches(self):
+        self.member.call("/v3/kv/txn", {"success": [{"request_put": {"key": b64(f"k{n}")}} for n in range(500)]})
+        hoarder = self.stream()
+        for key_bytes in 100_000, 1000:
+            while hoarder.send({"create_request": {"key": b64("h" * key_bytes)}}) or "canceled" not in hoarder.result():
+                pass
+        for _ in range(90):  # streams that hold little may go beyond that
+            stream = self.stream()
+            stream.send({"create_request": {"key": b64("h" * 100_000)}})
+            stream.result()
+        began = time.monotonic()
+        for _ in range(6):
+            self.member.call("/v3/kv/range", {"key": b64("k"), "range_end": b64("l")}, timeout=60)
+        self.assertLess(time.monotonic() - began, 25)  # each waited 5 s
 
     def test_steps_through_history_count_against_the_limit_of_a_transaction(self):
         for _ in range(10):
@@ -625,6 +648,18 @@ class BetweenMembers(unittest.TestCase):
                 connection.wait_for_refusals(1)  # or the trailers of an answer
         for member in members:
             self.assertNotIn("invalid payload", member.log())
+
+    def test_writes_beyond_the_window_wait_and_are_all_done(self):
+        directory = self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-costly-"))
+        members = cluster(KVD, directory, 2)
+        for member in members:
+            member.flags = [*member.flags, "--memory-budget=128MiB", "--election-timeout=5000"]  # a window of 4 MiB
+            self.addCleanup(member.start().end)
+        for member in members:
+            until(member.serves)
+        with concurrent.futures.ThreadPoolExecutor(16) as pool:
+            list(pool.map(lambda n: members[n % 2].put(f"k{n}", LARGE[:1_000_000], timeout=60), range(32)))
+        self.assertEqual(members[0].call("/v3/kv/range", {"key": b64("k0")})["header"]["revision"], "33")
 
 
 class DeniedWrites(OneMember):

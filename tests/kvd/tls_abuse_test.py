@@ -55,24 +55,28 @@ def flight(*certificates):
     return hello(b"\xc0\x2b", 23, extension(11, b"\1\0")) + message(11, chain)
 
 
-def costly_certificate(key_file):
-    """OpenSSL copies the long name of its issuer for each of its many distribution points."""
-    key = subprocess.check_output(["openssl", "pkey", "-in", key_file, "-pubout", "-outform", "DER"])
+def made_up_certificate(key, issuer=b"", extensions=b""):
     algorithm = der(48, der(6, bytes.fromhex("2a8648ce3d040302")))
-    issuer = der(48, der(49, der(48, der(6, b"\x2a") + der(12)) * 1050))
-    points = der(48, der(6, b"\x55\x1d\x1f") + der(4, der(48, bytes.fromhex("3004a002a100") * 1250)))
     validity = der(48, der(23, b"200101000000Z") + der(23, b"400101000000Z"))
-    signed = der(0xa0, der(2, b"\2")) + der(2, b"\1") + algorithm + issuer + validity + der(48) + key + der(0xa3, der(48, points))
-    return der(48, der(48, signed) + algorithm + der(3, b"\0"))
+    signed = der(0xa0, der(2, b"\2")) + der(2, b"\1") + algorithm + der(48, issuer) + validity + der(48) + key
+    return der(48, der(48, signed + der(0xa3, der(48, extensions))) + algorithm + der(3, b"\0"))
 
 
-def made_up_chain(size):
-    """As many of the smallest certificates as fit into `size` bytes."""
-    algorithm = der(48, der(6, b"\x2a"))
-    key = der(48, der(48, der(6, bytes.fromhex("2a8648ce3d0201"))) + der(3, b"\0"))
-    signed = der(48, der(2, b"\1") + algorithm + der(48) + der(48, der(23) * 2) + der(48) + key)
-    one = der(48, signed + algorithm + der(3, b"\0"))
-    return flight(*[one] * (size // len(sized(3, one))))
+def long_name(attributes):
+    return der(49, der(48, der(6, b"\x2a") + der(12)) * attributes)
+
+
+def key_on_its_own_curve():
+    """Square roots take long modulo this prime, and each compressed point needs one."""
+    def integer(n):
+        return der(2, n.to_bytes(n.bit_length() // 8 + 1, "big"))
+
+    prime = next(p for p in (k << 652 | 1 for k in range(1, 512, 2)) if pow(3, p - 1, p) == 1)
+    root = next(z for z in range(2, 99) if pow(z, prime >> 1, prime) == prime - 1)
+    point = b"\2" + bytes((prime.bit_length() + 7) // 8)
+    field = der(48, der(6, bytes.fromhex("2a8648ce3d0101")) + integer(prime))
+    curve = integer(1) + field + der(48, der(4, b"\1") + der(4, (root * root).to_bytes(2, "big"))) + der(4, point) + integer(3)
+    return der(48, der(48, der(6, bytes.fromhex("2a8648ce3d0201")) + der(48, curve)) + der(3, b"\0" + point))
 
 
 def wait_until_closed(connection):
@@ -97,6 +101,9 @@ class TlsAbuse(TlsCase):
             connection.sendall(data)
         return connection
 
+    def public_key(self):
+        return subprocess.check_output(["openssl", "pkey", "-in", self.alice[1], "-pubout", "-outform", "DER"])
+
     def refuses_on_both_ports(self, data, reason):
         for count, port in enumerate(self.both_ports(), 1):
             self.send(port, data)
@@ -114,18 +121,46 @@ class TlsAbuse(TlsCase):
                 connection.sendall(bytes(1 << 20))
 
     def test_a_long_chain_is_refused_before_it_is_decoded(self):
-        self.refuses_on_both_ports(made_up_chain(20000), "excessive message size")
+        self.refuses_on_both_ports(flight(*[made_up_certificate(self.public_key())] * 120), "excessive message size")
+
+    def test_so_is_one_of_many_certificates(self):
+        self.refuses_on_both_ports(flight(*[made_up_certificate(self.public_key())] * 17), "too many parts")
+
+    def test_so_is_one_of_many_attributes(self):
+        self.refuses_on_both_ports(flight(made_up_certificate(self.public_key(), long_name(2000))), "too many parts")
+
+    def test_so_is_a_key_on_its_own_curve(self):
+        def cpu_s():
+            return sum(map(int, Path(f"/proc/{self.pid}/stat").read_text().split()[13:15])) / os.sysconf("SC_CLK_TCK")
+
+        ports, chain = self.both_ports(), flight(*[made_up_certificate(key_on_its_own_curve())] * 16)
+        before = cpu_s()
+        for port in ports:
+            wait_until_closed(self.send(port, chain))
+        self.assertLess(cpu_s() - before, 1)  # OpenSSL would take 9
+        self.assertIn("on a named curve", self.said())
+
+    def test_also_in_tls_13(self):
+        self.ca.openssl("req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-pkeyopt", "ec_param_enc:explicit",
+                        "-nodes", "-subj", "/CN=odd", "-keyout", "odd-key.pem", "-out", "odd.pem")
+        chain = Path(self.ca.path("chain.pem"))
+        chain.write_text(Path(self.alice[0]).read_text() + Path(self.ca.path("odd.pem")).read_text())
+        url = f"https://127.0.0.1:{self.serve_known()}/version"
+        self.assertNotEqual(self.curl(url, "--tlsv1.3", who=(str(chain), self.alice[1])).returncode, 0)
+        self.assertTrue(eventually(lambda: "on a named curve" in self.said()), self.said())
 
     def test_the_extensions_of_a_made_up_certificate_are_not_interpreted(self):
         def peak_mib():
             return int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{self.pid}/status").read_text())[1]) >> 10
 
+        # OpenSSL copies the long name of its issuer for each of these distribution points.
+        points = der(48, der(6, b"\x55\x1d\x1f") + der(4, der(48, bytes.fromhex("3004a002a100") * 2000)))
         ports = self.both_ports()
         before = peak_mib()
         for port in ports:
-            wait_until_closed(self.send(port, flight(costly_certificate(self.alice[1]))))
+            wait_until_closed(self.send(port, flight(made_up_certificate(self.public_key(), long_name(500), points))))
         self.assertIn("unable to get local issuer certificate", self.said())
-        self.assertLess(peak_mib() - before, 50)  # OpenSSL would take 125
+        self.assertLess(peak_mib() - before, 50)  # OpenSSL would take 95 on each port
 
     def test_a_chain_leads_through_cas_only(self):
         def issue(name, issuer, is_ca):
@@ -178,8 +213,9 @@ class TlsAbuse(TlsCase):
                     if fields[1] == "(kvd-peers)":
                         return (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
 
+        chain = flight(*[made_up_certificate(self.public_key())] * 16)
         began, before = time.monotonic(), cpu_s()
-        for connection in [self.send(peer, made_up_chain(16000)) for _ in range(12)]:
+        for connection in [self.send(peer, chain) for _ in range(60)]:
             wait_until_closed(connection)
         # The share is a quarter by construction, and load only lowers it. 0.03 s are for the rounding of ticks.
         self.assertLess(cpu_s() - before, 0.6 * (time.monotonic() - began) + 0.03)

@@ -45,6 +45,25 @@ class ProposalQueueTest : public testing::Test {
   ProposalQueue queue_{calls_};
 };
 
+TEST_F(ProposalQueueTest, Bytes_are_under_way_until_they_are_answered_or_have_left_in_vain) {
+  const size_t one = command("a").size();
+  std::vector<uint64_t> calls;
+  for (const uint64_t term : {1, 1, 1, 2}) {
+    calls.push_back(write("a"));
+    propose(term);
+  }
+  EXPECT_EQ(queue_.bytes_under_way(), 4 * one);
+  (void)calls_.take(std::vector{calls[0], calls[2]});
+  queue_.forget_answered();
+  EXPECT_EQ(queue_.bytes_under_way(), 3 * one);
+  queue_.expire(0);
+  EXPECT_EQ(queue_.bytes_under_way(), 2 * one);
+  EXPECT_TRUE(queue_.term_applied(Term(2)));
+  EXPECT_EQ(queue_.bytes_under_way(), one);
+  (void)queue_.state_replaced(Term(2));
+  EXPECT_EQ(queue_.bytes_under_way(), 0U);
+}
+
 TEST_F(ProposalQueueTest, What_its_client_has_given_up_is_not_proposed_any_more) {
   class Client final : public CallContext {
     void post(absl::AnyInvocable<void()> work) override { work(); }

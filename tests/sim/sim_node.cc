@@ -120,6 +120,8 @@ void SimNode::run() {
   options.core.seed = random_.next();
   options.tick_ms = static_cast<int64_t>(std::max<uint64_t>(1, world_->options->tick_us / 1000));
   options.max_entry_bytes = options_.max_entry_bytes;
+  // In some runs commands wait for those that are under way.
+  if (options.max_entry_bytes % 8 == 2) options.max_bytes_under_way = options.max_entry_bytes / 8 + 1;
   options.request_timeout_ms = options_.request_timeout_ms;
   options.truncation = options_.truncation;
   const SnapshotMeta& applied = state_->applied();
@@ -395,9 +397,7 @@ void SimNode::make_peer_calls() {
 }
 
 void SimNode::receive_payload(NodeId from, std::string payload) {
-  ask([this, from, payload = std::move(payload)] {
-    KV_CHECK(peers_->receive(from, payload), "not a valid payload");
-  });
+  ask([this, from, payload = std::move(payload)] { KV_CHECK(peers_->receive(from, payload), "not a valid payload"); });
 }
 
 void SimNode::transfer(NodeId to) {

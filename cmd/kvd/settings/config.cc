@@ -490,6 +490,7 @@ class Settings {
     member_.block_cache_bytes = given_or(flags_.block_cache_bytes, plan.block_cache);
     member_.log_cache_bytes = given_or(flags_.log_cache_bytes, plan.log_cache);
     member_.log_memtable_bytes = plan.log_memtable;
+    member_.max_bytes_under_way = plan.under_way;
     member_.recent_bytes = plan.recent;
     member_.head_cache_bytes = plan.head_cache;
     member_.read_cache_bytes = plan.read_cache;

@@ -72,6 +72,7 @@ kv::Result<YAML::Node> load_yaml(std::istream& file) {
   text.resize(static_cast<size_t>(file.gcount()));
   if (text.size() > kMaxFileBytes) return kv::invalid_argument("it is longer than 1 MiB");
   if (text.starts_with("\xff\xfe") || text.starts_with("\xfe\xff")) return YAML::Load(text);  // UTF-16
+  if (text.starts_with("\xef\xbb\xbf")) text.erase(0, 3);  // the byte order mark of UTF-8
   const auto control =
       std::ranges::find_if(text, [](unsigned char c) { return c < ' ' && c != '\t' && c != '\n' && c != '\r'; });
   if (control != text.end()) {

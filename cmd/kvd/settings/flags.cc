@@ -22,7 +22,8 @@ std::function<std::string(const std::string&)> must_be_number(const std::string&
   };
 }
 
-// "8GiB" and "8GB" as a number of bytes. Any other text stays as it is.
+}  // namespace
+
 std::string in_bytes(std::string text) {
   uint64_t number = 0;
   const auto [unit, error] = std::from_chars(text.data(), text.data() + text.size(), number);
@@ -33,8 +34,6 @@ std::string in_bytes(std::string text) {
     if (error == std::errc() && name == unit && number <= INT64_MAX / bytes) return std::to_string(number * bytes);
   return text;
 }
-
-}  // namespace
 
 void declare(CLI::App& app, Flags& f) {
   // `older`: a flag's former name in etcd, or nothing.

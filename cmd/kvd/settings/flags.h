@@ -111,4 +111,7 @@ struct Flags {
 // Binds each flag, and its KVD_* variable, to its place in `flags`, which must outlive the app.
 void declare(CLI::App& app, Flags& flags);
 
+// "8GiB" and "8GB" as a number of bytes. Any other text stays as it is.
+std::string in_bytes(std::string text);
+
 }  // namespace kvd

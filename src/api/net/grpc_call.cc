@@ -8,6 +8,7 @@
 #include "api/net/grpc_stream_call.h"
 #include "api/net/grpc_unary_call.h"
 #include "api/net/io/block_pool.h"
+#include "base/check.h"
 #include "base/system/urgent_work.h"
 
 namespace kv::api {
@@ -131,9 +132,11 @@ MessagePtr without_unknown_fields(MessagePtr message, size_t wire_bytes) {
     message->DiscardUnknownFields();
   // A field that was sent twice keeps the space of its longer value, too.
   if (wire_bytes <= kHarmlessBytes || message->ByteSizeLong() + kHarmlessBytes >= wire_bytes) return message;
-  MessagePtr copy(message->New());  // the original keeps the space that they had
-  copy->CopyFrom(*message);
-  return copy;
+  // It keeps the space that they had, so it is parsed again. A copy could double a hundred megabytes.
+  const std::string bytes = message->SerializeAsString();
+  message.reset(message->New());
+  KV_CHECK(message->ParseFromString(bytes), "a message that was parsed can be parsed again");
+  return message;
 }
 
 }  // namespace

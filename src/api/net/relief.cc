@@ -55,6 +55,7 @@ void Relief::on_timer() {
   thread_.timers().set(*this, thread_.now_ms() + (memory.used() > memory.max() / 2 ? kEveryMsWhenHalfUsed : kEveryMs));
   keep_room_for_answers();
   memory.relax(thread_.now_ms());
+  if (memory.used() < memory.max() - memory.max() / kFullPart) had_room_ms_ = thread_.now_ms();
   const size_t most = core_.options.max_queued_bytes;
   // While connections have less than their full share, one may have to wait until another releases memory.
   const bool tight = memory.share(most) < most;
@@ -72,6 +73,11 @@ void Relief::on_timer() {
   close_largest(freed);
   if (memory.used() > memory.max() + memory.max() / kExcessPart + freed)
     close_heaviest("the host that holds the most", memory.max(), &Connection::held_bytes);
+  if (thread_.now_ms() - had_room_ms_ > kMaxFullMs) {
+    had_room_ms_ = thread_.now_ms();
+    close_heaviest("the host that holds the most", memory.max() - 2 * (memory.max() / kFullPart),
+                   &Connection::held_bytes);
+  }
 }
 
 void Relief::keep_room_for_answers() {

@@ -4,7 +4,7 @@
 // 1. Strangers, while authentication is on: connections on which no call has proved a user.
 // 2. Requests that have held much for too long. Their client sends or reads slowly, or not at all.
 // 3. The hosts with the most open requests, if those take half of the budget; then single connections with very many.
-// 4. The hosts that hold most, if the budget is exceeded all the same.
+// 4. The hosts that hold most, if the budget is exceeded all the same, or stays full for seconds.
 #pragma once
 
 #include <absl/functional/function_ref.h>
@@ -42,6 +42,8 @@ class Relief final : private Timer {
 
   static constexpr size_t kStrangersPart = 8;  // all strangers together may keep this part of it
   static constexpr size_t kExcessPart = 8;     // busy clients may exceed it by this part for a moment
+  static constexpr size_t kFullPart = 16;      // it is full when less than this part is left
+  static constexpr int64_t kMaxFullMs = 5000;
 
   void on_timer() override;
   // A long answer has raised the limit while it was made. It needs that room until it has been sent.
@@ -55,7 +57,8 @@ class Relief final : private Timer {
 
   ServerCore& core_;
   IoThread& thread_;
-  DrawnMemory answers_;  // holds nothing: their connections do
+  DrawnMemory answers_;      // holds nothing: their connections do
+  int64_t had_room_ms_ = 0;  // when the budget was last not full
   bool was_tight_ = false;
 };
 

@@ -21,18 +21,23 @@ void make_long_answer(LongReads& threads, CallPtr call, Attempt attempt, Done<Re
   constexpr int64_t kBetweenTriesMs = 250;
   const bool again = give_up_ms != 0;
   if (!again) give_up_ms = Clock::system().monotonic_ms() + kPatienceMs;
+  // When memory is short, an answer beyond a connection's share waits this long before it takes what is left.
+  constexpr int64_t kModestMs = 5000;
+  const bool modest = Clock::system().monotonic_ms() < give_up_ms - kPatienceMs + kModestMs;
   CallPtr same = call;
-  auto serve = [&threads, call = std::move(call), attempt = std::move(attempt), done = std::move(done),
-                give_up_ms](const Status& turn) mutable {
+  auto serve = [&threads, call = std::move(call), attempt = std::move(attempt), done = std::move(done), give_up_ms,
+                modest](const Status& turn) mutable {
     if (!turn.ok() || call->cancelled()) return done(turn.ok() ? errors::canceled() : turn, {});
     bool drawn = true, hopeless = false;
     {
       // Memory for the message, and for the bytes that it is encoded to.
       MemoryBudget* const budget = call->memory;
       DrawnMemory memory(budget);
+      const size_t most = modest && budget != nullptr && budget->is_short() ? budget->share(SIZE_MAX) : SIZE_MAX;
       store::AnswerRoom room(store::kMaxAnswerBytes, [&] {
-        memory.stretch(2 * room.used());
-        drawn = memory.resize(2 * room.used());
+        const bool may_draw = 2 * room.used() <= most;
+        if (may_draw) memory.stretch(2 * room.used());
+        drawn = may_draw && memory.resize(2 * room.used());
         hopeless = !drawn && budget->never_fits(2 * room.used());
         call->answer_has_memory = drawn;
         return drawn && !call->cancelled();

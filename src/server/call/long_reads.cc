@@ -57,13 +57,14 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
     std::string host = network_of(read.call->peer);
     std::string caller = caller_of(*read.call);
 
-    // While the memory for clients is short, a read waits for other calls to free theirs. Not forever: what is left may
-    // still be enough for this one.
+    // While the memory for clients is used up, a read waits for other calls to free theirs. Not forever: it may need
+    // next to none.
     bool may_run() const {
       constexpr auto kPatience = std::chrono::seconds(5);
       const MemoryBudget* const memory = read.call->memory;
       if (Clock::now() < read.not_before && !read.call->cancelled()) return false;
-      return memory == nullptr || !memory->is_short() || read.call->cancelled() || Clock::now() - since > kPatience;
+      return memory == nullptr || memory->used() < memory->max() || read.call->cancelled() ||
+             Clock::now() - since > kPatience;
     }
   };
 

@@ -22,7 +22,8 @@ class SharedReads {
   // `read` calls its argument exactly once, while this object lives.
   explicit SharedReads(std::function<void(Done)> read) : read_(std::move(read)) {}
 
-  // `done` gets the result of a read that begins after this call, or "too many requests".
+  // `done` gets Ok only from a read that begins after this call. An error may be that of an earlier one, or "too many
+  // requests".
   void add(Done done) {
     std::unique_lock lock(mutex_);
     const bool begins = under_way_ < kMaxUnderWay;
@@ -38,9 +39,11 @@ class SharedReads {
       for (const Done& done : sharing) done(status);
       std::unique_lock lock(mutex_);
       std::vector<Done> next = std::exchange(waiting_, {});
-      under_way_ -= next.empty();
+      const bool goes_on = status.ok() && !next.empty();
+      under_way_ -= !goes_on;
       lock.unlock();
-      if (!next.empty()) begin(std::move(next));
+      if (goes_on) return begin(std::move(next));
+      for (const Done& done : next) done(status);  // or they would wait for two timeouts
     });
   }
 

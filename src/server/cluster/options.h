@@ -61,6 +61,7 @@ struct MemberOptions {
   // How many calls may wait for their proposal, and their bytes. Beyond either: "etcdserver: too many requests".
   size_t max_pending_calls = 1 << 16;
   size_t max_pending_bytes = 256 << 20;
+  size_t max_bytes_under_way = 16 << 20;  // see ReplicaOptions
 
   // How users' tokens are made and checked: "simple", or "jwt," and its options (server/auth/jwt.h).
   std::string auth_token = "simple";

@@ -47,16 +47,23 @@ void ProposalQueue::proposed(size_t count, raft::Term term, Kept kept) {
     Proposal& proposal = waiting_.front();
     if (kept == Kept::kYes && proposal.call != 0) {
       departed.last_call = std::max(departed.last_call, proposal.call);
+      departed.bytes += proposal.command.size();
       departed.proposals.push_back(std::move(proposal));
     }
     waiting_.pop_front();
   }
+  bytes_under_way_ += departed.bytes;
   if (!departed.proposals.empty()) under_way_.push_back(std::move(departed));
+}
+
+void ProposalQueue::drop_first_departed() {
+  bytes_under_way_ -= under_way_.front().bytes;
+  under_way_.pop_front();
 }
 
 bool ProposalQueue::term_applied(raft::Term term) {
   std::vector<Proposal> again;
-  for (; !under_way_.empty() && under_way_.front().term < term; under_way_.pop_front()) {
+  for (; !under_way_.empty() && under_way_.front().term < term; drop_first_departed()) {
     for (Proposal& proposal : under_way_.front().proposals)
       calls_.wanted(proposal.call) ? again.push_back(std::move(proposal)) : dropped_.push_back(proposal.call);
   }
@@ -67,7 +74,7 @@ bool ProposalQueue::term_applied(raft::Term term) {
 
 std::vector<uint64_t> ProposalQueue::state_replaced(raft::Term term) {
   std::vector<uint64_t> calls;
-  for (; !under_way_.empty() && under_way_.front().term <= term; under_way_.pop_front())
+  for (; !under_way_.empty() && under_way_.front().term <= term; drop_first_departed())
     for (const Proposal& proposal : under_way_.front().proposals) calls.push_back(proposal.call);
   return calls;
 }
@@ -76,7 +83,7 @@ std::vector<uint64_t> ProposalQueue::state_replaced(raft::Term term) {
 bool ProposalQueue::answered(const Departed& departed) const { return !calls_.waits(departed.last_call); }
 
 void ProposalQueue::forget_answered() {
-  while (!under_way_.empty() && answered(under_way_.front())) under_way_.pop_front();
+  while (!under_way_.empty() && answered(under_way_.front())) drop_first_departed();
 }
 
 void ProposalQueue::expire(int64_t now_ms) {
@@ -85,7 +92,11 @@ void ProposalQueue::expire(int64_t now_ms) {
     if (drops && proposal.call != 0) dropped_.push_back(proposal.call);
     return drops;
   });
-  std::erase_if(under_way_, [this](const Departed& departed) { return answered(departed); });
+  std::erase_if(under_way_, [this](const Departed& departed) {
+    const bool drops = answered(departed);
+    if (drops) bytes_under_way_ -= departed.bytes;
+    return drops;
+  });
 }
 
 std::vector<uint64_t> ProposalQueue::take_abandoned() {

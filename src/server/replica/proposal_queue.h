@@ -55,10 +55,13 @@ class ProposalQueue {
 
   // How many entries with such commands have left and are not dropped yet.
   size_t under_way() const { return under_way_.size(); }
+  // The bytes of these commands.
+  size_t bytes_under_way() const { return bytes_under_way_; }
 
  private:
   struct Departed;
   bool answered(const Departed& departed) const;
+  void drop_first_departed();
 
   struct Proposal {
     std::string command;
@@ -70,12 +73,14 @@ class ProposalQueue {
     raft::Term term;
     std::vector<Proposal> proposals;  // that callers wait for, at least one
     uint64_t last_call = 0;           // the highest of their calls
+    size_t bytes = 0;
   };
 
   const PendingCalls& calls_;
   std::deque<Proposal> waiting_;
   std::deque<Departed> under_way_;  // terms ascend
-  std::vector<uint64_t> dropped_;   // calls, until take_abandoned() returns them
+  size_t bytes_under_way_ = 0;
+  std::vector<uint64_t> dropped_;  // calls, until take_abandoned() returns them
 };
 
 }  // namespace kv::server

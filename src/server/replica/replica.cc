@@ -101,7 +101,7 @@ void Replica::advance() {
 // ---- proposals ----
 
 // Joins all waiting commands into as few entries as the limit allows. Those that can't go (no leader, no stream to it,
-// too much uncommitted) stay and are tried again the next time, until they expire.
+// too much under way) stay and are tried again the next time, until they expire.
 void Replica::propose_what_waits() {
   forget_forwarded_of_another_term();
   if (!core_.leader()) {
@@ -118,9 +118,9 @@ void Replica::propose_what_waits() {
   // Drop proposals whose clients gave up while they waited for a leader.
   if (std::exchange(held_back_, false)) proposals_.expire(now_ms_);
   bool our_turn = false;  // the last entry was full of others' commands
-  while (!forwarded_.empty() || proposals_.waits()) {
+  while (!forwarded_.empty() || own_may_go()) {
     // Neither the followers' commands nor our own may hold up the other ones.
-    const size_t share = proposals_.waits() ? options_.max_entry_bytes / 2 : options_.max_entry_bytes;
+    const size_t share = own_may_go() ? options_.max_entry_bytes / 2 : options_.max_entry_bytes;
     std::string batch;
     size_t of_others = 0;
     for (const auto& [commands, expires_ms] : forwarded_) {
@@ -129,14 +129,14 @@ void Replica::propose_what_waits() {
       ++of_others;
     }
     const size_t bytes_of_others = batch.size();
-    const size_t ours = proposals_.join(batch, options_.max_entry_bytes);
+    const size_t ours = own_may_go() ? proposals_.join(batch, options_.max_entry_bytes) : 0;
     if (!core_.propose(std::make_shared<const std::string>(std::move(batch))).ok()) return;
     forwarded_.erase(forwarded_.begin(), forwarded_.begin() + static_cast<ptrdiff_t>(of_others));
     forwarded_bytes_ -= bytes_of_others;
     proposals_.proposed(
         ours, core_.term(),
         forwards == raft::Forwards::kInTheirTerm ? ProposalQueue::Kept::kYes : ProposalQueue::Kept::kNo);
-    our_turn = ours == 0 && proposals_.waits();
+    our_turn = ours == 0 && own_may_go();
   }
 }
 
@@ -228,11 +228,13 @@ void Replica::applied(Index index, const Status& status) {
   if (failed_) return;
   applied_ = index;
   core_.applied(index);
+  const bool own_were_held = proposals_.waits() && !own_may_go();
   if (new_term_ && new_term_->first <= applied_) {
     propose_again_ |= proposals_.term_applied(std::exchange(new_term_, std::nullopt)->second);
     proposals_.expire(now_ms_);
   }
   proposals_.forget_answered();
+  propose_again_ |= own_were_held && own_may_go();
   reads_.serve(applied_);
 }
 

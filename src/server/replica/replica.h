@@ -36,8 +36,11 @@ namespace kv::server {
 struct ReplicaOptions {
   raft::CoreOptions core;
   raft::InitialState initial;
-  int64_t tick_ms = 100;              // between two calls of tick()
-  size_t max_entry_bytes = 1 << 20;   // commands joined into one log entry; a single larger one goes alone
+  int64_t tick_ms = 100;             // between two calls of tick()
+  size_t max_entry_bytes = 1 << 20;  // commands joined into one log entry; a single larger one goes alone
+  // Further commands wait while this much of the member's own is proposed and not applied. Each member holds several
+  // copies of what all members have under way, and only the one that a client asked has it in its budget.
+  size_t max_bytes_under_way = 16 << 20;
   int64_t request_timeout_ms = 7000;  // of proposals and reads that find no leader
   bool takes_part = true;             // see Replica::take_part()
   LogTruncation::Options truncation;
@@ -138,6 +141,7 @@ class Replica {
 
  private:
   // ---- proposals ----
+  bool own_may_go() const { return proposals_.waits() && proposals_.bytes_under_way() < options_.max_bytes_under_way; }
   void propose_what_waits();
   void forget_forwarded_of_another_term();
 

@@ -1,0 +1,15 @@
+// Looks at the bytes of the other side's certificates before OpenSSL decodes them. Internal.
+//
+// OpenSSL decodes every key of a chain before it checks anything. A key may bring its own curve, and one of 300 bytes
+// then takes a quarter of a second. Each attribute of a name takes twenty times its bytes.
+#pragma once
+
+#include <string_view>
+
+namespace kv::tls {
+
+// Why the body of this Certificate message (RFC 8446, 4.4.2; RFC 5246, 7.4.2) must not be decoded; null: it may be.
+// It may have 16 certificates with the keys that Go accepts in TLS: RSA, EdDSA, or uncompressed on a named curve.
+const char* refusal_of_chain(std::string_view message, bool is_tls_13);
+
+}  // namespace kv::tls
