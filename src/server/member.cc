@@ -334,6 +334,8 @@ void LocalMember::make_engine(const raft::Configuration& configuration, bool tak
   engine.request_timeout_ms = request_timeout_ms();
   engine.max_bytes_under_way = options_.max_bytes_under_way;
   engine.core.max_inflight_bytes = 4 * options_.max_bytes_under_way;
+  // Writes that time out leave the window, but stay in the log.
+  engine.core.max_uncommitted_bytes = 8 * options_.max_bytes_under_way;
   engine.core.max_cached_bytes = options_.log_cache_bytes;
   engine.truncation.snapshot_count = options_.snapshot_count;
   engine.truncation.catchup_entries = options_.snapshot_catchup_entries;

@@ -11,7 +11,7 @@ using namespace std::string_view_literals;
 constexpr int kMaxCertificates = 16;
 constexpr int kMaxElements = 100 * kMaxCertificates;  // of DER, without the contents of extensions
 
-constexpr uint8_t kBitString = 0x03, kObjectId = 0x06, kSequence = 0x30, kVersion = 0xa0;
+constexpr uint8_t kBitString = 0x03, kObjectId = 0x06, kSequence = 0x30, kSet = 0x31, kVersion = 0xa0;
 constexpr uint8_t kConstructed = 0x20, kLongTag = 0x1f;
 
 constexpr std::string_view kRsa = "\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01"sv;
@@ -64,6 +64,8 @@ bool count_elements(std::string_view bytes, int* left) {
   Cursor in(bytes);
   while (!in.empty() && --*left >= 0) {
     const Element element = in.element();
+    // OpenSSL reads a list even if its tag says that it has no parts.
+    if (element.tag == kSequence - kConstructed || element.tag == kSet - kConstructed) return false;
     if ((element.tag & kConstructed) != 0 && !count_elements(element.content, left)) return false;
   }
   return !in.failed();

@@ -129,6 +129,9 @@ class TlsAbuse(TlsCase):
     def test_so_is_one_of_many_attributes(self):
         self.refuses_on_both_ports(flight(made_up_certificate(self.public_key(), long_name(2000))), "too many parts")
 
+    def test_also_if_their_list_claims_to_have_no_parts(self):
+        self.refuses_on_both_ports(flight(made_up_certificate(self.public_key(), b"\x11" + long_name(2000)[1:])), "is malformed")
+
     def test_so_is_a_key_on_its_own_curve(self):
         def cpu_s():
             return sum(map(int, Path(f"/proc/{self.pid}/stat").read_text().split()[13:15])) / os.sysconf("SC_CLK_TCK")

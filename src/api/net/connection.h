@@ -45,6 +45,10 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
     if (state_ != State::kTalking) return 0;
     return session_->held_bytes() + static_cast<size_t>(memory_.held()) + client_->drawn_bytes.load();
   }
+  // The part of it that the client can keep for as long as it likes. Requests that wait for the server are not in it.
+  size_t lasting_bytes() const {
+    return idle_since_ms() ? held_bytes() : standing_bytes() + client_->drawn_bytes.load();
+  }
   bool has_user() const { return client_->user_seen.load(std::memory_order_relaxed); }
   void room_may_have_grown() {
     if (state_ == State::kTalking) session_->room_may_have_grown();

@@ -4,7 +4,8 @@
 // 1. Strangers, while authentication is on: connections on which no call has proved a user.
 // 2. Requests that have held much for too long. Their client sends or reads slowly, or not at all.
 // 3. The hosts with the most open requests, if those take half of the budget; then single connections with very many.
-// 4. The hosts that hold most, if the budget is exceeded all the same, or stays full for seconds.
+// 4. The hosts that hold most, if the budget is exceeded all the same.
+// 5. The hosts with the most watches and idle connections, if these keep it full for seconds.
 #pragma once
 
 #include <absl/functional/function_ref.h>
