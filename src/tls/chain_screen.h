@@ -9,7 +9,7 @@
 namespace kv::tls {
 
 // Why the body of this Certificate message (RFC 8446, 4.4.2; RFC 5246, 7.4.2) must not be decoded; null: it may be.
-// It may have 16 certificates with the keys that Go accepts in TLS: RSA, EdDSA, or uncompressed on a named curve.
+// It may have 16 certificates with these keys: RSA, EdDSA, or an uncompressed point on a named curve.
 const char* refusal_of_chain(std::string_view message, bool is_tls_13);
 
 }  // namespace kv::tls

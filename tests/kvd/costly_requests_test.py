@@ -382,6 +382,17 @@ class CostlyRequests(OneMember):
             self.member.call("/v3/kv/range", {"key": b64("k"), "range_end": b64("l")}, timeout=60)
         self.assertLess(time.monotonic() - began, 25)  # each waited 5 s
 
+    def test_watches_that_keep_the_budget_full_give_way(self):
+        def watch():
+            stream = self.stream()
+            stream.send({"create_request": {"key": b64("h" * 100_000)}})
+            return "canceled" not in stream.result()
+
+        while watch():
+            pass
+        until(lambda: "the host with the most watches" in self.member.log(), what="a closed connection")
+        until(watch, what="room for another watch")
+
     def test_steps_through_history_count_against_the_limit_of_a_transaction(self):
         for _ in range(10):
             self.member.put("k", LARGE, timeout=60)

@@ -1,4 +1,4 @@
-// Lets any number of health checks wait for a quorum with a few places in the queue of reads. So they can't crowd out
+// Lets thousands of health checks wait for a quorum with a few places in the queue of reads. So they can't crowd out
 // the clients' reads, and the queue's reserve is always enough for them.
 #pragma once
 

@@ -56,7 +56,7 @@ class FrameScanner {
     return resets;
   }
 
-  // The number of the head that has begun and not ended, counted from 1; 0: there is none. Trailers count as heads.
+  // Identifies the header block that is still arriving, or returns 0. Blocks are numbered from 1, including trailers.
   uint64_t unfinished_head() const { return in_head_ && (!head_ends_ || left_ > 0) ? heads_ : 0; }
 
  private:
