@@ -1,6 +1,6 @@
 # Code that has no threads and does I/O only through the store. The simulator runs it unchanged.
 kvd_library(kv_server_core
-  SOURCES apply/alarms.cc apply/applier.cc apply/commands.cc leases/lease_calls.cc leases/lessor.cc cluster/member_changes.cc members/identity.cc members/reconfiguration.cc replica/log_truncation.cc replica/log_write.cc members/membership.cc call/peer_calls.cc call/pending_calls.cc replica/proposal_queue.cc replica/read_queue.cc replica/replica.cc apply/request_shape.cc
+  SOURCES apply/alarms.cc apply/applier.cc apply/commands.cc leases/lease_calls.cc leases/lessor.cc cluster/member_changes.cc members/identity.cc members/reconfiguration.cc replica/log_truncation.cc replica/log_write.cc members/membership.cc call/peer_calls.cc call/pending_calls.cc replica/paced_proposals.cc replica/proposal_queue.cc replica/read_queue.cc replica/replica.cc apply/request_shape.cc
   DEPS kv_base kv_proto kv_raft_core kv_store absl::any_invocable absl::flat_hash_map
   PRIVATE_DEPS OpenSSL::Crypto absl::strings)
 

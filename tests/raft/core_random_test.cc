@@ -276,7 +276,7 @@ class Trouble {
       done = converged(leader);
     }
     ASSERT_TRUE(done) << "no agreement after the trouble was over";
-    // A read whose request was lost is abandoned after an election timeout.
+    // A read whose request was lost is asked again after an election timeout.
     for (int round = 0; round < 20 && !reads_.empty(); ++round) {
       for (const NodeId id : cluster_.ids()) cluster_.node(id).core->tick();
       ASSERT_TRUE(cluster_.stabilize());

@@ -90,6 +90,21 @@ TEST_F(ProposalQueueTest, What_its_client_has_given_up_is_not_proposed_any_more)
   EXPECT_EQ(queue_.take_abandoned(), std::vector{still_wanted});
 }
 
+TEST_F(ProposalQueueTest, Callers_take_turns_and_overdue_commands_go_last) {
+  const auto write_as = [&](const std::string& user, const std::string& key, int64_t overdue_ms) {
+    const auto client = std::make_shared<OwnCall>();
+    client->identity = {user, 1};
+    Completion ignored = [](const Status&, google::protobuf::Message*) {};
+    queue_.add(command(key), *calls_.add(1, kLate, ignored, client), 2 * overdue_ms, overdue_ms);
+  };
+  write_as("a", "oldest", 1);
+  write_as("a", "old", 2);
+  for (const char* key : {"a1", "a2", "a3"}) write_as("a", key, 100);
+  for (const char* key : {"b1", "b2"}) write_as("b", key, 100);
+  queue_.reorder(10);
+  EXPECT_EQ(propose(1), (Keys{"a1", "b1", "a2", "b2", "a3", "old", "oldest"}));
+}
+
 TEST_F(ProposalQueueTest, Joins_as_many_as_fit_and_one_whatever_its_size) {
   const std::string large(500, 'x');
   write(large);

@@ -66,6 +66,13 @@ std::vector<uint64_t> ForwardedReads::tick(uint32_t limit) {
   return expired;
 }
 
+std::vector<uint64_t> ForwardedReads::to_repeat(uint32_t ticks) const {
+  std::vector<uint64_t> numbers;
+  for (const Batch& batch : batches_)
+    if (batch.ticks % ticks == 0) numbers.push_back(batch.number);
+  return numbers;
+}
+
 std::vector<uint64_t> ForwardedReads::abandon() {
   std::vector<uint64_t> all;
   for (const Batch& batch : batches_) all.insert(all.end(), batch.ids.begin(), batch.ids.end());

@@ -50,7 +50,8 @@ class ReadRounds {
 };
 
 // On a follower. Reads are sent to the leader in numbered batches. A few batches may be in flight. One that isn't
-// answered within an election timeout is given up, because the request or its answer may have been lost.
+// answered within an election timeout is sent again, because the request or its answer may have been lost. It keeps its
+// number, because the answer may also be on a slow link.
 class ForwardedReads {
  public:
   static constexpr size_t kMaxBatches = 4;
@@ -65,6 +66,8 @@ class ForwardedReads {
   std::vector<uint64_t> answered(uint64_t number);
   // Gives up the batches that have waited for `limit` ticks and returns their reads.
   std::vector<uint64_t> tick(uint32_t limit);
+  // The numbers of the batches that have waited for a multiple of `ticks` now. After tick().
+  std::vector<uint64_t> to_repeat(uint32_t ticks) const;
   // The leader is gone. Returns all reads, to be refused.
   std::vector<uint64_t> abandon();
 

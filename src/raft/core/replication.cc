@@ -25,7 +25,8 @@ Peer Core::State::make_peer(NodeId id) const {
           .recently_active = true,
           .active_before = false,
           .told_round = 0,
-          .refused_at_match = 0};
+          .refused_at_match = 0,
+          .silent_ticks = 0};
 }
 
 Index Core::State::append_own(Leader& leader, EntryType type, Payload data) {
@@ -107,7 +108,7 @@ void Core::State::on(const Message& message, const AppendReply& reply) {
   Leader* leader = as_leader();
   Peer* peer = leader ? leader->peer(message.from) : nullptr;
   if (!peer) return;
-  peer->recently_active = true;
+  peer->answered();
   if (reply.accepted) {
     peer->refused_at_match = 0;
     if (reply.index <= log_.last()) follower_reached(*leader, *peer, reply.index);
@@ -136,7 +137,7 @@ void Core::State::on(const Message& message, const HeartbeatReply& reply) {
   Leader* leader = as_leader();
   Peer* peer = leader ? leader->peer(message.from) : nullptr;
   if (!peer || reply.read_round > leader->reads.round()) return;
-  peer->recently_active = true;
+  peer->answered();
   peer->confirmed_round = std::max(peer->confirmed_round, reply.read_round);
   // When nothing in flight has been acknowledged since the last heartbeat, an empty request finds out whether it was
   // lost: if so, the follower refuses the request.
@@ -149,7 +150,7 @@ void Core::State::on(const Message& message, const SnapshotReply& reply) {
   Leader* leader = as_leader();
   Peer* peer = leader ? leader->peer(message.from) : nullptr;
   if (!peer) return;
-  peer->recently_active = true;
+  peer->answered();
   if (!reply.installed) {
     peer->progress.snapshot_failed();
   } else if (reply.index <= log_.last()) {

@@ -13,6 +13,8 @@ constexpr uint64_t kMaxNumber = uint64_t{1} << 62;
 
 // A snapshot may take long. After this many election timeouts without an answer the leader asks again.
 constexpr uint32_t kSnapshotPatience = 10;
+// After this many election timeouts a read is refused, although the other members are heard.
+constexpr uint32_t kReadPatience = 10;
 
 // The largest accepted jump from a member's term to a received one: one election per millisecond for seven weeks.
 constexpr uint64_t kMaxLeap = 1ULL << 32;
@@ -141,7 +143,9 @@ void Core::State::tick() {
     return;
   }
   if (Follower* follower = std::get_if<Follower>(&role_)) {
-    answer_reads(follower->reads.tick(options_.election_ticks), Index(0));
+    answer_reads(follower->reads.tick(kReadPatience * options_.election_ticks), Index(0));
+    for (const uint64_t number : follower->reads.to_repeat(options_.election_ticks))
+      send(follower->leader, ReadIndexRequest{.id = number});
   }
   if (election_elapsed_ < election_timeout_) return;
   if (may_stand()) {
@@ -155,7 +159,13 @@ void Core::State::tick() {
 }
 
 void Core::State::tick_leader(Leader& leader) {
-  answer_reads(leader.reads.tick(options_.election_ticks), Index(0));
+  // While a quorum is heard, the answers to a round are only late. Those to a new round would be just as late.
+  for (Peer& peer : leader.peers) ++peer.silent_ticks;
+  const bool heard = quorum_of(configuration_, [&](NodeId id) {
+    const Peer* peer = leader.peer(id);
+    return id == options_.id || (peer && peer->silent_ticks < options_.election_ticks);
+  });
+  answer_reads(leader.reads.tick((heard ? kReadPatience : 1) * options_.election_ticks), Index(0));
   for (Peer& peer : leader.peers) peer.progress.tick(kSnapshotPatience * options_.election_ticks);
   if (leader.transferee && ++leader.transfer_elapsed >= options_.election_ticks) abort_transfer(leader);
   if (election_elapsed_ >= options_.election_ticks) {

@@ -5,6 +5,7 @@
 
 #include "base/metrics.h"
 #include "server/call/call.h"
+#include "server/call/caller_shares.h"
 #include "server/call/errors.h"
 
 namespace kv::server {
@@ -68,6 +69,12 @@ bool PendingCalls::wanted(uint64_t number) const {
   const std::lock_guard lock(mutex_);
   const auto found = calls_.find(number);
   return found != calls_.end() && !(found->second.client && found->second.client->cancelled());
+}
+
+uint64_t PendingCalls::caller(uint64_t number) const {
+  const std::lock_guard lock(mutex_);
+  const auto found = calls_.find(number);
+  return found != calls_.end() && found->second.client ? Caller(*found->second.client).number() : 0;
 }
 
 size_t PendingCalls::answer_room_bytes(uint64_t number) const {

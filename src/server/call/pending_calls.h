@@ -50,6 +50,8 @@ class PendingCalls {
   bool waits(uint64_t number) const;
   // Whether the call waits and its client has not given it up.
   bool wanted(uint64_t number) const;
+  // Caller::number() of its client (caller_shares.h). 0 if that is not known, or the call has ended.
+  uint64_t caller(uint64_t number) const;
   // How much stored data its answer may have now, by the budget for clients. 0 if it is not wanted.
   size_t answer_room_bytes(uint64_t number) const;
 

@@ -1,5 +1,6 @@
 #include "server/replica/proposal_queue.h"
 
+#include <absl/container/flat_hash_map.h>
 #include <google/protobuf/io/coded_stream.h>
 
 #include <algorithm>
@@ -21,8 +22,8 @@ void append_command(std::string& batch, std::string_view command) {
 
 }  // namespace
 
-void ProposalQueue::add(std::string&& command, uint64_t call, int64_t expires_ms) {
-  waiting_.push_back({std::move(command), call, expires_ms});
+void ProposalQueue::add(std::string&& command, uint64_t call, int64_t expires_ms, int64_t overdue_ms) {
+  waiting_.push_back({std::move(command), call, expires_ms, overdue_ms});
 }
 
 size_t ProposalQueue::join(std::string& batch, size_t max_bytes) const {
@@ -97,6 +98,22 @@ void ProposalQueue::expire(int64_t now_ms) {
     if (drops) bytes_under_way_ -= departed.bytes;
     return drops;
   });
+}
+
+void ProposalQueue::reorder(int64_t now_ms) {
+  const auto overdue = std::stable_partition(
+      waiting_.begin(), waiting_.end(), [now_ms](const Proposal& proposal) { return now_ms < proposal.overdue_ms; });
+  std::stable_sort(overdue, waiting_.end(),
+                   [](const Proposal& a, const Proposal& b) { return a.expires_ms > b.expires_ms; });
+  absl::flat_hash_map<uint64_t, size_t> bytes_by_caller;
+  for (auto proposal = waiting_.begin(); proposal != overdue; ++proposal) {
+    if (!proposal->caller) proposal->caller = calls_.caller(proposal->call);
+    size_t& bytes = bytes_by_caller[*proposal->caller];
+    proposal->bytes_before = std::exchange(bytes, bytes + proposal->command.size());
+  }
+  if (bytes_by_caller.size() < 2) return;
+  std::stable_sort(waiting_.begin(), overdue,
+                   [](const Proposal& a, const Proposal& b) { return a.bytes_before < b.bytes_before; });
 }
 
 std::vector<uint64_t> ProposalQueue::take_abandoned() {

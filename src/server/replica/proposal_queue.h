@@ -14,6 +14,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <deque>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -27,7 +28,8 @@ class ProposalQueue {
   explicit ProposalQueue(const PendingCalls& calls) : calls_(calls) {}
 
   // `call`: the number under which its client waits. 0: no client waits, and the command is lost with its leader.
-  void add(std::string&& command, uint64_t call, int64_t expires_ms);
+  // `overdue_ms`: see reorder().
+  void add(std::string&& command, uint64_t call, int64_t expires_ms, int64_t overdue_ms = INT64_MAX);
   bool waits() const { return !waiting_.empty(); }
 
   // Appends waiting commands to `batch`, a serialized kvdpb::Batch, as long as it stays within `max_bytes`. An empty
@@ -49,6 +51,10 @@ class ProposalQueue {
   void forget_answered();
   // Drops commands that have waited too long, and all that were answered. With each tick.
   void expire(int64_t now_ms);
+  // For a queue that does not drain. Callers take turns by bytes, so one caller's flood delays no other. Overdue
+  // commands go last, the one that expires first at the very end. If the oldest went first, every write would time out
+  // and still be replicated (Maurer, "Fail at Scale": adaptive LIFO).
+  void reorder(int64_t now_ms);
   // The calls whose commands were dropped without effect, and whose clients have left. The caller must end them: until
   // then they hold their place, their bytes and their turn to copy.
   std::vector<uint64_t> take_abandoned();
@@ -67,6 +73,10 @@ class ProposalQueue {
     std::string command;
     uint64_t call = 0;
     int64_t expires_ms = 0;
+    int64_t overdue_ms = 0;
+    // For reorder():
+    std::optional<uint64_t> caller = std::nullopt;
+    size_t bytes_before = 0;  // of that caller, in the queue
   };
   // The commands of one entry: in the log as a whole or not at all.
   struct Departed {

@@ -19,6 +19,13 @@ namespace {
 // Beyond that it is dropped.
 constexpr size_t kMaxForwardedBytes = 64 << 20;
 
+PacedProposals::Options pace_of(const ReplicaOptions& options) {
+  return {.max_short_bytes = options.max_entry_bytes / 64,
+          .min_window_bytes = options.max_entry_bytes / 4,
+          .max_window_bytes = options.max_bytes_under_way,
+          .span_ms = options.tick_ms * options.core.election_ticks};
+}
+
 }  // namespace
 
 Replica::Replica(const ReplicaOptions& options, const raft::LogReader& log, PendingCalls& calls, Driver& driver)
@@ -29,7 +36,7 @@ Replica::Replica(const ReplicaOptions& options, const raft::LogReader& log, Pend
       core_(options.core, options.initial, log),
       applied_(options.initial.applied),
       takes_part_(options.takes_part),
-      proposals_(calls),
+      proposals_(pace_of(options), calls),
       truncation_(options.truncation, log.first_index(), log.last_index(), options.log_bytes),
       configurations_{{options.initial.applied, options.initial.configuration}} {
   note_voters(core_.status().configuration);
@@ -82,7 +89,7 @@ void Replica::step(Message&& message) {
 }
 
 void Replica::propose(std::string&& command, uint64_t call, int64_t give_up_ms) {
-  proposals_.add(std::move(command), call, std::min(now_ms_ + options_.request_timeout_ms, give_up_ms));
+  proposals_.add(std::move(command), call, now_ms_, std::min(now_ms_ + options_.request_timeout_ms, give_up_ms));
 }
 
 void Replica::read(std::vector<ReadQueue::Ready>&& reads) {
@@ -118,9 +125,9 @@ void Replica::propose_what_waits() {
   // Drop proposals whose clients gave up while they waited for a leader.
   if (std::exchange(held_back_, false)) proposals_.expire(now_ms_);
   bool our_turn = false;  // the last entry was full of others' commands
-  while (!forwarded_.empty() || own_may_go()) {
+  while (!forwarded_.empty() || proposals_.may_go()) {
     // Neither the followers' commands nor our own may hold up the other ones.
-    const size_t share = own_may_go() ? options_.max_entry_bytes / 2 : options_.max_entry_bytes;
+    const size_t share = proposals_.may_go() ? options_.max_entry_bytes / 2 : options_.max_entry_bytes;
     std::string batch;
     size_t of_others = 0;
     for (const auto& [commands, expires_ms] : forwarded_) {
@@ -129,14 +136,14 @@ void Replica::propose_what_waits() {
       ++of_others;
     }
     const size_t bytes_of_others = batch.size();
-    const size_t ours = own_may_go() ? proposals_.join(batch, options_.max_entry_bytes) : 0;
+    const PacedProposals::Joined ours = proposals_.join(batch, options_.max_entry_bytes);
     if (!core_.propose(std::make_shared<const std::string>(std::move(batch))).ok()) return;
     forwarded_.erase(forwarded_.begin(), forwarded_.begin() + static_cast<ptrdiff_t>(of_others));
     forwarded_bytes_ -= bytes_of_others;
     proposals_.proposed(
         ours, core_.term(),
         forwards == raft::Forwards::kInTheirTerm ? ProposalQueue::Kept::kYes : ProposalQueue::Kept::kNo);
-    our_turn = ours == 0 && own_may_go();
+    our_turn = ours.empty() && proposals_.may_go();
   }
 }
 
@@ -228,13 +235,13 @@ void Replica::applied(Index index, const Status& status) {
   if (failed_) return;
   applied_ = index;
   core_.applied(index);
-  const bool own_were_held = proposals_.waits() && !own_may_go();
+  const bool could_go = proposals_.may_go();
   if (new_term_ && new_term_->first <= applied_) {
     propose_again_ |= proposals_.term_applied(std::exchange(new_term_, std::nullopt)->second);
     proposals_.expire(now_ms_);
   }
-  proposals_.forget_answered();
-  propose_again_ |= own_were_held && own_may_go();
+  proposals_.forget_answered(now_ms_);
+  propose_again_ |= !could_go && proposals_.may_go();
   reads_.serve(applied_);
 }
 
@@ -355,7 +362,7 @@ void Replica::installed(Index index) {
   note_voters(meta.configuration);
   show();
   driver_.state_replaced(meta);
-  proposals_.forget_answered();
+  proposals_.forget_answered(now_ms_);
   reads_.serve(applied_);
 }
 

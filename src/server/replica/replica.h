@@ -28,7 +28,7 @@
 #include "server/call/pending_calls.h"
 #include "server/replica/log_truncation.h"
 #include "server/replica/log_write.h"
-#include "server/replica/proposal_queue.h"
+#include "server/replica/paced_proposals.h"
 #include "server/replica/read_queue.h"
 
 namespace kv::server {
@@ -39,7 +39,8 @@ struct ReplicaOptions {
   int64_t tick_ms = 100;             // between two calls of tick()
   size_t max_entry_bytes = 1 << 20;  // commands joined into one log entry; a single larger one goes alone
   // Further commands wait while this much of the member's own is proposed and not applied. Each member holds several
-  // copies of what all members have under way, and only the one that a client asked has it in its budget.
+  // copies of what all members have under way, and only the one that a client asked has it in its budget. The window
+  // is smaller while the cluster is slow (paced_proposals.h).
   size_t max_bytes_under_way = 16 << 20;
   int64_t request_timeout_ms = 7000;  // of proposals and reads that find no leader
   bool takes_part = true;             // see Replica::take_part()
@@ -141,7 +142,6 @@ class Replica {
 
  private:
   // ---- proposals ----
-  bool own_may_go() const { return proposals_.waits() && proposals_.bytes_under_way() < options_.max_bytes_under_way; }
   void propose_what_waits();
   void forget_forwarded_of_another_term();
 
@@ -184,7 +184,7 @@ class Replica {
   int64_t write_under_way_since_ms_ = 0;
   uint64_t last_write_ = 0;
 
-  ProposalQueue proposals_;
+  PacedProposals proposals_;
   bool propose_again_ = false;
   bool held_back_ = true;  // the waiting proposals had no leader to go to
   // Proposals that followers forwarded in forwarded_term_, which this member leads, and when they expire.

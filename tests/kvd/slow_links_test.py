@@ -1,0 +1,108 @@
+#!/usr/bin/env python3
+"""Three members whose links to each other are slower than their clients' writes.
+
+usage: slow_links_test.py KVD
+"""
+import contextlib
+import os
+import socket
+import sys
+import tempfile
+import threading
+import time
+import unittest
+
+from kvd_process import Member, Refused, Unreachable, b64, free_port, until
+
+KVD = os.path.abspath(sys.argv.pop(1))
+BYTES_PER_SECOND = 2_000_000
+VALUE = os.urandom(250_000).hex()
+
+
+class SlowPort:
+    """Passes connections on to another port. Each carries BYTES_PER_SECOND in each direction."""
+
+    def __init__(self, target):
+        self.target, self.port = target, free_port()
+        self.listener = socket.create_server(("127.0.0.1", self.port))
+        threading.Thread(target=self.accept, daemon=True).start()
+
+    def accept(self):
+        with contextlib.suppress(OSError):
+            while True:
+                near, _ = self.listener.accept()
+                threading.Thread(target=self.serve, args=(near,), daemon=True).start()
+
+    def serve(self, near):
+        with near, contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", self.target)) as far:
+            threading.Thread(target=self.copy, args=(far, near), daemon=True).start()
+            self.copy(near, far)
+
+    @staticmethod
+    def copy(source, sink):
+        with contextlib.suppress(OSError):
+            sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            while data := source.recv(32 << 10):
+                sink.sendall(data)
+                time.sleep(len(data) / BYTES_PER_SECOND)
+            sink.shutdown(socket.SHUT_RDWR)
+
+    def close(self):
+        self.listener.shutdown(socket.SHUT_RDWR)
+        self.listener.close()
+
+
+class SaturatedLinks(unittest.TestCase):
+    """The writers keep 45 MB waiting. That is 22 s of a link, and a write times out after 7 s."""
+    WRITERS = 90
+
+    def setUp(self):
+        directory = self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-slow-"))
+        self.members = [Member(KVD, f"m{i}", f"{directory}/m{i}", f"{directory}/m{i}.log") for i in range(3)]
+        urls = [f"http://127.0.0.1:{self.enterContext(contextlib.closing(SlowPort(m.peer))).port}" for m in self.members]
+        initial = ",".join(f"{member.name}={url}" for member, url in zip(self.members, urls))
+        for member, url in zip(self.members, urls):
+            member.flags = [f"--initial-cluster={initial}", f"--initial-advertise-peer-urls={url}"]
+            self.addCleanup(member.start().end)
+        for member in self.members:
+            until(member.serves)
+        self.outcomes = []
+
+    def flood(self):
+        done = threading.Event()
+
+        def write(member):
+            while not done.is_set():
+                try:
+                    member.put("large", VALUE, timeout=60)
+                    self.outcomes.append("written")
+                except (Refused, Unreachable):
+                    self.outcomes.append("failed")
+
+        self.addCleanup(done.set)
+        for n in range(self.WRITERS):
+            threading.Thread(target=write, args=(self.members[n % 3],), daemon=True).start()
+
+    def wait_for_more(self, outcome, count):
+        goal = self.outcomes.count(outcome) + count
+        until(lambda: self.outcomes.count(outcome) >= goal, 60, f"{count} more {outcome}")
+
+    @staticmethod
+    def small_write(member):
+        with contextlib.suppress(Refused):
+            return member.put("small", "v")
+
+    def test_leases_end_and_writes_succeed(self):
+        member = self.members[0]
+        member.call("/v3/lease/grant", {"TTL": 10, "ID": 7})
+        member.call("/v3/kv/put", {"key": b64("leased"), "value": b64("v"), "lease": 7})
+        self.flood()
+        until(lambda: member.get("leased", serializable=True) is None, 45, "the lease's end")  # about 15 s
+        self.wait_for_more("failed", 1)
+        self.wait_for_more("written", 10)
+        for member in self.members:
+            until(lambda: self.small_write(member), 30, "a small write")
+
+
+if __name__ == "__main__":
+    unittest.main()
