@@ -231,9 +231,9 @@ class ClusterProxy final : public Proxy {
           const auto done = std::shared_ptr<void>(nullptr, [pending, then](void*) { pending->answer_memory.reset(); });
           long_answers_.post([this, &response, prefixed, pending, then, done] {
             std::string answer = std::move(pending->answer);
-            size_t fields = 0;
-            api::count_fields(*response.GetDescriptor(), answer, SIZE_MAX, &fields);
-            if (const Status room = pending->hold(2 * answer.size() + fields * kParsedFieldBytes); !room.ok())
+            const std::optional<size_t> fields = api::count_fields(*response.GetDescriptor(), answer, SIZE_MAX);
+            if (!fields) return then({Code::kInternal, "the member's answer can't be read"}, nullptr);
+            if (const Status room = pending->hold(2 * answer.size() + *fields * kParsedFieldBytes); !room.ok())
               return then(room, nullptr);
             pass_on(response, std::move(answer), prefixed, then);
           });

@@ -188,6 +188,22 @@ class Users(unittest.TestCase):
             self.assertEqual(1, done.returncode, flag)
             self.assertIn(flag[2:].split("=")[0], done.stderr, flag)
 
+    def test_a_contender_that_loses_its_rights_leaves_no_key(self):
+        member = self.member()
+        member.enable()
+        token = member.log_in()
+        first, second = ({"name": b64("lock"), "lease": member.must("/v3/lease/grant", {"TTL": 600}, token)["ID"]} for _ in "12")
+        held = member.must("/v3/lock/lock", first, token)["key"]
+        keys = lambda: member.must("/v3/kv/range", {"key": b64("lock/"), "range_end": b64("lock0")}, token).get("kvs", [])
+        waiter = self.enterContext(contextlib.closing(http.client.HTTPConnection("127.0.0.1", member.port, timeout=60)))
+        waiter.request("POST", "/v3/lock/lock", json.dumps(second), {"Authorization": token})
+        until(lambda: len(keys()) == 2)
+        member.must("/v3/auth/user/changepw", {"name": "root", "password": "another"}, token)
+        token = member.log_in("another")
+        member.must("/v3/lock/unlock", {"key": held}, token)
+        self.assertNotEqual(waiter.getresponse().status, 200)
+        until(lambda: not keys(), 30, "the removal of its key")
+
     def test_a_backup_is_judged_when_its_request_arrives(self):
         member = self.member()
         member.must("/v3/auth/user/add", {"name": "eve", "password": PASSWORD})
@@ -409,6 +425,27 @@ class MembersBehind(unittest.TestCase):
         valve = self.stall_late_member()
         self.read_as_a_stranger(self.late, valve.opened.set,
                                 [("POST", "/v3/lease/keepalive", {"ID": 7}), ("POST", "/v3/lease/timetolive", {"ID": 7})])
+
+    def test_a_role_that_was_just_granted_is_not_denied(self):
+        def send(member, path, body, token=""):
+            connection = self.enterContext(contextlib.closing(http.client.HTTPConnection("127.0.0.1", member.client, timeout=60)))
+            connection.request("POST", "/v3/auth/" + path, json.dumps(body), {"Authorization": token})
+            return connection
+
+        valve = self.stall_late_member()
+        valve.opened.set()
+        first = self.others[0]
+        log_in = lambda name: first.call("/v3/auth/authenticate", {"name": name, "password": PASSWORD})["token"]
+        root = log_in("root")
+        self.assertEqual(send(first, "user/add", {"name": "u", "password": PASSWORD}, root).getresponse().status, 200)
+        user = log_in("u")
+        until(lambda: send(self.late, "role/list", {}, user).getresponse().status == 403)
+        valve.opened.clear()
+        self.assertEqual(send(first, "user/grant", {"user": "u", "role": "root"}, root).getresponse().status, 200)
+        early = send(self.late, "role/list", {}, user)
+        self.late.health("?serializable=true")  # so that it has read the call
+        valve.opened.set()
+        self.assertEqual(early.getresponse().status, 200)
 
     def test_a_new_member_is_still_new_after_a_restart_on_the_way(self):
         valve = self.stall_late_member()

@@ -148,11 +148,24 @@ class CostlyRequests(OneMember):
                     kind = start[3]
                     frames.read(int.from_bytes(start[:3], "big"))
 
-    def test_a_transaction_with_an_unknown_field_is_not_held_twice(self):
+    def test_a_million_empty_parts_are_not_parsed(self):
         before = self.peak_mib()
         body = gzip.compress(b"\x0a\0" * 1_000_000 + field(15, bytes(400)))
         self.send_unread("/etcdserverpb.KV/Txn", [body], compressed=True).wait_for_refusals(1)
-        self.assertLess(self.peak_mib() - before, 170)  # its compares take 110 when they are parsed
+        self.assertLess(self.peak_mib() - before, 30)  # its compares take 110 when they are parsed
+
+    def test_nor_are_they_in_a_message_that_is_longer_than_the_one_around_it(self):
+        before = self.peak_mib()
+        nested = field(4, field(15, bytes(3)) + b"\x0a\0" * 1_000_000)
+        body = gzip.compress(b"\x12\x06" + nested)  # the operation ends within the unknown field
+        self.send_unread("/etcdserverpb.KV/Txn", [body], compressed=True).wait_for_refusals(1)
+        self.assertLess(self.peak_mib() - before, 30)
+
+    def test_a_million_empty_parts_in_json_are_not_parsed(self):
+        before = self.peak_mib()
+        with self.assertRaisesRegex(Refused, "too many parts"):
+            self.member.call("/v3/kv/txn", {"compare": [{}] * 1_000_000}, timeout=60)
+        self.assertLess(self.peak_mib() - before, 30)
 
     def test_the_keys_of_answered_calls_count_until_the_answer_is_sent(self):
         self.send_one_by_one("/etcdserverpb.KV/Range", gzip.compress(field(1, bytes(1_400_000))), compressed=True)

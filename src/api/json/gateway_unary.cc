@@ -1,10 +1,12 @@
 // A unary call of the gateway: the whole body, one answer.
+#include <algorithm>
 #include <string>
 #include <utility>
 
 #include "api/json/http_call.h"
 #include "api/json/json_reader.h"
 #include "api/json/json_writer.h"
+#include "api/net/io/parse_thread.h"
 #include "api/outcome.h"
 #include "base/check.h"
 #include "base/free_memory.h"
@@ -15,6 +17,15 @@ namespace {
 
 // JSON takes some 10 ns per byte to parse. Beyond this size the I/O thread must serve others meanwhile.
 constexpr size_t kReadAtOnceBytes = 64 << 10;
+
+// About how much memory a body will take when it is parsed, without the contents of its strings. An object may become a
+// message, and any other item a string. Keys and values are base64, which has neither braces nor commas.
+size_t parsed_json_bytes(std::string_view body) {
+  constexpr size_t kMessageBytes = 96;
+  constexpr size_t kItemBytes = 24;
+  return kMessageBytes * static_cast<size_t>(std::count(body.begin(), body.end(), '{')) +
+         kItemBytes * static_cast<size_t>(std::count(body.begin(), body.end(), ','));
+}
 
 class UnaryCall final : public CallContext, public std::enable_shared_from_this<UnaryCall> {
  public:
@@ -107,6 +118,9 @@ class UnaryCall final : public CallContext, public std::enable_shared_from_this<
 
   void read_now() {
     const Row& row = *call_.method.row;
+    if (body_.size() > kReadAtOnceBytes) {
+      if (const Status room = room_to_parse(memory, parsed_json_bytes(body_)); !room.ok()) return answer(room);
+    }
     MessagePtr request(row.request_prototype->New());
     if (const Status bad = read_first_json(body_, *request); !bad.ok()) return answer(bad);
     free_memory(body_);

@@ -8,6 +8,7 @@
 #include "api/net/grpc_stream_call.h"
 #include "api/net/grpc_unary_call.h"
 #include "api/net/io/block_pool.h"
+#include "api/net/io/parse_thread.h"
 #include "base/check.h"
 #include "base/system/urgent_work.h"
 
@@ -201,7 +202,8 @@ size_t GrpcCall::most_gzip_bytes() const {
   return thread_->is_current() ? 64 << 10 : 4 << 20;
 }
 
-Result<MessagePtr> GrpcCall::parse(const FrameReader::Frame& frame, size_t max_inflated, size_t max_fields) const {
+Result<MessagePtr> GrpcCall::parse(const FrameReader::Frame& frame, size_t max_inflated, size_t max_fields,
+                                   const MemoryBudget* budget) const {
   MessagePtr message(method_.row->request_prototype->New());
   std::string inflated;
   std::string_view bytes = frame.payload;
@@ -214,15 +216,22 @@ Result<MessagePtr> GrpcCall::parse(const FrameReader::Frame& frame, size_t max_i
     inflated = *std::move(result);
     bytes = inflated;
   }
+  const google::protobuf::Descriptor& type = *message->GetDescriptor();
+  const auto invalid = [&type] {
+    return Status(Code::kInternal, "grpc: error unmarshalling request: not a valid " + type.full_name());
+  };
   if (bytes.size() > max_fields) {
-    size_t fields = 0;
-    count_fields(*message->GetDescriptor(), bytes, max_fields, &fields);
-    if (fields > max_fields) return Status(Code::kResourceExhausted, "grpc: a message of a stream has too many fields");
+    const std::optional<size_t> fields = count_fields(type, bytes, max_fields);
+    if (!fields) return invalid();
+    if (*fields > max_fields)
+      return Status(Code::kResourceExhausted, "grpc: a message of a stream has too many fields");
   }
-  if (!message->ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
-    return Status(Code::kInternal,
-                  "grpc: error unmarshalling request: not a valid " + message->GetDescriptor()->full_name());
+  if (budget != nullptr && bytes.size() > ParseThread::kFromBytes) {
+    const std::optional<size_t> needed = parsed_bytes(type, bytes);
+    if (!needed) return invalid();
+    KV_RETURN_IF_ERROR(room_to_parse(budget, *needed));
   }
+  if (!message->ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) return invalid();
   method_.received->add();
   method_.received_bytes->add(bytes.size());
   return without_unknown_fields(std::move(message), bytes.size());

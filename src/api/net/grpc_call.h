@@ -52,9 +52,10 @@ class GrpcCall : public Http2Stream, protected Timer {
   size_t max_response_bytes() const { return max_response_bytes_; }
 
   // On the I/O thread, as all below.
-  // `max_inflated`: for a message that arrives compressed. `max_fields`: nested ones count too.
+  // `max_inflated`: for a message that arrives compressed. `max_fields`: nested ones count too. `budget`: see
+  // room_to_parse().
   Result<MessagePtr> parse(const FrameReader::Frame& frame, size_t max_inflated = SIZE_MAX,
-                           size_t max_fields = SIZE_MAX) const;
+                           size_t max_fields = SIZE_MAX, const MemoryBudget* budget = nullptr) const;
   void send_headers(const CallContext& context);
   // Instead of headers, a body and trailers.
   void send_trailers_only(const CallContext& context, const Status& status);

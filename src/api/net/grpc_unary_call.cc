@@ -118,7 +118,8 @@ void GrpcUnaryCall::ask_gate() {
 void GrpcUnaryCall::read_request() {
   const auto read = [](GrpcUnaryCall& call) {
     const Unread unread = *std::exchange(call.unread_, std::nullopt);
-    Result<MessagePtr> message = call.parse({.compressed = unread.compressed, .payload = unread.payload});
+    Result<MessagePtr> message =
+        call.parse({.compressed = unread.compressed, .payload = unread.payload}, SIZE_MAX, SIZE_MAX, call.memory);
     if (!message.ok()) return call.finish(message.status(), nullptr);
     call.request_ = *std::move(message);
     call.hand_over();

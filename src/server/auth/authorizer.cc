@@ -48,16 +48,18 @@ void Authorizer::admit(CallPtr call, Right right, absl::AnyInvocable<void(Status
   if (right == Right::kOpen) return admitted(Status());
   if (call->token.empty() && !call->basic.empty())
     return admit_by_password(std::move(call), right, std::move(admitted));
+  Status judged;
   if (!is_ahead(*call)) {
-    // In a separate step, because `admitted` may release the call.
-    Status judged = judge(*call, right);
-    return admitted(std::move(judged));
+    judged = judge(*call, right);
+    // A proved user may have been added, or given the role, in an entry that this member has not applied yet.
+    const bool may_be_early = judged == store::permission_denied_error() || judged == store::user_not_found_error();
+    if (!may_be_early || call->identity.nobody()) return admitted(std::move(judged));
   }
   // Once this member has applied everything committed by now, it knows the token, whose entry was committed earlier.
   // One confirmation serves all waiting calls, so a made-up token costs no more than a linearizable read.
   auto shared = std::make_shared<absl::AnyInvocable<void(Status)>>(std::move(admitted));
-  confirm_(*call, [this, call, right, shared](const Status& confirmed) {
-    (*shared)(confirmed.ok() ? judge(*call, right) : confirmed);
+  confirm_(*call, [this, call, right, shared, judged](const Status& confirmed) {
+    (*shared)(confirmed.ok() ? judge(*call, right) : judged.ok() ? confirmed : judged);
   });
 }
 

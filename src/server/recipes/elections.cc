@@ -208,7 +208,7 @@ void Elections::campaign(CallPtr call, std::unique_ptr<CampaignRequest> request,
 void Elections::campaign_on(const CallPtr& call, const CampaignRequest& request, Claimed claimed,
                             Done<CampaignResponse> done) {
   const Claim claim = claimed.claim;
-  if (claimed.is_new || claimed.value_there == request.value())
+  if (claimed.claim.is_own || claimed.value_there == request.value())
     return wait_to_lead(member_, call, request.name(), claim, claimed.header, std::move(done));
   // It already contends, with another value.
   member_.txn(call, proclamation(claim.key, claim.revision, claim.lease, request.value()),

@@ -90,15 +90,16 @@ void put_claim(Member& member, CallPtr call, Claim claim, const std::string& val
   member.txn(std::move(call), std::move(txn),
              [&member, claimant, claim = std::move(claim), next = std::move(next)](Status status,
                                                                                    TxnResponse&& response) mutable {
-               Claimed claimed{.claim = std::move(claim), .is_new = response.succeeded()};
+               Claimed claimed{.claim = std::move(claim)};
+               claimed.claim.is_own = response.succeeded();
                if (!status.ok()) {
                  claimed.claim.revision = response.header().revision();
-                 if (claimed.is_new) withdraw(member, *claimant, claimed.claim);  // the claimant left meanwhile
+                 if (claimed.claim.is_own) withdraw(member, *claimant, claimed.claim);  // the claimant left meanwhile
                  return next(std::move(status), std::move(claimed));
                }
                claimed.header = response.header();
                claimed.claim.revision = response.header().revision();
-               if (!claimed.is_new) {
+               if (!claimed.claim.is_own) {
                  const auto& there = response.responses(0).response_range().kvs(0);
                  claimed.claim.revision = there.create_revision();
                  claimed.value_there = there.value();
@@ -113,8 +114,14 @@ void withdraw(Member& member, const CallContext& call, const Claim& claim) {
   auto txn = std::make_unique<TxnRequest>();
   *txn->add_compare() = created_at(claim.key, claim.revision);
   txn->add_success()->mutable_request_delete_range()->set_key(claim.key);
-  // If this fails, the key is removed with its lease.
-  member.txn(OwnCall::on_behalf_of(call), std::move(txn), [](const Status&, TxnResponse&&) {});
+  // The caller may have lost its rights while it waited, and its key would then keep the lock from all others. If the
+  // member fails too, the key is removed with its lease.
+  auto again = claim.is_own ? std::make_unique<TxnRequest>(*txn) : nullptr;
+  member.txn(OwnCall::on_behalf_of(call), std::move(txn),
+             [&member, again = std::move(again)](const Status& status, TxnResponse&&) mutable {
+               if (!again || status.ok() || status.code() == Code::kUnavailable) return;
+               member.txn(OwnCall::of_member(), std::move(again), [](const Status&, TxnResponse&&) {});
+             });
 }
 
 // ---- Turn ----

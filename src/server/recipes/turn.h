@@ -27,6 +27,7 @@ struct Claim {
   std::string key;
   int64_t revision = 0;  // that created the key; the holder's fencing token
   int64_t lease = 0;
+  bool is_own = false;  // this call created the key
 
   static Claim of(std::string_view name, int64_t lease);
 };
@@ -62,7 +63,6 @@ void with_lease(Member& member, CallPtr call, int64_t lease, absl::AnyInvocable<
 // `value_there`: the existing key's value. If the call is cancelled meanwhile, the claim is withdrawn.
 struct Claimed {
   Claim claim;
-  bool is_new = false;
   std::string value_there;
   int64_t owner_revision = 0;
   etcdserverpb::ResponseHeader header;
@@ -71,7 +71,7 @@ void put_claim(Member& member, CallPtr call, Claim claim, const std::string& val
                absl::AnyInvocable<void(Status, Claimed)> next);
 
 // Deletes the claim's key if it is still the one that was put. For a contender that is gone with its `call`, so it uses
-// a call of the member's own, with the contender's rights.
+// a call of the member's own, with the contender's rights. A key that the call created is deleted even without them.
 void withdraw(Member& member, const CallContext& call, const Claim& claim);
 
 // Waits until no older key is left. `over` is called once, from any thread: with the header of a read that found the

@@ -7,6 +7,13 @@
 
 namespace kv::api {
 
+Status room_to_parse(const MemoryBudget* budget, size_t parsed_bytes) {
+  constexpr size_t kAlwaysBytes = 16 << 20;
+  if (parsed_bytes <= kAlwaysBytes || budget == nullptr || parsed_bytes <= budget->share(SIZE_MAX)) return {};
+  return {Code::kResourceExhausted,
+          "etcdserver: the request has too many parts for --memory-budget: send fewer at a time"};
+}
+
 ParseThread::~ParseThread() { stop(); }
 
 uint64_t ParseThread::push(const Caller& caller, Work work) {

@@ -18,8 +18,15 @@
 #include <unordered_map>
 
 #include "accept/by_origin.h"
+#include "base/memory_budget.h"
+#include "base/status.h"
 
 namespace kv::api {
+
+// Whether a request may be parsed that will take about `parsed_bytes`. Up to 16 MiB it always may, which is enough for
+// a transaction of 30,000 operations. A larger one must fit into one connection's share of `budget` (null: no
+// limit), or the result is ResourceExhausted.
+Status room_to_parse(const MemoryBudget* budget, size_t parsed_bytes);
 
 class ParseThread {
  public:

@@ -233,25 +233,69 @@ std::string FrameReader::take(const Frame& frame) {
   return payload;
 }
 
-void count_fields(const google::protobuf::Descriptor& type, std::string_view bytes, size_t most, size_t* fields) {
+namespace {
+
+// Calls `visit(field, value)` for each field of an encoded message, also nested ones. `field` is null for an unknown
+// field, and for all that are not length-delimited. Stops and returns false when `visit` does, or at invalid bytes.
+template <typename Visit>
+bool visit_fields(const google::protobuf::Descriptor& type, std::string_view bytes, Visit& visit, int depth = 0) {
   using Wire = google::protobuf::internal::WireFormatLite;
   google::protobuf::io::CodedInputStream in(reinterpret_cast<const uint8_t*>(bytes.data()),
                                             static_cast<int>(bytes.size()));
-  for (uint32_t tag = in.ReadTag(); tag != 0 && ++*fields <= most; tag = in.ReadTag()) {
+  if (depth > in.GetDefaultRecursionLimit()) return false;
+  int groups = 0;  // that are open; all their fields are unknown
+  while (static_cast<size_t>(in.CurrentPosition()) < bytes.size()) {
+    const uint32_t tag = in.ReadTag();
     const Wire::WireType kind = Wire::GetTagWireType(tag);
-    if (kind == Wire::WIRETYPE_START_GROUP || kind == Wire::WIRETYPE_END_GROUP) continue;
     if (kind != Wire::WIRETYPE_LENGTH_DELIMITED) {
-      if (!Wire::SkipField(&in, tag)) return;
+      if (tag == 0 || !visit(nullptr, {})) return false;
+      if (kind == Wire::WIRETYPE_START_GROUP) {
+        ++groups;
+      } else if (kind == Wire::WIRETYPE_END_GROUP ? --groups < 0 : !Wire::SkipField(&in, tag)) {
+        return false;
+      }
       continue;
     }
     int size = 0;
-    if (!in.ReadVarintSizeAsInt(&size)) return;
+    if (!in.ReadVarintSizeAsInt(&size)) return false;
     const auto value = bytes.substr(static_cast<size_t>(in.CurrentPosition()), static_cast<size_t>(size));
-    const auto* const field = type.FindFieldByNumber(Wire::GetTagFieldNumber(tag));
-    if (field != nullptr && field->is_packable()) *fields += value.size();
-    if (field != nullptr && field->message_type() != nullptr) count_fields(*field->message_type(), value, most, fields);
-    if (!in.Skip(size)) return;
+    const auto* const field = groups > 0 ? nullptr : type.FindFieldByNumber(Wire::GetTagFieldNumber(tag));
+    if (!in.Skip(size) || !visit(field, value)) return false;
+    const auto* const nested = field != nullptr ? field->message_type() : nullptr;
+    if (nested != nullptr && !visit_fields(*nested, value, visit, depth + 1)) return false;
   }
+  return groups == 0;
+}
+
+}  // namespace
+
+std::optional<size_t> count_fields(const google::protobuf::Descriptor& type, std::string_view bytes, size_t most) {
+  size_t fields = 0;
+  auto count = [&](const google::protobuf::FieldDescriptor* field, std::string_view value) {
+    fields += 1 + (field != nullptr && field->is_packable() ? value.size() : 0);
+    return fields <= most;
+  };
+  if (!visit_fields(type, bytes, count) && fields <= most) return std::nullopt;
+  return fields;
+}
+
+std::optional<size_t> parsed_bytes(const google::protobuf::Descriptor& type, std::string_view bytes) {
+  constexpr size_t kObjectBytes = 40;  // an empty string or message, and the pointer to it
+  constexpr size_t kFieldBytes = 8;
+  size_t sum = 0;
+  auto add = [&](const google::protobuf::FieldDescriptor* field, std::string_view value) {
+    if (field == nullptr) {
+      sum +=
+          2 * kFieldBytes + (value.data() != nullptr ? kObjectBytes : 0);  // the parser keeps unknown fields in a list
+    } else if (const auto* const nested = field->message_type()) {
+      sum += kObjectBytes + kFieldBytes * static_cast<size_t>(nested->field_count());
+    } else {
+      sum += kObjectBytes + (field->is_packable() ? kFieldBytes * value.size() : 0);
+    }
+    return true;
+  };
+  if (!visit_fields(type, bytes, add)) return std::nullopt;
+  return sum;
 }
 
 }  // namespace kv::api

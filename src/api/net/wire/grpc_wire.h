@@ -87,7 +87,12 @@ class FrameReader {
   bool delivered_ = false;  // buffer_ holds what the last next() returned
 };
 
-// Counts the fields of an encoded message, also nested ones, until they are too many. The parser reports wrong bytes.
-void count_fields(const google::protobuf::Descriptor& type, std::string_view bytes, size_t most, size_t* fields);
+// Both return nullopt for invalid bytes. Don't parse those: protobuf builds a nested message before it notices that the
+// message is longer than the one around it.
+//
+// Counts the fields of an encoded message, also nested ones, until they are more than `most`.
+std::optional<size_t> count_fields(const google::protobuf::Descriptor& type, std::string_view bytes, size_t most);
+// About how much memory an encoded message will take when it is parsed, without the contents of its strings.
+std::optional<size_t> parsed_bytes(const google::protobuf::Descriptor& type, std::string_view bytes);
 
 }  // namespace kv::api
