@@ -174,6 +174,10 @@ void Nemesis::ask_for_change() {
   SimNode* const node = pick_running();
   if (!node || node->paused()) return;
   const raft::Configuration& now = node->state().applied().configuration;
+  if (cluster_->options().nemesis.starts_members_soon) {
+    for (const auto* members : {&now.voters, &now.learners})
+      for (const NodeId id : *members) cluster_->ensure_node(id);
+  }
   kvdpb::MembershipRequest request;
   const uint64_t kind = random_.below(5);
   if (kind >= 3 && cluster_->has_fresh_id()) {

@@ -185,12 +185,21 @@ SimOptions draw_options(const SimOptions& given) {
     options.nemesis.member_us = options.tick_us * 4;
     options.nemesis.empty_disk_us = 0;
     options.nemesis.weak_moments = true;
+    if (given.nodes == 0) options.voters = std::max(options.voters, 3u);
+    options.spares += 15;
+    options.nemesis.starts_members_soon = options.broken != Break::kTakeAllForStarted;
+    // Other calls and long outages would use up the run's steps.
+    options.clients.write_us = options.clients.read_us = options.tick_us * 8;
+    options.nemesis.crash_all_us = options.nemesis.pause_us = 0;
+    options.nemesis.partition_us = options.tick_us * 10;
+    options.nemesis.partitioned_for_us = options.tick_us * 2;
+    options.network.drop_ppm = 0;
+    options.network.delay_us = {100, options.tick_us / 4};
   }
   if (behind) {
     // Leaders must change while members are behind.
     options.nemesis.transfer_us = options.tick_us * 8;
     options.node.apply_us = {1, 20 * options.tick_us};
-    options.spares += 15;
   }
   // No member returns under an old id.
   if (options.nemesis.changes_by_rules && options.nemesis.member_us != 0) options.spares += 5;

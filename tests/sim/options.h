@@ -23,13 +23,13 @@ struct NodeOptions {
   SimDisk::Visibility visibility = SimDisk::Visibility::kAtWrite;
   Range sync_us{100, 3'000};
   Range apply_us{20, 500};
-  Range drain_us{0, 0};               // from an input to the Ready that it causes; 0: immediately
-  size_t max_entry_bytes = 1 << 20;   // of joined commands
+  Range drain_us{0, 0};              // from an input to the Ready that it causes; 0: immediately
+  size_t max_entry_bytes = 1 << 20;  // of joined commands
   int64_t request_timeout_ms = 5'000;
   server::LogTruncation::Options truncation;
-  size_t apply_entries_max = 16;      // per batch
-  uint64_t flush_ppm = 100'000;       // of the state machine, after each batch
-  bool acknowledge_each = false;      // persisted() for each Ready, or for the last of a sync only
+  size_t apply_entries_max = 16;  // per batch
+  uint64_t flush_ppm = 100'000;   // of the state machine, after each batch
+  bool acknowledge_each = false;  // persisted() for each Ready, or for the last of a sync only
 };
 
 // Mean times between faults of one kind, over the whole cluster; 0: never.
@@ -49,7 +49,8 @@ struct NemesisOptions {
   Range snapshot_transfer_us{500, 20'000};
   uint64_t member_us = 0;  // membership changes
   bool joint_changes = false;
-  bool changes_by_rules = false;  // requested as an operator does; else the leader's core accepts any
+  bool changes_by_rules = false;     // requested as an operator does; else the leader's core accepts any
+  bool starts_members_soon = false;  // also those whose addition was not answered, which block further changes
   uint64_t transfer_us = 0;
   uint64_t campaign_us = 0;
   uint64_t step_down_us = 0;

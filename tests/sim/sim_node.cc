@@ -122,6 +122,7 @@ void SimNode::run() {
   options.max_entry_bytes = options_.max_entry_bytes;
   // In some runs commands wait for those that are under way.
   if (options.max_entry_bytes % 8 == 2) options.max_bytes_under_way = options.max_entry_bytes / 8 + 1;
+  if (options.max_entry_bytes % 8 == 3) options.min_bytes_under_way = options.max_entry_bytes / 8;
   options.request_timeout_ms = options_.request_timeout_ms;
   options.truncation = options_.truncation;
   const SnapshotMeta& applied = state_->applied();

@@ -21,7 +21,7 @@ constexpr size_t kMaxForwardedBytes = 64 << 20;
 
 PacedProposals::Options pace_of(const ReplicaOptions& options) {
   return {.max_short_bytes = options.max_entry_bytes / 64,
-          .min_window_bytes = options.max_entry_bytes / 4,
+          .min_window_bytes = options.min_bytes_under_way,
           .max_window_bytes = options.max_bytes_under_way,
           .span_ms = options.tick_ms * options.core.election_ticks};
 }

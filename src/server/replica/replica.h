@@ -42,6 +42,7 @@ struct ReplicaOptions {
   // copies of what all members have under way, and only the one that a client asked has it in its budget. The window
   // is smaller while the cluster is slow (paced_proposals.h).
   size_t max_bytes_under_way = 16 << 20;
+  size_t min_bytes_under_way = 256 << 10;
   int64_t request_timeout_ms = 7000;  // of proposals and reads that find no leader
   bool takes_part = true;             // see Replica::take_part()
   LogTruncation::Options truncation;
