@@ -51,6 +51,7 @@ struct ProxyFlags {
   size_t memory_budget = 0;
   std::string cors = "*";
   std::string host_whitelist = "*";
+  bool insecure_discovery = false;
   bool debug = false;
 
   std::string cert;
@@ -107,6 +108,8 @@ void declare_proxy(CLI::App& start, ProxyFlags& f) {
   start.get_option("--memory-budget")->transform(in_bytes);
   add("--cors", f.cors, "origins whose web pages may read answers and write, separated by commas; *: all");
   add("--host-whitelist", f.host_whitelist, "host names to accept in plain HTTP requests, separated by commas; *: all");
+  start.add_flag("--insecure-discovery", f.insecure_discovery,
+                 "use SRV records without TLS, although --cacert or --cert is given");
   start.add_flag("--debug", f.debug, "log more");
   start.add_option("--experimental-leasing-prefix", f.leasing_prefix)->group("")->take_last();
 }
@@ -116,8 +119,8 @@ std::vector<const CLI::Option*> declare_without_effect(CLI::App& start, ProxyFla
   for (const char* name :
        {"--endpoints-auto-sync-interval", "--dial-keepalive-time", "--dial-keepalive-timeout", "--max-recv-bytes"})
     options.push_back(start.add_option(name, f.unused)->group("")->take_last());
-  for (const char* name : {"--insecure-discovery", "--permit-without-stream", "--enable-pprof",
-                           "--experimental-serializable-ordering", "--experimental-enable-grpc-logging"})
+  for (const char* name : {"--permit-without-stream", "--enable-pprof", "--experimental-serializable-ordering",
+                           "--experimental-enable-grpc-logging"})
     options.push_back(start.add_flag(name, f.unused_switch)->group(""));
   return options;
 }
@@ -129,13 +132,17 @@ Result<Proxy::Options> proxy_options(const ProxyFlags& f) {
   if (!f.discovery_srv.empty()) {
     cluster.endpoints.clear();
     const std::string service = f.discovery_srv_name.empty() ? "" : "-" + f.discovery_srv_name;
+    // DNS is not authenticated. A false plain record would get the clients' passwords.
+    const bool needs_tls = (!f.cacert.empty() || !f.cert.empty()) && !f.insecure_discovery;
     for (const auto& [kind, scheme] :
          {std::pair("_etcd-client-ssl", "https://"), std::pair("_etcd-client", "http://")}) {
+      if (needs_tls && scheme == std::string_view("http://")) continue;
       for (const kv::SrvRecord& record : kv::look_up_srv(kind + service + "._tcp." + f.discovery_srv))
         cluster.endpoints.push_back(scheme + record.host + ":" + std::to_string(record.port));
     }
     if (cluster.endpoints.empty())
-      return Status(kv::Code::kUnavailable, "--discovery-srv: DNS has no SRV records for clients there");
+      return Status(kv::Code::kUnavailable, std::string("--discovery-srv: DNS has no SRV records for clients there") +
+                                                (needs_tls ? " that use TLS" : ""));
   }
   cluster.tls = {
       .ca_file = f.cacert, .cert_file = f.cert, .key_file = f.key, .insecure_skip_verify = f.insecure_skip_tls_verify};

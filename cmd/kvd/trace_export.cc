@@ -14,10 +14,18 @@ namespace {
 constexpr std::chrono::seconds kTimeout{3};
 const std::string kMethod = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
 
+// The answer is not read. gRPC would inflate it before it checks its size.
+grpc::ChannelArguments short_answers() {
+  grpc::ChannelArguments arguments;
+  arguments.SetMaxReceiveMessageSize(64 << 10);
+  arguments.SetInt(GRPC_ARG_ENABLE_PER_MESSAGE_DECOMPRESSION, 0);
+  return arguments;
+}
+
 class Collector {
  public:
   explicit Collector(const std::string& address)
-      : stub_(grpc::CreateChannel(address, grpc::InsecureChannelCredentials())) {}
+      : stub_(grpc::CreateCustomChannel(address, grpc::InsecureChannelCredentials(), short_answers())) {}
 
   // Called by the tracer's thread alone.
   kv::Status send(const std::string& request) {

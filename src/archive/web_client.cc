@@ -3,6 +3,7 @@
 #include <boost/asio/connect.hpp>
 #include <boost/asio/io_context.hpp>
 #include <boost/asio/ip/tcp.hpp>
+#include <boost/asio/read_until.hpp>
 #include <boost/asio/ssl.hpp>
 #include <boost/beast/core.hpp>
 #include <boost/beast/http.hpp>
@@ -11,6 +12,7 @@
 #include <algorithm>
 #include <array>
 #include <cctype>
+#include <stdexcept>
 #include <utility>
 
 namespace kv::archive {
@@ -26,6 +28,7 @@ using Tls = beast::ssl_stream<beast::tcp_stream>;
 
 constexpr size_t kPieceBytes = 256 << 10;
 constexpr size_t kMaxKeptBodyBytes = 8 << 20;  // a page of an S3 listing has less than 2 MiB
+constexpr size_t kMaxHeadBytes = 32 << 10;
 constexpr size_t kMaxUnparsedBytes = 1 << 20;  // Beast limits neither the header of a chunk nor the trailer
 
 // Beast's time limits work only for asynchronous steps, so each step is one, and is waited for.
@@ -138,8 +141,15 @@ class Exchange {
     http::response_parser<http::buffer_body> parser;
     parser.body_limit(boost::none);
     if (request_.method == "HEAD") parser.skip(true);
-    error_code error =
-        steps_.run(lowest, [&](auto done) { http::async_read_header(stream, buffer, parser, std::move(done)); });
+    // Beast's limit holds for each piece of a head that it is given, so it gets the head in one piece.
+    std::string head;
+    error_code error = steps_.run(lowest, [&](auto done) {
+      asio::async_read_until(stream, asio::dynamic_buffer(head, kMaxHeadBytes), "\r\n\r\n", std::move(done));
+    });
+    if (error == asio::error::not_found) return too_long();
+    if (error) return failed(error);
+    buffer.commit(asio::buffer_copy(buffer.prepare(head.size()), asio::buffer(head)));
+    error = steps_.run(lowest, [&](auto done) { http::async_read_header(stream, buffer, parser, std::move(done)); });
     if (error) return failed(error);
     WebAnswer answer;
     answer.status = static_cast<int>(parser.get().result_int());
@@ -184,7 +194,11 @@ std::string host_header(const Url& server) {
 
 Result<WebAnswer> ask_web(const Url& server, const WebRequest& request, const TakeBody* take,
                           std::chrono::seconds patience, const std::atomic<bool>* cancel) {
-  return Exchange(server, request, take, patience, cancel).run();
+  try {
+    return Exchange(server, request, take, patience, cancel).run();
+  } catch (const std::length_error&) {  // Beast throws for a trailer field of 64 KiB
+    return Status(Code::kResourceExhausted, server.authority() + ": the answer is too long");
+  }
 }
 
 }  // namespace kv::archive

@@ -81,6 +81,7 @@ Result<std::vector<CrlPtr>> read_revocation_lists(const std::string& path) {
   size_t ends = 0;
   for (size_t at = 0; (at = text->find("-----END X509 CRL", at)) != std::string::npos; ++at) ++ends;
   if (ends > all.size()) return bad(path, "has a revocation list whose BEGIN line is damaged");
+  if (!all.empty() && text->find('\0') != std::string::npos) return bad(path, "has zero bytes: a list may be missing");
   if (!all.empty()) return all;
   const auto* at = reinterpret_cast<const unsigned char*>(text->data());
   const auto* const end = at + text->size();

@@ -586,6 +586,20 @@ class Crowds(OneMember):
             self.pace()
         self.expect_little_memory()
 
+    def test_so_do_those_of_http1(self):
+        self.member.put("/k", "\1" * 250_000)  # six times as long in JSON
+        clients = [self.enterContext(socket.socket()) for _ in range(400)]
+        for client in clients:
+            client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2048)
+            client.connect(("127.0.0.1", self.member.client))
+        for client in clients:
+            client.sendall(b"GET /v2/keys/k HTTP/1.1\r\nHost: x\r\n\r\n")
+        for client in clients:
+            client.settimeout(120)
+            with contextlib.suppress(ConnectionError):
+                client.recv(1)
+        self.expect_little_memory()
+
     def test_strangers_give_way_to_a_user(self):
         member = self.member
         member.call("/v3/auth/user/add", {"name": "root", "password": "password"}, timeout=60)

@@ -28,7 +28,7 @@ def serve_dns(server):
         question, client = server.recvfrom(512)
         asked = question[12:question.index(b"\0", 12) + 1]
         kind = question[12 + len(asked):16 + len(asked)]
-        answers = [] if asked != name(RECORDS) else [
+        answers = [] if asked not in (name(RECORDS), name("_etcd-client._tcp.cluster.test")) else [
             b"\xc0\x0c" + struct.pack("!HHIHHHH", 33, 1, 60, 6 + len(name("localhost")), 0, 0, port) + name("localhost")
             for port in PORTS]
         head = question[:2] + struct.pack("!HHHHH", 0x8180 if answers else 0x8183, 1, len(answers), 0, 0)
@@ -68,6 +68,10 @@ def main():
             assert sorted(m["peerURLs"][0] for m in listed) == [f"http://localhost:{port}" for port in PORTS], listed
             assert stranger.start().process.wait(timeout=30) == 1
             assert "no record is for this member" in stranger.log(), stranger.log()
+            # DNS can't take TLS away from a proxy.
+            proxy = subprocess.run([program, "grpc-proxy", "start", "--discovery-srv=cluster.test", "--cacert=ca.pem"],
+                                   capture_output=True, text=True, timeout=30)
+            assert "no SRV records for clients there that use TLS" in proxy.stderr, proxy.stderr
             # Later starts need no name server.
             server.close()
             members[0].end()

@@ -94,34 +94,48 @@ TEST(Archive, Requests_are_signed_as_Amazon_describes) {
   EXPECT_EQ(s3_target(request), "/a%20b/%C3%BC?max-keys=2&prefix=J");
 }
 
-// Answers one request with a blank now and then, until the client has gone or a minute has passed.
-void trickle(int listener) {
-  const int client = ::accept(listener, nullptr, nullptr);
-  std::string_view next = "HTTP/1.1 200 OK\r\nContent-Length: 3000\r\n\r\n";
-  for (int i = 0; i <= 3000 && ::send(client, next.data(), next.size(), MSG_NOSIGNAL) > 0; ++i) {
-    next = " ";
-    std::this_thread::sleep_for(std::chrono::milliseconds(20));
-  }
-  ::close(client);
-}
-
-TEST(Archive, An_answer_that_trickles_is_given_up) {
+// Asks a server that answers with `first`, and then with `again` until the client has gone or it was sent 3,000 times.
+Result<WebAnswer> ask_server_that_sends(const std::string& first, const std::string& again,
+                                        std::chrono::milliseconds pause, std::chrono::seconds patience) {
   const int listener = ::socket(AF_INET, SOCK_STREAM, 0);
   sockaddr_in address{};
   address.sin_family = AF_INET;
   address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
   socklen_t size = sizeof address;
-  ASSERT_EQ(::bind(listener, reinterpret_cast<sockaddr*>(&address), size), 0);
-  ASSERT_EQ(::getsockname(listener, reinterpret_cast<sockaddr*>(&address), &size), 0);
-  ASSERT_EQ(::listen(listener, 1), 0);
-  std::thread server(trickle, listener);
+  EXPECT_EQ(::bind(listener, reinterpret_cast<sockaddr*>(&address), size), 0);
+  EXPECT_EQ(::getsockname(listener, reinterpret_cast<sockaddr*>(&address), &size), 0);
+  EXPECT_EQ(::listen(listener, 1), 0);
+  std::thread server([&] {
+    const int client = ::accept(listener, nullptr, nullptr);
+    std::string_view next = first;
+    for (int i = 0; i <= 3000 && ::send(client, next.data(), next.size(), MSG_NOSIGNAL) > 0; ++i) {
+      next = again;
+      std::this_thread::sleep_for(pause);
+    }
+    ::close(client);
+  });
   const Url url = parse_url("http://127.0.0.1:" + std::to_string(ntohs(address.sin_port))).value();
-  const auto answer =
-      ask_web(url, {.method = "GET", .target = "/", .least_bytes_per_s = 1000}, nullptr, std::chrono::seconds(1));
-  EXPECT_THAT(answer.status().text(), testing::HasSubstr("timeout"));
+  auto answer = ask_web(url, {.method = "GET", .target = "/", .least_bytes_per_s = 1000}, nullptr, patience);
   ::shutdown(listener, SHUT_RDWR);
   server.join();
   ::close(listener);
+  return answer;
+}
+
+TEST(Archive, An_answer_that_trickles_is_given_up) {
+  const auto answer = ask_server_that_sends("HTTP/1.1 200 OK\r\nContent-Length: 3000\r\n\r\n", " ",
+                                            std::chrono::milliseconds(20), std::chrono::seconds(1));
+  EXPECT_THAT(answer.status().text(), testing::HasSubstr("timeout"));
+}
+
+TEST(Archive, An_endless_head_and_a_long_trailer_are_refused) {
+  const std::string ok = "HTTP/1.1 200 OK\r\n";
+  const std::string trailer = "Transfer-Encoding: chunked\r\n\r\n0\r\nX: " + std::string(70'000, 'a') + "\r\n\r\n";
+  for (const std::string& first : {ok + "X", ok + trailer}) {
+    const auto answer = ask_server_that_sends(first, ": " + std::string(1000, 'a') + "\r\nX",
+                                              std::chrono::milliseconds(5), std::chrono::seconds(60));
+    EXPECT_THAT(answer.status().text(), testing::HasSubstr("too long"));
+  }
 }
 
 TEST(Archive, A_directory_holds_whole_backups_alone) {

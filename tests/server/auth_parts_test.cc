@@ -700,9 +700,12 @@ TEST_F(JwtTest, Options_that_make_no_sense_are_refused) {
   write_keys("rsa", EVP_RSA_gen(2048));
   write_keys("other", EVP_RSA_gen(2048));
   write("empty.key", "");
+  write("zeroed.key", std::string(32, '\0'));
+  write("blank.key", "\n");
   for (const std::string& bad :
        {std::string(), std::string("sign-method=none"), std::string("sign-method=RS256"),
         std::string("sign-method=HS256"), "sign-method=HS256,priv-key=" + file("empty.key"),
+        "sign-method=HS256,priv-key=" + file("zeroed.key"), "sign-method=HS256,priv-key=" + file("blank.key"),
         "sign-method=HS256,pub-key=" + file("rsa.pub"), "sign-method=RS256,priv-key=" + file("nothing"),
         "sign-method=ES256,priv-key=" + file("rsa.key"), "sign-method=RS256,priv-key=" + file("rsa.pub"),
         "sign-method=RS256,priv-key=" + file("rsa.key") + ",pub-key=" + file("other.pub"),

@@ -206,6 +206,19 @@ TEST_F(EtcdLogFile, Only_the_end_can_be_torn) {
   EXPECT_TRUE(read(3).ok());
 }
 
+TEST_F(EtcdLogFile, A_wrong_bit_in_a_length_drops_no_entry) {
+  for (uint64_t i = 1; i <= 5; ++i) entry(i, 1);
+  const size_t length = file_.size();
+  for (uint64_t i = 6; i <= 60; ++i) entry(i, 1);
+  const std::string sound = file_;
+  for (size_t bit = 0; bit < 64; ++bit) {
+    file_ = sound;
+    file_[length + bit / 8] ^= static_cast<char>(1 << bit % 8);
+    const auto log = read(3);
+    EXPECT_TRUE(!log.ok() || log->entries.size() == 57) << bit;
+  }
+}
+
 TEST_F(EtcdLogFile, A_damaged_type_is_refused) {
   for (uint64_t i = 1; i <= 6; ++i) entry(i, 1);
   const size_t type = file_.size() + 9;

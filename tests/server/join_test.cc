@@ -142,6 +142,8 @@ TEST(PeerHttp, What_is_no_members_answer_is_refused) {
         R"([{"id":1,"name":2}])", R"([{"id":1,"isLearner":2}])", R"([{"id":1})"})
     EXPECT_FALSE(answer("200 OK", "1f", body).ok()) << body;
   EXPECT_FALSE(read_members_response("").ok());
+  const std::string trailer = "0\r\nX: " + std::string(70'000, 'a') + "\r\n\r\n";
+  EXPECT_FALSE(read_members_response("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n" + trailer).ok());
   EXPECT_FALSE(read_members_response("KVD1....").ok());
   EXPECT_FALSE(read_members_response("HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\nshort").ok());
 }

@@ -244,6 +244,7 @@ size_t Connection::overdue_bytes() const {
 void Connection::end_overdue() {
   // While the socket accepts nothing, the end of a single request would wait behind all other data.
   blocked_ ? close() : session_->end_overdue();
+  if (given_up_) close();  // its turn may be far off, and the caller counts its memory as freed
 }
 
 void Connection::drain() {

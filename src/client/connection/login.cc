@@ -64,6 +64,9 @@ Result<std::string> Login::answered(const pb::AuthenticateRequest& request, cons
                                     pb::AuthenticateResponse&& response) {
   // A cluster without authentication serves every client; etcd's own client continues too.
   if (status.text() == "etcdserver: authentication is not enabled") return std::string();
+  // gRPC aborts when a header has any other byte.
+  if (status.ok() && !std::ranges::all_of(response.token(), [](char c) { return c >= ' ' && c <= '~'; }))
+    return Status(Code::kInternal, "the server's token is not printable");
   const std::lock_guard lock(mutex_);
   if (status.ok()) {
     refusal_.reset();

@@ -50,15 +50,18 @@ void Authorizer::admit(CallPtr call, Right right, absl::AnyInvocable<void(Status
     return admit_by_password(std::move(call), right, std::move(admitted));
   Status judged;
   if (!is_ahead(*call)) {
+    const bool first_time = call->identity.nobody();
     judged = judge(*call, right);
-    // A proved user may have been added, or given the role, in an entry that this member has not applied yet.
+    // A proved user may have been added, or given the role, in an entry that this member has not applied yet. A call
+    // that was admitted before is judged at once.
     const bool may_be_early = judged == store::permission_denied_error() || judged == store::user_not_found_error();
-    if (!may_be_early || call->identity.nobody()) return admitted(std::move(judged));
+    if (!may_be_early || !first_time || call->identity.nobody()) return admitted(std::move(judged));
   }
   // Once this member has applied everything committed by now, it knows the token, whose entry was committed earlier.
   // One confirmation serves all waiting calls, so a made-up token costs no more than a linearizable read.
   auto shared = std::make_shared<absl::AnyInvocable<void(Status)>>(std::move(admitted));
   confirm_(*call, [this, call, right, shared, judged](const Status& confirmed) {
+    if (confirmed.ok() && !judged.ok()) call->identity = {};  // a certificate's is as old as the state that gave it
     (*shared)(confirmed.ok() ? judge(*call, right) : judged.ok() ? confirmed : judged);
   });
 }

@@ -286,7 +286,9 @@ Result<std::unique_ptr<Jwt>> Jwt::make(std::string_view options, uint64_t cluste
     if (!pem.ok()) return pem.status();
     if (key->algorithm->family == Family::kHmac) {
       key->secret = *pem;
-      if (key->secret.empty()) return bad_option("priv-key: " + given["priv-key"] + " is empty");
+      // HMAC pads its key with zeros, so a zeroed file is the empty key.
+      if (key->secret.find_first_not_of(std::string_view("\0\t\n\r ", 5)) == std::string::npos)
+        return bad_option("priv-key: " + given["priv-key"] + " is empty");
     } else {
       key->private_key = read_private(*pem);
       if (!key->private_key || !is_of(key->private_key.get(), *key->algorithm))

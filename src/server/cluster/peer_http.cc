@@ -5,6 +5,7 @@
 #include <boost/json/src.hpp>
 #include <charconv>
 #include <optional>
+#include <stdexcept>
 
 #include "base/log.h"
 #include "raft/transport/transport_query.h"
@@ -142,7 +143,11 @@ Result<ClusterInfo> read_members_response(std::string_view text) {
   parser.body_limit(kMaxResponseBytes);
   parser.eager(true);
   error_code error;
-  parser.put(asio::buffer(text.data(), text.size()), error);
+  try {
+    parser.put(asio::buffer(text.data(), text.size()), error);
+  } catch (const std::length_error&) {  // Beast throws for a trailer field of 64 KiB
+    return nonsense("a field is too long");
+  }
   if (!error) parser.put_eof(error);
   if (error) return nonsense(error.message());
   return read(parser.get());

@@ -133,6 +133,9 @@ class Reader {
       const uint64_t size = field & ~(uint64_t{0xff} << 56);
       const uint64_t padding = (field >> 63) != 0 ? field >> 56 & 7 : 0;
       const size_t begin = at + 8;
+      // No checksum covers the padding, but etcd ends every record at a multiple of 8.
+      if ((size + padding) % 8 != 0)
+        return last ? end_at(path, file, at) : damaged(path, at, "a record has a wrong length");
       if (size > file.size() - begin || padding > file.size() - begin - size)
         return last ? end_at(path, file, at) : damaged(path, at, "a record extends beyond the end of the file");
       const std::string_view bytes = std::string_view(file).substr(begin, size);

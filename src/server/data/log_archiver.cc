@@ -127,7 +127,12 @@ Status LogArchiver::write_checked(const archive::Name& name, const std::string& 
     *piece = std::exchange(left, {});
     return Status();
   }));
-  const Status checked = place_->read_checked(name, [](std::string_view) { return Status(); });
+  size_t read_bytes = 0;
+  const Status checked = place_->read_checked(name, [&](std::string_view piece) {
+    read_bytes += piece.size();
+    if (read_bytes <= bytes.size()) return Status();
+    return Status(Code::kDataLoss, "the log file " + name.text() + " is longer than what was written");
+  });
   if (checked.code() == Code::kDataLoss) (void)place_->remove(name);
   KV_RETURN_IF_ERROR(checked);
   archiver_metrics().written.add();

@@ -243,14 +243,13 @@ Status ScheduledBackups::write_and_check(const std::string& checkpoint, archive:
     return status.ok() ? (*backup)->read(kPieceBytes, bytes) : status;
   };
   KV_RETURN_IF_ERROR(place_->write(name, (*backup)->size_bytes(), read));
+  const Status wrong_size(Code::kDataLoss, "the backup " + name.text() + " has another size than what was written");
   uint64_t read_bytes = 0;
   Status checked = place_->read_checked(name, [&](std::string_view bytes) {
     read_bytes += bytes.size();
-    return go_on();
+    return read_bytes > (*backup)->size_bytes() ? wrong_size : go_on();
   });
-  if (checked.ok() && read_bytes != (*backup)->size_bytes()) {
-    checked = {Code::kDataLoss, "the backup " + name.text() + " has another size than what was written"};
-  }
+  if (checked.ok() && read_bytes != (*backup)->size_bytes()) checked = wrong_size;
   // A backup that can't be restored must not be found by someone who needs one.
   if (!checked.ok() && checked.code() != Code::kCanceled) (void)place_->remove(name);
   return checked;

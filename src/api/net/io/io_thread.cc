@@ -211,6 +211,13 @@ void IoThread::arm_timer() {
   });
 }
 
+// Asio hands out ready sockets in the order of their arrival. Behind thousands of one host's, another's would wait for
+// hundreds of turns, and each turn is long while there is a line. In the line, networks take turns.
+void IoThread::line_up_the_ready() {
+  turn_began_ms_ = now_ms_ - kLongestRestMs;  // the turn is spent, so the handlers only line up
+  for (size_t left = members_.size(); left > 0 && context_.poll_one() != 0;) --left;
+}
+
 void IoThread::run() {
   name_this_thread(name_);
   current_ = this;
@@ -223,6 +230,7 @@ void IoThread::run() {
       context_.run_one();
       for (int i = 1; i < kHandlersPerTurn && context_.poll_one() != 0; ++i) {
       }
+      if (!line_.empty()) line_up_the_ready();
       refresh_now();
       run_inbox();
       timers_.fire(now_ms_);

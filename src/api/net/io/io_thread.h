@@ -119,6 +119,7 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   using Line = ByOrigin<std::shared_ptr<TurnMember>>;
   void serve(Line& line);
   void serve_handshakes();
+  void line_up_the_ready();
   void end_turn();
   void arm_timer();
 

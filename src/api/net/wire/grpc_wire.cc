@@ -236,7 +236,8 @@ std::string FrameReader::take(const Frame& frame) {
 namespace {
 
 // Calls `visit(field, value)` for each field of an encoded message, also nested ones. `field` is null for an unknown
-// field, and for all that are not length-delimited. Stops and returns false when `visit` does, or at invalid bytes.
+// field, and for all that are not length-delimited. `value` is null for a number. Stops and returns false when `visit`
+// does, or at invalid bytes.
 template <typename Visit>
 bool visit_fields(const google::protobuf::Descriptor& type, std::string_view bytes, Visit& visit, int depth = 0) {
   using Wire = google::protobuf::internal::WireFormatLite;
@@ -248,7 +249,7 @@ bool visit_fields(const google::protobuf::Descriptor& type, std::string_view byt
     const uint32_t tag = in.ReadTag();
     const Wire::WireType kind = Wire::GetTagWireType(tag);
     if (kind != Wire::WIRETYPE_LENGTH_DELIMITED) {
-      if (tag == 0 || !visit(nullptr, {})) return false;
+      if (tag == 0 || !visit(nullptr, kind == Wire::WIRETYPE_START_GROUP ? "" : std::string_view())) return false;
       if (kind == Wire::WIRETYPE_START_GROUP) {
         ++groups;
       } else if (kind == Wire::WIRETYPE_END_GROUP ? --groups < 0 : !Wire::SkipField(&in, tag)) {
