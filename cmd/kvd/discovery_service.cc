@@ -61,14 +61,16 @@ kv::Status register_and_list(kv::Client& service, const std::string& token, kv::
 
 kv::Status ask_discovery_service(const DiscoveryService& service, const std::function<bool()>& pause,
                                  kv::server::MemberOptions* options) {
-  const auto client = kv::Client::create({.endpoints = service.endpoints,
-                                          .tls = {.always = !service.insecure_transport,
-                                                  .ca_file = service.cacert,
-                                                  .cert_file = service.cert,
-                                                  .key_file = service.key,
-                                                  .insecure_skip_verify = service.insecure_skip_tls_verify},
-                                          .user = service.user,
-                                          .password = service.password});
+  kv::client::ClientOptions settings{.endpoints = service.endpoints,
+                                     .tls = {.always = !service.insecure_transport,
+                                             .ca_file = service.cacert,
+                                             .cert_file = service.cert,
+                                             .key_file = service.key,
+                                             .insecure_skip_verify = service.insecure_skip_tls_verify},
+                                     .user = service.user,
+                                     .password = service.password};
+  settings.receive_bytes_max = 4 << 20;
+  const auto client = kv::Client::create(settings);
   std::string told;
   do {
     const kv::Status status = client.ok() ? register_and_list(**client, service.token, options) : client.status();

@@ -109,7 +109,7 @@ void declare_proxy(CLI::App& start, ProxyFlags& f) {
   add("--cors", f.cors, "origins whose web pages may read answers and write, separated by commas; *: all");
   add("--host-whitelist", f.host_whitelist, "host names to accept in plain HTTP requests, separated by commas; *: all");
   start.add_flag("--insecure-discovery", f.insecure_discovery,
-                 "use SRV records without TLS, although --cacert or --cert is given");
+                 "with TLS, also use SRV records that are plain or name another domain");
   start.add_flag("--debug", f.debug, "log more");
   start.add_option("--experimental-leasing-prefix", f.leasing_prefix)->group("")->take_last();
 }
@@ -125,6 +125,15 @@ std::vector<const CLI::Option*> declare_without_effect(CLI::App& start, ProxyFla
   return options;
 }
 
+bool is_in_domain(std::string_view host, std::string_view domain) {
+  const auto dotted = [](std::string_view name) {
+    std::string out = ".";
+    for (const char c : name) out += static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
+    return out.ends_with('.') ? out : out + '.';
+  };
+  return dotted(host).ends_with(dotted(domain));
+}
+
 Result<Proxy::Options> proxy_options(const ProxyFlags& f) {
   Proxy::Options options;
   kv::client::ClientOptions& cluster = options.cluster;
@@ -132,17 +141,20 @@ Result<Proxy::Options> proxy_options(const ProxyFlags& f) {
   if (!f.discovery_srv.empty()) {
     cluster.endpoints.clear();
     const std::string service = f.discovery_srv_name.empty() ? "" : "-" + f.discovery_srv_name;
-    // DNS is not authenticated. A false plain record would get the clients' passwords.
-    const bool needs_tls = (!f.cacert.empty() || !f.cert.empty()) && !f.insecure_discovery;
+    // DNS is not authenticated. A false record, plain or for another domain, would get the clients' passwords.
+    const bool needs_tls =
+        (!f.cacert.empty() || !f.cert.empty() || f.insecure_skip_tls_verify) && !f.insecure_discovery;
     for (const auto& [kind, scheme] :
          {std::pair("_etcd-client-ssl", "https://"), std::pair("_etcd-client", "http://")}) {
       if (needs_tls && scheme == std::string_view("http://")) continue;
-      for (const kv::SrvRecord& record : kv::look_up_srv(kind + service + "._tcp." + f.discovery_srv))
+      for (const kv::SrvRecord& record : kv::look_up_srv(kind + service + "._tcp." + f.discovery_srv)) {
+        if (needs_tls && !is_in_domain(record.host, f.discovery_srv)) continue;
         cluster.endpoints.push_back(scheme + record.host + ":" + std::to_string(record.port));
+      }
     }
     if (cluster.endpoints.empty())
       return Status(kv::Code::kUnavailable, std::string("--discovery-srv: DNS has no SRV records for clients there") +
-                                                (needs_tls ? " that use TLS" : ""));
+                                                (needs_tls ? " that use TLS and name a host in that domain" : ""));
   }
   cluster.tls = {
       .ca_file = f.cacert, .cert_file = f.cert, .key_file = f.key, .insecure_skip_verify = f.insecure_skip_tls_verify};

@@ -3,6 +3,8 @@
 #include <sys/un.h>
 #include <charconv>
 
+#include "base/utf8.h"
+
 namespace kv {
 
 std::string Url::authority() const {
@@ -19,6 +21,7 @@ std::optional<std::string> socket_path(std::string_view url) {
 
 Result<Url> parse_url(std::string_view text) {
   const std::string shown = "\"" + std::string(text) + "\"";
+  if (!is_utf8(text)) return invalid_argument("URL " + valid_utf8(shown) + " is not UTF-8");
   const size_t separator = text.find("://");
   if (separator == std::string_view::npos)
     return invalid_argument("URL " + shown + " has no scheme: write http://HOST:PORT");

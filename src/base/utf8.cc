@@ -61,4 +61,14 @@ void append_utf8(char32_t code, std::string& out) {
   }
 }
 
+std::string valid_utf8(std::string_view text) {
+  std::string out;
+  while (!text.empty()) {
+    const CodePoint next = decode_utf8(text);
+    append_utf8(next.value, out);
+    text.remove_prefix(next.length);
+  }
+  return out;
+}
+
 }  // namespace kv

@@ -27,6 +27,8 @@ CodePoint decode_utf8(std::string_view text);
 size_t utf8_length(std::string_view text);
 
 bool is_utf8(std::string_view text);
+// With U+FFFD for each invalid byte.
+std::string valid_utf8(std::string_view text);
 
 // `code` must be a Unicode scalar value: not a surrogate, at most U+10FFFF.
 void append_utf8(char32_t code, std::string& out);

@@ -8,6 +8,7 @@
 #include "base/metrics.h"
 #include "base/system/file_limit.h"
 #include "base/system/files.h"
+#include "base/utf8.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/first_members.h"
 #include "server/cluster/unused_flags.h"
@@ -75,6 +76,9 @@ LocalMember::LocalMember(const MemberOptions& options, std::function<void(Status
       corruption_(corruption_options(options)) {}
 
 Status LocalMember::open() {
+  if (!is_utf8(options_.name)) return {Code::kInvalidArgument, "--name is not UTF-8"};
+  if (!std::ranges::all_of(options_.advertise_client_urls, is_utf8))
+    return {Code::kInvalidArgument, "--advertise-client-urls is not UTF-8"};
   KV_RETURN_IF_ERROR(check_data_directory(options_.data_dir));
   if (others_may_write(options_.data_dir))
     log_warning("other users can delete this member's data: set the mode of its directory to 0700",

@@ -17,7 +17,7 @@ using std::chrono::milliseconds;
 using std::chrono::steady_clock;
 
 // Always has more to do.
-class BusyMember final : public TurnMember {
+class BusyMember : public TurnMember {
  public:
   static constexpr auto kWork = milliseconds(2);
 
@@ -66,6 +66,31 @@ TEST(IoThread, Members_with_much_to_do_delay_no_one_and_take_turns_by_network) {
   thread->stop();
   // Every second turn is that of the network with a single member.
   for (size_t i = 0; i + 1 < 20; ++i) EXPECT_NE(served[i], served[i + 1]) << i;
+}
+
+TEST(IoThread, A_user_does_not_wait_for_the_networks_of_strangers) {
+  struct BusyUser final : BusyMember {
+    using BusyMember::BusyMember;
+    bool has_user() const override { return true; }
+  };
+  constexpr uint64_t kUsersNetwork = 100;
+  std::vector<uint64_t> served;  // on the thread
+  const auto thread = std::make_shared<IoThread>("test", nullptr);
+  thread->start();
+  thread->post([&] {
+    for (uint64_t network = 1; network <= kUsersNetwork; ++network) {
+      const auto member = network == kUsersNetwork ? std::make_shared<BusyUser>(*thread, Origin{network, 1}, served)
+                                                   : std::make_shared<BusyMember>(*thread, Origin{network, 1}, served);
+      thread->adopt(member);
+      thread->line_up(*member);
+    }
+  });
+  std::promise<void> enough;
+  const std::function<void()> look = [&] { served.size() < 20 ? thread->post(look) : enough.set_value(); };
+  thread->post(look);
+  enough.get_future().wait();
+  thread->stop();
+  EXPECT_GE(std::count(served.begin(), served.end(), kUsersNetwork), 5);
 }
 
 TEST(IoThread, Members_that_are_woken_together_write_in_turns) {

@@ -69,7 +69,7 @@ class Cli(unittest.TestCase):
 
     def refused(self, *flags):
         """Runs kvd with flags that must be refused; returns the one line that it prints."""
-        done = subprocess.run([KVD, *flags], cwd=self.directory, capture_output=True, text=True, timeout=20)
+        done = subprocess.run([KVD, *flags], cwd=self.directory, capture_output=True, errors="replace", timeout=20)
         self.assertEqual(done.returncode, 1, done.stderr)
         lines = [line for line in done.stderr.splitlines() if line.startswith("kvd: ")]
         self.assertEqual(len(lines), 1, done.stderr)
@@ -90,6 +90,15 @@ class Cli(unittest.TestCase):
 
     def test_wrong_url_is_named(self):
         self.assertIn("localhost:2379", self.refused("--listen-client-urls=localhost:2379"))
+
+    def test_names_and_urls_must_be_utf8(self):
+        for flag in (b"--name=m\xfcnchen", b"--advertise-client-urls=http://m\xfcnchen:2379"):
+            self.assertIn("not UTF-8", self.refused(*self.flags(), os.fsdecode(flag)))
+
+    def test_too_many_first_members_are_refused(self):
+        members = ",".join(f"m{n}=http://127.0.0.1:{1000 + n}" for n in range(65))
+        self.assertIn("the limit is 64", self.refused(*self.flags(), "--name=m0", f"--initial-cluster={members}",
+                                                      "--initial-advertise-peer-urls=http://127.0.0.1:1000"))
 
     def test_data_directory_that_cannot_be_made_is_named(self):
         line = self.refused(*self.flags(**{"data-dir": "/proc/nowhere/data"}))

@@ -600,6 +600,14 @@ class Crowds(OneMember):
                 client.recv(1)
         self.expect_little_memory()
 
+    def test_refused_connections_keep_nothing_while_they_linger(self):
+        before = self.peak_mib()
+        clients = [self.enterContext(socket.create_connection(("127.0.0.1", self.member.client), 120)) for _ in range(900)]
+        for client in clients:
+            client.sendall(b"GET / HTTP/1.1\r\nX: " + b"a" * 65_600)
+            self.assertIn(b"431", client.recv(100))
+        self.assertLess(self.peak_mib() - before, 20)
+
     def test_strangers_give_way_to_a_user(self):
         member = self.member
         member.call("/v3/auth/user/add", {"name": "root", "password": "password"}, timeout=60)

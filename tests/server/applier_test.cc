@@ -288,6 +288,15 @@ TEST_F(ApplierTest, A_member_that_joins_and_introduces_itself_in_one_go_is_liste
   EXPECT_EQ(list[0].name(), "five");
   EXPECT_EQ(list[0].peerurls(0), "http://a:1");
   EXPECT_EQ(list[0].clienturls(0), "http://a:2");
+  hello.mutable_member_attributes()->set_name("f\xfcnf");
+  ASSERT_TRUE(applier_->apply({entry_of(3, {hello})}).ok());
+  EXPECT_EQ(members(*store_)[0].name(), "f\uFFFDnf");
+}
+
+TEST_F(ApplierTest, A_user_whose_name_is_not_utf8_stops_no_member) {
+  kvdpb::Command put = put_command(kOther, 1, "k");
+  put.set_user("j\xf6rg");
+  EXPECT_TRUE(applier_->apply({entry_of(1, {put})}).ok());
 }
 
 TEST_F(ApplierTest, Attributes_of_a_member_that_is_gone_do_not_bring_it_back) {

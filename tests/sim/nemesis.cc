@@ -217,7 +217,7 @@ void Nemesis::change_membership() {
   if (joint_now && !random_.one_in(8)) {
     change.leave_joint = true;
   } else {
-    const bool several = cluster_->options().nemesis.joint_changes && random_.one_in(2);
+    const bool several = cluster_->options().nemesis.joint_changes && !random_.one_in(3);
     change.joint = several && random_.one_in(2);
     for (uint64_t n = several ? 1 + random_.below(3) : 1; n > 0; --n) {
       const NodeId id = random_id();

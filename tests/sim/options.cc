@@ -174,7 +174,7 @@ SimOptions draw_options(const SimOptions& given) {
     }
   }
   options.nemesis.changes_by_rules = percent(random, 35);
-  options.nemesis.joint_changes |= percent(random, 70);  // which only the others know
+  options.nemesis.joint_changes |= percent(random, 85);  // which only the others know
   options.spares = options.nemesis.member_us != 0 ? static_cast<uint32_t>(spares) : 0;
   const bool behind = options.broken == Break::kBelieveRefusal || options.broken == Break::kDecideOnOldList;
   const bool break_of_changes =

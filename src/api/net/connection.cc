@@ -8,6 +8,7 @@
 #include "api/net/http1_session.h"
 #include "api/net/http2_session.h"
 #include "api/net/relief.h"
+#include "base/free_memory.h"
 
 namespace kv::api {
 namespace {
@@ -261,12 +262,17 @@ void Connection::linger() {
   if (input_ended_) return close();
   session_->disconnected();
   state_ = State::kLingering;
+  free_session_soon();
   socket_->shutdown_write();
   thread_.timers().set(*this, thread_.now_ms() + kLingerMs);
   wait_readable();
 }
 
-void Connection::on_timer() { close(); }
+void Connection::on_timer() {
+  // Its first request has arrived, and it is the server that is late.
+  const bool waits_for_turn = state_ == State::kSniffing && !handshaking_ && in_line();
+  waits_for_turn ? thread_.timers().set(*this, thread_.now_ms() + kLingerMs) : close();
+}
 
 void Connection::close() {
   if (state_ == State::kClosed) return;
@@ -274,9 +280,22 @@ void Connection::close() {
   Timer::cancel();
   leave_queue();
   socket_->close();
-  if (was == State::kTalking) session_->disconnected();
+  if (was == State::kTalking) {
+    session_->disconnected();
+    free_session_soon();
+  }
   memory_.add(-memory_.held());
   thread_.release(this);
+}
+
+// The budget no longer counts the session, but the connection may linger, or wait long in the line. Not at once,
+// because the session's functions may be on the stack.
+void Connection::free_session_soon() {
+  thread_.post([self = std::static_pointer_cast<Connection>(shared_from_this())] {
+    self->session_.reset();
+    free_memory(self->unread_);
+    free_memory(self->unsent_);
+  });
 }
 
 }  // namespace kv::api

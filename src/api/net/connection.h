@@ -49,7 +49,7 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   size_t lasting_bytes() const {
     return idle_since_ms() ? held_bytes() : standing_bytes() + client_->drawn_bytes.load();
   }
-  bool has_user() const { return client_->user_seen.load(std::memory_order_relaxed); }
+  bool has_user() const override { return client_->user_seen.load(std::memory_order_relaxed); }
   void room_may_have_grown() {
     if (state_ == State::kTalking) session_->room_may_have_grown();
   }
@@ -92,6 +92,7 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   void count_memory();
   void linger();
   void close();
+  void free_session_soon();
 
   const std::shared_ptr<ServerCore> core_;
   IoThread& thread_;

@@ -19,7 +19,6 @@
 #include "api/net/io/timer_wheel.h"
 #include "api/net/relief.h"
 #include "api/net/router.h"
-#include "base/free_memory.h"
 #include "base/log.h"
 #include "base/log_limit.h"
 
@@ -656,11 +655,6 @@ void Http1Session::disconnected() {
   backlog_timer_.cancel();
   closing_ = true;
   if (exchange_) close_exchange();
-  // A closed connection lives until its turn in the line.
-  head_.reset();
-  pieces_.clear();
-  free_memory(output_);
-  sent_ = waiting_bytes_ = 0;
   memory_.add(-memory_.held());  // now, because Relief goes on closing connections until it sees this
 }
 

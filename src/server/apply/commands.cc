@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "base/utf8.h"
 #include "kvdpb/peer.pb.h"
 #include "server/apply/request_shape.h"
 #include "server/call/errors.h"
@@ -187,8 +188,10 @@ Status apply_member_attributes(const Command& command, Round& round) {
   auto member = round.members.find(attributes.id());
   // A member that was removed in the meantime stays removed.
   if (!member) return {};
-  member->set_name(attributes.name());
-  *member->mutable_clienturls() = attributes.client_urls();
+  // Earlier versions proposed whatever their flags said.
+  member->set_name(valid_utf8(attributes.name()));
+  member->clear_clienturls();
+  for (const std::string& url : attributes.client_urls()) member->add_clienturls(valid_utf8(url));
   round.members.put(*member);
   return {};
 }

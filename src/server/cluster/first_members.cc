@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "base/utf8.h"
+#include "raft/core/quorum.h"
 #include "server/members/identity.h"
 #include "server/members/membership.h"
 
@@ -33,9 +35,16 @@ Result<kvdpb::Bootstrap> first_members(const MemberOptions& options) {
                                               joined(listed) + ", but --initial-advertise-peer-urls says " +
                                               joined(advertised));
   }
+  if (cluster.size() > raft::kMaxMembers) {
+    return Status(Code::kInvalidArgument, "the first cluster has " + std::to_string(cluster.size()) +
+                                              " members, and the limit is " + std::to_string(raft::kMaxMembers));
+  }
   kvdpb::Bootstrap bootstrap;
   std::vector<uint64_t> ids;
   for (const auto& [name, urls] : cluster) {
+    if (!is_utf8(name) || !std::ranges::all_of(urls, is_utf8))
+      return Status(Code::kInvalidArgument,
+                    "the name or a URL of the first member \"" + valid_utf8(name) + "\" is not UTF-8");
     etcdserverpb::Member& member = *bootstrap.add_members();
     member.set_id(member_id(urls, options.initial_cluster_token));
     if (!name.starts_with(kNameless)) member.set_name(name);

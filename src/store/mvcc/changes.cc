@@ -19,16 +19,6 @@ constexpr size_t kMaxBytesRead = 64 << 20;
 // Members' clocks may differ by this much, so times need not ascend with revisions.
 constexpr int64_t kClocksApartMs = 60'000;
 
-std::string valid_utf8(std::string_view text) {
-  std::string out;
-  while (!text.empty()) {
-    const CodePoint next = decode_utf8(text);
-    append_utf8(next.value, out);
-    text.remove_prefix(next.length);
-  }
-  return out;
-}
-
 class ChangeList {
  public:
   ChangeList(CommittedView& view, const Database& database, const RecentChanges& recent,

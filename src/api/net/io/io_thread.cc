@@ -16,6 +16,7 @@ namespace asio = boost::asio;
 namespace {
 // Handlers that may run before the answers of a turn are written.
 constexpr int kHandlersPerTurn = 64;
+constexpr int64_t kLongestBacklogMs = 2000;               // see line_up_the_ready()
 constexpr auto kLineTime = std::chrono::milliseconds(4);  // of each turn, for members with much to do
 // A made-up certificate chain costs 30 ms. When the handshakes of a turn take longer than this, they rest for as long.
 constexpr int64_t kLongHandshakesMs = 12;
@@ -147,7 +148,8 @@ void IoThread::mark_dirty(TurnMember& member) {
 }
 
 void IoThread::line_up(TurnMember& member) {
-  if (!std::exchange(member.in_line_, true)) line_.add(member.origin(), member.shared_from_this());
+  if (!std::exchange(member.in_line_, true))
+    (member.has_user() ? user_line_ : line_).add(member.origin(), member.shared_from_this());
 }
 
 void IoThread::line_up_handshake(TurnMember& member) {
@@ -212,33 +214,41 @@ void IoThread::arm_timer() {
 }
 
 // Asio hands out ready sockets in the order of their arrival. Behind thousands of one host's, another's would wait for
-// hundreds of turns, and each turn is long while there is a line. In the line, networks take turns.
+// hundreds of turns, and each turn is long while there is a line. In the line, networks take turns. This is a
+// last resort, because a client that shares its host with the crowd waits longer in the line than with Asio.
 void IoThread::line_up_the_ready() {
   turn_began_ms_ = now_ms_ - kLongestRestMs;  // the turn is spent, so the handlers only line up
   for (size_t left = members_.size(); left > 0 && context_.poll_one() != 0;) --left;
+  refresh_now();
 }
 
 void IoThread::run() {
   name_this_thread(name_);
   current_ = this;
   const auto guard = asio::make_work_guard(context_);
+  int64_t kept_up_ms = now_ms_;  // when Asio last had no backlog, or the turns were short
   while (!stopping_) {
     {
       // No wake-up is held back while this thread sleeps: it sleeps only before the first handler.
       const Waker::Burst burst;
       turn_began_ms_ = TimerWheel::kNever;
       context_.run_one();
-      for (int i = 1; i < kHandlersPerTurn && context_.poll_one() != 0; ++i) {
-      }
-      if (!line_.empty()) line_up_the_ready();
+      int handlers = 1;
+      while (handlers < kHandlersPerTurn && context_.poll_one() != 0) ++handlers;
       refresh_now();
+      if (handlers < kHandlersPerTurn || !has_line()) kept_up_ms = now_ms_;
+      if (now_ms_ - kept_up_ms > kLongestBacklogMs) {
+        line_up_the_ready();
+        kept_up_ms = now_ms_;
+      }
       run_inbox();
       timers_.fire(now_ms_);
+      serve(user_line_);
       serve(line_);
       serve_handshakes();
     }
     end_turn();
-    if (!dirty_.empty() || !line_.empty()) asio::post(context_, [] {});
+    if (!dirty_.empty() || has_line()) asio::post(context_, [] {});
     released_.clear();
     arm_timer();
   }
@@ -257,6 +267,7 @@ void IoThread::run() {
   dropped.clear();
   dirty_.clear();
   line_ = {};
+  user_line_ = {};
   handshake_line_ = {};
   released_.clear();
   timer_.cancel();

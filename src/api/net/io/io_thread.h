@@ -38,6 +38,8 @@ class TurnMember : public std::enable_shared_from_this<TurnMember> {
   virtual void abandon() = 0;
   // Since when it has been idle, by IoThread::now_ms(); nullopt while it is in use. On the thread.
   virtual std::optional<int64_t> idle_since_ms() const { return std::nullopt; }
+  // Whether a call on it has proved a user. On the thread.
+  virtual bool has_user() const { return false; }
   // Where it comes from. Never changes.
   virtual const Origin& origin() const = 0;
 
@@ -93,7 +95,8 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   bool turn_is_spent() const;
   // For a member that has more to do than the others should wait for. Members in this line go on when the others have
   // been served, for a few milliseconds in each turn, and their networks take turns. So a member that has little to do
-  // never waits for long, however many others have much.
+  // never waits for long, however many others have much. Users have a line of their own, because a stranger may have
+  // thousands of networks.
   void line_up(TurnMember& member);
   // The same for a step of a TLS handshake. These have a line of their own, which rests after long steps.
   void line_up_handshake(TurnMember& member);
@@ -117,6 +120,7 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   void run_inbox();
   void wake_for_inbox();
   using Line = ByOrigin<std::shared_ptr<TurnMember>>;
+  bool has_line() const { return !line_.empty() || !user_line_.empty(); }
   void serve(Line& line);
   void serve_handshakes();
   void line_up_the_ready();
@@ -141,6 +145,7 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   ByOrigin<TurnMember*> by_origin_;  // the same members
   ByOrigin<TurnMember*> handshaking_;
   Line line_;
+  Line user_line_;
   Line handshake_line_;
   int64_t handshakes_due_ms_ = 0;                      // the end of their rest
   std::vector<std::shared_ptr<TurnMember>> released_;  // until the turn ends: their functions may be on the stack
