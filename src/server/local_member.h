@@ -324,7 +324,7 @@ class LocalMember final : public Member, public MembershipObserver {
     return room == SpaceGuard::Verdict::kDisk && others_go_on_ ? SpaceGuard::Verdict::kRoom : room;
   }
   // Hands the command of the pending call `number` to the engine.
-  void submit(std::string command, uint64_t number, int64_t deadline_ms);
+  void submit(std::string command, uint64_t number, int64_t deadline_ms, Order order = Order::kAny);
   void end_call(uint64_t number, const Status& why);
   // The turn of a command that copies stored values. `completion` keeps it until the command is applied.
   CopyTurns::TurnPtr make_turn_to_copy(size_t most_bytes, Completion& completion);
@@ -378,7 +378,10 @@ class LocalMember final : public Member, public MembershipObserver {
       command.Swap(&outer);
     }
     if (turn) return submit_in_turn(turn, most_copied, call, command.SerializeAsString(), *number);
-    submit(command.SerializeAsString(), *number, call.deadline_ms);
+    // NOSPACE must not refuse the writes for which there was room when they arrived.
+    const bool raises_no_space =
+        call.by_member && command.has_alarm() && command.alarm().alarm() == etcdserverpb::NOSPACE;
+    submit(command.SerializeAsString(), *number, call.deadline_ms, raises_no_space ? Order::kLast : Order::kAny);
   }
 
   // Adds the author and the time (--record-authors).

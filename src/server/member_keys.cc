@@ -191,8 +191,8 @@ void LocalMember::confirm_denial(CallPtr call, const kvdpb::Command& command, De
   });
 }
 
-void LocalMember::submit(std::string command, uint64_t number, int64_t deadline_ms) {
-  if (!engine_->propose(std::move(command), number, deadline_ms)) end_call(number, errors::stopped());
+void LocalMember::submit(std::string command, uint64_t number, int64_t deadline_ms, Order order) {
+  if (!engine_->propose(std::move(command), number, deadline_ms, order)) end_call(number, errors::stopped());
 }
 
 void LocalMember::end_call(uint64_t number, const Status& why) {

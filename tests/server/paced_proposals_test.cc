@@ -65,7 +65,7 @@ class PacedProposalsTest : public testing::Test {
 
   void send(size_t bytes_per_ms, int64_t round_trip_ms) {
     std::string batch;
-    proposals_.proposed(proposals_.join(batch, kLongBytes), raft::Term(1), ProposalQueue::Kept::kYes);
+    proposals_.proposed(proposals_.join(batch, kLongBytes, now_ms_), raft::Term(1), ProposalQueue::Kept::kYes);
     link_free_ms_ = std::max(link_free_ms_, now_ms_) + static_cast<int64_t>(batch.size() / bytes_per_ms);
     longest_queue_ms_ = std::max(longest_queue_ms_, link_free_ms_ - now_ms_);
     Entry& entry = link_.emplace_back(Entry{link_free_ms_ + round_trip_ms, {}});
@@ -136,6 +136,31 @@ TEST_F(PacedProposalsTest, The_window_shrinks_with_the_link) {
   longest_queue_ms_ = 0;
   run(5000, 1000, 2);
   EXPECT_LT(longest_queue_ms_, 1000);
+}
+
+TEST(PacedProposals, A_command_that_was_given_up_does_not_follow_the_next_and_the_last_overtakes_none) {
+  PendingCalls calls(10, 10, 0);
+  PacedProposals proposals({.max_short_bytes = 5, .min_window_bytes = 1}, calls);
+  const auto add = [&](std::string command, int64_t expires_ms, Order order = Order::kAny) {
+    Completion ignored = [](const Status&, google::protobuf::Message*) {};
+    const uint64_t call = *calls.add(1, 7000, ignored);
+    proposals.add(std::move(command), call, 0, expires_ms, order);
+  };
+  const auto propose = [&](int64_t now_ms) {
+    std::string batch;
+    proposals.proposed(proposals.join(batch, 1000, now_ms), raft::Term(1), ProposalQueue::Kept::kYes);
+    return batch.empty() ? batch : batch.substr(2);
+  };
+  add("under way", 7000);
+  EXPECT_EQ(propose(0), "under way");
+  add("given up", 10);
+  add("wanted", 7000);
+  add("last", 7000, Order::kLast);
+  EXPECT_FALSE(proposals.may_go());
+  (void)calls.take({1});
+  proposals.forget_answered(10);
+  EXPECT_EQ(propose(10), "wanted");
+  EXPECT_EQ(propose(10), "last");
 }
 
 }  // namespace

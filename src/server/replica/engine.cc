@@ -104,8 +104,8 @@ class Engine::Loop final : private Replica::Driver {
 
   // ---- any thread ----
 
-  bool propose(std::string&& command, uint64_t call, int64_t give_up_ms) {
-    return report([&](Arrivals& a) { a.proposals.push_back({std::move(command), call, give_up_ms}); });
+  bool propose(std::string&& command, uint64_t call, int64_t give_up_ms, Order order) {
+    return report([&](Arrivals& a) { a.proposals.push_back({std::move(command), call, give_up_ms, order}); });
   }
 
   Status read(ReadReady& ready, const std::optional<Caller>& caller) {
@@ -174,6 +174,7 @@ class Engine::Loop final : private Replica::Driver {
       std::string command;
       uint64_t call;
       int64_t give_up_ms;
+      Order order;
     };
     std::vector<Proposal> proposals;
     std::vector<ReadReady> reads;
@@ -278,7 +279,8 @@ class Engine::Loop final : private Replica::Driver {
     for (const Applied& done : arrived.applied) tell_replica(done);
     for (Message& message : arrived.messages) replica_.step(std::move(message));
     for (auto& work : arrived.work) work(replica_.core());
-    for (auto& [command, call, give_up_ms] : arrived.proposals) replica_.propose(std::move(command), call, give_up_ms);
+    for (auto& [command, call, give_up_ms, order] : arrived.proposals)
+      replica_.propose(std::move(command), call, give_up_ms, order);
     if (!arrived.reads.empty()) replica_.read(std::move(arrived.reads));
     arrived = Arrivals();
   }
@@ -491,8 +493,8 @@ Engine::~Engine() { stop(); }
 
 void Engine::start() { loop_->start(); }
 void Engine::stop() { loop_->stop(); }
-bool Engine::propose(std::string command, uint64_t call, int64_t give_up_ms) {
-  return loop_->propose(std::move(command), call, give_up_ms);
+bool Engine::propose(std::string command, uint64_t call, int64_t give_up_ms, Order order) {
+  return loop_->propose(std::move(command), call, give_up_ms, order);
 }
 Status Engine::read(ReadReady& ready, const std::optional<Caller>& caller) { return loop_->read(ready, caller); }
 void Engine::read_for(CallContext& call, ReadReady next) {

@@ -85,7 +85,8 @@ class Engine {
   // or message. From `give_up_ms` on (on the clock) its client no longer waits, and a command that has not left for a
   // leader by then never does: a client that has decided anew must not be overtaken by its own old write. False: the
   // engine is stopped.
-  [[nodiscard]] bool propose(std::string command, uint64_t call = 0, int64_t give_up_ms = INT64_MAX);
+  [[nodiscard]] bool propose(std::string command, uint64_t call = 0, int64_t give_up_ms = INT64_MAX,
+                             Order order = Order::kAny);
   // Calls `ready` when the state has reached what was committed when read() was called, as confirmed by a quorum
   // (thesis 6.4): ok, or Unavailable. The call may come on the engine's thread or within deliver(), so it must not
   // block. An error ("too many requests", "server stopped") is returned at once, and `ready` is then untouched.

@@ -21,23 +21,40 @@ bool PacedProposals::may_go() const {
                      [this](const Lane& lane) { return lane.queue.waits() && room(lane) > 0; });
 }
 
-void PacedProposals::add(std::string&& command, uint64_t call, int64_t now_ms, int64_t expires_ms) {
+void PacedProposals::add(std::string&& command, uint64_t call, int64_t now_ms, int64_t expires_ms, Order order) {
+  if (order == Order::kLast) {
+    last_.push_back({std::move(command), call, expires_ms});
+    return release_last();
+  }
   Lane& lane = lanes_[command.size() <= options_.max_short_bytes ? kShort : kLong];
+  lane.held_back |= room(lane) == 0;
   lane.queue.add(std::move(command), call, expires_ms, /*overdue_ms=*/now_ms + (expires_ms - now_ms) / 2);
 }
 
-PacedProposals::Joined PacedProposals::join(std::string& batch, size_t max_bytes) const {
-  return {join(lanes_[kShort], batch, max_bytes), join(lanes_[kLong], batch, max_bytes)};
+void PacedProposals::release_last() {
+  for (; !last_.empty(); last_.pop_front()) {
+    Last& last = last_.front();
+    if (lanes_[kShort].queue.waits_before(last.call) || lanes_[kLong].queue.waits_before(last.call)) return;
+    lanes_[kShort].queue.add(std::move(last.command), last.call, last.expires_ms);
+  }
 }
 
-size_t PacedProposals::join(const Lane& lane, std::string& batch, size_t max_bytes) const {
-  const size_t bytes = room(lane);
-  return bytes == 0 ? 0 : lane.queue.join(batch, std::min(max_bytes, batch.size() + bytes));
+PacedProposals::Joined PacedProposals::join(std::string& batch, size_t max_bytes, int64_t now_ms) {
+  return {join(lanes_[kShort], batch, max_bytes, now_ms), join(lanes_[kLong], batch, max_bytes, now_ms)};
+}
+
+size_t PacedProposals::join(Lane& lane, std::string& batch, size_t max_bytes, int64_t now_ms) {
+  const size_t bytes = std::min(room(lane), max_bytes);
+  if (bytes == 0) return 0;
+  if (lane.held_back) lane.queue.drop_given_up(now_ms, bytes);
+  return lane.queue.join(batch, std::min(max_bytes, batch.size() + bytes));
 }
 
 void PacedProposals::proposed(Joined joined, raft::Term term, ProposalQueue::Kept kept) {
   lanes_[kShort].queue.proposed(joined.short_commands, term, kept);
   lanes_[kLong].queue.proposed(joined.long_commands, term, kept);
+  for (Lane& lane : lanes_) lane.held_back = lane.queue.waits();
+  release_last();
 }
 
 bool PacedProposals::term_applied(raft::Term term) {
@@ -73,6 +90,7 @@ void PacedProposals::expire(int64_t now_ms) {
     if (room(lane) == 0) lane.queue.reorder(now_ms);
     lane.queue.expire(now_ms);
   }
+  release_last();
 }
 
 std::vector<uint64_t> PacedProposals::take_abandoned() {

@@ -9,7 +9,8 @@
 //   then stays under way for about that long, however slow the links or disks are. While they keep up, the window
 //   doubles with each round trip, as in TCP's slow start.
 // - Short and long commands have a queue and a window each. So a flood of large values delays small writes only by what
-//   is under way. Commands that overtake each other are concurrent: neither has been answered.
+//   is under way. Commands that overtake each other are concurrent: neither has been answered. A command that its
+//   client has given up never leaves, so it can't follow that client's next one.
 // - While a window is full, callers take turns (ProposalQueue::reorder).
 //
 // Owned by the engine's thread.
@@ -28,6 +29,9 @@
 #include "server/replica/proposal_queue.h"
 
 namespace kv::server {
+
+// kLast: the command overtakes none that waits. It needs a call.
+enum class Order : uint8_t { kAny, kLast };
 
 class PacedProposals {
  public:
@@ -52,8 +56,8 @@ class PacedProposals {
   bool may_go() const;
 
   // The rest is as in ProposalQueue. join() takes commands only where the window has room.
-  void add(std::string&& command, uint64_t call, int64_t now_ms, int64_t expires_ms);
-  Joined join(std::string& batch, size_t max_bytes) const;
+  void add(std::string&& command, uint64_t call, int64_t now_ms, int64_t expires_ms, Order order = Order::kAny);
+  Joined join(std::string& batch, size_t max_bytes, int64_t now_ms);
   void proposed(Joined joined, raft::Term term, ProposalQueue::Kept kept);
   bool term_applied(raft::Term term);
   std::vector<uint64_t> state_replaced(raft::Term term);
@@ -68,16 +72,24 @@ class PacedProposals {
     ProposalQueue queue;
     std::deque<std::pair<int64_t, size_t>> applied;  // in the last span: when, and how many bytes
     size_t applied_bytes = 0;                        // their sum
+    bool held_back = false;                          // commands have had to wait since the queue was last empty
+  };
+  struct Last {
+    std::string command;
+    uint64_t call = 0;
+    int64_t expires_ms = 0;
   };
   static constexpr size_t kShort = 0;
   static constexpr size_t kLong = 1;
 
   size_t room(const Lane& lane) const;  // in bytes; one command may exceed it
-  size_t join(const Lane& lane, std::string& batch, size_t max_bytes) const;
+  size_t join(Lane& lane, std::string& batch, size_t max_bytes, int64_t now_ms);
+  void release_last();
   void forget_old_span(Lane& lane, int64_t now_ms) const;
 
   const Options options_;
   std::array<Lane, 2> lanes_;
+  std::deque<Last> last_;  // of Order::kLast, until the earlier commands have left
 };
 
 }  // namespace kv::server

@@ -26,6 +26,27 @@ void ProposalQueue::add(std::string&& command, uint64_t call, int64_t expires_ms
   waiting_.push_back({std::move(command), call, expires_ms, overdue_ms});
 }
 
+bool ProposalQueue::waits_before(uint64_t call) const {
+  return std::ranges::any_of(waiting_, [call](const Proposal& other) { return other.call != 0 && other.call < call; });
+}
+
+bool ProposalQueue::drops(const Proposal& proposal, int64_t now_ms) {
+  const bool given_up = proposal.expires_ms <= now_ms || (proposal.call != 0 && !calls_.wanted(proposal.call));
+  if (given_up && proposal.call != 0) dropped_.push_back(proposal.call);
+  return given_up;
+}
+
+void ProposalQueue::drop_given_up(int64_t now_ms, size_t bytes) {
+  size_t passed = 0;
+  for (auto proposal = waiting_.begin(); proposal != waiting_.end() && passed <= bytes;) {
+    if (drops(*proposal, now_ms)) {
+      proposal = waiting_.erase(proposal);
+    } else {
+      passed += (proposal++)->command.size();
+    }
+  }
+}
+
 size_t ProposalQueue::join(std::string& batch, size_t max_bytes) const {
   using google::protobuf::io::CodedOutputStream;
   size_t count = 0;
@@ -88,15 +109,11 @@ void ProposalQueue::forget_answered() {
 }
 
 void ProposalQueue::expire(int64_t now_ms) {
-  std::erase_if(waiting_, [&](const Proposal& proposal) {
-    const bool drops = proposal.expires_ms <= now_ms || (proposal.call != 0 && !calls_.wanted(proposal.call));
-    if (drops && proposal.call != 0) dropped_.push_back(proposal.call);
-    return drops;
-  });
+  std::erase_if(waiting_, [&](const Proposal& proposal) { return drops(proposal, now_ms); });
   std::erase_if(under_way_, [this](const Departed& departed) {
-    const bool drops = answered(departed);
-    if (drops) bytes_under_way_ -= departed.bytes;
-    return drops;
+    const bool over = answered(departed);
+    if (over) bytes_under_way_ -= departed.bytes;
+    return over;
   });
 }
 

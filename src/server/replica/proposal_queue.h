@@ -32,6 +32,11 @@ class ProposalQueue {
   void add(std::string&& command, uint64_t call, int64_t expires_ms, int64_t overdue_ms = INT64_MAX);
   bool waits() const { return !waiting_.empty(); }
 
+  // Whether a command of an earlier call waits.
+  bool waits_before(uint64_t call) const;
+  // Drops the commands that their clients have given up, from the front until `bytes` of others are passed.
+  void drop_given_up(int64_t now_ms, size_t bytes);
+
   // Appends waiting commands to `batch`, a serialized kvdpb::Batch, as long as it stays within `max_bytes`. An empty
   // batch takes one whatever its size. Returns the number of commands, for proposed().
   size_t join(std::string& batch, size_t max_bytes) const;
@@ -78,6 +83,8 @@ class ProposalQueue {
     std::optional<uint64_t> caller = std::nullopt;
     size_t bytes_before = 0;  // of that caller, in the queue
   };
+  // If so, it also notes the call for take_abandoned().
+  bool drops(const Proposal& proposal, int64_t now_ms);
   // The commands of one entry: in the log as a whole or not at all.
   struct Departed {
     raft::Term term;

@@ -88,8 +88,8 @@ void Replica::step(Message&& message) {
   core_.step(std::move(message));
 }
 
-void Replica::propose(std::string&& command, uint64_t call, int64_t give_up_ms) {
-  proposals_.add(std::move(command), call, now_ms_, std::min(now_ms_ + options_.request_timeout_ms, give_up_ms));
+void Replica::propose(std::string&& command, uint64_t call, int64_t give_up_ms, Order order) {
+  proposals_.add(std::move(command), call, now_ms_, std::min(now_ms_ + options_.request_timeout_ms, give_up_ms), order);
 }
 
 void Replica::read(std::vector<ReadQueue::Ready>&& reads) {
@@ -136,7 +136,11 @@ void Replica::propose_what_waits() {
       ++of_others;
     }
     const size_t bytes_of_others = batch.size();
-    const PacedProposals::Joined ours = proposals_.join(batch, options_.max_entry_bytes);
+    const PacedProposals::Joined ours = proposals_.join(batch, options_.max_entry_bytes, now_ms_);
+    if (of_others == 0 && ours.empty()) {  // all of ours were given up
+      our_turn = false;
+      continue;
+    }
     if (!core_.propose(std::make_shared<const std::string>(std::move(batch))).ok()) return;
     forwarded_.erase(forwarded_.begin(), forwarded_.begin() + static_cast<ptrdiff_t>(of_others));
     forwarded_bytes_ -= bytes_of_others;

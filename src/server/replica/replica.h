@@ -113,7 +113,7 @@ class Replica {
   void tick();
   void step(raft::Message&& message);
   // See Engine::propose().
-  void propose(std::string&& command, uint64_t call, int64_t give_up_ms);
+  void propose(std::string&& command, uint64_t call, int64_t give_up_ms, Order order = Order::kAny);
   // Reads that arrived together. Each ends once: ok when the state has everything that was committed when they arrived,
   // as a quorum has confirmed (thesis 6.4); or Unavailable.
   void read(std::vector<ReadQueue::Ready>&& reads);
