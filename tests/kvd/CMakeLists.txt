@@ -32,7 +32,9 @@ if(NOT KVD_SANITIZE)
   add_test(NAME kvd_costly_requests COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/costly_requests_test.py $<TARGET_FILE:kvd>)
   add_test(NAME kvd_large_commands COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/large_commands_test.py $<TARGET_FILE:kvd>)
   add_test(NAME kvd_slow_links COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/slow_links_test.py $<TARGET_FILE:kvd>)
-  set_tests_properties(kvd_costly_requests kvd_large_commands kvd_slow_links PROPERTIES TIMEOUT 1200)
+  set_tests_properties(kvd_costly_requests kvd_large_commands PROPERTIES TIMEOUT 1200)
+  # Its links are threads of the test, which need their share of the cores.
+  set_tests_properties(kvd_slow_links PROPERTIES TIMEOUT 1200 RUN_SERIAL ON)
   add_library(kvd_fault_shim MODULE fault_shim.cc)
   target_link_libraries(kvd_fault_shim PRIVATE ${CMAKE_DL_LIBS})
   add_test(NAME kvd_io_error COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/io_error_test.py
