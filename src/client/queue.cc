@@ -165,9 +165,10 @@ Result<Place> enter_queue(Ticket& ticket, int64_t lease, std::string_view prefix
   Place place{.header = done->header};
   ticket.entered(done->header.revision);
   if (!done->succeeded) {
-    const KeyValue& mine = std::get<GetResponse>(done->responses.at(0).answer).kvs.at(0);
-    ticket.entered(mine.create_revision);
-    place.value = mine.value;
+    const auto mine = existing_key(done->responses.at(0));
+    if (!mine.ok()) return mine.status();
+    ticket.entered(mine->create_revision);
+    place.value = mine->value;
   }
   const auto& oldest = std::get<GetResponse>(done->responses.at(1).answer).kvs;
   place.first = oldest.empty() || oldest.front().create_revision == ticket.revision();

@@ -75,14 +75,17 @@ Status Semaphore::enter(const Wait& wait, bool& holds) {
   if (!done->succeeded) {
     answer = &std::get<TxnResponse>(done->responses.at(0).answer);
     if (!answer->succeeded) {
-      const Status known = check_kept(std::get<GetResponse>(answer->responses.at(0).answer).kvs.at(0).value);
+      const auto kept = existing_key(answer->responses.at(0));
+      const Status known = kept.ok() ? check_kept(kept->value) : kept.status();
       if (!known.ok()) {
         ticket_->clear();
         return known;
       }
     }
   }
-  ticket_->entered(std::get<GetResponse>(answer->responses.at(2).answer).kvs.at(0).create_revision);
+  const auto entered = existing_key(answer->responses.at(2));
+  if (!entered.ok()) return entered.status();
+  ticket_->entered(entered->create_revision);
   const auto& places = std::get<GetResponse>(answer->responses.at(3).answer).kvs;
   holds = std::any_of(places.begin(), places.end(), [&](const KeyValue& kv) { return kv.key == own_key; });
   return {};

@@ -111,6 +111,12 @@ Compare Ticket::exists() const {
   return compare_create_revision(own_key_, Comparison::kEqual, revision_ != 0 ? revision_ : -1);
 }
 
+Result<KeyValue> existing_key(const OpResponse& get) {
+  const auto& kvs = std::get<GetResponse>(get.answer).kvs;
+  if (kvs.empty()) return Status(Code::kInternal, "the server's answer lacks a key that must exist");
+  return kvs.front();
+}
+
 Result<TxnResponse> Ticket::enter(const Txn& txn, const Wait& wait) {
   const WhileAlive alive(wait, *session_);
   StrayKeys& strays = *session_->strays_;

@@ -100,4 +100,7 @@ class Ticket {
   int64_t revision_ = 0;
 };
 
+// The key that a get of a transaction has read, when the compares imply that it exists. Fails if a server left it out.
+Result<KeyValue> existing_key(const OpResponse& get);
+
 }  // namespace kv::client

@@ -91,8 +91,8 @@ class GatewayTest : public NetTest {
     });
   }
 
-  void serve() {
-    for (auto& route : api::gateway_routes(table_, {.max_request_bytes = 4096})) routes_.push_back(std::move(route));
+  void serve(const api::GatewayOptions& options = {.max_request_bytes = 4096}) {
+    for (auto& route : api::gateway_routes(table_, options)) routes_.push_back(std::move(route));
     start();
   }
 
@@ -462,6 +462,21 @@ TEST_F(GatewayTest, Any_call_can_be_made_through_a_websocket) {
   WebSocketPeer refused(port(), kRange);
   refused.send(client_frame(0x81, "{}"));
   EXPECT_NE(refused.next().find(R"("code":3,)"), std::string::npos);
+}
+
+TEST_F(GatewayTest, The_request_of_a_unary_call_through_a_websocket_must_end_in_time) {
+  serve({.websocket_request_timeout_ms = 2000});
+  WebSocketPeer stream(port(), "/v3/watch");
+  WebSocketPeer waiting(port(), kRange, "Grpc-Timeout: 3S\r\n");
+  waiting.send(client_frame(0x81, R"({"key":"aG9sZA=="})"));  // "hold"
+  WebSocketPeer unfinished(port(), kRange);
+  unfinished.send(client_frame(0x01, R"({"key":)"));
+  EXPECT_NE(unfinished.next().find("the request did not end in time"), std::string::npos);
+  EXPECT_EQ(unfinished.next(), kNormalEnd);
+  // A complete request keeps its own deadline, and a stream has none.
+  EXPECT_NE(waiting.next().find(R"("code":4,)"), std::string::npos);
+  watching()->stream->write(event(1));
+  EXPECT_EQ(stream.next(), R"({"result":{"watch_id":"1"}})");
 }
 
 TEST_F(GatewayTest, A_websocket_with_wrong_frames_or_none_is_closed_and_its_call_cancelled) {

@@ -227,6 +227,10 @@ class OtherFiles(WithMember):
                              ("  name: a\n", "line 2 does not fit"),
                              ("%ame: a\n", "line 1 does not fit"),
                              ("name: a\n%YAML 1.2\n", "line 2 does not fit"),
+                             ("peer-transport-security:\n !client-cert-auth: \n  key-file: a\n", "line 2 has ! or &"),
+                             ("peer-transport-security:\n  &lient-cert-auth:\n", "line 2 has ! or &"),
+                             *((f"# a comment{end}quota-backend-bytes: many\n", "quota-backend-bytes")
+                               for end in "\r\x85\u2028\u2029"),
                              ("cors:\n- a: b\n", "cors must be a value or a list of values"),
                              ("# a lost sector" + "\0" * 512 + "\n", "line 1 has a control character"),
                              (f"name: &a {'x' * 100_000}\ncors: [{'*a,' * 100}]\n", "cors is too long")):

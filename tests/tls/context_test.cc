@@ -4,6 +4,8 @@
 #include <gtest/gtest.h>
 #include <openssl/ssl.h>
 
+#include <fstream>
+
 #include "tls/authority.h"
 #include "tls/pair.h"
 
@@ -152,6 +154,13 @@ TEST_F(TlsContext, Revoked_certificates_are_refused_on_both_sides) {
     EXPECT_NE(out.dialled->failure().find("certificate revoked"), std::string::npos) << out.dialled->failure();
     EXPECT_TRUE(StreamPair(*judge, *good).shake_hands());
   }
+}
+
+TEST_F(TlsContext, A_revocation_list_that_is_followed_by_a_lost_sector_is_refused) {
+  Options options = with(server_);
+  options.crl_file = ca_.revoke("crl.pem", {});
+  std::ofstream(options.crl_file, std::ios::app) << std::string(512, '\0');
+  EXPECT_NE(why_not(options).find("has zero bytes"), std::string::npos) << why_not(options);
 }
 
 TEST_F(TlsContext, The_same_serial_number_of_another_CA_is_not_revoked) {

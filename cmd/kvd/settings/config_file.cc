@@ -1,5 +1,6 @@
 #include "kvd/settings/config_file.h"
 
+#include <absl/strings/str_replace.h>
 #include <absl/strings/str_split.h>
 #include <yaml-cpp/eventhandler.h>
 #include <yaml-cpp/yaml.h>
@@ -22,19 +23,32 @@ using kv::Status;
 
 constexpr size_t kMaxFileBytes = 1 << 20;  // also the limit of a value, which aliases can make longer than the file
 
-// Notes where the last document began.
-struct DocumentStart final : YAML::EventHandler {
+// Notes where a document begins, and where `!` or `&` has turned a setting into a tag or an anchor.
+struct Outline final : YAML::EventHandler {
   void OnDocumentStart(const YAML::Mark& mark) override { line = mark.line; }
   void OnDocumentEnd() override {}
   void OnNull(const YAML::Mark&, YAML::anchor_t) override {}
   void OnAlias(const YAML::Mark&, YAML::anchor_t) override {}
-  void OnScalar(const YAML::Mark&, const std::string&, YAML::anchor_t, const std::string&) override {}
-  void OnSequenceStart(const YAML::Mark&, const std::string&, YAML::anchor_t, YAML::EmitterStyle::value) override {}
+  void OnAnchor(const YAML::Mark& mark, const std::string& name) override { look_at(mark, name); }
+  void OnScalar(const YAML::Mark& mark, const std::string& tag, YAML::anchor_t, const std::string&) override {
+    look_at(mark, tag);
+  }
+  void OnSequenceStart(const YAML::Mark& mark, const std::string& tag, YAML::anchor_t,
+                       YAML::EmitterStyle::value) override {
+    look_at(mark, tag);
+  }
   void OnSequenceEnd() override {}
-  void OnMapStart(const YAML::Mark&, const std::string&, YAML::anchor_t, YAML::EmitterStyle::value) override {}
+  void OnMapStart(const YAML::Mark& mark, const std::string& tag, YAML::anchor_t, YAML::EmitterStyle::value) override {
+    look_at(mark, tag);
+  }
   void OnMapEnd() override {}
 
+  void look_at(const YAML::Mark& mark, const std::string& tag_or_anchor) {
+    if (tag_or_anchor.ends_with(':') && swallowed_line < 0) swallowed_line = mark.line;
+  }
+
   int line = -1;  // from 0
+  int swallowed_line = -1;
 };
 
 // yaml-cpp begins a second document at a line that does not fit into the first, and so drops the rest of the file.
@@ -42,8 +56,10 @@ struct DocumentStart final : YAML::EventHandler {
 Status check_first_document_is_whole(const std::string& text) {
   std::istringstream in(text);
   YAML::Parser parser(in);
-  DocumentStart first, second;
+  Outline first, second;
   parser.HandleNextDocument(first);
+  if (first.swallowed_line >= 0)
+    return kv::invalid_argument("line " + std::to_string(first.swallowed_line + 1) + " has ! or & before a name");
   try {
     parser.HandleNextDocument(second);
   } catch (const YAML::Exception&) {  // NOLINT(bugprone-empty-catch): as in etcd, later documents don't matter
@@ -53,7 +69,7 @@ Status check_first_document_is_whole(const std::string& text) {
   };
   int number = 0;
   for (const absl::string_view line : absl::StrSplit(text, '\n')) {
-    const absl::string_view word = line.substr(0, line.find_first_of(" \t\r"));
+    const absl::string_view word = line.substr(0, line.find_first_of(" \t"));
     if (number > first.line && (word == "---" || word == "...")) return {};
     // yaml-cpp skips any line that begins like a directive.
     const bool is_directive = number < first.line && (word == "%YAML" || word == "%TAG");
@@ -61,6 +77,12 @@ Status check_first_document_is_whole(const std::string& text) {
     ++number;
   }
   return {};
+}
+
+// YAML 1.1, which etcd reads, has more line ends than yaml-cpp knows. A comment would take in the line after it.
+std::string with_plain_line_ends(const std::string& text) {
+  return absl::StrReplaceAll(text,
+                             {{"\r\n", "\n"}, {"\r", "\n"}, {"\u0085", "\n"}, {"\u2028", "\n"}, {"\u2029", "\n"}});
 }
 
 // yaml-cpp accepts damage that etcd refuses, and then drops settings: those of TLS, for example. Throws
@@ -73,8 +95,8 @@ kv::Result<YAML::Node> load_yaml(std::istream& file) {
   if (text.size() > kMaxFileBytes) return kv::invalid_argument("it is longer than 1 MiB");
   if (text.starts_with("\xff\xfe") || text.starts_with("\xfe\xff")) return YAML::Load(text);  // UTF-16
   if (text.starts_with("\xef\xbb\xbf")) text.erase(0, 3);  // the byte order mark of UTF-8
-  const auto control =
-      std::ranges::find_if(text, [](unsigned char c) { return c < ' ' && c != '\t' && c != '\n' && c != '\r'; });
+  text = with_plain_line_ends(text);
+  const auto control = std::ranges::find_if(text, [](unsigned char c) { return c < ' ' && c != '\t' && c != '\n'; });
   if (control != text.end()) {
     return kv::invalid_argument("line " + std::to_string(std::count(text.begin(), control, '\n') + 1) +
                                 " has a control character");

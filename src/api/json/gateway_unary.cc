@@ -45,10 +45,12 @@ class UnaryCall final : public CallContext, public std::enable_shared_from_this<
       self->cancel();
       self->count(Code::kCanceled);
     };
-    if (timeout_ms < 0) return;
-    exchange.call_after(timeout_ms, [self] {
-      self->cancel();
-      self->answer(deadline_passed(*self->call_.method.row));
+    // An exchange has one timer, so the earlier of the two limits gets it first.
+    const int64_t request_ms = call_.request_timeout_ms;
+    if (request_ms < 0 || (timeout_ms >= 0 && timeout_ms <= request_ms)) return set_deadline(timeout_ms);
+    exchange.call_after(request_ms, [self, rest_ms = timeout_ms - request_ms] {
+      if (self->body_ended_) return self->set_deadline(rest_ms);
+      self->answer({Code::kUnavailable, "the request did not end in time"});
     });
   }
 
@@ -74,6 +76,15 @@ class UnaryCall final : public CallContext, public std::enable_shared_from_this<
     std::shared_ptr<UnaryCall> call_;
   };
 
+  // A negative time means that there is no deadline.
+  void set_deadline(int64_t in_ms) {
+    if (in_ms < 0) return;
+    call_.exchange->call_after(in_ms, [self = shared_from_this()] {
+      self->cancel();
+      self->answer(deadline_passed(*self->call_.method.row));
+    });
+  }
+
   void on_body(std::string_view piece) {
     if (counted_) return;  // refused; a WebSocket goes on with the bytes that it has read
     body_ += piece;
@@ -92,6 +103,7 @@ class UnaryCall final : public CallContext, public std::enable_shared_from_this<
   }
 
   void on_end() {
+    body_ended_ = true;
     if (counted_) return;
     const Row& row = *call_.method.row;
     if (row.gate == nullptr || !row.gate->closed()) return read_request();
@@ -154,6 +166,7 @@ class UnaryCall final : public CallContext, public std::enable_shared_from_this<
 
   const HttpCall call_;
   std::string body_;
+  bool body_ended_ = false;
   const CallTimer timer_;
   std::atomic<bool> counted_{false};
 };

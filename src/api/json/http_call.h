@@ -19,6 +19,7 @@ struct HttpCall {
   std::shared_ptr<HttpExchange> exchange;
   const Method& method;
   size_t max_request_bytes;
+  int64_t request_timeout_ms = -1;  // until a unary call's request is complete; -1 if the exchange sees to that
 
   size_t max_body_bytes() const { return 2 * max_request_bytes; }
 };

@@ -29,10 +29,9 @@ grpc::ChannelArguments channel_arguments(const ClientOptions& options) {
   grpc::ChannelArguments args;
   args.SetInt(GRPC_ARG_MAX_SEND_MESSAGE_LENGTH, bytes(options.send_bytes_max));
   args.SetInt(GRPC_ARG_MAX_RECEIVE_MESSAGE_LENGTH, bytes(options.receive_bytes_max));
-  // gRPC inflates an answer before it checks its size, so a small limit would not hold. Servers of etcd's API compress
-  // only for a client that does.
-  constexpr size_t kSmallLimitBytes = 16 << 20;
-  if (options.receive_bytes_max <= kSmallLimitBytes) args.SetInt(GRPC_ARG_ENABLE_PER_MESSAGE_DECOMPRESSION, 0);
+  // gRPC inflates an answer before it checks its size, so the limit would not hold. Servers of etcd's API compress only
+  // for a client that does.
+  args.SetInt(GRPC_ARG_ENABLE_PER_MESSAGE_DECOMPRESSION, 0);
   if (!options.read_ahead) args.SetInt(GRPC_ARG_HTTP2_BDP_PROBE, 0);
   if (options.keepalive_time.count() > 0) {
     const milliseconds time = std::max(options.keepalive_time, kKeepaliveTimeMin);

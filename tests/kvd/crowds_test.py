@@ -1,0 +1,159 @@
+#!/usr/bin/env python3
+"""Many connections or watches that are cheap one by one. hostile_test.py runs several such attacks at once.
+
+usage: crowds_test.py KVD
+"""
+import contextlib
+import gzip
+import http.client
+import socket
+import unittest
+import urllib.error
+import urllib.request
+
+from http2 import GRPC, Connection, field, frame, head, indexed, literal, message
+from kvd_process import b64, until
+from one_member import OneMember
+
+
+class Crowds(OneMember):
+    """Each connection stays within its share of the memory, but there are many."""
+
+    def connect(self):
+        connection = self.enterContext(contextlib.closing(Connection(self.member.client, window=0)))
+        connection.socket.settimeout(120)
+        return connection
+
+    def pace(self):
+        with contextlib.suppress(OSError):  # it comes from the crowd's host, and may be closed with it
+            urllib.request.urlopen(f"http://127.0.0.1:{self.member.client}/version", timeout=60).close()
+
+    def open_watch_streams(self, streams, name, value, copies):
+        """Opens them on a new connection, each with these copies of one header."""
+        connection = self.connect()
+        with contextlib.suppress(ConnectionError):
+            for number in range(streams):
+                first = indexed(62) if number else literal(name, value, index=True)
+                block = head("/etcdserverpb.Watch/Watch", **GRPC) + first + indexed(62) * (copies - 1)
+                connection.request(2 * number + 1, block, end=False)
+        self.pace()
+        return connection
+
+    def test_commas_in_binary_metadata_make_no_thousands_of_fields(self):
+        self.open_watch_streams(500, "-bin", "," * 4000, copies=4).wait_for_refusals(500)
+        self.expect_little_memory()
+
+    def test_heads_of_http1_count_against_the_budget(self):
+        request = (b"GET /v3/watch HTTP/1.1\r\nHost: a\r\nUpgrade: websocket\r\nConnection: upgrade\r\n"
+                   b"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n"
+                   b"Sec-WebSocket-Protocol: Bearer, " + b"a" * 60_000 + b"\r\n\r\n")
+        for _ in range(900):
+            client = self.enterContext(socket.create_connection(("127.0.0.1", self.member.client), timeout=120))
+            with contextlib.suppress(ConnectionError):
+                client.sendall(request)
+                client.recv(1000)
+        self.expect_little_memory()
+
+    def test_unread_answers_of_one_host_stay_near_the_budget(self):
+        for _ in range(600):
+            connection = self.connect()
+            with contextlib.suppress(ConnectionError):
+                for number in range(40):
+                    connection.request(2 * number + 1, head("/metrics", "GET"))
+            self.pace()
+        self.expect_little_memory()
+
+    def test_so_do_those_of_http1(self):
+        self.member.put("/k", "\1" * 250_000)  # six times as long in JSON
+        clients = [self.enterContext(socket.socket()) for _ in range(400)]
+        for client in clients:
+            client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2048)
+            client.connect(("127.0.0.1", self.member.client))
+        for client in clients:
+            client.sendall(b"GET /v2/keys/k HTTP/1.1\r\nHost: x\r\n\r\n")
+        for client in clients:
+            client.settimeout(120)
+            with contextlib.suppress(ConnectionError):
+                client.recv(1)
+        self.expect_little_memory()
+
+    def test_refused_connections_keep_nothing_while_they_linger(self):
+        before = self.peak_mib()
+        clients = [self.enterContext(socket.create_connection(("127.0.0.1", self.member.client), 120)) for _ in range(900)]
+        for client in clients:
+            client.sendall(b"GET / HTTP/1.1\r\nX: " + b"a" * 65_600)
+            self.assertIn(b"431", client.recv(100))
+        self.assertLess(self.peak_mib() - before, 20)
+
+    def test_strangers_give_way_to_a_user(self):
+        member = self.member
+        member.call("/v3/auth/user/add", {"name": "root", "password": "password"}, timeout=60)
+        member.call("/v3/auth/user/grant", {"user": "root", "role": "root"}, timeout=60)
+        member.call("/v3/auth/enable", {}, timeout=60)
+        token = member.call("/v3/auth/authenticate", {"name": "root", "password": "password"}, timeout=60)["token"]
+        user = self.connect()
+        for number in range(600):  # more than any stranger holds
+            block = head("/etcdserverpb.Watch/Watch", token=token, **GRPC)
+            user.request(2 * number + 1, block, message(field(1, field(1, b"k"))), end=False)
+        until(lambda: self.metric("\netcd_debugging_mvcc_watcher_total") == 600, what="the user's watches")
+        for _ in range(200):
+            self.open_watch_streams(8, "a", "b" * 4000, copies=14)
+        until(lambda: "a client that has not logged in" in member.log(), seconds=60, what="strangers are closed")
+
+        def watchers():
+            # This request is a stranger's too, and may be closed while its answer waits.
+            with contextlib.suppress(OSError, http.client.HTTPException):
+                return [self.metric("\netcd_debugging_mvcc_watcher_total")]
+
+        self.assertEqual(until(watchers, what="the metrics"), [600])
+
+    def test_texts_that_are_not_utf8_do_not_flood_the_log(self):
+        self.send_unread("/grpc.health.v1.Health/Check", [field(1, b"\xff")] * 1000).wait_for_refusals(1000)
+        self.assertLess(self.member.log().count("UTF-8"), 500)
+
+    def test_a_form_has_few_fields_even_if_they_repeat(self):
+        put = urllib.request.Request(f"http://127.0.0.1:{self.member.client}/v2/keys/k", b"a&" * 2000, method="PUT")
+        with self.assertRaises(urllib.error.HTTPError) as refusal:
+            urllib.request.urlopen(put, timeout=60)
+        with refusal.exception as answer:
+            self.assertIn(b"too many fields", answer.read())
+
+
+class ManyWatches(OneMember):
+    """A revision must not cost its changes times the watches."""
+
+    def flags(self, directory):
+        return ["--max-txn-ops=512"]  # for nested transactions of 64,000 parts
+
+    def hub_seconds_for_a_large_revision(self, options):
+        for first in range(0, 10_000, 500):
+            connection = self.enterContext(contextlib.closing(Connection(self.member.client, window=200_000)))
+            watches = [field(1, field(1, b"/a/") + field(2, b"/a/z%d" % n) + options) for n in range(first, first + 500)]
+            connection.request(1, head("/etcdserverpb.Watch/Watch", **GRPC), message(watches[0]), end=False)
+            connection.send(frame(0, 0, 1, b"".join(map(message, watches[1:]))))
+        until(lambda: self.metric("\netcd_debugging_mvcc_watcher_total") == 10_000, what="the watches")
+        other = self.stream()
+        other.send({"create_request": {"key": b64("/b")}})
+        other.result()
+        before = self.cpu_seconds("kvd-watch")
+        keys = iter(range(40**3))
+
+        def txn(depth):
+            ops = (field(4, txn(depth - 1)) if depth else field(2, field(1, b"/a/%x" % next(keys))) for _ in range(40))
+            return b"".join(field(2, op) for op in ops)
+
+        self.send_unread("/etcdserverpb.KV/Txn", [gzip.compress(txn(2))], compressed=True)
+        until(lambda: self.member.get("/a/0") is not None, what="the transaction")
+        self.member.put("/b", "v", timeout=60)
+        self.assertTrue(other.result()["events"])
+        return self.cpu_seconds("kvd-watch") - before
+
+    def test_that_filter_it_out(self):
+        self.assertLess(self.hub_seconds_for_a_large_revision(field(5, b"\0")), 2)
+
+    def test_that_have_no_room_for_it(self):
+        self.assertLess(self.hub_seconds_for_a_large_revision(b""), 2)
+
+
+if __name__ == "__main__":
+    unittest.main()
