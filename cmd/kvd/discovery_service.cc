@@ -70,6 +70,8 @@ kv::Status ask_discovery_service(const DiscoveryService& service, const std::fun
                                      .user = service.user,
                                      .password = service.password};
   settings.receive_bytes_max = 4 << 20;
+  settings.connection_bytes_max = 16 << 20;
+  settings.read_ahead = false;
   const auto client = kv::Client::create(settings);
   std::string told;
   do {

@@ -221,12 +221,22 @@ class Gateway {
     co_return first.index() == 0 ? std::get<0>(std::get<0>(first)) : error_code(asio::error::timed_out);
   }
 
+  // ::ffff:10.0.0.1 is 10.0.0.1.
+  static tcp::endpoint unmapped(tcp::endpoint endpoint) {
+    if (const auto address = endpoint.address(); address.is_v6() && address.to_v6().is_v4_mapped())
+      endpoint.address(asio::ip::make_address_v4(asio::ip::v4_mapped, address.to_v6()));
+    return endpoint;
+  }
+
   // A gateway that forwards to itself would use up all files at its first client (CVE-2020-15114).
   bool is_this(const tcp::socket& socket) const {
     error_code error;
-    const tcp::endpoint there = socket.remote_endpoint(error);
-    const bool on_this_machine = there.address() == socket.local_endpoint(error).address();
-    return on_this_machine && std::ranges::any_of(own_, [&there](const tcp::endpoint& own) {
+    const tcp::endpoint there = unmapped(socket.remote_endpoint(error));
+    // A connection to any address of 127/8 comes from 127.0.0.1.
+    const bool on_this_machine =
+        there.address().is_loopback() || there.address() == unmapped(socket.local_endpoint(error)).address();
+    return on_this_machine && std::ranges::any_of(own_, [&there](const tcp::endpoint& listener) {
+             const tcp::endpoint own = unmapped(listener);
              return there.port() == own.port() && (own.address().is_unspecified() || own.address() == there.address());
            });
   }

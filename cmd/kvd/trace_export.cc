@@ -2,6 +2,7 @@
 
 #include <grpcpp/generic/generic_stub.h>
 #include <grpcpp/grpcpp.h>
+#include <grpcpp/resource_quota.h>
 
 #include <chrono>
 #include <string>
@@ -14,9 +15,12 @@ namespace {
 constexpr std::chrono::seconds kTimeout{3};
 const std::string kMethod = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
 
-// The answer is not read. gRPC would inflate it before it checks its size.
+// The answer is not read. gRPC would receive all of it and inflate it before it checks its size. Beyond the quota it
+// cancels the call.
 grpc::ChannelArguments short_answers() {
   grpc::ChannelArguments arguments;
+  arguments.SetResourceQuota(grpc::ResourceQuota().Resize(8 << 20));
+  arguments.SetInt(GRPC_ARG_HTTP2_BDP_PROBE, 0);
   arguments.SetMaxReceiveMessageSize(64 << 10);
   arguments.SetInt(GRPC_ARG_ENABLE_PER_MESSAGE_DECOMPRESSION, 0);
   return arguments;
@@ -43,7 +47,7 @@ class Collector {
     bool ok = false;
     queue.Next(&tag, &ok);
     if (status.ok()) return {};
-    return {static_cast<kv::Code>(status.error_code()), status.error_message()};
+    return {kv::Code::kUnavailable, status.error_message()};
   }
 
  private:

@@ -1,6 +1,7 @@
 #include "base/url.h"
 
 #include <sys/un.h>
+#include <algorithm>
 #include <charconv>
 
 #include "base/utf8.h"
@@ -35,6 +36,8 @@ Result<Url> parse_url(std::string_view text) {
     return invalid_argument("URL " + shown + " must not contain a path, a query or a user");
   if (rest.find_first_of(" \t\r\n") != std::string_view::npos)
     return invalid_argument("URL " + shown + " contains a space");
+  if (std::ranges::any_of(rest, [](unsigned char c) { return c < ' '; }))
+    return invalid_argument("URL " + shown + " contains a control character");
   size_t colon;
   if (!rest.empty() && rest.front() == '[') {
     const size_t bracket = rest.find(']');
@@ -63,7 +66,7 @@ Result<Url> parse_url(std::string_view text) {
 Status check_url(std::string_view text) {
   constexpr size_t kMaxPathBytes = sizeof(sockaddr_un::sun_path) - 1;
   const auto path = socket_path(text);
-  if (!path) return parse_url(text).status();
+  if (!path || !is_utf8(text)) return parse_url(text).status();
   if (path->size() <= kMaxPathBytes && path->find('\0') == std::string::npos) return {};
   return invalid_argument("URL \"" + std::string(text) + "\": the path of a socket has at most " +
                           std::to_string(kMaxPathBytes) + " bytes, and none of them is zero");

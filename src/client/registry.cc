@@ -17,6 +17,9 @@ using Json = nlohmann::ordered_json;
 
 // Deeper than any sensible metadata; untrusted text must not use up the stack.
 constexpr int kDepthMax = 64;
+// The time to parse can be quadratic in the size.
+constexpr size_t kValueBytesMax = 16 << 10;
+
 std::optional<Json> parse(const std::string& text) {
   bool too_deep = false;
   Json json = Json::parse(
@@ -37,13 +40,17 @@ Result<std::string> value_of(const ServiceEndpoint& endpoint) {
   std::optional<Json> metadata = endpoint.metadata.empty() ? Json() : parse(endpoint.metadata);
   if (!metadata) return Status(Code::kInvalidArgument, "the metadata of " + endpoint.address + " is not valid JSON");
   try {
-    return Json{{"Op", 0}, {"Addr", endpoint.address}, {"Metadata", *std::move(metadata)}}.dump();
+    std::string value = Json{{"Op", 0}, {"Addr", endpoint.address}, {"Metadata", *std::move(metadata)}}.dump();
+    if (value.size() > kValueBytesMax)
+      return Status(Code::kInvalidArgument, "an address and its metadata must fit in 16 KiB");
+    return value;
   } catch (const Json::exception&) {
     return Status(Code::kInvalidArgument, "an address and its metadata must be UTF-8");
   }
 }
 
 std::optional<ServiceEndpoint> endpoint_of(const KeyValue& kv, const std::string& prefix) {
+  if (kv.value.size() > kValueBytesMax) return std::nullopt;
   const auto json = parse(kv.value);
   if (!json || !json->is_object()) return std::nullopt;
   const auto address = json->find("Addr");
@@ -57,12 +64,6 @@ std::optional<ServiceEndpoint> endpoint_of(const KeyValue& kv, const std::string
 
 void add(std::vector<ServiceEndpoint>& to, const KeyValue& kv, const std::string& prefix) {
   if (auto endpoint = endpoint_of(kv, prefix)) to.push_back(*std::move(endpoint));
-}
-
-std::vector<ServiceEndpoint> endpoints_in(const Cache& cache, const std::string& prefix) {
-  std::vector<ServiceEndpoint> all;
-  for (const KeyValue& kv : cache.list()) add(all, kv, prefix);
-  return all;
 }
 
 }  // namespace
@@ -183,16 +184,36 @@ Result<std::unique_ptr<Resolver>> Resolver::create(const Client& client, std::st
                                                    ResolverOptions options) {
   std::unique_ptr<Resolver> made(new Resolver(prefix_of(service)));
   CacheOptions cache{.on_status = std::move(options.on_status), .call = std::move(options.call)};
-  if (options.on_change) {
-    cache.on_change = [prefix = made->prefix_, tell = std::move(options.on_change)](
-                          const Cache& at, const std::vector<Event>&) { tell(endpoints_in(at, prefix)); };
-  }
+  cache.on_change = [resolver = made.get(), tell = std::move(options.on_change)](const Cache& at,
+                                                                                 const std::vector<Event>&) {
+    resolver->refresh(at);
+    if (tell) tell(resolver->endpoints());
+  };
   auto cached = Cache::create(client, made->prefix_, std::move(cache));
   if (!cached.ok()) return cached.status();
   made->cache_ = *std::move(cached);
+  made->refresh(*made->cache_);
   return made;
 }
 
-std::vector<ServiceEndpoint> Resolver::endpoints() const { return endpoints_in(*cache_, prefix_); }
+void Resolver::refresh(const Cache& cache) {
+  const std::lock_guard refreshing(refresh_mutex_);
+  std::map<std::string, Parsed> parsed;
+  std::vector<ServiceEndpoint> all;
+  for (const KeyValue& kv : cache.list()) {
+    Parsed one = std::move(parsed_[kv.key]);
+    if (one.mod_revision != kv.mod_revision) one = {kv.mod_revision, endpoint_of(kv, prefix_)};
+    if (one.endpoint) all.push_back(*one.endpoint);
+    parsed.emplace(kv.key, std::move(one));
+  }
+  parsed_ = std::move(parsed);
+  const std::lock_guard lock(mutex_);
+  endpoints_.swap(all);
+}
+
+std::vector<ServiceEndpoint> Resolver::endpoints() const {
+  const std::lock_guard lock(mutex_);
+  return endpoints_;
+}
 
 }  // namespace kv::client

@@ -9,14 +9,16 @@
 //
 // Keys and values are those of etcd's client/v3/naming/endpoints: <service>/<id> holds
 // {"Op":0,"Addr":"10.0.0.7:25","Metadata":null}. So Go programs that use gRPC with etcd's resolver find what is
-// registered here, and vice versa.
+// registered here, and vice versa. A value may have 16 KiB: a longer one is neither registered nor resolved.
 #pragma once
 
 #include <chrono>
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <memory>
 #include <mutex>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <thread>
@@ -112,15 +114,28 @@ class Resolver {
   static Result<std::unique_ptr<Resolver>> create(const Client& client, std::string_view service,
                                                   ResolverOptions options = {});
 
-  // Ordered by id; from memory. While no member can be reached, these are the last known endpoints.
+  // Ordered by id; from memory. While no member can be reached, these are the last known endpoints. Values
+  // are parsed on the resolver's thread, so cache() shows a change a little earlier.
   std::vector<ServiceEndpoint> endpoints() const;
   const Cache& cache() const { return *cache_; }
 
  private:
   explicit Resolver(std::string prefix) : prefix_(std::move(prefix)) {}
 
+  // Parses the values that have changed, and publishes the result.
+  void refresh(const Cache& cache);
+
+  struct Parsed {
+    int64_t mod_revision = 0;
+    std::optional<ServiceEndpoint> endpoint{};
+  };
+
   const std::string prefix_;
-  std::unique_ptr<Cache> cache_{};
+  std::mutex refresh_mutex_;
+  std::map<std::string, Parsed> parsed_;  // by key; under refresh_mutex_
+  mutable std::mutex mutex_;
+  std::vector<ServiceEndpoint> endpoints_;  // under mutex_
+  std::unique_ptr<Cache> cache_{};          // last: its thread uses the others
 };
 
 }  // namespace kv::client

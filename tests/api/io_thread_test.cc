@@ -109,7 +109,7 @@ TEST(IoThread, Members_that_are_woken_together_write_in_turns) {
 TEST(IoThread, Work_for_one_connection_takes_turns_and_keeps_its_order) {
   constexpr size_t kWorks = 50;
   const auto thread = std::make_shared<IoThread>("test", nullptr);
-  const auto line = std::make_shared<WorkLine>(*thread, Origin{1, 1});
+  const auto line = std::make_shared<WorkLine>(*thread, Origin{1, 1}, nullptr);
   size_t done = 0;  // on the thread
   for (size_t i = 0; i < kWorks; ++i) {
     line->post([&, i] {
@@ -125,6 +125,27 @@ TEST(IoThread, Work_for_one_connection_takes_turns_and_keeps_its_order) {
   thread->start();
   EXPECT_LE(before_another.get_future().get(), 2U);
   EXPECT_EQ(at_last.get_future().get(), kWorks);
+  thread->stop();
+}
+
+TEST(IoThread, The_work_of_a_user_does_not_wait_for_the_networks_of_strangers) {
+  constexpr size_t kNetworks = 100;
+  std::vector<uint64_t> served;  // on the thread
+  const auto thread = std::make_shared<IoThread>("test", nullptr);
+  const auto user = std::make_shared<ClientRecord>();
+  user->user_seen = true;
+  thread->post([&] {
+    for (uint64_t network = 0; network < kNetworks; ++network)
+      thread->line_up(*std::make_shared<BusyMember>(*thread, Origin{network, 1}, served));
+    std::this_thread::sleep_for(5 * BusyMember::kWork);  // uses up the time of the inbox
+    thread->refresh_now();
+  });
+  const auto line = std::make_shared<WorkLine>(*thread, Origin{kNetworks, 1}, user);
+  std::promise<size_t> served_before;
+  for (int i = 0; i < 20; ++i) line->post([] {});
+  line->post([&] { served_before.set_value(served.size()); });
+  thread->start();
+  EXPECT_LT(served_before.get_future().get(), kNetworks / 2);
   thread->stop();
 }
 

@@ -98,8 +98,14 @@ TEST_F(ClientRegistry, What_cannot_be_registered_is_refused) {
   EXPECT_EQ(refused("", {.address = "a:1"}), Code::kInvalidArgument);
   EXPECT_EQ(refused(service(), {}), Code::kInvalidArgument);
   EXPECT_EQ(refused(service(), {.address = "a:1", .metadata = "{"}), Code::kInvalidArgument);
+  EXPECT_EQ(refused(service(), {.address = std::string(16 << 10, 'a')}), Code::kInvalidArgument);
   EXPECT_EQ(refused(service(), {.address = "\xff"}), Code::kInvalidArgument);
   EXPECT_TRUE(resolved().empty());
+}
+
+TEST_F(ClientRegistry, A_value_that_is_too_long_is_not_parsed) {
+  ASSERT_TRUE(client_->put(service() + "/a", R"({"Addr":"a:1"})" + std::string(16 << 10, ' ')).ok());
+  EXPECT_TRUE(resolve(*client_, service())->empty());
 }
 
 TEST_F(ClientRegistry, Resolver_tells_who_comes_and_goes) {

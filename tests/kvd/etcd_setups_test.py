@@ -296,6 +296,18 @@ class EtcdSetups(unittest.TestCase):
         self.assertIn(f"member={down}", log)
         self.assertIn("this is the gateway itself", log)
 
+    def test_gateway_knows_itself_under_any_loopback_address(self):
+        for listen in "127.0.1.1", "0.0.0.0", "[::ffff:127.0.1.1]":  # Debian gives the first to the host's name
+            port = free_port()
+            words = ["gateway", "start", f"--endpoints=127.0.1.1:{port}", f"--listen-addr={listen}:{port}"]
+            with subprocess.Popen([KVD, *words], stderr=subprocess.PIPE, text=True) as gateway:
+                try:
+                    self.assertIn("ready to proxy client requests", gateway.stderr.readline())
+                    with socket.create_connection(("127.0.1.1", port), timeout=60):
+                        self.assertIn("this is the gateway itself", gateway.stderr.readline())
+                finally:
+                    gateway.kill()
+
     def test_environment_of_containers_and_of_Debian(self):
         logged = self.start(env={
             "ETCD_NAME": "from-environment", "ETCD_DATA_DIR": self.data, "ETCD_LISTEN_CLIENT_URLS": self.client,

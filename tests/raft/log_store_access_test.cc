@@ -48,8 +48,7 @@ class LogStoreAccessTest : public ::testing::Test {
     return std::any_of(names.begin(), names.end(), [](const std::string& name) { return !name.ends_with(".new"); });
   }
   // Writes until the log has a table and a spare file, and returns the next index.
-  uint64_t write_until_spare() {
-    uint64_t next = 1;
+  uint64_t write_until_spare(uint64_t next = 1) {
     while ((!has_spare() || files_with(options_.path, ".sst").empty()) && next < 5000 && !HasFatalFailure()) {
       write(next++);
       ::poll(nullptr, 0, 1);  // files are removed in the background
@@ -115,6 +114,13 @@ TEST_F(LogStoreAccessTest, Reading_says_what_is_missing) {
 TEST_F(LogStoreAccessTest, A_spare_that_cannot_be_written_is_deleted_and_the_log_goes_on) {
   uint64_t next = write_until_spare();
   log_.reset();
+  // The log may have used its spare just before it closed.
+  for (int attempt = 0; attempt < 20 && !has_spare(); ++attempt) {
+    log_ = open_log(options_);
+    ASSERT_TRUE(log_);
+    next = write_until_spare(next);
+    log_.reset();
+  }
   std::vector<ino_t> foreign;
   for (const std::string& spare : files_with(options_.path, "wal-spare-")) {
     write_file(spare, std::string(kForeign));

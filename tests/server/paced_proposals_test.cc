@@ -163,5 +163,21 @@ TEST(PacedProposals, A_command_that_was_given_up_does_not_follow_the_next_and_th
   EXPECT_EQ(propose(10), "last");
 }
 
+TEST(PacedProposals, A_long_command_that_was_given_up_does_not_follow_a_short_one_into_the_same_entry) {
+  PendingCalls calls(10, 10, 0);
+  PacedProposals proposals({.max_short_bytes = 5, .min_window_bytes = 1000}, calls);
+  for (const auto& [command, expires_ms] : {std::pair("first long", 7000),
+                                            {"given up", 10},
+                                            {"given up too", 10},
+                                            {"second long", 7000},
+                                            {"short", 7000}}) {
+    Completion ignored = [](const Status&, google::protobuf::Message*) {};
+    proposals.add(command, *calls.add(1, 7000, ignored), 0, expires_ms);
+  }
+  std::string batch;
+  (void)proposals.join(batch, 1000, 10);
+  EXPECT_EQ(batch, "\n\5short\n\12first long\n\13second long");
+}
+
 }  // namespace
 }  // namespace kv::server

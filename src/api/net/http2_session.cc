@@ -168,7 +168,7 @@ void NgHttp2Session::disconnected() {
 }
 
 const std::shared_ptr<WorkLine>& NgHttp2Session::work_line() {
-  if (!work_line_) work_line_ = std::make_shared<WorkLine>(thread(), origin());
+  if (!work_line_) work_line_ = std::make_shared<WorkLine>(thread(), origin(), client());
   return work_line_;
 }
 

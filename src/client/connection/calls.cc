@@ -71,7 +71,10 @@ Status out_of_time(const Endpoint& endpoint) {
 
 Status to_status(const grpc::Status& from) {
   if (from.ok()) return {};
-  return Status(static_cast<Code>(from.error_code()), from.error_message());
+  // gRPC passes on any number that a server sends.
+  const auto number = static_cast<unsigned>(from.error_code());
+  const bool known = number <= static_cast<unsigned>(Code::kUnauthenticated);
+  return Status(known ? static_cast<Code>(number) : Code::kUnknown, from.error_message());
 }
 
 Result<std::shared_ptr<Calls>> Calls::create(ClientOptions options) {

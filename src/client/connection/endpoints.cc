@@ -1,5 +1,7 @@
 #include "client/connection/endpoints.h"
 
+#include <grpcpp/resource_quota.h>
+
 #include <algorithm>
 #include <iterator>
 #include <utility>
@@ -33,6 +35,8 @@ grpc::ChannelArguments channel_arguments(const ClientOptions& options) {
   // for a client that does.
   args.SetInt(GRPC_ARG_ENABLE_PER_MESSAGE_DECOMPRESSION, 0);
   if (!options.read_ahead) args.SetInt(GRPC_ARG_HTTP2_BDP_PROBE, 0);
+  if (options.connection_bytes_max != 0)
+    args.SetResourceQuota(grpc::ResourceQuota().Resize(options.connection_bytes_max));
   if (options.keepalive_time.count() > 0) {
     const milliseconds time = std::max(options.keepalive_time, kKeepaliveTimeMin);
     args.SetInt(GRPC_ARG_KEEPALIVE_TIME_MS, ms(time));

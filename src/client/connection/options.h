@@ -87,6 +87,9 @@ struct ClientOptions {
   // transfer: this is fast over any distance, but takes much memory while the reader is busy. Without it, at most one
   // message and 64 KiB wait in a stream, and no more than that is sent per round trip.
   bool read_ahead = true;
+  // For a server that is not trusted: gRPC receives a whole answer before it checks receive_bytes_max. When a
+  // connection holds more than this, gRPC cancels its calls with ResourceExhausted. 0: no limit.
+  size_t connection_bytes_max = 0;
 
   TlsOptions tls{};
 

@@ -46,7 +46,9 @@ PacedProposals::Joined PacedProposals::join(std::string& batch, size_t max_bytes
 size_t PacedProposals::join(Lane& lane, std::string& batch, size_t max_bytes, int64_t now_ms) {
   const size_t bytes = std::min(room(lane), max_bytes);
   if (bytes == 0) return 0;
-  if (lane.held_back) lane.queue.drop_given_up(now_ms, bytes);
+  // Short commands overtake long ones, also within one entry. A long one that was given up must not follow its
+  // client's next write.
+  if (lane.held_back || &lane == &lanes_[kLong]) lane.queue.drop_given_up(now_ms, bytes);
   return lane.queue.join(batch, std::min(max_bytes, batch.size() + bytes));
 }
 

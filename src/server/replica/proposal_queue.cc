@@ -38,13 +38,15 @@ bool ProposalQueue::drops(const Proposal& proposal, int64_t now_ms) {
 
 void ProposalQueue::drop_given_up(int64_t now_ms, size_t bytes) {
   size_t passed = 0;
-  for (auto proposal = waiting_.begin(); proposal != waiting_.end() && passed <= bytes;) {
-    if (drops(*proposal, now_ms)) {
-      proposal = waiting_.erase(proposal);
-    } else {
-      passed += (proposal++)->command.size();
-    }
+  auto kept = waiting_.begin();
+  auto next = kept;
+  for (; next != waiting_.end() && passed <= bytes; ++next) {
+    if (drops(*next, now_ms)) continue;
+    passed += next->command.size();
+    if (kept != next) *kept = std::move(*next);
+    ++kept;
   }
+  waiting_.erase(kept, next);  // once, because each erasure moves the commands on one side of it
 }
 
 size_t ProposalQueue::join(std::string& batch, size_t max_bytes) const {

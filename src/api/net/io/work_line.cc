@@ -8,7 +8,7 @@ namespace kv::api {
 
 class WorkLine::Backlog final : public TurnMember {
  public:
-  Backlog(IoThread& thread, const Origin& origin) : thread_(thread), origin_(origin) {}
+  explicit Backlog(const WorkLine& line) : thread_(*line.thread_), origin_(line.origin_), client_(line.client_) {}
 
   void add(IoThread::Work work) {
     waiting_.push_back(std::move(work));
@@ -26,10 +26,12 @@ class WorkLine::Backlog final : public TurnMember {
   void end_of_turn() override {}
   void abandon() override {}
   const Origin& origin() const override { return origin_; }
+  bool has_user() const override { return client_ && client_->user_seen.load(std::memory_order_relaxed); }
 
  private:
   IoThread& thread_;
   const Origin origin_;
+  const std::shared_ptr<const ClientRecord> client_;
   std::deque<IoThread::Work> waiting_;
 };
 
@@ -40,7 +42,7 @@ void WorkLine::post(IoThread::Work work) {
 void WorkLine::run_or_keep(IoThread::Work work) {
   std::shared_ptr<Backlog> backlog = backlog_.lock();
   if (!backlog && thread_->has_time()) return work();
-  if (!backlog) backlog_ = backlog = std::make_shared<Backlog>(*thread_, origin_);
+  if (!backlog) backlog_ = backlog = std::make_shared<Backlog>(*this);
   backlog->add(std::move(work));
 }
 

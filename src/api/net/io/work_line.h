@@ -3,14 +3,18 @@
 #pragma once
 
 #include <memory>
+#include <utility>
 
 #include "api/net/io/io_thread.h"
+#include "base/memory_budget.h"
 
 namespace kv::api {
 
 class WorkLine : public std::enable_shared_from_this<WorkLine> {
  public:
-  WorkLine(IoThread& thread, const Origin& origin) : thread_(thread.shared_from_this()), origin_(origin) {}
+  // The work of a client that has proved a user waits in the users' line, like its connection. `client` may be null.
+  WorkLine(IoThread& thread, const Origin& origin, std::shared_ptr<const ClientRecord> client)
+      : thread_(thread.shared_from_this()), origin_(origin), client_(std::move(client)) {}
 
   // Runs `work` on the thread, in the order of posting, also after the connection has closed. Any thread.
   void post(IoThread::Work work);
@@ -21,6 +25,7 @@ class WorkLine : public std::enable_shared_from_this<WorkLine> {
 
   const std::shared_ptr<IoThread> thread_;
   const Origin origin_;
+  const std::shared_ptr<const ClientRecord> client_;
   std::weak_ptr<Backlog> backlog_;  // owned by the thread's line: its work may own this object
 };
 
