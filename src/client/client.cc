@@ -143,9 +143,6 @@ Result<TxnResponse> Client::commit(const Txn& txn, const CallOptions& call) {
   KV_RETURN_IF_ERROR(calls_->run("Txn", repeat, call, [&](Endpoint& e, grpc::ClientContext& context) {
     return e.kv->Txn(&context, request, &response);
   }));
-  // Callers pick answers by their position.
-  if (!is_answer_to(request, response))
-    return Status(Code::kInternal, "the server's answer does not fit the transaction");
   return stripped(*space_, from_proto(std::move(response)));
 }
 

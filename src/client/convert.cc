@@ -1,6 +1,5 @@
 #include "client/convert.h"
 
-#include <algorithm>
 #include <utility>
 
 #include "base/overloaded.h"
@@ -195,22 +194,6 @@ RemoveResponse from_proto(pb::DeleteRangeResponse&& from) {
   to.prev_kvs.reserve(static_cast<size_t>(from.prev_kvs_size()));
   for (auto& kv : *from.mutable_prev_kvs()) to.prev_kvs.push_back(key_value(std::move(kv)));
   return to;
-}
-
-bool is_answer_to(const pb::TxnRequest& request, const pb::TxnResponse& response) {
-  const auto fits = [](const pb::RequestOp& op, const pb::ResponseOp& answer) {
-    switch (op.request_case()) {
-      case pb::RequestOp::kRequestRange: return answer.has_response_range();
-      case pb::RequestOp::kRequestPut: return answer.has_response_put();
-      case pb::RequestOp::kRequestDeleteRange: return answer.has_response_delete_range();
-      case pb::RequestOp::kRequestTxn:
-        return answer.has_response_txn() && is_answer_to(op.request_txn(), answer.response_txn());
-      case pb::RequestOp::REQUEST_NOT_SET: break;
-    }
-    return false;
-  };
-  const auto& ops = response.succeeded() ? request.success() : request.failure();
-  return std::equal(ops.begin(), ops.end(), response.responses().begin(), response.responses().end(), fits);
 }
 
 TxnResponse from_proto(pb::TxnResponse&& from) {

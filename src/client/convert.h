@@ -15,9 +15,6 @@ etcdserverpb::PutRequest to_proto(std::string_view key, std::string_view value, 
 etcdserverpb::DeleteRangeRequest to_proto(std::string_view key, const RemoveOptions& options);
 etcdserverpb::TxnRequest to_proto(const Txn& txn);
 
-// Whether `response` has an answer of the right kind for each operation that ran, at every depth.
-bool is_answer_to(const etcdserverpb::TxnRequest& request, const etcdserverpb::TxnResponse& response);
-
 GetResponse from_proto(etcdserverpb::RangeResponse&& from);
 PutResponse from_proto(etcdserverpb::PutResponse&& from);
 RemoveResponse from_proto(etcdserverpb::DeleteRangeResponse&& from);
