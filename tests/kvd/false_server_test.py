@@ -125,7 +125,7 @@ class FalseCollector(OneMember):
 
 
 class FalseDiscoveryService(unittest.TestCase):
-    def test_its_endless_answer_ends_the_start(self):
+    def test_its_endless_answer_is_refused(self):
         service = self.enterContext(contextlib.closing(EndlessServer()))
         directory = self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-false-"))
         flags = [f"--discovery-endpoints=127.0.0.1:{service.port}", "--discovery-token=t"]

@@ -88,7 +88,7 @@ struct ClientOptions {
   // message and 64 KiB wait in a stream, and no more than that is sent per round trip.
   bool read_ahead = true;
   // For a server that is not trusted: gRPC receives a whole answer before it checks receive_bytes_max. When a
-  // connection holds more than this, gRPC cancels its calls with ResourceExhausted. 0: no limit.
+  // connection holds more than this, gRPC fails its calls ("Buffers full"). 0: no limit.
   size_t connection_bytes_max = 0;
 
   TlsOptions tls{};
