@@ -14,6 +14,14 @@ using v3lockpb::LockRequest;
 using v3lockpb::LockResponse;
 using v3lockpb::UnlockRequest;
 
+// A call's claim, without its wait and its clean-up: the test decides when that arrives.
+Claim put_claim_at(Member& member, Claim claim) {
+  std::promise<Claim> put;
+  put_claim(member, std::make_shared<OwnCall>(), std::move(claim), "",
+            [&](const Status&, Claimed claimed) { put.set_value(std::move(claimed.claim)); });
+  return put.get_future().get();
+}
+
 class LocksTest : public RecipeTest {
  protected:
   Begun<LockResponse> lock(const std::string& name, int64_t lease) {
@@ -30,6 +38,27 @@ class LocksTest : public RecipeTest {
   // A contender that waits has its key in the store.
   bool contend(const std::string& name, size_t contenders) {
     return eventually([&] { return count(name + "/") == contenders; });
+  }
+  Claim claim(const std::string& name, int64_t lease) { return put_claim_at(*member_, Claim::of(name, lease)); }
+  void clean_up(const Claim& claim) {
+    withdraw(*member_, OwnCall(), claim);
+    grant();  // is applied after the withdrawal
+  }
+  Status lock_and_leave(const std::string& name, int64_t lease) {
+    auto request = std::make_unique<LockRequest>();
+    request->set_name(name);
+    request->set_lease(lease);
+    const auto gone = std::make_shared<OwnCall>();
+    gone->cancel();
+    std::promise<Status> ended;
+    locks().lock(gone, std::move(request), [&](Status status, LockResponse&&) { ended.set_value(std::move(status)); });
+    return ended.get_future().get();
+  }
+  mvccpb::KeyValue stored(const std::string& key) {
+    etcdserverpb::RangeRequest request;
+    request.set_key(key);
+    const auto found = begin(*member_, &Member::range, request).get().response;
+    return found.kvs_size() > 0 ? found.kvs(0) : mvccpb::KeyValue();
   }
   Locks& locks() {
     if (!locks_) locks_.emplace(*member_);
@@ -50,7 +79,8 @@ TEST_F(LocksTest, A_free_lock_is_had_at_once_and_by_its_holder_again) {
   const auto again = lock("l", lease).get();
   ASSERT_TRUE(again.status.ok());
   EXPECT_EQ(again.response.key(), key);
-  EXPECT_EQ(again.response.header().revision(), 2) << "nothing was written";
+  EXPECT_EQ(again.response.header().revision(), 3) << "the call has taken the key over";
+  EXPECT_EQ(stored(key).create_revision(), 2) << "the fencing token stays";
 }
 
 TEST_F(LocksTest, Contenders_have_it_in_the_order_in_which_they_came) {
@@ -78,15 +108,43 @@ TEST_F(LocksTest, The_next_has_it_when_the_holders_lease_ends) {
 }
 
 TEST_F(LocksTest, A_contender_that_left_before_its_key_was_written_leaves_none) {
-  auto request = std::make_unique<LockRequest>();
-  request->set_name("l");
-  request->set_lease(grant());
-  const auto gone = std::make_shared<OwnCall>();
-  gone->cancel();
-  std::promise<Status> ended;
-  locks().lock(gone, std::move(request), [&](Status status, LockResponse&&) { ended.set_value(std::move(status)); });
-  EXPECT_FALSE(ended.get_future().get().ok());
+  EXPECT_FALSE(lock_and_leave("l", grant()).ok());
   EXPECT_TRUE(contend("l", 0));
+}
+
+TEST_F(LocksTest, The_late_clean_up_of_a_first_call_does_not_take_the_lock_from_the_second) {
+  const int64_t lease = grant();
+  const Claim first = claim("l", lease);
+  ASSERT_TRUE(lock("l", lease).get().status.ok());
+  clean_up(first);
+  EXPECT_EQ(count("l/"), 1u);
+}
+
+TEST_F(LocksTest, Nor_does_that_of_a_call_which_has_arrived_second) {
+  const auto holder = lock("l", grant()).get();
+  const int64_t lease = grant();
+  auto waits = lock("l", lease);
+  ASSERT_TRUE(contend("l", 2));
+  const Claim late = claim("l", lease);
+  ASSERT_TRUE(unlock(holder.response.key()).ok());
+  ASSERT_TRUE(waits.get().status.ok());
+  clean_up(late);
+  EXPECT_EQ(count("l/"), 1u);
+}
+
+TEST_F(LocksTest, A_repeated_call_keeps_the_place_until_it_gives_up_too) {
+  ASSERT_TRUE(lock("l", grant()).get().status.ok());
+  const int64_t lease = grant();
+  const Claim first = claim("l", lease);
+  const Claim second = claim("l", lease);
+  clean_up(first);
+  EXPECT_EQ(stored(first.key).create_revision(), first.revision);
+  clean_up(second);
+  EXPECT_EQ(count("l/"), 1u);
+
+  claim("l", lease);
+  EXPECT_FALSE(lock_and_leave("l", lease).ok());
+  EXPECT_TRUE(contend("l", 1));
 }
 
 TEST_F(LocksTest, A_contender_that_gives_up_leaves_nothing_behind) {
@@ -159,6 +217,27 @@ TEST_F(LocksTest, A_member_that_stops_ends_the_wait) {
   ASSERT_TRUE(contend("l", 2));
   member_->stop(0);
   EXPECT_EQ(waits.get().status.code(), Code::kUnavailable);
+}
+
+using LocksOfThree = ThreeMembers;
+
+TEST_F(LocksOfThree, A_contender_that_gives_up_without_a_quorum_is_withdrawn_later) {
+  Member& alone = *members_[0];
+  const auto contenders = [&] {
+    etcdserverpb::RangeRequest all = oldest_of("l/");
+    all.set_serializable(true);
+    return begin(alone, &Member::range, all).get().response.count();
+  };
+  const Claim claim = put_claim_at(alone, Claim::of("l", /*lease=*/0));
+  ASSERT_EQ(contenders(), 1);
+
+  members_[1] = members_[2] = nullptr;
+  ASSERT_TRUE(eventually([&] { return alone.leader() == 0; }));
+  withdraw(alone, OwnCall(), claim);
+  // This one times out after the withdrawal.
+  ASSERT_FALSE(begin(alone, &Member::lease_grant, etcdserverpb::LeaseGrantRequest()).get().status.ok());
+  members_[1] = start(options_[1]);
+  EXPECT_TRUE(eventually([&] { return contenders() == 0; }));
 }
 
 }  // namespace

@@ -200,24 +200,9 @@ void Elections::campaign(CallPtr call, std::unique_ptr<CampaignRequest> request,
                          [this, call, request = std::move(request), done = std::move(done)](Status status,
                                                                                             Claimed claimed) mutable {
                            if (!status.ok()) return done(std::move(status), {});
-                           campaign_on(call, *request, std::move(claimed), std::move(done));
+                           wait_to_lead(member_, call, request->name(), claimed.claim, claimed.header, std::move(done));
                          });
              });
-}
-
-void Elections::campaign_on(const CallPtr& call, const CampaignRequest& request, Claimed claimed,
-                            Done<CampaignResponse> done) {
-  const Claim claim = claimed.claim;
-  if (claimed.claim.is_own || claimed.value_there == request.value())
-    return wait_to_lead(member_, call, request.name(), claim, claimed.header, std::move(done));
-  // It already contends, with another value.
-  member_.txn(call, proclamation(claim.key, claim.revision, claim.lease, request.value()),
-              [this, call, name = request.name(), claim, done = std::move(done)](Status status,
-                                                                                 TxnResponse&& response) mutable {
-                if (status.ok() && !response.succeeded()) status = not_leader();
-                if (!status.ok()) return done(std::move(status), {});
-                wait_to_lead(member_, call, name, claim, response.header(), std::move(done));
-              });
 }
 
 void Elections::proclaim(CallPtr call, std::unique_ptr<ProclaimRequest> request, Done<ProclaimResponse> done) {

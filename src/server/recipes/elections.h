@@ -35,9 +35,6 @@ class Elections {
                std::shared_ptr<Sink<v3electionpb::LeaderResponse>> sink);
 
  private:
-  void campaign_on(const CallPtr& call, const v3electionpb::CampaignRequest& request, Claimed claimed,
-                   Done<v3electionpb::CampaignResponse> done);
-
   Member& member_;
 };
 

@@ -12,6 +12,7 @@ namespace {
 using namespace etcdserverpb;
 
 constexpr int64_t kOwnLeaseTtlS = 60;  // etcd's default for a session
+constexpr int kWithdrawals = 50;       // attempts; without a quorum each takes the request timeout
 
 Status key_gone() { return {Code::kNotFound, "etcdserver: requested lease not found"}; }
 
@@ -21,6 +22,44 @@ WatchCreateRequest deletions_of(const std::string& key, int64_t from) {
   watch.set_start_revision(from);
   watch.add_filters(WatchCreateRequest::NOPUT);
   return watch;
+}
+
+RangeRequest key_alone(const std::string& key) {
+  RangeRequest range;
+  range.set_key(key);
+  range.set_keys_only(true);
+  return range;
+}
+
+std::unique_ptr<TxnRequest> withdrawal_of(const Claim& claim) {
+  auto txn = std::make_unique<TxnRequest>();
+  Compare* const unchanged = txn->add_compare();
+  unchanged->set_key(claim.key);
+  unchanged->set_target(Compare::MOD);
+  unchanged->set_mod_revision(claim.written);
+  RequestOp* deletion = txn->add_success();
+  if (claim.revision != claim.written) {
+    TxnRequest* const if_oldest = deletion->mutable_request_txn();
+    Compare* const none_older = if_oldest->add_compare();
+    *none_older = created_at(claim.prefix, claim.revision - 1);
+    none_older->set_range_end(prefix_end(claim.prefix));
+    none_older->set_result(Compare::GREATER);
+    deletion = if_oldest->add_failure();
+  }
+  deletion->mutable_request_delete_range()->set_key(claim.key);
+  return txn;
+}
+
+// A key that stays keeps the lock from all others, until its lease ends. A withdrawal is harmless when it is repeated.
+void commit_withdrawal(Member& member, const CallPtr& contender, const Claim& claim, int attempts = kWithdrawals) {
+  member.txn(contender, withdrawal_of(claim),
+             [&member, contender, claim, attempts](const Status& status, TxnResponse&&) {
+               if (status.ok() || status == errors::stopped() || attempts == 1) return;
+               // Any other refusal is about the contender, who may have lost its rights while it waited.
+               const CallPtr caller =
+                   status.code() == Code::kUnavailable ? OwnCall::on_behalf_of(*contender) : OwnCall::of_member();
+               commit_withdrawal(member, caller, claim, attempts - 1);
+             });
 }
 
 }  // namespace
@@ -78,50 +117,41 @@ void with_lease(Member& member, CallPtr call, int64_t lease, absl::AnyInvocable<
 void put_claim(Member& member, CallPtr call, Claim claim, const std::string& value,
                absl::AnyInvocable<void(Status, Claimed)> next) {
   auto txn = std::make_unique<TxnRequest>();
-  *txn->add_compare() = created_at(claim.key, 0);
   auto* put = txn->add_success()->mutable_request_put();
   put->set_key(claim.key);
   put->set_value(value);
   put->set_lease(claim.lease);
-  txn->add_failure()->mutable_request_range()->set_key(claim.key);
-  *txn->add_success()->mutable_request_range() = oldest_of(claim.prefix);
-  *txn->add_failure()->mutable_request_range() = oldest_of(claim.prefix);
+  *txn->add_success()->mutable_request_range() = key_alone(claim.key);
+  RangeRequest* const oldest = txn->add_success()->mutable_request_range();
+  *oldest = oldest_of(claim.prefix);
+  oldest->set_keys_only(true);
   const CallPtr claimant = call;
   member.txn(std::move(call), std::move(txn),
              [&member, claimant, claim = std::move(claim), next = std::move(next)](Status status,
                                                                                    TxnResponse&& response) mutable {
-               Claimed claimed{.claim = std::move(claim)};
-               claimed.claim.is_own = response.succeeded();
+               claim.written = response.header().revision();
                if (!status.ok()) {
-                 claimed.claim.revision = response.header().revision();
-                 if (claimed.claim.is_own) withdraw(member, *claimant, claimed.claim);  // the claimant left meanwhile
-                 return next(std::move(status), std::move(claimed));
+                 if (claim.written != 0) withdraw(member, *claimant, claim);  // the claimant left meanwhile
+                 return next(std::move(status), {});
                }
-               claimed.header = response.header();
-               claimed.claim.revision = response.header().revision();
-               if (!claimed.claim.is_own) {
-                 const auto& there = response.responses(0).response_range().kvs(0);
-                 claimed.claim.revision = there.create_revision();
-                 claimed.value_there = there.value();
-               }
-               const auto& owner = response.responses(1).response_range();
-               if (owner.kvs_size() > 0) claimed.owner_revision = owner.kvs(0).create_revision();
-               next(Status(), std::move(claimed));
+               claim.revision = response.responses(1).response_range().kvs(0).create_revision();
+               const int64_t owner_revision = response.responses(2).response_range().kvs(0).create_revision();
+               next(Status(), {std::move(claim), owner_revision, response.header()});
              });
 }
 
 void withdraw(Member& member, const CallContext& call, const Claim& claim) {
-  auto txn = std::make_unique<TxnRequest>();
-  *txn->add_compare() = created_at(claim.key, claim.revision);
-  txn->add_success()->mutable_request_delete_range()->set_key(claim.key);
-  // The caller may have lost its rights while it waited, and its key would then keep the lock from all others. If the
-  // member fails too, the key is removed with its lease.
-  auto again = claim.is_own ? std::make_unique<TxnRequest>(*txn) : nullptr;
-  member.txn(OwnCall::on_behalf_of(call), std::move(txn),
-             [&member, again = std::move(again)](const Status& status, TxnResponse&&) mutable {
-               if (!again || status.ok() || status.code() == Code::kUnavailable) return;
-               member.txn(OwnCall::of_member(), std::move(again), [](const Status&, TxnResponse&&) {});
-             });
+  const CallPtr contender = OwnCall::on_behalf_of(call);
+  if (claim.revision != 0) return commit_withdrawal(member, contender, claim);
+  // The answer of a call whose client has left holds no stored data. But this member has applied its write.
+  auto range = std::make_unique<RangeRequest>(key_alone(claim.key));
+  range->set_serializable(true);
+  member.range(OwnCall::of_member(), std::move(range),
+               [&member, contender, claim = claim](const Status& status, RangeResponse&& response) mutable {
+                 if (!status.ok() || response.kvs_size() == 0) return;
+                 claim.revision = response.kvs(0).create_revision();
+                 commit_withdrawal(member, contender, claim);
+               });
 }
 
 // ---- Turn ----
@@ -185,9 +215,7 @@ void Turn::watch(const std::string& key, int64_t after) {
 }
 
 void Turn::verify() {
-  auto range = std::make_unique<RangeRequest>();
-  range->set_key(claim_.key);
-  range->set_keys_only(true);
+  auto range = std::make_unique<RangeRequest>(key_alone(claim_.key));
   member_.range(call_, std::move(range), [self = shared_from_this()](const Status& status, RangeResponse&& response) {
     if (!status.ok()) return self->end(status);
     const bool there = response.kvs_size() > 0 && response.kvs(0).create_revision() == self->claim_.revision;

@@ -4,6 +4,10 @@
 //
 // Each contender waits only for the key just before its own to disappear, so a release wakes one contender and not
 // all of them.
+//
+// A client may repeat a call with the same lease, while the clean-up after its first call is still under way, perhaps
+// at a member that is cut off. That clean-up must not take a lock away that the second call has granted. So every call
+// writes the key, and a clean-up deletes only what its own call wrote (see withdraw()).
 #pragma once
 
 #include <absl/functional/any_invocable.h>
@@ -26,8 +30,8 @@ struct Claim {
   std::string prefix;  // NAME + "/"
   std::string key;
   int64_t revision = 0;  // that created the key; the holder's fencing token
+  int64_t written = 0;   // the revision at which this call wrote the key
   int64_t lease = 0;
-  bool is_own = false;  // this call created the key
 
   static Claim of(std::string_view name, int64_t lease);
 };
@@ -37,7 +41,7 @@ struct Claim {
 template <typename Response>
 bool draw_for_contender(const CallContext& call, size_t request_bytes, Done<Response>& done) {
   constexpr size_t kCopiesOfName =
-      24;  // seven in its transaction, which is encoded, logged and parsed; three in claims
+      24;  // four in its transaction, which is encoded, logged and parsed; more in claims and watches
   constexpr size_t kHarmlessBytes = 128;
   if (request_bytes <= kHarmlessBytes) return true;
   auto memory = std::make_unique<DrawnMemory>(call.memory, call.client);
@@ -58,20 +62,22 @@ bool draw_for_contender(const CallContext& call, size_t request_bytes, Done<Resp
 // `lease`, or, if that is 0, a new one of 60 s that is not kept alive, as etcd grants to a contender without one.
 void with_lease(Member& member, CallPtr call, int64_t lease, absl::AnyInvocable<void(Status, int64_t lease)> next);
 
-// Puts the claim's key with `value`, unless it exists: then its revision is returned. `owner_revision`: the one that
-// created the prefix's oldest key, so it equals claim.revision when the claimant already has the lock or leads.
-// `value_there`: the existing key's value. If the call is cancelled meanwhile, the claim is withdrawn.
+// Puts the claim's key with `value`. If the key exists, it keeps its place. `owner_revision`: the one that created the
+// prefix's oldest key, so it equals claim.revision when the claimant already has the lock or leads. If the call is
+// cancelled meanwhile, the claim is withdrawn.
 struct Claimed {
   Claim claim;
-  std::string value_there;
   int64_t owner_revision = 0;
   etcdserverpb::ResponseHeader header;
 };
 void put_claim(Member& member, CallPtr call, Claim claim, const std::string& value,
                absl::AnyInvocable<void(Status, Claimed)> next);
 
-// Deletes the claim's key if it is still the one that was put. For a contender that is gone with its `call`, so it uses
-// a call of the member's own, with the contender's rights. A key that the call created is deleted even without them.
+// Deletes the claim's key, for a contender that is gone with its `call`. It uses a call of the member's own, with the
+// contender's rights, and without them if they were revoked meanwhile. Without a quorum it tries for some minutes. The
+// key stays if another call may have been granted the lock by it:
+// - a later call has written it, and so taken it over;
+// - an earlier call has created it, and it is the oldest key.
 void withdraw(Member& member, const CallContext& call, const Claim& claim);
 
 // Waits until no older key is left. `over` is called once, from any thread: with the header of a read that found the
