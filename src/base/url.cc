@@ -7,6 +7,13 @@
 #include "base/utf8.h"
 
 namespace kv {
+namespace {
+
+bool has_control_character(std::string_view text) {
+  return std::ranges::any_of(text, [](unsigned char c) { return c < ' ' || c == 0x7f; });
+}
+
+}  // namespace
 
 std::string Url::authority() const {
   const bool v6 = host.find(':') != std::string::npos;
@@ -36,8 +43,7 @@ Result<Url> parse_url(std::string_view text) {
     return invalid_argument("URL " + shown + " must not contain a path, a query or a user");
   if (rest.find_first_of(" \t\r\n") != std::string_view::npos)
     return invalid_argument("URL " + shown + " contains a space");
-  if (std::ranges::any_of(rest, [](unsigned char c) { return c < ' '; }))
-    return invalid_argument("URL " + shown + " contains a control character");
+  if (has_control_character(rest)) return invalid_argument("URL " + shown + " contains a control character");
   size_t colon;
   if (!rest.empty() && rest.front() == '[') {
     const size_t bracket = rest.find(']');
@@ -67,9 +73,9 @@ Status check_url(std::string_view text) {
   constexpr size_t kMaxPathBytes = sizeof(sockaddr_un::sun_path) - 1;
   const auto path = socket_path(text);
   if (!path || !is_utf8(text)) return parse_url(text).status();
-  if (path->size() <= kMaxPathBytes && path->find('\0') == std::string::npos) return {};
+  if (path->size() <= kMaxPathBytes && !has_control_character(*path)) return {};
   return invalid_argument("URL \"" + std::string(text) + "\": the path of a socket has at most " +
-                          std::to_string(kMaxPathBytes) + " bytes, and none of them is zero");
+                          std::to_string(kMaxPathBytes) + " bytes, and no control character");
 }
 
 }  // namespace kv

@@ -115,6 +115,14 @@ TEST(Reconfiguration, Peer_urls_are_checked) {
   EXPECT_EQ(check_peer_urls({"http://a:1", "b"}), errors::bad_member_urls());
 }
 
+TEST(Reconfiguration, Peer_urls_are_few_and_short_and_printable) {
+  EXPECT_TRUE(check_peer_urls(std::vector<std::string>(64, "http://a:1")).ok());
+  EXPECT_EQ(check_peer_urls(std::vector<std::string>(65, "http://a:1")), errors::bad_member_urls());
+  EXPECT_EQ(check_peer_urls({"http://" + std::string(512, 'a') + ":1"}), errors::bad_member_urls());
+  for (const char* bad : {"http://a\x1b:1", "http://a\x7f:1", "unix://a\n:1", "unix://\xff:1"})
+    EXPECT_EQ(check_peer_urls({bad}), errors::bad_member_urls()) << bad;
+}
+
 TEST(Reconfiguration, Each_attempt_of_a_call_gives_a_new_member_the_same_id) {
   // SHA-1 of "http://a:1http://b:17.1700000000", as computed by sha1sum.
   EXPECT_EQ(new_member_id({"http://b:1", "http://a:1"}, 7, 1700000000), 0x161b426be19eb171u);

@@ -79,8 +79,13 @@ const Row* ClusterView::find(uint64_t id) const {
 }
 
 Status check_peer_urls(const std::vector<std::string>& urls) {
-  const auto sound = [](const std::string& url) { return check_url(url).ok() && url.back() != '/'; };
-  if (urls.empty() || !std::all_of(urls.begin(), urls.end(), sound)) return errors::bad_member_urls();
+  constexpr size_t kMaxUrls = 64;
+  constexpr size_t kMaxUrlBytes = 512;  // a name in DNS has at most 253
+  const auto sound = [](const std::string& url) {
+    return url.size() <= kMaxUrlBytes && check_url(url).ok() && url.back() != '/';
+  };
+  if (urls.empty() || urls.size() > kMaxUrls || !std::all_of(urls.begin(), urls.end(), sound))
+    return errors::bad_member_urls();
   return {};
 }
 

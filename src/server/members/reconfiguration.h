@@ -37,8 +37,8 @@ struct ClusterView {
   const etcdserverpb::Member* find(uint64_t id) const;
 };
 
-// InvalidArgument "given member URLs are invalid" unless there is at least one, and each is http(s)://HOST:PORT with
-// nothing after it.
+// InvalidArgument "given member URLs are invalid" unless there are 1 to 64, and each is http(s)://HOST:PORT with
+// nothing after it, in at most 512 bytes. The limits keep the list of members cheap to compare and to copy.
 Status check_peer_urls(const std::vector<std::string>& urls);
 
 // Ok, or the error for the client. URLs are checked before (check_peer_urls).
