@@ -127,6 +127,8 @@ bool Core::State::heard_from_leader(NodeId from) {
     become_follower(hard_.term, from);
   } else if (!follower->leader) {
     follower->leader = from;
+    // stream_lost() has shortened the timeout, but the leader is back.
+    if (election_timeout_ < options_.election_ticks) reset_election_timer();
   } else if (follower->leader != from) {
     return false;
   }
