@@ -98,7 +98,7 @@ Status Semaphore::wait_for_permit(const Wait& wait) {
   older_options.max_create_revision = revision() - 1;
   const Txn look = Txn().then({get_op(permits_key(name_)), get_op(prefix, older_options)});
   for (;;) {
-    const auto got = patiently(wait, [&](const CallOptions& call) { return client.commit(look, call); });
+    const auto got = patiently(wait, [&](const CallOptions& call) { return commit_checked(client, look, call); });
     if (!got.ok()) return got.status();
     const auto& number = std::get<GetResponse>(got->responses.at(0).answer).kvs;
     KV_RETURN_IF_ERROR(check_kept(number.empty() ? "no" : number.front().value));
@@ -165,7 +165,8 @@ Result<std::vector<SemaphorePlace>> Semaphore::holders(const CallOptions& call) 
 
 Result<SemaphoreState> Semaphore::state(Client& client, std::string_view name, const CallOptions& call) {
   const std::string prefix = queue_prefix(name);
-  auto done = client.commit(Txn().then({get_op(permits_key(name)), get_op(prefix, in_order(prefix, 0))}), call);
+  auto done =
+      commit_checked(client, Txn().then({get_op(permits_key(name)), get_op(prefix, in_order(prefix, 0))}), call);
   if (!done.ok()) return done.status();
   const auto& kept = std::get<GetResponse>(done->responses.at(0).answer).kvs;
   if (kept.empty()) return Status(Code::kNotFound, "semaphore: not found: " + std::string(name));

@@ -74,7 +74,7 @@ void StrayKeys::sweep(Client& client, const std::stop_token& stop) {
     const auto keys = std::span(doubtful).subspan(first, std::min(kAtOnce, doubtful.size() - first));
     Txn look;
     for (const std::string& key : keys) look.then({get_op(key, {.keys_only = true})});
-    const auto found = client.commit(look, {.stop = stop});
+    const auto found = commit_checked(client, look, {.stop = stop});
     if (worth_repeating(found.status())) return;
     // A refusal may be for one key alone.
     for (size_t i = 0; i < keys.size(); ++i)
@@ -111,6 +111,13 @@ Compare Ticket::exists() const {
   return compare_create_revision(own_key_, Comparison::kEqual, revision_ != 0 ? revision_ : -1);
 }
 
+Result<TxnResponse> commit_checked(Client& client, const Txn& txn, const CallOptions& call) {
+  auto done = client.commit(txn, call);
+  if (done.ok() && !txn.is_answered_by(*done))
+    return Status(Code::kInternal, "the server's answer does not fit the transaction");
+  return done;
+}
+
 Result<KeyValue> existing_key(const OpResponse& get) {
   const auto& kvs = std::get<GetResponse>(get.answer).kvs;
   if (kvs.empty()) return Status(Code::kInternal, "the server's answer lacks a key that must exist");
@@ -128,7 +135,7 @@ Result<TxnResponse> Ticket::enter(const Txn& txn, const Wait& wait) {
     if (const auto removed = remove(doomed, alive.wait); !removed.ok()) return fail(removed.status(), wait);
   }
   auto done = patiently(alive.wait, [&](const CallOptions& call) {
-    auto answer = session_->client().commit(txn, call);
+    auto answer = commit_checked(session_->client(), txn, call);
     if (!answer.ok() && worth_repeating(answer.status())) strays.may_appear(key_);
     return answer;
   });

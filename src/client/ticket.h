@@ -100,6 +100,9 @@ class Ticket {
   int64_t revision_ = 0;
 };
 
+// Client::commit() for callers that pick answers by position. Internal: the answer does not fit the transaction.
+Result<TxnResponse> commit_checked(Client& client, const Txn& txn, const CallOptions& call);
+
 // The key that a get of a transaction has read, when the compares imply that it exists. Fails if a server left it out.
 Result<KeyValue> existing_key(const OpResponse& get);
 

@@ -109,6 +109,17 @@ class FalseAnswers(unittest.TestCase):
         for status in 200, 256:  # the second would be OK in one byte
             self.assertIn("Unknown", kvctl(self.serve(b"", status=status), "get", "k").stderr)
 
+    def test_no_command_crashes_on_answers_of_the_wrong_shape(self):
+        commands = ("get k", "put k v --prev-kv", "del k --prev-kv", "member list", "endpoint status", "endpoint hashkv",
+                    "member add m --peer-urls=http://127.0.0.1:1", "alarm list", "lease list", "lease timetolive 1 --keys",
+                    "user get a --detail", "role get a", "lock a true", "import -")
+        two_empty_ranges = 2 * field(3, field(1, b""))
+        for body in b"", b"\x10\1", b"\x10\1\x18\x3c" + two_empty_ranges, field(2, b"") + field(3, b""):
+            server = self.serve(body)
+            for command in commands:
+                with self.subTest(command, body=body):
+                    self.assertIn(kvctl(server, *command.split(), stdin='[{"key": "k", "value": "v"}]').returncode, range(128))
+
 
 class FalseCollector(OneMember):
     def flags(self, directory):

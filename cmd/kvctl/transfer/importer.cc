@@ -50,18 +50,19 @@ Result<int64_t> Importer::lease_for(const DumpEntry& entry) {
 Status Importer::write(bool& changed_meanwhile) {
   using Existing = ImportOptions::Existing;
   changed_meanwhile = false;
-  std::vector<client::Op> reads;
-  for (const auto& [key, entry] : batch_) reads.push_back(client::get_op(key));
-  const auto read = client_.commit(client::Txn().then(std::move(reads)), options_.call);
+  client::Txn reads;
+  for (const auto& [key, entry] : batch_) reads.then({client::get_op(key)});
+  const auto read = client_.commit(reads, options_.call);
   if (!read.ok()) return read.status();
+  if (!reads.is_answered_by(*read)) return {Code::kInternal, "the server's answer does not fit the transaction"};
 
   ImportCounts counts = counts_;
   std::vector<client::Compare> compares;
   std::vector<client::Op> puts;
   size_t at = 0;
   for (const auto& [key, entry] : batch_) {
-    const auto* got = std::get_if<client::GetResponse>(&read->responses[at++].answer);
-    const client::KeyValue* there = got == nullptr || got->kvs.empty() ? nullptr : &got->kvs[0];
+    const auto& found = std::get<client::GetResponse>(read->responses[at++].answer).kvs;
+    const client::KeyValue* there = found.empty() ? nullptr : &found.front();
     if (there == nullptr) {
       ++counts.created;
     } else if (there->value == entry.value && (there->lease != 0 || entry.lease == 0 || !options_.leases)) {

@@ -17,6 +17,15 @@ bool reads_only(const Op& op) {
   return std::holds_alternative<GetOp>(op.request);
 }
 
+bool answers(const Op& op, const OpResponse& response) {
+  const auto& answer = response.answer;
+  if (std::holds_alternative<GetOp>(op.request)) return std::holds_alternative<GetResponse>(answer);
+  if (std::holds_alternative<PutOp>(op.request)) return std::holds_alternative<PutResponse>(answer);
+  if (std::holds_alternative<RemoveOp>(op.request)) return std::holds_alternative<RemoveResponse>(answer);
+  const auto* nested = std::get_if<TxnResponse>(&answer);
+  return nested != nullptr && std::get<Txn>(op.request).is_answered_by(*nested);
+}
+
 Compare compare(std::string_view key, CompareTarget target, Comparison comparison,
                 std::variant<int64_t, std::string> operand) {
   return {std::string(key), {}, target, comparison, std::move(operand)};
@@ -55,6 +64,11 @@ Txn& Txn::otherwise(std::vector<Op> ops) {
 bool Txn::read_only() const {
   return std::all_of(success_.begin(), success_.end(), reads_only) &&
          std::all_of(failure_.begin(), failure_.end(), reads_only);
+}
+bool Txn::is_answered_by(const TxnResponse& response) const {
+  if (compares_.empty() && !response.succeeded) return false;
+  const std::vector<Op>& ops = response.succeeded ? success_ : failure_;
+  return std::equal(ops.begin(), ops.end(), response.responses.begin(), response.responses.end(), answers);
 }
 
 Op get_op(std::string_view key, GetOptions options) { return {GetOp{std::string(key), std::move(options)}}; }

@@ -74,6 +74,9 @@ class Txn {
 
   // True when no branch writes: such a transaction may be sent twice.
   bool read_only() const;
+  // True when `response` has an answer of the right kind for each operation that ran, at every depth. Client::commit()
+  // returns whatever the server sent. So a program that does not trust its server asks this before it picks an answer.
+  bool is_answered_by(const TxnResponse& response) const;
 
  private:
   std::vector<Compare> compares_{};
