@@ -133,7 +133,7 @@ Status Batch::node(const kvdpb::NodeRequest& request, kvdpb::NodeResponse* respo
   if (response->error_code() == 0) {
     const bool removes = request.method() == kvdpb::NodeRequest::DELETE;
     // Where nothing existed, there is nothing to refresh.
-    const bool refreshes = request.refresh() && response->action() != "create";
+    const bool refreshes = request.refresh() && !removes && response->action() != "create";
     context_.node_actions->add(revision_, {.action = refreshes ? kRefreshAction : response->action(),
                                            .path = response->node().key(),
                                            .makes_directory = !removes && response->node().dir(),

@@ -160,6 +160,14 @@ TEST_F(NodeTest, A_refresh_is_told_to_nobody_and_what_it_makes_is) {
   EXPECT_EQ(refreshed.prev_expires_at_ms, 5'000);
 }
 
+TEST_F(NodeTest, A_deletion_is_told_though_it_calls_itself_a_refresh) {
+  put("/a", "1");
+  NodeRequest deletion = request(NodeRequest::DELETE, "/a");
+  deletion.set_refresh(true);
+  EXPECT_EQ(write(deletion).error_code(), 0);
+  EXPECT_EQ(store_->node_action(store_->revision().value()).action, "delete");
+}
+
 TEST_F(NodeTest, A_directory_in_the_place_of_a_file_is_known_as_one) {
   put("/a", "1");
   make_directory("/a", 0);
