@@ -405,6 +405,20 @@ class CostlyRequests(OneMember):
         until(lambda: "the host with the most watches" in self.member.log(), what="a closed connection")
         until(watch, what="room for another watch")
 
+    def test_so_do_streams_that_never_finish_a_short_message(self):
+        def watch():
+            with JsonStream(self.member.client) as stream:
+                stream.send({"create_request": {"key": b64("k")}})
+                return "canceled" not in stream.result()
+
+        unfinished = message(bytes(70_000))[:60_000]
+        while watch() and "memory for clients" not in self.member.log():
+            connection = self.enterContext(contextlib.closing(Connection(self.member.client)))
+            for number in 1, 3, 5, 7:
+                connection.request(number, head("/etcdserverpb.Watch/Watch", **GRPC), unfinished, end=False)
+        until(lambda: "the host with the most watches" in self.member.log(), 60, "a closed connection")
+        until(watch, what="room for another watch")
+
     def test_steps_through_history_count_against_the_limit_of_a_transaction(self):
         for _ in range(10):
             self.member.put("k", LARGE, timeout=60)

@@ -47,7 +47,8 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   }
   // The part of it that the client can keep for as long as it likes. Requests that wait for the server are not in it.
   size_t lasting_bytes() const {
-    return idle_since_ms() ? held_bytes() : standing_bytes() + client_->drawn_bytes.load();
+    if (idle_since_ms()) return held_bytes();
+    return standing_bytes() + (state_ == State::kTalking ? session_->stale_bytes() : 0) + client_->drawn_bytes.load();
   }
   bool has_user() const override { return client_->user_seen.load(std::memory_order_relaxed); }
   void room_may_have_grown() {

@@ -125,6 +125,7 @@ class Http1Session final : public Session, private Timer {
   size_t sending_bytes() const override {
     return output_.capacity() + waiting_bytes_ + (head_ ? head_->body.size() : 0);
   }
+  size_t stale_bytes() const override;
   size_t overdue_bytes() const override;
   void end_overdue() override { host_.give_up(); }
   void end_calls() override;
@@ -213,7 +214,8 @@ class Http1Session final : public Session, private Timer {
 
   std::string output_;
   size_t sent_ = 0;
-  int64_t began_ms_ = 0;       // when the request began, and later its answer, or the piece of it that is being sent
+  int64_t opened_ms_ = 0;      // when the request began
+  int64_t began_ms_ = 0;       // the same, and later when its answer began, or the piece of it that is being sent
   size_t exchange_bytes_ = 0;  // of output_ that the exchange still counts
 };
 
@@ -386,7 +388,7 @@ size_t Http1Session::next_piece_bytes(size_t from) {
 
 void Http1Session::on_head() {
   head_seen_ = true;
-  began_ms_ = host_.thread().now_ms();
+  opened_ms_ = began_ms_ = host_.thread().now_ms();
   const auto& message = parser_->get();
   if (message.version() >= 11 && message.count(http::field::host) != 1) {
     return refuse(plain_error(400, "exactly one Host header is required"));
@@ -628,6 +630,15 @@ void Http1Session::count_memory() {
   const size_t waiting = waiting_bytes_ + pieces_.size() * sizeof(std::string) + (head_ ? head_->body.size() : 0);
   const size_t now = input_.capacity() + head_bytes_ + output_.capacity() + waiting;
   memory_.add(kConnectionBytes + static_cast<ptrdiff_t>(now) + held_body_ - memory_.held());
+}
+
+size_t Http1Session::stale_bytes() const {
+  if (!exchange_) return 0;
+  const int64_t now_ms = host_.thread().now_ms();
+  const size_t request = static_cast<size_t>(held_body_) + (body_seen_ ? 0 : input_.size());
+  const size_t answer = unsent_bytes();
+  return (is_stale_request(request, body_seen_, opened_ms_, now_ms) ? request : 0) +
+         (is_stale(answer, began_ms_, now_ms) ? answer : 0);
 }
 
 size_t Http1Session::overdue_bytes() const {

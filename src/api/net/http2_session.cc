@@ -183,7 +183,7 @@ void NgHttp2Session::attach(Http2Stream& stream, int32_t id) {
   streams_ = &stream;
   ++open_streams_;
   memory_.add(kStreamBytes);
-  stream.began_ms_ = thread().now_ms();
+  stream.opened_ms_ = stream.began_ms_ = thread().now_ms();
   nghttp2_session_set_stream_user_data(session_, id, &stream);
 }
 
@@ -378,6 +378,18 @@ size_t NgHttp2Session::sending_bytes() const {
   for (const Http2Stream* stream = streams_; stream != nullptr; stream = stream->next_)
     most = std::max(most, stream->held_answer_);
   return static_cast<size_t>(most);
+}
+
+size_t NgHttp2Session::stale_bytes() const {
+  const int64_t now_ms = host_.thread().now_ms();
+  size_t stale = 0;
+  for (const Http2Stream* stream = streams_; stream != nullptr; stream = stream->next_) {
+    const auto request = static_cast<size_t>(stream->held_request_ - stream->head_bytes_);
+    const auto answer = static_cast<size_t>(stream->held_answer_);
+    if (is_stale_request(request, stream->ending_, stream->opened_ms_, now_ms)) stale += request;
+    if (is_stale(answer, stream->began_ms_, now_ms)) stale += answer;
+  }
+  return stale;
 }
 
 size_t NgHttp2Session::overdue_bytes(const Http2Stream& stream) const {

@@ -113,6 +113,7 @@ class Http2Stream {
   ptrdiff_t held_answer_ = 0;
   int64_t moved_ms_ = 0;  // when the client last read some of it, or it began to wait
   Progress progress_;
+  int64_t opened_ms_ = 0;
   int64_t began_ms_ = 0;  // when the request began, and later its answer
   bool in_pieces_ = false;
   bool takes_turns_ = false;

@@ -75,8 +75,8 @@ void Relief::on_timer() {
     close_heaviest("the host that holds the most", memory.max(), &Connection::held_bytes);
   if (thread_.now_ms() - had_room_ms_ > kMaxFullMs) {
     had_room_ms_ = thread_.now_ms();
-    close_heaviest("the host with the most watches and idle connections", memory.max() - 2 * (memory.max() / kFullPart),
-                   &Connection::lasting_bytes);
+    close_heaviest("the host with the most watches, idle connections and stale data",
+                   memory.max() - 2 * (memory.max() / kFullPart), &Connection::lasting_bytes);
   }
 }
 

@@ -5,7 +5,7 @@
 // 2. Requests that have held much for too long. Their client sends or reads slowly, or not at all.
 // 3. The hosts with the most open requests, if those take half of the budget; then single connections with very many.
 // 4. The hosts that hold most, if the budget is exceeded all the same.
-// 5. The hosts with the most watches and idle connections, if these keep it full for seconds.
+// 5. The hosts with the most watches, idle connections and stale data, if these keep it full for seconds.
 #pragma once
 
 #include <absl/functional/function_ref.h>
@@ -20,11 +20,22 @@
 namespace kv::api {
 
 // Whether a client has held `bytes` for longer than it may when memory is short: a second, plus the transfer time of a
-// slow network. Small amounts are ignored.
+// slow network.
+inline bool is_stale(size_t bytes, int64_t since_ms, int64_t now_ms) {
+  constexpr size_t kBytesPerMs = 20'000;
+  return now_ms - since_ms > 1000 + static_cast<int64_t>(bytes / kBytesPerMs);
+}
+
+// The same for a request. A complete one waits for the server, and gets longer than the usual request timeout.
+inline bool is_stale_request(size_t bytes, bool complete, int64_t since_ms, int64_t now_ms) {
+  constexpr int64_t kServerMs = 10'000;
+  return is_stale(bytes, since_ms + (complete ? kServerMs : 0), now_ms);
+}
+
+// Stale, and so much that ending this one request helps.
 inline bool is_overdue(size_t bytes, int64_t since_ms, int64_t now_ms) {
   constexpr size_t kLeastBytes = 64 << 10;
-  constexpr size_t kBytesPerMs = 20'000;
-  return bytes >= kLeastBytes && now_ms - since_ms > 1000 + static_cast<int64_t>(bytes / kBytesPerMs);
+  return bytes >= kLeastBytes && is_stale(bytes, since_ms, now_ms);
 }
 
 class Connection;
