@@ -15,6 +15,7 @@
 #include <utility>
 #include <vector>
 
+#include "allocator.h"
 #include "base/log.h"
 #include "base/log_limit.h"
 #include "base/metrics.h"
@@ -258,6 +259,7 @@ int run(kvd::Config config, char* const* argv) {
     if (status.code() == kv::Code::kResourceExhausted) kvd::begin_anew(argv);
     std::_Exit(exit_code(status));
   };
+  const std::jthread trimmer = kvd::trim_heap_near(config.memory_bytes);
   const std::unique_ptr<kv::api::Tracer> tracer = kvd::start_tracing(config.tracing);
   kv::embed::ServingMember::Extras extras{
       .metrics_urls = config.listen_metrics_urls, .console = config.console, .dns = config.dns};

@@ -3,6 +3,7 @@
 
 usage: crowds_test.py KVD
 """
+import concurrent.futures
 import contextlib
 import gzip
 import http.client
@@ -12,8 +13,8 @@ import urllib.error
 import urllib.request
 
 from http2 import GRPC, Connection, field, frame, head, indexed, literal, message
-from kvd_process import b64, until
-from one_member import OneMember
+from kvd_process import Refused, Unreachable, b64, until
+from one_member import BUDGET_MIB, LARGE, OneMember
 
 
 class Crowds(OneMember):
@@ -106,6 +107,19 @@ class Crowds(OneMember):
                 return [self.metric("\netcd_debugging_mvcc_watcher_total")]
 
         self.assertEqual(until(watchers, what="the metrics"), [600])
+
+    def test_freed_memory_is_returned_at_once_near_the_budget(self):
+        self.member.end()
+        self.member.start({"MALLOC_CONF": "dirty_decay_ms:-1"})  # jemalloc itself now returns nothing
+        until(self.member.serves)
+
+        def put(number):
+            with contextlib.suppress(Refused, Unreachable):
+                self.member.put(str(number), LARGE, timeout=60)
+
+        with concurrent.futures.ThreadPoolExecutor(50) as clients:
+            list(clients.map(put, range(300)))
+        until(lambda: self.memory_mib("VmRSS") < BUDGET_MIB, 60, "less memory than the budget")
 
     def test_texts_that_are_not_utf8_do_not_flood_the_log(self):
         self.send_unread("/grpc.health.v1.Health/Check", [field(1, b"\xff")] * 1000).wait_for_refusals(1000)

@@ -38,7 +38,10 @@ class OneMember(unittest.TestCase):
         self.assertLess(self.peak_mib(), 2 * BUDGET_MIB)
 
     def peak_mib(self):
-        return int(re.search(r"VmHWM:\s*(\d+)", (self.proc / "status").read_text())[1]) >> 10
+        return self.memory_mib("VmHWM")
+
+    def memory_mib(self, name):
+        return int(re.search(name + r":\s*(\d+)", Path(f"/proc/{self.member.process.pid}/status").read_text())[1]) >> 10
 
     def cpu_seconds(self, thread=None):
         """Of the process, or of its threads with that name."""

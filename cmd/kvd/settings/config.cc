@@ -494,6 +494,10 @@ class Settings {
     member_.recent_bytes = plan.recent;
     member_.head_cache_bytes = plan.head_cache;
     member_.read_cache_bytes = plan.read_cache;
+    const auto beyond = [](size_t given, size_t share) { return given - std::min(given, share); };
+    config_.memory_bytes = budget + MemoryPlan::kMemtables * beyond(member_.write_buffer_bytes, plan.write_buffer) +
+                           beyond(member_.block_cache_bytes, plan.block_cache) +
+                           beyond(member_.log_cache_bytes, plan.log_cache);
   }
 
   const CLI::App& app_;

@@ -44,6 +44,7 @@ struct V2Proxy {
 struct Config {
   kv::server::MemberOptions member;
   kv::api::ServerOptions server;
+  size_t memory_bytes = 0;  // --memory-budget, plus what the flags of single caches ask for beyond their shares
   // kvd makes the TLS contexts in `member` and `server` from these when it starts, which may create files.
   TlsSetup client_tls;
   TlsSetup peer_tls;
