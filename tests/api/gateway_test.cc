@@ -479,6 +479,23 @@ TEST_F(GatewayTest, The_request_of_a_unary_call_through_a_websocket_must_end_in_
   EXPECT_EQ(stream.next(), R"({"result":{"watch_id":"1"}})");
 }
 
+TEST_F(GatewayTest, So_must_that_of_a_server_stream) {
+  serve({.websocket_request_timeout_ms = 100});
+  WebSocketPeer silent(port(), "/v3/maintenance/snapshot");
+  EXPECT_NE(silent.next().find("the request did not end in time"), std::string::npos);
+}
+
+TEST_F(GatewayTest, A_websocket_whose_call_waits_answers_pings_and_can_be_closed) {
+  serve();
+  WebSocketPeer waiting(port(), kRange);
+  waiting.send(client_frame(0x81, R"({"key":"aG9sZA=="})") + client_frame(0x81, "ignored") +
+               client_frame(0x89, "ping"));
+  ASSERT_EQ(waiting.next(), "\x8a\x04ping");
+  waiting.send(client_frame(0x88, "\x03\xe8"));
+  EXPECT_EQ(waiting.next(), kNormalEnd);
+  EXPECT_TRUE(eventually([&] { return last_call_ && last_call_->cancelled(); }));
+}
+
 TEST_F(GatewayTest, A_websocket_with_wrong_frames_or_none_is_closed_and_its_call_cancelled) {
   serve();
   WebSocketPeer wrong(port(), "/v3/watch");

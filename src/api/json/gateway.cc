@@ -50,7 +50,8 @@ class Gateway {
     if (websocket) exchange = open_websocket(std::move(exchange), /*one_message=*/unary);
     if (!exchange) return;
     const size_t max_bytes = std::min(options_.max_request_bytes, entry.method->row->max_request_bytes);
-    const int64_t timeout_ms = websocket ? options_.websocket_request_timeout_ms : -1;
+    const bool has_one_request = unary || entry.method->row->kind == Kind::kServerStream;
+    const int64_t timeout_ms = websocket && has_one_request ? options_.websocket_request_timeout_ms : -1;
     (unary ? open_unary_call : open_stream_call)({std::move(exchange), *entry.method, max_bytes, timeout_ms});
   }
 

@@ -15,7 +15,7 @@ struct GatewayOptions {
   // Of one message, counted as gRPC counts it. A JSON body may be twice as large, because base64 and names take space.
   size_t max_request_bytes = 2 << 20;
   int64_t slow_unary_ms = 0;  // as in ServerOptions
-  // For the request of a unary call over a WebSocket. ServerOptions::body_timeout_ms ends with the handshake.
+  // For the only request of a call over a WebSocket. ServerOptions::body_timeout_ms ends with the handshake.
   int64_t websocket_request_timeout_ms = 60000;
 };
 

@@ -105,9 +105,7 @@ void StreamCall::open() {
   exchange.on_cancel = [self] { self->cancel_handler(); };
   exchange.on_server_stop = [self] { self->fail(server::errors::stopped()); };
   exchange.on_closed = [self] { self->on_closed(); };
-  if (timeout_ms >= 0) {
-    exchange.call_after(timeout_ms, [self] { self->fail({Code::kDeadlineExceeded, "context deadline exceeded"}); });
-  }
+  call_.limit_time(timeout_ms, half_close_told_, [self](const Status& status) { self->fail(status); });
   call_.method.row->stream(self);
 }
 

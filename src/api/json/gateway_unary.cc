@@ -45,12 +45,9 @@ class UnaryCall final : public CallContext, public std::enable_shared_from_this<
       self->cancel();
       self->count(Code::kCanceled);
     };
-    // An exchange has one timer, so the earlier of the two limits gets it first.
-    const int64_t request_ms = call_.request_timeout_ms;
-    if (request_ms < 0 || (timeout_ms >= 0 && timeout_ms <= request_ms)) return set_deadline(timeout_ms);
-    exchange.call_after(request_ms, [self, rest_ms = timeout_ms - request_ms] {
-      if (self->body_ended_) return self->set_deadline(rest_ms);
-      self->answer({Code::kUnavailable, "the request did not end in time"});
+    call_.limit_time(timeout_ms, body_ended_, [self](const Status& status) {
+      self->cancel();
+      self->answer(status.code() == Code::kDeadlineExceeded ? deadline_passed(*self->call_.method.row) : status);
     });
   }
 
@@ -75,15 +72,6 @@ class UnaryCall final : public CallContext, public std::enable_shared_from_this<
    private:
     std::shared_ptr<UnaryCall> call_;
   };
-
-  // A negative time means that there is no deadline.
-  void set_deadline(int64_t in_ms) {
-    if (in_ms < 0) return;
-    call_.exchange->call_after(in_ms, [self = shared_from_this()] {
-      self->cancel();
-      self->answer(deadline_passed(*self->call_.method.row));
-    });
-  }
 
   void on_body(std::string_view piece) {
     if (counted_) return;  // refused; a WebSocket goes on with the bytes that it has read

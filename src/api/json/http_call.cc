@@ -212,4 +212,18 @@ Status message_too_large(size_t bytes, size_t limit) {
           "grpc: received message larger than max (" + std::to_string(bytes) + " vs. " + std::to_string(limit) + ")"};
 }
 
+void HttpCall::limit_time(int64_t timeout_ms, const bool& request_ended,
+                          std::function<void(const Status&)> fail) const {
+  const auto expire_in = [this, fail](int64_t ms) {
+    if (ms >= 0) exchange->call_after(ms, [fail] { fail({Code::kDeadlineExceeded, "context deadline exceeded"}); });
+  };
+  // An exchange has one timer, so the earlier of the two limits gets it first.
+  if (request_timeout_ms < 0 || (timeout_ms >= 0 && timeout_ms <= request_timeout_ms)) return expire_in(timeout_ms);
+  exchange->call_after(request_timeout_ms,
+                       [&request_ended, expire_in, fail, rest_ms = timeout_ms - request_timeout_ms] {
+                         if (request_ended) return expire_in(rest_ms);
+                         fail({Code::kUnavailable, "the request did not end in time"});
+                       });
+}
+
 }  // namespace kv::api

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstddef>
+#include <functional>
 #include <memory>
 #include <string>
 #include <utility>
@@ -19,9 +20,12 @@ struct HttpCall {
   std::shared_ptr<HttpExchange> exchange;
   const Method& method;
   size_t max_request_bytes;
-  int64_t request_timeout_ms = -1;  // until a unary call's request is complete; -1 if the exchange sees to that
+  int64_t request_timeout_ms = -1;  // until a call's only request is complete; -1 if the exchange sees to that
 
   size_t max_body_bytes() const { return 2 * max_request_bytes; }
+  // Calls `fail` when the request takes too long, or with DeadlineExceeded after the caller's `timeout_ms` (negative:
+  // never). Uses the exchange's timer. `fail` must keep this call and `request_ended` alive. On the I/O thread.
+  void limit_time(int64_t timeout_ms, const bool& request_ended, std::function<void(const Status&)> fail) const;
 };
 
 // A call whose work is done on its exchange's thread.

@@ -106,7 +106,7 @@ class WebSocket final : public HttpExchange, public std::enable_shared_from_this
 
  private:
   void receive(std::string_view bytes) {
-    while (!body_ended_) {
+    while (!left_) {
       const WebSocketReader::Event event = reader_.next(bytes);
       switch (event.what) {
         case WebSocketReader::What::kNothing: return;
@@ -123,6 +123,7 @@ class WebSocket final : public HttpExchange, public std::enable_shared_from_this
   }
 
   void take(const WebSocketReader::Event& event) {
+    if (body_ended_) return;
     if (on_body && !event.payload.empty()) on_body(event.payload);
     if (!event.ends_message) return;
     if (!one_message_) {
@@ -135,7 +136,7 @@ class WebSocket final : public HttpExchange, public std::enable_shared_from_this
 
   // The client is gone, or is sent away.
   void leave(std::string_view code) {
-    body_ended_ = true;
+    left_ = true;
     end(code);  // before the call says that it was cancelled
     cancel();
   }
@@ -163,6 +164,7 @@ class WebSocket final : public HttpExchange, public std::enable_shared_from_this
   const bool one_message_;
   WebSocketReader reader_;
   bool body_ended_ = false;
+  bool left_ = false;
 };
 
 }  // namespace
