@@ -132,6 +132,24 @@ TEST_F(LocksTest, Nor_does_that_of_a_call_which_has_arrived_second) {
   EXPECT_EQ(count("l/"), 1u);
 }
 
+TEST_F(LocksTest, Nor_does_a_late_unlock_that_was_given_up) {
+  const int64_t lease = grant();
+  const Claim first = claim("l", lease);
+  ASSERT_TRUE(lock("l", lease).get().status.ok());
+  const auto release_first = [&](const CallPtr& call) {
+    std::promise<Status> ended;
+    release(*member_, call, first.key, first.written,
+            [&](Status status, etcdserverpb::ResponseHeader&&) { ended.set_value(std::move(status)); });
+    return ended.get_future().get();
+  };
+  const auto gone = std::make_shared<OwnCall>();
+  gone->cancel();
+  EXPECT_FALSE(release_first(gone).ok());
+  EXPECT_EQ(count("l/"), 1u);
+  EXPECT_TRUE(release_first(std::make_shared<OwnCall>()).ok()) << "at a member that is behind";
+  EXPECT_EQ(count("l/"), 0u);
+}
+
 TEST_F(LocksTest, A_repeated_call_keeps_the_place_until_it_gives_up_too) {
   ASSERT_TRUE(lock("l", grant()).get().status.ok());
   const int64_t lease = grant();
@@ -145,6 +163,20 @@ TEST_F(LocksTest, A_repeated_call_keeps_the_place_until_it_gives_up_too) {
   claim("l", lease);
   EXPECT_FALSE(lock_and_leave("l", lease).ok());
   EXPECT_TRUE(contend("l", 1));
+}
+
+TEST_F(LocksTest, A_repeated_call_learns_of_its_leases_end_after_a_compaction) {
+  ASSERT_TRUE(lock("l", grant(3600)).get().status.ok());
+  const int64_t lease = grant();
+  const Claim first = claim("l", lease);
+  claim("other", lease);
+  etcdserverpb::CompactionRequest compaction;
+  compaction.set_revision(claim("other", lease).written);
+  ASSERT_TRUE(begin(*member_, &Member::compact, compaction).get().status.ok());
+  auto waits = lock("l", lease);
+  ASSERT_TRUE(eventually([&] { return stored(first.key).version() == 2; }));
+  revoke(lease);
+  EXPECT_EQ(waits.get().status.text(), "mutex: session is expired");
 }
 
 TEST_F(LocksTest, A_contender_that_gives_up_leaves_nothing_behind) {

@@ -7,34 +7,51 @@
 namespace kv::server {
 namespace {
 
+using etcdserverpb::ResponseHeader;
 using v3lockpb::LockRequest;
 using v3lockpb::LockResponse;
 using v3lockpb::UnlockRequest;
 using v3lockpb::UnlockResponse;
 
-LockResponse locked(const Claim& claim, const etcdserverpb::ResponseHeader& header) {
+LockResponse locked(const Claim& claim, const ResponseHeader& header) {
   LockResponse response;
   *response.mutable_header() = header;
   response.set_key(claim.key);
   return response;
 }
 
+UnlockResponse unlocked(const ResponseHeader& header) {
+  UnlockResponse response;
+  *response.mutable_header() = header;
+  return response;
+}
+
+// As in etcd, the right to write the key is enough to unlock.
+void delete_key(Member& member, CallPtr call, const std::string& key, Done<UnlockResponse> done) {
+  auto deletion = std::make_unique<etcdserverpb::DeleteRangeRequest>();
+  deletion->set_key(key);
+  member.delete_range(std::move(call), std::move(deletion),
+                      [done = std::move(done)](Status status, etcdserverpb::DeleteRangeResponse&& deleted) mutable {
+                        done(std::move(status), unlocked(deleted.header()));
+                      });
+}
+
 // Puts the claim, and waits until it has the lock, unless it already has.
 void contend(Member& member, const CallPtr& call, Claim claim, Done<LockResponse> done) {
-  put_claim(member, call, std::move(claim), "",
-            [&member, call, done = std::move(done)](Status put, Claimed claimed) mutable {
-              if (!put.ok()) return done(std::move(put), {});
-              const Claim& mine = claimed.claim;
-              if (claimed.owner_revision == mine.revision) return done(Status(), locked(mine, claimed.header));
-              Turn::wait(member, call, mine,
-                         [&member, call, claim = mine, done = std::move(done)](
-                             Status status, const etcdserverpb::ResponseHeader& header) mutable {
-                           if (status.ok()) return done(Status(), locked(claim, header));
-                           const bool gone = status.code() == Code::kNotFound;
-                           if (!gone) withdraw(member, *call, claim);
-                           done(gone ? Status(Code::kUnknown, "mutex: session is expired") : std::move(status), {});
-                         });
+  put_claim(
+      member, call, std::move(claim), "", [&member, call, done = std::move(done)](Status put, Claimed claimed) mutable {
+        if (!put.ok()) return done(std::move(put), {});
+        const Claim& mine = claimed.claim;
+        if (claimed.owner_revision == mine.revision) return done(Status(), locked(mine, claimed.header));
+        Turn::wait(
+            member, call, mine,
+            [&member, call, claim = mine, done = std::move(done)](Status status, const ResponseHeader& header) mutable {
+              if (status.ok()) return done(Status(), locked(claim, header));
+              const bool gone = status.code() == Code::kNotFound;
+              if (!gone) withdraw(member, *call, claim);
+              done(gone ? Status(Code::kUnknown, "mutex: session is expired") : std::move(status), {});
             });
+      });
 }
 
 }  // namespace
@@ -52,14 +69,16 @@ void Locks::lock(CallPtr call, std::unique_ptr<LockRequest> request, Done<LockRe
 }
 
 void Locks::unlock(CallPtr call, std::unique_ptr<UnlockRequest> request, Done<UnlockResponse> done) {
-  auto deletion = std::make_unique<etcdserverpb::DeleteRangeRequest>();
-  deletion->set_key(request->key());
-  member_.delete_range(std::move(call), std::move(deletion),
-                       [done = std::move(done)](Status status, etcdserverpb::DeleteRangeResponse&& deleted) mutable {
-                         UnlockResponse response;
-                         if (status.ok()) *response.mutable_header() = deleted.header();
-                         done(std::move(status), std::move(response));
-                       });
+  if (!draw_for_contender(*call, request->ByteSizeLong(), done)) return;  // it makes as many copies of its key
+  Done<ResponseHeader> released = [this, call, key = request->key(), done = std::move(done)](
+                                      Status status, ResponseHeader&& header) mutable {
+    if (status.code() == Code::kPermissionDenied) return delete_key(member_, call, key, std::move(done));
+    done(std::move(status), unlocked(header));
+  };
+  peek(member_, request->key(),
+       [this, call, key = request->key(), released = std::move(released)](const mvccpb::KeyValue& stored) mutable {
+         release(member_, call, key, stored.mod_revision(), std::move(released));
+       });
 }
 
 }  // namespace kv::server

@@ -31,12 +31,21 @@ RangeRequest key_alone(const std::string& key) {
   return range;
 }
 
-std::unique_ptr<TxnRequest> withdrawal_of(const Claim& claim) {
+std::unique_ptr<TxnRequest> if_written_at(const std::string& key, int64_t revision) {
   auto txn = std::make_unique<TxnRequest>();
   Compare* const unchanged = txn->add_compare();
-  unchanged->set_key(claim.key);
+  unchanged->set_key(key);
   unchanged->set_target(Compare::MOD);
-  unchanged->set_mod_revision(claim.written);
+  unchanged->set_mod_revision(revision);
+  return txn;
+}
+
+mvccpb::KeyValue first_of(const RangeResponse& found) {
+  return found.kvs_size() > 0 ? found.kvs(0) : mvccpb::KeyValue();
+}
+
+std::unique_ptr<TxnRequest> withdrawal_of(const Claim& claim) {
+  auto txn = if_written_at(claim.key, claim.written);
   RequestOp* deletion = txn->add_success();
   if (claim.revision != claim.written) {
     TxnRequest* const if_oldest = deletion->mutable_request_txn();
@@ -144,14 +153,32 @@ void withdraw(Member& member, const CallContext& call, const Claim& claim) {
   const CallPtr contender = OwnCall::on_behalf_of(call);
   if (claim.revision != 0) return commit_withdrawal(member, contender, claim);
   // The answer of a call whose client has left holds no stored data. But this member has applied its write.
-  auto range = std::make_unique<RangeRequest>(key_alone(claim.key));
+  peek(member, claim.key, [&member, contender, claim = claim](const mvccpb::KeyValue& stored) mutable {
+    claim.revision = stored.create_revision();
+    if (claim.revision != 0) commit_withdrawal(member, contender, claim);
+  });
+}
+
+void peek(Member& member, const std::string& key, absl::AnyInvocable<void(const mvccpb::KeyValue&)> next) {
+  auto range = std::make_unique<RangeRequest>(key_alone(key));
   range->set_serializable(true);
   member.range(OwnCall::of_member(), std::move(range),
-               [&member, contender, claim = claim](const Status& status, RangeResponse&& response) mutable {
-                 if (!status.ok() || response.kvs_size() == 0) return;
-                 claim.revision = response.kvs(0).create_revision();
-                 commit_withdrawal(member, contender, claim);
-               });
+               [next = std::move(next)](const Status&, RangeResponse&& found) mutable { next(first_of(found)); });
+}
+
+void release(Member& member, const CallPtr& call, const std::string& key, int64_t written, Done<ResponseHeader> done) {
+  auto txn = if_written_at(key, written);
+  txn->add_success()->mutable_request_delete_range()->set_key(key);
+  *txn->add_failure()->mutable_request_range() = key_alone(key);
+  member.txn(call, std::move(txn),
+             [&member, call, key, done = std::move(done)](Status status, TxnResponse&& response) mutable {
+               if (!status.ok()) return done(std::move(status), {});
+               const int64_t written_now =
+                   response.succeeded() ? 0 : first_of(response.responses(0).response_range()).mod_revision();
+               if (written_now == 0) return done(Status(), std::move(*response.mutable_header()));
+               if (call->cancelled()) return done(errors::canceled(), {});
+               release(member, call, key, written_now, std::move(done));
+             });
 }
 
 // ---- Turn ----
@@ -170,7 +197,7 @@ void Turn::wait(Member& member, CallPtr call, Claim claim, Over over) {
 
 // A contender whose lease has expired stops waiting.
 void Turn::watch_own_key() {
-  auto watch = OwnWatch::start(member_, call_, deletions_of(claim_.key, claim_.revision + 1),
+  auto watch = OwnWatch::start(member_, call_, deletions_of(claim_.key, claim_.written + 1),
                                [self = shared_from_this()](const Status& status, const WatchResponse* response) {
                                  if (response == nullptr) return self->end(status);
                                  // Compacted: verify() will show whether the key still exists.

@@ -80,6 +80,15 @@ void put_claim(Member& member, CallPtr call, Claim claim, const std::string& val
 // - an earlier call has created it, and it is the oldest key.
 void withdraw(Member& member, const CallContext& call, const Claim& claim);
 
+// The key without its value, from this member's own state, which may be behind. Empty if it is not found there.
+void peek(Member& member, const std::string& key, absl::AnyInvocable<void(const mvccpb::KeyValue&)> next);
+
+// Deletes `key`, which the caller believes was last written at `written`. A newer key is deleted only by a second
+// attempt, and only while the caller still waits. So a release that was given up, and is applied late, does not take
+// away a lock that its caller has got again meanwhile. Needs the rights to read and write the key.
+void release(Member& member, const CallPtr& call, const std::string& key, int64_t written,
+             Done<etcdserverpb::ResponseHeader> done);
+
 // Waits until no older key is left. `over` is called once, from any thread: with the header of a read that found the
 // claim's key, or with an error. NotFound: the key is gone (its lease has expired, or it was deleted). Canceled: the
 // call was cancelled. Otherwise the error that ended the watch.
