@@ -405,19 +405,38 @@ class CostlyRequests(OneMember):
         until(lambda: "the host with the most watches" in self.member.log(), what="a closed connection")
         until(watch, what="room for another watch")
 
-    def test_so_do_streams_that_never_finish_a_short_message(self):
+    def expect_hoarders_to_give_way(self, hoard):
         def watch():
             with JsonStream(self.member.client) as stream:
                 stream.send({"create_request": {"key": b64("k")}})
                 return "canceled" not in stream.result()
 
-        unfinished = message(bytes(70_000))[:60_000]
         while watch() and "memory for clients" not in self.member.log():
+            hoard()
+        until(lambda: "the host with the most watches" in self.member.log(), 60, "a closed connection")
+        until(watch, what="room for another watch")
+
+    def test_so_do_streams_that_never_finish_a_short_message(self):
+        unfinished = message(bytes(70_000))[:60_000]
+
+        def hoard():
             connection = self.enterContext(contextlib.closing(Connection(self.member.client)))
             for number in 1, 3, 5, 7:
                 connection.request(number, head("/etcdserverpb.Watch/Watch", **GRPC), unfinished, end=False)
-        until(lambda: "the host with the most watches" in self.member.log(), 60, "a closed connection")
-        until(watch, what="room for another watch")
+
+        self.expect_hoarders_to_give_way(hoard)
+
+    def test_so_do_the_buffers_of_connections_that_are_not_idle(self):
+        # The long head makes the buffer grow, and the last byte keeps it from shrinking.
+        requests = (f"GET /version HTTP/1.1\r\nHost: a\r\nx: {'a' * 63_000}\r\n\r\n"
+                    "GET /v2/keys/k?wait=true HTTP/1.1\r\nHost: a\r\n\r\nG").encode()
+
+        def hoard():
+            connection = self.enterContext(socket.create_connection(("127.0.0.1", self.member.client), timeout=60))
+            connection.sendall(requests)
+            connection.recv(1)
+
+        self.expect_hoarders_to_give_way(hoard)
 
     def test_steps_through_history_count_against_the_limit_of_a_transaction(self):
         for _ in range(10):

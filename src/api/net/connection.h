@@ -2,6 +2,7 @@
 // session of that protocol. Reads in big pieces into the thread's buffer, and writes once per turn.
 #pragma once
 
+#include <algorithm>
 #include <memory>
 #include <optional>
 #include <string>
@@ -45,10 +46,10 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
     if (state_ != State::kTalking) return 0;
     return session_->held_bytes() + static_cast<size_t>(memory_.held()) + client_->drawn_bytes.load();
   }
-  // The part of it that the client can keep for as long as it likes. Requests that wait for the server are not in it.
+  // The part of it that the client can keep for as long as it likes: all that is not known to pass.
   size_t lasting_bytes() const {
-    if (idle_since_ms()) return held_bytes();
-    return standing_bytes() + (state_ == State::kTalking ? session_->stale_bytes() : 0) + client_->drawn_bytes.load();
+    const size_t held = held_bytes();
+    return held == 0 ? 0 : held - std::min(held, session_->passing_bytes());
   }
   bool has_user() const override { return client_->user_seen.load(std::memory_order_relaxed); }
   void room_may_have_grown() {

@@ -125,7 +125,7 @@ class Http1Session final : public Session, private Timer {
   size_t sending_bytes() const override {
     return output_.capacity() + waiting_bytes_ + (head_ ? head_->body.size() : 0);
   }
-  size_t stale_bytes() const override;
+  size_t passing_bytes() const override;
   size_t overdue_bytes() const override;
   void end_overdue() override { host_.give_up(); }
   void end_calls() override;
@@ -632,13 +632,13 @@ void Http1Session::count_memory() {
   memory_.add(kConnectionBytes + static_cast<ptrdiff_t>(now) + held_body_ - memory_.held());
 }
 
-size_t Http1Session::stale_bytes() const {
+size_t Http1Session::passing_bytes() const {
   if (!exchange_) return 0;
   const int64_t now_ms = host_.thread().now_ms();
   const size_t request = static_cast<size_t>(held_body_) + (body_seen_ ? 0 : input_.size());
   const size_t answer = unsent_bytes();
-  return (is_stale_request(request, body_seen_, opened_ms_, now_ms) ? request : 0) +
-         (is_stale(answer, began_ms_, now_ms) ? answer : 0);
+  return (is_stale_request(request, body_seen_, opened_ms_, now_ms) ? 0 : request) +
+         (answer == 0 || is_stale(answer, began_ms_, now_ms) ? 0 : sending_bytes());
 }
 
 size_t Http1Session::overdue_bytes() const {

@@ -380,16 +380,16 @@ size_t NgHttp2Session::sending_bytes() const {
   return static_cast<size_t>(most);
 }
 
-size_t NgHttp2Session::stale_bytes() const {
+size_t NgHttp2Session::passing_bytes() const {
   const int64_t now_ms = host_.thread().now_ms();
-  size_t stale = 0;
+  size_t passing = 0;
   for (const Http2Stream* stream = streams_; stream != nullptr; stream = stream->next_) {
     const auto request = static_cast<size_t>(stream->held_request_ - stream->head_bytes_);
     const auto answer = static_cast<size_t>(stream->held_answer_);
-    if (is_stale_request(request, stream->ending_, stream->opened_ms_, now_ms)) stale += request;
-    if (is_stale(answer, stream->began_ms_, now_ms)) stale += answer;
+    if (!is_stale_request(request, stream->ending_, stream->opened_ms_, now_ms)) passing += request;
+    if (!is_stale(answer, stream->began_ms_, now_ms)) passing += answer;
   }
-  return stale;
+  return passing;
 }
 
 size_t NgHttp2Session::overdue_bytes(const Http2Stream& stream) const {

@@ -51,7 +51,7 @@ class NgHttp2Session final : public Http2Session {
     return static_cast<size_t>(held_heads_) + open_streams_ * static_cast<size_t>(kStreamBytes);
   }
   bool allow_costly() override { return control_frames_.allow(host_.thread().now_ms()); }
-  size_t stale_bytes() const override;
+  size_t passing_bytes() const override;
   size_t sending_bytes() const override;
   size_t overdue_bytes() const override;
   void end_overdue() override;

@@ -60,8 +60,8 @@ class Session {
   virtual size_t held_bytes() const = 0;
   // The memory that open requests take for as long as they are open, without the data that passes through them.
   virtual size_t standing_bytes() const = 0;
-  // The data of requests and answers that has stayed for too long, however little each of them holds.
-  virtual size_t stale_bytes() const = 0;
+  // The part of held_bytes() that is passing through: the data of requests and answers that is not stale (relief.h).
+  virtual size_t passing_bytes() const = 0;
   // The memory of the longest answer that waits for the client.
   virtual size_t sending_bytes() const = 0;
   // For Relief, see there. The bytes of the largest request that has held its memory for too long; 0: there is none.
