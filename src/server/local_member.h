@@ -35,10 +35,10 @@
 #include "server/data/backups.h"
 #include "server/data/scheduled_backups.h"
 #include "server/guards/auto_compaction.h"
-#include "server/guards/copy_turns.h"
 #include "server/guards/corruption_check.h"
 #include "server/guards/defragmenter.h"
 #include "server/guards/space_guard.h"
+#include "server/guards/write_turns.h"
 #include "server/leases/lease_thread.h"
 #include "server/member.h"
 #include "server/member_metrics.h"
@@ -326,9 +326,11 @@ class LocalMember final : public Member, public MembershipObserver {
   // Hands the command of the pending call `number` to the engine.
   void submit(std::string command, uint64_t number, int64_t deadline_ms, Order order = Order::kAny);
   void end_call(uint64_t number, const Status& why);
-  // The turn of a command that copies stored values. `completion` keeps it until the command is applied.
-  CopyTurns::TurnPtr make_turn_to_copy(size_t most_bytes, Completion& completion);
-  void submit_in_turn(const CopyTurns::TurnPtr& turn, size_t most_bytes, const CallContext& call, std::string command,
+  // The turn that a command needs, or null. `most_copied`: the bytes of stored values that it may copy. `completion`
+  // keeps the turn until the command is applied.
+  WriteTurns::TurnPtr make_turn(const CallContext& call, const kvdpb::Command& command, size_t most_copied,
+                                Completion& completion);
+  void submit_in_turn(const WriteTurns::TurnPtr& turn, size_t most_bytes, const CallContext& call, std::string command,
                       uint64_t number);
 
   // `permitted`: confirm_denial() has said so.
@@ -359,7 +361,7 @@ class LocalMember final : public Member, public MembershipObserver {
       auto* const own = static_cast<Response*>(response);
       done(std::move(status), own != nullptr ? std::move(*own) : Response());
     };
-    const auto turn = most_copied > 0 ? make_turn_to_copy(most_copied, completion) : nullptr;
+    const auto turn = make_turn(call, command, most_copied, completion);
     const int64_t began_ms = now_ms();
     const auto number = calls_.add(bytes, began_ms + request_timeout_ms(), completion, client);
     if (!number.ok()) return completion(number.status(), nullptr);
@@ -471,7 +473,9 @@ class LocalMember final : public Member, public MembershipObserver {
   std::atomic<CompactionEnd> compaction_end_{CompactionEnd::kNone};  // of the one it asked for; the worker takes it
   SpaceGuard space_;
   // Outlives the calls, which hold its turns.
-  CopyTurns copy_turns_{[this](size_t copied) { return stopped_ ? 0 : space_.room_for_copies(copied); }};
+  WriteTurns copy_turns_{[this](size_t copied) { return stopped_ ? 0 : space_.room_for_copies(copied); }};
+  static constexpr size_t kMaxLongWrites = 128;
+  WriteTurns long_turns_{[this](size_t) { return stopped_ ? 0 : kMaxLongWrites; }};
   PendingCalls calls_;
   PeerCalls peer_calls_;
   SharedReads health_reads_{[this](const SharedReads::Done& done) { read_for_health(done); }};

@@ -13,6 +13,13 @@ namespace {
 // Limit for a name that a stranger made up.
 constexpr size_t kMaxLoggedUserBytes = 128;
 
+// Thousands of made-up names may wait for their refusal, outside the budget. The hash keeps them apart.
+void shorten_unknown(std::string& user) {
+  if (user.size() <= kMaxLoggedUserBytes) return;
+  std::string shorter = user.substr(0, kMaxLoggedUserBytes) + std::to_string(std::hash<std::string>()(user));
+  user.swap(shorter);
+}
+
 Status password_too_long() {
   return {Code::kInvalidArgument,
           "etcdserver: password is longer than " + std::to_string(kMaxPasswordBytes) + " bytes"};
@@ -65,6 +72,7 @@ LoginLimit& LocalMember::login_limit_of(const store::AuthState& state, std::stri
 void LocalMember::compare(std::shared_ptr<Login> login) {
   const auto state = store_->auth();
   if (!state->enabled()) return login->done(store::auth_not_enabled_error());
+  if (state->user(login->user) == nullptr) shorten_unknown(login->user);
   LoginLimit& limit = login_limit_of(*state, login->user);
   const std::string& peer = login->call->peer;
   if (Status wait = limit.may_try(login->user, peer, now_ms()); !wait.ok()) return login->done(std::move(wait));

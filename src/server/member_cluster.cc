@@ -84,6 +84,8 @@ template <typename Response>
 void LocalMember::change_members(const CallContext& call, kvdpb::MembershipRequest request, Done<Response> done) {
   if (Status refused = require_leader(call); !refused.ok()) return done(std::move(refused), {});
   if (request.ByteSizeLong() > options_.max_request_bytes) return done(errors::too_large(), {});
+  request.set_user(call.identity.user);
+  request.set_auth_revision(call.identity.revision);
   changes_->ask(std::move(request), now_ms() + request_timeout_ms(),
                 [this, done = std::move(done)](Status status, kvdpb::MembershipResponse&& changed) mutable {
                   Response response;

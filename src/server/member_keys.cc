@@ -4,6 +4,7 @@
 #include "base/log.h"
 #include "base/metrics.h"
 #include "base/stopwatch.h"
+#include "server/apply/long_commands.h"
 #include "server/call/author.h"
 #include "server/call/long_answer.h"
 #include "server/local_member.h"
@@ -200,29 +201,37 @@ void LocalMember::end_call(uint64_t number, const Status& why) {
     if (taken) taken(why, nullptr);
 }
 
-CopyTurns::TurnPtr LocalMember::make_turn_to_copy(size_t most_bytes, Completion& completion) {
-  CopyTurns::TurnPtr turn = copy_turns_.make(most_bytes);
-  completion = [this, turn, complete = std::move(completion)](Status status,
-                                                              google::protobuf::Message* response) mutable {
-    if (status.code() == Code::kUnavailable) copy_turns_.keep_until(turn, engine_->commit_index());
+WriteTurns::TurnPtr LocalMember::make_turn(const CallContext& call, const kvdpb::Command& command, size_t most_copied,
+                                           Completion& completion) {
+  if (most_copied == 0) {
+    // A migration's changes must keep their order.
+    const bool exempt = command.has_put() || call.by_member || call.at_revision != 0;
+    if (exempt || !command_may_take_long(command.SerializeAsString())) return nullptr;
+  }
+  WriteTurns& turns = most_copied > 0 ? copy_turns_ : long_turns_;
+  WriteTurns::TurnPtr turn = turns.make(std::max<size_t>(most_copied, 1));
+  completion = [this, &turns, turn, complete = std::move(completion)](Status status,
+                                                                      google::protobuf::Message* response) mutable {
+    if (status.code() == Code::kUnavailable) turns.keep_until(turn, engine_->commit_index());
     turn.reset();
     complete(std::move(status), response);
   };
   return turn;
 }
 
-void LocalMember::submit_in_turn(const CopyTurns::TurnPtr& turn, size_t most_bytes, const CallContext& call,
+void LocalMember::submit_in_turn(const WriteTurns::TurnPtr& turn, size_t most_bytes, const CallContext& call,
                                  std::string command, uint64_t number) {
-  copy_turns_.line_up(
-      call.connection, turn,
-      [this, most_bytes, command = std::move(command), number, deadline_ms = call.deadline_ms]() mutable {
-        if (!calls_.wanted(number)) return end_call(number, errors::canceled());
-        // Those before it may have used up the space.
-        if (!space_.has_disk_for_copy(most_bytes)) return end_call(number, errors::no_space());
-        const auto room = ask_for_space(1);
-        if (room == SpaceGuard::Verdict::kRoom) return submit(std::move(command), number, deadline_ms);
-        raise_no_space(room, [this, number] { end_call(number, errors::no_space()); });
-      });
+  (most_bytes > 0 ? copy_turns_ : long_turns_)
+      .line_up(call.connection, turn,
+               [this, most_bytes, command = std::move(command), number, deadline_ms = call.deadline_ms]() mutable {
+                 if (!calls_.wanted(number)) return end_call(number, errors::canceled());
+                 if (most_bytes == 0) return submit(std::move(command), number, deadline_ms);
+                 // Those before it may have used up the space.
+                 if (!space_.has_disk_for_copy(most_bytes)) return end_call(number, errors::no_space());
+                 const auto room = ask_for_space(1);
+                 if (room == SpaceGuard::Verdict::kRoom) return submit(std::move(command), number, deadline_ms);
+                 raise_no_space(room, [this, number] { end_call(number, errors::no_space()); });
+               });
 }
 
 void LocalMember::put(CallPtr call, std::unique_ptr<PutRequest> request, Done<PutResponse> done) {

@@ -99,7 +99,8 @@ void LocalMember::keep_alive(CallPtr call, std::unique_ptr<LeaseKeepAliveRequest
   kvdpb::PeerRequest question;
   question.mutable_lease_keep_alive()->set_id(request->id());
   ask_leader(std::move(call), std::move(question),
-             [header, done = std::move(done)](Status status, kvdpb::PeerResponse&& answer) mutable {
+             [this, header, done = std::move(done)](Status status, kvdpb::PeerResponse&& answer) mutable {
+               if (alarms_.closed_by_migration()) return done(errors::moved(), {});
                *answer.mutable_lease_keep_alive()->mutable_header() = header;
                done(std::move(status), std::move(*answer.mutable_lease_keep_alive()));
              });

@@ -133,6 +133,28 @@ class Crowds(OneMember):
             self.assertIn(b"too many fields", answer.read())
 
 
+class SlowWrites(OneMember):
+    def flags(self, directory):
+        return ["--max-txn-ops=512"]
+
+    def test_a_burst_of_them_ends_with_its_client(self):
+        for batch in range(200):
+            self.member.call("/v3/kv/txn", {"success": [{"request_put": {"key": b64(f"a/{batch}/{n}")}} for n in range(500)]}, 60)
+        all_exist = field(1, b"\x08\1" + field(3, b"a/") + b"\x20\0" + field(64, b"a0"))  # version > 0
+        burst = self.send_unread("/etcdserverpb.KV/Txn", [all_exist + field(2, field(2, field(1, b"k")))] * 4000)
+
+        def applied():
+            with contextlib.suppress(Refused, Unreachable):
+                found = self.member.call("/v3/kv/range", {"key": b64("k"), "serializable": True})
+                return int(found["kvs"][0]["version"]) if "kvs" in found else 0
+
+        until(applied, what="the first of them")
+        burst.close()
+        until(self.member.serves, 600)
+        self.member.put("after", "them", timeout=60)
+        self.assertLess(applied(), 2000)
+
+
 class ManyWatches(OneMember):
     """A revision must not cost its changes times the watches."""
 

@@ -184,6 +184,28 @@ class EtcdSnapshot(unittest.TestCase):
         self.assertEqual((restored["dir"], restored["createdIndex"]), (True, created["createdIndex"]))
         self.assertIn("ttl", restored)
 
+    def test_a_directorys_lease_that_ended_in_etcd_does_not_come_back(self):
+        first, end = self.start(KVD, "first")
+        urllib.request.urlopen(urllib.request.Request(f"http://{first}/v2/keys/d?dir=true&ttl=3000", method="PUT"),
+                               timeout=60).close()
+        lease = self.ctl(first, "lease", "list").stdout.split()[-1]
+        self.ctl(first, "snapshot", "save", self.path("there.db"))
+        end()
+        peer = f"http://127.0.0.1:{free_port()}"
+        self.ctl(first, "snapshot", "restore", self.path("there.db"), "--name=etcd", f"--data-dir={self.path('etcd')}",
+                 f"--initial-cluster=etcd={peer}", f"--initial-advertise-peer-urls={peer}")
+        etcd, end = self.start("etcd", "etcd", peer=peer)
+        self.ctl(etcd, "lease", "revoke", lease)
+        self.ctl(etcd, "put", "/d/kept", "x")
+        self.ctl(etcd, "snapshot", "save", self.path("back.db"))
+        end()
+        self.assertEqual(self.restore(self.path("back.db")).returncode, 0)
+        kvd, _ = self.start(KVD, "kvd")
+        urllib.request.urlopen(f"http://{kvd}/v3/lease/grant", json.dumps({"ID": int(lease, 16), "TTL": 60}).encode(),
+                               timeout=60).close()
+        self.ctl(kvd, "lease", "revoke", lease)
+        self.assertEqual(self.ctl(kvd, "get", "/d/kept", "--print-value-only").stdout, "x\n")
+
     def test_a_copied_file_needs_a_word_and_a_damaged_one_is_refused(self):
         etcd, end = self.start("etcd", "etcd")
         for i in range(200):

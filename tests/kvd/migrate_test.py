@@ -9,6 +9,7 @@ import sys
 import tempfile
 import threading
 import unittest
+import urllib.error
 import urllib.request
 
 from kvd_process import b64, free_port, until
@@ -156,7 +157,10 @@ class Migrate(unittest.TestCase):
         leases = self.ctl(target, "lease", "list").stdout
         self.assertTrue(kept in leases and later in leases and ended not in leases, leases)
         until(lambda: self.ctl(target, "get", "short").stdout == "", what="a lease without its client ends")
-        self.assertIsNone(alive.poll())
+        if program == KVD:
+            until(lambda: alive.poll() is not None, what="its client learns that the old cluster keeps no lease alive")
+        else:
+            self.assertIsNone(alive.poll())
         self.assertEqual(following.wait(timeout=30), 0, "the other one sees that it is over")
         again = subprocess.run([*migrate, "--cut-over"], capture_output=True, text=True, timeout=60)
         self.assertIn("has taken over", again.stdout)
@@ -332,6 +336,25 @@ class Migrate(unittest.TestCase):
                          ["200", "9000", "300"])
         self.assertEqual(len(self.call(target, "lease/leases")["leases"]), 3)
         self.assertEqual(self.everything(target, 0), self.everything(source, 0))
+
+    def test_a_backup_with_a_directory_that_has_a_ttl_cannot_follow(self):
+        source, _ = self.start(KVD, "old")
+        urllib.request.urlopen(urllib.request.Request(f"http://{source}/v2/keys/d", b"dir=true&ttl=5000", method="PUT"),
+                               timeout=30).close()
+        with self.assertRaisesRegex(AssertionError, "directory /d of /v2 has a TTL"):
+            self.follower(source)
+        self.assertFalse(os.path.exists(self.path("kvd")))
+
+    def test_a_closed_source_keeps_no_lease_alive(self):
+        source, _ = self.start(KVD, "old")
+        lease = self.ctl(source, "lease", "grant", "5000").stdout.split()[1]
+        target, _, _ = self.follower(source)
+        self.assertEqual(self.migrate(source, target, "--cut-over").returncode, 0)
+        self.ctl(target, "lease", "keep-alive", "--once", lease)
+        with self.assertRaises(urllib.error.HTTPError) as refusal:
+            self.call(source, "lease/keepalive", ID=int(lease, 16))
+        with refusal.exception as answer:
+            self.assertIn(b"has moved", answer.read())
 
     def test_a_source_that_went_back_is_refused(self):
         ports = free_port(), free_port()

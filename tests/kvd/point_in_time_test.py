@@ -113,6 +113,22 @@ class PointInTime(BackupCase):
             member.end()
         until(lambda: self.files(f"*-r{last}-t{self.timeline(leader)}-*.log"))
 
+    def test_no_later_revision_passes_for_one_among_leases_that_expired_together(self):
+        [member] = cluster(KVD, self.directory, 1, flags=self.flags())
+        self.addCleanup(member.end)
+        until(member.start().serves)
+        until(lambda: self.files("*.backup"))
+        for lease in range(1, 5):
+            member.call("/v3/lease/grant", {"ID": lease, "TTL": 5})
+            last = int(member.call("/v3/kv/put", {"key": b64(f"k{lease}"), "lease": lease})["header"]["revision"])
+        member.end(signal.SIGTERM)
+        until(member.start().serves)  # it counts all their times from one moment
+        until(lambda: not member.call("/v3/lease/leases", {}).get("leases"), 60)
+        archived(member)
+        done = self.kvctl("restore", self.place, "--data-dir", self.path("restored"), f"--to-revision={last + 1}")
+        self.assertRegex(done.stdout + done.stderr,
+                         rf"restore to revision {last} or \d+" if done.returncode else rf"revision\W+{last + 1}\b")
+
     def test_gaps_and_damage_are_named(self):
         member = self.start("m", *self.flags())
         archived(member)

@@ -235,6 +235,20 @@ TEST_P(LoneAuth, A_call_that_came_by_no_door_is_nobodys) {
             "etcdserver: user name is empty");
 }
 
+TEST_P(LoneAuth, A_change_of_members_is_judged_again_when_it_is_its_turn) {
+  caller_->give_role("alice", "root");
+  const auto admitted = std::make_shared<InlineCall>();
+  ASSERT_TRUE(admit(*member_, admitted, alice_, Right::kRoot).ok());
+  MemberAddRequest add;
+  add.add_peerurls("http://127.0.0.1:1");
+  add.set_islearner(true);
+  AuthUserRevokeRoleRequest revocation;
+  revocation.set_name("alice");
+  revocation.set_role("root");
+  caller_->must(&Member::user_revoke_role, revocation);
+  EXPECT_EQ(call(*member_, &Member::member_add, add, admitted).status.code(), Code::kPermissionDenied);
+}
+
 TEST_P(LoneAuth, A_new_password_ends_the_tokens_of_the_old_one) {
   EXPECT_TRUE(put_with(*member_, alice_, "a").status.ok());
   AuthUserChangePasswordRequest change;

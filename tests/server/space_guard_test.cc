@@ -4,7 +4,7 @@
 
 #include <map>
 
-#include "server/guards/copy_turns.h"
+#include "server/guards/write_turns.h"
 
 #include <chrono>
 #include <future>
@@ -70,10 +70,10 @@ TEST_F(SpaceGuardTest, Writes_that_cost_nothing_may_use_half_of_the_reserve_for_
   EXPECT_FALSE(g.admit_to_log(200));
 }
 
-TEST(CopyTurns, Begin_in_order_when_there_is_room) {
-  CopyTurns turns([](size_t) { return 10; });
+TEST(WriteTurns, Begin_in_order_when_there_is_room) {
+  WriteTurns turns([](size_t) { return 10; });
   std::string begun;
-  std::map<char, CopyTurns::TurnPtr> all;
+  std::map<char, WriteTurns::TurnPtr> all;
   for (const char name : std::string("abcde"))
     turns.line_up(1, all[name] = turns.make(6), [&, name] { begun += name; });
   EXPECT_EQ(begun, "ab");
@@ -88,19 +88,19 @@ TEST(CopyTurns, Begin_in_order_when_there_is_room) {
   EXPECT_EQ(begun, "abde");
 }
 
-TEST(CopyTurns, Connections_take_turns) {
-  CopyTurns turns([](size_t) { return 0; });
+TEST(WriteTurns, Connections_take_turns) {
+  WriteTurns turns([](size_t) { return 0; });
   std::string begun;
-  std::map<char, CopyTurns::TurnPtr> all;
+  std::map<char, WriteTurns::TurnPtr> all;
   for (const char name : std::string("abcdX"))
     turns.line_up(name == 'X' ? 2 : 1, all[name] = turns.make(1), [&, name] { begun += name; });
   for (int i = 0; i < 4; ++i) all.erase(begun.back());
   EXPECT_EQ(begun, "abXcd");
 }
 
-TEST(CopyTurns, Many_that_end_at_once_need_no_deep_stack) {
-  CopyTurns turns([](size_t) { return 0; });
-  std::vector<CopyTurns::TurnPtr> all(100'000);
+TEST(WriteTurns, Many_that_end_at_once_need_no_deep_stack) {
+  WriteTurns turns([](size_t) { return 0; });
+  std::vector<WriteTurns::TurnPtr> all(100'000);
   for (size_t i = 0; i < all.size(); ++i) {
     turns.line_up(1, all[i] = turns.make(1), [&all, i] {
       if (i > 0) all[i].reset();

@@ -166,6 +166,13 @@ TEST_F(NodeTest, A_deletion_is_told_though_it_calls_itself_a_refresh) {
   deletion.set_refresh(true);
   EXPECT_EQ(write(deletion).error_code(), 0);
   EXPECT_EQ(store_->node_action(store_->revision().value()).action, "delete");
+
+  put("/a", "1");
+  NodeRequest directory = request(NodeRequest::PUT, "/a");
+  directory.set_dir(true);
+  directory.set_refresh(true);
+  EXPECT_EQ(write(directory).error_code(), 0);
+  EXPECT_EQ(store_->node_action(store_->revision().value()).action, "set") << "the file is gone";
 }
 
 TEST_F(NodeTest, A_directory_in_the_place_of_a_file_is_known_as_one) {

@@ -62,6 +62,7 @@ class WatchClient final : public WatchSink {
   void failed(const Status& status) override { add({.kind = Kind::kFailed, .reason = status.text()}); }
   void held(size_t requests) override { held_requests = requests; }
   size_t queued_bytes() const override { return queued; }
+  bool is_closing() const override { return closing; }
   bool converts() const override { return is_costly; }
   void call_when_drained(size_t below_bytes) override {
     EXPECT_EQ(drain_below, 0U) << "asked twice";
@@ -86,6 +87,7 @@ class WatchClient final : public WatchSink {
   size_t drain_below = 0;
   size_t held_requests = 0;
   bool is_costly = false;
+  bool closing = false;
   std::string forbidden;  // keys with this prefix may not be watched
 
  private:

@@ -87,6 +87,19 @@ TEST_F(WatchHubTest, A_watch_of_the_present_gets_what_comes_after_its_creation) 
   EXPECT_EQ(told(o), (Told{"created 0@2", "0: put a=1@3 delete a@5"}));
 }
 
+TEST_F(WatchHubTest, A_stream_that_is_closing_gets_no_events) {
+  Open gone = open(), other = open();
+  for (Open* const one : {&gone, &other}) {
+    hub().create(one->stream, {.key = "a"});
+    EXPECT_EQ(told(*one).size(), 1u);
+  }
+  gone.sink->closing = true;
+  store_.put("a", "1");
+  EXPECT_EQ(told(gone), Told{});
+  EXPECT_EQ(told(other).size(), 1u);
+  hub().close(gone.stream);
+}
+
 TEST_F(WatchHubTest, The_list_begins_with_the_watchers_that_are_furthest_behind) {
   options_.stream_bytes_max = 1000;
   Open quick = open(), busy = open(), stuck = open();

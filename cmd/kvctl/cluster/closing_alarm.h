@@ -4,11 +4,11 @@
 #include <cstdint>
 
 #include "client/model/types.h"
+#include "server/apply/alarms.h"
 
 namespace kv::kvctl {
 
-// The upper half of the alarm's member id.
-inline constexpr uint64_t kMigrationMark = 0x6b766d67;
+using server::kMigrationMark;
 
 inline bool is_closed_by_migration(const client::Alarm& alarm) {
   return alarm.member_id >> 32 == kMigrationMark && alarm.type == client::AlarmType::kCorrupt;

@@ -430,6 +430,9 @@ Result<Migration::CutOver> Migration::finish_closed() {
   KV_RETURN_IF_ERROR(check_users());
   CutOver done{.revision = newest_};
   KV_RETURN_IF_ERROR(compare(newest_, &done.keys));
+  const auto here = to_.client->get("x", {.count_only = true}, call_);
+  if (!here.ok()) return here.status();
+  if (here->header.revision != newest_) return not_a_copy("it has made a revision of its own");
   KV_RETURN_IF_ERROR(destination_->prepare_to_open());
   const auto still_closed = source_is_closed();
   if (!still_closed.ok()) return still_closed.status();

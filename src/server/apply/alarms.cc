@@ -1,5 +1,6 @@
 #include "server/apply/alarms.h"
 
+#include <algorithm>
 #include <cinttypes>
 #include <cstdio>
 #include <cstdlib>
@@ -138,6 +139,12 @@ Status Alarms::refuses(const kvdpb::Command& command) const {
   if (corrupt_.load(std::memory_order_relaxed) && (row->refused_by & CommandRow::kCorrupt)) return errors::corrupt();
   if (nospace_.load(std::memory_order_relaxed) && space_cost(command) > 0) return errors::no_space();
   return {};
+}
+
+bool Alarms::closed_by_migration() const {
+  if (!corrupt_.load(std::memory_order_relaxed)) return false;
+  return std::ranges::any_of(list(etcdserverpb::CORRUPT),
+                             [](const AlarmMember& alarm) { return alarm.memberid() >> 32 == kMigrationMark; });
 }
 
 Status Alarms::refuses_reads() const {

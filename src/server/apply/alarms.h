@@ -41,6 +41,8 @@ inline constexpr std::string_view kFollowingRecord = "following";
 
 inline constexpr auto kDiskShort = static_cast<etcdserverpb::AlarmType>(100);
 inline constexpr auto kFollowing = static_cast<etcdserverpb::AlarmType>(101);
+// `kvctl migrate --cut-over` closes its source by CORRUPT of a member whose id has this upper half.
+inline constexpr uint64_t kMigrationMark = 0x6b766d67;
 
 class Alarms {
  public:
@@ -62,6 +64,8 @@ class Alarms {
   // now. Also checked before a command is proposed, to spare the log.
   Status refuses(const kvdpb::Command& command) const;
   bool following() const { return following_.load(std::memory_order_relaxed); }
+  // The leases of a closed cluster live and end in another one. So it must not promise them more time.
+  bool closed_by_migration() const;
   // Whether this member may answer reads.
   Status refuses_reads() const;
   // All alarms of a type (NONE: of every type), sorted by type and then by member, as clients see them.

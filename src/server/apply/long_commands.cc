@@ -89,6 +89,8 @@ bool txn_takes_long(std::string_view txn, int depth, TxnParts& parts) {
   });
 }
 
+}  // namespace
+
 bool command_may_take_long(std::string_view command) {
   return any_field(command, [](int field, std::string_view request) {
     switch (field) {
@@ -106,8 +108,6 @@ bool command_may_take_long(std::string_view command) {
     }
   });
 }
-
-}  // namespace
 
 bool may_take_long(std::string_view batch) {
   return any_field(batch, [](int field, std::string_view command) {

@@ -10,5 +10,7 @@ namespace kv::server {
 // `batch`: a serialized kvdpb::Batch. Looks at tags and lengths only, some 50 ns a command. False when it does not
 // parse: the applier reports what is wrong.
 bool may_take_long(std::string_view batch);
+// The same for one serialized kvdpb::Command.
+bool command_may_take_long(std::string_view command);
 
 }  // namespace kv::server

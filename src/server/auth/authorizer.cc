@@ -113,7 +113,9 @@ Status Authorizer::judge(CallContext& call, Right right) const {
 
 Result<store::Identity> Authorizer::who(const CallContext& call) const {
   auto identity = identify(call);
-  if (call.client && identity.ok() && !identity->nobody())
+  // A certificate or an old token may name a user who does not exist.
+  if (call.client && !call.client->user_seen.load(std::memory_order_relaxed) && identity.ok() && !identity->nobody() &&
+      store_.auth()->permit_user(*identity).ok())
     call.client->user_seen.store(true, std::memory_order_relaxed);
   return identity;
 }

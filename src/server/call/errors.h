@@ -34,6 +34,9 @@ inline Status no_memory_for_answer() {
   return {Code::kResourceExhausted,
           "etcdserver: too much memory is held for clients to make this answer: ask for fewer keys at a time"};
 }
+inline Status connection_full() {
+  return {Code::kResourceExhausted, "grpc: too many unfinished requests on this connection"};
+}
 inline Status too_many_leases() {
   return {Code::kResourceExhausted, "etcdserver: too many leases: revoke some, or raise --memory-budget"};
 }
@@ -51,6 +54,7 @@ inline Status following() {
   return {Code::kUnavailable,
           "etcdserver: this cluster follows another one, and can't be written to until it takes over"};
 }
+inline Status moved() { return {Code::kUnavailable, "etcdserver: this cluster has moved, and keeps no lease alive"}; }
 inline Status not_following() {
   return {Code::kFailedPrecondition, "etcdserver: this cluster does not follow another one"};
 }

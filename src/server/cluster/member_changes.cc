@@ -260,7 +260,8 @@ void MemberChanges::judge(int64_t now_ms, Work* work) {
   if (status.soft_state.role != raft::Role::kLeader || status.term != under_way_->term)
     return finish(errors::leader_changed(), now_ms, work);
   under_way_->view = view(status);
-  const Status refused = verdict(under_way_->view, options_.rules, under_way_->request);
+  Status refused = state_.permit ? state_.permit(under_way_->request) : Status();
+  if (refused.ok()) refused = verdict(under_way_->view, options_.rules, under_way_->request);
   if (refused == errors::unhealthy() && now_ms < under_way_->unhealthy_until_ms) {
     under_way_->look_ms = now_ms + kLookAgainMs;
     return;

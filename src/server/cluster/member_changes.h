@@ -54,6 +54,8 @@ class MemberChanges {
     std::function<std::vector<etcdserverpb::Member>()> members;
     std::function<std::set<uint64_t>()> removed;    // ids of removed members
     std::function<std::set<uint64_t>()> connected;  // peers with a working stream
+    // Whether the caller still has the right, after its change has waited. Empty: there are no users.
+    std::function<Status(const kvdpb::MembershipRequest&)> permit{};
   };
 
   // A call to this member, until it is decided. Its caller waits in PendingCalls, under the number in `request`.

@@ -20,6 +20,12 @@ MemberChanges::Options with_ids(MemberChanges::Options options) {
   return options;
 }
 
+// Without a user, the gate of the member that was asked has decided alone.
+Status permit(const store::Store& store, const kvdpb::MembershipRequest& request) {
+  const store::Identity who{request.user(), request.auth_revision()};
+  return who.nobody() ? Status() : store.auth()->permit_root(who);
+}
+
 }  // namespace
 
 MemberChangesThread::MemberChangesThread(MemberChanges::Options options, const Ports& ports)
@@ -28,7 +34,8 @@ MemberChangesThread::MemberChangesThread(MemberChanges::Options options, const P
                {.applied_index = [store = ports.store] { return raft::Index(store->applied_index()); },
                 .members = [store = ports.store] { return members(*store); },
                 .removed = [store = ports.store] { return removed_members(*store); },
-                .connected = ports.connected},
+                .connected = ports.connected,
+                .permit = [store = ports.store](const auto& request) { return permit(*store, request); }},
                *ports.calls) {
   thread_.start("kvd-changes", {.clock = ports.clock, .in_order = nullptr, .carry_out = [this](Work&& work) {
                                   carry_out(std::move(work));

@@ -20,6 +20,7 @@
 #include "store/backup/backup_file.h"
 #include "store/backup/bolt_file.h"
 #include "store/files/encoding.h"
+#include "store/nodes/node_records.h"
 #include "store/state_builder.h"
 
 namespace kv::server {
@@ -225,9 +226,19 @@ Status copy_users(const std::string& path, const BoltFile& file, StateBuilder& s
   return auth->revision > 0 ? add(store::auth_state_record(auth->enabled, auth->revision)) : Status();
 }
 
-Status copy_own(const BoltFile& file, StateBuilder& state) {
+// etcd keeps this bucket as it is while leases end. A new lease with such an id must not take a directory with it. Nor
+// may any lease whose end is in etcd's log: other members may have converted their state after it.
+Status copy_own(const BoltFile& file, bool continues_log, StateBuilder& state) {
+  std::set<std::string, std::less<>> of_leases;
+  if (!continues_log) {
+    KV_RETURN_IF_ERROR(file.each("lease", [&](std::string_view id, std::string_view) {
+      of_leases.insert(store::node_lease_record(static_cast<int64_t>(from_big_endian(id))));
+      return Status();
+    }));
+  }
   return file.each(kOwnBucket, [&](std::string_view name, std::string_view value) {
-    return is_in_own_bucket(name) ? state.add_record(name, value) : Status();
+    const bool stale = name.starts_with(store::kNodeLeasePrefix) && !of_leases.contains(name);
+    return is_in_own_bucket(name) && !stale ? state.add_record(name, value) : Status();
   });
 }
 
@@ -293,7 +304,7 @@ Result<EtcdSnapshot> convert_etcd_snapshot(const std::string& path, const std::s
   KV_RETURN_IF_ERROR(copy_keys(path, **file, **state));
   KV_RETURN_IF_ERROR(copy_leases(path, **file, options.continues_log, **state));
   KV_RETURN_IF_ERROR(copy_users(path, **file, **state));
-  KV_RETURN_IF_ERROR(copy_own(**file, **state));
+  KV_RETURN_IF_ERROR(copy_own(**file, options.continues_log, **state));
   for (const auto& [name, value] : options.records) KV_RETURN_IF_ERROR((*state)->add_record(name, value));
   KV_RETURN_IF_ERROR((*state)->finish({found->applied_index, found->applied_term, found->revision}));
   return found;

@@ -34,6 +34,7 @@ class Replayer {
       unreadable = read.status();
       if (read.ok()) KV_RETURN_IF_ERROR(apply(file, &*read));
     }
+    if (replay_.point.revision && state_.revision().value() > *replay_.point.revision) return passed_revision();
     if (arrived()) return {};
     KV_RETURN_IF_ERROR(unreadable);
     if (const uint64_t last = replay_.timeline->last_index(); last > state_.applied_index()) return gap_up_to(last);
@@ -49,7 +50,16 @@ class Replayer {
  private:
   bool arrived() const { return applier_.stopped() || replay_.point.revision == state_.revision().value(); }
 
+  // Leases that expire together are one command, with a revision for each.
+  Status passed_revision() const {
+    return {Code::kOutOfRange, "revision " + std::to_string(*replay_.point.revision) +
+                                   " is in the middle of one step of the cluster: restore to revision " +
+                                   std::to_string(revision_before_) + " or " +
+                                   std::to_string(state_.revision().value())};
+  }
+
   bool ends(const kvdpb::Command& command, int64_t revision) {
+    if (replay_.point.revision > revision) revision_before_ = revision;
     if (replay_.point.revision) return revision >= *replay_.point.revision;
     if (!replay_.point.time_ms) return false;
     const bool of_client = command.call() != 0 && !command.by_member();
@@ -99,8 +109,9 @@ class Replayer {
   Alarms alarms_;
   Applier applier_;
   std::multimap<uint64_t, archive::Name> by_last_index_;
-  int64_t file_before_ms_ = 0;  // of the file that is being applied
-  bool undated_ = false;        // the next command may be from before the point, or from after it
+  int64_t file_before_ms_ = 0;   // of the file that is being applied
+  bool undated_ = false;         // the next command may be from before the point, or from after it
+  int64_t revision_before_ = 0;  // the last command that was applied
 };
 
 }  // namespace

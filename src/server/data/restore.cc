@@ -25,6 +25,7 @@
 #include "server/members/membership.h"
 #include "store/backup/backup_file.h"
 #include "store/files/rewrite.h"
+#include "store/nodes/node_records.h"
 #include "store/store.h"
 
 namespace kv::server {
@@ -276,6 +277,15 @@ Status check(const RestoreOptions& options) {
   return {};
 }
 
+// A migration repeats only changes of keys. The copy of a directory would outlive it, and take later keys with it.
+Status check_can_follow(const std::string& state) {
+  const auto directory = store::find_expiring_directory(state);
+  if (!directory.ok() || !*directory) return directory.status();
+  return {Code::kFailedPrecondition,
+          "the directory " + **directory +
+              " of /v2 has a TTL, which --follow can't follow: remove the TTL, and make a new backup"};
+}
+
 Result<Restored> restore_in(Workplace& place, const RestoreOptions& options) {
   MemberOptions member;
   member.name = options.name;
@@ -287,6 +297,7 @@ Result<Restored> restore_in(Workplace& place, const RestoreOptions& options) {
 
   const auto unpacked = is_etcd_snapshot(options.backup) ? unpack_etcds(options, place) : unpack_ours(options, place);
   if (!unpacked.ok()) return unpacked.status();
+  if (options.follow) KV_RETURN_IF_ERROR(check_can_follow(place.state()));
 
   // No cluster gets so far. One that began there could run out of numbers.
   if (std::max(unpacked->applied_index, unpacked->applied_term) >= uint64_t{1} << 61)

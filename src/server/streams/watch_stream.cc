@@ -202,6 +202,7 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
     // Clients resume their watches after this code.
     return {Code::kUnavailable, "watch: too much memory is held for clients to send a large revision now"};
   }
+  bool is_closing() const override { return closing_.load(std::memory_order_relaxed); }
   bool converts() const override { return !sink_->sends_encoded(); }
   std::string author() const override { return author_of(*call_, who_); }
   std::string address() const override { return call_->peer; }

@@ -7,16 +7,8 @@ namespace kv::store {
 namespace {
 
 constexpr std::string_view kDirectoryPrefix = "rest/d";
-constexpr std::string_view kLease = "rest/l";
 
 std::string directory_record(std::string_view path) { return std::string(kDirectoryPrefix).append(path); }
-
-std::string lease_record(int64_t lease) {
-  std::string name(kLease);
-  for (int shift = 60; shift >= 0; shift -= 4)
-    name += "0123456789abcdef"[(static_cast<uint64_t>(lease) >> shift) & 0xf];
-  return name;
-}
 
 Result<kvdpb::NodeDirectory> parse_directory(std::string_view path, std::string_view bytes) {
   kvdpb::NodeDirectory directory;
@@ -26,6 +18,13 @@ Result<kvdpb::NodeDirectory> parse_directory(std::string_view path, std::string_
 }
 
 }  // namespace
+
+std::string node_lease_record(int64_t lease) {
+  std::string name(kNodeLeasePrefix);
+  for (int shift = 60; shift >= 0; shift -= 4)
+    name += "0123456789abcdef"[(static_cast<uint64_t>(lease) >> shift) & 0xf];
+  return name;
+}
 
 Result<std::optional<std::string>> NodeRecords::get(const std::string& name) const {
   if (const auto changed = changed_.find(name); changed != changed_.end()) return changed->second;
@@ -79,7 +78,7 @@ Status NodeRecords::directories(const std::string& begin, const std::string& end
 }
 
 Result<std::optional<kvdpb::NodeLease>> NodeRecords::node_of(int64_t lease) const {
-  const auto bytes = get(lease_record(lease));
+  const auto bytes = get(node_lease_record(lease));
   if (!bytes.ok()) return bytes.status();
   std::optional<kvdpb::NodeLease> node;
   if (!*bytes) return node;
@@ -112,8 +111,20 @@ void NodeRecords::put_directory(const std::string& path, const kvdpb::NodeDirect
 }
 void NodeRecords::remove_directory(const std::string& path) { change(directory_record(path), std::nullopt); }
 void NodeRecords::put_lease(int64_t lease, const kvdpb::NodeLease& node) {
-  change(lease_record(lease), node.SerializeAsString());
+  change(node_lease_record(lease), node.SerializeAsString());
 }
-void NodeRecords::remove_lease(int64_t lease) { change(lease_record(lease), std::nullopt); }
+void NodeRecords::remove_lease(int64_t lease) { change(node_lease_record(lease), std::nullopt); }
+
+Result<std::optional<std::string>> find_expiring_directory(const std::string& path) {
+  const auto database = Database::open_for_reading(path);
+  if (!database.ok()) return database.status();
+  std::optional<std::string> found;
+  const auto look = [&](const std::string& name, const kvdpb::NodeDirectory& directory) {
+    if (directory.lease() != 0) found = name;
+    return !found;
+  };
+  KV_RETURN_IF_ERROR(NodeRecords(**database, nullptr).directories("", "\xff", look));
+  return found;
+}
 
 }  // namespace kv::store

@@ -20,6 +20,9 @@ namespace kv::store {
 
 // Among the store's records, those of the /v2/keys directories and of what leases are for.
 inline constexpr std::string_view kNodeRecordPrefix = "rest/";
+// The names of the latter.
+inline constexpr std::string_view kNodeLeasePrefix = "rest/l";
+std::string node_lease_record(int64_t lease);
 
 inline NodeFile node_file(const Record& record) {
   return {std::string(record.value), record.create_revision, record.mod.main, record.lease};
@@ -65,5 +68,8 @@ class NodeRecords {
   Changed changed_;
   size_t bytes_ = 0;
 };
+
+// The first directory with a TTL in the state at `path`, which must not be open for writing.
+Result<std::optional<std::string>> find_expiring_directory(const std::string& path);
 
 }  // namespace kv::store

@@ -80,7 +80,7 @@ std::vector<WatchHub::Listed> WatchHub::list(size_t limit) const {
 
 bool WatchHub::blocked(Stream& stream, const Watcher* watcher) {
   if (stream.exclusive != nullptr && stream.exclusive != watcher) return true;
-  if (stream.full) return true;
+  if (stream.full || stream.sink->is_closing()) return true;
   if (stream.sink->queued_bytes() < options_.stream_bytes_max) return false;
   stream.full = true;
   stream.sink->call_when_drained(std::max<size_t>(1, options_.stream_bytes_max / 2));

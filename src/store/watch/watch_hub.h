@@ -95,6 +95,8 @@ class WatchSink {
   virtual size_t queued_bytes() const = 0;
   // Whether a response of this size, which is above stream_bytes_max, may be made now. An error ends the stream.
   virtual Status room_for(size_t /*bytes*/, size_t /*events*/) { return {}; }
+  // Whether close() is on its way. Such a stream drops what it is sent, so its queue never brakes the hub.
+  virtual bool is_closing() const { return false; }
   // Whether events() converts the events, and so takes long.
   virtual bool converts() const { return false; }
   // Asks for a call of WatchHub::drained() once fewer than this many bytes wait, but not from within this call.

@@ -1,32 +1,32 @@
-#include "server/guards/copy_turns.h"
+#include "server/guards/write_turns.h"
 
 #include <algorithm>
 #include <iterator>
 
 namespace kv::server {
 
-class CopyTurns::Turn {
+class WriteTurns::Turn {
  public:
-  Turn(CopyTurns& all, size_t bytes) : turns(all), most_bytes(bytes) {}
+  Turn(WriteTurns& all, size_t its_weight) : turns(all), weight(its_weight) {}
   ~Turn() {
     if (!begun) return;
     {
       const std::lock_guard lock(turns.mutex_);
-      turns.copying_bytes_ -= most_bytes;
-      turns.copied_bytes_ += most_bytes;
+      turns.under_way_ -= weight;
+      turns.ended_ += weight;
     }
     turns.begin_next();
   }
 
-  CopyTurns& turns;
-  const size_t most_bytes;
+  WriteTurns& turns;
+  const size_t weight;
   absl::AnyInvocable<void()> begin;
   bool begun = false;
 };
 
-CopyTurns::TurnPtr CopyTurns::make(size_t most_bytes) { return std::make_shared<Turn>(*this, most_bytes); }
+WriteTurns::TurnPtr WriteTurns::make(size_t weight) { return std::make_shared<Turn>(*this, weight); }
 
-void CopyTurns::line_up(uint64_t connection, const TurnPtr& turn, absl::AnyInvocable<void()> begin) {
+void WriteTurns::line_up(uint64_t connection, const TurnPtr& turn, absl::AnyInvocable<void()> begin) {
   {
     const std::lock_guard lock(mutex_);
     turn->begin = std::move(begin);
@@ -37,7 +37,7 @@ void CopyTurns::line_up(uint64_t connection, const TurnPtr& turn, absl::AnyInvoc
   begin_next();
 }
 
-CopyTurns::TurnPtr CopyTurns::take_next() {
+WriteTurns::TurnPtr WriteTurns::take_next() {
   const auto line = waiting_.find(order_.front());
   order_.pop_front();
   TurnPtr turn = line->second.front().lock();
@@ -47,19 +47,19 @@ CopyTurns::TurnPtr CopyTurns::take_next() {
 }
 
 // One thread at a time, in a loop: a turn that ends at once must not begin the next one by recursion.
-void CopyTurns::begin_next() {
+void WriteTurns::begin_next() {
   std::unique_lock lock(mutex_);
   if (std::exchange(beginning_, true)) return;
   while (!waiting_.empty()) {
-    const size_t copied = std::exchange(copied_bytes_, 0);
+    const size_t ended = std::exchange(ended_, 0);
     lock.unlock();
-    const size_t room = room_(copied);
+    const size_t room = room_(ended);
     lock.lock();
-    if (copying_bytes_ > 0 && copying_bytes_ >= room) break;
+    if (under_way_ > 0 && under_way_ >= room) break;
     TurnPtr turn = take_next();
     if (!turn) continue;
     turn->begun = true;
-    copying_bytes_ += turn->most_bytes;
+    under_way_ += turn->weight;
     lock.unlock();
     std::exchange(turn->begin, nullptr)();
     turn.reset();
@@ -68,12 +68,12 @@ void CopyTurns::begin_next() {
   beginning_ = false;
 }
 
-void CopyTurns::keep_until(TurnPtr turn, uint64_t index) {
+void WriteTurns::keep_until(TurnPtr turn, uint64_t index) {
   const std::lock_guard lock(mutex_);
   if (turn->begun) kept_.emplace_back(index, std::move(turn));
 }
 
-void CopyTurns::applied(uint64_t index) {
+void WriteTurns::applied(uint64_t index) {
   decltype(kept_) ended;  // destroyed without the lock
   const std::lock_guard lock(mutex_);
   const auto others = std::partition(kept_.begin(), kept_.end(), [&](const auto& one) { return one.first > index; });

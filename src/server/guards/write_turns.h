@@ -1,8 +1,12 @@
-// Turns for writes that copy stored values: puts with ignore_value, and refreshes of /v2/keys.
+// Turns for writes that are a few bytes long, and whose cost is known only when they are applied. Only a limited weight
+// of them is under way. The others wait, where they can still be dropped, and their connections take turns.
 //
-// Such a write is a few bytes long and may add megabytes, and its size is known only when it is applied. Counting the
-// worst case against the quota would raise false alarms. So only as many are under way as could not fill the space that
-// is left. The others wait, and their connections take turns.
+// - Writes that copy stored values (puts with ignore_value, refreshes of /v2/keys) may add megabytes. Counting the
+// worst
+//   case against the quota would raise false alarms. So only as many go as could not fill the space that is left.
+// - Writes that may take long (apply/long_commands.h) can't be taken back once they are in the log. A burst of them
+// would
+//   keep every member busy for minutes. So only a fixed number go.
 #pragma once
 
 #include <absl/functional/any_invocable.h>
@@ -20,16 +24,16 @@
 namespace kv::server {
 
 // All methods: any thread.
-class CopyTurns {
+class WriteTurns {
  public:
-  // Ends when it is destroyed, whether it has begun or not. It must not outlive the CopyTurns.
+  // Ends when it is destroyed, whether it has begun or not. It must not outlive the WriteTurns.
   class Turn;
   using TurnPtr = std::shared_ptr<Turn>;
 
-  // `room`: SpaceGuard::room_for_copies(). One turn is always possible.
-  explicit CopyTurns(std::function<size_t(size_t copied_bytes)> room) : room_(std::move(room)) {}
+  // `room` tells how much weight may be under way, and is told how much has ended since. One turn is always possible.
+  explicit WriteTurns(std::function<size_t(size_t ended)> room) : room_(std::move(room)) {}
 
-  TurnPtr make(size_t most_bytes);
+  TurnPtr make(size_t weight);
   // Calls `begin` when the turn has come: now, or on a thread that ends another one. It may end turns itself.
   void line_up(uint64_t connection, const TurnPtr& turn, absl::AnyInvocable<void()> begin);
 
@@ -45,8 +49,8 @@ class CopyTurns {
   std::mutex mutex_;                                                       // guards all below, and the turns' fields
   std::unordered_map<uint64_t, std::deque<std::weak_ptr<Turn>>> waiting_;  // by connection, none of them empty
   std::deque<uint64_t> order_;                                             // those connections
-  size_t copying_bytes_ = 0;
-  size_t copied_bytes_ = 0;                         // since room_ was last asked
+  size_t under_way_ = 0;
+  size_t ended_ = 0;                                // since room_ was last asked
   bool beginning_ = false;                          // a thread is in begin_next()
   std::vector<std::pair<uint64_t, TurnPtr>> kept_;  // last, because ending them uses the others
 };
