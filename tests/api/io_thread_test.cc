@@ -163,7 +163,10 @@ class QuietMember final : public TurnMember {
   std::optional<int64_t> idle_since_ms() const override { return idle_since_ms_; }
   const Origin& origin() const override { return origin_; }
 
+  bool has_user() const override { return logged_in; }
+
   bool gone = false;
+  bool logged_in = false;
 
  private:
   IoThread& thread_;
@@ -199,6 +202,17 @@ TEST_F(MakePlace, The_host_with_most_connections_gives_one_up_though_all_are_in_
   EXPECT_FALSE(thread_->make_place({1, 1}, 0)) << "it would only replace its own, which are in use";
   EXPECT_FALSE(neighbour->gone);
   EXPECT_FALSE(other->gone);
+}
+
+TEST_F(MakePlace, A_crowd_of_strangers_gives_way_though_each_has_its_own_network) {
+  for (int i = 0; i < 3; ++i) add({1, 1}, 0)->logged_in = true;
+  for (uint64_t network = 2; network < 7; ++network) add({network, 1});
+  for (size_t oldest : {3U, 4U}) {
+    EXPECT_TRUE(thread_->make_place({30, 1}, 0, /*users_first=*/true));
+    EXPECT_TRUE(members_[oldest]->gone);
+  }
+  EXPECT_TRUE(thread_->make_place({30, 1}, 0, /*users_first=*/true));
+  EXPECT_FALSE(members_[5]->gone) << "they are no crowd any more";
 }
 
 TEST_F(MakePlace, Among_equals_the_connection_goes_that_has_been_idle_for_longest) {

@@ -100,7 +100,7 @@ bool IoThread::turn_is_spent() const { return now_ms_ - turn_began_ms_ > kLineTi
 void IoThread::adopt(std::shared_ptr<TurnMember> member) {
   TurnMember* key = member.get();
   const auto place = by_origin_.add(key->origin(), key);
-  members_.emplace(key, Member{std::move(member), place});
+  members_.emplace(key, Member{std::move(member), place, adopted_++});
 }
 
 void IoThread::release(TurnMember* member) {
@@ -118,7 +118,27 @@ void IoThread::for_each_member(const std::function<void(TurnMember&)>& visit) {
   for (const auto& member : all) visit(*member);
 }
 
-bool IoThread::make_place(const Origin& newcomer, int64_t least_idle_ms) {
+bool IoThread::make_place(const Origin& newcomer, int64_t least_idle_ms, bool users_first) {
+  TurnMember* goes = find_dispensable(newcomer, least_idle_ms);
+  if (users_first && (goes == nullptr || goes->has_user())) {
+    if (TurnMember* const stranger = oldest_of_a_crowd_of_strangers()) goes = stranger;
+  }
+  if (goes != nullptr) goes->abandon();
+  return goes != nullptr;
+}
+
+TurnMember* IoThread::oldest_of_a_crowd_of_strangers() const {
+  const Member* oldest = nullptr;
+  size_t strangers = 0;
+  for (const auto& [member, kept] : members_) {
+    if (member->has_user()) continue;
+    ++strangers;
+    if (oldest == nullptr || kept.number < oldest->number) oldest = &kept;
+  }
+  return strangers > members_.size() / 2 ? oldest->member.get() : nullptr;
+}
+
+TurnMember* IoThread::find_dispensable(const Origin& newcomer, int64_t least_idle_ms) {
   if (const auto* busier = by_origin_.busier_than(newcomer)) {
     Idlest idlest(now_ms_);
     size_t looked_at = 0;
@@ -126,8 +146,7 @@ bool IoThread::make_place(const Origin& newcomer, int64_t least_idle_ms) {
       if (++looked_at > kMostLookedAt) break;
       idlest.look(member);
     }
-    (idlest.found() != nullptr ? idlest.found() : busier->front())->abandon();
-    return true;
+    return idlest.found() != nullptr ? idlest.found() : busier->front();
   }
   Idlest idlest(now_ms_ - least_idle_ms);
   const auto* own = by_origin_.of(newcomer);
@@ -137,9 +156,7 @@ bool IoThread::make_place(const Origin& newcomer, int64_t least_idle_ms) {
   } else {
     for (const auto& [member, kept] : members_) idlest.look(member);
   }
-  if (idlest.found() == nullptr) return false;
-  idlest.found()->abandon();
-  return true;
+  return idlest.found();
 }
 
 void IoThread::mark_dirty(TurnMember& member) {

@@ -103,7 +103,8 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   // Abandons a member so that another one from `newcomer` can take its place. False: no member has to give way.
   // Another host that has more members than the newcomer's loses one in any case, if possible an idle one. Otherwise
   // the member goes that has been idle for the longest time, and for `least_idle_ms` at least.
-  bool make_place(const Origin& newcomer, int64_t least_idle_ms);
+  // With `users_first`: while most members have no user, the oldest of those goes instead of a user's, or of none.
+  bool make_place(const Origin& newcomer, int64_t least_idle_ms, bool users_first = false);
   // Connections on this thread that have not sent anything inside TLS yet. They add and remove themselves.
   ByOrigin<TurnMember*>& handshaking() { return handshaking_; }
 
@@ -140,7 +141,11 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   struct Member {
     std::shared_ptr<TurnMember> member;
     ByOrigin<TurnMember*>::Place place;
+    uint64_t number;  // in the order of adoption
   };
+  TurnMember* find_dispensable(const Origin& newcomer, int64_t least_idle_ms);
+  TurnMember* oldest_of_a_crowd_of_strangers() const;
+  uint64_t adopted_ = 0;
   std::unordered_map<TurnMember*, Member> members_;
   ByOrigin<TurnMember*> by_origin_;  // the same members
   ByOrigin<TurnMember*> handshaking_;
