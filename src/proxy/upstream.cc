@@ -19,6 +19,8 @@ constexpr size_t kPlaces = 450;
 // A member refuses requests when those of one connection have 16 times its largest one.
 constexpr size_t kBytesPerConnection = 8 << 20;
 constexpr std::chrono::seconds kKeptAfterReset{2};
+// The bytes that streams keep at a member are known only there. A connection on which it has refused a call is avoided.
+constexpr std::chrono::minutes kAvoidedAfterRefusal{1};
 constexpr size_t kCallConnectionsMax = 128;  // of each kind: they have a thread each
 
 }  // namespace
@@ -28,6 +30,7 @@ struct Upstream::Connection {
   std::shared_ptr<client::AsyncCalls> async;  // null: for streams
   std::atomic<size_t> places_taken{0};
   std::atomic<size_t> request_bytes{0};
+  std::atomic<std::chrono::steady_clock::time_point> avoided_until{};
 
   bool has_room() const { return places_taken.load() < kPlaces && request_bytes.load() < kBytesPerConnection; }
 };
@@ -60,7 +63,10 @@ Upstream::~Upstream() {
 Result<std::shared_ptr<Upstream::Connection>> Upstream::take_place(Connections& among, size_t request_bytes) {
   const std::lock_guard lock(mutex_);
   if (stopped_) return Status(Code::kUnavailable, "etcdserver: server stopped");
-  auto found = std::ranges::find_if(among, [](const auto& one) { return one->has_room(); });
+  const auto now = std::chrono::steady_clock::now();
+  const bool may_choose = among.size() < kCallConnectionsMax;
+  auto found = std::ranges::find_if(
+      among, [&](const auto& one) { return one->has_room() && (!may_choose || one->avoided_until.load() <= now); });
   if (found == among.end()) {
     const bool unary = &among != &for_streams_ && &among != &for_backups_;
     if (unary && among.size() == kCallConnectionsMax) return server::errors::too_many_requests();
@@ -82,6 +88,8 @@ Result<std::shared_ptr<Upstream::Connection>> Upstream::take_place(Connections& 
 }
 
 void Upstream::leave(std::shared_ptr<void> place, const Status& status) {
+  if (place && status == server::errors::connection_full())
+    static_cast<Connection*>(place.get())->avoided_until = std::chrono::steady_clock::now() + kAvoidedAfterRefusal;
   // gRPC resets a call that is cancelled or late. Internal: the member has reset it.
   const Code code = status.code();
   if (code == Code::kCanceled || code == Code::kDeadlineExceeded || code == Code::kInternal)

@@ -171,6 +171,22 @@ class Proxy(unittest.TestCase):
         until(settles, what="the proxy has filled the queue of each stream")
         self.assertLess(peak_mib(), 500)
 
+    def test_streams_pass_a_connection_that_others_have_filled(self):
+        member = self.member()
+        member.call("/v3/lease/grant", {"ID": 7, "TTL": 5000})
+        self.proxy(member)
+
+        def keeps_alive():
+            with JsonStream(self.port, "/v3/lease/keepalive") as stream, contextlib.suppress(KeyError):
+                stream.send({"ID": 7})
+                return stream.result()
+
+        # Ever shorter names fill the connection to the last byte.
+        for size in [1_000_000] * 20 + [500_000] * 3 + [100_000] * 4 + [20_000] * 6 + [4000] * 6 + [500] * 10:
+            observer = self.enterContext(contextlib.closing(Connection(self.port)))
+            observer.request(1, head("/v3electionpb.Election/Observe", **GRPC), message(field(1, b"n" * size)))
+            until(keeps_alive, what="a new stream")
+
     def test_a_long_answer_needs_room_in_the_budget(self):
         member = self.member()
         member.put("/k", "x" * 1_000_000)

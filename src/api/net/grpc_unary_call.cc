@@ -70,7 +70,7 @@ void GrpcUnaryCall::on_data(std::string_view bytes) {
     const ptrdiff_t change = static_cast<ptrdiff_t>(held) - static_cast<ptrdiff_t>(held_request_bytes_);
     held_request_bytes_ = held;
     if (!session()->hold_request(*this, change)) {
-      refuse({Code::kResourceExhausted, "grpc: too many unfinished requests on this connection"});
+      refuse(server::errors::connection_full());
     }
   }
 }

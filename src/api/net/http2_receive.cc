@@ -8,6 +8,7 @@
 #include "api/net/http2_exchange.h"
 #include "api/net/nghttp2_session.h"
 #include "base/log.h"
+#include "server/call/errors.h"
 
 namespace kv::api {
 namespace {
@@ -276,8 +277,8 @@ void NgHttp2Session::open_stream(int32_t id, bool ended) {
   if (held_requests_ + head_bytes + static_cast<ptrdiff_t>(open_streams_) * kStreamBytes > max_held() ||
       core_->left_behind->refuses(host_.origin(), *host_.client(), static_cast<size_t>(head_bytes))) {
     // A few bytes can name a long head, again and again (HPACK's table).
-    const Status status(Code::kResourceExhausted, "grpc: too many unfinished requests on this connection");
-    return grpc ? refuse_grpc(id, status) : refuse(id, std::array{HeaderField{":status", "429", true}});
+    return grpc ? refuse_grpc(id, server::errors::connection_full())
+                : refuse(id, std::array{HeaderField{":status", "429", true}});
   }
 
   Http2Stream* stream = nullptr;
