@@ -117,6 +117,12 @@ def changes_prefixes_and_splits(bench, source, destination):
     bench.ok(source, "txn", text="\n" + "".join(f"put /p/{i} v\n" for i in range(5)) + "\n\n")
     bench.wait_for("the transaction", lambda: bench.ok(destination, "get", "/r/4", "--print-value-only") == "v\n")
     assert bench.revision(destination) == before + 3, "five changes at two a transaction are three revisions"
+    # Nested transactions may change a key twice in one revision.
+    key = {"key": base64.b64encode(b"/p/one").decode()}
+    twice = {"success": [{"request_txn": {"success": [{op: key}]}} for op in ("request_put", "request_delete_range")]}
+    urllib.request.urlopen(f"http://{source}/v3/kv/txn", json.dumps(twice).encode(), timeout=60).close()
+    bench.wait_for("the deletion", lambda: bench.ok(destination, "get", "/r/one") == "")
+    bench.ok(source, "put", "/p/one", "1")
     assert bench.ok(destination, "get", "/q/other") == "" == bench.ok(destination, "get", "/r/other")
     # From a revision on: earlier changes are not copied.
     next_revision = bench.revision(source) + 1

@@ -3,6 +3,7 @@
 #include <chrono>
 #include <cstdio>
 #include <optional>
+#include <set>
 #include <span>
 #include <tuple>
 #include <utility>
@@ -87,6 +88,7 @@ Status copy_events(Client& destination, const MirrorOptions& options, const std:
   for (size_t begin = 0; begin < events.size();) {
     const int64_t revision = events[begin].kv.mod_revision;
     std::vector<client::Op> ops;
+    std::set<std::string_view> keys;  // a revision may change a key twice, but a plain transaction may not
     size_t end = begin, bytes = 0;
     while (end < events.size() && events[end].kv.mod_revision == revision &&
            ops.size() < static_cast<size_t>(options.max_txn_ops)) {
@@ -94,6 +96,7 @@ Status copy_events(Client& destination, const MirrorOptions& options, const std:
       constexpr size_t kUsualMaxRequestBytes = 1536 << 10, kOpBytes = 16;
       bytes += kOpBytes + options.dest_prefix.size() + events[end].kv.key.size() + events[end].kv.value.size();
       if (!ops.empty() && bytes > kUsualMaxRequestBytes) break;
+      if (!keys.insert(events[end].kv.key).second) break;
       const client::Event& event = events[end++];
       const auto key = mirrored_key(options, event.kv.key);
       if (!key.ok()) return key.status();
