@@ -182,6 +182,7 @@ TEST_F(ApplierTest, What_is_left_when_the_time_is_over_is_applied_later_and_once
   EXPECT_FALSE(applier_->apply_briefly(entries, std::chrono::seconds(0)).value());
   EXPECT_GT(store_->revision().value(), 1);
   EXPECT_EQ(store_->applied_index(), 0u);
+  EXPECT_EQ(store_->hash_kv(0, [](size_t) { return true; })->applied_index, 1u) << "no other member has it before that";
   ASSERT_TRUE(applier_->apply(entries).ok());
   EXPECT_EQ(store_->revision().value(), 1 + 80);
   EXPECT_TRUE(applier_->apply_briefly({entry_of(3, commands)}, std::chrono::hours(1)).value());

@@ -64,6 +64,12 @@ Result<HashResult> hash_key_space(const Database& database, CommittedView& view,
   Applied applied;
   if (!found.ok() && !found.IsNotFound()) return from_rocksdb(found, "state: reading meta");
   if (found.ok() && decode_applied(kv::store::view(bytes), &applied)) result.applied_index = applied.index;
+  // While the applier has this record, the revision includes a part of the next entry.
+  const std::string part_record = std::string(kMetaRecordPrefix) + "applied/part";
+  rocksdb::PinnableSlice part;
+  const rocksdb::Status in_part = database.get(database.meta(), part_record, &part, view.snapshot());
+  if (!in_part.ok() && !in_part.IsNotFound()) return from_rocksdb(in_part, "state: reading meta");
+  if (in_part.ok()) ++result.applied_index;
 
   Summer summer(pace);
   const std::string zero("\0", 1);
