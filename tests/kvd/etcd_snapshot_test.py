@@ -74,6 +74,14 @@ class EtcdSnapshot(unittest.TestCase):
         shutil.rmtree(self.path("kvd"))
         self.assertIn("not empty", self.restore(file, f"--wal-dir={wal}").stderr)
 
+    def test_a_restore_takes_the_last_of_a_repeated_setting_as_kvd_does(self):
+        self.ctl(self.start(KVD, "first")[0], "snapshot", "save", self.path("backup.db"))
+        with open(self.path("kvd.yml"), "w") as file:
+            file.write(f"data-dir: {self.path('old')}\ndata-dir: {self.path('new')}\n")
+        subprocess.run([KVCTL, "restore", self.path("backup.db"), "--config-file", self.path("kvd.yml")], capture_output=True,
+                       check=True, timeout=120)
+        self.assertEqual([name for name in ("old", "new") if os.path.exists(self.path(name))], ["new"])
+
     def test_everything_is_the_same(self):
         etcd, end = self.start("etcd", "etcd")
         for i in range(30):

@@ -250,8 +250,10 @@ bool take_from_environment(const char* prefix, const std::string& flag, std::str
 
 // The same for kvd's configuration file. Throws YAML::Exception.
 bool take_from_file(const YAML::Node& file, const std::string& flag, std::string* value) {
-  const YAML::Node found = file[flag];
-  if (!found || found.IsNull()) return false;
+  YAML::Node found;
+  for (const auto& setting : file)  // of a repeated key kvd takes the last, and yaml-cpp the first
+    if (setting.first.Scalar() == flag) found.reset(setting.second);
+  if (found.IsNull()) return false;
   const std::string text =
       found.IsSequence() ? join(found.as<std::vector<std::string>>(), ",") : found.as<std::string>();
   if (!text.empty()) *value = text;
@@ -263,6 +265,8 @@ Result<RestoreFlags> completed(RestoreFlags flags, const Flags& given, bool* nam
   try {
     const YAML::Node file =
         flags.config_file.empty() ? YAML::Node(YAML::NodeType::Map) : YAML::LoadFile(flags.config_file);
+    if (!file.IsMap() && !file.IsNull())
+      return invalid_argument("--config-file " + flags.config_file + " has no settings");
     const auto take = [&](const std::string& flag, std::string* value) {
       return given.changed(flag) || take_from_environment("KVD_", flag, value) ||
              (flags.config_file.empty() ? take_from_environment("ETCD_", flag, value)
