@@ -326,6 +326,7 @@ class LocalMember final : public Member, public MembershipObserver {
   // Hands the command of the pending call `number` to the engine.
   void submit(std::string command, uint64_t number, int64_t deadline_ms, Order order = Order::kAny);
   void end_call(uint64_t number, const Status& why);
+  WriteTurns& turns_for(size_t most_copied) { return most_copied > 0 ? copy_turns_ : long_turns_; }
   // The turn that a command needs, or null. `most_copied`: the bytes of stored values that it may copy. `completion`
   // keeps the turn until the command is applied.
   WriteTurns::TurnPtr make_turn(const CallContext& call, const kvdpb::Command& command, size_t most_copied,

@@ -208,7 +208,7 @@ WriteTurns::TurnPtr LocalMember::make_turn(const CallContext& call, const kvdpb:
     const bool exempt = command.has_put() || call.by_member || call.at_revision != 0;
     if (exempt || !command_may_take_long(command.SerializeAsString())) return nullptr;
   }
-  WriteTurns& turns = most_copied > 0 ? copy_turns_ : long_turns_;
+  WriteTurns& turns = turns_for(most_copied);
   WriteTurns::TurnPtr turn = turns.make(std::max<size_t>(most_copied, 1));
   completion = [this, &turns, turn, complete = std::move(completion)](Status status,
                                                                       google::protobuf::Message* response) mutable {
@@ -221,7 +221,7 @@ WriteTurns::TurnPtr LocalMember::make_turn(const CallContext& call, const kvdpb:
 
 void LocalMember::submit_in_turn(const WriteTurns::TurnPtr& turn, size_t most_bytes, const CallContext& call,
                                  std::string command, uint64_t number) {
-  (most_bytes > 0 ? copy_turns_ : long_turns_)
+  turns_for(most_bytes)
       .line_up(call.connection, turn,
                [this, most_bytes, command = std::move(command), number, deadline_ms = call.deadline_ms]() mutable {
                  if (!calls_.wanted(number)) return end_call(number, errors::canceled());

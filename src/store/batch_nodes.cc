@@ -132,7 +132,7 @@ Status Batch::node(const kvdpb::NodeRequest& request, kvdpb::NodeResponse* respo
   // Before any reader sees the revision.
   if (response->error_code() == 0) {
     const bool removes = request.method() == kvdpb::NodeRequest::DELETE;
-    // A refresh is told to nobody, so it must leave the same node in its place.
+    // Waits do not see a refresh, so it must leave the same node in its place.
     const bool refreshes = request.refresh() && !removes && response->action() != "create" &&
                            response->node().dir() == response->prev_node().dir();
     context_.node_actions->add(revision_, {.action = refreshes ? kRefreshAction : response->action(),

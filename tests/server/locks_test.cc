@@ -48,7 +48,7 @@ class LocksTest : public RecipeTest {
     auto request = std::make_unique<LockRequest>();
     request->set_name(name);
     request->set_lease(lease);
-    const auto gone = std::make_shared<OwnCall>();
+    const auto gone = OwnCall::of_member();  // takes no turn, so its key is written although it is cancelled
     gone->cancel();
     std::promise<Status> ended;
     locks().lock(gone, std::move(request), [&](Status status, LockResponse&&) { ended.set_value(std::move(status)); });
@@ -108,7 +108,7 @@ TEST_F(LocksTest, The_next_has_it_when_the_holders_lease_ends) {
 }
 
 TEST_F(LocksTest, A_contender_that_left_before_its_key_was_written_leaves_none) {
-  EXPECT_FALSE(lock_and_leave("l", grant()).ok());
+  EXPECT_FALSE(lock_and_leave("l", grant(3600)).ok());
   EXPECT_TRUE(contend("l", 0));
 }
 
@@ -151,8 +151,8 @@ TEST_F(LocksTest, Nor_does_a_late_unlock_that_was_given_up) {
 }
 
 TEST_F(LocksTest, A_repeated_call_keeps_the_place_until_it_gives_up_too) {
-  ASSERT_TRUE(lock("l", grant()).get().status.ok());
-  const int64_t lease = grant();
+  ASSERT_TRUE(lock("l", grant(3600)).get().status.ok());
+  const int64_t lease = grant(3600);
   const Claim first = claim("l", lease);
   const Claim second = claim("l", lease);
   clean_up(first);

@@ -111,7 +111,7 @@ class Replayer {
   std::multimap<uint64_t, archive::Name> by_last_index_;
   int64_t file_before_ms_ = 0;   // of the file that is being applied
   bool undated_ = false;         // the next command may be from before the point, or from after it
-  int64_t revision_before_ = 0;  // the last command that was applied
+  int64_t revision_before_ = 0;  // the revision before the last command that was applied
 };
 
 }  // namespace

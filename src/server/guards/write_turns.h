@@ -1,12 +1,11 @@
 // Turns for writes that are a few bytes long, and whose cost is known only when they are applied. Only a limited weight
 // of them is under way. The others wait, where they can still be dropped, and their connections take turns.
 //
-// - Writes that copy stored values (puts with ignore_value, refreshes of /v2/keys) may add megabytes. Counting the
-// worst
-//   case against the quota would raise false alarms. So only as many go as could not fill the space that is left.
-// - Writes that may take long (apply/long_commands.h) can't be taken back once they are in the log. A burst of them
-// would
-//   keep every member busy for minutes. So only a fixed number go.
+// Writes that copy stored values (puts with ignore_value, refreshes of /v2/keys) may add megabytes. Counting the worst
+// case against the quota would raise false alarms. So only as many go as could not fill the space that is left.
+//
+// Writes that may take long (apply/long_commands.h) can't be dropped once they are in the log. A burst of them would
+// keep every member busy for minutes. So only a fixed number go.
 #pragma once
 
 #include <absl/functional/any_invocable.h>
