@@ -4,6 +4,7 @@
 
 #include <atomic>
 #include <chrono>
+#include <filesystem>
 #include <functional>
 #include <future>
 #include <memory>
@@ -28,6 +29,37 @@ grpc::Status unavailable(const char* text) { return {grpc::StatusCode::UNAVAILAB
 Status timed_out(const FakeMember& member, const std::string& more = "") {
   return Status(Code::kDeadlineExceeded, "context deadline exceeded while waiting for " + member.endpoint() + more);
 }
+
+// The one socket of this process that is connected to an endpoint on 127.0.0.1.
+class ConnectionTo {
+ public:
+  explicit ConnectionTo(const std::string& endpoint) {
+    const int port = std::stoi(endpoint.substr(endpoint.rfind(':') + 1));
+    for (const auto& file : std::filesystem::directory_iterator("/proc/self/fd")) {
+      sockaddr_in6 peer{};  // its port is where that of IPv4 is
+      socklen_t size = sizeof peer;
+      if (::getpeername(std::stoi(file.path().filename()), reinterpret_cast<sockaddr*>(&peer), &size) != 0) continue;
+      if (ntohs(peer.sin6_port) != port) continue;
+      path_ = file.path();
+      socket_ = std::filesystem::read_symlink(path_);
+    }
+    EXPECT_FALSE(path_.empty()) << "no connection to " << endpoint;
+  }
+
+  bool is_closed_soon() const {
+    const auto deadline = steady_clock::now() + std::chrono::seconds(60);
+    std::error_code gone;
+    while (std::filesystem::read_symlink(path_, gone) == socket_) {
+      if (steady_clock::now() > deadline) return false;
+      std::this_thread::sleep_for(milliseconds(5));
+    }
+    return true;
+  }
+
+ private:
+  std::filesystem::path path_;
+  std::filesystem::path socket_;
+};
 
 TEST(ClientFailure, Read_on_a_dead_endpoint_moves_to_the_next) {
   FakeMember alive("alive");
@@ -61,7 +93,10 @@ TEST(ClientFailure, Endpoint_that_dies_between_calls_is_left) {
   FakeMember second("second");
   auto client = client_for({first->endpoint(), second.endpoint()});
   EXPECT_EQ(client->get("k")->kvs.at(0).value, "first");
+  const ConnectionTo connection(first->endpoint());
   first.reset();
+  // In one process, a thread of the servers may be the one that reads the client's socket, and may not have finished.
+  ASSERT_TRUE(connection.is_closed_soon());
   const auto put = client->put("k", "v");
   ASSERT_TRUE(put.ok()) << put.status().to_string();
   EXPECT_EQ(second.writes, 1);

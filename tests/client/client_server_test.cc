@@ -209,6 +209,16 @@ TEST_P(ClientServer, Killed_server_is_left_for_one_that_lives) {
   EXPECT_TRUE(client->put(key("a"), "still").ok());
 }
 
+TEST_P(ClientServer, Write_is_not_sent_to_a_server_that_was_killed_between_calls) {
+  ServerProcess doomed(binary_of(GetParam()));
+  auto client = connect({.endpoints = {doomed.endpoint(), server_->endpoint()}, .order = EndpointOrder::kAsGiven});
+  ASSERT_TRUE(client->put(key("a"), "doomed").ok());
+  doomed.kill();
+  const auto put = client->put(key("a"), "lives");
+  ASSERT_TRUE(put.ok()) << put.status().to_string();
+  EXPECT_EQ(client_->get(key("a"))->kvs.at(0).value, "lives");
+}
+
 INSTANTIATE_TEST_SUITE_P(Etcd, ClientServer, testing::Values("etcd"), [](const auto& i) { return i.param; });
 // Without a built kvd there is nothing to run it on.
 GTEST_ALLOW_UNINSTANTIATED_PARAMETERIZED_TEST(ClientServer);

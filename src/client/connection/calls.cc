@@ -183,6 +183,7 @@ Status Calls::attempt_all(const char* method, Repeat repeat, const CallOptions& 
   for (size_t n = 0; n < kAttemptsMax; ++n) {
     KV_RETURN_IF_ERROR(cancelled(call.stop));
     if (!pause_before(n, deadline)) break;
+    if (repeat == Repeat::kUnsafe) endpoints_.notice_closed_connections();
     auto endpoint = choose(only, deadline, call.stop);
     if (!endpoint.ok()) {
       history.last = unreachable(history, endpoint.status());

@@ -17,6 +17,8 @@ using std::chrono::milliseconds;
 constexpr milliseconds kHeadStart{200};
 // By then gRPC's pings have closed the connection to a server that is silent.
 constexpr std::chrono::seconds kAvoid{20};
+// A connection is idle after this long without an answer.
+constexpr std::chrono::microseconds kIdle{200};
 // Go's gRPC accepts no shorter keep-alive time, and servers are set up for that.
 constexpr milliseconds kKeepaliveTimeMin{10'000};
 
@@ -140,6 +142,16 @@ Endpoint* EndpointSet::ready() const {
   // The usual case costs one check, no lock and no allocation.
   Endpoint* const preferred = preferred_;
   return preferred->channel->GetState(true) == GRPC_CHANNEL_READY ? preferred : nullptr;
+}
+
+void EndpointSet::notice_closed_connections() const {
+  // A connection that is in use is read anyway.
+  if (std::chrono::steady_clock::now() - preferred_.load()->heard_at.load() < kIdle) return;
+  // Any completion queue polls all connections of the process, and takes one event each time.
+  grpc::CompletionQueue queue;
+  void* tag = nullptr;
+  bool ok = false;
+  for (size_t n = 0; n <= size_; ++n) (void)queue.AsyncNext(&tag, &ok, gpr_inf_past(GPR_CLOCK_MONOTONIC));
 }
 
 Connecting EndpointSet::connecting() const {

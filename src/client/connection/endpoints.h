@@ -107,6 +107,10 @@ class EndpointSet {
   Connecting connecting() const;
   void prefer(const Endpoint* endpoint);
 
+  // gRPC reads an idle connection only every five seconds. A write that is sent on one that its server has closed
+  // fails, and can't be repeated. This reads what has arrived, and does not wait.
+  void notice_closed_connections() const;
+
   // A call on `endpoint` failed in a way that another endpoint might not: the next pick() begins with another.
   void move_on_from(const Endpoint* endpoint);
 
