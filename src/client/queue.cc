@@ -151,7 +151,20 @@ Status HeldKey::why_lost() const {
 
 // ---- places in a queue ----
 
-Result<Place> enter_queue(Ticket& ticket, int64_t lease, std::string_view prefix, std::string_view value,
+namespace {
+
+// The key may be left from a Lock or a Campaign that was given up. A member's clean-up spares a key that was written
+// since (server/recipes/turn.h). False: the key is gone.
+Result<bool> take_over(Ticket& ticket, const Wait& wait) {
+  const int64_t revision = ticket.revision();
+  const Op write = put_op(ticket.own_key(), "", {.ignore_value = true, .ignore_lease = true});
+  const auto done = ticket.enter(Txn().when({ticket.exists()}).then({write}), wait);
+  if (!done.ok()) return done.status();
+  if (done->succeeded) ticket.entered(revision);
+  return done->succeeded;
+}
+
+Result<Place> put_or_find(Ticket& ticket, int64_t lease, std::string_view prefix, std::string_view value,
                           const Wait& wait) {
   const std::string& key = ticket.own_key();
   const Op first = get_op(prefix, oldest_under(prefix));
@@ -173,6 +186,20 @@ Result<Place> enter_queue(Ticket& ticket, int64_t lease, std::string_view prefix
   const auto& oldest = std::get<GetResponse>(done->responses.at(1).answer).kvs;
   place.first = oldest.empty() || oldest.front().create_revision == ticket.revision();
   return place;
+}
+
+}  // namespace
+
+Result<Place> enter_queue(Ticket& ticket, int64_t lease, std::string_view prefix, std::string_view value,
+                          const Wait& wait) {
+  for (;;) {
+    const int64_t known = ticket.revision();
+    auto place = put_or_find(ticket, lease, prefix, value, wait);
+    if (!place.ok() || !place->value || ticket.revision() == known) return place;
+    const auto taken = take_over(ticket, wait);
+    if (!taken.ok()) return taken.status();
+    if (*taken) return place;
+  }
 }
 
 Status wait_for_turn(Client& client, std::string_view prefix, int64_t revision, const Wait& wait) {

@@ -10,6 +10,9 @@
 namespace kv::client {
 namespace {
 
+// No key has this create revision. One that does not exist has 0.
+constexpr int64_t kNoRevision = -1;
+
 std::string with_lease_in_hex(std::string_view prefix, int64_t lease) {
   std::array<char, 16> hex{};
   const auto end = std::to_chars(hex.data(), hex.data() + hex.size(), static_cast<uint64_t>(lease), 16).ptr;
@@ -106,9 +109,8 @@ Ticket::Ticket(Session& session, std::string_view prefix, std::string_view recip
 
 Ticket::~Ticket() { give_up(); }
 
-// A key that does not exist has the create revision 0, so that must not be compared with.
 Compare Ticket::exists() const {
-  return compare_create_revision(own_key_, Comparison::kEqual, revision_ != 0 ? revision_ : -1);
+  return compare_create_revision(own_key_, Comparison::kEqual, revision_ != 0 ? revision_ : kNoRevision);
 }
 
 Result<TxnResponse> commit_checked(Client& client, const Txn& txn, const CallOptions& call) {
@@ -175,10 +177,14 @@ Result<bool> Ticket::leave(const Wait& wait) {
   const WhileAlive alive(wait, *session_);
   const auto find_and_remove = [&]() -> Result<bool> {
     if (revision_ != 0) return remove(revision_, alive.wait);
+    // A read could pass a put that is in the log, and not committed yet. So this has a deletion that never happens.
+    const Txn look = removal_of(key_, kNoRevision).otherwise({get_op(key_, {.keys_only = true})});
     const auto got =
-        patiently(alive.wait, [&](const CallOptions& call) { return session_->client().get(key_, {}, call); });
+        patiently(alive.wait, [&](const CallOptions& call) { return commit_checked(session_->client(), look, call); });
     if (!got.ok()) return got.status();
-    return got->kvs.empty() ? Result<bool>(false) : remove(got->kvs.front().create_revision, alive.wait);
+    if (got->succeeded) return false;
+    const auto& kvs = std::get<GetResponse>(got->responses.at(0).answer).kvs;
+    return kvs.empty() ? Result<bool>(false) : remove(kvs.front().create_revision, alive.wait);
   };
   const Result<bool> left = find_and_remove();
   if (!left.ok() && !session_->lost()) return left;

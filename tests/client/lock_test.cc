@@ -69,6 +69,20 @@ TEST_F(ClientLock, Key_that_a_late_request_puts_after_the_release_is_deleted) {
   EXPECT_FALSE(mine->lost());
 }
 
+TEST_F(ClientLock, Key_of_an_abandoned_call_is_safe_from_its_clean_up_once_it_is_taken_over) {
+  const auto mine = session(*client_);
+  Mutex mutex(*mine, key("x"));
+  ASSERT_TRUE(mutex.lock({}).ok());
+  const std::string place = mutex.key();
+  ASSERT_TRUE(mutex.unlock().ok());
+  const int64_t written =
+      client_->put(place, "", {.lease = mine->lease()})->header.revision;  // as the Lock service does
+  ASSERT_TRUE(mutex.lock({}).ok());
+  EXPECT_EQ(mutex.revision(), written) << "it keeps its place";
+  const Txn clean_up = Txn().when({compare_mod_revision(place, Comparison::kEqual, written)}).then({remove_op(place)});
+  EXPECT_FALSE(client_->commit(clean_up)->succeeded);
+}
+
 TEST_F(ClientLock, Places_that_are_given_up_in_an_outage_are_deleted_after_it) {
   const auto mine = session(*unreliable_client(), kShortTtl);
   {
