@@ -319,6 +319,22 @@ class Migrate(unittest.TestCase):
         self.assertIn("user name is empty", self.ctl(target, "get", "secret", check=False).stderr)
         self.ctl(target, "put", "secret", "y", user="root:toor")
 
+    def test_a_following_cluster_gets_the_changes_of_users(self):
+        source, _ = self.start(KVD, "old")
+        for command in ("user add root:toor", "user grant-role root root", "role add reader",
+                        "role grant-permission reader read secret", "user add gone:a", "user add moved:b",
+                        "user grant-role gone reader", "user grant-role moved reader", "auth enable"):
+            self.ctl(source, *command.split())
+        target, _, _ = self.follower(source, user="root:toor")
+        self.ctl(source, "user", "delete", "gone", user="root:toor")
+        self.ctl(source, "put", "secret", "new", user="root:toor")
+        self.run_in_background([KVCTL, "migrate", "--from", source, "--to", target, "--user=root:toor"], "migrate.log")
+        reads = lambda user: "new" in self.ctl(target, "get", "secret", user=user, check=False).stdout
+        until(lambda: reads("moved:b"), what="the new key")
+        self.assertFalse(reads("gone:a"))
+        self.ctl(source, "user", "revoke-role", "moved", "reader", user="root:toor")
+        until(lambda: not reads("moved:b") and reads("root:toor"), what="the revoked role")
+
     def test_a_lease_id_that_is_used_again_gets_its_new_ttl(self):
         source, _ = self.start(KVD, "old")
         for lease in 5, 6, 7:

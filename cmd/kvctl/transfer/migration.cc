@@ -181,6 +181,11 @@ Status Migration::step() {
   const auto ready = get_ready();
   if (!ready.ok() && !may_pass(ready.status())) return ready.status();
   waits_ = !ready.ok() ? ready.status().text() : *ready ? "" : "another run of this command writes to the destination";
+  if (waits_.empty() && !options_.to_etcd) {
+    const Status users = follow_users();
+    if (!users.ok() && !may_pass(users)) return users;
+    waits_ = users.text();
+  }
   if (!waits_.empty()) {
     std::this_thread::sleep_for(kAskAgain);
     return look();
@@ -361,32 +366,48 @@ Status Migration::match_leases() {
 
 // ---- users ----
 
+// A user who was deleted at the source must not read its new keys at the destination.
+Status Migration::follow_users() {
+  if (users_ && steady_clock::now() - users_looked_ < kLook) return {};
+  const auto now = users_version(*from_.auth, call_);
+  if (!now.ok()) return now.status();
+  // Another run may make the same changes at the same moment.
+  if ((!users_ || users_->source != *now) && !match_users().ok()) KV_RETURN_IF_ERROR(match_users());
+  users_looked_ = steady_clock::now();
+  return {};
+}
+
 // Equal auth revisions don't prove equal users: the destination counts its own changes, and `auth enable` is not
-// counted. So users are always copied.
+// counted. So each run copies the users.
 Status Migration::match_users() {
-  const auto there = from_.auth->status(call_);
-  if (!there.ok() && there.status().code() != Code::kUnimplemented) return there.status();
-  users_ = there.ok() ? std::optional(*there) : std::nullopt;
-  if (has_no_users_or_roles(*from_.auth, call_) && has_no_users_or_roles(*to_.auth, call_)) return {};
-  return copy_users();
+  const auto there = users_version(*from_.auth, call_);
+  if (!there.ok()) return there.status();
+  if (!has_no_users_or_roles(*from_.auth, call_) || !has_no_users_or_roles(*to_.auth, call_))
+    KV_RETURN_IF_ERROR(copy_users(*there));
+  const auto here = users_version(*to_.auth, call_);
+  if (!here.ok()) return here.status();
+  users_ = {.source = *there, .destination = *here};
+  return {};
 }
 
 Status Migration::check_users() {
-  if (!users_) return {};
-  const auto there = from_.auth->status(call_), here = to_.auth->status(call_);
+  const auto there = users_version(*from_.auth, call_), here = users_version(*to_.auth, call_);
   if (!there.ok()) return there.status();
-  if (!here.ok() && here.status().code() != Code::kUnimplemented) return here.status();
-  if (there->revision == users_->revision && there->enabled == users_->enabled &&
-      (!here.ok() || here->enabled == there->enabled))
-    return {};
-  return {Code::kAborted, "users of the source were changed at the last moment"};
+  if (!here.ok()) return here.status();
+  const bool one_is_open = *there && *here && (*there)->enabled != (*here)->enabled;
+  if (*there == users_->source && *here == users_->destination && !one_is_open) return {};
+  return {Code::kAborted, "users were changed at the last moment"};
 }
 
-Status Migration::copy_users() {
+Status Migration::copy_users(const UsersVersion& version) {
   const auto wanted = users_of(*from_.client, options_.folder, call_.stop);
   if (!wanted.ok()) return wanted.status();
   const auto present = users_of(*to_.client, options_.folder, call_.stop);
   if (!present.ok()) return present.status();
+  // Backups take long. Another run may have copied newer users meanwhile.
+  const auto now = users_version(*from_.auth, call_);
+  if (!now.ok()) return now.status();
+  if (*now != version) return {Code::kUnavailable, "users of the source were changed while they were copied"};
   return kvctl::copy_users(*wanted, *present, options_.to_etcd, *to_.auth, destination_->change_call());
 }
 
@@ -396,7 +417,7 @@ Result<Migration::CutOver> Migration::cut_over() {
   // Once more, because the source may have been restored to an earlier state since this run began.
   KV_RETURN_IF_ERROR(explain_compacted(compare_keys(*from_.client, *to_.client, revision(), call_)));
   for (const int64_t id : std::set(leases_)) KV_RETURN_IF_ERROR(match_ttl(id));
-  KV_RETURN_IF_ERROR(match_users());
+  if (!users_ || !users_->source || !check_users().ok()) KV_RETURN_IF_ERROR(match_users());
   // That may have taken a while.
   looked_ = {};
   do KV_RETURN_IF_ERROR(step());

@@ -21,6 +21,7 @@
 #include "client/auth.h"
 #include "client/client.h"
 #include "kvctl/transfer/destination.h"
+#include "kvctl/transfer/user_copy.h"
 
 namespace kv::kvctl {
 
@@ -79,7 +80,8 @@ class Migration {
   Status check_ttls();
   Status check_users();
   Status match_users();
-  Status copy_users();
+  Status follow_users();
+  Status copy_users(const UsersVersion& version);
   Status reopen_source(const Status& why);
   Result<CutOver> finish_closed();
   Status open_destination();
@@ -106,8 +108,12 @@ class Migration {
   };
   std::map<int64_t, Ttl> ttls_;                       // of those leases that were compared
   std::optional<std::chrono::seconds> shortest_ttl_;  // that the destination grants
-  // The source's status before its users were copied; none: etcd 3.4, which lacks that call.
-  std::optional<client::AuthStatusResponse> users_;
+  struct CopiedUsers {
+    UsersVersion source;       // before they were copied
+    UsersVersion destination;  // afterwards
+  };
+  std::optional<CopiedUsers> users_;
+  std::chrono::steady_clock::time_point users_looked_{};
   bool opened_ = false;  // or may be: the source must stay closed
 };
 

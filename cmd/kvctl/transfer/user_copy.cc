@@ -90,6 +90,13 @@ const Named* find_named(const std::vector<Named>& all, const std::string& name) 
 
 }  // namespace
 
+Result<UsersVersion> users_version(Auth& cluster, const CallOptions& call) {
+  const auto status = cluster.status(call);
+  if (status.ok()) return UsersVersion({.revision = status->revision, .enabled = status->enabled});
+  if (status.status().code() == Code::kUnimplemented) return UsersVersion();
+  return status.status();
+}
+
 Status copy_users(const EtcdUsers& from, const EtcdUsers& present, bool to_etcd, Auth& to, const CallOptions& call) {
   if (present.enabled && !from.enabled) KV_RETURN_IF_ERROR(to.disable(call).status());
   for (const EtcdUsers::User& user : present.users)
