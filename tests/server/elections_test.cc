@@ -118,6 +118,10 @@ TEST_F(ElectionsTest, The_first_contender_leads_and_says_its_values) {
   ASSERT_TRUE(proclaim(won.response.leader(), "two").ok());
   EXPECT_EQ(leader().response.kv().value(), "two");
   EXPECT_EQ(leader().response.kv().lease(), lease) << "a new value stays bound to the lease";
+  LeaderKey without_lease = won.response.leader();
+  without_lease.clear_lease();
+  ASSERT_TRUE(proclaim(without_lease, "three").ok());
+  EXPECT_EQ(leader().response.kv().lease(), lease) << "also if the request names none";
 }
 
 TEST_F(ElectionsTest, The_next_leads_when_the_leader_resigns) {

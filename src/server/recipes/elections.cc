@@ -41,6 +41,7 @@ std::unique_ptr<TxnRequest> proclamation(const std::string& key, int64_t revisio
   put->set_key(key);
   put->set_value(value);
   put->set_lease(lease);
+  put->set_ignore_lease(lease == 0);  // a key without a lease would lead for ever
   return txn;
 }
 
