@@ -20,7 +20,7 @@ kvd_library(kv_server
           snapshots/snapshot_metrics.cc snapshots/snapshot_receiver.cc snapshots/snapshot_sender.cc guards/write_turns.cc guards/space_guard.cc call/transfers.cc recipes/turn.cc cluster/unused_flags.cc streams/watch_stream.cc data/log_archiver.cc members/quorum_report.cc
           auth/catch_up.cc
           auth/signed_tokens.cc
-  DEPS kv_server_core kv_server_offline kv_base kv_proto kv_raft_core kv_raft_log kv_raft_transport kv_store kv_archive absl::any_invocable
+  DEPS kv_server_core kv_server_offline kv_accept kv_base kv_proto kv_raft_core kv_raft_log kv_raft_transport kv_store kv_archive absl::any_invocable
   PRIVATE_DEPS OpenSSL::Crypto crypt nlohmann_json::nlohmann_json absl::strings)
 # As in src/archive: the linker keeps only one of the two copies of Beast's parser of answers.
 set_source_files_properties(cluster/peer_http.cc PROPERTIES COMPILE_DEFINITIONS BOOST_DISABLE_ASSERTS)

@@ -475,8 +475,7 @@ class LocalMember final : public Member, public MembershipObserver {
   SpaceGuard space_;
   // Outlives the calls, which hold its turns.
   WriteTurns copy_turns_{[this](size_t copied) { return stopped_ ? 0 : space_.room_for_copies(copied); }};
-  static constexpr size_t kMaxLongWrites = 128;
-  WriteTurns long_turns_{[this](size_t) { return stopped_ ? 0 : kMaxLongWrites; }};
+  WriteTurns long_turns_{[this](size_t) { return stopped_ ? 0 : SIZE_MAX; }};
   PendingCalls calls_;
   PeerCalls peer_calls_;
   SharedReads health_reads_{[this](const SharedReads::Done& done) { read_for_health(done); }};

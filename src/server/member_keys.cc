@@ -222,7 +222,7 @@ WriteTurns::TurnPtr LocalMember::make_turn(const CallContext& call, const kvdpb:
 void LocalMember::submit_in_turn(const WriteTurns::TurnPtr& turn, size_t most_bytes, const CallContext& call,
                                  std::string command, uint64_t number) {
   turns_for(most_bytes)
-      .line_up(call.connection, turn,
+      .line_up(call, turn,
                [this, most_bytes, command = std::move(command), number, deadline_ms = call.deadline_ms]() mutable {
                  if (!calls_.wanted(number)) return end_call(number, errors::canceled());
                  if (most_bytes == 0) return submit(std::move(command), number, deadline_ms);

@@ -70,12 +70,20 @@ TEST_F(SpaceGuardTest, Writes_that_cost_nothing_may_use_half_of_the_reserve_for_
   EXPECT_FALSE(g.admit_to_log(200));
 }
 
+CallPtr call_from(std::string peer, uint64_t connection, std::string user = "") {
+  const auto call = OwnCall::of_member();
+  call->peer = std::move(peer);
+  call->connection = connection;
+  call->identity.user = std::move(user);
+  return call;
+}
+
 TEST(WriteTurns, Begin_in_order_when_there_is_room) {
   WriteTurns turns([](size_t) { return 10; });
   std::string begun;
   std::map<char, WriteTurns::TurnPtr> all;
   for (const char name : std::string("abcde"))
-    turns.line_up(1, all[name] = turns.make(6), [&, name] { begun += name; });
+    turns.line_up(*call_from("192.0.2.1:1", 1), all[name] = turns.make(6), [&, name] { begun += name; });
   EXPECT_EQ(begun, "ab");
   all.erase('c');
   all.erase('a');
@@ -93,16 +101,44 @@ TEST(WriteTurns, Connections_take_turns) {
   std::string begun;
   std::map<char, WriteTurns::TurnPtr> all;
   for (const char name : std::string("abcdX"))
-    turns.line_up(name == 'X' ? 2 : 1, all[name] = turns.make(1), [&, name] { begun += name; });
+    turns.line_up(*call_from("192.0.2.1:1", name == 'X' ? 2 : 1), all[name] = turns.make(1),
+                  [&, name] { begun += name; });
   for (int i = 0; i < 4; ++i) all.erase(begun.back());
   EXPECT_EQ(begun, "abXcd");
+}
+
+TEST(WriteTurns, Many_connections_give_a_user_or_a_network_no_more_turns) {
+  for (const bool with_users : {false, true}) {
+    WriteTurns turns([](size_t) { return 0; });
+    std::string begun;
+    std::map<char, WriteTurns::TurnPtr> all;
+    for (const char name : std::string("abcdX")) {
+      const auto number = static_cast<uint64_t>(name);
+      const std::string who = name == 'X' ? "1" : "2", each = std::to_string(number);
+      const CallPtr call = with_users ? call_from("10.0." + each + ".1:1", number, who)
+                                      : call_from("10.0." + who + "." + each + ":1", number);
+      turns.line_up(*call, all[name] = turns.make(1), [&, name] { begun += name; });
+    }
+    for (int i = 0; i < 4; ++i) all.erase(begun.back());
+    EXPECT_EQ(begun, "abXcd") << with_users;
+  }
+}
+
+TEST(WriteTurns, Only_so_many_begin_however_much_room_there_is) {
+  WriteTurns turns([](size_t) { return SIZE_MAX; });
+  std::vector<WriteTurns::TurnPtr> all(1000);
+  size_t begun = 0;
+  for (auto& turn : all) turns.line_up(*call_from("192.0.2.1:1", 1), turn = turns.make(1), [&] { ++begun; });
+  EXPECT_EQ(begun, WriteTurns::kMaxTurns);
+  all.front().reset();
+  EXPECT_EQ(begun, WriteTurns::kMaxTurns + 1);
 }
 
 TEST(WriteTurns, Many_that_end_at_once_need_no_deep_stack) {
   WriteTurns turns([](size_t) { return 0; });
   std::vector<WriteTurns::TurnPtr> all(100'000);
   for (size_t i = 0; i < all.size(); ++i) {
-    turns.line_up(1, all[i] = turns.make(1), [&all, i] {
+    turns.line_up(*call_from("192.0.2.1:1", 1), all[i] = turns.make(1), [&all, i] {
       if (i > 0) all[i].reset();
     });
   }

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <iterator>
 
+#include "server/call/caller_shares.h"
+
 namespace kv::server {
 
 class WriteTurns::Turn {
@@ -12,6 +14,7 @@ class WriteTurns::Turn {
     if (!begun) return;
     {
       const std::lock_guard lock(turns.mutex_);
+      --turns.turns_under_way_;
       turns.under_way_ -= weight;
       turns.ended_ += weight;
     }
@@ -26,24 +29,14 @@ class WriteTurns::Turn {
 
 WriteTurns::TurnPtr WriteTurns::make(size_t weight) { return std::make_shared<Turn>(*this, weight); }
 
-void WriteTurns::line_up(uint64_t connection, const TurnPtr& turn, absl::AnyInvocable<void()> begin) {
+void WriteTurns::line_up(const CallContext& call, const TurnPtr& turn, absl::AnyInvocable<void()> begin) {
+  const uint64_t caller = Caller(call).number();
   {
     const std::lock_guard lock(mutex_);
     turn->begin = std::move(begin);
-    auto& line = waiting_[connection];
-    if (line.empty()) order_.push_back(connection);
-    line.push_back(turn);
+    waiting_.add({.network = caller, .host = call.connection}, turn);
   }
   begin_next();
-}
-
-WriteTurns::TurnPtr WriteTurns::take_next() {
-  const auto line = waiting_.find(order_.front());
-  order_.pop_front();
-  TurnPtr turn = line->second.front().lock();
-  line->second.pop_front();
-  line->second.empty() ? (void)waiting_.erase(line) : order_.push_back(line->first);
-  return turn;
 }
 
 // One thread at a time, in a loop: a turn that ends at once must not begin the next one by recursion.
@@ -55,10 +48,11 @@ void WriteTurns::begin_next() {
     lock.unlock();
     const size_t room = room_(ended);
     lock.lock();
-    if (under_way_ > 0 && under_way_ >= room) break;
-    TurnPtr turn = take_next();
+    if (turns_under_way_ >= kMaxTurns || (under_way_ > 0 && under_way_ >= room)) break;
+    TurnPtr turn = waiting_.take_next().lock();
     if (!turn) continue;
     turn->begun = true;
+    ++turns_under_way_;
     under_way_ += turn->weight;
     lock.unlock();
     std::exchange(turn->begin, nullptr)();

@@ -1,5 +1,6 @@
 // Turns for writes that are a few bytes long, and whose cost is known only when they are applied. Only a limited weight
-// of them is under way. The others wait, where they can still be dropped, and their connections take turns.
+// of them is under way. The others wait, where they can still be dropped. Their callers take turns, and so do the
+// connections of each caller.
 //
 // Writes that copy stored values (puts with ignore_value, refreshes of /v2/keys) may add megabytes. Counting the worst
 // case against the quota would raise false alarms. So only as many go as could not fill the space that is left.
@@ -12,13 +13,14 @@
 
 #include <cstddef>
 #include <cstdint>
-#include <deque>
 #include <functional>
 #include <memory>
 #include <mutex>
-#include <unordered_map>
 #include <utility>
 #include <vector>
+
+#include "accept/by_origin.h"
+#include "server/call/call.h"
 
 namespace kv::server {
 
@@ -29,12 +31,16 @@ class WriteTurns {
   class Turn;
   using TurnPtr = std::shared_ptr<Turn>;
 
+  // Under way at once, whatever their weight.
+  static constexpr size_t kMaxTurns = 128;
+
   // `room` tells how much weight may be under way, and is told how much has ended since. One turn is always possible.
   explicit WriteTurns(std::function<size_t(size_t ended)> room) : room_(std::move(room)) {}
 
   TurnPtr make(size_t weight);
-  // Calls `begin` when the turn has come: now, or on a thread that ends another one. It may end turns itself.
-  void line_up(uint64_t connection, const TurnPtr& turn, absl::AnyInvocable<void()> begin);
+  // Calls `begin` when the turn has come: now, or on a thread that ends another one. It may end turns itself. The
+  // caller is the call's user, or its network if it has none.
+  void line_up(const CallContext& call, const TurnPtr& turn, absl::AnyInvocable<void()> begin);
 
   // For a write that has timed out, but may still be applied: its turn ends when `index` has been.
   void keep_until(TurnPtr turn, uint64_t index);
@@ -42,13 +48,12 @@ class WriteTurns {
 
  private:
   void begin_next();
-  TurnPtr take_next();  // with the mutex held; null if it has ended
 
   const std::function<size_t(size_t)> room_;
-  std::mutex mutex_;                                                       // guards all below, and the turns' fields
-  std::unordered_map<uint64_t, std::deque<std::weak_ptr<Turn>>> waiting_;  // by connection, none of them empty
-  std::deque<uint64_t> order_;                                             // those connections
-  size_t under_way_ = 0;
+  std::mutex mutex_;                       // guards all below, and the turns' fields
+  ByOrigin<std::weak_ptr<Turn>> waiting_;  // a caller stands for a network there, and a connection for a host
+  size_t turns_under_way_ = 0;
+  size_t under_way_ = 0;                            // their weight
   size_t ended_ = 0;                                // since room_ was last asked
   bool beginning_ = false;                          // a thread is in begin_next()
   std::vector<std::pair<uint64_t, TurnPtr>> kept_;  // last, because ending them uses the others
