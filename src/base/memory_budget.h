@@ -46,6 +46,8 @@ class MemoryBudget {
 
   size_t used() const { return used_.load(std::memory_order_relaxed); }
   size_t max() const { return max_bytes_ + extra(); }
+  // How often DrawnMemory has found no room.
+  uint64_t refusals() const { return refusals_.load(std::memory_order_relaxed); }
   // Little is left, even after `freed_bytes` more are released.
   bool is_short(size_t freed_bytes = 0) const { return used() >= max() - max_bytes_ / 4 + freed_bytes; }
   // What one connection may hold now, and never more than `most`: a quarter of what is left, so that four connections
@@ -73,6 +75,7 @@ class MemoryBudget {
   const size_t max_extra_bytes_;
   std::atomic<size_t> extra_{0};
   std::atomic<size_t> used_{0};
+  std::atomic<uint64_t> refusals_{0};
 
   std::mutex mutex_;                 // guards all below, and changes of extra_
   std::multiset<size_t> stretches_;  // of the answers under way
@@ -150,7 +153,10 @@ class DrawnMemory {
   // same as before.
   [[nodiscard]] bool resize(size_t bytes) {
     if (budget_ == nullptr) return true;
-    if (bytes > held_ && budget_->used() + (bytes - held_) > budget_->max()) return false;
+    if (bytes > held_ && budget_->used() + (bytes - held_) > budget_->max()) {
+      budget_->refusals_.fetch_add(1, std::memory_order_relaxed);
+      return false;
+    }
     budget_->used_.fetch_add(bytes - held_, std::memory_order_relaxed);  // modulo 2^64, also downwards
     if (client_) client_->drawn_bytes.fetch_add(bytes - held_, std::memory_order_relaxed);
     held_ = bytes;

@@ -75,6 +75,8 @@ TEST(LeftBehind, Refuses_the_host_then_its_network_then_all_strangers) {
   calls.push_back(left->add(guilty, kBudget / 2));
   EXPECT_EQ(refused(), (std::array{true, true, true, false}));
   EXPECT_FALSE(left->refuses(neighbour, stranger, 1));
+  calls.push_back(left->add(neighbour, 1));
+  EXPECT_TRUE(left->refuses(neighbour, stranger, 1)) << "many hosts could each leave a little more";
   calls.clear();
   EXPECT_EQ(refused(), (std::array{false, false, false, false}));
 }

@@ -24,7 +24,7 @@ from http2 import (CONTINUATION, DATA, GRPC, HEADERS, PREFACE, SETTINGS, WINDOW_
                    indexed, literal, message, varint)
 from json_stream import JsonStream
 from kvd_process import Refused, b64, cluster, until
-from one_member import KVD, LARGE, OneMember
+from one_member import BUDGET_MIB, KVD, LARGE, OneMember
 
 
 class CostlyRequests(OneMember):
@@ -404,6 +404,9 @@ class CostlyRequests(OneMember):
             pass
         until(lambda: "the host with the most watches" in self.member.log(), what="a closed connection")
         until(watch, what="room for another watch")
+        for _ in range(60):  # twice what was freed
+            until(lambda: self.metric("\nkvd_client_memory_bytes") < (BUDGET_MIB << 20) / 2 * 0.89, what="an eighth of it")
+            self.assertTrue(watch(), "the budget was filled again")
 
     def expect_hoarders_to_give_way(self, hoard):
         def watch():
@@ -552,7 +555,8 @@ class CostlyRequests(OneMember):
         self.assertLess(self.cpu_seconds("kvd-engine"), self.cpu_seconds("kvd-reads"))
 
     def test_copies_of_a_large_revision_count_against_the_budget(self):
-        for number in range(15):
+        # Two copies fit, and three don't. Two leave a quarter of the budget, so none is cancelled to make room.
+        for number in range(17):
             self.member.put(f"/big/{number}", LARGE, timeout=60)
         deleted = self.member.call("/v3/kv/deleterange", {"key": b64("/big/"), "range_end": b64("/big0")}, timeout=60)
         since_then = b"\x18" + varint(int(deleted["header"]["revision"])) + b"\x30\1"  # with previous values

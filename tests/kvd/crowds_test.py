@@ -12,7 +12,7 @@ import unittest
 import urllib.error
 import urllib.request
 
-from http2 import GRPC, Connection, field, frame, head, indexed, literal, message
+from http2 import GRPC, Connection, field, frame, head, indexed, literal, message, varint
 from kvd_process import Refused, Unreachable, b64, until
 from one_member import BUDGET_MIB, LARGE, OneMember
 
@@ -86,12 +86,28 @@ class Crowds(OneMember):
             self.assertIn(b"431", client.recv(100))
         self.assertLess(self.peak_mib() - before, 20)
 
-    def test_strangers_give_way_to_a_user(self):
+    def enable_authentication(self):
+        """Returns root's token."""
         member = self.member
         member.call("/v3/auth/user/add", {"name": "root", "password": "password"}, timeout=60)
         member.call("/v3/auth/user/grant", {"user": "root", "role": "root"}, timeout=60)
         member.call("/v3/auth/enable", {}, timeout=60)
-        token = member.call("/v3/auth/authenticate", {"name": "root", "password": "password"}, timeout=60)["token"]
+        return member.call("/v3/auth/authenticate", {"name": "root", "password": "password"}, timeout=60)["token"]
+
+    def test_strangers_give_way_to_a_large_revision_before_memory_is_short(self):
+        for number in range(25):
+            self.member.put(f"/big/{number}", LARGE, timeout=60)
+        deleted = self.member.call("/v3/kv/deleterange", {"key": b64("/big/"), "range_end": b64("/big0")}, timeout=60)
+        since_then = b"\x18" + varint(int(deleted["header"]["revision"])) + b"\x30\1"  # with previous values
+        token = self.enable_authentication()
+        while self.metric("\nkvd_client_memory_bytes") < (BUDGET_MIB << 20) / 2 * 0.55:
+            self.open_watch_streams(1, "a", "b" * 4000, copies=14)
+        watch = message(field(1, field(1, b"/big/") + field(2, b"/big0") + since_then))
+        self.connect().request(1, head("/etcdserverpb.Watch/Watch", token=token, **GRPC), watch, end=False)
+        until(lambda: "a client that has not logged in" in self.member.log(), seconds=60, what="strangers are closed")
+
+    def test_strangers_give_way_to_a_user(self):
+        member, token = self.member, self.enable_authentication()
         user = self.connect()
         for number in range(600):  # more than any stranger holds
             block = head("/etcdserverpb.Watch/Watch", token=token, **GRPC)

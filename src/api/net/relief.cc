@@ -9,6 +9,7 @@
 #include "api/net/connection.h"
 #include "base/log.h"
 #include "base/log_limit.h"
+#include "base/metrics.h"
 
 namespace kv::api {
 namespace {
@@ -55,14 +56,19 @@ void Relief::on_timer() {
   thread_.timers().set(*this, thread_.now_ms() + (memory.used() > memory.max() / 2 ? kEveryMsWhenHalfUsed : kEveryMs));
   keep_room_for_answers();
   memory.relax(thread_.now_ms());
+  static Gauge& held =
+      Metrics::global().gauge("kvd_client_memory_bytes", "Memory that is held for all clients together.");
+  held.set(static_cast<double>(memory.used()));
   if (memory.used() < memory.max() - memory.max() / kFullPart) had_room_ms_ = thread_.now_ms();
   const size_t most = core_.options.max_queued_bytes;
   // While connections have less than their full share, one may have to wait until another releases memory.
   const bool tight = memory.share(most) < most;
-  if (!std::exchange(was_tight_, tight) && !tight) return;
+  const uint64_t refusals = memory.refusals();
+  const bool refused = std::exchange(refusals_, refusals) != refusals;
+  if (!std::exchange(was_tight_, tight) && !tight && !refused) return;
   thread_.for_each_member([](TurnMember& member) { static_cast<Connection&>(member).room_may_have_grown(); });
 
-  if (memory.is_short() && core_.gate != nullptr && core_.gate->closed()) {
+  if ((memory.is_short() || refused) && core_.gate != nullptr && core_.gate->closed()) {
     close_heaviest("a client that has not logged in", memory.max() / kStrangersPart,
                    [](const Connection& one) { return one.has_user() ? 0 : one.held_bytes(); });
   }
@@ -73,11 +79,17 @@ void Relief::on_timer() {
   close_largest(freed);
   if (memory.used() > memory.max() + memory.max() / kExcessPart + freed)
     close_heaviest("the host that holds the most", memory.max(), &Connection::held_bytes);
-  if (thread_.now_ms() - had_room_ms_ > kMaxFullMs) {
-    had_room_ms_ = thread_.now_ms();
-    close_heaviest("the host with the most watches, idle connections and stale data",
-                   memory.max() - 2 * (memory.max() / kFullPart), &Connection::lasting_bytes);
-  }
+  close_lasting();
+}
+
+void Relief::close_lasting() {
+  const int64_t now_ms = thread_.now_ms();
+  if (now_ms - had_room_ms_ <= kMaxFullMs && now_ms >= strict_until_ms_) return;
+  had_room_ms_ = now_ms;
+  const size_t max = core_.memory.max();
+  if (close_heaviest("the host with the most watches, idle connections and stale data", max - 2 * (max / kFullPart),
+                     &Connection::lasting_bytes))
+    strict_until_ms_ = now_ms + kStrictMs;
 }
 
 void Relief::keep_room_for_answers() {
@@ -128,7 +140,7 @@ void Relief::close_largest(size_t freed) {
   }
 }
 
-void Relief::close_heaviest(const char* who, size_t most_bytes, absl::FunctionRef<size_t(const Connection&)> weight) {
+bool Relief::close_heaviest(const char* who, size_t most_bytes, absl::FunctionRef<size_t(const Connection&)> weight) {
   using Hash = absl::Hash<uint64_t>;  // with IPv6, a client chooses its numbers
   std::unordered_map<uint64_t, std::unordered_map<uint64_t, HeldHost, Hash>, Hash> by_origin;
   thread_.for_each_member([&](TurnMember& member) {
@@ -142,6 +154,7 @@ void Relief::close_heaviest(const char* who, size_t most_bytes, absl::FunctionRe
     for (auto& [address, host] : hosts) network.add(std::move(host));
     all.add(std::move(network));
   }
+  const size_t before = all.bytes;
   while (all.bytes > most_bytes / static_cast<size_t>(std::max(core_.options.io_threads, 1))) {
     Connection& heaviest = *all.take_heaviest();
     static LogLimit limit;
@@ -150,6 +163,7 @@ void Relief::close_heaviest(const char* who, size_t most_bytes, absl::FunctionRe
                   {{"client", heaviest.peer()}, {"bytes", heaviest.held_bytes()}, {"suppressed", *suppressed}});
     heaviest.abandon();
   }
+  return all.bytes < before;
 }
 
 }  // namespace kv::api

@@ -1,11 +1,13 @@
 // Takes memory back when the clients' budget runs short. A connection's share can't keep the budget alone, because a
 // host may open thousands of connections. These give way, in this order:
 //
-// 1. Strangers, while authentication is on: connections on which no call has proved a user.
+// 1. Strangers, while authentication is on: connections on which no call has proved a user. They also give way
+//    when something large has found no room.
 // 2. Requests that have held much for too long. Their client sends or reads slowly, or not at all.
 // 3. The hosts with the most open requests, if those take half of the budget; then single connections with very many.
 // 4. The hosts that hold most, if the budget is exceeded all the same.
-// 5. The hosts with the most watches, idle connections and stale data, if these keep it full for seconds.
+// 5. The hosts with the most watches, idle connections and stale data, if these keep it full for seconds. For a minute
+//    afterwards they give way at once, so that they can't fill it again.
 #pragma once
 
 #include <absl/functional/function_ref.h>
@@ -56,6 +58,7 @@ class Relief final : private Timer {
   static constexpr size_t kExcessPart = 8;     // busy clients may exceed it by this part for a moment
   static constexpr size_t kFullPart = 16;      // it is full when less than this part is left
   static constexpr int64_t kMaxFullMs = 5000;
+  static constexpr int64_t kStrictMs = 60'000;
 
   void on_timer() override;
   // A long answer has raised the limit while it was made. It needs that room until it has been sent.
@@ -63,14 +66,17 @@ class Relief final : private Timer {
   // Returns the bytes that will be released when the ends of these streams have been sent.
   size_t end_overdue();
   void close_largest(size_t freed);
+  void close_lasting();
   // Closes connections until all together weigh no more than this thread's part of `most_bytes`: each time the heaviest
-  // of the heaviest host of the heaviest network.
-  void close_heaviest(const char* who, size_t most_bytes, absl::FunctionRef<size_t(const Connection&)> weight);
+  // of the heaviest host of the heaviest network. False: none had to go.
+  bool close_heaviest(const char* who, size_t most_bytes, absl::FunctionRef<size_t(const Connection&)> weight);
 
   ServerCore& core_;
   IoThread& thread_;
-  DrawnMemory answers_;      // holds nothing: their connections do
-  int64_t had_room_ms_ = 0;  // when the budget was last not full
+  DrawnMemory answers_;          // holds nothing: their connections do
+  int64_t had_room_ms_ = 0;      // when the budget was last not full
+  int64_t strict_until_ms_ = 0;  // see step 5
+  uint64_t refusals_ = 0;        // of the budget, as last seen
   bool was_tight_ = false;
 };
 

@@ -33,17 +33,18 @@ class LeftBehind : public std::enable_shared_from_this<LeftBehind> {
   }
 
   // Hosts are judged from an eighth of the budget on, whole networks from half of it, and beyond it all strangers.
-  // A small request is refused only for what its own host has left: very much, or much when the budget is passed.
+  // A small request is refused only for what its own host has left: very much, or anything when the budget is passed.
   bool refuses(const Origin& origin, const ClientRecord& client, size_t request_bytes) const {
     const bool small = request_bytes <= small_bytes_;
     const size_t all = all_bytes_;
     if (all <= budget_bytes_ / (small ? 2 : 8)) return false;
     if (all > budget_bytes_ && !small && !client.user_seen) return true;
-    const size_t much = small && all <= budget_bytes_ ? budget_bytes_ / 8 : MemoryBudget::kLeastShare;
+    const size_t much = small ? budget_bytes_ / 8 : MemoryBudget::kLeastShare;
+    const Host host(origin.network, origin.host);
     const std::lock_guard lock(mutex_);
+    if (all > budget_bytes_ && by_host_.contains(host)) return true;
     const auto has_much = [much](const auto& tally, auto who) { return tally.contains(who) && tally.at(who) > much; };
-    return has_much(by_host_, Host(origin.network, origin.host)) ||
-           (!small && all > budget_bytes_ / 2 && has_much(by_network_, origin.network));
+    return has_much(by_host_, host) || (!small && all > budget_bytes_ / 2 && has_much(by_network_, origin.network));
   }
 
  private:
