@@ -1,5 +1,7 @@
 #include "archive/s3_place.h"
 
+#include <absl/strings/str_replace.h>
+
 #include <algorithm>
 #include <atomic>
 #include <chrono>
@@ -38,9 +40,16 @@ std::string between(const std::string& xml, const std::string& name, size_t* fro
   return end == xml.npos ? "" : xml.substr(text, end - text);
 }
 
+// The same from the beginning, as plain text.
 std::string first(const std::string& xml, const std::string& name) {
   size_t from = 0;
-  return between(xml, name, &from);
+  return absl::StrReplaceAll(between(xml, name, &from), {{"&amp;", "&"},
+                                                         {"&lt;", "<"},
+                                                         {"&gt;", ">"},
+                                                         {"&quot;", "\""},
+                                                         {"&#34;", "\""},
+                                                         {"&apos;", "'"},
+                                                         {"&#39;", "'"}});
 }
 
 std::string shortened(const std::string& text) {
@@ -77,6 +86,11 @@ class S3Place final : public Place {
       if (page == kMaxPages) return Status(Code::kResourceExhausted, place() + ": the listing does not end");
       const auto answer = ask("GET", "", query, {});
       if (!answer.ok()) return answer.status();
+      // A restore would take a part of the listing for all that there is.
+      const std::string next = first(answer->body, "NextContinuationToken");
+      if (answer->body.find("</ListBucketResult>") == std::string::npos ||
+          (next.empty() && first(answer->body, "IsTruncated") == "true"))
+        return Status(Code::kUnavailable, place() + ": the server's listing is incomplete");
       for (size_t at = 0;;) {
         const std::string entry = between(answer->body, "Contents", &at);
         if (at == std::string::npos) break;
@@ -86,7 +100,6 @@ class S3Place final : public Place {
         if (name) found.push_back({*name, std::strtoull(first(entry, "Size").c_str(), nullptr, 10)});
       }
       if (found.size() > kMaxNames) return Status(Code::kResourceExhausted, place() + ": the listing is too long");
-      const std::string next = first(answer->body, "NextContinuationToken");
       if (next.empty()) break;
       query["continuation-token"] = next;
     }
@@ -127,6 +140,7 @@ class S3Place final : public Place {
       // A few bytes are no progress: a server could hold the reader for ever with them.
       if (got - before >= 2 * kLeastBytesPerSecond * static_cast<uint64_t>(kPatience.count())) tries = 0;
       if (answer.status().code() != Code::kUnavailable || tries >= kTries || cancelled_) return answer.status();
+      std::this_thread::sleep_for(tries * kPause);
     }
   }
 

@@ -88,7 +88,7 @@ class Handler(BaseHTTPRequestHandler):
         page, more = keys[:store.page], keys[store.page:]
         xml = "".join(f"<Contents><Key>{escape(key)}</Key><Size>{len(store.objects[f'{bucket}/{key}'])}</Size></Contents>"
                       for key in page)
-        token = f"<NextContinuationToken>{page[-1]}</NextContinuationToken>" if more else ""
+        token = f"<NextContinuationToken>{escape(page[-1])}</NextContinuationToken>" if more else ""
         return self.answer(200, f"<ListBucketResult>{xml}{token}</ListBucketResult>".encode())
 
     def do_put(self, store, name, asked, body):

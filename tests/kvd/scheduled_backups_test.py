@@ -16,6 +16,8 @@ from backup_case import KVD, BackupCase, metric
 from kvd_process import cluster, until
 from s3_server import S3Server
 
+END = b"</ListBucketResult>"
+
 
 class ScheduledBackups(BackupCase):
     def test_one_member_of_three_makes_them_and_the_next_leader_goes_on(self):
@@ -48,15 +50,15 @@ class ScheduledBackups(BackupCase):
         self.addCleanup(s3.stop)
         env = s3.environment()
         s3.failures = 2  # are tried again
-        member = self.start("m", "--backup-schedule=every 1s keep 3", "--backup-to=s3://bucket/a b/", env=env)
+        member = self.start("m", "--backup-schedule=every 1s keep 3", "--backup-to=s3://bucket/a &b/", env=env)
         member.put("k", "small")
-        until(lambda: self.restored("s3://bucket/a b", "k", **env) == "small" if s3.objects else False)
+        until(lambda: self.restored("s3://bucket/a &b", "k", **env) == "small" if s3.objects else False)
         for i in range(20):
             member.put(f"large/{i}", os.urandom(500_000).hex())
         member.put("k", "large")
         until(lambda: any("partNumber=2" in request for request in s3.requests))
-        until(lambda: self.restored("s3://bucket/a b", "k", **env) == "large")
-        listed = self.kvctl("snapshot", "list", "s3://bucket/a b", **env).stdout
+        until(lambda: self.restored("s3://bucket/a &b", "k", **env) == "large")
+        listed = self.kvctl("snapshot", "list", "s3://bucket/a &b", **env).stdout
         self.assertRegex(listed, r"(?m)^TIME +SIZE +REVISION +TIMELINE +NAME\n"
                                  r".*kvd-[0-9a-f]{16}-\d{8}T\d{6}Z-r\d+-t[0-9a-f]{8}-i\d+-[0-9a-f]{8}\.backup$")
         self.assertEqual([name for name in os.listdir(self.directory) if name.endswith(".backup")], [])
@@ -66,7 +68,7 @@ class ScheduledBackups(BackupCase):
         until(lambda: metric(member, 'kvd_backups_total{result="failed"}') > 0)
         until(lambda: "its SHA-256 does not match" in member.log(), what="the reason in the log")  # it follows the count
         s3.spoil = lambda data: data
-        self.assertEqual(self.restored("s3://bucket/a b", "k", **env), "large")
+        self.assertEqual(self.restored("s3://bucket/a &b", "k", **env), "large")
 
         refused = self.kvctl("snapshot", "list", "s3://bucket", **{**env, "AWS_SECRET_ACCESS_KEY": "wrong"})
         self.assertIn("SignatureDoesNotMatch", refused.stderr)
@@ -104,7 +106,7 @@ class ScheduledBackups(BackupCase):
         entry = b"<Contents><Key>kvd-0000000000000001-20260101T000000Z-r1.backup</Key></Contents>"
         answers = {
             "chunk": [b"200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1;" + b"a" * (2 << 20)],
-            "names": [b"200 OK\r\n\r\n" + entry * 101_000 + b"<NextContinuationToken>x</NextContinuationToken>"] * 10,
+            "names": [b"200 OK\r\n\r\n" + entry * 101_000 + b"<NextContinuationToken>x</NextContinuationToken>" + END] * 10,
             "error": [b"403 No\r\n\r\n<Code>" + b"c" * 9000 + b"</Code><Message>" + b"m" * 9000 + b"</Message>"]}
 
         class Hostile(http.server.BaseHTTPRequestHandler):
@@ -125,7 +127,7 @@ class ScheduledBackups(BackupCase):
                 self.send_response(200)
                 self.end_headers()
                 with contextlib.suppress(OSError):
-                    self.wfile.write(b"<NextContinuationToken>more</NextContinuationToken>")
+                    self.wfile.write(b"<NextContinuationToken>more</NextContinuationToken>" + END)
                     for _ in range(20 if "/answer" in self.path else 0):
                         self.wfile.write(b" " * (1 << 20))
 
@@ -135,6 +137,20 @@ class ScheduledBackups(BackupCase):
         env = self.serve(Endless)
         self.assertIn("the answer is too long", self.kvctl("snapshot", "list", "s3://answer", **env).stderr)
         self.assertIn("the listing does not end", self.kvctl("snapshot", "list", "s3://listing", **env).stderr)
+
+    def test_a_part_of_a_listing_is_not_taken_for_all_of_it(self):
+        entry = b"<ListBucketResult><Contents><Key>kvd-0000000000000001-20260101T000000Z-r1.backup</Key></Contents>"
+        answers = {"error": b"<Error><Code>InternalError</Code></Error>", "empty": b"", "cut": entry,
+                   "no-token": entry + b"<IsTruncated>true</IsTruncated>" + END}
+
+        class Partial(http.server.BaseHTTPRequestHandler):
+            def do_GET(self):
+                self.wfile.write(b"HTTP/1.1 200 OK\r\n\r\n" + answers[self.path[1:].split("?")[0]])
+
+        env = self.serve(Partial)
+        for bucket in answers:
+            with self.subTest(bucket):
+                self.assertIn("listing is incomplete", self.kvctl("snapshot", "list", f"s3://{bucket}", **env).stderr)
 
     def test_kvctl_writes_into_no_file_that_another_user_has_prepared(self):
         member = self.start("m")
