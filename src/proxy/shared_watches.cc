@@ -16,6 +16,8 @@ using etcdserverpb::WatchCreateRequest;
 using etcdserverpb::WatchResponse;
 
 constexpr size_t kQueuedBytesMax = 4 << 20;
+// Only so many of the oldest groups with equal keys are asked to take a watch. A client can make thousands.
+constexpr size_t kGroupsAsked = 32;
 constexpr std::chrono::milliseconds kProgressPause{100};
 constexpr std::chrono::microseconds kProgressPausePerGroup{100};
 
@@ -206,24 +208,34 @@ void SharedWatches::remove(Caller& caller, std::shared_ptr<Watch> watch) {
   (void)memory_->resize(memory_->held() - memory_bytes(watch->wanted));
 }
 
+SharedWatches::Group* SharedWatches::find_group(const Keys& keys, int64_t next, uint64_t other_than) {
+  const auto equal = by_keys_.find(keys);
+  if (equal == by_keys_.end()) return nullptr;
+  size_t asked = 0;
+  for (auto id = equal->second.begin(); id != equal->second.end() && asked < kGroupsAsked; ++id, ++asked) {
+    Group* const group = groups_.at(*id).get();
+    if (*id != other_than && group->takes(next)) return group;
+  }
+  return nullptr;
+}
+
 void SharedWatches::join(const std::shared_ptr<Watch>& watch) {
-  std::set<uint64_t>& equal = by_keys_[watch->keys];
-  const auto found = std::ranges::find_if(equal, [&](uint64_t id) { return groups_.at(id)->takes(watch->next); });
-  if (found != equal.end()) {
-    watch->group = *found;
-    groups_.at(*found)->watches.insert(watch);
+  if (Group* const found = find_group(watch->keys, watch->next)) {
+    watch->group = found->id;
+    found->watches.insert(watch);
     joined_watches().add(1);
     return;
   }
   const uint64_t id = ++last_group_;
-  auto group =
-      std::make_unique<Group>(Group{.id = id, .keys = watch->keys, .told = watch->next - 1, .caught_up_at = newest_});
+  // No group begins in the future: the cluster reports no progress on a stream with such a watch, and all share one.
+  const int64_t told = std::min(watch->next - 1, newest_);
+  auto group = std::make_unique<Group>(Group{.id = id, .keys = watch->keys, .told = told, .caught_up_at = newest_});
   group->watches.insert(watch);
   watch->group = id;
-  equal.insert(id);
+  by_keys_[watch->keys].insert(id);
   const WatchCreateRequest& wanted = watch->wanted;
   client::WatchOptions options{.range_end = wanted.range_end(),
-                               .start_revision = watch->next,
+                               .start_revision = told + 1,
                                .prev_kv = wanted.prev_kv(),
                                .progress_notify = wanted.progress_notify()};
   for (const int filter : wanted.filters())
@@ -270,12 +282,14 @@ void SharedWatches::leave(const std::shared_ptr<Caller>& caller) {
 // What every watch of the stream has been told. The cluster is asked how far it is, for the next such question.
 void SharedWatches::tell_progress(const std::shared_ptr<Caller>& caller) {
   int64_t told = INT64_MAX;
+  bool begins_later = false;  // as in etcd, there is no answer then: its client would resume the watch too early
   for (const auto& [id, watch] : caller->watches) {
+    begins_later = begins_later || watch->wanted.start_revision() - 1 > newest_;
     const auto group = groups_.find(watch->group);
     told = std::min(told, group == groups_.end() ? watch->next - 1 : std::max(group->second->told, watch->next - 1));
   }
   if (!caller->watches.empty()) ask_for_progress();
-  if (told == INT64_MAX || told <= 0) return;
+  if (told == INT64_MAX || told <= 0 || begins_later) return;
   WatchResponse response;
   response.mutable_header()->set_revision(told);
   response.set_watch_id(-1);
@@ -308,11 +322,12 @@ void SharedWatches::refuse_group(uint64_t group_id, const Status& why) {
     if (const auto caller = watch->caller.lock()) refuse(caller, why);
 }
 
-// A large revision counts against the budget while it waits for the loop.
+// Events count against the budget while they wait for the loop. Thousands of groups may each have a copy.
 void SharedWatches::receive(uint64_t group_id, MemoryBudget* budget, client::WatchResponse&& response) {
   const auto memory = std::make_shared<DrawnMemory>(budget);
   const size_t bytes = bytes_of(response.events);
-  if (const Status room = bytes > kLargeMessageBytes ? draw_for_message(budget, *memory, bytes) : Status();
+  if (const Status room =
+          bytes > MemoryBudget::kSmallRequestBytes ? draw_for_message(budget, *memory, bytes) : Status();
       !room.ok()) {
     loop_.post([this, group_id, room] { refuse_group(group_id, room); });
     return;
@@ -344,7 +359,7 @@ void SharedWatches::send(const std::shared_ptr<Watch>& watch, const client::Watc
   const auto caller = watch->caller.lock();
   if (!caller || caller->over) return;
   const bool progress = response.events.empty();
-  if (progress && !watch->wanted.progress_notify()) return;
+  if (progress && (!watch->wanted.progress_notify() || response.header.revision < watch->next - 1)) return;
   if (!progress && response.events.back().kv.mod_revision < watch->next) return;
   WatchResponse own;
   *own.mutable_header() = to_proto(response.header);
@@ -370,20 +385,16 @@ void SharedWatches::send(const std::shared_ptr<Watch>& watch, const client::Watc
 
 // Another group that is not ahead has everything that the watches of this one still need.
 void SharedWatches::merge(Group& group) {
-  for (const uint64_t id : by_keys_.at(group.keys)) {
-    Group& other = *groups_.at(id);
-    if (id == group.id || !other.takes(group.told + 1)) continue;
-    const auto moving = std::exchange(group.watches, {});
-    for (const std::shared_ptr<Watch>& watch : moving) {
-      watch->group = id;
-      watch->next = std::max(watch->next, group.told + 1);
-      other.watches.insert(watch);
-    }
-    joined_watches().add(1);
-    by_keys_.at(other.keys).erase(group.id);
-    groups_.erase(group.id);
-    return;
+  Group* const other = find_group(group.keys, group.told + 1, group.id);
+  if (other == nullptr) return;
+  for (const std::shared_ptr<Watch>& watch : std::exchange(group.watches, {})) {
+    watch->group = other->id;
+    watch->next = std::max(watch->next, group.told + 1);
+    other->watches.insert(watch);
   }
+  joined_watches().add(1);
+  by_keys_.at(other->keys).erase(group.id);
+  groups_.erase(group.id);
 }
 
 void SharedWatches::end(uint64_t group_id, const client::WatchEnd& why) {
@@ -391,6 +402,7 @@ void SharedWatches::end(uint64_t group_id, const client::WatchEnd& why) {
   if (found == groups_.end()) return;
   const auto watches = found->second->watches;
   for (const std::shared_ptr<Watch>& watch : watches) leave_group(watch);
+  newest_ = std::max(newest_, why.compact_revision);
   for (const std::shared_ptr<Watch>& watch : watches) {
     const auto caller = watch->caller.lock();
     if (!caller) continue;

@@ -3,7 +3,8 @@
 // Each watch has its own next revision. A group is one watch of the cluster, and has told its watches everything up to
 // some revision. A watch joins a group that has not passed the watch's next revision; what it has seen already is left
 // out. A watch that needs older changes gets a group of its own, which joins another one as soon as it has caught up.
-// Until then the cluster may end it as compacted, so it takes no watch that begins later.
+// Until then the cluster may end it as compacted, so it takes no watch that begins later. A watch of the future waits
+// in a group of the present.
 //
 // A client that reads slowly leaves its group, and comes back when it has read what was sent. The others do not wait
 // for it. A client's requests are read one at a time, and only while it reads the responses.
@@ -61,6 +62,8 @@ class SharedWatches {
   void refuse(const std::shared_ptr<Caller>& caller, const Status& why);
   void refuse_group(uint64_t group_id, const Status& why);
   void leave(const std::shared_ptr<Caller>& caller);
+  // One that takes a watch of these keys from revision `next` on, or null.
+  Group* find_group(const Keys& keys, int64_t next, uint64_t other_than = 0);
   void join(const std::shared_ptr<Watch>& watch);
   void leave_group(const std::shared_ptr<Watch>& watch);
   void deliver(uint64_t group_id, const client::WatchResponse& response, DrawnMemory& memory);

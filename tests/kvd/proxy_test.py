@@ -135,6 +135,27 @@ class Proxy(unittest.TestCase):
         until(lambda: "events" in stream.result(), what="the event")
         self.assertLessEqual(self.count(member, "grpc_server_msg_received_total", "Watch"), watches + asked + 1)
 
+    def test_watches_of_the_future_share_a_group_and_stop_no_progress(self):
+        member = self.member()
+        self.proxy(member)
+        future, present = self.stream(), self.stream()
+        for stream, start in [(future, start) for start in range(50, 3, -1)] + [(present, 0)]:
+            stream.send({"create_request": {"key": b64("k"), "start_revision": start}})
+            stream.result()
+        self.assertEqual(self.metric("etcd_grpc_proxy_watchers_coalescing_total"), 47)
+        revision = member.put("other", "")["header"]["revision"]
+
+        def progress():
+            present.send({"progress_request": {}})
+            return present.result()["header"]["revision"] == revision
+
+        until(progress, what="the progress")
+        future.send({"progress_request": {}})  # gets no answer
+        for value in "too early", "in time":
+            member.put("k", value)
+        first = future.result()
+        self.assertEqual((first["watch_id"], first["events"][0]["kv"]["value"]), ("46", b64("in time")))
+
     def test_a_large_revision_needs_room_in_the_budget(self):
         member = self.member()
         for i in range(12):
