@@ -447,6 +447,28 @@ class MembersBehind(unittest.TestCase):
         valve.opened.set()
         self.assertEqual(early.getresponse().status, 200)
 
+    def test_a_keep_alive_counts_while_its_answer_waits_for_the_newest_rights(self):
+        def keep_alive(token):
+            connection = self.enterContext(contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.late.client, timeout=60)))
+            connection.request("POST", "/v3/lease/keepalive", json.dumps({"ID": 7}), {"Authorization": token})
+            return connection
+
+        def renewals():
+            pages = [urllib.request.urlopen(f"http://127.0.0.1:{member.client}/metrics", timeout=60).read() for member in self.others]
+            return sum(float(page.split(b"\netcd_debugging_lease_renewed_total ")[1].split()[0]) for page in pages)
+
+        self.late.flags.append("--election-timeout=30000")  # it keeps its leader while it hears nothing
+        valve = self.stall_late_member()
+        valve.opened.set()
+        root = self.others[0].call("/v3/auth/authenticate", {"name": "root", "password": PASSWORD})["token"]
+        until(lambda: b'"600"' in keep_alive(root).getresponse().read(), what="a keep-alive")
+        before = renewals()
+        valve.opened.clear()
+        waiting = keep_alive(root)
+        until(lambda: renewals() > before, seconds=50, what="a renewal")
+        valve.opened.set()
+        self.assertIn(b'"600"', waiting.getresponse().read())
+
     def test_a_new_member_is_still_new_after_a_restart_on_the_way(self):
         valve = self.stall_late_member()
         self.late.end(signal.SIGTERM)
