@@ -319,6 +319,23 @@ class Migrate(unittest.TestCase):
         self.assertIn("user name is empty", self.ctl(target, "get", "secret", check=False).stderr)
         self.ctl(target, "put", "secret", "y", user="root:toor")
 
+    @unittest.skipUnless(shutil.which("etcd"), "needs etcd 3.4")
+    def test_permissions_that_only_old_etcd_accepts_move_too(self):
+        source, _ = self.start("etcd", "old")
+        for command in "user add root:toor", "user grant-role root root", "role add r", "user add u:p", "user grant-role u r":
+            self.ctl(source, *command.split())
+        target, _, _ = self.follower(source)
+        # The last one is added beside the one before it, and does not replace it.
+        for kind, key, end in ("READ", "", "a"), ("READ", "k", ""), ("READWRITE", "k", "l"), ("READ", "k", "l"):
+            self.call(source, "auth/role/grant", name="r", perm={"permType": kind, "key": b64(key), "range_end": b64(end)})
+        self.ctl(source, "auth", "enable")
+        self.ctl(source, "put", "k1", "x", user="u:p")
+        cut = self.migrate(source, target, "--cut-over", "--user=root:toor")
+        self.assertEqual(cut.returncode, 0, cut.stderr)
+        self.ctl(target, "put", "k1", "y", user="u:p")
+        self.ctl(target, "get", "A", user="u:p")
+        self.assertIn("permission denied", self.ctl(target, "get", "b", user="u:p", check=False).stderr)
+
     def test_a_following_cluster_gets_the_changes_of_users(self):
         source, _ = self.start(KVD, "old")
         for command in ("user add root:toor", "user grant-role root root", "role add reader",

@@ -26,6 +26,7 @@ constexpr std::chrono::seconds kLook{1};
 constexpr std::chrono::milliseconds kAskAgain{200};
 constexpr std::chrono::seconds kMatchLeases{10};
 constexpr std::chrono::seconds kClosedMax{30};
+constexpr int kUserPasses = 4;
 // For a lease that ended before its TTL could be read. Its keys' deletion is about to arrive.
 constexpr std::chrono::seconds kEndedLeaseTtl{60};
 
@@ -306,13 +307,20 @@ Status Migration::match_ttl(int64_t id) {
   if (ttl.matches) return {};
 
   KV_RETURN_IF_ERROR(destination_->finish());
+  const auto revoked = revoke_if_empty(id);
+  return revoked.ok() && *revoked ? grant(id) : revoked.status();
+}
+
+// The revocation names the revision at which the lease had no keys, because another run may be adding some.
+Result<bool> Migration::revoke_if_empty(int64_t id) {
   const auto now = to_.client->get("x", {.count_only = true}, call_);
   if (!now.ok()) return now.status();
   const auto here = to_.client->lease_time_to_live(id, true, call_);
-  if (!here.ok() || !here->keys.empty()) return here.status();
+  if (!here.ok() && here.status().code() != Code::kNotFound) return here.status();
+  if (here.ok() && !here->keys.empty()) return false;
   const auto revoked = to_.client->lease_revoke(id, destination_->change_call(now->header.revision));
   if (!revoked.ok() && revoked.status().code() != Code::kNotFound) return revoked.status();
-  return grant(id);
+  return true;
 }
 
 // For when the source is closed, and everything is repeated.
@@ -344,21 +352,19 @@ Status Migration::learn_lease(int64_t id, int64_t used_at) {
 
 // Leases make no events of their own. One that has ended is revoked once its keys are gone, which changes nothing else.
 Status Migration::match_leases() {
+  // In this order, because another run may be granting new leases.
+  KV_RETURN_IF_ERROR(list_leases());
   const auto there = from_.client->lease_list(call_);
   if (!there.ok()) return there.status();
   if (there->header.revision > revision()) return {};  // its keys' deletions may not have arrived
-  KV_RETURN_IF_ERROR(list_leases());
   const std::set<int64_t> known(there->ids.begin(), there->ids.end());
   for (const int64_t id : known) KV_RETURN_IF_ERROR(learn_lease(id));
   for (auto it = leases_.begin(); it != leases_.end();) {
     const int64_t id = *it++;
     if (known.contains(id)) continue;
-    const auto here = to_.client->lease_time_to_live(id, true, call_);
-    if (!here.ok() && here.status().code() != Code::kNotFound) return here.status();
-    if (here.ok() && !here->keys.empty()) continue;
-    const auto revoked = to_.client->lease_revoke(id, destination_->change_call());
-    if (!revoked.ok() && revoked.status().code() != Code::kNotFound) return revoked.status();
-    leases_.erase(id);
+    const auto revoked = revoke_if_empty(id);
+    if (!revoked.ok()) return revoked.status();
+    if (*revoked) leases_.erase(id);
   }
   leases_matched_ = steady_clock::now();
   return {};
@@ -382,12 +388,20 @@ Status Migration::follow_users() {
 Status Migration::match_users() {
   const auto there = users_version(*from_.auth, call_);
   if (!there.ok()) return there.status();
-  if (!has_no_users_or_roles(*from_.auth, call_) || !has_no_users_or_roles(*to_.auth, call_))
-    KV_RETURN_IF_ERROR(copy_users(*there));
-  const auto here = users_version(*to_.auth, call_);
-  if (!here.ok()) return here.status();
-  users_ = {.source = *there, .destination = *here};
-  return {};
+  std::optional<server::EtcdUsers> wanted;
+  // Another run may be changing the destination too. Only a pass during which nothing changes there shows equal users.
+  for (int pass = 0; pass < kUserPasses; ++pass) {
+    const auto before = users_version(*to_.auth, call_);
+    if (!before.ok()) return before.status();
+    if (!has_no_users_or_roles(*from_.auth, call_) || !has_no_users_or_roles(*to_.auth, call_))
+      KV_RETURN_IF_ERROR(copy_users(*there, wanted));
+    const auto after = users_version(*to_.auth, call_);
+    if (!after.ok()) return after.status();
+    if (*after != *before) continue;
+    users_ = {.source = *there, .destination = *after};
+    return {};
+  }
+  return {Code::kFailedPrecondition, "the users of the destination keep changing while they are copied"};
 }
 
 Status Migration::check_users() {
@@ -399,9 +413,13 @@ Status Migration::check_users() {
   return {Code::kAborted, "users were changed at the last moment"};
 }
 
-Status Migration::copy_users(const UsersVersion& version) {
-  const auto wanted = users_of(*from_.client, options_.folder, call_.stop);
-  if (!wanted.ok()) return wanted.status();
+// `wanted`: the source's users at `version`, if they have been read.
+Status Migration::copy_users(const UsersVersion& version, std::optional<server::EtcdUsers>& wanted) {
+  if (!wanted) {
+    auto read = users_of(*from_.client, options_.folder, call_.stop);
+    if (!read.ok()) return read.status();
+    wanted = *std::move(read);
+  }
   const auto present = users_of(*to_.client, options_.folder, call_.stop);
   if (!present.ok()) return present.status();
   // Backups take long. Another run may have copied newer users meanwhile.
@@ -459,6 +477,12 @@ Result<Migration::CutOver> Migration::finish_closed() {
   if (!still_closed.ok()) return still_closed.status();
   if (!*still_closed) return Status(Code::kAborted, "the source was opened to writes again meanwhile");
   KV_RETURN_IF_ERROR(open_destination());
+  // From now on the destination refuses the changes of other runs. One may have arrived since check_users().
+  if (const auto users = users_version(*to_.auth, call_); users.ok() && *users != users_->destination) {
+    return Status(
+        Code::kDataLoss,
+        "the destination has taken over, but its users were changed at that moment: compare them with the source's");
+  }
   return done;
 }
 

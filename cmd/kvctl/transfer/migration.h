@@ -76,12 +76,13 @@ class Migration {
   Status grant(int64_t id);
   Status match_ttl(int64_t id);
   Result<bool> is_same_ttl(std::chrono::seconds there, std::chrono::seconds here);
+  Result<bool> revoke_if_empty(int64_t id);
   Status match_leases();
   Status check_ttls();
   Status check_users();
   Status match_users();
   Status follow_users();
-  Status copy_users(const UsersVersion& version);
+  Status copy_users(const UsersVersion& version, std::optional<server::EtcdUsers>& wanted);
   Status reopen_source(const Status& why);
   Result<CutOver> finish_closed();
   Status open_destination();

@@ -1,8 +1,11 @@
 #include "kvctl/transfer/user_copy.h"
 
 #include <algorithm>
+#include <map>
 #include <random>
+#include <set>
 #include <string>
+#include <utility>
 #include <vector>
 
 namespace kv::kvctl {
@@ -13,25 +16,48 @@ using client::CallOptions;
 using client::Permission;
 using server::EtcdUsers;
 
-bool same_range(const Permission& a, const Permission& b) { return a.key == b.key && a.range_end == b.range_end; }
+using Range = std::pair<std::string, std::string>;
+using Rights = std::map<Range, Permission::Kind>;
 
-Permission permission_of(const EtcdUsers::Permission& from) {
-  return {.kind = static_cast<Permission::Kind>(from.kind), .key = from.key, .range_end = from.range_end};
+// etcd 3.4 accepts the empty key, which no other version does. No key is empty, so the next one means the same.
+Range range_of(const EtcdUsers::Permission& permission) {
+  const bool from_first = permission.key.empty() && !permission.range_end.empty();
+  return {from_first ? std::string(1, '\0') : permission.key, permission.range_end};
 }
 
-Status match_role(const EtcdUsers::Role& role, bool exists, Auth& to, const CallOptions& call) {
-  if (!exists) KV_RETURN_IF_ERROR(to.role_add(role.name, call).status());
-  if (role.name == "root") return {};  // may do everything, whatever it was granted
-  const auto has = to.role_get(role.name, call);
-  if (!has.ok()) return has.status();
-  std::vector<Permission> wanted;
-  for (const auto& permission : role.permissions) wanted.push_back(permission_of(permission));
-  for (const Permission& permission : has->permissions) {
-    if (std::ranges::any_of(wanted, [&](const Permission& one) { return same_range(one, permission); })) continue;
-    KV_RETURN_IF_ERROR(to.role_revoke_permission(role.name, permission.key, permission.range_end, call).status());
+// etcd may have several permissions for one range, which add up, and some for ranges without any key.
+Rights rights_in(const EtcdUsers::Role& role) {
+  Rights rights;
+  for (const EtcdUsers::Permission& permission : role.permissions) {
+    const Range range = range_of(permission);
+    const auto& [key, end] = range;
+    if (key.empty() || (!end.empty() && end != client::unbounded() && end <= key)) continue;
+    const auto kind = static_cast<Permission::Kind>(permission.kind);
+    if (auto& known = rights.try_emplace(range, kind).first->second; known != kind)
+      known = Permission::Kind::kReadWrite;
   }
-  for (const Permission& permission : wanted)
-    KV_RETURN_IF_ERROR(to.role_grant_permission(role.name, permission, call).status());
+  return rights;
+}
+
+// Changes only what differs. `present`: null for a new role.
+Status match_role(const EtcdUsers::Role& role, const EtcdUsers::Role* present, Auth& to, const CallOptions& call) {
+  if (present == nullptr) KV_RETURN_IF_ERROR(to.role_add(role.name, call).status());
+  if (role.name == "root") return {};  // may do everything, whatever it was granted
+  const Rights wanted = rights_in(role), has = present != nullptr ? rights_in(*present) : Rights();
+  const auto stays = [&](const Range& range) {
+    return wanted.contains(range) && has.contains(range) && wanted.at(range) == has.at(range);
+  };
+  std::set<Range> revoked;  // as they are written there
+  if (present != nullptr) {
+    for (const EtcdUsers::Permission& one : present->permissions)
+      if (has.contains(range_of(one)) && !stays(range_of(one))) revoked.emplace(one.key, one.range_end);
+  }
+  for (const auto& [key, end] : revoked)
+    KV_RETURN_IF_ERROR(to.role_revoke_permission(role.name, key, end, call).status());
+  for (const auto& [range, kind] : wanted) {
+    const Permission permission{.kind = kind, .key = range.first, .range_end = range.second};
+    if (!stays(range)) KV_RETURN_IF_ERROR(to.role_grant_permission(role.name, permission, call).status());
+  }
   return {};
 }
 
@@ -104,7 +130,7 @@ Status copy_users(const EtcdUsers& from, const EtcdUsers& present, bool to_etcd,
   for (const EtcdUsers::Role& role : present.roles)
     if (!find_named(from.roles, role.name)) KV_RETURN_IF_ERROR(to.role_delete(role.name, call).status());
   for (const EtcdUsers::Role& role : from.roles)
-    KV_RETURN_IF_ERROR(match_role(role, find_named(present.roles, role.name) != nullptr, to, call));
+    KV_RETURN_IF_ERROR(match_role(role, find_named(present.roles, role.name), to, call));
   for (const EtcdUsers::User& user : from.users) {
     KV_RETURN_IF_ERROR(match_password(user, find_named(present.users, user.name), to_etcd, to, call));
     KV_RETURN_IF_ERROR(match_roles_of(user, to, call));
