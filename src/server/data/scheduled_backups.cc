@@ -242,13 +242,15 @@ Status ScheduledBackups::write_and_check(const std::string& checkpoint, archive:
     Status status = go_on();
     return status.ok() ? (*backup)->read(kPieceBytes, bytes) : status;
   };
-  KV_RETURN_IF_ERROR(place_->write(name, (*backup)->size_bytes(), read));
+  // A write that has failed may have left a file all the same.
+  Status checked = place_->write(name, (*backup)->size_bytes(), read);
   const Status wrong_size(Code::kDataLoss, "the backup " + name.text() + " has another size than what was written");
   uint64_t read_bytes = 0;
-  Status checked = place_->read_checked(name, [&](std::string_view bytes) {
+  const auto count = [&](std::string_view bytes) {
     read_bytes += bytes.size();
     return read_bytes > (*backup)->size_bytes() ? wrong_size : go_on();
-  });
+  };
+  if (checked.ok()) checked = place_->read_checked(name, count);
   if (checked.ok() && read_bytes != (*backup)->size_bytes()) checked = wrong_size;
   // A backup that can't be restored must not be found by someone who needs one.
   if (!checked.ok() && checked.code() != Code::kCanceled) (void)place_->remove(name);
