@@ -116,6 +116,7 @@ void SharedWatches::stop() {
   // The thread has ended, so this one owns its state.
   groups_.clear();
   by_keys_.clear();
+  awaiting_progress_.clear();
   memory_.reset();
 }
 
@@ -276,24 +277,42 @@ void SharedWatches::cancel(const std::shared_ptr<Caller>& caller, int64_t id) {
 
 void SharedWatches::leave(const std::shared_ptr<Caller>& caller) {
   caller->over = true;
+  awaiting_progress_.erase(caller);
   while (!caller->watches.empty()) remove(*caller, caller->watches.begin()->second);
 }
 
-// What every watch of the stream has been told. The cluster is asked how far it is, for the next such question.
+// The cluster is asked how far it is in any case, for the next such question.
 void SharedWatches::tell_progress(const std::shared_ptr<Caller>& caller) {
-  int64_t told = INT64_MAX;
-  bool begins_later = false;  // as in etcd, there is no answer then: its client would resume the watch too early
-  for (const auto& [id, watch] : caller->watches) {
-    begins_later = begins_later || watch->wanted.start_revision() - 1 > newest_;
+  if (!caller->watches.empty()) ask_for_progress();
+  if (!answer_progress(*caller)) awaiting_progress_.insert(caller);
+}
+
+// Reports what every watch of the stream has been told. Clients resume all of them from there, so it must not be less
+// than what one of them has got. False: it is, for now.
+bool SharedWatches::answer_progress(Caller& caller) {
+  int64_t told = INT64_MAX, furthest = 0;
+  for (const auto& [id, watch] : caller.watches) {
+    if (watch->wanted.start_revision() > newest_ + 1) return true;  // as in etcd, there is no answer
     const auto group = groups_.find(watch->group);
     told = std::min(told, group == groups_.end() ? watch->next - 1 : std::max(group->second->told, watch->next - 1));
+    furthest = std::max(furthest, watch->next - 1);
   }
-  if (!caller->watches.empty()) ask_for_progress();
-  if (told == INT64_MAX || told <= 0 || begins_later) return;
+  if (told < furthest) return false;
+  if (told == INT64_MAX || told <= 0) return true;
   WatchResponse response;
   response.mutable_header()->set_revision(told);
   response.set_watch_id(-1);
-  caller->stream->write(response);
+  caller.stream->write(response);
+  return true;
+}
+
+// Once for all responses that wait for the loop.
+void SharedWatches::answer_awaited_progress() {
+  if (awaiting_progress_.empty() || std::exchange(answers_progress_soon_, true)) return;
+  loop_.post([this] {
+    answers_progress_soon_ = false;
+    std::erase_if(awaiting_progress_, [this](const auto& caller) { return answer_progress(*caller); });
+  });
 }
 
 // All groups share one stream, so each of them gets the answer to one request. The pause grows with that work.
@@ -305,7 +324,7 @@ void SharedWatches::ask_for_progress() {
   const auto pause = kProgressPause + kProgressPausePerGroup * static_cast<int64_t>(groups_.size());
   loop_.post_at(std::chrono::steady_clock::now() + pause, [this] {
     progress_pauses_ = false;
-    if (progress_wanted_) ask_for_progress();
+    if (progress_wanted_ || !awaiting_progress_.empty()) ask_for_progress();
   });
 }
 
@@ -352,6 +371,7 @@ void SharedWatches::deliver(uint64_t group_id, const client::WatchResponse& resp
   const auto watches = group.watches;  // one that is too slow leaves
   for (const std::shared_ptr<Watch>& watch : watches) send(watch, response, all);
   if (groups_.contains(group_id)) merge(group);
+  if (response.events.empty()) answer_awaited_progress();
 }
 
 void SharedWatches::send(const std::shared_ptr<Watch>& watch, const client::WatchResponse& response,

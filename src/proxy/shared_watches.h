@@ -58,6 +58,8 @@ class SharedWatches {
   void remove(Caller& caller, std::shared_ptr<Watch> watch);
   void cancel(const std::shared_ptr<Caller>& caller, int64_t id);
   void tell_progress(const std::shared_ptr<Caller>& caller);
+  bool answer_progress(Caller& caller);
+  void answer_awaited_progress();
   void ask_for_progress();
   void refuse(const std::shared_ptr<Caller>& caller, const Status& why);
   void refuse_group(uint64_t group_id, const Status& why);
@@ -81,6 +83,8 @@ class SharedWatches {
   std::optional<DrawnMemory> memory_;  // of all watches
   bool progress_wanted_ = false;       // since the cluster was last asked
   bool progress_pauses_ = false;
+  std::set<std::shared_ptr<Caller>> awaiting_progress_;
+  bool answers_progress_soon_ = false;
   client::Loop loop_{"kvd-proxy-watch"};
 };
 

@@ -135,6 +135,19 @@ class Proxy(unittest.TestCase):
         until(lambda: "events" in stream.result(), what="the event")
         self.assertLessEqual(self.count(member, "grpc_server_msg_received_total", "Watch"), watches + asked + 1)
 
+    def test_progress_is_never_behind_an_event_that_was_sent(self):
+        member = self.member()
+        self.proxy(member)
+        stream = self.stream()
+        for key in "busy", "quiet":
+            stream.send({"create_request": {"key": b64(key)}})
+            stream.result()
+        for _ in range(3):
+            revision = member.put("busy", "")["header"]["revision"]
+            self.assertIn("events", stream.result())
+            stream.send({"progress_request": {}})
+            self.assertEqual(stream.result()["header"]["revision"], revision)
+
     def test_watches_of_the_future_share_a_group_and_stop_no_progress(self):
         member = self.member()
         self.proxy(member)
