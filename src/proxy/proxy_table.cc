@@ -298,9 +298,10 @@ class ClusterProxy final : public Proxy {
       const auto& range = as<etcdserverpb::DeleteRangeRequest>(request);
       return [this, key = range.key(), end = range.range_end()] { cache_.forget(key, end); };
     }
-    // A transaction, a lease or a compaction may change anything.
+    // A transaction, a lease, a compaction, a lock or an election may change anything.
     if (path == "/etcdserverpb.KV/Txn" || path == "/etcdserverpb.KV/Compact" ||
-        path == "/etcdserverpb.Lease/LeaseRevoke")
+        path == "/etcdserverpb.Lease/LeaseRevoke" || path.starts_with("/v3lockpb.") ||
+        (path.starts_with("/v3electionpb.") && !path.ends_with("/Leader")))
       return [this] { cache_.forget_all(); };
     return [] {};
   }
