@@ -94,6 +94,22 @@ class ScheduledBackups(BackupCase):
         self.assertEqual(self.kvctl("snapshot", "list", "--verify", place).returncode, 0)
         self.restore(place)
 
+    def test_damaged_backups_push_no_sound_one_out(self):
+        place = self.path("backups")
+        backups = lambda: sorted(glob.glob(f"{place}/*.backup"))
+        member = self.start("m", "--backup-schedule=every 1s keep 1000", f"--backup-to={place}")
+        until(lambda: len(backups()) >= 3)
+        member.end()
+        *sound, second, newest = backups()
+        for damaged in second, newest:
+            os.truncate(damaged, 100)
+        member.flags += ["--backup-schedule=every 1s keep 2"]
+        until(member.start().serves)
+        until(lambda: not os.path.exists(sound[-1]), what="the end of the last sound one from before")
+        member.end()
+        self.assertGreaterEqual(len([name for name in backups() if name > newest]), 2)
+        self.assertEqual(member.log().count("a backup is damaged"), 2)
+
     def serve(self, handler):
         """Starts a web server, and returns the environment that makes it the endpoint of S3."""
         server = self.enterContext(http.server.HTTPServer(("127.0.0.1", 0), handler))

@@ -21,6 +21,8 @@ namespace {
 
 constexpr int64_t kLookMs = 250;         // how often a member looks whether it leads, and whether a backup is due
 constexpr int64_t kTryAgainMs = 60'000;  // after a failure, or sooner where backups are frequent
+// So many of the newest backups are known to be sound before one is removed. Reading all could mean terabytes.
+constexpr size_t kCheckedBackups = 3;
 constexpr size_t kPieceBytes = 1 << 20;
 constexpr std::chrono::seconds kLastFileTime{2};
 
@@ -175,6 +177,9 @@ Result<archive::Timeline> ScheduledBackups::own_timeline() {
     tenure_.proposed = draw_timeline();
     return Status(Code::kAborted, "another cluster has written to this timeline");
   }
+  decltype(sound_) listed;
+  for (const archive::Stored& one : *stored) listed.insert(sound_.extract(one.name.text()));
+  sound_ = std::move(listed);
   if (stored->empty()) return archive::Timeline();
   return std::move(archive::timelines_of(*stored).front());
 }
@@ -183,8 +188,9 @@ int64_t ScheduledBackups::note_newest(const archive::Timeline& timeline) {
   archiver_->resume(timeline);
   // One from the far future was made by a clock that was wrong.
   const int64_t latest_ms = ports_.clock->wall_ms() + schedule_.interval_ms;
-  const auto newest = std::find_if(timeline.backups.rbegin(), timeline.backups.rend(),
-                                   [&](const archive::Stored& one) { return one.name.time_ms <= latest_ms; });
+  const auto newest = std::find_if(timeline.backups.rbegin(), timeline.backups.rend(), [&](const archive::Stored& one) {
+    return one.name.time_ms <= latest_ms && !is_unsound(one.name);
+  });
   if (newest == timeline.backups.rend()) return 0;
   backup_metrics().last_success.set(static_cast<double>(newest->name.time_ms) / 1000);
   backup_metrics().last_bytes.set(static_cast<double>(newest->bytes));
@@ -203,7 +209,29 @@ Status ScheduledBackups::look(bool extra) {
   const auto after = own_timeline();
   if (!after.ok()) return after.status();
   note_newest(*after);
-  for (const archive::Name& name : after->expired(schedule_.keep, ports_.clock->wall_ms() + schedule_.interval_ms)) {
+  return remove_expired(*after);
+}
+
+bool ScheduledBackups::is_unsound(const archive::Name& name) const {
+  const auto found = sound_.find(name.text());
+  return found != sound_.end() && !found->second;
+}
+
+// Damaged backups must not push sound ones out. Those of an earlier leader were perhaps never checked.
+Status ScheduledBackups::remove_expired(const archive::Timeline& timeline) {
+  const int64_t latest_ms = ports_.clock->wall_ms() + schedule_.interval_ms;
+  size_t sound = 0, unsound = 0;
+  for (auto one = timeline.backups.rbegin(); one != timeline.backups.rend() && sound < schedule_.keep; ++one) {
+    if (one->name.time_ms > latest_ms) continue;
+    if (timeline.backups.size() > schedule_.keep && sound < kCheckedBackups && !sound_.contains(one->name.text())) {
+      const Status checked = read_back(one->name, one->bytes);
+      if (!checked.ok() && checked.code() != Code::kDataLoss && checked.code() != Code::kNotFound) return checked;
+      if (!checked.ok()) log_warning("a backup is damaged", {{"to", schedule_.to}, {"error", checked.text()}});
+      sound_[one->name.text()] = checked.ok();
+    }
+    ++(is_unsound(one->name) ? unsound : sound);
+  }
+  for (const archive::Name& name : timeline.expired(schedule_.keep + unsound, latest_ms)) {
     KV_RETURN_IF_ERROR(go_on());
     KV_RETURN_IF_ERROR(place_->remove(name));
   }
@@ -244,17 +272,21 @@ Status ScheduledBackups::write_and_check(const std::string& checkpoint, archive:
   };
   // A write that has failed may have left a file all the same.
   Status checked = place_->write(name, (*backup)->size_bytes(), read);
-  const Status wrong_size(Code::kDataLoss, "the backup " + name.text() + " has another size than what was written");
-  uint64_t read_bytes = 0;
-  const auto count = [&](std::string_view bytes) {
-    read_bytes += bytes.size();
-    return read_bytes > (*backup)->size_bytes() ? wrong_size : go_on();
-  };
-  if (checked.ok()) checked = place_->read_checked(name, count);
-  if (checked.ok() && read_bytes != (*backup)->size_bytes()) checked = wrong_size;
+  if (checked.ok()) checked = read_back(name, (*backup)->size_bytes());
+  sound_[name.text()] = checked.ok();
   // A backup that can't be restored must not be found by someone who needs one.
   if (!checked.ok() && checked.code() != Code::kCanceled) (void)place_->remove(name);
   return checked;
+}
+
+Status ScheduledBackups::read_back(const archive::Name& name, uint64_t size_bytes) {
+  const Status wrong_size(Code::kDataLoss, "the backup " + name.text() + " has another size than what was written");
+  uint64_t read_bytes = 0;
+  KV_RETURN_IF_ERROR(place_->read_checked(name, [&](std::string_view bytes) {
+    read_bytes += bytes.size();
+    return read_bytes > size_bytes ? wrong_size : go_on();
+  }));
+  return read_bytes == size_bytes ? Status() : wrong_size;
 }
 
 }  // namespace kv::server

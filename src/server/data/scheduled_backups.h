@@ -9,6 +9,7 @@
 #include <condition_variable>
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <memory>
 #include <mutex>
 #include <string>
@@ -73,6 +74,10 @@ class ScheduledBackups {
   Status look(bool extra);
   Status make();
   Status write_and_check(const std::string& checkpoint, archive::Name* name);
+  Status read_back(const archive::Name& name, uint64_t size_bytes);
+  // Whether it is known to be damaged, or could not be checked when it was made.
+  bool is_unsound(const archive::Name& name) const;
+  Status remove_expired(const archive::Timeline& timeline);
   // Aborted if another cluster has written to it; this cluster then leaves it.
   Result<archive::Timeline> own_timeline();
   // Returns the time of the newest backup; 0: there is none.
@@ -85,9 +90,10 @@ class ScheduledBackups {
   Ports ports_;
   std::unique_ptr<archive::Place> place_;
   std::unique_ptr<LogArchiver> archiver_;
-  Tenure tenure_;               // the thread's own, like the next
-  uint32_t left_timeline_ = 0;  // must not be continued after --force-new-cluster
-  std::mutex mutex_;            // guards the next two
+  Tenure tenure_;                      // the thread's own, like the next two
+  std::map<std::string, bool> sound_;  // by name, the backups that this process has read
+  uint32_t left_timeline_ = 0;         // must not be continued after --force-new-cluster
+  std::mutex mutex_;                   // guards the next two
   bool stopping_ = false;
   bool finished_ = false;
   std::condition_variable changed_;
