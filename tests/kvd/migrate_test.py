@@ -9,6 +9,7 @@ import sys
 import tempfile
 import threading
 import unittest
+import unittest.mock
 import urllib.error
 import urllib.request
 
@@ -351,6 +352,18 @@ class Migrate(unittest.TestCase):
         self.assertFalse(reads("gone:a"))
         self.ctl(source, "user", "revoke-role", "moved", "reader", user="root:toor")
         until(lambda: not reads("moved:b") and reads("root:toor"), what="the revoked role")
+
+    def test_rights_are_taken_away_before_others_are_given(self):
+        source, _ = self.start(KVD, "old")
+        for command in "role add r", "user add u:p", "user grant-role u r":
+            self.ctl(source, *command.split())
+        with unittest.mock.patch.dict(os.environ, ETCD_AUDIT_LOG=self.path("audit.log")):
+            target, _, _ = self.follower(source)
+        for command in "user revoke-role u r", "role grant-permission r read secret":
+            self.ctl(source, *command.split())
+        self.assertEqual(self.migrate(source, target, "--cut-over").returncode, 0)
+        until(lambda: all(call in self.log("audit.log") for call in ("UserRevokeRole", "RoleGrantPermission")), seconds=30)
+        self.assertRegex(self.log("audit.log"), "(?s)UserRevokeRole.*RoleGrantPermission")
 
     def test_a_lease_id_that_is_used_again_gets_its_new_ttl(self):
         source, _ = self.start(KVD, "old")

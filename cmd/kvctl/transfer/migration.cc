@@ -48,6 +48,8 @@ Status compacted() {
           "the source has compacted changes that the destination lacks: restore it from a newer backup"};
 }
 
+Status users_changed() { return {Code::kAborted, "users were changed at the last moment"}; }
+
 Status explain_compacted(const Status& status) { return is_compacted(status) ? compacted() : status; }
 
 // Only a backup has the hashes of passwords.
@@ -377,8 +379,7 @@ Status Migration::follow_users() {
   if (users_ && steady_clock::now() - users_looked_ < kLook) return {};
   const auto now = users_version(*from_.auth, call_);
   if (!now.ok()) return now.status();
-  // Another run may make the same changes at the same moment.
-  if ((!users_ || users_->source != *now) && !match_users().ok()) KV_RETURN_IF_ERROR(match_users());
+  if (!users_ || users_->source != *now) KV_RETURN_IF_ERROR(match_users());
   users_looked_ = steady_clock::now();
   return {};
 }
@@ -393,15 +394,16 @@ Status Migration::match_users() {
   for (int pass = 0; pass < kUserPasses; ++pass) {
     const auto before = users_version(*to_.auth, call_);
     if (!before.ok()) return before.status();
-    if (!has_no_users_or_roles(*from_.auth, call_) || !has_no_users_or_roles(*to_.auth, call_))
-      KV_RETURN_IF_ERROR(copy_users(*there, wanted));
+    const bool has_none = has_no_users_or_roles(*from_.auth, call_) && has_no_users_or_roles(*to_.auth, call_);
+    const Status copied = has_none ? Status() : copy_users(wanted);
     const auto after = users_version(*to_.auth, call_);
     if (!after.ok()) return after.status();
     if (*after != *before) continue;
+    KV_RETURN_IF_ERROR(copied);
     users_ = {.source = *there, .destination = *after};
     return {};
   }
-  return {Code::kFailedPrecondition, "the users of the destination keep changing while they are copied"};
+  return {Code::kAborted, "the users of the destination keep changing while they are copied"};
 }
 
 Status Migration::check_users() {
@@ -410,11 +412,11 @@ Status Migration::check_users() {
   if (!here.ok()) return here.status();
   const bool one_is_open = *there && *here && (*there)->enabled != (*here)->enabled;
   if (*there == users_->source && *here == users_->destination && !one_is_open) return {};
-  return {Code::kAborted, "users were changed at the last moment"};
+  return users_changed();
 }
 
-// `wanted`: the source's users at `version`, if they have been read.
-Status Migration::copy_users(const UsersVersion& version, std::optional<server::EtcdUsers>& wanted) {
+// `wanted`: the source's users, if they have been read.
+Status Migration::copy_users(std::optional<server::EtcdUsers>& wanted) {
   if (!wanted) {
     auto read = users_of(*from_.client, options_.folder, call_.stop);
     if (!read.ok()) return read.status();
@@ -422,10 +424,6 @@ Status Migration::copy_users(const UsersVersion& version, std::optional<server::
   }
   const auto present = users_of(*to_.client, options_.folder, call_.stop);
   if (!present.ok()) return present.status();
-  // Backups take long. Another run may have copied newer users meanwhile.
-  const auto now = users_version(*from_.auth, call_);
-  if (!now.ok()) return now.status();
-  if (*now != version) return {Code::kUnavailable, "users of the source were changed while they were copied"};
   return kvctl::copy_users(*wanted, *present, options_.to_etcd, *to_.auth, destination_->change_call());
 }
 
@@ -477,11 +475,11 @@ Result<Migration::CutOver> Migration::finish_closed() {
   if (!still_closed.ok()) return still_closed.status();
   if (!*still_closed) return Status(Code::kAborted, "the source was opened to writes again meanwhile");
   KV_RETURN_IF_ERROR(open_destination());
-  // From now on the destination refuses the changes of other runs. One may have arrived since check_users().
-  if (const auto users = users_version(*to_.auth, call_); users.ok() && *users != users_->destination) {
+  // Until now another run could change the users of the destination, and root those of the closed source.
+  if (check_users() == users_changed()) {
     return Status(
         Code::kDataLoss,
-        "the destination has taken over, but its users were changed at that moment: compare them with the source's");
+        "the destination has taken over, but users were changed at that moment: compare those of both clusters");
   }
   return done;
 }

@@ -82,7 +82,7 @@ class Migration {
   Status check_users();
   Status match_users();
   Status follow_users();
-  Status copy_users(const UsersVersion& version, std::optional<server::EtcdUsers>& wanted);
+  Status copy_users(std::optional<server::EtcdUsers>& wanted);
   Status reopen_source(const Status& why);
   Result<CutOver> finish_closed();
   Status open_destination();

@@ -39,24 +39,34 @@ Rights rights_in(const EtcdUsers::Role& role) {
   return rights;
 }
 
-// Changes only what differs. `present`: null for a new role.
-Status match_role(const EtcdUsers::Role& role, const EtcdUsers::Role* present, Auth& to, const CallOptions& call) {
-  if (present == nullptr) KV_RETURN_IF_ERROR(to.role_add(role.name, call).status());
+// What `role` allows, and `other` does not allow in the same way. `other`: null for a role that does not exist.
+Rights rights_only_in(const EtcdUsers::Role& role, const EtcdUsers::Role* other) {
   if (role.name == "root") return {};  // may do everything, whatever it was granted
-  const Rights wanted = rights_in(role), has = present != nullptr ? rights_in(*present) : Rights();
-  const auto stays = [&](const Range& range) {
-    return wanted.contains(range) && has.contains(range) && wanted.at(range) == has.at(range);
-  };
-  std::set<Range> revoked;  // as they are written there
-  if (present != nullptr) {
-    for (const EtcdUsers::Permission& one : present->permissions)
-      if (has.contains(range_of(one)) && !stays(range_of(one))) revoked.emplace(one.key, one.range_end);
-  }
-  for (const auto& [key, end] : revoked)
-    KV_RETURN_IF_ERROR(to.role_revoke_permission(role.name, key, end, call).status());
-  for (const auto& [range, kind] : wanted) {
+  Rights rights = rights_in(role);
+  const Rights others = other != nullptr ? rights_in(*other) : Rights();
+  std::erase_if(rights,
+                [&](const auto& one) { return others.contains(one.first) && others.at(one.first) == one.second; });
+  return rights;
+}
+
+Status revoke_permissions(const EtcdUsers::Role& present, const EtcdUsers::Role& wanted, Auth& to,
+                          const CallOptions& call) {
+  const Rights unwanted = rights_only_in(present, &wanted);
+  std::set<Range> ranges;  // as they are written there
+  for (const EtcdUsers::Permission& one : present.permissions)
+    if (unwanted.contains(range_of(one))) ranges.emplace(one.key, one.range_end);
+  for (const auto& [key, end] : ranges)
+    KV_RETURN_IF_ERROR(to.role_revoke_permission(present.name, key, end, call).status());
+  return {};
+}
+
+// `present`: null for a new role.
+Status grant_permissions(const EtcdUsers::Role& wanted, const EtcdUsers::Role* present, Auth& to,
+                         const CallOptions& call) {
+  if (present == nullptr) KV_RETURN_IF_ERROR(to.role_add(wanted.name, call).status());
+  for (const auto& [range, kind] : rights_only_in(wanted, present)) {
     const Permission permission{.kind = kind, .key = range.first, .range_end = range.second};
-    if (!stays(range)) KV_RETURN_IF_ERROR(to.role_grant_permission(role.name, permission, call).status());
+    KV_RETURN_IF_ERROR(to.role_grant_permission(wanted.name, permission, call).status());
   }
   return {};
 }
@@ -94,13 +104,17 @@ Status match_password(const EtcdUsers::User& user, const EtcdUsers::User* presen
   return to.user_change_password(user.name, user.password_hash, call).status();
 }
 
-Status match_roles_of(const EtcdUsers::User& user, Auth& to, const CallOptions& call) {
+Status revoke_roles(const EtcdUsers::User& present, const EtcdUsers::User& wanted, Auth& to, const CallOptions& call) {
+  for (const std::string& role : present.roles) {
+    if (std::ranges::count(wanted.roles, role) == 0)
+      KV_RETURN_IF_ERROR(to.user_revoke_role(present.name, role, call).status());
+  }
+  return {};
+}
+
+Status grant_roles(const EtcdUsers::User& user, Auth& to, const CallOptions& call) {
   const auto has = to.user_get(user.name, call);
   if (!has.ok()) return has.status();
-  for (const std::string& role : has->names) {
-    if (std::ranges::count(user.roles, role) == 0)
-      KV_RETURN_IF_ERROR(to.user_revoke_role(user.name, role, call).status());
-  }
   for (const std::string& role : user.roles) {
     if (std::ranges::count(has->names, role) == 0)
       KV_RETURN_IF_ERROR(to.user_grant_role(user.name, role, call).status());
@@ -125,16 +139,20 @@ Result<UsersVersion> users_version(Auth& cluster, const CallOptions& call) {
 
 Status copy_users(const EtcdUsers& from, const EtcdUsers& present, bool to_etcd, Auth& to, const CallOptions& call) {
   if (present.enabled && !from.enabled) KV_RETURN_IF_ERROR(to.disable(call).status());
-  for (const EtcdUsers::User& user : present.users)
-    if (!find_named(from.users, user.name)) KV_RETURN_IF_ERROR(to.user_delete(user.name, call).status());
-  for (const EtcdUsers::Role& role : present.roles)
-    if (!find_named(from.roles, role.name)) KV_RETURN_IF_ERROR(to.role_delete(role.name, call).status());
-  for (const EtcdUsers::Role& role : from.roles)
-    KV_RETURN_IF_ERROR(match_role(role, find_named(present.roles, role.name), to, call));
-  for (const EtcdUsers::User& user : from.users) {
-    KV_RETURN_IF_ERROR(match_password(user, find_named(present.users, user.name), to_etcd, to, call));
-    KV_RETURN_IF_ERROR(match_roles_of(user, to, call));
+  // Everything is taken away before anything is given. So no user has, for a moment, a right that it never had.
+  for (const EtcdUsers::User& user : present.users) {
+    const EtcdUsers::User* const wanted = find_named(from.users, user.name);
+    KV_RETURN_IF_ERROR(wanted ? revoke_roles(user, *wanted, to, call) : to.user_delete(user.name, call).status());
   }
+  for (const EtcdUsers::Role& role : present.roles) {
+    const EtcdUsers::Role* const wanted = find_named(from.roles, role.name);
+    KV_RETURN_IF_ERROR(wanted ? revoke_permissions(role, *wanted, to, call) : to.role_delete(role.name, call).status());
+  }
+  for (const EtcdUsers::User& user : from.users)
+    KV_RETURN_IF_ERROR(match_password(user, find_named(present.users, user.name), to_etcd, to, call));
+  for (const EtcdUsers::Role& role : from.roles)
+    KV_RETURN_IF_ERROR(grant_permissions(role, find_named(present.roles, role.name), to, call));
+  for (const EtcdUsers::User& user : from.users) KV_RETURN_IF_ERROR(grant_roles(user, to, call));
   return !present.enabled && from.enabled ? to.enable(call).status() : Status();
 }
 

@@ -45,8 +45,8 @@ Exit migrate_failed(const Status& status, const MigrateFlags& flags) {
   Exit exit = failed(status);
   if (status.text().find("does not follow") != std::string::npos) {
     exit.hint =
-        "Restore it from a backup of the source: kvctl snapshot restore backup.db --follow ... If it is etcd, add "
-        "--to-etcd.";
+        "Another run may have cut over. If not, restore it from a backup of the source: kvctl snapshot restore "
+        "backup.db --follow ... If it is etcd, add --to-etcd.";
   } else if (flags.to_etcd && status.text().find("not a copy") != std::string::npos) {
     exit.hint = "A client may have written to etcd, or a lease has expired there. Restore it from a new backup.";
   } else if (flags.to_etcd && status == server::errors::corrupt()) {
