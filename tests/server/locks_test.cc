@@ -41,7 +41,7 @@ class LocksTest : public RecipeTest {
   }
   Claim claim(const std::string& name, int64_t lease) { return put_claim_at(*member_, Claim::of(name, lease)); }
   void clean_up(const Claim& claim) {
-    withdraw(*member_, OwnCall(), claim);
+    withdraw(*member_, std::make_shared<OwnCall>(), claim);
     grant();  // is applied after the withdrawal
   }
   Status lock_and_leave(const std::string& name, int64_t lease) {
@@ -265,11 +265,15 @@ TEST_F(LocksOfThree, A_contender_that_gives_up_without_a_quorum_is_withdrawn_lat
 
   members_[1] = members_[2] = nullptr;
   ASSERT_TRUE(eventually([&] { return alone.leader() == 0; }));
-  withdraw(alone, OwnCall(), claim);
+  static MemoryBudget budget(1 << 20);
+  const auto contender = std::make_shared<OwnCall>();
+  contender->memory = &budget;
+  withdraw(alone, contender, claim);
   // This one times out after the withdrawal.
   ASSERT_FALSE(begin(alone, &Member::lease_grant, etcdserverpb::LeaseGrantRequest()).get().status.ok());
+  EXPECT_GT(budget.used(), 0u) << "a withdrawal counts while it waits";
   members_[1] = start(options_[1]);
-  EXPECT_TRUE(eventually([&] { return contenders() == 0; }));
+  EXPECT_TRUE(eventually([&] { return contenders() == 0 && budget.used() == 0; }));
 }
 
 }  // namespace

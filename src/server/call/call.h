@@ -147,6 +147,7 @@ class OwnCall final : public CallContext {
     auto call = std::make_shared<OwnCall>();
     call->identity = other.identity;
     call->peer = other.peer;
+    call->connection = other.connection;
     call->by_member = other.by_member;
     return call;
   }

@@ -52,7 +52,7 @@ void wait_to_lead(Member& member, const CallPtr& call, const std::string& name, 
       [&member, call, name, claim, header, done = std::move(done)](Status status, const ResponseHeader&) mutable {
         CampaignResponse response;
         if (!status.ok()) {
-          if (status.code() != Code::kNotFound) withdraw(member, *call, claim);
+          if (status.code() != Code::kNotFound) withdraw(member, call, claim);
           return done(std::move(status), std::move(response));
         }
         *response.mutable_header() = header;

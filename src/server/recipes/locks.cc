@@ -48,7 +48,7 @@ void contend(Member& member, const CallPtr& call, Claim claim, Done<LockResponse
             [&member, call, claim = mine, done = std::move(done)](Status status, const ResponseHeader& header) mutable {
               if (status.ok()) return done(Status(), locked(claim, header));
               const bool gone = status.code() == Code::kNotFound;
-              if (!gone) withdraw(member, *call, claim);
+              if (!gone) withdraw(member, call, claim);
               done(gone ? Status(Code::kUnknown, "mutex: session is expired") : std::move(status), {});
             });
       });

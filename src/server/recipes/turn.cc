@@ -59,15 +59,28 @@ std::unique_ptr<TxnRequest> withdrawal_of(const Claim& claim) {
   return txn;
 }
 
+// A contender that is gone counts as left behind by its client until it is withdrawn, and so does its memory.
+struct Withdrawal {
+  Withdrawal(CallPtr of, const Claim& what) : call(std::move(of)), claim(what) {
+    constexpr size_t kCopiesOfKey = 12;
+    (void)memory.resize(kCopiesOfKey * claim.key.size());  // without room for this, no new contender has any
+  }
+
+  const CallPtr call;
+  Claim claim;
+  DrawnMemory memory{call->memory, call->client};
+};
+
 // A key that stays keeps the lock from all others, until its lease ends. A withdrawal is harmless when it is repeated.
-void commit_withdrawal(Member& member, const CallPtr& contender, const Claim& claim, int attempts = kWithdrawals) {
-  member.txn(contender, withdrawal_of(claim),
-             [&member, contender, claim, attempts](const Status& status, TxnResponse&&) {
+void commit_withdrawal(Member& member, const CallPtr& caller, const std::shared_ptr<Withdrawal>& what,
+                       int attempts = kWithdrawals) {
+  member.txn(caller, withdrawal_of(what->claim),
+             [&member, caller, what, attempts](const Status& status, TxnResponse&&) {
                if (status.ok() || status == errors::stopped() || attempts == 1) return;
                // Any other refusal is about the contender, who may have lost its rights while it waited.
-               const CallPtr caller =
-                   status.code() == Code::kUnavailable ? OwnCall::on_behalf_of(*contender) : OwnCall::of_member();
-               commit_withdrawal(member, caller, claim, attempts - 1);
+               const CallPtr next =
+                   status.code() == Code::kUnavailable ? OwnCall::on_behalf_of(*caller) : OwnCall::of_member();
+               commit_withdrawal(member, next, what, attempts - 1);
              });
 }
 
@@ -140,7 +153,7 @@ void put_claim(Member& member, CallPtr call, Claim claim, const std::string& val
                                                                                    TxnResponse&& response) mutable {
                claim.written = response.header().revision();
                if (!status.ok()) {
-                 if (claim.written != 0) withdraw(member, *claimant, claim);  // the claimant left meanwhile
+                 if (claim.written != 0) withdraw(member, claimant, claim);  // the claimant left meanwhile
                  return next(std::move(status), {});
                }
                claim.revision = response.responses(1).response_range().kvs(0).create_revision();
@@ -149,13 +162,14 @@ void put_claim(Member& member, CallPtr call, Claim claim, const std::string& val
              });
 }
 
-void withdraw(Member& member, const CallContext& call, const Claim& claim) {
-  const CallPtr contender = OwnCall::on_behalf_of(call);
-  if (claim.revision != 0) return commit_withdrawal(member, contender, claim);
+void withdraw(Member& member, const CallPtr& call, const Claim& claim) {
+  const CallPtr contender = OwnCall::on_behalf_of(*call);
+  const auto what = std::make_shared<Withdrawal>(call, claim);
+  if (claim.revision != 0) return commit_withdrawal(member, contender, what);
   // The answer of a call whose client has left holds no stored data. But this member has applied its write.
-  peek(member, claim.key, [&member, contender, claim = claim](const mvccpb::KeyValue& stored) mutable {
-    claim.revision = stored.create_revision();
-    if (claim.revision != 0) commit_withdrawal(member, contender, claim);
+  peek(member, claim.key, [&member, contender, what](const mvccpb::KeyValue& stored) {
+    what->claim.revision = stored.create_revision();
+    if (what->claim.revision != 0) commit_withdrawal(member, contender, what);
   });
 }
 

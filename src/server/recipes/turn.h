@@ -78,7 +78,7 @@ void put_claim(Member& member, CallPtr call, Claim claim, const std::string& val
 // key stays if another call may have been granted the lock by it:
 // - a later call has written it, and so taken it over;
 // - an earlier call has created it, and it is the oldest key.
-void withdraw(Member& member, const CallContext& call, const Claim& claim);
+void withdraw(Member& member, const CallPtr& call, const Claim& claim);
 
 // The key without its value, from this member's own state, which may be behind. Empty if it is not found there.
 void peek(Member& member, const std::string& key, absl::AnyInvocable<void(const mvccpb::KeyValue&)> next);
