@@ -476,9 +476,12 @@ class LocalMember final : public Member, public MembershipObserver {
   enum class CompactionEnd : uint8_t { kNone, kDone, kFailed };
   std::atomic<CompactionEnd> compaction_end_{CompactionEnd::kNone};  // of the one it asked for; the worker takes it
   SpaceGuard space_;
-  // Outlives the calls, which hold its turns.
-  WriteTurns copy_turns_{[this](size_t copied) { return stopped_ ? 0 : space_.room_for_copies(copied); }};
-  WriteTurns long_turns_{[this](size_t) { return stopped_ ? 0 : SIZE_MAX; }};
+  static constexpr size_t kMaxLongWrites = 128;
+  static constexpr size_t kLongWriteParts = 32;  // what one weighs, in parts of a short transaction
+  // These outlive the calls, which hold their turns.
+  WriteTurns copy_turns_{[this](size_t copied) { return stopped_ ? 0 : space_.room_for_copies(copied); },
+                         kMaxLongWrites};
+  WriteTurns long_turns_{[this](size_t) { return stopped_ ? 0 : kMaxLongWrites * kLongWriteParts; }};
   PendingCalls calls_;
   PeerCalls peer_calls_;
   SharedReads health_reads_{[this](const SharedReads::Done& done) { read_for_health(done); }};

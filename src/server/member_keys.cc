@@ -203,13 +203,16 @@ void LocalMember::end_call(uint64_t number, const Status& why) {
 
 WriteTurns::TurnPtr LocalMember::make_turn(const CallContext& call, const kvdpb::Command& command, size_t most_copied,
                                            Completion& completion) {
+  size_t weight = most_copied;
   if (most_copied == 0) {
     // A migration's changes must keep their order.
-    const bool exempt = command.has_put() || call.by_member || call.at_revision != 0;
-    if (exempt || !command_may_take_long(command.SerializeAsString())) return nullptr;
+    if (command.has_put() || call.by_member || call.at_revision != 0) return nullptr;
+    if (command.has_txn()) weight = std::min(store::count_parts(command.txn()), kLongWriteParts);
+    if (weight < kLongWriteParts && command_may_take_long(command.SerializeAsString())) weight = kLongWriteParts;
+    if (weight == 0) return nullptr;
   }
   WriteTurns& turns = turns_for(most_copied);
-  WriteTurns::TurnPtr turn = turns.make(std::max<size_t>(most_copied, 1));
+  WriteTurns::TurnPtr turn = turns.make(weight);
   completion = [this, &turns, turn, complete = std::move(completion)](Status status,
                                                                       google::protobuf::Message* response) mutable {
     if (status.code() == Code::kUnavailable) turns.keep_until(turn, engine_->commit_index());

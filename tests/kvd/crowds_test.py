@@ -157,7 +157,19 @@ class SlowWrites(OneMember):
         for batch in range(200):
             self.member.call("/v3/kv/txn", {"success": [{"request_put": {"key": b64(f"a/{batch}/{n}")}} for n in range(500)]}, 60)
         all_exist = field(1, b"\x08\1" + field(3, b"a/") + b"\x20\0" + field(64, b"a0"))  # version > 0
-        burst = self.send_unread("/etcdserverpb.KV/Txn", [all_exist + field(2, field(2, field(1, b"k")))] * 4000)
+        self.assertLess(self.burst_and_leave(all_exist)[1], 2000)
+
+    def test_so_does_one_of_short_transactions_that_compare_large_values(self):
+        for number in range(16):
+            self.member.put(f"{number:x}", LARGE, timeout=60)
+        compares = b"".join(field(1, b"\x08\3\x10\3" + field(3, b"%x" % number) + field(7, b"")) for number in range(16))  # value != ""
+        when_it_left, at_last = self.burst_and_leave(compares)
+        self.assertLess(at_last - when_it_left, 750)
+        self.assertLess(at_last, 4000)
+
+    def burst_and_leave(self, compares):
+        """Returns how many of the transactions were applied when their client had left, and in the end."""
+        burst = self.send_unread("/etcdserverpb.KV/Txn", [compares + field(2, field(2, field(1, b"k")))] * 4000)
 
         def applied():
             with contextlib.suppress(Refused, Unreachable):
@@ -166,9 +178,10 @@ class SlowWrites(OneMember):
 
         until(applied, what="the first of them")
         burst.close()
+        when_it_left = until(applied)
         until(self.member.serves, 600)
         self.member.put("after", "them", timeout=60)
-        self.assertLess(applied(), 2000)
+        return when_it_left, applied()
 
 
 class ManyWatches(OneMember):

@@ -48,7 +48,7 @@ void WriteTurns::begin_next() {
     lock.unlock();
     const size_t room = room_(ended);
     lock.lock();
-    if (turns_under_way_ >= kMaxTurns || (under_way_ > 0 && under_way_ >= room)) break;
+    if (turns_under_way_ >= max_turns_ || (under_way_ > 0 && under_way_ >= room)) break;
     TurnPtr turn = waiting_.take_next().lock();
     if (!turn) continue;
     turn->begun = true;

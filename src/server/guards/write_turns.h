@@ -6,7 +6,8 @@
 // case against the quota would raise false alarms. So only as many go as could not fill the space that is left.
 //
 // Writes that may take long (apply/long_commands.h) can't be dropped once they are in the log. A burst of them would
-// keep every member busy for minutes. So only a fixed number go.
+// keep every member busy for minutes. So only a fixed number go. Any transaction may read a large value with each of
+// its parts, so the short ones weigh a little, too.
 #pragma once
 
 #include <absl/functional/any_invocable.h>
@@ -31,11 +32,10 @@ class WriteTurns {
   class Turn;
   using TurnPtr = std::shared_ptr<Turn>;
 
-  // Under way at once, whatever their weight.
-  static constexpr size_t kMaxTurns = 128;
-
-  // `room` tells how much weight may be under way, and is told how much has ended since. One turn is always possible.
-  explicit WriteTurns(std::function<size_t(size_t ended)> room) : room_(std::move(room)) {}
+  // `room` tells how much weight may be under way, and is told how much has ended since. One turn is always possible,
+  // and never more than `max_turns`.
+  explicit WriteTurns(std::function<size_t(size_t ended)> room, size_t max_turns = SIZE_MAX)
+      : room_(std::move(room)), max_turns_(max_turns) {}
 
   TurnPtr make(size_t weight);
   // Calls `begin` when the turn has come: now, or on a thread that ends another one. It may end turns itself. The
@@ -50,6 +50,7 @@ class WriteTurns {
   void begin_next();
 
   const std::function<size_t(size_t)> room_;
+  const size_t max_turns_;
   std::mutex mutex_;                       // guards all below, and the turns' fields
   ByOrigin<std::weak_ptr<Turn>> waiting_;  // a caller stands for a network there, and a connection for a host
   size_t turns_under_way_ = 0;
