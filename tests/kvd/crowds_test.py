@@ -149,6 +149,17 @@ class Crowds(OneMember):
             self.assertIn(b"too many fields", answer.read())
 
 
+class CrowdsOnManyThreads(OneMember):
+    connect, pace, open_watch_streams = Crowds.connect, Crowds.pace, Crowds.open_watch_streams
+    enable_authentication = Crowds.enable_authentication
+
+    def flags(self, directory):
+        return ["--io-threads=8"]
+
+    test_unread_answers_of_one_host_stay_near_the_budget = Crowds.test_unread_answers_of_one_host_stay_near_the_budget
+    test_strangers_give_way_to_a_user = Crowds.test_strangers_give_way_to_a_user
+
+
 class SlowWrites(OneMember):
     def flags(self, directory):
         return ["--max-txn-ops=512"]

@@ -13,6 +13,7 @@
 
 #include "api/call_table.h"
 #include "api/method.h"
+#include "api/net/io/holdings.h"
 #include "api/net/io/left_behind.h"
 #include "api/net/io/parse_thread.h"
 #include "api/net/server.h"
@@ -46,6 +47,7 @@ struct ServerCore {
   std::unordered_map<std::string_view, Method> methods;  // keys point into the rows
   std::atomic<size_t> connections{0};
   MemoryBudget memory;
+  Holdings holdings;
   const std::shared_ptr<LeftBehind> left_behind =
       std::make_shared<LeftBehind>(memory.max(), MemoryBudget::kSmallRequestBytes + options.handler_bytes);
   const size_t max_handshakes;  // the option, or less if the memory budget is small

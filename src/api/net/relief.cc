@@ -16,11 +16,11 @@ namespace {
 
 struct HeldConnection {
   size_t bytes;
-  Connection* connection;
+  Holding* holding;
 
-  Connection* take_heaviest() {
+  Holding* take_heaviest() {
     bytes = 0;
-    return connection;
+    return holding;
   }
 };
 
@@ -37,10 +37,10 @@ struct HeldGroup {
     std::ranges::push_heap(parts, lighter);
   }
   // Call it only while `bytes` is above 0.
-  Connection* take_heaviest() {
+  Holding* take_heaviest() {
     std::ranges::pop_heap(parts, lighter);
     bytes -= parts.back().bytes;
-    Connection* const heaviest = parts.back().take_heaviest();
+    Holding* const heaviest = parts.back().take_heaviest();
     bytes += parts.back().bytes;
     std::ranges::push_heap(parts, lighter);
     return heaviest;
@@ -68,28 +68,63 @@ void Relief::on_timer() {
   if (!std::exchange(was_tight_, tight) && !tight && !refused) return;
   thread_.for_each_member([](TurnMember& member) { static_cast<Connection&>(member).room_may_have_grown(); });
 
-  if ((memory.is_short() || refused) && core_.gate != nullptr && core_.gate->closed()) {
-    close_heaviest("a client that has not logged in", memory.max() / kStrangersPart,
-                   [](const Connection& one) { return one.has_user() ? 0 : one.held_bytes(); });
-  }
-  if (!memory.is_short()) return;
-  const size_t freed = end_overdue();
-  if (!memory.is_short(freed)) return;
-  close_heaviest("the host with the most open requests", memory.max() / 2, &Connection::standing_bytes);
-  close_largest(freed);
-  if (memory.used() > memory.max() + memory.max() / kExcessPart + freed)
-    close_heaviest("the host that holds the most", memory.max(), &Connection::held_bytes);
+  // The other threads need the report before memory is short.
+  if (memory.used() <= memory.max() / 2 && !refused) return report({});
+  report(own_holdings());
+  if (!memory.is_short() && !refused) return;
+  Holdings::Report all = core_.holdings.all(thread_.now_ms());
+  all_ = std::move(all.connections);
+  freed_ = 0;
+  const size_t used = memory.used();
+  take_back(refused, used - std::min(used, all.used_bytes));
+  std::erase_if(all_, [this](const Holding& one) { return one.thread != &thread_; });
+  report(std::exchange(all_, {}));
+}
+
+void Relief::report(std::vector<Holding> own) {
+  core_.holdings.report(thread_, {std::move(own), core_.memory.used(), thread_.now_ms()});
+}
+
+std::vector<Holding> Relief::own_holdings() const {
+  std::vector<Holding> own;
+  const bool is_short = core_.memory.is_short();  // lasting_bytes() looks at every stream
+  thread_.for_each_member([&](TurnMember& member) {
+    const auto& connection = static_cast<const Connection&>(member);
+    const size_t held = connection.held_bytes();
+    own.push_back({.thread = &thread_,
+                   .connection = &member,
+                   .origin = member.origin(),
+                   .held = held,
+                   .of_stranger = connection.has_user() ? 0 : held,
+                   .standing = connection.standing_bytes(),
+                   .lasting = is_short ? connection.lasting_bytes() : 0});
+  });
+  return own;
+}
+
+void Relief::take_back(bool refused, size_t unseen_bytes) {
+  const MemoryBudget& memory = core_.memory;
+  if ((memory.is_short() || refused) && core_.gate != nullptr && core_.gate->closed())
+    close_heaviest("a connection of a client that has not logged in", memory.max() / kStrangersPart,
+                   &Holding::of_stranger);
+  if (!memory.is_short(freed_)) return;
+  end_overdue();
+  if (!memory.is_short(freed_)) return;
+  close_heaviest("a connection of the host with the most open requests", memory.max() / 2, &Holding::standing);
+  close_largest(unseen_bytes);
+  if (memory.used() > memory.max() + memory.max() / kExcessPart + freed_)
+    close_heaviest("a connection of the host that holds the most", memory.max(), &Holding::held);
   close_lasting();
 }
 
 void Relief::close_lasting() {
   const int64_t now_ms = thread_.now_ms();
-  if (now_ms - had_room_ms_ <= kMaxFullMs && now_ms >= strict_until_ms_) return;
+  if (now_ms - had_room_ms_ <= kMaxFullMs && now_ms >= core_.holdings.strict_until_ms) return;
   had_room_ms_ = now_ms;
   const size_t max = core_.memory.max();
-  if (close_heaviest("the host with the most watches, idle connections and stale data", max - 2 * (max / kFullPart),
-                     &Connection::lasting_bytes))
-    strict_until_ms_ = now_ms + kStrictMs;
+  if (close_heaviest("a connection of the host with the most watches, idle connections and stale data",
+                     max - 2 * (max / kFullPart), &Holding::lasting))
+    core_.holdings.strict_until_ms = now_ms + kStrictMs;
 }
 
 void Relief::keep_room_for_answers() {
@@ -102,68 +137,63 @@ void Relief::keep_room_for_answers() {
   answers_.stretch(std::min(2 * largest, core_.memory.extra()));
 }
 
-size_t Relief::end_overdue() {
+void Relief::end_overdue() {
   std::vector<std::pair<size_t, Connection*>> overdue;
   thread_.for_each_member([&](TurnMember& member) {
     auto& connection = static_cast<Connection&>(member);
     if (const size_t bytes = connection.overdue_bytes(); bytes > 0) overdue.emplace_back(bytes, &connection);
   });
   std::sort(overdue.begin(), overdue.end(), std::greater<>());
-  size_t freed = 0;
   for (const auto& [bytes, connection] : overdue) {
-    if (!core_.memory.is_short(freed)) break;
+    if (!core_.memory.is_short(freed_)) break;
     static LogLimit limit;
     if (const auto suppressed = limit.next())
       log_warning("memory for clients is nearly used up: cancelling a large, long-running request",
                   {{"client", connection->peer()}, {"bytes", bytes}, {"suppressed", *suppressed}});
     connection->end_overdue();
-    freed += bytes;
-  }
-  return freed;
-}
-
-void Relief::close_largest(size_t freed) {
-  const MemoryBudget& memory = core_.memory;
-  while (memory.is_short(freed)) {
-    Connection* largest = nullptr;
-    thread_.for_each_member([&](TurnMember& member) {
-      auto& connection = static_cast<Connection&>(member);
-      if (connection.standing_bytes() > (largest == nullptr ? memory.max() / kMostOfAll : largest->standing_bytes()))
-        largest = &connection;
-    });
-    if (largest == nullptr) break;
-    static LogLimit limit;
-    if (const auto suppressed = limit.next())
-      log_warning("memory for clients is nearly used up: closing the connection that holds the most",
-                  {{"client", largest->peer()}, {"bytes", largest->standing_bytes()}, {"suppressed", *suppressed}});
-    largest->abandon();
+    freed_ += bytes;
   }
 }
 
-bool Relief::close_heaviest(const char* who, size_t most_bytes, absl::FunctionRef<size_t(const Connection&)> weight) {
+void Relief::close_largest(size_t unseen_bytes) {
+  std::vector<Holding*> large;
+  for (Holding& one : all_)
+    if (one.standing > core_.memory.max() / kMostOfAll) large.push_back(&one);
+  std::ranges::stable_sort(large, std::greater<>(), &Holding::standing);
+  for (Holding* const one : large)
+    if (core_.memory.is_short(freed_ + unseen_bytes)) close(*one, "the connection that holds the most");
+}
+
+bool Relief::close_heaviest(std::string_view which, size_t most_bytes, size_t Holding::*weight) {
+  size_t bytes = 0;
+  for (const Holding& one : all_) bytes += one.*weight;
+  if (bytes <= most_bytes) return false;
   using Hash = absl::Hash<uint64_t>;  // with IPv6, a client chooses its numbers
   std::unordered_map<uint64_t, std::unordered_map<uint64_t, HeldHost, Hash>, Hash> by_origin;
-  thread_.for_each_member([&](TurnMember& member) {
-    auto& connection = static_cast<Connection&>(member);
-    if (const size_t bytes = weight(connection); bytes > 0)
-      by_origin[member.origin().network][member.origin().host].add({bytes, &connection});
-  });
+  for (Holding& one : all_)
+    if (one.*weight > 0) by_origin[one.origin.network][one.origin.host].add({one.*weight, &one});
   HeldGroup<HeldNetwork> all;
   for (auto& [number, hosts] : by_origin) {
     HeldNetwork network;
     for (auto& [address, host] : hosts) network.add(std::move(host));
     all.add(std::move(network));
   }
-  const size_t before = all.bytes;
-  while (all.bytes > most_bytes / static_cast<size_t>(std::max(core_.options.io_threads, 1))) {
-    Connection& heaviest = *all.take_heaviest();
-    static LogLimit limit;
-    if (const auto suppressed = limit.next())
-      log_warning(std::string("memory for clients is nearly used up: closing a connection of ") + who,
-                  {{"client", heaviest.peer()}, {"bytes", heaviest.held_bytes()}, {"suppressed", *suppressed}});
-    heaviest.abandon();
+  while (all.bytes > most_bytes) close(*all.take_heaviest(), which);
+  return true;
+}
+
+void Relief::close(Holding& one, std::string_view which) {
+  const Holding was = std::exchange(one, {});
+  if (was.thread != &thread_) {
+    freed_ += was.held;
+    return;
   }
-  return all.bytes < before;
+  auto& connection = static_cast<Connection&>(*was.connection);
+  static LogLimit limit;
+  if (const auto suppressed = limit.next())
+    log_warning(std::string("memory for clients is nearly used up: closing ").append(which),
+                {{"client", connection.peer()}, {"bytes", was.held}, {"suppressed", *suppressed}});
+  connection.abandon();
 }
 
 }  // namespace kv::api

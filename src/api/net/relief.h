@@ -8,12 +8,14 @@
 // 4. The hosts that hold most, if the budget is exceeded all the same.
 // 5. The hosts with the most watches, idle connections and stale data, if these keep it full for seconds. For a minute
 //    afterwards they give way at once, so that they can't fill it again.
+//
+// Each I/O thread makes the same choice among the connections of all threads, and closes those that are its own.
 #pragma once
-
-#include <absl/functional/function_ref.h>
 
 #include <cstddef>
 #include <cstdint>
+#include <string_view>
+#include <vector>
 
 #include "api/net/core.h"
 #include "api/net/io/io_thread.h"
@@ -40,8 +42,6 @@ inline bool is_overdue(size_t bytes, int64_t since_ms, int64_t now_ms) {
   return bytes >= kLeastBytes && is_stale(bytes, since_ms, now_ms);
 }
 
-class Connection;
-
 // Serves the connections of one I/O thread, which it must outlive, and runs on that thread.
 class Relief final : private Timer {
  public:
@@ -63,21 +63,28 @@ class Relief final : private Timer {
   void on_timer() override;
   // A long answer has raised the limit while it was made. It needs that room until it has been sent.
   void keep_room_for_answers();
-  // Returns the bytes that will be released when the ends of these streams have been sent.
-  size_t end_overdue();
-  void close_largest(size_t freed);
+  void end_overdue();
+  std::vector<Holding> own_holdings() const;
+  void report(std::vector<Holding> own);
+  // `unseen_bytes`: taken since some thread has looked. Those who hold them may be the ones who must go first.
+  void take_back(bool refused, size_t unseen_bytes);
+  void close_largest(size_t unseen_bytes);
   void close_lasting();
-  // Closes connections until all together weigh no more than this thread's part of `most_bytes`: each time the heaviest
-  // of the heaviest host of the heaviest network. False: none had to go.
-  bool close_heaviest(const char* who, size_t most_bytes, absl::FunctionRef<size_t(const Connection&)> weight);
+  // Closes connections until all together weigh no more than `most_bytes`: each time the heaviest of the heaviest host
+  // of the heaviest network. False: none had to go.
+  bool close_heaviest(std::string_view which, size_t most_bytes, size_t Holding::*weight);
+  // Or leaves it to its thread. It weighs nothing afterwards.
+  void close(Holding& one, std::string_view which);
 
   ServerCore& core_;
   IoThread& thread_;
-  DrawnMemory answers_;          // holds nothing: their connections do
-  int64_t had_room_ms_ = 0;      // when the budget was last not full
-  int64_t strict_until_ms_ = 0;  // see step 5
-  uint64_t refusals_ = 0;        // of the budget, as last seen
+  DrawnMemory answers_;      // holds nothing: their connections do
+  int64_t had_room_ms_ = 0;  // when the budget was last not full
+  uint64_t refusals_ = 0;    // of the budget, as last seen
   bool was_tight_ = false;
+  // During take_back():
+  std::vector<Holding> all_;
+  size_t freed_ = 0;  // what will be released soon, also by other threads
 };
 
 }  // namespace kv::api

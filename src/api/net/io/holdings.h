@@ -1,0 +1,67 @@
+// What each connection of a server holds, as its I/O thread last saw it. A thread can close only its own connections,
+// but it must compare them with those of all threads (relief.h).
+#pragma once
+
+#include <algorithm>
+#include <atomic>
+#include <cstddef>
+#include <cstdint>
+#include <map>
+#include <mutex>
+#include <utility>
+#include <vector>
+
+#include "accept/origin.h"
+
+namespace kv::api {
+
+class IoThread;
+class TurnMember;
+
+// Bytes, as Connection defines them.
+struct Holding {
+  const IoThread* thread = nullptr;
+  TurnMember* connection = nullptr;  // only for that thread, and only until it does something else
+  Origin origin{};
+  size_t held = 0;
+  size_t of_stranger = 0;  // `held`, unless a call has proved a user
+  size_t standing = 0;
+  size_t lasting = 0;
+};
+
+// Any thread.
+class Holdings {
+ public:
+  struct Report {
+    std::vector<Holding> connections{};
+    size_t used_bytes = 0;  // of the whole budget, when the thread looked
+    int64_t at_ms = 0;
+  };
+  void report(const IoThread& thread, Report own) {
+    const std::lock_guard lock(mutex_);
+    reports_[&thread] = std::move(own);
+  }
+
+  // The recent reports as one, with their least `used_bytes`. Every caller gets the connections in the same order, and
+  // so picks the same among equals.
+  Report all(int64_t now_ms) const {
+    constexpr int64_t kRecentMs = 3000;
+    Report all{.used_bytes = SIZE_MAX, .at_ms = now_ms};
+    const std::lock_guard lock(mutex_);
+    for (const auto& [thread, report] : reports_) {
+      if (now_ms - report.at_ms > kRecentMs) continue;
+      all.connections.insert(all.connections.end(), report.connections.begin(), report.connections.end());
+      all.used_bytes = std::min(all.used_bytes, report.used_bytes);
+    }
+    return all;
+  }
+
+  // Until then hoarders give way at once.
+  std::atomic<int64_t> strict_until_ms{0};
+
+ private:
+  mutable std::mutex mutex_;  // guards reports_
+  std::map<const IoThread*, Report> reports_;
+};
+
+}  // namespace kv::api
