@@ -325,6 +325,7 @@ class Migrate(unittest.TestCase):
         source, _ = self.start("etcd", "old")
         for command in "user add root:toor", "user grant-role root root", "role add r", "user add u:p", "user grant-role u r":
             self.ctl(source, *command.split())
+        self.call(source, "auth/role/grant", name="r", perm={"permType": "READ", "range_end": b64("y")})
         target, _, _ = self.follower(source)
         # The last one is added beside the one before it, and does not replace it.
         for kind, key, end in ("READ", "", "a"), ("READ", "k", ""), ("READWRITE", "k", "l"), ("READ", "k", "l"):
@@ -334,8 +335,9 @@ class Migrate(unittest.TestCase):
         cut = self.migrate(source, target, "--cut-over", "--user=root:toor")
         self.assertEqual(cut.returncode, 0, cut.stderr)
         self.ctl(target, "put", "k1", "y", user="u:p")
-        self.ctl(target, "get", "A", user="u:p")
-        self.assertIn("permission denied", self.ctl(target, "get", "b", user="u:p", check=False).stderr)
+        for cluster in source, target:
+            for key in "A", "x1":
+                self.assertIn("permission denied", self.ctl(cluster, "get", key, user="u:p", check=False).stderr)
 
     def test_a_following_cluster_gets_the_changes_of_users(self):
         source, _ = self.start(KVD, "old")

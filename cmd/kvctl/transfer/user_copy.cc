@@ -19,13 +19,10 @@ using server::EtcdUsers;
 using Range = std::pair<std::string, std::string>;
 using Rights = std::map<Range, Permission::Kind>;
 
-// etcd 3.4 accepts the empty key, which no other version does. No key is empty, so the next one means the same.
-Range range_of(const EtcdUsers::Permission& permission) {
-  const bool from_first = permission.key.empty() && !permission.range_end.empty();
-  return {from_first ? std::string(1, '\0') : permission.key, permission.range_end};
-}
+Range range_of(const EtcdUsers::Permission& permission) { return {permission.key, permission.range_end}; }
 
-// etcd may have several permissions for one range, which add up, and some for ranges without any key.
+// etcd may have several permissions for one range, which add up, and some that allow nothing: those of the empty
+// key, or of a range without keys.
 Rights rights_in(const EtcdUsers::Role& role) {
   Rights rights;
   for (const EtcdUsers::Permission& permission : role.permissions) {

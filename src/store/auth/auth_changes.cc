@@ -30,6 +30,7 @@ void derive_rights(const AuthState::Roles& roles, AuthUser* user) {
     const auto role = roles.find(name);
     if (role == roles.end()) continue;
     for (const authpb::Permission& p : role->second->permissions) {
+      if (p.key().empty()) continue;  // only etcd 3.4 accepts it, and there it allows nothing
       if (p.permtype() == authpb::Permission::READ || p.permtype() == authpb::Permission::READWRITE)
         user->readable.add(p.key(), p.range_end());
       if (p.permtype() == authpb::Permission::WRITE || p.permtype() == authpb::Permission::READWRITE)
