@@ -406,7 +406,8 @@ void SharedWatches::send(const std::shared_ptr<Watch>& watch, const client::Watc
 // Another group that is not ahead has everything that the watches of this one still need.
 void SharedWatches::merge(Group& group) {
   Group* const other = find_group(group.keys, group.told + 1, group.id);
-  if (other == nullptr) return;
+  // Only the smaller one moves, or thousands of watches could move thousands of times.
+  if (other == nullptr || other->watches.size() < group.watches.size()) return;
   for (const std::shared_ptr<Watch>& watch : std::exchange(group.watches, {})) {
     watch->group = other->id;
     watch->next = std::max(watch->next, group.told + 1);
@@ -421,7 +422,11 @@ void SharedWatches::end(uint64_t group_id, const client::WatchEnd& why) {
   const auto found = groups_.find(group_id);
   if (found == groups_.end()) return;
   const auto watches = found->second->watches;
-  for (const std::shared_ptr<Watch>& watch : watches) leave_group(watch);
+  const int64_t told = found->second->told;
+  for (const std::shared_ptr<Watch>& watch : watches) {
+    watch->next = std::max(watch->next, told + 1);
+    leave_group(watch);
+  }
   newest_ = std::max(newest_, why.compact_revision);
   for (const std::shared_ptr<Watch>& watch : watches) {
     const auto caller = watch->caller.lock();
