@@ -99,6 +99,25 @@ TEST(AuditLog, Writes_a_line_of_JSON_for_a_call) {
   EXPECT_FALSE(AuditLog::open({.target = folder + "/none/log", .rules = AuditRules::parse("all").value()}).ok());
 }
 
+TEST(AuditLog, Strangers_cannot_fill_the_disk_nor_hide_the_lines_of_users) {
+  const std::string path = testing::TempDir() + "kvd_audit_flood_" + std::to_string(::getpid());
+  {
+    const auto log = AuditLog::open({.target = path, .rules = AuditRules::parse("denied").value()}).value();
+    const auto call = call_for(std::string(1000, 'k'), "");
+    const EndedCall denied{.method = "/x/Y", .deed = Deed::kRead, .call = *call, .code = Code::kUnauthenticated};
+    for (int i = 0; i < 20'000; ++i) log->ended(denied);
+    call->identity = {"alice", 1};
+    log->ended(denied);
+  }
+  EXPECT_LT(std::filesystem::file_size(path), 5u << 20);
+  std::ifstream file(path);
+  std::string before, last;
+  for (std::string line; std::getline(file, line);) before = std::exchange(last, line);
+  EXPECT_GT(Json::parse(before)["missing_lines"], 10'000);
+  EXPECT_EQ(Json::parse(last)["author"], "alice");
+  std::filesystem::remove(path);
+}
+
 TEST(AuditLog, A_line_fits_into_a_datagram_whatever_its_keys_are) {
   const std::string path = testing::TempDir() + "kvd_audit_" + std::to_string(::getpid());
   const std::string key(2000, '\1');

@@ -182,6 +182,15 @@ void AuditLog::begin_line(std::chrono::steady_clock::time_point now) {
   ++waiting_lines_;
 }
 
+bool AuditLog::Allowance::take(size_t bytes, std::chrono::steady_clock::time_point now) {
+  constexpr std::chrono::microseconds kPerByte{250};  // 4 KB a second
+  constexpr auto kAtOnce = 4'000'000 * kPerByte;
+  const auto paid_until = std::max(paid_until_, now) + static_cast<int64_t>(bytes) * kPerByte;
+  if (paid_until > now + kAtOnce) return false;
+  paid_until_ = paid_until;
+  return true;
+}
+
 void AuditLog::ended(const EndedCall& call) {
   if (!options_.rules.want(call)) return;
   thread_local Line line;  // keeps its memory: a line costs no allocation
@@ -195,8 +204,12 @@ void AuditLog::ended(const EndedCall& call) {
   line.add("}\n");
   const std::string_view rest = line.text();
 
+  Allowance* allowance = nullptr;
+  if (call.code != Code::kOk && (!call.described() || call.call.identity.nobody()))
+    allowance = call.deed == Deed::kLogin ? &failed_logins_ : is_denied(call) ? &denied_strangers_ : nullptr;
+
   const std::lock_guard lock(mutex_);
-  if (waiting_.size() + rest.size() > kMaxWaitingBytes) {
+  if (waiting_.size() + rest.size() > kMaxWaitingBytes || (allowance && !allowance->take(rest.size(), call.ended_at))) {
     ++missing_;
     dropped_.add();
     return;

@@ -1,7 +1,8 @@
 // Writes a line of JSON for each call that the rules ask for, to a file or to syslog.
 //
 // Lines wait in memory for a moment and are written together, so that a call costs no system call. If the disk can't
-// keep up, lines are dropped rather than calls delayed; the next line says how many, and a metric counts them.
+// keep up, lines are dropped rather than calls delayed; the next line says how many, and a metric counts them. So are
+// those of strangers beyond an allowance, or a stranger could fill the disk.
 #pragma once
 
 #include <chrono>
@@ -38,6 +39,15 @@ class AuditLog final : public Activity::Watcher {
   void ended(const EndedCall& call) override;
 
  private:
+  // The bytes that a kind of line may take: a token bucket.
+  class Allowance {
+   public:
+    bool take(size_t bytes, std::chrono::steady_clock::time_point now);
+
+   private:
+    std::chrono::steady_clock::time_point paid_until_{};
+  };
+
   explicit AuditLog(Options options);
 
   Status open_file();
@@ -66,6 +76,8 @@ class AuditLog final : public Activity::Watcher {
   std::string waiting_;
   uint64_t waiting_lines_ = 0;
   uint64_t missing_ = 0;  // lines that were dropped and not told of yet
+  Allowance failed_logins_;
+  Allowance denied_strangers_;
   bool stopping_ = false;
   std::string time_text_;
   std::chrono::steady_clock::time_point time_text_ends_;

@@ -11,13 +11,6 @@ constexpr uint32_t bit(Deed deed) { return 1u << static_cast<uint32_t>(deed); }
 constexpr uint32_t kAllDeeds =
     bit(Deed::kRead) | bit(Deed::kWrite) | bit(Deed::kAdmin) | bit(Deed::kLogin) | bit(Deed::kOther);
 
-bool is_denied(const EndedCall& call) {
-  if (call.code == Code::kPermissionDenied || call.code == Code::kUnauthenticated) return true;
-  // Refused before it was worked on: without a token, for example.
-  const bool refused = !call.described() || call.subject().refused;
-  return refused && (call.code == Code::kInvalidArgument || call.code == Code::kFailedPrecondition);
-}
-
 // Whether a key or range has keys with the prefix.
 bool touches(std::string_view prefix, const std::string& key, const std::string& range_end) {
   if (key.starts_with(prefix)) return true;
@@ -34,6 +27,13 @@ bool within(std::string_view prefix, const std::string& key, const std::string& 
 }
 
 }  // namespace
+
+bool is_denied(const EndedCall& call) {
+  if (call.code == Code::kPermissionDenied || call.code == Code::kUnauthenticated) return true;
+  // Refused before it was worked on: without a token, for example.
+  const bool refused = !call.described() || call.subject().refused;
+  return refused && (call.code == Code::kInvalidArgument || call.code == Code::kFailedPrecondition);
+}
 
 Result<AuditRules> AuditRules::parse(std::string_view text) {
   AuditRules rules;

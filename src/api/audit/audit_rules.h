@@ -16,6 +16,9 @@
 
 namespace kv::api {
 
+// What the rule `denied` asks for.
+bool is_denied(const EndedCall& call);
+
 class AuditRules {
  public:
   static constexpr std::string_view kDefault = "write,admin,login,denied";
