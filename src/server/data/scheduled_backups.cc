@@ -204,10 +204,14 @@ Status ScheduledBackups::look(bool extra) {
   tenure_.next_ms = note_newest(*before) + schedule_.interval_ms;
   const int64_t now_ms = ports_.clock->wall_ms();
   if (!extra && now_ms < tenure_.next_ms) return {};
-  KV_RETURN_IF_ERROR(make());
+  const auto made = make();
+  if (!made.ok()) return made.status();
   tenure_.next_ms = now_ms / 1000 * 1000 + schedule_.interval_ms;
   const auto after = own_timeline();
   if (!after.ok()) return after.status();
+  // The log is archived from a listed backup on.
+  if (std::ranges::none_of(after->backups, [&](const archive::Stored& one) { return one.name.text() == made->text(); }))
+    return {Code::kUnavailable, "the backup " + made->text() + " was written, but is not listed"};
   note_newest(*after);
   return remove_expired(*after);
 }
@@ -238,7 +242,7 @@ Status ScheduledBackups::remove_expired(const archive::Timeline& timeline) {
   return {};
 }
 
-Status ScheduledBackups::make() {
+Result<archive::Name> ScheduledBackups::make() {
   const Stopwatch watch;
   KV_RETURN_IF_ERROR(make_private_directory(ports_.directory));
   const std::string checkpoint = ports_.directory + "/scheduled";
@@ -252,7 +256,7 @@ Status ScheduledBackups::make() {
   backup_metrics().seconds.observe(watch.seconds());
   log_info("scheduled backup made",
            {{"to", schedule_.to}, {"name", name.text()}, {"took_ms", static_cast<int64_t>(watch.seconds() * 1000)}});
-  return {};
+  return name;
 }
 
 Status ScheduledBackups::write_and_check(const std::string& checkpoint, archive::Name* named) {

@@ -72,7 +72,7 @@ class ScheduledBackups {
   void propose_timeline();
   // Makes a backup if it is time for one, or if `extra`.
   Status look(bool extra);
-  Status make();
+  Result<archive::Name> make();
   Status write_and_check(const std::string& checkpoint, archive::Name* name);
   Status read_back(const archive::Name& name, uint64_t size_bytes);
   // Whether it is known to be damaged, or could not be checked when it was made.
