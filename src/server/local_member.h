@@ -297,10 +297,9 @@ class LocalMember final : public Member, public MembershipObserver {
   // Calls `then` with the status of `check`, which reads the keys of a lease: at once, or on a thread for long reads if
   // the lease has had many keys.
   void check_lease(const CallPtr& call, std::function<Status()> check, absl::AnyInvocable<void(Status)> then);
-  // By this member's own state, which may be behind. False also if that takes long to find out.
-  bool seems_permitted_to_keep_alive(const CallContext& call, int64_t id) const;
-  void permit_to_keep_alive(const CallPtr& call, int64_t id, absl::AnyInvocable<void(Status)> then);
-  void keep_alive(CallPtr call, std::unique_ptr<LeaseKeepAliveRequest> request, Done<LeaseKeepAliveResponse> done);
+  void keep_alive_after_barrier(CallPtr call, int64_t id, Done<LeaseKeepAliveResponse> done);
+  // `checked_at`: the revision of the rights that permit it, unless they are known to be new enough.
+  void keep_alive(CallPtr call, int64_t id, std::optional<uint64_t> checked_at, Done<LeaseKeepAliveResponse> done);
   // Asks the leader, and checks no rights. The answer has no keys.
   void time_to_live(CallPtr call, int64_t id, Done<LeaseTimeToLiveResponse> done);
   // Adds the keys to what the leader has answered, and checks the caller's rights.

@@ -2,7 +2,6 @@
 #include <absl/cleanup/cleanup.h>
 
 #include <algorithm>
-#include <atomic>
 
 #include "server/call/long_answer.h"
 #include "server/local_member.h"
@@ -34,34 +33,6 @@ kvdpb::WatchersResponse watchers_of(const store::WatchHub& hub, int64_t limit) {
   return response;
 }
 
-// Answers a keep-alive when both the renewal and the check of its rights are over, on any threads.
-class CheckedKeepAlive {
- public:
-  explicit CheckedKeepAlive(Done<etcdserverpb::LeaseKeepAliveResponse> done) : done_(std::move(done)) {}
-
-  void checked(Status status) {
-    check_ = std::move(status);
-    end_one();
-  }
-  void renewed(Status status, etcdserverpb::LeaseKeepAliveResponse&& response) {
-    renewal_ = std::move(status);
-    response_ = std::move(response);
-    end_one();
-  }
-
- private:
-  void end_one() {
-    if (--open_ > 0) return;
-    if (!check_.ok()) return done_(std::move(check_), {});
-    done_(std::move(renewal_), std::move(response_));
-  }
-
-  Done<etcdserverpb::LeaseKeepAliveResponse> done_;
-  Status check_, renewal_;
-  etcdserverpb::LeaseKeepAliveResponse response_;
-  std::atomic<int> open_{2};
-};
-
 }  // namespace
 
 size_t LocalMember::max_leases(const CallContext& call) {
@@ -85,41 +56,35 @@ void LocalMember::lease_revoke(CallPtr call, std::unique_ptr<LeaseRevokeRequest>
 
 void LocalMember::lease_keep_alive(CallPtr call, std::unique_ptr<LeaseKeepAliveRequest> request,
                                    Done<LeaseKeepAliveResponse> done) {
-  if (is_open_to_all() || call->by_member) return keep_alive(std::move(call), std::move(request), std::move(done));
-  // The check waits for all writes before it, and another user can make those slow. The lease must not expire
-  // meanwhile. So it is renewed at once if this member's own state permits it, and only the answer waits.
-  if (seems_permitted_to_keep_alive(*call, request->id())) {
-    const auto both = std::make_shared<CheckedKeepAlive>(std::move(done));
-    permit_to_keep_alive(call, request->id(), [both](Status status) { both->checked(std::move(status)); });
-    return keep_alive(std::move(call), std::move(request), [both](Status status, LeaseKeepAliveResponse&& response) {
-      both->renewed(std::move(status), std::move(response));
-    });
-  }
+  // Keeping a lease alive keeps the keys on it. A stream can outlast the caller's rights, so each request is checked,
+  // with rights that are at least as new as the request.
   const int64_t id = request->id();
-  permit_to_keep_alive(call, id,
-                       [this, call, request = std::move(request), done = std::move(done)](Status status) mutable {
-                         if (!status.ok()) return done(std::move(status), {});
-                         keep_alive(std::move(call), std::move(request), std::move(done));
-                       });
+  if (is_open_to_all() || call->by_member) return keep_alive(std::move(call), id, std::nullopt, std::move(done));
+  const auto who = authorizer_->who(*call);
+  if (!who.ok() || !trusts_own_state()) return keep_alive_after_barrier(std::move(call), id, std::move(done));
+  // A read barrier waits for all writes before it, and another user can make those slow. The lease must not expire
+  // meanwhile. So this member's own rights are asked, and the leader's answer tells whether they are the newest.
+  const std::shared_ptr<const store::AuthState> auth = store_->auth();
+  check_lease(
+      call, [this, auth, who = *who, id] { return rights_of(*auth, who).permit_to_write_lease(id); },
+      [this, call, id, revision = auth->revision(), done = std::move(done)](const Status& status) mutable {
+        if (!status.ok()) return keep_alive_after_barrier(std::move(call), id, std::move(done));
+        keep_alive(std::move(call), id, revision, std::move(done));
+      });
 }
 
-bool LocalMember::seems_permitted_to_keep_alive(const CallContext& call, int64_t id) const {
-  if (!trusts_own_state()) return false;
-  const auto who = authorizer_->who(call);
-  const store::SkipLimit limit;
-  return who.ok() && rights_of(*store_->auth(), *who).permit_to_write_lease(id).ok() && !limit.reached();
-}
-
-// Keeping a lease alive keeps the keys on it. A stream can outlast the caller's rights, so each request is checked,
-// with rights that are at least as new as the request.
-void LocalMember::permit_to_keep_alive(const CallPtr& call, int64_t id, absl::AnyInvocable<void(Status)> then) {
-  engine_->read_for(*call, [this, call, id, then = std::move(then)](const Status& ready) mutable {
-    if (!ready.ok()) return then(ready);
-    if (call->cancelled()) return then(errors::canceled());
+void LocalMember::keep_alive_after_barrier(CallPtr call, int64_t id, Done<LeaseKeepAliveResponse> done) {
+  CallContext& context = *call;
+  engine_->read_for(context, [this, call = std::move(call), id, done = std::move(done)](const Status& ready) mutable {
+    if (!ready.ok()) return done(ready, {});
+    if (call->cancelled()) return done(errors::canceled(), {});
     const auto who = authorizer_->who(*call);
-    if (!who.ok()) return then(who.status());
+    if (!who.ok()) return done(who.status(), {});
     auto may_write = [this, who = *who, id] { return rights_of(*store_->auth(), who).permit_to_write_lease(id); };
-    check_lease(call, std::move(may_write), std::move(then));
+    check_lease(call, std::move(may_write), [this, call, id, done = std::move(done)](Status status) mutable {
+      if (!status.ok()) return done(std::move(status), {});
+      keep_alive(std::move(call), id, std::nullopt, std::move(done));
+    });
   });
 }
 
@@ -136,17 +101,20 @@ void LocalMember::check_lease(const CallPtr& call, std::function<Status()> check
   });
 }
 
-void LocalMember::keep_alive(CallPtr call, std::unique_ptr<LeaseKeepAliveRequest> request,
+void LocalMember::keep_alive(CallPtr call, int64_t id, std::optional<uint64_t> checked_at,
                              Done<LeaseKeepAliveResponse> done) {
   // As in etcd, the header shows the state before the lease was found alive. So a lease that is revoked in one revision
   // is never reported as kept alive in a later one.
   ResponseHeader header;
   fill(&header);
   kvdpb::PeerRequest question;
-  question.mutable_lease_keep_alive()->set_id(request->id());
-  ask_leader(std::move(call), std::move(question),
-             [this, header, done = std::move(done)](Status status, kvdpb::PeerResponse&& answer) mutable {
+  question.mutable_lease_keep_alive()->set_id(id);
+  ask_leader(call, std::move(question),
+             [this, call, id, checked_at, header, done = std::move(done)](Status status,
+                                                                          kvdpb::PeerResponse&& answer) mutable {
                if (alarms_.closed_by_migration()) return done(errors::moved(), {});
+               if (status.ok() && checked_at && *checked_at != answer.auth_revision())
+                 return keep_alive_after_barrier(std::move(call), id, std::move(done));
                *answer.mutable_lease_keep_alive()->mutable_header() = header;
                done(std::move(status), std::move(*answer.mutable_lease_keep_alive()));
              });

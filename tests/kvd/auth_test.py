@@ -447,7 +447,7 @@ class MembersBehind(unittest.TestCase):
         valve.opened.set()
         self.assertEqual(early.getresponse().status, 200)
 
-    def test_a_keep_alive_counts_while_its_answer_waits_for_the_newest_rights(self):
+    def test_a_keep_alive_waits_for_no_write_and_is_judged_by_the_newest_rights(self):
         def keep_alive(token):
             connection = self.enterContext(contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.late.client, timeout=60)))
             connection.request("POST", "/v3/lease/keepalive", json.dumps({"ID": 7}), {"Authorization": token})
@@ -468,6 +468,16 @@ class MembersBehind(unittest.TestCase):
         until(lambda: renewals() > before, seconds=50, what="a renewal")
         valve.opened.set()
         self.assertIn(b'"600"', waiting.getresponse().read())
+
+        valve.opened.clear()
+        change = urllib.request.Request(f"http://127.0.0.1:{self.others[0].client}/v3/auth/user/changepw",
+                                        json.dumps({"name": "root", "password": PASSWORD + "2"}).encode(), {"Authorization": root})
+        urllib.request.urlopen(change, timeout=60).close()
+        before = renewals()
+        waiting = keep_alive(root)
+        until(lambda: renewals() > before, seconds=50, what="a renewal by old rights")
+        valve.opened.set()
+        self.assertNotIn(b'"600"', waiting.getresponse().read())
 
     def test_a_new_member_is_still_new_after_a_restart_on_the_way(self):
         valve = self.stall_late_member()

@@ -152,7 +152,7 @@ void LeaseCalls::keep_alive(QuestionPtr question, int64_t now_ms, Work* work) {
     case Lessor::Renewal::kRenewed:
       answered->set_ttl(lessor_.remaining(id, now_ms)->ttl_s);
       renewals().add();
-      [[fallthrough]];
+      return work->answer.push_back({std::move(question), Status(), std::move(response), /*renewed_here=*/true});
     case Lessor::Renewal::kUnknown: return work->answer.push_back({std::move(question), Status(), std::move(response)});
     case Lessor::Renewal::kMustClear: to_clear_.push_back(id); break;
     case Lessor::Renewal::kExpiring: break;

@@ -63,6 +63,7 @@ class LeaseCalls {
     QuestionPtr question;
     Status status;
     kvdpb::PeerResponse response;
+    bool renewed_here = false;  // this member leads, and has applied all that was committed before the keep-alive
   };
 
   struct Work {

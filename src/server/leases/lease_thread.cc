@@ -86,8 +86,10 @@ void LeaseThread::carry_out(Work&& work) {
   for (QuestionPtr& question : work.confirm) confirm(std::move(question));
   for (auto& [leader, question] : work.ask) ask_leader(leader, std::move(question));
   for (LeaseCalls::Answer& answer : work.add_keys) add_keys(std::move(answer));
-  for (LeaseCalls::Answer& answer : work.answer)
+  for (LeaseCalls::Answer& answer : work.answer) {
+    if (answer.renewed_here) answer.response.set_auth_revision(ports_.store->auth()->revision());
     answer.question->done(std::move(answer.status), std::move(answer.response));
+  }
 }
 
 void LeaseThread::confirm(QuestionPtr question) {
