@@ -480,7 +480,7 @@ class LocalMember final : public Member, public MembershipObserver {
   // These outlive the calls, which hold their turns.
   WriteTurns copy_turns_{[this](size_t copied) { return stopped_ ? 0 : space_.room_for_copies(copied); },
                          kMaxLongWrites};
-  WriteTurns long_turns_{[this](size_t) { return stopped_ ? 0 : kMaxLongWrites * kLongWriteParts; }};
+  WriteTurns long_turns_{kMaxLongWrites * kLongWriteParts};
   PendingCalls calls_;
   PeerCalls peer_calls_;
   SharedReads health_reads_{[this](const SharedReads::Done& done) { read_for_health(done); }};

@@ -79,7 +79,7 @@ CallPtr call_from(std::string peer, uint64_t connection, std::string user = "") 
 }
 
 TEST(WriteTurns, Begin_in_order_when_there_is_room) {
-  WriteTurns turns([](size_t) { return 10; });
+  WriteTurns turns(10);
   std::string begun;
   std::map<char, WriteTurns::TurnPtr> all;
   for (const char name : std::string("abcde"))

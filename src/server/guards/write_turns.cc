@@ -17,6 +17,7 @@ class WriteTurns::Turn {
       --turns.turns_under_way_;
       turns.under_way_ -= weight;
       turns.ended_ += weight;
+      if (turns.waiting_.empty()) return;
     }
     turns.begin_next();
   }
@@ -30,13 +31,22 @@ class WriteTurns::Turn {
 WriteTurns::TurnPtr WriteTurns::make(size_t weight) { return std::make_shared<Turn>(*this, weight); }
 
 void WriteTurns::line_up(const CallContext& call, const TurnPtr& turn, absl::AnyInvocable<void()> begin) {
-  const uint64_t caller = Caller(call).number();
-  {
-    const std::lock_guard lock(mutex_);
-    turn->begin = std::move(begin);
-    waiting_.add({.network = caller, .host = call.connection}, turn);
+  std::unique_lock lock(mutex_);
+  if (under_way_ < fixed_room_ && waiting_.empty() && !beginning_) {
+    count_as_begun(*turn);
+    lock.unlock();
+    return begin();
   }
+  turn->begin = std::move(begin);
+  waiting_.add({.network = Caller(call).number(), .host = call.connection}, turn);
+  lock.unlock();
   begin_next();
+}
+
+void WriteTurns::count_as_begun(Turn& turn) {
+  turn.begun = true;
+  ++turns_under_way_;
+  under_way_ += turn.weight;
 }
 
 // One thread at a time, in a loop: a turn that ends at once must not begin the next one by recursion.
@@ -51,9 +61,7 @@ void WriteTurns::begin_next() {
     if (turns_under_way_ >= max_turns_ || (under_way_ > 0 && under_way_ >= room)) break;
     TurnPtr turn = waiting_.take_next().lock();
     if (!turn) continue;
-    turn->begun = true;
-    ++turns_under_way_;
-    under_way_ += turn->weight;
+    count_as_begun(*turn);
     lock.unlock();
     std::exchange(turn->begin, nullptr)();
     turn.reset();

@@ -36,6 +36,8 @@ class WriteTurns {
   // and never more than `max_turns`.
   explicit WriteTurns(std::function<size_t(size_t ended)> room, size_t max_turns = SIZE_MAX)
       : room_(std::move(room)), max_turns_(max_turns) {}
+  // The same with a room that never changes. A turn that need not wait then costs less.
+  explicit WriteTurns(size_t room) : room_([room](size_t) { return room; }), fixed_room_(room) {}
 
   TurnPtr make(size_t weight);
   // Calls `begin` when the turn has come: now, or on a thread that ends another one. It may end turns itself. The
@@ -47,10 +49,12 @@ class WriteTurns {
   void applied(uint64_t index);
 
  private:
+  void count_as_begun(Turn& turn);  // with the mutex held
   void begin_next();
 
   const std::function<size_t(size_t)> room_;
-  const size_t max_turns_;
+  const size_t max_turns_ = SIZE_MAX;
+  const size_t fixed_room_ = 0;
   std::mutex mutex_;                       // guards all below, and the turns' fields
   ByOrigin<std::weak_ptr<Turn>> waiting_;  // a caller stands for a network there, and a connection for a host
   size_t turns_under_way_ = 0;
