@@ -291,13 +291,15 @@ void SharedWatches::tell_progress(const std::shared_ptr<Caller>& caller) {
 // than what one of them has got. False: it is, for now.
 bool SharedWatches::answer_progress(Caller& caller) {
   int64_t told = INT64_MAX, furthest = 0;
+  bool reads_slowly = false;
   for (const auto& [id, watch] : caller.watches) {
     if (watch->wanted.start_revision() > newest_ + 1) return true;  // as in etcd, there is no answer
     const auto group = groups_.find(watch->group);
     told = std::min(told, group == groups_.end() ? watch->next - 1 : std::max(group->second->told, watch->next - 1));
     furthest = std::max(furthest, watch->next - 1);
+    reads_slowly = reads_slowly || group == groups_.end();
   }
-  if (told < furthest) return false;
+  if (told < furthest) return reads_slowly;  // such a client gets no answer: it may never catch up
   if (told == INT64_MAX || told <= 0) return true;
   WatchResponse response;
   response.mutable_header()->set_revision(told);
@@ -422,11 +424,8 @@ void SharedWatches::end(uint64_t group_id, const client::WatchEnd& why) {
   const auto found = groups_.find(group_id);
   if (found == groups_.end()) return;
   const auto watches = found->second->watches;
-  const int64_t told = found->second->told;
-  for (const std::shared_ptr<Watch>& watch : watches) {
-    watch->next = std::max(watch->next, told + 1);
-    leave_group(watch);
-  }
+  // What the group was told does not count here: etcd 3.4 reports progress for a watch that it then ends as compacted.
+  for (const std::shared_ptr<Watch>& watch : watches) leave_group(watch);
   newest_ = std::max(newest_, why.compact_revision);
   for (const std::shared_ptr<Watch>& watch : watches) {
     const auto caller = watch->caller.lock();

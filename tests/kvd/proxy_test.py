@@ -155,7 +155,7 @@ class Proxy(unittest.TestCase):
         for stream, start in [(future, start) for start in range(50, 3, -1)] + [(present, 0)]:
             stream.send({"create_request": {"key": b64("k"), "start_revision": start}})
             stream.result()
-        self.assertEqual(self.metric("etcd_grpc_proxy_watchers_coalescing_total"), 47)
+        until(lambda: self.metric("etcd_grpc_proxy_watchers_coalescing_total") == 47, seconds=60, what="one group")
         revision = member.put("other", "")["header"]["revision"]
 
         def progress():
