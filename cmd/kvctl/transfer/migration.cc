@@ -433,7 +433,7 @@ Result<Migration::CutOver> Migration::cut_over() {
   // Once more, because the source may have been restored to an earlier state since this run began.
   KV_RETURN_IF_ERROR(explain_compacted(compare_keys(*from_.client, *to_.client, revision(), call_)));
   for (const int64_t id : std::set(leases_)) KV_RETURN_IF_ERROR(match_ttl(id));
-  if (!users_ || !users_->source || !check_users().ok()) KV_RETURN_IF_ERROR(match_users());
+  KV_RETURN_IF_ERROR(match_users());
   // That may have taken a while.
   looked_ = {};
   do KV_RETURN_IF_ERROR(step());
