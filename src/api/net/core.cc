@@ -38,7 +38,7 @@ ServerCore::ServerCore(ServerOptions o, const CallTable& table, std::vector<Rout
   for (const auto& row : table.rows()) methods.emplace(row->path, method_of(*row, options.slow_unary_ms));
 }
 
-ServerCore::~ServerCore() = default;
+ServerCore::~ServerCore() { show_memory(0); }
 
 bool ServerCore::has_service(std::string_view path) const {
   const std::string_view service = path.substr(0, path.rfind('/') + 1);  // "/package.Service/"
@@ -46,6 +46,12 @@ bool ServerCore::has_service(std::string_view path) const {
     if (known.starts_with(service)) return true;
   }
   return false;
+}
+
+void ServerCore::show_memory(size_t bytes) {
+  static Gauge& gauge =
+      Metrics::global().gauge("kvd_client_memory_bytes", "Memory that is held for all clients together.");
+  gauge.add(static_cast<double>(bytes) - static_cast<double>(shown_bytes_.exchange(bytes)));
 }
 
 void ServerCore::connection_opened() {

@@ -35,6 +35,8 @@ struct ServerCore {
   }
   bool has_service(std::string_view path) const;
 
+  // Sets this server's part of a gauge that counts all servers of the process.
+  void show_memory(size_t bytes);
   void connection_opened();
   void connection_closed();
   // Waits until the last connection has closed, but at most `timeout_ms`.
@@ -54,6 +56,7 @@ struct ServerCore {
   ParseThread parser;
 
  private:
+  std::atomic<size_t> shown_bytes_{0};
   std::mutex mutex_;  // only for the wait
   std::condition_variable last_closed_;
 };

@@ -9,7 +9,6 @@
 #include "api/net/connection.h"
 #include "base/log.h"
 #include "base/log_limit.h"
-#include "base/metrics.h"
 
 namespace kv::api {
 namespace {
@@ -56,9 +55,7 @@ void Relief::on_timer() {
   thread_.timers().set(*this, thread_.now_ms() + (memory.used() > memory.max() / 2 ? kEveryMsWhenHalfUsed : kEveryMs));
   keep_room_for_answers();
   memory.relax(thread_.now_ms());
-  static Gauge& held =
-      Metrics::global().gauge("kvd_client_memory_bytes", "Memory that is held for all clients together.");
-  held.set(static_cast<double>(memory.used()));
+  core_.show_memory(memory.used());
   if (memory.used() < memory.max() - memory.max() / kFullPart) had_room_ms_ = thread_.now_ms();
   const size_t most = core_.options.max_queued_bytes;
   // While connections have less than their full share, one may have to wait until another releases memory.
