@@ -126,8 +126,8 @@ TEST(WriteTurns, Many_connections_give_a_user_or_a_network_no_more_turns) {
 
 TEST(WriteTurns, Only_so_many_begin_however_much_room_there_is) {
   WriteTurns turns([](size_t) { return SIZE_MAX; }, 128);
+  size_t begun = 0;  // outlives the turns: those that wait begin as the others end
   std::vector<WriteTurns::TurnPtr> all(1000);
-  size_t begun = 0;
   for (auto& turn : all) turns.line_up(*call_from("192.0.2.1:1", 1), turn = turns.make(1), [&] { ++begun; });
   EXPECT_EQ(begun, 128);
   all.front().reset();
