@@ -74,7 +74,7 @@ CallPtr call_from(std::string peer, uint64_t connection, std::string user = "") 
   const auto call = OwnCall::of_member();
   call->peer = std::move(peer);
   call->connection = connection;
-  call->identity.user = std::move(user);
+  if (!user.empty()) call->identity = {.user = std::move(user), .revision = 1};
   return call;
 }
 
@@ -116,7 +116,7 @@ TEST(WriteTurns, Many_connections_give_a_user_or_a_network_no_more_turns) {
       const auto number = static_cast<uint64_t>(name);
       const std::string who = name == 'X' ? "1" : "2", each = std::to_string(number);
       const CallPtr call = with_users ? call_from("10.0." + each + ".1:1", number, who)
-                                      : call_from("10.0." + who + "." + each + ":1", number);
+                                      : call_from("[2001:db8:" + who + "::" + each + "]:1", number);
       turns.line_up(*call, all[name] = turns.make(1), [&, name] { begun += name; });
     }
     for (int i = 0; i < 4; ++i) all.erase(begun.back());
