@@ -16,7 +16,7 @@ using etcdserverpb::WatchCreateRequest;
 using etcdserverpb::WatchResponse;
 
 constexpr size_t kQueuedBytesMax = 4 << 20;
-// Only so many of the oldest groups with equal keys are asked to take a watch. A client can make thousands.
+// A client can make thousands of groups with equal keys, so a search looks only at the oldest.
 constexpr size_t kGroupsAsked = 32;
 constexpr std::chrono::milliseconds kProgressPause{100};
 constexpr std::chrono::microseconds kProgressPausePerGroup{100};
@@ -293,7 +293,7 @@ bool SharedWatches::answer_progress(Caller& caller) {
   int64_t told = INT64_MAX, furthest = 0;
   bool reads_slowly = false;
   for (const auto& [id, watch] : caller.watches) {
-    if (watch->wanted.start_revision() > newest_ + 1) return true;  // as in etcd, there is no answer
+    if (watch->wanted.start_revision() > newest_ + 1) return true;  // a member gives no answer either
     const auto group = groups_.find(watch->group);
     told = std::min(told, group == groups_.end() ? watch->next - 1 : std::max(group->second->told, watch->next - 1));
     furthest = std::max(furthest, watch->next - 1);

@@ -475,7 +475,7 @@ Result<Migration::CutOver> Migration::finish_closed() {
   if (!still_closed.ok()) return still_closed.status();
   if (!*still_closed) return Status(Code::kAborted, "the source was opened to writes again meanwhile");
   KV_RETURN_IF_ERROR(open_destination());
-  // Until now another run could change the users of the destination, and root those of the closed source.
+  // Since the last check, another run may have changed users at the destination, or root at the closed source.
   if (check_users() == users_changed()) {
     return Status(
         Code::kDataLoss,

@@ -49,7 +49,7 @@ Rights rights_only_in(const EtcdUsers::Role& role, const EtcdUsers::Role* other)
 Status revoke_permissions(const EtcdUsers::Role& present, const EtcdUsers::Role& wanted, Auth& to,
                           const CallOptions& call) {
   const Rights unwanted = rights_only_in(present, &wanted);
-  std::set<Range> ranges;  // as they are written there
+  std::set<Range> ranges;  // each once: a revocation removes all permissions of its range
   for (const EtcdUsers::Permission& one : present.permissions)
     if (unwanted.contains(range_of(one))) ranges.emplace(one.key, one.range_end);
   for (const auto& [key, end] : ranges)

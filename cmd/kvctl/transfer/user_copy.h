@@ -19,7 +19,7 @@ using UsersVersion = std::optional<AuthRevision>;
 Result<UsersVersion> users_version(client::Auth& cluster, const client::CallOptions& call);
 
 // `present`: what `to` has now. It is etcd, or a kvd that follows another cluster: both take the hashes of passwords.
-// `call` is for its changes, of which there are none if the users are equal.
+// `call` is for its changes. It changes nothing if the users are equal.
 // FailedPrecondition if etcd 3.4 would need a new password.
 Status copy_users(const server::EtcdUsers& from, const server::EtcdUsers& present, bool to_etcd, client::Auth& to,
                   const client::CallOptions& call);
