@@ -7,6 +7,8 @@
 #include <map>
 
 #include "base/random.h"
+#include "server/call/errors.h"
+#include "server/leases/lease_calls.h"
 
 namespace kv::server {
 namespace {
@@ -54,6 +56,59 @@ TEST(Lessor, A_keep_alive_counts_the_time_anew) {
   EXPECT_TRUE(lessor.due(9000).empty());
   EXPECT_EQ(lessor.remaining(7, 8000)->ms, 1001);
   EXPECT_EQ(expired(lessor.due(9001)), std::vector<int64_t>{7});
+}
+
+// A leader whose rounds end only when the test says so. Lease 7 has a TTL of 2 s from time 0.
+class SlowRounds : public testing::Test {
+ protected:
+  SlowRounds() {
+    calls_.soft_state_changed({.role = raft::Role::kLeader, .leader = raft::NodeId(1)}, Term(1));
+    LeaseNews news;
+    news.term = Term(1);
+    calls_.applied(
+        news,
+        [] {
+          return std::vector<store::Lease>{{7, 2, 0}};
+        },
+        0);
+  }
+
+  // Returns it while it waits for its round.
+  LeaseCalls::QuestionPtr keep_alive(int64_t now_ms) {
+    auto question = std::make_unique<LeaseCalls::Question>();
+    question->request.mutable_lease_keep_alive()->set_id(7);
+    question->expires_ms = Lessor::kNever;
+    LeaseCalls::Work work;
+    calls_.ask(std::move(question), now_ms, &work);
+    return std::move(work.confirm.at(0));
+  }
+  void end_round(LeaseCalls::QuestionPtr question, Status status, int64_t now_ms) {
+    LeaseCalls::Work work;
+    calls_.confirmed(std::move(question), std::move(status), now_ms, &work);
+  }
+  bool expires_at(int64_t now_ms) {
+    LeaseCalls::Work work;
+    calls_.round_over(Status(), now_ms, &work);
+    return !expired(work.propose).empty();
+  }
+
+  LeaseCalls calls_{LeaseCalls::Options()};
+};
+
+TEST_F(SlowRounds, A_lease_does_not_expire_while_a_keep_alive_waits) {
+  auto first = keep_alive(500), second = keep_alive(1000);
+  end_round(std::move(first), Status(), 1500);
+  EXPECT_FALSE(expires_at(4000));
+  EXPECT_FALSE(expires_at(6500));
+  end_round(std::move(second), Status(), 7000);
+  EXPECT_FALSE(expires_at(9000));
+  EXPECT_TRUE(expires_at(9001));
+}
+
+TEST_F(SlowRounds, A_client_whose_round_has_failed_has_the_ttl_to_try_again) {
+  end_round(keep_alive(500), errors::timed_out(), 7500);
+  EXPECT_FALSE(expires_at(9500));
+  EXPECT_TRUE(expires_at(9501));
 }
 
 TEST(Lessor, A_keep_alive_of_a_lease_whose_end_is_proposed_waits) {

@@ -111,7 +111,10 @@ void LeaseCalls::ask(QuestionPtr question, int64_t now_ms, Work* work) {
     Status trouble = question->last_trouble.ok() ? errors::timed_out() : question->last_trouble;
     return work->answer.push_back({std::move(question), std::move(trouble), {}});
   }
-  if (leading_) return work->confirm.push_back(std::move(question));
+  if (leading_) {
+    if (question->request.has_lease_keep_alive()) lessor_.keep_alive_waits(question->lease());
+    return work->confirm.push_back(std::move(question));
+  }
   if (question->of_peer) {
     // The member that asked looks for the leader again; a chain of members that ask each other leads nowhere.
     kvdpb::PeerResponse response;
@@ -137,9 +140,10 @@ void LeaseCalls::leader_answered(QuestionPtr question, Status way, kvdpb::PeerRe
 }
 
 void LeaseCalls::confirmed(QuestionPtr question, Status status, int64_t now_ms, Work* work) {
+  const bool is_keep_alive = question->request.has_lease_keep_alive();
+  if (is_keep_alive) lessor_.keep_alive_waited(question->lease(), !status.ok(), now_ms);
   if (!status.ok()) return work->answer.push_back({std::move(question), std::move(status), {}});
-  question->request.has_lease_keep_alive() ? keep_alive(std::move(question), now_ms, work)
-                                           : time_to_live(std::move(question), now_ms, work);
+  is_keep_alive ? keep_alive(std::move(question), now_ms, work) : time_to_live(std::move(question), now_ms, work);
 }
 
 void LeaseCalls::keep_alive(QuestionPtr question, int64_t now_ms, Work* work) {

@@ -54,6 +54,21 @@ void Lessor::resolved(uint64_t number) {
   if (term_) resolved_ = std::max(resolved_, number);
 }
 
+// ---- keep-alives that wait for their round ----
+
+void Lessor::keep_alive_waits(int64_t id) {
+  if (const auto it = leases_.find(id); it != leases_.end()) ++it->second.keep_alives;
+}
+
+void Lessor::keep_alive_waited(int64_t id, bool failed, int64_t now_ms) {
+  const auto it = leases_.find(id);
+  // It may have begun to wait before this lease was granted, or in another term.
+  if (it == leases_.end() || it->second.keep_alives == 0) return;
+  Lease& lease = it->second;
+  --lease.keep_alives;
+  if (failed && !is_expiring(lease)) start_again(lease, now_ms);
+}
+
 // ---- what clients ask ----
 
 Lessor::Renewal Lessor::renew(int64_t id, int64_t now_ms) {
@@ -62,10 +77,7 @@ Lessor::Renewal Lessor::renew(int64_t id, int64_t now_ms) {
   Lease& lease = it->second;
   if (is_expiring(lease)) return Renewal::kExpiring;
   if (rest_may_be_noted(lease)) return Renewal::kMustClear;
-  lease.expiry_number = 0;  // or a proposed end had no effect
-  start(lease, lease.ttl_s, now_ms);
-  // Only needed after a proposal without effect: its retry may be later than the new times.
-  if (due_ms(lease) < lease.key_ms) set_key(lease, due_ms(lease));
+  start_again(lease, now_ms);
   return Renewal::kRenewed;
 }
 
@@ -85,6 +97,10 @@ bool Lessor::is_due(int64_t now_ms) {
     Lease& first = *heap_[0];
     if (const int64_t due = due_ms(first); due > now_ms) {
       set_key(first, due);
+      continue;
+    }
+    if (first.expiry_ms <= now_ms && first.keep_alives > 0 && !is_expiring(first)) {
+      start_again(first, now_ms);
       continue;
     }
     if (first.expiry_ms <= now_ms) return expiries_left_ > 0;
@@ -181,6 +197,13 @@ void Lessor::start(Lease& lease, int64_t seconds, int64_t now_ms) {
   lease.expiry_ms = now_ms + seconds * 1000 + 1;
   const int64_t checkpoint = now_ms + options_.checkpoint_interval_ms;
   lease.checkpoint_ms = options_.checkpoints && checkpoint < lease.expiry_ms ? checkpoint : kNever;
+}
+
+void Lessor::start_again(Lease& lease, int64_t now_ms) {
+  lease.expiry_number = 0;  // or a proposed end had no effect
+  start(lease, lease.ttl_s, now_ms);
+  // Only needed after a proposal without effect: its retry may be later than the new times.
+  if (due_ms(lease) < lease.key_ms) set_key(lease, due_ms(lease));
 }
 
 void Lessor::begin_round(int64_t now_ms) {

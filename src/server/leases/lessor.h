@@ -66,6 +66,14 @@ class Lessor {
   // never will be.
   void resolved(uint64_t number);
 
+  // ---- keep-alives that wait for their round ----
+
+  // A round lasts until earlier writes are applied, and another client can make those slow. So a lease does not expire
+  // between these two calls. If the round has failed, its client gets the TTL to try again. Nothing is promised by
+  // that: only renew() may be reported.
+  void keep_alive_waits(int64_t id);
+  void keep_alive_waited(int64_t id, bool failed, int64_t now_ms);
+
   // ---- what clients ask. A round that began after the call must have confirmed leadership ----
 
   enum class Renewal : uint8_t {
@@ -108,6 +116,7 @@ class Lessor {
     uint64_t checkpoint_number = 0;  // of the last one that records a remaining time
     uint64_t clear_number = 0;       // of the last one that clears it
     int64_t clear_again_ms = 0;
+    uint32_t keep_alives = 0;  // that wait for their round
     // Its place in the heap. The key is the time of its next check, which may be too early: a keep-alive moves the
     // expiry and leaves the heap alone.
     int64_t key_ms = 0;
@@ -120,6 +129,7 @@ class Lessor {
   bool is_expiring(const Lease& lease) const { return lease.expiry_number > resolved_; }
   static int64_t due_ms(const Lease& lease);
   void start(Lease& lease, int64_t seconds, int64_t now_ms);
+  void start_again(Lease& lease, int64_t now_ms);
   void begin_round(int64_t now_ms);
 
   void place(Lease* lease, size_t at);
