@@ -355,6 +355,27 @@ class Migrate(unittest.TestCase):
         self.ctl(source, "user", "revoke-role", "moved", "reader", user="root:toor")
         until(lambda: not reads("moved:b") and reads("root:toor"), what="the revoked role")
 
+    @unittest.skipUnless(shutil.which("etcd"), "needs etcd 3.4")
+    def test_a_signed_token_that_a_new_password_has_ended_stays_ended(self):
+        key = self.path("ec.pem")
+        subprocess.run(["openssl", "ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out", key], check=True)
+        self.enterContext(unittest.mock.patch.dict(os.environ, ETCD_AUTH_TOKEN=f"jwt,sign-method=ES256,priv-key={key},ttl=1h"))
+        source, _ = self.start("etcd", "old")
+        for command in "user add root:toor", "user grant-role root root", "user add u:old", "user grant-role u root", "auth enable":
+            self.ctl(source, *command.split())
+        target, _, _ = self.follower(source, user="root:toor")
+        for command in ["role add r", "role delete r"] * 3:
+            self.ctl(source, *command.split(), user="root:toor")
+        token = self.call(source, "auth/authenticate", name="u", password="old")["token"]
+        self.ctl(source, "user", "passwd", "u", "--interactive=false", user="root:toor", text="new\n")
+        cut = self.migrate(source, target, "--cut-over", "--user=root:toor")
+        self.assertEqual(cut.returncode, 0, cut.stderr)
+        self.assertEqual(self.ctl(target, "role", "list", user="u:new").stdout.split(), [])
+        read = urllib.request.Request(f"http://{target}/v3/kv/range", b'{"key": "aw=="}', {"Authorization": token})
+        with self.assertRaises(urllib.error.HTTPError) as refused:
+            urllib.request.urlopen(read, timeout=30)
+        self.assertIn(b"revision of auth store is old", refused.exception.read())
+
     def test_rights_are_taken_away_before_others_are_given(self):
         source, _ = self.start(KVD, "old")
         for command in "role add r", "user add u:p", "user grant-role u r":

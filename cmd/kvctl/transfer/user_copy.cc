@@ -19,6 +19,13 @@ using server::EtcdUsers;
 using Range = std::pair<std::string, std::string>;
 using Rights = std::map<Range, Permission::Kind>;
 
+std::string unguessable_text() {
+  std::random_device random;
+  std::string text;
+  for (int i = 0; i < 6; ++i) text += std::to_string(random());
+  return text;
+}
+
 Range range_of(const EtcdUsers::Permission& permission) { return {permission.key, permission.range_end}; }
 
 // etcd may have several permissions for one range, which add up, and some that allow nothing: those of the empty
@@ -78,10 +85,7 @@ Status set_password_in_etcd(const EtcdUsers::User& user, bool exists, Auth& to, 
   KV_RETURN_IF_ERROR(newer);
   if (!exists) {
     // etcd takes no hash for a new user. The first password must not be guessed meanwhile.
-    std::random_device random;
-    std::string unknown;
-    for (int i = 0; i < 6; ++i) unknown += std::to_string(random());
-    KV_RETURN_IF_ERROR(to.user_add(user.name, unknown, call).status());
+    KV_RETURN_IF_ERROR(to.user_add(user.name, unguessable_text(), call).status());
   }
   return to.user_set_password_hash(user.name, user.password_hash, call).status();
 }
@@ -125,6 +129,24 @@ const Named* find_named(const std::vector<Named>& all, const std::string& name) 
   return found == all.end() ? nullptr : &*found;
 }
 
+bool has_new_password(const EtcdUsers& from, const EtcdUsers& present) {
+  return std::ranges::any_of(from.users, [&](const EtcdUsers::User& user) {
+    const EtcdUsers::User* const known = find_named(present.users, user.name);
+    return !user.no_password && (known == nullptr || known->password_hash != user.password_hash);
+  });
+}
+
+// A new password ends the JWTs of earlier auth revisions. If both clusters have the same key, that must include those
+// that the source has issued. It may have counted more changes, so the destination catches up with harmless ones.
+Status raise_revision(uint64_t present, uint64_t wanted, Auth& to, const CallOptions& call) {
+  const std::string role = "kvctl-migrate-" + unguessable_text();
+  for (uint64_t revision = present; revision < wanted; revision += 2) {
+    KV_RETURN_IF_ERROR(to.role_add(role, call).status());
+    KV_RETURN_IF_ERROR(to.role_delete(role, call).status());
+  }
+  return {};
+}
+
 }  // namespace
 
 Result<UsersVersion> users_version(Auth& cluster, const CallOptions& call) {
@@ -145,6 +167,7 @@ Status copy_users(const EtcdUsers& from, const EtcdUsers& present, bool to_etcd,
     const EtcdUsers::Role* const wanted = find_named(from.roles, role.name);
     KV_RETURN_IF_ERROR(wanted ? revoke_permissions(role, *wanted, to, call) : to.role_delete(role.name, call).status());
   }
+  if (has_new_password(from, present)) KV_RETURN_IF_ERROR(raise_revision(present.revision, from.revision, to, call));
   for (const EtcdUsers::User& user : from.users)
     KV_RETURN_IF_ERROR(match_password(user, find_named(present.users, user.name), to_etcd, to, call));
   for (const EtcdUsers::Role& role : from.roles)

@@ -272,7 +272,7 @@ Result<EtcdUsers> read_etcd_users(const std::string& path) {
   if (!file.ok()) return file.status();
   const auto auth = read_auth(path, **file);
   if (!auth.ok()) return auth.status();
-  EtcdUsers found{.enabled = auth->enabled};
+  EtcdUsers found{.enabled = auth->enabled, .revision = auth->revision};
   KV_RETURN_IF_ERROR(each_message<authpb::Role>(path, **file, "authRoles", [&](const authpb::Role& role) {
     auto& ours = found.roles.emplace_back(EtcdUsers::Role{.name = role.name()});
     for (const authpb::Permission& p : role.keypermission())

@@ -48,6 +48,7 @@ struct EtcdUsers {
     std::vector<std::string> roles;
   };
   bool enabled = false;
+  uint64_t revision = 0;  // counts the changes of users and roles
   std::vector<Role> roles;
   std::vector<User> users;
 };
