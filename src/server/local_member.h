@@ -344,6 +344,8 @@ class LocalMember final : public Member, public MembershipObserver {
     if (Status refused = require_leader(call); !refused.ok()) return done(std::move(refused), {});
     const size_t bytes = command.ByteSizeLong();
     if (bytes > std::min(options_.max_request_bytes, raft::kMaxEntryBytes)) return done(errors::too_large(), {});
+    if (bytes > options_.max_key_bytes && longest_key(command) > options_.max_key_bytes)
+      return done(errors::key_too_long(options_.max_key_bytes), {});
     if (Status refused = alarms_.refuses(command); !refused.ok()) return done(std::move(refused), {});
     if (auto denial = permitted ? std::nullopt : find_denial(call, command)) {
       return confirm_denial(client, command, *std::move(denial),

@@ -9,6 +9,7 @@ import contextlib
 import gzip
 import itertools
 import json
+import os
 import resource
 import socket
 import subprocess
@@ -88,6 +89,18 @@ class CostlyRequests(OneMember):
                 connection.request(2 * number + 1, head("/etcdserverpb.KV/RangeStream", **GRPC), message(field(1, b"k")))
                 self.member.get("k")  # paces this client
         self.expect_little_memory()
+
+    def test_keys_are_only_as_long_as_the_budget_allows(self):
+        def put(size):
+            return {"key": base64.b64encode(os.urandom(size)).decode()}
+
+        longest = BUDGET_MIB << 10
+        for method, body in ("put", put(longest + 1)), ("txn", {"failure": [{"request_put": put(longest + 1)}]}):
+            with self.assertRaisesRegex(Refused, f"--memory-budget allows keys of up to {longest} bytes"):
+                self.member.call("/v3/kv/" + method, body, timeout=60)
+        for _ in range(500):
+            self.member.call("/v3/kv/put", put(longest), timeout=60)
+        self.assertLess(self.peak_mib(), BUDGET_MIB)
 
     def test_a_message_of_a_stream_has_few_fields(self):
         unknown = field(15, b"") * 10_000

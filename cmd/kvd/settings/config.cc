@@ -486,6 +486,7 @@ class Settings {
     server_.memory_budget_bytes = plan.clients;
     // A client that etcd would answer must not be refused because of a limit that no operator has chosen.
     server_.long_answers_exceed_budget = flags_.memory_budget == 0;
+    if (flags_.memory_budget != 0) member_.max_key_bytes = plan.key;
     member_.write_buffer_bytes = given_or(flags_.write_buffer_bytes, plan.write_buffer);
     member_.block_cache_bytes = given_or(flags_.block_cache_bytes, plan.block_cache);
     member_.log_cache_bytes = given_or(flags_.log_cache_bytes, plan.log_cache);

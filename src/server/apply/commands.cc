@@ -425,14 +425,18 @@ Status permit_in_advance(const Command& command, const store::AuthState& state, 
   const CommandRow* const row = row_of(command);
   if (row == nullptr || !state.enabled()) return {};
   KV_RETURN_IF_ERROR(permit_caller(*row, command, state, who, EmptyLeases()));
-  const bool too_long = row->longest_key != nullptr && row->longest_key(command) > kMaxUserKeyBytes;
-  if (!too_long || state.permit_root(who).ok()) return {};
+  if (longest_key(command) <= kMaxUserKeyBytes || state.permit_root(who).ok()) return {};
   return {Code::kInvalidArgument, errors::too_large().text() + ": only root may write a key of more than 64 KiB"};
 }
 
 size_t space_cost(const Command& command) {
   const CommandRow* const row = row_of(command);
   return row != nullptr && row->cost != nullptr ? row->cost(command) : 0;
+}
+
+size_t longest_key(const Command& command) {
+  const CommandRow* const row = row_of(command);
+  return row != nullptr && row->longest_key != nullptr ? row->longest_key(command) : 0;
 }
 
 size_t copied_values(const Command& command) {

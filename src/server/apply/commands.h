@@ -87,6 +87,9 @@ size_t space_cost(const kvdpb::Command& command);
 // not part of its cost, because it is known only when the command is applied.
 size_t copied_values(const kvdpb::Command& command);
 
+// The bytes of the longest key that the command may write.
+size_t longest_key(const kvdpb::Command& command);
+
 // The command as the log shows it, without values.
 std::string shape_of(const kvdpb::Command& command);
 

@@ -41,6 +41,10 @@ inline Status too_many_leases() {
   return {Code::kResourceExhausted, "etcdserver: too many leases: revoke some, or raise --memory-budget"};
 }
 inline Status too_large() { return {Code::kInvalidArgument, "etcdserver: request is too large"}; }
+inline Status key_too_long(size_t max_bytes) {
+  return {Code::kInvalidArgument,
+          too_large().text() + ": --memory-budget allows keys of up to " + std::to_string(max_bytes) + " bytes"};
+}
 // The write has taken effect, so the client must not retry it. Many clients retry on ResourceExhausted, but none
 // on this code.
 inline Status answer_too_large(int64_t revision) {

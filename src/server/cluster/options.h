@@ -54,6 +54,7 @@ struct MemberOptions {
   size_t log_cache_bytes = 16 << 20;
 
   size_t max_request_bytes = 1536 * 1024;  // one proposal, encoded
+  size_t max_key_bytes = SIZE_MAX;         // of a key that a client writes, root included
   size_t max_txn_ops = 128;
   // How often an idle watcher that asked for it is told the store's progress; up to a tenth longer, at random.
   int64_t watch_progress_interval_ms = 600'000;
