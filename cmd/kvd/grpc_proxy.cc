@@ -6,9 +6,11 @@
 #include <limits>
 #include <memory>
 #include <string>
+#include <thread>
 #include <tuple>
 #include <vector>
 
+#include "allocator.h"
 #include "api/json/gateway.h"
 #include "api/net/server.h"
 #include "base/log.h"
@@ -104,7 +106,8 @@ void declare_proxy(CLI::App& start, ProxyFlags& f) {
   add("--grpc-keepalive-interval", f.keepalive_interval, "ping connections that have been idle for this long");
   add("--grpc-keepalive-timeout", f.keepalive_timeout, "close a connection if a ping is not answered for this long");
   add("--memory-budget", f.memory_budget,
-      "bytes of memory for clients and their watches; 0: a quarter of the machine's");
+      "bytes of memory for the process; half is for clients and their watches. 0: a quarter of the machine's for "
+      "those");
   start.get_option("--memory-budget")->transform(in_bytes);
   add("--cors", f.cors, "origins whose web pages may read answers and write, separated by commas; *: all");
   add("--host-whitelist", f.host_whitelist, "host names to accept in plain HTTP requests, separated by commas; *: all");
@@ -179,8 +182,8 @@ Result<kv::api::ServerOptions> server_options(const ProxyFlags& f) {
   if (!tls.ok()) return tls.status();
   options.tls = *std::move(tls);
   options.max_request_bytes = f.max_send_bytes + 512 * 1024;
-  options.memory_budget_bytes = f.memory_budget;
-  options.handler_bytes = 18 << 10;  // a stream to the member; measured
+  options.memory_budget_bytes = (f.memory_budget + 1) / 2;  // the rest: the program, gRPC's buffers and the cache
+  options.handler_bytes = 18 << 10;                         // a stream to the member; measured
   options.cors = comma_list(f.cors);
   options.host_whitelist = comma_list(f.host_whitelist);
   options.max_concurrent_streams = f.max_concurrent_streams;
@@ -229,6 +232,7 @@ Status serve(const ProxyFlags& flags) {
   std::signal(SIGPIPE, SIG_IGN);
   if (flags.debug) kv::set_log_level(kv::LogLevel::kDebug);
 
+  const std::jthread trimmer = flags.memory_budget != 0 ? trim_heap_near(flags.memory_budget) : std::jthread();
   const auto options = server_options(flags);
   if (!options.ok()) return options.status();
   auto cluster = proxy_options(flags);

@@ -177,7 +177,7 @@ class Proxy(unittest.TestCase):
         revision = member.call("/v3/kv/deleterange", keys)["header"]["revision"]
         watch = {"create_request": {**keys, "start_revision": revision, "prev_kv": True}}
         # Too little for the revision, too little for its copies as JSON, and enough.
-        for mebibytes, expected in (8, "exceeds --memory-budget"), (32, "exceeds --memory-budget"), (512, '"events"'):
+        for mebibytes, expected in (16, "exceeds --memory-budget"), (64, "exceeds --memory-budget"), (1024, '"events"'):
             self.proxy(member, f"--memory-budget={mebibytes << 20}")
             stream = self.stream()
             stream.send(watch)
@@ -188,7 +188,7 @@ class Proxy(unittest.TestCase):
         member = self.member()
         for _ in range(100):
             member.put("k", os.urandom(100_000).hex())
-        proxy = self.proxy(member, f"--memory-budget={1 << 30}")  # so that it closes no connection
+        proxy = self.proxy(member, f"--memory-budget={2 << 30}")  # so that it closes no connection
         connection = self.enterContext(contextlib.closing(Connection(self.port, window=0)))
         history = message(field(1, field(1, b"k") + b"\x18\2"))
         for number in range(40):  # a stream with a token is not shared
@@ -204,6 +204,23 @@ class Proxy(unittest.TestCase):
             return peak_mib() == before > 150
         until(settles, what="the proxy has filled the queue of each stream")
         self.assertLess(peak_mib(), 500)
+
+    def test_the_budget_is_for_the_whole_process(self):
+        member = self.member()
+        proxy = self.proxy(member, "--memory-budget=128MiB")
+
+        def watches():
+            with urllib.request.urlopen(f"http://127.0.0.1:{member.client}/metrics", timeout=60) as answer:
+                return int(re.search(r"\netcd_debugging_mvcc_watcher_total (\d+)", answer.read().decode())[1])
+
+        for client in range(8):  # none of them reads, and no two watches are equal
+            connection = self.enterContext(contextlib.closing(Connection(self.port)))
+            body = b"".join(message(field(1, field(1, b"a") + field(2, b"z%d-%d" % (client, i)))) for i in range(500))
+            connection.request(1, head("/etcdserverpb.Watch/Watch", **GRPC), body, end=False)
+        until(lambda: watches() == 4000, seconds=120, what="all watches")
+        until(lambda: member.put("k", "v" * 60_000, timeout=60) and watches() == 0, seconds=120, what="the end of all watches")
+        with open(f"/proc/{proxy.pid}/status", encoding="utf-8") as status:
+            self.assertLess(int(re.search(r"VmHWM:\s*(\d+)", status.read())[1]) >> 10, 192)
 
     def test_streams_pass_a_connection_that_others_have_filled(self):
         member = self.member()
@@ -224,7 +241,7 @@ class Proxy(unittest.TestCase):
     def test_a_long_answer_needs_room_in_the_budget(self):
         member = self.member()
         member.put("/k", "x" * 1_000_000)
-        self.proxy(member, f"--memory-budget={32 << 20}", "--namespace=/")
+        self.proxy(member, f"--memory-budget={64 << 20}", "--namespace=/")
         channel = self.enterContext(grpc.insecure_channel(self.at, [("grpc.max_receive_message_length", -1)]))
         txn, read = channel.unary_unary("/etcdserverpb.KV/Txn"), field(2, field(1, field(1, b"k")))
         for _ in range(5):  # the room is given back
@@ -232,7 +249,7 @@ class Proxy(unittest.TestCase):
         self.assertEqual(txn.future(read * 40, timeout=120).code(), grpc.StatusCode.RESOURCE_EXHAUSTED)
 
     def test_large_writes_at_one_moment_use_several_connections(self):
-        self.proxy(self.member("--memory-budget=4GiB"), f"--memory-budget={1 << 30}")
+        self.proxy(self.member("--memory-budget=4GiB"), f"--memory-budget={2 << 30}")
         channels = [self.enterContext(grpc.insecure_channel(self.at, [("grpc.use_local_subchannel_pool", 1)])) for _ in range(60)]
         put = field(1, b"k") + field(2, bytes(1_400_000))
         calls = [channel.unary_unary("/etcdserverpb.KV/Put").future(put, timeout=120) for channel in channels]
@@ -240,7 +257,7 @@ class Proxy(unittest.TestCase):
 
     def test_requests_that_wait_for_the_member_count_against_the_budget(self):
         member = self.member()
-        proxy = self.proxy(member, f"--memory-budget={32 << 20}")
+        proxy = self.proxy(member, f"--memory-budget={64 << 20}")
         large = json.dumps({"create_request": {"key": b64("k" * 1_000_000)}}).encode()
         member.process.send_signal(signal.SIGSTOP)
 
@@ -259,7 +276,7 @@ class Proxy(unittest.TestCase):
 
     def test_so_do_the_copies_of_unary_ones(self):
         member = self.member()
-        self.proxy(member, f"--memory-budget={32 << 20}")
+        self.proxy(member, f"--memory-budget={64 << 20}")
         member.process.send_signal(signal.SIGSTOP)
         body = message(gzip.compress(field(1, b"k" * 1_500_000)), compressed=True)
         for _ in range(2):  # 12 MB in all, and the proxy keeps them four times
@@ -337,7 +354,7 @@ class Proxy(unittest.TestCase):
             self.assertIn("events", healthy.result())
 
     def test_watches_count_against_the_memory_for_clients(self):
-        self.proxy(self.member(), f"--memory-budget={1 << 28}")
+        self.proxy(self.member(), f"--memory-budget={512 << 20}")
         stream = self.stream()
 
         def watch():
