@@ -165,6 +165,19 @@ TEST_F(LocksTest, A_repeated_call_keeps_the_place_until_it_gives_up_too) {
   EXPECT_TRUE(contend("l", 1));
 }
 
+TEST_F(LocksTest, Repeated_calls_that_give_up_together_all_leave) {
+  ASSERT_TRUE(lock("l", grant(3600)).get().status.ok());
+  std::vector<Claim> repeated;
+  for (int i = 0; i < 100; ++i) {
+    const int64_t lease = grant(3600);
+    claim("l", lease);
+    repeated.push_back(claim("l", lease));
+  }
+  // Most of them find a key before their own that is gone when they are applied.
+  for (const Claim& one : repeated) withdraw(*member_, std::make_shared<OwnCall>(), one);
+  EXPECT_TRUE(contend("l", 1));
+}
+
 TEST_F(LocksTest, A_repeated_call_learns_of_its_leases_end_after_a_compaction) {
   ASSERT_TRUE(lock("l", grant(3600)).get().status.ok());
   const int64_t lease = grant();

@@ -44,45 +44,77 @@ mvccpb::KeyValue first_of(const RangeResponse& found) {
   return found.kvs_size() > 0 ? found.kvs(0) : mvccpb::KeyValue();
 }
 
-std::unique_ptr<TxnRequest> withdrawal_of(const Claim& claim) {
-  auto txn = if_written_at(claim.key, claim.written);
-  RequestOp* deletion = txn->add_success();
-  if (claim.revision != claim.written) {
-    TxnRequest* const if_oldest = deletion->mutable_request_txn();
-    Compare* const none_older = if_oldest->add_compare();
-    *none_older = created_at(claim.prefix, claim.revision - 1);
-    none_older->set_range_end(prefix_end(claim.prefix));
-    none_older->set_result(Compare::GREATER);
-    deletion = if_oldest->add_failure();
-  }
-  deletion->mutable_request_delete_range()->set_key(claim.key);
-  return txn;
+// A request for the key that is just before the claim's in the queue.
+std::unique_ptr<RangeRequest> predecessor_of(const Claim& claim) {
+  auto range = std::make_unique<RangeRequest>(oldest_of(claim.prefix));
+  range->set_sort_order(RangeRequest::DESCEND);
+  range->set_max_create_revision(claim.revision - 1);
+  range->set_keys_only(true);
+  return range;
 }
-
-// A contender that is gone counts as left behind by its client until it is withdrawn, and so does its memory.
-struct Withdrawal {
-  Withdrawal(CallPtr of, const Claim& what) : call(std::move(of)), claim(what) {
-    constexpr size_t kCopiesOfKey = 12;
-    (void)memory.resize(kCopiesOfKey * claim.key.size());  // without room for this, no new contender has any
-  }
-
-  const CallPtr call;
-  Claim claim;
-  DrawnMemory memory{call->memory, call->client};
-};
 
 // A key that stays keeps the lock from all others, until its lease ends. A withdrawal is harmless when it is repeated.
-void commit_withdrawal(Member& member, const CallPtr& caller, const std::shared_ptr<Withdrawal>& what,
-                       int attempts = kWithdrawals) {
-  member.txn(caller, withdrawal_of(what->claim),
-             [&member, caller, what, attempts](const Status& status, TxnResponse&&) {
-               if (status.ok() || status == errors::stopped() || attempts == 1) return;
-               // Any other refusal is about the contender, who may have lost its rights while it waited.
-               const CallPtr next =
-                   status.code() == Code::kUnavailable ? OwnCall::on_behalf_of(*caller) : OwnCall::of_member();
-               commit_withdrawal(member, next, what, attempts - 1);
-             });
-}
+//
+// It can't be cancelled, so its write names single keys only: a prefix may have millions, and every member would read
+// them while all other writes wait. A contender that is gone counts as left behind by its client until it is withdrawn,
+// and so does its memory.
+class Withdrawal : public std::enable_shared_from_this<Withdrawal> {
+ public:
+  Withdrawal(Member& member, CallPtr call, Claim claim)
+      : member_(member), call_(std::move(call)), claim_(std::move(claim)) {
+    constexpr size_t kCopiesOfKey = 12;
+    (void)memory_.resize(kCopiesOfKey * claim_.key.size());  // without room for this, no new contender has any
+  }
+
+  void begin() {
+    if (claim_.revision != 0) return attempt();
+    // The answer of a call whose client has left holds no stored data. But this member has applied its write.
+    peek(member_, claim_.key, [self = shared_from_this()](const mvccpb::KeyValue& stored) {
+      self->claim_.revision = stored.create_revision();
+      if (self->claim_.revision != 0) self->attempt();
+    });
+  }
+
+ private:
+  void attempt() {
+    if (claim_.revision == claim_.written) return commit(nullptr);
+    // Older keys can only disappear. So if this member's own state has none, the claim's key is the oldest.
+    auto range = predecessor_of(claim_);
+    range->set_serializable(true);
+    member_.range(OwnCall::of_member_for(*call_), std::move(range),
+                  [self = shared_from_this()](const Status& status, RangeResponse&& found) {
+                    if (!status.ok()) return self->retry(status);
+                    if (found.kvs_size() > 0) self->commit(&found.kvs(0));
+                  });
+  }
+
+  // `older`, unless it is null, must still exist.
+  void commit(const mvccpb::KeyValue* older) {
+    auto txn = if_written_at(claim_.key, claim_.written);
+    TxnRequest* const if_behind = txn->add_success()->mutable_request_txn();
+    if (older != nullptr) *if_behind->add_compare() = created_at(older->key(), older->create_revision());
+    if_behind->add_success()->mutable_request_delete_range()->set_key(claim_.key);
+    const CallPtr caller = was_refused_ ? OwnCall::of_member_for(*call_) : OwnCall::on_behalf_of(*call_);
+    member_.txn(caller, std::move(txn), [self = shared_from_this()](const Status& status, TxnResponse&& response) {
+      if (!status.ok()) return self->retry(status);
+      if (response.succeeded() && !response.responses(0).response_txn().succeeded()) self->attempt();
+    });
+  }
+
+  void retry(const Status& status) {
+    if (status == errors::stopped() || ++failures_ == kWithdrawals) return;
+    // Any other refusal is about the contender, who may have lost its rights while it waited.
+    if (status.code() != Code::kUnavailable) was_refused_ = true;
+    attempt();
+  }
+
+  Member& member_;
+  const CallPtr call_;
+  Claim claim_;
+  DrawnMemory memory_{call_->memory, call_->client};
+  int failures_ = 0;
+  bool was_refused_ = false;
+};
 
 }  // namespace
 
@@ -163,14 +195,7 @@ void put_claim(Member& member, CallPtr call, Claim claim, const std::string& val
 }
 
 void withdraw(Member& member, const CallPtr& call, const Claim& claim) {
-  const CallPtr contender = OwnCall::on_behalf_of(*call);
-  const auto what = std::make_shared<Withdrawal>(call, claim);
-  if (claim.revision != 0) return commit_withdrawal(member, contender, what);
-  // The answer of a call whose client has left holds no stored data. But this member has applied its write.
-  peek(member, claim.key, [&member, contender, what](const mvccpb::KeyValue& stored) {
-    what->claim.revision = stored.create_revision();
-    if (what->claim.revision != 0) commit_withdrawal(member, contender, what);
-  });
+  std::make_shared<Withdrawal>(member, call, claim)->begin();
 }
 
 void peek(Member& member, const std::string& key, absl::AnyInvocable<void(const mvccpb::KeyValue&)> next) {
@@ -222,10 +247,7 @@ void Turn::watch_own_key() {
 }
 
 void Turn::look() {
-  auto range = std::make_unique<RangeRequest>(oldest_of(claim_.prefix));
-  range->set_sort_order(RangeRequest::DESCEND);
-  range->set_max_create_revision(claim_.revision - 1);
-  range->set_keys_only(true);
+  auto range = predecessor_of(claim_);
   member_.range(call_, std::move(range), [self = shared_from_this()](const Status& status, RangeResponse&& response) {
     if (!status.ok()) return self->end(status);
     if (response.kvs_size() == 0) return self->verify();
