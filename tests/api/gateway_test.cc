@@ -565,6 +565,20 @@ TEST_F(GatewayTest, A_handler_that_pauses_gets_no_more_requests_until_it_resumes
   EXPECT_TRUE(eventually([&] { return open->requests.size() == 3 && open->half_closed; }));
 }
 
+TEST_F(GatewayTest, Short_requests_that_take_long_let_other_work_pass) {
+  serve();
+  RawPeer peer(port());
+  peer.send(kWatchHead);
+  const auto open = watching();
+  const auto messages = SlowMessages::take_over(*open->stream);
+  std::string burst;
+  for (int i = 0; i < 20; ++i) burst += "{}";
+  peer.send(chunk(burst) + "0\r\n\r\n");
+  ASSERT_TRUE(eventually([&] { return open->half_closed && messages->before_other_work > 0; }));
+  EXPECT_EQ(messages->handled, 20);
+  EXPECT_LT(messages->before_other_work, 10);
+}
+
 TEST_F(GatewayTest, A_slow_reader_is_seen_in_queued_bytes) {
   serve();
   RawPeer peer(port(), 4096);

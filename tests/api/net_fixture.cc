@@ -1,6 +1,8 @@
 #include "api/net_fixture.h"
 
 #include <chrono>
+#include <future>
+#include <thread>
 #include <utility>
 
 namespace kv::test {
@@ -12,6 +14,20 @@ using grpc::testing::SimpleRequest;
 using grpc::testing::SimpleResponse;
 using grpc::testing::StreamingOutputCallRequest;
 using grpc::testing::StreamingOutputCallResponse;
+
+std::shared_ptr<SlowMessages> SlowMessages::take_over(api::ServerStream& stream) {
+  const auto counts = std::make_shared<SlowMessages>();
+  std::promise<void> in_place;
+  stream.call()->post([&] {
+    stream.on_request = [counts, call = stream.call()](api::MessagePtr) {
+      if (++counts->handled == 1) call->post([counts] { counts->before_other_work = counts->handled.load(); });
+      std::this_thread::sleep_for(std::chrono::milliseconds(10));
+    };
+    in_place.set_value();
+  });
+  in_place.get_future().wait();
+  return counts;
+}
 
 NetTest::NetTest() {
   options_.listen_urls = {"http://127.0.0.1:0"};

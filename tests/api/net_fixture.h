@@ -3,6 +3,7 @@
 
 #include <gtest/gtest.h>
 
+#include <atomic>
 #include <condition_variable>
 #include <functional>
 #include <memory>
@@ -30,6 +31,15 @@ struct OpenStream {
   std::vector<std::string> requests;  // the payloads' bodies
   bool half_closed = false;
   bool cancelled = false;
+};
+
+// A handler for which each message takes longer than a slice of time. It posts other work with the first one.
+struct SlowMessages {
+  // Returns when the handler is in place.
+  static std::shared_ptr<SlowMessages> take_over(api::ServerStream& stream);
+
+  std::atomic<int> handled{0};
+  std::atomic<int> before_other_work{0};
 };
 
 class NetTest : public ::testing::Test {

@@ -358,6 +358,7 @@ class SlowClient final : public api::HttpExchange {
   }
   void read_apart(absl::AnyInvocable<void()> work) override { work(); }
   void post(absl::AnyInvocable<void()> work) override { work(); }
+  bool has_time() const override { return true; }
   void call_after(int64_t, absl::AnyInvocable<void()>) override {}
 
  private:

@@ -135,6 +135,7 @@ TEST_F(StreamTest, A_reader_that_pauses_gets_no_more_and_loses_nothing) {
   client.send_data(1, stream_request("a") + stream_request("pause") + stream_request("b"));
   client.send_data(1, stream_request("c") + stream_request("d").substr(0, 2));
   client.send_data(1, stream_request("d").substr(2), kEndStream);
+  ASSERT_TRUE(eventually([&] { return opened->requests.size() >= 2; }));
   client.send_ping();
   EXPECT_TRUE(client.next_of(kPing).has_value());
   locked([&] {
@@ -144,6 +145,18 @@ TEST_F(StreamTest, A_reader_that_pauses_gets_no_more_and_loses_nothing) {
   opened->stream->resume_reading();
   ASSERT_TRUE(eventually([&] { return opened->half_closed; }));
   locked([&] { EXPECT_EQ(opened->requests, std::vector<std::string>({"a", "pause", "b", "c", "d"})); });
+}
+
+TEST_F(StreamTest, Short_messages_that_take_long_let_other_work_pass) {
+  start();
+  RawHttp2 client(port());
+  const auto opened = open(client);
+  const auto messages = SlowMessages::take_over(*opened->stream);
+  std::string burst;
+  for (int i = 0; i < 20; ++i) burst += stream_request("a");
+  client.send_data(1, burst);
+  ASSERT_TRUE(eventually([&] { return messages->handled == 20 && messages->before_other_work > 0; }));
+  EXPECT_LT(messages->before_other_work, 10);
 }
 
 TEST_F(StreamTest, A_paused_stream_closes_its_own_window_and_nobody_elses) {

@@ -277,6 +277,25 @@ class CostlyRequests(OneMember):
         self.send_unread("/v3lockpb.Lock/Lock", [field(1, b"n" * 1000)] * 2500)
         until(lambda: self.metric('"ResourceExhausted",grpc_method="Lock"') > 0, seconds=60, what="a refusal")
 
+    def test_contenders_that_leave_make_no_write_read_their_prefix(self):
+        def count(prefix):
+            keys = {"key": b64(prefix), "range_end": b64(prefix + "~"), "count_only": True}
+            return int(self.member.call("/v3/kv/range", keys, timeout=60).get("count", 0))
+
+        leases = range(0x100, 0x200)
+        for lease in leases:
+            self.member.call("/v3/lease/grant", {"ID": lease, "TTL": 5000}, timeout=60)
+            self.member.put(f"l/{lease:x}", "", timeout=60)  # as an earlier call does
+        locks = self.send_unread("/v3lockpb.Lock/Lock", [field(1, b"l") + b"\x10" + varint(lease) for lease in leases])
+        until(lambda: self.metric("\netcd_debugging_mvcc_watcher_total") == 2 * len(leases) - 2, seconds=60, what="a queue")
+        for first in range(0, 100_000, 500):
+            puts = [{"request_put": {"key": b64(f"l/0{number}")}} for number in range(first, first + 500)]
+            self.member.call("/v3/kv/txn", {"success": puts}, timeout=60)
+        before = self.cpu_seconds("kvd-apply")
+        locks.close()
+        until(lambda: count("l/1") == 1, seconds=120, what="an empty queue")
+        self.assertLess(self.cpu_seconds("kvd-apply") - before, 1)
+
     def test_answers_of_writes_are_not_compressed_on_the_thread_of_raft(self):
         self.member.put("k", LARGE, timeout=60)
         with contextlib.closing(Connection(self.member.client)) as connection:
@@ -618,10 +637,7 @@ class BetweenMembers(unittest.TestCase):
         self.assertEqual(members[0].call("/v3/kv/range", {"key": b64("k0")})["header"]["revision"], "33")
 
 
-class DeniedWrites(OneMember):
-    def flags(self, directory):
-        return ["--bcrypt-cost=4", f"--quota-backend-bytes={4 << 20}"]
-
+class WithUsers(OneMember):
     def call_as(self, token, path, body):
         url = f"http://127.0.0.1:{self.member.client}{path}"
         request = urllib.request.Request(url, json.dumps(body).encode(), {"Authorization": token})
@@ -641,12 +657,39 @@ class DeniedWrites(OneMember):
         self.member.call("/v3/auth/enable", {})
         return (self.member.call("/v3/auth/authenticate", {"name": n, "password": "p"})["token"] for n in users)
 
-    def test_only_root_writes_very_long_keys(self):
-        root, guest = self.log_in()
+    def give_guest_the_keys_of_k(self, root):
         permission = {"permType": "READWRITE", "key": b64("k"), "range_end": b64("l")}
         self.call_as(root, "/v3/auth/role/add", {"name": "k"})
         self.call_as(root, "/v3/auth/role/grant", {"name": "k", "perm": permission})
         self.call_as(root, "/v3/auth/user/grant", {"user": "guest", "role": "k"})
+
+
+class DeletedKeys(WithUsers):
+    def flags(self, directory):
+        return ["--bcrypt-cost=4", "--memory-budget=4GiB", "--io-threads=1"]  # a flush would merge them away
+
+    def test_long_ones_on_a_lease_make_its_keep_alives_hold_up_no_other_client(self):
+        root, guest = self.log_in()
+        self.give_guest_the_keys_of_k(root)
+        self.call_as(guest, "/v3/lease/grant", {"ID": 7, "TTL": 5000})
+        for number in range(600):
+            self.call_as(guest, "/v3/kv/put", {"key": b64("k" * 64_800 + str(number)), "lease": 7})
+        self.assertEqual(self.call_as(guest, "/v3/kv/deleterange", {"key": b64("k"), "range_end": b64("l")})["deleted"], "600")
+        before = self.cpu_seconds("api-io-0")
+        connection = self.enterContext(contextlib.closing(Connection(self.member.client)))
+        for stream in range(1, 10, 2):
+            connection.request(stream, head("/etcdserverpb.Lease/LeaseKeepAlive", **GRPC, token=guest), message(b"\x08\7") * 200)
+        until(lambda: self.metric('"OK",grpc_method="LeaseKeepAlive"') == 5, seconds=180, what="all answers")
+        self.assertLess(self.cpu_seconds("api-io-0") - before, 1.5)
+
+
+class DeniedWrites(WithUsers):
+    def flags(self, directory):
+        return ["--bcrypt-cost=4", f"--quota-backend-bytes={4 << 20}"]
+
+    def test_only_root_writes_very_long_keys(self):
+        root, guest = self.log_in()
+        self.give_guest_the_keys_of_k(root)
         self.assertIn("header", self.call_as(guest, "/v3/kv/put", {"key": b64("k" * 65536)}))
         long = {"key": b64("k" * 65537)}
         for method, body in ("put", long), ("txn", {"success": [{"request_txn": {"failure": [{"request_put": long}]}}]}):

@@ -58,6 +58,8 @@ class StreamCall final : public ServerStream, public std::enable_shared_from_thi
   // On the I/O thread, as all below.
   void on_body(std::string_view piece);
   void read_values();
+  void read_on();
+  bool waits() const { return waits_for_turn_ || paused_.load(std::memory_order_relaxed); }
   // False: it was refused.
   bool read_value(std::string_view text);
   void tell_half_close();
@@ -81,6 +83,7 @@ class StreamCall final : public ServerStream, public std::enable_shared_from_thi
   bool input_ended_ = false;
   bool half_close_told_ = false;
   bool reading_ = false;  // read_values() is on the stack
+  bool waits_for_turn_ = false;
 
   std::atomic<bool> paused_{false};
   std::atomic<size_t> deferred_bytes_{0};
@@ -120,7 +123,15 @@ void StreamCall::read_values() {
   if (reading_) return;
   reading_ = true;
   std::string_view text;
-  while (!paused_.load(std::memory_order_relaxed) && !half_close_told_ && !context_->cancelled()) {
+  while (!waits() && !half_close_told_ && !context_->cancelled()) {
+    if (input_.buffered() > 0 && !call_.exchange->has_time()) {
+      waits_for_turn_ = true;
+      call_.exchange->post([self = shared_from_this()] {
+        self->waits_for_turn_ = false;
+        self->read_on();
+      });
+      break;
+    }
     if (!input_.next(text) && !(input_ended_ && input_.last(text))) {
       if (input_.buffered() > call_.max_body_bytes()) fail(body_too_large(call_.max_body_bytes()));
       if (input_ended_) {
@@ -162,10 +173,10 @@ void StreamCall::tell_half_close() {
   if (on_half_close) on_half_close();
 }
 
-// While the handler has paused reading, received data is kept, and no more is read from the client.
+// While the stream waits, received data is kept, and no more is read from the client.
 void StreamCall::account_for_input() {
   if (half_close_told_ || context_->cancelled()) free_memory(input_);
-  if (paused_.load(std::memory_order_relaxed)) call_.exchange->pause_reading();
+  if (waits()) call_.exchange->pause_reading();
   const ptrdiff_t change = static_cast<ptrdiff_t>(input_.held() + kept_bytes_) - static_cast<ptrdiff_t>(held_input_);
   held_input_ = input_.held() + kept_bytes_;
   if (!call_.exchange->hold_body(change)) fail(server::errors::too_many_requests());
@@ -173,11 +184,13 @@ void StreamCall::account_for_input() {
 
 void StreamCall::resume_reading() {
   if (!paused_.exchange(false, std::memory_order_relaxed)) return;
-  call_.exchange->post([self = shared_from_this()] {
-    if (self->context_->cancelled()) return;
-    self->read_values();
-    if (!self->paused_.load(std::memory_order_relaxed)) self->call_.exchange->resume_reading();
-  });
+  call_.exchange->post([self = shared_from_this()] { self->read_on(); });
+}
+
+void StreamCall::read_on() {
+  if (context_->cancelled()) return;
+  read_values();
+  if (!waits()) call_.exchange->resume_reading();
 }
 
 // ---- Output

@@ -101,6 +101,7 @@ class WebSocket final : public HttpExchange, public std::enable_shared_from_this
   }
 
   void post(absl::AnyInvocable<void()> work) override { exchange_->post(std::move(work)); }
+  bool has_time() const override { return exchange_->has_time(); }
   void read_apart(absl::AnyInvocable<void()> work) override { exchange_->read_apart(std::move(work)); }
   void call_after(int64_t ms, absl::AnyInvocable<void()> due) override { exchange_->call_after(ms, std::move(due)); }
 

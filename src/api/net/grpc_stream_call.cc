@@ -71,10 +71,10 @@ void GrpcStreamCall::read_messages(std::string_view bytes) {
       backlog_ = bytes;
       break;
     }
-    // A few kilobytes can hold dozens of messages that each inflate a thousandfold. A backlog can hold a megabyte.
-    if ((gzip_in() || before > MemoryBudget::kSmallRequestBytes) && !thread().has_time()) {
+    // The size of a message says nothing about its cost: it may inflate, or make its handler read the store.
+    if (!thread().has_time()) {
       backlog_ = bytes;
-      session()->when_room(*this, Http2Session::Work::kRead, [self = shared_from_this()] { self->read_backlog(); });
+      read_backlog_in_turn();
       break;
     }
     FrameReader::Frame frame;
@@ -134,7 +134,11 @@ void GrpcStreamCall::account_for_input() {
 
 void GrpcStreamCall::resume_reading() {
   paused_.store(false, std::memory_order_relaxed);
-  thread().post([self = shared_from_this()] { self->read_backlog(); });
+  read_backlog_in_turn();
+}
+
+void GrpcStreamCall::read_backlog_in_turn() {
+  context_->post([self = shared_from_this()] { self->read_backlog(); });
 }
 
 void GrpcStreamCall::read_backlog() {

@@ -67,6 +67,7 @@ class GrpcStreamCall final : public GrpcCall, public ServerStream, public std::e
   // Passes requests to the handler until it pauses, the bytes end, or an error occurs.
   void read_messages(std::string_view bytes);
   void read_backlog();
+  void read_backlog_in_turn();  // any thread
   void read_end();
   void account_for_input();
   // Takes what write() and finish() left, on the I/O thread.

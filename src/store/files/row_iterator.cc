@@ -32,7 +32,7 @@ RowIterator::RowIterator(const Database& database, rocksdb::ColumnFamilyHandle* 
   rocksdb::ReadOptions read;
   read.snapshot = options.snapshot;
   read.fill_cache = options.fill_cache;
-  if (limit_ != nullptr) read.max_skippable_internal_keys = SkipLimit::kMaxRows;
+  if (limit_ != nullptr) read.max_skippable_internal_keys = limit_->rows_for_new_iterator();
   if (!range_.begin.empty()) read.iterate_lower_bound = &begin_;
   if (range_.end) read.iterate_upper_bound = &end_;
   iterator_.reset(database.db_->NewIterator(read, family));

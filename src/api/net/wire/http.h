@@ -98,6 +98,8 @@ class HttpExchange {
 
   // Runs `work` soon on the I/O thread that owns this exchange. Any thread.
   virtual void post(absl::AnyInvocable<void()> work) = 0;
+  // Whether that thread has time for more work of this exchange. Otherwise the work must be posted. On that thread.
+  virtual bool has_time() const = 0;
   // Runs `work`, which parses a large message, on the parse thread (parse_thread.h), in the order of the calls. Drops
   // it when the server stops, and may do so when the exchange is over. Any thread.
   virtual void read_apart(absl::AnyInvocable<void()> work) = 0;
