@@ -27,6 +27,7 @@
 #include <utility>
 #include <vector>
 
+#include "accept/by_origin.h"
 #include "base/log.h"
 #include "base/system/dns_service.h"
 #include "base/system/file_limit.h"
@@ -54,6 +55,7 @@ constexpr std::chrono::milliseconds kAcceptPause{100};  // when there are no fil
 constexpr std::chrono::seconds kHeadTimeout{30};
 constexpr std::chrono::seconds kLinger{2};
 constexpr size_t kFilesKept = 32;
+constexpr size_t kConnectionsEnding = 8;  // that have given way, and may still have a file
 constexpr size_t kPieceBytes = 16 << 10;
 
 struct Member {
@@ -98,7 +100,7 @@ class Gateway {
   Gateway(const GatewaySetup& setup, std::vector<tcp::endpoint> own)
       : retry_delay_(setup.retry_delay_ms),
         only_get_(setup.only_get),
-        most_(kv::raise_file_limit()),
+        most_((std::max(kv::raise_file_limit(), 2 * kFilesKept) - kFilesKept) / 2 - kConnectionsEnding),
         own_(std::move(own)) {}
 
   void set_members(const std::vector<Member>& members) { members_ = std::make_shared<std::vector<Member>>(members); }
@@ -106,10 +108,11 @@ class Gateway {
   awaitable<void> accept(tcp::acceptor acceptor) {
     asio::steady_timer pause(acceptor.get_executor());
     while (true) {
-      if (2 * connections_ + kFilesKept < most_) {
-        auto [error, client] = co_await acceptor.async_accept(kAwait);
+      if (connections_ < most_ + kConnectionsEnding) {
+        tcp::endpoint from;
+        auto [error, client] = co_await acceptor.async_accept(from, kAwait);
         if (!error) {
-          asio::co_spawn(acceptor.get_executor(), serve(std::move(client)), asio::detached);
+          admit(std::move(client), kv::origin_of(*from.data()));
           continue;
         }
       }
@@ -119,9 +122,37 @@ class Gateway {
   }
 
  private:
-  awaitable<void> serve(tcp::socket client) {
+  struct Connection {
+    tcp::socket client;
+    tcp::socket member;
+    std::optional<kv::ByOrigin<Connection*>::Place> place{};  // empty: it has given way
+  };
+
+  // When all places are taken, the host that has most of them gives up its newest. It can't get another one.
+  void admit(tcp::socket client, const kv::Origin& origin) {
+    if (places_.size() >= most_) {
+      const std::optional<Connection*> other = places_.take_from_busier_than(origin);
+      if (!other) return;
+      give_way(**other);
+    }
+    const auto executor = client.get_executor();
+    auto connection = std::make_unique<Connection>(Connection{std::move(client), tcp::socket(executor)});
+    connection->place = places_.add(origin, connection.get());
     ++connections_;
-    tcp::socket member(client.get_executor());
+    asio::co_spawn(executor, serve(std::move(connection)), asio::detached);
+  }
+
+  static void give_way(Connection& connection) {
+    connection.place.reset();
+    error_code error;
+    connection.client.close(error);
+    // A member that is being dialled would count as down.
+    if (connection.member.remote_endpoint(error); !error) connection.member.close(error);
+  }
+
+  awaitable<void> serve(std::unique_ptr<Connection> connection) {
+    tcp::socket& client = connection->client;
+    tcp::socket& member = connection->member;
     if (only_get_) {
       co_await serve_one_get(client, member);
     } else if (co_await dial_any(member)) {
@@ -133,6 +164,7 @@ class Gateway {
       asio::steady_timer client_ended(client.get_executor(), steady_clock::time_point::max());
       co_await (pass_requests(client, member, client_ended) && pass_answers(member, client, client_ended));
     }
+    if (connection->place) places_.remove(*connection->place);
     --connections_;
   }
 
@@ -262,10 +294,11 @@ class Gateway {
   std::shared_ptr<std::vector<Member>> members_;
   const std::chrono::milliseconds retry_delay_;
   const bool only_get_;
-  const size_t most_;  // files that this process may have open
+  const size_t most_;  // places; a connection has two files
   const std::vector<tcp::endpoint> own_;
   size_t next_ = 0;
-  size_t connections_ = 0;
+  kv::ByOrigin<Connection*> places_;
+  size_t connections_ = 0;  // also those that have given way
 };
 
 struct GatewayFlags {

@@ -296,6 +296,21 @@ class EtcdSetups(unittest.TestCase):
         self.assertIn(f"member={down}", log)
         self.assertIn("this is the gateway itself", log)
 
+    def test_one_host_does_not_keep_all_connections_of_the_gateway(self):
+        member, port = self.member("m"), free_port()
+        until(member.serves)
+        words = ["gateway", "start", f"--endpoints=127.0.0.1:{member.client}", f"--listen-addr=127.0.0.1:{port}"]
+        gateway = self.enterContext(subprocess.Popen(["prlimit", "--nofile=128", KVD, *words], stderr=subprocess.PIPE))
+        self.addCleanup(gateway.kill)
+        self.assertIn(b"ready to proxy client requests", gateway.stderr.readline())
+        for _ in range(100):
+            watcher = self.enterContext(socket.create_connection(("127.0.0.1", port), 60, ("127.0.0.2", 0)))
+            watcher.sendall(b"GET /v2/keys/k?wait=true HTTP/1.1\r\nHost: h\r\n\r\n")
+        for _ in range(10):
+            other = self.enterContext(socket.create_connection(("127.0.0.1", port), 60, ("127.0.0.3", 0)))
+            other.sendall(b"GET /version HTTP/1.1\r\nHost: h\r\n\r\n")
+            self.assertIn(b" 200 ", other.recv(100))
+
     def test_gateway_knows_itself_under_any_loopback_address(self):
         for listen in "127.0.1.1", "0.0.0.0", "[::ffff:127.0.1.1]":  # Debian gives the first to the host's name
             port = free_port()
