@@ -25,6 +25,7 @@
 #include "proxy/proxy_table.h"
 #include "proxy_certificate.h"
 #include "service_manager.h"
+#include "tls/files.h"
 
 namespace kvd {
 namespace {
@@ -158,6 +159,10 @@ Result<Proxy::Options> proxy_options(const ProxyFlags& f) {
     if (cluster.endpoints.empty())
       return Status(kv::Code::kUnavailable, std::string("--discovery-srv: DNS has no SRV records for clients there") +
                                                 (needs_tls ? " that use TLS and name a host in that domain" : ""));
+  }
+  if (!f.cacert.empty()) {
+    const auto authorities = kv::tls::read_certificates(f.cacert);
+    if (!authorities.ok()) return kv::invalid_argument("--cacert: " + authorities.status().text());
   }
   cluster.tls = {
       .ca_file = f.cacert, .cert_file = f.cert, .key_file = f.key, .insecure_skip_verify = f.insecure_skip_tls_verify};

@@ -97,7 +97,9 @@ class ClusterProxy final : public Proxy {
         key_prefix_(options.key_prefix),
         registration_(std::move(registration)),
         proxies_(std::move(proxies)),
-        watches_(*client_, [this](const CallPtr& call, const auto& watch, auto then) { ask(call, watch, then); }),
+        watches_(
+            *client_, [this](const CallPtr& call, const auto& watch, auto then) { ask(call, watch, then); },
+            [this](auto then) { probe_for_leader(then); }),
         upstream_(std::move(upstream)) {
     for (const MethodDescriptor* method : all_methods()) table_.add(below_prefix(row_of(*method), options.key_prefix));
     api::add_health(table_, [] { return true; });
@@ -323,6 +325,19 @@ class ClusterProxy final : public Proxy {
                (void)response.ParseFromString(bytes);
                then(status, response.header());
              });
+  }
+
+  void probe_for_leader(std::function<void(bool leaderless)> then) {
+    etcdserverpb::RangeRequest read;
+    read.set_key("health");
+    read.set_serializable(true);
+    read.set_count_only(true);
+    Upstream::Request request = probe("/etcdserverpb.KV/Range", read.SerializeAsString());
+    request.metadata = {{"hasleader", "true"}};
+    request.timeout = std::chrono::seconds(1);  // until then it is repeated at the other members
+    upstream_->call(std::move(request), [then = std::move(then)](const Status& status, const std::string&) {
+      then(status.text().find(server::errors::no_leader().text()) != std::string::npos);
+    });
   }
 
   const std::unique_ptr<Client> client_;

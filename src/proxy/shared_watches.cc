@@ -18,6 +18,9 @@ using etcdserverpb::WatchResponse;
 constexpr size_t kQueuedBytesMax = 4 << 20;
 // A client can make thousands of groups with equal keys, so a search looks only at the oldest.
 constexpr size_t kGroupsAsked = 32;
+// A member's streams, too, outlast an election: etcd waits for three election timeouts.
+constexpr std::chrono::seconds kProbePause{1};
+constexpr int kLeaderlessProbes = 3;
 constexpr std::chrono::milliseconds kProgressPause{100};
 constexpr std::chrono::microseconds kProgressPausePerGroup{100};
 
@@ -117,6 +120,7 @@ void SharedWatches::stop() {
   groups_.clear();
   by_keys_.clear();
   awaiting_progress_.clear();
+  needing_leader_.clear();
   memory_.reset();
 }
 
@@ -193,6 +197,10 @@ void SharedWatches::created(Caller& caller, const std::shared_ptr<Watch>& watch,
   caller.stream->write(response);
   if (response.canceled()) return;
   caller.watches.emplace(watch->id, watch);
+  if (caller.stream->call()->has_leader) {
+    needing_leader_.insert(watch->caller.lock());
+    if (!probes_) probe_for_leader();
+  }
   newest_ = header.revision();
   watch->next = watch->wanted.start_revision() > 0 ? watch->wanted.start_revision() : header.revision() + 1;
   WatchCreateRequest keys = watch->wanted;
@@ -278,6 +286,7 @@ void SharedWatches::cancel(const std::shared_ptr<Caller>& caller, int64_t id) {
 void SharedWatches::leave(const std::shared_ptr<Caller>& caller) {
   caller->over = true;
   awaiting_progress_.erase(caller);
+  needing_leader_.erase(caller);
   while (!caller->watches.empty()) remove(*caller, caller->watches.begin()->second);
 }
 
@@ -328,6 +337,24 @@ void SharedWatches::ask_for_progress() {
     progress_pauses_ = false;
     if (progress_wanted_ || !awaiting_progress_.empty()) ask_for_progress();
   });
+}
+
+// The shared stream waits for a leader for as long as it takes, so it tells nothing.
+void SharedWatches::probe_for_leader() {
+  probes_ = true;
+  loop_.post_at(std::chrono::steady_clock::now() + kProbePause, [this] {
+    probe_([this](bool leaderless) { loop_.post([this, leaderless] { probed(leaderless); }); });
+  });
+}
+
+void SharedWatches::probed(bool leaderless) {
+  leaderless_probes_ = leaderless ? leaderless_probes_ + 1 : 0;
+  if (leaderless_probes_ >= kLeaderlessProbes) {
+    for (const auto& caller : std::exchange(needing_leader_, {})) refuse(caller, server::errors::no_leader());
+  }
+  if (!needing_leader_.empty()) return probe_for_leader();
+  probes_ = false;
+  leaderless_probes_ = 0;
 }
 
 void SharedWatches::refuse(const std::shared_ptr<Caller>& caller, const Status& why) {

@@ -32,7 +32,11 @@ class SharedWatches {
   using Ask = std::function<void(const CallPtr& call, const etcdserverpb::WatchCreateRequest& watch,
                                  std::function<void(const Status&, const etcdserverpb::ResponseHeader&)> then)>;
 
-  SharedWatches(Client& cluster, Ask ask) : cluster_(cluster), ask_(std::move(ask)) {}
+  // Finds out whether the cluster says that it has no leader.
+  using Probe = std::function<void(std::function<void(bool leaderless)> then)>;
+
+  SharedWatches(Client& cluster, Ask ask, Probe probe)
+      : cluster_(cluster), ask_(std::move(ask)), probe_(std::move(probe)) {}
   ~SharedWatches() { stop(); }
   // Ends all watches; their streams are the front end's. Call it before the streams are gone.
   void stop();
@@ -61,6 +65,8 @@ class SharedWatches {
   bool answer_progress(Caller& caller);
   void answer_awaited_progress();
   void ask_for_progress();
+  void probe_for_leader();
+  void probed(bool leaderless);
   void refuse(const std::shared_ptr<Caller>& caller, const Status& why);
   void refuse_group(uint64_t group_id, const Status& why);
   void leave(const std::shared_ptr<Caller>& caller);
@@ -76,6 +82,7 @@ class SharedWatches {
 
   Client& cluster_;
   const Ask ask_;
+  const Probe probe_;
   std::map<uint64_t, std::unique_ptr<Group>> groups_;
   std::map<Keys, std::set<uint64_t>> by_keys_;
   uint64_t last_group_ = 0;
@@ -85,6 +92,9 @@ class SharedWatches {
   bool progress_pauses_ = false;
   std::set<std::shared_ptr<Caller>> awaiting_progress_;
   bool answers_progress_soon_ = false;
+  std::set<std::shared_ptr<Caller>> needing_leader_;  // metadata `hasleader`
+  bool probes_ = false;                               // one is under way or due
+  int leaderless_probes_ = 0;                         // in a row
   client::Loop loop_{"kvd-proxy-watch"};
 };
 

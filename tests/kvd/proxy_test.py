@@ -22,7 +22,7 @@ import grpc
 
 from http2 import GRPC, Connection, field, head, message
 from json_stream import JsonStream
-from kvd_process import Member, b64, free_port, until
+from kvd_process import Member, b64, cluster, free_port, until
 
 KVD, KVCTL = (os.path.abspath(sys.argv.pop(1)) for _ in range(2))
 
@@ -204,6 +204,31 @@ class Proxy(unittest.TestCase):
             return peak_mib() == before > 150
         until(settles, what="the proxy has filled the queue of each stream")
         self.assertLess(peak_mib(), 500)
+
+    def test_a_shared_watch_that_needs_a_leader_ends_without_one(self):
+        members = [member.start() for member in cluster(KVD, self.directory, 2)]
+        for member in members:
+            self.addCleanup(member.end)
+        until(members[0].serves)
+        self.proxy(members[0])
+        watch = self.enterContext(grpc.insecure_channel(self.at)).stream_stream("/etcdserverpb.Watch/Watch")
+        strict, patient = (watch(iter([field(1, field(1, b"k"))]), 180, metadata) for metadata in ([("hasleader", "true")], []))
+        next(strict), next(patient)
+        members[1].end()
+        with self.assertRaisesRegex(grpc.RpcError, "etcdserver: no leader"):
+            next(strict)
+        members[1].start()
+        until(members[0].serves)
+        members[0].put("k", "again", timeout=60)
+        self.assertIn(b"again", next(patient))
+
+    def test_a_damaged_ca_file_is_refused_at_the_start(self):
+        with open(os.path.join(self.directory, "ca.pem"), "w", encoding="ascii") as damaged:
+            damaged.write("-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n")
+        words = ["grpc-proxy", "start", "--cacert=ca.pem", f"--listen-addr=127.0.0.1:{free_port()}"]
+        ended = subprocess.run([KVD, *words], cwd=self.directory, capture_output=True, text=True, timeout=60)
+        self.assertNotEqual(ended.returncode, 0)
+        self.assertIn("--cacert", ended.stderr)
 
     def test_the_budget_is_for_the_whole_process(self):
         member = self.member()
