@@ -153,6 +153,7 @@ class LocalMember final : public Member, public MembershipObserver {
   uint64_t applied_index() const override { return store_->applied_index(); }
   bool trusts_own_state() const override { return catch_up_.is_done_at(store_->applied_index()); }
   Leaderless& leaderless() override { return leaderless_; }
+  WriteTurns& clean_up_turns() override { return clean_up_turns_; }
   uint64_t leader() const override { return engine_->soft_state().leader.value(); }
   std::string cluster_version() const override { return store_->record(kClusterVersionRecord).value_or("not_decided"); }
 
@@ -483,6 +484,7 @@ class LocalMember final : public Member, public MembershipObserver {
   WriteTurns copy_turns_{[this](size_t copied) { return stopped_ ? 0 : space_.room_for_copies(copied); },
                          kMaxLongWrites};
   WriteTurns long_turns_{kMaxLongWrites * kLongWriteParts};
+  WriteTurns clean_up_turns_{1};
   PendingCalls calls_;
   PeerCalls peer_calls_;
   SharedReads health_reads_{[this](const SharedReads::Done& done) { read_for_health(done); }};

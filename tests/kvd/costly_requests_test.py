@@ -277,7 +277,7 @@ class CostlyRequests(OneMember):
         self.send_unread("/v3lockpb.Lock/Lock", [field(1, b"n" * 1000)] * 2500)
         until(lambda: self.metric('"ResourceExhausted",grpc_method="Lock"') > 0, seconds=60, what="a refusal")
 
-    def test_contenders_that_leave_make_no_write_read_their_prefix(self):
+    def test_contenders_that_leave_together_let_other_calls_pass(self):
         def count(prefix):
             keys = {"key": b64(prefix), "range_end": b64(prefix + "~"), "count_only": True}
             return int(self.member.call("/v3/kv/range", keys, timeout=60).get("count", 0))
@@ -291,10 +291,12 @@ class CostlyRequests(OneMember):
         for first in range(0, 100_000, 500):
             puts = [{"request_put": {"key": b64(f"l/0{number}")}} for number in range(first, first + 500)]
             self.member.call("/v3/kv/txn", {"success": puts}, timeout=60)
-        before = self.cpu_seconds("kvd-apply")
         locks.close()
-        until(lambda: count("l/1") == 1, seconds=120, what="an empty queue")
-        self.assertLess(self.cpu_seconds("kvd-apply") - before, 1)
+        lengths, deadline = set(), time.monotonic() + 180
+        while 1 not in lengths:  # each of these reads waits for the writes before it
+            lengths.add(count("l/1"))
+            self.assertLess(time.monotonic(), deadline)
+        self.assertGreater(len(lengths), 20)
 
     def test_answers_of_writes_are_not_compressed_on_the_thread_of_raft(self):
         self.member.put("k", LARGE, timeout=60)
@@ -599,13 +601,6 @@ class CostlyRequests(OneMember):
         until(lambda: self.metric('"Unavailable",grpc_method="Watch"') >= 10, what="watches that are told to resume")
         self.expect_little_memory()
 
-    def test_a_key_of_a_million_labels_does_not_stop_dns(self):
-        self.member.put("/services/web/" + "/" * 1_000_000, "192.0.2.7:80", timeout=60)
-        with socket.socket(type=socket.SOCK_DGRAM) as asker:
-            asker.settimeout(30)
-            asker.sendto(b"id\0\0\0\1\0\0\0\0\0\0\3web\3kvd\5local\0\0\1\0\1", ("127.0.0.1", self.dns))
-            self.assertIn(socket.inet_aton("192.0.2.7"), asker.recv(512))
-
 
 class BetweenMembers(unittest.TestCase):
     def test_unknown_fields_of_a_request_do_not_reach_the_leader(self):
@@ -635,6 +630,18 @@ class BetweenMembers(unittest.TestCase):
         with concurrent.futures.ThreadPoolExecutor(16) as pool:
             list(pool.map(lambda n: members[n % 2].put(f"k{n}", LARGE[:1_000_000], timeout=60), range(32)))
         self.assertEqual(members[0].call("/v3/kv/range", {"key": b64("k0")})["header"]["revision"], "33")
+
+
+class LongKeys(OneMember):
+    def flags(self, directory):
+        return ["--memory-budget=1GiB"]  # which allows keys of a megabyte
+
+    def test_a_key_of_a_million_labels_does_not_stop_dns(self):
+        self.member.put("/services/web/" + "/" * 1_000_000, "192.0.2.7:80", timeout=60)
+        with socket.socket(type=socket.SOCK_DGRAM) as asker:
+            asker.settimeout(30)
+            asker.sendto(b"id\0\0\0\1\0\0\0\0\0\0\3web\3kvd\5local\0\0\1\0\1", ("127.0.0.1", self.dns))
+            self.assertIn(socket.inet_aton("192.0.2.7"), asker.recv(512))
 
 
 class WithUsers(OneMember):

@@ -173,7 +173,6 @@ TEST_F(LocksTest, Repeated_calls_that_give_up_together_all_leave) {
     claim("l", lease);
     repeated.push_back(claim("l", lease));
   }
-  // Most of them find a key before their own that is gone when they are applied.
   for (const Claim& one : repeated) withdraw(*member_, std::make_shared<OwnCall>(), one);
   EXPECT_TRUE(contend("l", 1));
 }

@@ -89,7 +89,7 @@ class CallContext {
   // any thread may read them.
   CallSubject subject;
   std::atomic<bool> described{false};
-  bool by_member = false;   // the member is the caller; only OwnCall sets it
+  bool by_member = false;   // the member is the caller; only OwnCall::of_member() sets it
   bool has_leader = false;  // metadata `hasleader: true`: fail when there is no leader
   int64_t at_revision = 0;  // metadata `at-revision`: as in kvdpb::Command
   std::vector<std::pair<std::string, std::string>> metadata;  // as received, keys in lower case, -bin decoded
@@ -140,13 +140,6 @@ class OwnCall final : public CallContext {
   static std::shared_ptr<OwnCall> of_member() {
     auto call = std::make_shared<OwnCall>();
     call->by_member = true;
-    return call;
-  }
-  // The same for work that a client has caused. It waits in that client's lines.
-  static std::shared_ptr<OwnCall> of_member_for(const CallContext& client) {
-    auto call = of_member();
-    call->peer = client.peer;
-    call->connection = client.connection;
     return call;
   }
   // Continues for a call that has ended, with its caller's rights.

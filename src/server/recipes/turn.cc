@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "server/call/errors.h"
+#include "server/guards/write_turns.h"
 
 namespace kv::server {
 namespace {
@@ -44,20 +45,23 @@ mvccpb::KeyValue first_of(const RangeResponse& found) {
   return found.kvs_size() > 0 ? found.kvs(0) : mvccpb::KeyValue();
 }
 
-// A request for the key that is just before the claim's in the queue.
-std::unique_ptr<RangeRequest> predecessor_of(const Claim& claim) {
-  auto range = std::make_unique<RangeRequest>(oldest_of(claim.prefix));
-  range->set_sort_order(RangeRequest::DESCEND);
-  range->set_max_create_revision(claim.revision - 1);
-  range->set_keys_only(true);
-  return range;
+std::unique_ptr<TxnRequest> withdrawal_of(const Claim& claim) {
+  auto txn = if_written_at(claim.key, claim.written);
+  RequestOp* deletion = txn->add_success();
+  if (claim.revision != claim.written) {
+    TxnRequest* const if_oldest = deletion->mutable_request_txn();
+    Compare* const none_older = if_oldest->add_compare();
+    *none_older = created_at(claim.prefix, claim.revision - 1);
+    none_older->set_range_end(prefix_end(claim.prefix));
+    none_older->set_result(Compare::GREATER);
+    deletion = if_oldest->add_failure();
+  }
+  deletion->mutable_request_delete_range()->set_key(claim.key);
+  return txn;
 }
 
 // A key that stays keeps the lock from all others, until its lease ends. A withdrawal is harmless when it is repeated.
-//
-// It can't be cancelled, so its write names single keys only: a prefix may have millions, and every member would read
-// them while all other writes wait. A contender that is gone counts as left behind by its client until it is withdrawn,
-// and so does its memory.
+// A contender that is gone counts as left behind by its client until it is withdrawn, and so does its memory.
 class Withdrawal : public std::enable_shared_from_this<Withdrawal> {
  public:
   Withdrawal(Member& member, CallPtr call, Claim claim)
@@ -76,29 +80,21 @@ class Withdrawal : public std::enable_shared_from_this<Withdrawal> {
   }
 
  private:
+  // The search for an older key may read millions, while all other writes wait. And thousands of contenders may leave
+  // together, or be refused together.
   void attempt() {
-    if (claim_.revision == claim_.written) return commit(nullptr);
-    // Older keys can only disappear. So if this member's own state has none, the claim's key is the oldest.
-    auto range = predecessor_of(claim_);
-    range->set_serializable(true);
-    member_.range(OwnCall::of_member_for(*call_), std::move(range),
-                  [self = shared_from_this()](const Status& status, RangeResponse&& found) {
-                    if (!status.ok()) return self->retry(status);
-                    if (found.kvs_size() > 0) self->commit(&found.kvs(0));
-                  });
+    if (claim_.revision == claim_.written && failures_ == 0) return commit(nullptr);
+    WriteTurns& turns = member_.clean_up_turns();
+    const WriteTurns::TurnPtr turn = turns.make(1);
+    turns.line_up(*call_, turn, [self = shared_from_this(), turn]() mutable { self->commit(std::move(turn)); });
   }
 
-  // `older`, unless it is null, must still exist.
-  void commit(const mvccpb::KeyValue* older) {
-    auto txn = if_written_at(claim_.key, claim_.written);
-    TxnRequest* const if_behind = txn->add_success()->mutable_request_txn();
-    if (older != nullptr) *if_behind->add_compare() = created_at(older->key(), older->create_revision());
-    if_behind->add_success()->mutable_request_delete_range()->set_key(claim_.key);
-    const CallPtr caller = was_refused_ ? OwnCall::of_member_for(*call_) : OwnCall::on_behalf_of(*call_);
-    member_.txn(caller, std::move(txn), [self = shared_from_this()](const Status& status, TxnResponse&& response) {
-      if (!status.ok()) return self->retry(status);
-      if (response.succeeded() && !response.responses(0).response_txn().succeeded()) self->attempt();
-    });
+  void commit(WriteTurns::TurnPtr turn) {
+    member_.txn(was_refused_ ? OwnCall::of_member() : OwnCall::on_behalf_of(*call_), withdrawal_of(claim_),
+                [self = shared_from_this(), turn = std::move(turn)](const Status& status, TxnResponse&&) mutable {
+                  turn.reset();
+                  if (!status.ok()) self->retry(status);
+                });
   }
 
   void retry(const Status& status) {
@@ -247,7 +243,10 @@ void Turn::watch_own_key() {
 }
 
 void Turn::look() {
-  auto range = predecessor_of(claim_);
+  auto range = std::make_unique<RangeRequest>(oldest_of(claim_.prefix));
+  range->set_sort_order(RangeRequest::DESCEND);
+  range->set_max_create_revision(claim_.revision - 1);
+  range->set_keys_only(true);
   member_.range(call_, std::move(range), [self = shared_from_this()](const Status& status, RangeResponse&& response) {
     if (!status.ok()) return self->end(status);
     if (response.kvs_size() == 0) return self->verify();
