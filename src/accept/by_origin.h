@@ -151,6 +151,11 @@ class ByOrigin {
     return most != nullptr ? most->front() : next();
   }
 
+  size_t size_of(uint64_t network) {
+    const Network* const found = networks_.find(network);
+    return found == nullptr ? 0 : found->size();
+  }
+
   // Null: it has none.
   const Items* of(const Origin& origin) {
     Network* const network = networks_.find(origin.network);

@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "recipes_fixture.h"
+#include "server/guards/write_turns.h"
 
 namespace kv::server {
 namespace {
@@ -175,6 +176,20 @@ TEST_F(LocksTest, Repeated_calls_that_give_up_together_all_leave) {
   }
   for (const Claim& one : repeated) withdraw(*member_, std::make_shared<OwnCall>(), one);
   EXPECT_TRUE(contend("l", 1));
+}
+
+TEST_F(LocksTest, A_caller_whose_withdrawals_pile_up_gets_no_lock_with_a_long_name) {
+  const int64_t lease = grant(3600);
+  claim("l", lease);
+  const Claim repeated = claim("l", lease);
+  WriteTurns::TurnPtr slow = member_->clean_up_turns().make(1);
+  member_->clean_up_turns().line_up(OwnCall(), slow, [] {});
+  for (int i = 0; i < 32; ++i) withdraw(*member_, std::make_shared<OwnCall>(), repeated);
+  const std::string long_name(1000, 'n');
+  EXPECT_EQ(lock(long_name, lease).get().status, errors::too_many_requests());
+  EXPECT_TRUE(lock("short", lease).get().status.ok());
+  slow.reset();
+  EXPECT_TRUE(eventually([&] { return lock(long_name, lease).get().status.ok(); }));
 }
 
 TEST_F(LocksTest, A_repeated_call_learns_of_its_leases_end_after_a_compaction) {

@@ -43,6 +43,12 @@ void WriteTurns::line_up(const CallContext& call, const TurnPtr& turn, absl::Any
   begin_next();
 }
 
+size_t WriteTurns::waiting_of(const CallContext& call) {
+  const uint64_t caller = Caller(call).number();
+  const std::lock_guard lock(mutex_);
+  return waiting_.size_of(caller);
+}
+
 void WriteTurns::count_as_begun(Turn& turn) {
   turn.begun = true;
   ++turns_under_way_;

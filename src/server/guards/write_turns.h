@@ -43,6 +43,8 @@ class WriteTurns {
   // Calls `begin` when the turn has come: now, or on a thread that ends another one. It may end turns itself. The
   // caller is the call's user, or its network if it has none.
   void line_up(const CallContext& call, const TurnPtr& turn, absl::AnyInvocable<void()> begin);
+  // How many turns of the call's caller wait.
+  size_t waiting_of(const CallContext& call);
 
   // For a write that has timed out, but may still be applied: its turn ends when `index` has been.
   void keep_until(TurnPtr turn, uint64_t index);

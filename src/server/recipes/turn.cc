@@ -66,8 +66,7 @@ class Withdrawal : public std::enable_shared_from_this<Withdrawal> {
  public:
   Withdrawal(Member& member, CallPtr call, Claim claim)
       : member_(member), call_(std::move(call)), claim_(std::move(claim)) {
-    constexpr size_t kCopiesOfKey = 12;
-    (void)memory_.resize(kCopiesOfKey * claim_.key.size());  // without room for this, no new contender has any
+    hold_copies_of_key(kCopiesInLine);
   }
 
   void begin() {
@@ -80,6 +79,11 @@ class Withdrawal : public std::enable_shared_from_this<Withdrawal> {
   }
 
  private:
+  static constexpr size_t kCopiesInLine = 3, kCopiesUnderWay = 12;
+
+  // Without room for this, no new contender has any.
+  void hold_copies_of_key(size_t copies) { (void)memory_.resize(copies * claim_.key.size()); }
+
   // The search for an older key may read millions, while all other writes wait. And thousands of contenders may leave
   // together, or be refused together.
   void attempt() {
@@ -90,6 +94,7 @@ class Withdrawal : public std::enable_shared_from_this<Withdrawal> {
   }
 
   void commit(WriteTurns::TurnPtr turn) {
+    hold_copies_of_key(kCopiesUnderWay);
     member_.txn(was_refused_ ? OwnCall::of_member() : OwnCall::on_behalf_of(*call_), withdrawal_of(claim_),
                 [self = shared_from_this(), turn = std::move(turn)](const Status& status, TxnResponse&&) mutable {
                   turn.reset();
@@ -101,6 +106,7 @@ class Withdrawal : public std::enable_shared_from_this<Withdrawal> {
     if (status == errors::stopped() || ++failures_ == kWithdrawals) return;
     // Any other refusal is about the contender, who may have lost its rights while it waited.
     if (status.code() != Code::kUnavailable) was_refused_ = true;
+    hold_copies_of_key(kCopiesInLine);
     attempt();
   }
 
@@ -166,6 +172,10 @@ void with_lease(Member& member, CallPtr call, int64_t lease, absl::AnyInvocable<
 
 void put_claim(Member& member, CallPtr call, Claim claim, const std::string& value,
                absl::AnyInvocable<void(Status, Claimed)> next) {
+  // Closing connections does not free the keys of withdrawals that wait. So a caller must not pile up long ones.
+  constexpr size_t kShortKeyBytes = 160, kMaxWaitingWithdrawals = 32;
+  if (claim.key.size() > kShortKeyBytes && member.clean_up_turns().waiting_of(*call) >= kMaxWaitingWithdrawals)
+    return next(errors::too_many_requests(), {});
   auto txn = std::make_unique<TxnRequest>();
   auto* put = txn->add_success()->mutable_request_put();
   put->set_key(claim.key);
