@@ -297,7 +297,8 @@ class LocalMember final : public Member, public MembershipObserver {
 
   // Calls `then` with the status of `check`, which reads the keys of a lease: at once, or on a thread for long reads if
   // the lease has had many keys.
-  void check_lease(const CallPtr& call, std::function<Status()> check, absl::AnyInvocable<void(Status)> then);
+  void check_lease(const CallPtr& call, const store::Identity& who, std::function<Status()> check,
+                   absl::AnyInvocable<void(Status)> then);
   void keep_alive_after_barrier(CallPtr call, int64_t id, Done<LeaseKeepAliveResponse> done);
   // `checked_at`: the revision of the rights that permit it, unless they are known to be new enough.
   void keep_alive(CallPtr call, int64_t id, std::optional<uint64_t> checked_at, Done<LeaseKeepAliveResponse> done);

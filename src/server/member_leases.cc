@@ -66,7 +66,7 @@ void LocalMember::lease_keep_alive(CallPtr call, std::unique_ptr<LeaseKeepAliveR
   // meanwhile. So this member's own rights are asked, and the leader's answer tells whether they are the newest.
   const std::shared_ptr<const store::AuthState> auth = store_->auth();
   check_lease(
-      call, [this, auth, who = *who, id] { return rights_of(*auth, who).permit_to_write_lease(id); },
+      call, *who, [this, auth, who = *who, id] { return rights_of(*auth, who).permit_to_write_lease(id); },
       [this, call, id, revision = auth->revision(), done = std::move(done)](const Status& status) mutable {
         if (!status.ok()) return keep_alive_after_barrier(std::move(call), id, std::move(done));
         keep_alive(std::move(call), id, revision, std::move(done));
@@ -81,14 +81,14 @@ void LocalMember::keep_alive_after_barrier(CallPtr call, int64_t id, Done<LeaseK
     const auto who = authorizer_->who(*call);
     if (!who.ok()) return done(who.status(), {});
     auto may_write = [this, who = *who, id] { return rights_of(*store_->auth(), who).permit_to_write_lease(id); };
-    check_lease(call, std::move(may_write), [this, call, id, done = std::move(done)](Status status) mutable {
+    check_lease(call, *who, std::move(may_write), [this, call, id, done = std::move(done)](Status status) mutable {
       if (!status.ok()) return done(std::move(status), {});
       keep_alive(std::move(call), id, std::nullopt, std::move(done));
     });
   });
 }
 
-void LocalMember::check_lease(const CallPtr& call, std::function<Status()> check,
+void LocalMember::check_lease(const CallPtr& call, const store::Identity& who, std::function<Status()> check,
                               absl::AnyInvocable<void(Status)> then) {
   std::optional<Status> verdict;
   {
@@ -96,7 +96,10 @@ void LocalMember::check_lease(const CallPtr& call, std::function<Status()> check
     if (Status status = check(); !limit.reached()) verdict = std::move(status);
   }
   if (verdict) return then(*std::move(verdict));
-  long_reads_.add(call, [call, check = std::move(check), then = std::move(then)](const Status& turn) mutable {
+  // A stream's call has no identity. Without one, all users at an address would share the threads of one caller.
+  const auto as_user = OwnCall::on_behalf_of(*call);
+  as_user->identity = who;
+  long_reads_.add(as_user, [call, check = std::move(check), then = std::move(then)](const Status& turn) mutable {
     then(!turn.ok() ? turn : call->cancelled() ? errors::canceled() : check());
   });
 }
