@@ -169,6 +169,7 @@ Result<Proxy::Options> proxy_options(const ProxyFlags& f) {
   cluster.send_bytes_max = std::numeric_limits<int32_t>::max();
   options.advertise_client_url = f.advertise_client_url;
   options.key_prefix = f.name_space;
+  if (f.memory_budget != 0) options.cache_bytes = std::min<size_t>(options.cache_bytes, f.memory_budget / 16);
   options.resolver_prefix = f.resolver_prefix;
   options.resolver_ttl_s = f.resolver_ttl;
   return options;

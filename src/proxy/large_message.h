@@ -12,13 +12,16 @@ constexpr size_t kLargeMessageBytes = 4 << 20;
 // A stream that converts messages (to JSON, or for --namespace) holds each of them this many times.
 constexpr size_t kConvertedCopies = 3;
 
+// Clients resume their watches after this code.
+inline Status no_room_for_message() {
+  return {Code::kUnavailable, "grpc-proxy: too much memory is held for clients to send a large message now"};
+}
+
 // Lets `memory`, which is of `budget`, hold `bytes`. The error is the one that must end the stream.
 inline Status draw_for_message(MemoryBudget* budget, DrawnMemory& memory, size_t bytes) {
   if (budget == nullptr) return {};
   if (budget->never_fits(bytes)) return {Code::kResourceExhausted, "grpc-proxy: a message exceeds --memory-budget"};
-  if (memory.resize(bytes)) return {};
-  // Clients resume their watches after this code.
-  return {Code::kUnavailable, "grpc-proxy: too much memory is held for clients to send a large message now"};
+  return memory.resize(bytes) ? Status() : no_room_for_message();
 }
 
 // Whether a message of this size may be copied for one stream now.

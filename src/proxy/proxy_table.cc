@@ -67,24 +67,40 @@ const Message& prototype(const google::protobuf::Descriptor* type) {
 }
 
 // A longer answer is drawn from the budget, and is converted on a thread of its own.
-constexpr size_t kLongAnswerBytes = 1 << 20;
+constexpr size_t kLongAnswerBytes = 16 << 10;
 constexpr size_t kParsedFieldBytes = 24;  // besides its bytes; a short key with its five fields takes some 130
 
 // A unary call that waits for a member.
 struct Pending {
-  explicit Pending(MemoryBudget* of_clients) : budget(of_clients) {}
+  explicit Pending(const CallContext& call) : budget(call.memory), client(call.client) {}
 
+  // Holds `bytes` for the answer from now on. A connection that holds little is never refused. Its answers that wait
+  // together may take its share of the budget, and a single one may take all that is left.
   Status hold(size_t bytes) {
-    if (!answer_memory) answer_memory.emplace(budget);
-    const Status drawn = draw_for_message(budget, *answer_memory, bytes);
-    if (drawn.ok()) return {};
+    release();
+    if (budget == nullptr) return {};
+    const size_t others = client ? client->drawn_bytes.load() : 0;
+    if (others + bytes > MemoryBudget::kLeastShare) {
+      DrawnMemory trial(budget);
+      const Status room =
+          others > budget->share(SIZE_MAX) ? no_room_for_message() : draw_for_message(budget, trial, bytes);
+      // Clients repeat calls after Unavailable, and this one was done.
+      if (!room.ok()) return {Code::kResourceExhausted, room.text()};
+    }
+    answer_memory.emplace(*budget).add(static_cast<ptrdiff_t>(bytes));
+    if (client) client->drawn_bytes += bytes;
+    return {};
+  }
+  // Must be called while the call keeps the budget alive.
+  void release() {
+    if (answer_memory && client) client->drawn_bytes -= static_cast<size_t>(answer_memory->held());
     answer_memory.reset();
-    return {Code::kResourceExhausted, drawn.text()};  // clients repeat calls after Unavailable, and this one was done
   }
 
   MemoryBudget* const budget;
+  const std::shared_ptr<ClientRecord> client;
   std::stop_source stop;
-  std::optional<DrawnMemory> answer_memory;  // must be released while the call keeps the budget alive
+  std::optional<MemoryAccount> answer_memory;
   std::string answer;
 };
 
@@ -97,6 +113,7 @@ class ClusterProxy final : public Proxy {
         key_prefix_(options.key_prefix),
         registration_(std::move(registration)),
         proxies_(std::move(proxies)),
+        cache_({.bytes = options.cache_bytes}),
         watches_(
             *client_, [this](const CallPtr& call, const auto& watch, auto then) { ask(call, watch, then); },
             [this](auto then) { probe_for_leader(then); }),
@@ -215,7 +232,7 @@ class ClusterProxy final : public Proxy {
       constexpr int64_t kLeastTimeoutMs = 1000;
       sent.timeout = std::chrono::milliseconds(std::max(left_ms, kLeastTimeoutMs));
     }
-    const auto pending = std::make_shared<Pending>(call->memory);
+    const auto pending = std::make_shared<Pending>(*call);
     call->on_cancel([pending] { pending->stop.request_stop(); });
     sent.stop = pending->stop.get_token();
     sent.room_for_answer = [pending](size_t bytes) {
@@ -230,9 +247,10 @@ class ClusterProxy final : public Proxy {
           if (!pending->answer_memory) return pass_on(response, std::move(bytes), prefixed, then);
           pending->answer = std::move(bytes);
           // The cleanup runs before `then` lets go of the call, also when the task is dropped.
-          const auto done = std::shared_ptr<void>(nullptr, [pending, then](void*) { pending->answer_memory.reset(); });
+          const auto done = std::shared_ptr<void>(nullptr, [pending, then](void*) { pending->release(); });
           long_answers_.post([this, &response, prefixed, pending, then, done] {
             std::string answer = std::move(pending->answer);
+            if (pending->stop.stop_requested()) return then(server::errors::canceled(), nullptr);
             const std::optional<size_t> fields = api::count_fields(*response.GetDescriptor(), answer, SIZE_MAX);
             if (!fields) return then({Code::kInternal, "the member's answer can't be read"}, nullptr);
             if (const Status room = pending->hold(2 * answer.size() + *fields * kParsedFieldBytes); !room.ok())
@@ -345,7 +363,7 @@ class ClusterProxy final : public Proxy {
   const std::string key_prefix_;
   const std::unique_ptr<client::Registration> registration_;  // null, as the next: this proxy is not registered
   const std::unique_ptr<client::Resolver> proxies_;
-  RangeCache cache_{RangeCache::Limits()};
+  RangeCache cache_;
   Callers callers_;
   SharedWatches watches_;
   api::CallTable table_{nullptr};

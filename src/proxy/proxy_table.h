@@ -22,6 +22,7 @@ class Proxy {
     int64_t resolver_ttl_s = 0;
     // Clients see only the keys below it, and see them without it. Empty: all keys.
     std::string key_prefix{};
+    size_t cache_bytes = 64 << 20;  // for the answers to serializable reads
   };
   // Connects to nothing yet, unless it registers itself. Errors as client::Client::create() and Registration::create().
   static Result<std::unique_ptr<Proxy>> create(const Options& options);

@@ -247,8 +247,8 @@ void SharedWatches::join(const std::shared_ptr<Watch>& watch) {
                                .start_revision = told + 1,
                                .prev_kv = wanted.prev_kv(),
                                .progress_notify = wanted.progress_notify()};
-  for (const int filter : wanted.filters())
-    (filter == WatchCreateRequest::NOPUT ? options.no_put : options.no_delete) = true;
+  options.no_put = std::ranges::count(wanted.filters(), WatchCreateRequest::NOPUT) > 0;
+  options.no_delete = std::ranges::count(wanted.filters(), WatchCreateRequest::NODELETE) > 0;
   client::WatchCallbacks callbacks;
   MemoryBudget* const budget = watch->caller.lock()->stream->call()->memory;
   callbacks.on_response = [this, id, budget](client::WatchResponse&& response) {
@@ -373,15 +373,21 @@ void SharedWatches::refuse_group(uint64_t group_id, const Status& why) {
 // Events count against the budget while they wait for the loop. Thousands of groups may each have a copy.
 void SharedWatches::receive(uint64_t group_id, MemoryBudget* budget, client::WatchResponse&& response) {
   const auto memory = std::make_shared<DrawnMemory>(budget);
-  const size_t bytes = bytes_of(response.events);
-  if (const Status room =
-          bytes > MemoryBudget::kSmallRequestBytes ? draw_for_message(budget, *memory, bytes) : Status();
-      !room.ok()) {
+  constexpr size_t kResponseBytes = 512;
+  const size_t bytes = kResponseBytes + bytes_of(response.events);
+  // A few short ones pass even when others have filled the budget.
+  constexpr size_t kFewResponses = 512;
+  const bool is_harmless = bytes <= MemoryBudget::kSmallRequestBytes && waiting_responses_ < kFewResponses;
+  if (const Status room = is_harmless ? Status() : draw_for_message(budget, *memory, bytes); !room.ok()) {
     loop_.post([this, group_id, room] { refuse_group(group_id, room); });
     return;
   }
   const auto shared = std::make_shared<client::WatchResponse>(std::move(response));
-  loop_.post([this, group_id, shared, memory] { deliver(group_id, *shared, *memory); });
+  ++waiting_responses_;
+  loop_.post([this, group_id, shared, memory] {
+    --waiting_responses_;
+    deliver(group_id, *shared, *memory);
+  });
 }
 
 void SharedWatches::deliver(uint64_t group_id, const client::WatchResponse& response, DrawnMemory& memory) {

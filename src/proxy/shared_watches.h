@@ -10,6 +10,7 @@
 // for it. A client's requests are read one at a time, and only while it reads the responses.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <functional>
 #include <map>
@@ -95,6 +96,7 @@ class SharedWatches {
   std::set<std::shared_ptr<Caller>> needing_leader_;  // metadata `hasleader`
   bool probes_ = false;                               // one is under way or due
   int leaderless_probes_ = 0;                         // in a row
+  std::atomic<size_t> waiting_responses_{0};          // for the loop; any thread
   client::Loop loop_{"kvd-proxy-watch"};
 };
 

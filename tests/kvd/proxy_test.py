@@ -273,6 +273,15 @@ class Proxy(unittest.TestCase):
             self.assertEqual(txn(read * 5, timeout=120).count(field(1, b"k")), 5)
         self.assertEqual(txn.future(read * 40, timeout=120).code(), grpc.StatusCode.RESOURCE_EXHAUSTED)
 
+    def test_answers_of_less_than_a_megabyte_count_too(self):
+        member = self.member()
+        for first in range(0, 38_400, 128):
+            puts = [{"request_put": {"key": b64(f"t{number}")}} for number in range(first, first + 128)]
+            member.call("/v3/kv/txn", {"success": puts}, timeout=60)
+        for mebibytes, expected in (8, "exceeds --memory-budget"), (64, '"count":"38400"'):  # parsed, it takes 6 MB
+            self.proxy(member, f"--memory-budget={mebibytes}MiB")
+            self.assertIn(expected, self.web()("/v3/kv/range", {"key": b64("t"), "range_end": b64("u")})[1][-200:])
+
     def test_large_writes_at_one_moment_use_several_connections(self):
         self.proxy(self.member("--memory-budget=4GiB"), f"--memory-budget={2 << 30}")
         channels = [self.enterContext(grpc.insecure_channel(self.at, [("grpc.use_local_subchannel_pool", 1)])) for _ in range(60)]
