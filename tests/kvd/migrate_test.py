@@ -357,6 +357,13 @@ class Migrate(unittest.TestCase):
 
     @unittest.skipUnless(shutil.which("etcd"), "needs etcd 3.4")
     def test_a_signed_token_that_a_new_password_has_ended_stays_ended(self):
+        self.end_a_signed_token(before_cut_over=True)
+
+    @unittest.skipUnless(shutil.which("etcd"), "needs etcd 3.4")
+    def test_a_signed_token_of_the_source_ends_with_a_later_password(self):
+        self.end_a_signed_token(before_cut_over=False)
+
+    def end_a_signed_token(self, before_cut_over):
         key = self.path("ec.pem")
         subprocess.run(["openssl", "ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out", key], check=True)
         self.enterContext(unittest.mock.patch.dict(os.environ, ETCD_AUTH_TOKEN=f"jwt,sign-method=ES256,priv-key={key},ttl=1h"))
@@ -367,9 +374,12 @@ class Migrate(unittest.TestCase):
         for command in ["role add r", "role delete r"] * 3:
             self.ctl(source, *command.split(), user="root:toor")
         token = self.call(source, "auth/authenticate", name="u", password="old")["token"]
-        self.ctl(source, "user", "passwd", "u", "--interactive=false", user="root:toor", text="new\n")
+        if before_cut_over:
+            self.ctl(source, "user", "passwd", "u", "--interactive=false", user="root:toor", text="new\n")
         cut = self.migrate(source, target, "--cut-over", "--user=root:toor")
         self.assertEqual(cut.returncode, 0, cut.stderr)
+        if not before_cut_over:
+            self.ctl(target, "user", "passwd", "u", "--interactive=false", user="root:toor", text="new\n")
         self.assertEqual(self.ctl(target, "role", "list", user="u:new").stdout.split(), [])
         read = urllib.request.Request(f"http://{target}/v3/kv/range", b'{"key": "aw=="}', {"Authorization": token})
         with self.assertRaises(urllib.error.HTTPError) as refused:
@@ -405,6 +415,19 @@ class Migrate(unittest.TestCase):
                          ["200", "9000", "300"])
         self.assertEqual(len(self.call(target, "lease/leases")["leases"]), 3)
         self.assertEqual(self.everything(target, 0), self.everything(source, 0))
+
+    def test_so_does_one_that_only_an_older_key_uses(self):
+        source, _ = self.start(KVD, "old")
+        self.call(source, "lease/grant", ID=7, TTL=5000)
+        self.ctl(source, "put", "k", "x", "--lease=7")
+        target, _, _ = self.follower(source)
+        self.ctl(source, "put", "k", "without")
+        self.call(source, "lease/revoke", ID=7)
+        self.call(source, "lease/grant", ID=7, TTL=300)
+        self.ctl(source, "put", "k", "again", "--lease=7")
+        cut = self.migrate(source, target, "--cut-over")
+        self.assertEqual(cut.returncode, 0, cut.stderr)
+        self.assertEqual(self.call(target, "lease/timetolive", ID=7)["grantedTTL"], "300")
 
     def test_a_backup_with_a_directory_that_has_a_ttl_cannot_follow(self):
         source, _ = self.start(KVD, "old")

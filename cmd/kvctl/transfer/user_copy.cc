@@ -129,15 +129,9 @@ const Named* find_named(const std::vector<Named>& all, const std::string& name) 
   return found == all.end() ? nullptr : &*found;
 }
 
-bool has_new_password(const EtcdUsers& from, const EtcdUsers& present) {
-  return std::ranges::any_of(from.users, [&](const EtcdUsers::User& user) {
-    const EtcdUsers::User* const known = find_named(present.users, user.name);
-    return !user.no_password && (known == nullptr || known->password_hash != user.password_hash);
-  });
-}
-
-// A new password ends the JWTs of earlier auth revisions. If both clusters have the same key, that must include those
-// that the source has issued. It may have counted more changes, so the destination catches up with harmless ones.
+// A new password, now or later, ends the JWTs of earlier auth revisions. If both clusters have the same key, that must
+// include those that the source has issued. It may have counted more changes, so the destination catches up with
+// harmless ones.
 Status raise_revision(uint64_t present, uint64_t wanted, Auth& to, const CallOptions& call) {
   const std::string role = "kvctl-migrate-" + unguessable_text();
   for (uint64_t revision = present; revision < wanted; revision += 2) {
@@ -167,7 +161,7 @@ Status copy_users(const EtcdUsers& from, const EtcdUsers& present, bool to_etcd,
     const EtcdUsers::Role* const wanted = find_named(from.roles, role.name);
     KV_RETURN_IF_ERROR(wanted ? revoke_permissions(role, *wanted, to, call) : to.role_delete(role.name, call).status());
   }
-  if (has_new_password(from, present)) KV_RETURN_IF_ERROR(raise_revision(present.revision, from.revision, to, call));
+  KV_RETURN_IF_ERROR(raise_revision(present.revision, from.revision, to, call));
   for (const EtcdUsers::User& user : from.users)
     KV_RETURN_IF_ERROR(match_password(user, find_named(present.users, user.name), to_etcd, to, call));
   for (const EtcdUsers::Role& role : from.roles)
