@@ -127,6 +127,15 @@ class Users(unittest.TestCase):
         for secret in (PASSWORD, "battery", token[:16], "$2b$", basic[:16]):
             self.assertNotIn(secret, log)
 
+    def test_no_web_page_embeds_what_a_basic_password_has_opened(self):
+        member = self.member()
+        member.enable()
+        request = urllib.request.Request(f"http://127.0.0.1:{member.port}/v2/keys/",
+                                         headers={"Authorization": "Basic " + b64(f"root:{PASSWORD}")})
+        with urllib.request.urlopen(request, timeout=60) as answer:
+            self.assertEqual(answer.headers["X-Frame-Options"], "DENY")
+            self.assertEqual(answer.headers["Cross-Origin-Resource-Policy"], "same-origin")
+
     def test_a_web_page_writes_with_a_basic_password_only_if_its_origin_is_named(self):
         member = self.member("--cors=*,http://named")
         member.enable()

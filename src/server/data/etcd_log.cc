@@ -154,6 +154,8 @@ class Reader {
       }
       at = begin + size + padding;
     }
+    // etcd gives its last file room in advance, and begins another one when that is used up.
+    if (last) log_warning("etcd's log has no free room at its end, so this may be a short copy", {{"file", path}});
     return {};
   }
 

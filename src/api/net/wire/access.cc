@@ -67,6 +67,11 @@ std::optional<HttpResponse> AccessRules::refuse(const HttpRequest& request) cons
 }
 
 void AccessRules::add_headers(const HttpRequest& request, HttpFields& fields) const {
+  // Any page can embed a URL, and see whether it loads with the password that the browser remembers.
+  if (has_basic_password(request)) {
+    fields.emplace_back("x-frame-options", "DENY");
+    fields.emplace_back("cross-origin-resource-policy", "same-origin");
+  }
   std::string_view origin = "*";
   if (!origins_.contains(origin)) {
     origin = request.header("origin");
