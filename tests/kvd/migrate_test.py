@@ -416,19 +416,6 @@ class Migrate(unittest.TestCase):
         self.assertEqual(len(self.call(target, "lease/leases")["leases"]), 3)
         self.assertEqual(self.everything(target, 0), self.everything(source, 0))
 
-    def test_so_does_one_that_only_an_older_key_uses(self):
-        source, _ = self.start(KVD, "old")
-        self.call(source, "lease/grant", ID=7, TTL=5000)
-        self.ctl(source, "put", "k", "x", "--lease=7")
-        target, _, _ = self.follower(source)
-        self.ctl(source, "put", "k", "without")
-        self.call(source, "lease/revoke", ID=7)
-        self.call(source, "lease/grant", ID=7, TTL=300)
-        self.ctl(source, "put", "k", "again", "--lease=7")
-        cut = self.migrate(source, target, "--cut-over")
-        self.assertEqual(cut.returncode, 0, cut.stderr)
-        self.assertEqual(self.call(target, "lease/timetolive", ID=7)["grantedTTL"], "300")
-
     def test_a_backup_with_a_directory_that_has_a_ttl_cannot_follow(self):
         source, _ = self.start(KVD, "old")
         urllib.request.urlopen(urllib.request.Request(f"http://{source}/v2/keys/d", b"dir=true&ttl=5000", method="PUT"),

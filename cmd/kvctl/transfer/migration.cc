@@ -247,7 +247,7 @@ Status Migration::repeat(const client::WatchResponse& changes) {
     KV_RETURN_IF_ERROR(skip_to(revision - 1));
     size_t count = 0;
     for (; count < rest.size() && rest[count].kv.mod_revision == revision; ++count)
-      KV_RETURN_IF_ERROR(learn_lease(rest[count].kv.lease, revision));
+      KV_RETURN_IF_ERROR(learn_lease(rest[count].kv.lease, rest[count].kv.version == 1 ? revision : 0));
     KV_RETURN_IF_ERROR(destination_->add(revision, rest.first(count)));
     added_ = revision;
     rest = rest.subspan(count);
@@ -336,7 +336,7 @@ Status Migration::check_ttls() {
 }
 
 // Changes with the lease must wait for it, however long a cluster is without a leader. `used_at`: the revision that
-// writes a key with it, if there is one. The id may then be that of a new lease.
+// creates a key with it, if there is one. The id may then be that of a new lease.
 Status Migration::learn_lease(int64_t id, int64_t used_at) {
   if (id == 0) return {};
   if (const auto ttl = ttls_.find(id);
@@ -358,9 +358,9 @@ Status Migration::match_leases() {
   KV_RETURN_IF_ERROR(list_leases());
   const auto there = from_.client->lease_list(call_);
   if (!there.ok()) return there.status();
+  if (there->header.revision > revision()) return {};  // its keys' deletions may not have arrived
   const std::set<int64_t> known(there->ids.begin(), there->ids.end());
   for (const int64_t id : known) KV_RETURN_IF_ERROR(learn_lease(id));
-  if (there->header.revision > revision()) return {};  // its keys' deletions may not have arrived
   for (auto it = leases_.begin(); it != leases_.end();) {
     const int64_t id = *it++;
     if (known.contains(id)) continue;
@@ -434,7 +434,10 @@ Result<Migration::CutOver> Migration::cut_over() {
   KV_RETURN_IF_ERROR(explain_compacted(compare_keys(*from_.client, *to_.client, revision(), call_)));
   for (const int64_t id : std::set(leases_)) KV_RETURN_IF_ERROR(match_ttl(id));
   KV_RETURN_IF_ERROR(match_users());
-  KV_RETURN_IF_ERROR(match_leases());  // now, or the source stays closed while they are granted
+  // Under steady writes, leases without keys are still missing. The source must not be closed while they are granted.
+  const auto leases = from_.client->lease_list(call_);
+  if (!leases.ok()) return leases.status();
+  for (const int64_t id : leases->ids) KV_RETURN_IF_ERROR(learn_lease(id));
   // That may have taken a while.
   looked_ = {};
   do KV_RETURN_IF_ERROR(step());
