@@ -126,6 +126,7 @@ class Gateway {
     tcp::socket client;
     tcp::socket member;
     std::optional<kv::ByOrigin<Connection*>::Place> place{};  // empty: it has given way
+    bool has_member = false;
   };
 
   // When all places are taken, the host that has most of them gives up its newest. It can't get another one.
@@ -146,8 +147,7 @@ class Gateway {
     connection.place.reset();
     error_code error;
     connection.client.close(error);
-    // A member that is being dialled would count as down.
-    if (connection.member.remote_endpoint(error); !error) connection.member.close(error);
+    if (connection.has_member) connection.member.close(error);  // one that is being dialled would count as down
   }
 
   awaitable<void> serve(std::unique_ptr<Connection> connection) {
@@ -156,6 +156,7 @@ class Gateway {
     if (only_get_) {
       co_await serve_one_get(client, member);
     } else if (co_await dial_any(member)) {
+      connection->has_member = true;
       error_code ignored;
       client.set_option(tcp::no_delay(true), ignored);
       member.set_option(tcp::no_delay(true), ignored);
