@@ -68,22 +68,24 @@ const Message& prototype(const google::protobuf::Descriptor* type) {
 
 // A longer answer is drawn from the budget, and is converted on a thread of its own.
 constexpr size_t kLongAnswerBytes = 16 << 10;
+// Beyond this it has yet another thread, and may be refused although it is a write's.
+constexpr size_t kHugeAnswerBytes = 1 << 20;
 constexpr size_t kParsedFieldBytes = 24;  // besides its bytes; a short key with its five fields takes some 130
 
 // A unary call that waits for a member.
 struct Pending {
   explicit Pending(const CallContext& call) : budget(call.memory), client(call.client) {}
 
-  // Holds `bytes` for the answer from now on. A connection that holds little is never refused. Its answers that wait
-  // together may take its share of the budget, and a single one may take all that is left.
+  // Holds `bytes` for the answer from now on. A connection that holds little is never refused. While memory is short,
+  // its answers that wait together may take its share of the budget, and a single one may take all that is left.
   Status hold(size_t bytes) {
     release();
     if (budget == nullptr) return {};
     const size_t others = client ? client->drawn_bytes.load() : 0;
-    if (others + bytes > MemoryBudget::kLeastShare) {
+    if (may_be_refused && others + bytes > MemoryBudget::kLeastShare) {
       DrawnMemory trial(budget);
-      const Status room =
-          others > budget->share(SIZE_MAX) ? no_room_for_message() : draw_for_message(budget, trial, bytes);
+      const bool hoards = budget->is_short() && others > budget->share(SIZE_MAX);
+      const Status room = hoards ? no_room_for_message() : draw_for_message(budget, trial, bytes);
       // Clients repeat calls after Unavailable, and this one was done.
       if (!room.ok()) return {Code::kResourceExhausted, room.text()};
     }
@@ -99,6 +101,7 @@ struct Pending {
 
   MemoryBudget* const budget;
   const std::shared_ptr<ClientRecord> client;
+  bool may_be_refused = true;
   std::stop_source stop;
   std::optional<MemoryAccount> answer_memory;
   std::string answer;
@@ -235,7 +238,8 @@ class ClusterProxy final : public Proxy {
     const auto pending = std::make_shared<Pending>(*call);
     call->on_cancel([pending] { pending->stop.request_stop(); });
     sent.stop = pending->stop.get_token();
-    sent.room_for_answer = [pending](size_t bytes) {
+    sent.room_for_answer = [pending, reads_only](size_t bytes) {
+      pending->may_be_refused = reads_only || bytes > kHugeAnswerBytes;
       return bytes <= kLongAnswerBytes ? Status() : pending->hold(2 * bytes);  // its bytes, and parsed
     };
     const bool prefixed = !key_prefix_.empty() && is_prefixed(path);
@@ -248,7 +252,8 @@ class ClusterProxy final : public Proxy {
           pending->answer = std::move(bytes);
           // The cleanup runs before `then` lets go of the call, also when the task is dropped.
           const auto done = std::shared_ptr<void>(nullptr, [pending, then](void*) { pending->release(); });
-          long_answers_.post([this, &response, prefixed, pending, then, done] {
+          client::Loop& thread = pending->answer.size() > kHugeAnswerBytes ? huge_answers_ : long_answers_;
+          thread.post([this, &response, prefixed, pending, then, done] {
             std::string answer = std::move(pending->answer);
             if (pending->stop.stop_requested()) return then(server::errors::canceled(), nullptr);
             const std::optional<size_t> fields = api::count_fields(*response.GetDescriptor(), answer, SIZE_MAX);
@@ -368,6 +373,7 @@ class ClusterProxy final : public Proxy {
   SharedWatches watches_;
   api::CallTable table_{nullptr};
   client::Loop long_answers_{"kvd-proxy-long"};
+  client::Loop huge_answers_{"kvd-proxy-huge"};
   const std::unique_ptr<Upstream> upstream_;  // goes first, and answers what is under way
 };
 
