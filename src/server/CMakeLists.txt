@@ -10,6 +10,9 @@ kvd_library(kv_server_offline
   DEPS kv_server_core kv_base kv_proto kv_raft_core kv_raft_log kv_store kv_backup_file kv_archive
   PRIVATE_DEPS OpenSSL::Crypto nlohmann_json::nlohmann_json)
 
+# The proxy uses it too.
+kvd_library(kv_call_turns SOURCES call/call_turns.cc DEPS kv_accept kv_base kv_proto absl::any_invocable)
+
 kvd_library(kv_server
   SOURCES auth/authorizer.cc guards/auto_compaction.cc data/backups.cc data/scheduled_backups.cc auth/basic_logins.cc cluster/bootstrap.cc guards/corruption_check.cc guards/defragmenter.cc members/downgrade.cc
           cluster/force_new_cluster.cc cluster/join.cc guards/maintenance_metrics.cc cluster/member_changes_thread.cc cluster/peer_http.cc members/peer_table.cc members/removal.cc
@@ -17,10 +20,10 @@ kvd_library(kv_server
           member_auth.cc member_cluster.cc member_guards.cc member_keys.cc member_leases.cc member_maintenance.cc
           member_metrics.cc member_nodes.cc member_stats.cc
           recipes/own_watch.cc auth/passwords.cc streams/range_stream.cc auth/simple_tokens.cc apply/slow_calls.cc
-          snapshots/snapshot_metrics.cc snapshots/snapshot_receiver.cc snapshots/snapshot_sender.cc guards/write_turns.cc guards/space_guard.cc call/transfers.cc recipes/turn.cc cluster/unused_flags.cc streams/watch_stream.cc data/log_archiver.cc members/quorum_report.cc
+          snapshots/snapshot_metrics.cc snapshots/snapshot_receiver.cc snapshots/snapshot_sender.cc guards/space_guard.cc call/transfers.cc recipes/turn.cc cluster/unused_flags.cc streams/watch_stream.cc data/log_archiver.cc members/quorum_report.cc
           auth/catch_up.cc
           auth/signed_tokens.cc
-  DEPS kv_server_core kv_server_offline kv_accept kv_base kv_proto kv_raft_core kv_raft_log kv_raft_transport kv_store kv_archive absl::any_invocable
+  DEPS kv_server_core kv_server_offline kv_call_turns kv_accept kv_base kv_proto kv_raft_core kv_raft_log kv_raft_transport kv_store kv_archive absl::any_invocable
   PRIVATE_DEPS OpenSSL::Crypto crypt nlohmann_json::nlohmann_json absl::strings)
 # As in src/archive: the linker keeps only one of the two copies of Beast's parser of answers.
 set_source_files_properties(cluster/peer_http.cc PROPERTIES COMPILE_DEFINITIONS BOOST_DISABLE_ASSERTS)

@@ -25,6 +25,7 @@
 #include "server/auth/known_logins.h"
 #include "server/auth/login_limit.h"
 #include "server/auth/passwords.h"
+#include "server/call/call_turns.h"
 #include "server/call/errors.h"
 #include "server/call/long_reads.h"
 #include "server/call/peer_calls.h"
@@ -38,7 +39,6 @@
 #include "server/guards/corruption_check.h"
 #include "server/guards/defragmenter.h"
 #include "server/guards/space_guard.h"
-#include "server/guards/write_turns.h"
 #include "server/leases/lease_thread.h"
 #include "server/member.h"
 #include "server/member_metrics.h"
@@ -153,7 +153,7 @@ class LocalMember final : public Member, public MembershipObserver {
   uint64_t applied_index() const override { return store_->applied_index(); }
   bool trusts_own_state() const override { return catch_up_.is_done_at(store_->applied_index()); }
   Leaderless& leaderless() override { return leaderless_; }
-  WriteTurns& clean_up_turns() override { return clean_up_turns_; }
+  CallTurns& clean_up_turns() override { return clean_up_turns_; }
   uint64_t leader() const override { return engine_->soft_state().leader.value(); }
   std::string cluster_version() const override { return store_->record(kClusterVersionRecord).value_or("not_decided"); }
 
@@ -330,12 +330,12 @@ class LocalMember final : public Member, public MembershipObserver {
   // Hands the command of the pending call `number` to the engine.
   void submit(std::string command, uint64_t number, int64_t deadline_ms, Order order = Order::kAny);
   void end_call(uint64_t number, const Status& why);
-  WriteTurns& turns_for(size_t most_copied) { return most_copied > 0 ? copy_turns_ : long_turns_; }
+  CallTurns& turns_for(size_t most_copied) { return most_copied > 0 ? copy_turns_ : long_turns_; }
   // The turn that a command needs, or null. `most_copied`: the bytes of stored values that it may copy. `completion`
   // keeps the turn until the command is applied.
-  WriteTurns::TurnPtr make_turn(const CallContext& call, const kvdpb::Command& command, size_t most_copied,
-                                Completion& completion);
-  void submit_in_turn(const WriteTurns::TurnPtr& turn, size_t most_bytes, const CallContext& call, std::string command,
+  CallTurns::TurnPtr make_turn(const CallContext& call, const kvdpb::Command& command, size_t most_copied,
+                               Completion& completion);
+  void submit_in_turn(const CallTurns::TurnPtr& turn, size_t most_bytes, const CallContext& call, std::string command,
                       uint64_t number);
 
   // `permitted`: confirm_denial() has said so.
@@ -482,10 +482,10 @@ class LocalMember final : public Member, public MembershipObserver {
   static constexpr size_t kMaxLongWrites = 128;
   static constexpr size_t kLongWriteParts = 32;  // what one weighs, in parts of a short transaction
   // These outlive the calls, which hold their turns.
-  WriteTurns copy_turns_{[this](size_t copied) { return stopped_ ? 0 : space_.room_for_copies(copied); },
-                         kMaxLongWrites};
-  WriteTurns long_turns_{kMaxLongWrites * kLongWriteParts};
-  WriteTurns clean_up_turns_{1};
+  CallTurns copy_turns_{[this](size_t copied) { return stopped_ ? 0 : space_.room_for_copies(copied); },
+                        kMaxLongWrites};
+  CallTurns long_turns_{kMaxLongWrites * kLongWriteParts};
+  CallTurns clean_up_turns_{1};
   PendingCalls calls_;
   PeerCalls peer_calls_;
   SharedReads health_reads_{[this](const SharedReads::Done& done) { read_for_health(done); }};

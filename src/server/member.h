@@ -26,7 +26,7 @@
 
 namespace kv::server {
 
-class WriteTurns;
+class CallTurns;
 
 class Member {
  public:
@@ -126,7 +126,7 @@ class Member {
   // For streams that ask for a leader (CallContext::has_leader): tells when there has been none for a while.
   virtual Leaderless& leaderless() = 0;
   // For costly writes after a client has left, which it can't cancel any more. They go one at a time.
-  virtual WriteTurns& clean_up_turns() = 0;
+  virtual CallTurns& clean_up_turns() = 0;
   // For people, while leader() is 0: which members are missing, and which is ahead.
   virtual std::string why_no_leader() const = 0;
   virtual std::string cluster_version() const = 0;

@@ -201,8 +201,8 @@ void LocalMember::end_call(uint64_t number, const Status& why) {
     if (taken) taken(why, nullptr);
 }
 
-WriteTurns::TurnPtr LocalMember::make_turn(const CallContext& call, const kvdpb::Command& command, size_t most_copied,
-                                           Completion& completion) {
+CallTurns::TurnPtr LocalMember::make_turn(const CallContext& call, const kvdpb::Command& command, size_t most_copied,
+                                          Completion& completion) {
   size_t weight = most_copied;
   if (most_copied == 0) {
     // A migration's changes must keep their order.
@@ -211,8 +211,8 @@ WriteTurns::TurnPtr LocalMember::make_turn(const CallContext& call, const kvdpb:
     if (weight < kLongWriteParts && command_may_take_long(command.SerializeAsString())) weight = kLongWriteParts;
     if (weight == 0) return nullptr;
   }
-  WriteTurns& turns = turns_for(most_copied);
-  WriteTurns::TurnPtr turn = turns.make(weight);
+  CallTurns& turns = turns_for(most_copied);
+  CallTurns::TurnPtr turn = turns.make(weight);
   completion = [this, &turns, turn, complete = std::move(completion)](Status status,
                                                                       google::protobuf::Message* response) mutable {
     if (status.code() == Code::kUnavailable) turns.keep_until(turn, engine_->commit_index());
@@ -222,7 +222,7 @@ WriteTurns::TurnPtr LocalMember::make_turn(const CallContext& call, const kvdpb:
   return turn;
 }
 
-void LocalMember::submit_in_turn(const WriteTurns::TurnPtr& turn, size_t most_bytes, const CallContext& call,
+void LocalMember::submit_in_turn(const CallTurns::TurnPtr& turn, size_t most_bytes, const CallContext& call,
                                  std::string command, uint64_t number) {
   turns_for(most_bytes)
       .line_up(call, turn,

@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "recipes_fixture.h"
-#include "server/guards/write_turns.h"
+#include "server/call/call_turns.h"
 
 namespace kv::server {
 namespace {
@@ -182,7 +182,7 @@ TEST_F(LocksTest, A_caller_whose_withdrawals_pile_up_gets_no_lock_with_a_long_na
   const int64_t lease = grant(3600);
   claim("l", lease);
   const Claim repeated = claim("l", lease);
-  WriteTurns::TurnPtr slow = member_->clean_up_turns().make(1);
+  CallTurns::TurnPtr slow = member_->clean_up_turns().make(1);
   member_->clean_up_turns().line_up(OwnCall(), slow, [] {});
   for (int i = 0; i < 32; ++i) withdraw(*member_, std::make_shared<OwnCall>(), repeated);
   const std::string long_name(1000, 'n');

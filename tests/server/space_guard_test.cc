@@ -4,7 +4,7 @@
 
 #include <map>
 
-#include "server/guards/write_turns.h"
+#include "server/call/call_turns.h"
 
 #include <chrono>
 #include <future>
@@ -78,10 +78,10 @@ CallPtr call_from(std::string peer, uint64_t connection, std::string user = "") 
   return call;
 }
 
-TEST(WriteTurns, Begin_in_order_when_there_is_room) {
-  WriteTurns turns(10);
+TEST(CallTurns, Begin_in_order_when_there_is_room) {
+  CallTurns turns(10);
   std::string begun;
-  std::map<char, WriteTurns::TurnPtr> all;
+  std::map<char, CallTurns::TurnPtr> all;
   for (const char name : std::string("abcde"))
     turns.line_up(*call_from("192.0.2.1:1", 1), all[name] = turns.make(6), [&, name] { begun += name; });
   EXPECT_EQ(begun, "ab");
@@ -96,10 +96,10 @@ TEST(WriteTurns, Begin_in_order_when_there_is_room) {
   EXPECT_EQ(begun, "abde");
 }
 
-TEST(WriteTurns, Connections_take_turns) {
-  WriteTurns turns([](size_t) { return 0; });
+TEST(CallTurns, Connections_take_turns) {
+  CallTurns turns([](size_t) { return 0; });
   std::string begun;
-  std::map<char, WriteTurns::TurnPtr> all;
+  std::map<char, CallTurns::TurnPtr> all;
   for (const char name : std::string("abcdX"))
     turns.line_up(*call_from("192.0.2.1:1", name == 'X' ? 2 : 1), all[name] = turns.make(1),
                   [&, name] { begun += name; });
@@ -107,11 +107,11 @@ TEST(WriteTurns, Connections_take_turns) {
   EXPECT_EQ(begun, "abXcd");
 }
 
-TEST(WriteTurns, Many_connections_give_a_user_or_a_network_no_more_turns) {
+TEST(CallTurns, Many_connections_give_a_user_or_a_network_no_more_turns) {
   for (const bool with_users : {false, true}) {
-    WriteTurns turns([](size_t) { return 0; });
+    CallTurns turns([](size_t) { return 0; });
     std::string begun;
-    std::map<char, WriteTurns::TurnPtr> all;
+    std::map<char, CallTurns::TurnPtr> all;
     for (const char name : std::string("abcdX")) {
       const auto number = static_cast<uint64_t>(name);
       const std::string who = name == 'X' ? "1" : "2", each = std::to_string(number);
@@ -124,19 +124,19 @@ TEST(WriteTurns, Many_connections_give_a_user_or_a_network_no_more_turns) {
   }
 }
 
-TEST(WriteTurns, Only_so_many_begin_however_much_room_there_is) {
-  WriteTurns turns([](size_t) { return SIZE_MAX; }, 128);
+TEST(CallTurns, Only_so_many_begin_however_much_room_there_is) {
+  CallTurns turns([](size_t) { return SIZE_MAX; }, 128);
   size_t begun = 0;  // outlives the turns: those that wait begin as the others end
-  std::vector<WriteTurns::TurnPtr> all(1000);
+  std::vector<CallTurns::TurnPtr> all(1000);
   for (auto& turn : all) turns.line_up(*call_from("192.0.2.1:1", 1), turn = turns.make(1), [&] { ++begun; });
   EXPECT_EQ(begun, 128);
   all.front().reset();
   EXPECT_EQ(begun, 129);
 }
 
-TEST(WriteTurns, Many_that_end_at_once_need_no_deep_stack) {
-  WriteTurns turns([](size_t) { return 0; });
-  std::vector<WriteTurns::TurnPtr> all(100'000);
+TEST(CallTurns, Many_that_end_at_once_need_no_deep_stack) {
+  CallTurns turns([](size_t) { return 0; });
+  std::vector<CallTurns::TurnPtr> all(100'000);
   for (size_t i = 0; i < all.size(); ++i) {
     turns.line_up(*call_from("192.0.2.1:1", 1), all[i] = turns.make(1), [&all, i] {
       if (i > 0) all[i].reset();

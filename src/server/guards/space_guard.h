@@ -58,8 +58,8 @@ class SpaceGuard {
   // Whether the disk has room in the log for a write that costs nothing, such as a deletion. Those may use half of the
   // reserve. If it has, the write is counted. Any thread.
   bool admit_to_log(size_t bytes);
-  // How much the writes under way may copy (write_turns.h): a part of the space that is left, since other members admit
-  // theirs too. `copied_bytes`: the most that writes have copied since the last call. Any thread.
+  // How much the writes under way may copy (call_turns.h): a part of the space that is left, since other members
+  // admit theirs too. `copied_bytes`: the most that writes have copied since the last call. Any thread.
   size_t room_for_copies(size_t copied_bytes);
   // Whether the disk could take one write that copies up to `most_bytes`, at each of three members. It may use the
   // reserve.

@@ -4,8 +4,8 @@
 #include <cstdio>
 #include <utility>
 
+#include "server/call/call_turns.h"
 #include "server/call/errors.h"
-#include "server/guards/write_turns.h"
 
 namespace kv::server {
 namespace {
@@ -88,12 +88,12 @@ class Withdrawal : public std::enable_shared_from_this<Withdrawal> {
   // together, or be refused together.
   void attempt() {
     if (claim_.revision == claim_.written && failures_ == 0) return commit(nullptr);
-    WriteTurns& turns = member_.clean_up_turns();
-    const WriteTurns::TurnPtr turn = turns.make(1);
+    CallTurns& turns = member_.clean_up_turns();
+    const CallTurns::TurnPtr turn = turns.make(1);
     turns.line_up(*call_, turn, [self = shared_from_this(), turn]() mutable { self->commit(std::move(turn)); });
   }
 
-  void commit(WriteTurns::TurnPtr turn) {
+  void commit(CallTurns::TurnPtr turn) {
     hold_copies_of_key(kCopiesUnderWay);
     member_.txn(was_refused_ ? OwnCall::of_member() : OwnCall::on_behalf_of(*call_), withdrawal_of(claim_),
                 [self = shared_from_this(), turn = std::move(turn)](const Status& status, TxnResponse&&) mutable {

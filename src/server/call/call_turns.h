@@ -1,6 +1,6 @@
-// Turns for writes that are a few bytes long, and whose cost is known only when they are applied. Only a limited weight
-// of them is under way. The others wait, where they can still be dropped. Their callers take turns, and so do the
-// connections of each caller.
+// Turns for calls that are a few bytes long, and whose cost is known only afterwards. Only a limited weight of them is
+// under way. The others wait, where they can still be dropped. Their callers take turns, and so do the connections of
+// each caller. A member uses turns for two kinds of writes.
 //
 // Writes that copy stored values (puts with ignore_value, refreshes of /v2/keys) may add megabytes. Counting the worst
 // case against the quota would raise false alarms. So only as many go as could not fill the space that is left.
@@ -26,18 +26,18 @@
 namespace kv::server {
 
 // All methods: any thread.
-class WriteTurns {
+class CallTurns {
  public:
-  // Ends when it is destroyed, whether it has begun or not. It must not outlive the WriteTurns.
+  // Ends when it is destroyed, whether it has begun or not. It must not outlive the CallTurns.
   class Turn;
   using TurnPtr = std::shared_ptr<Turn>;
 
   // `room` tells how much weight may be under way, and is told how much has ended since. One turn is always possible,
   // and never more than `max_turns`.
-  explicit WriteTurns(std::function<size_t(size_t ended)> room, size_t max_turns = SIZE_MAX)
+  explicit CallTurns(std::function<size_t(size_t ended)> room, size_t max_turns = SIZE_MAX)
       : room_(std::move(room)), max_turns_(max_turns) {}
   // The same with a room that never changes. A turn that need not wait then costs less.
-  explicit WriteTurns(size_t room) : room_([room](size_t) { return room; }), fixed_room_(room) {}
+  explicit CallTurns(size_t room) : room_([room](size_t) { return room; }), fixed_room_(room) {}
 
   TurnPtr make(size_t weight);
   // Calls `begin` when the turn has come: now, or on a thread that ends another one. It may end turns itself. The

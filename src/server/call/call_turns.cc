@@ -1,4 +1,4 @@
-#include "server/guards/write_turns.h"
+#include "server/call/call_turns.h"
 
 #include <algorithm>
 #include <iterator>
@@ -7,9 +7,9 @@
 
 namespace kv::server {
 
-class WriteTurns::Turn {
+class CallTurns::Turn {
  public:
-  Turn(WriteTurns& all, size_t its_weight) : turns(all), weight(its_weight) {}
+  Turn(CallTurns& all, size_t its_weight) : turns(all), weight(its_weight) {}
   ~Turn() {
     if (!begun) return;
     {
@@ -22,15 +22,15 @@ class WriteTurns::Turn {
     turns.begin_next();
   }
 
-  WriteTurns& turns;
+  CallTurns& turns;
   const size_t weight;
   absl::AnyInvocable<void()> begin;
   bool begun = false;
 };
 
-WriteTurns::TurnPtr WriteTurns::make(size_t weight) { return std::make_shared<Turn>(*this, weight); }
+CallTurns::TurnPtr CallTurns::make(size_t weight) { return std::make_shared<Turn>(*this, weight); }
 
-void WriteTurns::line_up(const CallContext& call, const TurnPtr& turn, absl::AnyInvocable<void()> begin) {
+void CallTurns::line_up(const CallContext& call, const TurnPtr& turn, absl::AnyInvocable<void()> begin) {
   std::unique_lock lock(mutex_);
   if (under_way_ < fixed_room_ && waiting_.empty() && !beginning_) {
     count_as_begun(*turn);
@@ -43,20 +43,20 @@ void WriteTurns::line_up(const CallContext& call, const TurnPtr& turn, absl::Any
   begin_next();
 }
 
-size_t WriteTurns::waiting_of(const CallContext& call) {
+size_t CallTurns::waiting_of(const CallContext& call) {
   const uint64_t caller = Caller(call).number();
   const std::lock_guard lock(mutex_);
   return waiting_.size_of(caller);
 }
 
-void WriteTurns::count_as_begun(Turn& turn) {
+void CallTurns::count_as_begun(Turn& turn) {
   turn.begun = true;
   ++turns_under_way_;
   under_way_ += turn.weight;
 }
 
 // One thread at a time, in a loop: a turn that ends at once must not begin the next one by recursion.
-void WriteTurns::begin_next() {
+void CallTurns::begin_next() {
   std::unique_lock lock(mutex_);
   if (std::exchange(beginning_, true)) return;
   while (!waiting_.empty()) {
@@ -76,12 +76,12 @@ void WriteTurns::begin_next() {
   beginning_ = false;
 }
 
-void WriteTurns::keep_until(TurnPtr turn, uint64_t index) {
+void CallTurns::keep_until(TurnPtr turn, uint64_t index) {
   const std::lock_guard lock(mutex_);
   if (turn->begun) kept_.emplace_back(index, std::move(turn));
 }
 
-void WriteTurns::applied(uint64_t index) {
+void CallTurns::applied(uint64_t index) {
   decltype(kept_) ended;  // destroyed without the lock
   const std::lock_guard lock(mutex_);
   const auto others = std::partition(kept_.begin(), kept_.end(), [&](const auto& one) { return one.first > index; });
