@@ -171,6 +171,10 @@ def templates(kvctl, folder):
     check("deep JSON is refused", deep.returncode == 1 and "more than 100 levels" in deep.stderr, deep.returncode)
     kvctl.piped("put", "/app/json", '{"a":"\\"' + "[" * 200 + '"}')
     check("brackets in a text are not levels", kvctl.piped("template", source).stdout == '"' + "[" * 200)
+    kvctl.piped("put", "/app/json", stdin="{" + "".join(f'"{n}":0,' for n in range(130_000)) + '"a":7}')
+    before = os.times().children_user
+    wide = kvctl.piped("template", source)
+    check("many fields take little time", wide.stdout == "7" and os.times().children_user - before < 5, wide)
     kvctl.piped("del", "/app/json")
 
 

@@ -47,6 +47,8 @@ TEST(Template, Decides_and_repeats) {
   EXPECT_EQ(rendered("{{range seq 1 9}}{{if eq . 2}}{{continue}}{{end}}{{if gt . 4}}{{break}}{{end}}{{.}}{{end}}"),
             "134");
   EXPECT_EQ(rendered("{{range getvs \"/none/*\"}}x{{else}}nothing{{end}}"), "nothing");
+  EXPECT_EQ(rendered("{{toJson (json `{\"b\":1,\"a\":[null,true,-1,1.5,{},[]],\"b\":{\"c\":\"d\"},\"e\":2}`)}}"),
+            R"({"b":{"c":"d"},"a":[null,true,-1,1.5,{},[]],"e":2})");
   EXPECT_EQ(rendered("{{with json `{\"a\":{\"b\":\"c\"}}`}}{{.a.b}}{{end}}"), "c");
   EXPECT_EQ(rendered("{{$n := 1}}{{range seq 1 3}}{{$n = add $n .}}{{end}}{{$n}}"), "7");
   EXPECT_EQ(rendered("{{or \"\" \"a\"}}{{and 1 0}}{{not 0}}"), "a0true");

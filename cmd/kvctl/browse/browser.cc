@@ -69,8 +69,8 @@ void add_lines(std::string_view text, size_t columns, std::vector<std::string>& 
 std::string readable(const std::string& value) {
   if ((!value.starts_with('{') && !value.starts_with('[')) || value.find('\n') != value.npos) return value;
   if (is_json_too_deep(value)) return value;
-  const auto json = nlohmann::ordered_json::parse(value, nullptr, /*allow_exceptions=*/false);
-  return json.is_discarded() ? value : json.dump(2);
+  const auto json = parse_in_order(value);
+  return json ? json->dump(2) : value;
 }
 
 std::string clock_time() {

@@ -91,9 +91,9 @@ Json names_below(const std::string& folder, const TemplateKeys& keys, bool folde
 
 Json parse_json(const std::string& text) {
   if (is_json_too_deep(text)) throw BadCall("the JSON has more than " + std::to_string(kMaxJsonDepth) + " levels");
-  Json value = Json::parse(text, nullptr, /*allow_exceptions=*/false);
-  if (value.is_discarded()) throw BadCall("not valid JSON: " + go_quote(text.substr(0, 40)));
-  return value;
+  std::optional<Json> value = parse_in_order(text);
+  if (!value) throw BadCall("not valid JSON: " + go_quote(text.substr(0, 40)));
+  return *std::move(value);
 }
 
 // Values may hold any bytes, and JSON only UTF-8.
