@@ -101,6 +101,20 @@ class RaftLog(WithMember):
         shutil.rmtree(self.data / "log")
         self.expect_refusal("has a state but no log")
 
+    def test_the_state_of_another_cluster_does_not_continue_it(self):
+        other = Member(KVD, "other", str(self.directory / "other"), str(self.directory / "other.log"),
+                       ["--initial-cluster-token=other"]).start()
+        self.addCleanup(other.end)
+        until(other.serves)
+        other.end(signal.SIGTERM)
+        self.start()
+        for number in range(20):
+            self.member.put(f"k{number}", "v")
+        self.member.end(signal.SIGTERM)
+        shutil.rmtree(self.data / "state")
+        shutil.move(self.directory / "other/state", self.data)
+        self.expect_refusal("the state and the log are of different clusters")
+
 
 class Manifest(WithMember):
     """RocksDB takes a record that seems to pass the end of this file for a torn write."""
