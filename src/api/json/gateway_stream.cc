@@ -21,6 +21,22 @@ constexpr size_t kConvertAtOnceBytes = 256 << 10;
 // Requests of streams are parsed on the I/O thread, which takes its time for each value. Keys are base64: no commas.
 constexpr size_t kMaxStreamValues = 4096;
 
+// The JSON of `bytes`, which `owner` keeps. Empty: they can't be decoded. The same events go to many streams, one after
+// the other, so each thread keeps its last result.
+const std::string& shared_json(const google::protobuf::Message& prototype, const std::shared_ptr<const void>& owner,
+                               std::string_view bytes) {
+  thread_local struct {
+    std::weak_ptr<const void> owner;
+    std::string_view bytes;
+    std::string json;
+  } last;
+  if (!last.owner.expired() && last.bytes.data() == bytes.data() && last.bytes.size() == bytes.size()) return last.json;
+  last = {owner, bytes, {}};
+  const MessagePtr message(prototype.New());
+  if (parse_pieces({}, bytes, message.get())) append_json(*message, last.json);
+  return last.json;
+}
+
 class StreamCall final : public ServerStream, public std::enable_shared_from_this<StreamCall> {
  public:
   explicit StreamCall(const HttpCall& call) : call_(call), context_(std::make_shared<ExchangeCall>(call.exchange)) {}
@@ -52,6 +68,9 @@ class StreamCall final : public ServerStream, public std::enable_shared_from_thi
   void defer(size_t bytes, absl::AnyInvocable<void()> step);
   bool defers() const { return deferred_bytes_ > 0; }
   std::string line_of(const google::protobuf::Message& response) const;
+  bool write_line(std::string line);
+  bool write_short(const google::protobuf::Message& prototype, std::string_view own,
+                   const std::shared_ptr<const void>& owner, std::string_view shared);
   bool write_now(std::string line);
   void finish_now(const Status& status);
 
@@ -211,16 +230,33 @@ std::string StreamCall::line_of(const google::protobuf::Message& response) const
   return framed(std::move(line) + "}\n");
 }
 
-bool StreamCall::write(const google::protobuf::Message& response) {
-  std::string line = line_of(response);
+bool StreamCall::write(const google::protobuf::Message& response) { return write_line(line_of(response)); }
+
+bool StreamCall::write_line(std::string line) {
   if (!defers()) return write_now(std::move(line));
   const size_t bytes = line.size();
   defer(bytes, [this, line = std::move(line)]() mutable { write_now(std::move(line)); });
   return !context_->cancelled();
 }
 
+// Joins the two parts as text.
+bool StreamCall::write_short(const google::protobuf::Message& prototype, std::string_view own,
+                             const std::shared_ptr<const void>& owner, std::string_view shared) {
+  const std::string& rest = shared_json(prototype, owner, shared);
+  const MessagePtr first(prototype.New());
+  if (rest.empty() || !parse_pieces(own, {}, first.get())) return false;
+  std::string line = "{\"result\":";
+  append_json(*first, line);
+  line.pop_back();
+  line.reserve(line.size() + rest.size() + 2);
+  if (line.back() != '{' && rest != "{}") line += ',';
+  line.append(rest, 1).append("}\n");
+  return write_line(framed(std::move(line)));
+}
+
 bool StreamCall::write_encoded(const google::protobuf::Message& prototype, std::string_view own,
                                std::shared_ptr<const void> owner, std::string_view shared) {
+  if (owner && shared.size() <= kConvertAtOnceBytes) return write_short(prototype, own, owner, shared);
   // Without memory to wait in, it goes to the connection at once, which is closed if it holds too much.
   auto memory = shared.size() > kConvertAtOnceBytes ? std::make_unique<DrawnMemory>(context_->memory) : nullptr;
   if (memory) memory->stretch(3 * shared.size());  // also parsed, and as text

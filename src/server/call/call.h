@@ -176,8 +176,8 @@ class Sink {
   // False when the stream is over (the client went away); the message is then dropped.
   virtual bool write(const Response& response) = 0;
   // The same for a message that is already encoded: the bytes of `own`, which are only borrowed, followed by
-  // those of `shared`, which `owner` keeps alive and which may go to many streams. A front end that can send raw
-  // bytes overrides this and the next one.
+  // those of `shared`, which `owner` keeps alive and which may go to many streams. `shared` has only fields that
+  // follow those of `own`. A front end that can send raw bytes overrides this and the next one.
   virtual bool write_encoded(std::string_view own, [[maybe_unused]] std::shared_ptr<const void> owner,
                              std::string_view shared) {
     Response response;
