@@ -19,6 +19,7 @@
 #include "client/connection/loop.h"
 #include "client/registry.h"
 #include "etcdserverpb/rpc.pb.h"
+#include "proxy/answer_turns.h"
 #include "proxy/callers.h"
 #include "proxy/key_prefix.h"
 #include "proxy/large_message.h"
@@ -117,6 +118,7 @@ class ClusterProxy final : public Proxy {
         registration_(std::move(registration)),
         proxies_(std::move(proxies)),
         cache_({.bytes = options.cache_bytes}),
+        turns_(options.long_answers_max == 0 ? nullptr : std::make_unique<AnswerTurns>(options.long_answers_max)),
         watches_(
             *client_, [this](const CallPtr& call, const auto& watch, auto then) { ask(call, watch, then); },
             [this](auto then) { probe_for_leader(then); }),
@@ -244,7 +246,7 @@ class ClusterProxy final : public Proxy {
     };
     const bool prefixed = !key_prefix_.empty() && is_prefixed(path);
     call_for(
-        *call, std::move(sent),
+        call, std::move(sent), turns_ ? turns_->line_of(path, request) : nullptr,
         [this, &response, prefixed, pending, memory, then = std::move(then)](const Status& status, std::string bytes) {
           if (memory) (void)memory->resize(0);  // now, while the call keeps the budget alive
           if (!status.ok()) return then(status, nullptr);
@@ -273,20 +275,29 @@ class ClusterProxy final : public Proxy {
     then({}, answer.get());
   }
 
-  void call_for(const CallContext& call, Upstream::Request request, Upstream::Answered answered) {
+  // `line`: where the call waits for its turn. May be null.
+  void call_for(const CallPtr& call, Upstream::Request request, server::CallTurns* line, Upstream::Answered answered) {
     const std::stop_token stop = request.stop;
     // The upstream answers a login while it is destroyed, too.
     Upstream& upstream = *upstream_;
-    callers_.introduce(upstream, call, stop,
-                       [this, &upstream, connection = call.connection, request = std::move(request),
+    callers_.introduce(upstream, *call, stop,
+                       [this, &upstream, call, stop, line, request = std::move(request),
                         answered = std::move(answered)](Result<client::Metadata> metadata) mutable {
                          if (!metadata.ok()) return answered(metadata.status(), {});
                          request.metadata = *std::move(metadata);
-                         upstream.call(std::move(request), [this, connection, answered = std::move(answered)](
-                                                               const Status& status, std::string bytes) {
-                           callers_.answered(connection, status);
-                           answered(status, std::move(bytes));
-                         });
+                         auto send = [this, &upstream, connection = call->connection, line,
+                                      request = std::move(request),
+                                      answered = std::move(answered)](AnswerTurns::Turn turn) mutable {
+                           if (line != nullptr && !turn) return answered(server::errors::canceled(), {});
+                           upstream.call(std::move(request),
+                                         [this, connection, turn = std::move(turn), answered = std::move(answered)](
+                                             const Status& status, std::string bytes) mutable {
+                                           callers_.answered(connection, status);
+                                           answered(status, std::move(bytes));
+                                           turn.reset();  // gRPC may keep this function for longer
+                                         });
+                         };
+                         line != nullptr ? AnswerTurns::wait(*line, *call, stop, std::move(send)) : send(nullptr);
                        });
   }
 
@@ -338,12 +349,12 @@ class ClusterProxy final : public Proxy {
     // Callers without a user may read all keys or none, so one says enough.
     request.set_key(watch.key());
     request.set_count_only(true);
-    call_for(*call,
+    call_for(call,
              {.path = "/etcdserverpb.KV/Range",
               .bytes = request.SerializeAsString(),
               .timeout = std::chrono::seconds(10),
               .reads_only = true},
-             [then = std::move(then)](const Status& status, const std::string& bytes) {
+             nullptr, [then = std::move(then)](const Status& status, const std::string& bytes) {
                etcdserverpb::RangeResponse response;
                (void)response.ParseFromString(bytes);
                then(status, response.header());
@@ -369,6 +380,7 @@ class ClusterProxy final : public Proxy {
   const std::unique_ptr<client::Registration> registration_;  // null, as the next: this proxy is not registered
   const std::unique_ptr<client::Resolver> proxies_;
   RangeCache cache_;
+  const std::unique_ptr<AnswerTurns> turns_;  // null: no call waits
   Callers callers_;
   SharedWatches watches_;
   api::CallTable table_{nullptr};

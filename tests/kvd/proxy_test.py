@@ -27,6 +27,11 @@ from kvd_process import Member, b64, cluster, free_port, until
 KVD, KVCTL = (os.path.abspath(sys.argv.pop(1)) for _ in range(2))
 
 
+def peak_mib(process):
+    with open(f"/proc/{process.pid}/status", encoding="utf-8") as status:
+        return int(re.search(r"VmHWM:\s*(\d+)", status.read())[1]) >> 10
+
+
 class Proxy(unittest.TestCase):
     def setUp(self):
         self.directory = tempfile.mkdtemp(prefix="kvd-proxy-")
@@ -194,16 +199,12 @@ class Proxy(unittest.TestCase):
         for number in range(40):  # a stream with a token is not shared
             connection.request(2 * number + 1, head("/etcdserverpb.Watch/Watch", token="t", **GRPC), history, end=False)
 
-        def peak_mib():
-            with open(f"/proc/{proxy.pid}/status", encoding="utf-8") as status:
-                return int(re.search(r"VmHWM:\s*(\d+)", status.read())[1]) >> 10
-
         def settles():
-            before = peak_mib()
+            before = peak_mib(proxy)
             time.sleep(2)
-            return peak_mib() == before > 150
+            return peak_mib(proxy) == before > 150
         until(settles, what="the proxy has filled the queue of each stream")
-        self.assertLess(peak_mib(), 500)
+        self.assertLess(peak_mib(proxy), 500)
 
     def test_a_shared_watch_that_needs_a_leader_ends_without_one(self):
         members = [member.start() for member in cluster(KVD, self.directory, 2)]
@@ -244,8 +245,7 @@ class Proxy(unittest.TestCase):
             connection.request(1, head("/etcdserverpb.Watch/Watch", **GRPC), body, end=False)
         until(lambda: watches() == 4000, seconds=120, what="all watches")
         until(lambda: member.put("k", "v" * 60_000, timeout=60) and watches() == 0, seconds=120, what="the end of all watches")
-        with open(f"/proc/{proxy.pid}/status", encoding="utf-8") as status:
-            self.assertLess(int(re.search(r"VmHWM:\s*(\d+)", status.read())[1]) >> 10, 192)
+        self.assertLess(peak_mib(proxy), 192)
 
     def test_streams_pass_a_connection_that_others_have_filled(self):
         member = self.member()
@@ -272,6 +272,54 @@ class Proxy(unittest.TestCase):
         for _ in range(5):  # the room is given back
             self.assertEqual(txn(read * 5, timeout=120).count(field(1, b"k")), 5)
         self.assertEqual(txn.future(read * 40, timeout=120).code(), grpc.StatusCode.RESOURCE_EXHAUSTED)
+
+    def test_many_long_reads_at_once_keep_the_budget(self):
+        member = self.member("--memory-budget=4GiB")
+        member.put("k", "x" * 1_000_000)
+        proxy = self.proxy(member, "--memory-budget=128MiB")
+        channels = [self.enterContext(grpc.insecure_channel(self.at, [("grpc.use_local_subchannel_pool", 1)])) for _ in range(10)]
+        reads = [channel.unary_unary("/etcdserverpb.KV/Range", response_deserializer=len) for channel in channels]
+        calls = [read.future(field(1, b"k"), timeout=300) for read in reads for _ in range(150)]
+        for call in calls:
+            call.code()
+        self.assertLess(peak_mib(proxy), 160)
+        self.assertGreater(reads[0](field(1, b"k"), timeout=60), 1_000_000)
+
+    def test_calls_that_wait_for_a_turn_can_leave(self):
+        member = self.member()
+        self.proxy(member, "--memory-budget=64MiB")  # eight turns
+        channel = self.enterContext(grpc.insecure_channel(self.at))
+        read = channel.unary_unary("/etcdserverpb.KV/Range")
+        ranges, before = field(1, b"a") + field(2, b"z"), self.count(member, "grpc_server_started_total", "Range")
+        member.process.send_signal(signal.SIGSTOP)
+        calls = []
+        for total in 8, 50:
+            calls += [read.future(ranges, timeout=300) for _ in range(total - len(calls))]
+            until(lambda: re.search(rf'grpc_server_started_total{{.*"Range".* {total}\n', self.page("/metrics")), what="the calls")
+        for call in calls[8:48]:
+            call.cancel()
+        until(lambda: re.search(r'"Canceled",grpc_method="Range".* 40\n', self.page("/metrics")), what="40 have left")
+        member.process.send_signal(signal.SIGCONT)
+        for call in calls[:8] + calls[48:]:
+            call.result()
+        self.assertEqual(self.count(member, "grpc_server_started_total", "Range") - before, 10)
+
+    def test_equal_watches_get_the_same_json_as_from_a_member(self):
+        member = self.member()
+        self.proxy(member)
+        streams = [self.stream(), self.enterContext(JsonStream(member.client))]
+        for stream in streams:
+            for _ in range(3):
+                stream.send({"create_request": {"key": b64("k")}})
+                stream.result()
+        for value in "one", "two", "":
+            revision = member.put("k", value)["header"]["revision"]
+            for stream in streams:
+                results = [stream.result() for _ in range(3)]
+                self.assertEqual(sorted(result.get("watch_id", "0") for result in results), ["0", "1", "2"])
+                for result in results:
+                    (event,) = result["events"]
+                    self.assertEqual((result["header"]["revision"], event["kv"].get("value", "")), (revision, b64(value)))
 
     def test_answers_of_less_than_a_megabyte_count_too(self):
         member = self.member()
@@ -305,8 +353,7 @@ class Proxy(unittest.TestCase):
 
         with futures.ThreadPoolExecutor(6) as pool:
             list(pool.map(fill, range(6)))
-        with open(f"/proc/{proxy.pid}/status", encoding="utf-8") as status:
-            self.assertLess(int(re.search(r"VmHWM:\s*(\d+)", status.read())[1]) >> 10, 200)
+        self.assertLess(peak_mib(proxy), 200)
 
     def test_so_do_the_copies_of_unary_ones(self):
         member = self.member()
