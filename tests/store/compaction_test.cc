@@ -3,6 +3,7 @@
 #include <map>
 #include <set>
 
+#include "database_in_tests.h"
 #include "model.h"
 #include "random_requests.h"
 #include "store/mvcc/history.h"
@@ -10,10 +11,6 @@
 #include "temp_store.h"
 
 namespace kv::store {
-
-struct DatabaseInTests {
-  static rocksdb::DB& rocksdb(const Database& database) { return *database.db_; }
-};
 
 namespace {
 

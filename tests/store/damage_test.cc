@@ -4,7 +4,9 @@
 #include <fstream>
 
 #include "base/random.h"
+#include "database_in_tests.h"
 #include "store/files/database.h"
+#include "store/files/row_iterator.h"
 #include "store/files/watched_files.h"
 #include "temp_store.h"
 
@@ -145,6 +147,38 @@ TEST_F(DamageTest, Flipped_bit_is_never_read_as_data) {
   EXPECT_GT(refused, 10);
   EXPECT_GT(right, 1);
   fs::remove_all(copy);
+}
+
+// RocksDB 7.8 loses the error of the first read in a further table of a level, unless it ignores range deletions.
+TEST_F(DamageTest, A_scan_that_steps_into_a_damaged_table_fails) {
+  fs::path middle;
+  {
+    const auto database = Database::open(options()).value();
+    rocksdb::DB& db = DatabaseInTests::rocksdb(*database);
+    for (const std::string row : {"a", "b", "c"}) {
+      rocksdb::WriteBatch batch;
+      batch.Put(database->lease(), row, "value");
+      ASSERT_TRUE(database->write(&batch).ok());
+      ASSERT_TRUE(database->flush().ok());
+      rocksdb::CompactRangeOptions move;
+      move.bottommost_level_compaction = rocksdb::BottommostLevelCompaction::kSkip;
+      ASSERT_TRUE(db.CompactRange(move, database->lease(), nullptr, nullptr).ok());
+    }
+    rocksdb::ColumnFamilyMetaData family;
+    db.GetColumnFamilyMetaData(database->lease(), &family);
+    const auto level = std::ranges::find(family.levels, 3U, [](const auto& one) { return one.files.size(); });
+    ASSERT_TRUE(level != family.levels.end() && level->level > 0);
+    middle = fs::path(store_.path()) / level->files[1].relative_filename;
+  }
+  flip(middle, 4);
+
+  const auto database = Database::open(options()).value();
+  for (const bool forward : {true, false}) {
+    RowIterator rows(*database, database->lease(), RowRange::all());
+    forward ? rows.first() : rows.last();
+    while (rows.valid()) forward ? rows.next() : rows.previous();
+    EXPECT_EQ(rows.status("").code(), Code::kDataLoss) << forward;
+  }
 }
 
 TEST_F(DamageTest, Damaged_record_of_head_names_its_key) {

@@ -352,7 +352,9 @@ Status LogStore::write(const std::optional<HardState>& hard_state, const std::ve
 }
 
 Status LogStore::Rep::copy_meta_records(rocksdb::WriteBatch& writes) const {
-  const std::unique_ptr<rocksdb::Iterator> it(db->NewIterator(rocksdb::ReadOptions()));
+  rocksdb::ReadOptions read;
+  read.ignore_range_deletions = true;  // they cover only entries; otherwise RocksDB 7.8 can lose a table's error
+  const std::unique_ptr<rocksdb::Iterator> it(db->NewIterator(read));
   for (it->Seek(meta_key("")); it->Valid(); it->Next())
     KV_RETURN_IF_ERROR(log_status(options.path, writes.Put(it->key(), it->value())));
   return log_status(options.path, it->status());

@@ -19,6 +19,7 @@
 #include <vector>
 
 #include "base/log.h"
+#include "base/log_limit.h"
 #include "base/rocksdb_log.h"
 #include "base/stopwatch.h"
 #include "base/system/file_limit.h"
@@ -358,7 +359,15 @@ rocksdb::Status Database::get(rocksdb::ColumnFamilyHandle* family, std::string_v
   rocksdb::ReadOptions options;
   options.snapshot = snapshot;
   value->Reset();
-  return db_->Get(options, family, slice(row), value);
+  rocksdb::Status got = db_->Get(options, family, slice(row), value);
+  report_damage(got);
+  return got;
+}
+
+void Database::report_damage(const rocksdb::Status& read) {
+  if (!read.IsCorruption()) return;
+  static LogLimit limit;
+  if (limit.next()) log_error("the state is damaged; replace this member", {{"error", read.ToString()}});
 }
 
 Result<bool> Database::get_meta(std::string_view key, std::string* value, bool persisted) const {

@@ -114,6 +114,8 @@ class Database {
   friend class RowIterator;
   friend struct DatabaseInTests;
 
+  // A read that fails tells only its client, so the operator gets a line in the log.
+  static void report_damage(const rocksdb::Status& read);
   Status flush(const rocksdb::FlushOptions& options) const;
   // Begins a flush when the memtables are full.
   Status flush_when_full(const rocksdb::WriteBatch& batch) const;

@@ -32,6 +32,9 @@ RowIterator::RowIterator(const Database& database, rocksdb::ColumnFamilyHandle* 
   rocksdb::ReadOptions read;
   read.snapshot = options.snapshot;
   read.fill_cache = options.fill_cache;
+  // The state has none. While RocksDB 7.8 looks for them, it loses the error of the first read in a further table of a
+  // level. A scan would then end early and report success.
+  read.ignore_range_deletions = true;
   if (limit_ != nullptr) read.max_skippable_internal_keys = limit_->rows_for_new_iterator();
   if (!range_.begin.empty()) read.iterate_lower_bound = &begin_;
   if (range_.end) read.iterate_upper_bound = &end_;
@@ -74,7 +77,9 @@ uint64_t RowIterator::skipped_on_this_thread() {
 }
 
 Status RowIterator::status(std::string_view what) const {
-  return iterator_ ? from_rocksdb(iterator_->status(), what) : Status();
+  if (!iterator_) return {};
+  Database::report_damage(iterator_->status());
+  return from_rocksdb(iterator_->status(), what);
 }
 
 }  // namespace kv::store
