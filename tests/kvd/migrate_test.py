@@ -416,6 +416,23 @@ class Migrate(unittest.TestCase):
         self.assertEqual(len(self.call(target, "lease/leases")["leases"]), 3)
         self.assertEqual(self.everything(target, 0), self.everything(source, 0))
 
+    def test_ended_leases_are_revoked_under_steady_writes(self):
+        source, _ = self.start(KVD, "old")
+        for lease in range(1, 301):
+            self.call(source, "lease/grant", ID=lease, TTL=5000)
+        target, _, _ = self.follower(source)
+        for lease in range(2, 301):
+            self.call(source, "lease/revoke", ID=lease)
+        load = self.run_in_background(
+            [KVCTL, "--endpoints", source, "bench", "put", "--clients=8", "--rate=1000", "--total=1000000"], "load.log")
+        until(lambda: self.revision(source) > 100, what="steady writes")
+        run = self.run_in_background([KVCTL, "migrate", "--from", source, "--to", target], "migrate.log")
+        until(lambda: len(self.call(target, "lease/leases")["leases"]) == 1, what="the ends of the leases")
+        for process in load, run:
+            process.kill()
+        self.assertEqual(self.migrate(source, target, "--cut-over").returncode, 0)
+        self.assertEqual(self.call(target, "lease/leases")["leases"], [{"ID": "1"}])
+
     def test_a_backup_with_a_directory_that_has_a_ttl_cannot_follow(self):
         source, _ = self.start(KVD, "old")
         urllib.request.urlopen(urllib.request.Request(f"http://{source}/v2/keys/d", b"dir=true&ttl=5000", method="PUT"),

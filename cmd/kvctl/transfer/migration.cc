@@ -5,9 +5,11 @@
 
 #include <algorithm>
 #include <filesystem>
+#include <functional>
 #include <random>
 #include <thread>
 #include <utility>
+#include <vector>
 
 #include "kvctl/session/key_pages.h"
 #include "kvctl/text/go_format.h"
@@ -26,7 +28,12 @@ constexpr std::chrono::seconds kLook{1};
 constexpr std::chrono::milliseconds kAskAgain{200};
 constexpr std::chrono::seconds kMatchLeases{10};
 constexpr std::chrono::seconds kClosedMax{30};
+constexpr std::chrono::seconds kClosedForLeasesMax{5};
+constexpr auto kNoDeadline = steady_clock::time_point::max();
 constexpr int kUserPasses = 4;
+constexpr int kLeasePasses = 3;
+constexpr size_t kFewLeases = 100;
+constexpr size_t kLeasesAtOnce = 32;  // so that they share the destination's syncs
 // For a lease that ended before its TTL could be read. Its keys' deletion is about to arrive.
 constexpr std::chrono::seconds kEndedLeaseTtl{60};
 
@@ -50,6 +57,8 @@ Status compacted() {
 
 Status users_changed() { return {Code::kAborted, "users were changed at the last moment"}; }
 
+Status too_many_lease_changes() { return {Code::kAborted, "too many leases began or ended at the last moment"}; }
+
 Status explain_compacted(const Status& status) { return is_compacted(status) ? compacted() : status; }
 
 // Only a backup has the hashes of passwords.
@@ -71,6 +80,44 @@ Result<server::EtcdUsers> users_of(Client& cluster, const std::string& folder, c
 bool has_no_users_or_roles(client::Auth& cluster, const client::CallOptions& call) {
   const auto users = cluster.user_list(call), roles = cluster.role_list(call);
   return users.ok() && users->names.empty() && roles.ok() && roles->names.empty();
+}
+
+// Runs `work` for each lease, on several threads. It ends with the first error, or at the deadline.
+Status for_each_lease(const std::set<int64_t>& ids, steady_clock::time_point deadline,
+                      const std::function<Status(int64_t)>& work) {
+  std::mutex mutex;  // guards the next two
+  auto next = ids.begin();
+  Status failure;
+  const auto run = [&] {
+    std::unique_lock lock(mutex);
+    while (failure.ok() && next != ids.end()) {
+      const int64_t id = *next++;
+      lock.unlock();
+      const Status done = steady_clock::now() < deadline ? work(id) : too_many_lease_changes();
+      lock.lock();
+      if (failure.ok()) failure = done;
+    }
+  };
+  std::vector<std::jthread> threads;
+  while (threads.size() < std::min(ids.size(), kLeasesAtOnce)) threads.emplace_back(run);
+  threads.clear();
+  return failure;
+}
+
+// Repeats `work` while a cluster is without a leader.
+Status patiently(const std::stop_token& stop, steady_clock::time_point deadline, const std::function<Status()>& work) {
+  const auto give_up = std::min(deadline, steady_clock::now() + kDownMax);
+  while (true) {
+    const Status done = work();
+    if (done.ok() || !may_pass(done) || steady_clock::now() > give_up) return done;
+    if (stop.stop_requested()) return {Code::kCanceled, "interrupted"};
+    std::this_thread::sleep_for(kPause);
+  }
+}
+
+std::set<int64_t> without(std::set<int64_t> all, const std::set<int64_t>& some) {
+  std::erase_if(all, [&some](int64_t id) { return some.contains(id); });
+  return all;
 }
 
 }  // namespace
@@ -193,13 +240,14 @@ Status Migration::step() {
     std::this_thread::sleep_for(kAskAgain);
     return look();
   }
+  if (steady_clock::now() - leases_matched_ > kMatchLeases) {
+    KV_RETURN_IF_ERROR(destination_->finish());
+    if (Status failed = match_leases(kNoDeadline); !failed.ok() && !may_pass(failed)) return failed;
+  }
   const auto begin = steady_clock::now();
   auto next = watcher_->next({.deadline = begin, .stop = call_.stop});
   if (nothing_yet(next, *watcher_)) {
     KV_RETURN_IF_ERROR(destination_->finish());
-    if (begin - leases_matched_ > kMatchLeases) {
-      if (Status failed = match_leases(); !failed.ok() && !may_pass(failed)) return failed;
-    }
     next = next_changes(begin + kLook);
   }
   if (begin - looked_ >= kLook) KV_RETURN_IF_ERROR(look());
@@ -246,8 +294,11 @@ Status Migration::repeat(const client::WatchResponse& changes) {
     const int64_t revision = rest.front().kv.mod_revision;
     KV_RETURN_IF_ERROR(skip_to(revision - 1));
     size_t count = 0;
-    for (; count < rest.size() && rest[count].kv.mod_revision == revision; ++count)
+    in_use_.clear();
+    for (; count < rest.size() && rest[count].kv.mod_revision == revision; ++count) {
+      if (rest[count].kv.lease != 0) in_use_.insert(rest[count].kv.lease);
       KV_RETURN_IF_ERROR(learn_lease(rest[count].kv.lease, rest[count].kv.version == 1 ? revision : 0));
+    }
     KV_RETURN_IF_ERROR(destination_->add(revision, rest.first(count)));
     added_ = revision;
     rest = rest.subspan(count);
@@ -266,6 +317,7 @@ Status Migration::list_leases() {
   return {};
 }
 
+// Several threads may run it at once.
 Status Migration::grant(int64_t id) {
   const auto there = from_.client->lease_time_to_live(id, false, call_);
   if (!there.ok() && there.status().code() != Code::kNotFound) return there.status();
@@ -273,6 +325,7 @@ Status Migration::grant(int64_t id) {
   const auto granted =
       to_.client->lease_grant(known ? there->granted_ttl : kEndedLeaseTtl, id, destination_->change_call());
   if (!granted.ok() && !granted.status().text().ends_with("lease already exists")) return granted.status();
+  const std::lock_guard lock(leases_mutex_);
   leases_.insert(id);
   ttls_.erase(id);
   if (known && granted.ok()) ttls_[id] = {.granted = there->granted_ttl, .revision = there->header.revision};
@@ -343,33 +396,55 @@ Status Migration::learn_lease(int64_t id, int64_t used_at) {
       leases_.contains(id) &&
       (used_at == 0 || (ttl != ttls_.end() && ttl->second.matches && ttl->second.revision >= used_at)))
     return {};
-  const auto give_up = steady_clock::now() + kDownMax;
-  while (true) {
-    const Status granted = leases_.contains(id) ? match_ttl(id) : grant(id);
-    if (granted.ok() || !may_pass(granted) || steady_clock::now() > give_up) return granted;
-    if (call_.stop.stop_requested()) return {Code::kCanceled, "interrupted"};
-    std::this_thread::sleep_for(kPause);
-  }
+  const auto learn = [&] { return leases_.contains(id) ? match_ttl(id) : grant(id); };
+  Status learned = patiently(call_.stop, kNoDeadline, learn);
+  if (learned != server::errors::too_many_leases()) return learned;
+  // The source had room for it, so others have ended. One that a later change still needs is granted again.
+  KV_RETURN_IF_ERROR(destination_->finish());
+  const auto there = from_.client->lease_list(call_);
+  if (!there.ok()) return there.status();
+  KV_RETURN_IF_ERROR(
+      revoke_ended(without(without(leases_, {there->ids.begin(), there->ids.end()}), in_use_), kNoDeadline));
+  return patiently(call_.stop, kNoDeadline, learn);
+}
+
+Status Migration::revoke_ended(const std::set<int64_t>& ids, steady_clock::time_point deadline) {
+  return for_each_lease(ids, deadline, [this](int64_t id) {
+    const auto revoked = revoke_if_empty(id);
+    const std::lock_guard lock(leases_mutex_);
+    if (revoked.ok() && *revoked) leases_.erase(id);
+    return revoked.status();
+  });
 }
 
 // Leases make no events of their own. One that has ended is revoked once its keys are gone, which changes nothing else.
-Status Migration::match_leases() {
+// The destination must have finished all changes that it was given.
+Status Migration::match_leases(steady_clock::time_point deadline) {
   // In this order, because another run may be granting new leases.
   KV_RETURN_IF_ERROR(list_leases());
   const auto there = from_.client->lease_list(call_);
   if (!there.ok()) return there.status();
-  if (there->header.revision > revision()) return {};  // its keys' deletions may not have arrived
   const std::set<int64_t> known(there->ids.begin(), there->ids.end());
-  for (const int64_t id : known) KV_RETURN_IF_ERROR(learn_lease(id));
-  for (auto it = leases_.begin(); it != leases_.end();) {
-    const int64_t id = *it++;
-    if (known.contains(id)) continue;
-    const auto revoked = revoke_if_empty(id);
-    if (!revoked.ok()) return revoked.status();
-    if (*revoked) leases_.erase(id);
+  // Changes that use an ended lease may still be on their way. Under steady writes, it is revoked at the next pass.
+  Ended ended{.ids = without(leases_, known), .revision = there->header.revision};
+  const size_t ended_count = ended.ids.size();
+  std::set<int64_t> due;
+  if (ended.revision <= revision()) {
+    due = std::exchange(ended.ids, {});
+  } else if (ended_.revision <= revision()) {
+    std::ranges::set_intersection(ended.ids, ended_.ids, std::inserter(due, due.end()));
   }
+  if (ended.revision <= revision() || ended_.revision <= revision()) ended_ = std::move(ended);
+
+  const std::set<int64_t> missing = without(known, leases_);
+  leases_differed_ = ended_count + missing.size();
+  const Status revoked = revoke_ended(due, deadline);
+  if (!revoked.ok() && !may_pass(revoked)) return revoked;
+  const Status granted = for_each_lease(
+      missing, deadline, [&](int64_t id) { return patiently(call_.stop, deadline, [&] { return grant(id); }); });
   leases_matched_ = steady_clock::now();
-  return {};
+  const bool room_comes = granted == server::errors::too_many_leases() && due.size() < ended_count;
+  return granted.ok() || room_comes ? revoked : granted;
 }
 
 // ---- users ----
@@ -429,20 +504,30 @@ Status Migration::copy_users(std::optional<server::EtcdUsers>& wanted) {
 
 // ---- cutting over ----
 
+// Follows until nearly nothing is missing, and until the leases that have ended may be revoked.
+Status Migration::catch_up() {
+  looked_ = {};
+  while (!call_.stop.stop_requested()) {
+    const int64_t before = added_;
+    KV_RETURN_IF_ERROR(step());
+    // A revision without events never arrives.
+    const bool ends_arrive = added_ < ended_.revision && added_ > before;
+    if (waits_.empty() && behind() <= kNearly && !ends_arrive) break;
+  }
+  return call_.stop.stop_requested() ? Status(Code::kCanceled, "interrupted") : Status();
+}
+
 Result<Migration::CutOver> Migration::cut_over() {
   // Once more, because the source may have been restored to an earlier state since this run began.
   KV_RETURN_IF_ERROR(explain_compacted(compare_keys(*from_.client, *to_.client, revision(), call_)));
   for (const int64_t id : std::set(leases_)) KV_RETURN_IF_ERROR(match_ttl(id));
   KV_RETURN_IF_ERROR(match_users());
-  // Under steady writes, leases without keys are still missing. The source must not be closed while they are granted.
-  const auto leases = from_.client->lease_list(call_);
-  if (!leases.ok()) return leases.status();
-  for (const int64_t id : leases->ids) KV_RETURN_IF_ERROR(learn_lease(id));
-  // That may have taken a while.
-  looked_ = {};
-  do KV_RETURN_IF_ERROR(step());
-  while ((!waits_.empty() || behind() > kNearly) && !call_.stop.stop_requested());
-  if (call_.stop.stop_requested()) return Status(Code::kCanceled, "interrupted");
+  // The source must not be closed while many leases are granted or revoked. Each pass leaves less for the next.
+  for (int pass = 0; pass < kLeasePasses; ++pass) {
+    leases_matched_ = {};
+    KV_RETURN_IF_ERROR(catch_up());
+    if (leases_differed_ <= kFewLeases) break;
+  }
   const auto begin = steady_clock::now();
   auto done = finish_closed();
   if (!done.ok() && !opened_) return reopen_source(done.status());
@@ -466,7 +551,7 @@ Result<Migration::CutOver> Migration::finish_closed() {
     if (!next.ok()) return next.status();
     KV_RETURN_IF_ERROR(repeat(*next));
   }
-  KV_RETURN_IF_ERROR(match_leases());
+  KV_RETURN_IF_ERROR(match_leases(steady_clock::now() + kClosedForLeasesMax));
   KV_RETURN_IF_ERROR(check_ttls());
   KV_RETURN_IF_ERROR(check_users());
   CutOver done{.revision = newest_};

@@ -13,6 +13,7 @@
 #include <cstdint>
 #include <map>
 #include <memory>
+#include <mutex>
 #include <optional>
 #include <set>
 #include <string>
@@ -77,12 +78,14 @@ class Migration {
   Status match_ttl(int64_t id);
   Result<bool> is_same_ttl(std::chrono::seconds there, std::chrono::seconds here);
   Result<bool> revoke_if_empty(int64_t id);
-  Status match_leases();
+  Status revoke_ended(const std::set<int64_t>& ids, std::chrono::steady_clock::time_point deadline);
+  Status match_leases(std::chrono::steady_clock::time_point deadline);
   Status check_ttls();
   Status check_users();
   Status match_users();
   Status follow_users();
   Status copy_users(std::optional<server::EtcdUsers>& wanted);
+  Status catch_up();
   Status reopen_source(const Status& why);
   Result<CutOver> finish_closed();
   Status open_destination();
@@ -99,7 +102,15 @@ class Migration {
   int64_t newest_ = 0;      // the source's revision, as of `looked_`
   uint64_t source_id_ = 0;  // of its cluster; 0: not known yet
   std::chrono::steady_clock::time_point looked_{};
+  std::mutex leases_mutex_;   // guards leases_ and ttls_ while several threads grant or revoke
   std::set<int64_t> leases_;  // that the destination has
+  std::set<int64_t> in_use_;  // by the revision that is being repeated
+  struct Ended {
+    std::set<int64_t> ids;  // the destination has them, and the source no longer had them at `revision`
+    int64_t revision = 0;
+  };
+  Ended ended_;
+  size_t leases_differed_ = 0;  // when they were last matched
   std::chrono::steady_clock::time_point leases_matched_{};
   // An id may be revoked and granted again with another TTL, which makes no event.
   struct Ttl {

@@ -51,6 +51,8 @@ Exit migrate_failed(const Status& status, const MigrateFlags& flags) {
     exit.hint = "A client may have written to etcd, or a lease has expired there. Restore it from a new backup.";
   } else if (flags.to_etcd && status == server::errors::corrupt()) {
     exit.hint = "etcd has the alarm CORRUPT, perhaps from the move to kvd. Restore it from a new backup.";
+  } else if (status.text().find("--memory-budget") != std::string::npos) {
+    exit.hint = "Start the destination with a larger --memory-budget, and run the command again.";
   } else if (status.text().find("too large") != std::string::npos ||
              status.text().find("larger than max") != std::string::npos) {
     exit.hint = "Start the destination with a larger --max-request-bytes, and run the command again.";
