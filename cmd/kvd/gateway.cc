@@ -100,7 +100,8 @@ class Gateway {
   Gateway(const GatewaySetup& setup, std::vector<tcp::endpoint> own)
       : retry_delay_(setup.retry_delay_ms),
         only_get_(setup.only_get),
-        most_((std::max(kv::raise_file_limit(), 2 * kFilesKept) - kFilesKept) / 2 - kConnectionsEnding),
+        most_(std::min(setup.max_connections,
+                       (std::max(kv::raise_file_limit(), 2 * kFilesKept) - kFilesKept) / 2 - kConnectionsEnding)),
         own_(std::move(own)) {}
 
   void set_members(const std::vector<Member>& members) { members_ = std::make_shared<std::vector<Member>>(members); }
@@ -306,6 +307,7 @@ struct GatewayFlags {
   std::string endpoints = "127.0.0.1:2379";
   std::string listen_addr = "127.0.0.1:23790";
   std::string retry_delay = "1m0s";
+  size_t max_connections = kGatewayConnections;
   std::string discovery_srv;
   std::string discovery_srv_name;
   std::string trusted_ca_file;
@@ -349,7 +351,8 @@ Status serve(const GatewayFlags& flags) {
   sigaddset(&stops, SIGTERM);
   sigaddset(&stops, SIGINT);
   pthread_sigmask(SIG_BLOCK, &stops, nullptr);
-  const GatewaySetup setup{.listen = {flags.listen_addr}, .retry_delay_ms = *delay_ms};
+  const GatewaySetup setup{
+      .listen = {flags.listen_addr}, .retry_delay_ms = *delay_ms, .max_connections = flags.max_connections};
   return run_gateway_during(setup, [&](const SetEndpoints& set_endpoints) {
     set_endpoints(endpoints);
     be_ready_until(stops);
@@ -420,6 +423,11 @@ int run_gateway(int argc, const char* const* argv) {
       ->join(',');
   start.add_option("--listen-addr", flags.listen_addr, "where to listen for clients")->capture_default_str();
   start.add_option("--retry-delay", flags.retry_delay, "how long a member that could not be reached is left out")
+      ->capture_default_str();
+  start
+      .add_option("--max-connections", flags.max_connections,
+                  "connections of all clients; keep it below the members' limit")
+      ->check(CLI::PositiveNumber)
       ->capture_default_str();
   start.add_option("--discovery-srv", flags.discovery_srv, "domain whose SRV records name the members, instead");
   start.add_option("--discovery-srv-name", flags.discovery_srv_name, "the service name in these records");

@@ -12,11 +12,15 @@
 
 namespace kvd {
 
+constexpr size_t kGatewayConnections = 15'000;  // a member takes 16,384
+
 // Addresses are "host:port", or URLs.
 struct GatewaySetup {
   std::vector<std::string> listen;
   int64_t retry_delay_ms = 0;  // how long a member that could not be reached is left out
   bool only_get = false;       // a connection carries one GET of plain HTTP/1, and nothing else
+  // A member sees one host, so only the gateway can share connections fairly. It must be full before a member is.
+  size_t max_connections = kGatewayConnections;
 };
 
 // Names the members that new connections go to. Clients wait until the first call.

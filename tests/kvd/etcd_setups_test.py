@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """kvd in place of etcd, started with the command lines, environments and files that users have for etcd."""
+import contextlib
 import http.client
 import json
 import os
@@ -297,10 +298,16 @@ class EtcdSetups(unittest.TestCase):
         self.assertIn("this is the gateway itself", log)
 
     def test_one_host_does_not_keep_all_connections_of_the_gateway(self):
+        self.crowd_the_gateway(["prlimit", "--nofile=128"], [])
+
+    def test_the_gateway_can_be_full_before_its_member_is(self):
+        self.crowd_the_gateway([], ["--max-connections=40"])
+
+    def crowd_the_gateway(self, wrapper, flags):
         member, port = self.member("m"), free_port()
         until(member.serves)
-        words = ["gateway", "start", f"--endpoints=127.0.0.1:{member.client}", f"--listen-addr=127.0.0.1:{port}"]
-        gateway = self.enterContext(subprocess.Popen(["prlimit", "--nofile=128", KVD, *words], stderr=subprocess.PIPE))
+        words = ["gateway", "start", f"--endpoints=127.0.0.1:{member.client}", f"--listen-addr=127.0.0.1:{port}", *flags]
+        gateway = self.enterContext(subprocess.Popen([*wrapper, KVD, *words], stderr=subprocess.PIPE))
         self.addCleanup(gateway.kill)
         self.assertIn(b"ready to proxy client requests", gateway.stderr.readline())
         for _ in range(100):
@@ -310,6 +317,8 @@ class EtcdSetups(unittest.TestCase):
             other = self.enterContext(socket.create_connection(("127.0.0.1", port), 60, ("127.0.0.3", 0)))
             other.sendall(b"GET /version HTTP/1.1\r\nHost: h\r\n\r\n")
             self.assertIn(b" 200 ", other.recv(100))
+        with contextlib.suppress(ConnectionError):
+            self.assertEqual(watcher.recv(100), b"", "the crowd's last connection got a place")
 
     def test_gateway_knows_itself_under_any_loopback_address(self):
         for listen in "127.0.1.1", "0.0.0.0", "[::ffff:127.0.1.1]":  # Debian gives the first to the host's name
