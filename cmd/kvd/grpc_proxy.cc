@@ -17,6 +17,7 @@
 #include "base/metrics.h"
 #include "base/system/dns_service.h"
 #include "base/system/file_limit.h"
+#include "base/system/machine_memory.h"
 #include "kvd/settings/durations.h"
 #include "kvd/settings/flags.h"
 #include "kvd/settings/lists.h"
@@ -172,10 +173,9 @@ Result<Proxy::Options> proxy_options(const ProxyFlags& f) {
   cluster.send_bytes_max = std::numeric_limits<int32_t>::max();
   options.advertise_client_url = f.advertise_client_url;
   options.key_prefix = f.name_space;
-  if (f.memory_budget != 0) {
-    options.cache_bytes = std::min<size_t>(options.cache_bytes, f.memory_budget / 16);
-    options.long_answers_max = std::max(kLeastLongAnswers, f.memory_budget / kBudgetPerLongAnswer);
-  }
+  if (f.memory_budget != 0) options.cache_bytes = std::min<size_t>(options.cache_bytes, f.memory_budget / 16);
+  const size_t budget = f.memory_budget != 0 ? f.memory_budget : kv::machine_memory() / 4;
+  options.long_answers_max = std::max(kLeastLongAnswers, budget / kBudgetPerLongAnswer);
   options.resolver_prefix = f.resolver_prefix;
   options.resolver_ttl_s = f.resolver_ttl;
   return options;

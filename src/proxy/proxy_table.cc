@@ -108,6 +108,14 @@ struct Pending {
   std::string answer;
 };
 
+// A thread for long answers, at which callers take turns.
+struct Converter {
+  explicit Converter(std::string name) : thread(std::move(name)) {}
+
+  server::CallTurns line{1};
+  client::Loop thread;
+};
+
 class ClusterProxy final : public Proxy {
  public:
   ClusterProxy(std::unique_ptr<Upstream> upstream, std::unique_ptr<Client> client, const Options& options,
@@ -118,7 +126,7 @@ class ClusterProxy final : public Proxy {
         registration_(std::move(registration)),
         proxies_(std::move(proxies)),
         cache_({.bytes = options.cache_bytes}),
-        turns_(options.long_answers_max == 0 ? nullptr : std::make_unique<AnswerTurns>(options.long_answers_max)),
+        turns_(options.long_answers_max),
         watches_(
             *client_, [this](const CallPtr& call, const auto& watch, auto then) { ask(call, watch, then); },
             [this](auto then) { probe_for_leader(then); }),
@@ -245,26 +253,37 @@ class ClusterProxy final : public Proxy {
       return bytes <= kLongAnswerBytes ? Status() : pending->hold(2 * bytes);  // its bytes, and parsed
     };
     const bool prefixed = !key_prefix_.empty() && is_prefixed(path);
-    call_for(
-        call, std::move(sent), turns_ ? turns_->line_of(path, request) : nullptr,
-        [this, &response, prefixed, pending, memory, then = std::move(then)](const Status& status, std::string bytes) {
-          if (memory) (void)memory->resize(0);  // now, while the call keeps the budget alive
-          if (!status.ok()) return then(status, nullptr);
-          if (!pending->answer_memory) return pass_on(response, std::move(bytes), prefixed, then);
-          pending->answer = std::move(bytes);
-          // The cleanup runs before `then` lets go of the call, also when the task is dropped.
-          const auto done = std::shared_ptr<void>(nullptr, [pending, then](void*) { pending->release(); });
-          client::Loop& thread = pending->answer.size() > kHugeAnswerBytes ? huge_answers_ : long_answers_;
-          thread.post([this, &response, prefixed, pending, then, done] {
-            std::string answer = std::move(pending->answer);
-            if (pending->stop.stop_requested()) return then(server::errors::canceled(), nullptr);
-            const std::optional<size_t> fields = api::count_fields(*response.GetDescriptor(), answer, SIZE_MAX);
-            if (!fields) return then({Code::kInternal, "the member's answer can't be read"}, nullptr);
-            if (const Status room = pending->hold(2 * answer.size() + *fields * kParsedFieldBytes); !room.ok())
-              return then(room, nullptr);
-            pass_on(response, std::move(answer), prefixed, then);
-          });
-        });
+    call_for(call, std::move(sent), turns_.line_of(path, request),
+             [this, call, &response, prefixed, pending, memory, then = std::move(then)](
+                 const Status& status, std::string bytes, AnswerTurns::Turn turn) {
+               if (memory) (void)memory->resize(0);  // now, while the call keeps the budget alive
+               if (!status.ok()) return then(status, nullptr);
+               if (!pending->answer_memory) return pass_on(response, std::move(bytes), prefixed, then);
+               pending->answer = std::move(bytes);
+               pass_on_long(*call, response, prefixed, pending, std::move(turn), then);
+             });
+  }
+
+  // The call keeps its `turn` at the members until then, so answers can't pile up faster than they are converted.
+  void pass_on_long(const CallContext& call, const Message& prototype, bool prefixed,
+                    const std::shared_ptr<Pending>& pending, AnswerTurns::Turn turn, const Then& then) {
+    // The cleanup runs before `then` lets go of the call, also when the task is dropped.
+    const auto done = std::shared_ptr<void>(nullptr, [pending, then, turn](void*) { pending->release(); });
+    const auto convert = [this, &prototype, prefixed, pending, then, done] {
+      std::string answer = std::move(pending->answer);
+      if (pending->stop.stop_requested()) return then(server::errors::canceled(), nullptr);
+      const std::optional<size_t> fields = api::count_fields(*prototype.GetDescriptor(), answer, SIZE_MAX);
+      if (!fields) return then({Code::kInternal, "the member's answer can't be read"}, nullptr);
+      if (const Status room = pending->hold(2 * answer.size() + *fields * kParsedFieldBytes); !room.ok())
+        return then(room, nullptr);
+      pass_on(prototype, std::move(answer), prefixed, then);
+    };
+    Converter& converter = pending->answer.size() > kHugeAnswerBytes ? huge_answers_ : long_answers_;
+    AnswerTurns::wait(converter.line, call, pending->stop.get_token(),
+                      [&converter, convert](const AnswerTurns::Turn& at_thread) {
+                        if (!at_thread) return convert();  // it is cancelled
+                        converter.thread.post([convert, at_thread] { convert(); });
+                      });
   }
 
   void pass_on(const Message& prototype, std::string bytes, bool prefixed, const Then& then) const {
@@ -275,30 +294,35 @@ class ClusterProxy final : public Proxy {
     then({}, answer.get());
   }
 
+  using Answered = std::function<void(const Status&, std::string response, AnswerTurns::Turn)>;
+
   // `line`: where the call waits for its turn. May be null.
-  void call_for(const CallPtr& call, Upstream::Request request, server::CallTurns* line, Upstream::Answered answered) {
+  void call_for(const CallPtr& call, Upstream::Request request, server::CallTurns* line, Answered answered) {
     const std::stop_token stop = request.stop;
     // The upstream answers a login while it is destroyed, too.
     Upstream& upstream = *upstream_;
-    callers_.introduce(upstream, *call, stop,
-                       [this, &upstream, call, stop, line, request = std::move(request),
-                        answered = std::move(answered)](Result<client::Metadata> metadata) mutable {
-                         if (!metadata.ok()) return answered(metadata.status(), {});
-                         request.metadata = *std::move(metadata);
-                         auto send = [this, &upstream, connection = call->connection, line,
-                                      request = std::move(request),
-                                      answered = std::move(answered)](AnswerTurns::Turn turn) mutable {
-                           if (line != nullptr && !turn) return answered(server::errors::canceled(), {});
-                           upstream.call(std::move(request),
-                                         [this, connection, turn = std::move(turn), answered = std::move(answered)](
-                                             const Status& status, std::string bytes) mutable {
-                                           callers_.answered(connection, status);
-                                           answered(status, std::move(bytes));
-                                           turn.reset();  // gRPC may keep this function for longer
-                                         });
-                         };
-                         line != nullptr ? AnswerTurns::wait(*line, *call, stop, std::move(send)) : send(nullptr);
-                       });
+    auto introduced = [this, &upstream, call, stop, line, request = std::move(request),
+                       answered = std::move(answered)](Result<client::Metadata> metadata) mutable {
+      if (!metadata.ok()) return answered(metadata.status(), {}, nullptr);
+      request.metadata = *std::move(metadata);
+      if (line == nullptr) return send(upstream, call->connection, std::move(request), nullptr, std::move(answered));
+      AnswerTurns::wait(*line, *call, stop,
+                        [this, &upstream, connection = call->connection, request = std::move(request),
+                         answered = std::move(answered)](AnswerTurns::Turn turn) mutable {
+                          if (!turn) return answered(server::errors::canceled(), {}, nullptr);
+                          send(upstream, connection, std::move(request), std::move(turn), std::move(answered));
+                        });
+    };
+    callers_.introduce(upstream, *call, stop, std::move(introduced));
+  }
+
+  void send(Upstream& upstream, uint64_t connection, Upstream::Request request, AnswerTurns::Turn turn,
+            Answered answered) {
+    upstream.call(std::move(request), [this, connection, turn = std::move(turn), answered = std::move(answered)](
+                                          const Status& status, std::string bytes) mutable {
+      callers_.answered(connection, status);
+      answered(status, std::move(bytes), std::move(turn));
+    });
   }
 
   template <typename Plain>
@@ -354,7 +378,8 @@ class ClusterProxy final : public Proxy {
               .bytes = request.SerializeAsString(),
               .timeout = std::chrono::seconds(10),
               .reads_only = true},
-             nullptr, [then = std::move(then)](const Status& status, const std::string& bytes) {
+             nullptr,
+             [then = std::move(then)](const Status& status, const std::string& bytes, const AnswerTurns::Turn&) {
                etcdserverpb::RangeResponse response;
                (void)response.ParseFromString(bytes);
                then(status, response.header());
@@ -380,12 +405,12 @@ class ClusterProxy final : public Proxy {
   const std::unique_ptr<client::Registration> registration_;  // null, as the next: this proxy is not registered
   const std::unique_ptr<client::Resolver> proxies_;
   RangeCache cache_;
-  const std::unique_ptr<AnswerTurns> turns_;  // null: no call waits
+  AnswerTurns turns_;
   Callers callers_;
   SharedWatches watches_;
   api::CallTable table_{nullptr};
-  client::Loop long_answers_{"kvd-proxy-long"};
-  client::Loop huge_answers_{"kvd-proxy-huge"};
+  Converter long_answers_{"kvd-proxy-long"};
+  Converter huge_answers_{"kvd-proxy-huge"};
   const std::unique_ptr<Upstream> upstream_;  // goes first, and answers what is under way
 };
 

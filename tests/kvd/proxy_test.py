@@ -285,6 +285,26 @@ class Proxy(unittest.TestCase):
         self.assertLess(peak_mib(proxy), 160)
         self.assertGreater(reads[0](field(1, b"k"), timeout=60), 1_000_000)
 
+    def test_long_answers_of_one_connection_hold_up_no_other(self):
+        member = self.member("--memory-budget=4GiB")
+        for first in range(0, 5120, 128):
+            puts = [{"request_put": {"key": b64(f"t{number}")}} for number in range(first, first + 128)]
+            member.call("/v3/kv/txn", {"success": puts}, timeout=60)
+        member.put("k", "x" * 20_000)
+        self.proxy(member, "--memory-budget=8GiB")
+        hog = self.enterContext(contextlib.closing(Connection(self.port, window=0)))
+        body = json.dumps({"success": [{"request_range": {"key": b64("t"), "range_end": b64("u")}}] * 4}).encode()
+        for number in range(800):
+            hog.request(2 * number + 1, head("/v3/kv/txn"), body)
+        until(lambda: self.count(member, "grpc_server_handled_total", "Txn") >= 40 + 800, seconds=300, what="all answers")
+
+        def converted():
+            return sum(map(int, re.findall(r'grpc_server_handled_total{.*"Txn".* (\d+)\n', self.page("/metrics"))))
+
+        before = converted()
+        self.assertEqual(self.web()("/v3/kv/range", {"key": b64("k")})[0], 200)
+        self.assertLess(converted() - before, 100)
+
     def test_calls_that_wait_for_a_turn_can_leave(self):
         member = self.member()
         self.proxy(member, "--memory-budget=64MiB")  # eight turns
