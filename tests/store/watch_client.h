@@ -64,6 +64,8 @@ class WatchClient final : public WatchSink {
   size_t queued_bytes() const override { return queued; }
   bool is_closing() const override { return closing; }
   bool converts() const override { return is_costly; }
+  uint64_t caller() const override { return caller_number; }
+  Status room_for(size_t, size_t) override { return room; }
   void call_when_drained(size_t below_bytes) override {
     EXPECT_EQ(drain_below, 0U) << "asked twice";
     drain_below = below_bytes;
@@ -86,6 +88,8 @@ class WatchClient final : public WatchSink {
   size_t most_queued = 0;
   size_t drain_below = 0;
   size_t held_requests = 0;
+  uint64_t caller_number = 0;
+  Status room;
   bool is_costly = false;
   bool closing = false;
   std::string forbidden;  // keys with this prefix may not be watched

@@ -365,6 +365,35 @@ TEST_F(WatchHubTest, A_slow_stream_falls_behind_alone_and_within_its_bound) {
   EXPECT_EQ(hub().counts().unsynced, 0U);
 }
 
+TEST_F(WatchHubTest, A_caller_with_many_watchers_that_are_behind_gets_one_turn_like_any_other) {
+  std::vector<Open> all;
+  for (uint64_t i = 0; i <= 100; ++i) {
+    all.push_back(open());
+    all.back().sink->is_costly = true;
+    all.back().sink->caller_number = i < 100 ? 1 : 2;
+  }
+  const std::string large(options_.converted_max + 1, 'v');  // so each needs a turn of its own
+  store_.put("a", large);
+  for (Open& o : all) hub().create(o.stream, {.key = "a", .start_revision = 2});
+  for (int i = 0; i < 2; ++i) (void)hub().step(now_ms_);
+  EXPECT_GT(all.back().sink->queued, large.size());
+}
+
+TEST_F(WatchHubTest, A_revision_of_many_short_events_needs_room_to_be_converted) {
+  options_.chunk_changes = 10;
+  for (int i = 0; i < 20; ++i) store_.put("a" + std::to_string(i), "");
+  Open plain = open(), costly = open();
+  costly.sink->is_costly = true;
+  for (Open* o : {&plain, &costly}) {
+    o->sink->room = {Code::kUnavailable, "no room"};
+    hub().create(o->stream, {.key = "a", .range_end = "b"});
+    (void)told(*o);
+  }
+  store_.del("a", "b");
+  EXPECT_THAT(told(plain), testing::ElementsAre(testing::HasSubstr("delete a19")));
+  EXPECT_EQ(told(costly), Told{"failed no room"});
+}
+
 TEST_F(WatchHubTest, Streams_whose_events_are_converted_take_turns_and_delay_no_others) {
   constexpr size_t kCostly = 100, kValueBytes = 10'000;
   std::vector<Open> costly;

@@ -1,12 +1,14 @@
 #include "server/streams/watch_stream.h"
 
 #include <absl/cleanup/cleanup.h>
+#include <absl/hash/hash.h>
 
 #include <algorithm>
 #include <mutex>
 #include <utility>
 #include <vector>
 
+#include "base/system/network.h"
 #include "server/call/author.h"
 #include "server/call/errors.h"
 
@@ -187,6 +189,9 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
     tell_ready();
   }
 
+  uint64_t caller() const override {
+    return absl::Hash<std::string>()(who_.nobody() ? network_of(call_->peer) : "user " + who_.user);
+  }
   size_t queued_bytes() const override { return sink_->queued_bytes(); }
   Status room_for(size_t bytes, size_t events) override {
     MemoryBudget* const budget = call_->memory;

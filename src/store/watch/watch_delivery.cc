@@ -109,19 +109,19 @@ Status WatchHub::add_event(Group& group, const Change& change, Predecessors& pre
   }
   WatchEvents& pending = *group.pending;
   // The group whose turn it is in history gets everything that it needs, whatever the size.
-  const bool must_have = &group == turn_of_;
+  const bool must_have = turn_of_ != nullptr && &group == turn_of_->group;
   if (!must_have && pending_bytes_ + event->size() > options_.copies_max) {
     group.overflowed = true;
     // Records at least where its watchers must read on.
     if (pending.events.empty()) pending.events.push_back({change.record.mod, 0});
     return {};
   }
-  if (const size_t bytes = pending.bytes.size() + event->size(); must_have && bytes > options_.stream_bytes_max) {
+  const size_t bytes = pending.bytes.size() + event->size();
+  if (must_have && is_large(*turn_of_->stream, bytes, pending.events.size() + 1)) {
     // Offsets are of 32 bits; a revision of four gigabytes can't be sent in one message anyway.
-    Status room =
-        bytes <= INT32_MAX
-            ? lanes_[lane_].turns.front()->stream->sink->room_for(bytes, pending.events.size() + 1)
-            : Status(Code::kResourceExhausted, "watch: the events of one revision are too large for one response");
+    Status room = bytes <= INT32_MAX ? turn_of_->stream->sink->room_for(bytes, pending.events.size() + 1)
+                                     : Status(Code::kResourceExhausted,
+                                              "watch: the events of one revision are too large for one response");
     turn_has_no_room_ = !room.ok();
     KV_RETURN_IF_ERROR(room);
   }
@@ -143,7 +143,7 @@ void WatchHub::flush() {
     const Rev first{slice.all->events.front().rev.main, 0};
     for (size_t i = 0; i < group->synced.size();) {
       Watcher& watcher = *group->synced[i];
-      if (blocked(*watcher.stream, &watcher) || !has_time(*watcher.stream, slice)) {
+      if (blocked(*watcher.stream, &watcher) || !has_time(watcher, slice)) {
         detach(watcher);  // another is in its position now
         unsync(watcher, first);
         continue;
@@ -156,9 +156,15 @@ void WatchHub::flush() {
   pending_bytes_ = 0;
 }
 
-bool WatchHub::has_time(const Stream& stream, const WatchSlice& slice) const {
-  return converted_bytes_ == 0 || !stream.sink->converts() ||
-         converted_bytes_ + slice.bytes().size() <= options_.converted_max;
+bool WatchHub::has_time(const Watcher& watcher, const WatchSlice& slice) const {
+  if (&watcher == turn_of_ || !watcher.stream->sink->converts()) return true;
+  const size_t bytes = slice.bytes().size();
+  if (is_large(*watcher.stream, bytes, slice.size())) return false;  // room is asked for in its own turn
+  return converted_bytes_ == 0 || converted_bytes_ + bytes <= options_.converted_max;
+}
+
+bool WatchHub::is_large(const Stream& stream, size_t bytes, size_t events) const {
+  return bytes > options_.stream_bytes_max || (events > options_.chunk_changes && stream.sink->converts());
 }
 
 void WatchHub::send(Watcher& watcher, int64_t revision, const WatchSlice& slice, bool more) {
@@ -175,11 +181,18 @@ struct WatchHub::Chunk {
   bool mid_revision = false;  // ... within a revision
 };
 
+WatchHub::Watcher& WatchHub::Lane::next_turn() {
+  auto next = turns.upper_bound(last_caller);
+  if (next == turns.end()) next = turns.begin();
+  last_caller = next->first;
+  return *next->second.front();
+}
+
 void WatchHub::catch_up() {
   if (!lanes_[1 - lane_].turns.empty()) lane_ = 1 - lane_;
   if (lanes_[lane_].turns.empty()) return;
-  converted_bytes_ = 0;  // the watcher whose turn it is gets something, however much is new
-  Watcher& leader = *lanes_[lane_].turns.front();
+  converted_bytes_ = 0;  // riders get something, however much is new
+  Watcher& leader = lanes_[lane_].next_turn();
   Stream& stream = *leader.stream;
   if (blocked(stream, &leader)) {
     detach(leader);
@@ -191,9 +204,8 @@ void WatchHub::catch_up() {
   }
   std::vector<Watcher*> riders = riders_of(leader);
   Chunk chunk;
-  turn_of_ = leader.group;
+  turn_of_ = &leader;
   const Status status = read_chunk(riders, &chunk);
-  turn_of_ = nullptr;
   std::vector<Watcher*> too_late;
   if (status.ok()) {
     // A compaction may have removed some of it while it was read.
@@ -205,6 +217,7 @@ void WatchHub::catch_up() {
       }
     }
   }
+  turn_of_ = nullptr;
   for (Group* const group : touched_) {
     group->pending = nullptr;
     group->overflowed = false;
@@ -303,7 +316,7 @@ void WatchHub::hand_out(Watcher& rider, const Chunk& chunk) {
   }
   const bool ends_parts = rider.mid_revision && !chunk.mid_revision;
   if (!slice.empty() || ends_parts) {
-    if (!has_time(stream, slice)) return;  // its own turn will come
+    if (!has_time(rider, slice)) return;  // its own turn will come
     if (blocked(stream, &rider)) {
       detach(rider);
       return unsync(rider, rider.place);

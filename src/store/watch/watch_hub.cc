@@ -158,6 +158,7 @@ void WatchHub::do_create(Stream& stream, WatchSpec&& spec) {
   auto made = std::make_unique<Watcher>();
   Watcher& watcher = *made;
   watcher.number = next_number_++;
+  watcher.caller = stream.sink->caller();
   watcher.id = spec.watch_id;
   watcher.start_revision = spec.start_revision != 0 ? spec.start_revision : cursor_ + 1;
   watcher.stream = &stream;
@@ -228,11 +229,11 @@ void WatchHub::send_progress(int64_t now_ms) {
 }
 
 bool WatchHub::step(int64_t now_ms) {
-  converted_bytes_ = 0;
   deliver_new();
   for (Stream* const stream : std::exchange(released_, {})) take_up(*stream);
   catch_up();
   send_progress(now_ms);
+  converted_bytes_ = 0;  // the next step begins here, because a new watch delivers too
   return !lanes_[0].turns.empty() || !lanes_[1].turns.empty() || cursor_ < source_.revision();
 }
 
@@ -280,7 +281,8 @@ void WatchHub::unsync(Watcher& watcher, Rev from) {
   }
   watcher.state = Watcher::State::kReady;
   Lane& lane = lanes_[watcher.overflowed];
-  watcher.turn = lane.turns.insert(lane.turns.end(), &watcher);
+  std::list<Watcher*>& turns = lane.turns[watcher.caller];
+  watcher.turn = turns.insert(turns.end(), &watcher);
   lane.places.emplace(Place{from, watcher.number}, &watcher);
 }
 
@@ -310,10 +312,14 @@ void WatchHub::detach(Watcher& watcher) {
       return;
     }
     case Watcher::State::kWaiting: waiting_.erase(watcher.due); break;
-    case Watcher::State::kReady:
-      lanes_[watcher.overflowed].turns.erase(watcher.turn);
-      lanes_[watcher.overflowed].places.erase(Place{watcher.place, watcher.number});
+    case Watcher::State::kReady: {
+      Lane& lane = lanes_[watcher.overflowed];
+      const auto turns = lane.turns.find(watcher.caller);
+      turns->second.erase(watcher.turn);
+      if (turns->second.empty()) lane.turns.erase(turns);
+      lane.places.erase(Place{watcher.place, watcher.number});
       break;
+    }
     case Watcher::State::kParked: watcher.stream->parked.erase(watcher.turn); break;
   }
   --watcher.stream->behind;

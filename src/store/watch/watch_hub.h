@@ -8,8 +8,8 @@
 // the cursor: it then costs nothing until a change concerns it. Watchers that ask for the same (range, filters,
 // prev_kv, fragment) form a group, whose events are encoded once. A watcher that starts in the past, or whose stream
 // has too much queued, is *unsynced*: it has its own place in history and reads on from there in bounded chunks.
-// Unsynced watchers take turns; those whose place is in the chunk being read take part as riders. A watcher that
-// reaches the cursor becomes synced. One that starts in the future *waits*.
+// Callers take turns, and so do the unsynced watchers of each. Those whose place is in the chunk being read take part
+// as riders. A watcher that reaches the cursor becomes synced. One that starts in the future *waits*.
 //
 // Memory: one change may concern thousands of watchers that all ask for something different. Beyond copies_max the
 // remaining ones read it from history, one after the other. A stream has at most stream_bytes_max and one more response
@@ -93,7 +93,8 @@ class WatchSink {
   virtual void held(size_t requests) = 0;
   // Bytes that wait to be sent.
   virtual size_t queued_bytes() const = 0;
-  // Whether a response of this size, which is above stream_bytes_max, may be made now. An error ends the stream.
+  // Whether a response of this size may be made now. It is above stream_bytes_max, or has more than chunk_changes
+  // events to convert. An error ends the stream.
   virtual Status room_for(size_t /*bytes*/, size_t /*events*/) { return {}; }
   // Whether close() is on its way. Such a stream drops what it is sent, so its queue never brakes the hub.
   virtual bool is_closing() const { return false; }
@@ -102,6 +103,8 @@ class WatchSink {
   // Asks for a call of WatchHub::drained() once fewer than this many bytes wait, but not from within this call.
   virtual void call_when_drained(size_t below_bytes) = 0;
 
+  // The same number for all streams of a user or a network. It is asked for each new watch, after refuse().
+  virtual uint64_t caller() const { return 0; }
   // Who reads the stream, for people.
   virtual std::string author() const { return {}; }
   virtual std::string address() const { return {}; }
@@ -183,8 +186,12 @@ class WatchHub {
   using Place = std::pair<Rev, uint64_t>;  // with the watcher's number, so that it is unique
   // Unsynced watchers whose streams can take more.
   struct Lane {
-    std::list<Watcher*> turns;         // in turn order
-    std::map<Place, Watcher*> places;  // the same, by place
+    std::map<uint64_t, std::list<Watcher*>> turns;  // by caller, each in turn order
+    std::map<Place, Watcher*> places;               // the same, by place
+    uint64_t last_caller = 0;                       // who had a turn
+
+    // Call it only when there is a watcher.
+    Watcher& next_turn();
   };
 
   // ---- requests (watch_hub.cc) ----
@@ -223,8 +230,10 @@ class WatchHub {
   bool compacted(const Watcher& watcher) const;
   void cancel_compacted(Watcher& watcher);
   void send(Watcher& watcher, int64_t revision, const WatchSlice& slice, bool more);
-  // Whether this step has time to send the slice to that stream.
-  bool has_time(const Stream& stream, const WatchSlice& slice) const;
+  // Whether this step has time to send the slice to that watcher.
+  bool has_time(const Watcher& watcher, const WatchSlice& slice) const;
+  // Whether the sink must be asked for room before it gets such a response.
+  bool is_large(const Stream& stream, size_t bytes, size_t events) const;
 
   const ChangeSource& source_;
   const std::atomic<uint64_t>* const rights_;
@@ -251,10 +260,10 @@ class WatchHub {
   // Groups with events that were matched but not sent yet, and the size of those events.
   std::vector<Group*> touched_;
   size_t pending_bytes_ = 0;
-  std::vector<Group*> overflowed_;  // by the current change; they must leave the index before the next
-  size_t converted_bytes_ = 0;      // in this step
-  const Group* turn_of_ = nullptr;  // while history is read: whose turn it is
-  bool turn_has_no_room_ = false;   // ... and whether its stream has refused the response
+  std::vector<Group*> overflowed_;    // by the current change; they must leave the index before the next
+  size_t converted_bytes_ = 0;        // in this step
+  const Watcher* turn_of_ = nullptr;  // while history is read: whose turn it is
+  bool turn_has_no_room_ = false;     // ... and whether its stream has refused the response
   // The current change as an event, without and with the key's predecessor; empty: not encoded yet.
   std::string event_, event_with_prev_;
 };

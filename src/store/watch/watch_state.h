@@ -27,6 +27,7 @@ struct WatchHub::Watcher {
   enum class State : uint8_t { kDetached, kSynced, kWaiting, kReady, kParked };
 
   uint64_t number;
+  uint64_t caller;
   int64_t id;
   int64_t start_revision;
   Stream* stream;
