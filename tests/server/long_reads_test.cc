@@ -113,6 +113,31 @@ TEST_F(LongReadsTest, One_user_leaves_a_thread_to_the_others) {
   two.stop(Status(Code::kUnavailable, "stopped"));
 }
 
+TEST_F(LongReadsTest, Users_who_hold_all_threads_leave_a_spare_one_to_another) {
+  LongReads two(2, /*spare_threads=*/4);
+  std::promise<void> other_ran;
+  const std::shared_future<void> go = other_ran.get_future().share();
+  std::atomic<int> holding{0};
+  const auto add_for = [&two](uint64_t connection, const char* user, LongReads::Work work) {
+    const auto client = std::make_shared<Client>(connection);
+    client->identity = {user, 1};
+    two.add(client, std::move(work));
+  };
+  for (uint64_t connection = 1; connection <= 6; ++connection) {
+    add_for(connection, connection % 2 == 0 ? "greedy" : "partner", [&holding, go](const Status&) {
+      ++holding;
+      go.wait_for(std::chrono::seconds(120));
+    });
+  }
+  EXPECT_TRUE(eventually([&] { return holding == 2; }));
+  add_for(7, "other", [&](const Status&) {
+    EXPECT_EQ(holding, 2);
+    other_ran.set_value();
+  });
+  EXPECT_EQ(go.wait_for(std::chrono::seconds(60)), std::future_status::ready);
+  two.stop(Status(Code::kUnavailable, "stopped"));
+}
+
 TEST_F(LongReadsTest, A_client_that_goes_away_does_not_hold_up_its_other_reads) {
   const auto one = std::make_shared<Client>(1);
   add_together(one, {"a", "b", "c"});

@@ -23,7 +23,7 @@ namespace kv::server {
 
 class LongReads::Lines : public std::enable_shared_from_this<Lines> {
  public:
-  explicit Lines(size_t most_of_one) : most_of_one_(most_of_one) {}
+  explicit Lines(size_t at_once) : at_once_(at_once), most_of_one_(std::max<size_t>(at_once - 1, 1)) {}
 
   // The head of a connection's line. When it is released, with its read done or not, the next read follows.
   class Head {
@@ -94,15 +94,19 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
 
   void run() {
     constexpr auto kLook = std::chrono::milliseconds(20);
+    constexpr auto kHeldUp = std::chrono::milliseconds(200);
     std::unique_lock lock(mutex_);
     while (stopped_.ok()) {
-      const auto next = std::find_if(ready_.begin(), ready_.end(), [this](const Ready& ready) {
-        return running_.count(ready.caller) < most_of_one_ && ready.may_run();
+      // While all places are held by reads that last, a caller who has none gets a spare thread.
+      const size_t most = running_.size() < at_once_ ? most_of_one_ : Clock::now() - last_start_ > kHeldUp ? 1 : 0;
+      const auto next = most == 0 ? ready_.end() : std::ranges::find_if(ready_, [&](const Ready& ready) {
+        return running_.count(ready.caller) < most && ready.may_run();
       });
       if (next == ready_.end()) {
         ready_.empty() ? changed_.wait(lock) : (void)changed_.wait_for(lock, kLook);
         continue;
       }
+      if (running_.size() < at_once_) last_start_ = Clock::now();
       const auto running = running_.insert(next->caller);
       {
         Ready taken = std::move(*next);
@@ -132,6 +136,7 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
   }
 
   std::mutex& mutex() { return mutex_; }
+  size_t running() const { return running_.size(); }  // with the mutex held
 
  private:
   // A closed front end drops its work, and the Head within lets the next read follow at once. However many there are,
@@ -166,25 +171,28 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
     call.post([self = shared_from_this(), next = std::move(next)]() mutable { self->make_ready(std::move(next)); });
   }
 
+  const size_t at_once_;
   const size_t most_of_one_;
   std::mutex mutex_;  // guards all below
   std::condition_variable changed_;
   Status stopped_;  // Ok while running; final once it is an error
   std::deque<Ready> ready_;
   std::multiset<std::string> running_;  // callers
+  Clock::time_point last_start_;        // of a read that needed no spare thread
   // By connection, while one of its reads is ready, runs, or waits for room: the reads behind that one.
   std::unordered_map<uint64_t, std::deque<Read>> lines_;
   uint64_t last_nobodys_ = UINT64_MAX;  // calls without a connection have lines of their own, counted down from here
 };
 
-LongReads::LongReads(size_t threads)
-    : max_threads_(threads), lines_(std::make_shared<Lines>(std::max<size_t>(threads - 1, 1))) {}
+LongReads::LongReads(size_t threads, size_t spare_threads)
+    : usual_threads_(threads), spare_threads_(spare_threads), lines_(std::make_shared<Lines>(threads)) {}
 
 LongReads::~LongReads() { stop({Code::kUnavailable, "stopped"}); }
 
 void LongReads::start_threads() {
   const std::lock_guard lock(lines_->mutex());
-  while (!ended_ && threads_.size() < max_threads_) {
+  const size_t wanted = std::clamp(lines_->running() + 1, usual_threads_, usual_threads_ + spare_threads_);
+  while (!ended_ && threads_.size() < wanted) {
     threads_.emplace_back([lines = lines_] {
       name_this_thread("kvd-reads");
       // Threads that serve many clients have priority.

@@ -4,6 +4,7 @@
 // A connection's reads run one after the other, each when its client has room for the answer. So however many are
 // requested, memory holds at most one long answer per thread, and one waiting for each client. Hosts take turns,
 // and so do the connections of one host.
+// A read can't be interrupted. So when those of a few callers hold all threads, each other caller gets a spare one.
 // While the memory for clients is short, the next read waits some seconds for other calls to free theirs.
 #pragma once
 
@@ -23,7 +24,8 @@ class LongReads {
  public:
   using Work = absl::AnyInvocable<void(const Status&)>;
 
-  explicit LongReads(size_t threads);
+  // Spare threads are started only when they are needed.
+  explicit LongReads(size_t threads, size_t spare_threads = 0);
   ~LongReads();
   LongReads(const LongReads&) = delete;
   LongReads& operator=(const LongReads&) = delete;
@@ -42,7 +44,8 @@ class LongReads {
 
   void start_threads();
 
-  const size_t max_threads_;
+  const size_t usual_threads_;
+  const size_t spare_threads_;
   const std::shared_ptr<Lines> lines_;  // shared with the reads, which clients may release late
   // Guarded by the lines' mutex.
   std::vector<std::thread> threads_;
