@@ -349,6 +349,18 @@ class CostlyRequests(OneMember):
         with urllib.request.urlopen(f"http://127.0.0.1:{self.member.client}/v2/keys/dir", timeout=120) as answer:
             self.assertEqual(len(json.load(answer)["node"]["nodes"]), 18)
 
+    def test_files_of_control_characters_count_with_the_size_of_their_json(self):
+        self.member.put("/k", "\1" * 1_500_000, timeout=60)
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.member.client}/v2/keys/k", timeout=120) as answer:
+            self.assertEqual(json.load(answer)["node"]["value"], "\1" * 1_500_000)
+        readers = [self.enterContext(socket.create_connection(("127.0.0.1", self.member.client), 120)) for _ in range(200)]
+        for reader in readers:
+            reader.sendall(b"GET /v2/keys/k HTTP/1.1\r\nHost: h\r\n\r\n")
+        for reader in readers:
+            with contextlib.suppress(ConnectionError):
+                reader.recv(1)
+        self.assertLess(self.peak_mib(), 1.25 * BUDGET_MIB)
+
     def test_a_listing_counts_with_the_size_of_its_json(self):
         for number in range(20):
             self.member.put(f"/dir/{number}", "\1" * 1_000_000, timeout=60)
@@ -441,6 +453,20 @@ class CostlyRequests(OneMember):
         for _ in range(60):  # twice what was freed
             until(lambda: self.metric("\nkvd_client_memory_bytes") < (BUDGET_MIB << 20) / 2 * 0.89, what="an eighth of it")
             self.assertTrue(watch(), "the budget was filled again")
+
+    def test_a_busy_client_is_not_closed_for_the_memory_that_another_host_holds(self):
+        busy = Connection(self.member.client, source="127.0.0.2")
+        self.addCleanup(busy.close)
+        for number in range(150):
+            busy.request(2 * number + 1, head("/etcdserverpb.Watch/Watch", **GRPC), message(field(1, field(1, b"k"))), end=False)
+        until(lambda: self.metric("\netcd_debugging_mvcc_watcher_total") == 150, what="the watches of the busy client")
+        while "the host with the most watches" not in self.member.log():  # that takes five seconds of a full budget
+            with contextlib.suppress(OSError, StopIteration):
+                stream = self.stream()
+                stream.send({"create_request": {"key": b64("h" * 100_000)}})
+                if "canceled" in stream.result():
+                    until(lambda: "the host with the most watches" in self.member.log(), what="a closed connection")
+        self.assertNotIn("client=127.0.0.2", self.member.log())
 
     def expect_hoarders_to_give_way(self, hoard):
         def watch():

@@ -60,10 +60,12 @@ def message(body, compressed=False):
 class Connection:
     """`window`: how much the other side may send on each stream; `receive`: the size of the socket's buffer."""
 
-    def __init__(self, port, window=65535, receive=None):
+    def __init__(self, port, window=65535, receive=None, source=None):
         self.socket = socket.socket()
         if receive:
             self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, receive)
+        if source:
+            self.socket.bind((source, 0))
         self.socket.settimeout(5)
         self.socket.connect(("127.0.0.1", port))
         self.send(PREFACE + frame(SETTINGS, 0, 0, struct.pack(">HI", 4, window)) + frame(SETTINGS, ACK, 0))

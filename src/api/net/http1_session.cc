@@ -517,6 +517,11 @@ bool Http1Session::refill() {
     head_written_ = true;
     Timer::cancel();
     write_head(head, whole_);
+    constexpr size_t kCopiedBytesMax = 1 << 20;
+    if (whole_ && !bodiless_ && head.body.size() > kCopiedBytesMax) {
+      waiting_bytes_ += head.body.size();
+      pieces_.push_front(std::exchange(head.body, {}));
+    }
     exchange_bytes_ = head.body.size();
     if (!bodiless_) output_ += head.body;
     return true;

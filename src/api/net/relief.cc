@@ -1,6 +1,7 @@
 #include "api/net/relief.h"
 
 #include <algorithm>
+#include <map>
 #include <string>
 #include <unordered_map>
 #include <utility>
@@ -153,9 +154,17 @@ void Relief::end_overdue() {
 }
 
 void Relief::close_largest(size_t unseen_bytes) {
+  const size_t max = core_.memory.max();
+  const auto is_large = [max](const Holding& one) { return one.standing > max / kMostOfAll; };
+  if (std::ranges::none_of(all_, is_large)) return;
+  // A busy client is not to blame when others hold the memory.
+  std::map<std::pair<uint64_t, uint64_t>, size_t> of_host;
+  for (const Holding& one : all_) of_host[{one.origin.network, one.origin.host}] += one.held;
+  const auto& [host, held] = *std::ranges::max_element(of_host, {}, [](const auto& one) { return one.second; });
+  if (held <= max / kBlamedPart) return;
   std::vector<Holding*> large;
   for (Holding& one : all_)
-    if (one.standing > core_.memory.max() / kMostOfAll) large.push_back(&one);
+    if (is_large(one) && std::pair(one.origin.network, one.origin.host) == host) large.push_back(&one);
   std::ranges::stable_sort(large, std::greater<>(), &Holding::standing);
   for (Holding* const one : large)
     if (core_.memory.is_short(freed_ + unseen_bytes)) close(*one, "the connection that holds the most");

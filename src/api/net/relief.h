@@ -4,7 +4,8 @@
 // 1. Strangers, while authentication is on: connections on which no call has proved a user. They also give way
 //    when something large has found no room.
 // 2. Requests that have held much for too long. Their client sends or reads slowly, or not at all.
-// 3. The hosts with the most open requests, if those take half of the budget; then single connections with very many.
+// 3. The hosts with the most open requests, if those take half of the budget. Then single connections with very many,
+//    if they are of the host that holds the most.
 // 4. The hosts that hold most, if the budget is exceeded all the same.
 // 5. The hosts with the most watches, idle connections and stale data, if these keep it full for seconds. For a minute
 //    afterwards they give way at once, so that they can't fill it again.
@@ -54,6 +55,7 @@ class Relief final : private Timer {
   // A connection that holds less than this part of the memory is left alone, unless it is overdue.
   static constexpr size_t kMostOfAll = 128;
 
+  static constexpr size_t kBlamedPart = 8;     // so are all of a host that holds less than this part
   static constexpr size_t kStrangersPart = 8;  // all strangers together may keep this part of it
   static constexpr size_t kExcessPart = 8;     // busy clients may exceed it by this part for a moment
   static constexpr size_t kFullPart = 16;      // it is full when less than this part is left

@@ -64,12 +64,23 @@ class KeysCall : public std::enable_shared_from_this<KeysCall> {
     reply_(node_failure(status, member_.cluster_id()));
   }
 
-  // The JSON of a listing may be six times as long as the listing.
+  // JSON may be six times as long as its data. A file counts only if escapes make it far longer than a request.
+  static size_t counted_bytes(const NodeResponse& response) {
+    constexpr size_t kFreeFileBytes = 4 << 20;
+    if (!response.node().nodes().empty()) return node_bytes_at_most(response.node());
+    if (6 * (response.node().value().size() + response.prev_node().value().size()) <= kFreeFileBytes) return 0;
+    const size_t bytes = node_bytes_at_most(response.node()) + node_bytes_at_most(response.prev_node());
+    return bytes > kFreeFileBytes ? bytes : 0;
+  }
+
   void answer_within_budget(const NodeResponse& response) {
-    const size_t bytes = response.node().nodes().empty() ? 0 : node_bytes_at_most(response.node());
+    const size_t bytes = counted_bytes(response);
     DrawnMemory memory(bytes > MemoryBudget::kLeastShare ? budget_ : nullptr);
     if (bytes > MemoryBudget::kLeastShare) memory.stretch(bytes + 2 * response.SpaceUsedLong());  // with the listing
-    if (!memory.resize(bytes)) return fail(server::errors::no_memory_for_answer());
+    if (!memory.resize(bytes)) {
+      return fail(response.action() == "get" ? server::errors::no_memory_for_answer()
+                                             : server::errors::answer_too_large(response.header().revision()));
+    }
     report_.end(Code::kOk);
     answer(response, bytes);
   }
