@@ -353,13 +353,15 @@ class CostlyRequests(OneMember):
         self.member.put("/k", "\1" * 1_500_000, timeout=60)
         with urllib.request.urlopen(f"http://127.0.0.1:{self.member.client}/v2/keys/k", timeout=120) as answer:
             self.assertEqual(json.load(answer)["node"]["value"], "\1" * 1_500_000)
-        readers = [self.enterContext(socket.create_connection(("127.0.0.1", self.member.client), 120)) for _ in range(200)]
-        for reader in readers:
-            reader.sendall(b"GET /v2/keys/k HTTP/1.1\r\nHost: h\r\n\r\n")
-        for reader in readers:
-            with contextlib.suppress(ConnectionError):
-                reader.recv(1)
-        self.assertLess(self.peak_mib(), 1.25 * BUDGET_MIB)
+        while self.metric("\nkvd_client_memory_bytes") < (BUDGET_MIB << 20) / 2 - (8 << 20):
+            stream = self.stream()
+            stream.send({"create_request": {"key": b64("h" * 100_000)}})
+            if "canceled" in stream.result():
+                break
+        with self.assertRaises(urllib.error.HTTPError) as refusal:
+            urllib.request.urlopen(f"http://127.0.0.1:{self.member.client}/v2/keys/k", timeout=120)
+        with refusal.exception as answer:
+            self.assertEqual(answer.code, 429)
 
     def test_a_listing_counts_with_the_size_of_its_json(self):
         for number in range(20):
