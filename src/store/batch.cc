@@ -240,8 +240,10 @@ Status Batch::scan_rows(const KeyRange& range, int64_t at, bool reverse, Values 
   BatchChanges::KeyIterator batch =
       reverse ? changes_.keys_before(range.unbounded ? nullptr : &range.end) : changes_.keys_from(range.begin);
   for (;;) {
+    // At once: the visitor may stop at a key of the batch, and take the keys before it for complete.
+    if (!head.valid()) KV_RETURN_IF_ERROR(head.status());
     const bool in_batch = batch.valid() && range.contains(batch.key());
-    if (!head.valid() && !in_batch) break;
+    if (!head.valid() && !in_batch) return {};
     bool take_batch = in_batch;
     if (in_batch && head.valid()) {
       const int order = batch.key().compare(head.key());
@@ -265,7 +267,6 @@ Status Batch::scan_rows(const KeyRange& range, int64_t at, bool reverse, Values 
     if (*there && !visit(key, record)) return {};
     take_batch ? batch.next() : head.next();
   }
-  return head.status();
 }
 
 Result<int64_t> Batch::count_keys(const KeyRange& range, int64_t at, AnswerRoom* room) {
@@ -574,7 +575,7 @@ Status Batch::lease_revoke(const etcdserverpb::LeaseRevokeRequest& request,
   response->Clear();
   if (!lease_exists(request.id())) return lease_not_found_error();
   const auto node = nodes_.node_of(request.id());
-  if (!node.ok()) return node.status();
+  if (!node.ok()) return finish(node.status());
   Status deleted = delete_keys_of(request.id());
   if (deleted.ok() && *node) deleted = delete_node_of(request.id());
   const int64_t before = revision_;

@@ -8,6 +8,7 @@
 #include "store/files/database.h"
 #include "store/files/row_iterator.h"
 #include "store/files/watched_files.h"
+#include "store/nodes/node_records.h"
 #include "temp_store.h"
 
 namespace kv::store {
@@ -178,7 +179,56 @@ TEST_F(DamageTest, A_scan_that_steps_into_a_damaged_table_fails) {
     forward ? rows.first() : rows.last();
     while (rows.valid()) forward ? rows.next() : rows.previous();
     EXPECT_EQ(rows.status("").code(), Code::kDataLoss) << forward;
+    rows.first();
+    EXPECT_EQ(rows.status("").code(), Code::kDataLoss) << "a seek must not hide it";
   }
+}
+
+TEST_F(DamageTest, A_scan_that_stops_at_a_key_of_its_batch_keeps_the_error_before_it) {
+  fs::path table;
+  {
+    const auto database = Database::open(options()).value();
+    rocksdb::ColumnFamilyMetaData family;
+    DatabaseInTests::rocksdb(*database).GetColumnFamilyMetaData(database->head(), &family);
+    for (const auto& level : family.levels)
+      for (const auto& file : level.files) table = fs::path(store_.path()) / file.relative_filename;
+  }
+  flip(table, 4);
+  store_.open();
+  const auto batch = store_->begin();
+  etcdserverpb::PutResponse put;
+  ASSERT_TRUE(batch->put(put_request("last", "stop"), &put).ok());
+  etcdserverpb::TxnRequest request;
+  etcdserverpb::Compare* const none_stops = request.add_compare();
+  none_stops->set_key("a");
+  none_stops->set_range_end("z");
+  none_stops->set_target(etcdserverpb::Compare::VALUE);
+  none_stops->set_result(etcdserverpb::Compare::NOT_EQUAL);
+  none_stops->set_value("stop");
+  etcdserverpb::TxnResponse response;
+  EXPECT_EQ(batch->txn(request, &response).code(), Code::kDataLoss);
+  EXPECT_EQ(batch->commit(1000, 1).code(), Code::kDataLoss);
+}
+
+// An expiry has no client to tell.
+TEST_F(DamageTest, A_lease_that_cannot_be_read_when_it_ends_fails_the_batch) {
+  {
+    const auto database = Database::open(options()).value();
+    rocksdb::WriteBatch batch;
+    batch.Put(database->meta(), std::string(kMetaRecordPrefix) + node_lease_record(7), "\xff\xff");
+    ASSERT_TRUE(database->write(&batch).ok());
+  }
+  store_.open();
+  const auto batch = store_->begin();
+  etcdserverpb::LeaseGrantRequest grant;
+  grant.set_id(7);
+  etcdserverpb::LeaseGrantResponse granted;
+  ASSERT_TRUE(batch->lease_grant(grant, &granted).ok());
+  etcdserverpb::LeaseRevokeRequest revoke;
+  revoke.set_id(7);
+  etcdserverpb::LeaseRevokeResponse revoked;
+  EXPECT_EQ(batch->lease_revoke(revoke, &revoked).code(), Code::kDataLoss);
+  EXPECT_EQ(batch->commit(1000, 1).code(), Code::kDataLoss);
 }
 
 TEST_F(DamageTest, Damaged_record_of_head_names_its_key) {

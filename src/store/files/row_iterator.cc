@@ -42,19 +42,19 @@ RowIterator::RowIterator(const Database& database, rocksdb::ColumnFamilyHandle* 
 }
 
 void RowIterator::first() {
-  if (iterator_) iterator_->SeekToFirst();
+  if (can_seek()) iterator_->SeekToFirst();
   moved();
 }
 void RowIterator::last() {
-  if (iterator_) iterator_->SeekToLast();
+  if (can_seek()) iterator_->SeekToLast();
   moved();
 }
 void RowIterator::seek(std::string_view row) {
-  if (iterator_) iterator_->Seek(slice(row));
+  if (can_seek()) iterator_->Seek(slice(row));
   moved();
 }
 void RowIterator::seek_back(std::string_view row) {
-  if (iterator_) iterator_->SeekForPrev(slice(row));
+  if (can_seek()) iterator_->SeekForPrev(slice(row));
   moved();
 }
 void RowIterator::next() {
@@ -64,6 +64,11 @@ void RowIterator::next() {
 void RowIterator::previous() {
   iterator_->Prev();
   moved();
+}
+
+// RocksDB forgets its error at each seek.
+bool RowIterator::can_seek() const {
+  return iterator_ && (iterator_->Valid() || iterator_->status().ok() || iterator_->status().IsIncomplete());
 }
 
 void RowIterator::moved() {

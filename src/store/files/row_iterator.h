@@ -51,7 +51,7 @@ class RowIterator {
   void next();                           // both only when valid()
   void previous();
 
-  // False when there is no such row in the range, and after an error.
+  // False when there is no such row in the range, and for good after an error.
   bool valid() const { return iterator_ && iterator_->Valid(); }
   // Both are valid until it moves.
   std::string_view key() const { return {iterator_->key().data(), iterator_->key().size()}; }
@@ -64,6 +64,7 @@ class RowIterator {
   static uint64_t skipped_on_this_thread();
 
  private:
+  bool can_seek() const;
   void moved();
 
   SkipLimit* const limit_;

@@ -53,10 +53,12 @@ Status NodeRecords::directories(const std::string& begin, const std::string& end
   stored.first();
   auto changed = changed_.lower_bound(from);
   for (;;) {
+    // At once: the visitor may stop at a changed directory, and take those before it for complete.
+    if (!stored.valid()) KV_RETURN_IF_ERROR(stored.status("state: reading meta"));
     std::optional<std::string> name;
     if (stored.valid()) name = stored.key().substr(prefix.size());
     const bool in_changes = changed != changed_.end() && changed->first < until;
-    if (!name && !in_changes) break;
+    if (!name && !in_changes) return {};
     std::string path;
     std::optional<std::string> bytes;
     if (in_changes && (!name || changed->first <= *name)) {
@@ -74,7 +76,6 @@ Status NodeRecords::directories(const std::string& begin, const std::string& end
     if (!directory.ok()) return directory.status();
     if (!visit(path, *directory)) return {};
   }
-  return stored.status("state: reading meta");
 }
 
 Result<std::optional<kvdpb::NodeLease>> NodeRecords::node_of(int64_t lease) const {
