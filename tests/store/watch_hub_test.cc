@@ -379,6 +379,20 @@ TEST_F(WatchHubTest, A_caller_with_many_watchers_that_are_behind_gets_one_turn_l
   EXPECT_GT(all.back().sink->queued, large.size());
 }
 
+TEST_F(WatchHubTest, Riders_of_another_caller_do_not_cut_a_turn_short) {
+  options_.chunk_bytes = 1000;
+  Open modest = open(), greedy = open();
+  modest.sink->caller_number = 1;
+  greedy.sink->caller_number = 2;
+  for (int i = 0; i < 50; ++i) store_.put("large", std::string(options_.chunk_bytes, 'v'));
+  store_.put("small", "v");
+  hub().create(modest.stream, {.key = "small", .start_revision = 2});
+  hub().create(greedy.stream, {.key = "large", .start_revision = 2});
+  for (int i = 0; i < 2; ++i) (void)hub().step(now_ms_);
+  EXPECT_EQ(modest.sink->replies.back().kind, Kind::kEvents);
+  EXPECT_EQ(told(greedy).size(), 51U);
+}
+
 TEST_F(WatchHubTest, A_revision_of_many_short_events_needs_room_to_be_converted) {
   options_.chunk_changes = 10;
   for (int i = 0; i < 20; ++i) store_.put("a" + std::to_string(i), "");

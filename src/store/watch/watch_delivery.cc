@@ -110,7 +110,9 @@ Status WatchHub::add_event(Group& group, const Change& change, Predecessors& pre
   WatchEvents& pending = *group.pending;
   // The group whose turn it is in history gets everything that it needs, whatever the size.
   const bool must_have = turn_of_ != nullptr && &group == turn_of_->group;
-  if (!must_have && pending_bytes_ + event->size() > options_.copies_max) {
+  const bool is_guest = group.riding && !group.of_leaders_caller;
+  if ((!must_have && pending_bytes_ + event->size() > options_.copies_max) ||
+      (is_guest && guest_bytes_ + event->size() > options_.chunk_bytes)) {
     group.overflowed = true;
     // Records at least where its watchers must read on.
     if (pending.events.empty()) pending.events.push_back({change.record.mod, 0});
@@ -128,6 +130,7 @@ Status WatchHub::add_event(Group& group, const Change& change, Predecessors& pre
   pending.bytes += *event;
   pending.events.push_back({change.record.mod, static_cast<uint32_t>(pending.bytes.size())});
   pending_bytes_ += event->size();
+  if (is_guest) guest_bytes_ += event->size();
   // Parts are only for reading history, where they can be read one by one.
   group.overflowed = !must_have && !group.riding && group.spec.fragment && pending.bytes.size() > options_.chunk_bytes;
   return {};
@@ -182,10 +185,13 @@ struct WatchHub::Chunk {
 };
 
 WatchHub::Watcher& WatchHub::Lane::next_turn() {
-  auto next = turns.upper_bound(last_caller);
-  if (next == turns.end()) next = turns.begin();
-  last_caller = next->first;
-  return *next->second.front();
+  while (true) {
+    auto next = turns.upper_bound(last_caller);
+    if (next == turns.end()) next = turns.begin();
+    last_caller = next->first;
+    if (next->second.rounds_to_wait == 0) return *next->second.watchers.front();
+    --next->second.rounds_to_wait;
+  }
 }
 
 void WatchHub::catch_up() {
@@ -218,6 +224,9 @@ void WatchHub::catch_up() {
     }
   }
   turn_of_ = nullptr;
+  // A revision can't be cut, so converting it may take as long as many turns.
+  if (const auto own = lanes_[lane_].turns.find(leader.caller); own != lanes_[lane_].turns.end())
+    own->second.rounds_to_wait = converted_bytes_ / options_.chunk_bytes;
   for (Group* const group : touched_) {
     group->pending = nullptr;
     group->overflowed = false;
@@ -270,6 +279,7 @@ Status WatchHub::read_chunk(const std::vector<Watcher*>& riders, Chunk* chunk) {
   std::vector<Group*> groups;
   for (Watcher* const rider : riders) {
     Group& group = *rider->group;
+    group.of_leaders_caller = (group.riding && group.of_leaders_caller) || rider->caller == leader.caller;
     if (group.riding) continue;  // riders are in the order of their places
     group.riding = true;
     group.riders_from = rider->place;
@@ -279,11 +289,12 @@ Status WatchHub::read_chunk(const std::vector<Watcher*>& riders, Chunk* chunk) {
   auto joining = groups.begin();  // a group joins the index when its place is reached
   chunk->end = {cursor_ + 1, 0};
   Predecessors predecessors(source_);
+  guest_bytes_ = 0;
   size_t changes = 0;
   int64_t revision = 0;
   Status status;
   const Status read = source_.read(leader.place, cursor_, [&](const Change& change) {
-    const bool enough = pending_bytes_ >= options_.chunk_bytes || changes >= options_.chunk_changes;
+    const bool enough = pending_bytes_ - guest_bytes_ >= options_.chunk_bytes || changes >= options_.chunk_changes;
     const bool border = change.record.mod.main != revision;
     if (enough && changes > 0 && (border || (in_parts && pending_bytes_ >= options_.chunk_bytes))) {
       chunk->end = border ? Rev{change.record.mod.main, 0} : change.record.mod;

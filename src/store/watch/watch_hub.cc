@@ -281,7 +281,7 @@ void WatchHub::unsync(Watcher& watcher, Rev from) {
   }
   watcher.state = Watcher::State::kReady;
   Lane& lane = lanes_[watcher.overflowed];
-  std::list<Watcher*>& turns = lane.turns[watcher.caller];
+  std::list<Watcher*>& turns = lane.turns[watcher.caller].watchers;
   watcher.turn = turns.insert(turns.end(), &watcher);
   lane.places.emplace(Place{from, watcher.number}, &watcher);
 }
@@ -315,8 +315,8 @@ void WatchHub::detach(Watcher& watcher) {
     case Watcher::State::kReady: {
       Lane& lane = lanes_[watcher.overflowed];
       const auto turns = lane.turns.find(watcher.caller);
-      turns->second.erase(watcher.turn);
-      if (turns->second.empty()) lane.turns.erase(turns);
+      turns->second.watchers.erase(watcher.turn);
+      if (turns->second.watchers.empty()) lane.turns.erase(turns);
       lane.places.erase(Place{watcher.place, watcher.number});
       break;
     }

@@ -186,9 +186,13 @@ class WatchHub {
   using Place = std::pair<Rev, uint64_t>;  // with the watcher's number, so that it is unique
   // Unsynced watchers whose streams can take more.
   struct Lane {
-    std::map<uint64_t, std::list<Watcher*>> turns;  // by caller, each in turn order
-    std::map<Place, Watcher*> places;               // the same, by place
-    uint64_t last_caller = 0;                       // who had a turn
+    struct OfCaller {
+      std::list<Watcher*> watchers;  // in turn order
+      size_t rounds_to_wait = 0;
+    };
+    std::map<uint64_t, OfCaller> turns;  // by caller
+    std::map<Place, Watcher*> places;    // the same, by place
+    uint64_t last_caller = 0;            // who had a turn
 
     // Call it only when there is a watcher.
     Watcher& next_turn();
@@ -260,6 +264,7 @@ class WatchHub {
   // Groups with events that were matched but not sent yet, and the size of those events.
   std::vector<Group*> touched_;
   size_t pending_bytes_ = 0;
+  size_t guest_bytes_ = 0;  // of them, for riders of other callers only. They must not cut the leader's chunk short
   std::vector<Group*> overflowed_;    // by the current change; they must leave the index before the next
   size_t converted_bytes_ = 0;        // in this step
   const Watcher* turn_of_ = nullptr;  // while history is read: whose turn it is

@@ -19,8 +19,9 @@ struct WatchHub::Group {
   // `pending` is incomplete: there is too much for one response, or for all groups together. The group's watchers read
   // it from history; those that are already reading there do so in a turn of their own.
   bool overflowed = false;
-  bool riding = false;  // has a watcher in the chunk that is being read ...
-  Rev riders_from;      // ... and the first place of these
+  bool riding = false;             // has a watcher in the chunk that is being read ...
+  Rev riders_from;                 // ... and the first place of these
+  bool of_leaders_caller = false;  // ... and whether one is of the caller whose turn it is
 };
 
 struct WatchHub::Watcher {
