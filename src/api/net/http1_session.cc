@@ -122,9 +122,7 @@ class Http1Session final : public Session, private Timer {
   void drain() override;
   size_t held_bytes() const override { return static_cast<size_t>(memory_.held()); }
   size_t standing_bytes() const override { return exchange_ ? head_bytes_ + (body_seen_ ? input_.size() : 0) : 0; }
-  size_t sending_bytes() const override {
-    return output_.capacity() + waiting_bytes_ + (head_ ? head_->body.size() : 0);
-  }
+  size_t sending_bytes() const override { return output_bytes() + waiting_bytes_ + (head_ ? head_->body.size() : 0); }
   size_t passing_bytes() const override;
   size_t overdue_bytes() const override;
   void end_overdue() override { host_.give_up(); }
@@ -169,6 +167,9 @@ class Http1Session final : public Session, private Timer {
   void end_exchange();
   void close_exchange();
   // The bytes of the request or its answer, whichever waits for the client.
+  // A longer body is moved here. The pages of its string that were never written take no memory.
+  static constexpr size_t kCopiedBytesMax = 1 << 20;
+  size_t output_bytes() const { return std::min(output_.capacity(), output_.size() + kCopiedBytesMax); }
   size_t unsent_bytes() const { return output_.size() - sent_ + waiting_bytes_ + (head_ ? head_->body.size() : 0); }
   void count_memory();
 
@@ -517,7 +518,6 @@ bool Http1Session::refill() {
     head_written_ = true;
     Timer::cancel();
     write_head(head, whole_);
-    constexpr size_t kCopiedBytesMax = 1 << 20;
     if (whole_ && !bodiless_ && head.body.size() > kCopiedBytesMax) {
       waiting_bytes_ += head.body.size();
       pieces_.push_front(std::exchange(head.body, {}));
@@ -633,7 +633,7 @@ size_t Http1Session::produce(char* into, size_t room) {
 
 void Http1Session::count_memory() {
   const size_t waiting = waiting_bytes_ + pieces_.size() * sizeof(std::string) + (head_ ? head_->body.size() : 0);
-  const size_t now = input_.capacity() + head_bytes_ + output_.capacity() + waiting;
+  const size_t now = input_.capacity() + head_bytes_ + output_bytes() + waiting;
   memory_.add(kConnectionBytes + static_cast<ptrdiff_t>(now) + held_body_ - memory_.held());
 }
 
