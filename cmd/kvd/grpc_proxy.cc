@@ -36,7 +36,7 @@ using kv::Status;
 using kv::proxy::Proxy;
 
 constexpr int64_t kDrainMs = 300;
-// A value has about a megabyte at most, and calls wait in three lines.
+// A value has about a megabyte at most, and calls wait in several lines.
 constexpr size_t kBudgetPerLongAnswer = 8 << 20;
 constexpr size_t kLeastLongAnswers = 8;
 

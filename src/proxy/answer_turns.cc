@@ -2,10 +2,12 @@
 
 #include <algorithm>
 #include <atomic>
+#include <chrono>
 #include <optional>
 #include <utility>
 
 #include "etcdserverpb/rpc.pb.h"
+#include "server/call/caller_shares.h"
 
 namespace kv::proxy {
 namespace {
@@ -18,7 +20,8 @@ enum class Data : uint8_t { kNone, kSingleKeys, kRanges };
 
 Data data_of(const etcdserverpb::RangeRequest& range) {
   if (range.count_only()) return Data::kNone;
-  return range.range_end().empty() ? Data::kSingleKeys : Data::kRanges;
+  // A read of the past can be as slow as a range.
+  return range.range_end().empty() && range.revision() <= 0 ? Data::kSingleKeys : Data::kRanges;
 }
 
 Data data_of(const etcdserverpb::PutRequest& put) { return put.prev_kv() ? Data::kSingleKeys : Data::kNone; }
@@ -50,41 +53,72 @@ Data data_as(const google::protobuf::Message& request) {
 struct Waiter {
   void end(bool has_turn) {
     if (over.exchange(true)) return;
-    AnswerTurns::Turn own = std::move(turn);
+    Turn own = std::move(turn);
     std::exchange(then, nullptr)(has_turn ? std::move(own) : nullptr);
   }
 
-  AnswerTurns::Turn turn;
-  std::function<void(AnswerTurns::Turn)> then;
+  Turn turn;
+  std::function<void(Turn)> then;
   std::atomic<bool> over{false};
   std::optional<std::stop_callback<std::function<void()>>> on_stop{};
 };
 
+struct BothTurns {
+  Turn of_network;
+  Turn of_all;  // only the timer touches it
+};
+
+constexpr std::chrono::milliseconds kSharedTurnLasts{250};
+using Tick = std::chrono::duration<int64_t, std::ratio<1, 50>>;  // so that the timer seldom wakes
+
 }  // namespace
 
-server::CallTurns* AnswerTurns::line_of(std::string_view path, const google::protobuf::Message& request) {
-  if (path == "/etcdserverpb.Lease/LeaseLeases") return &ranges_;
-  if (path == "/etcdserverpb.Lease/LeaseTimeToLive")
-    return static_cast<const etcdserverpb::LeaseTimeToLiveRequest&>(request).keys() ? &ranges_ : nullptr;
-  if (path == "/v3electionpb.Election/Leader") return &ranges_;
-  const bool reads = path == "/etcdserverpb.KV/Range";
-  Data data = reads ? data_as<etcdserverpb::RangeRequest>(request) : Data::kNone;
-  if (path == "/etcdserverpb.KV/Put") data = data_as<etcdserverpb::PutRequest>(request);
-  if (path == "/etcdserverpb.KV/DeleteRange") data = data_as<etcdserverpb::DeleteRangeRequest>(request);
-  if (path == "/etcdserverpb.KV/Txn") data = data_as<TxnRequest>(request);
-  if (data == Data::kNone) return nullptr;
-  if (data == Data::kRanges) return &ranges_;
-  return reads ? &gets_ : &writes_;
-}
-
-void AnswerTurns::wait(server::CallTurns& line, const CallContext& call, const std::stop_token& stop,
-                       std::function<void(Turn)> then) {
-  const Turn turn = line.make(1);
+void wait_for_turn(server::CallTurns& line, const CallContext& call, const std::stop_token& stop,
+                   std::function<void(Turn)> then) {
+  const server::CallTurns::TurnPtr turn = line.make(1);
   const auto waiter = std::make_shared<Waiter>(turn, std::move(then));
   waiter->on_stop.emplace(stop, [weak = std::weak_ptr(waiter)] {
     if (const auto stopped = weak.lock()) stopped->end(false);
   });
   line.line_up(call, turn, [waiter] { waiter->end(true); });
+}
+
+AnswerTurns::Line::Line(size_t calls) : of_all(calls) {
+  constexpr size_t kNetworks = 251;
+  while (of_networks.size() < kNetworks) of_networks.emplace_back(calls);
+}
+
+AnswerTurns::Line* AnswerTurns::line_of(std::string_view path, const google::protobuf::Message& request) {
+  if (path == "/etcdserverpb.KV/Range") {
+    const auto& range = static_cast<const etcdserverpb::RangeRequest&>(request);
+    if (data_of(range) == Data::kNone) return nullptr;
+    if (data_of(range) == Data::kRanges) return range.serializable() ? &serializable_ranges_ : &ranges_;
+    return range.serializable() ? &serializable_gets_ : &gets_;
+  }
+  if (path == "/etcdserverpb.Lease/LeaseLeases" || path == "/v3electionpb.Election/Leader") return &ranges_;
+  if (path == "/etcdserverpb.Lease/LeaseTimeToLive")
+    return static_cast<const etcdserverpb::LeaseTimeToLiveRequest&>(request).keys() ? &ranges_ : nullptr;
+  Data data = Data::kNone;
+  if (path == "/etcdserverpb.KV/Put") data = data_as<etcdserverpb::PutRequest>(request);
+  if (path == "/etcdserverpb.KV/DeleteRange") data = data_as<etcdserverpb::DeleteRangeRequest>(request);
+  if (path == "/etcdserverpb.KV/Txn") data = data_as<TxnRequest>(request);
+  return data == Data::kNone ? nullptr : data == Data::kRanges ? &ranges_ : &writes_;
+}
+
+void AnswerTurns::wait(Line& line, const CallPtr& call, const std::stop_token& stop, std::function<void(Turn)> then) {
+  server::CallTurns& own = line.of_networks[server::Caller(*call).number() % line.of_networks.size()];
+  wait_for_turn(own, *call, stop, [this, &line, call, stop, then = std::move(then)](Turn of_network) mutable {
+    if (!of_network) return then(nullptr);
+    wait_for_turn(line.of_all, *call, stop, [this, of_network, then = std::move(then)](Turn of_all) mutable {
+      if (!of_all) return then(nullptr);
+      const auto both = std::make_shared<BothTurns>(std::move(of_network), std::move(of_all));
+      const auto lapse = std::chrono::ceil<Tick>(std::chrono::steady_clock::now() + kSharedTurnLasts);
+      timer_.post_at(lapse, [weak = std::weak_ptr(both)] {
+        if (const auto held = weak.lock()) held->of_all.reset();
+      });
+      then(both);
+    });
+  });
 }
 
 }  // namespace kv::proxy

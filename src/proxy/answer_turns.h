@@ -1,40 +1,57 @@
 // gRPC receives a whole answer before the proxy can count it. So only a limited number of calls that may have long
 // answers are under way at the members. The others wait here, where networks take turns, and so do their connections.
 //
-// There are three lines, so that neither a get of one key nor a write waits behind ranges.
+// A call needs two turns. It keeps that of its network until it is answered. It keeps the one that all networks share
+// only briefly, because a caller can make its calls wait at a member for as long as it likes.
 #pragma once
 
 #include <google/protobuf/message.h>
 
 #include <cstddef>
+#include <deque>
 #include <functional>
 #include <memory>
 #include <stop_token>
 #include <string_view>
 
+#include "client/connection/loop.h"
 #include "server/call/call.h"
 #include "server/call/call_turns.h"
 
 namespace kv::proxy {
 
+// A turn ends when its last copy is destroyed. That must happen before its line is.
+using Turn = std::shared_ptr<void>;
+
+// Calls `then` once, now or on another thread: with the turn, or with null when `stop` is requested first.
+void wait_for_turn(server::CallTurns& line, const CallContext& call, const std::stop_token& stop,
+                   std::function<void(Turn)> then);
+
 // All methods: any thread.
 class AnswerTurns {
  public:
-  // The turn ends when its last copy is destroyed. That must happen before the AnswerTurns is.
-  using Turn = server::CallTurns::TurnPtr;
+  // For calls of one kind.
+  struct Line {
+    explicit Line(size_t calls);
 
-  // `calls`: how many of each line may be under way.
-  explicit AnswerTurns(size_t calls) : gets_(calls), ranges_(calls), writes_(calls) {}
+    std::deque<server::CallTurns> of_networks;  // by a salted hash
+    server::CallTurns of_all;
+  };
+
+  // `calls`: how many of each kind may be under way.
+  explicit AnswerTurns(size_t calls)
+      : gets_(calls), serializable_gets_(calls), ranges_(calls), serializable_ranges_(calls), writes_(calls) {}
 
   // The line for this request of the method at `path`. Null: its answer is short, or it may wait for long.
-  server::CallTurns* line_of(std::string_view path, const google::protobuf::Message& request);
+  Line* line_of(std::string_view path, const google::protobuf::Message& request);
 
-  // Calls `then` once, now or on another thread: with the turn, or with null when `stop` is requested first.
-  static void wait(server::CallTurns& line, const CallContext& call, const std::stop_token& stop,
-                   std::function<void(Turn)> then);
+  // As wait_for_turn().
+  void wait(Line& line, const CallPtr& call, const std::stop_token& stop, std::function<void(Turn)> then);
 
  private:
-  server::CallTurns gets_, ranges_, writes_;
+  // Neither a get nor a write waits behind ranges, and serializable reads go on without a quorum.
+  Line gets_, serializable_gets_, ranges_, serializable_ranges_, writes_;
+  client::Loop timer_{"kvd-proxy-turns"};
 };
 
 }  // namespace kv::proxy

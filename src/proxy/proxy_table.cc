@@ -254,8 +254,8 @@ class ClusterProxy final : public Proxy {
     };
     const bool prefixed = !key_prefix_.empty() && is_prefixed(path);
     call_for(call, std::move(sent), turns_.line_of(path, request),
-             [this, call, &response, prefixed, pending, memory, then = std::move(then)](
-                 const Status& status, std::string bytes, AnswerTurns::Turn turn) {
+             [this, call, &response, prefixed, pending, memory, then = std::move(then)](const Status& status,
+                                                                                        std::string bytes, Turn turn) {
                if (memory) (void)memory->resize(0);  // now, while the call keeps the budget alive
                if (!status.ok()) return then(status, nullptr);
                if (!pending->answer_memory) return pass_on(response, std::move(bytes), prefixed, then);
@@ -266,7 +266,7 @@ class ClusterProxy final : public Proxy {
 
   // The call keeps its `turn` at the members until then, so answers can't pile up faster than they are converted.
   void pass_on_long(const CallContext& call, const Message& prototype, bool prefixed,
-                    const std::shared_ptr<Pending>& pending, AnswerTurns::Turn turn, const Then& then) {
+                    const std::shared_ptr<Pending>& pending, Turn turn, const Then& then) {
     // The cleanup runs before `then` lets go of the call, also when the task is dropped.
     const auto done = std::shared_ptr<void>(nullptr, [pending, then, turn](void*) { pending->release(); });
     const auto convert = [this, &prototype, prefixed, pending, then, done] {
@@ -279,11 +279,10 @@ class ClusterProxy final : public Proxy {
       pass_on(prototype, std::move(answer), prefixed, then);
     };
     Converter& converter = pending->answer.size() > kHugeAnswerBytes ? huge_answers_ : long_answers_;
-    AnswerTurns::wait(converter.line, call, pending->stop.get_token(),
-                      [&converter, convert](const AnswerTurns::Turn& at_thread) {
-                        if (!at_thread) return convert();  // it is cancelled
-                        converter.thread.post([convert, at_thread] { convert(); });
-                      });
+    wait_for_turn(converter.line, call, pending->stop.get_token(), [&converter, convert](const Turn& at_thread) {
+      if (!at_thread) return convert();  // it is cancelled
+      converter.thread.post([convert, at_thread] { convert(); });
+    });
   }
 
   void pass_on(const Message& prototype, std::string bytes, bool prefixed, const Then& then) const {
@@ -294,10 +293,10 @@ class ClusterProxy final : public Proxy {
     then({}, answer.get());
   }
 
-  using Answered = std::function<void(const Status&, std::string response, AnswerTurns::Turn)>;
+  using Answered = std::function<void(const Status&, std::string response, Turn)>;
 
   // `line`: where the call waits for its turn. May be null.
-  void call_for(const CallPtr& call, Upstream::Request request, server::CallTurns* line, Answered answered) {
+  void call_for(const CallPtr& call, Upstream::Request request, AnswerTurns::Line* line, Answered answered) {
     const std::stop_token stop = request.stop;
     // The upstream answers a login while it is destroyed, too.
     Upstream& upstream = *upstream_;
@@ -306,18 +305,17 @@ class ClusterProxy final : public Proxy {
       if (!metadata.ok()) return answered(metadata.status(), {}, nullptr);
       request.metadata = *std::move(metadata);
       if (line == nullptr) return send(upstream, call->connection, std::move(request), nullptr, std::move(answered));
-      AnswerTurns::wait(*line, *call, stop,
-                        [this, &upstream, connection = call->connection, request = std::move(request),
-                         answered = std::move(answered)](AnswerTurns::Turn turn) mutable {
-                          if (!turn) return answered(server::errors::canceled(), {}, nullptr);
-                          send(upstream, connection, std::move(request), std::move(turn), std::move(answered));
-                        });
+      turns_.wait(*line, call, stop,
+                  [this, &upstream, connection = call->connection, request = std::move(request),
+                   answered = std::move(answered)](Turn turn) mutable {
+                    if (!turn) return answered(server::errors::canceled(), {}, nullptr);
+                    send(upstream, connection, std::move(request), std::move(turn), std::move(answered));
+                  });
     };
     callers_.introduce(upstream, *call, stop, std::move(introduced));
   }
 
-  void send(Upstream& upstream, uint64_t connection, Upstream::Request request, AnswerTurns::Turn turn,
-            Answered answered) {
+  void send(Upstream& upstream, uint64_t connection, Upstream::Request request, Turn turn, Answered answered) {
     upstream.call(std::move(request), [this, connection, turn = std::move(turn), answered = std::move(answered)](
                                           const Status& status, std::string bytes) mutable {
       callers_.answered(connection, status);
@@ -378,8 +376,7 @@ class ClusterProxy final : public Proxy {
               .bytes = request.SerializeAsString(),
               .timeout = std::chrono::seconds(10),
               .reads_only = true},
-             nullptr,
-             [then = std::move(then)](const Status& status, const std::string& bytes, const AnswerTurns::Turn&) {
+             nullptr, [then = std::move(then)](const Status& status, const std::string& bytes, const Turn&) {
                etcdserverpb::RangeResponse response;
                (void)response.ParseFromString(bytes);
                then(status, response.header());

@@ -305,6 +305,25 @@ class Proxy(unittest.TestCase):
         self.assertEqual(self.web()("/v3/kv/range", {"key": b64("k")})[0], 200)
         self.assertLess(converted() - before, 100)
 
+    def test_calls_that_wait_at_a_member_keep_no_turns_of_other_networks_or_serializable_reads(self):
+        members = [member.start() for member in cluster(KVD, self.directory, 2)]
+        for member in members:
+            self.addCleanup(member.end)
+        until(members[0].serves)
+        self.proxy(members[0], "--memory-budget=64MiB")  # eight turns
+        members[1].end()
+        crowds = [self.enterContext(contextlib.closing(Connection(self.port, source=f"127.0.{n}.1"))) for n in range(3)]
+        for crowd in crowds:
+            for number in range(200):
+                crowd.request(2 * number + 1, head("/etcdserverpb.KV/Range", **GRPC), message(field(1, b"k")))
+
+        def at_member():
+            handled = self.count(members[0], "grpc_server_handled_total", "Range")
+            return self.count(members[0], "grpc_server_started_total", "Range") - handled
+
+        until(lambda: at_member() > 8, what="the calls of several networks")
+        self.assertEqual(self.web()("/v3/kv/range", {"key": b64("k"), "serializable": True})[0], 200)
+
     def test_calls_that_wait_for_a_turn_can_leave(self):
         member = self.member()
         self.proxy(member, "--memory-budget=64MiB")  # eight turns
