@@ -214,6 +214,21 @@ TEST_F(LogRecovery, A_damaged_log_stays_as_it_is) {
   EXPECT_EQ(recover(image_), Outcome::kWhole);
 }
 
+// Its sync may have failed. The kernel then still shows it, but never writes it.
+TEST_F(LogRecovery, A_batch_that_was_not_synced_is_written_again_before_others_follow) {
+  begin();
+  write_samples(6);
+  crash();
+  set_mark(image_, Mark::kOneBefore);
+  options_.path = image_;
+  begin_next_file();
+  write_samples(1);
+  log_.reset();
+  const std::string old_wal = image_ + "/" + wal_;
+  if (std::filesystem::exists(old_wal)) write_file(old_wal, content_.substr(0, frames_[frames_.size() - 2].end));
+  EXPECT_EQ(recover(image_), Outcome::kWhole) << text_;
+}
+
 TEST_F(LogRecovery, A_log_whose_torn_tail_was_cut_goes_on_and_comes_back) {
   begin();
   write_samples(6);

@@ -176,7 +176,9 @@ Status LogStore::Rep::open() {
   rocksdb::Options db_options = files.options;
   db_options.create_if_missing = !exists;
   db_options.error_if_exists = !exists;
-  if (wals.size() > kMaxWals) db_options.avoid_flush_during_recovery = false;
+  // A batch that was not synced may be in the page cache only. After a failed sync, another sync does not write it.
+  const bool is_in_doubt = last_batch > synced->value().batch;
+  db_options.avoid_flush_during_recovery = !is_in_doubt && wals.size() <= kMaxWals;
   rocksdb::DB* opened = nullptr;
   const rocksdb::Status status = rocksdb::DB::Open(db_options, path, &opened);
   db.reset(opened);
