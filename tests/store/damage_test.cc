@@ -5,6 +5,7 @@
 
 #include "base/random.h"
 #include "database_in_tests.h"
+#include "store/files/buffered_scans.h"
 #include "store/files/database.h"
 #include "store/files/row_iterator.h"
 #include "store/files/watched_files.h"
@@ -208,6 +209,18 @@ TEST_F(DamageTest, A_scan_that_stops_at_a_key_of_its_batch_keeps_the_error_befor
   etcdserverpb::TxnResponse response;
   EXPECT_EQ(batch->txn(request, &response).code(), Code::kDataLoss);
   EXPECT_EQ(batch->commit(1000, 1).code(), Code::kDataLoss);
+}
+
+TEST_F(DamageTest, A_read_that_ends_inside_a_table_is_an_error) {
+  const fs::path table = files(".sst").at(0);
+  const size_t size = fs::file_size(table);
+  std::unique_ptr<rocksdb::FSRandomAccessFile> file;
+  ASSERT_TRUE(BufferedScans(rocksdb::FileSystem::Default()).NewRandomAccessFile(table, {}, &file, nullptr).ok());
+  std::string scratch(2 * size, '\0');
+  rocksdb::Slice got;
+  EXPECT_TRUE(file->Read(0, scratch.size(), {}, &got, scratch.data(), nullptr).ok());
+  fs::resize_file(table, size - 1);
+  EXPECT_TRUE(file->Read(0, scratch.size(), {}, &got, scratch.data(), nullptr).IsCorruption());
 }
 
 // An expiry has no client to tell.

@@ -23,17 +23,32 @@ class BufferedScans final : public rocksdb::FileSystemWrapper {
                                         std::unique_ptr<rocksdb::FSRandomAccessFile>* file,
                                         rocksdb::IODebugContext* debug) override {
     rocksdb::IOStatus opened = target()->NewRandomAccessFile(name, options, file, debug);
-    if (opened.ok()) *file = std::make_unique<File>(std::move(*file));
+    uint64_t size_bytes = 0;
+    if (opened.ok()) opened = target()->GetFileSize(name, options.io_options, &size_bytes, debug);
+    if (opened.ok()) *file = std::make_unique<File>(std::move(*file), name, size_bytes);
     return opened;
   }
 
  private:
   class File final : public rocksdb::FSRandomAccessFileOwnerWrapper {
    public:
-    using FSRandomAccessFileOwnerWrapper::FSRandomAccessFileOwnerWrapper;
+    File(std::unique_ptr<rocksdb::FSRandomAccessFile> file, std::string name, uint64_t size_bytes)
+        : FSRandomAccessFileOwnerWrapper(std::move(file)), name_(std::move(name)), size_bytes_(size_bytes) {}
+
+    // RocksDB 7.8 does not look at how much its buffer got, and would take the bytes of an earlier read for a block.
+    rocksdb::IOStatus Read(uint64_t offset, size_t bytes, const rocksdb::IOOptions& options, rocksdb::Slice* result,
+                           char* scratch, rocksdb::IODebugContext* debug) const override {
+      rocksdb::IOStatus read = target()->Read(offset, bytes, options, result, scratch, debug);
+      if (!read.ok() || result->size() == bytes || offset + result->size() >= size_bytes_) return read;
+      return rocksdb::IOStatus::Corruption("a read ended before the end of the file", name_);
+    }
     rocksdb::IOStatus Prefetch(uint64_t, size_t, const rocksdb::IOOptions&, rocksdb::IODebugContext*) override {
       return rocksdb::IOStatus::NotSupported();
     }
+
+   private:
+    const std::string name_;
+    const uint64_t size_bytes_;
   };
 };
 
