@@ -71,8 +71,6 @@ struct BothTurns {
 constexpr std::chrono::milliseconds kSharedTurnLasts{250};
 using Tick = std::chrono::duration<int64_t, std::ratio<1, 50>>;  // so that the timer seldom wakes
 
-}  // namespace
-
 void wait_for_turn(server::CallTurns& line, const CallContext& call, const std::stop_token& stop,
                    std::function<void(Turn)> then) {
   const server::CallTurns::TurnPtr turn = line.make(1);
@@ -81,6 +79,15 @@ void wait_for_turn(server::CallTurns& line, const CallContext& call, const std::
     if (const auto stopped = weak.lock()) stopped->end(false);
   });
   line.line_up(call, turn, [waiter] { waiter->end(true); });
+}
+
+}  // namespace
+
+void Converter::run(const CallContext& call, const std::stop_token& stop, std::function<void()> work) {
+  wait_for_turn(line_, call, stop, [this, work = std::move(work)](const Turn& turn) {
+    if (!turn) return work();
+    thread_.post([work, turn] { work(); });
+  });
 }
 
 AnswerTurns::Line::Line(size_t calls) : of_all(calls) {

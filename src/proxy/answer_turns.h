@@ -12,7 +12,9 @@
 #include <functional>
 #include <memory>
 #include <stop_token>
+#include <string>
 #include <string_view>
+#include <utility>
 
 #include "client/connection/loop.h"
 #include "server/call/call.h"
@@ -23,9 +25,18 @@ namespace kv::proxy {
 // A turn ends when its last copy is destroyed. That must happen before its line is.
 using Turn = std::shared_ptr<void>;
 
-// Calls `then` once, now or on another thread: with the turn, or with null when `stop` is requested first.
-void wait_for_turn(server::CallTurns& line, const CallContext& call, const std::stop_token& stop,
-                   std::function<void(Turn)> then);
+// A thread that converts long answers, at which callers take turns.
+class Converter {
+ public:
+  explicit Converter(std::string name) : thread_(std::move(name)) {}
+
+  // Runs `work` on that thread. If `stop` is requested first, it runs on the thread that requests it. Any thread.
+  void run(const CallContext& call, const std::stop_token& stop, std::function<void()> work);
+
+ private:
+  server::CallTurns line_{1};
+  client::Loop thread_;
+};
 
 // All methods: any thread.
 class AnswerTurns {
@@ -45,7 +56,7 @@ class AnswerTurns {
   // The line for this request of the method at `path`. Null: its answer is short, or it may wait for long.
   Line* line_of(std::string_view path, const google::protobuf::Message& request);
 
-  // As wait_for_turn().
+  // Calls `then` once, now or on another thread: with the turn, or with null when `stop` is requested first.
   void wait(Line& line, const CallPtr& call, const std::stop_token& stop, std::function<void(Turn)> then);
 
  private:

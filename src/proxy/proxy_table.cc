@@ -108,14 +108,6 @@ struct Pending {
   std::string answer;
 };
 
-// A thread for long answers, at which callers take turns.
-struct Converter {
-  explicit Converter(std::string name) : thread(std::move(name)) {}
-
-  server::CallTurns line{1};
-  client::Loop thread;
-};
-
 class ClusterProxy final : public Proxy {
  public:
   ClusterProxy(std::unique_ptr<Upstream> upstream, std::unique_ptr<Client> client, const Options& options,
@@ -185,7 +177,7 @@ class ClusterProxy final : public Proxy {
         // Compressing an event for each of a stream's watches would hold up the thread that all joined watches share.
         if (path == "/etcdserverpb.Watch/Watch" && !has_user && !stream->compresses())
           return watches_.serve(std::move(stream));
-        open_tunnel(*upstream_, callers_, path, *response, std::move(stream));
+        open_tunnel(*upstream_, callers_, long_messages_, path, *response, std::move(stream));
       };
     }
     return row;
@@ -279,10 +271,7 @@ class ClusterProxy final : public Proxy {
       pass_on(prototype, std::move(answer), prefixed, then);
     };
     Converter& converter = pending->answer.size() > kHugeAnswerBytes ? huge_answers_ : long_answers_;
-    wait_for_turn(converter.line, call, pending->stop.get_token(), [&converter, convert](const Turn& at_thread) {
-      if (!at_thread) return convert();  // it is cancelled
-      converter.thread.post([convert, at_thread] { convert(); });
-    });
+    converter.run(call, pending->stop.get_token(), convert);
   }
 
   void pass_on(const Message& prototype, std::string bytes, bool prefixed, const Then& then) const {
@@ -408,7 +397,8 @@ class ClusterProxy final : public Proxy {
   api::CallTable table_{nullptr};
   Converter long_answers_{"kvd-proxy-long"};
   Converter huge_answers_{"kvd-proxy-huge"};
-  const std::unique_ptr<Upstream> upstream_;  // goes first, and answers what is under way
+  Converter long_messages_{"kvd-proxy-json"};  // of streams
+  const std::unique_ptr<Upstream> upstream_;   // goes first, and answers what is under way
 };
 
 }  // namespace

@@ -21,13 +21,16 @@ namespace {
 constexpr size_t kUnreadBytesMax = 4 << 20;  // for a client that reads slowly
 constexpr size_t kRequestsMax = 64;          // for a member that does
 constexpr size_t kRequestBytesMax = 256 << 10;
+constexpr size_t kConvertAtOnceBytes = 4 << 10;
+constexpr size_t kFreeResponseBytes = 16 << 10;
 constexpr size_t kFreeRequestBytes = 4 << 10;  // keep-alives pass even when others have used up the budget
 
 class Tunnel : public std::enable_shared_from_this<Tunnel> {
  public:
-  Tunnel(Upstream& upstream, std::string path, const google::protobuf::Message& prototype,
+  Tunnel(Upstream& upstream, Converter& converter, std::string path, const google::protobuf::Message& prototype,
          std::shared_ptr<api::ServerStream> stream)
       : upstream_(upstream),
+        converter_(converter),
         path_(std::move(path)),
         prototype_(prototype),
         stream_(std::move(stream)),
@@ -40,10 +43,10 @@ class Tunnel : public std::enable_shared_from_this<Tunnel> {
     };
     stream_->on_half_close = [self] { self->half_close(); };
     stream_->on_cancel = [self] {
-      self->login_.request_stop();
+      self->stop_.request_stop();
       self->context_.TryCancel();
     };
-    callers.introduce(upstream_, *stream_->call(), login_.get_token(),
+    callers.introduce(upstream_, *stream_->call(), stop_.get_token(),
                       [self](const Result<client::Metadata>& metadata) { self->introduced(metadata); });
   }
 
@@ -145,6 +148,29 @@ class Tunnel : public std::enable_shared_from_this<Tunnel> {
 
   void pass_back() {
     answered_ = true;
+    if (stream_->sends_encoded() || response_.Length() <= kConvertAtOnceBytes) return write_and_read_on();
+    // This thread also completes the calls of all clients. A message of a few kilobytes waits for free.
+    const CallContext& call = *stream_->call();
+    const size_t bytes = response_.Length() - std::min(response_.Length(), kFreeResponseBytes);
+    const auto memory = std::make_shared<DrawnMemory>(call.memory, call.client);
+    if (const Status room = draw_for_message(call.memory, *memory, bytes); !room.ok()) {
+      stream_->finish(room);
+      return give_up();
+    }
+    converter_.run(call, stop_.get_token(), [self = shared_from_this(), memory] {
+      (void)memory->resize(0);
+      self->stop_.stop_requested() ? self->give_up() : self->write_and_read_on();
+    });
+  }
+
+  // The read then ends the stream.
+  void give_up() {
+    context_.TryCancel();
+    response_.Clear();
+    read();
+  }
+
+  void write_and_read_on() {
     const Status room = room_for_message(stream_->call()->memory, response_.Length(), !stream_->sends_encoded());
     if (!room.ok()) stream_->finish(room);
     if (!room.ok() || !stream_->write_encoded(prototype_, to_string(response_), nullptr, {})) context_.TryCancel();
@@ -181,12 +207,13 @@ class Tunnel : public std::enable_shared_from_this<Tunnel> {
   }
 
   Upstream& upstream_;
+  Converter& converter_;
   const std::string path_;
   const google::protobuf::Message& prototype_;
   const std::shared_ptr<api::ServerStream> stream_;
   const std::chrono::steady_clock::time_point opened_ = std::chrono::steady_clock::now();
   std::shared_ptr<void> place_;  // on the connection to the member
-  std::stop_source login_;
+  std::stop_source stop_;
   grpc::ClientContext context_;
   std::unique_ptr<grpc::GenericClientAsyncReaderWriter> call_;
   std::shared_ptr<Tunnel> self_;  // while gRPC uses this object
@@ -210,9 +237,9 @@ class Tunnel : public std::enable_shared_from_this<Tunnel> {
 
 }  // namespace
 
-void open_tunnel(Upstream& upstream, Callers& callers, const std::string& path,
+void open_tunnel(Upstream& upstream, Callers& callers, Converter& converter, const std::string& path,
                  const google::protobuf::Message& response_prototype, std::shared_ptr<api::ServerStream> stream) {
-  std::make_shared<Tunnel>(upstream, path, response_prototype, std::move(stream))->open(callers);
+  std::make_shared<Tunnel>(upstream, converter, path, response_prototype, std::move(stream))->open(callers);
 }
 
 }  // namespace kv::proxy

@@ -1,11 +1,13 @@
 #!/usr/bin/env python3
 """kvd grpc-proxy: etcd's clients work through it, equal watches are one, and reads that may be old come from its cache.
 And traces: a collector gets the spans of calls."""
+import collections
 import contextlib
 import gzip
 import http.client
 import json
 import os
+import pathlib
 import re
 import shutil
 import signal
@@ -304,6 +306,27 @@ class Proxy(unittest.TestCase):
         before = converted()
         self.assertEqual(self.web()("/v3/kv/range", {"key": b64("k")})[0], 200)
         self.assertLess(converted() - before, 100)
+
+    def test_the_json_of_long_events_is_not_made_on_the_thread_of_all_calls(self):
+        member = self.member()
+        for first in range(0, 12_800, 128):
+            puts = [{"request_put": {"key": b64(f"t{number}")}} for number in range(first, first + 128)]
+            member.call("/v3/kv/txn", {"success": puts}, timeout=60)
+        keys = {"key": b64("t"), "range_end": b64("u")}
+        revision = member.call("/v3/kv/deleterange", keys, timeout=60)["header"]["revision"]
+        proxy = self.proxy(member)
+        for _ in range(100):
+            connection = self.enterContext(contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)))
+            watch = json.dumps({"create_request": {**keys, "start_revision": revision}})
+            connection.request("POST", "/v3/watch", watch, {"Authorization": "t"})  # a stream with a token is not shared
+            lines = connection.getresponse()
+            self.assertIn(b'"created":true', lines.readline())
+            self.assertEqual(lines.readline().count(b'"DELETE"'), 12_800)
+        ticks = collections.Counter()
+        for stat in pathlib.Path(f"/proc/{proxy.pid}/task").glob("*/stat"):
+            fields = stat.read_text().split()
+            ticks[fields[1]] += int(fields[13]) + int(fields[14])
+        self.assertLess(ticks["(kv-streams)"], ticks["(kvd-proxy-json)"], ticks)
 
     def test_calls_that_wait_at_a_member_keep_no_turns_of_other_networks_or_serializable_reads(self):
         members = [member.start() for member in cluster(KVD, self.directory, 2)]
