@@ -71,7 +71,7 @@ LocalMember::LocalMember(const MemberOptions& options, std::function<void(Status
                [this](const std::string& path) { return checkpoint_for_backup(*store_, path, cluster_id_, id_); }),
       stats_(Clock::system().wall_ms(), now_ms()),
       passwords_(options.bcrypt_cost),
-      long_reads_(1 + std::clamp(std::thread::hardware_concurrency() / 2, 2U, 4U), /*spare_threads=*/16),
+      long_reads_(1 + std::clamp(std::thread::hardware_concurrency() / 2, 2U, 4U), options.spare_read_threads),
       slow_calls_(options.slow_call_ms),
       corruption_(corruption_options(options)) {}
 

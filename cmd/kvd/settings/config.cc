@@ -487,6 +487,8 @@ class Settings {
     // A client that etcd would answer must not be refused because of a limit that no operator has chosen.
     server_.long_answers_exceed_budget = flags_.memory_budget == 0;
     if (flags_.memory_budget != 0) member_.max_key_bytes = plan.key;
+    constexpr size_t kBudgetPerSpareThread = 32 << 20;  // a parsed transaction takes up to 10 MB there
+    member_.spare_read_threads = std::min(member_.spare_read_threads, budget / kBudgetPerSpareThread);
     member_.write_buffer_bytes = given_or(flags_.write_buffer_bytes, plan.write_buffer);
     member_.block_cache_bytes = given_or(flags_.block_cache_bytes, plan.block_cache);
     member_.log_cache_bytes = given_or(flags_.log_cache_bytes, plan.log_cache);

@@ -56,6 +56,7 @@ struct MemberOptions {
   size_t max_request_bytes = 1536 * 1024;  // one proposal, encoded
   size_t max_key_bytes = SIZE_MAX;         // of a key that a client writes, root included
   size_t max_txn_ops = 128;
+  size_t spare_read_threads = 16;  // see LongReads
   // How often an idle watcher that asked for it is told the store's progress; up to a tenth longer, at random.
   int64_t watch_progress_interval_ms = 600'000;
   size_t watch_chunk_bytes = 1 << 20;  // see WatchHubOptions
