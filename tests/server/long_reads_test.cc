@@ -84,6 +84,17 @@ TEST_F(LongReadsTest, One_of_a_connection_at_a_time_and_the_next_when_its_client
   ASSERT_TRUE(eventually([&] { return done().size() == 4; }));
 }
 
+TEST_F(LongReadsTest, Users_on_one_connection_do_not_wait_for_each_other) {
+  const auto alice = std::make_shared<Client>(1), bob = std::make_shared<Client>(1);
+  alice->identity = {"alice", 1};
+  bob->identity = {"bob", 1};
+  add_together(alice, {"a1", "a2"});
+  add(bob, "b");
+  ASSERT_TRUE(eventually([&] { return done().size() == 2 && alice->waits(); }));
+  EXPECT_EQ(done(), (std::vector<std::string>{"a1", "b"}));
+  alice->go_away();
+}
+
 TEST_F(LongReadsTest, A_host_with_many_connections_gets_one_turn_like_any_other) {
   std::promise<void> all_there;
   reads_.add(std::make_shared<Client>(9), [there = all_there.get_future()](const Status&) { there.wait(); });
