@@ -394,7 +394,7 @@ TEST_F(WatchHubTest, Riders_of_another_caller_do_not_cut_a_turn_short) {
 }
 
 TEST_F(WatchHubTest, A_revision_of_many_short_events_needs_room_to_be_converted) {
-  options_.chunk_changes = 10;
+  options_.converted_events_max = 5;
   for (int i = 0; i < 20; ++i) store_.put("a" + std::to_string(i), "");
   Open plain = open(), costly = open();
   costly.sink->is_costly = true;

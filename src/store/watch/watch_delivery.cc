@@ -167,7 +167,7 @@ bool WatchHub::has_time(const Watcher& watcher, const WatchSlice& slice) const {
 }
 
 bool WatchHub::is_large(const Stream& stream, size_t bytes, size_t events) const {
-  return bytes > options_.stream_bytes_max || (events > options_.chunk_changes && stream.sink->converts());
+  return bytes > options_.stream_bytes_max || (events > 2 * options_.converted_events_max && stream.sink->converts());
 }
 
 void WatchHub::send(Watcher& watcher, int64_t revision, const WatchSlice& slice, bool more) {
@@ -276,6 +276,7 @@ std::vector<WatchHub::Watcher*> WatchHub::riders_of(Watcher& leader) {
 Status WatchHub::read_chunk(const std::vector<Watcher*>& riders, Chunk* chunk) {
   const Watcher& leader = *riders.front();
   const bool in_parts = leader.group->spec.fragment;
+  const bool converts = leader.stream->sink->converts();
   std::vector<Group*> groups;
   for (Watcher* const rider : riders) {
     Group& group = *rider->group;
@@ -294,9 +295,12 @@ Status WatchHub::read_chunk(const std::vector<Watcher*>& riders, Chunk* chunk) {
   int64_t revision = 0;
   Status status;
   const Status read = source_.read(leader.place, cursor_, [&](const Change& change) {
-    const bool enough = pending_bytes_ - guest_bytes_ >= options_.chunk_bytes || changes >= options_.chunk_changes;
+    const auto& own = leader.group->pending;
+    const bool has_many = converts && own && own->events.size() >= options_.converted_events_max;
+    const bool enough =
+        pending_bytes_ - guest_bytes_ >= options_.chunk_bytes || changes >= options_.chunk_changes || has_many;
     const bool border = change.record.mod.main != revision;
-    if (enough && changes > 0 && (border || (in_parts && pending_bytes_ >= options_.chunk_bytes))) {
+    if (enough && changes > 0 && (border || (in_parts && (pending_bytes_ >= options_.chunk_bytes || has_many)))) {
       chunk->end = border ? Rev{change.record.mod.main, 0} : change.record.mod;
       chunk->mid_revision = !border;
       return false;

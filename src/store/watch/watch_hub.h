@@ -93,8 +93,8 @@ class WatchSink {
   virtual void held(size_t requests) = 0;
   // Bytes that wait to be sent.
   virtual size_t queued_bytes() const = 0;
-  // Whether a response of this size may be made now. It is above stream_bytes_max, or has more than chunk_changes
-  // events to convert. An error ends the stream.
+  // Whether a response of this size may be made now. It is above stream_bytes_max, or has very many events to convert.
+  // An error ends the stream.
   virtual Status room_for(size_t /*bytes*/, size_t /*events*/) { return {}; }
   // Whether close() is on its way. Such a stream drops what it is sent, so its queue never brakes the hub.
   virtual bool is_closing() const { return false; }
@@ -115,8 +115,9 @@ struct WatchHubOptions {
   size_t chunk_bytes = 1 << 20;       // of events that are encoded before they are sent
   size_t copies_max = 16 << 20;       // ... and of one revision's for different watchers, each of which gets a copy
   size_t converted_max = 64 << 10;    // bytes of events that sinks convert in one step, unless a single one has more
-  size_t chunk_changes = 64 << 10;    // read from history in one step
-  size_t riders_max = 4096;           // watchers that share one step
+  size_t converted_events_max = 8 << 10;  // in one response, unless a revision has more; twice that needs room
+  size_t chunk_changes = 64 << 10;        // read from history in one step
+  size_t riders_max = 4096;               // watchers that share one step
   int64_t progress_interval_ms = 600'000;
   uint64_t seed = 1;  // spreads the progress notifications of many streams
 };
