@@ -158,13 +158,17 @@ void Relief::close_largest(size_t unseen_bytes) {
   const auto is_large = [max](const Holding& one) { return one.standing > max / kMostOfAll; };
   if (std::ranges::none_of(all_, is_large)) return;
   // A busy client is not to blame when others hold the memory.
-  std::map<std::pair<uint64_t, uint64_t>, size_t> of_host;
-  for (const Holding& one : all_) of_host[{one.origin.network, one.origin.host}] += one.held;
-  const auto& [host, held] = *std::ranges::max_element(of_host, {}, [](const auto& one) { return one.second; });
+  std::map<uint64_t, size_t> of_network, of_host;
+  const auto bytes = [](const auto& one) { return one.second; };
+  for (const Holding& one : all_) of_network[one.origin.network] += one.held;
+  const uint64_t network = std::ranges::max_element(of_network, {}, bytes)->first;
+  for (const Holding& one : all_)
+    if (one.origin.network == network) of_host[one.origin.host] += one.held;
+  const auto& [host, held] = *std::ranges::max_element(of_host, {}, bytes);
   if (held <= max / kBlamedPart) return;
   std::vector<Holding*> large;
   for (Holding& one : all_)
-    if (is_large(one) && std::pair(one.origin.network, one.origin.host) == host) large.push_back(&one);
+    if (is_large(one) && one.origin.network == network && one.origin.host == host) large.push_back(&one);
   std::ranges::stable_sort(large, std::greater<>(), &Holding::standing);
   for (Holding* const one : large)
     if (core_.memory.is_short(freed_ + unseen_bytes)) close(*one, "the connection that holds the most");

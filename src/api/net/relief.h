@@ -5,7 +5,7 @@
 //    when something large has found no room.
 // 2. Requests that have held much for too long. Their client sends or reads slowly, or not at all.
 // 3. The hosts with the most open requests, if those take half of the budget. Then single connections with very many,
-//    if they are of the host that holds the most.
+//    if they are of the heaviest host of the heaviest network.
 // 4. The hosts that hold most, if the budget is exceeded all the same.
 // 5. The hosts with the most watches, idle connections and stale data, if these keep it full for seconds. For a minute
 //    afterwards they give way at once, so that they can't fill it again.
