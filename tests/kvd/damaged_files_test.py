@@ -114,6 +114,7 @@ class RaftLog(WithMember):
         shutil.rmtree(self.data / "state")
         shutil.move(self.directory / "other/state", self.data)
         self.expect_refusal("the state and the log are of different clusters")
+        self.assertIn("different clusters", kvctl("snapshot", "save", f"--data-dir={self.data}", self.backup).stderr)
 
 
 class Manifest(WithMember):

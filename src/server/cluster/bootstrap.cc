@@ -1,6 +1,5 @@
 #include "server/cluster/bootstrap.h"
 
-#include <algorithm>
 #include <filesystem>
 #include <system_error>
 
@@ -12,14 +11,6 @@ namespace kv::server {
 namespace {
 
 constexpr int64_t kJoinPatienceMs = 5000;
-
-// A state remembers every member that its cluster has had.
-bool is_of_another_cluster(const store::Store& store, const kvdpb::Bootstrap& bootstrap) {
-  const auto is_known = [&store](const etcdserverpb::Member& first) {
-    return store.record(member_record(first.id())) || store.record(removed_record(first.id()));
-  };
-  return !bootstrap.members().empty() && std::ranges::none_of(bootstrap.members(), is_known);
-}
 
 }  // namespace
 
@@ -69,10 +60,7 @@ Result<raft::Configuration> prepare_state(store::Store& store, const raft::LogSt
   if (const auto bytes = store.record(kConfigurationRecord)) {
     auto configuration = decode_configuration(*bytes);
     if (!configuration) return Status(Code::kDataLoss, "the record of the cluster's configuration is damaged");
-    if (is_of_another_cluster(store, bootstrap)) {
-      return Status(Code::kDataLoss, "the state and the log are of different clusters: the state's members are " +
-                                         listed(members(store)) + ". Check --data-dir and --wal-dir");
-    }
+    KV_RETURN_IF_ERROR(check_same_cluster(store, bootstrap));
     return *configuration;
   }
   // A joining member has no configuration before it has the cluster's state (raft/core/core.h, InitialState).

@@ -71,4 +71,14 @@ FirstRecords first_records(const kvdpb::Bootstrap& bootstrap) {
   return first;
 }
 
+// A state remembers every member that its cluster has had.
+Status check_same_cluster(const store::Store& state, const kvdpb::Bootstrap& bootstrap) {
+  const auto is_known = [&state](const etcdserverpb::Member& first) {
+    return state.record(member_record(first.id())) || state.record(removed_record(first.id()));
+  };
+  if (bootstrap.members().empty() || std::ranges::any_of(bootstrap.members(), is_known)) return {};
+  return {Code::kDataLoss, "the state and the log are of different clusters: the state's members are " +
+                               listed(members(state)) + ". Check --data-dir and --wal-dir"};
+}
+
 }  // namespace kv::server

@@ -11,6 +11,7 @@
 #include "raft/log/log_store.h"
 #include "raft/types.h"
 #include "server/cluster/options.h"
+#include "store/store.h"
 
 namespace kv::server {
 
@@ -29,5 +30,8 @@ struct FirstRecords {
   std::vector<std::pair<std::string, std::string>> records;
 };
 FirstRecords first_records(const kvdpb::Bootstrap& bootstrap);
+
+// DataLoss when `state`, which has a configuration, knows none of the first members in `bootstrap`.
+Status check_same_cluster(const store::Store& state, const kvdpb::Bootstrap& bootstrap);
 
 }  // namespace kv::server

@@ -365,9 +365,10 @@ rocksdb::Status Database::get(rocksdb::ColumnFamilyHandle* family, std::string_v
 }
 
 void Database::report_damage(const rocksdb::Status& read) {
-  if (!read.IsCorruption()) return;
+  if (!read.IsCorruption() && !read.IsIOError()) return;
   static LogLimit limit;
-  if (limit.next()) log_error("the state is damaged; replace this member", {{"error", read.ToString()}});
+  if (limit.next())
+    log_error("can't read the state; if this goes on, replace this member", {{"error", read.ToString()}});
 }
 
 Result<bool> Database::get_meta(std::string_view key, std::string* value, bool persisted) const {
