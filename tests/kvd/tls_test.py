@@ -164,8 +164,12 @@ class Tls(TlsCase):
         self.addCleanup(watch.kill)
 
         def next_event():
-            ready, _, _ = select.select([watch.stdout], [], [], PATIENCE_S)
-            return os.read(watch.stdout.fileno(), 4096).decode() if ready else ""
+            text = ""  # etcdctl writes its three lines one by one
+            while text.count("\n") < 3 and select.select([watch.stdout], [], [], PATIENCE_S)[0]:
+                if not (byte := os.read(watch.stdout.fileno(), 1)):
+                    break
+                text += byte.decode()
+            return text
 
         def put_until_seen(value):
             # The watch may begin after the first put.
