@@ -108,6 +108,20 @@ TEST_F(LongReadsTest, A_host_with_many_connections_gets_one_turn_like_any_other)
   EXPECT_EQ(done(), (std::vector<std::string>{"1", "4", "2", "3"}));
 }
 
+TEST_F(LongReadsTest, So_does_a_user_with_many_addresses) {
+  std::promise<void> all_there;
+  reads_.add(std::make_shared<Client>(9), [there = all_there.get_future()](const Status&) { there.wait(); });
+  for (uint64_t connection = 1; connection <= 4; ++connection) {
+    const auto client = std::make_shared<Client>(connection);
+    client->peer = "192.0." + std::to_string(connection) + ".1:1";
+    client->identity = {connection < 4 ? "greedy" : "other", 1};
+    add(client, std::to_string(connection));
+  }
+  all_there.set_value();
+  ASSERT_TRUE(eventually([&] { return done().size() == 4; }));
+  EXPECT_EQ(done(), (std::vector<std::string>{"1", "4", "2", "3"}));
+}
+
 TEST_F(LongReadsTest, One_user_leaves_a_thread_to_the_others) {
   LongReads two(2);
   std::promise<void> other_ran;

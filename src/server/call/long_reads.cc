@@ -115,6 +115,8 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
         Ready taken = std::move(*next);
         ready_.erase(next);
         std::stable_partition(ready_.begin(), ready_.end(), [&](const Ready& r) { return r.host != taken.host; });
+        if (taken.caller != taken.host)
+          std::stable_partition(ready_.begin(), ready_.end(), [&](const Ready& r) { return r.caller != taken.caller; });
         lock.unlock();
         taken.read.work(Status());
       }
