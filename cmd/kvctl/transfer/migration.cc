@@ -27,6 +27,7 @@ using std::chrono::steady_clock;
 constexpr std::chrono::seconds kLook{1};
 constexpr std::chrono::milliseconds kAskAgain{200};
 constexpr std::chrono::seconds kMatchLeases{10};
+constexpr std::chrono::seconds kLeasePassMax{2};
 constexpr std::chrono::seconds kClosedMax{30};
 constexpr std::chrono::seconds kClosedForLeasesMax{5};
 constexpr auto kNoDeadline = steady_clock::time_point::max();
@@ -242,7 +243,10 @@ Status Migration::step() {
   }
   if (steady_clock::now() - leases_matched_ > kMatchLeases) {
     KV_RETURN_IF_ERROR(destination_->finish());
-    if (Status failed = match_leases(kNoDeadline); !failed.ok() && !may_pass(failed)) return failed;
+    // Changes of keys and users wait meanwhile. So very many leases take several passes, with as much time between.
+    const Status matched = match_leases(cuts_over_ ? kNoDeadline : steady_clock::now() + kLeasePassMax);
+    if (!matched.ok() && !may_pass(matched)) return matched;
+    if (matched == too_many_lease_changes()) leases_matched_ -= kMatchLeases - kLeasePassMax;
   }
   const auto begin = steady_clock::now();
   auto next = watcher_->next({.deadline = begin, .stop = call_.stop});
@@ -523,6 +527,7 @@ Result<Migration::CutOver> Migration::cut_over() {
   for (const int64_t id : std::set(leases_)) KV_RETURN_IF_ERROR(match_ttl(id));
   KV_RETURN_IF_ERROR(match_users());
   // The source must not be closed while many leases are granted or revoked. Each pass leaves less for the next.
+  cuts_over_ = true;
   for (int pass = 0; pass < kLeasePasses; ++pass) {
     leases_matched_ = {};
     KV_RETURN_IF_ERROR(catch_up());

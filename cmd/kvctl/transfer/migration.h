@@ -126,7 +126,8 @@ class Migration {
   };
   std::optional<CopiedUsers> users_;
   std::chrono::steady_clock::time_point users_looked_{};
-  bool opened_ = false;  // or may be: the source must stay closed
+  bool cuts_over_ = false;  // from now on
+  bool opened_ = false;     // or may be: the source must stay closed
 };
 
 }  // namespace kv::kvctl
