@@ -351,7 +351,9 @@ Status Batch::finish(Status status) {
   } else {
     undo();
     // Other members may not get this error: this member's state would diverge from theirs.
-    if (status.code() == Code::kInternal || status.code() == Code::kDataLoss || command_has_pieces_) failure_ = status;
+    const Code code = status.code();
+    const bool of_disk = code == Code::kInternal || code == Code::kDataLoss || code == Code::kResourceExhausted;
+    if (of_disk || command_has_pieces_) failure_ = status;
   }
   counts_ = {};
   if (!deleted_.empty()) deleted_ = {};

@@ -182,6 +182,7 @@ Result<kvdpb::SnapshotPiece> SnapshotSender::read(raft::NodeId from, const kvdpb
   KV_RETURN_IF_ERROR(read_file_part(path, request.offset(), bytes, piece.mutable_data()));
   if (piece.data().size() != bytes) return Status(Code::kDataLoss, path + " has become shorter");
   piece.set_checksum(checksum(piece.data(), request.offset()));
+  if (request.offset() == 0) copy.checksums.erase(file->name());  // a wrong one may be why the file is asked for again
   if (request.offset() + bytes == file->size()) {
     auto sum = copy.checksums.find(file->name());
     if (sum == copy.checksums.end()) {
