@@ -77,7 +77,7 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
     // A proxy carries the calls of many users on one connection.
     const auto of_user =
         absl::Hash<std::pair<uint64_t, std::string>>()({read.call->connection, read.call->identity.user});
-    const uint64_t line = read.call->connection != 0 ? of_user : last_nobodys_--;
+    const uint64_t line = read.call->connection != 0 ? of_user : next_own_line_--;
     const auto [waiting, first] = lines_.try_emplace(line);
     std::deque<Read>& others = waiting->second;
     if (!first) return (void)others.insert(goes_first ? others.begin() : others.end(), std::move(read));
@@ -186,7 +186,7 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
   Clock::time_point last_start_;        // of a read that needed no spare thread
   // By connection and user, while one of its reads is ready, runs, or waits for room: the reads behind that one.
   std::unordered_map<uint64_t, std::deque<Read>> lines_;
-  uint64_t last_nobodys_ = UINT64_MAX;  // calls without a connection have lines of their own, counted down from here
+  uint64_t next_own_line_ = UINT64_MAX;  // calls without a connection have lines of their own, counted down from here
 };
 
 LongReads::LongReads(size_t threads, size_t spare_threads)
