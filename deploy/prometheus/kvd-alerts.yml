@@ -34,6 +34,14 @@ groups:
           summary: "member {{ $labels.server_id }} has the alarm {{ $labels.alarm_type }}"
           description: "Writes are refused, or will be after the next failure. kvctl doctor names the cause."
 
+      - alert: KvdStateDamaged
+        expr: kvd_state_damaged{job="kvd"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "a table of {{ $labels.instance }} is damaged"
+          description: "Some reads fail there, and it can't send snapshots or backups. Replace the member."
+
       - alert: KvdNoRecentBackup
         expr: max(kvd_backup_interval_seconds{job="kvd"}) > 0 and time() - max(kvd_backup_last_success_timestamp_seconds{job="kvd"}) > 2 * max(kvd_backup_interval_seconds{job="kvd"})
         for: 5m

@@ -37,6 +37,7 @@
 #include "server/data/scheduled_backups.h"
 #include "server/guards/auto_compaction.h"
 #include "server/guards/corruption_check.h"
+#include "server/guards/damage_check.h"
 #include "server/guards/defragmenter.h"
 #include "server/guards/space_guard.h"
 #include "server/leases/lease_thread.h"
@@ -165,6 +166,7 @@ class LocalMember final : public Member, public MembershipObserver {
   const store::NodeCounts& node_counts() const override { return store_->node_counts(); }
 
   std::vector<etcdserverpb::AlarmMember> alarms() const override { return alarms_.of_concern(); }
+  bool is_damaged() const override { return damage_.damaged(); }
   std::vector<uint16_t> peer_ports() const override { return transport_->bound_ports(); }
 
  private:
@@ -250,6 +252,8 @@ class LocalMember final : public Member, public MembershipObserver {
   void tell_of_room();
   bool others_are_a_quorum() const;
   void yield_leadership();
+  // The worker's check. A leader with a damaged table can't send a snapshot, so it hands over to a sound member.
+  void look_after_damage();
   // The worker's checks: they log a lasting lack of a leader, and a jump of the wall clock.
   void look_after_quorum();
   void look_at_clock();
@@ -516,6 +520,8 @@ class LocalMember final : public Member, public MembershipObserver {
   Alarms alarms_;
   SlowCalls slow_calls_;
   CorruptionCheck corruption_;
+  DamageCheck damage_{{}};
+  int64_t next_hand_over_ms_ = 0;  // because of damage; the worker's
   std::atomic<bool> raising_no_space_{false};
   bool disk_is_short_ = false;             // as last reported; the worker's
   std::atomic<bool> others_go_on_{false};  // others_are_a_quorum(), as of the worker's last look

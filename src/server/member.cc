@@ -19,6 +19,7 @@
 #include "server/local_member.h"
 #include "server/members/identity.h"
 #include "server/members/removal.h"
+#include "store/files/store_metrics.h"
 #include "store/files/watched_files.h"
 
 namespace kv::server {
@@ -234,12 +235,15 @@ Status LocalMember::open() {
                                                                     .watches = *watch_parts_.hub,
                                                                     .alarms = alarms_,
                                                                     .space = space_,
+                                                                    .damage = damage_,
                                                                     .quota_bytes = options_.quota_bytes});
 
   KV_RETURN_IF_ERROR(backups_.start());
   KV_RETURN_IF_ERROR(start_scheduled_backups());
   worker_ = std::thread([this] { work(); });
   start_corruption_check();
+  damage_.start({.failed_reads = [] { return store::store_metrics().failed_reads.value(); },
+                 .tables = [this] { return store_->table_paths(); }});
   if (options_.corrupt_check_at_start) KV_RETURN_IF_ERROR(corruption_.check_at_start(request_timeout_ms()));
   // After a crash, the state may list members that the rest of the log removes.
   const bool replays = log_->last_index() > raft::Index(store_->applied_index());
@@ -281,6 +285,7 @@ void LocalMember::stop(int64_t grace_ms) {
   if (snapshot_receiver_) snapshot_receiver_->stop();
   if (snapshot_sender_) snapshot_sender_->stop();
   corruption_.stop();
+  damage_.stop();
   if (watch_parts_.hub) watch_parts_.hub->stop(errors::stopped());
   calls_.close(errors::stopped());
   if (worker_.joinable()) worker_.join();
@@ -518,6 +523,7 @@ void LocalMember::work() {
     leaderless_.expire(now_ms());
     if (snapshot_sender_->needed_after()) snapshot_sender_->expire();
     look_after_space();
+    look_after_damage();
     look_after_quorum();
     look_at_clock();
     stats_.sample(transport_->stats(), now_ms());

@@ -135,6 +135,8 @@ class Member {
   virtual void check_health(bool serializable, std::function<void(Status)> done) = 0;
   // The cluster's alarms as this member knows them, but only those that restrict this member or the cluster.
   virtual std::vector<etcdserverpb::AlarmMember> alarms() const = 0;
+  // Whether a table of its state is known to be damaged (guards/damage_check.h). It still serves what it can read.
+  virtual bool is_damaged() const = 0;
   virtual std::vector<uint16_t> peer_ports() const = 0;
   // Whether it was once a member of this cluster, and so can't be one again.
   virtual bool was_removed(uint64_t id) const = 0;

@@ -82,6 +82,7 @@ StatusResponse LocalMember::own_status() const {
   response.mutable_downgradeinfo()->set_targetversion(target.value_or(""));
   if (leader() == 0) response.add_errors(errors::no_leader().text());
   if (alarms_.following()) response.add_errors(errors::following().text());
+  if (is_damaged()) response.add_errors(errors::damaged_state().text());
   for (const AlarmMember& alarm : alarms_.list()) response.add_errors(alarm_text(alarm));
   return response;
 }
@@ -313,6 +314,28 @@ void LocalMember::start_corruption_check() {
     propose_own(std::move(command));
   };
   corruption_.start(std::move(ports));
+}
+
+void LocalMember::look_after_damage() {
+  if (!is_damaged() || leader() != id_ || now_ms() < next_hand_over_ms_) return;
+  // No write is accepted during a transfer, so one that fails is not repeated at once.
+  next_hand_over_ms_ = now_ms() + 10 * options_.election_timeout_ms;
+  const raft::Index committed(engine_->commit_index());
+  for (const raft::PeerStats& peer : transport_->stats()) {
+    if (!peer.connected || alarms_.raised(peer.id.value(), kDiskShort)) continue;
+    ask_status(peer.id.value(), [this, to = peer.id, committed](const Status& asked, StatusResponse&& theirs) {
+      if (!asked.ok() || std::ranges::count(theirs.errors(), errors::damaged_state().text()) > 0) return;
+      engine_->run([to, committed](raft::Core& core) {
+        const raft::CoreStatus status = core.status();
+        const auto is_ready = [&](const raft::PeerStatus& one) {
+          return one.id == to && !one.learner && one.match >= committed;
+        };
+        if (!core.is_leader() || status.transferee || std::ranges::none_of(status.peers, is_ready)) return;
+        log_info("transferring leadership", {{"to", hex_id(to.value())}, {"reason", "this member's state is damaged"}});
+        core.transfer_leadership(to);
+      });
+    });
+  }
 }
 
 // ---- downgrade ----

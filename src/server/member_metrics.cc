@@ -124,6 +124,8 @@ void MemberMetrics::serve_guards() {
   const Sources& s = sources_;
   handles_.push_back(Metrics::global().collect("etcd_debugging_server_alarms", "1 for each alarm of the cluster.",
                                                SampleType::kGauge, [&s] { return alarm_samples(s.alarms, s.id); }));
+  gauge("kvd_state_damaged", "1 while a table of this member's state is known to be damaged.",
+        [&s] { return s.damage.damaged() ? 1 : 0; });
   gauge("kvd_disk_free_bytes", "Free space on the disk of the data directory.",
         [&s] { return static_cast<double>(disk_room(s.data_dir).value_or(DiskRoom{}).free_bytes); });
   gauge("kvd_disk_min_free_bytes", "With less free space the member raises an alarm. 0: it does not watch its disk.",

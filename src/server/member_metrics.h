@@ -15,6 +15,7 @@
 #include "raft/types.h"
 #include "server/apply/alarms.h"
 #include "server/call/pending_calls.h"
+#include "server/guards/damage_check.h"
 #include "server/guards/space_guard.h"
 #include "server/replica/engine.h"
 #include "store/store.h"
@@ -37,6 +38,7 @@ class MemberMetrics {
     const store::WatchHubThread& watches;
     const Alarms& alarms;
     const SpaceGuard& space;
+    const DamageCheck& damage;
     // --quota-backend-bytes; 0: there is none.
     int64_t quota_bytes = 0;
   };

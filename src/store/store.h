@@ -261,6 +261,9 @@ class Store : public LeaseHoldings {
   // time.
   virtual Status defragment(std::atomic<bool>& cancel) = 0;
 
+  // The table files that the state uses now. A merge may replace and delete any of them at any time.
+  virtual std::vector<std::string> table_paths() const = 0;
+
   // ---- copies of the state ----
 
   // Creates the directory `path` with a copy of the state as of one applied index, which is at least applied_index() at

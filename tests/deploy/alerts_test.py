@@ -51,6 +51,7 @@ CASES = {
     "KvdMajorityAtRisk": (up, [1, 1, 1, 0, 0], [1, 1, 1, 1, 0]),
     "KvdNoLeader": (lambda v: series("etcd_server_has_leader", v), 0, 1),
     "KvdAlarm": (lambda v: series("etcd_debugging_server_alarms", v, server_id="5", alarm_type="CORRUPT"), 1, 0),
+    "KvdStateDamaged": (lambda v: series("kvd_state_damaged", v), 1, 0),
     "KvdNoRecentBackup": (lambda v: backups("kvd_backup", v), 0, 60),
     "KvdLogNotArchived": (lambda v: backups("kvd_backup_log", v), 0, 60),
     "KvdGapInArchivedLog": (lambda v: series("kvd_backup_log_gaps_total", 1, v), 1, 0),

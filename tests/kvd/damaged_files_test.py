@@ -15,7 +15,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from kvd_process import Member, b64, until
+from kvd_process import Member, Refused, b64, cluster, until
 
 KVD, KVCTL = (os.path.abspath(sys.argv.pop(1)) for _ in range(2))
 NOBODY = 65534
@@ -158,6 +158,61 @@ class Manifest(WithMember):
 
 
 @unittest.skipUnless(os.geteuid() == 0, "needs root, to work for another user")
+class Table(unittest.TestCase):
+    def setUp(self):
+        self.members = cluster(KVD, self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-damaged-")), 3)
+        for member in self.members:
+            self.addCleanup(member.start().end)
+        until(lambda: all(member.serves() for member in self.members), what="the cluster serves")
+        for number in range(40):
+            self.members[0].put(f"k{number}", os.urandom(10_000).hex(), timeout=60)
+        for member in self.members:
+            member.get("k0")
+            member.call("/v3/maintenance/defragment", {}, timeout=60)  # writes the tables
+
+    def status(self, member):
+        return member.call("/v3/maintenance/status", {})
+
+    def leader(self):
+        def find():
+            return [one for one in self.members if (status := self.status(one)).get("leader") == status["header"]["member_id"]]
+        until(find, what="a leader")
+        return (find() or [self.leader()])[0]
+
+    def damage(self, member):
+        table = max(Path(member.data_dir).glob("state*/*.sst"), key=lambda path: path.stat().st_size)
+        flip(table, table.stat().st_size // 2, 1)
+
+    def expect_damage(self, member):
+        until(lambda: member.health()["reason"] == "STATE DAMAGED", what="the member reports its damage")
+
+    def save(self, member):
+        with tempfile.TemporaryDirectory(prefix="kvd-damaged-") as directory:
+            return kvctl(f"--endpoints=127.0.0.1:{member.client}", "snapshot", "save", f"{directory}/backup.db")
+
+    def test_a_leader_that_meets_damage_says_so_and_hands_over(self):
+        damaged = self.leader()
+        self.damage(damaged)
+        with self.assertRaisesRegex(Refused, "Corruption"):
+            damaged.call("/v3/maintenance/hashkv", {}, timeout=60)
+        self.expect_damage(damaged)
+        self.assertEqual(damaged.health("?serializable=true")["health"], "true")
+        doctor = kvctl("--endpoints=" + ",".join(f"127.0.0.1:{one.client}" for one in self.members), "doctor")
+        self.assertIn(f"the files of {damaged.name} are damaged", doctor.stdout)
+        until(lambda: self.leader() is not damaged, what="another member leads")
+
+    def test_damage_that_a_backup_meets_counts_and_no_damaged_member_is_chosen(self):
+        first = self.leader()
+        second, sound = (one for one in self.members if one is not first)
+        for member in second, first:
+            self.damage(member)
+            self.assertNotEqual(self.save(member).returncode, 0)
+            self.expect_damage(member)
+        until(lambda: self.leader() is sound, what="the sound member leads")
+        chosen = f'{int(self.status(second)["header"]["member_id"]):x}'
+        self.assertEqual([line for line in first.log().splitlines() if "transferring" in line and chosen in line], [])
+
+
 class LinksOfTheOwner(WithMember):
     def setUp(self):
         super().setUp()

@@ -11,6 +11,7 @@
 #include "kvctl/cluster/closing_alarm.h"
 #include "kvctl/print/printer.h"
 #include "kvctl/text/go_format.h"
+#include "server/call/errors.h"
 
 namespace kv::kvctl {
 namespace {
@@ -115,6 +116,7 @@ class Examination {
     } else {
       quorum();
       alarms();
+      damage();
       clusters();
       members();
       space();
@@ -248,6 +250,15 @@ class Examination {
                                : "the data of " + member_name(sample_, alarm.member_id) + " differ from the others'",
           "Nothing is written until this is repaired: see \"Damaged member\" in docs/runbook.md.");
     }
+  }
+
+  void damage() {
+    const Names damaged = names_of([](const MemberSample& member) {
+      return member.status && std::ranges::count(member.status->errors, server::errors::damaged_state().text()) > 0;
+    });
+    if (damaged.empty()) return;
+    add(Urgency::kNow, "damaged", "the files of " + listed(damaged) + " are damaged: some reads fail there",
+        "The member's log names the file. See \"Damaged member\" in docs/runbook.md.");
   }
 
   // A full quota and a full disk raise the same alarm, but the ways out differ.

@@ -13,6 +13,7 @@
 #include "base/log.h"
 #include "base/log_limit.h"
 #include "base/metrics.h"
+#include "server/call/errors.h"
 
 namespace kv::api {
 namespace {
@@ -62,7 +63,7 @@ bool is_given(std::string_view query, std::string_view name) {
 // Uses the member's own view of the alarms. When a member is cut off, only the checks that ask a quorum may report it;
 // no other check may fail or wait because of it.
 void check_corruption(Member& member, const std::function<void(Status)>& done) {
-  Status status;
+  Status status = member.is_damaged() ? server::errors::damaged_state() : Status();
   for (const auto& alarm : member.alarms()) {
     if (alarm.alarm() == AlarmType::CORRUPT) status = {Code::kDataLoss, "alarm activated: CORRUPT"};
   }
@@ -204,6 +205,9 @@ void health(Member& member, const HttpRequest& request, Reply reply) {
     const std::string name = AlarmType_Name(alarm.alarm());
     if (!excluded.contains(name)) return answer_health(reply, "ALARM " + name);
   }
+  // Liveness probes ask with `serializable`, and a restart mends no table.
+  if (!serializable && member.is_damaged() && !excluded.contains("CORRUPT"))
+    return answer_health(reply, "STATE DAMAGED", "see \"Damaged member\" in docs/runbook.md");
   if (!serializable && member.leader() == 0) return answer_health(reply, "RAFT NO LEADER", member.why_no_leader());
   auto shared = std::make_shared<Reply>(std::move(reply));
   member.check_health(serializable, [shared](const Status& read) {

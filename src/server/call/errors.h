@@ -23,6 +23,7 @@ inline Status timed_out_leader() {
   return {Code::kUnavailable, "etcdserver: request timed out, possibly due to previous leader failure"};
 }
 inline Status no_leader() { return {Code::kUnavailable, "etcdserver: no leader"}; }
+inline Status damaged_state() { return {Code::kDataLoss, "etcdserver: this member's state is damaged"}; }
 inline Status no_state() { return {Code::kUnavailable, "etcdserver: this member has not received any data yet"}; }
 inline Status leader_changed() { return {Code::kUnavailable, "etcdserver: leader changed"}; }
 inline Status state_replaced() {

@@ -14,6 +14,7 @@
 #include "base/log.h"
 #include "base/metrics.h"
 #include "base/system/files.h"
+#include "store/files/store_metrics.h"
 #include "store/files/table_check.h"
 
 namespace kv::server {
@@ -179,7 +180,10 @@ Result<kvdpb::SnapshotPiece> SnapshotSender::read(raft::NodeId from, const kvdpb
   const size_t bytes = std::min<uint64_t>(file->size() - request.offset(),
                                           std::clamp<size_t>(request.max_bytes(), 1, options_.max_piece_bytes));
   kvdpb::SnapshotPiece piece;
-  KV_RETURN_IF_ERROR(read_file_part(path, request.offset(), bytes, piece.mutable_data()));
+  if (Status got = read_file_part(path, request.offset(), bytes, piece.mutable_data()); !got.ok()) {
+    store::store_metrics().failed_reads.add();
+    return got;
+  }
   if (piece.data().size() != bytes) return Status(Code::kDataLoss, path + " has become shorter");
   piece.set_checksum(checksum(piece.data(), request.offset()));
   if (request.offset() == 0) copy.checksums.erase(file->name());  // a wrong one may be why the file is asked for again

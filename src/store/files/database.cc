@@ -366,6 +366,7 @@ rocksdb::Status Database::get(rocksdb::ColumnFamilyHandle* family, std::string_v
 
 void Database::report_damage(const rocksdb::Status& read) {
   if (!read.IsCorruption() && !read.IsIOError()) return;
+  store_metrics().failed_reads.add();
   static LogLimit limit;
   if (limit.next())
     log_error("can't read the state; if this goes on, replace this member", {{"error", read.ToString()}});
@@ -376,6 +377,7 @@ Result<bool> Database::get_meta(std::string_view key, std::string* value, bool p
   if (persisted) options.read_tier = rocksdb::kPersistedTier;
   const rocksdb::Status s = db_->Get(options, meta(), slice(key), value);
   if (s.IsNotFound()) return false;
+  report_damage(s);
   if (!s.ok()) return from_rocksdb(s, "state: reading meta");
   return true;
 }
@@ -448,6 +450,15 @@ Status Database::checkpoint(const std::string& path) const {
   const std::string full = std::filesystem::absolute(path, error);
   if (error) return {Code::kInternal, what + ": " + error.message()};
   return from_rocksdb(checkpoint->CreateCheckpoint(full, 0), what);
+}
+
+std::vector<std::string> Database::table_paths() const {
+  std::vector<rocksdb::LiveFileMetaData> tables;
+  db_->GetLiveFilesMetaData(&tables);
+  std::vector<std::string> paths;
+  paths.reserve(tables.size());
+  for (const rocksdb::LiveFileMetaData& table : tables) paths.push_back(table.db_path + table.name);
+  return paths;
 }
 
 uint64_t Database::property(rocksdb::ColumnFamilyHandle* family, const std::string& name) const {

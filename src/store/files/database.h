@@ -95,6 +95,9 @@ class Database {
   // No checkpoint is made while this lock is held. Waits for one that is being made.
   std::unique_lock<std::mutex> delay_checkpoints() const { return std::unique_lock(checkpoint_mutex_); }
 
+  // See Store::table_paths().
+  std::vector<std::string> table_paths() const;
+
   // One of RocksDB's numbers about a column family, by its name; 0 when it has none.
   uint64_t property(rocksdb::ColumnFamilyHandle* family, const std::string& name) const;
 
@@ -114,7 +117,7 @@ class Database {
   friend class RowIterator;
   friend struct DatabaseInTests;
 
-  // A read that fails tells only its client, so the operator gets a line in the log.
+  // A read that fails tells only its client, so it is also logged and counted.
   static void report_damage(const rocksdb::Status& read);
   Status flush(const rocksdb::FlushOptions& options) const;
   // Begins a flush when the memtables are full.

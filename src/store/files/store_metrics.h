@@ -13,6 +13,7 @@ struct StoreMetrics {
   Counter& deletes;
   Counter& ranges;
   Counter& txns;
+  Counter& failed_reads;           // of tables: damage, or an error of the disk
   Histogram& commit_seconds;       // handing one batch to RocksDB
   Histogram& compaction_write_ms;  // the same for a compaction; commits wait meanwhile
   Gauge& open_snapshots;

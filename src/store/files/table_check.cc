@@ -10,6 +10,7 @@
 #include <memory>
 
 #include "base/system/files.h"
+#include "store/files/store_metrics.h"
 
 namespace kv::store {
 namespace {
@@ -88,9 +89,11 @@ Status verify_table(const std::string& path) {
   std::error_code error;
   const uint64_t size_bytes = std::filesystem::file_size(path, error);
   if (error) return {Code::kInternal, path + ": " + error.message()};
-  return verify_table(path, size_bytes, [&](uint64_t offset, size_t bytes, std::string* out) {
+  Status verified = verify_table(path, size_bytes, [&](uint64_t offset, size_t bytes, std::string* out) {
     return read_file_part(path, offset, bytes, out);
   });
+  if (!verified.ok()) store_metrics().failed_reads.add();
+  return verified;
 }
 
 }  // namespace kv::store

@@ -13,7 +13,7 @@ namespace kv::store {
 
 inline bool is_table(std::string_view file_name) { return file_name.ends_with(".sst"); }
 
-// DataLoss: the table is damaged. Other errors: it can't be read. Any thread.
+// DataLoss: the table is damaged. Other errors: it can't be read. Both count as failed reads. Any thread.
 Status verify_table(const std::string& path);
 
 // Gives exactly `bytes` bytes of a table, from `offset` on.
