@@ -128,6 +128,28 @@ TEST(IoThread, Work_for_one_connection_takes_turns_and_keeps_its_order) {
   thread->stop();
 }
 
+TEST(IoThread, The_work_of_clients_that_have_left_delays_no_other) {
+  constexpr size_t kWorks = 50;
+  const auto thread = std::make_shared<IoThread>("test", nullptr);
+  size_t done = 0;  // on the thread
+  std::promise<size_t> before_another;
+  std::promise<void> all_done;
+  for (size_t i = 0; i < kWorks; ++i) {
+    thread->post([&, i] {
+      thread->run_when_free([&, i] {
+        std::this_thread::sleep_for(BusyMember::kWork);
+        EXPECT_EQ(done++, i);
+        if (done == kWorks) all_done.set_value();
+      });
+    });
+  }
+  thread->post([&] { before_another.set_value(done); });
+  thread->start();
+  EXPECT_LE(before_another.get_future().get(), 2U);
+  all_done.get_future().wait();
+  thread->stop();
+}
+
 TEST(IoThread, The_work_of_a_user_does_not_wait_for_the_networks_of_strangers) {
   constexpr size_t kNetworks = 100;
   std::vector<uint64_t> served;  // on the thread

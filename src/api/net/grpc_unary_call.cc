@@ -137,7 +137,7 @@ void GrpcUnaryCall::read_request() {
 void GrpcUnaryCall::post(absl::AnyInvocable<void()> work) {
   thread().post(
       [self = shared_from_this(), work = std::move(work)]() mutable {
-        if (self->session() == nullptr || self->session()->may_answer(Http2Session::Work::kRead)) return work();
+        if (self->session() == nullptr) return self->thread().run_when_free(std::move(work));
         self->session()->when_room(*self, Http2Session::Work::kRead, std::move(work));
       },
       memory_of(*this));

@@ -40,7 +40,7 @@ class Http2Exchange final : public Http2Stream, public OpenExchange, private Tim
   void post(absl::AnyInvocable<void()> work) override {
     thread_->post(
         [self = std::static_pointer_cast<Http2Exchange>(shared_from_this()), work = std::move(work)]() mutable {
-          if (self->session() == nullptr || self->session()->may_answer(Http2Session::Work::kRead)) return work();
+          if (self->session() == nullptr) return self->thread_->run_when_free(std::move(work));
           self->session()->when_room(*self, Http2Session::Work::kRead, std::move(work));
         });
   }

@@ -501,7 +501,10 @@ void Engine::read_for(CallContext& call, ReadReady next) {
   if (leads_alone() && call.may_go_on()) return next(Status());
   auto shared = std::make_shared<ReadReady>(std::move(next));
   ReadReady ready = [&call, shared](Status status) {
-    call.post([shared, status = std::move(status)]() mutable { (*shared)(std::move(status)); });
+    call.post([&call, shared, status = std::move(status)]() mutable {
+      // Thousands of clients may have left while their reads waited.
+      (*shared)(status.ok() && call.cancelled() ? errors::canceled() : std::move(status));
+    });
   };
   if (Status refused = read(ready, Caller(call)); !refused.ok()) (*shared)(std::move(refused));
 }

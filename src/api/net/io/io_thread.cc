@@ -173,6 +173,20 @@ void IoThread::line_up_handshake(TurnMember& member) {
   if (!std::exchange(member.in_line_, true)) handshake_line_.add(member.origin(), member.shared_from_this());
 }
 
+void IoThread::run_when_free(Work work) {
+  if (leftovers_.empty() && has_time()) return work();
+  leftovers_.push_back(std::move(work));
+}
+
+void IoThread::serve_leftovers() {
+  if (leftovers_.empty()) return;
+  begin_slice(std::chrono::milliseconds(1));
+  do {
+    std::exchange(leftovers_.front(), nullptr)();
+    leftovers_.pop_front();
+  } while (!leftovers_.empty() && has_time());
+}
+
 void IoThread::serve_handshakes() {
   if (handshake_line_.empty() || now_ms_ < handshakes_due_ms_) return;
   refresh_now();
@@ -263,9 +277,10 @@ void IoThread::run() {
       serve(user_line_);
       serve(line_);
       serve_handshakes();
+      serve_leftovers();
     }
     end_turn();
-    if (!dirty_.empty() || has_line()) asio::post(context_, [] {});
+    if (!dirty_.empty() || has_line() || !leftovers_.empty()) asio::post(context_, [] {});
     released_.clear();
     arm_timer();
   }
@@ -282,6 +297,7 @@ void IoThread::run() {
     dropped.swap(inbox_);
   }
   dropped.clear();
+  leftovers_.clear();
   dirty_.clear();
   line_ = {};
   user_line_ = {};

@@ -9,6 +9,7 @@
 #include <boost/asio/io_context.hpp>
 #include <boost/asio/steady_timer.hpp>
 #include <chrono>
+#include <deque>
 #include <functional>
 #include <memory>
 #include <mutex>
@@ -98,7 +99,10 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   // never waits for long, however many others have much. Users have a line of their own, because a stranger may have
   // thousands of networks.
   void line_up(TurnMember& member);
-  // The same for a step of a TLS handshake. These have a line of their own, which rests after long steps.
+  // For the work of calls whose client has left. They have no connection to wait in line with, and thousands may be
+  // woken together. The work runs now if the slice has time left, and otherwise for a millisecond in each turn.
+  void run_when_free(Work work);
+  // The same as line_up() for a step of a TLS handshake. These have a line of their own, which rests after long steps.
   void line_up_handshake(TurnMember& member);
   // Abandons a member so that another one from `newcomer` can take its place. False: no member has to give way.
   // Another host that has more members than the newcomer's loses one in any case, if possible an idle one. Otherwise
@@ -124,6 +128,7 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   bool has_line() const { return !line_.empty() || !user_line_.empty(); }
   void serve(Line& line);
   void serve_handshakes();
+  void serve_leftovers();
   void line_up_the_ready();
   void end_turn();
   void arm_timer();
@@ -152,6 +157,7 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   Line line_;
   Line user_line_;
   Line handshake_line_;
+  std::deque<Work> leftovers_;                         // of run_when_free()
   int64_t handshakes_due_ms_ = 0;                      // the end of their rest
   std::vector<std::shared_ptr<TurnMember>> released_;  // until the turn ends: their functions may be on the stack
   std::vector<std::shared_ptr<TurnMember>> dirty_;
