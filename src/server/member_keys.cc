@@ -23,7 +23,11 @@ bool may_take_many_steps(const TxnRequest& request) {
     return std::any_of(ops.begin(), ops.end(),
                        [](const RequestOp& op) { return may_take_many_steps(op.request_range()); });
   };
-  return any(request.success()) || any(request.failure()) || store::has_nested(request);
+  // Compares are not limited by an answer's room, and each may read megabytes.
+  constexpr int kFewCostlyCompares = 4;
+  const auto is_costly = [](const Compare& one) { return !one.range_end().empty() || one.target() == Compare::VALUE; };
+  return any(request.success()) || any(request.failure()) || store::has_nested(request) ||
+         std::ranges::count_if(request.compare(), is_costly) > kFewCostlyCompares;
 }
 
 // A single value is copied however large it is, without a limit.

@@ -57,6 +57,21 @@ class CostlyRequests(OneMember):
                     connection.sendall(bytes([byte]))
                 self.assertIn(b" 200 ", connection.recv(100))
 
+    def test_the_ranges_of_a_write_have_a_limit_of_time_although_they_are_empty(self):
+        for first in range(0, 1360, 20):  # long common prefixes make large blocks, on both sides of the ranges
+            keys = ("am"[number % 2] + "x" * 65_000 + f"{number:04}" for number in range(first, first + 20))
+            self.member.call("/v3/kv/txn", {"success": [{"request_put": {"key": b64(key)}} for key in keys]}, timeout=60)
+        empty = {"request_range": {"key": b64("b"), "range_end": b64("c"), "sort_order": "DESCEND"}}
+        nested = {"request_txn": {"success": [empty] * 100}}
+        with contextlib.suppress(Refused):
+            self.member.call("/v3/kv/txn", {"success": [{"request_put": {"key": b64("k")}}] + [nested] * 150}, timeout=300)
+
+        def takes_writes():
+            with contextlib.suppress(Refused):
+                return self.member.put("k", "v", timeout=60)
+        until(takes_writes, seconds=300)
+        self.assertLess(self.cpu_seconds("kvd-apply"), 6)
+
     def hold_on_many_connections(self, count, data):
         most_files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
         resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
@@ -731,6 +746,18 @@ class DeniedWrites(WithUsers):
             self.assertIn("only root may write a key of more than 64 KiB", self.call_as(guest, "/v3/kv/" + method, body))
         self.assertIn("header", self.call_as(root, "/v3/kv/put", long))
         self.assertEqual(self.call_as(guest, "/v3/kv/deleterange", long)["deleted"], "1")
+
+    def test_only_root_nests_very_many_ranges(self):
+        root, guest = self.log_in()
+        self.give_guest_the_keys_of_k(root)
+        keys = {"key": b64("k1"), "range_end": b64("k2")}
+        deletion = {"request_delete_range": keys}
+        for inner in {"success": [deletion] * 16}, {"compare": [keys] * 16}:
+            most = {"success": [deletion] + [{"request_txn": inner}] * 16}
+            self.assertIn("header", self.call_as(guest, "/v3/kv/txn", most))
+            more = {"success": [deletion] + [{"request_txn": inner}] * 17}
+            self.assertIn("only root may compare or delete more than 256 ranges", self.call_as(guest, "/v3/kv/txn", more))
+            self.assertIn("header", self.call_as(root, "/v3/kv/txn", more))
 
     def test_they_reach_no_log_and_raise_no_alarm(self):
         root, guest = self.log_in()

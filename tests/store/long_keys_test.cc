@@ -1,5 +1,6 @@
 // Tests that long keys don't stay in memory: in RocksDB beyond its cache, or as the bounds of counted blocks.
 #include <gtest/gtest.h>
+#include <rocksdb/perf_context.h>
 
 #include "base/random.h"
 #include "store/files/database.h"
@@ -64,6 +65,22 @@ TEST_P(LongKeys, Are_counted_with_short_bounds) {
   for (chunks.first(); chunks.valid(); chunks.next()) bytes += chunks.value().size();
   EXPECT_GT(bytes, 0u);
   EXPECT_LT(bytes, 2000u);
+}
+
+TEST(LongKeysInBlocks, A_get_of_a_short_neighbour_reads_little) {
+  TempDir directory;
+  StoreOptions options;
+  options.path = directory.path() + "/state";
+  const auto database = Database::open(options).value();
+  rocksdb::WriteBatch batch;
+  batch.Put(database->head(), "a", "");
+  for (int i = 0; i < 600; ++i) batch.Put(database->head(), "b" + std::string(65'000, 'x') + std::to_string(i), "");
+  ASSERT_TRUE(database->write(&batch).ok());
+  ASSERT_TRUE(database->flush().ok());
+  const uint64_t before = rocksdb::get_perf_context()->block_read_byte;
+  rocksdb::PinnableSlice value;
+  ASSERT_TRUE(database->get(database->head(), "a", &value).ok());
+  EXPECT_LT(rocksdb::get_perf_context()->block_read_byte - before, 300'000u);
 }
 
 INSTANTIATE_TEST_SUITE_P(Shared, LongKeys, testing::Values(1, 2, 50, 3000));

@@ -67,6 +67,23 @@ size_t copies_of(const pb::TxnRequest& txn) {
 // RocksDB keeps the first and the last key of each table in memory, outside every cache and budget.
 constexpr size_t kMaxUserKeyBytes = 64 << 10;
 
+// Every member reads these ranges to the end, while all other writes wait. An empty one can take milliseconds, beside
+// the large blocks of long keys.
+constexpr size_t kMaxUserNestedRanges = 256;
+
+// The ranges that are compared or deleted, in both branches.
+size_t nested_ranges_of(const pb::TxnRequest& txn, bool is_nested = false) {
+  size_t ranges = 0;
+  for (const pb::Compare& compare : txn.compare()) ranges += is_nested && !compare.range_end().empty();
+  for (const auto* ops : {&txn.success(), &txn.failure()}) {
+    for (const pb::RequestOp& op : *ops) {
+      if (op.has_request_txn()) ranges += nested_ranges_of(op.request_txn(), true);
+      ranges += is_nested && !op.request_delete_range().range_end().empty();
+    }
+  }
+  return ranges;
+}
+
 size_t longest_key_of(const pb::TxnRequest& txn) {
   size_t longest = 0;
   for (const auto* ops : {&txn.success(), &txn.failure()}) {
@@ -425,8 +442,14 @@ Status permit_in_advance(const Command& command, const store::AuthState& state, 
   const CommandRow* const row = row_of(command);
   if (row == nullptr || !state.enabled()) return {};
   KV_RETURN_IF_ERROR(permit_caller(*row, command, state, who, EmptyLeases()));
-  if (longest_key(command) <= kMaxUserKeyBytes || state.permit_root(who).ok()) return {};
-  return {Code::kInvalidArgument, errors::too_large().text() + ": only root may write a key of more than 64 KiB"};
+  const auto only_root = [&](const std::string& what) {
+    if (state.permit_root(who).ok()) return Status();
+    return Status(Code::kInvalidArgument, errors::too_large().text() + ": only root may " + what);
+  };
+  if (longest_key(command) > kMaxUserKeyBytes) return only_root("write a key of more than 64 KiB");
+  if (command.has_txn() && nested_ranges_of(command.txn()) > kMaxUserNestedRanges)
+    return only_root("compare or delete more than 256 ranges in nested transactions");
+  return {};
 }
 
 size_t space_cost(const Command& command) {

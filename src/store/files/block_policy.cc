@@ -5,6 +5,7 @@
 
 #include <algorithm>
 #include <string>
+#include <utility>
 
 namespace kv::store {
 namespace {
@@ -18,15 +19,19 @@ class SeparatorPolicy final : public rocksdb::FlushBlockPolicy {
   SeparatorPolicy(const rocksdb::BlockBasedTableOptions& options, const rocksdb::BlockBuilder& block)
       : block_(block),
         usual_(by_size(options.block_size, options.block_size_deviation)),
+        usual_block_bytes_(options.block_size),
         short_key_bytes_(options.block_size / kBlockPerSeparator) {}
 
   // True when the block ends before this entry.
   bool Update(const rocksdb::Slice& key, const rocksdb::Slice& value) override {
     const rocksdb::Slice row(key.data(), key.size() - kKeyTrailerBytes);
-    bool ends = usual_->Update(key, value);
+    const bool is_first = std::exchange(is_empty_, false);
+    const bool is_long = !is_first && row.size() > usual_block_bytes_;
+    bool ends = is_long || usual_->Update(key, value);
     if (ends && !previous_.empty()) {
       rocksdb::BytewiseComparator()->FindShortestSeparator(&previous_, row);
-      ends = by_size(std::min(previous_.size() * kBlockPerSeparator, kLargestBlock), 0)->Update(key, value);
+      const size_t least_bytes = std::min(previous_.size() * kBlockPerSeparator, kLargestBlock);
+      ends = (is_long && least_bytes <= row.size()) || by_size(least_bytes, 0)->Update(key, value);
     }
     previous_.assign(row.data(), row.size() > short_key_bytes_ ? row.size() : 0);
     return ends;
@@ -41,7 +46,9 @@ class SeparatorPolicy final : public rocksdb::FlushBlockPolicy {
 
   const rocksdb::BlockBuilder& block_;
   const std::unique_ptr<rocksdb::FlushBlockPolicy> usual_;
+  const size_t usual_block_bytes_;
   const size_t short_key_bytes_;
+  bool is_empty_ = true;
   std::string previous_;  // empty if that key was short: a separator is never longer than the key before it
 };
 

@@ -3,6 +3,8 @@
 // The index has an entry for each block: the shortest key that separates it from the next. Between keys with a long
 // common prefix, that entry is as long as a block of the usual size, and the index would be as large as the table.
 // Such a block grows until the entry is a small part of it, or until two keys differ early.
+//
+// A very long key begins a new block if that entry is short. Otherwise a get of the key before it could read megabytes.
 #pragma once
 
 #include <rocksdb/flush_block_policy.h>

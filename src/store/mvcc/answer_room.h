@@ -6,9 +6,11 @@
 #pragma once
 
 #include <algorithm>
+#include <chrono>
 #include <cstddef>
 #include <cstdint>
 #include <functional>
+#include <optional>
 #include <utility>
 
 #include "base/status.h"
@@ -33,6 +35,7 @@ class AnswerRoom {
   static AnswerRoom brief() {
     AnswerRoom room(256 << 10);
     room.looks_left_ = 256;
+    room.is_brief_ = true;
     return room;
   }
   // The answer may take some seconds at most.
@@ -50,6 +53,20 @@ class AnswerRoom {
     if (looks_unasked_ >= kLooksBetweenQuestions && wanted_) {
       looks_unasked_ = 0;
       if (!wanted_()) full_ = true;
+    }
+    return !full_;
+  }
+
+  // Counts one of the reads of a transaction. Even one that finds nothing can take milliseconds, beside the large
+  // blocks of long keys. False when there is no room left.
+  bool begin_read() {
+    if (++reads_ <= kReadsUnasked || full_) return !full_;
+    if (is_brief_) {
+      const auto now = std::chrono::steady_clock::now();
+      if (!brief_until_) brief_until_ = now + kBriefReads;
+      full_ = now > *brief_until_;
+    } else if (wanted_ && reads_ % kReadsBetweenQuestions == 0) {
+      full_ = !wanted_();
     }
     return !full_;
   }
@@ -81,10 +98,17 @@ class AnswerRoom {
   static constexpr size_t kMaxCommandLooks = 4 << 20;  // some seconds
   static constexpr size_t kBytesPerLook = 1024;        // reading them takes about as long as the step to the next key
 
+  static constexpr size_t kReadsUnasked = 2;
+  static constexpr size_t kReadsBetweenQuestions = 16;
+  static constexpr std::chrono::milliseconds kBriefReads{2};
+
   size_t max_bytes_ = SIZE_MAX;
   size_t used_ = 0;
   size_t looks_left_ = SIZE_MAX;
   size_t looks_unasked_ = 0;
+  size_t reads_ = 0;
+  bool is_brief_ = false;
+  std::optional<std::chrono::steady_clock::time_point> brief_until_;
   bool full_ = false;
   std::function<bool()> wanted_;
 };

@@ -144,7 +144,7 @@ Status run_ops(TxnState& state, const TxnRequest& request, Path::const_iterator&
     switch (op.request_case()) {
       case RequestOp::kRequestRange:
         state.count_range();
-        if (state.room().full()) break;
+        if (!state.room().begin_read()) break;
         KV_RETURN_IF_ERROR(answer_range(state.answer_view(), state.current_revision(), state.compact_revision(),
                                         op.request_range(), state.room(), answer->mutable_response_range()));
         break;
