@@ -168,6 +168,7 @@ Status LocalMember::open() {
   store::WatchHubOptions watch_options;
   watch_options.chunk_bytes = options_.watch_chunk_bytes;
   watch_options.progress_interval_ms = options_.watch_progress_interval_ms;
+  watch_options.lookup_time_max = std::chrono::milliseconds(50);
   watch_options.seed = random_number();
   watch_parts_.hub = std::make_shared<store::WatchHubThread>(store_->changes(), watch_options, Clock::system());
   watch_parts_.cluster_id = cluster_id_;

@@ -562,6 +562,59 @@ TEST_F(SmallRing, Watches_of_a_future_that_the_ring_has_lost_begin_at_their_revi
   EXPECT_EQ(told(o).size(), 3u);
 }
 
+TEST_F(WatchHubTest, Slow_lookups_of_predecessors_delay_no_other_and_cut_no_revision) {
+  options_.lookup_time_max = std::chrono::nanoseconds(1);  // one lookup a step
+  for (const char* key : {"a", "b", "c", "d"}) store_.put(key, key);
+  Open slow = open(), equal = open(), in_parts = open(), other = open();
+  hub().create(slow.stream, {.key = "a", .range_end = "e", .prev_kv = true});
+  hub().create(equal.stream, {.key = "a", .range_end = "e", .prev_kv = true});
+  hub().create(in_parts.stream, {.key = "a", .range_end = "e", .prev_kv = true, .fragment = true});
+  hub().create(other.stream, {.key = "x"});
+  for (Open* const one : {&slow, &equal, &in_parts, &other}) (void)told(*one);
+  store_.put("a0", "new");
+  store_.del("a", "e");
+  store_.put("x", "1");
+  ASSERT_TRUE(hub().step(now_ms_));
+  EXPECT_EQ(other.sink->replies.size(), 1u);
+  const Told whole = {"0: put a0=new@6",
+                      "0: delete a@7 was a delete a0@7 was new delete b@7 was b delete c@7 was c delete d@7 was d"};
+  EXPECT_EQ(told(slow), whole);
+  EXPECT_EQ(told(equal), whole);
+  const Told parts = told(in_parts);
+  ASSERT_GT(parts.size(), 2u);
+  EXPECT_EQ(parts[1], "0: delete a0@7 was new ...");
+}
+
+TEST(WatchHubThreadTest, Requests_get_as_much_time_as_long_steps) {
+  using std::chrono::milliseconds;
+  struct SlowSink final : WatchSink {
+    std::string refuse(const WatchSpec&) override { return {}; }
+    void created(int64_t, int64_t, std::string_view) override {}
+    void canceled(int64_t, int64_t, int64_t, std::string_view) override {}
+    void events(int64_t, int64_t, const WatchSlice&, bool, bool) override {
+      std::this_thread::sleep_for(milliseconds(500));
+      ++steps;
+    }
+    void progress(int64_t, int64_t) override {}
+    void failed(const Status&) override {}
+    void held(size_t) override {}
+    size_t queued_bytes() const override { return 0; }
+    void call_when_drained(size_t) override {}
+    int steps = 0;
+  };
+  TempStore store{StoreOptions()};
+  for (int i = 0; i < 30; ++i) store.put("a", "v");
+  const auto sink = std::make_shared<SlowSink>();
+  WatchHubOptions one_change_a_step;
+  one_change_a_step.chunk_changes = 1;
+  std::promise<int> steps;
+  WatchHubThread hub(store->changes(), one_change_a_step, Clock::system());
+  ASSERT_TRUE(hub.post([sink](WatchHub& h) { h.create(h.open(sink, 0), {.key = "a", .start_revision = 1}); }));
+  for (int i = 0; i < 20; ++i) ASSERT_TRUE(hub.post([](WatchHub&) { std::this_thread::sleep_for(milliseconds(10)); }));
+  ASSERT_TRUE(hub.post([&](WatchHub&) { steps.set_value(sink->steps); }));
+  EXPECT_LT(steps.get_future().get(), 15);
+}
+
 TEST(WatchHubThreadTest, Is_woken_by_commits_and_ends_its_streams) {
   TempStore store{StoreOptions()};
   struct Sink final : WatchSink {

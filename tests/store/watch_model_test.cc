@@ -247,6 +247,7 @@ TEST_P(WatchModelTest, Everybody_gets_what_the_model_says) {
   options.chunk_changes = 5 + random().below(200);
   options.riders_max = 1 + random().below(20);
   options.copies_max = random().below(2) == 0 ? random().below(3000) : 16 << 20;
+  options.lookup_time_max = std::chrono::nanoseconds(GetParam() % 2);  // 1: one lookup a step
   options.progress_interval_ms = 200;
   options.seed = GetParam();
   std::atomic<uint64_t> rights{0};

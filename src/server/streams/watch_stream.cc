@@ -338,9 +338,10 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
     own = header_field(revision);
     put_number(&own, 2, static_cast<uint64_t>(watch_id));
     put_number(&own, 7, more ? 1 : 0);
-    // A small part of a large buffer is copied. Otherwise it would keep the whole buffer until the client reads.
+    // The budget counts only the slice, but sharing it keeps all events and their index until the client reads.
+    constexpr size_t kSlackBytes = 512;
     const std::string_view events = slice.bytes();
-    if (slice.empty() || events.size() < slice.all->bytes.size() / 4) {
+    if (slice.empty() || slice.all->memory_bytes() > events.size() + events.size() / 2 + kSlackBytes) {
       own += events;
       sink_->write_encoded(own, nullptr, {});
     } else {

@@ -39,6 +39,7 @@ void WatchHub::deliver_up_to(int64_t upto) {
   cursor_ = upto;
   if (synced_ == 0) return;
   Predecessors predecessors(source_);
+  lookup_time_ = {};
   Status status;
   int64_t revision = 0;
   const Result<bool> recent = source_.read_recent(from, upto, [&](const Change& change) {
@@ -91,15 +92,18 @@ Status WatchHub::match(const FilteredWatchIndex<Group>& index, const Change& cha
 }
 
 Status WatchHub::add_event(Group& group, const Change& change, Predecessors& predecessors) {
+  // The group whose turn it is in history gets everything that it needs, whatever the size.
+  const bool must_have = turn_of_ != nullptr && &group == turn_of_->group;
   std::string* event = &event_;
   if (group.spec.prev_kv && !change.record.prev.none()) {
     event = &event_with_prev_;
-    if (event->empty()) {
+    if (event->empty() && (must_have || !lookups_are_late())) {
       Record prev;
-      const Result<bool> found = predecessors.find(change, &prev);
+      const Result<bool> found = find_predecessor(change, predecessors, &prev);
       if (!found.ok()) return found.status();
       append_watch_event(change, *found ? &prev : nullptr, event);
     }
+    if (must_have) leader_is_late_ = lookups_are_late();
   } else if (event->empty()) {
     append_watch_event(change, nullptr, event);
   }
@@ -108,10 +112,8 @@ Status WatchHub::add_event(Group& group, const Change& change, Predecessors& pre
     touched_.push_back(&group);
   }
   WatchEvents& pending = *group.pending;
-  // The group whose turn it is in history gets everything that it needs, whatever the size.
-  const bool must_have = turn_of_ != nullptr && &group == turn_of_->group;
   const bool is_guest = group.riding && !group.of_leaders_caller;
-  if ((!must_have && pending_bytes_ + event->size() > options_.copies_max) ||
+  if (event->empty() || (!must_have && pending_bytes_ + event->size() > options_.copies_max) ||
       (is_guest && guest_bytes_ + event->size() > options_.chunk_bytes)) {
     group.overflowed = true;
     // Records at least where its watchers must read on.
@@ -134,6 +136,14 @@ Status WatchHub::add_event(Group& group, const Change& change, Predecessors& pre
   // Parts are only for reading history, where they can be read one by one.
   group.overflowed = !must_have && !group.riding && group.spec.fragment && pending.bytes.size() > options_.chunk_bytes;
   return {};
+}
+
+Result<bool> WatchHub::find_predecessor(const Change& change, Predecessors& predecessors, Record* prev) {
+  if (options_.lookup_time_max.count() == 0) return predecessors.find(change, prev);
+  const auto began = std::chrono::steady_clock::now();
+  Result<bool> found = predecessors.find(change, prev);
+  lookup_time_ += std::chrono::steady_clock::now() - began;
+  return found;
 }
 
 void WatchHub::flush() {
@@ -182,6 +192,7 @@ void WatchHub::send(Watcher& watcher, int64_t revision, const WatchSlice& slice,
 struct WatchHub::Chunk {
   Rev end;                    // what follows begins here
   bool mid_revision = false;  // ... within a revision
+  bool is_paused = false;     // ... and the leader takes only whole ones
 };
 
 WatchHub::Watcher& WatchHub::Lane::next_turn() {
@@ -213,7 +224,9 @@ void WatchHub::catch_up() {
   turn_of_ = &leader;
   const Status status = read_chunk(riders, &chunk);
   std::vector<Watcher*> too_late;
-  if (status.ok()) {
+  if (status.ok() && chunk.is_paused) {
+    pause(leader, chunk.end);
+  } else if (status.ok()) {
     // A compaction may have removed some of it while it was read.
     for (Watcher* const rider : riders) {
       if (!rider->group->overflowed) {
@@ -247,6 +260,19 @@ void WatchHub::catch_up() {
   if (!stream.parked.empty() || !stream.held.empty()) take_up(stream);
 }
 
+// The leader stays the first of its caller. What is kept is not in the budget, so only one may keep much.
+void WatchHub::pause(Watcher& leader, Rev next) {
+  constexpr size_t kMostPaused = 16;
+  const auto is_much = [this](const WatchEvents& events) { return events.memory_bytes() > options_.chunk_bytes; };
+  const bool has_room =
+      is_much(*leader.group->pending)
+          ? std::ranges::none_of(paused_, [&](const auto& one) { return is_much(*one.second.events); })
+          : paused_.size() < kMostPaused;
+  if (has_room) return (void)paused_.emplace(&leader, Paused{leader.group->pending, next});
+  detach(leader);
+  unsync(leader, leader.place);
+}
+
 bool WatchHub::compacted(const Watcher& watcher) const { return watcher.place.main < source_.compact_revision(); }
 
 void WatchHub::cancel_compacted(Watcher& watcher) {
@@ -261,14 +287,17 @@ void WatchHub::cancel_compacted(Watcher& watcher) {
 }
 
 // The watchers that read on from a place at or after the leader's. A watcher that takes revisions in parts reads alone,
-// because the parts are cut to its needs.
+// because the parts are cut to its needs. One that has paused takes only its own group along.
 std::vector<WatchHub::Watcher*> WatchHub::riders_of(Watcher& leader) {
   std::vector<Watcher*> riders{&leader};
   if (leader.group->spec.fragment) return riders;
+  const bool resumes = paused_.contains(&leader);
   const auto& places = lanes_[lane_].places;
   for (auto it = places.lower_bound({leader.place, 0}); it != places.end() && riders.size() < options_.riders_max;
        ++it) {
-    if (it->second != &leader && !it->second->group->spec.fragment) riders.push_back(it->second);
+    const Group* const group = it->second->group;
+    if (it->second != &leader && (resumes ? group == leader.group : !group->spec.fragment))
+      riders.push_back(it->second);
   }
   return riders;
 }
@@ -290,16 +319,33 @@ Status WatchHub::read_chunk(const std::vector<Watcher*>& riders, Chunk* chunk) {
   auto joining = groups.begin();  // a group joins the index when its place is reached
   chunk->end = {cursor_ + 1, 0};
   Predecessors predecessors(source_);
+  lookup_time_ = {};
+  leader_is_late_ = false;
   guest_bytes_ = 0;
+  Rev from = leader.place;
+  if (auto paused = paused_.extract(&leader)) {
+    from = paused.mapped().next;
+    leader.group->pending = std::move(paused.mapped().events);
+    pending_bytes_ = leader.group->pending->bytes.size();
+    touched_.push_back(leader.group);
+  }
   size_t changes = 0;
   int64_t revision = 0;
   Status status;
-  const Status read = source_.read(leader.place, cursor_, [&](const Change& change) {
+  const Status read = source_.read(from, cursor_, [&](const Change& change) {
     const auto& own = leader.group->pending;
     const bool has_many = converts && own && own->events.size() >= options_.converted_events_max;
     const bool enough =
         pending_bytes_ - guest_bytes_ >= options_.chunk_bytes || changes >= options_.chunk_changes || has_many;
     const bool border = change.record.mod.main != revision;
+    if (leader_is_late_) {
+      // Whole revisions are sent, and the rest is read again.
+      const Rev begin{change.record.mod.main, 0};
+      chunk->end = border || (!in_parts && begin > leader.place) ? begin : change.record.mod;
+      chunk->mid_revision = !border && in_parts;
+      chunk->is_paused = !border && !in_parts && begin <= leader.place;
+      return false;
+    }
     if (enough && changes > 0 && (border || (in_parts && (pending_bytes_ >= options_.chunk_bytes || has_many)))) {
       chunk->end = border ? Rev{change.record.mod.main, 0} : change.record.mod;
       chunk->mid_revision = !border;
@@ -324,10 +370,12 @@ void WatchHub::hand_out(Watcher& rider, const Chunk& chunk) {
   if (rider.group->pending) {
     slice.all = rider.group->pending;
     const auto& events = slice.all->events;
-    slice.last = events.size();
-    slice.first = static_cast<size_t>(
-        std::partition_point(events.begin(), events.end(), [&](const auto& e) { return e.rev < rider.place; }) -
-        events.begin());
+    const auto count_before = [&events](Rev rev) {
+      return static_cast<size_t>(std::ranges::partition_point(events, [rev](const auto& e) { return e.rev < rev; }) -
+                                 events.begin());
+    };
+    slice.first = count_before(rider.place);
+    slice.last = count_before(chunk.end);
   }
   const bool ends_parts = rider.mid_revision && !chunk.mid_revision;
   if (!slice.empty() || ends_parts) {

@@ -22,6 +22,7 @@ struct WatchEvents {
   std::vector<Event> events;
 
   size_t begin_of(size_t i) const { return i == 0 ? 0 : events[i - 1].end; }
+  size_t memory_bytes() const { return bytes.size() + events.size() * sizeof(Event); }
 };
 
 // Events [first, last) of a set that may be shared.

@@ -313,6 +313,7 @@ void WatchHub::detach(Watcher& watcher) {
     }
     case Watcher::State::kWaiting: waiting_.erase(watcher.due); break;
     case Watcher::State::kReady: {
+      paused_.erase(&watcher);
       Lane& lane = lanes_[watcher.overflowed];
       const auto turns = lane.turns.find(watcher.caller);
       turns->second.watchers.erase(watcher.turn);

@@ -28,6 +28,7 @@
 #include <absl/strings/string_view.h>
 
 #include <atomic>
+#include <chrono>
 #include <cstdint>
 #include <list>
 #include <map>
@@ -118,6 +119,9 @@ struct WatchHubOptions {
   size_t converted_events_max = 8 << 10;  // in one response, unless a revision has more; twice that needs room
   size_t chunk_changes = 64 << 10;        // read from history in one step
   size_t riders_max = 4096;               // watchers that share one step
+  // For finding the predecessors of changes (prev_kv) in one step. Each may be beside megabytes that must be
+  // decompressed. 0: no limit, and the hub reads no clock.
+  std::chrono::nanoseconds lookup_time_max{0};
   int64_t progress_interval_ms = 600'000;
   uint64_t seed = 1;  // spreads the progress notifications of many streams
 };
@@ -198,6 +202,12 @@ class WatchHub {
     // Call it only when there is a watcher.
     Watcher& next_turn();
   };
+  // What a watcher's turn has read of one revision, when it ran out of time for lookups. Its next turn goes on there.
+  // The watcher's place stays before that revision, so this may be dropped at any time.
+  struct Paused {
+    std::shared_ptr<WatchEvents> events;
+    Rev next;
+  };
 
   // ---- requests (watch_hub.cc) ----
   template <typename Request>
@@ -228,7 +238,10 @@ class WatchHub {
   // Adds the change to the groups that want it, and lists those that overflow in overflowed_.
   Status match(const FilteredWatchIndex<Group>& index, const Change& change, Predecessors& predecessors);
   Status add_event(Group& group, const Change& change, Predecessors& predecessors);
+  Result<bool> find_predecessor(const Change& change, Predecessors& predecessors, Record* prev);
+  bool lookups_are_late() const { return lookup_time_ > options_.lookup_time_max; }
   void catch_up();
+  void pause(Watcher& leader, Rev next);
   std::vector<Watcher*> riders_of(Watcher& leader);
   Status read_chunk(const std::vector<Watcher*>& riders, Chunk* chunk);
   void hand_out(Watcher& rider, const Chunk& chunk);
@@ -266,10 +279,13 @@ class WatchHub {
   std::vector<Group*> touched_;
   size_t pending_bytes_ = 0;
   size_t guest_bytes_ = 0;  // of them, for riders of other callers only. They must not cut the leader's chunk short
-  std::vector<Group*> overflowed_;    // by the current change; they must leave the index before the next
-  size_t converted_bytes_ = 0;        // in this step
-  const Watcher* turn_of_ = nullptr;  // while history is read: whose turn it is
-  bool turn_has_no_room_ = false;     // ... and whether its stream has refused the response
+  std::vector<Group*> overflowed_;           // by the current change; they must leave the index before the next
+  size_t converted_bytes_ = 0;               // in this step
+  const Watcher* turn_of_ = nullptr;         // while history is read: whose turn it is
+  bool turn_has_no_room_ = false;            // ... and whether its stream has refused the response
+  std::chrono::nanoseconds lookup_time_{0};  // in the current read
+  bool leader_is_late_ = false;              // ... and whether the leader's own lookups have passed the limit
+  std::map<const Watcher*, Paused> paused_;
   // The current change as an event, without and with the key's predecessor; empty: not encoded yet.
   std::string event_, event_with_prev_;
 };

@@ -104,6 +104,7 @@ void WatchHubThread::run() {
   const LoopMetrics metrics;
   std::vector<Work> work;
   size_t done = 0;  // of it
+  double last_step_seconds = 0;
   while (true) {
     // From here on what is committed or posted is either seen below or stops sleep().
     state_.exchange(kIdle, std::memory_order_acq_rel);
@@ -113,10 +114,11 @@ void WatchHubThread::run() {
       if (stopped_) break;
       if (!resumes) work.swap(work_);
     }
-    // Events must not wait for a flood of requests.
-    constexpr double kServingSeconds = 0.01;
+    // Events must not wait for a flood of requests, nor these for a long step after every few of them.
+    constexpr double kLeastServingSeconds = 0.01;
+    const double serving_seconds = std::max(kLeastServingSeconds, last_step_seconds);
     const Stopwatch serving;
-    while (done < work.size() && serving.seconds() < kServingSeconds) std::exchange(work[done++], nullptr)(hub_);
+    while (done < work.size() && serving.seconds() < serving_seconds) std::exchange(work[done++], nullptr)(hub_);
     if (!work.empty()) metrics.requests.observe(serving.seconds());
     if (done == work.size()) {
       work.clear();
@@ -128,6 +130,7 @@ void WatchHubThread::run() {
     const bool progress_is_due = hub_.next_ms() <= now_ms;
     const uint64_t events_before = hub_.counts().events;
     const bool more = hub_.step(now_ms);
+    last_step_seconds = stepping.seconds();
     if (progress_is_due) metrics.progress.observe(stepping.seconds());
     if (const uint64_t events = hub_.counts().events - events_before) {
       metrics.events.observe(stepping.seconds());
