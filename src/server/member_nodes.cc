@@ -163,7 +163,9 @@ void LocalMember::add_ttls(CallPtr call, MemoryBudget* budget, NodeResponse&& re
   const bool is_short = response.ByteSizeLong() <= kShortAnswerBytes;
   if (leases.empty() && is_short) return done(Status(), std::move(response));
 
-  const size_t bytes = is_short ? 0 : response.SpaceUsedLong();
+  // Many empty files take ten times their encoded size. A single one is never refused.
+  const bool is_single = is_short && response.node().nodes().empty();
+  const size_t bytes = is_single ? 0 : response.SpaceUsedLong();
   const auto asking = std::make_shared<Asking>(budget);
   if (bytes > MemoryBudget::kLeastShare) asking->memory.stretch(3 * bytes);  // see make_long_answer()
   // A call that has changed something must be told so.
