@@ -36,9 +36,6 @@ using kv::Status;
 using kv::proxy::Proxy;
 
 constexpr int64_t kDrainMs = 300;
-// A value has about a megabyte at most, and calls wait in several lines.
-constexpr size_t kBudgetPerLongAnswer = 8 << 20;
-constexpr size_t kLeastLongAnswers = 8;
 
 struct ProxyFlags {
   std::string endpoints = "127.0.0.1:2379";
@@ -174,8 +171,7 @@ Result<Proxy::Options> proxy_options(const ProxyFlags& f) {
   options.advertise_client_url = f.advertise_client_url;
   options.key_prefix = f.name_space;
   if (f.memory_budget != 0) options.cache_bytes = std::min<size_t>(options.cache_bytes, f.memory_budget / 16);
-  const size_t budget = f.memory_budget != 0 ? f.memory_budget : kv::machine_memory() / 4;
-  options.long_answers_max = std::max(kLeastLongAnswers, budget / kBudgetPerLongAnswer);
+  options.budget_bytes = f.memory_budget != 0 ? f.memory_budget : kv::machine_memory() / 4;
   options.resolver_prefix = f.resolver_prefix;
   options.resolver_ttl_s = f.resolver_ttl;
   return options;

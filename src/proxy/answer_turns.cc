@@ -7,7 +7,9 @@
 #include <utility>
 
 #include "etcdserverpb/rpc.pb.h"
+#include "proxy/large_message.h"
 #include "server/call/caller_shares.h"
+#include "server/call/errors.h"
 
 namespace kv::proxy {
 namespace {
@@ -72,8 +74,8 @@ constexpr std::chrono::milliseconds kSharedTurnLasts{250};
 using Tick = std::chrono::duration<int64_t, std::ratio<1, 50>>;  // so that the timer seldom wakes
 
 void wait_for_turn(server::CallTurns& line, const CallContext& call, const std::stop_token& stop,
-                   std::function<void(Turn)> then) {
-  const server::CallTurns::TurnPtr turn = line.make(1);
+                   std::function<void(Turn)> then, size_t weight = 1) {
+  const server::CallTurns::TurnPtr turn = line.make(weight);
   const auto waiter = std::make_shared<Waiter>(turn, std::move(then));
   waiter->on_stop.emplace(stop, [weak = std::weak_ptr(waiter)] {
     if (const auto stopped = weak.lock()) stopped->end(false);
@@ -88,6 +90,47 @@ void Converter::run(const CallContext& call, const std::stop_token& stop, std::f
     if (!turn) return work();
     thread_.post([work, turn] { work(); });
   });
+}
+
+struct Intake::Wish {
+  CallPtr call;
+  size_t bytes;
+  std::stop_token stop;
+  Then then;
+  std::optional<std::chrono::steady_clock::time_point> refused_since{};
+};
+
+void Intake::wait(CallPtr call, size_t bytes, std::stop_token stop, Then then) {
+  line_up(std::make_shared<Wish>(std::move(call), bytes, std::move(stop), std::move(then)));
+}
+
+void Intake::line_up(std::shared_ptr<Wish> wish) {
+  wait_for_turn(
+      line_, *wish->call, wish->stop, [this, wish](Turn turn) { take_turn(wish, std::move(turn)); }, wish->bytes);
+}
+
+// A stream that finds no memory gives its turn up, since a shorter message may fit.
+void Intake::take_turn(std::shared_ptr<Wish> wish, Turn turn) {
+  using std::chrono::seconds;
+  constexpr seconds kModest{5}, kPatience{30};
+  constexpr std::chrono::milliseconds kBetweenTries{100};
+  if (!turn) return wish->then(server::errors::canceled());
+  const auto now = std::chrono::steady_clock::now();
+  const auto waited = now - wish->refused_since.value_or(now);
+  MemoryBudget* const budget = wish->call->memory;
+  // At first a long message leaves the last of the memory to shorter ones.
+  const bool yields = budget != nullptr && wish->bytes > MemoryBudget::kLeastShare && waited < kModest &&
+                      !budget->never_fits(wish->bytes) &&
+                      budget->used() + wish->bytes > budget->max() - budget->max() / 8;
+  auto room = std::make_shared<Room>(*wish->call);
+  const Status drawn = yields ? no_room_for_message() : draw_for_message(budget, room->memory, wish->bytes);
+  if (drawn.ok()) {
+    room->turn = std::move(turn);
+    return wish->then(std::move(room));
+  }
+  if (drawn != no_room_for_message() || waited > kPatience) return wish->then(drawn);
+  if (!wish->refused_since) wish->refused_since = now;
+  timer_.post_at(std::chrono::ceil<Tick>(now + kBetweenTries), [this, wish] { line_up(wish); });
 }
 
 AnswerTurns::Line::Line(size_t calls) : of_all(calls) {

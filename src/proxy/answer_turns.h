@@ -38,6 +38,31 @@ class Converter {
   client::Loop thread_;
 };
 
+// Decides when a stream may receive a long message whose size it knows (api/net/wire/announcement.h). Callers take
+// turns, and only a limited number of bytes is on its way.
+class Intake {
+ public:
+  explicit Intake(size_t bytes) : line_(bytes) {}
+
+  // The message's turn and memory. Destroy it before the Intake and the call.
+  struct Room {
+    explicit Room(const CallContext& call) : memory(call.memory, call.client) {}
+    Turn turn;
+    DrawnMemory memory;  // released first, so that the next turn finds it
+  };
+  using Then = std::function<void(Result<std::shared_ptr<Room>>)>;
+  // Calls `then` once, now or on another thread. An error must end the stream. Any thread.
+  void wait(CallPtr call, size_t bytes, std::stop_token stop, Then then);
+
+ private:
+  struct Wish;
+  void line_up(std::shared_ptr<Wish> wish);
+  void take_turn(std::shared_ptr<Wish> wish, Turn turn);
+
+  server::CallTurns line_;
+  client::Loop timer_{"kvd-proxy-room"};
+};
+
 // All methods: any thread.
 class AnswerTurns {
  public:
@@ -55,6 +80,8 @@ class AnswerTurns {
 
   // The line for this request of the method at `path`. Null: its answer is short, or it may wait for long.
   Line* line_of(std::string_view path, const google::protobuf::Message& request);
+
+  bool is_for_ranges(const Line* line) const { return line == &ranges_ || line == &serializable_ranges_; }
 
   // Calls `then` once, now or on another thread: with the turn, or with null when `stop` is requested first.
   void wait(Line& line, const CallPtr& call, const std::stop_token& stop, std::function<void(Turn)> then);

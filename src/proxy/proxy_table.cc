@@ -67,6 +67,10 @@ const Message& prototype(const google::protobuf::Descriptor* type) {
   return *MessageFactory::generated_factory()->GetPrototype(type);
 }
 
+// A value has about a megabyte at most, and calls wait in several lines.
+constexpr size_t kBudgetPerLongAnswer = 8 << 20;
+constexpr size_t kLeastLongAnswers = 8;
+
 // A longer answer is drawn from the budget, and is converted on a thread of its own.
 constexpr size_t kLongAnswerBytes = 16 << 10;
 // Beyond this it has yet another thread, and may be refused although it is a write's.
@@ -118,7 +122,8 @@ class ClusterProxy final : public Proxy {
         registration_(std::move(registration)),
         proxies_(std::move(proxies)),
         cache_({.bytes = options.cache_bytes}),
-        turns_(options.long_answers_max),
+        turns_(std::max(kLeastLongAnswers, options.budget_bytes / kBudgetPerLongAnswer)),
+        intake_(options.budget_bytes / 16),
         watches_(
             *client_, [this](const CallPtr& call, const auto& watch, auto then) { ask(call, watch, then); },
             [this](auto then) { probe_for_leader(then); }),
@@ -177,7 +182,7 @@ class ClusterProxy final : public Proxy {
         // Compressing an event for each of a stream's watches would hold up the thread that all joined watches share.
         if (path == "/etcdserverpb.Watch/Watch" && !has_user && !stream->compresses())
           return watches_.serve(std::move(stream));
-        open_tunnel(*upstream_, callers_, long_messages_, path, *response, std::move(stream));
+        open_tunnel(*upstream_, callers_, intake_, long_messages_, path, *response, std::move(stream));
       };
     }
     return row;
@@ -293,6 +298,7 @@ class ClusterProxy final : public Proxy {
                        answered = std::move(answered)](Result<client::Metadata> metadata) mutable {
       if (!metadata.ok()) return answered(metadata.status(), {}, nullptr);
       request.metadata = *std::move(metadata);
+      request.has_ranges = turns_.is_for_ranges(line);
       if (line == nullptr) return send(upstream, call->connection, std::move(request), nullptr, std::move(answered));
       turns_.wait(*line, call, stop,
                   [this, &upstream, connection = call->connection, request = std::move(request),
@@ -392,6 +398,7 @@ class ClusterProxy final : public Proxy {
   const std::unique_ptr<client::Resolver> proxies_;
   RangeCache cache_;
   AnswerTurns turns_;
+  Intake intake_;
   Callers callers_;
   SharedWatches watches_;
   api::CallTable table_{nullptr};
@@ -404,7 +411,7 @@ class ClusterProxy final : public Proxy {
 }  // namespace
 
 Result<std::unique_ptr<Proxy>> Proxy::create(const Options& options) {
-  auto upstream = Upstream::create(options.cluster);
+  auto upstream = Upstream::create(options.cluster, options.budget_bytes);
   if (!upstream.ok()) return upstream.status();
   auto client = Client::create(options.cluster);
   if (!client.ok()) return client.status();

@@ -23,8 +23,8 @@ class Proxy {
     // Clients see only the keys below it, and see them without it. Empty: all keys.
     std::string key_prefix{};
     size_t cache_bytes = 64 << 20;  // for the answers to serializable reads
-    // How many calls of each kind that may have long answers are under way at a time (answer_turns.h).
-    size_t long_answers_max = 256;
+    // Of the process. It sets how many calls with long answers are under way (answer_turns.h), and gRPC's quotas.
+    size_t budget_bytes = size_t{2} << 30;
   };
   // Connects to nothing yet, unless it registers itself. Errors as client::Client::create() and Registration::create().
   static Result<std::unique_ptr<Proxy>> create(const Options& options);

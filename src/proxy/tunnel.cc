@@ -9,6 +9,7 @@
 #include <stop_token>
 #include <utility>
 
+#include "api/net/wire/announcement.h"
 #include "client/connection/calls.h"
 #include "client/connection/loop.h"
 #include "client/connection/poller.h"
@@ -27,9 +28,10 @@ constexpr size_t kFreeRequestBytes = 4 << 10;  // keep-alives pass even when oth
 
 class Tunnel : public std::enable_shared_from_this<Tunnel> {
  public:
-  Tunnel(Upstream& upstream, Converter& converter, std::string path, const google::protobuf::Message& prototype,
-         std::shared_ptr<api::ServerStream> stream)
+  Tunnel(Upstream& upstream, Intake& intake, Converter& converter, std::string path,
+         const google::protobuf::Message& prototype, std::shared_ptr<api::ServerStream> stream)
       : upstream_(upstream),
+        intake_(intake),
         converter_(converter),
         path_(std::move(path)),
         prototype_(prototype),
@@ -56,6 +58,7 @@ class Tunnel : public std::enable_shared_from_this<Tunnel> {
   void introduced(const Result<client::Metadata>& metadata) {
     if (!metadata.ok()) return stream_->finish(metadata.status());
     client::put(context_, *metadata);
+    context_.AddMetadata(std::string(api::kAnnounceSizes), "1");
     if (!upstream_.loop().post([self = shared_from_this()] { self->connect(); }))
       stream_->finish({Code::kUnavailable, "etcdserver: server stopped"});
   }
@@ -148,10 +151,13 @@ class Tunnel : public std::enable_shared_from_this<Tunnel> {
 
   void pass_back() {
     answered_ = true;
+    if (response_.Length() == api::kAnnouncementBytes) {
+      if (const auto bytes = api::announced_bytes(to_string(response_))) return read_when_there_is_room(*bytes);
+    }
     if (stream_->sends_encoded() || response_.Length() <= kConvertAtOnceBytes) return write_and_read_on();
     // This thread also completes the calls of all clients. A message of a few kilobytes waits for free.
     const CallContext& call = *stream_->call();
-    const size_t bytes = response_.Length() - std::min(response_.Length(), kFreeResponseBytes);
+    const size_t bytes = room_ ? 0 : response_.Length() - std::min(response_.Length(), kFreeResponseBytes);
     const auto memory = std::make_shared<DrawnMemory>(call.memory, call.client);
     if (const Status room = draw_for_message(call.memory, *memory, bytes); !room.ok()) {
       stream_->finish(room);
@@ -163,23 +169,43 @@ class Tunnel : public std::enable_shared_from_this<Tunnel> {
     });
   }
 
+  void read_when_there_is_room(size_t bytes) {
+    response_.Clear();
+    room_.reset();
+    intake_.wait(stream_->call(), bytes, stop_.get_token(),
+                 [self = shared_from_this()](Result<std::shared_ptr<Intake::Room>> room) {
+                   if (!room.ok()) {
+                     self->stream_->finish(room.status());
+                     return self->give_up();
+                   }
+                   self->room_ = *std::move(room);
+                   self->read();
+                 });
+  }
+
   // The read then ends the stream.
   void give_up() {
     context_.TryCancel();
     response_.Clear();
+    room_.reset();
     read();
   }
 
   void write_and_read_on() {
-    const Status room = room_for_message(stream_->call()->memory, response_.Length(), !stream_->sends_encoded());
+    const bool converts = !stream_->sends_encoded();
+    const bool has_room = room_ && !converts;
+    if (room_ && converts) (void)room_->memory.resize(0);  // its copies are asked for in its place
+    const Status room = has_room ? Status() : room_for_message(stream_->call()->memory, response_.Length(), converts);
     if (!room.ok()) stream_->finish(room);
     if (!room.ok() || !stream_->write_encoded(prototype_, to_string(response_), nullptr, {})) context_.TryCancel();
     response_.Clear();
+    room_.reset();
     if (stream_->queued_bytes() <= kUnreadBytesMax) return read();
     stream_->on_drained(kUnreadBytesMax / 2, [self = shared_from_this()] { self->read(); });
   }
 
   void finish() {
+    room_.reset();
     {
       const std::lock_guard lock(mutex_);
       over_ = true;
@@ -207,6 +233,7 @@ class Tunnel : public std::enable_shared_from_this<Tunnel> {
   }
 
   Upstream& upstream_;
+  Intake& intake_;
   Converter& converter_;
   const std::string path_;
   const google::protobuf::Message& prototype_;
@@ -219,6 +246,7 @@ class Tunnel : public std::enable_shared_from_this<Tunnel> {
   std::shared_ptr<Tunnel> self_;  // while gRPC uses this object
   Done started_, wrote_, read_, finished_;
   grpc::ByteBuffer response_;
+  std::shared_ptr<Intake::Room> room_;  // for an announced message, until it is passed on
   grpc::Status status_;
   bool answered_ = false;
 
@@ -237,9 +265,9 @@ class Tunnel : public std::enable_shared_from_this<Tunnel> {
 
 }  // namespace
 
-void open_tunnel(Upstream& upstream, Callers& callers, Converter& converter, const std::string& path,
+void open_tunnel(Upstream& upstream, Callers& callers, Intake& intake, Converter& converter, const std::string& path,
                  const google::protobuf::Message& response_prototype, std::shared_ptr<api::ServerStream> stream) {
-  std::make_shared<Tunnel>(upstream, converter, path, response_prototype, std::move(stream))->open(callers);
+  std::make_shared<Tunnel>(upstream, intake, converter, path, response_prototype, std::move(stream))->open(callers);
 }
 
 }  // namespace kv::proxy

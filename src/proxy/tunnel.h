@@ -12,7 +12,7 @@ namespace kv::proxy {
 
 // `path` and `response_prototype` are those of the stream's row. The upstream and the converter must outlive the
 // stream.
-void open_tunnel(Upstream& upstream, Callers& callers, Converter& converter, const std::string& path,
+void open_tunnel(Upstream& upstream, Callers& callers, Intake& intake, Converter& converter, const std::string& path,
                  const google::protobuf::Message& response_prototype, std::shared_ptr<api::ServerStream> stream);
 
 }  // namespace kv::proxy

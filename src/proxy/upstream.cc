@@ -1,12 +1,14 @@
 #include "proxy/upstream.h"
 
 #include <grpcpp/generic/generic_stub.h>
+#include <grpcpp/resource_quota.h>
 
 #include <algorithm>
 #include <atomic>
 
 #include "client/connection/async_calls.h"
 #include "proxy/bytes.h"
+#include "proxy/large_message.h"
 #include "server/call/errors.h"
 
 namespace kv::proxy {
@@ -22,6 +24,19 @@ constexpr std::chrono::seconds kKeptAfterReset{2};
 // The bytes that streams keep at a member are known only there. A connection on which it has refused a call is avoided.
 constexpr std::chrono::minutes kAvoidedAfterRefusal{1};
 constexpr size_t kCallConnectionsMax = 128;  // of each kind: they have a thread each
+// gRPC may hold a window's worth for each stream, outside the budget.
+constexpr size_t kBudgetPerWindowByte = 32 << 10;
+
+bool exceeded_quota(const Status& status) {
+  return status.code() == Code::kResourceExhausted && status.text().find("Buffers full") != std::string::npos;
+}
+
+std::shared_ptr<const grpc::ResourceQuota> quota_of(size_t bytes) {
+  constexpr size_t kLeastBytes = 16 << 20;  // connections and calls take some without any message
+  const auto quota = std::make_shared<grpc::ResourceQuota>();
+  quota->Resize(std::max(bytes, kLeastBytes));
+  return quota;
+}
 
 }  // namespace
 
@@ -35,15 +50,17 @@ struct Upstream::Connection {
   bool has_room() const { return places_taken.load() < kPlaces && request_bytes.load() < kBytesPerConnection; }
 };
 
-Result<std::unique_ptr<Upstream>> Upstream::create(client::ClientOptions options) {
+Result<std::unique_ptr<Upstream>> Upstream::create(client::ClientOptions options, size_t budget_bytes) {
   options.async_calls_max = SIZE_MAX;  // the places are the limit
-  std::unique_ptr<Upstream> upstream(new Upstream(std::move(options)));
+  std::unique_ptr<Upstream> upstream(new Upstream(std::move(options), budget_bytes));
   if (const auto first = upstream->take_place(upstream->for_calls_); !first.ok()) return first.status();
   return upstream;
 }
 
-Upstream::Upstream(client::ClientOptions options)
+Upstream::Upstream(client::ClientOptions options, size_t budget_bytes)
     : options_(std::move(options)),
+      range_quota_(quota_of(budget_bytes / 3)),
+      stream_window_bytes_(std::clamp<size_t>(budget_bytes / kBudgetPerWindowByte, 16 << 10, 64 << 10)),
       poller_(std::make_shared<client::Poller>()),
       loop_(std::make_shared<client::Loop>("kvd-proxy")) {}
 
@@ -54,6 +71,7 @@ Upstream::~Upstream() {
     stopped_ = true;
     all = for_calls_;
     all.insert(all.end(), for_waiting_calls_.begin(), for_waiting_calls_.end());
+    all.insert(all.end(), for_ranges_.begin(), for_ranges_.end());
   }
   for (const auto& one : all) one->calls->under_way().close();
   loop_->stop();
@@ -71,7 +89,11 @@ Result<std::shared_ptr<Upstream::Connection>> Upstream::take_place(Connections& 
     const bool unary = &among != &for_streams_ && &among != &for_backups_;
     if (unary && among.size() == kCallConnectionsMax) return server::errors::too_many_requests();
     client::ClientOptions options = options_;
-    if (&among == &for_streams_) options.read_ahead = false;
+    if (&among == &for_streams_) {
+      options.read_ahead = false;
+      options.stream_window_bytes = stream_window_bytes_;
+    }
+    if (&among == &for_ranges_) options.shared_quota = range_quota_;
     auto calls = client::Calls::create(options);
     if (!calls.ok()) return calls.status();
     auto made = std::make_shared<Connection>();
@@ -92,7 +114,7 @@ void Upstream::leave(std::shared_ptr<void> place, const Status& status) {
     static_cast<Connection*>(place.get())->avoided_until = std::chrono::steady_clock::now() + kAvoidedAfterRefusal;
   // gRPC resets a call that is cancelled or late. Internal: the member has reset it.
   const Code code = status.code();
-  if (code == Code::kCanceled || code == Code::kDeadlineExceeded || code == Code::kInternal)
+  if (code == Code::kCanceled || code == Code::kDeadlineExceeded || code == Code::kInternal || exceeded_quota(status))
     loop_->post_at(std::chrono::steady_clock::now() + kKeptAfterReset, [place = std::move(place)] {});
 }
 
@@ -110,7 +132,8 @@ Result<Upstream::ForStream> Upstream::endpoint_for(std::string_view path, std::c
 }
 
 void Upstream::call(Request request, Answered answered) {
-  const auto place = take_place(request.waits ? for_waiting_calls_ : for_calls_, request.bytes.size());
+  Connections& among = request.waits ? for_waiting_calls_ : request.has_ranges ? for_ranges_ : for_calls_;
+  const auto place = take_place(among, request.bytes.size());
   if (!place.ok()) return answered(place.status(), {});
   struct Exchange {
     Request request;
@@ -138,7 +161,8 @@ void Upstream::call(Request request, Answered answered) {
                                                                        const std::shared_ptr<void>&) mutable {
         leave(std::move(place), status);
         const auto& room_for = exchange->request.room_for_answer;
-        const Status outcome = status.ok() && room_for ? room_for(exchange->response.Length()) : status;
+        Status outcome = status.ok() && room_for ? room_for(exchange->response.Length()) : status;
+        if (exceeded_quota(status)) outcome = {Code::kResourceExhausted, no_room_for_message().text()};
         std::string bytes = outcome.ok() ? to_string(exchange->response) : std::string();
         exchange->response.Clear();
         answered(outcome, std::move(bytes));

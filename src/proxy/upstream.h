@@ -4,6 +4,9 @@
 // The proxy's clients share its connections, so no client may make a member close one. A member does that when 1,000
 // calls are reset in a second. So a connection has far fewer places for calls, and a call that was reset keeps its
 // place a while longer. More connections are opened as needed.
+//
+// gRPC receives whole messages before the proxy can count them. So calls that read ranges have a quota in gRPC.
+// Beyond it gRPC cancels some of them, which it picks at random.
 #pragma once
 
 #include <google/protobuf/message.h>
@@ -31,8 +34,8 @@ namespace kv::proxy {
 
 class Upstream {
  public:
-  // Connects to nothing yet. Errors as client::Client::create().
-  static Result<std::unique_ptr<Upstream>> create(client::ClientOptions options);
+  // Connects to nothing yet. The quota and the windows depend on `budget_bytes`. Errors as client::Client::create().
+  static Result<std::unique_ptr<Upstream>> create(client::ClientOptions options, size_t budget_bytes);
   // All calls must be over, or are answered with Canceled.
   ~Upstream();
 
@@ -44,6 +47,7 @@ class Upstream {
     std::stop_token stop{};
     bool reads_only = false;  // may be sent again
     bool waits = false;       // perhaps for long: such calls have connections of their own
+    bool has_ranges = false;  // its answer may have any size: so have these
     // Asked before an answer of that many bytes is copied. An error takes the answer's place. May be null.
     std::function<Status(size_t bytes)> room_for_answer{};
   };
@@ -73,18 +77,21 @@ class Upstream {
   struct Connection;
   using Connections = std::vector<std::shared_ptr<Connection>>;
 
-  explicit Upstream(client::ClientOptions options);
+  Upstream(client::ClientOptions options, size_t budget_bytes);
   // A connection with a free place, and with room for a request of that size. The place is taken while the pointer or a
   // copy of it lives.
   Result<std::shared_ptr<Connection>> take_place(Connections& among, size_t request_bytes = 0);
 
   const client::ClientOptions options_;
+  const std::shared_ptr<const grpc::ResourceQuota> range_quota_;
+  const size_t stream_window_bytes_;
   const std::shared_ptr<client::Poller> poller_;
   const std::shared_ptr<client::Loop> loop_;
 
-  std::mutex mutex_;  // guards the next five
+  std::mutex mutex_;  // guards the next six
   Connections for_calls_{};
   Connections for_waiting_calls_{};
+  Connections for_ranges_{};
   Connections for_streams_{};
   Connections for_backups_{};
   bool stopped_ = false;

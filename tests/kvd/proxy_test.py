@@ -287,6 +287,34 @@ class Proxy(unittest.TestCase):
         self.assertLess(peak_mib(proxy), 160)
         self.assertGreater(reads[0](field(1, b"k"), timeout=60), 1_000_000)
 
+    def test_a_large_event_for_many_streams_is_received_bit_by_bit(self):
+        member = self.member("--memory-budget=4GiB")
+        proxy = self.proxy(member, "--memory-budget=128MiB")
+        options = [("grpc.use_local_subchannel_pool", 1)]
+        channels = [self.enterContext(grpc.insecure_channel(self.at, options)) for _ in range(10)]
+        watches = [channel.stream_stream("/etcdserverpb.Watch/Watch", response_deserializer=len) for channel in channels]
+        create = field(1, field(1, b"k"))
+        # A stream with a token is not shared.
+        streams = [watch(iter([create]), timeout=600, metadata=[("token", "t")]) for watch in watches for _ in range(30)]
+        for stream in streams:
+            next(stream)
+        with futures.ThreadPoolExecutor(len(streams)) as readers:
+            events = readers.map(next, streams)
+            member.put("k", "x" * 1_400_000, timeout=60)
+            self.assertGreater(min(events), 1_400_000)
+        self.assertLess(peak_mib(proxy), 160)
+
+    def test_a_huge_answer_is_not_received_whole(self):
+        member = self.member("--memory-budget=4GiB")
+        for number in range(4):
+            member.put(f"k{number}", "x" * 1_000_000)
+        proxy = self.proxy(member, "--memory-budget=128MiB")
+        txn = self.enterContext(grpc.insecure_channel(self.at)).unary_unary("/etcdserverpb.KV/Txn")
+        read = field(2, field(1, field(1, b"k") + field(2, b"l")))
+        self.assertEqual(txn.future(read * 100, timeout=300).code(), grpc.StatusCode.RESOURCE_EXHAUSTED)
+        self.assertLess(peak_mib(proxy), 200)
+        self.assertGreater(len(txn(read, timeout=300)), 4_000_000)
+
     def test_long_answers_of_one_connection_hold_up_no_other(self):
         member = self.member("--memory-budget=4GiB")
         for first in range(0, 5120, 128):

@@ -36,9 +36,15 @@ grpc::ChannelArguments channel_arguments(const ClientOptions& options) {
   // gRPC inflates an answer before it checks its size, so the limit would not hold. Servers of etcd's API compress only
   // for a client that does.
   args.SetInt(GRPC_ARG_ENABLE_PER_MESSAGE_DECOMPRESSION, 0);
-  if (!options.read_ahead) args.SetInt(GRPC_ARG_HTTP2_BDP_PROBE, 0);
-  if (options.connection_bytes_max != 0)
+  if (!options.read_ahead) {
+    args.SetInt(GRPC_ARG_HTTP2_BDP_PROBE, 0);
+    args.SetInt(GRPC_ARG_HTTP2_STREAM_LOOKAHEAD_BYTES, bytes(options.stream_window_bytes));
+  }
+  if (options.shared_quota) {
+    args.SetResourceQuota(*options.shared_quota);
+  } else if (options.connection_bytes_max != 0) {
     args.SetResourceQuota(grpc::ResourceQuota().Resize(options.connection_bytes_max));
+  }
   if (options.keepalive_time.count() > 0) {
     const milliseconds time = std::max(options.keepalive_time, kKeepaliveTimeMin);
     args.SetInt(GRPC_ARG_KEEPALIVE_TIME_MS, ms(time));
