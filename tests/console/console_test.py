@@ -441,9 +441,10 @@ class Console(unittest.TestCase):
             diffLines('a\\nb\\nc', 'a\\nc\\nd').map((line) => line.join('')).join(' '),
             prefixEnd('a/') + prefixEnd('a\\xff') + (prefixEnd('\\xff') === '\\0'),
             fromAddress(toAddress('/a b\\xff%2F')) === '/a b\\xff%2F', label('a\\xff'), label('a\\u00e2\\u0080\\u00ae'),
+            label('a'.repeat(65000)).length,
           ];
         })()"""), [None, "Line 3: this indentation fits no line above", "Line 2: “a” is given in line 1 already",
-                   "Line 1: this \" is not closed", "=a -b =c +d", "a0btrue", True, "a\\xff", "a\\u{202e}"])
+                   "Line 1: this \" is not closed", "=a -b =c +d", "a0btrue", True, "a\\xff", "a\\u{202e}", 1001])
 
 
 if not find_chromium():

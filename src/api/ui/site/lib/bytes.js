@@ -47,11 +47,17 @@ const escape = (character) => {
   return code < 0x100 ? `\\x${hex(code, 2)}` : `\\u{${hex(code, 4)}}`;
 };
 
-// For people, on one line: hidden characters and bytes that are not text are shown as escapes.
+// A browser takes seconds to lay out a long line of combining marks, or of letters in both directions.
+const kLabelHead = 800;
+const kLabelTail = 200;
+
+// For people, on one line: hidden characters and bytes that are not text are shown as escapes. A very long one loses
+// its middle.
 export function label(bytes) {
   const text = decode(bytes);
-  if (text === null) return bytes.replace(/[^\x20-\x7e]/g, escape);
-  return text.replace(hidden, escape);
+  const whole = text ?? bytes;
+  const cut = whole.length > kLabelHead + kLabelTail ? [whole.slice(0, kLabelHead), whole.slice(-kLabelTail)] : [whole];
+  return cut.map((part) => part.replace(text === null ? /[^\x20-\x7e]/g : hidden, escape)).join('…');
 }
 
 // The same for a text of several lines.

@@ -11,10 +11,12 @@ import { Editor } from '../parts/editor.js';
 import { historyView } from '../parts/history_view.js';
 import { valueView } from '../parts/value_view.js';
 
+const kMostSteps = 32; // of a path. The first one stands for all folders above it
+
 // The folders above a key or folder, as links, and its own name.
 export function path(key) {
   let base = '';
-  const steps = foldersAbove(key).map((folder) => {
+  const steps = foldersAbove(key).slice(-kMostSteps).map((folder) => {
     const step = h('a', { href: `#/folder/${toAddress(folder)}` }, label(folder.slice(base.length)));
     base = folder;
     return step;

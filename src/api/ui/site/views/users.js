@@ -61,7 +61,7 @@ function userList(all, allRoles, readOnly, change) {
   const addRole = ({ name, roles: has }) => {
     const free = allRoles.filter((role) => !has.includes(role.name));
     return h('select', { 'aria-label': `Give ${name} a role`, onchange: (event) => change(() => call('auth/user/grant', { user: name, role: event.target.value })) },
-      h('option', { value: '' }, 'add role…'), free.map((role) => h('option', null, role.name)));
+      h('option', { value: '' }, 'add role…'), free.map((role) => h('option', { value: role.name }, role.name)));
   };
   return h('section', null,
     h('header', null, h('h2', null, 'Users'), !readOnly && button('New user', () => change(add), { class: 'small' })),
