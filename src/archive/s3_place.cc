@@ -7,6 +7,8 @@
 #include <chrono>
 #include <cstdlib>
 #include <ctime>
+#include <map>
+#include <set>
 #include <thread>
 #include <utility>
 
@@ -81,6 +83,7 @@ class S3Place final : public Place {
 
   Result<std::vector<Stored>> list() override {
     std::vector<Stored> found;
+    std::set<std::string> seen;  // a backup that is listed twice must not count twice among those that are kept
     std::map<std::string, std::string> query = {{"list-type", "2"}, {"prefix", prefix_ + "kvd-"}};
     for (int page = 0;; ++page) {
       if (page == kMaxPages) return Status(Code::kResourceExhausted, place() + ": the listing does not end");
@@ -97,7 +100,8 @@ class S3Place final : public Place {
         const std::string key = first(entry, "Key");
         if (!key.starts_with(prefix_)) continue;
         const auto name = Name::parse(key.substr(prefix_.size()));
-        if (name) found.push_back({*name, std::strtoull(first(entry, "Size").c_str(), nullptr, 10)});
+        if (name && seen.insert(name->text()).second)
+          found.push_back({*name, std::strtoull(first(entry, "Size").c_str(), nullptr, 10)});
       }
       if (found.size() > kMaxNames) return Status(Code::kResourceExhausted, place() + ": the listing is too long");
       if (next.empty()) break;

@@ -216,12 +216,17 @@ size_t print_spans(const archive::Timeline& timeline, std::ostream& out) {
 // Leaves out the files that can't be restored, and returns their number.
 size_t drop_damaged(const Context& context, archive::Place& place, const std::string& folder,
                     std::vector<archive::Stored>* stored) {
+  const auto is_still_listed = [&place](const archive::Stored& one) {
+    const auto now = place.list();
+    return !now.ok() ||
+           std::ranges::any_of(*now, [&](const auto& other) { return other.name.text() == one.name.text(); });
+  };
   size_t damaged = 0;
   std::erase_if(*stored, [&](const archive::Stored& one) {
     const Status read =
         one.name.is_log() ? server::read_log_file(place, one).status() : verify_kept(context, place, folder, one);
     // The cluster may have removed an old file meanwhile.
-    if (read.ok() || read.code() == Code::kNotFound) return false;
+    if (read.ok() || (read.code() == Code::kNotFound && !is_still_listed(one))) return false;
     context.err << read.text() << '\n';
     ++damaged;
     return true;
