@@ -139,6 +139,7 @@ AuditLog::~AuditLog() {
   {
     const std::lock_guard lock(mutex_);
     stopping_ = true;
+    give_up_at_ = std::chrono::steady_clock::now() + std::chrono::seconds(5);
   }
   changed_.notify_all();
   if (thread_.joinable()) thread_.join();
@@ -248,6 +249,7 @@ void AuditLog::run() {
 
 void AuditLog::write_to_syslog(std::string_view lines) {
   while (!lines.empty()) {
+    if (std::chrono::steady_clock::now() > give_up_at_.load()) return lose(lines, ETIMEDOUT);
     const size_t length = lines.find('\n');
     if (const int error = syslog_.send(lines.substr(0, length))) return lose(lines, error);
     written_.add();

@@ -5,6 +5,7 @@
 // those of strangers beyond an allowance, or a stranger could fill the disk.
 #pragma once
 
+#include <atomic>
 #include <chrono>
 #include <condition_variable>
 #include <cstdint>
@@ -79,6 +80,8 @@ class AuditLog final : public Activity::Watcher {
   Allowance failed_logins_;
   Allowance denied_strangers_;
   bool stopping_ = false;
+  // A slow syslog must not hold up the end of the process. Read without the mutex.
+  std::atomic<std::chrono::steady_clock::time_point> give_up_at_{std::chrono::steady_clock::time_point::max()};
   std::string time_text_;
   std::chrono::steady_clock::time_point time_text_ends_;
   std::thread thread_;
