@@ -89,7 +89,7 @@ Status LocalMember::open() {
   if (!options_.log_dir.empty()) KV_RETURN_IF_ERROR(place_log(options_.data_dir, options_.log_dir));
   KV_RETURN_IF_ERROR(resume_after_takeover(options_.data_dir));
   // Asked again, because a read error looks like "no". With a new log, etcd's data would be ignored for good.
-  if (is_etcd_data(options_.data_dir))
+  if (may_be_etcd_data(options_.data_dir))
     return {Code::kUnavailable, "etcd's data in " + options_.data_dir + " could not be read: start again"};
   raft::LogStore::Options log_options;
   log_options.path = options_.data_dir + "/log";

@@ -156,6 +156,31 @@ class Manifest(WithMember):
         self.expect_refusal("the state is damaged")
         self.assertEqual(sorted(self.data.glob("state/*.sst")), tables)
 
+    def test_nor_does_damage_in_any_record_of_a_first_manifest(self):
+        self.member.flags += ["--snapshot-count=10", "--snapshot-catchup-entries=1"]
+        sound = self.directory / "sound"
+        for puts in 100, 1000, 10_000:  # until the log was cut, which takes a moment
+            for directory in self.data, sound:
+                shutil.rmtree(directory, ignore_errors=True)
+            self.start()
+            for number in range(puts):
+                self.member.put(f"k{number}", "v")
+            self.member.end(signal.SIGTERM)
+            shutil.copytree(self.data, sound)
+            shutil.rmtree(self.data / "state")
+            if not self.start():
+                break
+            self.member.end()
+        self.expect_refusal("the state is damaged")
+        shutil.copytree(sound / "state", self.data / "state")
+        for record in list(self.records())[:8]:
+            shutil.rmtree(self.data)
+            shutil.copytree(sound, self.data)
+            tables = sorted(self.data.glob("state/*.sst"))
+            self.lengthen(record)
+            self.expect_refusal("damaged")
+            self.assertEqual(sorted(self.data.glob("state/*.sst")), tables)
+
 
 @unittest.skipUnless(os.geteuid() == 0, "needs root, to work for another user")
 class Table(unittest.TestCase):

@@ -12,6 +12,7 @@
 #include <cstring>
 #include <filesystem>
 
+#include "base/log.h"
 #include "base/system/access.h"
 #include "raft/log/log_store.h"
 #include "server/apply/alarms.h"
@@ -164,6 +165,9 @@ Status ColdState::replay(const kvdpb::Bootstrap& bootstrap) {
     KV_RETURN_IF_ERROR(check_same_cluster(*state_, bootstrap));
     configuration = *found;
   }
+  // It may be all that is left, so it is read all the same.
+  if (raft::Index(state_->applied_index()) > log_->last_index())
+    log_warning("the log is older than the state: the member's last writes may be missing");
   const auto committed =
       known_commit(*log_, configuration, raft::Index(state_->applied_index()), raft::NodeId(member_id_));
   if (!committed.ok()) return committed.status();

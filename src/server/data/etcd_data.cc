@@ -42,6 +42,12 @@ bool is_there(const std::string& path) {
   return fs::exists(path, error);
 }
 
+// False also when the disk does not tell.
+bool is_missing(const std::string& path) {
+  std::error_code error;
+  return !fs::exists(path, error) && !error;
+}
+
 // What etcd's database says about the cluster.
 struct Cluster {
   std::vector<etcdserverpb::Member> members;
@@ -223,6 +229,11 @@ bool is_etcd_data(const std::string& data_dir) {
   if (!is_there(data_dir + "/member/snap/db") || has_log(data_dir)) return false;
   // A state without a log belongs to a kvd member that has lost its log, unless a takeover was interrupted.
   return !is_there(data_dir + "/state") || is_there(data_dir + "/converting");
+}
+
+bool may_be_etcd_data(const std::string& data_dir) {
+  if (is_missing(data_dir + "/member/snap/db") || has_log(data_dir)) return false;
+  return !is_there(data_dir + "/state") || !is_missing(data_dir + "/converting");
 }
 
 Status take_over_etcd_data(const std::string& data_dir, const std::string& wal_dir) {

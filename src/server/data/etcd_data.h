@@ -13,6 +13,8 @@ namespace kv::server {
 
 // Whether the directory has data of etcd, and none of kvd yet.
 bool is_etcd_data(const std::string& data_dir);
+// The same, but true also when an error of the disk leaves it open.
+bool may_be_etcd_data(const std::string& data_dir);
 
 // `wal_dir`: where etcd's flag of that name has put its log; empty: in the data directory. FailedPrecondition: etcd is
 // running on it. DataLoss, Unimplemented: see read_etcd_log() and try_etcd_entries(). ResourceExhausted: the disk is

@@ -50,8 +50,12 @@ Result<Index> known_commit(const raft::LogStore& log, Configuration configuratio
 Status check_log_continues_state(const raft::LogStore& log, const std::string& state_path) {
   if (log.first_index() <= raft::Index(1)) return {};
   const auto state = store::Store::inspect(state_path);
-  // Opening the state reports all other faults.
-  if (!state.ok() || raft::Index(state->applied_index) + 1 >= log.first_index()) return {};
+  // Opened for writing, a damaged state may pass for a new one, and its tables would be deleted.
+  if (!state.ok()) {
+    if (state.status().code() != Code::kDataLoss && state.status().code() != Code::kNotFound) return state.status();
+    return {Code::kDataLoss, state.status().text() + ": the state is damaged. " + kReplaceMember};
+  }
+  if (raft::Index(state->applied_index) + 1 >= log.first_index()) return {};
   return {Code::kDataLoss, "the state in " + state_path + " ends at index " + std::to_string(state->applied_index) +
                                ", but the log begins at " + to_string(log.first_index()) + ": the state is damaged. " +
                                kReplaceMember};

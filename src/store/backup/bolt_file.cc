@@ -48,12 +48,14 @@ Result<std::unique_ptr<BoltFile>> BoltFile::open(const std::string& path) {
     return Status(Code::kInvalidArgument, path + " is a backup of kvd, not a database of etcd");
   // The second meta is after the first page. The first meta contains the page size; without it the
   // second must be searched for.
-  bool good = file->read_meta(0);
+  Status disk_error;  // the meta that can't be read may be the newer one
+  bool good = file->read_meta(0, &disk_error);
   if (good) {
-    good = file->read_meta(file->page_size_) || good;
+    good = file->read_meta(file->page_size_, &disk_error) || good;
   } else {
-    for (uint64_t size = 1024; size <= kMaxPageBytes && !good; size *= 2) good = file->read_meta(size);
+    for (uint64_t size = 1024; size <= kMaxPageBytes && !good; size *= 2) good = file->read_meta(size, &disk_error);
   }
+  KV_RETURN_IF_ERROR(disk_error);
   if (!good) return Status(Code::kInvalidArgument, path + " is not a database of etcd");
   if (file->pages_ > file->size_bytes_ / file->page_size_) {
     return Status(Code::kDataLoss, path + " is cut off: it has " +
@@ -71,9 +73,12 @@ bool BoltFile::is_one(const std::string& path) {
 }
 
 // Uses the meta if it is valid and not older than the current one.
-bool BoltFile::read_meta(uint64_t offset) {
+bool BoltFile::read_meta(uint64_t offset, Status* disk_error) {
   std::string bytes;
-  if (!read(offset + kPageHeaderBytes, kMetaBytes, &bytes).ok()) return false;
+  if (Status got = read(offset + kPageHeaderBytes, kMetaBytes, &bytes); !got.ok()) {
+    if (got.code() != Code::kDataLoss) *disk_error = std::move(got);  // otherwise the file ends before
+    return false;
+  }
   if (number<uint32_t>(bytes, 0) != kBoltMagic || number<uint32_t>(bytes, 4) != kVersion) return false;
   if (number<uint64_t>(bytes, 56) != fnv1a(std::string_view(bytes).substr(0, 56))) return false;
   const auto page_size = number<uint32_t>(bytes, 8);

@@ -48,7 +48,7 @@ class BoltFile {
   using ElementVisitor = absl::FunctionRef<Status(const Element&)>;
 
   BoltFile() = default;
-  bool read_meta(uint64_t offset);
+  bool read_meta(uint64_t offset, Status* disk_error);
   Status read(uint64_t offset, size_t bytes, std::string* out) const;
   // The page with its overflow pages.
   Status read_page(uint64_t page, std::string* out) const;
