@@ -207,6 +207,11 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
     // Clients resume their watches after this code.
     return {Code::kUnavailable, "watch: too much memory is held for clients to send a large revision now"};
   }
+  std::shared_ptr<void> hold(size_t bytes) override {
+    const auto memory = std::make_shared<DrawnMemory>(call_->memory, call_->client);
+    if (bytes > MemoryBudget::kLeastShare) memory->stretch(bytes);
+    return memory->resize(bytes) ? memory : nullptr;
+  }
   bool is_closing() const override { return closing_.load(std::memory_order_relaxed); }
   bool converts() const override { return !sink_->sends_encoded(); }
   std::string author() const override { return author_of(*call_, who_); }
@@ -338,14 +343,19 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
     own = header_field(revision);
     put_number(&own, 2, static_cast<uint64_t>(watch_id));
     put_number(&own, 7, more ? 1 : 0);
-    // The budget counts only the slice, but sharing it keeps all events and their index until the client reads.
-    constexpr size_t kSlackBytes = 512;
+    // The budget counts only the slice. So a message must not keep much more than that until its client reads it.
     const std::string_view events = slice.bytes();
-    if (slice.empty() || slice.all->memory_bytes() > events.size() + events.size() / 2 + kSlackBytes) {
-      own += events;
+    const auto is_little_more = [&events](size_t bytes) { return bytes <= events.size() + events.size() / 2 + 512; };
+    if (slice.empty()) {
       sink_->write_encoded(own, nullptr, {});
-    } else {
+    } else if (is_little_more(slice.all->memory_bytes())) {
       sink_->write_encoded(own, slice.all, events);
+    } else if (is_little_more(slice.all->bytes.size())) {
+      const std::shared_ptr<const std::string> bytes = slice.all->bytes_without_index();
+      sink_->write_encoded(own, bytes,
+                           std::string_view(*bytes).substr(slice.all->begin_of(slice.first), events.size()));
+    } else {
+      sink_->write_encoded(own + std::string(events), nullptr, {});
     }
   }
 

@@ -15,6 +15,7 @@ void WatchHub::deliver_new() {
   const int64_t present = source_.revision();
   // Must follow the read of the revision: nothing that was committed after rights were lost may be sent.
   check_rights();
+  lookup_time_ = {};
   while (cursor_ < present) {
     while (!waiting_.empty() && waiting_.begin()->first <= cursor_ + 1) {
       Watcher& watcher = *waiting_.begin()->second;
@@ -39,7 +40,6 @@ void WatchHub::deliver_up_to(int64_t upto) {
   cursor_ = upto;
   if (synced_ == 0) return;
   Predecessors predecessors(source_);
-  lookup_time_ = {};
   Status status;
   int64_t revision = 0;
   const Result<bool> recent = source_.read_recent(from, upto, [&](const Change& change) {
@@ -260,15 +260,11 @@ void WatchHub::catch_up() {
   if (!stream.parked.empty() || !stream.held.empty()) take_up(stream);
 }
 
-// The leader stays the first of its caller. What is kept is not in the budget, so only one may keep much.
+// The leader stays the first of its caller. Without memory it begins again in a later turn.
 void WatchHub::pause(Watcher& leader, Rev next) {
-  constexpr size_t kMostPaused = 16;
-  const auto is_much = [this](const WatchEvents& events) { return events.memory_bytes() > options_.chunk_bytes; };
-  const bool has_room =
-      is_much(*leader.group->pending)
-          ? std::ranges::none_of(paused_, [&](const auto& one) { return is_much(*one.second.events); })
-          : paused_.size() < kMostPaused;
-  if (has_room) return (void)paused_.emplace(&leader, Paused{leader.group->pending, next});
+  const std::shared_ptr<WatchEvents>& events = leader.group->pending;
+  if (auto memory = leader.stream->sink->hold(events->memory_bytes()))
+    return (void)paused_.emplace(&leader, Paused{events, next, std::move(memory)});
   detach(leader);
   unsync(leader, leader.place);
 }
@@ -389,6 +385,7 @@ void WatchHub::hand_out(Watcher& rider, const Chunk& chunk) {
     send(rider, caught_up ? cursor_ : more ? chunk.end.main : chunk.end.main - 1, slice, more);
   }
   detach(rider);
+  paused_.erase(&rider);
   rider.overflowed = false;
   if (chunk.mid_revision && (rider.mid_revision || !slice.empty())) {
     rider.mid_revision = true;

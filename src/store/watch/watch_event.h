@@ -23,6 +23,14 @@ struct WatchEvents {
 
   size_t begin_of(size_t i) const { return i == 0 ? 0 : events[i - 1].end; }
   size_t memory_bytes() const { return bytes.size() + events.size() * sizeof(Event); }
+  // One copy of `bytes` for all who ask. Short events take less than their index. No event may be added afterwards.
+  std::shared_ptr<const std::string> bytes_without_index() const {
+    if (!copy_) copy_ = std::make_shared<const std::string>(bytes);
+    return copy_;
+  }
+
+ private:
+  mutable std::shared_ptr<const std::string> copy_;
 };
 
 // Events [first, last) of a set that may be shared.

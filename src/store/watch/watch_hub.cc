@@ -313,7 +313,6 @@ void WatchHub::detach(Watcher& watcher) {
     }
     case Watcher::State::kWaiting: waiting_.erase(watcher.due); break;
     case Watcher::State::kReady: {
-      paused_.erase(&watcher);
       Lane& lane = lanes_[watcher.overflowed];
       const auto turns = lane.turns.find(watcher.caller);
       turns->second.watchers.erase(watcher.turn);
@@ -329,6 +328,7 @@ void WatchHub::detach(Watcher& watcher) {
 void WatchHub::remove(Watcher& watcher) {
   Stream& stream = *watcher.stream;
   detach(watcher);
+  paused_.erase(&watcher);
   if (stream.exclusive == &watcher) stream.exclusive = nullptr;
   Group& group = *watcher.group;
   stream.memory_bytes -= memory_bytes(group.spec);
