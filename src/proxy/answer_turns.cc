@@ -113,7 +113,7 @@ void Intake::line_up(std::shared_ptr<Wish> wish) {
 void Intake::take_turn(std::shared_ptr<Wish> wish, Turn turn) {
   using std::chrono::seconds;
   constexpr seconds kModest{5}, kPatience{30};
-  constexpr std::chrono::milliseconds kBetweenTries{100};
+  constexpr std::chrono::milliseconds kBetweenTries{100}, kTurnLasts{500};
   if (!turn) return wish->then(server::errors::canceled());
   const auto now = std::chrono::steady_clock::now();
   const auto waited = now - wish->refused_since.value_or(now);
@@ -125,7 +125,10 @@ void Intake::take_turn(std::shared_ptr<Wish> wish, Turn turn) {
   auto room = std::make_shared<Room>(*wish->call);
   const Status drawn = yields ? no_room_for_message() : draw_for_message(budget, room->memory, wish->bytes);
   if (drawn.ok()) {
-    room->turn = std::move(turn);
+    room->turn = std::make_shared<Turn>(std::move(turn));
+    timer_.post_at(std::chrono::ceil<Tick>(now + kTurnLasts), [weak = std::weak_ptr(room->turn)] {
+      if (const auto held = weak.lock()) held->reset();
+    });
     return wish->then(std::move(room));
   }
   if (drawn != no_room_for_message() || waited > kPatience) return wish->then(drawn);

@@ -47,8 +47,8 @@ class Intake {
   // The message's turn and memory. Destroy it before the Intake and the call.
   struct Room {
     explicit Room(const CallContext& call) : memory(call.memory, call.client) {}
-    Turn turn;
-    DrawnMemory memory;  // released first, so that the next turn finds it
+    std::shared_ptr<Turn> turn;  // lapses after a while, because its member may hang
+    DrawnMemory memory;          // released first, so that the next turn finds it
   };
   using Then = std::function<void(Result<std::shared_ptr<Room>>)>;
   // Calls `then` once, now or on another thread. An error must end the stream. Any thread.
