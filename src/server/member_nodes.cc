@@ -105,6 +105,7 @@ void LocalMember::read_node(CallPtr call, std::unique_ptr<NodeRequest> request, 
 }
 
 void LocalMember::serve_node(CallPtr call, std::unique_ptr<NodeRequest> request, Done<NodeResponse> done) {
+  if (call->cancelled()) return done(errors::canceled(), {});
   auto brief = store::AnswerRoom::brief();
   if (try_node(call, call->memory, *request, &brief, /*briefly=*/true, done)) return;
   auto attempt = [this, call, budget = call->memory, request = std::move(request)](store::AnswerRoom* room,

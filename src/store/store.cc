@@ -97,6 +97,7 @@ class CommittedNodes final : public NodeReader {
     return std::optional<NodeFile>(node_file(record));
   }
   Status files(const std::string& begin, const std::string& end, VisitFile visit) override {
+    if (!may_seek()) return {};
     return view_.scan(KeyRange::of(begin, end), view_.current(), false, Values::kNeeded,
                       [&visit](std::string_view key, const Record& record) { return visit(key, node_file(record)); });
   }
@@ -104,6 +105,7 @@ class CommittedNodes final : public NodeReader {
     return records_.directory(path);
   }
   Status directories(const std::string& begin, const std::string& end, VisitDirectory visit) override {
+    if (!may_seek()) return {};
     return records_.directories(begin, end, [&](const std::string& path, const kvdpb::NodeDirectory& directory) {
       return (room_ == nullptr || room_->look(0)) && visit(path, directory);
     });
@@ -111,6 +113,8 @@ class CommittedNodes final : public NodeReader {
   bool keep(size_t bytes) override { return room_ == nullptr || room_->take(bytes); }
 
  private:
+  bool may_seek() { return room_ == nullptr || room_->begin_read(); }
+
   CommittedView& view_;
   AnswerRoom* const room_;
   const NodeRecords records_;

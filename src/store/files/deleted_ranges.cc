@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cstdint>
 #include <utility>
+#include <vector>
 
 namespace kv::store {
 namespace {
@@ -20,15 +21,16 @@ Status DeletedRanges::scan(const Database& database, rocksdb::ColumnFamilyHandle
   std::string empty_from = range.begin;
   uint64_t steps_before = steps();
   const auto empty_up_to = [&](std::string_view row) {
-    if (steps() - steps_before >= kStepsWorthARange) remember(empty_from, row);
+    if (const uint64_t taken = steps() - steps_before; taken >= kStepsWorthARange) remember(empty_from, row, taken);
   };
 
   for (std::string from = range.begin; from < *range.end; ++jumps) {
     // Reads up to the next known range, and goes on behind it.
     RowRange part{from, range.end};
     from = *range.end;
-    if (const auto known = ranges_.upper_bound(part.begin); known != ranges_.end() && known->second < *range.end) {
-      part.end = known->second;
+    if (const auto known = ranges_.upper_bound(part.begin);
+        known != ranges_.end() && known->second.begin < *range.end) {
+      part.end = known->second.begin;
       from = known->first;
     }
     RowIterator it(database, family, std::move(part));
@@ -46,30 +48,38 @@ Status DeletedRanges::scan(const Database& database, rocksdb::ColumnFamilyHandle
 
 void DeletedRanges::added(std::string_view row) {
   const auto around = ranges_.upper_bound(row);
-  if (around == ranges_.end() || row < around->second) return;
-  const auto [end, begin] = *around;
+  if (around == ranges_.end() || row < around->second.begin) return;
+  const auto [end, whole] = *around;
   forget(around);
-  remember(begin, row);
-  remember(std::string(row) + '\0', end);
+  // Either part may have all the deleted rows.
+  remember(whole.begin, row, whole.steps);
+  remember(std::string(row) + '\0', end, whole.steps);
 }
 
-void DeletedRanges::remember(std::string_view begin, std::string_view end) {
+void DeletedRanges::remember(std::string_view begin, std::string_view end, uint64_t steps) {
   if (end <= begin) return;
   std::string first(begin), last(end);
-  for (auto other = ranges_.lower_bound(begin); other != ranges_.end() && other->second <= end; other = forget(other)) {
-    first = std::min(first, other->second);
+  for (auto other = ranges_.lower_bound(begin); other != ranges_.end() && other->second.begin <= end;
+       other = forget(other)) {
+    first = std::min(first, other->second.begin);
+    steps = std::max(steps, other->second.steps);
     last = std::max(last, other->first);
   }
-  if (bytes_ > kMaxBytes) {
-    ranges_.clear();
-    bytes_ = 0;
-  }
+  if (bytes_ > kMaxBytes) forget_the_cheaper_half();
   bytes_ += kBytesOfARange + first.size() + last.size();
-  ranges_.emplace(std::move(last), std::move(first));
+  ranges_.emplace(std::move(last), Range{std::move(first), steps});
+}
+
+void DeletedRanges::forget_the_cheaper_half() {
+  std::vector<Ranges::iterator> all;
+  all.reserve(ranges_.size());
+  for (auto range = ranges_.begin(); range != ranges_.end(); ++range) all.push_back(range);
+  std::ranges::sort(all, {}, [](const Ranges::iterator& range) { return range->second.steps; });
+  for (auto cheapest = all.begin(); bytes_ > kMaxBytes / 2; ++cheapest) forget(*cheapest);
 }
 
 DeletedRanges::Ranges::iterator DeletedRanges::forget(Ranges::iterator range) {
-  bytes_ -= kBytesOfARange + range->first.size() + range->second.size();
+  bytes_ -= kBytesOfARange + range->first.size() + range->second.begin.size();
   return ranges_.erase(range);
 }
 

@@ -28,13 +28,19 @@ class DeletedRanges {
   void added(std::string_view row);
 
  private:
-  static constexpr size_t kMaxBytes = 1 << 20;  // beyond it, all is forgotten
+  static constexpr size_t kMaxBytes = 2 << 20;  // beyond it, the half that saves the fewest steps is forgotten
 
-  void remember(std::string_view begin, std::string_view end);
-  using Ranges = std::map<std::string, std::string, std::less<>>;
+  struct Range {
+    std::string begin;
+    uint64_t steps;  // that a scan would take, about
+  };
+  using Ranges = std::map<std::string, Range, std::less<>>;
+
+  void remember(std::string_view begin, std::string_view end, uint64_t steps);
   Ranges::iterator forget(Ranges::iterator range);
+  void forget_the_cheaper_half();
 
-  Ranges ranges_;  // without rows, disjoint: the beginning of each by its end, which is exclusive
+  Ranges ranges_;  // without rows, disjoint; by their ends, which are exclusive
   size_t bytes_ = 0;
 };
 

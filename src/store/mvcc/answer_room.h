@@ -57,8 +57,8 @@ class AnswerRoom {
     return !full_;
   }
 
-  // Counts one of the reads of a transaction. Even one that finds nothing can take milliseconds, beside the large
-  // blocks of long keys. False when there is no room left.
+  // Counts one of the reads of a transaction or a listing. Even one that finds nothing can take milliseconds, beside
+  // the large blocks of long keys. False when there is no room left.
   bool begin_read() {
     if (++reads_ <= kReadsUnasked || full_) return !full_;
     if (is_brief_) {
