@@ -171,7 +171,7 @@ std::optional<LocalMember::Denial> LocalMember::find_denial(const CallContext& c
                                                             const kvdpb::Command& command) const {
   if (call.by_member || !store_->auth_enabled()) return std::nullopt;
   auto state = store_->auth();
-  Status status = permit_in_advance(command, *state, call.identity);
+  Status status = permit_in_advance(command, *state, call.identity, options_.max_user_key_bytes);
   if (status.ok()) return std::nullopt;
   return Denial{std::move(status), std::move(state)};
 }
@@ -210,9 +210,17 @@ CallTurns::TurnPtr LocalMember::make_turn(const CallContext& call, const kvdpb::
   size_t weight = most_copied;
   if (most_copied == 0) {
     // A migration's changes must keep their order.
-    if (command.has_put() || call.by_member || call.at_revision != 0) return nullptr;
+    if (call.by_member || call.at_revision != 0) return nullptr;
+    if (command.has_put()) {
+      // The check of its rights looks at the keys on that lease, and may have to step over deleted ones.
+      constexpr size_t kLeaseCheckParts = 4;
+      if (command.put().lease() == 0 || !store_->auth_enabled() || store_->auth()->permit_root(call.identity).ok())
+        return nullptr;
+      weight = kLeaseCheckParts;
+    }
     if (command.has_txn()) weight = std::min(store::count_parts(command.txn()), kLongWriteParts);
-    if (weight < kLongWriteParts && command_may_take_long(command.SerializeAsString())) weight = kLongWriteParts;
+    if (weight < kLongWriteParts && !command.has_put() && command_may_take_long(command.SerializeAsString()))
+      weight = kLongWriteParts;
     if (weight == 0) return nullptr;
   }
   CallTurns& turns = turns_for(most_copied);
@@ -228,6 +236,10 @@ CallTurns::TurnPtr LocalMember::make_turn(const CallContext& call, const kvdpb::
 
 void LocalMember::submit_in_turn(const CallTurns::TurnPtr& turn, size_t most_bytes, const CallContext& call,
                                  std::string command, uint64_t number) {
+  // One caller must not take the places of all writes.
+  constexpr size_t kMostWaitingOfCaller = 32 << 10;
+  if (calls_.size() > kMostWaitingOfCaller && turns_for(most_bytes).waiting_of(call) >= kMostWaitingOfCaller)
+    return end_call(number, errors::too_many_requests());
   turns_for(most_bytes)
       .line_up(call, turn,
                [this, most_bytes, command = std::move(command), number, deadline_ms = call.deadline_ms]() mutable {

@@ -72,6 +72,25 @@ class CostlyRequests(OneMember):
         until(takes_writes, seconds=300)
         self.assertLess(self.cpu_seconds("kvd-apply"), 6)
 
+    def test_a_stream_keeps_nothing_of_a_long_response_that_was_read(self):
+        for first in range(0, 60_000, 20_000):
+            puts = [{"request_put": {"key": b64(f"k{number}")}} for number in range(first, first + 20_000)]
+            nested = [{"request_txn": {"success": puts[at:at + 200]}} for at in range(0, len(puts), 200)]
+            self.member.call("/v3/kv/txn", {"success": nested}, timeout=120)
+        revision = self.member.call("/v3/kv/deleterange", {"key": b64("k"), "range_end": b64("l")}, timeout=120)["header"]["revision"]
+        watch = message(field(1, field(1, b"k") + field(2, b"l") + b"\x18" + varint(int(revision))))
+        for _ in range(300):
+            connection = self.enterContext(contextlib.closing(Connection(self.member.client, window=1 << 30)))
+            connection.socket.settimeout(120)
+            connection.send(frame(WINDOW_UPDATE, 0, 0, (1 << 30).to_bytes(4, "big")))
+            connection.request(1, head("/etcdserverpb.Watch/Watch", **GRPC), watch, end=False)
+            received = 0
+            while received < 900_000:
+                piece = connection.socket.recv(1 << 20)
+                self.assertTrue(piece)
+                received += len(piece)
+        self.expect_little_memory()
+
     def hold_on_many_connections(self, count, data):
         most_files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
         resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
@@ -740,10 +759,10 @@ class DeniedWrites(WithUsers):
     def test_only_root_writes_very_long_keys(self):
         root, guest = self.log_in()
         self.give_guest_the_keys_of_k(root)
-        self.assertIn("header", self.call_as(guest, "/v3/kv/put", {"key": b64("k" * 65536)}))
-        long = {"key": b64("k" * 65537)}
+        self.assertIn("header", self.call_as(guest, "/v3/kv/put", {"key": b64("k" * 4096)}))
+        long = {"key": b64("k" * 4097)}
         for method, body in ("put", long), ("txn", {"success": [{"request_txn": {"failure": [{"request_put": long}]}}]}):
-            self.assertIn("only root may write a key of more than 64 KiB", self.call_as(guest, "/v3/kv/" + method, body))
+            self.assertIn("only root may write a key of more than 4096 bytes", self.call_as(guest, "/v3/kv/" + method, body))
         self.assertIn("header", self.call_as(root, "/v3/kv/put", long))
         self.assertEqual(self.call_as(guest, "/v3/kv/deleterange", long)["deleted"], "1")
 

@@ -344,6 +344,7 @@ class Settings {
     member_.max_request_bytes = flags_.max_request_bytes;
     server_.max_request_bytes = flags_.max_request_bytes + 512 * 1024;  // etcd's allowance for what gRPC adds
     member_.max_txn_ops = flags_.max_txn_ops;
+    member_.max_user_key_bytes = flags_.max_user_key_bytes;
     if (flags_.snapshot_count > 0) member_.snapshot_count = flags_.snapshot_count;
     member_.snapshot_catchup_entries = flags_.snapshot_catchup_entries;
     server_.max_concurrent_streams = flags_.max_concurrent_streams;

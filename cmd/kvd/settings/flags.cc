@@ -128,6 +128,7 @@ void declare(CLI::App& app, Flags& f) {
 
   add("Limits", "max-request-bytes", f.max_request_bytes, "maximum size of a request in bytes");
   add("Limits", "max-txn-ops", f.max_txn_ops, "maximum number of operations in a transaction");
+  add("Limits", "max-user-key-bytes", f.max_user_key_bytes, "longest key that a user without the root role may write");
   add("Limits", "snapshot-count", f.snapshot_count,
       "log entries, with many requests each, after which the log is truncated; 0: the default");
   add_two("Limits", "snapshot-catchup-entries", "experimental-snapshot-catchup-entries", f.snapshot_catchup_entries,

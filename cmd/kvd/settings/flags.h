@@ -44,6 +44,7 @@ struct Flags {
   bool lease_checkpoint = true;
   uint64_t max_request_bytes = 1536 * 1024;
   uint64_t max_txn_ops = 128;
+  uint64_t max_user_key_bytes = 4096;
   uint64_t snapshot_count = 10'000;
   uint64_t snapshot_catchup_entries = 5'000;
   uint64_t log_cache_bytes = 0;

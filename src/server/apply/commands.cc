@@ -64,9 +64,6 @@ size_t copies_of(const pb::TxnRequest& txn) {
   return std::max(branch(txn.success()), branch(txn.failure()));
 }
 
-// RocksDB keeps the first and the last key of each table in memory, outside every cache and budget.
-constexpr size_t kMaxUserKeyBytes = 64 << 10;
-
 // Every member reads these ranges to the end, while all other writes wait. An empty one can take milliseconds, beside
 // the large blocks of long keys.
 constexpr size_t kMaxUserNestedRanges = 256;
@@ -438,7 +435,8 @@ Status apply_command(const CommandRow& row, const Command& command, Round& round
   return row.apply(command, round);
 }
 
-Status permit_in_advance(const Command& command, const store::AuthState& state, const store::Identity& who) {
+Status permit_in_advance(const Command& command, const store::AuthState& state, const store::Identity& who,
+                         size_t max_user_key_bytes) {
   const CommandRow* const row = row_of(command);
   if (row == nullptr || !state.enabled()) return {};
   KV_RETURN_IF_ERROR(permit_caller(*row, command, state, who, EmptyLeases()));
@@ -446,7 +444,9 @@ Status permit_in_advance(const Command& command, const store::AuthState& state, 
     if (state.permit_root(who).ok()) return Status();
     return Status(Code::kInvalidArgument, errors::too_large().text() + ": only root may " + what);
   };
-  if (longest_key(command) > kMaxUserKeyBytes) return only_root("write a key of more than 64 KiB");
+  if (longest_key(command) > max_user_key_bytes)
+    return only_root("write a key of more than " + std::to_string(max_user_key_bytes) +
+                     " bytes (--max-user-key-bytes)");
   if (command.has_txn() && nested_ranges_of(command.txn()) > kMaxUserNestedRanges)
     return only_root("compare or delete more than 256 ranges in nested transactions");
   return {};

@@ -76,9 +76,10 @@ const CommandRow* row_of(const kvdpb::Command& command);
 Status apply_command(const CommandRow& row, const kvdpb::Command& command, Round& round);
 
 // What apply_command() would say about the rights of `who` in `state`, except that the keys on leases are not looked
-// at. So it reads nothing from disk. Only this check refuses a key above 64 KiB from a user without the root role.
-// Any thread.
-Status permit_in_advance(const kvdpb::Command& command, const store::AuthState& state, const store::Identity& who);
+// at. So it reads nothing from disk. Only this check refuses long keys and very many nested ranges from a user without
+// the root role. Any thread.
+Status permit_in_advance(const kvdpb::Command& command, const store::AuthState& state, const store::Identity& who,
+                         size_t max_user_key_bytes);
 
 // Bytes of the quota, as etcd estimates them. A put: its key, its value and 256. A transaction: its larger branch.
 size_t space_cost(const kvdpb::Command& command);
