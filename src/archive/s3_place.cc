@@ -84,6 +84,7 @@ class S3Place final : public Place {
   Result<std::vector<Stored>> list() override {
     std::vector<Stored> found;
     std::set<std::string> seen;  // a backup that is listed twice must not count twice among those that are kept
+    size_t listed = 0;
     std::map<std::string, std::string> query = {{"list-type", "2"}, {"prefix", prefix_ + "kvd-"}};
     for (int page = 0;; ++page) {
       if (page == kMaxPages) return Status(Code::kResourceExhausted, place() + ": the listing does not end");
@@ -100,10 +101,11 @@ class S3Place final : public Place {
         const std::string key = first(entry, "Key");
         if (!key.starts_with(prefix_)) continue;
         const auto name = Name::parse(key.substr(prefix_.size()));
+        listed += name.has_value();
         if (name && seen.insert(name->text()).second)
           found.push_back({*name, std::strtoull(first(entry, "Size").c_str(), nullptr, 10)});
       }
-      if (found.size() > kMaxNames) return Status(Code::kResourceExhausted, place() + ": the listing is too long");
+      if (listed > kMaxNames) return Status(Code::kResourceExhausted, place() + ": the listing is too long");
       if (next.empty()) break;
       query["continuation-token"] = next;
     }
