@@ -198,7 +198,12 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
     if (budget == nullptr) return {};
     // Also parsed, and as text. A short event takes ten times its bytes then.
     constexpr size_t kConvertedEventBytes = 300;
-    if (converts()) bytes = 3 * bytes + events * kConvertedEventBytes;
+    const size_t index_bytes = events * sizeof(store::WatchEvents::Event);
+    if (converts()) {
+      bytes = 3 * bytes + events * kConvertedEventBytes;
+    } else if (index_bytes > bytes / 2) {
+      bytes = 2 * bytes + index_bytes;  // write() copies short events, to leave their index behind
+    }
     if (budget->never_fits(bytes))
       return {Code::kResourceExhausted, "watch: the events of one revision exceed --memory-budget: ask for fragments"};
     DrawnMemory memory(budget);
