@@ -51,6 +51,13 @@ const T& as(const Message& message) {
   return static_cast<const T&>(message);
 }
 
+bool writes(const etcdserverpb::TxnRequest& txn) {
+  const auto op_writes = [](const etcdserverpb::RequestOp& op) {
+    return op.has_request_txn() ? writes(op.request_txn()) : !op.has_request_range();
+  };
+  return std::ranges::any_of(txn.success(), op_writes) || std::ranges::any_of(txn.failure(), op_writes);
+}
+
 // The services of etcd's three packages, which these messages belong to.
 std::vector<const MethodDescriptor*> all_methods() {
   std::vector<const MethodDescriptor*> methods;
@@ -250,7 +257,12 @@ class ClusterProxy final : public Proxy {
       return bytes <= kLongAnswerBytes ? Status() : pending->hold(2 * bytes);  // its bytes, and parsed
     };
     const bool prefixed = !key_prefix_.empty() && is_prefixed(path);
-    call_for(call, std::move(sent), turns_.line_of(path, request),
+    AnswerTurns::Line* const line = turns_.line_of(path, request);
+    // A write must not be cancelled because of another client's answer: its outcome would be unknown.
+    sent.has_ranges =
+        turns_.is_for_ranges(line) &&
+        (reads_only || (path == "/etcdserverpb.KV/Txn" && !writes(as<etcdserverpb::TxnRequest>(request))));
+    call_for(call, std::move(sent), line,
              [this, call, &response, prefixed, pending, memory, then = std::move(then)](const Status& status,
                                                                                         std::string bytes, Turn turn) {
                if (memory) (void)memory->resize(0);  // now, while the call keeps the budget alive
@@ -298,7 +310,6 @@ class ClusterProxy final : public Proxy {
                        answered = std::move(answered)](Result<client::Metadata> metadata) mutable {
       if (!metadata.ok()) return answered(metadata.status(), {}, nullptr);
       request.metadata = *std::move(metadata);
-      request.has_ranges = turns_.is_for_ranges(line);
       if (line == nullptr) return send(upstream, call->connection, std::move(request), nullptr, std::move(answered));
       turns_.wait(*line, call, stop,
                   [this, &upstream, connection = call->connection, request = std::move(request),

@@ -735,7 +735,8 @@ class WithUsers(OneMember):
 
 class DeletedKeys(WithUsers):
     def flags(self, directory):
-        return ["--bcrypt-cost=4", "--memory-budget=4GiB", "--io-threads=1"]  # a flush would merge them away
+        budget = "--memory-budget=4GiB"  # a flush would merge them away
+        return ["--bcrypt-cost=4", budget, "--io-threads=1", "--max-user-key-bytes=65536"]
 
     def test_long_ones_on_a_lease_make_its_keep_alives_hold_up_no_other_client(self):
         root, guest = self.log_in()

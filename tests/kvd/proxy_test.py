@@ -293,13 +293,27 @@ class Proxy(unittest.TestCase):
         options = [("grpc.use_local_subchannel_pool", 1)]
         channels = [self.enterContext(grpc.insecure_channel(self.at, options)) for _ in range(10)]
         watches = [channel.stream_stream("/etcdserverpb.Watch/Watch", response_deserializer=len) for channel in channels]
-        create = field(1, field(1, b"k"))
-        # A stream with a token is not shared.
-        streams = [watch(iter([create]), timeout=600, metadata=[("token", "t")]) for watch in watches for _ in range(30)]
-        for stream in streams:
+
+        def begin(watch):
+            create = field(1, field(1, b"k") + b"\x18\2")
+            stream = watch(iter([create]), timeout=600, metadata=[("token", "t")], wait_for_ready=True)  # so it is not shared
             next(stream)
+            return stream
+
+        def event_bytes(watch, stream):
+            # On a loaded machine this client reads too slowly, and is cut off. It then resumes, as real ones do.
+            deadline = time.monotonic() + 300
+            while time.monotonic() < deadline:
+                with contextlib.suppress(grpc.RpcError):
+                    return next(stream or begin(watch))
+                stream = None
+                time.sleep(0.1)
+            return 0
+
+        watches *= 30
+        streams = [begin(watch) for watch in watches]
         with futures.ThreadPoolExecutor(len(streams)) as readers:
-            events = readers.map(next, streams)
+            events = readers.map(event_bytes, watches, streams)
             member.put("k", "x" * 1_400_000, timeout=60)
             self.assertGreater(min(events), 1_400_000)
         self.assertLess(peak_mib(proxy), 160)
