@@ -66,7 +66,7 @@ void DamageCheck::run(uint64_t failed_reads) {
 
 Status DamageCheck::check_tables() {
   std::vector<std::string> paths = ports_.tables();
-  std::ranges::partition(paths, [this](const std::string& path) { return path == damaged_table_; });
+  std::partition(paths.begin(), paths.end(), [this](const std::string& path) { return path == damaged_table_; });
   for (const std::string& path : paths) {
     Status checked = check_table(path);
     // A merge may have replaced the table meanwhile.
