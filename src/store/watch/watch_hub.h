@@ -97,7 +97,7 @@ class WatchSink {
   // Whether a response of this size may be made now. It is above stream_bytes_max, or has very many events to convert.
   // An error ends the stream.
   virtual Status room_for(size_t /*bytes*/, size_t /*events*/) { return {}; }
-  // Memory for events that wait in the hub, until the result is destroyed. Null: there is none.
+  // Memory for events that wait in the hub, until the result is destroyed. Null when the budget is full.
   virtual std::shared_ptr<void> hold(size_t /*bytes*/) { return std::make_shared<bool>(); }
   // Whether close() is on its way. Such a stream drops what it is sent, so its queue never brakes the hub.
   virtual bool is_closing() const { return false; }
