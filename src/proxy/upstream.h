@@ -47,7 +47,7 @@ class Upstream {
     std::stop_token stop{};
     bool reads_only = false;  // may be sent again
     bool waits = false;       // perhaps for long: such calls have connections of their own
-    bool has_ranges = false;  // its answer may have any size: so have these
+    bool has_ranges = false;  // a read whose answer may have any size: it is under the quota
     // Asked before an answer of that many bytes is copied. An error takes the answer's place. May be null.
     std::function<Status(size_t bytes)> room_for_answer{};
   };

@@ -217,10 +217,10 @@ CallTurns::TurnPtr LocalMember::make_turn(const CallContext& call, const kvdpb::
       if (command.put().lease() == 0 || !store_->auth_enabled() || store_->auth()->permit_root(call.identity).ok())
         return nullptr;
       weight = kLeaseCheckParts;
+    } else {
+      if (command.has_txn()) weight = std::min(store::count_parts(command.txn()), kLongWriteParts);
+      if (weight < kLongWriteParts && command_may_take_long(command.SerializeAsString())) weight = kLongWriteParts;
     }
-    if (command.has_txn()) weight = std::min(store::count_parts(command.txn()), kLongWriteParts);
-    if (weight < kLongWriteParts && !command.has_put() && command_may_take_long(command.SerializeAsString()))
-      weight = kLongWriteParts;
     if (weight == 0) return nullptr;
   }
   CallTurns& turns = turns_for(most_copied);
