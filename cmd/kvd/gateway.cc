@@ -28,6 +28,7 @@
 #include <vector>
 
 #include "accept/by_origin.h"
+#include "accept/proxy_header.h"
 #include "base/log.h"
 #include "base/system/dns_service.h"
 #include "base/system/file_limit.h"
@@ -100,6 +101,7 @@ class Gateway {
   Gateway(const GatewaySetup& setup, std::vector<tcp::endpoint> own)
       : retry_delay_(setup.retry_delay_ms),
         only_get_(setup.only_get),
+        names_clients_(setup.names_clients),
         most_(std::min(setup.max_connections,
                        (std::max(kv::raise_file_limit(), 2 * kFilesKept) - kFilesKept) / 2 - kConnectionsEnding)),
         own_(std::move(own)) {}
@@ -164,10 +166,22 @@ class Gateway {
       client.set_option(asio::socket_base::keep_alive(true), ignored);
       member.set_option(asio::socket_base::keep_alive(true), ignored);
       asio::steady_timer client_ended(client.get_executor(), steady_clock::time_point::max());
-      co_await (pass_requests(client, member, client_ended) && pass_answers(member, client, client_ended));
+      if (!names_clients_ || name_client(client, member))
+        co_await (pass_requests(client, member, client_ended) && pass_answers(member, client, client_ended));
     }
     if (connection->place) places_.remove(*connection->place);
     --connections_;
+  }
+
+  // If this fails, the client's bytes must not follow: they could pass for the header. It never blocks a new socket.
+  static bool name_client(const tcp::socket& client, tcp::socket& member) {
+    error_code error;
+    const tcp::endpoint from = client.remote_endpoint(error);
+    const tcp::endpoint to = error ? tcp::endpoint() : client.local_endpoint(error);
+    if (error) return false;
+    const std::string header = kv::ProxyHeader::write(*kv::IpAddress::of(*from.data()), *kv::IpAddress::of(*to.data()));
+    asio::write(member, asio::buffer(header), error);
+    return !error;
   }
 
   // `client_ended` is due when the client has sent everything.
@@ -296,6 +310,7 @@ class Gateway {
   std::shared_ptr<std::vector<Member>> members_;
   const std::chrono::milliseconds retry_delay_;
   const bool only_get_;
+  const bool names_clients_;
   const size_t most_;  // places; a connection has two files
   const std::vector<tcp::endpoint> own_;
   size_t next_ = 0;
@@ -312,6 +327,7 @@ struct GatewayFlags {
   std::string discovery_srv_name;
   std::string trusted_ca_file;
   bool insecure_discovery = false;
+  bool proxy_protocol = false;
 };
 
 Result<std::vector<Member>> members_of(const GatewayFlags& flags) {
@@ -351,10 +367,16 @@ Status serve(const GatewayFlags& flags) {
   sigaddset(&stops, SIGTERM);
   sigaddset(&stops, SIGINT);
   pthread_sigmask(SIG_BLOCK, &stops, nullptr);
-  const GatewaySetup setup{
-      .listen = {flags.listen_addr}, .retry_delay_ms = *delay_ms, .max_connections = flags.max_connections};
+  const GatewaySetup setup{.listen = {flags.listen_addr},
+                           .retry_delay_ms = *delay_ms,
+                           .names_clients = flags.proxy_protocol,
+                           .max_connections = flags.max_connections};
   return run_gateway_during(setup, [&](const SetEndpoints& set_endpoints) {
     set_endpoints(endpoints);
+    const auto address = kv::IpAddress::of_host(own->host);
+    const bool is_local = address ? address->origin().is_loopback() : own->host == "localhost";
+    if (!is_local && !flags.proxy_protocol)
+      kv::log_warning("without --proxy-protocol, all clients share the members' limits for one address");
     be_ready_until(stops);
   });
 }
@@ -429,6 +451,8 @@ int run_gateway(int argc, const char* const* argv) {
                   "connections of all clients; keep it below the members' limit")
       ->check(CLI::PositiveNumber)
       ->capture_default_str();
+  start.add_flag("--proxy-protocol", flags.proxy_protocol,
+                 "tell the members each client's address; they must list this host in --trusted-proxies");
   start.add_option("--discovery-srv", flags.discovery_srv, "domain whose SRV records name the members, instead");
   start.add_option("--discovery-srv-name", flags.discovery_srv_name, "the service name in these records");
   // For etcd's command lines. Clients check the members' certificates themselves.

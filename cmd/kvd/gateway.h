@@ -19,7 +19,9 @@ struct GatewaySetup {
   std::vector<std::string> listen;
   int64_t retry_delay_ms = 0;  // how long a member that could not be reached is left out
   bool only_get = false;       // a connection carries one GET of plain HTTP/1, and nothing else
-  // A member sees one host, so only the gateway can share connections fairly. It must be full before a member is.
+  bool names_clients = false;  // by the PROXY protocol; members must list the gateway in --trusted-proxies
+  // Otherwise a member sees one host, so only the gateway can share connections fairly. It must be full before a member
+  // is.
   size_t max_connections = kGatewayConnections;
 };
 

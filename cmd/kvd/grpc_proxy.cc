@@ -55,6 +55,7 @@ struct ProxyFlags {
   size_t memory_budget = 0;
   std::string cors = "*";
   std::string host_whitelist = "*";
+  std::string trusted_proxies;
   bool insecure_discovery = false;
   bool debug = false;
 
@@ -113,6 +114,8 @@ void declare_proxy(CLI::App& start, ProxyFlags& f) {
   start.get_option("--memory-budget")->transform(in_bytes);
   add("--cors", f.cors, "origins whose web pages may read answers and write, separated by commas; *: all");
   add("--host-whitelist", f.host_whitelist, "host names to accept in plain HTTP requests, separated by commas; *: all");
+  add("--trusted-proxies", f.trusted_proxies,
+      "addresses or networks of proxies that may name their clients, by the PROXY protocol or X-Forwarded-For");
   start.add_flag("--insecure-discovery", f.insecure_discovery,
                  "with TLS, also use SRV records that are plain or name another domain");
   start.add_flag("--debug", f.debug, "log more");
@@ -194,6 +197,9 @@ Result<kv::api::ServerOptions> server_options(const ProxyFlags& f) {
   options.handler_bytes = 18 << 10;                         // a stream to the member; measured
   options.cors = comma_list(f.cors);
   options.host_whitelist = comma_list(f.host_whitelist);
+  auto proxies = kv::TrustedProxies::parse(comma_list(f.trusted_proxies));
+  if (!proxies.ok()) return kv::invalid_argument("--trusted-proxies: " + proxies.status().text());
+  options.trusted_proxies = *std::move(proxies);
   options.max_concurrent_streams = f.max_concurrent_streams;
   const size_t files = kv::raise_file_limit();
   options.max_connections = std::min(options.max_connections, std::max<size_t>(1, files / 2));

@@ -1,3 +1,3 @@
 kvd_library(kv_accept
-  SOURCES acceptor.cc origin.cc
-  DEPS kv_base absl::any_invocable absl::hash Boost::headers)
+  SOURCES accepted.cc acceptor.cc header_reader.cc ip_address.cc origin.cc proxy_header.cc trusted_proxies.cc
+  DEPS kv_base absl::any_invocable absl::hash absl::strings Boost::headers)

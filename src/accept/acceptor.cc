@@ -2,7 +2,6 @@
 
 #include <netinet/in.h>
 #include <netinet/tcp.h>
-#include <poll.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -86,29 +85,14 @@ std::string remote_name(StreamProtocol::socket& socket) {
   return "[" + v6.to_string() + "]:" + port;
 }
 
-Accepted::~Accepted() {
-  if (socket_ >= 0) ::close(socket_);
-}
-
-bool Accepted::has_given_up() const {
-  pollfd asked{socket_, POLLRDHUP, 0};
-  return ::poll(&asked, 1, 0) == 1;
-}
-
-StreamProtocol::socket Accepted::move_to(boost::asio::io_context& context) && {
-  StreamProtocol::socket socket(context);
-  error_code error;
-  socket.assign(protocol_, socket_, error);
-  if (!error) socket_ = -1;
-  return socket;
-}
-
 Acceptor::Acceptor(boost::asio::io_context& context, Options options, Admit admit)
     : options_(std::move(options)),
       admit_(std::move(admit)),
       acceptor_(context),
       accept_timer_(context),
-      admit_timer_(context) {}
+      admit_timer_(context),
+      headers_(context, options_.max_waiting, options_.header_timeout,
+               [this](Accepted accepted) { line_up(std::move(accepted)); }) {}
 
 Acceptor::~Acceptor() = default;
 
@@ -138,6 +122,7 @@ void Acceptor::close() {
   acceptor_.close(ignored);
   accept_timer_.cancel();
   admit_timer_.cancel();
+  headers_.close();
   for (Waiting& line : waiting_) line = Waiting();
 }
 
@@ -155,7 +140,7 @@ void Acceptor::accept_some() {
     auto* const from = reinterpret_cast<sockaddr*>(&address);
     const int socket = ::accept4(acceptor_.native_handle(), from, &size, SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (socket >= 0) {
-      Accepted next(socket, StreamProtocol(from->sa_family, 0), origin_of(*from));
+      Accepted next(socket, *from);
       // Clients that send a request and disconnect at once, over and over, fill the queue with requests whose answers
       // have no reader. A client that only ends its sending side early, as `nc -N` does, is dropped during a flood,
       // too.
@@ -163,8 +148,8 @@ void Acceptor::accept_some() {
         ++given_up;
         continue;
       }
-      line_up(std::move(next));
-      admit_some();
+      const bool is_proxy = next.client() && options_.proxies.contains(*next.client());
+      is_proxy ? headers_.read(std::move(next)) : line_up(std::move(next));
     } else if (errno == EAGAIN || errno == EWOULDBLOCK) {
       break;
     } else if (is_shortage(errno)) {
@@ -203,6 +188,7 @@ void Acceptor::line_up(Accepted accepted) {
     if (!replaces) return;
   }
   line.add(origin, std::move(accepted));
+  admit_some();
 }
 
 Acceptor::Waiting& Acceptor::next_line() {

@@ -14,45 +14,23 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
+#include <string>
 #include <utility>
 
-#include <string>
+#include "accept/accepted.h"
 #include "accept/by_origin.h"
+#include "accept/header_reader.h"
+#include "accept/trusted_proxies.h"
 #include "base/log_limit.h"
 #include "base/pace.h"
 
 namespace kv {
-
-// TCP, or a Unix socket.
-using StreamProtocol = boost::asio::generic::stream_protocol;
 
 // 0 for a Unix socket.
 uint16_t port_of(const StreamProtocol::endpoint& endpoint);
 
 // The other end, for logs: "192.0.2.1:51234", "[2001:db8::1]:51234", or "unix:" and a process id. Empty if it has left.
 std::string remote_name(StreamProtocol::socket& socket);
-
-// A connected socket, which is closed with this object unless move_to() was called.
-class Accepted {
- public:
-  Accepted(int socket, const StreamProtocol& protocol, const Origin& origin)
-      : socket_(socket), protocol_(protocol), origin_(origin) {}
-  Accepted(Accepted&& other) noexcept
-      : socket_(std::exchange(other.socket_, -1)), protocol_(other.protocol_), origin_(other.origin_) {}
-  Accepted& operator=(Accepted&&) = delete;
-  ~Accepted();
-
-  const Origin& origin() const { return origin_; }
-  // Whether the client has already closed its sending side.
-  bool has_given_up() const;
-  // Not open when there is no memory for it. Any thread.
-  StreamProtocol::socket move_to(boost::asio::io_context& context) &&;
-
- private:
-  int socket_;
-  StreamProtocol protocol_;
-  Origin origin_;
-};
 
 // Lives on the thread of its io_context, except for listen() and port().
 class Acceptor {
@@ -64,7 +42,10 @@ class Acceptor {
     // Of the admissions that cost much.
     Pace pace;
     // Every second turn is for these hosts, however many others wait. May be null.
-    std::function<bool(const Origin&)> is_preferred;
+    std::function<bool(const Origin&)> is_preferred{};
+    // Their connections take the turns of the client that their header names, and must send its first bytes in time.
+    TrustedProxies proxies{};
+    std::chrono::milliseconds header_timeout{10'000};
   };
   // Returns whether the connection costs much: a TLS handshake, or the search for another one that gives way.
   using Admit = absl::AnyInvocable<bool(Accepted)>;
@@ -101,6 +82,7 @@ class Acceptor {
   boost::asio::basic_socket_acceptor<StreamProtocol> acceptor_;
   boost::asio::steady_timer accept_timer_;
   boost::asio::steady_timer admit_timer_;
+  HeaderReader headers_;
   std::array<Waiting, 2> waiting_;  // the second: of preferred hosts
   size_t turn_ = 0;                 // whose it is, of these two
   bool resting_ = false;

@@ -7,10 +7,12 @@
 #include <string_view>
 #include <utility>
 
+#include "accept/trusted_proxies.h"
 #include "base/utf8.h"
 #include "client/connection/calls.h"
 #include "client/connection/loop.h"
 #include "etcdserverpb/rpc.pb.h"
+#include "server/call/author.h"
 
 namespace kv::proxy {
 namespace {
@@ -28,9 +30,14 @@ bool is_passed_on(const std::string& key, const std::string& value) {
   return std::ranges::count(kKnown, key) > 0 && client::can_be_sent(key, value);
 }
 
+// A member that trusts this proxy applies its limits to this address.
+client::Metadata address_of(const CallContext& call) {
+  return {{std::string(TrustedProxies::kHeader), server::host_of(call.peer)}};
+}
+
 Result<client::Metadata> metadata_of(const CallContext& call) {
   constexpr size_t kFieldBytes = 32;  // as HTTP/2 counts
-  client::Metadata metadata;
+  client::Metadata metadata = address_of(call);
   size_t bytes = call.token.size() + call.basic.size();
   for (const auto& [key, value] : call.metadata) {
     if (!is_passed_on(key, value)) continue;
@@ -69,6 +76,7 @@ void Callers::introduce(Upstream& upstream, const CallContext& call, std::stop_t
   request.set_password(call.basic.substr(colon + 1));
   upstream.call({.path = "/etcdserverpb.Auth/Authenticate",
                  .bytes = request.SerializeAsString(),
+                 .metadata = address_of(call),
                  .timeout = std::chrono::seconds(30),
                  .stop = std::move(stop)},
                 [this, &upstream, connection = call.connection, basic = call.basic, metadata = *std::move(metadata),

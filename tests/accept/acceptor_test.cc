@@ -14,6 +14,8 @@ namespace asio = boost::asio;
 using asio::ip::tcp;
 using std::chrono::milliseconds;
 
+const std::string kProxy = "127.9.0.1";
+
 class AcceptorTest : public ::testing::Test {
  protected:
   // Each admission costs much, and none earns more than one at once.
@@ -21,7 +23,9 @@ class AcceptorTest : public ::testing::Test {
     acceptor_.emplace(context_,
                       Acceptor::Options{.max_waiting = max_waiting,
                                         .pace = Pace(milliseconds(1), 1),
-                                        .is_preferred = std::move(is_preferred)},
+                                        .is_preferred = std::move(is_preferred),
+                                        .proxies = *TrustedProxies::parse({kProxy}),
+                                        .header_timeout = header_timeout_},
                       [this](Accepted accepted) {
                         admitted_.push_back(accepted.origin());
                         return true;
@@ -46,11 +50,26 @@ class AcceptorTest : public ::testing::Test {
     return admitted_.size() - 1;
   }
 
+  // Sends a part of a header on the last connection, whose client is then `client`.
+  void name(const std::string& client, size_t from = 0, size_t size = SIZE_MAX) {
+    const std::string header = "PROXY TCP4 " + client + " 192.0.2.9 1 2\r\n";
+    clients_.back().send(asio::buffer(header.substr(from, size)));
+    last_ = IpAddress::of_host(client)->origin();
+  }
+  bool runs_until_closed(tcp::socket& client) {
+    const auto closed = std::make_shared<bool>();
+    client.async_wait(tcp::socket::wait_read, [closed](const auto&) { *closed = true; });
+    while (!*closed && context_.run_one_for(std::chrono::seconds(30)) > 0) {
+    }
+    return *closed;
+  }
+
   static Origin origin_of_peer_of(tcp::socket& client) {
     const tcp::endpoint own = client.local_endpoint();
     return origin_of(*own.data());
   }
 
+  milliseconds header_timeout_ = std::chrono::minutes(10);
   asio::io_context context_;
   std::vector<tcp::socket> clients_;
   std::vector<Origin> admitted_;
@@ -95,6 +114,45 @@ TEST_F(AcceptorTest, Preferred_hosts_pass_a_flood_from_many_networks) {
   for (int network = 2; network < 242; ++network) connect("127.0." + std::to_string(network) + ".1", 2);
   connect("127.0.250.1");
   EXPECT_LE(ahead_of_last(), kFewAhead);
+}
+
+TEST_F(AcceptorTest, A_flood_behind_a_proxy_delays_only_itself) {
+  listen(8);
+  for (int i = 0; i < kFlood; ++i) {
+    connect(kProxy);
+    name("10.0.2.1");
+  }
+  connect(kProxy);
+  name("10.0.3.1");
+  EXPECT_LE(ahead_of_last(), kFewAhead);
+}
+
+TEST_F(AcceptorTest, A_header_may_come_late_and_in_pieces) {
+  listen(8);
+  connect(kProxy);
+  for (const size_t from : {0, 2, 4}) {
+    context_.run_for(milliseconds(20));
+    EXPECT_TRUE(admitted_.empty());
+    name("10.0.3.1", from, from < 4 ? 2 : SIZE_MAX);
+  }
+  EXPECT_EQ(ahead_of_last(), 0U);
+}
+
+TEST_F(AcceptorTest, Silent_connections_of_a_proxy_give_way) {
+  listen(8);
+  connect(kProxy, 9);
+  EXPECT_TRUE(runs_until_closed(clients_.front()));
+  name("10.0.3.1");
+  EXPECT_EQ(ahead_of_last(), 0U);
+}
+
+TEST_F(AcceptorTest, A_header_that_does_not_end_is_closed_in_time) {
+  header_timeout_ = milliseconds(100);
+  listen(8);
+  connect(kProxy, 2);
+  name("10.0.3.1", 0, 10);
+  for (tcp::socket& client : clients_) EXPECT_TRUE(runs_until_closed(client));
+  EXPECT_TRUE(admitted_.empty());
 }
 
 TEST_F(AcceptorTest, What_waits_is_closed_with_the_acceptor) {

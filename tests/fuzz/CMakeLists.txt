@@ -8,7 +8,7 @@ target_link_libraries(kvd_fuzz PRIVATE kvd_options kv_test_ports kv_test_service
   kv_api_dns kv_api_services kv_dns kv_embed kvd_settings OpenSSL::Crypto)
 target_include_directories(kvd_fuzz PRIVATE ${CMAKE_SOURCE_DIR}/tests ${CMAKE_SOURCE_DIR})
 target_link_options(kvd_fuzz PRIVATE -fsanitize=fuzzer)
-foreach(target http1 http2 json rest token config dns peer backup log bolt snapshot etcd_log member rights)
+foreach(target http1 http2 json rest token config dns peer backup log bolt snapshot etcd_log member rights proxy)
   add_test(NAME fuzz.${target} COMMAND kvd_fuzz ${target} -seed=1 -max_total_time=30 -print_final_stats=1)
   set_tests_properties(fuzz.${target} PROPERTIES LABELS fuzz TIMEOUT 100000)
 endforeach()

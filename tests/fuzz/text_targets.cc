@@ -11,6 +11,8 @@
 #include <memory>
 #include <set>
 
+#include "accept/proxy_header.h"
+#include "accept/trusted_proxies.h"
 #include "api/dns/lookup.h"
 #include "api/dns/zone.h"
 #include "api/json/json_reader.h"
@@ -73,6 +75,22 @@ void run_json(std::string_view input) {
   (void)api::read_first_json(text, *first);
   KV_CHECK(split_json(text, 1 + kind % 7) == split_json(text, text.size()),
            "a body's values don't depend on its pieces");
+}
+
+void run_proxy(std::string_view input) {
+  const ProxyHeader header = ProxyHeader::parse(input);
+  if (header.state == ProxyHeader::State::kComplete) {
+    KV_CHECK(ProxyHeader::parse(input.substr(0, header.size - 1)).state == ProxyHeader::State::kIncomplete &&
+                 ProxyHeader::parse(input.substr(0, header.size)).client == header.client,
+             "a header ends where it says");
+  }
+  if (header.client) {
+    KV_CHECK(ProxyHeader::parse(ProxyHeader::write(*header.client, *header.client)).client == header.client,
+             "an address survives a header");
+  }
+  static const TrustedProxies proxies = *TrustedProxies::parse({"192.0.2.1"});
+  const std::string client = proxies.client_of("192.0.2.1:5", {{"x-forwarded-for", std::string(input)}});
+  KV_CHECK(IpAddress::of_name(client).value().name() == client, "a client is always an address");
 }
 
 void run_rest(std::string_view input) {
@@ -264,6 +282,15 @@ Target token_target() {
                           "1e999", "-1", "[[[[", "\\ud800"}};
   for (char signer = 0; signer < 5; ++signer) target.seeds.push_back({signer, 0, 40, 1, 'A'});
   return target;
+}
+
+Target proxy_target() {
+  const IpAddress v4 = *IpAddress::of_name("192.0.2.7:51234"), v6 = *IpAddress::of_name("[2001:db8::1]:7");
+  return {.name = "proxy",
+          .run = run_proxy,
+          .seeds = {"PROXY TCP4 192.0.2.1 192.0.2.9 51234 2379\r\n", ProxyHeader::write(v4, v4),
+                    ProxyHeader::write(v6, v6), "10.0.0.1, [fe80::1%eth0]:7"},
+          .words = {"UNKNOWN", "TCP6", "::ffff:", "\r\n"}};
 }
 
 Target dns_target() {

@@ -31,11 +31,12 @@ if(NOT KVD_SANITIZE)
   set_tests_properties(kvd_hostile PROPERTIES TIMEOUT 1200 RUN_SERIAL ON)
   add_test(NAME kvd_costly_requests COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/costly_requests_test.py $<TARGET_FILE:kvd>)
   add_test(NAME kvd_crowds COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/crowds_test.py $<TARGET_FILE:kvd>)
+  add_test(NAME kvd_trusted_proxies COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/trusted_proxies_test.py $<TARGET_FILE:kvd>)
   add_test(NAME kvd_false_server COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/false_server_test.py $<TARGET_FILE:kvd>
            $<TARGET_FILE:kvctl>)
   add_test(NAME kvd_large_commands COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/large_commands_test.py $<TARGET_FILE:kvd>)
   add_test(NAME kvd_slow_links COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/slow_links_test.py $<TARGET_FILE:kvd>)
-  set_tests_properties(kvd_costly_requests kvd_crowds kvd_false_server kvd_large_commands PROPERTIES TIMEOUT 1200)
+  set_tests_properties(kvd_costly_requests kvd_crowds kvd_false_server kvd_large_commands kvd_trusted_proxies PROPERTIES TIMEOUT 1200)
   # Its links are threads of the test, which need their share of the cores.
   set_tests_properties(kvd_slow_links PROPERTIES TIMEOUT 1200 RUN_SERIAL ON)
   add_library(kvd_fault_shim MODULE fault_shim.cc)

@@ -78,6 +78,22 @@ class Crowds(OneMember):
                 client.recv(1)
         self.expect_little_memory()
 
+    def test_a_large_event_counts_once_however_many_watchers_wait_for_it(self):
+        watch = head("/etcdserverpb.Watch/Watch", **GRPC), message(field(1, field(1, b"k")))
+        connections = [self.connect() for _ in range(100)]
+        for connection in connections:
+            for stream in 1, 3, 5:
+                connection.request(stream, *watch, end=False)
+        until(lambda: self.metric("\netcd_debugging_mvcc_watcher_total") == 300, what="the watches")
+        before = self.metric("\nkvd_client_memory_bytes")
+        self.member.put("k", LARGE, timeout=60)
+        until(lambda: self.metric("\netcd_debugging_mvcc_events_total") == 300, what="the events")
+        until(lambda: 1 < (self.metric("\nkvd_client_memory_bytes") - before) / len(LARGE) < 10, what="it counts once")
+        self.assertEqual(self.metric("\netcd_debugging_mvcc_watcher_total"), 300)
+        for connection in connections:
+            connection.close()
+        until(lambda: self.metric("\nkvd_client_memory_bytes") < len(LARGE) / 2, what="it is released")
+
     def test_refused_connections_keep_nothing_while_they_linger(self):
         before = self.peak_mib()
         clients = [self.enterContext(socket.create_connection(("127.0.0.1", self.member.client), 120)) for _ in range(900)]

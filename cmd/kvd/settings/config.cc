@@ -233,6 +233,9 @@ class Settings {
                                   flags_.initial_advertise_peer_urls, "listen-peer-urls", given("--listen-peer-urls"),
                                   flags_.listen_peer_urls, &member_.initial_advertise_peer_urls));
     server_.reuse_port = member_.reuse_port = flags_.socket_reuse_port;
+    auto proxies = kv::TrustedProxies::parse(comma_list(flags_.trusted_proxies));
+    problems_.check(proxies.ok(), "--trusted-proxies: " + proxies.status().text());
+    if (proxies.ok()) server_.trusted_proxies = *std::move(proxies);
   }
 
   // An etcd without --data-dir has its data in NAME.etcd. kvd must not start empty beside it.

@@ -76,6 +76,8 @@ void declare(CLI::App& app, Flags& f) {
   add("Member", "listen-peer-urls", f.listen_peer_urls, "URLs on which to accept connections from other members");
   add_bool("Member", "socket-reuse-port", f.socket_reuse_port,
            "let other processes listen on the same ports, if they ask for it too (SO_REUSEPORT)");
+  add("Member", "trusted-proxies", f.trusted_proxies,
+      "addresses or networks of proxies that may name their clients, by the PROXY protocol or X-Forwarded-For");
   add("Member", "config-file", f.config_file,
       "YAML file with any of these settings; flags and KVD_ variables override it, and ETCD_ variables are ignored");
 

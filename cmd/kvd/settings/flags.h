@@ -82,6 +82,7 @@ struct Flags {
   std::string listen_client_http_urls;
   std::string wal_dir;
   bool socket_reuse_port = false;
+  std::string trusted_proxies;
   std::string log_outputs = "default";
   bool log_rotation = false;
   std::string log_rotation_config;

@@ -16,6 +16,7 @@
 #include "api/net/io/holdings.h"
 #include "api/net/io/left_behind.h"
 #include "api/net/io/parse_thread.h"
+#include "api/net/io/shared_pieces.h"
 #include "api/net/server.h"
 #include "api/net/wire/access.h"
 #include "base/memory_budget.h"
@@ -49,6 +50,7 @@ struct ServerCore {
   std::unordered_map<std::string_view, Method> methods;  // keys point into the rows
   std::atomic<size_t> connections{0};
   MemoryBudget memory;
+  SharedPieces shared_pieces{memory};
   Holdings holdings;
   const std::shared_ptr<LeftBehind> left_behind =
       std::make_shared<LeftBehind>(memory.max(), MemoryBudget::kSmallRequestBytes + options.handler_bytes);

@@ -56,8 +56,8 @@ void add_status(Fields& fields, const Status& status) {
 }
 
 // Takes the metadata of `head` into `context`.
-Status fill_context(CallContext& context, RequestHead& head, Http2Session& session) {
-  context.peer = session.peer();
+Status fill_context(CallContext& context, RequestHead& head, Http2Session& session, const ServerCore& core) {
+  context.peer = core.options.trusted_proxies.client_of(session.peer(), head.headers);
   context.connection = session.connection();
   context.client = session.client();
   // Only here: in the JSON gateway, a certificate does not identify the user (CVE-2018-16886).
@@ -172,7 +172,7 @@ Result<Http2Stream*> open_grpc_call(const std::shared_ptr<ServerCore>& core, Htt
       .gzip_out = gzip_out};
   if (method->row->kind == Kind::kUnary) {
     auto call = std::allocate_shared<GrpcUnaryCall>(PoolAllocator<GrpcUnaryCall>(), origin, core->parser);
-    KV_RETURN_IF_ERROR(fill_context(*call, head, session));
+    KV_RETURN_IF_ERROR(fill_context(*call, head, session, *core));
     call->trace(*call);
     call->memory = &core->memory;
     call->keep(call);
@@ -180,7 +180,7 @@ Result<Http2Stream*> open_grpc_call(const std::shared_ptr<ServerCore>& core, Htt
   }
   auto call = std::make_shared<GrpcStreamCall>(origin, method->row->short_queue ? nullptr : session.stream_room(),
                                                session.work_line());
-  KV_RETURN_IF_ERROR(fill_context(call->context(), head, session));
+  KV_RETURN_IF_ERROR(fill_context(call->context(), head, session, *core));
   call->trace(call->context());
   call->context().memory = &core->memory;
   call->keep(call);

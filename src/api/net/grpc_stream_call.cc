@@ -273,9 +273,12 @@ void GrpcStreamCall::take_output() {
     if (ended && !end_taken_) end_status_ = status_;
   }
   if (session() == nullptr || end_sent_) return;
-  size_t bytes = 0;
+  size_t bytes = 0, shared_bytes = 0;
   for (Output& output : taken) {
     bytes += output.size();
+    shared_bytes += output.shared_size();
+    if (output.shared_size() > 0)
+      output.owner = session()->shared_pieces().count(std::move(output.owner), output.shared);
     // Short answers that arrive one by one and are not read would take four times their bytes.
     if (output.is_block && output.size() <= kShortMessageBytes && !sending_.empty()) {
       std::copy_n(output.own.data(), output.size(), append(sending_, output.size()));
@@ -296,12 +299,13 @@ void GrpcStreamCall::take_output() {
   } else {
     session()->resume(*this);
   }
-  if (bytes > 0) session()->hold_answer(*this, static_cast<ptrdiff_t>(bytes));
+  if (bytes > 0) session()->hold_pieces(*this, static_cast<ptrdiff_t>(bytes), static_cast<ptrdiff_t>(shared_bytes));
 }
 
 std::pair<size_t, Http2Stream::Next> GrpcStreamCall::produce(char* into, size_t room) {
   size_t made = 0;
   size_t freed = 0;  // a message counts whole until its last byte is sent, which the client may put off
+  size_t freed_shared = 0;
   while (made < room && !sending_.empty()) {
     const Output& first = sending_.front();
     const size_t n = first.copy(sent_of_first_, room - made, into + made);
@@ -309,10 +313,11 @@ std::pair<size_t, Http2Stream::Next> GrpcStreamCall::produce(char* into, size_t 
     sent_of_first_ += n;
     if (sent_of_first_ < first.size()) continue;
     freed += std::exchange(sent_of_first_, 0);
+    freed_shared += first.shared_size();
     sending_.pop_front();
   }
   if (freed > 0) {
-    session()->hold_answer(*this, -static_cast<ptrdiff_t>(freed));
+    session()->hold_pieces(*this, -static_cast<ptrdiff_t>(freed), -static_cast<ptrdiff_t>(freed_shared));
     queued_bytes_.fetch_sub(freed);
     // Post it: nghttp2 is on the stack here, and a handler will write.
     if (waiters_.is_due()) {

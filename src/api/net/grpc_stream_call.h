@@ -53,6 +53,8 @@ class GrpcStreamCall final : public GrpcCall, public ServerStream, public std::e
     bool is_block = false;  // append() has made it
 
     size_t size() const { return own_size + shared.size(); }
+    // What SharedPieces counts, once it is in sending_.
+    size_t shared_size() const { return shared.size() < SharedPieces::kLeastBytes ? 0 : shared.size(); }
     // Copies up to `n` bytes, all from one of the two; returns how many.
     size_t copy(size_t from, size_t n, char* into) const;
   };

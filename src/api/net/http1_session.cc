@@ -414,7 +414,7 @@ void Http1Session::on_head() {
   head_bytes_ = head_bytes_ * HttpRequest::kCopiesOfHead + core_->options.handler_bytes;
   if (core_->left_behind->refuses(host_.origin(), *host_.client(), head_bytes_))
     return refuse(plain_error(429, "etcdserver: too many requests"));
-  request->peer = host_.peer();
+  request->peer = core_->options.trusted_proxies.client_of(host_.peer(), request->headers);
   request->origin = host_.origin();
   request->connection = host_.number();
   request->client = host_.client();

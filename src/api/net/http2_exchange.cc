@@ -201,7 +201,7 @@ Http2Stream* open_http2_exchange(const std::shared_ptr<ServerCore>& core, Http2S
   if (!head.content_type.empty()) request->headers.emplace_back("content-type", head.content_type);
   if (!head.user_agent.empty()) request->headers.emplace_back("user-agent", head.user_agent);
   if (!head.timeout.empty()) request->headers.emplace_back("grpc-timeout", head.timeout);
-  request->peer = session.peer();
+  request->peer = core->options.trusted_proxies.client_of(session.peer(), request->headers);
   request->origin = session.origin();
   request->connection = session.connection();
   request->client = session.client();

@@ -192,7 +192,7 @@ void NgHttp2Session::end_stream(Http2Stream& stream) {
   *stream.link_ = stream.next_;
   if (stream.next_ != nullptr) stream.next_->link_ = stream.link_;
   --open_streams_;
-  add_answer(stream, -stream.held_answer_);
+  add_answer(stream, -stream.held_answer_, -stream.held_shared_);
   if (largest_ == &stream) largest_ = nullptr;
   held_requests_ -= stream.held_request_;
   held_heads_ -= stream.head_bytes_;
@@ -274,9 +274,11 @@ void NgHttp2Session::consumed(Http2Stream& stream, size_t bytes) {
   host_.want_write();
 }
 
-void NgHttp2Session::add_answer(Http2Stream& stream, ptrdiff_t bytes) {
+void NgHttp2Session::add_answer(Http2Stream& stream, ptrdiff_t bytes, ptrdiff_t shared_bytes) {
   stream.held_answer_ += bytes;
-  memory_.add(bytes);
+  stream.held_shared_ += shared_bytes;
+  held_shared_ += shared_bytes;
+  memory_.add(bytes - shared_bytes);
   if (stream.in_pieces_) {
     streams_may_go_on_ |= stream_room_->add(bytes);
   } else if (&stream != largest_) {
@@ -284,8 +286,8 @@ void NgHttp2Session::add_answer(Http2Stream& stream, ptrdiff_t bytes) {
   }
 }
 
-void NgHttp2Session::hold_answer(Http2Stream& stream, ptrdiff_t bytes) {
-  if (bytes <= 0) return add_answer(stream, bytes);
+void NgHttp2Session::hold_pieces(Http2Stream& stream, ptrdiff_t bytes, ptrdiff_t shared_bytes) {
+  if (bytes <= 0) return add_answer(stream, bytes, shared_bytes);
   if (stream.held_answer_ == 0) {
     stream.moved_ms_ = stream.began_ms_ = thread().now_ms();
     stream.progress_.begin(stream.moved_ms_);
@@ -300,7 +302,7 @@ void NgHttp2Session::hold_answer(Http2Stream& stream, ptrdiff_t bytes) {
     const nghttp2_extpri in_turns{.urgency = NGHTTP2_EXTPRI_DEFAULT_URGENCY, .inc = 1};
     nghttp2_session_change_extpri_stream_priority(session_, stream.id_, &in_turns, /*ignore_client_signal=*/1);
   }
-  add_answer(stream, bytes);
+  add_answer(stream, bytes, shared_bytes);
   if (!ignored || dying_) return;
   static LogLimit limit;
   if (const auto suppressed = limit.next())

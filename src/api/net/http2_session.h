@@ -111,7 +111,8 @@ class Http2Stream {
   Http2Stream** link_ = nullptr;
   int32_t id_ = 0;
   ptrdiff_t held_answer_ = 0;
-  int64_t moved_ms_ = 0;  // when the client last read some of it, or it began to wait
+  ptrdiff_t held_shared_ = 0;  // a part of it
+  int64_t moved_ms_ = 0;       // when the client last read some of it, or it began to wait
   Progress progress_;
   int64_t opened_ms_ = 0;
   int64_t began_ms_ = 0;  // when the request began, and later its answer
@@ -158,8 +159,12 @@ class Http2Session : public Session {
   // accepts every answer, however long: the next answers wait instead, see may_answer(). It closes the connection only
   // if a writer of pieces does not wait for its client. hold_request() returns false beyond the limit, and the stream
   // must refuse the request.
-  virtual void hold_answer(Http2Stream& stream, ptrdiff_t bytes) = 0;
+  void hold_answer(Http2Stream& stream, ptrdiff_t bytes) { hold_pieces(stream, bytes, 0); }
   [[nodiscard]] virtual bool hold_request(Http2Stream& stream, ptrdiff_t bytes) = 0;
+  // As hold_answer(). `shared_bytes` of the `bytes` count for the connection's limits, but shared_pieces() has already
+  // drawn them from the budget.
+  virtual void hold_pieces(Http2Stream& stream, ptrdiff_t bytes, ptrdiff_t shared_bytes) = 0;
+  virtual SharedPieces& shared_pieces() = 0;
 
   // Whether a whole answer may be made now. Not if too much already waits for the client, and no read if the other
   // clients have waited for this one long enough: a few kilobytes can hold a hundred requests, and each may read and

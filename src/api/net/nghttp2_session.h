@@ -46,7 +46,7 @@ class NgHttp2Session final : public Http2Session {
   size_t produce(char* into, size_t room) override;
   bool finished() const override;
   bool idle() const override { return open_streams_ == 0; }
-  size_t held_bytes() const override { return static_cast<size_t>(memory_.held()); }
+  size_t held_bytes() const override { return static_cast<size_t>(memory_.held() + held_shared_); }
   size_t standing_bytes() const override {
     return static_cast<size_t>(held_heads_) + open_streams_ * static_cast<size_t>(kStreamBytes);
   }
@@ -73,7 +73,8 @@ class NgHttp2Session final : public Http2Session {
   void resume(Http2Stream& stream) override;
   void reset(Http2Stream& stream) override;
   void consumed(Http2Stream& stream, size_t bytes) override;
-  void hold_answer(Http2Stream& stream, ptrdiff_t bytes) override;
+  void hold_pieces(Http2Stream& stream, ptrdiff_t bytes, ptrdiff_t shared_bytes) override;
+  SharedPieces& shared_pieces() override { return core_->shared_pieces; }
   bool hold_request(Http2Stream& stream, ptrdiff_t bytes) override;
   bool may_answer(Work kind) const override {
     return has_room(kind) && (kind == Work::kWrite || host_.thread().has_time());
@@ -126,7 +127,7 @@ class NgHttp2Session final : public Http2Session {
 
   bool has_room(Work kind) const { return held_answers_ < max_held() * (kind == Work::kRead ? 1 : 2); }
   bool crowded() const { return nghttp2_session_get_outbound_queue_size(session_) > kMaxQueuedFrames; }
-  void add_answer(Http2Stream& stream, ptrdiff_t bytes);
+  void add_answer(Http2Stream& stream, ptrdiff_t bytes, ptrdiff_t shared_bytes);
   size_t overdue_bytes(const Http2Stream& stream) const;
   Http2Stream* find_overdue() const;
   // Ends the stream because its client does not send or read what it should.
@@ -150,6 +151,7 @@ class NgHttp2Session final : public Http2Session {
   Http2Stream* streams_ = nullptr;  // all that are open
   size_t open_streams_ = 0;
   MemoryAccount memory_;        // of all below, and of the fixed cost of a connection and its streams
+  ptrdiff_t held_shared_ = 0;   // not in memory_, see hold_pieces()
   ptrdiff_t held_answers_ = 0;  // whole ones, except `largest_`
   // A whole answer that is longer than the limit by itself: it is being sent, and others need not wait for its end.
   const Http2Stream* largest_ = nullptr;

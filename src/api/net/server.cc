@@ -76,13 +76,15 @@ class NetServer final : public Server {
 bool NetServer::admit(Accepted accepted, bool plain, bool secure) {
   IoThread& thread = *threads_[next_++ % threads_.size()];
   const Origin origin = accepted.origin();
+  const std::optional<IpAddress> client = accepted.client();
   StreamSocket socket = std::move(accepted).move_to(thread.context());
   if (!socket.is_open()) return false;
   const bool full = connections() >= core_->options.max_connections;
-  thread.post([core = core_, &thread, socket = std::move(socket), origin, plain, secure, full]() mutable {
+  thread.post([core = core_, &thread, socket = std::move(socket), origin, client, plain, secure, full]() mutable {
     if (full && !make_place(*core, thread, origin)) return;
-    auto made = secure ? make_tls_socket(std::move(socket), *core->options.tls, /*or_plain=*/plain)
-                       : make_plain_socket(std::move(socket));
+    std::string peer = client ? client->name() : remote_name(socket);
+    auto made = secure ? make_tls_socket(std::move(socket), std::move(peer), *core->options.tls, /*or_plain=*/plain)
+                       : make_plain_socket(std::move(socket), std::move(peer));
     Connection::start(std::move(core), thread, std::move(made), origin);
   });
   return secure || full;
@@ -122,7 +124,9 @@ Status NetServer::listen(const ListenAddress& address) {
       .reuse_port = core_->options.reuse_port,
       .pace = Pace(std::chrono::nanoseconds(std::chrono::seconds(1)) / handshakes, static_cast<int>(at_once)),
       // The health checks of the machine itself get through, however many networks take part in a flood.
-      .is_preferred = [](const Origin& origin) { return origin.is_loopback() || origin.is_unix(); }};
+      .is_preferred = [](const Origin& origin) { return origin.is_loopback() || origin.is_unix(); },
+      .proxies = core_->options.trusted_proxies,
+      .header_timeout = std::chrono::milliseconds(core_->options.header_timeout_ms)};
   auto acceptor = std::make_unique<Acceptor>(threads_[0]->context(), std::move(options),
                                              [this, plain = address.plain, secure = address.secure](Accepted accepted) {
                                                return admit(std::move(accepted), plain, secure);

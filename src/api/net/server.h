@@ -10,6 +10,7 @@
 #include <string>
 #include <vector>
 
+#include "accept/trusted_proxies.h"
 #include "api/call_table.h"
 #include "api/net/wire/http.h"
 #include "base/status.h"
@@ -25,6 +26,7 @@ struct ServerOptions {
   std::vector<std::string> listen_urls;
   std::shared_ptr<tls::Context> tls;  // for https; its protocols should be kTlsProtocols
   bool reuse_port = false;            // other processes may listen on these ports as well (SO_REUSEPORT)
+  TrustedProxies trusted_proxies;
   int io_threads = 1;
 
   size_t max_request_bytes = 2 << 20;  // one message or body; larger: RESOURCE_EXHAUSTED / 413

@@ -9,7 +9,6 @@
 #include <cstring>
 #include <utility>
 
-#include "accept/acceptor.h"
 #include "tls/context.h"
 #include "tls/refusals.h"
 #include "tls/stream.h"
@@ -22,14 +21,13 @@ using boost::system::error_code;
 
 class PlainSocket : public Socket {
  public:
-  explicit PlainSocket(StreamSocket socket) : socket_(std::move(socket)) {
+  PlainSocket(StreamSocket socket, std::string peer) : socket_(std::move(socket)), peer_(std::move(peer)) {
     // These fail if the client has already disconnected; the first read will report it.
     error_code ignored;
     socket_.non_blocking(true, ignored);
     socket_.set_option(asio::ip::tcp::no_delay(true), ignored);
     // Detects clients whose machine has disappeared, on connections that send nothing.
     socket_.set_option(asio::socket_base::keep_alive(true), ignored);
-    peer_ = remote_name(socket_);
   }
 
   Transfer read(char* into, size_t room) override {
@@ -94,13 +92,13 @@ class PlainSocket : public Socket {
   }
 
   StreamSocket socket_;
-  std::string peer_;
+  const std::string peer_;
 };
 
 class TlsSocket final : public PlainSocket {
  public:
-  TlsSocket(StreamSocket socket, tls::Context& context)
-      : PlainSocket(std::move(socket)), stream_(context.accept(asio_socket().native_handle())) {}
+  TlsSocket(StreamSocket socket, std::string peer, tls::Context& context)
+      : PlainSocket(std::move(socket), std::move(peer)), stream_(context.accept(asio_socket().native_handle())) {}
 
   Transfer read(char* into, size_t room) override {
     if (told_off_) return read_to_the_end(into, room);
@@ -187,8 +185,8 @@ class TlsSocket final : public PlainSocket {
 // Of a port that serves both http:// and https://. Plain until the first byte has arrived.
 class EitherSocket final : public Socket {
  public:
-  EitherSocket(StreamSocket socket, tls::Context& context)
-      : context_(context), socket_(std::make_unique<PlainSocket>(std::move(socket))) {}
+  EitherSocket(StreamSocket socket, std::string peer, tls::Context& context)
+      : context_(context), socket_(std::make_unique<PlainSocket>(std::move(socket), std::move(peer))) {}
 
   Transfer read(char* into, size_t room) override {
     if (!decided_) {
@@ -197,7 +195,7 @@ class EitherSocket final : public Socket {
       if (first.bytes == 0) return first;
       decided_ = true;
       constexpr char kHandshake = 22;  // the type of a TLS client's first record; no HTTP request begins so
-      if (*into == kHandshake) socket_ = std::make_unique<TlsSocket>(plain.release(), context_);
+      if (*into == kHandshake) socket_ = std::make_unique<TlsSocket>(plain.release(), plain.peer(), context_);
     }
     return socket_->read(into, room);
   }
@@ -221,13 +219,13 @@ class EitherSocket final : public Socket {
 
 }  // namespace
 
-std::unique_ptr<Socket> make_tls_socket(StreamSocket socket, tls::Context& context, bool or_plain) {
-  if (or_plain) return std::make_unique<EitherSocket>(std::move(socket), context);
-  return std::make_unique<TlsSocket>(std::move(socket), context);
+std::unique_ptr<Socket> make_tls_socket(StreamSocket socket, std::string peer, tls::Context& context, bool or_plain) {
+  if (or_plain) return std::make_unique<EitherSocket>(std::move(socket), std::move(peer), context);
+  return std::make_unique<TlsSocket>(std::move(socket), std::move(peer), context);
 }
 
-std::unique_ptr<Socket> make_plain_socket(StreamSocket socket) {
-  return std::make_unique<PlainSocket>(std::move(socket));
+std::unique_ptr<Socket> make_plain_socket(StreamSocket socket, std::string peer) {
+  return std::make_unique<PlainSocket>(std::move(socket), std::move(peer));
 }
 
 }  // namespace kv::api

@@ -57,9 +57,9 @@ class Socket {
 };
 
 using StreamSocket = boost::asio::generic::stream_protocol::socket;
-std::unique_ptr<Socket> make_plain_socket(StreamSocket socket);
+std::unique_ptr<Socket> make_plain_socket(StreamSocket socket, std::string peer);
 // A client that speaks plain HTTP/1.x gets a 400 that says so; any other client that speaks no TLS is disconnected.
 // Both are logged. With `or_plain` a client may speak either: its first byte tells, and secure() is true until then.
-std::unique_ptr<Socket> make_tls_socket(StreamSocket socket, tls::Context& context, bool or_plain);
+std::unique_ptr<Socket> make_tls_socket(StreamSocket socket, std::string peer, tls::Context& context, bool or_plain);
 
 }  // namespace kv::api
