@@ -17,6 +17,13 @@
 
 namespace kv {
 
+// What the calls of a connection tell it. When memory is short, it decides which connections give way.
+struct ClientRecord {
+  std::atomic<bool> user_seen{false};  // a call has proved a user
+  std::atomic<size_t> drawn_bytes{0};  // see DrawnMemory
+  std::atomic<bool> hoards{false};     // its host or its network does, see MemoryBudget::used_for()
+};
+
 // All methods: any thread.
 class MemoryBudget {
  public:
@@ -45,15 +52,24 @@ class MemoryBudget {
   bool never_fits(size_t answer_bytes) const { return answer_bytes > max_bytes_ + max_extra_bytes_; }
 
   size_t used() const { return used_.load(std::memory_order_relaxed); }
+  // What counts as used when `client` asks for more. For one that does not hoard, this leaves out what the hoarders
+  // hold, up to half of the budget. They then give way for it (api/net/relief.h). Null counts as a hoarder.
+  size_t used_for(const ClientRecord* client) const {
+    const size_t used = this->used(), hoarded = hoarded_.load(std::memory_order_relaxed);
+    if (hoarded == 0 || client == nullptr || client->hoards.load(std::memory_order_relaxed)) return used;
+    return used - std::min(used, hoarded);
+  }
+  void set_hoarded(size_t bytes) { hoarded_.store(std::min(bytes, max_bytes_ / 2), std::memory_order_relaxed); }
   size_t max() const { return max_bytes_ + extra(); }
   // How often DrawnMemory has found no room.
   uint64_t refusals() const { return refusals_.load(std::memory_order_relaxed); }
   // Little is left, even after `freed_bytes` more are released.
   bool is_short(size_t freed_bytes = 0) const { return used() >= max() - max_bytes_ / 4 + freed_bytes; }
+  bool is_short_for(const ClientRecord* client) const { return used_for(client) >= max() - max_bytes_ / 4; }
   // What one connection may hold now, and never more than `most`: a quarter of what is left, so that four connections
   // that take all they can leave something for a fifth.
-  size_t share(size_t most) const {
-    const size_t used = this->used();
+  size_t share(size_t most, const ClientRecord* client = nullptr) const {
+    const size_t used = used_for(client);
     const size_t left = std::max(max(), used) - used;
     return std::min(most, std::max(left / 4, kLeastShare));
   }
@@ -74,6 +90,7 @@ class MemoryBudget {
   const size_t max_bytes_;
   const size_t max_extra_bytes_;
   std::atomic<size_t> extra_{0};
+  std::atomic<size_t> hoarded_{0};
   std::atomic<size_t> used_{0};
   std::atomic<uint64_t> refusals_{0};
 
@@ -128,20 +145,17 @@ class MemoryAccount {
   int bursts_ = 0;
 };
 
-// What the calls of a connection tell it. When memory is short, it decides which connections give way.
-struct ClientRecord {
-  std::atomic<bool> user_seen{false};  // a call has proved a user
-  std::atomic<size_t> drawn_bytes{0};  // see DrawnMemory
-};
-
 // Memory for one client outside its connection: an answer that is being built, its watches. Takes only what is
 // available. One thread at a time; releases everything when it is destroyed.
 class DrawnMemory {
  public:
+  // Whether the client can keep the memory for as long as it likes.
+  enum class Use : uint8_t { kLasting, kPassing };
+
   // null: nothing is counted, and every request is granted. The budget must outlive this object.
-  // `client`: for memory that the client can keep for as long as it likes. May be null.
-  explicit DrawnMemory(MemoryBudget* budget, std::shared_ptr<ClientRecord> client = nullptr)
-      : budget_(budget), client_(std::move(client)) {}
+  // `client` may be null. Only lasting memory is added to its drawn_bytes.
+  explicit DrawnMemory(MemoryBudget* budget, std::shared_ptr<ClientRecord> client = nullptr, Use use = Use::kLasting)
+      : budget_(budget), client_(std::move(client)), use_(use) {}
   ~DrawnMemory() {
     (void)resize(0);
     stretch(0);
@@ -153,12 +167,12 @@ class DrawnMemory {
   // same as before.
   [[nodiscard]] bool resize(size_t bytes) {
     if (budget_ == nullptr) return true;
-    if (bytes > held_ && budget_->used() + (bytes - held_) > budget_->max()) {
+    if (bytes > held_ && budget_->used_for(client_.get()) + (bytes - held_) > budget_->max()) {
       budget_->refusals_.fetch_add(1, std::memory_order_relaxed);
       return false;
     }
     budget_->used_.fetch_add(bytes - held_, std::memory_order_relaxed);  // modulo 2^64, also downwards
-    if (client_) client_->drawn_bytes.fetch_add(bytes - held_, std::memory_order_relaxed);
+    if (client_ && use_ == Use::kLasting) client_->drawn_bytes.fetch_add(bytes - held_, std::memory_order_relaxed);
     held_ = bytes;
     return true;
   }
@@ -175,6 +189,7 @@ class DrawnMemory {
  private:
   MemoryBudget* const budget_;
   const std::shared_ptr<ClientRecord> client_;
+  const Use use_;
   size_t held_ = 0;
   size_t stretch_ = 0;
 };

@@ -121,7 +121,7 @@ void Intake::take_turn(std::shared_ptr<Wish> wish, Turn turn) {
   // At first a long message leaves the last of the memory to shorter ones.
   const bool yields = budget != nullptr && wish->bytes > MemoryBudget::kLeastShare && waited < kModest &&
                       !budget->never_fits(wish->bytes) &&
-                      budget->used() + wish->bytes > budget->max() - budget->max() / 8;
+                      budget->used_for(wish->call->client.get()) + wish->bytes > budget->max() - budget->max() / 8;
   auto room = std::make_shared<Room>(*wish->call);
   const Status drawn = yields ? no_room_for_message() : draw_for_message(budget, room->memory, wish->bytes);
   if (drawn.ok()) {

@@ -95,8 +95,8 @@ struct Pending {
     if (budget == nullptr) return {};
     const size_t others = client ? client->drawn_bytes.load() : 0;
     if (may_be_refused && others + bytes > MemoryBudget::kLeastShare) {
-      DrawnMemory trial(budget);
-      const bool hoards = budget->is_short() && others > budget->share(SIZE_MAX);
+      DrawnMemory trial(budget, client, DrawnMemory::Use::kPassing);
+      const bool hoards = budget->is_short_for(client.get()) && others > budget->share(SIZE_MAX, client.get());
       const Status room = hoards ? no_room_for_message() : draw_for_message(budget, trial, bytes);
       // Clients repeat calls after Unavailable, and this one was done.
       if (!room.ok()) return {Code::kResourceExhausted, room.text()};

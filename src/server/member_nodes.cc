@@ -46,7 +46,8 @@ bool may_remove_directory_ttl(const NodeRequest& request) {
 
 // Collects the remaining times of leases, from several threads.
 struct Asking {
-  explicit Asking(MemoryBudget* budget) : memory(budget) {}
+  Asking(MemoryBudget* budget, std::shared_ptr<ClientRecord> client)
+      : memory(budget, std::move(client), DrawnMemory::Use::kPassing) {}
 
   std::mutex mutex;    // guards all below
   DrawnMemory memory;  // for the response
@@ -167,7 +168,7 @@ void LocalMember::add_ttls(CallPtr call, MemoryBudget* budget, NodeResponse&& re
   // Many empty files take ten times their encoded size. A single one is never refused.
   const bool is_single = is_short && response.node().nodes().empty();
   const size_t bytes = is_single ? 0 : response.SpaceUsedLong();
-  const auto asking = std::make_shared<Asking>(budget);
+  const auto asking = std::make_shared<Asking>(budget, call->client);
   if (bytes > MemoryBudget::kLeastShare) asking->memory.stretch(3 * bytes);  // see make_long_answer()
   // A call that has changed something must be told so.
   if (!asking->memory.resize(bytes) && (reads || response.error_code() != 0))

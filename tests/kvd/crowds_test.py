@@ -3,11 +3,14 @@
 
 usage: crowds_test.py KVD
 """
+import collections
 import concurrent.futures
 import contextlib
 import gzip
 import http.client
+import json
 import socket
+import threading
 import unittest
 import urllib.error
 import urllib.request
@@ -76,6 +79,42 @@ class Crowds(OneMember):
             client.settimeout(120)
             with contextlib.suppress(ConnectionError):
                 client.recv(1)
+        self.expect_little_memory()
+
+    def keep_the_budget_full(self, key, done):
+        connections = collections.deque()
+        while not done.wait(0.004):
+            with contextlib.suppress(OSError):
+                connections.append(Connection(self.member.client, window=0, source="127.0.0.2"))
+                for number in range(8):
+                    connections[-1].request(2 * number + 1, head("/etcdserverpb.KV/Range", **GRPC), message(field(1, key)))
+            if len(connections) > 600:
+                connections.popleft().close()
+        for connection in connections:
+            connection.close()
+
+    def test_a_host_that_keeps_the_budget_full_takes_nothing_from_its_neighbour(self):
+        def is_served(path, body):
+            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.member.client, 120)) as connection:
+                with contextlib.suppress(ConnectionError):
+                    connection.request("POST", path, json.dumps(body))
+                    answer = connection.getresponse()
+                    return answer.status == 200 and b"too many requests" not in answer.readline()
+            return False
+
+        self.member.put("hoarded", "x" * 50_000, timeout=60)
+        for key in "ab":
+            self.member.put(key, LARGE, timeout=60)
+        done = threading.Event()
+        hoarder = threading.Thread(target=self.keep_the_budget_full, args=(b"hoarded", done))
+        hoarder.start()
+        self.addCleanup(hoarder.join)
+        self.addCleanup(done.set)
+        until(lambda: "the host that holds the most" in self.member.log(), what="the budget is exceeded")
+        for path, body in (("/v3/watch", {"create_request": {"key": b64("w")}}),
+                           ("/v3/kv/put", {"key": b64("c"), "value": b64(LARGE)}),
+                           ("/v3/kv/range", {"key": b64("a"), "range_end": b64("c")})):
+            self.assertGreaterEqual(sum(is_served(path, body) for _ in range(10)), 8, path)
         self.expect_little_memory()
 
     def test_a_large_event_counts_once_however_many_watchers_wait_for_it(self):

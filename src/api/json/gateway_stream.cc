@@ -258,7 +258,9 @@ bool StreamCall::write_encoded(const google::protobuf::Message& prototype, std::
                                std::shared_ptr<const void> owner, std::string_view shared) {
   if (owner && shared.size() <= kConvertAtOnceBytes) return write_short(prototype, own, owner, shared);
   // Without memory to wait in, it goes to the connection at once, which is closed if it holds too much.
-  auto memory = shared.size() > kConvertAtOnceBytes ? std::make_unique<DrawnMemory>(context_->memory) : nullptr;
+  auto memory = shared.size() > kConvertAtOnceBytes
+                    ? std::make_unique<DrawnMemory>(context_->memory, context_->client, DrawnMemory::Use::kPassing)
+                    : nullptr;
   if (memory) memory->stretch(3 * shared.size());  // also parsed, and as text
   if (!memory || !memory->resize(shared.size())) return ServerStream::write_encoded(prototype, own, nullptr, shared);
   defer(shared.size(),

@@ -48,6 +48,7 @@ Connection::Connection(std::shared_ptr<ServerCore> core, IoThread& thread, std::
       memory_(core_->memory),
       last_moved_ms_(thread.now_ms()) {
   core_->connection_opened();
+  set_hoards(core_->holdings.hoards(origin));
 }
 
 void Connection::queue_up() {

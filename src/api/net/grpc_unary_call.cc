@@ -182,7 +182,7 @@ void GrpcUnaryCall::finish(Status status, const google::protobuf::Message* respo
     // For reads that are answered however many answers already wait (for example, a lease's keys). A call that has
     // changed something must be told so.
     const bool too_much = frame.ok() && method_.row->reads_only && memory != nullptr && !answer_has_memory &&
-                          frame->size() > MemoryBudget::kLeastShare && memory->used() > memory->max();
+                          frame->size() > MemoryBudget::kLeastShare && memory->used_for(client.get()) > memory->max();
     if (too_much) {
       status_ = server::errors::no_memory_for_answer();
     } else if (frame.ok()) {

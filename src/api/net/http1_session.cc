@@ -489,7 +489,8 @@ bool Http1Session::hold_body(ptrdiff_t bytes) {
   count_memory();
   if (bytes > 0 && core_->left_behind->refuses(host_.origin(), *host_.client(), static_cast<size_t>(held_body_)))
     return false;
-  return bytes <= 0 || held_body_ <= static_cast<ptrdiff_t>(core_->memory.share(core_->options.max_queued_bytes));
+  return bytes <= 0 || held_body_ <= static_cast<ptrdiff_t>(
+                                         core_->memory.share(core_->options.max_queued_bytes, host_.client().get()));
 }
 
 size_t Http1Session::take_output() {

@@ -116,7 +116,7 @@ NgHttp2Session::NgHttp2Session(std::shared_ptr<ServerCore> core, SessionHost& ho
       host_(host),
       memory_(core_->memory),
       stream_room_(std::make_shared<StreamRoom>(std::shared_ptr<const MemoryBudget>(core_, &core_->memory),
-                                                core_->options.max_queued_bytes)),
+                                                core_->options.max_queued_bytes, host.client())),
       resets_(core_->options.max_resets_per_second),
       control_frames_(core_->options.max_control_frames_per_second),
       last_ping_ms_(host.thread().now_ms() - kLonelyPingMs),

@@ -110,7 +110,9 @@ class NgHttp2Session final : public Http2Session {
   bool allow_refusal();
   void refuse_grpc(int32_t id, const Status& status, int http_status = 200);
   void attach(Http2Stream& stream, int32_t id);
-  ptrdiff_t max_held() const { return static_cast<ptrdiff_t>(core_->memory.share(core_->options.max_queued_bytes)); }
+  ptrdiff_t max_held() const {
+    return static_cast<ptrdiff_t>(core_->memory.share(core_->options.max_queued_bytes, client().get()));
+  }
   void end_stream(Http2Stream& stream);
   Http2Stream* find(int32_t id) {
     return static_cast<Http2Stream*>(nghttp2_session_get_stream_user_data(session_, id));

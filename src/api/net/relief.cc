@@ -63,6 +63,7 @@ void Relief::on_timer() {
   const bool tight = memory.share(most) < most;
   const uint64_t refusals = memory.refusals();
   const bool refused = std::exchange(refusals_, refusals) != refusals;
+  if (!memory.is_short() && !refused) memory.set_hoarded(0);
   if (!std::exchange(was_tight_, tight) && !tight && !refused) return;
   thread_.for_each_member([](TurnMember& member) { static_cast<Connection&>(member).room_may_have_grown(); });
 
@@ -73,10 +74,19 @@ void Relief::on_timer() {
   Holdings::Report all = core_.holdings.all(thread_.now_ms());
   all_ = std::move(all.connections);
   freed_ = 0;
+  mark_hoarders();
   const size_t used = memory.used();
   take_back(refused, used - std::min(used, all.used_bytes));
   std::erase_if(all_, [this](const Holding& one) { return one.thread != &thread_; });
   report(std::exchange(all_, {}));
+}
+
+void Relief::mark_hoarders() {
+  Hoarders hoarders(all_, core_.memory.max());
+  thread_.for_each_member(
+      [&](TurnMember& member) { static_cast<Connection&>(member).set_hoards(hoarders.contains(member.origin())); });
+  core_.memory.set_hoarded(hoarders.bytes());
+  core_.holdings.set_hoarders(std::move(hoarders));
 }
 
 void Relief::report(std::vector<Holding> own) {

@@ -10,6 +10,8 @@
 // 5. The hosts with the most watches, idle connections and stale data, if these keep it full for seconds. For a minute
 //    afterwards they give way at once, so that they can't fill it again.
 //
+// Meanwhile the hosts that hold little may use what the hoarders hold (io/hoarders.h). The fourth step then makes room.
+//
 // Each I/O thread makes the same choice among the connections of all threads, and closes those that are its own.
 #pragma once
 
@@ -68,6 +70,7 @@ class Relief final : private Timer {
   void end_overdue();
   std::vector<Holding> own_holdings() const;
   void report(std::vector<Holding> own);
+  void mark_hoarders();
   // `unseen_bytes`: taken since some thread has looked. Those who hold them may be the ones who must go first.
   void take_back(bool refused, size_t unseen_bytes);
   void close_largest(size_t unseen_bytes);

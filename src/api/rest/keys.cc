@@ -43,6 +43,7 @@ class KeysCall : public std::enable_shared_from_this<KeysCall> {
 
   void run(CallPtr call, NodeRequest request) {
     budget_ = call->memory;
+    client_ = call->client;
     auto ask = [self = shared_from_this(), call, request = std::move(request)]() mutable {
       self->report_.describe(subject_of(request));
       self->member_.node(std::move(call), std::make_unique<NodeRequest>(std::move(request)),
@@ -75,7 +76,7 @@ class KeysCall : public std::enable_shared_from_this<KeysCall> {
 
   void answer_within_budget(const NodeResponse& response) {
     const size_t bytes = counted_bytes(response);
-    DrawnMemory memory(bytes > MemoryBudget::kLeastShare ? budget_ : nullptr);
+    DrawnMemory memory(bytes > MemoryBudget::kLeastShare ? budget_ : nullptr, client_, DrawnMemory::Use::kPassing);
     if (bytes > MemoryBudget::kLeastShare) memory.stretch(bytes + 2 * response.SpaceUsedLong());  // with the listing
     if (!memory.resize(bytes)) {
       return fail(response.action() == "get" ? server::errors::no_memory_for_answer()
@@ -113,6 +114,7 @@ class KeysCall : public std::enable_shared_from_this<KeysCall> {
   const bool bare_;  // noValueOnSuccess
   Reply reply_;
   MemoryBudget* budget_ = nullptr;
+  std::shared_ptr<ClientRecord> client_;
 };
 
 // `waits` counts the waits; null where waiting is not possible.

@@ -32,8 +32,10 @@ void make_long_answer(LongReads& threads, CallPtr call, Attempt attempt, Done<Re
     {
       // Memory for the message, and for the bytes that it is encoded to.
       MemoryBudget* const budget = call->memory;
-      DrawnMemory memory(budget);
-      const size_t most = modest && budget != nullptr && budget->is_short() ? budget->share(SIZE_MAX) : SIZE_MAX;
+      const ClientRecord* const client = call->client.get();
+      DrawnMemory memory(budget, call->client, DrawnMemory::Use::kPassing);
+      const size_t most =
+          modest && budget != nullptr && budget->is_short_for(client) ? budget->share(SIZE_MAX, client) : SIZE_MAX;
       store::AnswerRoom room(store::kMaxAnswerBytes, [&] {
         const bool may_draw = 2 * room.used() <= most;
         if (may_draw) memory.stretch(2 * room.used());

@@ -63,7 +63,7 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
       constexpr auto kPatience = std::chrono::seconds(5);
       const MemoryBudget* const memory = read.call->memory;
       if (Clock::now() < read.not_before && !read.call->cancelled()) return false;
-      return memory == nullptr || memory->used() < memory->max() || read.call->cancelled() ||
+      return memory == nullptr || memory->used_for(read.call->client.get()) < memory->max() || read.call->cancelled() ||
              Clock::now() - since > kPatience;
     }
   };

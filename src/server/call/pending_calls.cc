@@ -87,7 +87,9 @@ size_t PendingCalls::answer_room_bytes(uint64_t number) const {
   const CallContext* const client = found->second.client.get();
   if (client != nullptr && client->cancelled()) return 0;
   if (client == nullptr || client->memory == nullptr) return SIZE_MAX;
-  return client->memory->used() > client->memory->max() ? kOverdrawnBytes : client->memory->share(SIZE_MAX);
+  const MemoryBudget& memory = *client->memory;
+  const ClientRecord* const record = client->client.get();
+  return memory.used_for(record) > memory.max() ? kOverdrawnBytes : memory.share(SIZE_MAX, record);
 }
 
 void PendingCalls::leader_lost() {

@@ -48,7 +48,7 @@ bool draw_for_contender(const CallContext& call, size_t request_bytes, Done<Resp
   // They may wait long, so they leave the last part of the budget to others.
   const size_t bytes = kCopiesOfName * request_bytes;
   const bool hoards = bytes + (call.client ? call.client->drawn_bytes.load() : 0) > MemoryBudget::kLeastShare;
-  if ((hoards && call.memory != nullptr && call.memory->is_short()) || !memory->resize(bytes)) {
+  if ((hoards && call.memory != nullptr && call.memory->is_short_for(call.client.get())) || !memory->resize(bytes)) {
     done(errors::too_many_requests(), {});
     return false;
   }

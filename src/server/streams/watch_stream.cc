@@ -125,7 +125,8 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
     Status status = refuse_caller(spec);
     // The last of the memory is for streams that hold little.
     const size_t bytes = memory_.held() + WatchHub::memory_bytes(spec);
-    const bool hoards = bytes > MemoryBudget::kLeastShare && call_->memory != nullptr && call_->memory->is_short();
+    const bool hoards = bytes > MemoryBudget::kLeastShare && call_->memory != nullptr &&
+                        call_->memory->is_short_for(call_->client.get());
     if (status.ok() && (hoards || !memory_.resize(bytes))) status = errors::too_many_requests();
     sink_->asked(who_, spec.key, spec.range_end, status);
     return reason(status);
@@ -206,7 +207,7 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
     }
     if (budget->never_fits(bytes))
       return {Code::kResourceExhausted, "watch: the events of one revision exceed --memory-budget: ask for fragments"};
-    DrawnMemory memory(budget);
+    DrawnMemory memory(budget, call_->client, DrawnMemory::Use::kPassing);
     memory.stretch(bytes);
     if (memory.resize(bytes)) return {};
     // Clients resume their watches after this code.

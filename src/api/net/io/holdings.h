@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "accept/origin.h"
+#include "api/net/io/hoarders.h"
 
 namespace kv::api {
 
@@ -56,11 +57,22 @@ class Holdings {
     return all;
   }
 
+  // A new connection must not pass for a modest one until its thread has looked.
+  void set_hoarders(Hoarders hoarders) {
+    const std::lock_guard lock(mutex_);
+    hoarders_ = std::move(hoarders);
+  }
+  bool hoards(const Origin& origin) const {
+    const std::lock_guard lock(mutex_);
+    return hoarders_.contains(origin);
+  }
+
   // Until then hoarders give way at once.
   std::atomic<int64_t> strict_until_ms{0};
 
  private:
-  mutable std::mutex mutex_;  // guards reports_
+  mutable std::mutex mutex_;  // guards all below
+  Hoarders hoarders_;
   std::map<const IoThread*, Report> reports_;
 };
 

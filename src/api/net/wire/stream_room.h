@@ -15,8 +15,9 @@ namespace kv::api {
 // Changed on the connection's I/O thread, read from any thread.
 class StreamRoom {
  public:
-  StreamRoom(std::shared_ptr<const MemoryBudget> budget, size_t max_bytes)
-      : budget_(std::move(budget)), max_bytes_(max_bytes) {}
+  StreamRoom(std::shared_ptr<const MemoryBudget> budget, size_t max_bytes,
+             std::shared_ptr<const ClientRecord> client = nullptr)
+      : budget_(std::move(budget)), max_bytes_(max_bytes), client_(std::move(client)) {}
 
   // The length of a stream's queue as its writer must see it: `own_bytes`, or more than any writer waits for while the
   // connection has no room. A stream whose client reads it (its queue is short) continues up to twice the limit. So a
@@ -35,7 +36,7 @@ class StreamRoom {
   }
   // The same, for when other connections may have released memory.
   bool may_go_on() {
-    if (!refused_.load() || bytes_.load() >= 2 * budget_->share(max_bytes_)) return false;
+    if (!refused_.load() || bytes_.load() >= 2 * budget_->share(max_bytes_, client_.get())) return false;
     refused_.store(false);
     return true;
   }
@@ -45,12 +46,13 @@ class StreamRoom {
   static constexpr size_t kNoRoom = SIZE_MAX / 2;
 
   bool has_room(size_t own_bytes) const {
-    const size_t all = bytes_.load(), share = budget_->share(max_bytes_);
+    const size_t all = bytes_.load(), share = budget_->share(max_bytes_, client_.get());
     return all < share || (all < 2 * share && own_bytes < kShortBytes);
   }
 
   const std::shared_ptr<const MemoryBudget> budget_;
   const size_t max_bytes_;
+  const std::shared_ptr<const ClientRecord> client_;
   std::atomic<size_t> bytes_{0};
   mutable std::atomic<bool> refused_{false};  // since a writer was last told to continue
 };
