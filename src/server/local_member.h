@@ -40,6 +40,7 @@
 #include "server/guards/damage_check.h"
 #include "server/guards/defragmenter.h"
 #include "server/guards/space_guard.h"
+#include "server/leases/lease_shares.h"
 #include "server/leases/lease_thread.h"
 #include "server/member.h"
 #include "server/member_metrics.h"
@@ -196,7 +197,8 @@ class LocalMember final : public Member, public MembershipObserver {
   // across an election.
   int64_t min_lease_ttl_s() const;
   // Leases outlast their connections, so nothing else limits their memory.
-  static size_t max_leases(const CallContext& call);
+  // The leases of /v2 may go a quarter beyond the limit: each write with a TTL takes a new one, also a refresh.
+  bool has_room_for_lease(const CallContext& call, int64_t id, bool of_v2);
 
   // Updates the transport to the state's member list.
   void connect_peers();
@@ -517,6 +519,7 @@ class LocalMember final : public Member, public MembershipObserver {
   KnownLogins known_logins_;
   Passwords passwords_;
   LongReads long_reads_;
+  LeaseShares lease_shares_;
   Alarms alarms_;
   SlowCalls slow_calls_;
   CorruptionCheck corruption_;

@@ -68,14 +68,12 @@ void LocalMember::node(CallPtr call, std::unique_ptr<NodeRequest> request, Done<
                       std::to_string(store::kMaxParentBytes) + " bytes together");
     return done(Status(), std::move(refusal));
   }
-  // Each write with a TTL takes a new lease, also a refresh. Those must go on when grants have reached their limit.
-  if (request->has_ttl_s() && store_->lease_count() >= max_leases(*call) / 4 * 5)
-    return done(errors::too_many_leases(), {});
   // Decided here, because members could decide differently.
   if (request->has_ttl_s()) {
     request->set_ttl_s(std::clamp<int64_t>(request->ttl_s(), 1, store::kMaxLeaseTtlS));
     request->set_expires_at_ms(Clock::system().wall_ms() + request->ttl_s() * 1000);
     while (request->lease() == 0) request->set_lease(static_cast<int64_t>(random_number() >> 1));
+    if (!has_room_for_lease(*call, request->lease(), /*of_v2=*/true)) return done(errors::too_many_leases(), {});
   }
   // Members of all versions need more rights for a write with a TTL (store/auth/auth_rights.cc), and grant none without
   // a lease.

@@ -733,6 +733,30 @@ class WithUsers(OneMember):
         self.call_as(root, "/v3/auth/user/grant", {"user": "guest", "role": "k"})
 
 
+class Leases(WithUsers):
+    def test_one_user_does_not_get_all_leases(self):
+        root, guest = self.log_in()
+        self.call_as(root, "/v3/auth/user/add", {"name": "other", "password": "p"})
+        other = self.member.call("/v3/auth/authenticate", {"name": "other", "password": "p"}, timeout=60)["token"]
+        grant, sent = head("/etcdserverpb.Lease/LeaseGrant", **GRPC, token=guest), 0
+
+        def is_refused_for_good():
+            nonlocal sent
+            before = self.metric("\nkvd_leases")
+            with contextlib.closing(Connection(self.member.client, window=0)) as connection:
+                connection.socket.settimeout(120)
+                for number in range(2000):
+                    connection.request(2 * number + 1, grant, message(b"\x08\xff\x7f"))
+                sent += 2000
+                until(lambda: self.metric('grpc_server_handled_total.*grpc_method="LeaseGrant"') >= sent, what="answers")
+            return before > 78_000 and self.metric("\nkvd_leases") == before
+
+        until(is_refused_for_good, seconds=600, what="the guest has its share")
+        self.assertIn("too many leases", self.call_as(guest, "/v3/lease/grant", {"TTL": 60}))
+        for token in other, root:
+            self.assertIn("ID", self.call_as(token, "/v3/lease/grant", {"TTL": 60}))
+
+
 class DeletedKeys(WithUsers):
     def flags(self, directory):
         budget = "--memory-budget=4GiB"  # a flush would merge them away
