@@ -19,6 +19,8 @@
 #include <cctype>
 #include <chrono>
 #include <csignal>
+#include <deque>
+#include <list>
 #include <memory>
 #include <sstream>
 #include <string>
@@ -27,6 +29,7 @@
 #include <utility>
 #include <vector>
 
+#include "accept/acceptor.h"
 #include "accept/by_origin.h"
 #include "accept/proxy_header.h"
 #include "base/log.h"
@@ -52,18 +55,19 @@ using namespace asio::experimental::awaitable_operators;
 
 constexpr auto kAwait = asio::as_tuple(asio::use_awaitable);  // errors come as values
 constexpr std::chrono::seconds kDialTimeout{5};
-constexpr std::chrono::milliseconds kAcceptPause{100};  // when there are no file descriptors left
+constexpr std::chrono::seconds kAddressesKept{1};
 constexpr std::chrono::seconds kHeadTimeout{30};
 constexpr std::chrono::seconds kLinger{2};
 constexpr size_t kFilesKept = 32;
-constexpr size_t kConnectionsEnding = 8;  // that have given way, and may still have a file
 constexpr size_t kPieceBytes = 16 << 10;
 
 struct Member {
   std::string host;
   std::string port;
-  steady_clock::time_point down_until{};  // not dialled before, unless all are down
-  bool is_gateway = false;                // this process: never dialled again
+  steady_clock::time_point down_until{};    // not dialled before, unless all are down
+  bool is_gateway = false;                  // this process: never dialled again
+  tcp::resolver::results_type addresses{};  // as last resolved
+  steady_clock::time_point resolve_at{};
 };
 
 // "host:port", "http://host:port" or "https://host:port".
@@ -98,79 +102,98 @@ std::string plain_get(const std::string& head) {
 // Everything runs on the thread of `io`.
 class Gateway {
  public:
-  Gateway(const GatewaySetup& setup, std::vector<tcp::endpoint> own)
-      : retry_delay_(setup.retry_delay_ms),
+  Gateway(asio::io_context& io, const GatewaySetup& setup)
+      : io_(io),
+        retry_delay_(setup.retry_delay_ms),
         only_get_(setup.only_get),
         names_clients_(setup.names_clients),
-        most_(std::min(setup.max_connections,
-                       (std::max(kv::raise_file_limit(), 2 * kFilesKept) - kFilesKept) / 2 - kConnectionsEnding)),
-        own_(std::move(own)) {}
+        most_(std::min(setup.max_connections, (std::max(kv::raise_file_limit(), 2 * kFilesKept) - kFilesKept) / 2)) {}
 
   void set_members(const std::vector<Member>& members) { members_ = std::make_shared<std::vector<Member>>(members); }
 
-  awaitable<void> accept(tcp::acceptor acceptor) {
-    asio::steady_timer pause(acceptor.get_executor());
-    while (true) {
-      if (connections_ < most_ + kConnectionsEnding) {
-        tcp::endpoint from;
-        auto [error, client] = co_await acceptor.async_accept(from, kAwait);
-        if (!error) {
-          admit(std::move(client), kv::origin_of(*from.data()));
-          continue;
-        }
-      }
-      pause.expires_after(kAcceptPause);
-      co_await pause.async_wait(kAwait);
+  // Clients wait until start().
+  Status listen_at(const std::string& address) {
+    const auto own = parse_member(address);
+    if (!own.ok()) return own.status();
+    error_code error;
+    const auto found = tcp::resolver(io_).resolve(own->host, own->port, tcp::resolver::passive, error);
+    // IPv4 comes first, as in etcd: clients expect "localhost" at 127.0.0.1.
+    auto at =
+        std::find_if(found.begin(), found.end(), [](const auto& one) { return one.endpoint().address().is_v4(); });
+    if (at == found.end()) at = found.begin();
+    if (!error) {
+      const tcp::endpoint endpoint = own_.emplace_back(unmapped(at->endpoint()));
+      const auto admit_one = [this, protocol = endpoint.protocol()](kv::Accepted accepted) {
+        admit(std::move(accepted), protocol);
+        return false;
+      };
+      // None waits there, since none is paced.
+      kv::Acceptor::Options options{.pace = kv::Pace(std::chrono::nanoseconds(0), 1)};
+      error = acceptors_.emplace_back(io_, std::move(options), admit_one).listen(endpoint);
+      own_.back().port(acceptors_.back().port());
     }
+    if (error) return Status(kv::Code::kUnavailable, "can't listen on " + address + ": " + error.message());
+    return {};
+  }
+
+  void start() {
+    if (std::exchange(started_, true)) return;
+    for (kv::Acceptor& acceptor : acceptors_) acceptor.start();
   }
 
  private:
   struct Connection {
+    explicit Connection(asio::io_context& io)
+        : client(io), member(io), client_ended(io, steady_clock::time_point::max()) {}
+
+    // Ends whatever waits for the two sockets.
+    void close() {
+      error_code ignored;
+      client.close(ignored);
+      member.close(ignored);
+    }
+
     tcp::socket client;
     tcp::socket member;
+    asio::steady_timer client_ended;  // is due when the client has sent everything
+    bool member_ended = false;
     std::optional<kv::ByOrigin<Connection*>::Place> place{};  // empty: it has given way
-    bool has_member = false;
   };
 
   // When all places are taken, the host that has most of them gives up its newest. It can't get another one.
-  void admit(tcp::socket client, const kv::Origin& origin) {
+  void admit(kv::Accepted accepted, const tcp& protocol) {
+    const kv::Origin origin = accepted.origin();
+    if (!names_clients_ && !origin.is_loopback() && !std::exchange(has_warned_, true))
+      kv::log_warning("all clients share the members' limits for one address: use kvd gateway --proxy-protocol");
     if (places_.size() >= most_) {
       const std::optional<Connection*> other = places_.take_from_busier_than(origin);
       if (!other) return;
-      give_way(**other);
+      (*other)->place.reset();
+      (*other)->close();
     }
-    const auto executor = client.get_executor();
-    auto connection = std::make_unique<Connection>(Connection{std::move(client), tcp::socket(executor)});
-    connection->place = places_.add(origin, connection.get());
-    ++connections_;
-    asio::co_spawn(executor, serve(std::move(connection)), asio::detached);
-  }
-
-  static void give_way(Connection& connection) {
-    connection.place.reset();
+    auto connection = std::make_unique<Connection>(io_);
     error_code error;
-    connection.client.close(error);
-    if (connection.has_member) connection.member.close(error);  // one that is being dialled would count as down
+    if (connection->client.assign(protocol, accepted.socket(), error)) return;
+    (void)std::move(accepted).release();
+    connection->place = places_.add(origin, connection.get());
+    asio::co_spawn(io_, serve(std::move(connection)), asio::detached);
   }
 
   awaitable<void> serve(std::unique_ptr<Connection> connection) {
     tcp::socket& client = connection->client;
     tcp::socket& member = connection->member;
     if (only_get_) {
-      co_await serve_one_get(client, member);
-    } else if (co_await dial_any(member)) {
-      connection->has_member = true;
+      co_await serve_one_get(*connection);
+    } else if (co_await dial_any(*connection)) {
       error_code ignored;
       client.set_option(tcp::no_delay(true), ignored);
       member.set_option(tcp::no_delay(true), ignored);
       client.set_option(asio::socket_base::keep_alive(true), ignored);
       member.set_option(asio::socket_base::keep_alive(true), ignored);
-      asio::steady_timer client_ended(client.get_executor(), steady_clock::time_point::max());
       if (!names_clients_ || name_client(client, member))
-        co_await (pass_requests(client, member, client_ended) && pass_answers(member, client, client_ended));
+        co_await (pass_requests(*connection) && pass_answers(*connection));
     }
     if (connection->place) places_.remove(*connection->place);
-    --connections_;
   }
 
   // If this fails, the client's bytes must not follow: they could pass for the header. It never blocks a new socket.
@@ -184,23 +207,44 @@ class Gateway {
     return !error;
   }
 
-  // `client_ended` is due when the client has sent everything.
-  static awaitable<void> pass_requests(tcp::socket& client, tcp::socket& member, asio::steady_timer& client_ended) {
-    co_await copy(client, member);
-    client_ended.expires_at({});
+  awaitable<void> pass_requests(Connection& connection) {
+    const bool has_ended = co_await copy(connection.client, connection.member);
+    if (has_ended && (connection.member_ended || may_close_first())) {
+      error_code ignored;
+      connection.member.shutdown(tcp::socket::shutdown_send, ignored);
+    } else {
+      connection.close();
+    }
+    connection.client_ended.expires_at({});
+  }
+
+  // Who closes first can't use that port for a minute (TIME_WAIT), and a host has 28,000 for each member. So a flood
+  // of connections ends by resets instead. A client that has closed only its sending side then gets no answer.
+  bool may_close_first() {
+    constexpr size_t kPortsPerMinute = 6000;
+    const auto now = steady_clock::now();
+    while (!closed_first_.empty() && now - closed_first_.front() > std::chrono::minutes(1)) closed_first_.pop_front();
+    if (closed_first_.size() >= kPortsPerMinute) return false;
+    closed_first_.push_back(now);
+    return true;
   }
 
   // Once the member has closed, a silent client must not keep its two files for ever.
-  static awaitable<void> pass_answers(tcp::socket& member, tcp::socket& client, asio::steady_timer& client_ended) {
-    co_await copy(member, client);
-    client_ended.expires_at(std::min(client_ended.expiry(), steady_clock::now() + kLinger));
-    co_await client_ended.async_wait(kAwait);
+  static awaitable<void> pass_answers(Connection& connection) {
+    connection.member_ended = co_await copy(connection.member, connection.client);
     error_code ignored;
-    client.close(ignored);
-    member.close(ignored);
+    connection.client.shutdown(tcp::socket::shutdown_send, ignored);
+    asio::steady_timer& client_ended = connection.client_ended;
+    if (connection.member_ended) {
+      client_ended.expires_at(std::min(client_ended.expiry(), steady_clock::now() + kLinger));
+      co_await client_ended.async_wait(kAwait);
+    }
+    connection.close();
   }
 
-  awaitable<void> serve_one_get(tcp::socket& client, tcp::socket& member) {
+  awaitable<void> serve_one_get(Connection& connection) {
+    tcp::socket& client = connection.client;
+    tcp::socket& member = connection.member;
     static constexpr std::string_view kEndOfHead = "\r\n\r\n";
     static constexpr std::string_view kRefusal =
         "HTTP/1.1 501 Not Implemented\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
@@ -219,7 +263,7 @@ class Gateway {
       co_await (discard(client) || timer.async_wait(kAwait));
       co_return;
     }
-    const bool connected = co_await dial_any(member);
+    const bool connected = co_await dial_any(connection);
     if (!connected) co_return;
     co_await asio::async_write(member, asio::buffer(request), kAwait);
     co_await (copy(member, client) || discard(client));
@@ -234,7 +278,8 @@ class Gateway {
     }
   }
 
-  awaitable<bool> dial_any(tcp::socket& socket) {
+  awaitable<bool> dial_any(Connection& connection) {
+    tcp::socket& socket = connection.member;
     const auto members = members_;  // the list may be replaced while this waits
     const size_t first = next_++;
     for (const bool also_down : {false, true}) {
@@ -242,12 +287,15 @@ class Gateway {
         Member& member = (*members)[(first + i) % members->size()];
         const bool down = steady_clock::now() < member.down_until;
         if (down != also_down || member.is_gateway) continue;
-        const error_code error = co_await dial(member, socket);
+        const error_code error = co_await dial(member, connection);
+        if (!connection.place) co_return false;
         member.is_gateway = !error && is_this(socket);
         if (!error && !member.is_gateway) {
           if (member.down_until != steady_clock::time_point())
             kv::log_info("member is back", {{"member", name_of(member)}});
           member.down_until = {};
+          error_code ignored;
+          socket.set_option(asio::socket_base::linger(true, 0), ignored);  // close() resets, see may_close_first()
           co_return true;
         }
         const std::string why = error ? error.message() : "this is the gateway itself";
@@ -260,12 +308,20 @@ class Gateway {
     co_return false;
   }
 
-  awaitable<error_code> dial(const Member& member, tcp::socket& socket) {
-    tcp::resolver resolver(socket.get_executor());
-    const auto [unknown, addresses] = co_await resolver.async_resolve(member.host, member.port, kAwait);
-    if (unknown) co_return unknown;
+  static awaitable<error_code> dial(Member& member, Connection& connection) {
+    tcp::socket& socket = connection.member;
+    // Names are resolved one after the other, so a flood of connections must not wait for that.
+    if (member.addresses.empty() || steady_clock::now() >= member.resolve_at) {
+      member.resolve_at = steady_clock::time_point::max();
+      tcp::resolver resolver(socket.get_executor());
+      const auto [unknown, found] = co_await resolver.async_resolve(member.host, member.port, kAwait);
+      member.resolve_at = steady_clock::now() + kAddressesKept;
+      if (!unknown) member.addresses = found;
+      if (member.addresses.empty()) co_return unknown;
+    }
+    if (!connection.place) co_return asio::error::operation_aborted;
     asio::steady_timer timer(socket.get_executor(), kDialTimeout);
-    const auto first = co_await (asio::async_connect(socket, addresses, kAwait) || timer.async_wait(kAwait));
+    const auto first = co_await (asio::async_connect(socket, member.addresses, kAwait) || timer.async_wait(kAwait));
     co_return first.index() == 0 ? std::get<0>(std::get<0>(first)) : error_code(asio::error::timed_out);
   }
 
@@ -283,39 +339,35 @@ class Gateway {
     // A connection to any address of 127/8 comes from 127.0.0.1.
     const bool on_this_machine =
         there.address().is_loopback() || there.address() == unmapped(socket.local_endpoint(error)).address();
-    return on_this_machine && std::ranges::any_of(own_, [&there](const tcp::endpoint& listener) {
-             const tcp::endpoint own = unmapped(listener);
+    return on_this_machine && std::ranges::any_of(own_, [&there](const tcp::endpoint& own) {
              return there.port() == own.port() && (own.address().is_unspecified() || own.address() == there.address());
            });
   }
 
-  // Until `from` ends. An error ends both directions.
-  static awaitable<void> copy(tcp::socket& from, tcp::socket& to) {
+  // Until `from` ends. False: one of the two has failed.
+  static awaitable<bool> copy(tcp::socket& from, tcp::socket& to) {
     std::array<char, kPieceBytes> piece;
-    error_code ignored;
     while (true) {
       const auto [read_error, size] = co_await from.async_read_some(asio::buffer(piece), kAwait);
-      if (read_error == asio::error::eof) {
-        to.shutdown(tcp::socket::shutdown_send, ignored);
-        co_return;
-      }
-      if (read_error) break;
+      if (read_error) co_return read_error == asio::error::eof;
       const auto [write_error, written] = co_await asio::async_write(to, asio::buffer(piece, size), kAwait);
-      if (write_error) break;
+      if (write_error) co_return false;
     }
-    from.close(ignored);
-    to.close(ignored);
   }
 
+  asio::io_context& io_;
+  std::list<kv::Acceptor> acceptors_;
+  bool started_ = false;
+  bool has_warned_ = false;
   std::shared_ptr<std::vector<Member>> members_;
   const std::chrono::milliseconds retry_delay_;
   const bool only_get_;
   const bool names_clients_;
   const size_t most_;  // places; a connection has two files
-  const std::vector<tcp::endpoint> own_;
+  std::vector<tcp::endpoint> own_;
   size_t next_ = 0;
   kv::ByOrigin<Connection*> places_;
-  size_t connections_ = 0;  // also those that have given way
+  std::deque<steady_clock::time_point> closed_first_;  // see may_close_first()
 };
 
 struct GatewayFlags {
@@ -373,44 +425,20 @@ Status serve(const GatewayFlags& flags) {
                            .max_connections = flags.max_connections};
   return run_gateway_during(setup, [&](const SetEndpoints& set_endpoints) {
     set_endpoints(endpoints);
-    const auto address = kv::IpAddress::of_host(own->host);
-    const bool is_local = address ? address->origin().is_loopback() : own->host == "localhost";
-    if (!is_local && !flags.proxy_protocol)
-      kv::log_warning("without --proxy-protocol, all clients share the members' limits for one address");
     be_ready_until(stops);
   });
-}
-
-Status listen_at(const std::string& address, tcp::acceptor& acceptor) {
-  const auto own = parse_member(address);
-  if (!own.ok()) return own.status();
-  error_code error;
-  const auto found =
-      tcp::resolver(acceptor.get_executor()).resolve(own->host, own->port, tcp::resolver::passive, error);
-  // IPv4 comes first, as in etcd: clients expect "localhost" at 127.0.0.1.
-  auto at = std::find_if(found.begin(), found.end(), [](const auto& one) { return one.endpoint().address().is_v4(); });
-  if (at == found.end()) at = found.begin();
-  if (!error) acceptor.open(at->endpoint().protocol(), error);
-  if (!error) acceptor.set_option(tcp::acceptor::reuse_address(true), error);
-  if (!error) acceptor.bind(at->endpoint(), error);
-  if (!error) acceptor.listen(asio::socket_base::max_listen_connections, error);
-  if (error) return Status(kv::Code::kUnavailable, "can't listen on " + address + ": " + error.message());
-  return {};
 }
 
 }  // namespace
 
 Status run_gateway_during(const GatewaySetup& setup, const std::function<void(const SetEndpoints&)>& work) {
   asio::io_context io;
-  std::vector<tcp::acceptor> acceptors;
-  std::vector<tcp::endpoint> own;
+  Gateway gateway(io, setup);
   std::string addresses;
   for (const std::string& address : setup.listen) {
-    KV_RETURN_IF_ERROR(listen_at(address, acceptors.emplace_back(io)));
-    own.push_back(acceptors.back().local_endpoint());
+    KV_RETURN_IF_ERROR(gateway.listen_at(address));
     addresses += (addresses.empty() ? "" : ",") + address;
   }
-  Gateway gateway(setup, std::move(own));
   const auto busy = asio::make_work_guard(io);
   std::thread thread([&io] { io.run(); });
   work([&](const std::vector<std::string>& endpoints) {
@@ -422,10 +450,9 @@ Status run_gateway_during(const GatewaySetup& setup, const std::function<void(co
       members.push_back(*member);
       names += (names.empty() ? "" : ",") + name_of(*member);
     }
-    asio::post(io, [&io, &gateway, &acceptors, members] {
+    asio::post(io, [&gateway, members] {
       gateway.set_members(members);
-      for (tcp::acceptor& acceptor : acceptors) asio::co_spawn(io, gateway.accept(std::move(acceptor)), asio::detached);
-      acceptors.clear();
+      gateway.start();
     });
     kv::log_info("ready to proxy client requests", {{"listen_addr", addresses}, {"endpoints", names}});
   });

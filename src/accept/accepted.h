@@ -14,7 +14,7 @@ namespace kv {
 // TCP, or a Unix socket.
 using StreamProtocol = boost::asio::generic::stream_protocol;
 
-// Closes its socket, unless move_to() was called.
+// Closes its socket, unless move_to() or release() was called.
 class Accepted {
  public:
   Accepted(int socket, const sockaddr& from)
@@ -33,6 +33,8 @@ class Accepted {
   bool has_given_up() const;
   // Not open when there is no memory for it. Any thread.
   StreamProtocol::socket move_to(boost::asio::io_context& context) &&;
+  // The caller must close it.
+  int release() && { return std::exchange(socket_, -1); }
 
  private:
   int socket_;

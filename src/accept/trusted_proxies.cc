@@ -43,15 +43,15 @@ IpAddress TrustedProxies::client_behind(const IpAddress& proxy, const std::optio
   return named->origin().is_loopback() && !proxy.origin().is_loopback() ? proxy : *named;
 }
 
-std::string TrustedProxies::forwarded_client(const std::string& peer, const Headers& headers) const {
+std::optional<IpAddress> TrustedProxies::forwarded_client(const std::string& peer, const Headers& headers) const {
   const auto last =
       std::find_if(headers.rbegin(), headers.rend(), [](const auto& one) { return one.first == kHeader; });
-  if (last == headers.rend()) return peer;
+  if (last == headers.rend()) return std::nullopt;
   const auto proxy = IpAddress::of_name(peer);
-  if (!proxy || !contains(*proxy)) return peer;
+  if (!proxy || !contains(*proxy)) return std::nullopt;
   std::string named = last->second.substr(last->second.rfind(',') + 1);
   absl::StripAsciiWhitespace(&named);
-  return client_behind(*proxy, IpAddress::of_name(named)).name();
+  return client_behind(*proxy, IpAddress::of_name(named));
 }
 
 }  // namespace kv

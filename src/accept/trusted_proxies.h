@@ -31,7 +31,13 @@ class TrustedProxies {
   // Who has sent a request that came from `peer`; both as in IpAddress::name(). Only the last address in the header
   // counts, because the proxy's client may have written the others.
   std::string client_of(const std::string& peer, const Headers& headers) const {
-    return empty() ? peer : forwarded_client(peer, headers);
+    const auto client = empty() ? std::nullopt : forwarded_client(peer, headers);
+    return client ? client->name() : peer;
+  }
+  // The same as an origin. Empty: it is that of the connection.
+  std::optional<Origin> origin_of(const std::string& peer, const Headers& headers) const {
+    const auto client = empty() ? std::nullopt : forwarded_client(peer, headers);
+    return client ? std::optional(client->origin()) : std::nullopt;
   }
 
  private:
@@ -40,7 +46,7 @@ class TrustedProxies {
     size_t bits;
   };
 
-  std::string forwarded_client(const std::string& peer, const Headers& headers) const;
+  std::optional<IpAddress> forwarded_client(const std::string& peer, const Headers& headers) const;
 
   std::vector<Network> networks_;
 };

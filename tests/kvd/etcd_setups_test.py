@@ -303,6 +303,29 @@ class EtcdSetups(unittest.TestCase):
     def test_the_gateway_can_be_full_before_its_member_is(self):
         self.crowd_the_gateway([], ["--max-connections=40"])
 
+    def test_a_flood_of_connections_leaves_the_gateway_ports_to_dial_from(self):
+        member, port = self.member("m"), free_port()
+        until(member.serves)
+        words = ["gateway", "start", f"--endpoints=127.0.0.1:{member.client}", f"--listen-addr=127.0.0.1:{port}"]
+        gateway = self.enterContext(subprocess.Popen([KVD, *words], stderr=subprocess.PIPE))
+        self.addCleanup(gateway.kill)
+        self.assertIn(b"ready to proxy client requests", gateway.stderr.readline())
+
+        def ask_and_close_first(request):
+            with socket.create_connection(("127.0.0.1", port), 60, ("127.0.0.2", 0)) as client:
+                client.sendall(request)
+                client.shutdown(socket.SHUT_WR)
+                with contextlib.suppress(ConnectionError):
+                    return client.recv(100)
+
+        self.assertIn(b" 404 ", ask_and_close_first(b"GET /v2/keys/k HTTP/1.1\r\nHost: h\r\n\r\n"))
+        for _ in range(8000):
+            ask_and_close_first(b"")
+        with open("/proc/net/tcp", encoding="ascii") as sockets:
+            waiting = sum(line.split()[2:4] == [f"0100007F:{member.client:04X}", "06"] for line in sockets)
+        self.assertLess(waiting, 6100)
+        self.put_and_get(f"http://127.0.0.1:{port}")
+
     def crowd_the_gateway(self, wrapper, flags):
         member, port = self.member("m"), free_port()
         until(member.serves)

@@ -39,6 +39,7 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   }
   // See Session.
   size_t overdue_bytes() const;
+  size_t overdue_shared_bytes() const { return state_ == State::kTalking ? session_->overdue_shared_bytes() : 0; }
   void end_overdue();
   size_t standing_bytes() const { return state_ == State::kTalking ? session_->standing_bytes() : 0; }
   size_t sending_bytes() const { return state_ == State::kTalking ? session_->sending_bytes() : 0; }

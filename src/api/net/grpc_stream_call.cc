@@ -331,6 +331,15 @@ std::pair<size_t, Http2Stream::Next> GrpcStreamCall::produce(char* into, size_t 
   return {made, Next::kTrail};
 }
 
+size_t GrpcStreamCall::bytes_kept_by_others() const {
+  size_t kept = 0;
+  for (const Output& output : sending_) {
+    if (const size_t shared = output.shared_size())
+      kept += shared - shared / static_cast<size_t>(output.owner.use_count());
+  }
+  return kept;
+}
+
 void GrpcStreamCall::on_drained(size_t below_bytes, absl::AnyInvocable<void()> ready) {
   waiters_.add(below_bytes, std::move(ready));
 }

@@ -41,6 +41,7 @@ class GrpcStreamCall final : public GrpcCall, public ServerStream, public std::e
   void on_end() override;
   std::shared_ptr<void> on_closed() override;
   std::pair<size_t, Next> produce(char* into, size_t room) override;
+  size_t bytes_kept_by_others() const override;
   void on_room() override { waiters_.run(); }
 
  private:
@@ -54,7 +55,7 @@ class GrpcStreamCall final : public GrpcCall, public ServerStream, public std::e
 
     size_t size() const { return own_size + shared.size(); }
     // What SharedPieces counts, once it is in sending_.
-    size_t shared_size() const { return shared.size() < SharedPieces::kLeastBytes ? 0 : shared.size(); }
+    size_t shared_size() const { return SharedPieces::counted_bytes(shared); }
     // Copies up to `n` bytes, all from one of the two; returns how many.
     size_t copy(size_t from, size_t n, char* into) const;
   };

@@ -199,6 +199,7 @@ class Http1Session final : public Session, private Timer {
 
   // The request that is being answered.
   std::shared_ptr<Http1Exchange> exchange_;
+  Origin from_;            // its client, which a trusted proxy may name
   size_t head_bytes_ = 0;  // what its head takes, with all copies
   bool keep_alive_ = false;
   bool http10_ = false;
@@ -412,7 +413,8 @@ void Http1Session::on_head() {
     request->headers.emplace_back(lower(std::string_view(field.name_string())), std::string_view(field.value()));
   }
   head_bytes_ = head_bytes_ * HttpRequest::kCopiesOfHead + core_->options.handler_bytes;
-  if (core_->left_behind->refuses(host_.origin(), *host_.client(), head_bytes_))
+  from_ = core_->options.trusted_proxies.origin_of(host_.peer(), request->headers).value_or(host_.origin());
+  if (core_->left_behind->refuses(from_, *host_.client(), head_bytes_))
     return refuse(plain_error(429, "etcdserver: too many requests"));
   request->peer = core_->options.trusted_proxies.client_of(host_.peer(), request->headers);
   request->origin = host_.origin();
@@ -487,8 +489,7 @@ void Http1Session::output_ready() {
 bool Http1Session::hold_body(ptrdiff_t bytes) {
   held_body_ += bytes;
   count_memory();
-  if (bytes > 0 && core_->left_behind->refuses(host_.origin(), *host_.client(), static_cast<size_t>(held_body_)))
-    return false;
+  if (bytes > 0 && core_->left_behind->refuses(from_, *host_.client(), static_cast<size_t>(held_body_))) return false;
   return bytes <= 0 || held_body_ <= static_cast<ptrdiff_t>(
                                          core_->memory.share(core_->options.max_queued_bytes, host_.client().get()));
 }
@@ -583,7 +584,7 @@ void Http1Session::close_exchange() {
   ended->session_ = nullptr;
   const size_t request_bytes = head_bytes_ + static_cast<size_t>(held_body_);
   ended->close();
-  if (ended.use_count() > 1) ended->left_behind_ = core_->left_behind->add(host_.origin(), request_bytes);
+  if (ended.use_count() > 1) ended->left_behind_ = core_->left_behind->add(from_, request_bytes);
 }
 
 void Http1Session::end_exchange() {

@@ -274,8 +274,9 @@ void NgHttp2Session::open_stream(int32_t id, bool ended) {
   const auto head_bytes =
       static_cast<ptrdiff_t>(head_bytes_) * (grpc ? kCopiesOfGrpcHead : HttpRequest::kCopiesOfHead) +
       static_cast<ptrdiff_t>(core_->options.handler_bytes);
+  const Origin from = core_->options.trusted_proxies.origin_of(peer(), head_.headers).value_or(origin());
   if (held_requests_ + head_bytes + static_cast<ptrdiff_t>(open_streams_) * kStreamBytes > max_held() ||
-      core_->left_behind->refuses(host_.origin(), *host_.client(), static_cast<size_t>(head_bytes))) {
+      core_->left_behind->refuses(from, *host_.client(), static_cast<size_t>(head_bytes))) {
     // A few bytes can name a long head, again and again (HPACK's table).
     return grpc ? refuse_grpc(id, server::errors::connection_full())
                 : refuse(id, std::array{HeaderField{":status", "429", true}});
@@ -292,6 +293,7 @@ void NgHttp2Session::open_stream(int32_t id, bool ended) {
     stream = open_http2_exchange(core_, *this, head_);
   }
   attach(*stream, id);
+  stream->origin_ = from;
   held_heads_ += stream->head_bytes_ = head_bytes;
   (void)hold_request(*stream, head_bytes);  // as long as it is open: its call has the head's fields
   stream->ending_ = ended;

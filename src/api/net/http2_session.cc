@@ -201,7 +201,7 @@ void NgHttp2Session::end_stream(Http2Stream& stream) {
   const std::shared_ptr<void> owner = stream.on_closed();
   if (stream.works_waiting_ > 0) drop_waiting(&stream);
   if (owner.use_count() > 1)
-    stream.left_behind_ = core_->left_behind->add(host_.origin(), static_cast<size_t>(stream.held_request_));
+    stream.left_behind_ = core_->left_behind->add(stream.origin_, static_cast<size_t>(stream.held_request_));
 }
 
 // The work keeps its call with all its metadata, and a client may reset one call after another.
@@ -417,6 +417,11 @@ size_t NgHttp2Session::overdue_bytes() const {
   return stream == nullptr ? 0 : overdue_bytes(*stream);
 }
 
+size_t NgHttp2Session::overdue_shared_bytes() const {
+  const Http2Stream* const stream = find_overdue();
+  return stream == nullptr ? 0 : stream->bytes_kept_by_others();
+}
+
 void NgHttp2Session::end_overdue() {
   if (Http2Stream* const stream = find_overdue()) cut_off(*stream);
 }
@@ -440,7 +445,7 @@ bool NgHttp2Session::hold_request(Http2Stream& stream, ptrdiff_t bytes) {
   held_requests_ += bytes;
   memory_.add(bytes);
   if (bytes > 0 &&
-      core_->left_behind->refuses(host_.origin(), *host_.client(), static_cast<size_t>(stream.held_request_)))
+      core_->left_behind->refuses(stream.origin_, *host_.client(), static_cast<size_t>(stream.held_request_)))
     return false;
   // A complete request is soon done, so it is refused only when very many wait. The others have some room for their
   // heads: sixteen callers with the largest messages at the same moment fill the limit to the byte.

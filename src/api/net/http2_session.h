@@ -94,6 +94,8 @@ class Http2Stream {
     kTrail,  // that was all, and submit_trailers() was called
   };
   virtual std::pair<size_t, Next> produce(char* into, size_t room) = 0;
+  // Of what it holds: the part of its shared pieces that falls to the other streams which have them.
+  virtual size_t bytes_kept_by_others() const { return 0; }
   // Called when StreamRoom::add() returned true: waiting writers may continue.
   virtual void on_room() {}
 
@@ -119,6 +121,7 @@ class Http2Stream {
   bool in_pieces_ = false;
   bool takes_turns_ = false;
   ptrdiff_t held_request_ = 0;
+  Origin origin_;                      // of its client, which a trusted proxy may name
   std::shared_ptr<void> left_behind_;  // see LeftBehind
   ptrdiff_t head_bytes_ = 0;           // a part of it
   int64_t promised_ = -1;              // bytes of the body, by content-length; -1: not given

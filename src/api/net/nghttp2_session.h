@@ -54,6 +54,7 @@ class NgHttp2Session final : public Http2Session {
   size_t passing_bytes() const override;
   size_t sending_bytes() const override;
   size_t overdue_bytes() const override;
+  size_t overdue_shared_bytes() const override;
   void end_overdue() override;
   void room_may_have_grown() override;
   void drain() override;

@@ -158,8 +158,8 @@ void Relief::end_overdue() {
     if (const auto suppressed = limit.next())
       log_warning("memory for clients is nearly used up: cancelling a large, long-running request",
                   {{"client", connection->peer()}, {"bytes", bytes}, {"suppressed", *suppressed}});
+    freed_ += bytes - std::min(bytes, connection->overdue_shared_bytes());
     connection->end_overdue();
-    freed_ += bytes;
   }
 }
 

@@ -66,6 +66,8 @@ class Session {
   virtual size_t sending_bytes() const = 0;
   // For Relief, see there. The bytes of the largest request that has held its memory for too long; 0: there is none.
   virtual size_t overdue_bytes() const = 0;
+  // The part of them that ending it would not free, because others share it.
+  virtual size_t overdue_shared_bytes() const { return 0; }
   // Ends that request.
   virtual void end_overdue() = 0;
   // Other connections may have released memory: work that waits for it may continue.
