@@ -258,6 +258,7 @@ class ClusterProxy final : public Proxy {
     };
     const bool prefixed = !key_prefix_.empty() && is_prefixed(path);
     AnswerTurns::Line* const line = turns_.line_of(path, request);
+    sent.may_be_long = turns_.is_for_ranges(line) || (line != nullptr && path == "/etcdserverpb.KV/Txn");
     // A write must not be cancelled because of another client's answer: its outcome would be unknown.
     sent.has_ranges =
         turns_.is_for_ranges(line) &&
@@ -266,6 +267,7 @@ class ClusterProxy final : public Proxy {
              [this, call, &response, prefixed, pending, memory, then = std::move(then)](const Status& status,
                                                                                         std::string bytes, Turn turn) {
                if (memory) (void)memory->resize(0);  // now, while the call keeps the budget alive
+               if (!status.ok() || bytes.size() <= kLongAnswerBytes) pending->release();
                if (!status.ok()) return then(status, nullptr);
                if (!pending->answer_memory) return pass_on(response, std::move(bytes), prefixed, then);
                pending->answer = std::move(bytes);

@@ -5,7 +5,9 @@
 
 #include <algorithm>
 #include <atomic>
+#include <charconv>
 
+#include "api/net/wire/announcement.h"
 #include "client/connection/async_calls.h"
 #include "proxy/bytes.h"
 #include "proxy/large_message.h"
@@ -50,6 +52,57 @@ struct Upstream::Connection {
   bool has_room() const { return places_taken.load() < kPlaces && request_bytes.load() < kBytesPerConnection; }
 };
 
+// A unary call. Its attempts follow one another.
+struct Upstream::Exchange {
+  explicit Exchange(Request sent) : request(std::move(sent)) {}
+
+  void start(client::Endpoint& endpoint, grpc::ClientContext* context, grpc::CompletionQueue* queue,
+             grpc::Status* status, void* tag) {
+    response.Clear();
+    reader =
+        grpc::GenericStub(endpoint.channel).PrepareUnaryCall(context, request.path, to_buffer(request.bytes), queue);
+    reader->StartCall();
+    if (!request.may_be_long) return reader->Finish(&response, status, tag);
+    headers_read = [this, context, status, tag](bool) {
+      if (!has_room(*context)) context->TryCancel();
+      reader->Finish(&response, status, tag);
+    };
+    reader->ReadInitialMetadata(client::Poller::tag(headers_read));
+  }
+
+  bool has_room(const grpc::ClientContext& context) {
+    const auto& headers = context.GetServerInitialMetadata();
+    const auto found = headers.find({api::kAnswerBytes.data(), api::kAnswerBytes.size()});
+    size_t bytes = 0;
+    if (found != headers.end()) std::from_chars(found->second.begin(), found->second.end(), bytes);
+    const std::lock_guard lock(mutex);
+    if (bytes == 0 || is_over || !request.room_for_answer) return true;
+    announced_bytes = std::min<size_t>(bytes, INT32_MAX);
+    refusal = request.room_for_answer(announced_bytes);
+    return refusal.ok();
+  }
+
+  // What the caller is told when the call has ended with `status`.
+  Status end(const Status& status) {
+    const std::lock_guard lock(mutex);
+    is_over = true;
+    if (!refusal.ok()) return refusal;
+    if (exceeded_quota(status)) return {Code::kResourceExhausted, no_room_for_message().text()};
+    if (!status.ok() || !request.room_for_answer || response.Length() == announced_bytes) return status;
+    return request.room_for_answer(response.Length());
+  }
+
+  const Request request;
+  grpc::ByteBuffer response;
+  std::unique_ptr<grpc::GenericClientAsyncResponseReader> reader;
+  client::Poller::Done headers_read;
+
+  std::mutex mutex;  // guards all below: a cancelled call ends before gRPC has reported
+  bool is_over = false;
+  size_t announced_bytes = 0;
+  Status refusal;
+};
+
 Result<std::unique_ptr<Upstream>> Upstream::create(client::ClientOptions options, size_t budget_bytes) {
   options.async_calls_max = SIZE_MAX;  // the places are the limit
   std::unique_ptr<Upstream> upstream(new Upstream(std::move(options), budget_bytes));
@@ -72,6 +125,7 @@ Upstream::~Upstream() {
     all = for_calls_;
     all.insert(all.end(), for_waiting_calls_.begin(), for_waiting_calls_.end());
     all.insert(all.end(), for_ranges_.begin(), for_ranges_.end());
+    all.insert(all.end(), for_long_answers_.begin(), for_long_answers_.end());
   }
   for (const auto& one : all) one->calls->under_way().close();
   loop_->stop();
@@ -89,7 +143,7 @@ Result<std::shared_ptr<Upstream::Connection>> Upstream::take_place(Connections& 
     const bool unary = &among != &for_streams_ && &among != &for_backups_;
     if (unary && among.size() == kCallConnectionsMax) return server::errors::too_many_requests();
     client::ClientOptions options = options_;
-    if (&among == &for_streams_) {
+    if (&among == &for_streams_ || &among == &for_ranges_ || &among == &for_long_answers_) {
       options.read_ahead = false;
       options.stream_window_bytes = stream_window_bytes_;
     }
@@ -132,41 +186,29 @@ Result<Upstream::ForStream> Upstream::endpoint_for(std::string_view path, std::c
 }
 
 void Upstream::call(Request request, Answered answered) {
-  Connections& among = request.waits ? for_waiting_calls_ : request.has_ranges ? for_ranges_ : for_calls_;
+  Connections& among = request.waits         ? for_waiting_calls_
+                       : request.has_ranges  ? for_ranges_
+                       : request.may_be_long ? for_long_answers_
+                                             : for_calls_;
   const auto place = take_place(among, request.bytes.size());
   if (!place.ok()) return answered(place.status(), {});
-  struct Exchange {
-    Request request;
-    grpc::ByteBuffer response{};
-    std::unique_ptr<grpc::GenericClientAsyncResponseReader> reader{};
-  };
-  auto exchange = std::make_shared<Exchange>(Exchange{std::move(request)});
+  if (request.may_be_long) request.metadata.emplace_back(api::kAnnounceSizes, "1");
+  const auto exchange = std::make_shared<Exchange>(std::move(request));
   client::CallOptions options;
   options.timeout = exchange->request.timeout.count() > 0 ? exchange->request.timeout : kForever;
   options.stop = exchange->request.stop;
   options.metadata = exchange->request.metadata;
   const auto repeat = exchange->request.reads_only ? client::Repeat::kSafe : client::Repeat::kUnsafe;
-  (*place)->async->submit(
-      exchange->request.path.c_str(), repeat, options,
-      [exchange](client::Endpoint& endpoint, grpc::ClientContext* context, grpc::CompletionQueue* queue,
-                 grpc::Status* status, void* tag) {
-        exchange->response.Clear();
-        grpc::GenericStub stub(endpoint.channel);
-        exchange->reader =
-            stub.PrepareUnaryCall(context, exchange->request.path, to_buffer(exchange->request.bytes), queue);
-        exchange->reader->StartCall();
-        exchange->reader->Finish(&exchange->response, status, tag);
-      },
-      [this, exchange, place = *place, answered = std::move(answered)](const Status& status,
-                                                                       const std::shared_ptr<void>&) mutable {
-        leave(std::move(place), status);
-        const auto& room_for = exchange->request.room_for_answer;
-        Status outcome = status.ok() && room_for ? room_for(exchange->response.Length()) : status;
-        if (exceeded_quota(status)) outcome = {Code::kResourceExhausted, no_room_for_message().text()};
-        std::string bytes = outcome.ok() ? to_string(exchange->response) : std::string();
-        exchange->response.Clear();
-        answered(outcome, std::move(bytes));
-      });
+  (*place)->async->submit(exchange->request.path.c_str(), repeat, options, std::bind_front(&Exchange::start, exchange),
+                          [this, exchange, place = *place, answered = std::move(answered)](
+                              const Status& status, const std::shared_ptr<void>&) mutable {
+                            leave(std::move(place), status);
+                            const Status outcome = exchange->end(status);
+                            if (!outcome.ok()) return answered(outcome, {});
+                            std::string bytes = to_string(exchange->response);
+                            exchange->response.Clear();
+                            answered(outcome, std::move(bytes));
+                          });
 }
 
 }  // namespace kv::proxy

@@ -5,8 +5,9 @@
 // calls are reset in a second. So a connection has far fewer places for calls, and a call that was reset keeps its
 // place a while longer. More connections are opened as needed.
 //
-// gRPC receives whole messages before the proxy can count them. So calls that read ranges have a quota in gRPC.
-// Beyond it gRPC cancels some of them, which it picks at random.
+// gRPC receives whole messages before the proxy can count them. So kvd tells the size of a long answer first
+// (api/net/wire/announcement.h). etcd does not, so calls that read ranges also have a quota in gRPC. Beyond it gRPC
+// cancels some of them, which it picks at random.
 #pragma once
 
 #include <google/protobuf/message.h>
@@ -45,10 +46,12 @@ class Upstream {
     client::Metadata metadata{};
     std::chrono::milliseconds timeout{0};  // 0: none
     std::stop_token stop{};
-    bool reads_only = false;  // may be sent again
-    bool waits = false;       // perhaps for long: such calls have connections of their own
-    bool has_ranges = false;  // a read whose answer may have any size: it is under the quota
-    // Asked before an answer of that many bytes is copied. An error takes the answer's place. May be null.
+    bool reads_only = false;   // may be sent again
+    bool waits = false;        // perhaps for long: such calls have connections of their own
+    bool may_be_long = false;  // its answer may have any size
+    bool has_ranges = false;   // such a call that is a read of ranges: it is under the quota
+    // Asked before an answer of that many bytes is received, or else before it is copied. An error takes the answer's
+    // place. Any thread, but never during or after `answered`. May be null.
     std::function<Status(size_t bytes)> room_for_answer{};
   };
   // Called once, on any thread.
@@ -75,6 +78,7 @@ class Upstream {
 
  private:
   struct Connection;
+  struct Exchange;
   using Connections = std::vector<std::shared_ptr<Connection>>;
 
   Upstream(client::ClientOptions options, size_t budget_bytes);
@@ -88,10 +92,11 @@ class Upstream {
   const std::shared_ptr<client::Poller> poller_;
   const std::shared_ptr<client::Loop> loop_;
 
-  std::mutex mutex_;  // guards the next six
+  std::mutex mutex_;  // guards the next seven
   Connections for_calls_{};
   Connections for_waiting_calls_{};
   Connections for_ranges_{};
+  Connections for_long_answers_{};
   Connections for_streams_{};
   Connections for_backups_{};
   bool stopped_ = false;

@@ -329,6 +329,19 @@ class Proxy(unittest.TestCase):
         self.assertLess(peak_mib(proxy), 200)
         self.assertGreater(len(txn(read, timeout=300)), 4_000_000)
 
+    def test_nor_is_that_of_a_write_or_of_single_keys(self):
+        member = self.member("--memory-budget=8GiB")
+        member.put("k", "x" * 1_400_000)
+        proxy = self.proxy(member, "--memory-budget=128MiB")
+        txn = self.enterContext(grpc.insecure_channel(self.at)).unary_unary("/etcdserverpb.KV/Txn")
+        get, put = field(2, field(1, field(1, b"k"))), field(2, field(2, field(1, b"written")))
+        for request in get * 127, put + get * 40:
+            for answer in [txn.future(request, timeout=300) for _ in range(2)]:
+                self.assertEqual(answer.code(), grpc.StatusCode.RESOURCE_EXHAUSTED)
+        self.assertLess(peak_mib(proxy), 100)
+        self.assertEqual(member.call("/v3/kv/range", {"key": b64("written")})["kvs"][0]["version"], "2")
+        self.assertGreater(len(txn(put + get * 2, timeout=300)), 2_800_000)
+
     def test_long_answers_of_one_connection_hold_up_no_other(self):
         member = self.member("--memory-budget=4GiB")
         for first in range(0, 5120, 128):

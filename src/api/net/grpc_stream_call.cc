@@ -46,7 +46,7 @@ GrpcStreamCall::GrpcStreamCall(const Origin& origin, std::shared_ptr<const Strea
 void GrpcStreamCall::on_start() {
   method_.started->add();
   arm_deadline(*context_);
-  announces_ = std::ranges::any_of(context_->metadata, [](const auto& one) { return one.first == kAnnounceSizes; });
+  announces_ = asks_for_sizes(context_->metadata);
   method_.row->stream(shared_from_this());
 }
 

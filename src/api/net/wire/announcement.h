@@ -1,19 +1,28 @@
-// kvd's addition to gRPC streams, for its own proxy: a short message that tells the size of the next one.
+// kvd's addition to gRPC streams, for its own proxy: a short message that tells the size of the next one. A unary call
+// gets the size in a header instead.
 //
 // gRPC's libraries receive a whole message as soon as they are asked for one. A client that knows the size first can
 // wait until it has the memory. Meanwhile HTTP/2's flow control keeps the message at the server.
 #pragma once
 
+#include <algorithm>
 #include <cstddef>
 #include <cstdint>
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
+#include <vector>
 
 namespace kv::api {
 
 // The metadata with which a client asks for announcements. Its value is ignored. etcd ignores it altogether.
 constexpr std::string_view kAnnounceSizes = "kvd-announce-sizes";
+inline bool asks_for_sizes(const std::vector<std::pair<std::string, std::string>>& metadata) {
+  return std::ranges::any_of(metadata, [](const auto& one) { return one.first == kAnnounceSizes; });
+}
+// The header of a unary call's answer, with a decimal number.
+constexpr std::string_view kAnswerBytes = "kvd-answer-bytes";
 // Longer messages are announced.
 constexpr size_t kUnannouncedBytes = 16 << 10;
 
