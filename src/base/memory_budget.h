@@ -172,10 +172,15 @@ class DrawnMemory {
       budget_->refusals_.fetch_add(1, std::memory_order_relaxed);
       return false;
     }
+    force(bytes);
+    return true;
+  }
+  // The same for memory that is taken already, and must be kept: it counts even beyond the limit.
+  void force(size_t bytes) {
+    if (budget_ == nullptr) return;
     budget_->used_.fetch_add(bytes - held_, std::memory_order_relaxed);  // modulo 2^64, also downwards
     if (client_ && use_ == Use::kLasting) client_->drawn_bytes.fetch_add(bytes - held_, std::memory_order_relaxed);
     held_ = bytes;
-    return true;
   }
   size_t held() const { return held_; }
 

@@ -73,8 +73,10 @@ struct BothTurns {
 constexpr std::chrono::milliseconds kSharedTurnLasts{250};
 using Tick = std::chrono::duration<int64_t, std::ratio<1, 50>>;  // so that the timer seldom wakes
 
+}  // namespace
+
 void wait_for_turn(server::CallTurns& line, const CallContext& call, const std::stop_token& stop,
-                   std::function<void(Turn)> then, size_t weight = 1) {
+                   std::function<void(Turn)> then, size_t weight) {
   const server::CallTurns::TurnPtr turn = line.make(weight);
   const auto waiter = std::make_shared<Waiter>(turn, std::move(then));
   waiter->on_stop.emplace(stop, [weak = std::weak_ptr(waiter)] {
@@ -82,8 +84,6 @@ void wait_for_turn(server::CallTurns& line, const CallContext& call, const std::
   });
   line.line_up(call, turn, [waiter] { waiter->end(true); });
 }
-
-}  // namespace
 
 void Converter::run(const CallContext& call, const std::stop_token& stop, std::function<void()> work) {
   wait_for_turn(line_, call, stop, [this, work = std::move(work)](const Turn& turn) {

@@ -25,6 +25,10 @@ namespace kv::proxy {
 // A turn ends when its last copy is destroyed. That must happen before its line is.
 using Turn = std::shared_ptr<void>;
 
+// Calls `then` once, now or on another thread: with the turn, or with null when `stop` is requested first.
+void wait_for_turn(server::CallTurns& line, const CallContext& call, const std::stop_token& stop,
+                   std::function<void(Turn)> then, size_t weight = 1);
+
 // A thread that converts long answers, at which callers take turns.
 class Converter {
  public:

@@ -59,8 +59,12 @@ class Tunnel : public std::enable_shared_from_this<Tunnel> {
     if (!metadata.ok()) return stream_->finish(metadata.status());
     client::put(context_, *metadata);
     context_.AddMetadata(std::string(api::kAnnounceSizes), "1");
-    if (!upstream_.loop().post([self = shared_from_this()] { self->connect(); }))
-      stream_->finish({Code::kUnavailable, "etcdserver: server stopped"});
+    wait_for_turn(upstream_.stream_turns(), *stream_->call(), stop_.get_token(),
+                  [self = shared_from_this()](Turn turn) {
+                    if (!turn) return self->stream_->finish({Code::kCanceled, "context canceled"});
+                    if (!self->upstream_.loop().post([self, turn] { self->connect(); }))
+                      self->stream_->finish({Code::kUnavailable, "etcdserver: server stopped"});
+                  });
   }
 
   void connect() {

@@ -24,6 +24,7 @@
 
 #include "base/status.h"
 #include "client/connection/options.h"
+#include "server/call/call_turns.h"
 
 namespace kv::client {
 struct Endpoint;
@@ -73,6 +74,8 @@ class Upstream {
   // Gives up the place of a call that has ended with `status`.
   void leave(std::shared_ptr<void> place, const Status& status);
   client::Poller& poller() { return *poller_; }
+  // At which the callers of new streams take turns, before they come to the loop.
+  server::CallTurns& stream_turns() { return stream_turns_; }
   // Where work may wait for a connection.
   client::Loop& loop() { return *loop_; }
 
@@ -89,6 +92,7 @@ class Upstream {
   const client::ClientOptions options_;
   const std::shared_ptr<const grpc::ResourceQuota> range_quota_;
   const size_t stream_window_bytes_;
+  server::CallTurns stream_turns_{1};
   const std::shared_ptr<client::Poller> poller_;
   const std::shared_ptr<client::Loop> loop_;
 

@@ -238,7 +238,8 @@ void LocalMember::submit_in_turn(const CallTurns::TurnPtr& turn, size_t most_byt
                                  std::string command, uint64_t number) {
   // One caller must not take the places of all writes.
   constexpr size_t kMostWaitingOfCaller = 32 << 10;
-  if (calls_.size() > kMostWaitingOfCaller && turns_for(most_bytes).waiting_of(call) >= kMostWaitingOfCaller)
+  if (calls_.size() > kMostWaitingOfCaller &&
+      copy_turns_.waiting_of(call) + long_turns_.waiting_of(call) >= kMostWaitingOfCaller)
     return end_call(number, errors::too_many_requests());
   turns_for(most_bytes)
       .line_up(call, turn,

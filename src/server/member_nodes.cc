@@ -46,11 +46,10 @@ bool may_remove_directory_ttl(const NodeRequest& request) {
 
 // Collects the remaining times of leases, from several threads.
 struct Asking {
-  Asking(MemoryBudget* budget, std::shared_ptr<ClientRecord> client)
-      : memory(budget, std::move(client), DrawnMemory::Use::kPassing) {}
+  Asking(MemoryBudget* budget, std::shared_ptr<ClientRecord> client) : memory(budget, std::move(client)) {}
 
   std::mutex mutex;    // guards all below
-  DrawnMemory memory;  // for the response
+  DrawnMemory memory;  // for the response, which may wait behind its caller's slow reads
   NodeResponse response;
   Done<NodeResponse> done;
   size_t missing = 0;
@@ -171,6 +170,7 @@ void LocalMember::add_ttls(CallPtr call, MemoryBudget* budget, NodeResponse&& re
   // A call that has changed something must be told so.
   if (!asking->memory.resize(bytes) && (reads || response.error_code() != 0))
     return done(errors::no_memory_for_answer(), {});
+  asking->memory.force(bytes);
   asking->response = std::move(response);
   asking->done = std::move(done);
   asking->missing = leases.size();

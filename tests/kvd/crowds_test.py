@@ -133,6 +133,16 @@ class Crowds(OneMember):
             connection.close()
         until(lambda: self.metric("\nkvd_client_memory_bytes") < len(LARGE) / 2, what="it is released")
 
+    def test_its_place_in_each_queue_counts_too(self):
+        connection = self.connect()
+        for stream in range(1, 20, 2):
+            connection.request(stream, head("/etcdserverpb.Watch/Watch", **GRPC), message(field(1, field(1, b"k"))), end=False)
+        until(lambda: self.metric("\netcd_debugging_mvcc_watcher_total") == 10, what="the watches")
+        for number in range(1, 101):
+            self.member.put("k", "x" * 4100, timeout=60)
+            until(lambda: self.metric("\netcd_debugging_mvcc_events_total") == 10 * number, what="the events")
+        until(lambda: self.metric("\nkvd_client_memory_bytes") > 100 * (4100 + 10 * 400), what="they count")
+
     def test_refused_connections_keep_nothing_while_they_linger(self):
         before = self.peak_mib()
         clients = [self.enterContext(socket.create_connection(("127.0.0.1", self.member.client), 120)) for _ in range(900)]

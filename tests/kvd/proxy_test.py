@@ -332,13 +332,13 @@ class Proxy(unittest.TestCase):
     def test_nor_is_that_of_a_write_or_of_single_keys(self):
         member = self.member("--memory-budget=8GiB")
         member.put("k", "x" * 1_400_000)
-        proxy = self.proxy(member, "--memory-budget=128MiB")
+        proxy = self.proxy(member, "--memory-budget=96MiB")
         txn = self.enterContext(grpc.insecure_channel(self.at)).unary_unary("/etcdserverpb.KV/Txn")
         get, put = field(2, field(1, field(1, b"k"))), field(2, field(2, field(1, b"written")))
-        for request in get * 127, put + get * 40:
+        for request in get * 127, put + get * 20:
             for answer in [txn.future(request, timeout=300) for _ in range(2)]:
                 self.assertEqual(answer.code(), grpc.StatusCode.RESOURCE_EXHAUSTED)
-        self.assertLess(peak_mib(proxy), 100)
+        self.assertLess(peak_mib(proxy), 96)
         self.assertEqual(member.call("/v3/kv/range", {"key": b64("written")})["kvs"][0]["version"], "2")
         self.assertGreater(len(txn(put + get * 2, timeout=300)), 2_800_000)
 

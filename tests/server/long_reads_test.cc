@@ -138,6 +138,23 @@ TEST_F(LongReadsTest, One_user_leaves_a_thread_to_the_others) {
   two.stop(Status(Code::kUnavailable, "stopped"));
 }
 
+TEST_F(LongReadsTest, A_cancelled_read_does_not_wait_for_the_slow_ones_of_its_user) {
+  LongReads two(2);
+  std::promise<void> slow_runs, cancelled_ran;
+  const std::shared_future<void> go = cancelled_ran.get_future().share();
+  const auto slow = std::make_shared<Client>(1), cancelled = std::make_shared<Client>(2);
+  slow->identity = cancelled->identity = {"greedy", 1};
+  two.add(slow, [&, go](const Status&) {
+    slow_runs.set_value();
+    go.wait_for(std::chrono::seconds(120));
+  });
+  slow_runs.get_future().wait();
+  two.add_first(cancelled, [&](const Status&) { cancelled_ran.set_value(); });
+  cancelled->cancel();
+  EXPECT_EQ(go.wait_for(std::chrono::seconds(60)), std::future_status::ready);
+  two.stop(Status(Code::kUnavailable, "stopped"));
+}
+
 TEST_F(LongReadsTest, Users_who_hold_all_threads_leave_a_spare_one_to_another) {
   LongReads two(2, /*spare_threads=*/4);
   std::promise<void> other_ran;

@@ -442,6 +442,25 @@ TEST_F(WatchHubTest, Streams_whose_events_are_converted_take_turns_and_delay_no_
   EXPECT_EQ(hub().counts().unsynced, 0U);
 }
 
+TEST_F(WatchHubTest, Few_riders_get_a_copy_of_a_small_part_of_a_chunk) {
+  options_.copies_max = 50'000;
+  for (int i = 0; i < 2; ++i) store_.put("a", std::string(10'000, 'v'));
+  Open leader = open();
+  hub().create(leader.stream, {.key = "a", .start_revision = 2});
+  std::vector<Open> riders;
+  for (int i = 0; i < 100; ++i) {
+    riders.push_back(open());
+    hub().create(riders.back().stream, {.key = "a", .start_revision = 3});
+  }
+  const auto served = [&] {
+    return std::ranges::count_if(riders, [](const Open& o) { return o.sink->queued > 10'000; });
+  };
+  (void)hub().step(now_ms_);
+  EXPECT_EQ(served(), 5);
+  (void)hub().step(now_ms_);
+  EXPECT_EQ(served(), 100) << "the others share the next chunk";
+}
+
 TEST_F(WatchHubTest, A_client_that_does_not_read_gets_no_further_answers_either) {
   options_.stream_bytes_max = 400;
   Open o = open();

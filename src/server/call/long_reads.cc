@@ -62,8 +62,8 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
     bool may_run() const {
       constexpr auto kPatience = std::chrono::seconds(5);
       const MemoryBudget* const memory = read.call->memory;
-      if (Clock::now() < read.not_before && !read.call->cancelled()) return false;
-      return memory == nullptr || memory->used_for(read.call->client.get()) < memory->max() || read.call->cancelled() ||
+      if (Clock::now() < read.not_before) return false;
+      return memory == nullptr || memory->used_for(read.call->client.get()) < memory->max() ||
              Clock::now() - since > kPatience;
     }
   };
@@ -102,8 +102,9 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
     while (stopped_.ok()) {
       // While all places are held by reads that last, a caller who has none gets a spare thread.
       const size_t most = running_.size() < at_once_ ? most_of_one_ : Clock::now() - last_start_ > kHeldUp ? 1 : 0;
+      // A cancelled read only frees its memory, so it does not wait for its caller's other reads.
       const auto next = most == 0 ? ready_.end() : std::ranges::find_if(ready_, [&](const Ready& ready) {
-        return running_.count(ready.caller) < most && ready.may_run();
+        return ready.read.call->cancelled() || (running_.count(ready.caller) < most && ready.may_run());
       });
       if (next == ready_.end()) {
         ready_.empty() ? changed_.wait(lock) : (void)changed_.wait_for(lock, kLook);
@@ -114,9 +115,7 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
       {
         Ready taken = std::move(*next);
         ready_.erase(next);
-        std::stable_partition(ready_.begin(), ready_.end(), [&](const Ready& r) { return r.host != taken.host; });
-        if (taken.caller != taken.host)
-          std::stable_partition(ready_.begin(), ready_.end(), [&](const Ready& r) { return r.caller != taken.caller; });
+        if (!taken.read.call->cancelled()) let_others_go_first(taken);
         lock.unlock();
         taken.read.work(Status());
       }
@@ -144,6 +143,12 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
   size_t running() const { return running_.size(); }  // with the mutex held
 
  private:
+  void let_others_go_first(const Ready& taken) {
+    std::stable_partition(ready_.begin(), ready_.end(), [&](const Ready& r) { return r.host != taken.host; });
+    if (taken.caller != taken.host)
+      std::stable_partition(ready_.begin(), ready_.end(), [&](const Ready& r) { return r.caller != taken.caller; });
+  }
+
   // A closed front end drops its work, and the Head within lets the next read follow at once. However many there are,
   // they follow in a loop and not by recursion.
   void go_on(uint64_t line) {

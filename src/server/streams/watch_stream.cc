@@ -349,14 +349,12 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
     own = header_field(revision);
     put_number(&own, 2, static_cast<uint64_t>(watch_id));
     put_number(&own, 7, more ? 1 : 0);
-    // The budget counts only the slice. So a message must not keep much more than that until its client reads it.
     const std::string_view events = slice.bytes();
-    const auto is_little_more = [&events](size_t bytes) { return bytes <= events.size() + events.size() / 2 + 512; };
     if (slice.empty()) {
       sink_->write_encoded(own, nullptr, {});
-    } else if (is_little_more(slice.all->memory_bytes())) {
+    } else if (slice.is_worth(slice.all->memory_bytes())) {
       sink_->write_encoded(own, slice.all, events);
-    } else if (is_little_more(slice.all->bytes.size())) {
+    } else if (!slice.needs_copy()) {
       const std::shared_ptr<const std::string> bytes = slice.all->bytes_without_index();
       sink_->write_encoded(own, bytes,
                            std::string_view(*bytes).substr(slice.all->begin_of(slice.first), events.size()));

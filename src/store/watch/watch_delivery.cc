@@ -209,6 +209,7 @@ void WatchHub::catch_up() {
   if (!lanes_[1 - lane_].turns.empty()) lane_ = 1 - lane_;
   if (lanes_[lane_].turns.empty()) return;
   converted_bytes_ = 0;  // riders get something, however much is new
+  copied_bytes_ = 0;
   Watcher& leader = lanes_[lane_].next_turn();
   Stream& stream = *leader.stream;
   if (blocked(stream, &leader)) {
@@ -376,6 +377,11 @@ void WatchHub::hand_out(Watcher& rider, const Chunk& chunk) {
   const bool ends_parts = rider.mid_revision && !chunk.mid_revision;
   if (!slice.empty() || ends_parts) {
     if (!has_time(rider, slice)) return;  // its own turn will come
+    if (&rider != turn_of_ && slice.needs_copy()) {
+      // In its own turn the chunk begins with its events, and its equals share them.
+      if (copied_bytes_ > options_.copies_max) return;
+      copied_bytes_ += slice.bytes().size();
+    }
     if (blocked(stream, &rider)) {
       detach(rider);
       return unsync(rider, rider.place);

@@ -46,6 +46,10 @@ struct WatchSlice {
     const size_t begin = all->begin_of(first);
     return std::string_view(all->bytes).substr(begin, all->events[last - 1].end - begin);
   }
+  // The budget counts only the slice. So a message may keep `kept_bytes` for it only if that is little more.
+  bool is_worth(size_t kept_bytes) const { return kept_bytes <= bytes().size() + bytes().size() / 2 + 512; }
+  // Whether each stream needs its own copy.
+  bool needs_copy() const { return !empty() && !is_worth(all->bytes.size()); }
 };
 
 // Appends one event. `prev`: the key's record at the revision before; null: none, or not requested.

@@ -284,6 +284,7 @@ class WatchHub {
   size_t guest_bytes_ = 0;  // of them, for riders of other callers only. They must not cut the leader's chunk short
   std::vector<Group*> overflowed_;           // by the current change; they must leave the index before the next
   size_t converted_bytes_ = 0;               // in this step
+  size_t copied_bytes_ = 0;                  // for riders that get a small part of the current chunk
   const Watcher* turn_of_ = nullptr;         // while history is read: whose turn it is
   bool turn_has_no_room_ = false;            // ... and whether its stream has refused the response
   std::chrono::nanoseconds lookup_time_{0};  // in the current read
