@@ -67,6 +67,8 @@ struct Upstream::Exchange {
       if (!has_room(*context)) context->TryCancel();
       reader->Finish(&response, status, tag);
     };
+    // gRPC notes that the headers were asked for only after it has asked. Finish() must not come between the two.
+    const std::lock_guard lock(mutex);
     reader->ReadInitialMetadata(client::Poller::tag(headers_read));
   }
 
@@ -125,7 +127,6 @@ Upstream::~Upstream() {
     all = for_calls_;
     all.insert(all.end(), for_waiting_calls_.begin(), for_waiting_calls_.end());
     all.insert(all.end(), for_ranges_.begin(), for_ranges_.end());
-    all.insert(all.end(), for_long_answers_.begin(), for_long_answers_.end());
   }
   for (const auto& one : all) one->calls->under_way().close();
   loop_->stop();
@@ -143,7 +144,7 @@ Result<std::shared_ptr<Upstream::Connection>> Upstream::take_place(Connections& 
     const bool unary = &among != &for_streams_ && &among != &for_backups_;
     if (unary && among.size() == kCallConnectionsMax) return server::errors::too_many_requests();
     client::ClientOptions options = options_;
-    if (&among == &for_streams_ || &among == &for_ranges_ || &among == &for_long_answers_) {
+    if (&among == &for_streams_) {
       options.read_ahead = false;
       options.stream_window_bytes = stream_window_bytes_;
     }
@@ -186,10 +187,7 @@ Result<Upstream::ForStream> Upstream::endpoint_for(std::string_view path, std::c
 }
 
 void Upstream::call(Request request, Answered answered) {
-  Connections& among = request.waits         ? for_waiting_calls_
-                       : request.has_ranges  ? for_ranges_
-                       : request.may_be_long ? for_long_answers_
-                                             : for_calls_;
+  Connections& among = request.waits ? for_waiting_calls_ : request.has_ranges ? for_ranges_ : for_calls_;
   const auto place = take_place(among, request.bytes.size());
   if (!place.ok()) return answered(place.status(), {});
   if (request.may_be_long) request.metadata.emplace_back(api::kAnnounceSizes, "1");

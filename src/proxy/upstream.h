@@ -96,11 +96,10 @@ class Upstream {
   const std::shared_ptr<client::Poller> poller_;
   const std::shared_ptr<client::Loop> loop_;
 
-  std::mutex mutex_;  // guards the next seven
+  std::mutex mutex_;  // guards the next six
   Connections for_calls_{};
   Connections for_waiting_calls_{};
   Connections for_ranges_{};
-  Connections for_long_answers_{};
   Connections for_streams_{};
   Connections for_backups_{};
   bool stopped_ = false;

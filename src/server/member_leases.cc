@@ -101,11 +101,8 @@ void LocalMember::check_lease(const CallPtr& call, const store::Identity& who, s
     if (Status status = check(); !limit.reached()) verdict = std::move(status);
   }
   if (verdict) return then(*std::move(verdict));
-  // A stream's call has no identity. Without one, all users at an address would share the threads of one caller.
-  const auto as_user = OwnCall::on_behalf_of(*call);
-  as_user->identity = who;
-  long_reads_.add(as_user, [call, check = std::move(check), then = std::move(then)](const Status& turn) mutable {
-    then(!turn.ok() ? turn : call->cancelled() ? errors::canceled() : check());
+  long_reads_.add_for(who.user, call, [check = std::move(check), then = std::move(then)](const Status& turn) mutable {
+    then(turn.ok() ? check() : turn);
   });
 }
 

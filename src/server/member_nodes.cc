@@ -176,7 +176,9 @@ void LocalMember::add_ttls(CallPtr call, MemoryBudget* budget, NodeResponse&& re
   asking->missing = leases.size();
   const auto answer = [this, call, asking, is_short] {
     if (is_short) return asking->done(Status(), std::move(asking->response));
-    long_reads_.add_first(call, [asking](const Status&) { asking->done(Status(), std::move(asking->response)); });
+    long_reads_.add_first(call, [asking](const Status& turn) {
+      turn == errors::canceled() ? asking->done(turn, {}) : asking->done(Status(), std::move(asking->response));
+    });
   };
   if (leases.empty()) return answer();
   for (const int64_t id : leases) {

@@ -6,6 +6,7 @@
 
 #include <filesystem>
 #include <future>
+#include <map>
 #include <string>
 #include <thread>
 
@@ -142,6 +143,26 @@ TEST_F(ServerTest, A_new_client_takes_the_place_of_an_idle_one_and_never_of_one_
   }
   held.done({}, simple_response(1));
   EXPECT_EQ(busy.read_reply(1).grpc_status(), 0);
+}
+
+TEST_F(ServerTest, A_host_can_not_gather_its_connections_on_one_thread) {
+  options_.io_threads = 2;
+  start();
+  std::vector<std::unique_ptr<RawHttp2>> kept;
+  std::map<std::thread::id, int> of_thread;
+  for (size_t i = 0; i < 8; ++i) {
+    RawHttp2& client = *kept.emplace_back(std::make_unique<RawHttp2>(port()));
+    client.send_headers(1, grpc_fields(kHold), kEndHeaders);
+    client.send_data(1, simple_request(0), kEndStream);
+    HeldCall held = take_held();
+    std::promise<std::thread::id> thread;
+    held.call->post([&thread] { thread.set_value(std::this_thread::get_id()); });
+    ++of_thread[thread.get_future().get()];
+    held.done({}, simple_response(1));
+    EXPECT_EQ(RawHttp2(port()).call(1, kEmptyCall, grpc_frame("")).grpc_status(), 0);
+    ASSERT_TRUE(eventually([&] { return server_->connections() == kept.size(); }));
+  }
+  EXPECT_EQ(of_thread.begin()->second, 4);
 }
 
 TEST_F(ServerTest, Who_connects_and_says_nothing_keeps_nobody_out) {

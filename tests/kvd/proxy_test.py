@@ -342,6 +342,14 @@ class Proxy(unittest.TestCase):
         self.assertEqual(member.call("/v3/kv/range", {"key": b64("written")})["kvs"][0]["version"], "2")
         self.assertGreater(len(txn(put + get * 2, timeout=300)), 2_800_000)
 
+    def test_thousands_of_short_lists_are_answered(self):
+        member = self.member()
+        member.put("k", "v")
+        self.proxy(member)
+        read = self.enterContext(grpc.insecure_channel(self.at)).unary_unary("/etcdserverpb.KV/Range")
+        for _ in range(5000):
+            self.assertIn(field(1, b"k"), read(field(1, b"k") + field(2, b"l"), timeout=120))
+
     def test_long_answers_of_one_connection_hold_up_no_other(self):
         member = self.member("--memory-budget=4GiB")
         for first in range(0, 5120, 128):

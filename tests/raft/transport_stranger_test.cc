@@ -350,6 +350,23 @@ class FalseServer {
   uint16_t port_ = 0;
 };
 
+TEST(TransportStrangers, The_host_of_a_member_keeps_its_place_before_its_first_hello) {
+  FalseServer server;
+  auto options = Member::options(1);
+  options.max_strangers = 4;
+  Member member(options);
+  member->add_peer({NodeId(2), {server.url()}});
+  ASSERT_TRUE(server.serve("this is no answer to a hello, but the host was reached"));
+  Stranger slow(member.port());
+  std::vector<std::unique_ptr<Stranger>> flood;
+  for (uint32_t network = 1; network <= 12; ++network)
+    flood.push_back(std::make_unique<Stranger>(member.port(), INADDR_LOOPBACK + (network << 8)));
+  for (size_t i = 0; i < 8; ++i) EXPECT_TRUE(flood[i]->is_closed_by_peer()) << i;
+  const auto reply = slow.greet(NodeId(2), member.id(), 1);
+  ASSERT_TRUE(reply);
+  EXPECT_EQ(reply->welcome, Welcome::kAccepted);
+}
+
 TEST(TransportStrangers, The_dialling_side_checks_the_answer_too) {
   FalseServer server;
   Member member(1);

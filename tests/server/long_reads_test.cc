@@ -149,7 +149,25 @@ TEST_F(LongReadsTest, A_cancelled_read_does_not_wait_for_the_slow_ones_of_its_us
     go.wait_for(std::chrono::seconds(120));
   });
   slow_runs.get_future().wait();
-  two.add_first(cancelled, [&](const Status&) { cancelled_ran.set_value(); });
+  two.add_first(cancelled, [&](const Status& turn) {
+    EXPECT_EQ(turn.code(), Code::kCanceled);
+    cancelled_ran.set_value();
+  });
+  cancelled->cancel();
+  EXPECT_EQ(go.wait_for(std::chrono::seconds(60)), std::future_status::ready);
+  two.stop(Status(Code::kUnavailable, "stopped"));
+}
+
+TEST_F(LongReadsTest, Nor_for_those_before_it_on_its_connection) {
+  LongReads two(2);
+  std::promise<void> cancelled_ran;
+  const std::shared_future<void> go = cancelled_ran.get_future().share();
+  const auto slow = std::make_shared<Client>(1), cancelled = std::make_shared<Client>(1);
+  two.add(slow, [go](const Status&) { go.wait_for(std::chrono::seconds(120)); });
+  two.add(cancelled, [&](const Status& turn) {
+    EXPECT_EQ(turn.code(), Code::kCanceled);
+    cancelled_ran.set_value();
+  });
   cancelled->cancel();
   EXPECT_EQ(go.wait_for(std::chrono::seconds(60)), std::future_status::ready);
   two.stop(Status(Code::kUnavailable, "stopped"));

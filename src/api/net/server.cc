@@ -1,5 +1,6 @@
 #include "api/net/server.h"
 
+#include <absl/cleanup/cleanup.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -58,6 +59,7 @@ class NetServer final : public Server {
  private:
   Status listen(const ListenAddress& address);
   bool admit(Accepted accepted, bool plain, bool secure);
+  IoThread& least_loaded();
   void stop_accepting();
   void stop();
   // Runs `work` on `thread` and waits for it.
@@ -72,15 +74,26 @@ class NetServer final : public Server {
   bool stopped_ = false;
 };
 
+// Not simply the next one: a host could then gather its connections on one thread, by closing the others. At the limit,
+// the other threads would find only its victims to give way.
+IoThread& NetServer::least_loaded() {
+  IoThread* least = threads_[next_++ % threads_.size()].get();
+  for (const auto& thread : threads_)
+    if (thread->load() < least->load()) least = thread.get();
+  return *least;
+}
+
 // Takes over a connection, on the first I/O thread. See Acceptor::Admit.
 bool NetServer::admit(Accepted accepted, bool plain, bool secure) {
-  IoThread& thread = *threads_[next_++ % threads_.size()];
+  IoThread& thread = least_loaded();
   const Origin origin = accepted.origin();
   const std::optional<IpAddress> client = accepted.client();
   StreamSocket socket = std::move(accepted).move_to(thread.context());
   if (!socket.is_open()) return false;
   const bool full = connections() >= core_->options.max_connections;
+  thread.add_load(1);
   thread.post([core = core_, &thread, socket = std::move(socket), origin, client, plain, secure, full]() mutable {
+    const absl::Cleanup arrived = [&thread] { thread.add_load(-1); };
     if (full && !make_place(*core, thread, origin)) return;
     std::string peer = client ? client->name() : remote_name(socket);
     auto made = secure ? make_tls_socket(std::move(socket), std::move(peer), *core->options.tls, /*or_plain=*/plain)

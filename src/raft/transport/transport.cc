@@ -155,6 +155,7 @@ class AsioTransport final : public Transport, public Inbound::Host {
       if (link) link->close();
       if (payloads_.broken) payloads_.broken(id);
       members_.erase(id);
+      context_.dialled.erase(id);
       if (removed_.size() >= kMaxRemoved) removed_.erase(removed_.begin());
       removed_.insert(id);
       if (const auto stream = streams_.find(id); stream != streams_.end()) {
@@ -252,10 +253,13 @@ class AsioTransport final : public Transport, public Inbound::Host {
     StreamProtocol::socket socket = std::move(accepted).move_to(io_);
     if (!socket.is_open()) return false;
     if (!strangers_.empty() && strangers_.size() >= options_.max_strangers) {
-      // An honest one says hello at once.
-      ByOrigin<Inbound*> strangers;
-      for (const auto& stranger : strangers_) strangers.add(stranger->origin(), stranger.get());
-      strangers.first_to_go(origin)->fail("too many connections without a handshake");
+      // An honest one says hello at once. The hosts of members keep half of the places.
+      ByOrigin<Inbound*> of_members, of_others;
+      for (const auto& one : strangers_)
+        (is_members(one->origin()) ? of_members : of_others).add(one->origin(), one.get());
+      (of_members.size() > of_others.size() ? of_members : of_others)
+          .first_to_go(origin)
+          ->fail("too many connections without a handshake");
     }
     strangers_.push_back(
         std::make_shared<Inbound>(*this, std::move(socket), origin, now_ms(), secure ? options_.tls.get() : nullptr));
@@ -263,8 +267,10 @@ class AsioTransport final : public Transport, public Inbound::Host {
     return secure;
   }
 
+  // After a restart no member has said hello yet, and a flood may keep it so.
   bool is_members(const Origin& origin) const {
-    return std::any_of(members_.begin(), members_.end(), [&](const auto& member) { return member.second == origin; });
+    const auto is_there = [&origin](const auto& member) { return member.second == origin; };
+    return std::ranges::any_of(members_, is_there) || std::ranges::any_of(context_.dialled, is_there);
   }
 
   const Options& inbound_options() const override { return options_; }

@@ -154,14 +154,15 @@ void PeerLink::dial() {
 
 void PeerLink::connect(const HostPort& place, const NameLookup::Endpoints& endpoints) {
   if (place.secure && !context_.options.tls) return fail("its URL is https, and this member has no peer certificate");
-  asio::async_connect(
-      socket_.lowest_layer(), endpoints,
-      [self = shared_from_this(), generation = generation_, place](const error_code& error, const auto&) {
-        if (generation != self->generation_) return;
-        if (error) return self->fail(error.message());
-        if (place.secure) self->socket_.dial_tls(*self->context_.options.tls, place.host);
-        self->say_hello();
-      });
+  asio::async_connect(socket_.lowest_layer(), endpoints,
+                      [self = shared_from_this(), generation = generation_, place](
+                          const error_code& error, const StreamProtocol::endpoint& reached) {
+                        if (generation != self->generation_) return;
+                        if (error) return self->fail(error.message());
+                        if (!self->learned) self->context_.dialled[self->id_] = origin_of(*reached.data());
+                        if (place.secure) self->socket_.dial_tls(*self->context_.options.tls, place.host);
+                        self->say_hello();
+                      });
 }
 
 void PeerLink::say_hello() {

@@ -9,12 +9,14 @@
 #include <boost/asio/ip/tcp.hpp>
 #include <boost/asio/steady_timer.hpp>
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <mutex>
 #include <string>
 #include <string_view>
 #include <vector>
 
+#include "accept/origin.h"
 #include "base/random.h"
 #include "raft/transport/codec.h"
 #include "raft/transport/transport.h"
@@ -41,6 +43,7 @@ class PeerLink : public std::enable_shared_from_this<PeerLink> {
     Transport::OnStreamLost& on_stream_lost;  // may be empty
     Transport::Payloads& payloads;            // both may be empty
     Random& random;
+    std::map<NodeId, Origin> dialled{};  // where the members of the list were last reached
   };
 
   PeerLink(Context& context, NodeId id);

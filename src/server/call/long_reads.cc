@@ -1,5 +1,6 @@
 #include "server/call/long_reads.h"
 
+#include <absl/hash/hash.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
@@ -8,6 +9,7 @@
 #include <condition_variable>
 #include <cstdint>
 #include <deque>
+#include <iterator>
 #include <mutex>
 #include <set>
 #include <string>
@@ -17,7 +19,7 @@
 
 #include "base/system/network.h"
 #include "base/system/thread.h"
-#include "server/call/caller_shares.h"
+#include "server/call/errors.h"
 
 namespace kv::server {
 
@@ -49,13 +51,14 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
     CallPtr call;
     Work work;
     Clock::time_point not_before;
+    std::string user = call->identity.user;
   };
   struct Ready {
     Head head;
     Read read;
     Clock::time_point since = Clock::now();
     std::string host = network_of(read.call->peer);
-    std::string caller = caller_of(*read.call);
+    std::string caller = read.user.empty() ? host : "user " + read.user;
 
     // While the memory for clients is used up, a read waits for other calls to free theirs. Not forever: it may need
     // next to none.
@@ -75,14 +78,16 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
       return read.work(stopped_);
     }
     // A proxy carries the calls of many users on one connection.
-    const auto of_user =
-        absl::Hash<std::pair<uint64_t, std::string>>()({read.call->connection, read.call->identity.user});
+    const auto of_user = absl::Hash<std::pair<uint64_t, std::string>>()({read.call->connection, read.user});
     const uint64_t line = read.call->connection != 0 ? of_user : next_own_line_--;
     const auto [waiting, first] = lines_.try_emplace(line);
     std::deque<Read>& others = waiting->second;
-    if (!first) return (void)others.insert(goes_first ? others.begin() : others.end(), std::move(read));
-    ready_.push_back({Head(shared_from_this(), line), std::move(read)});
-    changed_.notify_one();
+    if (first) {
+      ready_.push_back({Head(shared_from_this(), line), std::move(read)});
+    } else {
+      others.insert(goes_first ? others.begin() : others.end(), std::move(read));
+    }
+    if (others.size() <= 1) changed_.notify_one();  // a thread must be awake to run it, or to see it cancelled
   }
 
   void make_ready(Ready next) {
@@ -100,6 +105,7 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
     constexpr auto kHeldUp = std::chrono::milliseconds(200);
     std::unique_lock lock(mutex_);
     while (stopped_.ok()) {
+      if (end_cancelled(lock)) continue;
       // While all places are held by reads that last, a caller who has none gets a spare thread.
       const size_t most = running_.size() < at_once_ ? most_of_one_ : Clock::now() - last_start_ > kHeldUp ? 1 : 0;
       // A cancelled read only frees its memory, so it does not wait for its caller's other reads.
@@ -107,7 +113,7 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
         return ready.read.call->cancelled() || (running_.count(ready.caller) < most && ready.may_run());
       });
       if (next == ready_.end()) {
-        ready_.empty() ? changed_.wait(lock) : (void)changed_.wait_for(lock, kLook);
+        lines_.empty() ? changed_.wait(lock) : (void)changed_.wait_for(lock, kLook);
         continue;
       }
       if (running_.size() < at_once_) last_start_ = Clock::now();
@@ -115,9 +121,10 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
       {
         Ready taken = std::move(*next);
         ready_.erase(next);
-        if (!taken.read.call->cancelled()) let_others_go_first(taken);
+        const bool is_cancelled = taken.read.call->cancelled();
+        if (!is_cancelled) let_others_go_first(taken);
         lock.unlock();
-        taken.read.work(Status());
+        taken.read.work(is_cancelled ? errors::canceled() : Status());
       }
       lock.lock();
       running_.erase(running);
@@ -143,6 +150,27 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
   size_t running() const { return running_.size(); }  // with the mutex held
 
  private:
+  // Those behind the head of their line: they hold memory for which no connection answers any more. True: it has
+  // released the lock.
+  bool end_cancelled(std::unique_lock<std::mutex>& lock) {
+    constexpr auto kEvery = std::chrono::milliseconds(100);
+    if (Clock::now() - last_sweep_ < kEvery) return false;
+    last_sweep_ = Clock::now();
+    std::vector<Read> cancelled;
+    for (auto& [line, waiting] : lines_) {
+      const auto is_wanted = [](const Read& read) { return !read.call->cancelled(); };
+      const auto first = std::ranges::find_if_not(waiting, is_wanted);
+      const auto rest = std::stable_partition(first, waiting.end(), is_wanted);
+      std::move(rest, waiting.end(), std::back_inserter(cancelled));
+      waiting.erase(rest, waiting.end());
+    }
+    if (cancelled.empty()) return false;
+    lock.unlock();
+    for (Read& read : std::exchange(cancelled, {})) read.work(errors::canceled());
+    lock.lock();
+    return true;
+  }
+
   void let_others_go_first(const Ready& taken) {
     std::stable_partition(ready_.begin(), ready_.end(), [&](const Ready& r) { return r.host != taken.host; });
     if (taken.caller != taken.host)
@@ -189,6 +217,7 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
   std::deque<Ready> ready_;
   std::multiset<std::string> running_;  // callers
   Clock::time_point last_start_;        // of a read that needed no spare thread
+  Clock::time_point last_sweep_;        // see end_cancelled()
   // By connection and user, while one of its reads is ready, runs, or waits for room: the reads behind that one.
   std::unordered_map<uint64_t, std::deque<Read>> lines_;
   uint64_t next_own_line_ = UINT64_MAX;  // calls without a connection have lines of their own, counted down from here
@@ -216,6 +245,11 @@ void LongReads::add(CallPtr call, Work work, int64_t delay_ms) {
   start_threads();
   const auto not_before = Lines::Clock::now() + std::chrono::milliseconds(delay_ms);
   lines_->add({std::move(call), std::move(work), not_before}, /*goes_first=*/false);
+}
+
+void LongReads::add_for(std::string user, CallPtr call, Work work) {
+  start_threads();
+  lines_->add({std::move(call), std::move(work), {}, std::move(user)}, /*goes_first=*/false);
 }
 
 void LongReads::add_first(CallPtr call, Work work) {

@@ -13,6 +13,7 @@
 
 #include <cstddef>
 #include <memory>
+#include <string>
 #include <thread>
 #include <vector>
 
@@ -31,10 +32,12 @@ class LongReads {
   LongReads(const LongReads&) = delete;
   LongReads& operator=(const LongReads&) = delete;
 
-  // Calls `work` once: with Ok on a thread of this object when it is due, or with the status given to stop(). Drops it
-  // instead when its client disconnects while it waits. The first call starts the threads. Any thread.
-  // `delay_ms`: the minimum wait.
+  // Calls `work` once: with Ok on a thread of this object when it is due, or with the status given to stop(). It gets
+  // Canceled out of turn when its call is cancelled, and must then do nothing that takes long. Drops it instead when
+  // its client disconnects while it waits. The first call starts the threads. Any thread. `delay_ms`: the minimum wait.
   void add(CallPtr call, Work work, int64_t delay_ms = 0);
+  // The same for the call of a stream, which has no identity.
+  void add_for(std::string user, CallPtr call, Work work);
   // The same for the last step of a read, which frees its memory. It goes before the other reads of its connection.
   void add_first(CallPtr call, Work work);
   // Ends waiting reads with `why`, and returns when none is running. Must not be called on one of these threads.

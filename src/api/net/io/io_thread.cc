@@ -101,6 +101,7 @@ void IoThread::adopt(std::shared_ptr<TurnMember> member) {
   TurnMember* key = member.get();
   const auto place = by_origin_.add(key->origin(), key);
   members_.emplace(key, Member{std::move(member), place, adopted_++});
+  add_load(1);
 }
 
 void IoThread::release(TurnMember* member) {
@@ -109,6 +110,7 @@ void IoThread::release(TurnMember* member) {
   by_origin_.remove(found->second.place);
   released_.push_back(std::move(found->second.member));
   members_.erase(found);
+  add_load(-1);
 }
 
 void IoThread::for_each_member(const std::function<void(TurnMember&)>& visit) {

@@ -72,6 +72,10 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   // `uses`: memory that the work will use, and that is prefetched shortly before its turn.
   void post(Work work, std::span<const std::byte> uses = {});
 
+  // Its members, and the connections that are on their way to it. Any thread.
+  size_t load() const { return load_.load(std::memory_order_relaxed); }
+  void add_load(ptrdiff_t connections) { load_.fetch_add(static_cast<size_t>(connections), std::memory_order_relaxed); }
+
   // All below: on this thread, or before start().
   bool is_current() const { return current_ == this; }
   boost::asio::io_context& context() { return context_; }
@@ -168,6 +172,7 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   std::chrono::steady_clock::time_point slice_end_;
   bool stopping_ = false;
 
+  std::atomic<size_t> load_{0};
   std::mutex mutex_;           // guards the three below
   std::vector<Posted> inbox_;  // its bound is the number of open calls, which the sessions limit
   bool woken_ = false;         // a wake-up is posted, or the thread is about to look
