@@ -8,6 +8,9 @@
 
 namespace kv::proxy {
 
+// The answer of a unary call beyond this is copied and converted on a thread of its own. It may be refused although it
+// is a write's.
+constexpr size_t kHugeAnswerBytes = 1 << 20;
 constexpr size_t kLargeMessageBytes = 4 << 20;
 // A stream that converts messages (to JSON, or for --namespace) holds each of them this many times.
 constexpr size_t kConvertedCopies = 3;

@@ -80,8 +80,6 @@ constexpr size_t kLeastLongAnswers = 8;
 
 // A longer answer is drawn from the budget, and is converted on a thread of its own.
 constexpr size_t kLongAnswerBytes = 16 << 10;
-// Beyond this it has yet another thread, and may be refused although it is a write's.
-constexpr size_t kHugeAnswerBytes = 1 << 20;
 constexpr size_t kParsedFieldBytes = 24;  // besides its bytes; a short key with its five fields takes some 130
 
 // A unary call that waits for a member.
@@ -255,6 +253,10 @@ class ClusterProxy final : public Proxy {
     sent.room_for_answer = [pending, reads_only](size_t bytes) {
       pending->may_be_refused = reads_only || bytes > kHugeAnswerBytes;
       return bytes <= kLongAnswerBytes ? Status() : pending->hold(2 * bytes);  // its bytes, and parsed
+    };
+    sent.run_long = [this, weak = std::weak_ptr(call), stop = sent.stop](std::function<void()> work) {
+      const CallPtr alive = weak.lock();  // the work keeps it
+      huge_answers_.run(*alive, stop, std::move(work));
     };
     const bool prefixed = !key_prefix_.empty() && is_prefixed(path);
     AnswerTurns::Line* const line = turns_.line_of(path, request);

@@ -64,7 +64,10 @@ struct Upstream::Exchange {
     reader->StartCall();
     if (!request.may_be_long) return reader->Finish(&response, status, tag);
     headers_read = [this, context, status, tag](bool) {
-      if (!has_room(*context)) context->TryCancel();
+      if (!has_room(*context)) {
+        stop.request_stop();  // first, or the call would be repeated at another member
+        context->TryCancel();
+      }
       reader->Finish(&response, status, tag);
     };
     // gRPC notes that the headers were asked for only after it has asked. Finish() must not come between the two.
@@ -95,6 +98,8 @@ struct Upstream::Exchange {
   }
 
   const Request request;
+  std::stop_source stop;
+  const std::stop_callback<std::function<void()>> on_stop{request.stop, [this] { stop.request_stop(); }};
   grpc::ByteBuffer response;
   std::unique_ptr<grpc::GenericClientAsyncResponseReader> reader;
   client::Poller::Done headers_read;
@@ -194,19 +199,24 @@ void Upstream::call(Request request, Answered answered) {
   const auto exchange = std::make_shared<Exchange>(std::move(request));
   client::CallOptions options;
   options.timeout = exchange->request.timeout.count() > 0 ? exchange->request.timeout : kForever;
-  options.stop = exchange->request.stop;
+  options.stop = exchange->stop.get_token();
   options.metadata = exchange->request.metadata;
   const auto repeat = exchange->request.reads_only ? client::Repeat::kSafe : client::Repeat::kUnsafe;
+  auto ended = [this, exchange, place = *place, answered = std::move(answered)](const Status& status,
+                                                                                const std::shared_ptr<void>&) mutable {
+    leave(std::move(place), status);
+    if (const Status outcome = exchange->end(status); !outcome.ok()) return answered(outcome, {});
+    const bool is_huge = exchange->response.Length() > kHugeAnswerBytes && exchange->request.run_long;
+    auto pass_on = [exchange, answered = std::move(answered)] {
+      const bool is_wanted = !exchange->stop.stop_requested();
+      std::string bytes = is_wanted ? to_string(exchange->response) : std::string();
+      exchange->response.Clear();
+      answered(is_wanted ? Status() : server::errors::canceled(), std::move(bytes));
+    };
+    is_huge ? exchange->request.run_long(std::move(pass_on)) : pass_on();
+  };
   (*place)->async->submit(exchange->request.path.c_str(), repeat, options, std::bind_front(&Exchange::start, exchange),
-                          [this, exchange, place = *place, answered = std::move(answered)](
-                              const Status& status, const std::shared_ptr<void>&) mutable {
-                            leave(std::move(place), status);
-                            const Status outcome = exchange->end(status);
-                            if (!outcome.ok()) return answered(outcome, {});
-                            std::string bytes = to_string(exchange->response);
-                            exchange->response.Clear();
-                            answered(outcome, std::move(bytes));
-                          });
+                          std::move(ended));
 }
 
 }  // namespace kv::proxy

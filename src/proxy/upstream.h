@@ -54,6 +54,8 @@ class Upstream {
     // Asked before an answer of that many bytes is received, or else before it is copied. An error takes the answer's
     // place. Any thread, but never during or after `answered`. May be null.
     std::function<Status(size_t bytes)> room_for_answer{};
+    // Runs the work that copies a huge answer and calls `answered`, so that other calls don't wait for it. May be null.
+    std::function<void(std::function<void()>)> run_long{};
   };
   // Called once, on any thread.
   using Answered = std::function<void(const Status& status, std::string response)>;

@@ -198,7 +198,8 @@ class LocalMember final : public Member, public MembershipObserver {
   int64_t min_lease_ttl_s() const;
   // Leases outlast their connections, so nothing else limits their memory.
   // The leases of /v2 may go a quarter beyond the limit: each write with a TTL takes a new one, also a refresh.
-  bool has_room_for_lease(const CallContext& call, int64_t id, bool of_v2);
+  // `grant` may be set. It must then be kept until the command has ended.
+  bool has_room_for_lease(const CallContext& call, int64_t id, bool of_v2, std::shared_ptr<void>* grant);
 
   // Updates the transport to the state's member list.
   void connect_peers();
@@ -519,7 +520,7 @@ class LocalMember final : public Member, public MembershipObserver {
   KnownLogins known_logins_;
   Passwords passwords_;
   LongReads long_reads_;
-  LeaseShares lease_shares_;
+  const std::shared_ptr<LeaseShares> lease_shares_ = std::make_shared<LeaseShares>();
   Alarms alarms_;
   SlowCalls slow_calls_;
   CorruptionCheck corruption_;

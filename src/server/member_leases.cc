@@ -35,21 +35,29 @@ kvdpb::WatchersResponse watchers_of(const store::WatchHub& hub, int64_t limit) {
 
 }  // namespace
 
-bool LocalMember::has_room_for_lease(const CallContext& call, int64_t id, bool of_v2) {
+bool LocalMember::has_room_for_lease(const CallContext& call, int64_t id, bool of_v2, std::shared_ptr<void>* grant) {
   constexpr size_t kLeaseBytes = 320;
   if (call.memory == nullptr) return true;
   const size_t count = store_->lease_count(), max = call.memory->usual_max() / 2 / kLeaseBytes;
   if (count >= (of_v2 ? max / 4 * 5 : max)) return false;
   if (call.by_member || !store_->auth_enabled() || store_->auth()->permit_root(call.identity).ok()) return true;
   const auto exists = [this](int64_t other) { return store_->lease(other).has_value(); };
-  return lease_shares_.admit(call.identity.user, id, {count, max, exists}, Clock::system().monotonic_ms());
+  *grant = lease_shares_->admit(call.identity.user, id, {count, max, exists});
+  return *grant != nullptr;
 }
 
 void LocalMember::lease_grant(CallPtr call, std::unique_ptr<LeaseGrantRequest> request, Done<LeaseGrantResponse> done) {
   if (Status bad = store::check(*request); !bad.ok()) return done(std::move(bad), {});
   // Decided here, because members could decide differently: the id, and the minimum TTL, which is etcd's.
   while (request->id() == 0) request->set_id(static_cast<int64_t>(random_number() >> 1));
-  if (!has_room_for_lease(*call, request->id(), /*of_v2=*/false)) return done(errors::too_many_leases(), {});
+  std::shared_ptr<void> grant;
+  if (!has_room_for_lease(*call, request->id(), /*of_v2=*/false, &grant)) return done(errors::too_many_leases(), {});
+  if (grant) {
+    done = [grant = std::move(grant), done = std::move(done)](Status status, LeaseGrantResponse&& response) mutable {
+      grant.reset();
+      done(std::move(status), std::move(response));
+    };
+  }
   request->set_ttl(std::max(request->ttl(), min_lease_ttl_s()));
   propose(call, &kvdpb::Command::set_allocated_lease_grant, std::move(request), std::move(done));
 }

@@ -67,12 +67,14 @@ void LocalMember::node(CallPtr call, std::unique_ptr<NodeRequest> request, Done<
                       std::to_string(store::kMaxParentBytes) + " bytes together");
     return done(Status(), std::move(refusal));
   }
+  std::shared_ptr<void> grant;
   // Decided here, because members could decide differently.
   if (request->has_ttl_s()) {
     request->set_ttl_s(std::clamp<int64_t>(request->ttl_s(), 1, store::kMaxLeaseTtlS));
     request->set_expires_at_ms(Clock::system().wall_ms() + request->ttl_s() * 1000);
     while (request->lease() == 0) request->set_lease(static_cast<int64_t>(random_number() >> 1));
-    if (!has_room_for_lease(*call, request->lease(), /*of_v2=*/true)) return done(errors::too_many_leases(), {});
+    if (!has_room_for_lease(*call, request->lease(), /*of_v2=*/true, &grant))
+      return done(errors::too_many_leases(), {});
   }
   // Members of all versions need more rights for a write with a TTL (store/auth/auth_rights.cc), and grant none without
   // a lease.
@@ -80,12 +82,13 @@ void LocalMember::node(CallPtr call, std::unique_ptr<NodeRequest> request, Done<
   kvdpb::Command command;
   command.set_allocated_node(request.release());
   const CallPtr client = call;
-  propose<NodeResponse>(
-      client, command,
-      [this, call = std::move(call), done = std::move(done)](Status status, NodeResponse&& response) mutable {
-        if (!status.ok()) return done(std::move(status), {});
-        add_ttls(call, call->memory, std::move(response), std::move(done));
-      });
+  propose<NodeResponse>(client, command,
+                        [this, call = std::move(call), grant = std::move(grant), done = std::move(done)](
+                            Status status, NodeResponse&& response) mutable {
+                          grant.reset();
+                          if (!status.ok()) return done(std::move(status), {});
+                          add_ttls(call, call->memory, std::move(response), std::move(done));
+                        });
 }
 
 void LocalMember::read_node(CallPtr call, std::unique_ptr<NodeRequest> request, Done<NodeResponse> done) {

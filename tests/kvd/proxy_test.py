@@ -342,6 +342,16 @@ class Proxy(unittest.TestCase):
         self.assertEqual(member.call("/v3/kv/range", {"key": b64("written")})["kvs"][0]["version"], "2")
         self.assertGreater(len(txn(put + get * 2, timeout=300)), 2_800_000)
 
+    def test_a_list_that_is_refused_is_not_asked_for_again(self):
+        member = self.member()
+        for number in range(20):
+            member.put(f"k{number}", "x" * 1_000_000, timeout=60)
+        self.proxy(member, "--memory-budget=64MiB")
+        read = self.enterContext(grpc.insecure_channel(self.at)).unary_unary("/etcdserverpb.KV/Range")
+        before = self.count(member, "grpc_server_started_total", "Range")
+        self.assertEqual(read.future(field(1, b"k") + field(2, b"l"), timeout=300).code(), grpc.StatusCode.RESOURCE_EXHAUSTED)
+        self.assertEqual(self.count(member, "grpc_server_started_total", "Range"), before + 1)
+
     def test_thousands_of_short_lists_are_answered(self):
         member = self.member()
         member.put("k", "v")

@@ -1,33 +1,36 @@
 #include "server/leases/lease_shares.h"
 
-#include <utility>
-
 namespace kv::server {
 
-bool LeaseShares::admit(const std::string& user, int64_t id, const Leases& leases, int64_t now_ms) {
+std::shared_ptr<void> LeaseShares::admit(const std::string& user, int64_t id, const Leases& leases) {
   const std::lock_guard lock(mutex_);
-  if (const int64_t passed = now_ms / 1000 - second_; passed > 0) {
-    second_ += passed;
-    last_second_ = passed == 1 ? this_second_ : 0;
-    this_second_ = 0;
-  }
+  std::shared_ptr<Share> share;
   // The count lags behind a burst of grants, which may go to several members at once.
   constexpr size_t kMembers = 3;
-  if (leases.count + kMembers * (last_second_ + this_second_) >= leases.max / 4 * 3) {
-    std::deque<Grant>& own = granted_[user];
+  if (leases.count + kMembers * under_way_ >= leases.max / 4 * 3) {
+    std::shared_ptr<Share>& own = shares_[user];
+    share = own ? own : own = std::make_shared<Share>();
     constexpr int kLooks = 8;
-    for (int look = 0; look < kLooks && !own.empty(); ++look) {
-      const Grant grant = own.front();
-      own.pop_front();
-      if (now_ms - grant.at_ms < kGrantMs || leases.exists(grant.id)) own.push_back(grant);
+    for (int look = 0; look < kLooks && !share->ids.empty(); ++look) {
+      const int64_t granted = share->ids.front();
+      share->ids.pop_front();
+      if (leases.exists(granted)) share->ids.push_back(granted);
     }
-    if (own.size() >= leases.max / kShares) return false;
-    own.push_back({id, now_ms});
-  } else if (leases.count < leases.max / 2 && !granted_.empty()) {
-    granted_.clear();
+    if (share->ids.size() + share->under_way >= leases.max / kShares) return nullptr;
+    ++share->under_way;
+  } else if (leases.count < leases.max / 2 && !shares_.empty()) {
+    shares_.clear();
   }
-  ++this_second_;
-  return true;
+  ++under_way_;
+  return {this, [self = shared_from_this(), share, id](void*) { self->settle(share.get(), id); }};
+}
+
+void LeaseShares::settle(Share* share, int64_t id) {
+  const std::lock_guard lock(mutex_);
+  --under_way_;
+  if (share == nullptr) return;
+  --share->under_way;
+  share->ids.push_back(id);
 }
 
 }  // namespace kv::server

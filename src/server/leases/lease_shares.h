@@ -9,36 +9,39 @@
 #include <cstddef>
 #include <cstdint>
 #include <deque>
+#include <memory>
 #include <mutex>
 #include <string>
 #include <unordered_map>
 
 namespace kv::server {
 
-// Any thread.
-class LeaseShares {
+// Any thread. Must be owned by a shared_ptr.
+class LeaseShares : public std::enable_shared_from_this<LeaseShares> {
  public:
-  static constexpr size_t kShares = 64;        // a user's share is this part of all leases
-  static constexpr int64_t kGrantMs = 10'000;  // until then a lease that does not exist may still be on its way
+  static constexpr size_t kShares = 64;  // a user's share is this part of all leases
 
   struct Leases {
     size_t count;
     size_t max;
     absl::FunctionRef<bool(int64_t id)> exists;
   };
-  // Whether `user` may be granted the lease `id` now. If so, it counts for that user for as long as it exists.
-  bool admit(const std::string& user, int64_t id, const Leases& leases, int64_t now_ms);
+  // Null if `user` may not be granted the lease `id` now. Otherwise destroy the result when the grant has been applied,
+  // or has failed. The lease then counts for that user for as long as it exists.
+  std::shared_ptr<void> admit(const std::string& user, int64_t id, const Leases& leases);
 
  private:
-  struct Grant {
-    int64_t id;
-    int64_t at_ms;
+  // What a user was granted while leases were short.
+  struct Share {
+    size_t under_way = 0;
+    std::deque<int64_t> ids;
   };
 
-  std::mutex mutex_;                                            // guards all below
-  std::unordered_map<std::string, std::deque<Grant>> granted_;  // by user, while leases were short
-  int64_t second_ = 0;
-  size_t this_second_ = 0, last_second_ = 0;  // grants of all users
+  void settle(Share* share, int64_t id);
+
+  std::mutex mutex_;                                                // guards all below, and the shares
+  std::unordered_map<std::string, std::shared_ptr<Share>> shares_;  // by user
+  size_t under_way_ = 0;                                            // grants of all users
 };
 
 }  // namespace kv::server
