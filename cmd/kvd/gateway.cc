@@ -1,5 +1,7 @@
 #include "gateway.h"
 
+#include <netinet/tcp.h>
+
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <array>
@@ -58,6 +60,7 @@ constexpr std::chrono::seconds kDialTimeout{5};
 constexpr std::chrono::seconds kAddressesKept{1};
 constexpr std::chrono::seconds kHeadTimeout{30};
 constexpr std::chrono::seconds kLinger{2};
+constexpr unsigned kUnreadMs = 120'000;  // a client that reads nothing for so long is closed
 constexpr size_t kFilesKept = 32;
 constexpr size_t kPieceBytes = 16 << 10;
 
@@ -190,6 +193,7 @@ class Gateway {
       member.set_option(tcp::no_delay(true), ignored);
       client.set_option(asio::socket_base::keep_alive(true), ignored);
       member.set_option(asio::socket_base::keep_alive(true), ignored);
+      (void)::setsockopt(client.native_handle(), IPPROTO_TCP, TCP_USER_TIMEOUT, &kUnreadMs, sizeof kUnreadMs);
       if (!names_clients_ || name_client(client, member))
         co_await (pass_requests(*connection) && pass_answers(*connection));
     }

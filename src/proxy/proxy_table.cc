@@ -241,7 +241,8 @@ class ClusterProxy final : public Proxy {
     const auto memory = large ? std::make_shared<DrawnMemory>(call->memory, call->client) : nullptr;
     if (memory && !memory->resize(kMoreCopies * sent.bytes.size()))
       return then(server::errors::too_many_requests(), nullptr);
-    if (call->deadline_ms != CallContext::kNoDeadline) {
+    // A stranger can make its logins wait, and a timeout would turn the calls of all clients to another member.
+    if (call->deadline_ms != CallContext::kNoDeadline && path != "/etcdserverpb.Auth/Authenticate") {
       const int64_t left_ms = call->deadline_ms - Clock::system().monotonic_ms();
       // A timeout turns the calls of all clients to another member. A shorter one only cancels its own call.
       constexpr int64_t kLeastTimeoutMs = 1000;

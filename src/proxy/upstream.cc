@@ -208,7 +208,7 @@ void Upstream::call(Request request, Answered answered) {
     if (const Status outcome = exchange->end(status); !outcome.ok()) return answered(outcome, {});
     const bool is_huge = exchange->response.Length() > kHugeAnswerBytes && exchange->request.run_long;
     auto pass_on = [exchange, answered = std::move(answered)] {
-      const bool is_wanted = !exchange->stop.stop_requested();
+      const bool is_wanted = !exchange->request.stop.stop_requested();
       std::string bytes = is_wanted ? to_string(exchange->response) : std::string();
       exchange->response.Clear();
       answered(is_wanted ? Status() : server::errors::canceled(), std::move(bytes));

@@ -24,6 +24,7 @@ class AcceptorTest : public ::testing::Test {
                       Acceptor::Options{.max_waiting = max_waiting,
                                         .pace = Pace(milliseconds(1), 1),
                                         .is_preferred = std::move(is_preferred),
+                                        .waiting_handshakes = [this] { return waiting_handshakes_; },
                                         .proxies = *TrustedProxies::parse({kProxy}),
                                         .header_timeout = header_timeout_},
                       [this](Accepted accepted) {
@@ -69,6 +70,7 @@ class AcceptorTest : public ::testing::Test {
     return origin_of(*own.data());
   }
 
+  size_t waiting_handshakes_ = 0;
   milliseconds header_timeout_ = std::chrono::minutes(10);
   asio::io_context context_;
   std::vector<tcp::socket> clients_;
@@ -114,6 +116,16 @@ TEST_F(AcceptorTest, Preferred_hosts_pass_a_flood_from_many_networks) {
   for (int network = 2; network < 242; ++network) connect("127.0." + std::to_string(network) + ".1", 2);
   connect("127.0.250.1");
   EXPECT_LE(ahead_of_last(), kFewAhead);
+}
+
+TEST_F(AcceptorTest, New_connections_wait_for_the_handshakes_that_have_begun) {
+  waiting_handshakes_ = 100;
+  listen(8);
+  connect("127.0.2.1");
+  context_.run_for(milliseconds(50));
+  EXPECT_TRUE(admitted_.empty());
+  waiting_handshakes_ = 1;
+  EXPECT_EQ(ahead_of_last(), 0U);
 }
 
 TEST_F(AcceptorTest, A_flood_behind_a_proxy_delays_only_itself) {

@@ -140,6 +140,13 @@ Status NetServer::listen(const ListenAddress& address) {
       .is_preferred = [](const Origin& origin) { return origin.is_loopback() || origin.is_unix(); },
       .proxies = core_->options.trusted_proxies,
       .header_timeout = std::chrono::milliseconds(core_->options.header_timeout_ms)};
+  if (address.secure) {
+    options.waiting_handshakes = [this] {
+      size_t most = 0;
+      for (const auto& thread : threads_) most = std::max(most, thread->waiting_handshakes());
+      return most;
+    };
+  }
   auto acceptor = std::make_unique<Acceptor>(threads_[0]->context(), std::move(options),
                                              [this, plain = address.plain, secure = address.secure](Accepted accepted) {
                                                return admit(std::move(accepted), plain, secure);

@@ -99,7 +99,8 @@ class AsioTransport final : public Transport, public Inbound::Host {
       Acceptor::Options waiting{.max_waiting = kMaxWaiting,
                                 .reuse_port = options_.reuse_port,
                                 .pace = Pace(kHandshakeInterval, kHandshakesAtOnce),
-                                .is_preferred = [this](const Origin& origin) { return is_members(origin); }};
+                                .is_preferred = [this](const Origin& origin) { return is_members(origin); },
+                                .waiting_handshakes = [this] { return handshakes_[0].size(); }};
       Acceptor& acceptor = acceptors_.emplace_back(
           io_, std::move(waiting),
           [this, secure = place->secure](Accepted accepted) { return take_in(std::move(accepted), secure); });
