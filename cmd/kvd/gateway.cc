@@ -320,7 +320,7 @@ class Gateway {
       tcp::resolver resolver(socket.get_executor());
       const auto [unknown, found] = co_await resolver.async_resolve(member.host, member.port, kAwait);
       member.resolve_at = steady_clock::now() + kAddressesKept;
-      if (!unknown) member.addresses = found;
+      if (unknown != asio::error::host_not_found_try_again) member.addresses = found;
       if (member.addresses.empty()) co_return unknown;
     }
     if (!connection.place) co_return asio::error::operation_aborted;

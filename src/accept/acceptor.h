@@ -43,8 +43,8 @@ class Acceptor {
     Pace pace;
     // Every second turn is for these hosts, however many others wait. May be null.
     std::function<bool(const Origin&)> is_preferred{};
-    // How many TLS handshakes wait for a thread. None is admitted while many do: it would push out one that has begun,
-    // and under a flood none would ever end. May be null.
+    // From how many networks TLS handshakes wait for a thread. No connection is admitted while these are many. It would
+    // push out one that has begun, and under a flood none would ever end. May be null.
     std::function<size_t()> waiting_handshakes{};
     // Their connections take the turns of the client that their header names, and must send its first bytes in time.
     TrustedProxies proxies{};

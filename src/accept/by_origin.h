@@ -88,6 +88,7 @@ class ByOrigin {
 
   size_t size() const { return size_; }
   bool empty() const { return size_ == 0; }
+  size_t networks() const { return networks_.size(); }
 
   Place add(const Origin& origin, T item) {
     Place place;

@@ -19,9 +19,10 @@ namespace kv {
 
 // What the calls of a connection tell it. When memory is short, it decides which connections give way.
 struct ClientRecord {
-  std::atomic<bool> user_seen{false};  // a call has proved a user
-  std::atomic<size_t> drawn_bytes{0};  // see DrawnMemory
-  std::atomic<bool> hoards{false};     // its host or its network does, see MemoryBudget::used_for()
+  std::atomic<bool> user_seen{false};    // a call has proved a user
+  std::atomic<size_t> drawn_bytes{0};    // see DrawnMemory
+  std::atomic<size_t> passing_bytes{0};  // the same for Use::kPassing
+  std::atomic<bool> hoards{false};       // its host or its network does, see MemoryBudget::used_for()
 };
 
 // All methods: any thread.
@@ -154,7 +155,7 @@ class DrawnMemory {
   enum class Use : uint8_t { kLasting, kPassing };
 
   // null: nothing is counted, and every request is granted. The budget must outlive this object.
-  // `client` may be null. Only lasting memory is added to its drawn_bytes.
+  // `client` may be null. The memory is added to its drawn_bytes, or to its passing_bytes.
   explicit DrawnMemory(MemoryBudget* budget, std::shared_ptr<ClientRecord> client = nullptr, Use use = Use::kLasting)
       : budget_(budget), client_(std::move(client)), use_(use) {}
   ~DrawnMemory() {
@@ -179,7 +180,10 @@ class DrawnMemory {
   void force(size_t bytes) {
     if (budget_ == nullptr) return;
     budget_->used_.fetch_add(bytes - held_, std::memory_order_relaxed);  // modulo 2^64, also downwards
-    if (client_ && use_ == Use::kLasting) client_->drawn_bytes.fetch_add(bytes - held_, std::memory_order_relaxed);
+    if (client_) {
+      std::atomic<size_t>& of_client = use_ == Use::kLasting ? client_->drawn_bytes : client_->passing_bytes;
+      of_client.fetch_add(bytes - held_, std::memory_order_relaxed);
+    }
     held_ = bytes;
   }
   size_t held() const { return held_; }

@@ -28,6 +28,7 @@
 #include "proxy/tunnel.h"
 #include "proxy/upstream.h"
 #include "server/call/errors.h"
+#include "server/call/shared_reads.h"
 #include "v3electionpb/v3election.pb.h"
 #include "v3lockpb/v3lock.pb.h"
 
@@ -130,7 +131,8 @@ class ClusterProxy final : public Proxy {
         turns_(std::max(kLeastLongAnswers, options.budget_bytes / kBudgetPerLongAnswer)),
         intake_(options.budget_bytes / 16),
         watches_(
-            *client_, [this](const CallPtr& call, const auto& watch, auto then) { ask(call, watch, then); },
+            *client_,
+            [this](const CallPtr& call, const auto& watch, auto stop, auto then) { ask(call, watch, stop, then); },
             [this](auto then) { probe_for_leader(then); }),
         upstream_(std::move(upstream)) {
     for (const MethodDescriptor* method : all_methods()) table_.add(below_prefix(row_of(*method), options.key_prefix));
@@ -140,7 +142,10 @@ class ClusterProxy final : public Proxy {
 
   const api::CallTable& table() const override { return table_; }
   void stop() override { watches_.stop(); }
-  void check_health(std::function<void(Status)> done) override {
+  void check_health(std::function<void(Status)> done) override { health_reads_.add(std::move(done)); }
+
+ private:
+  void read_for_health(std::function<void(Status)> done) {
     etcdserverpb::RangeRequest request;
     request.set_key("health");
     Upstream& upstream = *upstream_;
@@ -154,8 +159,6 @@ class ClusterProxy final : public Proxy {
                                   });
                   });
   }
-
- private:
   static Upstream::Request probe(std::string path, std::string bytes) {
     return {.path = std::move(path), .bytes = std::move(bytes), .timeout = std::chrono::seconds(5), .reads_only = true};
   }
@@ -376,7 +379,7 @@ class ClusterProxy final : public Proxy {
   }
 
   // Whether the caller may watch, and where the cluster is.
-  void ask(const CallPtr& call, const etcdserverpb::WatchCreateRequest& watch,
+  void ask(const CallPtr& call, const etcdserverpb::WatchCreateRequest& watch, std::stop_token stop,
            std::function<void(const Status&, const etcdserverpb::ResponseHeader&)> then) {
     etcdserverpb::RangeRequest request;
     // Callers without a user may read all keys or none, so one says enough.
@@ -386,6 +389,7 @@ class ClusterProxy final : public Proxy {
              {.path = "/etcdserverpb.KV/Range",
               .bytes = request.SerializeAsString(),
               .timeout = std::chrono::seconds(10),
+              .stop = std::move(stop),
               .reads_only = true},
              nullptr, [then = std::move(then)](const Status& status, const std::string& bytes, const Turn&) {
                etcdserverpb::RangeResponse response;
@@ -416,6 +420,7 @@ class ClusterProxy final : public Proxy {
   AnswerTurns turns_;
   Intake intake_;
   Callers callers_;
+  server::SharedReads health_reads_{[this](auto done) { read_for_health(std::move(done)); }};
   SharedWatches watches_;
   api::CallTable table_{nullptr};
   Converter long_answers_{"kvd-proxy-long"};

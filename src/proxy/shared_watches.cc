@@ -91,6 +91,7 @@ struct SharedWatches::Caller {
   std::map<int64_t, std::shared_ptr<Watch>> watches{};
   int64_t next_id = 0;
   bool over = false;
+  std::stop_source stop{};  // for its questions to the cluster
 };
 
 struct SharedWatches::Watch {
@@ -161,14 +162,15 @@ void SharedWatches::create(const std::shared_ptr<Caller>& caller, WatchCreateReq
     created(*caller, watch, server::errors::too_many_requests(), {});
     return read_next_request(caller->stream);
   }
-  ask_(call, request, [this, caller, watch, memory](const Status& status, const ResponseHeader& header) {
-    (void)memory->resize(0);
-    loop_.post([this, caller, watch, status, header] {
-      if (caller->over) return;
-      created(*caller, watch, status, header);
-      read_next_request(caller->stream);
-    });
-  });
+  ask_(call, request, caller->stop.get_token(),
+       [this, caller, watch, memory](const Status& status, const ResponseHeader& header) {
+         (void)memory->resize(0);
+         loop_.post([this, caller, watch, status, header] {
+           if (caller->over) return;
+           created(*caller, watch, status, header);
+           read_next_request(caller->stream);
+         });
+       });
 }
 
 void SharedWatches::created(Caller& caller, const std::shared_ptr<Watch>& watch, Status status,
@@ -285,6 +287,7 @@ void SharedWatches::cancel(const std::shared_ptr<Caller>& caller, int64_t id) {
 
 void SharedWatches::leave(const std::shared_ptr<Caller>& caller) {
   caller->over = true;
+  caller->stop.request_stop();
   awaiting_progress_.erase(caller);
   needing_leader_.erase(caller);
   while (!caller->watches.empty()) remove(*caller, caller->watches.begin()->second);

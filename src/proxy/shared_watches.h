@@ -17,6 +17,7 @@
 #include <memory>
 #include <optional>
 #include <set>
+#include <stop_token>
 #include <string>
 #include <vector>
 
@@ -30,8 +31,9 @@ namespace kv::proxy {
 class SharedWatches {
  public:
   // Asks the cluster for its state's header, with the caller's rights to the watched keys.
-  using Ask = std::function<void(const CallPtr& call, const etcdserverpb::WatchCreateRequest& watch,
-                                 std::function<void(const Status&, const etcdserverpb::ResponseHeader&)> then)>;
+  using Ask =
+      std::function<void(const CallPtr& call, const etcdserverpb::WatchCreateRequest& watch, std::stop_token stop,
+                         std::function<void(const Status&, const etcdserverpb::ResponseHeader&)> then)>;
 
   // Finds out whether the cluster says that it has no leader.
   using Probe = std::function<void(std::function<void(bool leaderless)> then)>;

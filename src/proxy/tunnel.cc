@@ -72,6 +72,7 @@ class Tunnel : public std::enable_shared_from_this<Tunnel> {
     auto member = upstream_.endpoint_for(path_, opened_);
     if (!member.ok()) return stream_->finish(member.status());
     place_ = std::move(member->place);
+    endpoint_ = member->endpoint;
     self_ = shared_from_this();
     upstream_.poller().stream_begins();
     grpc::GenericStub stub(member->endpoint->channel);
@@ -226,7 +227,7 @@ class Tunnel : public std::enable_shared_from_this<Tunnel> {
     }
     const Status status = client::to_status(status_);
     // A member does not count the reset of a stream that it has answered.
-    upstream_.leave(std::move(place_), answered_ ? Status() : status);
+    upstream_.leave(std::move(place_), endpoint_, answered_ && status.code() != Code::kUnavailable ? Status() : status);
     stream_->finish(status);
     if (last) release();
   }
@@ -244,6 +245,7 @@ class Tunnel : public std::enable_shared_from_this<Tunnel> {
   const std::shared_ptr<api::ServerStream> stream_;
   const std::chrono::steady_clock::time_point opened_ = std::chrono::steady_clock::now();
   std::shared_ptr<void> place_;  // on the connection to the member
+  const client::Endpoint* endpoint_ = nullptr;
   std::stop_source stop_;
   grpc::ClientContext context_;
   std::unique_ptr<grpc::GenericClientAsyncReaderWriter> call_;

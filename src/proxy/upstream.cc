@@ -59,6 +59,7 @@ struct Upstream::Exchange {
   void start(client::Endpoint& endpoint, grpc::ClientContext* context, grpc::CompletionQueue* queue,
              grpc::Status* status, void* tag) {
     response.Clear();
+    last_endpoint = &endpoint;
     reader =
         grpc::GenericStub(endpoint.channel).PrepareUnaryCall(context, request.path, to_buffer(request.bytes), queue);
     reader->StartCall();
@@ -100,6 +101,7 @@ struct Upstream::Exchange {
   const Request request;
   std::stop_source stop;
   const std::stop_callback<std::function<void()>> on_stop{request.stop, [this] { stop.request_stop(); }};
+  const client::Endpoint* last_endpoint = nullptr;
   grpc::ByteBuffer response;
   std::unique_ptr<grpc::GenericClientAsyncResponseReader> reader;
   client::Poller::Done headers_read;
@@ -169,7 +171,11 @@ Result<std::shared_ptr<Upstream::Connection>> Upstream::take_place(Connections& 
   });
 }
 
-void Upstream::leave(std::shared_ptr<void> place, const Status& status) {
+void Upstream::leave(std::shared_ptr<void> place, const client::Endpoint* endpoint, const Status& status) {
+  const bool has_no_quorum = status.text().starts_with(server::errors::no_leader().text()) ||
+                             status.text().starts_with(server::errors::timed_out().text());
+  if (place && endpoint != nullptr && has_no_quorum)
+    static_cast<Connection*>(place.get())->calls->move_on_from(endpoint);
   if (place && status == server::errors::connection_full())
     static_cast<Connection*>(place.get())->avoided_until = std::chrono::steady_clock::now() + kAvoidedAfterRefusal;
   // gRPC resets a call that is cancelled or late. Internal: the member has reset it.
@@ -204,7 +210,7 @@ void Upstream::call(Request request, Answered answered) {
   const auto repeat = exchange->request.reads_only ? client::Repeat::kSafe : client::Repeat::kUnsafe;
   auto ended = [this, exchange, place = *place, answered = std::move(answered)](const Status& status,
                                                                                 const std::shared_ptr<void>&) mutable {
-    leave(std::move(place), status);
+    leave(std::move(place), exchange->last_endpoint, status);
     if (const Status outcome = exchange->end(status); !outcome.ok()) return answered(outcome, {});
     const bool is_huge = exchange->response.Length() > kHugeAnswerBytes && exchange->request.run_long;
     auto pass_on = [exchange, answered = std::move(answered)] {

@@ -73,8 +73,9 @@ class Upstream {
   // gRPC reads ahead for backups only. What it has read waits outside the budget, for as long as the client reads
   // nothing.
   Result<ForStream> endpoint_for(std::string_view path, std::chrono::steady_clock::time_point since);
-  // Gives up the place of a call that has ended with `status`.
-  void leave(std::shared_ptr<void> place, const Status& status);
+  // Gives up the place of a call that has ended with `status`. If that says that the member at `endpoint` is cut off
+  // from the others, the next calls go elsewhere. `endpoint` may be null.
+  void leave(std::shared_ptr<void> place, const client::Endpoint* endpoint, const Status& status);
   client::Poller& poller() { return *poller_; }
   // At which the callers of new streams take turns, before they come to the loop.
   server::CallTurns& stream_turns() { return stream_turns_; }

@@ -352,6 +352,24 @@ class Proxy(unittest.TestCase):
         self.assertEqual(read.future(field(1, b"k") + field(2, b"l"), timeout=300).code(), grpc.StatusCode.RESOURCE_EXHAUSTED)
         self.assertEqual(self.count(member, "grpc_server_started_total", "Range"), before + 1)
 
+    def test_streams_leave_a_member_that_has_no_quorum(self):
+        sound, members = self.member(), cluster(KVD, self.directory, 3)
+        for member in members:
+            self.addCleanup(member.start().end)
+        until(members[0].serves)
+        for member in members[1:]:
+            member.end()
+
+        def keeps_alive(port):
+            with grpc.insecure_channel(f"127.0.0.1:{port}") as channel, contextlib.suppress(grpc.RpcError):
+                keep_alive = channel.stream_stream("/etcdserverpb.Lease/LeaseKeepAlive")
+                return next(keep_alive(iter([b"\x08\1"]), timeout=60, metadata=[("hasleader", "true")]))
+            return None
+
+        for _ in range(4):  # each begins with one of the two, at random
+            self.proxy(sound, f"--endpoints=127.0.0.1:{members[0].client}")
+            until(lambda: keeps_alive(self.port), what="a keep-alive is answered")
+
     def test_thousands_of_short_lists_are_answered(self):
         member = self.member()
         member.put("k", "v")

@@ -173,6 +173,19 @@ TEST_F(LongReadsTest, Nor_for_those_before_it_on_its_connection) {
   two.stop(Status(Code::kUnavailable, "stopped"));
 }
 
+TEST_F(LongReadsTest, The_check_of_a_keep_alive_does_not_wait_for_memory) {
+  MemoryBudget budget(1000);
+  DrawnMemory all(&budget);
+  all.force(2000);
+  const auto reader = std::make_shared<Client>(1), keeper = std::make_shared<Client>(2);
+  reader->memory = keeper->memory = &budget;
+  add(reader, "read");
+  reads_.add_for("user", keeper, [this](const Status&) { note("check"); });
+  EXPECT_TRUE(eventually([&] { return !done().empty(); }));
+  EXPECT_EQ(done().front(), "check");
+  reads_.stop(Status(Code::kUnavailable, "stopped"));
+}
+
 TEST_F(LongReadsTest, Users_who_hold_all_threads_leave_a_spare_one_to_another) {
   LongReads two(2, /*spare_threads=*/4);
   std::promise<void> other_ran;

@@ -47,7 +47,9 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
     if (state_ != State::kTalking) return 0;
     return session_->held_bytes() + static_cast<size_t>(memory_.held()) + client_->drawn_bytes.load();
   }
-  // The part of it that the client can keep for as long as it likes: all that is not known to pass.
+  // Beside that: answers and events that are being made for it. A client can make that take long, too.
+  size_t making_bytes() const { return client_->passing_bytes.load(); }
+  // The part of held_bytes() that the client can keep for as long as it likes: all that is not known to pass.
   size_t lasting_bytes() const {
     const size_t held = held_bytes();
     return held == 0 ? 0 : held - std::min(held, session_->passing_bytes());

@@ -102,7 +102,7 @@ std::vector<Holding> Relief::own_holdings() const {
     own.push_back({.thread = &thread_,
                    .connection = &member,
                    .origin = member.origin(),
-                   .held = held,
+                   .held = held + connection.making_bytes(),
                    .of_stranger = connection.has_user() ? 0 : held,
                    .standing = connection.standing_bytes(),
                    .lasting = is_short ? connection.lasting_bytes() : 0});

@@ -51,6 +51,7 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
     CallPtr call;
     Work work;
     Clock::time_point not_before;
+    bool needs_memory = true;
     std::string user = call->identity.user;
   };
   struct Ready {
@@ -66,7 +67,7 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
       constexpr auto kPatience = std::chrono::seconds(5);
       const MemoryBudget* const memory = read.call->memory;
       if (Clock::now() < read.not_before) return false;
-      return memory == nullptr || memory->used_for(read.call->client.get()) < memory->max() ||
+      return !read.needs_memory || memory == nullptr || memory->used_for(read.call->client.get()) < memory->max() ||
              Clock::now() - since > kPatience;
     }
   };
@@ -249,12 +250,12 @@ void LongReads::add(CallPtr call, Work work, int64_t delay_ms) {
 
 void LongReads::add_for(std::string user, CallPtr call, Work work) {
   start_threads();
-  lines_->add({std::move(call), std::move(work), {}, std::move(user)}, /*goes_first=*/false);
+  lines_->add({std::move(call), std::move(work), {}, /*needs_memory=*/false, std::move(user)}, /*goes_first=*/false);
 }
 
 void LongReads::add_first(CallPtr call, Work work) {
   start_threads();
-  lines_->add({std::move(call), std::move(work), {}}, /*goes_first=*/true);
+  lines_->add({std::move(call), std::move(work), {}, /*needs_memory=*/false}, /*goes_first=*/true);
 }
 
 void LongReads::stop(const Status& why) {

@@ -36,7 +36,7 @@ class LongReads {
   // Canceled out of turn when its call is cancelled, and must then do nothing that takes long. Drops it instead when
   // its client disconnects while it waits. The first call starts the threads. Any thread. `delay_ms`: the minimum wait.
   void add(CallPtr call, Work work, int64_t delay_ms = 0);
-  // The same for the call of a stream, which has no identity.
+  // The same for a check on the call of a stream, which has no identity. It does not wait for memory.
   void add_for(std::string user, CallPtr call, Work work);
   // The same for the last step of a read, which frees its memory. It goes before the other reads of its connection.
   void add_first(CallPtr call, Work work);

@@ -76,7 +76,7 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   size_t load() const { return load_.load(std::memory_order_relaxed); }
   void add_load(ptrdiff_t connections) { load_.fetch_add(static_cast<size_t>(connections), std::memory_order_relaxed); }
 
-  // How many TLS handshakes wait for their next step. Any thread.
+  // From how many networks TLS handshakes wait for their next step. Any thread.
   size_t waiting_handshakes() const { return waiting_handshakes_.load(std::memory_order_relaxed); }
 
   // All below: on this thread, or before start().
