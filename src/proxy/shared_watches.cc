@@ -134,11 +134,14 @@ void SharedWatches::serve(std::shared_ptr<api::ServerStream> stream) {
     loop_.post([this, caller, request] { take(caller, *request); });
   };
   // A client that sends no more may still read, as with etcd: nothing happens at its half-close.
-  in.on_cancel = [this, caller] { loop_.post([this, caller] { leave(caller); }); };
+  in.on_cancel = [this, caller] {
+    caller->stop.request_stop();  // now: its requests may still wait for the loop
+    loop_.post([this, caller] { leave(caller); });
+  };
 }
 
 void SharedWatches::take(const std::shared_ptr<Caller>& caller, const etcdserverpb::WatchRequest& request) {
-  if (caller->over) return;
+  if (caller->over || caller->stop.stop_requested()) return;
   if (request.has_create_request()) return create(caller, request.create_request());
   if (request.has_cancel_request()) cancel(caller, request.cancel_request().watch_id());
   if (request.has_progress_request()) tell_progress(caller);
@@ -287,7 +290,6 @@ void SharedWatches::cancel(const std::shared_ptr<Caller>& caller, int64_t id) {
 
 void SharedWatches::leave(const std::shared_ptr<Caller>& caller) {
   caller->over = true;
-  caller->stop.request_stop();
   awaiting_progress_.erase(caller);
   needing_leader_.erase(caller);
   while (!caller->watches.empty()) remove(*caller, caller->watches.begin()->second);

@@ -88,6 +88,12 @@ struct Upstream::Exchange {
     return refusal.ok();
   }
 
+  // The front end has the same deadline. It cancels the call just before that has passed here.
+  bool has_used_its_time() const {
+    constexpr std::chrono::milliseconds kEarly{100};
+    return request.timeout.count() > 0 && std::chrono::steady_clock::now() - began > request.timeout - kEarly;
+  }
+
   // What the caller is told when the call has ended with `status`.
   Status end(const Status& status) {
     const std::lock_guard lock(mutex);
@@ -99,6 +105,7 @@ struct Upstream::Exchange {
   }
 
   const Request request;
+  const std::chrono::steady_clock::time_point began = std::chrono::steady_clock::now();
   std::stop_source stop;
   const std::stop_callback<std::function<void()>> on_stop{request.stop, [this] { stop.request_stop(); }};
   const client::Endpoint* last_endpoint = nullptr;
@@ -210,6 +217,8 @@ void Upstream::call(Request request, Answered answered) {
   const auto repeat = exchange->request.reads_only ? client::Repeat::kSafe : client::Repeat::kUnsafe;
   auto ended = [this, exchange, place = *place, answered = std::move(answered)](const Status& status,
                                                                                 const std::shared_ptr<void>&) mutable {
+    if (status.code() == Code::kCanceled && exchange->last_endpoint != nullptr && exchange->has_used_its_time())
+      place->calls->move_on_from(exchange->last_endpoint);
     leave(std::move(place), exchange->last_endpoint, status);
     if (const Status outcome = exchange->end(status); !outcome.ok()) return answered(outcome, {});
     const bool is_huge = exchange->response.Length() > kHugeAnswerBytes && exchange->request.run_long;

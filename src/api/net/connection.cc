@@ -237,6 +237,14 @@ void Connection::write_some() {
   thread_.line_up(*this);
 }
 
+size_t Connection::slow_making_bytes() {
+  constexpr int64_t kSlowMs = 2000, kUnseenMs = 1000;
+  const int64_t now_ms = thread_.now_ms();
+  const size_t bytes = client_->passing_bytes.load();
+  if (now_ms - std::exchange(making_seen_ms_, now_ms) > kUnseenMs || bytes == 0) making_since_ms_ = now_ms;
+  return now_ms - making_since_ms_ > kSlowMs ? bytes : 0;
+}
+
 size_t Connection::overdue_bytes() const {
   if (state_ != State::kTalking) return 0;
   const bool stands = blocked_ && is_overdue(unsent_.size(), unsent_since_ms_, thread_.now_ms());

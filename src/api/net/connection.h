@@ -47,8 +47,9 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
     if (state_ != State::kTalking) return 0;
     return session_->held_bytes() + static_cast<size_t>(memory_.held()) + client_->drawn_bytes.load();
   }
-  // Beside that: answers and events that are being made for it. A client can make that take long, too.
-  size_t making_bytes() const { return client_->passing_bytes.load(); }
+  // Beside that: the answers and events that have been in the making for seconds, since a client can make that take
+  // long. Call it several times a second while it matters.
+  size_t slow_making_bytes();
   // The part of held_bytes() that the client can keep for as long as it likes: all that is not known to pass.
   size_t lasting_bytes() const {
     const size_t held = held_bytes();
@@ -120,8 +121,9 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   std::string unsent_;    // what the socket did not accept
   MemoryAccount memory_;  // of these two, and of the socket
   size_t lingered_bytes_ = 0;
-  int64_t last_moved_ms_;        // when a byte was last received or sent
-  int64_t unsent_since_ms_ = 0;  // when the socket last refused bytes
+  int64_t last_moved_ms_;                             // when a byte was last received or sent
+  int64_t making_since_ms_ = 0, making_seen_ms_ = 0;  // see slow_making_bytes()
+  int64_t unsent_since_ms_ = 0;                       // when the socket last refused bytes
 };
 
 }  // namespace kv::api

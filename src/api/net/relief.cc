@@ -97,12 +97,13 @@ std::vector<Holding> Relief::own_holdings() const {
   std::vector<Holding> own;
   const bool is_short = core_.memory.is_short();  // lasting_bytes() looks at every stream
   thread_.for_each_member([&](TurnMember& member) {
-    const auto& connection = static_cast<const Connection&>(member);
+    auto& connection = static_cast<Connection&>(member);
     const size_t held = connection.held_bytes();
     own.push_back({.thread = &thread_,
                    .connection = &member,
                    .origin = member.origin(),
-                   .held = held + connection.making_bytes(),
+                   .held = held,
+                   .slow_making = connection.slow_making_bytes(),
                    .of_stranger = connection.has_user() ? 0 : held,
                    .standing = connection.standing_bytes(),
                    .lasting = is_short ? connection.lasting_bytes() : 0});

@@ -17,11 +17,11 @@ class Hoarders {
  public:
   Hoarders() = default;
   // A host hoards above an eighth of the budget. So does a network whose other hosts hold a quarter together. Each of
-  // the `connections` has an `origin`, and the bytes that it has `held`.
+  // the `connections` is a Holding (holdings.h).
   template <typename Connections>
   Hoarders(const Connections& connections, size_t budget_bytes) {
     absl::flat_hash_map<Host, size_t> of_host;
-    for (const auto& one : connections) of_host[host_of(one.origin)] += one.held;
+    for (const auto& one : connections) of_host[host_of(one.origin)] += one.held + one.slow_making;
     absl::flat_hash_map<uint64_t, size_t> of_network;
     for (const auto& [host, held] : of_host) {
       if (held > budget_bytes / 8) {
