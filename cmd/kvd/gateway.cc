@@ -60,7 +60,7 @@ constexpr std::chrono::seconds kDialTimeout{5};
 constexpr std::chrono::seconds kAddressesKept{1};
 constexpr std::chrono::seconds kHeadTimeout{30};
 constexpr std::chrono::seconds kLinger{2};
-constexpr unsigned kUnreadMs = 120'000;  // a client that reads nothing for so long is closed
+constexpr unsigned kUnreadMs = 120'000;  // a client that reads nothing for this long is closed
 constexpr size_t kFilesKept = 32;
 constexpr size_t kPieceBytes = 16 << 10;
 

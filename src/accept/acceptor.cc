@@ -24,7 +24,7 @@ constexpr uint32_t kFlood = 64;  // more connections than this wait in the syste
 // A flood of new connections must not slow down the existing ones.
 constexpr int kAcceptedAtOnce = 64;
 constexpr int kGivenUpAtOnce = 256;
-constexpr size_t kManyHandshakes = 16;
+constexpr size_t kManyNetworks = 16;
 constexpr auto kHandshakesPause = std::chrono::milliseconds(2);
 constexpr auto kAcceptPause = std::chrono::milliseconds(100);  // when there are no file descriptors left
 
@@ -200,7 +200,8 @@ Acceptor::Waiting& Acceptor::next_line() {
 
 void Acceptor::admit_some() {
   while (!resting_ && waiting() > 0) {
-    if (options_.waiting_handshakes && options_.waiting_handshakes() >= kManyHandshakes) return rest(kHandshakesPause);
+    if (options_.networks_in_handshake && options_.networks_in_handshake() >= kManyNetworks)
+      return rest(kHandshakesPause);
     Accepted next = next_line().take_next();
     if (next.has_given_up() && is_flooded()) continue;
     if (!admit_(std::move(next))) continue;

@@ -45,7 +45,7 @@ class Acceptor {
     std::function<bool(const Origin&)> is_preferred{};
     // From how many networks TLS handshakes wait for a thread. No connection is admitted while these are many. It would
     // push out one that has begun, and under a flood none would ever end. May be null.
-    std::function<size_t()> waiting_handshakes{};
+    std::function<size_t()> networks_in_handshake{};
     // Their connections take the turns of the client that their header names, and must send its first bytes in time.
     TrustedProxies proxies{};
     std::chrono::milliseconds header_timeout{10'000};

@@ -24,7 +24,7 @@ class AcceptorTest : public ::testing::Test {
                       Acceptor::Options{.max_waiting = max_waiting,
                                         .pace = Pace(milliseconds(1), 1),
                                         .is_preferred = std::move(is_preferred),
-                                        .waiting_handshakes = [this] { return waiting_handshakes_; },
+                                        .networks_in_handshake = [this] { return networks_in_handshake_; },
                                         .proxies = *TrustedProxies::parse({kProxy}),
                                         .header_timeout = header_timeout_},
                       [this](Accepted accepted) {
@@ -70,7 +70,7 @@ class AcceptorTest : public ::testing::Test {
     return origin_of(*own.data());
   }
 
-  size_t waiting_handshakes_ = 0;
+  size_t networks_in_handshake_ = 0;
   milliseconds header_timeout_ = std::chrono::minutes(10);
   asio::io_context context_;
   std::vector<tcp::socket> clients_;
@@ -119,12 +119,12 @@ TEST_F(AcceptorTest, Preferred_hosts_pass_a_flood_from_many_networks) {
 }
 
 TEST_F(AcceptorTest, New_connections_wait_for_the_handshakes_that_have_begun) {
-  waiting_handshakes_ = 100;
+  networks_in_handshake_ = 100;
   listen(8);
   connect("127.0.2.1");
   context_.run_for(milliseconds(50));
   EXPECT_TRUE(admitted_.empty());
-  waiting_handshakes_ = 1;
+  networks_in_handshake_ = 1;
   EXPECT_EQ(ahead_of_last(), 0U);
 }
 

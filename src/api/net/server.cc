@@ -141,9 +141,9 @@ Status NetServer::listen(const ListenAddress& address) {
       .proxies = core_->options.trusted_proxies,
       .header_timeout = std::chrono::milliseconds(core_->options.header_timeout_ms)};
   if (address.secure) {
-    options.waiting_handshakes = [this] {
+    options.networks_in_handshake = [this] {
       size_t most = 0;
-      for (const auto& thread : threads_) most = std::max(most, thread->waiting_handshakes());
+      for (const auto& thread : threads_) most = std::max(most, thread->networks_in_handshake());
       return most;
     };
   }

@@ -100,7 +100,7 @@ class AsioTransport final : public Transport, public Inbound::Host {
                                 .reuse_port = options_.reuse_port,
                                 .pace = Pace(kHandshakeInterval, kHandshakesAtOnce),
                                 .is_preferred = [this](const Origin& origin) { return is_members(origin); },
-                                .waiting_handshakes = [this] { return handshakes_[0].networks(); }};
+                                .networks_in_handshake = [this] { return handshakes_[0].networks(); }};
       Acceptor& acceptor = acceptors_.emplace_back(
           io_, std::move(waiting),
           [this, secure = place->secure](Accepted accepted) { return take_in(std::move(accepted), secure); });

@@ -9,7 +9,8 @@ std::shared_ptr<void> LeaseShares::admit(const std::string& user, int64_t id, co
   constexpr size_t kMembers = 3;
   if (leases.count + kMembers * under_way_ >= leases.max / 4 * 3) {
     std::shared_ptr<Share>& own = shares_[user];
-    share = own ? own : own = std::make_shared<Share>();
+    if (!own) own = std::make_shared<Share>();
+    share = own;
     constexpr int kLooks = 8;
     for (int look = 0; look < kLooks && !share->ids.empty(); ++look) {
       const int64_t granted = share->ids.front();

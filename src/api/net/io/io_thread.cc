@@ -173,7 +173,7 @@ void IoThread::line_up(TurnMember& member) {
 
 void IoThread::line_up_handshake(TurnMember& member) {
   if (!std::exchange(member.in_line_, true)) handshake_line_.add(member.origin(), member.shared_from_this());
-  waiting_handshakes_.store(handshake_line_.networks(), std::memory_order_relaxed);
+  networks_in_handshake_.store(handshake_line_.networks(), std::memory_order_relaxed);
 }
 
 void IoThread::run_when_free(Work work) {
@@ -195,7 +195,7 @@ void IoThread::serve_handshakes() {
   refresh_now();
   const int64_t began_ms = now_ms_;
   serve(handshake_line_);
-  waiting_handshakes_.store(handshake_line_.networks(), std::memory_order_relaxed);
+  networks_in_handshake_.store(handshake_line_.networks(), std::memory_order_relaxed);
   refresh_now();
   const int64_t took_ms = now_ms_ - began_ms;
   if (took_ms > kLongHandshakesMs) handshakes_due_ms_ = now_ms_ + std::min(took_ms, kLongestRestMs);

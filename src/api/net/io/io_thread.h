@@ -77,7 +77,7 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   void add_load(ptrdiff_t connections) { load_.fetch_add(static_cast<size_t>(connections), std::memory_order_relaxed); }
 
   // From how many networks TLS handshakes wait for their next step. Any thread.
-  size_t waiting_handshakes() const { return waiting_handshakes_.load(std::memory_order_relaxed); }
+  size_t networks_in_handshake() const { return networks_in_handshake_.load(std::memory_order_relaxed); }
 
   // All below: on this thread, or before start().
   bool is_current() const { return current_ == this; }
@@ -176,7 +176,7 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   bool stopping_ = false;
 
   std::atomic<size_t> load_{0};
-  std::atomic<size_t> waiting_handshakes_{0};
+  std::atomic<size_t> networks_in_handshake_{0};
   std::mutex mutex_;           // guards the three below
   std::vector<Posted> inbox_;  // its bound is the number of open calls, which the sessions limit
   bool woken_ = false;         // a wake-up is posted, or the thread is about to look
