@@ -94,7 +94,8 @@ Acceptor::Acceptor(boost::asio::io_context& context, Options options, Admit admi
       accept_timer_(context),
       admit_timer_(context),
       headers_(context, options_.max_waiting, options_.header_timeout,
-               [this](Accepted accepted) { line_up(std::move(accepted)); }) {}
+               [this](Accepted accepted) { line_up(std::move(accepted)); }),
+      waiting_{WaitingLine(options_.max_waiting), WaitingLine(options_.max_waiting)} {}
 
 Acceptor::~Acceptor() = default;
 
@@ -125,7 +126,7 @@ void Acceptor::close() {
   accept_timer_.cancel();
   admit_timer_.cancel();
   headers_.close();
-  for (Waiting& line : waiting_) line = Waiting();
+  for (WaitingLine& line : waiting_) line = WaitingLine(options_.max_waiting);
 }
 
 void Acceptor::wait() {
@@ -180,20 +181,16 @@ bool Acceptor::is_flooded() {
 }
 
 void Acceptor::line_up(Accepted accepted) {
-  const Origin origin = accepted.origin();
-  Waiting& line = waiting_[options_.is_preferred && options_.is_preferred(origin) ? 1 : 0];
-  if (line.size() >= options_.max_waiting) {
-    const bool replaces = line.take_from_busier_than(origin).has_value();
+  WaitingLine& line = waiting_[options_.is_preferred && options_.is_preferred(accepted.origin()) ? 1 : 0];
+  if (!line.add(std::move(accepted), std::chrono::steady_clock::now())) {
     if (const auto suppressed = refused_log_.next())
       log_warning("too many connections are waiting, closing one from the network with the most",
                   {{"port", port_}, {"waiting", line.size()}, {"suppressed", *suppressed}});
-    if (!replaces) return;
   }
-  line.add(origin, std::move(accepted));
   admit_some();
 }
 
-Acceptor::Waiting& Acceptor::next_line() {
+WaitingLine& Acceptor::next_line() {
   turn_ = 1 - turn_;
   return waiting_[waiting_[turn_].empty() ? 1 - turn_ : turn_];
 }

@@ -1,5 +1,5 @@
 // Accepts connections on one address. Connections that can't be admitted at once wait here and not in the system's
-// queue, which is first in, first out: here their networks take turns (by_origin.h).
+// queue, which is first in, first out: here their networks take turns (waiting_line.h).
 #pragma once
 
 #include <absl/functional/any_invocable.h>
@@ -18,9 +18,9 @@
 #include <utility>
 
 #include "accept/accepted.h"
-#include "accept/by_origin.h"
 #include "accept/header_reader.h"
 #include "accept/trusted_proxies.h"
+#include "accept/waiting_line.h"
 #include "base/log_limit.h"
 #include "base/pace.h"
 
@@ -68,8 +68,6 @@ class Acceptor {
   void close();
 
  private:
-  using Waiting = ByOrigin<Accepted>;
-
   void wait();
   void accept_some();
   void line_up(Accepted accepted);
@@ -77,7 +75,7 @@ class Acceptor {
   // Calls admit_some() later.
   void rest(std::chrono::nanoseconds pause);
   bool is_flooded();
-  Waiting& next_line();
+  WaitingLine& next_line();
   size_t waiting() const { return waiting_[0].size() + waiting_[1].size(); }
 
   Options options_;
@@ -86,8 +84,8 @@ class Acceptor {
   boost::asio::steady_timer accept_timer_;
   boost::asio::steady_timer admit_timer_;
   HeaderReader headers_;
-  std::array<Waiting, 2> waiting_;  // the second: of preferred hosts
-  size_t turn_ = 0;                 // whose it is, of these two
+  std::array<WaitingLine, 2> waiting_;  // the second: of preferred hosts
+  size_t turn_ = 0;                     // whose it is, of these two
   bool resting_ = false;
   uint16_t port_ = 0;
   std::string socket_file_;  // while it listens on a Unix socket

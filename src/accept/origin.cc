@@ -21,9 +21,9 @@ Origin origin_of_ipv4(uint32_t address) { return {uint64_t{1} << 24 | address >>
 
 }  // namespace
 
-bool Origin::is_loopback() const {
-  return network >> 16 == (uint64_t{1} << 8 | kIpv4Loopback) || (network == 0 && host == 1);
-}
+bool Origin::is_loopback() const { return network >> 16 == (uint64_t{1} << 8 | kIpv4Loopback) || is_localhost(); }
+
+bool Origin::is_localhost() const { return *this == origin_of_ipv4(INADDR_LOOPBACK) || *this == Origin{0, 1}; }
 
 Origin origin_of(const sockaddr& address) {
   if (address.sa_family == AF_INET) {

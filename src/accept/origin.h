@@ -13,6 +13,8 @@ struct Origin {
 
   bool operator==(const Origin&) const = default;
   bool is_loopback() const;
+  // 127.0.0.1 or ::1, where the connections of this machine come from unless they choose an address.
+  bool is_localhost() const;
   // A Unix socket, which only this machine can reach.
   bool is_unix() const { return *this == Origin(); }
 };

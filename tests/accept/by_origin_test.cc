@@ -6,6 +6,8 @@
 #include <string>
 #include <vector>
 
+#include "accept/recent_origins.h"
+
 namespace kv {
 namespace {
 
@@ -38,6 +40,25 @@ TEST(Origin, Loopback_is_known_in_both_families) {
     EXPECT_TRUE(origin_of_text(address).is_loopback()) << address;
   for (const char* address : {"128.0.0.1", "126.255.255.255", "::2", "2001:db8::1", "0.0.0.1"})
     EXPECT_FALSE(origin_of_text(address).is_loopback()) << address;
+}
+
+TEST(Origin, Localhost_is_one_address_in_each_family) {
+  for (const char* address : {"127.0.0.1", "::1", "::ffff:127.0.0.1"})
+    EXPECT_TRUE(origin_of_text(address).is_localhost()) << address;
+  for (const char* address : {"127.0.0.2", "127.0.1.1", "::2"})
+    EXPECT_FALSE(origin_of_text(address).is_localhost()) << address;
+}
+
+TEST(RecentOrigins, What_is_seen_again_keeps_its_count_and_the_rest_is_forgotten) {
+  RecentOrigins recent(4);
+  const Origin regular{1, 1}, once{1, 2};
+  recent.add(once);
+  for (uint64_t round = 1; round <= 20; ++round) {
+    EXPECT_EQ(recent.add(regular), round);
+    EXPECT_EQ(recent.add({2, round}), 1U);
+    EXPECT_TRUE(round > 3 || recent.contains(once));
+  }
+  EXPECT_FALSE(recent.contains(once));
 }
 
 std::vector<std::string> take_all(ByOrigin<std::string>& things) {

@@ -3,14 +3,19 @@
 
 Usage: tls_abuse_test.py KVD KVCTL
 """
+import collections
 import contextlib
 import glob
+import itertools
 import os
 import re
+import resource
 import shutil
 import socket
+import ssl
 import struct
 import subprocess
+import threading
 import time
 import unittest
 from pathlib import Path
@@ -222,6 +227,51 @@ class TlsAbuse(TlsCase):
             wait_until_closed(connection)
         # The share is a quarter by construction, and load only lowers it. 0.03 s are for the rounding of ticks.
         self.assertLess(cpu_s() - before, 0.6 * (time.monotonic() - began) + 0.03)
+
+    def flood(self, port, networks):
+        """Sends costly handshakes until the test ends. Returns a function that waits until each network has come again."""
+        chain = flight(*[made_up_certificate(self.public_key())] * 16)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+        ended, rounds = threading.Event(), threading.Semaphore(0)
+
+        def run():
+            with contextlib.ExitStack() as stack:
+                kept = collections.deque()
+                stack.callback(lambda: [connection.close() for connection in kept])
+                for number in itertools.takewhile(lambda _: not ended.wait(0.001), itertools.cycle(range(networks))):
+                    with contextlib.suppress(OSError):
+                        kept.append(socket.create_connection(("127.0.0.1", port), 5, (f"127.{1 + number // 256}.{number % 256}.1", 0)))
+                        kept[-1].sendall(chain)
+                    if len(kept) > 2 * networks:
+                        kept.popleft().close()
+                    if number == networks - 1:
+                        rounds.release()
+
+        thread = threading.Thread(target=run)
+        thread.start()
+        self.addCleanup(thread.join)
+        self.addCleanup(ended.set)
+        return rounds.acquire
+
+    def gets_in_from(self, source, port):
+        context = ssl.create_default_context(cafile=self.ca.ca)
+        context.load_cert_chain(*self.alice)
+        with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port), 60, (source, 0)) as connection:
+            with context.wrap_socket(connection, server_hostname="localhost") as secure:
+                secure.sendall(b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n")
+                return b" 200 " in secure.recv(100)
+        return False
+
+    def test_new_clients_and_known_hosts_pass_a_flood_from_many_networks(self):
+        port = self.serve("--client-cert-auth", trusted_ca_file=self.ca.ca)
+        known = "127.1.7.2"  # in a network of the flood
+        self.assertTrue(self.gets_in_from(known, port))
+        next_round = self.flood(port, networks=1024)
+        for _ in range(3):
+            next_round()
+        # A loaded machine may lose a few. Without the preference nearly all are lost.
+        self.assertGreaterEqual(sum(self.gets_in_from(known, port) for _ in range(6)), 5)
+        self.assertGreaterEqual(sum(self.gets_in_from(f"127.9.{n}.1", port) for n in range(6)), 5)
 
     def test_a_ca_that_clients_and_peers_share_is_warned_of(self):
         self.both_ports()

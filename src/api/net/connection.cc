@@ -52,14 +52,17 @@ Connection::Connection(std::shared_ptr<ServerCore> core, IoThread& thread, std::
 }
 
 void Connection::queue_up() {
-  auto& queue = thread_.handshaking();
+  auto& known = thread_.handshaking(/*of_known_hosts=*/true);
+  auto& others = thread_.handshaking(/*of_known_hosts=*/false);
+  auto& longer = known.size() > others.size() ? known : others;
   // Honest clients are quick.
-  if (!queue.empty() && queue.size() >= core_->max_handshakes) queue.first_to_go(origin_)->abandon();
-  handshaking_ = queue.add(origin_, this);
+  if (!longer.empty() && known.size() + others.size() >= core_->max_handshakes) longer.first_to_go(origin_)->abandon();
+  came_from_known_host_ = core_->known_hosts.contains(origin_);
+  handshaking_ = thread_.handshaking(came_from_known_host_).add(origin_, this);
 }
 
 void Connection::leave_queue() {
-  if (handshaking_) thread_.handshaking().remove(*handshaking_);
+  if (handshaking_) thread_.handshaking(came_from_known_host_).remove(*handshaking_);
   handshaking_.reset();
 }
 
@@ -213,6 +216,10 @@ void Connection::give_up() {
 void Connection::write_some() {
   if (given_up_) return close();
   if (state_ != State::kTalking || blocked_) return;
+  if (!made_host_known_ && (has_user() || certificate_user_)) {
+    made_host_known_ = true;
+    core_->known_hosts.add(origin_);
+  }
   if (!unsent_.empty()) {
     unsent_.erase(0, write(unsent_.data(), unsent_.size()));
     if (!unsent_.empty()) return;

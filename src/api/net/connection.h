@@ -114,6 +114,8 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   bool input_ended_ = false;
   bool draining_ = false;
   bool given_up_ = false;
+  bool came_from_known_host_ = false;
+  bool made_host_known_ = false;
   std::optional<ByOrigin<TurnMember*>::Place> handshaking_;  // our place among those
   std::optional<std::string> certificate_user_;
   std::string sniffed_;

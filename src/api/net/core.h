@@ -14,6 +14,7 @@
 #include "api/call_table.h"
 #include "api/method.h"
 #include "api/net/io/holdings.h"
+#include "api/net/io/known_hosts.h"
 #include "api/net/io/left_behind.h"
 #include "api/net/io/parse_thread.h"
 #include "api/net/io/shared_pieces.h"
@@ -52,6 +53,7 @@ struct ServerCore {
   MemoryBudget memory;
   SharedPieces shared_pieces{memory};
   Holdings holdings;
+  KnownHosts known_hosts;
   const std::shared_ptr<LeftBehind> left_behind =
       std::make_shared<LeftBehind>(memory.max(), MemoryBudget::kSmallRequestBytes + options.handler_bytes);
   const size_t max_handshakes;  // the option, or less if the memory budget is small

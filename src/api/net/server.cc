@@ -136,8 +136,7 @@ Status NetServer::listen(const ListenAddress& address) {
       .max_waiting = std::clamp<size_t>(core_->options.max_connections / kWaitingPart, kLeastWaiting, kMaxWaiting),
       .reuse_port = core_->options.reuse_port,
       .pace = Pace(std::chrono::nanoseconds(std::chrono::seconds(1)) / handshakes, static_cast<int>(at_once)),
-      // The health checks of the machine itself get through, however many networks take part in a flood.
-      .is_preferred = [](const Origin& origin) { return origin.is_loopback() || origin.is_unix(); },
+      .is_preferred = [this](const Origin& origin) { return core_->known_hosts.contains(origin); },
       .proxies = core_->options.trusted_proxies,
       .header_timeout = std::chrono::milliseconds(core_->options.header_timeout_ms)};
   if (address.secure) {

@@ -6,6 +6,7 @@
 
 #include <absl/functional/any_invocable.h>
 
+#include <array>
 #include <boost/asio/io_context.hpp>
 #include <boost/asio/steady_timer.hpp>
 #include <chrono>
@@ -117,7 +118,8 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   // With `users_first`: while most members have no user, the oldest of those goes instead of a user's, or of none.
   bool make_place(const Origin& newcomer, int64_t least_idle_ms, bool users_first = false);
   // Connections on this thread that have not sent anything inside TLS yet. They add and remove themselves.
-  ByOrigin<TurnMember*>& handshaking() { return handshaking_; }
+  // Those of known hosts (known_hosts.h) are kept apart.
+  ByOrigin<TurnMember*>& handshaking(bool of_known_hosts) { return handshaking_[of_known_hosts]; }
 
   // Scratch memory that connections share: its content is lost when the function that uses it returns.
   char* read_buffer() { return read_buffer_.get(); }
@@ -160,7 +162,7 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   uint64_t adopted_ = 0;
   std::unordered_map<TurnMember*, Member> members_;
   ByOrigin<TurnMember*> by_origin_;  // the same members
-  ByOrigin<TurnMember*> handshaking_;
+  std::array<ByOrigin<TurnMember*>, 2> handshaking_;
   Line line_;
   Line user_line_;
   Line handshake_line_;

@@ -1,0 +1,44 @@
+// Counts how often origins were seen, in bounded memory. It keeps two generations, and forgets the older one when the
+// newer one is full.
+#pragma once
+
+#include <absl/container/flat_hash_map.h>
+
+#include <cstddef>
+#include <cstdint>
+#include <utility>
+
+#include "accept/origin.h"
+
+namespace kv {
+
+// One thread.
+class RecentOrigins {
+ public:
+  // An origin is remembered until at least `generation` others have been added after it.
+  explicit RecentOrigins(size_t generation) : generation_(generation) {}
+
+  // Returns how often `origin` has been added, this time included.
+  uint64_t add(const Origin& origin) {
+    const Key key{origin.network, origin.host};
+    if (const auto found = newer_.find(key); found != newer_.end()) return ++found->second;
+    const auto found = older_.find(key);
+    const uint64_t count = 1 + (found == older_.end() ? 0 : found->second);
+    if (newer_.size() >= generation_) older_ = std::exchange(newer_, {});
+    return newer_[key] = count;
+  }
+  bool contains(const Origin& origin) const {
+    const Key key{origin.network, origin.host};
+    return newer_.contains(key) || older_.contains(key);
+  }
+  void clear() { *this = RecentOrigins(generation_); }
+
+ private:
+  using Key = std::pair<uint64_t, uint64_t>;
+
+  size_t generation_;
+  absl::flat_hash_map<Key, uint64_t> newer_;
+  absl::flat_hash_map<Key, uint64_t> older_;
+};
+
+}  // namespace kv

@@ -1,0 +1,51 @@
+// The connections that wait to be admitted. Their networks take turns (by_origin.h).
+//
+// That is not enough against a crowd of many networks, where the next turn is too far away. A crowd must come again and
+// again, and a client needs to get in only once. So while a crowd waits, every second turn is for the network that has
+// come least often.
+#pragma once
+
+#include <chrono>
+#include <cstddef>
+#include <cstdint>
+#include <map>
+
+#include "accept/accepted.h"
+#include "accept/by_origin.h"
+#include "accept/recent_origins.h"
+
+namespace kv {
+
+// One thread.
+class WaitingLine {
+ public:
+  using Time = std::chrono::steady_clock::time_point;
+  static constexpr size_t kCrowdNetworks = 16;
+  // How often the networks have come is forgotten after this time without a crowd.
+  static constexpr std::chrono::seconds kCrowdGone{60};
+
+  // During a crowd, a few more than `max_waiting` can wait.
+  explicit WaitingLine(size_t max_waiting) : max_waiting_(max_waiting) {}
+
+  // False: the line was full, and a connection was closed. That is the newest one of the busiest host.
+  bool add(Accepted accepted, Time now);
+  // Call only when there is one.
+  Accepted take_next();
+  size_t size() const { return in_turns_.size() + rarest_.size(); }
+  bool empty() const { return size() == 0; }
+
+ private:
+  static constexpr size_t kRarest = 8;
+  static constexpr size_t kCountedNetworks = 28'000;
+
+  bool add_in_turn(Accepted accepted);
+
+  size_t max_waiting_;
+  ByOrigin<Accepted> in_turns_;
+  std::multimap<uint64_t, Accepted> rarest_;  // by the arrivals of their network, and then the newest first
+  RecentOrigins arrivals_{kCountedNetworks};
+  Time crowd_seen_;
+  bool rarest_is_next_ = false;
+};
+
+}  // namespace kv
