@@ -4,6 +4,7 @@ own network and mount namespaces; exits with 77, "skipped", where these are not 
 
 usage: dns_discovery_test.py KVD
 """
+import collections
 import os
 import socket
 import struct
@@ -11,11 +12,14 @@ import subprocess
 import sys
 import tempfile
 import threading
+import time
 
 from kvd_process import Member, until
 
 PORTS = (12380, 22380, 32380)
 RECORDS = "_etcd-server-blue._tcp.cluster.test"
+HOST = "member.cluster.test"
+QUESTIONS = collections.Counter()
 
 
 def name(text):
@@ -23,7 +27,7 @@ def name(text):
 
 
 def serve_dns(server):
-    """Answers questions for RECORDS with a member on each port, and all others with "no such name"."""
+    """Answers questions for RECORDS with a member on each port, those for HOST with 127.0.0.1, and all others with "no such name"."""
     while True:
         question, client = server.recvfrom(512)
         asked = question[12:question.index(b"\0", 12) + 1]
@@ -31,8 +35,26 @@ def serve_dns(server):
         answers = [] if asked not in (name(RECORDS), name("_etcd-client._tcp.cluster.test")) else [
             b"\xc0\x0c" + struct.pack("!HHIHHHH", 33, 1, 60, 6 + len(name("localhost")), 0, 0, port) + name("localhost")
             for port in PORTS]
+        if asked == name(HOST) and kind[:2] == b"\0\1":
+            QUESTIONS[HOST] += 1
+            answers = [b"\xc0\x0c" + struct.pack("!HHIH4B", 1, 1, 60, 4, 127, 0, 0, 1)]
         head = question[:2] + struct.pack("!HHHHH", 0x8180 if answers else 0x8183, 1, len(answers), 0, 0)
         server.sendto(head + asked + kind + b"".join(answers), client)
+
+
+def gateway_keeps_addresses_for_a_second(program, member):
+    words = [program, "gateway", "start", f"--endpoints={HOST}:{member.client}", "--listen-addr=127.0.0.1:23790"]
+    with subprocess.Popen(words, stderr=subprocess.PIPE) as gateway:
+        try:
+            assert b"ready to proxy" in gateway.stderr.readline()
+            began = time.monotonic()
+            for _ in range(200):
+                with socket.create_connection(("127.0.0.1", 23790), 60) as client:
+                    client.sendall(b"GET /version HTTP/1.0\r\n\r\n")
+                    assert b" 200 " in client.recv(100)
+            assert 0 < QUESTIONS[HOST] < 10 + time.monotonic() - began, QUESTIONS
+        finally:
+            gateway.kill()
 
 
 def main():
@@ -72,6 +94,7 @@ def main():
             proxy = subprocess.run([program, "grpc-proxy", "start", "--discovery-srv=cluster.test", "--cacert=ca.pem"],
                                    capture_output=True, text=True, timeout=30)
             assert "no SRV records for clients there that use TLS" in proxy.stderr, proxy.stderr
+            gateway_keeps_addresses_for_a_second(program, members[0])
             # Later starts need no name server.
             server.close()
             members[0].end()

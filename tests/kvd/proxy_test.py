@@ -5,6 +5,7 @@ import collections
 import contextlib
 import gzip
 import http.client
+import itertools
 import json
 import os
 import pathlib
@@ -22,7 +23,7 @@ from concurrent import futures
 
 import grpc
 
-from http2 import GRPC, Connection, field, head, message
+from http2 import GRPC, HEADERS, Connection, field, head, message
 from json_stream import JsonStream
 from kvd_process import Member, b64, cluster, free_port, until
 
@@ -45,7 +46,7 @@ class Proxy(unittest.TestCase):
         until(member.serves, what="the member serves")
         return member
 
-    def proxy(self, member, *flags):
+    def proxy(self, member, *flags, check_health=True):
         port = free_port()
         self.port, self.at = port, f"127.0.0.1:{port}"
         with open(os.path.join(self.directory, "proxy.log"), "wb") as log:
@@ -54,7 +55,7 @@ class Proxy(unittest.TestCase):
                  f"--advertise-client-url={self.at}", *flags], stdout=log, stderr=log, cwd=self.directory)
         self.addCleanup(process.wait)
         self.addCleanup(process.kill)
-        until(lambda: "true" in self.page("/health"), what="the proxy serves")
+        until(lambda: "true" in self.page("/health") if check_health else self.page("/metrics"), what="the proxy serves")
         return process
 
     def page(self, path):
@@ -352,7 +353,8 @@ class Proxy(unittest.TestCase):
         self.assertEqual(read.future(field(1, b"k") + field(2, b"l"), timeout=300).code(), grpc.StatusCode.RESOURCE_EXHAUSTED)
         self.assertEqual(self.count(member, "grpc_server_started_total", "Range"), before + 1)
 
-    def test_streams_leave_a_member_that_has_no_quorum(self):
+    def leaves_a_member_without_quorum(self, call):
+        """`call` gets a channel to the proxy. It must succeed sooner or later."""
         sound, members = self.member(), cluster(KVD, self.directory, 3)
         for member in members:
             self.addCleanup(member.start().end)
@@ -360,15 +362,39 @@ class Proxy(unittest.TestCase):
         for member in members[1:]:
             member.end()
 
-        def keeps_alive(port):
-            with grpc.insecure_channel(f"127.0.0.1:{port}") as channel, contextlib.suppress(grpc.RpcError):
-                keep_alive = channel.stream_stream("/etcdserverpb.Lease/LeaseKeepAlive")
-                return next(keep_alive(iter([b"\x08\1"]), timeout=60, metadata=[("hasleader", "true")]))
+        def is_answered():
+            with grpc.insecure_channel(self.at) as channel, contextlib.suppress(grpc.RpcError):
+                return call(channel)
             return None
 
         for _ in range(4):  # each begins with one of the two, at random
-            self.proxy(sound, f"--endpoints=127.0.0.1:{members[0].client}")
-            until(lambda: keeps_alive(self.port), what="a keep-alive is answered")
+            # A health check would move the proxy on, too.
+            self.proxy(sound, f"--endpoints=127.0.0.1:{members[0].client}", check_health=False)
+            until(is_answered, what="an answer")
+
+    def test_streams_leave_a_member_that_has_no_quorum(self):
+        self.leaves_a_member_without_quorum(lambda channel: next(channel.stream_stream("/etcdserverpb.Lease/LeaseKeepAlive")(
+            iter([b"\x08\1"]), timeout=60, metadata=[("hasleader", "true")])))
+
+    def test_so_do_writes(self):
+        self.leaves_a_member_without_quorum(lambda channel: channel.unary_unary("/etcdserverpb.KV/Put")(
+            field(1, b"k"), timeout=60, metadata=[("hasleader", "true")]))
+
+    def test_health_checks_share_their_reads(self):
+        member = self.member()
+        self.proxy(member)
+        before = self.count(member, "grpc_server_started_total", "Range")
+        member.process.send_signal(signal.SIGSTOP)
+        checks = self.enterContext(contextlib.closing(Connection(self.port)))
+        checks.socket.settimeout(120)
+        for number in range(200):
+            checks.request(2 * number + 1, head("/health", "GET"))
+        checks.request(401, head("/metrics", "GET"))
+        answers = (kind for kind, _ in checks.frames() if kind == HEADERS)
+        next(answers)  # of the last request
+        member.process.send_signal(signal.SIGCONT)
+        list(itertools.islice(answers, 200))
+        self.assertLess(self.count(member, "grpc_server_started_total", "Range") - before, 150)  # 64 may be under way
 
     def test_thousands_of_short_lists_are_answered(self):
         member = self.member()

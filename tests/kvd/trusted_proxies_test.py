@@ -6,12 +6,15 @@ usage: trusted_proxies_test.py KVD
 import base64
 import contextlib
 import http.client
+import itertools
 import json
 import socket
 import subprocess
+import tempfile
 import unittest
 
-from kvd_process import b64, free_port
+from http2 import GRPC, RST_STREAM, Connection, field, frame, head, message
+from kvd_process import b64, cluster, free_port, until
 from one_member import KVD, OneMember
 
 STRANGER, USER = "127.0.2.1", "127.0.3.1"
@@ -71,6 +74,35 @@ class TrustedProxies(OneMember):
         with socket.create_connection(("127.0.0.1", self.member.client), 60, (STRANGER, 0)) as client:
             client.sendall(b"PROXY TCP4 10.0.0.1 10.0.0.2 1 2\r\nGET /version HTTP/1.1\r\nHost: h\r\n\r\n")
             self.assertIn(b" 400 ", client.recv(100))
+
+
+class LeftBehind(unittest.TestCase):
+    def test_requests_that_were_reset_count_for_their_client_and_not_for_its_proxy(self):
+        directory = self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-proxies-"))
+        members = cluster(KVD, directory, 2, flags=["--trusted-proxies=127.0.0.1", "--memory-budget=128MiB"])
+        for member in members:
+            self.addCleanup(member.start().end)
+        until(members[0].serves)
+        members[1].end()  # so linearizable reads wait
+        proxy = self.enterContext(contextlib.closing(Connection(members[0].client)))
+        proxy.socket.settimeout(120)
+        streams = itertools.count(1, 2)
+
+        def status_of_large_read(client):
+            body = {"key": b64("k" * 30_000), "serializable": True}
+            with contextlib.suppress(ConnectionError):
+                return TrustedProxies.post(members[0].client, "127.0.0.1", "/v3/kv/range", body, {"X-Forwarded-For": client})
+            return None
+
+        def stranger_is_refused():
+            stream, block = next(streams), head("/etcdserverpb.KV/Range", **GRPC, x_forwarded_for=STRANGER)
+            proxy.request(stream, block, message(field(1, bytes(1_000_000))))
+            status = status_of_large_read(STRANGER)
+            proxy.send(frame(RST_STREAM, 0, stream, bytes(4)))
+            return status == 429
+
+        until(stranger_is_refused, what="the stranger has left too much behind")
+        self.assertEqual(status_of_large_read(USER), 200)
 
 
 if __name__ == "__main__":
