@@ -476,6 +476,21 @@ class EtcdData(unittest.TestCase):
             self.assertEqual(ctl(cluster.endpoints, "get", "a", "--print-value-only", user=None).stdout, value + "\n")
             cluster.stop()
 
+    def test_a_state_that_came_as_a_snapshot_also_prevents_a_second_takeover(self):
+        cluster = self.cluster(1)
+        data = cluster.data("m0")
+        for program in list(ETCDS.values())[-1], KVD:
+            cluster.start(program)
+            cluster.serves()
+            ctl(cluster.endpoints, "put", "a", "1", user=None)
+            cluster.stop(number=signal.SIGTERM)
+        os.rename(f"{data}/state", f"{data}/state-{1:016x}")
+        os.makedirs(f"{data}/snapshots", exist_ok=True)
+        shutil.rmtree(f"{data}/log")
+        cluster.start(KVD)
+        self.assertEqual(cluster.processes["m0"].wait(timeout=60), 1)
+        self.assertIn("has a state but no log", cluster.log("m0"))
+
     def test_etcds_default_directory_is_found(self):
         cluster = self.cluster(1)
         cluster.start(list(ETCDS.values())[-1], flags=[f"--data-dir={cluster.data('m0.etcd')}"])

@@ -411,6 +411,17 @@ TEST_F(SnapshotFiles, A_received_state_that_fits_no_log_is_refused) {
   EXPECT_TRUE(fs::exists(paths_.state())) << "nothing is removed before it is known to be replaced";
 }
 
+TEST_F(SnapshotFiles, So_is_one_that_the_log_has_left_behind) {
+  const auto placed = fetch();
+  ASSERT_TRUE(placed.ok());
+  raft::SnapshotMeta later = placed->meta;
+  later.index = raft::Index(kSnapshotIndex + 100);
+  const auto log = open_log(data_dir() + "/log");
+  ASSERT_TRUE(log->truncate_prefix(later).ok());
+  EXPECT_EQ(recover_snapshots(paths_, *log).code(), Code::kDataLoss);
+  EXPECT_EQ(open_store(paths_.state())->applied_index(), 10U);
+}
+
 // ---- The sender ----
 
 TEST_F(SnapshotFiles, Two_members_share_a_copy_and_the_last_to_close_it_removes_it) {

@@ -6,6 +6,7 @@
 #include "server/cluster/first_members.h"
 #include "server/cluster/join.h"
 #include "server/members/membership.h"
+#include "server/snapshots/snapshot_files.h"
 
 namespace kv::server {
 namespace {
@@ -31,7 +32,7 @@ Result<kvdpb::Bootstrap> identify(raft::LogStore& log, const MemberOptions& opti
     return Status(Code::kDataLoss, "the log has entries but no record of this member's identity");
   }
   // The identity is written before a state is made. A state that was never flushed shows the loss in no other way.
-  if (std::error_code ignored; std::filesystem::exists(options.data_dir + "/state/CURRENT", ignored)) {
+  if (std::error_code ignored; std::filesystem::exists(current_state(options.data_dir) + "/CURRENT", ignored)) {
     return Status(Code::kDataLoss, options.data_dir +
                                        " has a state but no log: entries that this member acknowledged are gone. " +
                                        kReplaceMember);

@@ -12,6 +12,7 @@
 #include "base/system/access.h"
 #include "base/system/files.h"
 #include "server/data/etcd_data.h"
+#include "server/snapshots/snapshot_files.h"
 
 namespace kv::server {
 namespace {
@@ -36,6 +37,7 @@ bool is_empty_directory(const std::string& path) {
 bool is_ours(const std::string& data_dir, const std::string& name) {
   const std::string path = data_dir + "/" + name;
   if (name == "fixtures" || name == "NEW") return true;
+  if (name == "snapshots") return exists(current_state(data_dir) + "/CURRENT");
   if (name == "log") return is_empty_directory(path);
   return name.starts_with("state") && exists(path + "/CURRENT");
 }
@@ -152,13 +154,13 @@ Status check_data_directory(const std::string& data_dir) {
   if (has_log(data_dir) || is_etcd_data(data_dir)) return {};
   std::error_code ignored;
   if (const fs::path log = fs::read_symlink(data_dir + "/log", ignored);
-      !ignored && exists(data_dir + "/state/CURRENT")) {
+      !ignored && exists(current_state(data_dir) + "/CURRENT")) {
     return {Code::kInvalidArgument,
             "the member in " + data_dir + " was started with --wal-dir, but its raft log is not in " + log.string() +
                 ". Is that disk mounted? If the log was moved, make " + data_dir +
                 "/log a symbolic link to it. If it is lost, see \"Damaged member\" in docs/runbook.md"};
   }
-  if (has_data_of_etcd(data_dir) && !exists(data_dir + "/state/CURRENT")) {
+  if (has_data_of_etcd(data_dir) && !exists(current_state(data_dir) + "/CURRENT")) {
     return {Code::kInvalidArgument, data_dir +
                                         " is only a part of etcd's data, and kvd would start in it with an empty key "
                                         "space. Set --data-dir to etcd's data directory: kvd continues with its data"};

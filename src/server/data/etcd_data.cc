@@ -23,6 +23,7 @@
 #include "server/data/etcd_snapshot.h"
 #include "server/data/etcd_trial.h"
 #include "server/members/membership.h"
+#include "server/snapshots/snapshot_files.h"
 #include "store/backup/bolt_file.h"
 
 namespace kv::server {
@@ -228,12 +229,12 @@ Status convert(const std::string& database, const std::string& wal, const Places
 bool is_etcd_data(const std::string& data_dir) {
   if (!is_there(data_dir + "/member/snap/db") || has_log(data_dir)) return false;
   // A state without a log belongs to a kvd member that has lost its log, unless a takeover was interrupted.
-  return !is_there(data_dir + "/state") || is_there(data_dir + "/converting");
+  return !is_there(current_state(data_dir)) || is_there(data_dir + "/converting");
 }
 
 bool may_be_etcd_data(const std::string& data_dir) {
   if (is_missing(data_dir + "/member/snap/db") || has_log(data_dir)) return false;
-  return !is_there(data_dir + "/state") || !is_missing(data_dir + "/converting");
+  return !is_there(current_state(data_dir)) || !is_missing(data_dir + "/converting");
 }
 
 Status take_over_etcd_data(const std::string& data_dir, const std::string& wal_dir) {
@@ -262,6 +263,10 @@ Status take_over_etcd_data(const std::string& data_dir, const std::string& wal_d
     for (const std::string& path : temporary) KV_RETURN_IF_ERROR(remove_durably(path));
     return {};
   };
+  // The start would put it in the place of the converted state.
+  if (const std::string received = current_state(data_dir); received != data_dir + "/state")
+    return {Code::kFailedPrecondition,
+            received + " is a state of kvd, whose log is gone. etcd's data is not converted beside it"};
   // Left from an interrupted takeover. The temporary directories prove that, so they go last: see is_etcd_data().
   KV_RETURN_IF_ERROR(remove_durably(data_dir + "/state"));
   KV_RETURN_IF_ERROR(clear());
@@ -294,7 +299,8 @@ Status resume_after_takeover(const std::string& data_dir) {
   if (*now == then) return {};
   return {Code::kInvalidArgument,
           "etcd has run on " + data_dir +
-              " since kvd converted it, so their data may differ. To go on with etcd's data, move log and state out of "
+              " since kvd converted it, so their data may differ. To go on with etcd's data, move log, state and any "
+              "state-* out of "
               "that directory, and log out of --wal-dir, on all members. To go on with kvd's, move member out of it"};
 }
 

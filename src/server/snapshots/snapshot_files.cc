@@ -51,6 +51,11 @@ Status finish_installation(const SnapshotPaths& paths, raft::LogStore& log, raft
   const std::string path = paths.state(index);
   const Result<store::StateInfo> info = store::Store::inspect(path);
   if (!info.ok()) return info.status();
+  if (info->applied_index < log.snapshot().index.value()) {
+    return {Code::kDataLoss,
+            path + " ends at index " + std::to_string(info->applied_index) +
+                ", before the log begins. If an older copy of this directory has left it here, move it away"};
+  }
   // Otherwise the member has served this state already, and only its folder gets another name.
   if (log.snapshot().index < index) {
     log_info("finishing the installation of a snapshot that was received before this start",
