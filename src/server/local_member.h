@@ -198,8 +198,11 @@ class LocalMember final : public Member, public MembershipObserver {
   int64_t min_lease_ttl_s() const;
   // Leases outlast their connections, so nothing else limits their memory.
   // The leases of /v2 may go a quarter beyond the limit: each write with a TTL takes a new one, also a refresh.
-  // `grant` may be set. It must then be kept until the command has ended.
-  bool has_room_for_lease(const CallContext& call, int64_t id, bool of_v2, std::shared_ptr<void>* grant);
+  // `node`: that write, or null. `grant` may be set. It must then be kept until the command has ended.
+  bool has_room_for_lease(const CallContext& call, int64_t id, const kvdpb::NodeRequest* node,
+                          std::unique_ptr<LeaseShares::Grant>* grant);
+  // Whether the write will probably end the lease that its node has now.
+  bool replaces_lease(const CallContext& call, const kvdpb::NodeRequest& request) const;
 
   // Updates the transport to the state's member list.
   void connect_peers();

@@ -35,14 +35,18 @@ kvdpb::WatchersResponse watchers_of(const store::WatchHub& hub, int64_t limit) {
 
 }  // namespace
 
-bool LocalMember::has_room_for_lease(const CallContext& call, int64_t id, bool of_v2, std::shared_ptr<void>* grant) {
+bool LocalMember::has_room_for_lease(const CallContext& call, int64_t id, const kvdpb::NodeRequest* node,
+                                     std::unique_ptr<LeaseShares::Grant>* grant) {
   constexpr size_t kLeaseBytes = 320;
   if (call.memory == nullptr) return true;
   const size_t count = store_->lease_count(), max = call.memory->usual_max() / 2 / kLeaseBytes;
-  if (count >= (of_v2 ? max / 4 * 5 : max)) return false;
+  if (count >= (node != nullptr ? max / 4 * 5 : max)) return false;
   if (call.by_member || !store_->auth_enabled() || store_->auth()->permit_root(call.identity).ok()) return true;
   const auto exists = [this](int64_t other) { return store_->lease(other).has_value(); };
-  *grant = lease_shares_->admit(call.identity.user, id, {count, max, exists});
+  const LeaseShares::Leases leases{count, max, exists};
+  *grant = lease_shares_->admit(call.identity.user, id, leases);
+  if (!*grant && node != nullptr && replaces_lease(call, *node))
+    *grant = lease_shares_->admit(call.identity.user, id, leases, /*replaces=*/true);
   return *grant != nullptr;
 }
 
@@ -50,8 +54,8 @@ void LocalMember::lease_grant(CallPtr call, std::unique_ptr<LeaseGrantRequest> r
   if (Status bad = store::check(*request); !bad.ok()) return done(std::move(bad), {});
   // Decided here, because members could decide differently: the id, and the minimum TTL, which is etcd's.
   while (request->id() == 0) request->set_id(static_cast<int64_t>(random_number() >> 1));
-  std::shared_ptr<void> grant;
-  if (!has_room_for_lease(*call, request->id(), /*of_v2=*/false, &grant)) return done(errors::too_many_leases(), {});
+  std::unique_ptr<LeaseShares::Grant> grant;
+  if (!has_room_for_lease(*call, request->id(), /*node=*/nullptr, &grant)) return done(errors::too_many_leases(), {});
   if (grant) {
     done = [grant = std::move(grant), done = std::move(done)](Status status, LeaseGrantResponse&& response) mutable {
       grant.reset();

@@ -58,6 +58,17 @@ struct Asking {
 
 }  // namespace
 
+bool LocalMember::replaces_lease(const CallContext& call, const NodeRequest& request) const {
+  if (request.method() != NodeRequest::PUT) return false;
+  if (request.refresh() || request.prev_exist()) return true;  // this includes all updates of directories
+  // Otherwise the answer would tell a stranger to the key whether it has a lease.
+  if (!rights_of(*store_->auth(), call.identity).permit(request).ok()) return false;
+  etcdserverpb::RangeRequest read;
+  read.set_key(request.path());
+  etcdserverpb::RangeResponse found;
+  return store_->range(read, &found).ok() && !found.kvs().empty() && found.kvs(0).lease() != 0;
+}
+
 void LocalMember::node(CallPtr call, std::unique_ptr<NodeRequest> request, Done<NodeResponse> done) {
   if (request->method() == NodeRequest::GET) return read_node(std::move(call), std::move(request), std::move(done));
   if (store::parent_bytes(*request) > store::kMaxParentBytes) {
@@ -67,14 +78,13 @@ void LocalMember::node(CallPtr call, std::unique_ptr<NodeRequest> request, Done<
                       std::to_string(store::kMaxParentBytes) + " bytes together");
     return done(Status(), std::move(refusal));
   }
-  std::shared_ptr<void> grant;
+  std::unique_ptr<LeaseShares::Grant> grant;
   // Decided here, because members could decide differently.
   if (request->has_ttl_s()) {
     request->set_ttl_s(std::clamp<int64_t>(request->ttl_s(), 1, store::kMaxLeaseTtlS));
     request->set_expires_at_ms(Clock::system().wall_ms() + request->ttl_s() * 1000);
     while (request->lease() == 0) request->set_lease(static_cast<int64_t>(random_number() >> 1));
-    if (!has_room_for_lease(*call, request->lease(), /*of_v2=*/true, &grant))
-      return done(errors::too_many_leases(), {});
+    if (!has_room_for_lease(*call, request->lease(), request.get(), &grant)) return done(errors::too_many_leases(), {});
   }
   // Members of all versions need more rights for a write with a TTL (store/auth/auth_rights.cc), and grant none without
   // a lease.
@@ -85,6 +95,7 @@ void LocalMember::node(CallPtr call, std::unique_ptr<NodeRequest> request, Done<
   propose<NodeResponse>(client, command,
                         [this, call = std::move(call), grant = std::move(grant), done = std::move(done)](
                             Status status, NodeResponse&& response) mutable {
+                          if (grant && !response.revoked_leases().empty()) grant->has_replaced();
                           grant.reset();
                           if (!status.ok()) return done(std::move(status), {});
                           add_ttls(call, call->memory, std::move(response), std::move(done));

@@ -7,6 +7,7 @@ import base64
 import concurrent.futures
 import contextlib
 import gzip
+import http.client
 import itertools
 import json
 import os
@@ -347,7 +348,8 @@ class CostlyRequests(OneMember):
         for _ in range(250):
             with self.assertRaises(urllib.error.HTTPError) as refusal:
                 urllib.request.urlopen(urllib.request.Request(url, method="DELETE"), timeout=60)
-            refusal.exception.close()
+            with refusal.exception:
+                self.assertLess(len(refusal.exception.read()), 20_000)
         self.member.end()
         self.member.start()
         until(self.member.serves)
@@ -739,6 +741,17 @@ class Leases(WithUsers):
         self.call_as(root, "/v3/auth/user/add", {"name": "other", "password": "p"})
         other = self.member.call("/v3/auth/authenticate", {"name": "other", "password": "p"}, timeout=60)["token"]
         grant, sent = head("/etcdserverpb.Lease/LeaseGrant", **GRPC, token=guest), 0
+        self.call_as(root, "/v3/auth/role/add", {"name": "v2"})
+        permission = {"permType": "READWRITE", "key": b64("/"), "range_end": b64("0")}
+        self.call_as(root, "/v3/auth/role/grant", {"name": "v2", "perm": permission})
+        self.call_as(root, "/v3/auth/user/grant", {"user": "guest", "role": "v2"})
+
+        def put_with_ttl(path, form):
+            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.member.client, 60)) as connection:
+                connection.request("PUT", f"/v2/keys/{path}?ttl=3600&{form}", headers={"Authorization": guest})
+                return connection.getresponse().status
+
+        self.assertEqual((put_with_ttl("file", "value=1"), put_with_ttl("dir", "dir=true")), (201, 201))
 
         def is_refused_for_good():
             nonlocal sent
@@ -753,6 +766,9 @@ class Leases(WithUsers):
 
         until(is_refused_for_good, seconds=600, what="the guest has its share")
         self.assertIn("too many leases", self.call_as(guest, "/v3/lease/grant", {"TTL": 60}))
+        self.assertEqual(put_with_ttl("new", "value=1"), 429)
+        for refresh in ("file", "value=2"), ("file", "refresh=true"), ("dir", "dir=true&prevExist=true"):
+            self.assertEqual(put_with_ttl(*refresh), 200, refresh)
         for token in other, root:
             self.assertIn("ID", self.call_as(token, "/v3/lease/grant", {"TTL": 60}))
 

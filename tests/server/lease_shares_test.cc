@@ -12,8 +12,9 @@ class LeaseSharesTest : public ::testing::Test {
  protected:
   static constexpr size_t kMax = 6400, kShare = kMax / LeaseShares::kShares;
 
-  std::shared_ptr<void> admit(const std::string& user) {
-    return shares_->admit(user, ++id_, {leases_.size(), kMax, [this](int64_t id) { return leases_.contains(id); }});
+  std::unique_ptr<LeaseShares::Grant> admit(const std::string& user, bool replaces = false) {
+    return shares_->admit(user, ++id_, {leases_.size(), kMax, [this](int64_t id) { return leases_.contains(id); }},
+                          replaces);
   }
   // One after the other, until it is refused.
   size_t grant_all(const std::string& user) {
@@ -42,8 +43,27 @@ TEST_F(LeaseSharesTest, A_lease_that_has_ended_no_longer_counts) {
   }
 }
 
+TEST_F(LeaseSharesTest, Refreshes_go_on_when_the_share_is_full_and_free_none_of_it) {
+  grant_all("a");
+  for (size_t i = 0; i < 10 * kShare; ++i) {
+    const auto grant = admit("a", /*replaces=*/true);
+    ASSERT_TRUE(grant) << i;
+    leases_.erase(std::prev(leases_.end(), kShare));
+    leases_.insert(id_);
+    grant->has_replaced();
+  }
+  EXPECT_EQ(grant_all("a"), 0U);
+}
+
+TEST_F(LeaseSharesTest, Those_that_replace_nothing_have_a_limit) {
+  grant_all("a");
+  const size_t before = leases_.size();
+  while (leases_.size() < kMax && admit("a", /*replaces=*/true)) leases_.insert(id_);
+  EXPECT_EQ(leases_.size() - before, kShare);
+}
+
 TEST_F(LeaseSharesTest, A_burst_counts_before_it_is_applied) {
-  std::vector<std::shared_ptr<void>> under_way;
+  std::vector<std::unique_ptr<LeaseShares::Grant>> under_way;
   while (auto grant = under_way.size() < kMax ? admit("a") : nullptr) under_way.push_back(std::move(grant));
   EXPECT_EQ(under_way.size(), kMax / 4 + kShare);
   EXPECT_TRUE(admit("b"));

@@ -2,36 +2,44 @@
 
 namespace kv::server {
 
-std::shared_ptr<void> LeaseShares::admit(const std::string& user, int64_t id, const Leases& leases) {
+LeaseShares::Grant::~Grant() {
+  const std::lock_guard lock(shares_->mutex_);
+  --shares_->under_way_;
+  if (!user_) return;
+  --(replaces_ ? user_->of_replacements : user_->of_all).under_way;
+  user_->of_all.ids.push_back(id_);
+  if (replaces_ && !has_replaced_) user_->of_replacements.ids.push_back(id_);
+}
+
+void LeaseShares::Share::forget_some_ended(const Leases& leases) {
+  constexpr int kLooks = 8;
+  for (int look = 0; look < kLooks && !ids.empty(); ++look) {
+    const int64_t granted = ids.front();
+    ids.pop_front();
+    if (leases.exists(granted)) ids.push_back(granted);
+  }
+}
+
+std::unique_ptr<LeaseShares::Grant> LeaseShares::admit(const std::string& user, int64_t id, const Leases& leases,
+                                                       bool replaces) {
   const std::lock_guard lock(mutex_);
-  std::shared_ptr<Share> share;
+  std::shared_ptr<User> charged;
   // The count lags behind a burst of grants, which may go to several members at once.
   constexpr size_t kMembers = 3;
   if (leases.count + kMembers * under_way_ >= leases.max / 4 * 3) {
-    std::shared_ptr<Share>& own = shares_[user];
-    if (!own) own = std::make_shared<Share>();
-    share = own;
-    constexpr int kLooks = 8;
-    for (int look = 0; look < kLooks && !share->ids.empty(); ++look) {
-      const int64_t granted = share->ids.front();
-      share->ids.pop_front();
-      if (leases.exists(granted)) share->ids.push_back(granted);
-    }
-    if (share->ids.size() + share->under_way >= leases.max / kShares) return nullptr;
-    ++share->under_way;
-  } else if (leases.count < leases.max / 2 && !shares_.empty()) {
-    shares_.clear();
+    std::shared_ptr<User>& own = users_[user];
+    if (!own) own = std::make_shared<User>();
+    charged = own;
+    own->of_all.forget_some_ended(leases);
+    own->of_replacements.forget_some_ended(leases);
+    Share& share = replaces ? own->of_replacements : own->of_all;
+    if (share.ids.size() + share.under_way >= leases.max / kShares) return nullptr;
+    ++share.under_way;
+  } else if (leases.count < leases.max / 2 && !users_.empty()) {
+    users_.clear();
   }
   ++under_way_;
-  return {this, [self = shared_from_this(), share, id](void*) { self->settle(share.get(), id); }};
-}
-
-void LeaseShares::settle(Share* share, int64_t id) {
-  const std::lock_guard lock(mutex_);
-  --under_way_;
-  if (share == nullptr) return;
-  --share->under_way;
-  share->ids.push_back(id);
+  return std::unique_ptr<Grant>(new Grant(shared_from_this(), std::move(charged), id, replaces));
 }
 
 }  // namespace kv::server

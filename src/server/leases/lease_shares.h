@@ -13,11 +13,14 @@
 #include <mutex>
 #include <string>
 #include <unordered_map>
+#include <utility>
 
 namespace kv::server {
 
 // Any thread. Must be owned by a shared_ptr.
 class LeaseShares : public std::enable_shared_from_this<LeaseShares> {
+  struct User;
+
  public:
   static constexpr size_t kShares = 64;  // a user's share is this part of all leases
 
@@ -26,22 +29,49 @@ class LeaseShares : public std::enable_shared_from_this<LeaseShares> {
     size_t max;
     absl::FunctionRef<bool(int64_t id)> exists;
   };
-  // Null if `user` may not be granted the lease `id` now. Otherwise destroy the result when the grant has been applied,
-  // or has failed. The lease then counts for that user for as long as it exists.
-  std::shared_ptr<void> admit(const std::string& user, int64_t id, const Leases& leases);
+
+  // Destroy it when the grant has been applied, or has failed. The lease then counts for its user while it exists.
+  class Grant {
+   public:
+    ~Grant();
+    Grant(const Grant&) = delete;
+    Grant& operator=(const Grant&) = delete;
+    // The command has ended another lease.
+    void has_replaced() { has_replaced_ = true; }
+
+   private:
+    friend class LeaseShares;
+    Grant(std::shared_ptr<LeaseShares> shares, std::shared_ptr<User> user, int64_t id, bool replaces)
+        : shares_(std::move(shares)), user_(std::move(user)), id_(id), replaces_(replaces) {}
+
+    const std::shared_ptr<LeaseShares> shares_;
+    const std::shared_ptr<User> user_;  // null: leases were not short
+    const int64_t id_;
+    const bool replaces_;
+    bool has_replaced_ = false;
+  };
+
+  // Null if the user may not be granted the lease `id` now.
+  //
+  // `replaces`: the command is expected to end another lease, as a refresh in /v2 does. It is admitted although the
+  // share is full, or the user's keys would expire. Those that end none after all fill a second share.
+  std::unique_ptr<Grant> admit(const std::string& user, int64_t id, const Leases& leases, bool replaces = false);
 
  private:
   // What a user was granted while leases were short.
   struct Share {
     size_t under_way = 0;
     std::deque<int64_t> ids;
+    void forget_some_ended(const Leases& leases);
+  };
+  struct User {
+    Share of_all;
+    Share of_replacements;
   };
 
-  void settle(Share* share, int64_t id);
-
-  std::mutex mutex_;                                                // guards all below, and the shares
-  std::unordered_map<std::string, std::shared_ptr<Share>> shares_;  // by user
-  size_t under_way_ = 0;                                            // grants of all users
+  std::mutex mutex_;                                              // guards all below, and the shares
+  std::unordered_map<std::string, std::shared_ptr<User>> users_;  // by name
+  size_t under_way_ = 0;                                          // grants of all users
 };
 
 }  // namespace kv::server

@@ -377,8 +377,13 @@ class Writing {
   // Empty when all conditions of the request hold.
   std::string differs(const Place& before) const {
     std::string cause;
+    // A short request must not get megabytes for a refusal.
+    constexpr size_t kShownBytes = 16 << 10;
+    const auto shown = [](const std::string& value) {
+      return value.size() <= kShownBytes ? value : value.substr(0, kShownBytes) + "...";
+    };
     if (!request_.prev_value().empty() && request_.prev_value() != before.file.value)
-      cause = "[" + request_.prev_value() + " != " + before.file.value + "]";
+      cause = "[" + shown(request_.prev_value()) + " != " + shown(before.file.value) + "]";
     if (request_.prev_index() > 0 && request_.prev_index() != static_cast<uint64_t>(before.file.modified)) {
       if (!cause.empty()) cause += " ";
       cause += "[" + std::to_string(request_.prev_index()) + " != " + std::to_string(before.file.modified) + "]";
