@@ -124,6 +124,8 @@ std::optional<WatchResponse> WatchStream::take(const Watch& watch) {
 
 std::unique_ptr<WatchStream::Call> WatchStream::prepare(Endpoint& endpoint, grpc::ClientContext* context,
                                                         grpc::CompletionQueue* queue) {
+  // Fragments are joined for each watch, so a large revision need not hold up the others. etcd ignores this.
+  context->AddMetadata("kvd-interleave-fragments", "1");
   return endpoint.watch->PrepareAsyncWatch(context, queue);
 }
 

@@ -185,8 +185,10 @@ void SharedWatches::created(Caller& caller, const std::shared_ptr<Watch>& watch,
   constexpr size_t kMaxRequestBytes = 256 << 10;
   if (status.ok() && watch->wanted.ByteSizeLong() > kMaxRequestBytes) status = server::errors::too_large();
   // Watches last, so they may take only half. The rest is for requests and answers, also for those that cancel watches.
-  const size_t bytes = memory_->held() + memory_bytes(watch->wanted);
-  if (status.ok() && !taken && ((budget != nullptr && bytes > budget->max() / 2) || !memory_->resize(bytes)))
+  const size_t bytes = memory_bytes(watch->wanted);
+  const bool are_many =
+      budget != nullptr && std::max(memory_->held(), client_bytes_->load()) + bytes > budget->max() / 2;
+  if (status.ok() && !taken && (are_many || !memory_->resize(memory_->held() + bytes)))
     status = server::errors::too_many_requests();
   WatchResponse response;
   *response.mutable_header() = header;
@@ -259,7 +261,12 @@ void SharedWatches::join(const std::shared_ptr<Watch>& watch) {
   callbacks.on_response = [this, id, budget](client::WatchResponse&& response) {
     receive(id, budget, std::move(response));
   };
-  callbacks.on_end = [this, id](const client::WatchEnd& why) { loop_.post([this, id, why] { end(id, why); }); };
+  const size_t bytes = memory_bytes(wanted);
+  *client_bytes_ += bytes;
+  const std::shared_ptr<void> counted(nullptr, [all = client_bytes_, bytes](void*) { *all -= bytes; });
+  callbacks.on_end = [this, id, counted](const client::WatchEnd& why) {
+    loop_.post([this, id, why] { end(id, why); });
+  };
   group->watcher =
       std::make_unique<client::Watcher>(cluster_.watch(wanted.key(), std::move(options), std::move(callbacks)));
   groups_.emplace(id, std::move(group));

@@ -99,6 +99,8 @@ class SharedWatches {
   bool probes_ = false;                               // one is under way or due
   int leaderless_probes_ = 0;                         // in a row
   std::atomic<size_t> waiting_responses_{0};          // for the loop; any thread
+  // Of the watches that the client library keeps. It keeps a cancelled one until the member has answered its creation.
+  const std::shared_ptr<std::atomic<size_t>> client_bytes_ = std::make_shared<std::atomic<size_t>>(0);
   client::Loop loop_{"kvd-proxy-watch"};
 };
 

@@ -16,7 +16,9 @@ import socket
 import subprocess
 import sys
 import tempfile
+import threading
 import time
+import types
 import unittest
 import urllib.request
 from concurrent import futures
@@ -395,6 +397,26 @@ class Proxy(unittest.TestCase):
         member.process.send_signal(signal.SIGCONT)
         list(itertools.islice(answers, 200))
         self.assertLess(self.count(member, "grpc_server_started_total", "Range") - before, 150)  # 64 may be under way
+
+    def test_cancelled_watches_count_until_the_member_has_seen_them(self):
+        ended = threading.Event()
+        server = grpc.server(futures.ThreadPoolExecutor(8), handlers=[
+            grpc.method_handlers_generic_handler("etcdserverpb.KV", {
+                "Range": grpc.unary_unary_rpc_method_handler(lambda *_: field(1, b"\x18\1"))}),
+            grpc.method_handlers_generic_handler("etcdserverpb.Watch", {
+                "Watch": grpc.stream_stream_rpc_method_handler(lambda *_: iter(ended.wait, True))})])  # it reads nothing
+        member = types.SimpleNamespace(client=server.add_insecure_port(f"127.0.0.1:{free_port()}"))
+        server.start()
+        self.addCleanup(server.stop, 0)
+        self.addCleanup(ended.set)
+        proxy = self.proxy(member, "--memory-budget=128MiB")
+        lasting = field(1, field(1, b"k"))  # it keeps the shared stream open
+        create, cancel = field(1, field(1, b"k") + field(2, b"z" * 250_000) + b"\x38\5"), field(2, b"\x08\5")
+        watch = self.enterContext(grpc.insecure_channel(self.at)).stream_stream("/etcdserverpb.Watch/Watch")
+        answers = watch(iter([lasting, *[create, cancel] * 600, field(1, field(1, b"k") + b"\x38\6")]), timeout=300)
+        self.assertTrue(any(b"too many requests" in answer or b"\x10\6" in answer for answer in answers))
+        answers.cancel()
+        self.assertLess(peak_mib(proxy), 128)
 
     def test_thousands_of_short_lists_are_answered(self):
         member = self.member()

@@ -64,6 +64,7 @@ class WatchClient final : public WatchSink {
   size_t queued_bytes() const override { return queued; }
   bool is_closing() const override { return closing; }
   bool converts() const override { return is_costly; }
+  bool interleaves() const override { return joins_by_watch; }
   uint64_t caller() const override { return caller_number; }
   Status room_for(size_t, size_t) override { return room; }
   void call_when_drained(size_t below_bytes) override {
@@ -92,6 +93,7 @@ class WatchClient final : public WatchSink {
   Status room;
   bool is_costly = false;
   bool closing = false;
+  bool joins_by_watch = false;
   std::string forbidden;  // keys with this prefix may not be watched
 
  private:

@@ -529,6 +529,33 @@ TEST_F(WatchHubTest, A_revision_is_never_split_unless_parts_are_asked_for) {
   }
 }
 
+TEST_F(WatchHubTest, Parts_hold_up_only_other_parts_if_the_client_joins_them_by_watch) {
+  options_.chunk_bytes = 1'000;
+  for (int i = 0; i < 100; ++i) store_.put("k" + std::to_string(100 + i), std::string(50, 'v'));
+  store_.del("k", "l");
+  Open o = open();
+  o.sink->joins_by_watch = true;
+  const auto& replies = o.sink->replies;
+  const auto events_of = [&](int64_t id) {
+    size_t events = 0;
+    for (const WatchReply& reply : replies) events += reply.watch_id == id ? reply.events.size() : 0;
+    return events;
+  };
+  for (int i = 0; i < 2; ++i)
+    hub().create(o.stream, {.key = "k", .range_end = "l", .start_revision = 102, .prev_kv = true, .fragment = true});
+  for (int i = 0; i < 3; ++i) hub().step(now_ms_);
+  hub().create(o.stream, {.key = "a", .fragment = true});
+  store_.put("a", "1");
+  hub().step(now_ms_);
+  EXPECT_EQ(events_of(2), 1U);
+  EXPECT_GT(events_of(0), 0U);
+  EXPECT_EQ(events_of(1), 0U);
+  hub().cancel(o.stream, 0);
+  settle();
+  EXPECT_LT(events_of(0), 100U);
+  EXPECT_EQ(events_of(1), 100U);
+}
+
 TEST_F(WatchHubTest, Who_loses_the_right_is_canceled_before_what_comes_after) {
   Open o = open();
   hub().create(o.stream, {.key = "secret"});

@@ -22,12 +22,15 @@ struct Watched {
   WatchSpec spec;
   int64_t next = 0;  // everything before it was seen
   std::vector<mvccpb::Event> parts;
+  int64_t progress_from = 0;  // no progress before this revision may be told
 };
 
 class Client {
  public:
-  Client(WatchHub& watch_hub, const Model& key_space, int64_t now_ms)
-      : hub(watch_hub), model(key_space), sink(std::make_shared<WatchClient>()), stream(hub.open(sink, now_ms)) {}
+  Client(WatchHub& watch_hub, const Model& key_space, int64_t now_ms, bool joins_by_watch)
+      : hub(watch_hub), model(key_space), sink(std::make_shared<WatchClient>()), stream(hub.open(sink, now_ms)) {
+    sink->joins_by_watch = joins_by_watch;
+  }
 
   void create(WatchSpec spec) {
     asked.push_back(spec);
@@ -49,7 +52,7 @@ class Client {
     ASSERT_FALSE(asked.empty());
     const WatchSpec spec = asked.front();
     asked.pop_front();
-    ASSERT_EQ(in_parts, std::nullopt);
+    ASSERT_TRUE(!in_parts || sink->joins_by_watch);
     if (!reply.reason.empty()) {
       ASSERT_EQ(reply.watch_id, -1);
       return;
@@ -57,6 +60,8 @@ class Client {
     ASSERT_FALSE(watches.contains(reply.watch_id));
     ASSERT_GE(reply.revision, last_revision) << "a stream's revision went back";
     watches[reply.watch_id] = {spec, spec.start_revision > 0 ? spec.start_revision : reply.revision + 1, {}};
+    // A watch of the next revision is one of the present.
+    watches[reply.watch_id].progress_from = spec.start_revision - (spec.start_revision == reply.revision + 1);
   }
 
   void on_canceled(const WatchReply& reply) {
@@ -74,21 +79,19 @@ class Client {
       ASSERT_TRUE(canceled.contains(reply.watch_id));
     }
     if (in_parts == reply.watch_id) in_parts.reset();
-    ASSERT_EQ(in_parts, std::nullopt);
+    ASSERT_TRUE(!in_parts || sink->joins_by_watch);
     watches.erase(reply.watch_id);
   }
 
   void on_events(const WatchReply& reply) {
     ASSERT_TRUE(watches.contains(reply.watch_id)) << "events of a watcher that is not there";
-    if (in_parts) {
-      ASSERT_EQ(*in_parts, reply.watch_id) << "parts must come one after the other";
-    } else {
-      ASSERT_FALSE(reply.events.empty());
-    }
+    const bool interrupts = in_parts && in_parts != reply.watch_id;
+    ASSERT_TRUE(!interrupts || (sink->joins_by_watch && !reply.more)) << "parts must come one after the other";
+    ASSERT_TRUE(in_parts == reply.watch_id || !reply.events.empty());
     Watched& watched = watches[reply.watch_id];
     ASSERT_TRUE(!reply.more || watched.spec.fragment);
     watched.parts.insert(watched.parts.end(), reply.events.begin(), reply.events.end());
-    in_parts = reply.more ? std::optional(reply.watch_id) : std::nullopt;
+    if (!interrupts) in_parts = reply.more ? std::optional(reply.watch_id) : std::nullopt;
     if (reply.more) return;
     const auto events = std::exchange(watched.parts, {});
     const int64_t last = events.back().kv().mod_revision();
@@ -99,16 +102,16 @@ class Client {
   }
 
   void on_progress(const WatchReply& reply) {
-    ASSERT_EQ(in_parts, std::nullopt);
+    ASSERT_TRUE(!in_parts || sink->joins_by_watch);
     ASSERT_GE(reply.revision, last_revision);
     last_revision = reply.revision;
     if (reply.watch_id != -1) {
       ASSERT_TRUE(watches.contains(reply.watch_id));
-      ASSERT_LE(watches[reply.watch_id].spec.start_revision, reply.revision);
+      ASSERT_LE(watches[reply.watch_id].progress_from, reply.revision);
       return expect(watches[reply.watch_id], reply.revision, {});
     }
     for (auto& [id, watched] : watches) {
-      ASSERT_LE(watched.spec.start_revision, reply.revision) << "a watch of the future was told of the past";
+      ASSERT_LE(watched.progress_from, reply.revision) << "a watch of the future was told of the past";
       expect(watched, reply.revision, {});
     }
   }
@@ -254,7 +257,7 @@ TEST_P(WatchModelTest, Everybody_gets_what_the_model_says) {
   WatchHub hub(store_->changes(), &rights, options);
   int64_t now_ms = 0;
   std::vector<std::unique_ptr<Client>> clients;
-  for (int i = 0; i < 4; ++i) clients.push_back(std::make_unique<Client>(hub, model_, now_ms));
+  for (int i = 0; i < 4; ++i) clients.push_back(std::make_unique<Client>(hub, model_, now_ms, random().one_in(2)));
 
   for (int step = 0; step < kSteps && !HasFatalFailure(); ++step) {
     SCOPED_TRACE("step " + std::to_string(step));
@@ -278,7 +281,7 @@ TEST_P(WatchModelTest, Everybody_gets_what_the_model_says) {
       case 10:
         if (random().one_in(10)) {
           hub.close(client->stream);
-          client = std::make_unique<Client>(hub, model_, now_ms);
+          client = std::make_unique<Client>(hub, model_, now_ms, random().one_in(2));
         } else if (random().one_in(10) && model_.compact_revision() > 0) {
           ASSERT_TRUE(store_.wait_compacted(model_.compact_revision()).ok());
         } else if (random().one_in(10)) {

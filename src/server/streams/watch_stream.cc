@@ -190,6 +190,7 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
     tell_ready();
   }
 
+  bool interleaves() const override { return interleaves_; }
   uint64_t caller() const override {
     return absl::Hash<std::string>()(who_.nobody() ? network_of(call_->peer) : "user " + who_.user);
   }
@@ -365,6 +366,8 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
 
   const Parts parts_;
   const CallPtr call_;
+  const bool interleaves_ =
+      std::ranges::any_of(call_->metadata, [](const auto& one) { return one.first == "kvd-interleave-fragments"; });
   const std::shared_ptr<Responses> sink_;
   WatchHub::Stream* stream_ = nullptr;
   DrawnMemory memory_;   // for the watches

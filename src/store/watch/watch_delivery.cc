@@ -382,6 +382,7 @@ void WatchHub::hand_out(Watcher& rider, const Chunk& chunk) {
       if (copied_bytes_ > options_.copies_max) return;
       copied_bytes_ += slice.bytes().size();
     }
+    rider.needs_parts = chunk.mid_revision;
     if (blocked(stream, &rider)) {
       detach(rider);
       return unsync(rider, rider.place);
@@ -393,6 +394,7 @@ void WatchHub::hand_out(Watcher& rider, const Chunk& chunk) {
   detach(rider);
   paused_.erase(&rider);
   rider.overflowed = false;
+  rider.needs_parts = false;
   if (chunk.mid_revision && (rider.mid_revision || !slice.empty())) {
     rider.mid_revision = true;
     stream.exclusive = &rider;

@@ -79,7 +79,7 @@ std::vector<WatchHub::Listed> WatchHub::list(size_t limit) const {
 }
 
 bool WatchHub::blocked(Stream& stream, const Watcher* watcher) {
-  if (stream.exclusive != nullptr && stream.exclusive != watcher) return true;
+  if (stream.is_held_for(watcher)) return true;
   if (stream.full || stream.sink->is_closing()) return true;
   if (stream.sink->queued_bytes() < options_.stream_bytes_max) return false;
   stream.full = true;
@@ -96,7 +96,7 @@ void WatchHub::take_up(Stream& stream) {
   if (stream.full) return;
   // They may be parked again at once.
   for (Watcher* const watcher : std::vector<Watcher*>(stream.parked.begin(), stream.parked.end())) {
-    if (stream.exclusive != nullptr && stream.exclusive != watcher) continue;
+    if (stream.is_held_for(watcher)) continue;
     detach(*watcher);
     unsync(*watcher, watcher->place);
   }
@@ -182,6 +182,7 @@ void WatchHub::do_create(Stream& stream, WatchSpec&& spec) {
 void WatchHub::do_cancel(Stream& stream, int64_t watch_id) {
   const auto it = stream.watchers.find(watch_id);
   if (it == stream.watchers.end()) return;
+  if (stream.exclusive == it->second.get()) released_.push_back(&stream);
   remove(*it->second);
   stream.sink->canceled(watch_id, cursor_, 0, {});
 }
@@ -234,7 +235,7 @@ bool WatchHub::step(int64_t now_ms) {
   catch_up();
   send_progress(now_ms);
   converted_bytes_ = 0;  // the next step begins here, because a new watch delivers too
-  return !lanes_[0].turns.empty() || !lanes_[1].turns.empty() || cursor_ < source_.revision();
+  return !lanes_[0].turns.empty() || !lanes_[1].turns.empty() || !released_.empty() || cursor_ < source_.revision();
 }
 
 int64_t WatchHub::next_ms() const { return progress_due_.empty() ? INT64_MAX : progress_due_.begin()->first; }

@@ -83,7 +83,8 @@ class WatchSink {
   // Nothing more is sent for this id. `compact_revision` is not 0 when the watcher was behind it.
   virtual void canceled(int64_t watch_id, int64_t revision, int64_t compact_revision, std::string_view reason) = 0;
   // With `more`, further events of the last one's revision follow; the next response of this stream is then this
-  // watcher's. A slice may be empty only after such a response. `fragment`: as in the watcher's spec.
+  // watcher's, unless the sink interleaves(). A slice may be empty only after such a response. `fragment`: as in the
+  // watcher's spec.
   virtual void events(int64_t watch_id, int64_t revision, const WatchSlice& slice, bool more, bool fragment) = 0;
   // All that concerns the watcher up to `revision` was sent; kNoWatch: all that concerns any watcher of the stream.
   virtual void progress(int64_t watch_id, int64_t revision) = 0;
@@ -103,6 +104,9 @@ class WatchSink {
   virtual bool is_closing() const { return false; }
   // Whether events() converts the events, and so takes long.
   virtual bool converts() const { return false; }
+  // Whether other responses may come between the parts of a revision. Only one watcher at a time gets parts even so.
+  // The answer must not change.
+  virtual bool interleaves() const { return false; }
   // Asks for a call of WatchHub::drained() once fewer than this many bytes wait, but not from within this call.
   virtual void call_when_drained(size_t below_bytes) = 0;
 

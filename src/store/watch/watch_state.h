@@ -36,6 +36,7 @@ struct WatchHub::Watcher {
   bool progress_notify;
   bool active = false;        // was sent events since the last progress notification
   bool mid_revision = false;  // was sent a part of a revision's events
+  bool needs_parts = false;   // its next events were found while another watcher of its stream was sent parts
   bool overflowed = false;    // its group did, and it has not moved on since; changes only while it is detached
   State state = State::kDetached;
   Rev place;                                       // ready and parked: what was not sent yet begins here
@@ -55,8 +56,13 @@ class WatchHub::Stream {
   std::list<Watcher*> parked;              // unsynced, while the stream can't take more
   std::deque<std::function<void()>> held;  // requests made while it could not take the answer
   bool full = false;                       // more is queued than allowed; drained() will be called
-  // Was sent a part of a revision: clients join the parts only when they arrive one after the other.
+  // Was sent a part of a revision: most clients join the parts only when they arrive one after the other.
   Watcher* exclusive = nullptr;
+  // Whether `watcher` must wait for the last of those parts. Null: the answer to a request.
+  bool is_held_for(const Watcher* watcher) const {
+    if (exclusive == nullptr || exclusive == watcher) return false;
+    return !sink->interleaves() || (watcher != nullptr && watcher->needs_parts);
+  }
   bool progress_asked = false;
   std::multimap<int64_t, Stream*>::iterator progress_due;
 };
