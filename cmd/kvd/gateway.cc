@@ -71,6 +71,7 @@ struct Member {
   bool is_gateway = false;                  // this process: never dialled again
   tcp::resolver::results_type addresses{};  // as last resolved
   steady_clock::time_point resolve_at{};
+  bool was_looked_up = false;
 };
 
 // "host:port", "http://host:port" or "https://host:port".
@@ -315,14 +316,15 @@ class Gateway {
   static awaitable<error_code> dial(Member& member, Connection& connection) {
     tcp::socket& socket = connection.member;
     // Names are resolved one after the other, so a flood of connections must not wait for that.
-    if (member.addresses.empty() || steady_clock::now() >= member.resolve_at) {
+    if (!member.was_looked_up || steady_clock::now() >= member.resolve_at) {
       member.resolve_at = steady_clock::time_point::max();
       tcp::resolver resolver(socket.get_executor());
       const auto [unknown, found] = co_await resolver.async_resolve(member.host, member.port, kAwait);
       member.resolve_at = steady_clock::now() + kAddressesKept;
+      member.was_looked_up = true;
       if (unknown != asio::error::host_not_found_try_again) member.addresses = found;
-      if (member.addresses.empty()) co_return unknown;
     }
+    if (member.addresses.empty()) co_return asio::error::host_not_found;
     if (!connection.place) co_return asio::error::operation_aborted;
     asio::steady_timer timer(socket.get_executor(), kDialTimeout);
     const auto first = co_await (asio::async_connect(socket, member.addresses, kAwait) || timer.async_wait(kAwait));

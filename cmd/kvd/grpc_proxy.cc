@@ -133,15 +133,6 @@ std::vector<const CLI::Option*> declare_without_effect(CLI::App& start, ProxyFla
   return options;
 }
 
-bool is_in_domain(std::string_view host, std::string_view domain) {
-  const auto dotted = [](std::string_view name) {
-    std::string out = ".";
-    for (const char c : name) out += static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
-    return out.ends_with('.') ? out : out + '.';
-  };
-  return dotted(host).ends_with(dotted(domain));
-}
-
 Result<Proxy::Options> proxy_options(const ProxyFlags& f) {
   Proxy::Options options;
   kv::client::ClientOptions& cluster = options.cluster;
@@ -156,7 +147,7 @@ Result<Proxy::Options> proxy_options(const ProxyFlags& f) {
          {std::pair("_etcd-client-ssl", "https://"), std::pair("_etcd-client", "http://")}) {
       if (needs_tls && scheme == std::string_view("http://")) continue;
       for (const kv::SrvRecord& record : kv::look_up_srv(kind + service + "._tcp." + f.discovery_srv)) {
-        if (needs_tls && !is_in_domain(record.host, f.discovery_srv)) continue;
+        if (needs_tls && !kv::is_in_domain(record.host, f.discovery_srv)) continue;
         cluster.endpoints.push_back(scheme + record.host + ":" + std::to_string(record.port));
       }
     }
@@ -272,8 +263,7 @@ Status serve(const ProxyFlags& flags) {
   const kv::api::CallTable no_calls(nullptr);
   std::unique_ptr<kv::api::Server> metrics;
   if (!flags.metrics_addr.empty()) {
-    kv::api::ServerOptions open = *options;
-    open.listen_urls = {flags.metrics_addr};
+    const kv::api::ServerOptions open = kv::api::options_for_metrics(*options, {flags.metrics_addr});
     auto listening = kv::api::Server::listen(open, no_calls, ops_routes(**proxy));
     if (!listening.ok()) return listening.status();
     metrics = *std::move(listening);

@@ -202,6 +202,16 @@ kv::Status find_first_members(kvd::Config& config, const sigset_t& stops) {
   return kvd::discover_members(config.discovery_srv, config.discovery_srv_name, &config.member);
 }
 
+// Connections must not use up the files that the member needs.
+void leave_files_to_the_member(kvd::Config& config) {
+  constexpr size_t kMetricsPortFiles = 64 + 3 * 16, kDnsPortFiles = 64 + 2, kLeastConnections = 16;
+  const size_t files = kv::raise_file_limit();
+  const size_t taken = kv::files_kept_from_clients() + 2 * kv::files_for_waiting() +
+                       kMetricsPortFiles * config.listen_metrics_urls.size() + kDnsPortFiles * config.dns.listen.size();
+  config.server.max_connections =
+      std::min(config.server.max_connections, std::max(files, taken + kLeastConnections) - taken);
+}
+
 int run(kvd::Config config, char* const* argv) {
   // Blocked before any thread is made, so that only this thread receives them.
   const sigset_t stops = stop_signals();
@@ -233,10 +243,7 @@ int run(kvd::Config config, char* const* argv) {
     return run_as_proxy(config, signals);
   }
 
-  // Clients must not use up the files that the member needs.
-  const size_t files = kv::raise_file_limit();
-  config.server.max_connections =
-      std::min(config.server.max_connections, std::max<size_t>(1, files - kv::files_kept_from_clients()));
+  leave_files_to_the_member(config);
 
   auto client_tls = kvd::make_tls(config.client_tls, "client", config.member.data_dir);
   if (!client_tls.ok()) return complain(client_tls.status());

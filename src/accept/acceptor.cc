@@ -5,6 +5,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <boost/asio/ip/v6_only.hpp>
 #include <cerrno>
 #include <cstring>
@@ -25,7 +26,7 @@ constexpr uint32_t kFlood = 64;  // more connections than this wait in the syste
 constexpr int kAcceptedAtOnce = 64;
 constexpr int kGivenUpAtOnce = 256;
 constexpr size_t kManyNetworks = 16;
-constexpr auto kHandshakesPause = std::chrono::milliseconds(2);
+constexpr auto kAdmissionPause = std::chrono::milliseconds(2);
 constexpr auto kAcceptPause = std::chrono::milliseconds(100);  // when there are no file descriptors left
 
 const sockaddr& address_of(const StreamProtocol::endpoint& endpoint) {
@@ -54,6 +55,12 @@ bool is_abandoned(const StreamProtocol::endpoint& endpoint) {
       ::connect(fd, endpoint.data(), static_cast<socklen_t>(endpoint.size())) != 0 && errno == ECONNREFUSED;
   ::close(fd);
   return refused;
+}
+
+Acceptor::Options within_max_files(Acceptor::Options options) {
+  const size_t lines = options.proxies.empty() ? 2 : 3;
+  options.max_waiting = std::max<size_t>(1, std::min(options.max_waiting, options.max_files / lines));
+  return options;
 }
 
 bool is_shortage(int error) { return error == EMFILE || error == ENFILE || error == ENOBUFS || error == ENOMEM; }
@@ -88,7 +95,7 @@ std::string remote_name(StreamProtocol::socket& socket) {
 }
 
 Acceptor::Acceptor(boost::asio::io_context& context, Options options, Admit admit)
-    : options_(std::move(options)),
+    : options_(within_max_files(std::move(options))),
       admit_(std::move(admit)),
       acceptor_(context),
       accept_timer_(context),
@@ -190,16 +197,22 @@ void Acceptor::line_up(Accepted accepted) {
   admit_some();
 }
 
-WaitingLine& Acceptor::next_line() {
-  turn_ = 1 - turn_;
-  return waiting_[waiting_[turn_].empty() ? 1 - turn_ : turn_];
+WaitingLine* Acceptor::next_line() {
+  if (options_.is_overdrawn && options_.is_overdrawn()) return nullptr;
+  for (size_t i = 0; i < waiting_.size(); ++i) {
+    turn_ = 1 - turn_;
+    if (waiting_[turn_].empty()) continue;
+    if (!options_.networks_in_handshake || options_.networks_in_handshake(turn_ == 1) < kManyNetworks)
+      return &waiting_[turn_];
+  }
+  return nullptr;
 }
 
 void Acceptor::admit_some() {
   while (!resting_ && waiting() > 0) {
-    if (options_.networks_in_handshake && options_.networks_in_handshake() >= kManyNetworks)
-      return rest(kHandshakesPause);
-    Accepted next = next_line().take_next();
+    WaitingLine* const line = next_line();
+    if (line == nullptr) return rest(kAdmissionPause);
+    Accepted next = line->take_next();
     if (next.has_given_up() && is_flooded()) continue;
     if (!admit_(std::move(next))) continue;
     if (const auto pause = options_.pace.done(); pause.count() > 0) rest(pause);

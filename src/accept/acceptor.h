@@ -38,14 +38,20 @@ class Acceptor {
   struct Options {
     // Beyond this, the newest one of the busiest host is closed.
     size_t max_waiting = 1024;
+    // It has up to three lines of that length. They are shorter if they would take more descriptors than this.
+    size_t max_files = SIZE_MAX;
     bool reuse_port = false;  // other processes may listen on the same port (SO_REUSEPORT)
     // Of the admissions that cost much.
     Pace pace;
     // Every second turn is for these hosts, however many others wait. May be null.
     std::function<bool(const Origin&)> is_preferred{};
-    // From how many networks TLS handshakes wait for a thread. No connection is admitted while these are many. It would
-    // push out one that has begun, and under a flood none would ever end. May be null.
-    std::function<size_t()> networks_in_handshake{};
+    // From how many networks TLS handshakes wait for a thread: those of preferred hosts, or of the others. No
+    // connection of that kind is admitted while these are many. It would push out one that has begun, and under a flood
+    // none would ever end. May be null.
+    std::function<size_t(bool preferred)> networks_in_handshake{};
+    // Whether the admitted connections take more descriptors than they may, because their threads have not closed
+    // others yet. No connection is admitted meanwhile. May be null.
+    std::function<bool()> is_overdrawn{};
     // Their connections take the turns of the client that their header names, and must send its first bytes in time.
     TrustedProxies proxies{};
     std::chrono::milliseconds header_timeout{10'000};
@@ -75,7 +81,8 @@ class Acceptor {
   // Calls admit_some() later.
   void rest(std::chrono::nanoseconds pause);
   bool is_flooded();
-  WaitingLine& next_line();
+  // Null: no connection may be admitted now.
+  WaitingLine* next_line();
   size_t waiting() const { return waiting_[0].size() + waiting_[1].size(); }
 
   Options options_;

@@ -5,6 +5,7 @@
 // come least often.
 #pragma once
 
+#include <algorithm>
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
@@ -24,8 +25,9 @@ class WaitingLine {
   // How often the networks have come is forgotten after this time without a crowd.
   static constexpr std::chrono::seconds kCrowdGone{60};
 
-  // During a crowd, a few more than `max_waiting` can wait.
-  explicit WaitingLine(size_t max_waiting) : max_waiting_(max_waiting) {}
+  // `max_waiting`: at least 1.
+  explicit WaitingLine(size_t max_waiting)
+      : max_rarest_(std::min(kRarest, max_waiting / 4)), max_in_turns_(max_waiting - max_rarest_) {}
 
   // False: the line was full, and a connection was closed. That is the newest one of the busiest host.
   bool add(Accepted accepted, Time now);
@@ -40,7 +42,8 @@ class WaitingLine {
 
   bool add_in_turn(Accepted accepted);
 
-  size_t max_waiting_;
+  size_t max_rarest_;
+  size_t max_in_turns_;
   ByOrigin<Accepted> in_turns_;
   std::multimap<uint64_t, Accepted> rarest_;  // by the arrivals of their network, and then the newest first
   RecentOrigins arrivals_{kCountedNetworks};

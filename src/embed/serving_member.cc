@@ -1,6 +1,5 @@
 #include "embed/serving_member.h"
 
-#include <algorithm>
 #include <utility>
 
 #include "api/json/gateway.h"
@@ -11,13 +10,6 @@
 #include "api/services/ops.h"
 
 namespace kv::embed {
-namespace {
-
-// Of the port for metrics and health checks. What it takes is not available to the member itself, so it is little.
-constexpr size_t kMetricsConnections = 64;
-constexpr size_t kMetricsMemoryBytes = 32 << 20;
-
-}  // namespace
 
 ServingMember::ServingMember(std::unique_ptr<server::Member> member)
     : member_(std::move(member)), locks_(*member_), elections_(*member_), table_(&member_->gate()) {}
@@ -54,14 +46,7 @@ Result<std::unique_ptr<ServingMember>> ServingMember::start(const server::Member
   serving->doors_ = *std::move(listening);
   serving->doors_->start();
   if (!extras.metrics_urls.empty()) {
-    api::ServerOptions open = doors;
-    open.listen_urls = extras.metrics_urls;
-    // Plain URLs are the purpose of this listener, so it must not warn that its certificate is unused.
-    const auto is_plain = [](const std::string& url) { return url.starts_with("http:") || url.starts_with("unix:"); };
-    if (std::ranges::all_of(open.listen_urls, is_plain)) open.tls = nullptr;
-    open.io_threads = 1;
-    open.max_connections = std::min(open.max_connections, kMetricsConnections);
-    open.memory_budget_bytes = kMetricsMemoryBytes;
+    const api::ServerOptions open = api::options_for_metrics(doors, extras.metrics_urls);
     auto telling = api::Server::listen(open, serving->no_calls_, api::ops_routes(*serving->member_));
     if (!telling.ok()) return telling.status();
     serving->metrics_door_ = *std::move(telling);

@@ -24,7 +24,8 @@ class AcceptorTest : public ::testing::Test {
                       Acceptor::Options{.max_waiting = max_waiting,
                                         .pace = Pace(milliseconds(1), 1),
                                         .is_preferred = std::move(is_preferred),
-                                        .networks_in_handshake = [this] { return networks_in_handshake_; },
+                                        .networks_in_handshake =
+                                            [this](bool preferred) { return preferred ? 0 : networks_in_handshake_; },
                                         .proxies = *TrustedProxies::parse({kProxy}),
                                         .header_timeout = header_timeout_},
                       [this](Accepted accepted) {
@@ -125,6 +126,14 @@ TEST_F(AcceptorTest, New_connections_wait_for_the_handshakes_that_have_begun) {
   context_.run_for(milliseconds(50));
   EXPECT_TRUE(admitted_.empty());
   networks_in_handshake_ = 1;
+  EXPECT_EQ(ahead_of_last(), 0U);
+}
+
+TEST_F(AcceptorTest, Those_of_preferred_hosts_do_not) {
+  networks_in_handshake_ = 100;
+  listen(8, [](const Origin& origin) { return origin.host == 2; });
+  connect("127.0.2.1");
+  connect("127.0.2.2");
   EXPECT_EQ(ahead_of_last(), 0U);
 }
 

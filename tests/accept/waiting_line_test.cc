@@ -73,12 +73,12 @@ TEST_F(WaitingLineTest, An_old_crowd_is_forgotten) {
   EXPECT_TRUE(was_taken(kClient));
 }
 
-TEST_F(WaitingLineTest, It_loses_nothing_while_it_has_room_and_stays_near_its_limit) {
+TEST_F(WaitingLineTest, It_loses_nothing_while_it_has_room_and_keeps_its_limit) {
   for (uint32_t network = 0; network < kRoom; ++network) EXPECT_TRUE(line_.add(from_network(network), now_));
   while (!line_.empty()) taken_.insert(line_.take_next().origin().network);
   EXPECT_EQ(taken_.size(), kRoom);
   flood(10 * kCrowd);
-  EXPECT_LE(line_.size(), kRoom + 8);
+  EXPECT_LE(line_.size(), kRoom);
 }
 
 }  // namespace

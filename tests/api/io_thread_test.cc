@@ -41,6 +41,29 @@ class BusyMember : public TurnMember {
   std::vector<uint64_t>& served_;
 };
 
+TEST(IoThread, A_released_member_is_in_no_line_and_joins_none) {
+  std::vector<uint64_t> served;  // on the thread
+  const auto thread = std::make_shared<IoThread>("test", nullptr);
+  thread->start();
+  std::promise<void> checked;
+  thread->post([&] {
+    for (const bool in_handshake : {false, true}) {
+      const auto member = std::make_shared<BusyMember>(*thread, Origin{1, 1}, served);
+      thread->adopt(member);
+      const long owners = member.use_count();
+      in_handshake ? thread->line_up_handshake(*member, /*of_known_host=*/false) : thread->line_up(*member);
+      thread->release(member.get());
+      thread->line_up(*member);
+      EXPECT_EQ(member.use_count(), owners);
+      EXPECT_EQ(thread->networks_in_handshake(/*of_known_hosts=*/false), 0U);
+    }
+    checked.set_value();
+  });
+  checked.get_future().wait();
+  thread->stop();
+  EXPECT_TRUE(served.empty());
+}
+
 TEST(IoThread, Members_with_much_to_do_delay_no_one_and_take_turns_by_network) {
   std::vector<uint64_t> served;  // on the thread
   const auto thread = std::make_shared<IoThread>("test", nullptr);

@@ -4,13 +4,16 @@
 usage: file_limit_test.py KVD
 """
 import os
+import resource
 import shutil
 import socket
+import subprocess
 import sys
 import tempfile
 import unittest
+import urllib.request
 
-from kvd_process import Member, until
+from kvd_process import Member, free_port, until
 
 KVD = os.path.abspath(sys.argv.pop(1))
 LIMIT = 300
@@ -20,12 +23,13 @@ class FileLimit(unittest.TestCase):
     def setUp(self):
         self.directory = tempfile.mkdtemp(prefix="kvd-files-")
         self.addCleanup(shutil.rmtree, self.directory)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
 
-    def limited(self):
+    def limited(self, limit=LIMIT):
         """kvd with a `ulimit -n`, soft and hard."""
         path = os.path.join(self.directory, "kvd")
         with open(path, "w") as file:
-            file.write(f'#!/bin/sh\nulimit -n {LIMIT}\nexec {KVD} "$@"\n')
+            file.write(f'#!/bin/sh\nulimit -n {limit}\nexec {KVD} "$@"\n')
         os.chmod(path, 0o700)
         return path
 
@@ -57,6 +61,40 @@ class FileLimit(unittest.TestCase):
         self.assertTrue(member.running(), member.log()[-1000:])
         tables = [name for name in os.listdir(self.directory + "/data/state") if name.endswith(".sst")]
         self.assertTrue(tables, "files were opened meanwhile")
+
+    def flood(self, port):
+        """Silent connections that the other side may close."""
+        for _ in range(3 * LIMIT):
+            self.enterContext(socket.create_connection(("127.0.0.1", port), 60, ("127.0.0.2", 0)))
+
+    def test_nor_do_those_that_wait_to_be_admitted(self):
+        peer = free_port()
+        url = f"https://127.0.0.1:{peer}"
+        member = Member(self.limited(), "m0", self.directory + "/data", self.directory + "/log",
+                        ["--peer-auto-tls", f"--listen-peer-urls={url}", f"--initial-advertise-peer-urls={url}"], peer=peer)
+        self.addCleanup(member.start().end)
+        until(member.serves)
+        for port in member.client, peer:
+            self.flood(port)
+        until(lambda: f"port={peer}" in member.log() or not member.running(), what="its line is full")
+        self.assertNotIn("can't accept connections", member.log())
+        self.assertTrue(until(member.serves))
+
+    def test_the_port_for_metrics_takes_few_files_of_a_proxy(self):
+        member = Member(KVD, "m0", self.directory + "/data", self.directory + "/log")
+        self.addCleanup(member.start().end)
+        until(member.serves)
+        port, metrics = free_port(), free_port()
+        words = ["grpc-proxy", "start", f"--endpoints=127.0.0.1:{member.client}", f"--listen-addr=127.0.0.1:{port}",
+                 f"--metrics-addr=http://127.0.0.1:{metrics}"]
+        proxy = self.enterContext(subprocess.Popen([self.limited(2 * LIMIT), *words], stderr=subprocess.PIPE, cwd=self.directory))
+        self.addCleanup(proxy.kill)
+        self.assertTrue(any(b"ready to proxy" in line for line in proxy.stderr))
+        for flooded in port, metrics:
+            self.flood(flooded)
+        urllib.request.urlopen(f"http://127.0.0.1:{metrics}/metrics", timeout=100).close()
+        proxy.kill()
+        self.assertNotIn(b"can't accept connections", proxy.stderr.read())
 
 
 if __name__ == "__main__":

@@ -124,6 +124,7 @@ class UdpListener : public std::enable_shared_from_this<UdpListener> {
   void listen(const udp::endpoint& address) {
     socket_.open(address.protocol());
     socket_.bind(address);
+    socket_.non_blocking(true);
   }
   uint16_t port() const { return socket_.local_endpoint().port(); }
 

@@ -78,7 +78,7 @@ void Connection::wait_readable() {
     self->reading_ = false;
     self->thread_.refresh_now();
     // A step of a TLS handshake costs as much as hundreds of small requests, so networks take turns.
-    if (self->handshaking_) return self->thread_.line_up_handshake(*self);
+    if (self->handshaking_) return self->thread_.line_up_handshake(*self, self->came_from_known_host_);
     // So they do when many connections have had work for this turn already.
     self->thread_.turn_is_spent() ? self->thread_.line_up(*self) : self->read_some();
   });
@@ -108,7 +108,8 @@ void Connection::read_some() {
     count_memory();
     // TLS records may hold no data.
     if (got.bytes == 0 && !got.more) break;
-    if (!thread_.has_time()) return handshaking_ ? thread_.line_up_handshake(*this) : thread_.line_up(*this);
+    if (!thread_.has_time())
+      return handshaking_ ? thread_.line_up_handshake(*this, came_from_known_host_) : thread_.line_up(*this);
     if (!got.more) break;
   }
   if (state_ != State::kTalking || session_->wants_read()) wait_readable();

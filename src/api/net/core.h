@@ -50,6 +50,7 @@ struct ServerCore {
   const Gate* const gate;                                // may be null
   std::unordered_map<std::string_view, Method> methods;  // keys point into the rows
   std::atomic<size_t> connections{0};
+  std::atomic<size_t> arriving{0};  // admitted, and on their way to their thread
   MemoryBudget memory;
   SharedPieces shared_pieces{memory};
   Holdings holdings;

@@ -17,6 +17,7 @@
 #include "base/log.h"
 #include "base/log_limit.h"
 #include "base/pace.h"
+#include "base/system/file_limit.h"
 
 namespace kv::api {
 namespace {
@@ -31,6 +32,7 @@ constexpr int kHandshakesPerSecond = 500;  // for each I/O thread
 constexpr size_t kWaitingPart = 16;
 constexpr size_t kLeastWaiting = 16;
 constexpr size_t kMaxWaiting = 1024;
+constexpr size_t kMostArrivingBeyondLimit = 8;
 
 // Closes a connection so that one from `origin` can be accepted at the limit. False: no other has to give way.
 bool make_place(const ServerCore& core, IoThread& thread, const Origin& origin) {
@@ -57,7 +59,8 @@ class NetServer final : public Server {
   size_t memory_bytes() const override { return core_->memory.used(); }
 
  private:
-  Status listen(const ListenAddress& address);
+  // `max_files`: as in Acceptor::Options.
+  Status listen(const ListenAddress& address, size_t max_files);
   bool admit(Accepted accepted, bool plain, bool secure);
   IoThread& least_loaded();
   void stop_accepting();
@@ -92,13 +95,17 @@ bool NetServer::admit(Accepted accepted, bool plain, bool secure) {
   if (!socket.is_open()) return false;
   const bool full = connections() >= core_->options.max_connections;
   thread.add_load(1);
+  ++core_->arriving;
   thread.post([core = core_, &thread, socket = std::move(socket), origin, client, plain, secure, full]() mutable {
-    const absl::Cleanup arrived = [&thread] { thread.add_load(-1); };
+    const absl::Cleanup arrived = [&] {
+      thread.add_load(-1);
+      --core->arriving;
+    };
     if (full && !make_place(*core, thread, origin)) return;
     std::string peer = client ? client->name() : remote_name(socket);
     auto made = secure ? make_tls_socket(std::move(socket), std::move(peer), *core->options.tls, /*or_plain=*/plain)
                        : make_plain_socket(std::move(socket), std::move(peer));
-    Connection::start(std::move(core), thread, std::move(made), origin);
+    Connection::start(core, thread, std::move(made), origin);
   });
   return secure || full;
 }
@@ -122,27 +129,33 @@ Status NetServer::bind() {
       log_warning("serving clients without TLS: the URL is http although a certificate is configured",
                   {{"url", address.url}});
     }
-    KV_RETURN_IF_ERROR(listen(address));
+    KV_RETURN_IF_ERROR(listen(address, files_for_waiting() / addresses->size()));
   }
   if (acceptors_.empty()) return {Code::kInvalidArgument, "no listen URL given"};
   return {};
 }
 
-Status NetServer::listen(const ListenAddress& address) {
+Status NetServer::listen(const ListenAddress& address, size_t max_files) {
   const int handshakes = kHandshakesPerSecond * static_cast<int>(threads_.size());
   // Those that begin together must not push each other out.
   const size_t at_once = std::min<size_t>(kHandshakesPerSecond, core_->max_handshakes / 2) * threads_.size();
   Acceptor::Options options{
       .max_waiting = std::clamp<size_t>(core_->options.max_connections / kWaitingPart, kLeastWaiting, kMaxWaiting),
+      .max_files = max_files,
       .reuse_port = core_->options.reuse_port,
       .pace = Pace(std::chrono::nanoseconds(std::chrono::seconds(1)) / handshakes, static_cast<int>(at_once)),
       .is_preferred = [this](const Origin& origin) { return core_->known_hosts.contains(origin); },
+      .is_overdrawn =
+          [this] {
+            const size_t arriving = core_->arriving.load(std::memory_order_relaxed);
+            return arriving >= kMostArrivingBeyondLimit && connections() + arriving >= core_->options.max_connections;
+          },
       .proxies = core_->options.trusted_proxies,
       .header_timeout = std::chrono::milliseconds(core_->options.header_timeout_ms)};
   if (address.secure) {
-    options.networks_in_handshake = [this] {
+    options.networks_in_handshake = [this](bool known) {
       size_t most = 0;
-      for (const auto& thread : threads_) most = std::max(most, thread->networks_in_handshake());
+      for (const auto& thread : threads_) most = std::max(most, thread->networks_in_handshake(known));
       return most;
     };
   }
@@ -220,6 +233,19 @@ std::vector<uint16_t> NetServer::bound_ports() const {
 }
 
 }  // namespace
+
+ServerOptions options_for_metrics(ServerOptions of_clients, std::vector<std::string> urls) {
+  constexpr size_t kConnections = 64, kMemoryBytes = 32 << 20;
+  ServerOptions options = std::move(of_clients);
+  options.listen_urls = std::move(urls);
+  // Plain URLs are the purpose of this listener, so it must not warn that its certificate is unused.
+  const auto is_plain = [](const std::string& url) { return url.starts_with("http:") || url.starts_with("unix:"); };
+  if (std::ranges::all_of(options.listen_urls, is_plain)) options.tls = nullptr;
+  options.io_threads = 1;
+  options.max_connections = std::min(options.max_connections, kConnections);
+  options.memory_budget_bytes = kMemoryBytes;
+  return options;
+}
 
 Result<std::unique_ptr<Server>> Server::listen(const ServerOptions& options, const CallTable& table,
                                                std::vector<Route> routes) {

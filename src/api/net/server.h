@@ -65,6 +65,10 @@ struct ServerOptions {
 // What the client port speaks inside TLS, as ALPN names it.
 inline const std::vector<std::string> kTlsProtocols = {"h2", "http/1.1"};
 
+// The options of a separate listener for metrics and health checks. What it takes is not available to the clients, so
+// it is little.
+ServerOptions options_for_metrics(ServerOptions of_clients, std::vector<std::string> urls);
+
 class Server {
  public:
   // Binds and listens at once, serves after start(). The table and what its handlers use must outlive the server.

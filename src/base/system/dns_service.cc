@@ -5,6 +5,7 @@
 #include <resolv.h>
 
 #include <algorithm>
+#include <cctype>
 
 namespace kv {
 namespace {
@@ -35,6 +36,15 @@ Result<std::vector<SrvRecord>> srv_records(std::span<const unsigned char> answer
     return a.priority != b.priority ? a.priority < b.priority : a.weight > b.weight;
   });
   return records;
+}
+
+bool is_in_domain(std::string_view host, std::string_view domain) {
+  const auto dotted = [](std::string_view name) {
+    std::string out = ".";
+    for (const char c : name) out += static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
+    return out.ends_with('.') ? out : out + '.';
+  };
+  return dotted(host).ends_with(dotted(domain));
 }
 
 std::vector<SrvRecord> look_up_srv(const std::string& name) {

@@ -4,6 +4,7 @@
 #include <cstdint>
 #include <span>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "base/status.h"
@@ -22,6 +23,10 @@ struct SrvRecord {
 // The SRV records of an answer, by priority and then by weight, the heaviest first. InvalidArgument for bytes that are
 // not a valid answer.
 Result<std::vector<SrvRecord>> srv_records(std::span<const unsigned char> answer);
+
+// Whether `host` is `domain` or below it. DNS is not authenticated, so TLS proves nothing about any other host that a
+// record names.
+bool is_in_domain(std::string_view host, std::string_view domain);
 
 // Asks the system's name servers for records like "_etcd-server._tcp.example.com". Empty when the name doesn't exist or
 // no name server answers. Blocks.

@@ -29,4 +29,6 @@ size_t file_limit() {
 
 size_t files_kept_from_clients() { return std::min<size_t>(file_limit() / 3, 2048); }
 
+size_t files_for_waiting() { return file_limit() / 16; }
+
 }  // namespace kv

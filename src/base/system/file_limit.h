@@ -15,4 +15,8 @@ size_t file_limit();
 // limit, at most 2,048.
 size_t files_kept_from_clients();
 
+// How many may be taken by connections that wait to be admitted (accept/acceptor.h): on all client ports together, and
+// as many on all peer ports. A sixteenth of the limit.
+size_t files_for_waiting();
+
 }  // namespace kv

@@ -23,6 +23,7 @@
 #include "base/log_limit.h"
 #include "base/pace.h"
 #include "base/random.h"
+#include "base/system/file_limit.h"
 #include "base/system/thread.h"
 #include "raft/transport/transport_inbound.h"
 #include "raft/transport/transport_link.h"
@@ -96,11 +97,13 @@ class AsioTransport final : public Transport, public Inbound::Host {
       }
       const auto endpoints = NameLookup::resolve(*place);
       if (endpoints.empty()) return {Code::kInvalidArgument, "peer URL \"" + url + "\": unknown host"};
-      Acceptor::Options waiting{.max_waiting = kMaxWaiting,
-                                .reuse_port = options_.reuse_port,
-                                .pace = Pace(kHandshakeInterval, kHandshakesAtOnce),
-                                .is_preferred = [this](const Origin& origin) { return is_members(origin); },
-                                .networks_in_handshake = [this] { return handshakes_[0].networks(); }};
+      Acceptor::Options waiting{
+          .max_waiting = kMaxWaiting,
+          .max_files = files_for_waiting() / options_.listen_urls.size(),
+          .reuse_port = options_.reuse_port,
+          .pace = Pace(kHandshakeInterval, kHandshakesAtOnce),
+          .is_preferred = [this](const Origin& origin) { return is_members(origin); },
+          .networks_in_handshake = [this](bool members) { return handshakes_[members].networks(); }};
       Acceptor& acceptor = acceptors_.emplace_back(
           io_, std::move(waiting),
           [this, secure = place->secure](Accepted accepted) { return take_in(std::move(accepted), secure); });
@@ -237,6 +240,7 @@ class AsioTransport final : public Transport, public Inbound::Host {
     work_.reset();
     tick_timer_.cancel();
     rest_timer_.cancel();
+    handshake_places_.clear();
     for (auto& line : handshakes_) line = {};
     for (Acceptor& acceptor : acceptors_) acceptor.close();
     for (const auto& stranger : strangers_) stranger->close();
@@ -253,7 +257,7 @@ class AsioTransport final : public Transport, public Inbound::Host {
     const Origin origin = accepted.origin();
     StreamProtocol::socket socket = std::move(accepted).move_to(io_);
     if (!socket.is_open()) return false;
-    if (!strangers_.empty() && strangers_.size() >= options_.max_strangers) {
+    if (!strangers_.empty() && strangers_.size() >= max_strangers_) {
       // An honest one says hello at once. The hosts of members keep half of the places.
       ByOrigin<Inbound*> of_members, of_others;
       for (const auto& one : strangers_)
@@ -277,7 +281,8 @@ class AsioTransport final : public Transport, public Inbound::Host {
   const Options& inbound_options() const override { return options_; }
 
   void line_up(Inbound& connection) override {
-    handshakes_[is_members(connection.origin()) ? 1 : 0].add(connection.origin(), connection.shared_from_this());
+    Handshakes& line = handshakes_[is_members(connection.origin()) ? 1 : 0];
+    handshake_places_[&connection] = {&line, line.add(connection.origin(), connection.shared_from_this())};
     if (!resting_) rest({});
   }
 
@@ -299,8 +304,9 @@ class AsioTransport final : public Transport, public Inbound::Host {
   std::shared_ptr<Inbound> next_handshake() {
     for (size_t i = 0; i < handshakes_.size(); ++i) {
       auto& line = handshakes_[++handshake_turn_ % handshakes_.size()];
-      while (!line.empty())
-        if (auto connection = line.take_next(); !connection->is_closed()) return connection;
+      if (line.empty()) continue;
+      handshake_places_.erase(line.next().get());
+      return line.take_next();
     }
     return nullptr;
   }
@@ -470,6 +476,8 @@ class AsioTransport final : public Transport, public Inbound::Host {
     const auto self = connection.shared_from_this();
     if (stranger) {
       strangers_.remove(self);
+      if (const auto waiting = handshake_places_.extract(&connection))
+        waiting.mapped().first->remove(waiting.mapped().second);
       if (why.empty()) return;
       if (const auto suppressed = stranger_log_.next())
         log_warning("closed a connection to the peer port",
@@ -539,7 +547,10 @@ class AsioTransport final : public Transport, public Inbound::Host {
   asio::steady_timer tick_timer_;
   asio::steady_timer rest_timer_;
   bool resting_ = false;
-  std::array<ByOrigin<std::shared_ptr<Inbound>>, 2> handshakes_;  // that can go on; the second: of members' hosts
+  const size_t max_strangers_ = std::min(options_.max_strangers, files_for_waiting());
+  using Handshakes = ByOrigin<std::shared_ptr<Inbound>>;
+  std::array<Handshakes, 2> handshakes_;  // that can go on; the second: of members' hosts
+  std::map<const Inbound*, std::pair<Handshakes*, Handshakes::Place>> handshake_places_;
   size_t handshake_turn_ = 0;
   std::list<Acceptor> acceptors_;
   NameLookup lookup_;

@@ -51,7 +51,6 @@ class Inbound : public std::enable_shared_from_this<Inbound> {
   // Closes and calls Host::closed(), unless it is already closed.
   void fail(std::string_view why);
 
-  bool is_closed() const { return closed_; }
   bool stranger() const { return !open_; }
   NodeId peer() const { return peer_; }  // 0 for a stranger
   uint64_t instance() const { return instance_; }

@@ -108,6 +108,11 @@ void IoThread::release(TurnMember* member) {
   const auto found = members_.find(member);
   if (found == members_.end()) return;
   by_origin_.remove(found->second.place);
+  member->released_ = true;
+  if (Line* const line = std::exchange(member->line_, nullptr)) {
+    line->remove(member->place_);
+    count_networks_in_handshake();
+  }
   released_.push_back(std::move(found->second.member));
   members_.erase(found);
   add_load(-1);
@@ -166,14 +171,28 @@ void IoThread::mark_dirty(TurnMember& member) {
   dirty_.push_back(member.shared_from_this());
 }
 
-void IoThread::line_up(TurnMember& member) {
-  if (!std::exchange(member.in_line_, true))
-    (member.has_user() ? user_line_ : line_).add(member.origin(), member.shared_from_this());
+void IoThread::join(Line& line, TurnMember& member) {
+  if (member.line_ != nullptr || member.released_) return;
+  member.line_ = &line;
+  member.place_ = line.add(member.origin(), member.shared_from_this());
 }
 
-void IoThread::line_up_handshake(TurnMember& member) {
-  if (!std::exchange(member.in_line_, true)) handshake_line_.add(member.origin(), member.shared_from_this());
-  networks_in_handshake_.store(handshake_line_.networks(), std::memory_order_relaxed);
+void IoThread::serve_next(Line& line) {
+  const auto member = line.take_next();
+  member->line_ = nullptr;
+  member->go_on();
+}
+
+void IoThread::line_up(TurnMember& member) { join(member.has_user() ? user_line_ : line_, member); }
+
+void IoThread::line_up_handshake(TurnMember& member, bool of_known_host) {
+  join(handshake_lines_[of_known_host], member);
+  count_networks_in_handshake();
+}
+
+void IoThread::count_networks_in_handshake() {
+  for (const bool known : {false, true})
+    networks_in_handshake_[known].store(handshake_lines_[known].networks(), std::memory_order_relaxed);
 }
 
 void IoThread::run_when_free(Work work) {
@@ -191,11 +210,16 @@ void IoThread::serve_leftovers() {
 }
 
 void IoThread::serve_handshakes() {
-  if (handshake_line_.empty() || now_ms_ < handshakes_due_ms_) return;
+  if (!has_handshakes() || now_ms_ < handshakes_due_ms_) return;
   refresh_now();
   const int64_t began_ms = now_ms_;
-  serve(handshake_line_);
-  networks_in_handshake_.store(handshake_line_.networks(), std::memory_order_relaxed);
+  const auto end = std::chrono::steady_clock::now() + kLineTime;
+  do {
+    known_host_is_next_ = !known_host_is_next_;
+    const bool known = handshake_lines_[0].empty() || (known_host_is_next_ && !handshake_lines_[1].empty());
+    serve_next(handshake_lines_[known]);
+  } while (has_handshakes() && std::chrono::steady_clock::now() < end);
+  count_networks_in_handshake();
   refresh_now();
   const int64_t took_ms = now_ms_ - began_ms;
   if (took_ms > kLongHandshakesMs) handshakes_due_ms_ = now_ms_ + std::min(took_ms, kLongestRestMs);
@@ -205,9 +229,7 @@ void IoThread::serve(Line& line) {
   if (line.empty()) return;
   const auto end = std::chrono::steady_clock::now() + kLineTime;
   do {
-    const auto member = line.take_next();
-    member->in_line_ = false;
-    member->go_on();
+    serve_next(line);
   } while (!line.empty() && std::chrono::steady_clock::now() < end);
 }
 
@@ -239,7 +261,7 @@ void IoThread::end_turn() {
 }
 
 void IoThread::arm_timer() {
-  const int64_t next = std::min(timers_.next_ms(), handshake_line_.empty() ? TimerWheel::kNever : handshakes_due_ms_);
+  const int64_t next = std::min(timers_.next_ms(), has_handshakes() ? handshakes_due_ms_ : TimerWheel::kNever);
   if (next >= armed_ms_) return;  // the armed timer fires first, and arms the next
   armed_ms_ = next;
   timer_.expires_at(std::chrono::steady_clock::time_point(std::chrono::milliseconds(next)));
@@ -305,7 +327,6 @@ void IoThread::run() {
   dirty_.clear();
   line_ = {};
   user_line_ = {};
-  handshake_line_ = {};
   released_.clear();
   timer_.cancel();
   // The cancelled waits still hold their connections.

@@ -46,12 +46,15 @@ class TurnMember : public std::enable_shared_from_this<TurnMember> {
   virtual const Origin& origin() const = 0;
 
  protected:
-  bool in_line() const { return in_line_; }
+  bool in_line() const { return line_ != nullptr; }
 
  private:
   friend class IoThread;
+  using Line = ByOrigin<std::shared_ptr<TurnMember>>;
   bool dirty_ = false;
-  bool in_line_ = false;
+  bool released_ = false;
+  Line* line_ = nullptr;  // in which it waits, at place_
+  Line::Place place_;
 };
 
 class IoThread : public std::enable_shared_from_this<IoThread> {
@@ -78,7 +81,9 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   void add_load(ptrdiff_t connections) { load_.fetch_add(static_cast<size_t>(connections), std::memory_order_relaxed); }
 
   // From how many networks TLS handshakes wait for their next step. Any thread.
-  size_t networks_in_handshake() const { return networks_in_handshake_.load(std::memory_order_relaxed); }
+  size_t networks_in_handshake(bool of_known_hosts) const {
+    return networks_in_handshake_[of_known_hosts].load(std::memory_order_relaxed);
+  }
 
   // All below: on this thread, or before start().
   bool is_current() const { return current_ == this; }
@@ -89,7 +94,8 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   // Handlers that Asio runs must call it first: the thread may have slept since the last turn.
   void refresh_now();
 
-  // Keeps `member` alive until release(), and then until the turn ends.
+  // Keeps `member` alive until release(), and then until the turn ends. A released member leaves its line for good:
+  // its next turn may be minutes away, and its memory no longer counts.
   void adopt(std::shared_ptr<TurnMember> member);
   void release(TurnMember* member);
   // Calls `visit` for each member; it may release what it is given.
@@ -111,7 +117,8 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   // woken together. The work runs now if the slice has time left, and otherwise for a millisecond in each turn.
   void run_when_free(Work work);
   // The same as line_up() for a step of a TLS handshake. These have a line of their own, which rests after long steps.
-  void line_up_handshake(TurnMember& member);
+  // Every second step is for known hosts (known_hosts.h).
+  void line_up_handshake(TurnMember& member, bool of_known_host);
   // Abandons a member so that another one from `newcomer` can take its place. False: no member has to give way.
   // Another host that has more members than the newcomer's loses one in any case, if possible an idle one. Otherwise
   // the member goes that has been idle for the longest time, and for `least_idle_ms` at least.
@@ -133,10 +140,14 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   };
   void run_inbox();
   void wake_for_inbox();
-  using Line = ByOrigin<std::shared_ptr<TurnMember>>;
+  using Line = TurnMember::Line;
+  static void join(Line& line, TurnMember& member);
+  static void serve_next(Line& line);
   bool has_line() const { return !line_.empty() || !user_line_.empty(); }
   void serve(Line& line);
+  bool has_handshakes() const { return !handshake_lines_[0].empty() || !handshake_lines_[1].empty(); }
   void serve_handshakes();
+  void count_networks_in_handshake();
   void serve_leftovers();
   void line_up_the_ready();
   void end_turn();
@@ -165,7 +176,8 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   std::array<ByOrigin<TurnMember*>, 2> handshaking_;
   Line line_;
   Line user_line_;
-  Line handshake_line_;
+  std::array<Line, 2> handshake_lines_;  // the second: of known hosts
+  bool known_host_is_next_ = false;
   std::deque<Work> leftovers_;                         // of run_when_free()
   int64_t handshakes_due_ms_ = 0;                      // the end of their rest
   std::vector<std::shared_ptr<TurnMember>> released_;  // until the turn ends: their functions may be on the stack
@@ -178,7 +190,7 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   bool stopping_ = false;
 
   std::atomic<size_t> load_{0};
-  std::atomic<size_t> networks_in_handshake_{0};
+  std::array<std::atomic<size_t>, 2> networks_in_handshake_{};
   std::mutex mutex_;           // guards the three below
   std::vector<Posted> inbox_;  // its bound is the number of open calls, which the sessions limit
   bool woken_ = false;         // a wake-up is posted, or the thread is about to look
