@@ -76,7 +76,7 @@ add_test(NAME kvd_from_etcd_page COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURREN
          $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl> ${etcd_today})
 set_tests_properties(kvd_from_etcd_page PROPERTIES SKIP_RETURN_CODE 77 TIMEOUT 600 FIXTURES_REQUIRED etcd_today)
 add_test(NAME kvd_dns_discovery
-  COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/dns_discovery_test.py $<TARGET_FILE:kvd>)
+  COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/dns_discovery_test.py $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl>)
 set_tests_properties(kvd_dns_discovery PROPERTIES SKIP_RETURN_CODE 77 TIMEOUT 120)
 add_test(NAME kvd_v2_discovery
   COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/v2_discovery_test.py $<TARGET_FILE:kvd>)

@@ -2,7 +2,7 @@
 """Three members that find each other through DNS (--discovery-srv), with a name server of their own. The test runs in its
 own network and mount namespaces; exits with 77, "skipped", where these are not allowed.
 
-usage: dns_discovery_test.py KVD
+usage: dns_discovery_test.py KVD KVCTL
 """
 import collections
 import os
@@ -32,7 +32,8 @@ def serve_dns(server):
         question, client = server.recvfrom(512)
         asked = question[12:question.index(b"\0", 12) + 1]
         kind = question[12 + len(asked):16 + len(asked)]
-        answers = [] if asked not in (name(RECORDS), name("_etcd-client._tcp.cluster.test")) else [
+        answers = [] if asked not in (name(RECORDS), name("_etcd-client._tcp.cluster.test"),
+                                      name("_etcd-client-ssl._tcp.cluster.test")) else [
             b"\xc0\x0c" + struct.pack("!HHIHHHH", 33, 1, 60, 6 + len(name("localhost")), 0, 0, port) + name("localhost")
             for port in PORTS]
         if asked == name(HOST) and kind[:2] == b"\0\1":
@@ -94,6 +95,9 @@ def main():
             proxy = subprocess.run([program, "grpc-proxy", "start", "--discovery-srv=cluster.test", "--cacert=ca.pem"],
                                    capture_output=True, text=True, timeout=30)
             assert "no SRV records for clients there that use TLS" in proxy.stderr, proxy.stderr
+            words = ["--discovery-srv=cluster.test", "--insecure-discovery=false", "get", "a"]
+            kvctl = subprocess.run([sys.argv[2], *words], capture_output=True, text=True, timeout=60)
+            assert "that name a host in that domain" in kvctl.stderr, kvctl.stderr
             gateway_keeps_addresses_for_a_second(program, members[0])
             # Later starts need no name server.
             server.close()

@@ -111,7 +111,14 @@ class PointInTime(BackupCase):
         last = put(leader, "last")
         for member in set(members) - {leader}:
             member.end()
-        until(lambda: self.files(f"*-r{last}-t{self.timeline(leader)}-*.log"))
+        timeline = self.timeline(leader)
+        until(lambda: self.files(f"*-r{last}-t{timeline}-*.log"))
+
+        # Without its backups, the older cluster does not pass for the latest.
+        leader.end()
+        for backup in self.files(f"*-t{timeline}*.backup"):
+            os.remove(backup)
+        self.assertIn("a newer log whose backups are missing", self.refused("--latest"))
 
     def test_no_later_revision_passes_for_one_among_leases_that_expired_together(self):
         [member] = cluster(KVD, self.directory, 1, flags=self.flags())

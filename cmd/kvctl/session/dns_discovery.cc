@@ -13,12 +13,14 @@ Result<std::vector<std::string>> discover_endpoints(const std::string& domain, c
   for (const bool tls : {true, false}) {
     if (!tls && only_tls) break;
     for (const SrvRecord& record : look_up_srv(srv_name(tls, service_name, domain))) {
+      if (only_tls && !is_in_domain(record.host, domain)) continue;
       endpoints.push_back((tls ? "https://" : "http://") + record.host + ":" + std::to_string(record.port));
     }
   }
   if (endpoints.empty()) {
     return Status(Code::kUnavailable, "no endpoints in the SRV records of " + srv_name(true, service_name, domain) +
-                                          (only_tls ? "" : " and " + srv_name(false, service_name, domain)));
+                                          (only_tls ? " that name a host in that domain"
+                                                    : " and " + srv_name(false, service_name, domain)));
   }
   return endpoints;
 }

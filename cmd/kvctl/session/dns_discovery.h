@@ -13,7 +13,8 @@ namespace kv::kvctl {
 // "_etcd-client-ssl-NAME._tcp.DOMAIN"; without a name, no "-NAME".
 std::string srv_name(bool tls, const std::string& service_name, const std::string& domain);
 
-// https:// endpoints first, then, unless `only_tls`, http:// ones. Unavailable when there are none.
+// https:// endpoints first, then, unless `only_tls`, http:// ones. With `only_tls`, hosts outside `domain` are left
+// out. Unavailable when there are none.
 Result<std::vector<std::string>> discover_endpoints(const std::string& domain, const std::string& service_name,
                                                     bool only_tls);
 

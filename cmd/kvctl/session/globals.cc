@@ -32,7 +32,8 @@ void Globals::declare(Flags& flags) {
   flags.add("color", color, "colours: auto (on a terminal, unless NO_COLOR is set), always or never");
   flags.add("discovery-srv,d", discovery_domain, "domain whose SRV records name the endpoints");
   flags.add("discovery-srv-name", discovery_name, "service name in those records: _etcd-client-ssl-NAME._tcp.DOMAIN");
-  flags.add("insecure-discovery", insecure_discovery, "also accept endpoints without TLS from DNS");
+  flags.add("insecure-discovery", insecure_discovery,
+            "also accept endpoints from DNS without TLS, or in other domains");
   flags.add("context", context, "cluster to use, by its name: see 'kvctl config'");
   flags.add("debug", debug, "print gRPC's debug log to standard error");
 }

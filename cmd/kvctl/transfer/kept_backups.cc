@@ -98,6 +98,15 @@ Result<archive::Timeline> choose_timeline(archive::Place& place, const BackupCho
   for (archive::Timeline& timeline : all)
     std::erase_if(timeline.backups,
                   [&](const archive::Stored& one) { return named && one.name.text() != named->text(); });
+  const archive::Name* orphan = nullptr;  // the newest file of a log that has no backup
+  for (const archive::Stored& file : *stored) {
+    const auto has_it = [&](const archive::Timeline& timeline) {
+      return timeline.id == file.name.timeline && timeline.cluster_id == file.name.cluster_id &&
+             !timeline.backups.empty();
+    };
+    if (std::ranges::none_of(all, has_it) && (orphan == nullptr || orphan->time_ms < file.name.time_ms))
+      orphan = &file.name;
+  }
   std::erase_if(all, [](const archive::Timeline& timeline) { return timeline.backups.empty(); });
   if (all.empty()) return no_backup(choice.place);
   std::string offer;
@@ -112,6 +121,11 @@ Result<archive::Timeline> choose_timeline(archive::Place& place, const BackupCho
     return Status(Code::kFailedPrecondition,
                   choice.place + (all.empty() ? " has no such backups" : " has backups of several clusters") +
                       ". Choose one of these:" + offer);
+  }
+  const bool has_chosen = named || !choice.cluster.empty() || !choice.timeline.empty();
+  if (!has_chosen && orphan != nullptr && orphan->time_ms > all[0].spans().back().to.time_ms) {
+    return Status(Code::kFailedPrecondition, choice.place + " has a newer log whose backups are missing: " +
+                                                 orphan->text() + ". To restore the older cluster, give:" + offer);
   }
   if (!std::ranges::is_sorted(all[0].backups, {}, [](const archive::Stored& one) { return one.name.revision; })) {
     return Status(Code::kFailedPrecondition,
@@ -136,7 +150,10 @@ Status with_older_backup(const Status& damage, archive::Place& place, const std:
     timeline.backups = {*(at - 1)};
     const auto [older, end] = timeline.spans().front();
     const std::string path = for_shell(folder + (folder.ends_with('/') ? "" : "/") + older.text());
-    std::string text = damage.text() + "\nThe next older backup is that of " + moment(older.time_ms, older.revision);
+    std::string text = damage.text();
+    if (!point.time_ms && !point.revision)
+      text += "\nThe way below leaves out changes of users, roles and leases that came after the last change of a key.";
+    text += "\nThe next older backup is that of " + moment(older.time_ms, older.revision);
     if (point.time_ms || point.revision) {
       text += ". To start from it, name it and keep the other flags:\n  " + path;
     } else if (end.revision > older.revision) {
