@@ -406,7 +406,6 @@ void SharedWatches::deliver(uint64_t group_id, const client::WatchResponse& resp
   const auto found = groups_.find(group_id);
   if (found == groups_.end()) return;
   Group& group = *found->second;
-  // A progress report of an old etcd may say too much, but only about revisions without an event for this watch.
   const int64_t told = response.events.empty() ? response.header.revision : response.events.back().kv.mod_revision;
   const auto all = std::make_shared<const std::string>(encode(response.events, 0));
   (void)memory.resize(0);  // the streams' queues count it from here on
@@ -417,8 +416,9 @@ void SharedWatches::deliver(uint64_t group_id, const client::WatchResponse& resp
   newest_ = std::max(newest_, response.header.revision);
   const auto watches = group.watches;  // one that is too slow leaves
   for (const std::shared_ptr<Watch>& watch : watches) send(watch, response, all);
-  if (groups_.contains(group_id)) merge(group);
-  if (response.events.empty()) answer_awaited_progress();
+  // etcd before 3.4.25 and 3.5.8 reports progress beyond events that it has not sent yet. A merge would skip those.
+  if (response.events.empty()) return answer_awaited_progress();
+  if (groups_.contains(group_id)) merge(group, told);
 }
 
 void SharedWatches::send(const std::shared_ptr<Watch>& watch, const client::WatchResponse& response,
@@ -451,13 +451,13 @@ void SharedWatches::send(const std::shared_ptr<Watch>& watch, const client::Watc
 }
 
 // Another group that is not ahead has everything that the watches of this one still need.
-void SharedWatches::merge(Group& group) {
-  Group* const other = find_group(group.keys, group.told + 1, group.id);
+void SharedWatches::merge(Group& group, int64_t last_event) {
+  Group* const other = find_group(group.keys, last_event + 1, group.id);
   // Only the smaller one moves, or thousands of watches could move thousands of times.
   if (other == nullptr || other->watches.size() < group.watches.size()) return;
   for (const std::shared_ptr<Watch>& watch : std::exchange(group.watches, {})) {
     watch->group = other->id;
-    watch->next = std::max(watch->next, group.told + 1);
+    watch->next = std::max(watch->next, last_event + 1);
     other->watches.insert(watch);
   }
   joined_watches().add(1);

@@ -2,9 +2,9 @@
 //
 // Each watch has its own next revision. A group is one watch of the cluster, and has told its watches everything up to
 // some revision. A watch joins a group that has not passed the watch's next revision; what it has seen already is left
-// out. A watch that needs older changes gets a group of its own, which joins another one as soon as it has caught up.
-// Until then the cluster may end it as compacted, so it takes no watch that begins later. A watch of the future waits
-// in a group of the present.
+// out. A watch that needs older changes gets a group of its own, which joins another one at an event that both have
+// reached. Until it has caught up, the cluster may end it as compacted, so it takes no watch that begins later. A watch
+// of the future waits in a group of the present.
 //
 // A client that reads slowly leaves its group, and comes back when it has read what was sent. The others do not wait
 // for it. A client's requests are read one at a time, and only while it reads the responses.
@@ -80,7 +80,7 @@ class SharedWatches {
   void deliver(uint64_t group_id, const client::WatchResponse& response, DrawnMemory& memory);
   void send(const std::shared_ptr<Watch>& watch, const client::WatchResponse& response,
             const std::shared_ptr<const std::string>& all_events);
-  void merge(Group& group);
+  void merge(Group& group, int64_t last_event);
   void end(uint64_t group_id, const client::WatchEnd& end);
 
   Client& cluster_;

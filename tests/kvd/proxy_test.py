@@ -158,6 +158,29 @@ class Proxy(unittest.TestCase):
             stream.send({"progress_request": {}})
             self.assertEqual(stream.result()["header"]["revision"], revision)
 
+    @unittest.skipUnless(shutil.which("etcd"), "it needs etcd")
+    def test_early_progress_of_an_old_etcd_makes_no_watch_miss_events(self):
+        etcd = Member(None, "etcd", None, None)
+        url = f"http://127.0.0.1:{etcd.client}"
+        words = ["etcd", f"--listen-client-urls={url}", f"--advertise-client-urls={url}", f"--listen-peer-urls=http://127.0.0.1:{etcd.peer}"]
+        self.addCleanup(self.enterContext(subprocess.Popen(words, cwd=self.directory, stderr=subprocess.DEVNULL)).kill)
+        self.proxy(etcd)
+        watch = self.enterContext(grpc.insecure_channel(self.at)).stream_stream("/etcdserverpb.Watch/Watch")
+        ended = threading.Event()
+        self.addCleanup(ended.set)
+        progress = (field(3, b"") for _ in iter(lambda: ended.wait(0.05), True))
+        asker = watch(itertools.chain([field(1, field(1, b"k"))], progress))
+        self.addCleanup(asker.cancel)
+        next(asker)
+        etcd.put("k", "first", timeout=60)
+        for number in range(30):
+            resumed = watch(iter([field(1, field(1, b"k") + b"\x18\2")]), timeout=120)
+            next(resumed)
+            time.sleep(0.11 + number / 300)  # etcd's catching up and the proxy's questions each come every 100 ms
+            etcd.put("k", f"next{number}", timeout=60)
+            self.assertIn(b"first", next(resumed))
+            resumed.cancel()
+
     def test_watches_of_the_future_share_a_group_and_stop_no_progress(self):
         member = self.member()
         self.proxy(member)
