@@ -44,7 +44,8 @@ bool LocalMember::has_room_for_lease(const CallContext& call, int64_t id, const 
   if (call.by_member || !store_->auth_enabled() || store_->auth()->permit_root(call.identity).ok()) return true;
   const auto exists = [this](int64_t other) { return store_->lease(other).has_value(); };
   const LeaseShares::Leases leases{count, max, exists};
-  *grant = lease_shares_->admit(call.identity.user, id, leases);
+  // What is beyond the limit is kept for refreshes.
+  if (count < max) *grant = lease_shares_->admit(call.identity.user, id, leases);
   if (!*grant && node != nullptr && replaces_lease(call, *node))
     *grant = lease_shares_->admit(call.identity.user, id, leases, /*replaces=*/true);
   return *grant != nullptr;

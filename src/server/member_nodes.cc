@@ -60,13 +60,14 @@ struct Asking {
 
 bool LocalMember::replaces_lease(const CallContext& call, const NodeRequest& request) const {
   if (request.method() != NodeRequest::PUT) return false;
-  if (request.refresh() || request.prev_exist()) return true;  // this includes all updates of directories
   // Otherwise the answer would tell a stranger to the key whether it has a lease.
   if (!rights_of(*store_->auth(), call.identity).permit(request).ok()) return false;
   etcdserverpb::RangeRequest read;
   read.set_key(request.path());
   etcdserverpb::RangeResponse found;
-  return store_->range(read, &found).ok() && !found.kvs().empty() && found.kvs(0).lease() != 0;
+  if (!store_->range(read, &found).ok()) return false;
+  // Without a key it is the update of a directory, or it fails.
+  return found.kvs().empty() ? request.refresh() || request.prev_exist() : found.kvs(0).lease() != 0;
 }
 
 void LocalMember::node(CallPtr call, std::unique_ptr<NodeRequest> request, Done<NodeResponse> done) {
@@ -95,7 +96,8 @@ void LocalMember::node(CallPtr call, std::unique_ptr<NodeRequest> request, Done<
   propose<NodeResponse>(client, command,
                         [this, call = std::move(call), grant = std::move(grant), done = std::move(done)](
                             Status status, NodeResponse&& response) mutable {
-                          if (grant && !response.revoked_leases().empty()) grant->has_replaced();
+                          if (grant && status.ok())
+                            grant->set_outcome(response.error_code() == 0 && response.revoked_leases().empty());
                           grant.reset();
                           if (!status.ok()) return done(std::move(status), {});
                           add_ttls(call, call->memory, std::move(response), std::move(done));

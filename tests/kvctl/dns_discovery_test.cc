@@ -54,6 +54,14 @@ TEST(DnsDiscovery, Records_come_by_priority_then_by_weight) {
   EXPECT_EQ(*records, (std::vector<SrvRecord>{{10, 5, 32379, "a.x"}, {10, 1, 22379, "b.x"}, {20, 1, 2379, "c.x"}}));
 }
 
+TEST(DnsDiscovery, A_target_that_would_name_another_host_in_a_url_is_left_out) {
+  Answer answer(3);
+  answer.srv(1, 1, 2379, {"evil:1/", "x"});
+  answer.srv(1, 1, 2379, {"evil#", "x"});
+  answer.srv(1, 1, 2379, {"Good_host-1", "x"});
+  EXPECT_EQ(*srv_records(answer.bytes), (std::vector<SrvRecord>{{1, 1, 2379, "Good_host-1.x"}}));
+}
+
 TEST(DnsDiscovery, Bytes_cut_anywhere_are_refused_and_never_read_past) {
   Answer answer(2);
   answer.srv(1, 1, 2379, {"host", "example"});

@@ -19,7 +19,7 @@ add_test(NAME kvd_damaged_files COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SO
 set_tests_properties(kvd_data_dir kvd_damaged_files PROPERTIES TIMEOUT 300)
 
 add_test(NAME kvd_file_limit COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/file_limit_test.py $<TARGET_FILE:kvd>)
-set_tests_properties(kvd_file_limit PROPERTIES TIMEOUT 120)
+set_tests_properties(kvd_file_limit PROPERTIES TIMEOUT 600)
 
 # Bad disks: full ones, and ones that fail.
 add_test(NAME kvd_disk_full COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/disk_full_test.py

@@ -490,6 +490,10 @@ class EtcdData(unittest.TestCase):
         cluster.start(KVD)
         self.assertEqual(cluster.processes["m0"].wait(timeout=60), 1)
         self.assertIn("has a state but no log", cluster.log("m0"))
+        shutil.rmtree(f"{data}/state-{1:016x}")
+        cluster.start(KVD)
+        cluster.serves()
+        self.assertEqual(ctl(cluster.endpoints, "get", "a", "--print-value-only", user=None).stdout, "1\n")
 
     def test_etcds_default_directory_is_found(self):
         cluster = self.cluster(1)

@@ -3,6 +3,9 @@
 
 usage: file_limit_test.py KVD
 """
+import contextlib
+import glob
+import itertools
 import os
 import resource
 import shutil
@@ -13,6 +16,7 @@ import tempfile
 import unittest
 import urllib.request
 
+from http2 import DATA, GRPC, Connection, head, message
 from kvd_process import Member, free_port, until
 
 KVD = os.path.abspath(sys.argv.pop(1))
@@ -61,6 +65,28 @@ class FileLimit(unittest.TestCase):
         self.assertTrue(member.running(), member.log()[-1000:])
         tables = [name for name in os.listdir(self.directory + "/data/state") if name.endswith(".sst")]
         self.assertTrue(tables, "files were opened meanwhile")
+
+    def test_backups_open_few_of_many_tables(self):
+        member = Member(self.limited(1024), "m0", self.directory + "/data", self.directory + "/log",
+                        ["--snapshot-count=2", "--snapshot-catchup-entries=1"])
+        self.addCleanup(member.start().end)
+        until(member.serves)
+        keys = (f"k{number:08}" for number in itertools.count())
+
+        def has_many_tables():
+            for _ in range(4):
+                member.put(next(keys), os.urandom(500).hex(), timeout=60)
+            return len(glob.glob(self.directory + "/data/state/*.sst")) > 100
+
+        until(has_many_tables, seconds=300, what="a hundred tables")
+        for _ in range(4):  # so that a backup does not fit in its stream's queue
+            member.put(next(keys), os.urandom(700_000).hex(), timeout=60)
+        for number in range(1, 5):
+            reader = self.enterContext(contextlib.closing(Connection(member.client, window=1, source=f"127.0.{number}.1")))
+            reader.socket.settimeout(120)
+            reader.request(1, head("/etcdserverpb.Maintenance/Snapshot", **GRPC), message(b""))
+            next(kind for kind, _ in reader.frames() if kind == DATA)
+        self.assertLess(len(os.listdir(f"/proc/{member.process.pid}/fd")), 341)  # the third that clients can't take
 
     def flood(self, port):
         """Silent connections that the other side may close."""

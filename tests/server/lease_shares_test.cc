@@ -50,7 +50,7 @@ TEST_F(LeaseSharesTest, Refreshes_go_on_when_the_share_is_full_and_free_none_of_
     ASSERT_TRUE(grant) << i;
     leases_.erase(std::prev(leases_.end(), kShare));
     leases_.insert(id_);
-    grant->has_replaced();
+    grant->set_outcome(/*has_added=*/false);
   }
   EXPECT_EQ(grant_all("a"), 0U);
 }
@@ -59,6 +59,19 @@ TEST_F(LeaseSharesTest, Those_that_replace_nothing_have_a_limit) {
   grant_all("a");
   const size_t before = leases_.size();
   while (leases_.size() < kMax && admit("a", /*replaces=*/true)) leases_.insert(id_);
+  EXPECT_EQ(leases_.size() - before, kShare);
+}
+
+TEST_F(LeaseSharesTest, Also_if_each_of_them_is_refreshed) {
+  grant_all("a");
+  const size_t before = leases_.size();
+  for (bool adds = true; leases_.size() < kMax; adds = !adds) {
+    const auto grant = admit("a", /*replaces=*/true);
+    if (!grant) break;
+    if (!adds) leases_.erase(id_ - 1);
+    leases_.insert(id_);
+    grant->set_outcome(adds);
+  }
   EXPECT_EQ(leases_.size() - before, kShare);
 }
 

@@ -100,6 +100,7 @@ Result<archive::Timeline> choose_timeline(archive::Place& place, const BackupCho
                   [&](const archive::Stored& one) { return named && one.name.text() != named->text(); });
   const archive::Name* orphan = nullptr;  // the newest file of a log that has no backup
   for (const archive::Stored& file : *stored) {
+    if (!id_matches(choice.cluster, file.name.cluster_id)) continue;
     const auto has_it = [&](const archive::Timeline& timeline) {
       return timeline.id == file.name.timeline && timeline.cluster_id == file.name.cluster_id &&
              !timeline.backups.empty();
@@ -122,7 +123,7 @@ Result<archive::Timeline> choose_timeline(archive::Place& place, const BackupCho
                   choice.place + (all.empty() ? " has no such backups" : " has backups of several clusters") +
                       ". Choose one of these:" + offer);
   }
-  const bool has_chosen = named || !choice.cluster.empty() || !choice.timeline.empty();
+  const bool has_chosen = named || !choice.timeline.empty();
   if (!has_chosen && orphan != nullptr && orphan->time_ms > all[0].spans().back().to.time_ms) {
     return Status(Code::kFailedPrecondition, choice.place + " has a newer log whose backups are missing: " +
                                                  orphan->text() + ". To restore the older cluster, give:" + offer);

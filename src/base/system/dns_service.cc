@@ -12,6 +12,9 @@ namespace {
 
 constexpr size_t kMaxAnswerBytes = 65535;
 
+// A name in DNS may have any bytes. In a URL, others would make it name a different host.
+bool is_of_host_name(unsigned char c) { return std::isalnum(c) || c == '.' || c == '-' || c == '_'; }
+
 }  // namespace
 
 Result<std::vector<SrvRecord>> srv_records(std::span<const unsigned char> answer) {
@@ -29,6 +32,7 @@ Result<std::vector<SrvRecord>> srv_records(std::span<const unsigned char> answer
         dn_expand(ns_msg_base(message), ns_msg_end(message), data + 6, host, sizeof host) < 0) {
       return bad;
     }
+    if (!std::ranges::all_of(std::string_view(host), is_of_host_name)) continue;
     const auto number = [&](size_t at) { return static_cast<uint16_t>(data[at] << 8 | data[at + 1]); };
     records.push_back({.priority = number(0), .weight = number(2), .port = number(4), .host = host});
   }

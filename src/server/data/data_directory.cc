@@ -160,18 +160,21 @@ Status check_data_directory(const std::string& data_dir) {
                 ". Is that disk mounted? If the log was moved, make " + data_dir +
                 "/log a symbolic link to it. If it is lost, see \"Damaged member\" in docs/runbook.md"};
   }
-  if (has_data_of_etcd(data_dir) && !exists(current_state(data_dir) + "/CURRENT")) {
+  // Now, before the start makes an empty log: that would hide etcd's data from the next one.
+  if (has_data_of_etcd(data_dir) && exists(current_state(data_dir) + "/CURRENT")) {
+    return {Code::kDataLoss,
+            data_dir +
+                " has a state but no log. If the log is lost, see \"Damaged member\" in docs/runbook.md. To go on with "
+                "etcd's data instead, move log, state and any state-* out of that directory, on all members"};
+  }
+  if (has_data_of_etcd(data_dir)) {
     return {Code::kInvalidArgument, data_dir +
                                         " is only a part of etcd's data, and kvd would start in it with an empty key "
                                         "space. Set --data-dir to etcd's data directory: kvd continues with its data"};
   }
   std::vector<std::string> names;
   KV_RETURN_IF_ERROR(list_directory(data_dir, &names));
-  // etcd's data stays where it was after kvd has taken it over.
-  const bool was_etcds = has_data_of_etcd(data_dir);
-  std::erase_if(names, [&](const std::string& name) {
-    return is_of_volume(name) || is_ours(data_dir, name) || (was_etcds && name == "member");
-  });
+  std::erase_if(names, [&](const std::string& name) { return is_of_volume(name) || is_ours(data_dir, name); });
   if (names.empty()) return {};
   return {Code::kInvalidArgument,
           data_dir + " contains other files, but no data of kvd: " + told(names) +

@@ -8,15 +8,21 @@ LeaseShares::Grant::~Grant() {
   if (!user_) return;
   --(replaces_ ? user_->of_replacements : user_->of_all).under_way;
   user_->of_all.ids.push_back(id_);
-  if (replaces_ && !has_replaced_) user_->of_replacements.ids.push_back(id_);
+  if (!replaces_) return;
+  if (!has_added_.has_value()) user_->of_replacements.ids.push_back(id_);
+  user_->added += has_added_.value_or(false);
 }
 
-void LeaseShares::Share::forget_some_ended(const Leases& leases) {
+void LeaseShares::User::look_at_some(const Leases& leases) {
   constexpr int kLooks = 8;
-  for (int look = 0; look < kLooks && !ids.empty(); ++look) {
-    const int64_t granted = ids.front();
-    ids.pop_front();
-    if (leases.exists(granted)) ids.push_back(granted);
+  for (int look = 0; look < kLooks && !of_all.ids.empty(); ++look) {
+    const int64_t granted = of_all.ids.front();
+    of_all.ids.pop_front();
+    if (leases.exists(granted)) of_all.ids.push_back(granted);
+  }
+  for (int look = 0; look < kLooks && !of_replacements.ids.empty(); ++look) {
+    added += leases.exists(of_replacements.ids.front());
+    of_replacements.ids.pop_front();
   }
 }
 
@@ -30,10 +36,9 @@ std::unique_ptr<LeaseShares::Grant> LeaseShares::admit(const std::string& user, 
     std::shared_ptr<User>& own = users_[user];
     if (!own) own = std::make_shared<User>();
     charged = own;
-    own->of_all.forget_some_ended(leases);
-    own->of_replacements.forget_some_ended(leases);
+    own->look_at_some(leases);
     Share& share = replaces ? own->of_replacements : own->of_all;
-    if (share.ids.size() + share.under_way >= leases.max / kShares) return nullptr;
+    if (share.ids.size() + share.under_way + (replaces ? own->added : 0) >= leases.max / kShares) return nullptr;
     ++share.under_way;
   } else if (leases.count < leases.max / 2 && !users_.empty()) {
     users_.clear();

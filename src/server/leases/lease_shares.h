@@ -11,6 +11,7 @@
 #include <deque>
 #include <memory>
 #include <mutex>
+#include <optional>
 #include <string>
 #include <unordered_map>
 #include <utility>
@@ -36,8 +37,8 @@ class LeaseShares : public std::enable_shared_from_this<LeaseShares> {
     ~Grant();
     Grant(const Grant&) = delete;
     Grant& operator=(const Grant&) = delete;
-    // The command has ended another lease.
-    void has_replaced() { has_replaced_ = true; }
+    // Whether the command has made the number of leases grow. It is not called when that is unknown.
+    void set_outcome(bool has_added) { has_added_ = has_added; }
 
    private:
     friend class LeaseShares;
@@ -48,13 +49,14 @@ class LeaseShares : public std::enable_shared_from_this<LeaseShares> {
     const std::shared_ptr<User> user_;  // null: leases were not short
     const int64_t id_;
     const bool replaces_;
-    bool has_replaced_ = false;
+    std::optional<bool> has_added_;
   };
 
   // Null if the user may not be granted the lease `id` now.
   //
   // `replaces`: the command is expected to end another lease, as a refresh in /v2 does. It is admitted although the
-  // share is full, or the user's keys would expire. Those that end none after all fill a second share.
+  // share is full, or the user's keys would expire. Those that end none after all fill a second share,
+  // for as long as leases are short.
   std::unique_ptr<Grant> admit(const std::string& user, int64_t id, const Leases& leases, bool replaces = false);
 
  private:
@@ -62,11 +64,13 @@ class LeaseShares : public std::enable_shared_from_this<LeaseShares> {
   struct Share {
     size_t under_way = 0;
     std::deque<int64_t> ids;
-    void forget_some_ended(const Leases& leases);
   };
   struct User {
     Share of_all;
-    Share of_replacements;
+    Share of_replacements;  // its ids: of those whose outcome is not known
+    // Replacements that were none. The end of their leases can't count: a refresh ends a lease, too.
+    size_t added = 0;
+    void look_at_some(const Leases& leases);
   };
 
   std::mutex mutex_;                                              // guards all below, and the shares

@@ -216,6 +216,10 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
   std::vector<rocksdb::ColumnFamilyHandle*> handles;
   rocksdb::DB* db = nullptr;
   rocksdb::DBOptions db_opts = db_options(options);
+  // Several backups may read a checkpoint each, beside the live state.
+  if (for_reading) db_opts.max_open_files /= 8;
+  // Each shard of the cache keeps at least one table open.
+  if (db_opts.max_open_files < 512) db_opts.table_cache_numshardbits = 1;
   database->flush_tables_ = std::make_shared<FlushTables>();
   db_opts.listeners.push_back(database->flush_tables_);
   std::shared_ptr<rocksdb::FileSystem> files = std::make_shared<BufferedScans>(rocksdb::FileSystem::Default());
