@@ -76,7 +76,8 @@ TEST_F(DataDirectoryTest, Data_of_etcd_is_taken_over_unless_kvd_has_begun_there)
   // For example, a separate disk for the log is not mounted: what kvd has acknowledged since must not be discarded.
   fs::remove_all(path_ + "/converting");
   EXPECT_FALSE(is_etcd_data(path_));
-  EXPECT_TRUE(check().ok()) << "the start says what is lost";
+  EXPECT_EQ(check().code(), Code::kDataLoss) << "refused before the start makes an empty log";
+  EXPECT_THAT(check().text(), HasSubstr("has a state but no log"));
   file("log/CURRENT");
   EXPECT_FALSE(is_etcd_data(path_));
 }
