@@ -22,7 +22,6 @@ struct Watched {
   WatchSpec spec;
   int64_t next = 0;  // everything before it was seen
   std::vector<mvccpb::Event> parts;
-  int64_t progress_from = 0;  // no progress before this revision may be told
 };
 
 class Client {
@@ -60,8 +59,6 @@ class Client {
     ASSERT_FALSE(watches.contains(reply.watch_id));
     ASSERT_GE(reply.revision, last_revision) << "a stream's revision went back";
     watches[reply.watch_id] = {spec, spec.start_revision > 0 ? spec.start_revision : reply.revision + 1, {}};
-    // A watch of the next revision is one of the present.
-    watches[reply.watch_id].progress_from = spec.start_revision - (spec.start_revision == reply.revision + 1);
   }
 
   void on_canceled(const WatchReply& reply) {
@@ -107,11 +104,11 @@ class Client {
     last_revision = reply.revision;
     if (reply.watch_id != -1) {
       ASSERT_TRUE(watches.contains(reply.watch_id));
-      ASSERT_LE(watches[reply.watch_id].progress_from, reply.revision);
+      ASSERT_LE(watches[reply.watch_id].spec.start_revision, reply.revision);
       return expect(watches[reply.watch_id], reply.revision, {});
     }
     for (auto& [id, watched] : watches) {
-      ASSERT_LE(watched.progress_from, reply.revision) << "a watch of the future was told of the past";
+      ASSERT_LE(watched.spec.start_revision, reply.revision) << "a watch of the future was told of the past";
       expect(watched, reply.revision, {});
     }
   }
@@ -257,7 +254,7 @@ TEST_P(WatchModelTest, Everybody_gets_what_the_model_says) {
   WatchHub hub(store_->changes(), &rights, options);
   int64_t now_ms = 0;
   std::vector<std::unique_ptr<Client>> clients;
-  for (int i = 0; i < 4; ++i) clients.push_back(std::make_unique<Client>(hub, model_, now_ms, random().one_in(2)));
+  for (int i = 0; i < 4; ++i) clients.push_back(std::make_unique<Client>(hub, model_, now_ms, i % 2 == 1));
 
   for (int step = 0; step < kSteps && !HasFatalFailure(); ++step) {
     SCOPED_TRACE("step " + std::to_string(step));
@@ -281,7 +278,7 @@ TEST_P(WatchModelTest, Everybody_gets_what_the_model_says) {
       case 10:
         if (random().one_in(10)) {
           hub.close(client->stream);
-          client = std::make_unique<Client>(hub, model_, now_ms, random().one_in(2));
+          client = std::make_unique<Client>(hub, model_, now_ms, client->sink->joins_by_watch);
         } else if (random().one_in(10) && model_.compact_revision() > 0) {
           ASSERT_TRUE(store_.wait_compacted(model_.compact_revision()).ok());
         } else if (random().one_in(10)) {

@@ -14,7 +14,7 @@ namespace kv::kvctl {
 std::string srv_name(bool tls, const std::string& service_name, const std::string& domain);
 
 // https:// endpoints first, then, unless `only_tls`, http:// ones. With `only_tls`, hosts outside `domain` are left
-// out. Unavailable when there are none.
+// out. Unavailable if no endpoint is found.
 Result<std::vector<std::string>> discover_endpoints(const std::string& domain, const std::string& service_name,
                                                     bool only_tls);
 
