@@ -153,7 +153,7 @@ Status with_older_backup(const Status& damage, archive::Place& place, const std:
     const std::string path = for_shell(folder + (folder.ends_with('/') ? "" : "/") + older.text());
     std::string text = damage.text();
     if (!point.time_ms && !point.revision)
-      text += "\nThe way below leaves out changes of users, roles and leases that came after the last change of a key.";
+      text += "\nThe restore below leaves out changes of users, roles and leases after the last change of a key.";
     text += "\nThe next older backup is that of " + moment(older.time_ms, older.revision);
     if (point.time_ms || point.revision) {
       text += ". To start from it, name it and keep the other flags:\n  " + path;

@@ -12,7 +12,7 @@ namespace {
 
 constexpr size_t kMaxAnswerBytes = 65535;
 
-// A name in DNS may have any bytes. In a URL, others would make it name a different host.
+// A name in DNS may have any bytes. With a slash or a hash in it, a URL would name a different host.
 bool is_of_host_name(unsigned char c) { return std::isalnum(c) || c == '.' || c == '-' || c == '_'; }
 
 }  // namespace

@@ -300,8 +300,8 @@ Status resume_after_takeover(const std::string& data_dir) {
   return {Code::kInvalidArgument,
           "etcd has run on " + data_dir +
               " since kvd converted it, so their data may differ. To go on with etcd's data, move log, state and any "
-              "state-* out of "
-              "that directory, and log out of --wal-dir, on all members. To go on with kvd's, move member out of it"};
+              "state-* out of that directory, and log out of --wal-dir, on all members. To go on with kvd's, move "
+              "member out of it"};
 }
 
 }  // namespace kv::server

@@ -68,7 +68,7 @@ class LeaseShares : public std::enable_shared_from_this<LeaseShares> {
   struct User {
     Share of_all;
     Share of_replacements;  // its ids: of those whose outcome is not known
-    // Replacements that were none. The end of their leases can't count: a refresh ends a lease, too.
+    // The replacements that ended no lease. It never falls, or a refresh of each would make room for more.
     size_t added = 0;
     void look_at_some(const Leases& leases);
   };
