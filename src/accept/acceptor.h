@@ -45,10 +45,10 @@ class Acceptor {
     Pace pace;
     // Every second turn is for these hosts, however many others wait. May be null.
     std::function<bool(const Origin&)> is_preferred{};
-    // From how many networks TLS handshakes wait for a thread: those of preferred hosts, or of the others. No
+    // From how many hosts TLS handshakes wait for a thread: those of preferred hosts, or of the others. No
     // connection of that kind is admitted while these are many. It would push out one that has begun, and under a flood
     // none would ever end. May be null.
-    std::function<size_t(bool preferred)> networks_in_handshake{};
+    std::function<size_t(bool preferred)> hosts_in_handshake{};
     // Whether the admitted connections take more descriptors than they may, because their threads have not closed
     // others yet. No connection is admitted meanwhile. May be null.
     std::function<bool()> is_overdrawn{};

@@ -88,13 +88,14 @@ class ByOrigin {
 
   size_t size() const { return size_; }
   bool empty() const { return size_ == 0; }
-  size_t networks() const { return networks_.size(); }
+  size_t hosts() const { return hosts_; }
 
   Place add(const Origin& origin, T item) {
     Place place;
     place.network = networks_.find_or_add(origin.network);
     place.host = place.network->part.hosts.find_or_add(origin.host);
     Items& items = place.host->part;
+    hosts_ += items.empty();
     place.item = items.insert(items.end(), std::move(item));
     ++place.network->part.items;
     ++size_;
@@ -105,7 +106,10 @@ class ByOrigin {
     T item = std::move(*place.item);
     Network& network = place.network->part;
     place.host->part.erase(place.item);
-    if (place.host->part.empty()) network.hosts.remove(place.host);
+    if (place.host->part.empty()) {
+      network.hosts.remove(place.host);
+      --hosts_;
+    }
     if (--network.items == 0) networks_.remove(place.network);
     --size_;
     return item;
@@ -192,6 +196,7 @@ class ByOrigin {
   }
 
   Networks networks_;
+  size_t hosts_ = 0;
   size_t size_ = 0;
 };
 

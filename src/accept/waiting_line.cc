@@ -1,15 +1,20 @@
 #include "accept/waiting_line.h"
 
+#include <bit>
 #include <iterator>
 #include <utility>
 
 namespace kv {
 
 bool WaitingLine::add(Accepted accepted, Time now) {
-  if (now - crowd_seen_ > kCrowdGone) arrivals_.clear();
-  if (in_turns_.networks() < std::min(kCrowdNetworks, max_in_turns_)) return add_in_turn(std::move(accepted));
+  if (now - crowd_seen_ > kCrowdGone) {
+    of_networks_.clear();
+    of_hosts_.clear();
+  }
+  if (in_turns_.hosts() < std::min(kCrowdHosts, max_in_turns_)) return add_in_turn(std::move(accepted));
   crowd_seen_ = now;
-  const uint64_t arrivals = arrivals_.add({.network = accepted.origin().network});
+  const Origin origin = accepted.origin();
+  const Arrivals arrivals{std::bit_width(of_networks_.add({.network = origin.network})), of_hosts_.add(origin)};
   rarest_.emplace_hint(rarest_.lower_bound(arrivals), arrivals, std::move(accepted));
   if (rarest_.size() <= max_rarest_) return true;
   return add_in_turn(std::move(rarest_.extract(std::prev(rarest_.end())).mapped()));

@@ -1,8 +1,8 @@
 // The connections that wait to be admitted. Their networks take turns (by_origin.h).
 //
-// That is not enough against a crowd of many networks, where the next turn is too far away. A crowd must come again and
+// That is not enough against a crowd of many hosts, where the next turn is too far away. A crowd must come again and
 // again, and a client needs to get in only once. So while a crowd waits, every second turn is for the network that has
-// come least often.
+// come least often. Among networks that have come about equally often, it is for the rarest host.
 #pragma once
 
 #include <algorithm>
@@ -10,6 +10,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <map>
+#include <utility>
 
 #include "accept/accepted.h"
 #include "accept/by_origin.h"
@@ -21,8 +22,8 @@ namespace kv {
 class WaitingLine {
  public:
   using Time = std::chrono::steady_clock::time_point;
-  static constexpr size_t kCrowdNetworks = 16;
-  // How often the networks have come is forgotten after this time without a crowd.
+  static constexpr size_t kCrowdHosts = 16;
+  // How often the origins have come is forgotten after this time without a crowd.
   static constexpr std::chrono::seconds kCrowdGone{60};
 
   // `max_waiting`: at least 1.
@@ -38,15 +39,18 @@ class WaitingLine {
 
  private:
   static constexpr size_t kRarest = 8;
-  static constexpr size_t kCountedNetworks = 28'000;
+  static constexpr size_t kCountedOrigins = 28'000;
+  // The arrivals of a network, as a power of two, and those of its host.
+  using Arrivals = std::pair<int, uint64_t>;
 
   bool add_in_turn(Accepted accepted);
 
   size_t max_rarest_;
   size_t max_in_turns_;
   ByOrigin<Accepted> in_turns_;
-  std::multimap<uint64_t, Accepted> rarest_;  // by the arrivals of their network, and then the newest first
-  RecentOrigins arrivals_{kCountedNetworks};
+  std::multimap<Arrivals, Accepted> rarest_;  // among equals the newest first
+  RecentOrigins of_networks_{kCountedOrigins};
+  RecentOrigins of_hosts_{kCountedOrigins / 8};
   Time crowd_seen_;
   bool rarest_is_next_ = false;
 };

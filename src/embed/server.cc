@@ -7,6 +7,7 @@
 #include <thread>
 #include <utility>
 
+#include "base/system/machine_memory.h"
 #include "embed/port_reservation.h"
 #include "embed/serving_member.h"
 #include "server/members/identity.h"
@@ -76,6 +77,7 @@ Result<std::shared_ptr<tls::Context>> tls_of(const ServerTls& tls, const std::st
 
 server::MemberOptions member_options(const ServerOptions& from) {
   server::MemberOptions to;
+  to.max_leases = server::leases_within(machine_memory() / 4);  // the front ends' default budget
   to.name = from.name;
   to.data_dir = from.data_dir;
   to.listen_peer_urls = to.initial_advertise_peer_urls = {from.peer_url};

@@ -5,6 +5,7 @@
 
 #include <algorithm>
 #include <atomic>
+#include <map>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -199,7 +200,7 @@ class LocalMember final : public Member, public MembershipObserver {
   // Leases outlast their connections, so nothing else limits their memory.
   // The leases of /v2 may go a quarter beyond the limit: each write with a TTL takes a new one, also a refresh.
   // `node`: that write, or null. `grant` may be set. It must then be kept until the command has ended.
-  bool has_room_for_lease(const CallContext& call, int64_t id, const kvdpb::NodeRequest* node,
+  bool has_room_for_lease(const CallContext& call, const kvdpb::NodeRequest* node,
                           std::unique_ptr<LeaseShares::Grant>* grant);
   // Whether the write will probably end the lease that its node has now.
   bool replaces_lease(const CallContext& call, const kvdpb::NodeRequest& request) const;
@@ -301,6 +302,12 @@ class LocalMember final : public Member, public MembershipObserver {
   bool try_node(const CallPtr& call, MemoryBudget* budget, const kvdpb::NodeRequest& request, store::AnswerRoom* room,
                 bool briefly, Done<kvdpb::NodeResponse>& done);
   void add_ttls(CallPtr call, MemoryBudget* budget, kvdpb::NodeResponse&& response, Done<kvdpb::NodeResponse> done);
+  // Gets the remaining seconds by lease. One that is not known now, for want of a leader for example, is left out.
+  using TtlsDone = std::function<void(const std::map<int64_t, int64_t>&)>;
+  // `leases` must not be empty.
+  void ask_for_ttls(const CallPtr& call, std::vector<int64_t> leases, TtlsDone done);
+  // For a leader of an earlier version, which answers for one lease at a time.
+  void ask_for_each_ttl(const CallPtr& call, const std::vector<int64_t>& leases, const TtlsDone& done);
 
   // A transaction that only reads ranges needs no log entry.
   void read_txn(CallPtr call, std::unique_ptr<TxnRequest> request, Done<TxnResponse> done);
@@ -523,7 +530,6 @@ class LocalMember final : public Member, public MembershipObserver {
   KnownLogins known_logins_;
   Passwords passwords_;
   LongReads long_reads_;
-  const std::shared_ptr<LeaseShares> lease_shares_ = std::make_shared<LeaseShares>();
   Alarms alarms_;
   SlowCalls slow_calls_;
   CorruptionCheck corruption_;

@@ -64,7 +64,7 @@ LocalMember::LocalMember(const MemberOptions& options, std::function<void(Status
       space_({.quota_bytes = options.quota_bytes, .min_free_bytes = options.min_free_bytes}, space_ports()),
       calls_(options.max_pending_calls, options.max_pending_bytes, random_number()),
       peer_calls_(peer_call_ports(), random_number()),
-      leases_(lease_options(options)),
+      leases_(lease_options(options), options.max_leases),
       peer_table_(peer_table_ports()),
       leaderless_(3 * options.election_timeout_ms),
       defragmenter_([this](std::atomic<bool>& cancel) { return defragment_state(cancel); }),

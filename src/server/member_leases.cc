@@ -35,19 +35,17 @@ kvdpb::WatchersResponse watchers_of(const store::WatchHub& hub, int64_t limit) {
 
 }  // namespace
 
-bool LocalMember::has_room_for_lease(const CallContext& call, int64_t id, const kvdpb::NodeRequest* node,
+bool LocalMember::has_room_for_lease(const CallContext& call, const kvdpb::NodeRequest* node,
                                      std::unique_ptr<LeaseShares::Grant>* grant) {
-  constexpr size_t kLeaseBytes = 320;
-  if (call.memory == nullptr) return true;
-  const size_t count = store_->lease_count(), max = call.memory->usual_max() / 2 / kLeaseBytes;
+  LeaseShares& shares = leases_.grants();
+  const size_t count = store_->lease_count(), max = shares.max();
+  if (call.memory == nullptr || max == 0) return true;
   if (count >= (node != nullptr ? max / 4 * 5 : max)) return false;
   if (call.by_member || !store_->auth_enabled() || store_->auth()->permit_root(call.identity).ok()) return true;
-  const auto exists = [this](int64_t other) { return store_->lease(other).has_value(); };
-  const LeaseShares::Leases leases{count, max, exists};
   // What is beyond the limit is kept for refreshes.
-  if (count < max) *grant = lease_shares_->admit(call.identity.user, id, leases);
+  if (count < max) *grant = shares.admit(call.identity.user, count);
   if (!*grant && node != nullptr && replaces_lease(call, *node))
-    *grant = lease_shares_->admit(call.identity.user, id, leases, /*replaces=*/true);
+    *grant = shares.admit(call.identity.user, count, /*replaces=*/true);
   return *grant != nullptr;
 }
 
@@ -56,7 +54,7 @@ void LocalMember::lease_grant(CallPtr call, std::unique_ptr<LeaseGrantRequest> r
   // Decided here, because members could decide differently: the id, and the minimum TTL, which is etcd's.
   while (request->id() == 0) request->set_id(static_cast<int64_t>(random_number() >> 1));
   std::unique_ptr<LeaseShares::Grant> grant;
-  if (!has_room_for_lease(*call, request->id(), /*node=*/nullptr, &grant)) return done(errors::too_many_leases(), {});
+  if (!has_room_for_lease(*call, /*node=*/nullptr, &grant)) return done(errors::too_many_leases(), {});
   if (grant) {
     done = [grant = std::move(grant), done = std::move(done)](Status status, LeaseGrantResponse&& response) mutable {
       grant.reset();

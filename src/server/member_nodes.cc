@@ -44,17 +44,26 @@ bool may_remove_directory_ttl(const NodeRequest& request) {
   return request.dir() || (request.prev_exist() && request.value().empty());
 }
 
-// Collects the remaining times of leases, from several threads.
+// A response that waits for the leader, or behind its caller's slow reads.
 struct Asking {
   Asking(MemoryBudget* budget, std::shared_ptr<ClientRecord> client) : memory(budget, std::move(client)) {}
 
-  std::mutex mutex;    // guards all below
-  DrawnMemory memory;  // for the response, which may wait behind its caller's slow reads
+  DrawnMemory memory;
   NodeResponse response;
   Done<NodeResponse> done;
-  size_t missing = 0;
-  std::map<int64_t, int64_t> ttls_s;  // by lease
 };
+
+// Collects the remaining times of leases, from several threads.
+struct Collecting {
+  std::mutex mutex;  // guards all below
+  size_t missing = 0;
+  std::map<int64_t, int64_t> ttls_s;
+};
+
+void add_ttl(int64_t lease, int64_t left_s, int64_t granted_s, std::map<int64_t, int64_t>* ttls_s) {
+  // etcd 2 rounds the remaining time up, etcd 3 down.
+  if (left_s >= 0) ttls_s->emplace(lease, std::min(left_s + 1, granted_s));
+}
 
 }  // namespace
 
@@ -85,7 +94,7 @@ void LocalMember::node(CallPtr call, std::unique_ptr<NodeRequest> request, Done<
     request->set_ttl_s(std::clamp<int64_t>(request->ttl_s(), 1, store::kMaxLeaseTtlS));
     request->set_expires_at_ms(Clock::system().wall_ms() + request->ttl_s() * 1000);
     while (request->lease() == 0) request->set_lease(static_cast<int64_t>(random_number() >> 1));
-    if (!has_room_for_lease(*call, request->lease(), request.get(), &grant)) return done(errors::too_many_leases(), {});
+    if (!has_room_for_lease(*call, request.get(), &grant)) return done(errors::too_many_leases(), {});
   }
   // Members of all versions need more rights for a write with a TTL (store/auth/auth_rights.cc), and grant none without
   // a lease.
@@ -96,8 +105,6 @@ void LocalMember::node(CallPtr call, std::unique_ptr<NodeRequest> request, Done<
   propose<NodeResponse>(client, command,
                         [this, call = std::move(call), grant = std::move(grant), done = std::move(done)](
                             Status status, NodeResponse&& response) mutable {
-                          if (grant && status.ok())
-                            grant->set_outcome(response.error_code() == 0 && response.revoked_leases().empty());
                           grant.reset();
                           if (!status.ok()) return done(std::move(status), {});
                           add_ttls(call, call->memory, std::move(response), std::move(done));
@@ -189,7 +196,6 @@ void LocalMember::add_ttls(CallPtr call, MemoryBudget* budget, NodeResponse&& re
   asking->memory.force(bytes);
   asking->response = std::move(response);
   asking->done = std::move(done);
-  asking->missing = leases.size();
   const auto answer = [this, call, asking, is_short] {
     if (is_short) return asking->done(Status(), std::move(asking->response));
     long_reads_.add_first(call, [asking](const Status& turn) {
@@ -197,19 +203,45 @@ void LocalMember::add_ttls(CallPtr call, MemoryBudget* budget, NodeResponse&& re
     });
   };
   if (leases.empty()) return answer();
+  ask_for_ttls(call, {leases.begin(), leases.end()}, [asking, answer](const std::map<int64_t, int64_t>& ttls_s) {
+    const int64_t wall_ms = Clock::system().wall_ms();
+    NodeResponse& nodes = asking->response;
+    if (nodes.has_node()) set_ttls(nodes.mutable_node(), ttls_s, wall_ms);
+    if (nodes.has_prev_node()) set_ttls(nodes.mutable_prev_node(), ttls_s, wall_ms);
+    answer();
+  });
+}
+
+void LocalMember::ask_for_ttls(const CallPtr& call, std::vector<int64_t> leases, TtlsDone done) {
+  kvdpb::PeerRequest question;
+  question.mutable_lease_time_to_live()->set_id(leases.front());
+  question.mutable_more_leases()->Add(leases.begin() + 1, leases.end());
+  ask_leader(call, std::move(question),
+             [this, call, leases = std::move(leases), done = std::move(done)](const Status& status,
+                                                                              kvdpb::PeerResponse&& answer) {
+               if (!status.ok()) return done({});
+               const int more = static_cast<int>(leases.size()) - 1;
+               if (answer.more_ttls_size() != more || answer.more_granted_ttls_size() != more)
+                 return ask_for_each_ttl(call, leases, done);
+               std::map<int64_t, int64_t> ttls_s;
+               add_ttl(leases.front(), answer.lease_time_to_live().ttl(), answer.lease_time_to_live().grantedttl(),
+                       &ttls_s);
+               for (int i = 0; i < more; ++i)
+                 add_ttl(leases[static_cast<size_t>(i) + 1], answer.more_ttls(i), answer.more_granted_ttls(i), &ttls_s);
+               done(ttls_s);
+             });
+}
+
+void LocalMember::ask_for_each_ttl(const CallPtr& call, const std::vector<int64_t>& leases, const TtlsDone& done) {
+  const auto all = std::make_shared<Collecting>();
+  all->missing = leases.size();
   for (const int64_t id : leases) {
-    // A TTL that is not known now (there is no leader) is left out. The rest of the answer is still valid.
-    time_to_live(call, id, [asking, id, answer](const Status& status, LeaseTimeToLiveResponse&& left) {
-      std::unique_lock lock(asking->mutex);
-      // etcd 2 rounds the remaining time up, etcd 3 down.
-      if (status.ok() && left.ttl() >= 0) asking->ttls_s.emplace(id, std::min(left.ttl() + 1, left.grantedttl()));
-      if (--asking->missing > 0) return;
+    time_to_live(call, id, [all, id, done](const Status& status, LeaseTimeToLiveResponse&& left) {
+      std::unique_lock lock(all->mutex);
+      if (status.ok()) add_ttl(id, left.ttl(), left.grantedttl(), &all->ttls_s);
+      if (--all->missing > 0) return;
       lock.unlock();
-      const int64_t wall_ms = Clock::system().wall_ms();
-      NodeResponse& nodes = asking->response;
-      if (nodes.has_node()) set_ttls(nodes.mutable_node(), asking->ttls_s, wall_ms);
-      if (nodes.has_prev_node()) set_ttls(nodes.mutable_prev_node(), asking->ttls_s, wall_ms);
-      answer();
+      done(all->ttls_s);
     });
   }
 }

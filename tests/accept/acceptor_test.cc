@@ -20,18 +20,18 @@ class AcceptorTest : public ::testing::Test {
  protected:
   // Each admission costs much, and none earns more than one at once.
   void listen(size_t max_waiting, std::function<bool(const Origin&)> is_preferred = {}) {
-    acceptor_.emplace(context_,
-                      Acceptor::Options{.max_waiting = max_waiting,
-                                        .pace = Pace(milliseconds(1), 1),
-                                        .is_preferred = std::move(is_preferred),
-                                        .networks_in_handshake =
-                                            [this](bool preferred) { return preferred ? 0 : networks_in_handshake_; },
-                                        .proxies = *TrustedProxies::parse({kProxy}),
-                                        .header_timeout = header_timeout_},
-                      [this](Accepted accepted) {
-                        admitted_.push_back(accepted.origin());
-                        return true;
-                      });
+    acceptor_.emplace(
+        context_,
+        Acceptor::Options{.max_waiting = max_waiting,
+                          .pace = Pace(milliseconds(1), 1),
+                          .is_preferred = std::move(is_preferred),
+                          .hosts_in_handshake = [this](bool preferred) { return preferred ? 0 : hosts_in_handshake_; },
+                          .proxies = *TrustedProxies::parse({kProxy}),
+                          .header_timeout = header_timeout_},
+        [this](Accepted accepted) {
+          admitted_.push_back(accepted.origin());
+          return true;
+        });
     ASSERT_FALSE(acceptor_->listen(tcp::endpoint(asio::ip::make_address("127.0.0.1"), 0)));
     acceptor_->start();
   }
@@ -71,7 +71,7 @@ class AcceptorTest : public ::testing::Test {
     return origin_of(*own.data());
   }
 
-  size_t networks_in_handshake_ = 0;
+  size_t hosts_in_handshake_ = 0;
   milliseconds header_timeout_ = std::chrono::minutes(10);
   asio::io_context context_;
   std::vector<tcp::socket> clients_;
@@ -120,17 +120,17 @@ TEST_F(AcceptorTest, Preferred_hosts_pass_a_flood_from_many_networks) {
 }
 
 TEST_F(AcceptorTest, New_connections_wait_for_the_handshakes_that_have_begun) {
-  networks_in_handshake_ = 100;
+  hosts_in_handshake_ = 100;
   listen(8);
   connect("127.0.2.1");
   context_.run_for(milliseconds(50));
   EXPECT_TRUE(admitted_.empty());
-  networks_in_handshake_ = 1;
+  hosts_in_handshake_ = 1;
   EXPECT_EQ(ahead_of_last(), 0U);
 }
 
 TEST_F(AcceptorTest, Those_of_preferred_hosts_do_not) {
-  networks_in_handshake_ = 100;
+  hosts_in_handshake_ = 100;
   listen(8, [](const Origin& origin) { return origin.host == 2; });
   connect("127.0.2.1");
   connect("127.0.2.2");

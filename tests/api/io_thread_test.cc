@@ -55,7 +55,7 @@ TEST(IoThread, A_released_member_is_in_no_line_and_joins_none) {
       thread->release(member.get());
       thread->line_up(*member);
       EXPECT_EQ(member.use_count(), owners);
-      EXPECT_EQ(thread->networks_in_handshake(/*of_known_hosts=*/false), 0U);
+      EXPECT_EQ(thread->hosts_in_handshake(/*of_known_hosts=*/false), 0U);
     }
     checked.set_value();
   });

@@ -736,6 +736,28 @@ class WithUsers(OneMember):
 
 
 class Leases(WithUsers):
+    def setUp(self):
+        directory = self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-costly-"))
+        self.members = cluster(KVD, directory, 2, flags=[f"--memory-budget={BUDGET_MIB}MiB", "--election-timeout=5000"])
+        for member in self.members:
+            self.addCleanup(member.start().end)
+        until(lambda: all(member.serves() for member in self.members))
+        self.member = self.members[0]
+
+    def test_a_listing_asks_the_leader_once_for_all_ttls(self):
+        def status(member):
+            return member.call("/v3/maintenance/status", {}, timeout=60)
+        self.member = next(m for m in self.members if status(m)["leader"] != status(m)["header"]["member_id"])
+        url = f"http://127.0.0.1:{self.member.client}/v2/keys/d"
+        for number in range(300):
+            put = urllib.request.Request(f"{url}/{number}?ttl={(number + 1) * 1000}", method="PUT")
+            urllib.request.urlopen(put, timeout=60).close()
+        before = self.metric("\netcd_network_peer_sent_bytes_total")
+        with urllib.request.urlopen(url, timeout=60) as answer:
+            nodes = json.load(answer)["node"]["nodes"]
+        self.assertLess(self.metric("\netcd_network_peer_sent_bytes_total") - before, 300 * 30)
+        self.assertEqual({node["key"]: (node["ttl"] - 1) // 1000 for node in nodes}, {f"/d/{n}": n for n in range(300)})
+
     def test_one_user_does_not_get_all_leases(self):
         root, guest = self.log_in()
         self.call_as(root, "/v3/auth/user/add", {"name": "other", "password": "p"})
@@ -771,6 +793,9 @@ class Leases(WithUsers):
             self.assertEqual(put_with_ttl(*refresh), 200, refresh)
         for token in other, root:
             self.assertIn("ID", self.call_as(token, "/v3/lease/grant", {"TTL": 60}))
+        self.member = self.members[1]
+        self.assertEqual(put_with_ttl("file", "value=3"), 200)  # so this member has applied all grants
+        self.assertIn("too many leases", self.call_as(guest, "/v3/lease/grant", {"TTL": 60}))
 
 
 class DeletedKeys(WithUsers):

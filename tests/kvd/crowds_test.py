@@ -81,6 +81,19 @@ class Crowds(OneMember):
                 client.recv(1)
         self.expect_little_memory()
 
+    def test_an_answer_that_waits_for_its_turn_is_not_taken_for_an_unread_one(self):
+        self.member.put("k", LARGE)
+        clients = [self.enterContext(socket.socket()) for _ in range(400)]
+        for number, client in enumerate(clients):
+            client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2048)
+            client.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 536)  # so the kernel takes little
+            client.bind((f"127.{1 + number // 256}.{number % 256}.1", 0))
+            client.connect(("127.0.0.1", self.member.client))
+        for client in clients:
+            client.sendall(b'POST /v3/kv/range HTTP/1.1\r\nHost: x\r\nContent-Length: 14\r\n\r\n{"key":"aw=="}' * 3)
+        until(lambda: self.metric('grpc_server_handled_total.*grpc_method="Range"') >= 200, what="answers")
+        self.expect_little_memory()
+
     def keep_the_budget_full(self, key, done):
         connections = collections.deque()
         while not done.wait(0.004):

@@ -228,8 +228,8 @@ class TlsAbuse(TlsCase):
         # The share is a quarter by construction, and load only lowers it. 0.03 s are for the rounding of ticks.
         self.assertLess(cpu_s() - before, 0.6 * (time.monotonic() - began) + 0.03)
 
-    def flood(self, port, networks):
-        """Sends costly handshakes until the test ends. Returns a function that waits until each network has come again."""
+    def flood(self, port, sources, silent=()):
+        """Sends costly handshakes until the test ends. Returns a function that waits until each source has come again."""
         chain = flight(*[made_up_certificate(self.public_key())] * 16)
         resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
         ended, rounds = threading.Event(), threading.Semaphore(0)
@@ -238,13 +238,13 @@ class TlsAbuse(TlsCase):
             with contextlib.ExitStack() as stack:
                 kept = collections.deque()
                 stack.callback(lambda: [connection.close() for connection in kept])
-                for number in itertools.takewhile(lambda _: not ended.wait(0.001), itertools.cycle(range(networks))):
+                for source in itertools.takewhile(lambda _: not ended.wait(0.001), itertools.cycle(sources)):
                     with contextlib.suppress(OSError):
-                        kept.append(socket.create_connection(("127.0.0.1", port), 5, (f"127.{1 + number // 256}.{number % 256}.1", 0)))
-                        kept[-1].sendall(chain)
-                    if len(kept) > 2 * networks:
+                        kept.append(socket.create_connection(("127.0.0.1", port), 5, (source, 0)))
+                        kept[-1].sendall(b"" if source in silent else chain)
+                    if len(kept) > 2048:
                         kept.popleft().close()
-                    if number == networks - 1:
+                    if source == sources[-1]:
                         rounds.release()
 
         thread = threading.Thread(target=run)
@@ -266,12 +266,27 @@ class TlsAbuse(TlsCase):
         port = self.serve("--client-cert-auth", trusted_ca_file=self.ca.ca)
         known = "127.1.7.2"  # in a network of the flood
         self.assertTrue(self.gets_in_from(known, port))
-        next_round = self.flood(port, networks=1024)
+        next_round = self.flood(port, [f"127.{1 + n // 256}.{n % 256}.1" for n in range(1024)])
         for _ in range(3):
             next_round()
         # A loaded machine may lose a few. Without the preference nearly all are lost.
         self.assertGreaterEqual(sum(self.gets_in_from(known, port) for _ in range(6)), 5)
         self.assertGreaterEqual(sum(self.gets_in_from(f"127.9.{n}.1", port) for n in range(6)), 5)
+
+    def joins_in_a_flood_from_its_network(self, silent_hosts):
+        self.alice = self.server  # the peer port answers only a member's certificate
+        _, port = self.both_ports()
+        crowd = [f"127.1.7.{n}" for n in range(1, 201)]
+        next_round = self.flood(port, crowd, silent=crowd[:silent_hosts])
+        for _ in range(10):
+            next_round()
+        self.assertGreaterEqual(sum(self.gets_in_from(f"127.1.7.{n}", port) for n in range(201, 207)), 5)
+
+    def test_a_new_member_passes_a_flood_from_its_own_network(self):
+        self.joins_in_a_flood_from_its_network(silent_hosts=0)
+
+    def test_also_if_many_of_the_flood_send_nothing(self):
+        self.joins_in_a_flood_from_its_network(silent_hosts=100)
 
     def test_a_ca_that_clients_and_peers_share_is_warned_of(self):
         self.both_ports()

@@ -11,20 +11,31 @@ namespace {
 class LeaseSharesTest : public ::testing::Test {
  protected:
   static constexpr size_t kMax = 6400, kShare = kMax / LeaseShares::kShares;
+  using Kind = LeaseEvent::Kind;
 
   std::unique_ptr<LeaseShares::Grant> admit(const std::string& user, bool replaces = false) {
-    return shares_->admit(user, ++id_, {leases_.size(), kMax, [this](int64_t id) { return leases_.contains(id); }},
-                          replaces);
+    return shares_->admit(user, leases_.size(), replaces);
   }
+  // The log grants a lease, whichever member has admitted it.
+  void grant(const std::string& user, int64_t replaced = 0) {
+    leases_.insert(++id_);
+    news_.events.push_back({Kind::kGranted, {.id = id_}, LeaseEvent::number_of(user), replaced});
+    if (replaced != 0) revoke(replaced);
+  }
+  void revoke(int64_t id) {
+    if (leases_.erase(id) > 0) news_.events.push_back({Kind::kRevoked, {.id = id}});
+  }
+  void end_batch() { shares_->applied(std::exchange(news_, {}), leases_.size()); }
   // One after the other, until it is refused.
-  size_t grant_all(const std::string& user) {
+  size_t grant_all(const std::string& user, bool replaces = false) {
     const size_t before = leases_.size();
-    while (leases_.size() < kMax && admit(user)) leases_.insert(id_);
+    for (; leases_.size() < kMax && admit(user, replaces); end_batch()) grant(user);
     return leases_.size() - before;
   }
 
-  const std::shared_ptr<LeaseShares> shares_ = std::make_shared<LeaseShares>();
+  const std::shared_ptr<LeaseShares> shares_ = std::make_shared<LeaseShares>(kMax);
   std::set<int64_t> leases_;
+  LeaseNews news_;
   int64_t id_ = 0;
 };
 
@@ -34,43 +45,51 @@ TEST_F(LeaseSharesTest, The_last_quarter_is_shared_out) {
   EXPECT_EQ(grant_all("a"), 0U);
 }
 
+TEST_F(LeaseSharesTest, Grants_of_other_members_count_and_only_those_in_that_quarter) {
+  while (leases_.size() < kMax / 4 * 3 + 10) grant("a");
+  end_batch();
+  EXPECT_EQ(grant_all("a"), kShare - 10);
+}
+
 TEST_F(LeaseSharesTest, A_lease_that_has_ended_no_longer_counts) {
   grant_all("a");
   for (size_t i = 0; i < 10 * kShare; ++i) {
     ASSERT_TRUE(admit("b")) << i;
-    leases_.erase(id_ - 1);
-    leases_.insert(id_);
+    revoke(id_);
+    grant("b");
+    end_batch();
   }
 }
 
 TEST_F(LeaseSharesTest, Refreshes_go_on_when_the_share_is_full_and_free_none_of_it) {
   grant_all("a");
   for (size_t i = 0; i < 10 * kShare; ++i) {
-    const auto grant = admit("a", /*replaces=*/true);
-    ASSERT_TRUE(grant) << i;
-    leases_.erase(std::prev(leases_.end(), kShare));
-    leases_.insert(id_);
-    grant->set_outcome(/*has_added=*/false);
+    ASSERT_TRUE(admit("a", /*replaces=*/true)) << i;
+    grant("a", *std::prev(leases_.end(), kShare));
+    end_batch();
   }
   EXPECT_EQ(grant_all("a"), 0U);
 }
 
+TEST_F(LeaseSharesTest, A_refresh_keeps_the_charge_as_it_was) {
+  grant_all("a");
+  for (size_t i = 0; i < kMax; ++i) grant("b", *leases_.begin());
+  end_batch();
+  EXPECT_EQ(grant_all("a"), 0U);
+  EXPECT_EQ(grant_all("b"), kShare);
+}
+
 TEST_F(LeaseSharesTest, Those_that_replace_nothing_have_a_limit) {
   grant_all("a");
-  const size_t before = leases_.size();
-  while (leases_.size() < kMax && admit("a", /*replaces=*/true)) leases_.insert(id_);
-  EXPECT_EQ(leases_.size() - before, kShare);
+  EXPECT_EQ(grant_all("a", /*replaces=*/true), kShare);
 }
 
 TEST_F(LeaseSharesTest, Also_if_each_of_them_is_refreshed) {
   grant_all("a");
   const size_t before = leases_.size();
-  for (bool adds = true; leases_.size() < kMax; adds = !adds) {
-    const auto grant = admit("a", /*replaces=*/true);
-    if (!grant) break;
-    if (!adds) leases_.erase(id_ - 1);
-    leases_.insert(id_);
-    grant->set_outcome(adds);
+  for (bool adds = true; leases_.size() < kMax && admit("a", /*replaces=*/true); adds = !adds) {
+    grant("a", adds ? 0 : id_);
+    end_batch();
   }
   EXPECT_EQ(leases_.size() - before, kShare);
 }
@@ -78,7 +97,7 @@ TEST_F(LeaseSharesTest, Also_if_each_of_them_is_refreshed) {
 TEST_F(LeaseSharesTest, A_burst_counts_before_it_is_applied) {
   std::vector<std::unique_ptr<LeaseShares::Grant>> under_way;
   while (auto grant = under_way.size() < kMax ? admit("a") : nullptr) under_way.push_back(std::move(grant));
-  EXPECT_EQ(under_way.size(), kMax / 4 + kShare);
+  EXPECT_EQ(under_way.size(), kMax / 4 + kShare / LeaseShares::kMembers + 1);
   EXPECT_TRUE(admit("b"));
 }
 

@@ -379,6 +379,19 @@ TEST_F(WatchHubTest, A_caller_with_many_watchers_that_are_behind_gets_one_turn_l
   EXPECT_GT(all.back().sink->queued, large.size());
 }
 
+TEST_F(WatchHubTest, A_watcher_near_the_present_does_not_wait_for_the_old_history_of_its_callers_others) {
+  options_.chunk_bytes = 1000;
+  options_.riders_max = 1;
+  Open crowd = open(), recent = open();
+  for (int i = 0; i < 20; ++i) store_.put("large", std::string(options_.chunk_bytes, 'v'));
+  store_.put("small", "v");
+  for (int i = 0; i < 100; ++i) hub().create(crowd.stream, {.key = "large", .start_revision = 2});
+  hub().create(recent.stream, {.key = "small", .start_revision = 22});
+  for (int i = 0; i < 2; ++i) (void)hub().step(now_ms_);
+  EXPECT_EQ(recent.sink->replies.back().kind, Kind::kEvents);
+  EXPECT_EQ(told(crowd).size(), 100U * 21);
+}
+
 TEST_F(WatchHubTest, Riders_of_another_caller_do_not_cut_a_turn_short) {
   options_.chunk_bytes = 1000;
   Open modest = open(), greedy = open();
@@ -529,6 +542,23 @@ TEST_F(WatchHubTest, A_revision_is_never_split_unless_parts_are_asked_for) {
   }
 }
 
+TEST_F(WatchHubTest, A_revision_that_fits_a_chunk_is_not_split) {
+  options_.chunk_bytes = 1'000;
+  for (int i = 0; i < 10; ++i) {
+    for (const char* key : {"k1", "k2", "k3"}) store_.put(key, std::string(180, 'v'));
+    store_.del("k", "l");
+  }
+  Open o = open();
+  hub().create(o.stream, {.key = "k", .range_end = "l", .start_revision = 2, .prev_kv = true, .fragment = true});
+  settle();
+  size_t events = 0;
+  for (const WatchReply& reply : o.sink->replies) {
+    EXPECT_FALSE(reply.more);
+    events += reply.events.size();
+  }
+  EXPECT_EQ(events, 60U);
+}
+
 TEST_F(WatchHubTest, Parts_hold_up_only_other_parts_if_the_client_joins_them_by_watch) {
   options_.chunk_bytes = 1'000;
   for (int i = 0; i < 100; ++i) store_.put("k" + std::to_string(100 + i), std::string(50, 'v'));
@@ -626,9 +656,8 @@ TEST_F(WatchHubTest, Slow_lookups_of_predecessors_delay_no_other_and_cut_no_revi
                       "0: delete a@7 was a delete a0@7 was new delete b@7 was b delete c@7 was c delete d@7 was d"};
   EXPECT_EQ(told(slow), whole);
   EXPECT_EQ(told(equal), whole);
-  const Told parts = told(in_parts);
-  ASSERT_GT(parts.size(), 2u);
-  EXPECT_EQ(parts[1], "0: delete a0@7 was new ...");
+  EXPECT_EQ(told(in_parts), (Told{"0: put a0=new@6", "0: delete a@7 was a ...", "0: delete a0@7 was new ...",
+                                  "0: delete b@7 was b ...", "0: delete c@7 was c ...", "0: delete d@7 was d"}));
 }
 
 TEST(WatchHubThreadTest, Requests_get_as_much_time_as_long_steps) {

@@ -488,6 +488,7 @@ class Settings {
     problems_.check(budget >= kLeastMemoryBudget, "--memory-budget must be 0 or at least 128MiB");
     const MemoryPlan plan(std::max(budget, kLeastMemoryBudget));
     server_.memory_budget_bytes = plan.clients;
+    member_.max_leases = kv::server::leases_within(plan.clients);
     // A client that etcd would answer must not be refused because of a limit that no operator has chosen.
     server_.long_answers_exceed_budget = flags_.memory_budget == 0;
     if (flags_.memory_budget != 0) member_.max_key_bytes = plan.key;

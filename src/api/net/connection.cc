@@ -196,6 +196,7 @@ size_t Connection::write(const char* data, size_t size) {
 
 void Connection::on_writable() {
   blocked_ = false;
+  unblocked_ms_ = thread_.now_ms();
   if (state_ != State::kTalking) return;
   Timer::cancel();
   want_write();

@@ -78,6 +78,7 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   const std::shared_ptr<ClientRecord>& client() const override { return client_; }
   bool secure() const override { return socket_->secure(); }
   const std::optional<std::string>& certificate_user() const override { return certificate_user_; }
+  bool was_blocked_since(int64_t ms) const override { return blocked_ || unblocked_ms_ >= ms; }
   void want_write() override { thread_.mark_dirty(*this); }
   void line_up() override { thread_.line_up(*this); }
   void give_up() override;
@@ -111,6 +112,7 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   State state_ = State::kSniffing;
   bool reading_ = false;  // a wait for readable is pending
   bool blocked_ = false;  // a wait for writable is pending
+  int64_t unblocked_ms_ = -1;
   bool input_ended_ = false;
   bool draining_ = false;
   bool given_up_ = false;

@@ -651,6 +651,8 @@ size_t Http1Session::passing_bytes() const {
 size_t Http1Session::overdue_bytes() const {
   if (!exchange_) return 0;
   const size_t unsent = unsent_bytes();
+  // The answer waits for its turn on this thread, and its client is not to blame.
+  if (unsent > 0 && !host_.was_blocked_since(began_ms_)) return 0;
   const size_t bytes = unsent > 0 ? unsent : body_seen_ ? 0 : input_.size() + static_cast<size_t>(held_body_);
   return is_overdue(bytes, began_ms_, host_.thread().now_ms()) ? bytes : 0;
 }

@@ -153,9 +153,9 @@ Status NetServer::listen(const ListenAddress& address, size_t max_files) {
       .proxies = core_->options.trusted_proxies,
       .header_timeout = std::chrono::milliseconds(core_->options.header_timeout_ms)};
   if (address.secure) {
-    options.networks_in_handshake = [this](bool known) {
+    options.hosts_in_handshake = [this](bool known) {
       size_t most = 0;
-      for (const auto& thread : threads_) most = std::max(most, thread->networks_in_handshake(known));
+      for (const auto& thread : threads_) most = std::max(most, thread->hosts_in_handshake(known));
       return most;
     };
   }

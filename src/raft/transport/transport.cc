@@ -97,13 +97,12 @@ class AsioTransport final : public Transport, public Inbound::Host {
       }
       const auto endpoints = NameLookup::resolve(*place);
       if (endpoints.empty()) return {Code::kInvalidArgument, "peer URL \"" + url + "\": unknown host"};
-      Acceptor::Options waiting{
-          .max_waiting = kMaxWaiting,
-          .max_files = files_for_waiting() / options_.listen_urls.size(),
-          .reuse_port = options_.reuse_port,
-          .pace = Pace(kHandshakeInterval, kHandshakesAtOnce),
-          .is_preferred = [this](const Origin& origin) { return is_members(origin); },
-          .networks_in_handshake = [this](bool members) { return handshakes_[members].networks(); }};
+      Acceptor::Options waiting{.max_waiting = kMaxWaiting,
+                                .max_files = files_for_waiting() / options_.listen_urls.size(),
+                                .reuse_port = options_.reuse_port,
+                                .pace = Pace(kHandshakeInterval, kHandshakesAtOnce),
+                                .is_preferred = [this](const Origin& origin) { return is_members(origin); },
+                                .hosts_in_handshake = [this](bool members) { return handshakes_[members].hosts(); }};
       Acceptor& acceptor = acceptors_.emplace_back(
           io_, std::move(waiting),
           [this, secure = place->secure](Accepted accepted) { return take_in(std::move(accepted), secure); });
@@ -257,19 +256,25 @@ class AsioTransport final : public Transport, public Inbound::Host {
     const Origin origin = accepted.origin();
     StreamProtocol::socket socket = std::move(accepted).move_to(io_);
     if (!socket.is_open()) return false;
-    if (!strangers_.empty() && strangers_.size() >= max_strangers_) {
-      // An honest one says hello at once. The hosts of members keep half of the places.
-      ByOrigin<Inbound*> of_members, of_others;
-      for (const auto& one : strangers_)
-        (is_members(one->origin()) ? of_members : of_others).add(one->origin(), one.get());
-      (of_members.size() > of_others.size() ? of_members : of_others)
-          .first_to_go(origin)
-          ->fail("too many connections without a handshake");
-    }
+    if (!strangers_.empty() && strangers_.size() >= max_strangers_)
+      stranger_to_close(origin).fail("too many connections without a handshake");
     strangers_.push_back(
         std::make_shared<Inbound>(*this, std::move(socket), origin, now_ms(), secure ? options_.tls.get() : nullptr));
     strangers_.back()->start();
     return secure;
+  }
+
+  // An honest one says hello at once, unless its handshake waits for this thread. The hosts of members keep half of the
+  // places.
+  Inbound& stranger_to_close(const Origin& newcomer) {
+    ByOrigin<Inbound*> of_members, of_others;
+    for (const bool waits : {false, true}) {
+      for (const auto& one : strangers_) {
+        if (handshake_places_.contains(one.get()) == waits)
+          (is_members(one->origin()) ? of_members : of_others).add(one->origin(), one.get());
+      }
+    }
+    return *(of_members.size() > of_others.size() ? of_members : of_others).first_to_go(newcomer);
   }
 
   // After a restart no member has said hello yet, and a flood may keep it so.
@@ -294,6 +299,8 @@ class AsioTransport final : public Transport, public Inbound::Host {
       resting_ = false;
       const auto connection = stopped_ ? nullptr : next_handshake();
       if (!connection) return;
+      if (const auto place = std::ranges::find(strangers_, connection); place != strangers_.end())
+        strangers_.splice(strangers_.end(), strangers_, place);
       const auto began = std::chrono::steady_clock::now();
       connection->handshake_step();
       rest(std::min<std::chrono::nanoseconds>((std::chrono::steady_clock::now() - began) * kRestPerStep, kLongestRest));
@@ -555,7 +562,7 @@ class AsioTransport final : public Transport, public Inbound::Host {
   std::list<Acceptor> acceptors_;
   NameLookup lookup_;
   PeerLink::Context context_;
-  std::list<std::shared_ptr<Inbound>> strangers_;       // oldest first
+  std::list<std::shared_ptr<Inbound>> strangers_;       // by the time of their last step
   std::map<NodeId, std::shared_ptr<Inbound>> streams_;  // the one stream of each peer
   std::map<NodeId, Origin> members_;                    // where known members have said hello from
   std::set<NodeId> removed_;

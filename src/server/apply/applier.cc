@@ -184,6 +184,7 @@ void Applier::install(std::unique_ptr<store::NextState> next) {
   store_.install(std::move(next));
   load_part();
   if (alarms_ != nullptr) alarms_->load(store_, member_id_);
+  if (leases_ != nullptr) leases_->installed();
 }
 
 Status Applier::apply(const std::vector<CommittedEntry>& entries, Pipeline* pipeline) {

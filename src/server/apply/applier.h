@@ -8,12 +8,15 @@
 // called one at a time and in the order of the log, but then on the thread that commits.
 #pragma once
 
+#include <absl/hash/hash.h>
+
 #include <algorithm>
 #include <atomic>
 #include <chrono>
 #include <functional>
 #include <memory>
 #include <optional>
+#include <string_view>
 #include <vector>
 
 #include "base/status.h"
@@ -44,6 +47,14 @@ struct CommittedEntry {
 struct LeaseEvent {
   enum class Kind : uint8_t { kGranted, kRevoked, kExpired, kCheckpointed } kind;
   store::Lease lease;  // kRevoked, kExpired: the id only; kCheckpointed: id and remaining_s
+  // Only for kGranted: whose command it was, and the lease that this command has ended. 0: none.
+  uint64_t user = 0;
+  int64_t replaced = 0;
+
+  // Valid within this process. Only the empty name has 0.
+  static uint64_t number_of(std::string_view user) {
+    return user.empty() ? 0 : absl::Hash<std::string_view>()(user) | 1;
+  }
 };
 struct LeaseNews {
   raft::Term term;                 // of the last entry applied
@@ -56,6 +67,8 @@ class LeaseObserver {
   virtual ~LeaseObserver() = default;
   // Called after each batch, once the store shows it and before its calls are answered. On the thread that applies.
   virtual void applied(const LeaseNews& news) = 0;
+  // The state was replaced by a later one. The events in between are not reported.
+  virtual void installed() {}
 };
 
 class TokenObserver {

@@ -34,6 +34,11 @@ void note(Round& round, LeaseEvent::Kind kind, const store::Lease& lease) {
   round.lease_news.events.push_back({kind, lease});
 }
 
+void note_grant(Round& round, const Command& command, const store::Lease& lease, int64_t replaced = 0) {
+  const uint64_t user = LeaseEvent::number_of(command.user());
+  round.lease_news.events.push_back({LeaseEvent::Kind::kGranted, lease, user, replaced});
+}
+
 // ---- keys ----
 
 // etcd's estimates of the overhead of a key with its value, and of a lease.
@@ -122,7 +127,7 @@ Status apply_node(const Command& command, Round& round) {
     KV_RETURN_IF_ERROR(round.batch.node(command.node(), r));
     r->set_raft_index(static_cast<int64_t>(round.entry->index.value()));
     if (const auto lease = round.batch.lease(command.node().lease()); lease && r->error_code() == 0)
-      note(round, LeaseEvent::Kind::kGranted, *lease);
+      note_grant(round, command, *lease, r->revoked_leases().empty() ? 0 : r->revoked_leases(0));
     for (const int64_t id : r->revoked_leases()) note(round, LeaseEvent::Kind::kRevoked, {id, 0, 0});
     return {};
   });
@@ -135,7 +140,7 @@ Status apply_lease_grant(const Command& command, Round& round) {
     // etcd keeps no count of grants, so a count would depend on the entry at which this member left etcd.
     Status status = command.from_etcd() ? round.batch.lease_grant_uncounted(command.lease_grant(), r)
                                         : round.batch.lease_grant(command.lease_grant(), r);
-    if (status.ok()) note(round, LeaseEvent::Kind::kGranted, *round.batch.lease(r->id()));
+    if (status.ok()) note_grant(round, command, *round.batch.lease(r->id()));
     return status;
   });
 }

@@ -17,6 +17,12 @@ class Context;
 
 namespace kv::server {
 
+// How many leases may exist, if clients may take this much memory. Leases get half of it.
+constexpr size_t leases_within(size_t clients_bytes) {
+  constexpr size_t kLeaseBytes = 320;
+  return clients_bytes / 2 / kLeaseBytes;
+}
+
 struct MemberOptions {
   std::string name = "default";
   std::string data_dir = "kvd.data";
@@ -59,6 +65,7 @@ struct MemberOptions {
   // (store/files/block_policy.h), and every read near those keys pays for the whole block.
   size_t max_user_key_bytes = 4 << 10;
   size_t max_txn_ops = 128;
+  size_t max_leases = 0;           // see leases_within(); 0: no limit
   size_t spare_read_threads = 16;  // see LongReads
   // How often an idle watcher that asked for it is told the store's progress; up to a tenth longer, at random.
   int64_t watch_progress_interval_ms = 600'000;

@@ -173,6 +173,11 @@ void LeaseCalls::time_to_live(QuestionPtr question, int64_t now_ms, Work* work) 
   answered->set_id(question->lease());
   answered->set_ttl(remaining ? remaining->ms / 1000 : -1);
   if (remaining) answered->set_grantedttl(remaining->ttl_s);
+  for (const int64_t id : question->request.more_leases()) {
+    const auto more = lessor_.remaining(id, now_ms);
+    response.add_more_ttls(more ? more->ms / 1000 : -1);
+    response.add_more_granted_ttls(more ? more->ttl_s : 0);
+  }
   (remaining && keys ? work->add_keys : work->answer).push_back({std::move(question), Status(), std::move(response)});
 }
 

@@ -1,50 +1,78 @@
 #include "server/leases/lease_shares.h"
 
 namespace kv::server {
+namespace {
+
+using Counts = absl::flat_hash_map<uint64_t, size_t>;
+using Kind = LeaseEvent::Kind;
+
+// Modulo 2^64.
+size_t growth_by(const LeaseEvent& event) {
+  return event.kind == Kind::kGranted ? 1 : event.kind == Kind::kCheckpointed ? 0 : SIZE_MAX;
+}
+
+size_t count_of(const Counts& counts, uint64_t user) {
+  const auto found = counts.find(user);
+  return found == counts.end() ? 0 : found->second;
+}
+
+void count_down(Counts& counts, uint64_t user) {
+  if (--counts[user] == 0) counts.erase(user);
+}
+
+}  // namespace
 
 LeaseShares::Grant::~Grant() {
   const std::lock_guard lock(shares_->mutex_);
-  --shares_->under_way_;
-  if (!user_) return;
-  --(replaces_ ? user_->of_replacements : user_->of_all).under_way;
-  user_->of_all.ids.push_back(id_);
-  if (!replaces_) return;
-  if (!has_added_.has_value()) user_->of_replacements.ids.push_back(id_);
-  user_->added += has_added_.value_or(false);
+  --shares_->all_under_way_;
+  if (user_ != 0) count_down(shares_->under_way_, user_);
 }
 
-void LeaseShares::User::look_at_some(const Leases& leases) {
-  constexpr int kLooks = 8;
-  for (int look = 0; look < kLooks && !of_all.ids.empty(); ++look) {
-    const int64_t granted = of_all.ids.front();
-    of_all.ids.pop_front();
-    if (leases.exists(granted)) of_all.ids.push_back(granted);
-  }
-  for (int look = 0; look < kLooks && !of_replacements.ids.empty(); ++look) {
-    added += leases.exists(of_replacements.ids.front());
-    of_replacements.ids.pop_front();
-  }
-}
-
-std::unique_ptr<LeaseShares::Grant> LeaseShares::admit(const std::string& user, int64_t id, const Leases& leases,
-                                                       bool replaces) {
+std::unique_ptr<LeaseShares::Grant> LeaseShares::admit(std::string_view name, size_t count, bool replaces) {
   const std::lock_guard lock(mutex_);
-  std::shared_ptr<User> charged;
-  // The count lags behind a burst of grants, which may go to several members at once.
-  constexpr size_t kMembers = 3;
-  if (leases.count + kMembers * under_way_ >= leases.max / 4 * 3) {
-    std::shared_ptr<User>& own = users_[user];
-    if (!own) own = std::make_shared<User>();
-    charged = own;
-    own->look_at_some(leases);
-    Share& share = replaces ? own->of_replacements : own->of_all;
-    if (share.ids.size() + share.under_way + (replaces ? own->added : 0) >= leases.max / kShares) return nullptr;
-    ++share.under_way;
-  } else if (leases.count < leases.max / 2 && !users_.empty()) {
-    users_.clear();
+  const uint64_t user = is_short(count + kMembers * all_under_way_) ? LeaseEvent::number_of(name) : 0;
+  if (user != 0) {
+    const size_t taken = count_of(charged_, user) + kMembers * count_of(under_way_, user);
+    if (taken >= (replaces ? 2 : 1) * (max_ / kShares)) return nullptr;
+    ++under_way_[user];
   }
-  ++under_way_;
-  return std::unique_ptr<Grant>(new Grant(shared_from_this(), std::move(charged), id, replaces));
+  ++all_under_way_;
+  return std::unique_ptr<Grant>(new Grant(shared_from_this(), user));
+}
+
+void LeaseShares::applied(const LeaseNews& news, size_t count) {
+  if (max_ == 0 || news.events.empty()) return;
+  if (count < max_ / 2) return forget();
+  const std::lock_guard lock(mutex_);
+  // A follower that catches up applies thousands at once. Only those beyond three quarters are charged.
+  for (const LeaseEvent& event : news.events) count -= growth_by(event);
+  for (const LeaseEvent& event : news.events) {
+    if (event.kind == Kind::kGranted && event.replaced != 0) {
+      charge(event.lease.id, discharge(event.replaced));
+    } else if (event.kind == Kind::kGranted) {
+      if (is_short(count)) charge(event.lease.id, event.user);
+    } else if (event.kind != Kind::kCheckpointed) {
+      (void)discharge(event.lease.id);
+    }
+    count += growth_by(event);
+  }
+}
+
+void LeaseShares::forget() {
+  const std::lock_guard lock(mutex_);
+  charges_ = {};
+  charged_ = {};
+}
+
+void LeaseShares::charge(int64_t lease, uint64_t user) {
+  if (user != 0 && charges_.emplace(lease, user).second) ++charged_[user];
+}
+
+uint64_t LeaseShares::discharge(int64_t lease) {
+  const auto charge = charges_.extract(lease);
+  if (!charge) return 0;
+  count_down(charged_, charge.mapped());
+  return charge.mapped();
 }
 
 }  // namespace kv::server

@@ -1,81 +1,74 @@
 // Keeps one user from taking all leases. The last quarter of their number is shared out, so others still get some.
 //
-// Leases have no owner in the state. So each member counts the grants that it has taken itself, and a restart
-// forgets them.
+// Leases have no owner in the state. But each member sees in the log whose command has made their number grow, and
+// charges that user until the lease ends. A restart or a new state from another member forgets the charges.
 #pragma once
 
-#include <absl/functional/function_ref.h>
+#include <absl/container/flat_hash_map.h>
 
 #include <cstddef>
 #include <cstdint>
-#include <deque>
 #include <memory>
 #include <mutex>
-#include <optional>
-#include <string>
-#include <unordered_map>
+#include <string_view>
 #include <utility>
+
+#include "server/apply/applier.h"
 
 namespace kv::server {
 
 // Any thread. Must be owned by a shared_ptr.
 class LeaseShares : public std::enable_shared_from_this<LeaseShares> {
-  struct User;
-
  public:
   static constexpr size_t kShares = 64;  // a user's share is this part of all leases
+  // A burst of grants may go to several members at once. So each one that is under way counts this many times.
+  static constexpr size_t kMembers = 3;
 
-  struct Leases {
-    size_t count;
-    size_t max;
-    absl::FunctionRef<bool(int64_t id)> exists;
-  };
+  // `max`: how many leases may exist. 0: no limit, and nothing is counted.
+  explicit LeaseShares(size_t max) : max_(max) {}
+  size_t max() const { return max_; }
 
-  // Destroy it when the grant has been applied, or has failed. The lease then counts for its user while it exists.
+  // A grant that is under way. Destroy it when its command has been applied, or has failed.
   class Grant {
    public:
     ~Grant();
     Grant(const Grant&) = delete;
     Grant& operator=(const Grant&) = delete;
-    // Whether the command has made the number of leases grow. It is not called when that is unknown.
-    void set_outcome(bool has_added) { has_added_ = has_added; }
 
    private:
     friend class LeaseShares;
-    Grant(std::shared_ptr<LeaseShares> shares, std::shared_ptr<User> user, int64_t id, bool replaces)
-        : shares_(std::move(shares)), user_(std::move(user)), id_(id), replaces_(replaces) {}
+    Grant(std::shared_ptr<LeaseShares> shares, uint64_t user) : shares_(std::move(shares)), user_(user) {}
 
     const std::shared_ptr<LeaseShares> shares_;
-    const std::shared_ptr<User> user_;  // null: leases were not short
-    const int64_t id_;
-    const bool replaces_;
-    std::optional<bool> has_added_;
+    const uint64_t user_;  // 0: leases were not short
   };
 
-  // Null if the user may not be granted the lease `id` now.
+  // Null if the user may not be granted a lease now. `count`: how many exist.
   //
   // `replaces`: the command is expected to end another lease, as a refresh in /v2 does. It is admitted although the
-  // share is full, or the user's keys would expire. Those that end none after all fill a second share,
-  // for as long as leases are short.
-  std::unique_ptr<Grant> admit(const std::string& user, int64_t id, const Leases& leases, bool replaces = false);
+  // share is full, or the user's keys would expire. Those that end none after all fill a second share.
+  std::unique_ptr<Grant> admit(std::string_view user, size_t count, bool replaces = false);
+
+  // `count`: how many leases exist after these events.
+  void applied(const LeaseNews& news, size_t count);
+  // Drops all charges.
+  void forget();
 
  private:
-  // What a user was granted while leases were short.
-  struct Share {
-    size_t under_way = 0;
-    std::deque<int64_t> ids;
-  };
-  struct User {
-    Share of_all;
-    Share of_replacements;  // its ids: of those whose outcome is not known
-    // The replacements that ended no lease. It never falls, or a refresh of each would make room for more.
-    size_t added = 0;
-    void look_at_some(const Leases& leases);
-  };
+  using Counts = absl::flat_hash_map<uint64_t, size_t>;  // by user; no entry is 0
 
-  std::mutex mutex_;                                              // guards all below, and the shares
-  std::unordered_map<std::string, std::shared_ptr<User>> users_;  // by name
-  size_t under_way_ = 0;                                          // grants of all users
+  bool is_short(size_t count) const { return count >= max_ / 4 * 3; }
+  // Both need the lock.
+  void charge(int64_t lease, uint64_t user);
+  // Returns the user that was charged for the lease, or 0.
+  uint64_t discharge(int64_t lease);
+
+  const size_t max_;
+  std::mutex mutex_;                                // guards all below
+  absl::flat_hash_map<int64_t, uint64_t> charges_;  // the user of each lease that was added while they were short
+  Counts charged_;
+  Counts under_way_;  // of the grants that were admitted while leases were short
+  size_t all_under_way_ = 0;
 };
 
 }  // namespace kv::server

@@ -33,6 +33,7 @@ void LeaseThread::soft_state_changed(raft::SoftState soft, raft::Term term) {
 
 void LeaseThread::applied(const LeaseNews& news) {
   if (!running_) return;
+  if (!news.events.empty()) grants_->applied(news, ports_.store->lease_count());
   thread_.input([&](int64_t now_ms, Work*) {
     calls_.applied(
         news, [this] { return ports_.store->leases(); }, now_ms);

@@ -6,12 +6,14 @@
 #include <atomic>
 #include <cstdint>
 #include <functional>
+#include <memory>
 #include <vector>
 
 #include "base/clock.h"
 #include "server/call/machine_thread.h"
 #include "server/call/peer_calls.h"
 #include "server/leases/lease_calls.h"
+#include "server/leases/lease_shares.h"
 #include "server/replica/engine.h"
 #include "store/store.h"
 
@@ -29,7 +31,9 @@ class LeaseThread final : public LeaseObserver {
     std::function<bool(absl::AnyInvocable<void()>)> run_slowly;
   };
 
-  explicit LeaseThread(const LeaseCalls::Options& options) : max_questions_(options.max_questions), calls_(options) {}
+  // `max_leases`: see LeaseShares.
+  LeaseThread(const LeaseCalls::Options& options, size_t max_leases)
+      : max_questions_(options.max_questions), grants_(std::make_shared<LeaseShares>(max_leases)), calls_(options) {}
   ~LeaseThread() override { stop(); }
 
   // `ports` must outlive stop(). Entries may be applied before start(), but no calls may be made.
@@ -48,10 +52,13 @@ class LeaseThread final : public LeaseObserver {
   // Leases in etcd's order: on the leader, those that end first come first. Any thread.
   std::vector<int64_t> lease_ids() const;
 
+  LeaseShares& grants() { return *grants_; }
+
   // Called on the engine's thread, before anything that depends on the change.
   void soft_state_changed(raft::SoftState soft, raft::Term term);
   // The thread that applies.
   void applied(const LeaseNews& news) override;
+  void installed() override { grants_->forget(); }
 
  private:
   void carry_out(LeaseCalls::Work&& work);
@@ -66,6 +73,7 @@ class LeaseThread final : public LeaseObserver {
   const size_t max_questions_;
   std::atomic<size_t> questions_{0};  // of this member's clients, wherever they wait
   CallerShares shares_;               // the same, by caller
+  const std::shared_ptr<LeaseShares> grants_;
   LeaseCalls calls_;
   MachineThread<LeaseCalls> thread_{calls_};
   std::atomic<bool> running_{false};

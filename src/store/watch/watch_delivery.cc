@@ -200,9 +200,18 @@ WatchHub::Watcher& WatchHub::Lane::next_turn() {
     auto next = turns.upper_bound(last_caller);
     if (next == turns.end()) next = turns.begin();
     last_caller = next->first;
-    if (next->second.rounds_to_wait == 0) return *next->second.watchers.front();
-    --next->second.rounds_to_wait;
+    OfCaller& own = next->second;
+    if (own.rounds_to_wait == 0) return own.next_turn();
+    --own.rounds_to_wait;
   }
+}
+
+WatchHub::Watcher& WatchHub::Lane::OfCaller::next_turn() {
+  Watcher& first = *watchers.front();
+  const auto& [place, nearest] = *places.rbegin();
+  const bool is_for_nearest = nearest_is_next && place.first > first.place;
+  nearest_is_next = !is_for_nearest;
+  return is_for_nearest ? *nearest : first;
 }
 
 void WatchHub::catch_up() {
@@ -261,7 +270,7 @@ void WatchHub::catch_up() {
   if (!stream.parked.empty() || !stream.held.empty()) take_up(stream);
 }
 
-// The leader stays the first of its caller. Without memory it begins again in a later turn.
+// The leader keeps its place in line. Without memory it begins again in a later turn.
 void WatchHub::pause(Watcher& leader, Rev next) {
   const std::shared_ptr<WatchEvents>& events = leader.group->pending;
   if (auto memory = leader.stream->sink->hold(events->memory_bytes()))
@@ -335,17 +344,14 @@ Status WatchHub::read_chunk(const std::vector<Watcher*>& riders, Chunk* chunk) {
     const bool enough =
         pending_bytes_ - guest_bytes_ >= options_.chunk_bytes || changes >= options_.chunk_changes || has_many;
     const bool border = change.record.mod.main != revision;
-    if (leader_is_late_) {
-      // Whole revisions are sent, and the rest is read again.
+    const bool may_end = border || (in_parts && (pending_bytes_ >= options_.chunk_bytes || has_many));
+    if (leader_is_late_ || (enough && changes > 0 && may_end)) {
+      // Only the chunk's first revision is cut. The beginning of a later one is read again.
       const Rev begin{change.record.mod.main, 0};
-      chunk->end = border || (!in_parts && begin > leader.place) ? begin : change.record.mod;
-      chunk->mid_revision = !border && in_parts;
-      chunk->is_paused = !border && !in_parts && begin <= leader.place;
-      return false;
-    }
-    if (enough && changes > 0 && (border || (in_parts && (pending_bytes_ >= options_.chunk_bytes || has_many)))) {
-      chunk->end = border ? Rev{change.record.mod.main, 0} : change.record.mod;
-      chunk->mid_revision = !border;
+      const bool is_cut = !border && begin <= leader.place;
+      chunk->end = is_cut ? change.record.mod : begin;
+      chunk->mid_revision = is_cut && in_parts;
+      chunk->is_paused = is_cut && !in_parts;
       return false;
     }
     revision = change.record.mod.main;

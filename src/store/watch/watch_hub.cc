@@ -282,8 +282,9 @@ void WatchHub::unsync(Watcher& watcher, Rev from) {
   }
   watcher.state = Watcher::State::kReady;
   Lane& lane = lanes_[watcher.overflowed];
-  std::list<Watcher*>& turns = lane.turns[watcher.caller].watchers;
-  watcher.turn = turns.insert(turns.end(), &watcher);
+  Lane::OfCaller& own = lane.turns[watcher.caller];
+  watcher.turn = own.watchers.insert(own.watchers.end(), &watcher);
+  own.places.emplace(Place{from, watcher.number}, &watcher);
   lane.places.emplace(Place{from, watcher.number}, &watcher);
 }
 
@@ -317,6 +318,7 @@ void WatchHub::detach(Watcher& watcher) {
       Lane& lane = lanes_[watcher.overflowed];
       const auto turns = lane.turns.find(watcher.caller);
       turns->second.watchers.erase(watcher.turn);
+      turns->second.places.erase(Place{watcher.place, watcher.number});
       if (turns->second.watchers.empty()) lane.turns.erase(turns);
       lane.places.erase(Place{watcher.place, watcher.number});
       break;

@@ -8,8 +8,10 @@
 // the cursor: it then costs nothing until a change concerns it. Watchers that ask for the same (range, filters,
 // prev_kv, fragment) form a group, whose events are encoded once. A watcher that starts in the past, or whose stream
 // has too much queued, is *unsynced*: it has its own place in history and reads on from there in bounded chunks.
-// Callers take turns, and so do the unsynced watchers of each. Those whose place is in the chunk being read take part
-// as riders. A watcher that reaches the cursor becomes synced. One that starts in the future *waits*.
+// Callers take turns, and so do the unsynced watchers of each. But every second turn of a caller is for its watcher
+// that is nearest to the present: one that fell behind for a moment must not wait for thousands that read old history.
+// Watchers whose place is in the chunk being read take part as riders. A watcher that reaches the cursor becomes
+// synced. One that starts in the future *waits*.
 //
 // Memory: one change may concern thousands of watchers that all ask for something different. Beyond copies_max the
 // remaining ones read it from history, one after the other. A stream has at most stream_bytes_max and one more response
@@ -198,8 +200,12 @@ class WatchHub {
   // Unsynced watchers whose streams can take more.
   struct Lane {
     struct OfCaller {
-      std::list<Watcher*> watchers;  // in turn order
+      std::list<Watcher*> watchers;      // in turn order
+      std::map<Place, Watcher*> places;  // the same, by place
       size_t rounds_to_wait = 0;
+      bool nearest_is_next = false;
+
+      Watcher& next_turn();
     };
     std::map<uint64_t, OfCaller> turns;  // by caller
     std::map<Place, Watcher*> places;    // the same, by place

@@ -111,7 +111,7 @@ void IoThread::release(TurnMember* member) {
   member->released_ = true;
   if (Line* const line = std::exchange(member->line_, nullptr)) {
     line->remove(member->place_);
-    count_networks_in_handshake();
+    count_hosts_in_handshake();
   }
   released_.push_back(std::move(found->second.member));
   members_.erase(found);
@@ -187,12 +187,12 @@ void IoThread::line_up(TurnMember& member) { join(member.has_user() ? user_line_
 
 void IoThread::line_up_handshake(TurnMember& member, bool of_known_host) {
   join(handshake_lines_[of_known_host], member);
-  count_networks_in_handshake();
+  count_hosts_in_handshake();
 }
 
-void IoThread::count_networks_in_handshake() {
+void IoThread::count_hosts_in_handshake() {
   for (const bool known : {false, true})
-    networks_in_handshake_[known].store(handshake_lines_[known].networks(), std::memory_order_relaxed);
+    hosts_in_handshake_[known].store(handshake_lines_[known].hosts(), std::memory_order_relaxed);
 }
 
 void IoThread::run_when_free(Work work) {
@@ -219,7 +219,7 @@ void IoThread::serve_handshakes() {
     const bool known = handshake_lines_[0].empty() || (known_host_is_next_ && !handshake_lines_[1].empty());
     serve_next(handshake_lines_[known]);
   } while (has_handshakes() && std::chrono::steady_clock::now() < end);
-  count_networks_in_handshake();
+  count_hosts_in_handshake();
   refresh_now();
   const int64_t took_ms = now_ms_ - began_ms;
   if (took_ms > kLongHandshakesMs) handshakes_due_ms_ = now_ms_ + std::min(took_ms, kLongestRestMs);

@@ -80,9 +80,9 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   size_t load() const { return load_.load(std::memory_order_relaxed); }
   void add_load(ptrdiff_t connections) { load_.fetch_add(static_cast<size_t>(connections), std::memory_order_relaxed); }
 
-  // From how many networks TLS handshakes wait for their next step. Any thread.
-  size_t networks_in_handshake(bool of_known_hosts) const {
-    return networks_in_handshake_[of_known_hosts].load(std::memory_order_relaxed);
+  // From how many hosts TLS handshakes wait for their next step. Any thread.
+  size_t hosts_in_handshake(bool of_known_hosts) const {
+    return hosts_in_handshake_[of_known_hosts].load(std::memory_order_relaxed);
   }
 
   // All below: on this thread, or before start().
@@ -147,7 +147,7 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   void serve(Line& line);
   bool has_handshakes() const { return !handshake_lines_[0].empty() || !handshake_lines_[1].empty(); }
   void serve_handshakes();
-  void count_networks_in_handshake();
+  void count_hosts_in_handshake();
   void serve_leftovers();
   void line_up_the_ready();
   void end_turn();
@@ -190,7 +190,7 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   bool stopping_ = false;
 
   std::atomic<size_t> load_{0};
-  std::array<std::atomic<size_t>, 2> networks_in_handshake_{};
+  std::array<std::atomic<size_t>, 2> hosts_in_handshake_{};
   std::mutex mutex_;           // guards the three below
   std::vector<Posted> inbox_;  // its bound is the number of open calls, which the sessions limit
   bool woken_ = false;         // a wake-up is posted, or the thread is about to look

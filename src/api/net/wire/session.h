@@ -30,6 +30,8 @@ class SessionHost {
   // See Socket.
   virtual bool secure() const = 0;
   virtual const std::optional<std::string>& certificate_user() const = 0;
+  // Whether the socket has taken nothing at some moment since then, because the client did not read.
+  virtual bool was_blocked_since(int64_t ms) const = 0;
   // There is something to produce(), or finished() has become true. The write happens when the turn ends.
   virtual void want_write() = 0;
   // Closes without sending what waits: the peer has exceeded a limit. Happens when the turn ends.
