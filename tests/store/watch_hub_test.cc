@@ -602,6 +602,16 @@ TEST_F(WatchHubTest, Who_loses_the_right_is_canceled_before_what_comes_after) {
   EXPECT_EQ(told(o), (Told{"created -1@4 etcdserver: permission denied"}));
 }
 
+TEST_F(WatchHubTest, And_before_a_waiting_request_takes_its_id) {
+  options_.stream_bytes_max = 1;
+  Open o = open();
+  hub().create(o.stream, {.watch_id = 7, .key = "secret"});
+  hub().create(o.stream, {.watch_id = 7, .key = "open"});
+  o.sink->forbidden = "secret";
+  rights_.fetch_add(1);
+  EXPECT_EQ(told(o), (Told{"created 7@1", "canceled 7@1 compacted 0etcdserver: permission denied", "created 7@1"}));
+}
+
 class SmallRing : public WatchHubTest {
  protected:
   SmallRing() : WatchHubTest(TempStore::small()) {}
@@ -620,6 +630,24 @@ TEST_F(SmallRing, What_the_ring_has_lost_is_read_from_history) {
     settle();
   }
   EXPECT_EQ(next, 1002);
+}
+
+TEST_F(SmallRing, Watchers_that_it_has_lost_catch_up_together_whatever_history_others_read) {
+  options_.chunk_bytes = 1000;
+  Open idle = open(), crowd = open();
+  for (int i = 0; i < 20; ++i) store_.put("old", std::string(options_.chunk_bytes, 'v'));
+  for (int i = 0; i < 100; ++i) hub().create(idle.stream, {.key = "k" + std::to_string(i), .fragment = true});
+  for (int i = 0; i < 100; ++i) hub().create(crowd.stream, {.key = "old", .start_revision = 2, .fragment = true});
+  store_.put("large", std::string(100'000, 'v'));
+  store_.put("k50", "1");
+  store_.put("x", "1");
+  for (int i = 0; i < 2; ++i) {
+    hub().create(crowd.stream, {.key = "x", .start_revision = 24});  // nearer to the present
+    ASSERT_GT(hub().counts().unsynced, 200U - 100 * i);
+    (void)hub().step(now_ms_);
+  }
+  EXPECT_EQ(idle.sink->replies.back().kind, Kind::kEvents);
+  EXPECT_LE(hub().counts().unsynced, 102U);
 }
 
 TEST_F(SmallRing, Watches_of_a_future_that_the_ring_has_lost_begin_at_their_revisions) {

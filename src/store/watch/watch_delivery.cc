@@ -133,8 +133,8 @@ Status WatchHub::add_event(Group& group, const Change& change, Predecessors& pre
   pending.events.push_back({change.record.mod, static_cast<uint32_t>(pending.bytes.size())});
   pending_bytes_ += event->size();
   if (is_guest) guest_bytes_ += event->size();
-  // Parts are only for reading history, where they can be read one by one.
-  group.overflowed = !must_have && !group.riding && group.spec.fragment && pending.bytes.size() > options_.chunk_bytes;
+  // A watcher gets parts only in its own turn, where they can be read one by one.
+  group.overflowed = !must_have && group.spec.fragment && pending.bytes.size() > options_.chunk_bytes;
   return {};
 }
 
@@ -197,16 +197,16 @@ struct WatchHub::Chunk {
 
 WatchHub::Watcher& WatchHub::Lane::next_turn() {
   while (true) {
-    auto next = turns.upper_bound(last_caller);
+    auto next = turns.upper_bound(last_turn);
     if (next == turns.end()) next = turns.begin();
-    last_caller = next->first;
-    OfCaller& own = next->second;
+    last_turn = next->first;
+    Queue& own = next->second;
     if (own.rounds_to_wait == 0) return own.next_turn();
     --own.rounds_to_wait;
   }
 }
 
-WatchHub::Watcher& WatchHub::Lane::OfCaller::next_turn() {
+WatchHub::Watcher& WatchHub::Lane::Queue::next_turn() {
   Watcher& first = *watchers.front();
   const auto& [place, nearest] = *places.rbegin();
   const bool is_for_nearest = nearest_is_next && place.first > first.place;
@@ -240,6 +240,7 @@ void WatchHub::catch_up() {
     // A compaction may have removed some of it while it was read.
     for (Watcher* const rider : riders) {
       if (!rider->group->overflowed) {
+        if (chunk.mid_revision && rider != &leader) continue;
         compacted(*rider) ? too_late.push_back(rider) : hand_out(*rider, chunk);
       } else if (!rider->overflowed) {
         set_aside(*rider, rider->place);  // it will get its own turn
@@ -248,7 +249,8 @@ void WatchHub::catch_up() {
   }
   turn_of_ = nullptr;
   // A revision can't be cut, so converting it may take as long as many turns.
-  if (const auto own = lanes_[lane_].turns.find(leader.caller); own != lanes_[lane_].turns.end())
+  Lane& lane = lanes_[lane_];
+  if (const auto own = lane.turns.find(lane.last_turn); own != lane.turns.end())
     own->second.rounds_to_wait = converted_bytes_ / options_.chunk_bytes;
   for (Group* const group : touched_) {
     group->pending = nullptr;
@@ -292,18 +294,17 @@ void WatchHub::cancel_compacted(Watcher& watcher) {
   stream.sink->canceled(id, 0, source_.compact_revision(), {});
 }
 
-// The watchers that read on from a place at or after the leader's. A watcher that takes revisions in parts reads alone,
-// because the parts are cut to its needs. One that has paused takes only its own group along.
+// The watchers that read on from a place at or after the leader's. They get only whole revisions. A leader that has
+// paused takes only its own group along, and one that is within a revision reads alone.
 std::vector<WatchHub::Watcher*> WatchHub::riders_of(Watcher& leader) {
   std::vector<Watcher*> riders{&leader};
-  if (leader.group->spec.fragment) return riders;
+  if (leader.place.sub != 0) return riders;
   const bool resumes = paused_.contains(&leader);
   const auto& places = lanes_[lane_].places;
   for (auto it = places.lower_bound({leader.place, 0}); it != places.end() && riders.size() < options_.riders_max;
        ++it) {
-    const Group* const group = it->second->group;
-    if (it->second != &leader && (resumes ? group == leader.group : !group->spec.fragment))
-      riders.push_back(it->second);
+    Watcher* const other = it->second;
+    if (other != &leader && (resumes ? other->group == leader.group : other->place.sub == 0)) riders.push_back(other);
   }
   return riders;
 }
@@ -344,7 +345,7 @@ Status WatchHub::read_chunk(const std::vector<Watcher*>& riders, Chunk* chunk) {
     const bool enough =
         pending_bytes_ - guest_bytes_ >= options_.chunk_bytes || changes >= options_.chunk_changes || has_many;
     const bool border = change.record.mod.main != revision;
-    const bool may_end = border || (in_parts && (pending_bytes_ >= options_.chunk_bytes || has_many));
+    const bool may_end = border || (in_parts && (has_many || (own && own->bytes.size() >= options_.chunk_bytes)));
     if (leader_is_late_ || (enough && changes > 0 && may_end)) {
       // Only the chunk's first revision is cut. The beginning of a later one is read again.
       const Rev begin{change.record.mod.main, 0};

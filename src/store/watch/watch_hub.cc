@@ -204,7 +204,7 @@ void WatchHub::check_rights() {
       // The watcher gets nothing that it may no longer see, whether or not it can be told already.
       const bool later = !stream->held.empty() || blocked(*stream, &watcher);
       remove(watcher);
-      later ? stream->held.push_back(std::move(tell)) : tell();
+      later ? stream->held.push_front(std::move(tell)) : tell();  // before a request that may take its id
     }
     if (was_held_up && stream->exclusive == nullptr) released_.push_back(stream.get());
   }
@@ -266,6 +266,7 @@ void WatchHub::sync(Watcher& watcher) {
   Group& group = *watcher.group;
   if (group.synced.empty()) index_.add(&group);
   watcher.state = Watcher::State::kSynced;
+  watcher.was_synced = true;
   watcher.position = group.synced.size();
   group.synced.push_back(&watcher);
   ++synced_;
@@ -282,7 +283,7 @@ void WatchHub::unsync(Watcher& watcher, Rev from) {
   }
   watcher.state = Watcher::State::kReady;
   Lane& lane = lanes_[watcher.overflowed];
-  Lane::OfCaller& own = lane.turns[watcher.caller];
+  Lane::Queue& own = lane.turns[watcher.queue()];
   watcher.turn = own.watchers.insert(own.watchers.end(), &watcher);
   own.places.emplace(Place{from, watcher.number}, &watcher);
   lane.places.emplace(Place{from, watcher.number}, &watcher);
@@ -316,7 +317,7 @@ void WatchHub::detach(Watcher& watcher) {
     case Watcher::State::kWaiting: waiting_.erase(watcher.due); break;
     case Watcher::State::kReady: {
       Lane& lane = lanes_[watcher.overflowed];
-      const auto turns = lane.turns.find(watcher.caller);
+      const auto turns = lane.turns.find(watcher.queue());
       turns->second.watchers.erase(watcher.turn);
       turns->second.places.erase(Place{watcher.place, watcher.number});
       if (turns->second.watchers.empty()) lane.turns.erase(turns);

@@ -8,10 +8,11 @@
 // the cursor: it then costs nothing until a change concerns it. Watchers that ask for the same (range, filters,
 // prev_kv, fragment) form a group, whose events are encoded once. A watcher that starts in the past, or whose stream
 // has too much queued, is *unsynced*: it has its own place in history and reads on from there in bounded chunks.
-// Callers take turns, and so do the unsynced watchers of each. But every second turn of a caller is for its watcher
-// that is nearest to the present: one that fell behind for a moment must not wait for thousands that read old history.
-// Watchers whose place is in the chunk being read take part as riders. A watcher that reaches the cursor becomes
-// synced. One that starts in the future *waits*.
+// Callers take turns, and so do the unsynced watchers of each. Those whose place is in the chunk being read take part
+// as riders. A watcher that reaches the cursor becomes synced. One that starts in the future *waits*.
+//
+// All clients of a proxy are one caller, and thousands of its watchers may read old history. So the watchers that were
+// synced once have their own queue, and every second turn of a queue is for the watcher nearest to the present.
 //
 // Memory: one change may concern thousands of watchers that all ask for something different. Beyond copies_max the
 // remaining ones read it from history, one after the other. A stream has at most stream_bytes_max and one more response
@@ -199,7 +200,8 @@ class WatchHub {
   using Place = std::pair<Rev, uint64_t>;  // with the watcher's number, so that it is unique
   // Unsynced watchers whose streams can take more.
   struct Lane {
-    struct OfCaller {
+    using Key = std::pair<uint64_t, bool>;  // a caller, and Watcher::was_synced
+    struct Queue {
       std::list<Watcher*> watchers;      // in turn order
       std::map<Place, Watcher*> places;  // the same, by place
       size_t rounds_to_wait = 0;
@@ -207,9 +209,9 @@ class WatchHub {
 
       Watcher& next_turn();
     };
-    std::map<uint64_t, OfCaller> turns;  // by caller
-    std::map<Place, Watcher*> places;    // the same, by place
-    uint64_t last_caller = 0;            // who had a turn
+    std::map<Key, Queue> turns;
+    std::map<Place, Watcher*> places;  // the same, by place
+    Key last_turn;
 
     // Call it only when there is a watcher.
     Watcher& next_turn();

@@ -38,11 +38,14 @@ struct WatchHub::Watcher {
   bool mid_revision = false;  // was sent a part of a revision's events
   bool needs_parts = false;   // its next events were found while another watcher of its stream was sent parts
   bool overflowed = false;    // its group did, and it has not moved on since; changes only while it is detached
+  bool was_synced = false;
   State state = State::kDetached;
   Rev place;                                       // ready and parked: what was not sent yet begins here
   size_t position = 0;                             // synced: in the group's list
   std::multimap<int64_t, Watcher*>::iterator due;  // waiting: in waiting_
   std::list<Watcher*>::iterator turn;              // ready: in its lane; parked: in the stream's list
+
+  Lane::Key queue() const { return {caller, was_synced}; }
 };
 
 class WatchHub::Stream {
