@@ -25,7 +25,6 @@ constexpr uint32_t kFlood = 64;  // more connections than this wait in the syste
 // A flood of new connections must not slow down the existing ones.
 constexpr int kAcceptedAtOnce = 64;
 constexpr int kGivenUpAtOnce = 256;
-constexpr size_t kManyHosts = 16;
 constexpr auto kAdmissionPause = std::chrono::milliseconds(2);
 constexpr auto kAcceptPause = std::chrono::milliseconds(100);  // when there are no file descriptors left
 
@@ -202,7 +201,8 @@ WaitingLine* Acceptor::next_line() {
   for (size_t i = 0; i < waiting_.size(); ++i) {
     turn_ = 1 - turn_;
     if (waiting_[turn_].empty()) continue;
-    if (!options_.hosts_in_handshake || options_.hosts_in_handshake(turn_ == 1) < kManyHosts) return &waiting_[turn_];
+    if (!options_.hosts_in_handshake || options_.hosts_in_handshake(turn_ == 1) < options_.many_hosts)
+      return &waiting_[turn_];
   }
   return nullptr;
 }

@@ -49,6 +49,7 @@ class Acceptor {
     // connection of that kind is admitted while these are many. It would push out one that has begun, and under a flood
     // none would ever end. May be null.
     std::function<size_t(bool preferred)> hosts_in_handshake{};
+    size_t many_hosts = 16;
     // Whether the admitted connections take more descriptors than they may, because their threads have not closed
     // others yet. No connection is admitted meanwhile. May be null.
     std::function<bool()> is_overdrawn{};

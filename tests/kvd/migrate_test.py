@@ -452,6 +452,19 @@ class Migrate(unittest.TestCase):
         with refusal.exception as answer:
             self.assertIn(b"has moved", answer.read())
 
+    @unittest.skipUnless(shutil.which("etcd"), "needs etcd")
+    def test_a_source_that_takes_writes_despite_its_alarm_is_not_left(self):
+        source, _ = self.start("etcd", "old")
+        target, _, _ = self.follower(source)
+        for action, alarm in ("ACTIVATE", "CORRUPT"), ("ACTIVATE", "NOSPACE"), ("DEACTIVATE", "NOSPACE"):
+            self.call(source, "maintenance/alarm", action=action, alarm=alarm, memberID=77)
+        if self.ctl(source, "put", "a", "1", check=False).returncode != 0:
+            self.skipTest("this etcd stays closed")
+        self.assertIn("does not refuse writes", self.migrate(source, target, "--cut-over").stderr)
+        self.assertIn("follows another", self.ctl(target, "put", "a", "2", check=False).stderr)
+        self.ctl(source, "alarm", "disarm")
+        self.assertEqual(self.migrate(source, target, "--cut-over").returncode, 0)
+
     def test_a_source_that_went_back_is_refused(self):
         ports = free_port(), free_port()
         source, process = self.start(KVD, "old", ports)

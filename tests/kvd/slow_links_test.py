@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
-"""Three members whose links to each other are slower than their clients' writes.
+"""Members whose links to each other are slower than their clients' writes.
 
 usage: slow_links_test.py KVD
 """
+import base64
 import contextlib
 import os
 import socket
@@ -20,10 +21,10 @@ VALUE = os.urandom(250_000).hex()
 
 
 class SlowPort:
-    """Passes connections on to another port. Each carries BYTES_PER_SECOND in each direction."""
+    """Passes connections on to another port. Each carries `bytes_per_second` in each direction."""
 
-    def __init__(self, target):
-        self.target, self.port = target, free_port()
+    def __init__(self, target, bytes_per_second=BYTES_PER_SECOND):
+        self.target, self.bytes_per_second, self.port = target, bytes_per_second, free_port()
         self.listener = socket.create_server(("127.0.0.1", self.port))
         threading.Thread(target=self.accept, daemon=True).start()
 
@@ -38,18 +39,33 @@ class SlowPort:
             threading.Thread(target=self.copy, args=(far, near), daemon=True).start()
             self.copy(near, far)
 
-    @staticmethod
-    def copy(source, sink):
+    def copy(self, source, sink):
         with contextlib.suppress(OSError):
             sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while data := source.recv(32 << 10):
                 sink.sendall(data)
-                time.sleep(len(data) / BYTES_PER_SECOND)
+                time.sleep(len(data) / self.bytes_per_second)
             sink.shutdown(socket.SHUT_RDWR)
 
     def close(self):
         self.listener.shutdown(socket.SHUT_RDWR)
         self.listener.close()
+
+
+class Snapshots(unittest.TestCase):
+    def test_one_arrives_although_a_megabyte_takes_seven_seconds(self):
+        directory = self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-slow-"))
+        old, new = (Member(KVD, name, f"{directory}/{name}", f"{directory}/{name}.log") for name in ("old", "new"))
+        self.addCleanup(old.start().end)
+        until(old.serves)
+        for number in range(3):
+            old.call("/v3/kv/put", {"key": b64(f"k{number}"), "value": base64.b64encode(os.urandom(400_000)).decode()}, timeout=60)
+        url = f"http://127.0.0.1:{self.enterContext(contextlib.closing(SlowPort(new.peer, 150_000))).port}"
+        old.call("/v3/cluster/member/add", {"peerURLs": [url], "isLearner": True}, timeout=60)
+        new.flags = [f"--initial-cluster=old=http://127.0.0.1:{old.peer},new={url}", f"--initial-advertise-peer-urls={url}",
+                     "--initial-cluster-state=existing"]
+        self.addCleanup(new.start().end)
+        until(lambda: "snapshot fetched" in new.log(), what="the snapshot")
 
 
 class SaturatedLinks(unittest.TestCase):

@@ -188,6 +188,21 @@ TEST_F(SnapshotFiles, What_was_fetched_before_a_restart_is_not_fetched_again) {
   EXPECT_EQ(incoming.bytes_missing(), total - fetched);
 }
 
+TEST_F(SnapshotFiles, A_complete_file_that_was_damaged_before_the_fetch_went_on_is_noticed) {
+  IncomingSnapshot incoming(paths_);
+  const kvdpb::SnapshotManifest manifest = open().snapshot_manifest();
+  ASSERT_TRUE(incoming.begin(manifest).ok());
+  while (const auto wanted = incoming.next()) ASSERT_TRUE(incoming.add(read(manifest, *wanted)).ok());
+  // RocksDB would open the state all the same.
+  const auto all = names(paths_.incoming_state());
+  const auto name = std::ranges::find_if(all, [](const std::string& one) { return one.starts_with("OPTIONS"); });
+  ASSERT_NE(name, all.end());
+  std::fstream(paths_.incoming_state() + "/" + *name).seekp(5).put('!');
+  EXPECT_EQ(fetch().status().code(), Code::kDataLoss);
+  EXPECT_TRUE(fetch().ok());
+  EXPECT_EQ(recover(), kSnapshotIndex);
+}
+
 // Each test has its own members, so that metrics of other tests don't interfere.
 TEST_F(SnapshotFiles, A_sender_counts_what_it_sends_by_its_end) {
   const auto close = [this](uint64_t id, uint64_t from) {

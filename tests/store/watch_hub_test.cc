@@ -392,6 +392,18 @@ TEST_F(WatchHubTest, A_watcher_near_the_present_does_not_wait_for_the_old_histor
   EXPECT_EQ(told(crowd).size(), 100U * 21);
 }
 
+TEST_F(WatchHubTest, Riders_of_the_leaders_own_caller_get_the_first_seats) {
+  options_.riders_max = 10;
+  Open crowd = open(), modest = open();
+  crowd.sink->is_costly = true;
+  modest.sink->caller_number = 1;
+  store_.put("a", std::string(options_.converted_max + 1, 'v'));  // so each needs a turn of its own
+  for (int i = 0; i < 30; ++i) hub().create(crowd.stream, {.key = "a", .start_revision = 2});
+  for (int i = 0; i < 10; ++i) hub().create(modest.stream, {.key = "b", .start_revision = 2});
+  for (int i = 0; i < 2; ++i) (void)hub().step(now_ms_);
+  EXPECT_EQ(hub().counts().unsynced, 29U);
+}
+
 TEST_F(WatchHubTest, Riders_of_another_caller_do_not_cut_a_turn_short) {
   options_.chunk_bytes = 1000;
   Open modest = open(), greedy = open();

@@ -154,6 +154,17 @@ Result<bool> Migration::source_is_closed() {
   return std::ranges::any_of(alarms->alarms, is_closed_by_migration);
 }
 
+// etcd 3.4 accepts writes again when any alarm is disarmed, although it still lists CORRUPT. So a write is tried.
+Status Migration::check_source_refuses_writes() {
+  client::Txn nothing;
+  nothing.when({client::compare_version(kFirstKey, client::Comparison::kLess, 0)}).then({client::remove_op(kFirstKey)});
+  client::CallOptions call = call_;
+  call.retry = client::Retry::kIdempotent;
+  const auto tried = from_.client->commit(nothing, call);
+  if (!tried.ok()) return tried.status().text().ends_with(server::errors::corrupt().text()) ? Status() : tried.status();
+  return {Code::kAborted, "the source does not refuse writes: disarm its other alarms, and try again"};
+}
+
 // Whether both had the same number of keys at a revision. It is fast enough for the time when the source is closed.
 Status Migration::compare(int64_t revision, int64_t* keys) {
   const client::GetOptions all{.range_end = client::unbounded(), .revision = revision, .count_only = true};
@@ -545,6 +556,7 @@ Result<Migration::CutOver> Migration::finish_closed() {
   call.retry = client::Retry::kIdempotent;
   const auto closed = from_.client->alarm_activate(closed_, call);
   if (!closed.ok()) return closed.status();
+  KV_RETURN_IF_ERROR(check_source_refuses_writes());
   const auto last = from_.client->get("x", {.count_only = true}, call_);
   if (!last.ok()) return last.status();
   KV_RETURN_IF_ERROR(note_source(last->header));
@@ -568,6 +580,11 @@ Result<Migration::CutOver> Migration::finish_closed() {
   const auto still_closed = source_is_closed();
   if (!still_closed.ok()) return still_closed.status();
   if (!*still_closed) return Status(Code::kAborted, "the source was opened to writes again meanwhile");
+  KV_RETURN_IF_ERROR(check_source_refuses_writes());
+  const auto unchanged = from_.client->get("x", {.count_only = true}, call_);
+  if (!unchanged.ok()) return unchanged.status();
+  if (unchanged->header.revision != done.revision)
+    return Status(Code::kAborted, "the source has accepted a write after it was closed");
   KV_RETURN_IF_ERROR(open_destination());
   // Since the last check, another run may have changed users at the destination, or root at the closed source.
   if (check_users() == users_changed()) {

@@ -69,6 +69,7 @@ class Migration {
   Status skip_to(int64_t revision);
   Result<client::WatchResponse> next_changes(std::chrono::steady_clock::time_point deadline);
   Result<bool> source_is_closed();
+  Status check_source_refuses_writes();
   Status compare(int64_t revision, int64_t* keys);
   Status note_source(const client::ResponseHeader& header);
   Status look();

@@ -50,6 +50,8 @@ constexpr int kHandshakesAtOnce = 100;
 // A made-up certificate chain costs 30 ms. So the steps of handshakes wait in line, and each is followed by a rest of
 // this many times its length.
 constexpr int kRestPerStep = 3;
+// A member waits in that line two or three times, and both sides may give up after a second.
+constexpr size_t kManyHostsInHandshake = 3;
 constexpr std::chrono::nanoseconds kLongestRest = std::chrono::seconds(1);  // the process may have been paused
 
 uint64_t draw() {
@@ -102,7 +104,8 @@ class AsioTransport final : public Transport, public Inbound::Host {
                                 .reuse_port = options_.reuse_port,
                                 .pace = Pace(kHandshakeInterval, kHandshakesAtOnce),
                                 .is_preferred = [this](const Origin& origin) { return is_members(origin); },
-                                .hosts_in_handshake = [this](bool members) { return handshakes_[members].hosts(); }};
+                                .hosts_in_handshake = [this](bool members) { return handshakes_[members].hosts(); },
+                                .many_hosts = kManyHostsInHandshake};
       Acceptor& acceptor = acceptors_.emplace_back(
           io_, std::move(waiting),
           [this, secure = place->secure](Accepted accepted) { return take_in(std::move(accepted), secure); });

@@ -64,13 +64,17 @@ Status IncomingSnapshot::begin(const kvdpb::SnapshotManifest& manifest) {
   if (hook_) hook_(SnapshotStep::kManifestWritten);
   manifest_ = manifest;
   file_ = 0;
+  earlier_.clear();
   return advance();
 }
 
 Status IncomingSnapshot::advance() {
   for (; file_ < manifest_.files_size(); ++file_) {
     const kvdpb::SnapshotFile& file = manifest_.files(file_);
-    if (size_of(path_of(file.name())) == file.size()) continue;
+    if (size_of(path_of(file.name())) == file.size() && size_of(sum_path_of(file.name()))) {
+      earlier_.push_back(file.name());
+      continue;
+    }
     const std::string part = path_of(file.name()) + ".part";
     offset_ = size_of(part).value_or(0);
     // A partial file lacks at least its last piece, which brings the checksum. A longer one is not valid.
@@ -125,6 +129,7 @@ Status IncomingSnapshot::add(const kvdpb::SnapshotPiece& piece) {
   const Stopwatch syncing;
   KV_RETURN_IF_ERROR(sync_path(part));
   snapshot_metrics().sync_seconds.observe(syncing.seconds());
+  KV_RETURN_IF_ERROR(write_file_durably(sum_path_of(file.name()), std::to_string(sum)));
   KV_RETURN_IF_ERROR(rename_durably(part, path_of(file.name())));
   if (hook_) hook_(SnapshotStep::kFileChecked);
   ++file_;
@@ -132,9 +137,22 @@ Status IncomingSnapshot::add(const kvdpb::SnapshotPiece& piece) {
   return advance();
 }
 
+Status IncomingSnapshot::check_earlier_files() const {
+  for (const std::string& name : earlier_) {
+    std::string kept;
+    uint64_t sum = 0;
+    KV_RETURN_IF_ERROR(read_file(sum_path_of(name), &kept));
+    KV_RETURN_IF_ERROR(checksum_file(path_of(name), &sum));
+    if (kept != std::to_string(sum))
+      return {Code::kDataLoss, "the snapshot's file " + name + " was damaged after it had arrived"};
+  }
+  return {};
+}
+
 Result<IncomingSnapshot::Placed> IncomingSnapshot::finish() {
   KV_CHECK(!next(), "the snapshot is not complete");
   const auto meta = [&]() -> Result<raft::SnapshotMeta> {
+    KV_RETURN_IF_ERROR(check_earlier_files());
     const Result<store::StateInfo> info = store::Store::inspect(paths_.incoming_state());
     if (!info.ok()) return info.status();
     if (info->applied_index != manifest_.index() || info->applied_term != manifest_.term()) {

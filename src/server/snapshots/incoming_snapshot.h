@@ -1,14 +1,15 @@
 // The copy of another member's state while it is being fetched. It is on disk, so neither a broken stream nor a crash
 // loses what is there. Knows files, not members.
 //
-// A file grows as <name>.part. It gets its own name once it is complete, matches its checksum, and is synced. So a file
-// with its own name needs no second check. After a crash of the machine a .part may hold anything, which the checksum
-// over the whole file reveals.
+// A file grows as <name>.part. It gets its own name once it is complete, matches its checksum, and is synced. After a
+// crash of the machine a .part may hold anything, which the checksum over the whole file reveals. A complete file of an
+// earlier attempt may have been on disk for days. So its checksum is kept, and it is checked again at the end.
 #pragma once
 
 #include <cstdint>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "base/status.h"
 #include "kvdpb/peer.pb.h"
@@ -54,14 +55,17 @@ class IncomingSnapshot {
 
  private:
   std::string path_of(const std::string& name) const { return paths_.incoming_state() + "/" + name; }
+  std::string sum_path_of(const std::string& name) const { return paths_.incoming() + "/" + name + ".sum"; }
+  Status check_earlier_files() const;
   // Checks how much of the file at `file_` is on disk, and of those after it until one is incomplete.
   Status advance();
 
   const SnapshotPaths paths_;
   const SnapshotStepHook hook_;
   kvdpb::SnapshotManifest manifest_;
-  int file_ = 0;         // the first incomplete one
-  uint64_t offset_ = 0;  // ... and how much of it is there
+  int file_ = 0;                      // the first incomplete one
+  uint64_t offset_ = 0;               // ... and how much of it is there
+  std::vector<std::string> earlier_;  // the files that were complete before begin()
 };
 
 }  // namespace kv::server

@@ -5,7 +5,7 @@
 //   <data-dir>/state                    the state, or ...
 //   <data-dir>/state-<index, 16 hex>    ... a received one that has replaced it: the highest counts
 //   <data-dir>/snapshots/outgoing-<id>  a copy that others fetch; of no use after a restart
-//   <data-dir>/snapshots/incoming/      what is being fetched: MANIFEST, state/<file>, state/<file>.part
+//   <data-dir>/snapshots/incoming/      what is being fetched: MANIFEST, <file>.sum, state/<file>, state/<file>.part
 //
 // A received state is installed in these steps. Each is durable before the next begins:
 //

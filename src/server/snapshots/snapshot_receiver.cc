@@ -1,5 +1,6 @@
 #include "server/snapshots/snapshot_receiver.h"
 
+#include <algorithm>
 #include <chrono>
 #include <utility>
 
@@ -13,6 +14,28 @@ namespace {
 
 // How many damaged pieces to accept in one fetch. After that, whatever sends or stores them is broken.
 constexpr int kMaxDamaged = 5;
+
+// Chooses the size of the next piece. The quickest answer so far stands for the link's delay.
+class PieceSize {
+ public:
+  explicit PieceSize(const SnapshotReceiver::Options& options) : options_(options) {}
+
+  uint32_t bytes() const { return bytes_; }
+  void arrived(size_t bytes, int64_t took_ms) {
+    quickest_ms_ = std::min(quickest_ms_, took_ms);
+    const int64_t transfer_ms = took_ms - quickest_ms_;
+    if (transfer_ms > options_.piece_ms) {
+      bytes_ = std::max(bytes_ / 2, options_.least_piece_bytes);
+    } else if (transfer_ms < options_.piece_ms / 2 && bytes == bytes_) {
+      bytes_ = std::min(bytes_ * 2, options_.most_piece_bytes);
+    }
+  }
+
+ private:
+  const SnapshotReceiver::Options& options_;
+  uint32_t bytes_ = options_.least_piece_bytes;
+  int64_t quickest_ms_ = INT64_MAX;
+};
 
 }  // namespace
 
@@ -111,16 +134,19 @@ Status SnapshotReceiver::receive(const Offer& offer, IncomingSnapshot& incoming)
                                    {"resumed", goes_on}});
 
   int damaged = 0;
+  PieceSize size(options_);
   while (const auto wanted = incoming.next()) {
     kvdpb::PeerRequest question;
     auto* read = question.mutable_snapshot_read();
     read->set_id(manifest.id());
     read->set_name(wanted->name);
     read->set_offset(wanted->offset);
-    read->set_max_bytes(options_.piece_bytes);
+    read->set_max_bytes(size.bytes());
+    const int64_t asked_ms = ports_.clock->monotonic_ms();
     const auto answer = ask(offer.from, question, options_.answer_ms);
     if (!answer.ok()) return answer.status();
     if (answer->code() != 0) return {static_cast<Code>(answer->code()), answer->text()};
+    size.arrived(answer->snapshot_piece().data().size(), ports_.clock->monotonic_ms() - asked_ms);
     const Status added = incoming.add(answer->snapshot_piece());
     if (!added.ok()) {
       log_warning("refused a piece of a snapshot", {{"error", added.text()}});

@@ -2,10 +2,10 @@
 // beside the state that is being served. Runs on a thread of its own, one snapshot at a time, so slow work never
 // blocks the engine.
 //
-// It asks for a piece, writes it, and asks for the next. So a megabyte is under way at most, and the stream between the
-// two members stays free for raft's messages. A request without an answer is repeated. A broken stream, or a restart of
-// this member, costs only the piece that was under way (incoming_snapshot.h). A sender that no longer has the copy is
-// asked for another.
+// It asks for a piece, writes it, and asks for the next. Pieces grow to a megabyte if they arrive quickly. So the
+// stream between the two members stays free for raft's messages, also on a slow link. A request without an answer is
+// repeated. A broken stream, or a restart of this member, costs only the piece that was under way
+// (incoming_snapshot.h). A sender that no longer has the copy is asked for another.
 #pragma once
 
 #include <condition_variable>
@@ -46,7 +46,9 @@ class SnapshotReceiver {
     SnapshotStepHook hook;
   };
   struct Options {
-    uint32_t piece_bytes = 1 << 20;
+    uint32_t least_piece_bytes = 16 << 10;
+    uint32_t most_piece_bytes = 1 << 20;
+    int64_t piece_ms = 250;    // what a piece should take, beside the time for the shortest
     int64_t answer_ms = 5000;  // for an answer; a copy is made first, which may take longer
     int64_t open_ms = 60'000;
     int64_t retry_ms = 200;

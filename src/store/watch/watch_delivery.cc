@@ -300,12 +300,20 @@ std::vector<WatchHub::Watcher*> WatchHub::riders_of(Watcher& leader) {
   std::vector<Watcher*> riders{&leader};
   if (leader.place.sub != 0) return riders;
   const bool resumes = paused_.contains(&leader);
-  const auto& places = lanes_[lane_].places;
-  for (auto it = places.lower_bound({leader.place, 0}); it != places.end() && riders.size() < options_.riders_max;
-       ++it) {
-    Watcher* const other = it->second;
-    if (other != &leader && (resumes ? other->group == leader.group : other->place.sub == 0)) riders.push_back(other);
-  }
+  const auto take_from = [&](const std::map<Place, Watcher*>& places, bool of_own_queue) {
+    for (auto it = places.lower_bound({leader.place, 0}); it != places.end() && riders.size() < options_.riders_max;
+         ++it) {
+      Watcher* const other = it->second;
+      if (other == &leader || (other->queue() == leader.queue()) != of_own_queue) continue;
+      if (resumes ? other->group == leader.group : other->place.sub == 0) riders.push_back(other);
+    }
+  };
+  // Its own first, or those of another caller could hold all seats and never move on.
+  take_from(lanes_[lane_].turns.at(leader.queue()).places, /*of_own_queue=*/true);
+  const auto own = std::ssize(riders);
+  take_from(lanes_[lane_].places, /*of_own_queue=*/false);
+  std::inplace_merge(riders.begin(), riders.begin() + own, riders.end(),
+                     [](const Watcher* a, const Watcher* b) { return a->place < b->place; });
   return riders;
 }
 
