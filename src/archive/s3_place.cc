@@ -54,7 +54,10 @@ std::string first(const std::string& xml, const std::string& name) {
                                                          {"&#39;", "'"}});
 }
 
-std::string shortened(const std::string& text) {
+// For a server's text, which may be shown on a terminal.
+std::string shortened(std::string text) {
+  std::ranges::replace_if(
+      text, [](unsigned char c) { return c < ' ' || c >= 0x7f; }, '?');
   return text.size() > kMaxErrorBytes ? text.substr(0, kMaxErrorBytes) + "..." : text;
 }
 

@@ -38,14 +38,16 @@ kvdpb::WatchersResponse watchers_of(const store::WatchHub& hub, int64_t limit) {
 bool LocalMember::has_room_for_lease(const CallContext& call, const kvdpb::NodeRequest* node,
                                      std::unique_ptr<LeaseShares::Grant>* grant) {
   LeaseShares& shares = leases_.grants();
+  const uint64_t applied_index = store_->applied_index();
   const size_t count = store_->lease_count(), max = shares.max();
+  const LeaseShares::State state{count, applied_index};
   if (call.memory == nullptr || max == 0) return true;
   if (count >= (node != nullptr ? max / 4 * 5 : max)) return false;
   if (call.by_member || !store_->auth_enabled() || store_->auth()->permit_root(call.identity).ok()) return true;
   // What is beyond the limit is kept for refreshes.
-  if (count < max) *grant = shares.admit(call.identity.user, count);
+  if (count < max) *grant = shares.admit(call.identity.user, state);
   if (!*grant && node != nullptr && replaces_lease(call, *node))
-    *grant = shares.admit(call.identity.user, count, /*replaces=*/true);
+    *grant = shares.admit(call.identity.user, state, /*replaces=*/true);
   return *grant != nullptr;
 }
 
@@ -56,7 +58,9 @@ void LocalMember::lease_grant(CallPtr call, std::unique_ptr<LeaseGrantRequest> r
   std::unique_ptr<LeaseShares::Grant> grant;
   if (!has_room_for_lease(*call, /*node=*/nullptr, &grant)) return done(errors::too_many_leases(), {});
   if (grant) {
-    done = [grant = std::move(grant), done = std::move(done)](Status status, LeaseGrantResponse&& response) mutable {
+    done = [this, grant = std::move(grant), done = std::move(done)](Status status,
+                                                                    LeaseGrantResponse&& response) mutable {
+      if (status.code() == Code::kUnavailable) grant->keep_until(engine_->commit_index());
       grant.reset();
       done(std::move(status), std::move(response));
     };

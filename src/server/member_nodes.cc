@@ -105,6 +105,7 @@ void LocalMember::node(CallPtr call, std::unique_ptr<NodeRequest> request, Done<
   propose<NodeResponse>(client, command,
                         [this, call = std::move(call), grant = std::move(grant), done = std::move(done)](
                             Status status, NodeResponse&& response) mutable {
+                          if (grant && status.code() == Code::kUnavailable) grant->keep_until(engine_->commit_index());
                           grant.reset();
                           if (!status.ok()) return done(std::move(status), {});
                           add_ttls(call, call->memory, std::move(response), std::move(done));

@@ -1,9 +1,11 @@
 #!/usr/bin/env python3
 """kvctl migrate: clients of etcd go on with kvd, at the same revisions, while they write. And back."""
+import contextlib
 import json
 import os
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 import tempfile
@@ -464,6 +466,59 @@ class Migrate(unittest.TestCase):
         self.assertIn("follows another", self.ctl(target, "put", "a", "2", check=False).stderr)
         self.ctl(source, "alarm", "disarm")
         self.assertEqual(self.migrate(source, target, "--cut-over").returncode, 0)
+
+    def relay(self, endpoint, passes):
+        """Another endpoint for it. A connection hangs for good once `passes` returns False."""
+        listener = self.enterContext(socket.create_server(("127.0.0.1", 0)))
+        self.addCleanup(listener.shutdown, socket.SHUT_RDWR)
+
+        def copy(source, sink):
+            with contextlib.suppress(OSError):
+                while (data := source.recv(1 << 16)) and passes():
+                    sink.sendall(data)
+
+        def accept():
+            with contextlib.ExitStack() as sockets, contextlib.suppress(OSError):
+                while near := sockets.enter_context(listener.accept()[0]):
+                    far = sockets.enter_context(socket.create_connection(endpoint.split(":")))
+                    for ends in (near, far), (far, near):
+                        threading.Thread(target=copy, args=ends, daemon=True).start()
+
+        threading.Thread(target=accept, daemon=True).start()
+        return f"127.0.0.1:{listener.getsockname()[1]}"
+
+    def test_the_source_opens_again_while_the_destination_hangs(self):
+        source, _ = self.start(KVD, "old")
+        target, _, _ = self.follower(source)
+        was_closed = threading.Event()
+
+        def is_open():
+            if "alarms" in self.call(source, "maintenance/alarm", action="GET"):
+                was_closed.set()
+            return not was_closed.is_set()
+
+        command = [KVCTL, "migrate", "--from", source, "--to", self.relay(target, is_open), "--cut-over",
+                   "--command-timeout=600s", "--keepalive-timeout=600s"]
+        self.run_in_background(command, "migrate")
+        self.assertTrue(was_closed.wait(120))
+        until(lambda: self.ctl(source, "put", "a", "1", check=False).returncode == 0, seconds=60, what="the source is open")
+        self.assertIn("follows another", self.ctl(target, "put", "a", "2", check=False).stderr)
+
+    def test_a_deleted_range_in_etcd_spares_a_key_between_those_of_the_revision(self):
+        source, _ = self.start(KVD, "kvd")
+        for key in "between", "c":
+            self.ctl(source, "put", key, "1")
+        migrate, ports = self.back_to(ETCDS[0], source)
+        target, _ = self.start(ETCDS[0][0], "etcd", ports)
+
+        def puts(*keys):
+            return {"request_txn": {"success": [{"request_put": {"key": b64(key)}} for key in keys]}}
+
+        deletions = {"request_txn": {"success": [{"request_delete_range": {"key": b64(key)}} for key in ("az", "c")]}}
+        self.call(source, "kv/txn", success=[puts("az", *(f"a{n}" for n in range(40))), deletions, puts(*(f"ab{n}" for n in range(100)))])
+        self.run_in_background(migrate, "migrate")
+        until(lambda: self.revision(target) == 4, what="the revision has moved")
+        self.assertEqual(self.everything(target, 4), self.everything(source, 4))
 
     def test_a_source_that_went_back_is_refused(self):
         ports = free_port(), free_port()

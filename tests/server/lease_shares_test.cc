@@ -14,7 +14,7 @@ class LeaseSharesTest : public ::testing::Test {
   using Kind = LeaseEvent::Kind;
 
   std::unique_ptr<LeaseShares::Grant> admit(const std::string& user, bool replaces = false) {
-    return shares_->admit(user, leases_.size(), replaces);
+    return shares_->admit(user, {leases_.size(), applied_index_}, replaces);
   }
   // The log grants a lease, whichever member has admitted it.
   void grant(const std::string& user, int64_t replaced = 0) {
@@ -37,6 +37,7 @@ class LeaseSharesTest : public ::testing::Test {
   std::set<int64_t> leases_;
   LeaseNews news_;
   int64_t id_ = 0;
+  uint64_t applied_index_ = 1;
 };
 
 TEST_F(LeaseSharesTest, The_last_quarter_is_shared_out) {
@@ -97,8 +98,21 @@ TEST_F(LeaseSharesTest, Also_if_each_of_them_is_refreshed) {
 TEST_F(LeaseSharesTest, A_burst_counts_before_it_is_applied) {
   std::vector<std::unique_ptr<LeaseShares::Grant>> under_way;
   while (auto grant = under_way.size() < kMax ? admit("a") : nullptr) under_way.push_back(std::move(grant));
-  EXPECT_EQ(under_way.size(), kMax / 4 + kShare / LeaseShares::kMembers + 1);
+  EXPECT_EQ(under_way.size(), kShare);
   EXPECT_TRUE(admit("b"));
+  under_way.clear();
+  while (leases_.size() < kMax / 4 * 3) grant("b");
+  end_batch();
+  while (auto grant = under_way.size() < kMax ? admit("a") : nullptr) under_way.push_back(std::move(grant));
+  EXPECT_EQ(under_way.size(), kShare / LeaseShares::kMembers + 1);
+}
+
+TEST_F(LeaseSharesTest, So_do_grants_that_have_timed_out_at_a_member_that_lags) {
+  for (size_t i = 0; i < kShare; ++i) admit("a")->keep_until(9);
+  applied_index_ = 8;
+  EXPECT_FALSE(admit("a"));
+  applied_index_ = 9;
+  EXPECT_TRUE(admit("a"));
 }
 
 }  // namespace

@@ -319,6 +319,16 @@ TEST_F(SnapshotFiles, A_table_that_was_damaged_at_the_sender_is_neither_sent_nor
   EXPECT_FALSE(fs::exists(copy));
 }
 
+TEST_F(SnapshotFiles, A_copy_that_has_lost_a_file_is_not_given_again) {
+  const kvdpb::SnapshotManifest manifest = open().snapshot_manifest();
+  fs::remove(SnapshotPaths(directory_.path()).outgoing(manifest.id()) + "/CURRENT");
+  kvdpb::PeerRequest request;
+  request.mutable_snapshot_read()->set_id(manifest.id());
+  request.mutable_snapshot_read()->set_name("CURRENT");
+  EXPECT_NE(ask(request).code(), 0);
+  EXPECT_NE(open(manifest.id()).snapshot_manifest().id(), manifest.id());
+}
+
 TEST_F(SnapshotFiles, Names_that_lead_elsewhere_are_refused) {
   for (const char* name : {"../state", "/etc/passwd", "a/b", ".", "..", "", "x.part", "a b"}) {
     kvdpb::SnapshotManifest manifest;

@@ -404,6 +404,20 @@ TEST_F(WatchHubTest, Riders_of_the_leaders_own_caller_get_the_first_seats) {
   EXPECT_EQ(hub().counts().unsynced, 29U);
 }
 
+TEST_F(WatchHubTest, A_caller_with_very_many_responses_in_one_step_falls_behind_alone) {
+  options_.responses_max = 200;
+  options_.chunk_bytes = 1;  // a response for each revision
+  Open crowd = open(), modest = open();
+  modest.sink->caller_number = 1;
+  for (int i = 0; i < 100; ++i) hub().create(crowd.stream, {.key = "a"});
+  hub().create(modest.stream, {.key = "a"});
+  for (int i = 0; i < 20; ++i) store_.put("a", "v");
+  (void)hub().step(now_ms_);
+  EXPECT_EQ(modest.sink->replies.size(), 21U);
+  EXPECT_LE(crowd.sink->replies.size(), 100U + 250 + 100);  // created, new, and one turn
+  EXPECT_EQ(told(crowd).size(), 100U * 21);
+}
+
 TEST_F(WatchHubTest, Riders_of_another_caller_do_not_cut_a_turn_short) {
   options_.chunk_bytes = 1000;
   Open modest = open(), greedy = open();

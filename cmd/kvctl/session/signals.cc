@@ -19,6 +19,8 @@ Signals::Signals() {
   sigemptyset(&ours);
   sigaddset(&ours, SIGINT);
   sigaddset(&ours, SIGTERM);
+  struct sigaction hangup {};
+  if (::sigaction(SIGHUP, nullptr, &hangup) == 0 && hangup.sa_handler != SIG_IGN) sigaddset(&ours, SIGHUP);  // nohup
   ::pthread_sigmask(SIG_BLOCK, &ours, &before_);
   signals_ = ::signalfd(-1, &ours, SFD_CLOEXEC);
   end_ = ::eventfd(0, EFD_CLOEXEC);
@@ -44,8 +46,8 @@ Signals::~Signals() {
   KV_CHECK(::write(end_, &one, sizeof one) == sizeof one, "the thread for signals can't be ended");
   thread_.join();
   if (received()) {
-    signalfd_siginfo taken;
-    (void)!::read(signals_, &taken, sizeof taken);  // otherwise it would end the process now
+    std::array<signalfd_siginfo, 3> taken;
+    (void)!::read(signals_, taken.data(), sizeof taken);  // otherwise it would end the process now
   }
   ::close(signals_);
   ::close(end_);

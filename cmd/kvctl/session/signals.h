@@ -9,8 +9,8 @@
 
 namespace kv::kvctl {
 
-// While it exists, the two signals don't end the process. It must be created before other threads, because signals are
-// blocked per thread, and a new thread inherits this from its creator.
+// While it exists, SIGINT, SIGTERM and SIGHUP don't end the process. It must be created before other threads, because
+// signals are blocked per thread, and a new thread inherits this from its creator.
 class Signals {
  public:
   Signals();

@@ -19,7 +19,7 @@ class Destination {
   virtual ~Destination() = default;
 
   // False once it has taken over.
-  virtual Result<bool> follows() = 0;
+  virtual Result<bool> follows(const client::CallOptions& call) = 0;
   // Whether this run of the command may write now. After false, begin_at() must be called again.
   virtual Result<bool> take_turn() = 0;
   // The destination is at `revision`. FailedPrecondition if it is found to differ from the source.

@@ -55,13 +55,14 @@ Status find_revoked_lease(Client& etcd, Events events, const client::CallOptions
 }
 
 // How many events at the front of `rest` one operation can make: deletions with no other key between them. etcd refuses
-// a range that covers a key which is put.
+// a range that covers a key which is put. And such a key may be new, so that another one would take its place in the
+// count.
 Result<size_t> run_length(Client& etcd, Events rest, Events all, const client::CallOptions& call) {
   if (!is_deletion(rest.front())) return size_t{1};
   const std::string& first = rest.front().kv.key;
   const std::string* next_put = nullptr;
   for (const client::Event& event : all)
-    if (!is_deletion(event) && event.kv.key > first && (!next_put || event.kv.key < *next_put))
+    if (!is_deletion(event) && event.kv.key >= first && (!next_put || event.kv.key < *next_put))
       next_put = &event.kv.key;
   size_t least = 1, most = 1;
   while (most < rest.size() && is_deletion(rest[most]) && rest[most].kv.key > rest[most - 1].kv.key &&

@@ -16,10 +16,10 @@ class FollowingKvd final : public Destination {
   FollowingKvd(Client& source, Client& kvd, client::CallOptions call)
       : source_(source), kvd_(kvd), call_(std::move(call)) {}
 
-  Result<bool> follows() override {
+  Result<bool> follows(const client::CallOptions& call) override {
     Status failure;
     for (const std::string& endpoint : kvd_.endpoints()) {
-      const auto status = kvd_.status(endpoint, call_);
+      const auto status = kvd_.status(endpoint, call);
       if (status.ok()) return std::ranges::count(status->errors, server::errors::following().text()) > 0;
       failure = status.status();
     }

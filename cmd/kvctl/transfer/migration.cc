@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <condition_variable>
 #include <filesystem>
 #include <functional>
 #include <random>
@@ -28,11 +29,14 @@ constexpr std::chrono::seconds kLook{1};
 constexpr std::chrono::milliseconds kAskAgain{200};
 constexpr std::chrono::seconds kMatchLeases{10};
 constexpr std::chrono::seconds kLeasePassMax{2};
-constexpr std::chrono::seconds kClosedMax{30};
+constexpr std::chrono::seconds kClosedMax{10};
+constexpr std::chrono::seconds kOpenMax{30};
+constexpr std::chrono::seconds kQuickPass{2};
 constexpr std::chrono::seconds kClosedForLeasesMax{5};
 constexpr auto kNoDeadline = steady_clock::time_point::max();
 constexpr int kUserPasses = 4;
 constexpr int kLeasePasses = 3;
+constexpr int kChangePasses = 5;
 constexpr size_t kFewLeases = 100;
 constexpr size_t kLeasesAtOnce = 32;  // so that they share the destination's syncs
 // For a lease that ended before its TTL could be read. Its keys' deletion is about to arrive.
@@ -59,6 +63,10 @@ Status compacted() {
 Status users_changed() { return {Code::kAborted, "users were changed at the last moment"}; }
 
 Status too_many_lease_changes() { return {Code::kAborted, "too many leases began or ended at the last moment"}; }
+
+Status late() {
+  return {Code::kDeadlineExceeded, "the cut-over took longer than " + std::to_string(kClosedMax.count()) + " seconds"};
+}
 
 Status explain_compacted(const Status& status) { return is_compacted(status) ? compacted() : status; }
 
@@ -148,13 +156,13 @@ Migration::Migration(Side from, Side to, Options options, client::CallOptions ca
 
 // ---- beginning ----
 
-Result<bool> Migration::source_is_closed() {
-  const auto alarms = from_.client->alarm_list(call_);
+Result<bool> Migration::source_is_closed(const client::CallOptions& call) {
+  const auto alarms = from_.client->alarm_list(call);
   if (!alarms.ok()) return alarms.status();
   return std::ranges::any_of(alarms->alarms, is_closed_by_migration);
 }
 
-// etcd 3.4 accepts writes again when any alarm is disarmed, although it still lists CORRUPT. So a write is tried.
+// etcd 3.4 accepts writes again when NOSPACE is disarmed, although it still lists CORRUPT. So a write is tried.
 Status Migration::check_source_refuses_writes() {
   client::Txn nothing;
   nothing.when({client::compare_version(kFirstKey, client::Comparison::kLess, 0)}).then({client::remove_op(kFirstKey)});
@@ -179,10 +187,10 @@ Status Migration::compare(int64_t revision, int64_t* keys) {
 }
 
 Result<Migration::Start> Migration::begin() {
-  const auto follower = destination_->follows();
+  const auto follower = destination_->follows(call_);
   if (!follower.ok()) return follower.status();
   if (!*follower) {
-    const auto closed = source_is_closed();
+    const auto closed = source_is_closed(call_);
     if (!closed.ok()) return closed.status();
     if (*closed) return Start::kIsOver;
     return Status(Code::kFailedPrecondition, "the destination does not follow another cluster");
@@ -193,7 +201,7 @@ Result<Migration::Start> Migration::begin() {
 
 // Checks that the destination is a copy, and watches the source from its revision on.
 Status Migration::find_position() {
-  const auto follower = destination_->follows();
+  const auto follower = destination_->follows(call_);
   if (!follower.ok()) return follower.status();
   if (!*follower) return server::errors::not_following();
   // In this order, because another run may be writing.
@@ -292,7 +300,7 @@ Status Migration::look() {
   const auto there = from_.client->get("x", {.count_only = true}, call_);
   if (!there.ok() && !may_pass(there.status())) return there.status();
   if (there.ok()) KV_RETURN_IF_ERROR(note_source(there->header));
-  const auto follower = destination_->follows();
+  const auto follower = destination_->follows(call_);
   if (!follower.ok()) return may_pass(follower.status()) ? Status() : follower.status();
   return *follower ? Status() : server::errors::not_following();
 }
@@ -532,6 +540,33 @@ Status Migration::catch_up() {
   return call_.stop.stop_requested() ? Status(Code::kCanceled, "interrupted") : Status();
 }
 
+// A few revisions may be large. So only the time that they take tells for how long the source will be closed.
+Status Migration::keep_pace() {
+  for (int pass = 0; pass < kChangePasses; ++pass) {
+    KV_RETURN_IF_ERROR(look());
+    const auto begin = steady_clock::now();
+    for (int64_t goal = newest_, before = -1; added_ < goal && added_ > before;) {
+      before = added_;
+      KV_RETURN_IF_ERROR(step());
+    }
+    KV_RETURN_IF_ERROR(destination_->finish());
+    if (call_.stop.stop_requested()) return {Code::kCanceled, "interrupted"};
+    if (waits_.empty() && steady_clock::now() - begin < kQuickPass) return {};
+    KV_RETURN_IF_ERROR(catch_up());
+  }
+  return {Code::kAborted, "the source changes faster than the destination follows; it was not closed"};
+}
+
+// The calls of the cut-over may wait for a minute, and the source's clients must not.
+void Migration::reopen_when_late(const std::stop_token& done) {
+  std::unique_lock lock(outcome_mutex_);
+  std::condition_variable_any().wait_for(lock, done, kClosedMax, [] { return false; });
+  if (done.stop_requested() || outcome_ != Outcome::kUndecided) return;
+  outcome_ = Outcome::kLate;
+  lock.unlock();
+  (void)disarm();  // reopen_source() tries again
+}
+
 Result<Migration::CutOver> Migration::cut_over() {
   // Once more, because the source may have been restored to an earlier state since this run began.
   KV_RETURN_IF_ERROR(explain_compacted(compare_keys(*from_.client, *to_.client, revision(), call_)));
@@ -544,9 +579,15 @@ Result<Migration::CutOver> Migration::cut_over() {
     KV_RETURN_IF_ERROR(catch_up());
     if (leases_differed_ <= kFewLeases) break;
   }
+  KV_RETURN_IF_ERROR(keep_pace());
   const auto begin = steady_clock::now();
-  auto done = finish_closed();
-  if (!done.ok() && !opened_) return reopen_source(done.status());
+  outcome_ = Outcome::kUndecided;
+  auto done = [this] {
+    const std::jthread guard([this](const std::stop_token& over) { reopen_when_late(over); });
+    return finish_closed();
+  }();
+  if (!done.ok() && outcome_ != Outcome::kOpened)
+    return reopen_source(outcome_ == Outcome::kLate ? late() : done.status());
   if (done.ok()) done->closed = std::chrono::duration_cast<std::chrono::milliseconds>(steady_clock::now() - begin);
   return done;
 }
@@ -564,6 +605,7 @@ Result<Migration::CutOver> Migration::finish_closed() {
   while (true) {
     KV_RETURN_IF_ERROR(destination_->finish());
     if (behind() == 0) break;
+    if (steady_clock::now() > give_up) return late();
     const auto next = next_changes(give_up);
     if (!next.ok()) return next.status();
     KV_RETURN_IF_ERROR(repeat(*next));
@@ -577,7 +619,7 @@ Result<Migration::CutOver> Migration::finish_closed() {
   if (!here.ok()) return here.status();
   if (here->header.revision != newest_) return not_a_copy("it has made a revision of its own");
   KV_RETURN_IF_ERROR(destination_->prepare_to_open());
-  const auto still_closed = source_is_closed();
+  const auto still_closed = source_is_closed(call_);
   if (!still_closed.ok()) return still_closed.status();
   if (!*still_closed) return Status(Code::kAborted, "the source was opened to writes again meanwhile");
   KV_RETURN_IF_ERROR(check_source_refuses_writes());
@@ -597,21 +639,33 @@ Result<Migration::CutOver> Migration::finish_closed() {
 
 // A request that fails may still take effect later. So from here on only the destination may ever accept writes.
 Status Migration::open_destination() {
-  opened_ = true;
-  const Status opened = destination_->open({.timeout = kClosedMax, .retry = client::Retry::kIdempotent});
+  {
+    const std::lock_guard lock(outcome_mutex_);
+    if (outcome_ == Outcome::kLate) return late();
+    outcome_ = Outcome::kOpened;
+  }
+  const Status opened = destination_->open({.timeout = kOpenMax, .retry = client::Retry::kIdempotent});
   if (opened.ok()) return {};
   return {opened.code(),
           "the cut-over was not confirmed (" + opened.text() + "); the source stays closed: run the command again"};
 }
 
+Status Migration::disarm() {
+  return from_.client->alarm_disarm(closed_, {.retry = client::Retry::kIdempotent}).status();
+}
+
+// It also runs after an interrupt.
 Status Migration::reopen_source(const Status& why) {
-  const auto reopened = from_.client->alarm_disarm(closed_, {.retry = client::Retry::kIdempotent});
-  const auto by_others = source_is_closed();
+  client::CallOptions call = call_;
+  call.stop = {};
+  const Status reopened = disarm();
+  const auto by_others = source_is_closed(call);
   if (reopened.ok() && by_others.ok() && !*by_others)
     return {why.code(), why.text() + "; the source accepts writes again"};
-  const auto follower = destination_->follows();
-  if (follower.ok() && !*follower)
-    return {why.code(), "another run of this command has cut over: the source stays closed"};
+  const auto follower = destination_->follows(call);
+  if (!follower.ok())
+    return {why.code(), why.text() + "; the source may be closed: run the command again when both clusters answer"};
+  if (!*follower) return {why.code(), "another run of this command has cut over: the source stays closed"};
   return {why.code(), why.text() + "; the source is still closed: `kvctl alarm disarm` opens it"};
 }
 

@@ -16,6 +16,7 @@
 #include <mutex>
 #include <optional>
 #include <set>
+#include <stop_token>
 #include <string>
 #include <utility>
 
@@ -68,7 +69,7 @@ class Migration {
   Status list_leases();
   Status skip_to(int64_t revision);
   Result<client::WatchResponse> next_changes(std::chrono::steady_clock::time_point deadline);
-  Result<bool> source_is_closed();
+  Result<bool> source_is_closed(const client::CallOptions& call);
   Status check_source_refuses_writes();
   Status compare(int64_t revision, int64_t* keys);
   Status note_source(const client::ResponseHeader& header);
@@ -87,6 +88,9 @@ class Migration {
   Status follow_users();
   Status copy_users(std::optional<server::EtcdUsers>& wanted);
   Status catch_up();
+  Status keep_pace();
+  Status disarm();
+  void reopen_when_late(const std::stop_token& done);
   Status reopen_source(const Status& why);
   Result<CutOver> finish_closed();
   Status open_destination();
@@ -128,7 +132,10 @@ class Migration {
   std::optional<CopiedUsers> users_;
   std::chrono::steady_clock::time_point users_looked_{};
   bool cuts_over_ = false;  // from now on
-  bool opened_ = false;     // or may be: the source must stay closed
+  // kOpened: the destination is open, or may be, so the source must stay closed. kLate: it must not be opened.
+  enum class Outcome : uint8_t { kUndecided, kOpened, kLate };
+  std::mutex outcome_mutex_;  // guards outcome_ while the source is closed
+  Outcome outcome_ = Outcome::kUndecided;
 };
 
 }  // namespace kv::kvctl

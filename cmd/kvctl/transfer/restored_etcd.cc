@@ -55,8 +55,8 @@ class RestoredEtcd final : public Destination {
   RestoredEtcd(Client& source, Client& etcd, bool cuts_over, client::CallOptions call)
       : source_(source), etcd_(etcd), cuts_over_(cuts_over), call_(std::move(call)) {}
 
-  Result<bool> follows() override {
-    const auto alarms = source_.alarm_list(call_);
+  Result<bool> follows(const client::CallOptions& call) override {
+    const auto alarms = source_.alarm_list(call);
     if (!alarms.ok()) return alarms.status();
     for (const client::Alarm& alarm : alarms->alarms)
       if (alarm.member_id == kMovedToEtcd.member_id) return false;

@@ -24,18 +24,28 @@ void count_down(Counts& counts, uint64_t user) {
 
 LeaseShares::Grant::~Grant() {
   const std::lock_guard lock(shares_->mutex_);
-  --shares_->all_under_way_;
-  if (user_ != 0) count_down(shares_->under_way_, user_);
+  if (until_index_ == 0) {
+    shares_->end_grant(user_);
+  } else {
+    shares_->kept_.emplace_back(until_index_, user_);
+  }
 }
 
-std::unique_ptr<LeaseShares::Grant> LeaseShares::admit(std::string_view name, size_t count, bool replaces) {
+void LeaseShares::end_grant(uint64_t user) {
+  --all_under_way_;
+  count_down(under_way_, user);
+}
+
+std::unique_ptr<LeaseShares::Grant> LeaseShares::admit(std::string_view name, const State& state, bool replaces) {
   const std::lock_guard lock(mutex_);
-  const uint64_t user = is_short(count + kMembers * all_under_way_) ? LeaseEvent::number_of(name) : 0;
-  if (user != 0) {
-    const size_t taken = count_of(charged_, user) + kMembers * count_of(under_way_, user);
-    if (taken >= (replaces ? 2 : 1) * (max_ / kShares)) return nullptr;
-    ++under_way_[user];
-  }
+  for (; !kept_.empty() && kept_.front().first <= state.applied_index; kept_.pop_front())
+    end_grant(kept_.front().second);
+  const uint64_t user = LeaseEvent::number_of(name);
+  const size_t share = max_ / kShares, under_way = count_of(under_way_, user);
+  if (under_way >= share) return nullptr;
+  const size_t taken = count_of(charged_, user) + kMembers * under_way;
+  if (is_short(state.leases + kMembers * all_under_way_) && taken >= (replaces ? 2 : 1) * share) return nullptr;
+  ++under_way_[user];
   ++all_under_way_;
   return std::unique_ptr<Grant>(new Grant(shared_from_this(), user));
 }

@@ -2,12 +2,15 @@
 //
 // Leases have no owner in the state. But each member sees in the log whose command has made their number grow, and
 // charges that user until the lease ends. A restart or a new state from another member forgets the charges.
+//
+// A member that lags does not know how many leases exist. So no user may have more than a share under way at one.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
 
 #include <cstddef>
 #include <cstdint>
+#include <deque>
 #include <memory>
 #include <mutex>
 #include <string_view>
@@ -34,20 +37,27 @@ class LeaseShares : public std::enable_shared_from_this<LeaseShares> {
     ~Grant();
     Grant(const Grant&) = delete;
     Grant& operator=(const Grant&) = delete;
+    // The command has failed, but may take effect. It is under way until the member has applied this index.
+    void keep_until(uint64_t index) { until_index_ = index; }
 
    private:
     friend class LeaseShares;
     Grant(std::shared_ptr<LeaseShares> shares, uint64_t user) : shares_(std::move(shares)), user_(user) {}
 
     const std::shared_ptr<LeaseShares> shares_;
-    const uint64_t user_;  // 0: leases were not short
+    const uint64_t user_;
+    uint64_t until_index_ = 0;
   };
 
-  // Null if the user may not be granted a lease now. `count`: how many exist.
+  struct State {
+    size_t leases;
+    uint64_t applied_index;
+  };
+  // Null if the user may not be granted a lease now.
   //
   // `replaces`: the command is expected to end another lease, as a refresh in /v2 does. It is admitted although the
   // share is full, or the user's keys would expire. Those that end none after all fill a second share.
-  std::unique_ptr<Grant> admit(std::string_view user, size_t count, bool replaces = false);
+  std::unique_ptr<Grant> admit(std::string_view user, const State& state, bool replaces = false);
 
   // `count`: how many leases exist after these events.
   void applied(const LeaseNews& news, size_t count);
@@ -58,7 +68,8 @@ class LeaseShares : public std::enable_shared_from_this<LeaseShares> {
   using Counts = absl::flat_hash_map<uint64_t, size_t>;  // by user; no entry is 0
 
   bool is_short(size_t count) const { return count >= max_ / 4 * 3; }
-  // Both need the lock.
+  // All three need the lock.
+  void end_grant(uint64_t user);
   void charge(int64_t lease, uint64_t user);
   // Returns the user that was charged for the lease, or 0.
   uint64_t discharge(int64_t lease);
@@ -67,7 +78,8 @@ class LeaseShares : public std::enable_shared_from_this<LeaseShares> {
   std::mutex mutex_;                                // guards all below
   absl::flat_hash_map<int64_t, uint64_t> charges_;  // the user of each lease that was added while they were short
   Counts charged_;
-  Counts under_way_;  // of the grants that were admitted while leases were short
+  Counts under_way_;
+  std::deque<std::pair<uint64_t, uint64_t>> kept_;  // the index and the user, see Grant::keep_until()
   size_t all_under_way_ = 0;
 };
 

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <chrono>
+#include <filesystem>
 #include <utility>
 
 #include "base/log.h"
@@ -14,6 +15,14 @@ namespace {
 
 // How many damaged pieces to accept in one fetch. After that, whatever sends or stores them is broken.
 constexpr int kMaxDamaged = 5;
+
+Status check_room(const std::string& directory, uint64_t bytes) {
+  std::error_code error;
+  const auto space = std::filesystem::space(directory, error);
+  if (error || space.available >= bytes) return {};
+  return {Code::kResourceExhausted, "the snapshot needs " + std::to_string(bytes) + " more bytes in " + directory +
+                                        ", and " + std::to_string(space.available) + " are free"};
+}
 
 // Chooses the size of the next piece. The quickest answer so far stands for the link's delay.
 class PieceSize {
@@ -97,7 +106,10 @@ Result<FetchedState> SnapshotReceiver::work_off(const Offer& offer) {
   IncomingSnapshot incoming(paths_, ports_.hook);
   // The state is not in place yet: whatever goes wrong, the leader may offer again.
   const auto again = [](const Status& why) { return Status(Code::kUnavailable, why.text()); };
-  if (const Status received = receive(offer, incoming); !received.ok()) return again(received);
+  if (const Status received = receive(offer, incoming); !received.ok()) {
+    if (received.code() != Code::kUnavailable) (void)pause(options_.after_failure_ms);
+    return again(received);
+  }
   const Stopwatch placing;
   auto placed = incoming.finish();
   snapshot_metrics().place_seconds.observe(placing.seconds());
@@ -128,6 +140,15 @@ Status SnapshotReceiver::receive(const Offer& offer, IncomingSnapshot& incoming)
   if (manifest.index() < offer.meta.index.value()) return {Code::kUnavailable, "the snapshot is older than offered"};
   const bool goes_on = manifest.id() == incoming.begun();
   KV_RETURN_IF_ERROR(incoming.begin(manifest));
+  kvdpb::PeerRequest close;
+  close.mutable_snapshot_close()->set_id(manifest.id());
+  if (const Status room = check_room(paths_.data_dir(), incoming.bytes_missing()); !room.ok()) {
+    // The next copy may be smaller, and this member needs the room meanwhile.
+    (void)ask(offer.from, close, options_.answer_ms);
+    KV_RETURN_IF_ERROR(incoming.drop());
+    (void)pause(4 * options_.after_failure_ms);  // each copy costs the sender a flush
+    return room;
+  }
   log_info("fetching a snapshot", {{"peer", hex_id(offer.from.value())},
                                    {"index", manifest.index()},
                                    {"missing_bytes", incoming.bytes_missing()},
@@ -155,8 +176,6 @@ Status SnapshotReceiver::receive(const Offer& offer, IncomingSnapshot& incoming)
     }
     received.add(answer->snapshot_piece().data().size());
   }
-  kvdpb::PeerRequest close;
-  close.mutable_snapshot_close()->set_id(manifest.id());
   (void)ask(offer.from, close, options_.answer_ms);
   return {};
 }

@@ -52,6 +52,7 @@ class SnapshotReceiver {
     int64_t answer_ms = 5000;  // for an answer; a copy is made first, which may take longer
     int64_t open_ms = 60'000;
     int64_t retry_ms = 200;
+    int64_t after_failure_ms = 1000;  // of a disk, here or at the sender
     // The fetch is given up after this long without an answer.
     int64_t give_up_ms = 10'000;
   };

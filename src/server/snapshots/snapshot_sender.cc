@@ -108,7 +108,12 @@ Result<kvdpb::SnapshotManifest> SnapshotSender::open(raft::NodeId from, const kv
       return Status(Code::kUnavailable, "this member has not reached that index itself");
     }
     auto made = make_copy();
-    if (!made.ok()) return made.status();
+    if (!made.ok()) {
+      if (const auto suppressed = failed_log_.next())
+        log_error("can't make a copy of the state for another member",
+                  {{"error", made.status().text()}, {"suppressed", *suppressed}});
+      return made.status();
+    }
     copy = *made;
   }
   asked(*copy, from);
@@ -137,6 +142,7 @@ Result<SnapshotSender::Copy*> SnapshotSender::make_copy() {
   const Stopwatch copying;
   const Result<store::StateInfo> info = store_.checkpoint(path);
   if (!info.ok()) {
+    store::store_metrics().failed_reads.add();  // so the tables are checked
     publish();
     return info.status();
   }
@@ -180,11 +186,14 @@ Result<kvdpb::SnapshotPiece> SnapshotSender::read(raft::NodeId from, const kvdpb
   const size_t bytes = std::min<uint64_t>(file->size() - request.offset(),
                                           std::clamp<size_t>(request.max_bytes(), 1, options_.max_piece_bytes));
   kvdpb::SnapshotPiece piece;
-  if (Status got = read_file_part(path, request.offset(), bytes, piece.mutable_data()); !got.ok()) {
+  Status got = read_file_part(path, request.offset(), bytes, piece.mutable_data());
+  if (got.ok() && piece.data().size() != bytes) got = {Code::kDataLoss, path + " has become shorter"};
+  if (!got.ok()) {
     store::store_metrics().failed_reads.add();
+    // Another error may pass, and the other member may have gigabytes of this copy.
+    if (got.code() == Code::kDataLoss || got.code() == Code::kNotFound) remove(request.id());
     return got;
   }
-  if (piece.data().size() != bytes) return Status(Code::kDataLoss, path + " has become shorter");
   piece.set_checksum(checksum(piece.data(), request.offset()));
   if (request.offset() == 0) copy.checksums.erase(file->name());  // a wrong one may be why the file is asked for again
   if (request.offset() + bytes == file->size()) {

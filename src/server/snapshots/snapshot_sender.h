@@ -15,6 +15,7 @@
 #include <thread>
 
 #include "base/clock.h"
+#include "base/log_limit.h"
 #include "base/system/thread.h"
 #include "kvdpb/peer.pb.h"
 #include "raft/types.h"
@@ -75,6 +76,7 @@ class SnapshotSender {
   store::Store& store_;
   const Clock& clock_;
   const Options options_;
+  LogLimit failed_log_;
 
   std::map<uint64_t, Copy> copies_;  // the thread's own
 

@@ -156,7 +156,7 @@ void WatchHub::flush() {
     const Rev first{slice.all->events.front().rev.main, 0};
     for (size_t i = 0; i < group->synced.size();) {
       Watcher& watcher = *group->synced[i];
-      if (blocked(*watcher.stream, &watcher) || !has_time(watcher, slice)) {
+      if (blocked(*watcher.stream, &watcher) || !has_time(watcher, slice) || !take_response(watcher)) {
         detach(watcher);  // another is in its position now
         unsync(watcher, first);
         continue;
@@ -174,6 +174,10 @@ bool WatchHub::has_time(const Watcher& watcher, const WatchSlice& slice) const {
   const size_t bytes = slice.bytes().size();
   if (is_large(*watcher.stream, bytes, slice.size())) return false;  // room is asked for in its own turn
   return converted_bytes_ == 0 || converted_bytes_ + bytes <= options_.converted_max;
+}
+
+bool WatchHub::take_response(const Watcher& watcher) {
+  return ++responses_ <= options_.responses_max || ++late_responses_[watcher.caller] <= options_.responses_max / 4;
 }
 
 bool WatchHub::is_large(const Stream& stream, size_t bytes, size_t events) const {

@@ -22,6 +22,7 @@
 //
 // Time: some sinks convert each event, to JSON for example, which takes a hundred times as long as passing it on.
 // Beyond converted_max in one step, their watchers become unsynced and take turns, so that they don't delay all others.
+// So do those of a caller that has had very many responses in one step (responses_max).
 // A group is only looked at for a change that it gets a copy of, and once more when it has too much. So the limits of
 // memory also limit the time: a revision does not cost its changes times the groups. Watchers that
 // found no room take turns in a lane of their own, so that other unsynced watchers don't wait for thousands of them.
@@ -127,6 +128,7 @@ struct WatchHubOptions {
   size_t converted_max = 64 << 10;    // bytes of events that sinks convert in one step, unless a single one has more
   size_t converted_events_max = 8 << 10;  // in one response, unless a revision has more; twice that needs room
   size_t chunk_changes = 64 << 10;        // read from history in one step
+  size_t responses_max = 64 << 10;        // of new events in one step; beyond it each caller gets a quarter as many
   size_t riders_max = 4096;               // watchers that share one step
   // For finding the predecessors of changes (prev_kv) in one step. Each may be beside megabytes that must be
   // decompressed. 0: no limit, and the hub reads no clock.
@@ -265,6 +267,8 @@ class WatchHub {
   void send(Watcher& watcher, int64_t revision, const WatchSlice& slice, bool more);
   // Whether this step has time to send the slice to that watcher.
   bool has_time(const Watcher& watcher, const WatchSlice& slice) const;
+  // Counts a response of new events. False: its caller has had enough in this step.
+  bool take_response(const Watcher& watcher);
   // Whether the sink must be asked for room before it gets such a response.
   bool is_large(const Stream& stream, size_t bytes, size_t events) const;
 
@@ -294,13 +298,15 @@ class WatchHub {
   std::vector<Group*> touched_;
   size_t pending_bytes_ = 0;
   size_t guest_bytes_ = 0;  // of them, for riders of other callers only. They must not cut the leader's chunk short
-  std::vector<Group*> overflowed_;           // by the current change; they must leave the index before the next
-  size_t converted_bytes_ = 0;               // in this step
-  size_t copied_bytes_ = 0;                  // for riders that get a small part of the current chunk
-  const Watcher* turn_of_ = nullptr;         // while history is read: whose turn it is
-  bool turn_has_no_room_ = false;            // ... and whether its stream has refused the response
-  std::chrono::nanoseconds lookup_time_{0};  // in the current read
-  bool leader_is_late_ = false;              // ... and whether the leader's own lookups have passed the limit
+  std::vector<Group*> overflowed_;  // by the current change; they must leave the index before the next
+  size_t converted_bytes_ = 0;      // in this step
+  size_t responses_ = 0;            // of new events, in this step
+  absl::flat_hash_map<uint64_t, size_t> late_responses_;  // those beyond responses_max, by caller
+  size_t copied_bytes_ = 0;                               // for riders that get a small part of the current chunk
+  const Watcher* turn_of_ = nullptr;                      // while history is read: whose turn it is
+  bool turn_has_no_room_ = false;                         // ... and whether its stream has refused the response
+  std::chrono::nanoseconds lookup_time_{0};               // in the current read
+  bool leader_is_late_ = false;  // ... and whether the leader's own lookups have passed the limit
   std::map<const Watcher*, Paused> paused_;
   // The current change as an event, without and with the key's predecessor; empty: not encoded yet.
   std::string event_, event_with_prev_;
