@@ -40,7 +40,7 @@ bool LocalMember::has_room_for_lease(const CallContext& call, const kvdpb::NodeR
   LeaseShares& shares = leases_.grants();
   const uint64_t applied_index = store_->applied_index();
   const size_t count = store_->lease_count(), max = shares.max();
-  const LeaseShares::State state{count, applied_index};
+  const LeaseShares::State state{count, applied_index, engine_->commit_index(), now_ms()};
   if (call.memory == nullptr || max == 0) return true;
   if (count >= (node != nullptr ? max / 4 * 5 : max)) return false;
   if (call.by_member || !store_->auth_enabled() || store_->auth()->permit_root(call.identity).ok()) return true;

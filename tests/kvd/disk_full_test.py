@@ -111,6 +111,24 @@ class DiskFull(unittest.TestCase):
         member.call("/v3/maintenance/defragment", {}, timeout=120)
         self.assertNotIn("kvd: stopped", member.log())
 
+    def test_a_snapshot_that_does_not_fit_is_fetched_only_when_it_does(self):
+        old = self.run_member(Member(KVD, "old", self.directory + "/old", self.directory + "/old.log"))
+        until(old.serves)
+        for number in range(80):
+            put = {"key": base64.b64encode(b"k%d" % number).decode(), "value": base64.b64encode(os.urandom(1 << 20)).decode()}
+            old.call("/v3/kv/put", put, timeout=60)
+        disk = self.small_disk(64)
+        new = Member(KVD, "new", disk + "/data", self.directory + "/new.log")
+        url = f"http://127.0.0.1:{new.peer}"
+        old.call("/v3/cluster/member/add", {"peerURLs": [url], "isLearner": True}, timeout=60)
+        new.flags = [f"--initial-cluster=old=http://127.0.0.1:{old.peer},new={url}", "--initial-cluster-state=existing"]
+        self.run_member(new)
+        until(lambda: "failed to fetch a snapshot" in new.log())
+        self.assertGreater(shutil.disk_usage(disk).free, 32 << 20)
+        self.assertIn("more bytes in", new.log())
+        self.resize(disk, 512)
+        until(lambda: "snapshot installed" in new.log())
+
     def test_etcds_data_that_does_not_fit_twice_is_refused(self):
         data = os.path.join(self.small_disk(32), "data")
         for path in ("member/snap/db", "member/wal/0000000000000000-0000000000000000.wal"):

@@ -504,6 +504,12 @@ class Migrate(unittest.TestCase):
         until(lambda: self.ctl(source, "put", "a", "1", check=False).returncode == 0, seconds=60, what="the source is open")
         self.assertIn("follows another", self.ctl(target, "put", "a", "2", check=False).stderr)
 
+    def test_it_is_not_closed_for_a_revision_that_never_arrives(self):
+        source, _ = self.start(KVD, "old")
+        target, _, _ = self.follower(source)
+        urllib.request.urlopen(urllib.request.Request(f"http://{source}/v2/keys/d", b"dir=true", method="PUT"), timeout=30).close()
+        self.assertIn("the source was not closed", self.migrate(source, target, "--cut-over").stderr)
+
     def test_a_deleted_range_in_etcd_spares_a_key_between_those_of_the_revision(self):
         source, _ = self.start(KVD, "kvd")
         for key in "between", "c":

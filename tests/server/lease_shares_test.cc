@@ -14,7 +14,12 @@ class LeaseSharesTest : public ::testing::Test {
   using Kind = LeaseEvent::Kind;
 
   std::unique_ptr<LeaseShares::Grant> admit(const std::string& user, bool replaces = false) {
-    return shares_->admit(user, {leases_.size(), applied_index_}, replaces);
+    return shares_->admit(user, {leases_.size(), applied_index_, commit_index_, now_ms_}, replaces);
+  }
+  std::vector<std::unique_ptr<LeaseShares::Grant>> burst(const std::string& user) {
+    std::vector<std::unique_ptr<LeaseShares::Grant>> under_way;
+    while (auto grant = under_way.size() < kMax ? admit(user) : nullptr) under_way.push_back(std::move(grant));
+    return under_way;
   }
   // The log grants a lease, whichever member has admitted it.
   void grant(const std::string& user, int64_t replaced = 0) {
@@ -38,6 +43,8 @@ class LeaseSharesTest : public ::testing::Test {
   LeaseNews news_;
   int64_t id_ = 0;
   uint64_t applied_index_ = 1;
+  uint64_t commit_index_ = 1;
+  int64_t now_ms_ = 0;
 };
 
 TEST_F(LeaseSharesTest, The_last_quarter_is_shared_out) {
@@ -96,23 +103,30 @@ TEST_F(LeaseSharesTest, Also_if_each_of_them_is_refreshed) {
 }
 
 TEST_F(LeaseSharesTest, A_burst_counts_before_it_is_applied) {
-  std::vector<std::unique_ptr<LeaseShares::Grant>> under_way;
-  while (auto grant = under_way.size() < kMax ? admit("a") : nullptr) under_way.push_back(std::move(grant));
-  EXPECT_EQ(under_way.size(), kShare);
+  const auto under_way = burst("a");
+  EXPECT_EQ(under_way.size(), kMax / 4);
   EXPECT_TRUE(admit("b"));
-  under_way.clear();
-  while (leases_.size() < kMax / 4 * 3) grant("b");
-  end_batch();
-  while (auto grant = under_way.size() < kMax ? admit("a") : nullptr) under_way.push_back(std::move(grant));
-  EXPECT_EQ(under_way.size(), kShare / LeaseShares::kMembers + 1);
 }
 
-TEST_F(LeaseSharesTest, So_do_grants_that_have_timed_out_at_a_member_that_lags) {
-  for (size_t i = 0; i < kShare; ++i) admit("a")->keep_until(9);
+TEST_F(LeaseSharesTest, A_member_that_lags_takes_only_a_share_of_it) {
+  ASSERT_TRUE(admit("a"));
+  commit_index_ = 9;
+  now_ms_ += LeaseShares::kLagMs - 1;
+  EXPECT_EQ(burst("a").size(), kMax / 4);
+  ++now_ms_;
+  EXPECT_EQ(burst("a").size(), kShare);
+  applied_index_ = 9;
+  commit_index_ = 10;
+  EXPECT_EQ(burst("a").size(), kMax / 4);
+}
+
+TEST_F(LeaseSharesTest, Grants_that_have_timed_out_there_count_until_it_has_caught_up) {
+  commit_index_ = 20;
+  for (const auto& grant : burst("a")) grant->keep_until(9);
   applied_index_ = 8;
   EXPECT_FALSE(admit("a"));
   applied_index_ = 9;
-  EXPECT_TRUE(admit("a"));
+  EXPECT_EQ(burst("a").size(), kShare);
 }
 
 }  // namespace

@@ -351,6 +351,7 @@ Status Migration::grant(int64_t id) {
   const std::lock_guard lock(leases_mutex_);
   leases_.insert(id);
   ttls_.erase(id);
+  if (!known) ttls_[id] = {.matches = false};  // the source may grant the id again
   if (known && granted.ok()) ttls_[id] = {.granted = there->granted_ttl, .revision = there->header.revision};
   return {};
 }
@@ -542,17 +543,25 @@ Status Migration::catch_up() {
 
 // A few revisions may be large. So only the time that they take tells for how long the source will be closed.
 Status Migration::keep_pace() {
+  bool has_arrived = true;
   for (int pass = 0; pass < kChangePasses; ++pass) {
     KV_RETURN_IF_ERROR(look());
     const auto begin = steady_clock::now();
-    for (int64_t goal = newest_, before = -1; added_ < goal && added_ > before;) {
+    const int64_t goal = newest_;
+    for (int64_t before = -1; added_ < goal && added_ > before;) {
       before = added_;
       KV_RETURN_IF_ERROR(step());
     }
     KV_RETURN_IF_ERROR(destination_->finish());
     if (call_.stop.stop_requested()) return {Code::kCanceled, "interrupted"};
-    if (waits_.empty() && steady_clock::now() - begin < kQuickPass) return {};
+    has_arrived = added_ >= goal;
+    if (has_arrived && waits_.empty() && steady_clock::now() - begin < kQuickPass) return {};
     KV_RETURN_IF_ERROR(catch_up());
+  }
+  if (!has_arrived) {
+    return {Code::kAborted,
+            "revision " + std::to_string(added_ + 1) +
+                " does not arrive, perhaps because it changed only directories of /v2; the source was not closed"};
   }
   return {Code::kAborted, "the source changes faster than the destination follows; it was not closed"};
 }
@@ -564,7 +573,7 @@ void Migration::reopen_when_late(const std::stop_token& done) {
   if (done.stop_requested() || outcome_ != Outcome::kUndecided) return;
   outcome_ = Outcome::kLate;
   lock.unlock();
-  (void)disarm();  // reopen_source() tries again
+  while (!disarm().ok() && !done.stop_requested()) std::this_thread::sleep_for(kAskAgain);
 }
 
 Result<Migration::CutOver> Migration::cut_over() {

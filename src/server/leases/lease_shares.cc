@@ -36,13 +36,22 @@ void LeaseShares::end_grant(uint64_t user) {
   count_down(under_way_, user);
 }
 
+bool LeaseShares::lags(const State& state) {
+  if (state.applied_index >= seen_commit_) {
+    complete_ms_ = state.applied_index >= state.commit_index ? state.now_ms : seen_ms_;
+    seen_commit_ = state.commit_index;
+    seen_ms_ = state.now_ms;
+  }
+  return state.now_ms - complete_ms_ >= kLagMs;
+}
+
 std::unique_ptr<LeaseShares::Grant> LeaseShares::admit(std::string_view name, const State& state, bool replaces) {
   const std::lock_guard lock(mutex_);
   for (; !kept_.empty() && kept_.front().first <= state.applied_index; kept_.pop_front())
     end_grant(kept_.front().second);
   const uint64_t user = LeaseEvent::number_of(name);
   const size_t share = max_ / kShares, under_way = count_of(under_way_, user);
-  if (under_way >= share) return nullptr;
+  if (lags(state) && under_way >= share) return nullptr;
   const size_t taken = count_of(charged_, user) + kMembers * under_way;
   if (is_short(state.leases + kMembers * all_under_way_) && taken >= (replaces ? 2 : 1) * share) return nullptr;
   ++under_way_[user];

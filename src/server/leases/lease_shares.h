@@ -3,7 +3,7 @@
 // Leases have no owner in the state. But each member sees in the log whose command has made their number grow, and
 // charges that user until the lease ends. A restart or a new state from another member forgets the charges.
 //
-// A member that lags does not know how many leases exist. So no user may have more than a share under way at one.
+// A member that lags does not know how many leases exist. So no user may have more than a share under way there.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -26,6 +26,9 @@ class LeaseShares : public std::enable_shared_from_this<LeaseShares> {
   static constexpr size_t kShares = 64;  // a user's share is this part of all leases
   // A burst of grants may go to several members at once. So each one that is under way counts this many times.
   static constexpr size_t kMembers = 3;
+
+  // A member lags unless it is known to have applied all that was committed this long ago.
+  static constexpr int64_t kLagMs = 1000;
 
   // `max`: how many leases may exist. 0: no limit, and nothing is counted.
   explicit LeaseShares(size_t max) : max_(max) {}
@@ -52,6 +55,8 @@ class LeaseShares : public std::enable_shared_from_this<LeaseShares> {
   struct State {
     size_t leases;
     uint64_t applied_index;
+    uint64_t commit_index;
+    int64_t now_ms;
   };
   // Null if the user may not be granted a lease now.
   //
@@ -68,7 +73,8 @@ class LeaseShares : public std::enable_shared_from_this<LeaseShares> {
   using Counts = absl::flat_hash_map<uint64_t, size_t>;  // by user; no entry is 0
 
   bool is_short(size_t count) const { return count >= max_ / 4 * 3; }
-  // All three need the lock.
+  // All below need the lock.
+  bool lags(const State& state);
   void end_grant(uint64_t user);
   void charge(int64_t lease, uint64_t user);
   // Returns the user that was charged for the lease, or 0.
@@ -81,6 +87,9 @@ class LeaseShares : public std::enable_shared_from_this<LeaseShares> {
   Counts under_way_;
   std::deque<std::pair<uint64_t, uint64_t>> kept_;  // the index and the user, see Grant::keep_until()
   size_t all_under_way_ = 0;
+  int64_t complete_ms_ = -kLagMs;  // all that was committed by then is applied
+  uint64_t seen_commit_ = 0;       // once this index is applied, ...
+  int64_t seen_ms_ = -kLagMs;      // ... the same holds for this time
 };
 
 }  // namespace kv::server

@@ -24,14 +24,15 @@ Status check_room(const std::string& directory, uint64_t bytes) {
                                         ", and " + std::to_string(space.available) + " are free"};
 }
 
-// Chooses the size of the next piece. The quickest answer so far stands for the link's delay.
+// Chooses the size of the next piece. The quickest answer since the last piece of the least size stands for the link's
+// delay.
 class PieceSize {
  public:
   explicit PieceSize(const SnapshotReceiver::Options& options) : options_(options) {}
 
   uint32_t bytes() const { return bytes_; }
   void arrived(size_t bytes, int64_t took_ms) {
-    quickest_ms_ = std::min(quickest_ms_, took_ms);
+    quickest_ms_ = bytes_ == options_.least_piece_bytes ? took_ms : std::min(quickest_ms_, took_ms);
     const int64_t transfer_ms = took_ms - quickest_ms_;
     if (transfer_ms > options_.piece_ms) {
       bytes_ = std::max(bytes_ / 2, options_.least_piece_bytes);

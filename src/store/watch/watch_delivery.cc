@@ -113,7 +113,11 @@ Status WatchHub::add_event(Group& group, const Change& change, Predecessors& pre
   }
   WatchEvents& pending = *group.pending;
   const bool is_guest = group.riding && !group.of_leaders_caller;
-  if (event->empty() || (!must_have && pending_bytes_ + event->size() > options_.copies_max) ||
+  // In a large revision such a rider probably overflows, and its copies are made in vain.
+  const bool may_need_parts = group.riding && group.spec.fragment && !is_guest;
+  const size_t most =
+      may_need_parts ? std::min(options_.copies_max, guest_bytes_ + 2 * options_.chunk_bytes) : options_.copies_max;
+  if (event->empty() || (!must_have && pending_bytes_ + event->size() > most) ||
       (is_guest && guest_bytes_ + event->size() > options_.chunk_bytes)) {
     group.overflowed = true;
     // Records at least where its watchers must read on.
