@@ -504,6 +504,15 @@ class Migrate(unittest.TestCase):
         until(lambda: self.ctl(source, "put", "a", "1", check=False).returncode == 0, seconds=60, what="the source is open")
         self.assertIn("follows another", self.ctl(target, "put", "a", "2", check=False).stderr)
 
+    def test_a_hangup_ends_it_in_order(self):
+        source, _ = self.start(KVD, "old")
+        target, _, _ = self.follower(source)
+        following = self.run_in_background(["env", "--default-signal=HUP", KVCTL, "migrate", "--from", source, "--to", target], "migrate")
+        until(lambda: "up to date" in self.log("migrate"), what="the copy is up to date")
+        following.send_signal(signal.SIGHUP)
+        following.wait(timeout=60)
+        self.assertIn("interrupted at revision", self.log("migrate"))
+
     def test_it_is_not_closed_for_a_revision_that_never_arrives(self):
         source, _ = self.start(KVD, "old")
         target, _, _ = self.follower(source)

@@ -418,6 +418,21 @@ TEST_F(WatchHubTest, A_caller_with_very_many_responses_in_one_step_falls_behind_
   EXPECT_EQ(told(crowd).size(), 100U * 21);
 }
 
+TEST_F(WatchHubTest, So_do_many_callers_that_each_stay_within_their_part) {
+  options_.responses_max = 400;
+  options_.chunk_bytes = 1;
+  std::vector<Open> all;
+  for (uint64_t caller = 0; caller < 100; ++caller) {
+    all.push_back(open());
+    all.back().sink->caller_number = caller;
+    hub().create(all.back().stream, {.key = "a"});
+  }
+  for (int i = 0; i < 50; ++i) store_.put("a", "v");
+  (void)hub().step(now_ms_);
+  EXPECT_LE(hub().counts().events, 100U * 25);
+  for (Open& o : all) EXPECT_EQ(told(o).size(), 51U);
+}
+
 TEST_F(WatchHubTest, Riders_of_another_caller_do_not_cut_a_turn_short) {
   options_.chunk_bytes = 1000;
   Open modest = open(), greedy = open();

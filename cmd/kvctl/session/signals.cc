@@ -14,13 +14,14 @@
 
 namespace kv::kvctl {
 
-Signals::Signals() {
+Signals::Signals(Hangup hangup) {
   sigset_t ours;
   sigemptyset(&ours);
   sigaddset(&ours, SIGINT);
   sigaddset(&ours, SIGTERM);
-  struct sigaction hangup {};
-  if (::sigaction(SIGHUP, nullptr, &hangup) == 0 && hangup.sa_handler != SIG_IGN) sigaddset(&ours, SIGHUP);  // nohup
+  struct sigaction now {};
+  if (hangup == Hangup::kCaught && ::sigaction(SIGHUP, nullptr, &now) == 0 && now.sa_handler != SIG_IGN)
+    sigaddset(&ours, SIGHUP);
   ::pthread_sigmask(SIG_BLOCK, &ours, &before_);
   signals_ = ::signalfd(-1, &ours, SFD_CLOEXEC);
   end_ = ::eventfd(0, EFD_CLOEXEC);

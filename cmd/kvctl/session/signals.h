@@ -9,11 +9,14 @@
 
 namespace kv::kvctl {
 
-// While it exists, SIGINT, SIGTERM and SIGHUP don't end the process. It must be created before other threads, because
+// While it exists, SIGINT and SIGTERM don't end the process. It must be created before other threads, because
 // signals are blocked per thread, and a new thread inherits this from its creator.
 class Signals {
  public:
-  Signals();
+  // kCaught: SIGHUP counts too, unless it is ignored (nohup). Not for a command that waits for a child process.
+  enum class Hangup : unsigned char { kEndsProcess, kCaught };
+  explicit Signals(Hangup hangup);
+  Signals() : Signals(Hangup::kEndsProcess) {}
   ~Signals();
   Signals(const Signals&) = delete;
   Signals& operator=(const Signals&) = delete;

@@ -164,11 +164,9 @@ Result<bool> Migration::source_is_closed(const client::CallOptions& call) {
 
 // etcd 3.4 accepts writes again when NOSPACE is disarmed, although it still lists CORRUPT. So a write is tried.
 Status Migration::check_source_refuses_writes() {
-  client::Txn nothing;
-  nothing.when({client::compare_version(kFirstKey, client::Comparison::kLess, 0)}).then({client::remove_op(kFirstKey)});
   client::CallOptions call = call_;
   call.retry = client::Retry::kIdempotent;
-  const auto tried = from_.client->commit(nothing, call);
+  const auto tried = from_.client->remove("x", {.range_end = "x"}, call);  // an empty range
   if (!tried.ok()) return tried.status().text().ends_with(server::errors::corrupt().text()) ? Status() : tried.status();
   return {Code::kAborted, "the source does not refuse writes: disarm its other alarms, and try again"};
 }
@@ -672,10 +670,10 @@ Status Migration::reopen_source(const Status& why) {
   if (reopened.ok() && by_others.ok() && !*by_others)
     return {why.code(), why.text() + "; the source accepts writes again"};
   const auto follower = destination_->follows(call);
-  if (!follower.ok())
-    return {why.code(), why.text() + "; the source may be closed: run the command again when both clusters answer"};
-  if (!*follower) return {why.code(), "another run of this command has cut over: the source stays closed"};
-  return {why.code(), why.text() + "; the source is still closed: `kvctl alarm disarm` opens it"};
+  if (follower.ok() && !*follower)
+    return {why.code(), "another run of this command has cut over: the source stays closed"};
+  // Opening it by hand is not safe: another run may be cutting over, or may have done so.
+  return {why.code(), why.text() + "; the source may still be closed: run the command again"};
 }
 
 }  // namespace kv::kvctl

@@ -34,7 +34,9 @@ class PieceSize {
   void arrived(size_t bytes, int64_t took_ms) {
     quickest_ms_ = bytes_ == options_.least_piece_bytes ? took_ms : std::min(quickest_ms_, took_ms);
     const int64_t transfer_ms = took_ms - quickest_ms_;
-    if (transfer_ms > options_.piece_ms) {
+    if (transfer_ms > 4 * options_.piece_ms) {
+      bytes_ = options_.least_piece_bytes;
+    } else if (transfer_ms > options_.piece_ms) {
       bytes_ = std::max(bytes_ / 2, options_.least_piece_bytes);
     } else if (transfer_ms < options_.piece_ms / 2 && bytes == bytes_) {
       bytes_ = std::min(bytes_ * 2, options_.most_piece_bytes);
@@ -181,8 +183,7 @@ Status SnapshotReceiver::receive(const Offer& offer, IncomingSnapshot& incoming)
   return {};
 }
 
-Result<kvdpb::PeerResponse> SnapshotReceiver::ask(raft::NodeId from, const kvdpb::PeerRequest& request,
-                                                  int64_t answer_ms) {
+Result<kvdpb::PeerResponse> SnapshotReceiver::ask(raft::NodeId from, kvdpb::PeerRequest request, int64_t answer_ms) {
   struct Answer {
     std::mutex mutex;
     std::condition_variable come;
@@ -215,6 +216,8 @@ Result<kvdpb::PeerResponse> SnapshotReceiver::ask(raft::NodeId from, const kvdpb
     }
     if (ports_.clock->monotonic_ms() >= give_up_ms) return answer->result->status();
     if (!pause(options_.retry_ms)) break;
+    // The link may have become too slow for the piece.
+    if (request.has_snapshot_read()) request.mutable_snapshot_read()->set_max_bytes(options_.least_piece_bytes);
   }
   return Status(Code::kUnavailable, "this member is stopping");
 }

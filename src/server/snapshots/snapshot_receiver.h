@@ -78,7 +78,7 @@ class SnapshotReceiver {
   Status receive(const Offer& offer, IncomingSnapshot& incoming);
   // Asks until there is an answer, and returns it, or Unavailable. An unreachable member is asked again only while
   // there is no other leader: a new leader offers a snapshot of its own, and may need this member for its quorum.
-  Result<kvdpb::PeerResponse> ask(raft::NodeId from, const kvdpb::PeerRequest& request, int64_t answer_ms);
+  Result<kvdpb::PeerResponse> ask(raft::NodeId from, kvdpb::PeerRequest request, int64_t answer_ms);
   bool pause(int64_t ms);  // false: stopped
   bool stopped() const;
 

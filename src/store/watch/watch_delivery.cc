@@ -181,7 +181,10 @@ bool WatchHub::has_time(const Watcher& watcher, const WatchSlice& slice) const {
 }
 
 bool WatchHub::take_response(const Watcher& watcher) {
-  return ++responses_ <= options_.responses_max || ++late_responses_[watcher.caller] <= options_.responses_max / 4;
+  if (++responses_ <= options_.responses_max) return true;
+  constexpr size_t kFew = 16;  // when many callers have taken their part
+  const size_t most = responses_ <= 2 * options_.responses_max ? options_.responses_max / 4 : kFew;
+  return ++late_responses_[watcher.caller] <= most;
 }
 
 bool WatchHub::is_large(const Stream& stream, size_t bytes, size_t events) const {

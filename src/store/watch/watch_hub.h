@@ -128,7 +128,7 @@ struct WatchHubOptions {
   size_t converted_max = 64 << 10;    // bytes of events that sinks convert in one step, unless a single one has more
   size_t converted_events_max = 8 << 10;  // in one response, unless a revision has more; twice that needs room
   size_t chunk_changes = 64 << 10;        // read from history in one step
-  size_t responses_max = 64 << 10;        // of new events in one step; beyond it each caller gets a quarter as many
+  size_t responses_max = 64 << 10;        // of new events in one step; beyond it a caller gets at most a quarter more
   size_t riders_max = 4096;               // watchers that share one step
   // For finding the predecessors of changes (prev_kv) in one step. Each may be beside megabytes that must be
   // decompressed. 0: no limit, and the hub reads no clock.

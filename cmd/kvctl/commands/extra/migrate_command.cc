@@ -146,7 +146,7 @@ Exit run_migrate(const Context& context, const MigrateFlags& flags, const Argume
   if (flags.from.empty() || flags.to.empty()) {
     return bad_args("--from and --to are needed", "kvctl migrate --from etcd1:2379 --to kvd1:2379");
   }
-  const Signals signals;  // created before the clients' threads
+  const Signals signals(Signals::Hangup::kCaught);  // created before the clients' threads
   auto asked = client_options(context, flags.from);
   if (auto* exit = std::get_if<Exit>(&asked)) return std::move(*exit);
   auto& options = std::get<ClientOptions>(asked);
