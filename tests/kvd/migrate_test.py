@@ -517,7 +517,7 @@ class Migrate(unittest.TestCase):
         source, _ = self.start(KVD, "old")
         target, _, _ = self.follower(source)
         urllib.request.urlopen(urllib.request.Request(f"http://{source}/v2/keys/d", b"dir=true", method="PUT"), timeout=30).close()
-        self.assertIn("the source was not closed", self.migrate(source, target, "--cut-over").stderr)
+        self.assertIn("does not arrive, perhaps because it changed only directories of /v2; this run has not closed the source", self.migrate(source, target, "--cut-over").stderr)
 
     def test_a_deleted_range_in_etcd_spares_a_key_between_those_of_the_revision(self):
         source, _ = self.start(KVD, "kvd")

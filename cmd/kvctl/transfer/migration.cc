@@ -556,12 +556,11 @@ Status Migration::keep_pace() {
     if (has_arrived && waits_.empty() && steady_clock::now() - begin < kQuickPass) return {};
     KV_RETURN_IF_ERROR(catch_up());
   }
-  if (!has_arrived) {
-    return {Code::kAborted,
-            "revision " + std::to_string(added_ + 1) +
-                " does not arrive, perhaps because it changed only directories of /v2; the source was not closed"};
-  }
-  return {Code::kAborted, "the source changes faster than the destination follows; it was not closed"};
+  std::string why = waits_.empty() ? "the source changes faster than the destination follows" : waits_;
+  if (!has_arrived && waits_.empty())
+    why = "revision " + std::to_string(added_ + 1) +
+          " does not arrive, perhaps because it changed only directories of /v2";
+  return {Code::kAborted, why + "; this run has not closed the source"};
 }
 
 // The calls of the cut-over may wait for a minute, and the source's clients must not.

@@ -113,8 +113,8 @@ Status WatchHub::add_event(Group& group, const Change& change, Predecessors& pre
   }
   WatchEvents& pending = *group.pending;
   const bool is_guest = group.riding && !group.of_leaders_caller;
-  // In a large revision such a rider probably overflows, and its copies are made in vain.
-  const bool may_need_parts = group.riding && group.spec.fragment && !is_guest;
+  // Such a rider has overflowed before. It probably does so again, and its copies are made in vain.
+  const bool may_need_parts = group.riding && group.spec.fragment && !is_guest && lane_ == 1;
   const size_t most =
       may_need_parts ? std::min(options_.copies_max, guest_bytes_ + 2 * options_.chunk_bytes) : options_.copies_max;
   if (event->empty() || (!must_have && pending_bytes_ + event->size() > most) ||
@@ -181,10 +181,11 @@ bool WatchHub::has_time(const Watcher& watcher, const WatchSlice& slice) const {
 }
 
 bool WatchHub::take_response(const Watcher& watcher) {
-  if (++responses_ <= options_.responses_max) return true;
   constexpr size_t kFew = 16;  // when many callers have taken their part
-  const size_t most = responses_ <= 2 * options_.responses_max ? options_.responses_max / 4 : kFew;
-  return ++late_responses_[watcher.caller] <= most;
+  const size_t most = responses_ < 2 * options_.responses_max ? options_.responses_max / 4 : kFew;
+  if (responses_ >= options_.responses_max && ++late_responses_[watcher.caller] > most) return false;
+  ++responses_;
+  return true;
 }
 
 bool WatchHub::is_large(const Stream& stream, size_t bytes, size_t events) const {

@@ -235,7 +235,7 @@ bool WatchHub::step(int64_t now_ms) {
   catch_up();
   send_progress(now_ms);
   converted_bytes_ = 0;  // the next step begins here, because a new watch delivers too
-  if (std::exchange(responses_, 0) > options_.responses_max) late_responses_ = {};
+  if (std::exchange(responses_, 0) >= options_.responses_max) late_responses_ = {};
   return !lanes_[0].turns.empty() || !lanes_[1].turns.empty() || !released_.empty() || cursor_ < source_.revision();
 }
 

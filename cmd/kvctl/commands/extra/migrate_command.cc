@@ -43,7 +43,11 @@ void take_if_given(const std::string& given, std::string& value) {
 
 Exit migrate_failed(const Status& status, const MigrateFlags& flags) {
   Exit exit = failed(status);
-  if (status.text().find("does not follow") != std::string::npos) {
+  if (status.text().find("may still be closed") != std::string::npos) {
+    exit.hint =
+        "To give up instead, stop all runs. If every member of the destination still follows, or it is gone for good, "
+        "'kvctl alarm disarm' opens the source.";
+  } else if (status.text().find("does not follow") != std::string::npos) {
     exit.hint =
         "Another run may have cut over. If not, restore it from a backup of the source: kvctl snapshot restore "
         "backup.db --follow ... If it is etcd, add --to-etcd.";
