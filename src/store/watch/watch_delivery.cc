@@ -113,10 +113,12 @@ Status WatchHub::add_event(Group& group, const Change& change, Predecessors& pre
   }
   WatchEvents& pending = *group.pending;
   const bool is_guest = group.riding && !group.of_leaders_caller;
-  // Such a rider has overflowed before. It probably does so again, and its copies are made in vain.
-  const bool may_need_parts = group.riding && group.spec.fragment && !is_guest && lane_ == 1;
+  // A rider that has overflowed probably does so again, if it may need parts or its events are many and short.
+  constexpr size_t kShortEventBytes = 256;
+  const bool may_be_in_vain =
+      group.riding && !is_guest && lane_ == 1 && (group.spec.fragment || event->size() < kShortEventBytes);
   const size_t most =
-      may_need_parts ? std::min(options_.copies_max, guest_bytes_ + 2 * options_.chunk_bytes) : options_.copies_max;
+      may_be_in_vain ? std::min(options_.copies_max, guest_bytes_ + 2 * options_.chunk_bytes) : options_.copies_max;
   if (event->empty() || (!must_have && pending_bytes_ + event->size() > most) ||
       (is_guest && guest_bytes_ + event->size() > options_.chunk_bytes)) {
     group.overflowed = true;
