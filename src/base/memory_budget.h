@@ -62,7 +62,6 @@ class MemoryBudget {
   }
   void set_hoarded(size_t bytes) { hoarded_.store(std::min(bytes, max_bytes_ / 2), std::memory_order_relaxed); }
   size_t max() const { return max_bytes_ + extra(); }
-  size_t usual_max() const { return max_bytes_; }
   // How often DrawnMemory has found no room.
   uint64_t refusals() const { return refusals_.load(std::memory_order_relaxed); }
   // Little is left, even after `freed_bytes` more are released.
