@@ -109,6 +109,11 @@ class FalseAnswers(unittest.TestCase):
         for status in 200, 256:  # the second would be OK in one byte
             self.assertIn("Unknown", kvctl(self.serve(b"", status=status), "get", "k").stderr)
 
+    def test_a_key_outside_the_range_is_refused(self):
+        server = self.serve(field(2, field(1, b"/")))
+        for command in "tree /a/b/", "stats /a/b/":
+            self.assertIn("outside the requested range", kvctl(server, *command.split()).stderr)
+
     def test_no_command_crashes_on_answers_of_the_wrong_shape(self):
         commands = ("get k", "put k v --prev-kv", "del k --prev-kv", "member list", "endpoint status", "endpoint hashkv",
                     "member add m --peer-urls=http://127.0.0.1:1", "alarm list", "lease list", "lease timetolive 1 --keys",

@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """kvctl migrate: clients of etcd go on with kvd, at the same revisions, while they write. And back."""
+import collections
 import contextlib
 import json
 import os
@@ -15,6 +16,7 @@ import unittest.mock
 import urllib.error
 import urllib.request
 
+import http2
 from kvd_process import b64, free_port, until
 
 KVD, KVCTL, BUILT = (os.path.abspath(sys.argv.pop(1)) for _ in range(3))
@@ -23,6 +25,16 @@ LONG = bool(os.environ.get("KVD_TEST_LONG"))
 # Each etcd with the program that restores its backups.
 ETCDS = [pair for pair in (("etcd", "etcdctl"), (os.path.join(BUILT, "etcd"), os.path.join(BUILT, "etcdutl")))
          if shutil.which(pair[0])]
+
+
+def request_bodies(stream):
+    """The payloads of the DATA frames, if these are a client's bytes."""
+    at = len(http2.PREFACE)
+    while stream.startswith(http2.PREFACE) and at + 9 <= len(stream):
+        end = at + 9 + int.from_bytes(stream[at:at + 3], "big")
+        if stream[at + 3] == http2.DATA:
+            yield stream[at + 9:end]
+        at = end
 
 
 class Migrate(unittest.TestCase):
@@ -467,14 +479,16 @@ class Migrate(unittest.TestCase):
         self.ctl(source, "alarm", "disarm")
         self.assertEqual(self.migrate(source, target, "--cut-over").returncode, 0)
 
-    def relay(self, endpoint, passes):
-        """Another endpoint for it. A connection hangs for good once `passes` returns False."""
+    def relay(self, endpoint, passes, streams=None):
+        """Another endpoint for it. A connection hangs for good once `passes` returns False. `streams` gets all bytes."""
         listener = self.enterContext(socket.create_server(("127.0.0.1", 0)))
         self.addCleanup(listener.shutdown, socket.SHUT_RDWR)
 
         def copy(source, sink):
             with contextlib.suppress(OSError):
                 while (data := source.recv(1 << 16)) and passes():
+                    if streams is not None:
+                        streams[source] += data
                     sink.sendall(data)
 
         def accept():
@@ -534,6 +548,42 @@ class Migrate(unittest.TestCase):
         self.run_in_background(migrate, "migrate")
         until(lambda: self.revision(target) == 4, what="the revision has moved")
         self.assertEqual(self.everything(target, 4), self.everything(source, 4))
+
+    def test_a_transaction_that_reaches_etcd_after_the_cut_over_does_nothing(self):
+        source, _ = self.start(KVD, "kvd")
+        self.ctl(source, "put", "balance", "first")
+        migrate, ports = self.back_to(ETCDS[-1], source)
+        target, _ = self.start(ETCDS[-1][0], "etcd", ports)
+        streams = collections.defaultdict(bytes)
+        migrate[migrate.index(target)] = self.relay(target, lambda: True, streams)
+        self.ctl(source, "txn", text="\nput job/1 todo\nput balance second\n\n\n")
+        self.ctl(source, "put", "job/2", "todo")
+        self.ctl(source, "del", "--prefix", "job/")
+        self.assertEqual(subprocess.run([*migrate, "--cut-over"], capture_output=True, timeout=120).returncode, 0)
+        self.ctl(target, "put", "balance", "acknowledged")
+        revision = self.revision(target)
+
+        delayed = [body for stream in list(streams.values()) for body in request_bodies(stream) if b"todo" in body]
+        self.assertGreaterEqual(len(delayed), 2)
+        for body in delayed:
+            with contextlib.closing(http2.Connection(ports[0])) as connection:
+                connection.socket.settimeout(60)
+                connection.request(1, http2.head("/etcdserverpb.KV/Txn", **http2.GRPC), body)
+                connection.wait_for_refusals(1)
+        self.assertEqual(self.revision(target), revision)
+
+    def test_a_member_without_a_state_does_not_speak_for_the_destination(self):
+        source, _ = self.start(KVD, "old")
+        target, _, ports = self.follower(source)
+        client, peer = (f"http://127.0.0.1:{free_port()}" for _ in range(2))
+        self.ctl(target, "member", "add", "new", "--learner", f"--peer-urls={peer}")
+        # The leader can't reach it.
+        self.run_in_background([KVD, "--name=new", f"--data-dir={self.path('new')}", f"--listen-client-urls={client}",
+                                f"--advertise-client-urls={client}", f"--listen-peer-urls=http://127.0.0.1:{free_port()}",
+                                f"--initial-advertise-peer-urls={peer}", "--initial-cluster-state=existing",
+                                f"--initial-cluster=kvd=http://127.0.0.1:{ports[1]},new={peer}"], "new.log")
+        until(lambda: self.ctl(client, "endpoint", "status", check=False).returncode == 0, what="it answers")
+        self.assertIn("has not received its state", self.migrate(source, client).stderr)
 
     def test_a_source_that_went_back_is_refused(self):
         ports = free_port(), free_port()

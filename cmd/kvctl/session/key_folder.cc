@@ -31,7 +31,10 @@ Status read_folder_part(Client& client, KeyRange range, const FolderQuery& query
         range.key, {.range_end = range.end, .limit = keys, .serializable = true, .keys_only = true}, {.timeout = left});
     if (!page.ok()) return page.status();
     if (folder.revision == 0) folder.revision = page->header.revision;
-    for (const client::KeyValue& kv : page->kvs) add_entry(entry_of(kv.key, query.begun), query, folder);
+    for (const client::KeyValue& kv : page->kvs) {
+      KV_RETURN_IF_ERROR(check_within(range, kv.key));
+      add_entry(entry_of(kv.key, query.begun), query, folder);
+    }
     if (!page->more || page->kvs.empty()) break;
     // The next page begins behind the last folder.
     const FolderEntry last = entry_of(page->kvs.back().key, query.begun);

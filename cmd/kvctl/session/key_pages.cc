@@ -31,6 +31,11 @@ std::vector<KeyRange> parts_within(const KeyRange& range, std::vector<KeyRange> 
   return parts;
 }
 
+Status check_within(const KeyRange& range, const std::string& key) {
+  if (range.end.empty() ? key == range.key : key >= range.key && is_before_end(key, range.end)) return {};
+  return {Code::kInternal, "the server has sent a key outside the requested range"};
+}
+
 KeyPages::KeyPages(Client& client, KeyRange range, int64_t revision, client::CallOptions call, bool keys_only)
     : client_(client),
       range_(std::move(range)),
@@ -44,6 +49,7 @@ Result<std::vector<client::KeyValue>> KeyPages::next() {
   auto page = client_.get(
       range_.key, {.range_end = range_.end, .limit = limit_, .revision = revision_, .keys_only = keys_only_}, call_);
   if (!page.ok()) return page.status();
+  for (const auto& kv : page->kvs) KV_RETURN_IF_ERROR(check_within(range_, kv.key));
   if (count_ == 0) count_ = page->count;
   if (revision_ == 0) revision_ = page->header.revision;
   over_ = !page->more || page->kvs.empty();

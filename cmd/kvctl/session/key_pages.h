@@ -25,6 +25,9 @@ KeyRange prefix_range(const std::string& prefix);
 // The parts of `range` that are in any of `others`, in order and without overlaps. No end may be empty.
 std::vector<KeyRange> parts_within(const KeyRange& range, std::vector<KeyRange> others);
 
+// An error if a server has sent `key` for a range that does not contain it. Commands cut their prefix off each key.
+Status check_within(const KeyRange& range, const std::string& key);
+
 class KeyPages {
  public:
   // `revision` 0: the newest when the first page is read. The client outlives it.

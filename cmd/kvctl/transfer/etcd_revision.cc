@@ -1,6 +1,8 @@
 #include "kvctl/transfer/etcd_revision.h"
 
 #include <algorithm>
+#include <iterator>
+#include <set>
 #include <string>
 #include <utility>
 #include <vector>
@@ -18,17 +20,27 @@ constexpr size_t kEtcdBytesMax = 1 << 20;
 
 bool is_deletion(const client::Event& event) { return event.type == client::EventType::kDelete; }
 
-// etcd makes no revision without a change. So a key is put and deleted at once, which it allows in nested transactions.
-client::Txn empty_revision() {
+// One of their keys that existed before their revision, or null.
+const std::string* older_key(Events events) {
+  std::set<std::string_view> created;
+  for (const client::Event& event : events) {
+    if (!is_deletion(event) && event.kv.version == 1) created.insert(event.kv.key);
+    if (!created.contains(event.kv.key)) return &event.kv.key;
+  }
+  return nullptr;
+}
+
+// Fails without kFenceLease, and leaves no key: etcd allows to put and delete one at once in nested transactions.
+std::vector<client::Op> fence() {
   constexpr std::string_view kKey = "\xffkvctl-migrate";
-  return client::Txn().then({client::txn_op(client::Txn().then({client::put_op(kKey, "")})),
-                             client::txn_op(client::Txn().then({client::remove_op(kKey)}))});
+  return {client::txn_op(client::Txn().then({client::put_op(kKey, "", {.lease = kFenceLease})})),
+          client::txn_op(client::Txn().then({client::remove_op(kKey)}))};
 }
 
 // etcd adds up the lengths of lists that are inside each other, so four levels of 32 hold a million operations.
 std::vector<client::Op> nested(std::vector<client::Op> ops) {
   constexpr size_t kWidth = kEtcdOpsMax / 4;
-  if (ops.size() <= kEtcdOpsMax) return ops;
+  if (ops.size() < kEtcdOpsMax) return ops;  // the fence has a list of one
   while (ops.size() > kWidth) {
     std::vector<client::Op> groups;
     for (size_t i = 0; i < ops.size(); i += kWidth) {
@@ -82,7 +94,8 @@ Result<size_t> run_length(Client& etcd, Events rest, Events all, const client::C
 }  // namespace
 
 Result<EtcdRevision> plan_revision(Client& etcd, int64_t revision, Events events, const client::CallOptions& call) {
-  if (events.empty()) return EtcdRevision{.txn = empty_revision()};
+  // etcd makes no revision without a change.
+  if (events.empty()) return EtcdRevision{.txn = client::Txn().then(fence())};
   EtcdRevision plan;
   const bool large = events.size() > kEtcdOpsMax || bytes_of(events) > kEtcdBytesMax;
   if (large) KV_RETURN_IF_ERROR(find_revoked_lease(etcd, events, call, &plan));
@@ -96,9 +109,15 @@ Result<EtcdRevision> plan_revision(Client& etcd, int64_t revision, Events events
                       : client::remove_op(rest.front().kv.key, {.range_end = rest[*length - 1].kv.key + '\0'}));
     rest = rest.subspan(*length);
   }
-  const std::string& key = events.front().kv.key;
+  // A key that exists and is older than this revision will never be so again. A new key may be missing again.
+  const std::string* const older = older_key(events);
+  const std::string& key = older != nullptr ? *older : events.front().kv.key;
   plan.txn.when({client::compare_mod_revision(key, client::Comparison::kLess, revision)});
-  if (is_deletion(events.front())) plan.txn.when({client::compare_version(key, client::Comparison::kGreater, 0)});
+  if (older != nullptr) {
+    plan.txn.when({client::compare_version(key, client::Comparison::kGreater, 0)});
+  } else {
+    std::ranges::move(fence(), std::back_inserter(ops));
+  }
   plan.txn.then(nested(std::move(ops)));
   return plan;
 }

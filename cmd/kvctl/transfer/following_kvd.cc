@@ -20,8 +20,10 @@ class FollowingKvd final : public Destination {
     Status failure;
     for (const std::string& endpoint : kvd_.endpoints()) {
       const auto status = kvd_.status(endpoint, call);
-      if (status.ok()) return std::ranges::count(status->errors, server::errors::following().text()) > 0;
-      failure = status.status();
+      failure =
+          status.ok() ? Status(Code::kUnavailable, endpoint + " has not received its state yet") : status.status();
+      if (status.ok() && status->raft_applied_index > 0)
+        return std::ranges::count(status->errors, server::errors::following().text()) > 0;
     }
     return failure;
   }

@@ -492,7 +492,7 @@ Status Migration::match_users() {
     const auto before = users_version(*to_.auth, call_);
     if (!before.ok()) return before.status();
     const bool has_none = has_no_users_or_roles(*from_.auth, call_) && has_no_users_or_roles(*to_.auth, call_);
-    const Status copied = has_none ? Status() : copy_users(wanted);
+    const Status copied = has_none ? Status() : copy_users(*there, *before, wanted);
     const auto after = users_version(*to_.auth, call_);
     if (!after.ok()) return after.status();
     if (*after != *before) continue;
@@ -512,8 +512,9 @@ Status Migration::check_users() {
   return users_changed();
 }
 
-// `wanted`: the source's users, if they have been read.
-Status Migration::copy_users(std::optional<server::EtcdUsers>& wanted) {
+// `there`, `here`: the versions of both clusters a moment ago. `wanted`: the source's users, if they have been read.
+Status Migration::copy_users(const UsersVersion& there, const UsersVersion& here,
+                             std::optional<server::EtcdUsers>& wanted) {
   if (!wanted) {
     auto read = users_of(*from_.client, options_.folder, call_.stop);
     if (!read.ok()) return read.status();
@@ -521,6 +522,8 @@ Status Migration::copy_users(std::optional<server::EtcdUsers>& wanted) {
   }
   const auto present = users_of(*to_.client, options_.folder, call_.stop);
   if (!present.ok()) return present.status();
+  if (!is_current(*wanted, there) || !is_current(*present, here))
+    return {Code::kAborted, "a member that lags behind has sent the backup with the users"};
   return kvctl::copy_users(*wanted, *present, options_.to_etcd, *to_.auth, destination_->change_call());
 }
 
@@ -602,6 +605,7 @@ Result<Migration::CutOver> Migration::finish_closed() {
   client::CallOptions call = call_;
   call.retry = client::Retry::kIdempotent;
   const auto closed = from_.client->alarm_activate(closed_, call);
+  may_close_later_ = may_pass(closed.status()) || closed.status().code() == Code::kCanceled;
   if (!closed.ok()) return closed.status();
   KV_RETURN_IF_ERROR(check_source_refuses_writes());
   const auto last = from_.client->get("x", {.count_only = true}, call_);
@@ -666,7 +670,7 @@ Status Migration::reopen_source(const Status& why) {
   call.stop = {};
   const Status reopened = disarm();
   const auto by_others = source_is_closed(call);
-  if (reopened.ok() && by_others.ok() && !*by_others)
+  if (reopened.ok() && by_others.ok() && !*by_others && !may_close_later_)
     return {why.code(), why.text() + "; the source accepts writes again"};
   const auto follower = destination_->follows(call);
   if (follower.ok() && !*follower)

@@ -86,7 +86,7 @@ class Migration {
   Status check_users();
   Status match_users();
   Status follow_users();
-  Status copy_users(std::optional<server::EtcdUsers>& wanted);
+  Status copy_users(const UsersVersion& there, const UsersVersion& here, std::optional<server::EtcdUsers>& wanted);
   Status catch_up();
   Status keep_pace();
   Status disarm();
@@ -136,6 +136,8 @@ class Migration {
   enum class Outcome : uint8_t { kUndecided, kOpened, kLate };
   std::mutex outcome_mutex_;  // guards outcome_ while the source is closed
   Outcome outcome_ = Outcome::kUndecided;
+
+  bool may_close_later_ = false;  // the request that closes the source had no answer
 };
 
 }  // namespace kv::kvctl

@@ -2,6 +2,7 @@
 // - Revisions are written one at a time, and each answer must name the expected one. That finds every other write.
 // - One run writes at a time. Its lock is a lease with a fixed id, because leases take no revision.
 // - All other leases are kept alive, because their keys must be deleted at the source's revisions.
+// - The cut-over revokes a lease without which no delayed transaction has an effect (etcd_revision.h).
 // - An alarm in the source records that etcd has taken over.
 #include <optional>
 #include <string>
@@ -20,6 +21,7 @@ namespace {
 constexpr int64_t kTurnLease = 0x6b766d67'00000001;    // held by the run that writes
 constexpr int64_t kWantedLease = 0x6b766d67'00000002;  // held by a run that wants to cut over
 constexpr std::chrono::seconds kTurnTtl{10};
+constexpr std::chrono::hours kFenceTtl{365 * 24};
 constexpr std::chrono::milliseconds kAskForRivals{200};
 // It names no member, like the alarm that closes the source.
 constexpr client::Alarm kMovedToEtcd{.member_id = 0x6b766d68'00000000, .type = client::AlarmType::kCorrupt};
@@ -66,7 +68,7 @@ class RestoredEtcd final : public Destination {
   Result<bool> take_turn() override {
     if (!keeper_) {
       KV_RETURN_IF_ERROR(check_source());
-      keeper_.emplace(etcd_, std::set{kTurnLease, kWantedLease});
+      keeper_.emplace(etcd_, std::set{kTurnLease, kWantedLease, kFenceLease});
     }
     const auto now = std::chrono::steady_clock::now();
     if (turn_.held() && (cuts_over_ || now - asked_ < kAskForRivals)) return true;
@@ -89,7 +91,8 @@ class RestoredEtcd final : public Destination {
   // Any client may have written to etcd while no run was watching, so all keys are compared.
   Status begin_at(int64_t revision) override {
     revision_ = revision;
-    return compare_keys(source_, etcd_, revision, call_);
+    KV_RETURN_IF_ERROR(compare_keys(source_, etcd_, revision, call_));
+    return grant(kFenceLease, kFenceTtl);
   }
 
   Status add(int64_t revision, std::span<const client::Event> events) override {
@@ -113,19 +116,18 @@ class RestoredEtcd final : public Destination {
     revision_ = revision;
     if (plan.revoked_lease == 0) return {};
     // Only its keys are known to be gone. The lease ends when the source no longer lists it.
-    return persist([&] {
-      const Status granted = etcd_.lease_grant(plan.its_ttl, plan.revoked_lease, call_).status();
-      return granted.text().ends_with("lease already exists") ? Status() : granted;
-    });
+    return grant(plan.revoked_lease, plan.its_ttl);
   }
 
   Status finish() override { return {}; }
   int64_t revision() const override { return revision_; }
   client::CallOptions change_call(int64_t) const override { return call_; }
-  bool uses_lease(int64_t id) const override { return id == kTurnLease || id == kWantedLease; }
+  bool uses_lease(int64_t id) const override { return id == kTurnLease || id == kWantedLease || id == kFenceLease; }
 
   Status prepare_to_open() override {
     KV_RETURN_IF_ERROR(keeper_->renew_all(call_));
+    const Status fenced = etcd_.lease_revoke(kFenceLease, call_).status();
+    if (!fenced.ok() && fenced.code() != Code::kNotFound) return fenced;
     const auto now = etcd_.get("x", {.count_only = true}, call_);
     if (!now.ok()) return now.status();
     return turn_.held() ? expect(now->header, revision_) : turn_lost();
@@ -149,6 +151,13 @@ class RestoredEtcd final : public Destination {
       return {};
     }
     return failure;
+  }
+
+  Status grant(int64_t lease, std::chrono::seconds ttl) {
+    return persist([&] {
+      const Status granted = etcd_.lease_grant(ttl, lease, call_).status();
+      return granted.text().ends_with("lease already exists") ? Status() : granted;
+    });
   }
 
   static Status expect(const client::ResponseHeader& header, int64_t revision) {

@@ -1,6 +1,7 @@
 // Makes the users and roles of a cluster those of another one, passwords included.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <optional>
 
@@ -17,6 +18,12 @@ struct AuthRevision {
 };
 using UsersVersion = std::optional<AuthRevision>;
 Result<UsersVersion> users_version(client::Auth& cluster, const client::CallOptions& call);
+// Whether a backup has at least `version`. A member that is cut off sends its own old state.
+inline bool is_current(const server::EtcdUsers& backup, const UsersVersion& version) {
+  // A cluster without changes has revision 0 or 1.
+  return !version ||
+         (std::max<uint64_t>(backup.revision, 1) >= version->revision && backup.enabled == version->enabled);
+}
 
 // `present`: what `to` has now. It is etcd, or a kvd that follows another cluster: both take the hashes of passwords.
 // `call` is for its changes. It changes nothing if the users are equal.

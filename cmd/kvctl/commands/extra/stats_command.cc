@@ -95,6 +95,7 @@ Result<int64_t> add_history(const Context& context, Client& client, const KeyRan
     if (revision == 0) revision = part->header.revision;
     for (const client::Change& change : part->changes) {
       const client::KeyValue& kv = change.kv;
+      KV_RETURN_IF_ERROR(check_within(range, kv.key));
       sizes->add(std::string_view(kv.key).substr(root_bytes), kv.key.size(), kv.value.size(), 1, kv.version == 1);
     }
     options.before_revision = part->next_revision;
