@@ -1,11 +1,13 @@
 #include "allocator.h"
 
+#include <algorithm>
+#include <utility>
+
 #ifdef KVD_JEMALLOC
 
 #include <jemalloc/jemalloc.h>
 #include <unistd.h>
 
-#include <algorithm>
 #include <chrono>
 #include <condition_variable>
 #include <fstream>
@@ -28,6 +30,16 @@ size_t resident_bytes() {
   return resident_pages * static_cast<size_t>(::sysconf(_SC_PAGESIZE));
 }
 
+// Of the pages that are freed and not returned yet. 0 if it can't be read.
+size_t freed_bytes() {
+  static const std::string kDirtyPages = "stats.arenas." + std::to_string(MALLCTL_ARENAS_ALL) + ".pdirty";
+  uint64_t epoch = 1;
+  (void)mallctl("epoch", nullptr, nullptr, &epoch, sizeof epoch);  // refreshes the statistics
+  size_t pages = 0, size = sizeof pages;
+  (void)mallctl(kDirtyPages.c_str(), &pages, &size, nullptr, 0);
+  return pages * static_cast<size_t>(::sysconf(_SC_PAGESIZE));
+}
+
 // About the least time in which clients can make the process grow by `bytes`. So an idle member rarely looks.
 std::chrono::milliseconds time_to_fill(size_t bytes) {
   constexpr size_t kBytesPerMs = 1 << 20;
@@ -36,8 +48,9 @@ std::chrono::milliseconds time_to_fill(size_t bytes) {
 
 }  // namespace
 
-std::jthread trim_heap_near(size_t limit_bytes) {
-  return std::jthread([near_bytes = limit_bytes - limit_bytes / 8](const std::stop_token& stop) {
+std::jthread trim_heap_near(size_t limit_bytes, std::function<void(size_t)> measured) {
+  const size_t near_bytes = limit_bytes - limit_bytes / 8;
+  return std::jthread([near_bytes, measured = std::move(measured)](const std::stop_token& stop) {
     kv::name_this_thread("kvd-trim");
     const std::string purge_all = "arena." + std::to_string(MALLCTL_ARENAS_ALL) + ".purge";
     std::mutex mutex;
@@ -45,6 +58,7 @@ std::jthread trim_heap_near(size_t limit_bytes) {
     std::condition_variable_any stopped;
     while (!stop.stop_requested()) {
       const size_t resident = resident_bytes();
+      if (measured) measured(resident - std::min(resident, freed_bytes()));
       if (resident > near_bytes) (void)mallctl(purge_all.c_str(), nullptr, nullptr, nullptr, 0);
       stopped.wait_for(lock, stop, time_to_fill(near_bytes - std::min(resident, near_bytes)), [] { return false; });
     }
@@ -55,6 +69,16 @@ std::jthread trim_heap_near(size_t limit_bytes) {
 
 #else
 
-std::jthread kvd::trim_heap_near(size_t) { return {}; }
+std::jthread kvd::trim_heap_near(size_t, std::function<void(size_t)>) { return {}; }
 
 #endif
+
+std::jthread kvd::keep_memory_below(size_t limit_bytes, kv::api::Server& server) {
+  const size_t usable = limit_bytes - limit_bytes / 16;  // the process grows between two looks
+  return trim_heap_near(limit_bytes, [usable, &server, before = size_t{0}](size_t in_use) mutable {
+    const size_t now = in_use - std::min(in_use, server.memory_bytes());
+    // It must be seen twice: an account forgets its memory a moment before that is freed.
+    const size_t rest = std::min(now, std::exchange(before, now));
+    server.fit_memory_into(usable - std::min(usable, rest));
+  });
+}

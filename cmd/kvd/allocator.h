@@ -2,7 +2,10 @@
 #pragma once
 
 #include <cstddef>
+#include <functional>
 #include <thread>
+
+#include "api/net/server.h"
 
 namespace kvd {
 
@@ -10,6 +13,12 @@ namespace kvd {
 // flood of large requests, these pages would otherwise take as much again as the memory that is in use.
 //
 // It works on the returned thread, until that is destroyed. With a sanitizer's allocator it does nothing.
-[[nodiscard]] std::jthread trim_heap_near(size_t limit_bytes);
+// `measured` may be empty. Each look gives it the resident bytes without the freed pages: every 10 ms near the limit,
+// and at least every second.
+[[nodiscard]] std::jthread trim_heap_near(size_t limit_bytes, std::function<void(size_t)> measured = {});
+
+// The same, and the clients of `server` get only what the rest of the process leaves of the limit. The rest includes
+// all that no account has counted. `server` must outlive the thread.
+[[nodiscard]] std::jthread keep_memory_below(size_t limit_bytes, kv::api::Server& server);
 
 }  // namespace kvd

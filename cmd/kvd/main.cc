@@ -266,7 +266,7 @@ int run(kvd::Config config, char* const* argv) {
     if (status.code() == kv::Code::kResourceExhausted) kvd::begin_anew(argv);
     std::_Exit(exit_code(status));
   };
-  const std::jthread trimmer = kvd::trim_heap_near(config.memory_bytes);
+  std::jthread trimmer = kvd::trim_heap_near(config.memory_bytes);
   const std::unique_ptr<kv::api::Tracer> tracer = kvd::start_tracing(config.tracing);
   kv::embed::ServingMember::Extras extras{
       .metrics_urls = config.listen_metrics_urls, .console = config.console, .dns = config.dns};
@@ -280,6 +280,11 @@ int run(kvd::Config config, char* const* argv) {
   if (!serving.ok()) return complain(serving.status());
   ports->clear();
   kv::server::Member& member = (*serving)->member();
+  std::jthread keeper;
+  if (!config.server.long_answers_exceed_budget) {
+    trimmer = {};
+    keeper = kvd::keep_memory_below(config.memory_bytes, (*serving)->doors());
+  }
 
   for (const kvd::FeatureGate& feature : config.features) {
     kv::Metrics::global()

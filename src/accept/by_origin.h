@@ -3,8 +3,6 @@
 // aside, nor one host its neighbours.
 #pragma once
 
-#include <absl/hash/hash.h>
-
 #include <algorithm>
 #include <cstddef>
 #include <cstdint>
@@ -13,8 +11,10 @@
 #include <optional>
 #include <unordered_map>
 #include <utility>
+#include <vector>
 
 #include "accept/origin.h"
+#include "base/keyed_hash.h"
 
 namespace kv {
 
@@ -63,7 +63,7 @@ class ByOrigin {
 
    private:
     std::list<Numbered> order_;
-    std::unordered_map<uint64_t, At, absl::Hash<uint64_t>> index_;  // with IPv6, a client chooses its numbers
+    std::unordered_map<uint64_t, At, KeyedHash> index_;  // with IPv6, a client chooses its numbers
   };
 
   struct Network {
@@ -122,6 +122,21 @@ class ByOrigin {
     networks_.move_to_end(next.network);
     next.network->part.hosts.move_to_end(next.host);
     return remove(next);
+  }
+
+  // Removes the items for which `goes` returns true.
+  template <typename Predicate>
+  void remove_if(Predicate goes) {
+    std::vector<Place> places;
+    Place place;
+    for (place.network = networks_.first(); place.network != networks_.end(); ++place.network) {
+      auto& hosts = place.network->part.hosts;
+      for (place.host = hosts.first(); place.host != hosts.end(); ++place.host) {
+        for (place.item = place.host->part.begin(); place.item != place.host->part.end(); ++place.item)
+          if (goes(*place.item)) places.push_back(place);
+      }
+    }
+    for (const Place& one : places) remove(one);
   }
 
   // How many items would be taken before one that a new host of this network adds now.

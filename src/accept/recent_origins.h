@@ -9,6 +9,7 @@
 #include <utility>
 
 #include "accept/origin.h"
+#include "base/keyed_hash.h"
 
 namespace kv {
 
@@ -37,8 +38,8 @@ class RecentOrigins {
   using Key = std::pair<uint64_t, uint64_t>;
 
   size_t generation_;
-  absl::flat_hash_map<Key, uint64_t> newer_;
-  absl::flat_hash_map<Key, uint64_t> older_;
+  absl::flat_hash_map<Key, uint64_t, KeyedHash> newer_;
+  absl::flat_hash_map<Key, uint64_t, KeyedHash> older_;
 };
 
 }  // namespace kv

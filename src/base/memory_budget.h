@@ -36,7 +36,7 @@ class MemoryBudget {
 
   // `max_extra_bytes`: how far DrawnMemory::stretch() may raise the limit.
   explicit MemoryBudget(size_t max_bytes, size_t max_extra_bytes = 0)
-      : max_bytes_(max_bytes), max_extra_bytes_(max_extra_bytes) {}
+      : max_bytes_(max_bytes), max_extra_bytes_(max_extra_bytes), limit_(max_bytes) {}
 
   // Lowers the limit to what the answers of the last second have needed. Call it several times a second. The delay lets
   // an answer pass from the thread that made it to its connection.
@@ -60,13 +60,21 @@ class MemoryBudget {
     if (hoarded == 0 || client == nullptr || client->hoards.load(std::memory_order_relaxed)) return used;
     return used - std::min(used, hoarded);
   }
-  void set_hoarded(size_t bytes) { hoarded_.store(std::min(bytes, max_bytes_ / 2), std::memory_order_relaxed); }
-  size_t max() const { return max_bytes_ + extra(); }
+  void set_hoarded(size_t bytes) { hoarded_.store(std::min(bytes, limit() / 2), std::memory_order_relaxed); }
+  size_t max() const { return limit() + extra(); }
+  // Busy clients may pass max() for a moment. Beyond this, connections are closed (api/net/relief.h).
+  size_t ceiling() const { return max() + max() / kExcessPart; }
+  // Lowers the limit until the next call, so that ceiling() is `bytes`: the rest of the process needs the memory.
+  // Clients keep at least half of their budget.
+  void fit_into(size_t bytes) {
+    const size_t fitting = bytes / (kExcessPart + 1) * kExcessPart;
+    limit_.store(std::clamp(fitting, max_bytes_ / 2, max_bytes_), std::memory_order_relaxed);
+  }
   // How often DrawnMemory has found no room.
   uint64_t refusals() const { return refusals_.load(std::memory_order_relaxed); }
   // Little is left, even after `freed_bytes` more are released.
-  bool is_short(size_t freed_bytes = 0) const { return used() >= max() - max_bytes_ / 4 + freed_bytes; }
-  bool is_short_for(const ClientRecord* client) const { return used_for(client) >= max() - max_bytes_ / 4; }
+  bool is_short(size_t freed_bytes = 0) const { return used() >= max() - limit() / 4 + freed_bytes; }
+  bool is_short_for(const ClientRecord* client) const { return used_for(client) >= max() - limit() / 4; }
   // What one connection may hold now, and never more than `most`: a quarter of what is left, so that four connections
   // that take all they can leave something for a fifth.
   size_t share(size_t most, const ClientRecord* client = nullptr) const {
@@ -79,6 +87,10 @@ class MemoryBudget {
   friend class MemoryAccount;
   friend class DrawnMemory;
 
+  static constexpr size_t kExcessPart = 8;
+
+  size_t limit() const { return limit_.load(std::memory_order_relaxed); }
+
   // 0: none.
   void replace_stretch(size_t old_bytes, size_t new_bytes) {
     const std::lock_guard lock(mutex_);
@@ -90,6 +102,7 @@ class MemoryBudget {
 
   const size_t max_bytes_;
   const size_t max_extra_bytes_;
+  std::atomic<size_t> limit_;  // max_bytes_, or what fit_into() has left of it
   std::atomic<size_t> extra_{0};
   std::atomic<size_t> hoarded_{0};
   std::atomic<size_t> used_{0};
@@ -202,5 +215,13 @@ class DrawnMemory {
   size_t held_ = 0;
   size_t stretch_ = 0;
 };
+
+// Counts an answer on its way from the thread that made it to its connection, which may be busy. Null for a short one.
+inline std::unique_ptr<DrawnMemory> count_in_transit(MemoryBudget* budget, size_t answer_bytes) {
+  if (answer_bytes <= MemoryBudget::kSmallRequestBytes) return nullptr;
+  auto memory = std::make_unique<DrawnMemory>(budget);
+  memory->force(answer_bytes);
+  return memory;
+}
 
 }  // namespace kv

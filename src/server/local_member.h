@@ -354,6 +354,8 @@ class LocalMember final : public Member, public MembershipObserver {
                                Completion& completion);
   void submit_in_turn(const CallTurns::TurnPtr& turn, size_t most_bytes, const CallContext& call, std::string command,
                       uint64_t number);
+  // Ends the turns that are over, and the waiting writes whose clients have left.
+  void look_after_turns();
 
   // `permitted`: confirm_denial() has said so.
   template <typename Response>

@@ -2,6 +2,7 @@
 // (server/apply/commands.h). Passwords are hashed before, and never go into the log.
 #include <algorithm>
 
+#include "base/keyed_hash.h"
 #include "base/log.h"
 #include "base/system/network.h"
 #include "server/local_member.h"
@@ -16,7 +17,7 @@ constexpr size_t kMaxLoggedUserBytes = 128;
 // Thousands of made-up names may wait for their refusal, outside the budget. The hash keeps them apart.
 void shorten_unknown(std::string& user) {
   if (user.size() <= kMaxLoggedUserBytes) return;
-  std::string shorter = user.substr(0, kMaxLoggedUserBytes) + std::to_string(std::hash<std::string>()(user));
+  std::string shorter = user.substr(0, kMaxLoggedUserBytes) + std::to_string(keyed_hash(user));
   user.swap(shorter);
 }
 

@@ -192,8 +192,7 @@ void LocalMember::raise_no_space(SpaceGuard::Verdict why, absl::AnyInvocable<voi
 void LocalMember::look_after_space() {
   const SpaceGuard::Verdict room = space_.look();
   others_go_on_ = others_are_a_quorum();
-  copy_turns_.applied(engine_->applied_index());
-  long_turns_.applied(engine_->applied_index());
+  look_after_turns();
   // The disk still counts as short when a smaller write would fit than the one that raised the alarm.
   const bool alarm_stands = alarms_.raised_by_disk(id_) || alarms_.raised(id_, kDiskShort);
   const bool disk_is_short = room == SpaceGuard::Verdict::kDisk || (alarm_stands && !space_.disk_is_well());

@@ -30,7 +30,9 @@ bool may_take_many_steps(const TxnRequest& request) {
          std::ranges::count_if(request.compare(), is_costly) > kFewCostlyCompares;
 }
 
-// A single value is copied however large it is, without a limit.
+bool is_single(const RangeRequest& request) { return request.range_end().empty(); }
+bool is_single(const TxnRequest&) { return false; }
+
 Status read(const store::Store& state, const RangeRequest& request, RangeResponse* response, store::AnswerRoom* room) {
   static const auto series = [](const char* success) {
     return &Metrics::global().histogram("etcd_server_range_duration_seconds",
@@ -39,7 +41,7 @@ Status read(const store::Store& state, const RangeRequest& request, RangeRespons
   };
   static Histogram* const seconds[] = {series("false"), series("true")};
   const Stopwatch reading;
-  Status status = state.range(request, response, request.range_end().empty() ? nullptr : room);
+  Status status = state.range(request, response, room);
   seconds[status.ok()]->observe(reading.seconds());
   return status;
 }
@@ -67,10 +69,11 @@ bool LocalMember::try_read(const CallContext& call, const Request& request, stor
   Response response;
   Status status;
   {
+    const bool has_limit = !is_single(request) || (briefly && large_values_wait(call));
     const store::SkipLimit limit(briefly);
     status = read_permitted(
         call, [&](const store::Rights& rights) { return rights.permit(request); },
-        [&] { return read(*store_, request, &response, room); });
+        [&] { return read(*store_, request, &response, has_limit ? room : nullptr); });
     if (limit.reached() || (status.ok() && room->full())) return false;
   }
   if (status.ok()) {
@@ -242,16 +245,26 @@ void LocalMember::submit_in_turn(const CallTurns::TurnPtr& turn, size_t most_byt
       copy_turns_.waiting_of(call) + long_turns_.waiting_of(call) >= kMostWaitingOfCaller)
     return end_call(number, errors::too_many_requests());
   turns_for(most_bytes)
-      .line_up(call, turn,
-               [this, most_bytes, command = std::move(command), number, deadline_ms = call.deadline_ms]() mutable {
-                 if (!calls_.wanted(number)) return end_call(number, errors::canceled());
-                 if (most_bytes == 0) return submit(std::move(command), number, deadline_ms);
-                 // Those before it may have used up the space.
-                 if (!space_.has_disk_for_copy(most_bytes)) return end_call(number, errors::no_space());
-                 const auto room = ask_for_space(1);
-                 if (room == SpaceGuard::Verdict::kRoom) return submit(std::move(command), number, deadline_ms);
-                 raise_no_space(room, [this, number] { end_call(number, errors::no_space()); });
-               });
+      .line_up(
+          call, turn,
+          [this, most_bytes, command = std::move(command), number, deadline_ms = call.deadline_ms]() mutable {
+            if (!calls_.wanted(number)) return end_call(number, errors::canceled());
+            if (most_bytes == 0) return submit(std::move(command), number, deadline_ms);
+            // Those before it may have used up the space.
+            if (!space_.has_disk_for_copy(most_bytes)) return end_call(number, errors::no_space());
+            const auto room = ask_for_space(1);
+            if (room == SpaceGuard::Verdict::kRoom) return submit(std::move(command), number, deadline_ms);
+            raise_no_space(room, [this, number] { end_call(number, errors::no_space()); });
+          },
+          number);
+}
+
+void LocalMember::look_after_turns() {
+  for (CallTurns* const turns : {&copy_turns_, &long_turns_}) {
+    for (const uint64_t number : turns->take_unwanted([this](uint64_t call) { return calls_.wanted(call); }))
+      end_call(number, errors::canceled());
+    turns->applied(engine_->applied_index());
+  }
 }
 
 void LocalMember::put(CallPtr call, std::unique_ptr<PutRequest> request, Done<PutResponse> done) {

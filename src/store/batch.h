@@ -13,6 +13,7 @@
 #include <string>
 #include <vector>
 
+#include "base/keyed_hash.h"
 #include "store/auth/auth_changes.h"
 #include "store/commit_queue.h"
 #include "store/files/encoding.h"
@@ -105,7 +106,7 @@ class BatchChanges {
     const BatchChanges* changes;
     template <typename T>
     size_t operator()(const T& key) const {
-      return absl::Hash<std::string_view>()(changes->key_of(key));
+      return keyed_hash(changes->key_of(key));
     }
   };
   struct KeyEqual {

@@ -18,6 +18,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/keyed_hash.h"
 #include "base/status.h"
 #include "store/files/database.h"
 #include "store/files/deleted_ranges.h"
@@ -62,7 +63,7 @@ class LeaseTable {
   friend class LeaseChanges;
   DeletedRanges detached_;    // among the rows of keys; the apply thread's alone
   mutable std::mutex mutex_;  // guards all below
-  absl::flat_hash_map<int64_t, Lease> leases_;
+  absl::flat_hash_map<int64_t, Lease, KeyedHash> leases_;
   uint64_t grants_ = 0;
 };
 

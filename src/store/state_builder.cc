@@ -8,6 +8,7 @@
 #include <optional>
 #include <utility>
 
+#include "base/keyed_hash.h"
 #include "store/files/database.h"
 #include "store/files/errors.h"
 #include "store/files/row_iterator.h"
@@ -173,7 +174,7 @@ class Builder final : public StateBuilder {
   rocksdb::WriteBatch batch_;
   rocksdb::PinnableSlice value_;
   const int64_t compact_revision_;
-  absl::flat_hash_map<std::string, Before> unwritten_;  // of keys in batch_
+  absl::flat_hash_map<std::string, Before, KeyedHash> unwritten_;  // of keys in batch_
   std::optional<HistoryBuilder> history_;
   Rev newest_;
   bool has_large_values_ = false;

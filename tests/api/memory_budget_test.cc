@@ -26,6 +26,22 @@ TEST(MemoryBudget, The_more_is_used_the_less_one_connection_may_have) {
   EXPECT_EQ(budget.used(), 0u) << "a connection that goes gives everything back";
 }
 
+TEST(MemoryBudget, Shrinks_to_what_the_process_leaves_but_by_half_at_most) {
+  constexpr size_t kMiB = 1 << 20;
+  MemoryBudget budget(64 * kMiB);
+  DrawnMemory memory(&budget);
+  budget.fit_into(45 * kMiB);
+  EXPECT_EQ(budget.ceiling(), 45 * kMiB);
+  EXPECT_FALSE(memory.resize(41 * kMiB));
+  EXPECT_TRUE(memory.resize(30 * kMiB));
+  EXPECT_TRUE(budget.is_short());
+  budget.fit_into(0);
+  EXPECT_EQ(budget.max(), 32 * kMiB);
+  budget.fit_into(1000 * kMiB);
+  EXPECT_EQ(budget.max(), 64 * kMiB);
+  EXPECT_FALSE(budget.is_short());
+}
+
 TEST(MemoryBudget, A_burst_hides_only_small_changes_and_only_until_its_end) {
   MemoryBudget budget(64 * kMiB);
   MemoryAccount account(budget);

@@ -146,6 +146,23 @@ class Crowds(OneMember):
             connection.close()
         until(lambda: self.metric("\nkvd_client_memory_bytes") < len(LARGE) / 2, what="it is released")
 
+    def test_so_do_its_fragments(self):
+        self.member.put("a", LARGE[:1_000_000], timeout=60)
+        self.member.put("b", LARGE, timeout=60)
+        with_previous_values_in_fragments = field(1, b"a") + field(2, b"c") + b"\x30\1\x40\1"
+        for _ in range(300):
+            self.connect().request(1, head("/etcdserverpb.Watch/Watch", **GRPC), message(field(1, with_previous_values_in_fragments)), end=False)
+        until(lambda: self.metric("\netcd_debugging_mvcc_watcher_total") == 300, what="the watches")
+        self.member.call("/v3/kv/deleterange", {"key": b64("a"), "range_end": b64("c")}, timeout=60)
+        until(lambda: self.metric("\netcd_debugging_mvcc_events_total") == 600, what="the events")
+        self.assertNotIn("nearly used up", self.member.log())
+
+    def test_a_write_of_v2_has_no_deadline_that_would_leave_it_waiting(self):
+        put = urllib.request.Request(f"http://127.0.0.1:{self.member.client}/v2/keys/k", b"value=" + b"v" * 17_000, method="PUT",
+                                     headers={"Grpc-Timeout": "0n"})
+        with urllib.request.urlopen(put, timeout=60) as answer:
+            self.assertEqual(answer.status, 201)
+
     def test_its_place_in_each_queue_counts_too(self):
         connection = self.connect()
         for stream in range(1, 20, 2):
@@ -214,6 +231,13 @@ class Crowds(OneMember):
         with concurrent.futures.ThreadPoolExecutor(50) as clients:
             list(clients.map(put, range(300)))
         until(lambda: self.memory_mib("VmRSS") < BUDGET_MIB, 60, "less memory than the budget")
+
+    def test_hosts_with_one_connection_each_do_not_close_dns_to_others(self):
+        question = b"id\0\0\0\1\0\0\0\0\0\0\3web\3kvd\5local\0\0\1\0\1"
+        for number in range(70):
+            asker = self.enterContext(socket.create_connection(("127.0.0.1", self.dns), 60, (f"127.1.{number}.1", 0)))
+            asker.sendall(len(question).to_bytes(2, "big") + question)
+            self.assertIn(b"id", asker.recv(512))
 
     def test_texts_that_are_not_utf8_do_not_flood_the_log(self):
         self.send_unread("/grpc.health.v1.Health/Check", [field(1, b"\xff")] * 1000).wait_for_refusals(1000)

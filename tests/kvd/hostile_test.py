@@ -26,11 +26,7 @@ from kvd_process import Member, Refused, Unreachable, b64, until
 KVD = os.path.abspath(sys.argv[1])
 SECONDS = 600 if os.environ.get("KVD_TEST_LONG") else 15
 MIB = 1 << 20
-BUDGET = 128 * MIB  # for clients, who get half of --memory-budget
-# The memory of a member besides what it keeps for clients: its store's tables and caches, reads and backups
-# in progress, and what the allocator has not returned yet. 300 MiB were measured, after 15 seconds as well
-# as after a minute.
-OWN = 384 * MIB
+BUDGET = 256 * MIB
 PATIENCE = 20  # seconds for an honest call, on a machine where all the attackers run too
 WATCH, HEALTH = "/etcdserverpb.Watch/Watch", "/grpc.health.v1.Health/Watch"
 ALL_BIG = field(1, b"big") + field(2, b"bih")
@@ -155,9 +151,9 @@ ATTACKS = (large_heads, inflated_messages, resets, untaken_answers, endless_line
 CHOSEN = [attack for attack in ATTACKS if not sys.argv[2:] or attack.__name__ in sys.argv[2:]]
 
 
-def resident_bytes(pid):
+def peak_bytes(pid):
     with open(f"/proc/{pid}/status") as status:
-        return next(int(line.split()[1]) * 1024 for line in status if line.startswith("VmRSS"))
+        return next(int(line.split()[1]) * 1024 for line in status if line.startswith("VmHWM"))
 
 
 class Honest(http.client.HTTPConnection):
@@ -179,7 +175,7 @@ class Hostile(unittest.TestCase):
     def test_all_at_once_leave_the_member_its_memory_and_the_others_their_service(self):
         directory = tempfile.mkdtemp(prefix="kvd-hostile-")
         self.addCleanup(shutil.rmtree, directory)
-        member = Member(KVD, "m0", directory + "/data", directory + "/log", [f"--memory-budget={2 * BUDGET}"])
+        member = Member(KVD, "m0", directory + "/data", directory + "/log", [f"--memory-budget={BUDGET}"])
         self.addCleanup(member.end)
         member.start()
         until(member.serves)
@@ -193,7 +189,7 @@ class Hostile(unittest.TestCase):
         for attacker in attackers:
             attacker.start()
             self.addCleanup(attacker.kill)
-        slowest, most, calls, end = 0, 0, 0, time.monotonic() + SECONDS
+        slowest, calls, end = 0, 0, time.monotonic() + SECONDS
         while time.monotonic() < end:
             begin = time.monotonic()
             value = b64(str(calls))
@@ -201,14 +197,14 @@ class Hostile(unittest.TestCase):
             self.assertEqual(client.call("/v3/kv/range", {"key": b64("honest")})["kvs"][0]["value"], value)
             self.assertEqual(client.call("/health"), {"health": "true", "reason": ""})
             slowest = max(slowest, time.monotonic() - begin)
-            most = max(most, resident_bytes(member.process.pid))
             calls += 1
         for attack, attacker in zip(CHOSEN, attackers):
             self.assertTrue(attacker.is_alive(), f"{attack.__name__} went on until the end")
             attacker.kill()
-        print(f"{calls} rounds of honest calls, the slowest in {slowest:.2f} s; {most // MIB} MiB at most")
         self.assertTrue(member.running(), member.log()[-2000:])
-        self.assertLess(most, BUDGET + OWN)
+        most = peak_bytes(member.process.pid)
+        print(f"{calls} rounds of honest calls, the slowest in {slowest:.2f} s; {most // MIB} MiB at most")
+        self.assertLess(most, BUDGET + BUDGET // 8)  # the process may pass its budget between two measurements
         # The attackers' memory is released, and long answers are available again.
         def has_all():
             try:

@@ -288,6 +288,17 @@ class TlsAbuse(TlsCase):
     def test_also_if_many_of_the_flood_send_nothing(self):
         self.joins_in_a_flood_from_its_network(silent_hosts=100)
 
+    def test_the_host_of_an_added_member_passes_a_flood_that_never_repeats_a_network(self):
+        client, port = self.both_ports()
+        added = self.curl(f"https://127.0.0.1:{client}/v3/cluster/member/add", "-d",
+                          '{"peerURLs": ["https://127.250.0.1:1"], "isLearner": true}', who=self.alice)
+        self.assertIn("127.250.0.1", added.stdout)
+        self.alice = self.server
+        sources = [f"127.{1 + n // 256}.{n % 256}.1" for n in range(60_000)]
+        self.flood(port, sources)
+        self.assertTrue(eventually(lambda: "too many connections are waiting" in self.said()))
+        self.assertGreaterEqual(sum(self.gets_in_from("127.250.0.1", port) for _ in range(6)), 5)
+
     def test_a_ca_that_clients_and_peers_share_is_warned_of(self):
         self.both_ports()
         self.assertIn("clients and peers share a CA", self.said())

@@ -134,6 +134,18 @@ TEST(CallTurns, Only_so_many_begin_however_much_room_there_is) {
   EXPECT_EQ(begun, 129);
 }
 
+TEST(CallTurns, Only_waiting_turns_are_taken_out_when_they_are_unwanted) {
+  CallTurns turns(1);
+  std::string begun;
+  std::vector<CallTurns::TurnPtr> all(5);
+  for (uint64_t i = 0; i < all.size(); ++i)
+    turns.line_up(
+        *call_from("192.0.2.1:1", 1), all[i] = turns.make(1), [&, i] { begun += std::to_string(i + 1); }, i + 1);
+  EXPECT_EQ(turns.take_unwanted([](uint64_t number) { return number % 2 == 0; }), (std::vector<uint64_t>{3, 5}));
+  for (auto& turn : all) turn.reset();
+  EXPECT_EQ(begun, "124");
+}
+
 TEST(CallTurns, Many_that_end_at_once_need_no_deep_stack) {
   CallTurns turns([](size_t) { return 0; });
   std::vector<CallTurns::TurnPtr> all(100'000);

@@ -46,6 +46,19 @@ TEST(IntervalTree, The_same_range_has_one_value) {
   EXPECT_EQ(tree.get(KeyRange::of("a", kZero)), nullptr);
 }
 
+TEST(IntervalTree, Ends_that_differ_only_beyond_the_compared_bytes_stay_apart) {
+  constexpr size_t kCompared = IntervalTree<int>::kComparedBytes;
+  std::vector<std::string> keys;
+  for (const size_t length : {kCompared - 2, kCompared - 1, kCompared, kCompared + 1})
+    for (const char* tail : {"", "a", "k", "z", "zz"}) keys.push_back(std::string(length, 'k') + tail);
+  for (int round = 0; round < 20; ++round) {  // each tree has another shape
+    IntervalTree<int> tree;
+    for (size_t i = 0; i < keys.size(); ++i) tree.at(KeyRange::of(std::to_string(i * 7 % keys.size()), keys[i])) = 1;
+    for (const std::string& key : keys)
+      ASSERT_EQ(std::ssize(found(tree, key)), std::ranges::count_if(keys, [&](const auto& end) { return key < end; }));
+  }
+}
+
 // Compared with a linear search through a list. Short keys over a small alphabet, so that ranges nest, touch and
 // repeat; a range may also be empty, and then holds nothing.
 TEST(IntervalTree, Agrees_with_a_search_through_all_ranges) {

@@ -759,6 +759,24 @@ TEST(WatchHubThreadTest, Requests_get_as_much_time_as_long_steps) {
   EXPECT_LT(steps.get_future().get(), 15);
 }
 
+TEST(WatchHubThreadTest, Connections_take_turns_and_each_keeps_its_order) {
+  TempStore store{StoreOptions()};
+  std::promise<void> blocked, posted, done;
+  std::string order;
+  WatchHubThread hub(store->changes(), WatchHubOptions(), Clock::system());
+  ASSERT_TRUE(hub.post([&](WatchHub&) {
+    blocked.set_value();
+    posted.get_future().wait();
+  }));
+  blocked.get_future().wait();
+  for (const char name : std::string("abcXY"))
+    EXPECT_TRUE(hub.post([&, name](WatchHub&) { order += name; }, /*connection=*/name < 'a' ? 2 : 1));
+  EXPECT_TRUE(hub.post([&](WatchHub&) { done.set_value(); }, 1));
+  posted.set_value();
+  done.get_future().wait();
+  EXPECT_EQ(order, "aXbYc");
+}
+
 TEST(WatchHubThreadTest, Is_woken_by_commits_and_ends_its_streams) {
   TempStore store{StoreOptions()};
   struct Sink final : WatchSink {

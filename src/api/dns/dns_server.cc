@@ -239,14 +239,16 @@ class TcpListener : public std::enable_shared_from_this<TcpListener> {
     connection->read();
   }
 
-  // The host with most connections gives up its oldest. False: that is the newcomer's own host.
+  // The host with most connections gives up its oldest; among equals, the oldest of all goes. False: the newcomer's own
+  // host has most.
   bool make_room_for(const Origin& newcomer) {
     ByOrigin<std::vector<Admitted>::iterator> by_origin;
     for (auto at = admitted_.begin(); at != admitted_.end(); ++at) by_origin.add(at->origin, at);
     const auto* const most = by_origin.busier_than(newcomer);
-    if (most == nullptr) return false;
-    if (const auto connection = most->front()->connection.lock()) connection->close();
-    admitted_.erase(most->front());
+    if (most == nullptr && by_origin.of(newcomer) != nullptr) return false;
+    const auto goes = most != nullptr ? most->front() : admitted_.begin();
+    if (const auto connection = goes->connection.lock()) connection->close();
+    admitted_.erase(goes);
     return true;
   }
 

@@ -227,7 +227,10 @@ void StreamCall::defer(size_t bytes, absl::AnyInvocable<void()> step) {
 std::string StreamCall::line_of(const google::protobuf::Message& response) const {
   std::string line = "{\"result\":";
   append_json(response, line);
-  return framed(std::move(line) + "}\n");
+  line = framed(std::move(line) + "}\n");
+  // The budget counts its size, and it may have grown to twice that.
+  if (line.size() > MemoryBudget::kSmallRequestBytes) line.shrink_to_fit();
+  return line;
 }
 
 bool StreamCall::write(const google::protobuf::Message& response) { return write_line(line_of(response)); }

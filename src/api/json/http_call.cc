@@ -88,7 +88,7 @@ Status fill_context(CallContext& context, const HttpRequest& request, int64_t* t
   context.connection = request.connection;
   context.client = request.client;
   context.memory = request.memory;
-  *timeout_ms = -1;
+  if (timeout_ms != nullptr) *timeout_ms = -1;
   std::string forwarded_for;
   std::string forwarded_host(request.header("host"));
   std::string authorization;
@@ -101,7 +101,7 @@ Status fill_context(CallContext& context, const HttpRequest& request, int64_t* t
       forwarded_host = value;
       continue;
     }
-    if (name == "grpc-timeout") {
+    if (name == "grpc-timeout" && timeout_ms != nullptr) {
       const std::optional<int64_t> timeout = parse_timeout_ms(value);
       if (!timeout) return {Code::kInvalidArgument, "invalid grpc-timeout: " + value};
       *timeout_ms = *timeout;

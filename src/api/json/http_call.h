@@ -45,6 +45,8 @@ void open_stream_call(const HttpCall& call);
 // Fills everything but certificate_user: a client certificate identifies the gateway's client and never the user
 // (CVE-2018-16886). Users authenticate by token or by HTTP Basic. `timeout_ms` is what a Grpc-Timeout header asks
 // for, else -1.
+// A caller that passes `timeout_ms` must cancel the call after that time. Null: the header is ignored, and the call has
+// no deadline.
 Status fill_context(CallContext& context, const HttpRequest& request, int64_t* timeout_ms);
 
 int http_status(Code code);

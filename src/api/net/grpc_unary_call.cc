@@ -193,7 +193,12 @@ void GrpcUnaryCall::finish(Status status, const google::protobuf::Message* respo
     }
   }
   if (thread().is_current()) return deliver();
-  thread().post([self = shared_from_this()] { self->deliver(); }, memory_of(*this));
+  thread().post(
+      [self = shared_from_this(), in_transit = count_in_transit(memory, frame_.size())]() mutable {
+        in_transit.reset();
+        self->deliver();
+      },
+      memory_of(*this));
 }
 
 void GrpcUnaryCall::deliver() {

@@ -542,6 +542,7 @@ bool Http1Session::refill() {
       char size[2 * sizeof(size_t) + 1];
       std::snprintf(size, sizeof size, "%zx", piece.size());
       output_ = std::string(size) + "\r\n";
+      output_.reserve(output_.size() + piece.size() + 2);  // the line's end must not double it
       output_ += piece;
       output_ += "\r\n";
     } else {

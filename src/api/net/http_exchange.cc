@@ -124,6 +124,7 @@ void OpenExchange::respond(HttpResponse response) {
     started_ = ended_ = true;
     queued_bytes_.fetch_add(response.body.size(), std::memory_order_relaxed);
     response.headers.insert(response.headers.end(), access_headers_.begin(), access_headers_.end());
+    add_in_transit(response.body.size());
     written_.head = std::move(response);
     written_.whole = written_.ended = true;
     wake_it = !std::exchange(woken_, true);
@@ -140,6 +141,7 @@ bool OpenExchange::start(HttpResponse head) {
     KV_CHECK(!std::exchange(started_, true), "an answer is started once");
     if (!head.body.empty()) {
       queued_bytes_.fetch_add(head.body.size(), std::memory_order_relaxed);
+      add_in_transit(head.body.size());
       written_.pieces.push_back(std::exchange(head.body, {}));
     }
     head.headers.insert(head.headers.end(), access_headers_.begin(), access_headers_.end());
@@ -159,6 +161,7 @@ bool OpenExchange::write(std::string piece) {
     KV_CHECK(started_, "an answer begins with its head");
     if (piece.empty()) return true;
     queued_bytes_.fetch_add(piece.size(), std::memory_order_relaxed);
+    add_in_transit(piece.size());
     written_.pieces.push_back(std::move(piece));
     wake_it = !std::exchange(woken_, true);
   }
@@ -179,6 +182,14 @@ void OpenExchange::end(bool broken_off) {
   wake(wake_it);
 }
 
+void OpenExchange::add_in_transit(size_t bytes) {
+  if (in_transit_) {
+    in_transit_->force(in_transit_->held() + bytes);
+  } else if (!thread_->is_current()) {
+    in_transit_ = count_in_transit(&core_->memory, bytes);
+  }
+}
+
 void OpenExchange::wake(bool needed) {
   if (!needed) return;
   if (thread_->is_current()) return output_ready();
@@ -188,6 +199,7 @@ void OpenExchange::wake(bool needed) {
 OpenExchange::Output OpenExchange::take() {
   const std::lock_guard lock(mutex_);
   woken_ = false;
+  in_transit_.reset();
   return std::exchange(written_, {});
 }
 
@@ -243,6 +255,7 @@ void OpenExchange::close() {
     const std::lock_guard lock(mutex_);
     ended_before = std::exchange(ended_, true);
     written_ = {};
+    in_transit_.reset();
   }
   let_go(!ended_before);
   if (const uint64_t ticket = parse_ticket_) core_->parser.drop(request_->connection, ticket);

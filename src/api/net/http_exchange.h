@@ -90,6 +90,7 @@ class OpenExchange : public HttpExchange, public std::enable_shared_from_this<Op
   };
 
   void end(bool broken_off);
+  void add_in_transit(size_t bytes);  // with the mutex held
   void wake(bool needed);
   // Nothing more is read or written.
   void let_go(bool tell_handler);
@@ -105,8 +106,9 @@ class OpenExchange : public HttpExchange, public std::enable_shared_from_this<Op
   std::atomic<bool> over_{false};  // write() refuses
   DrainWaiters waiters_;
 
-  mutable std::mutex mutex_;  // guards all below
-  Output written_;            // bounded by the handler, see HttpExchange::write
+  mutable std::mutex mutex_;                 // guards all below
+  Output written_;                           // bounded by the handler, see HttpExchange::write
+  std::unique_ptr<DrawnMemory> in_transit_;  // for written_
   bool started_ = false;
   bool ended_ = false;
   bool woken_ = false;  // output_ready() is posted

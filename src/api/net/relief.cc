@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "api/net/connection.h"
+#include "base/keyed_hash.h"
 #include "base/log.h"
 #include "base/log_limit.h"
 
@@ -51,7 +52,22 @@ using HeldNetwork = HeldGroup<HeldHost>;
 
 }  // namespace
 
+void Relief::start() {
+  on_timer();
+  thread_.in_each_turn([this] {
+    const MemoryBudget& memory = core_.memory;
+    const size_t used = memory.used();
+    least_used_ = std::min(least_used_, used);
+    if (used > memory.ceiling() && used > least_used_ + memory.max() / kGrowthPart) on_timer();
+  });
+}
+
 void Relief::on_timer() {
+  look();
+  least_used_ = core_.memory.used();
+}
+
+void Relief::look() {
   MemoryBudget& memory = core_.memory;
   thread_.timers().set(*this, thread_.now_ms() + (memory.used() > memory.max() / 2 ? kEveryMsWhenHalfUsed : kEveryMs));
   keep_room_for_answers();
@@ -121,7 +137,7 @@ void Relief::take_back(bool refused, size_t unseen_bytes) {
   if (!memory.is_short(freed_)) return;
   close_heaviest("a connection of the host with the most open requests", memory.max() / 2, &Holding::standing);
   close_largest(unseen_bytes);
-  if (memory.used() > memory.max() + memory.max() / kExcessPart + freed_)
+  if (memory.used() > memory.ceiling() + freed_)
     close_heaviest("a connection of the host that holds the most", memory.max(), &Holding::held);
   close_lasting();
 }
@@ -189,8 +205,7 @@ bool Relief::close_heaviest(std::string_view which, size_t most_bytes, size_t Ho
   size_t bytes = 0;
   for (const Holding& one : all_) bytes += one.*weight;
   if (bytes <= most_bytes) return false;
-  using Hash = absl::Hash<uint64_t>;  // with IPv6, a client chooses its numbers
-  std::unordered_map<uint64_t, std::unordered_map<uint64_t, HeldHost, Hash>, Hash> by_origin;
+  std::unordered_map<uint64_t, std::unordered_map<uint64_t, HeldHost, KeyedHash>, KeyedHash> by_origin;
   for (Holding& one : all_)
     if (one.*weight > 0) by_origin[one.origin.network][one.origin.host].add({one.*weight, &one});
   HeldGroup<HeldNetwork> all;

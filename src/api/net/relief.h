@@ -49,7 +49,7 @@ inline bool is_overdue(size_t bytes, int64_t since_ms, int64_t now_ms) {
 class Relief final : private Timer {
  public:
   Relief(ServerCore& core, IoThread& thread) : core_(core), thread_(thread), answers_(&core.memory) {}
-  void start() { on_timer(); }
+  void start();
 
  private:
   static constexpr int64_t kEveryMs = 250;
@@ -59,12 +59,13 @@ class Relief final : private Timer {
 
   static constexpr size_t kBlamedPart = 8;     // so are all of a host that holds less than this part
   static constexpr size_t kStrangersPart = 8;  // all strangers together may keep this part of it
-  static constexpr size_t kExcessPart = 8;     // busy clients may exceed it by this part for a moment
+  static constexpr size_t kGrowthPart = 16;    // above its ceiling, growth by this part does not wait for the timer
   static constexpr size_t kFullPart = 16;      // it is full when less than this part is left
   static constexpr int64_t kMaxFullMs = 5000;
   static constexpr int64_t kStrictMs = 60'000;
 
   void on_timer() override;
+  void look();
   // A long answer has raised the limit while it was made. It needs that room until it has been sent.
   void keep_room_for_answers();
   void end_overdue();
@@ -86,6 +87,7 @@ class Relief final : private Timer {
   DrawnMemory answers_;      // holds nothing: their connections do
   int64_t had_room_ms_ = 0;  // when the budget was last not full
   uint64_t refusals_ = 0;    // of the budget, as last seen
+  size_t least_used_ = 0;    // of the budget, since the last look
   bool was_tight_ = false;
   // During take_back():
   std::vector<Holding> all_;

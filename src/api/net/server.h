@@ -86,6 +86,8 @@ class Server {
   virtual size_t connections() const = 0;
   // The memory held for clients now, which counts against memory_budget_bytes.
   virtual size_t memory_bytes() const = 0;
+  // See MemoryBudget::fit_into(). Both: any thread.
+  virtual void fit_memory_into(size_t bytes) = 0;
 };
 
 // Adds grpc.health.v1.Health and server reflection (v1alpha and v1) for all rows of the table.

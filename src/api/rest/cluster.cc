@@ -139,8 +139,7 @@ class ClusterCalls {
                    auto request = std::make_unique<Request>();
                    const auto call = std::make_shared<OwnCall>();
                    if (http->exchange) http->exchange->on_cancel = [call] { call->cancel(); };
-                   int64_t timeout_ms = -1;
-                   if (const Status bad = fill_context(*call, *http, &timeout_ms); !bad.ok())
+                   if (const Status bad = fill_context(*call, *http, /*timeout_ms=*/nullptr); !bad.ok())
                      return reply(self.with_id(message_response(bad)));
                    if (auto answer = read(*http, request.get())) return reply(self.with_id(*std::move(answer)));
                    row->unary(call, std::move(request),

@@ -128,10 +128,10 @@ void serve(server::Member& member, Activity* activity, const HttpRequest& http,
   } else {
     call = std::make_shared<OwnCall>();
   }
-  int64_t timeout_ms = -1;
   NodeCall parsed;
   std::optional<NodeError> bad;
-  if (const Status status = fill_context(*call, http, &timeout_ms); !status.ok()) bad = NodeError{210, status.text()};
+  if (const Status status = fill_context(*call, http, /*timeout_ms=*/nullptr); !status.ok())
+    bad = NodeError{210, status.text()};
   if (!bad) bad = read_node_call(http, kPrefix.size(), &parsed);
   if (bad) return reply(node_error_response(*bad, member.cluster_id(), 0));
   // As in etcd: a quorum read ignores `wait`.

@@ -114,8 +114,7 @@ std::vector<Route> stats_routes(server::Member& member, std::shared_ptr<const st
                  .handler = [&member, show = std::move(show)](const std::shared_ptr<HttpRequest>& http, Reply reply) {
                    const auto call = std::make_shared<OwnCall>();
                    if (http->exchange) http->exchange->on_cancel = [call] { call->cancel(); };
-                   int64_t timeout_ms = -1;
-                   if (const Status bad = fill_context(*call, *http, &timeout_ms); !bad.ok())
+                   if (const Status bad = fill_context(*call, *http, /*timeout_ms=*/nullptr); !bad.ok())
                      return reply(message_response(bad));
                    if (!member.gate().closed()) return reply(show());
                    member.gate().admit(call, Right::kUser,

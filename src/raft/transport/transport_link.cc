@@ -154,6 +154,8 @@ void PeerLink::dial() {
 
 void PeerLink::connect(const HostPort& place, const NameLookup::Endpoints& endpoints) {
   if (place.secure && !context_.options.tls) return fail("its URL is https, and this member has no peer certificate");
+  // A new member listens only after it has asked the others for the member list.
+  if (!learned) context_.dialled.try_emplace(id_, origin_of(*endpoints.front().data()));
   asio::async_connect(socket_.lowest_layer(), endpoints,
                       [self = shared_from_this(), generation = generation_, place](
                           const error_code& error, const StreamProtocol::endpoint& reached) {

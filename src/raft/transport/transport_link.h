@@ -43,7 +43,7 @@ class PeerLink : public std::enable_shared_from_this<PeerLink> {
     Transport::OnStreamLost& on_stream_lost;  // may be empty
     Transport::Payloads& payloads;            // both may be empty
     Random& random;
-    std::map<NodeId, Origin> dialled{};  // where the members of the list were last reached
+    std::map<NodeId, Origin> dialled{};  // where the members of the list were last reached, or else first tried
   };
 
   PeerLink(Context& context, NodeId id);

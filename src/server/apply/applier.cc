@@ -31,9 +31,6 @@ constexpr size_t kMaxBatchBytes = 4 << 20;
 constexpr size_t kMaxPipelinedBytes = 256 << 10;
 // The changes and stored values of a batch that is handed over to it.
 constexpr size_t kMaxHandedOverBytes = 2 << 20;
-// How much a batch may write before it is committed, if necessary in the middle of an entry. An entry joins the
-// commands of many callers, and a command of a few bytes can rewrite a stored megabyte.
-constexpr size_t kMaxWrittenBytes = 16 << 20;
 // About what short puts take when they are parsed.
 constexpr size_t kParsedBytesPerByte = 8;
 
@@ -125,14 +122,15 @@ struct Applier::Batch {
     Message* response;
   };
 
-  Batch(store::ApplyBatch& changes, size_t max_answer_bytes) : values(changes, max_answer_bytes) {}
+  Batch(store::ApplyBatch& changes, size_t max_answer_bytes, size_t max_written)
+      : max_written_bytes(max_written), values(changes, max_answer_bytes) {}
 
   void add_answer(uint64_t call, Status status, Message* response) {
     calls.push_back(call);
     answers.push_back({std::move(status), response});
   }
   bool is_full(const store::ApplyBatch& changes) const {
-    return is_late || !changes.takes_more() || changes.bytes() >= kMaxWrittenBytes || values.is_crowded();
+    return is_late || !changes.takes_more() || changes.bytes() >= max_written_bytes || values.is_crowded();
   }
   // Several batches are in a pipeline at once, and the budget for clients sees their answers late: they must be small.
   bool suits_pipeline(const store::ApplyBatch& changes) const {
@@ -140,6 +138,7 @@ struct Applier::Batch {
            changes.bytes() + values.used() <= kMaxHandedOverBytes;
   }
 
+  const size_t max_written_bytes;
   Arena arena;
   ValueAnswers values;
   size_t commands = 0;
@@ -212,7 +211,7 @@ Status Applier::apply_batch(const CommittedEntry** next, const CommittedEntry* e
       first->entry.index.value() == applied_index() + 1,
       "entry " + to_string(first->entry.index) + " does not follow applied index " + std::to_string(applied_index()));
   std::unique_ptr<store::ApplyBatch> changes = store_.begin();
-  BatchPtr batch(new Batch(*changes, max_answer_bytes_));
+  BatchPtr batch(new Batch(*changes, max_answer_bytes_, max_written_bytes_));
   batch->began_ms = timer_ != nullptr ? timer_->now_ms() : 0;
   Round round{*changes,   MemberRecords(store_, *changes),      alarms_, cluster_id_,
               member_id_, term_.load(std::memory_order_relaxed)};

@@ -8,8 +8,6 @@
 // called one at a time and in the order of the log, but then on the thread that commits.
 #pragma once
 
-#include <absl/hash/hash.h>
-
 #include <algorithm>
 #include <atomic>
 #include <chrono>
@@ -19,6 +17,7 @@
 #include <string_view>
 #include <vector>
 
+#include "base/keyed_hash.h"
 #include "base/status.h"
 #include "raft/types.h"
 #include "server/apply/alarms.h"
@@ -52,9 +51,7 @@ struct LeaseEvent {
   int64_t replaced = 0;
 
   // Valid within this process. Only the empty name has 0.
-  static uint64_t number_of(std::string_view user) {
-    return user.empty() ? 0 : absl::Hash<std::string_view>()(user) | 1;
-  }
+  static uint64_t number_of(std::string_view user) { return user.empty() ? 0 : keyed_hash(user) | 1; }
 };
 struct LeaseNews {
   raft::Term term;                 // of the last entry applied
@@ -128,11 +125,14 @@ class Applier {
           const std::atomic<uint64_t>& term, LeaseObserver* leases = nullptr, TokenObserver* tokens = nullptr,
           Alarms* alarms = nullptr, MembershipObserver* members = nullptr);
 
-  // Call time_by() and limit_answers() before the first apply(). `timer` may be null.
+  // Call time_by() and the two limits before the first apply(). `timer` may be null.
   void time_by(ApplyTimer* timer) { timer_ = timer; }
   // Limits the stored data in the answers to one batch, all together. A call whose answer does not fit is told only
   // that it has taken effect.
   void limit_answers(size_t max_bytes) { max_answer_bytes_ = max_bytes; }
+  // Limits what a batch writes before it is committed, if necessary in the middle of an entry. An entry joins the
+  // commands of many callers, and a command of a few bytes can rewrite a stored megabyte.
+  void limit_writes(size_t max_bytes) { max_written_bytes_ = max_bytes; }
 
   // For a restore. Once `stop` returns true, neither that command nor a later one is applied. It also gets the revision
   // before the command.
@@ -187,6 +187,7 @@ class Applier {
   MembershipObserver* const members_;
   ApplyTimer* timer_ = nullptr;
   size_t max_answer_bytes_ = 128 << 20;
+  size_t max_written_bytes_ = 16 << 20;
   Part part_;
   uint64_t handed_over_index_ = 0;
   std::function<bool(const kvdpb::Command&, int64_t)> stop_before_;

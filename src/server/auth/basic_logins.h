@@ -22,6 +22,7 @@
 #include <unordered_map>
 #include <vector>
 
+#include "base/keyed_hash.h"
 #include "base/status.h"
 #include "server/auth/secret.h"
 #include "server/call/call.h"
@@ -87,11 +88,11 @@ class BasicLogins {
   const size_t max_remembered_;
   std::array<unsigned char, 32> secret_;
 
-  std::mutex mutex_;                                                 // guards all below
-  Order logins_;                                                     // by their last use
-  std::unordered_map<std::string_view, Order::iterator> by_caller_;  // keys point into logins_
+  std::mutex mutex_;                                                            // guards all below
+  Order logins_;                                                                // by their last use
+  std::unordered_map<std::string_view, Order::iterator, KeyedHash> by_caller_;  // keys point into logins_
   // The newest of each caller. Only that one can be joined: otherwise any number of guesses would be tested against it.
-  std::unordered_map<Key, std::shared_ptr<Comparison>> asked_;
+  std::unordered_map<Key, std::shared_ptr<Comparison>, KeyedHash> asked_;
 };
 
 }  // namespace kv::server

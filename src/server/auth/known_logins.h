@@ -8,6 +8,8 @@
 #include <string_view>
 #include <unordered_map>
 
+#include "base/keyed_hash.h"
+
 namespace kv::server {
 
 // Any thread.
@@ -23,9 +25,9 @@ class KnownLogins {
  private:
   using Order = std::list<std::string>;
 
-  std::mutex mutex_;                                               // guards all below
-  Order names_;                                                    // by their last login
-  std::unordered_map<std::string_view, Order::iterator> by_name_;  // keys point into names_
+  std::mutex mutex_;                                                          // guards all below
+  Order names_;                                                               // by their last login
+  std::unordered_map<std::string_view, Order::iterator, KeyedHash> by_name_;  // keys point into names_
 };
 
 }  // namespace kv::server

@@ -15,6 +15,7 @@
 #include <unordered_map>
 #include <vector>
 
+#include "base/keyed_hash.h"
 #include "base/status.h"
 
 namespace kv::server {
@@ -60,9 +61,9 @@ class LoginLimit {
   void drop_first();
 
   const uint64_t salt_[2];
-  std::mutex mutex_;                                               // guards all below
-  Order pairs_;                                                    // by their last failure
-  std::unordered_map<std::string_view, Order::iterator> by_name_;  // keys point into pairs_
+  std::mutex mutex_;                                                          // guards all below
+  Order pairs_;                                                               // by their last failure
+  std::unordered_map<std::string_view, Order::iterator, KeyedHash> by_name_;  // keys point into pairs_
 };
 
 }  // namespace kv::server

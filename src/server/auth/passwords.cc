@@ -11,6 +11,7 @@
 #include <optional>
 #include <utility>
 
+#include "base/keyed_hash.h"
 #include "base/system/thread.h"
 #include "server/call/errors.h"
 
@@ -82,7 +83,7 @@ void Passwords::hash(Secret password, Hashed done) {
 
 void Passwords::compare(const Login& login, Secret password, std::string hash, absl::AnyInvocable<Status()> may_begin,
                         Compared done) {
-  const Origin origin{std::hash<std::string_view>()(login.network), std::hash<std::string_view>()(login.user)};
+  const Origin origin{keyed_hash(login.network), keyed_hash(login.user)};
   Comparison comparison{std::move(password), std::move(hash), std::move(may_begin), std::move(done)};
   std::optional<Status> refusal;
   std::optional<Comparison> displaced;

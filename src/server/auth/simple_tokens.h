@@ -11,6 +11,7 @@
 #include <string_view>
 #include <unordered_map>
 
+#include "base/keyed_hash.h"
 #include "server/apply/applier.h"
 #include "store/auth/identity.h"
 
@@ -54,7 +55,7 @@ class SimpleTokens final : public TokenObserver {
   mutable std::mutex mutex_;  // guards all below
   uint64_t ignored_up_to_ = 0;
   Order tokens_;  // by their last use, which is the order in which they expire
-  std::unordered_map<std::string_view, Order::iterator> by_text_;  // keys point into tokens_
+  std::unordered_map<std::string_view, Order::iterator, KeyedHash> by_text_;  // keys point into tokens_
 };
 
 }  // namespace kv::server

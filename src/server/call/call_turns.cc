@@ -30,7 +30,8 @@ class CallTurns::Turn {
 
 CallTurns::TurnPtr CallTurns::make(size_t weight) { return std::make_shared<Turn>(*this, weight); }
 
-void CallTurns::line_up(const CallContext& call, const TurnPtr& turn, absl::AnyInvocable<void()> begin) {
+void CallTurns::line_up(const CallContext& call, const TurnPtr& turn, absl::AnyInvocable<void()> begin,
+                        uint64_t number) {
   std::unique_lock lock(mutex_);
   if (under_way_ < fixed_room_ && waiting_.empty() && !beginning_) {
     count_as_begun(*turn);
@@ -38,9 +39,20 @@ void CallTurns::line_up(const CallContext& call, const TurnPtr& turn, absl::AnyI
     return begin();
   }
   turn->begin = std::move(begin);
-  waiting_.add({.network = Caller(call).number(), .host = call.connection}, turn);
+  waiting_.add({.network = Caller(call).number(), .host = call.connection}, {turn, number});
   lock.unlock();
   begin_next();
+}
+
+std::vector<uint64_t> CallTurns::take_unwanted(absl::FunctionRef<bool(uint64_t)> is_wanted) {
+  std::vector<uint64_t> numbers;
+  const std::lock_guard lock(mutex_);
+  waiting_.remove_if([&](const Waiting& one) {
+    if (one.number == 0 || is_wanted(one.number)) return false;
+    numbers.push_back(one.number);
+    return true;
+  });
+  return numbers;
 }
 
 size_t CallTurns::waiting_of(const CallContext& call) {
@@ -65,7 +77,7 @@ void CallTurns::begin_next() {
     const size_t room = room_(ended);
     lock.lock();
     if (turns_under_way_ >= max_turns_ || (under_way_ > 0 && under_way_ >= room)) break;
-    TurnPtr turn = waiting_.take_next().lock();
+    TurnPtr turn = waiting_.take_next().turn.lock();
     if (!turn) continue;
     count_as_begun(*turn);
     lock.unlock();

@@ -11,6 +11,7 @@
 #pragma once
 
 #include <absl/functional/any_invocable.h>
+#include <absl/functional/function_ref.h>
 
 #include <cstddef>
 #include <cstdint>
@@ -41,8 +42,11 @@ class CallTurns {
 
   TurnPtr make(size_t weight);
   // Calls `begin` when the turn has come: now, or on a thread that ends another one. It may end turns itself. The
-  // caller is the call's user, or its network if it has none.
-  void line_up(const CallContext& call, const TurnPtr& turn, absl::AnyInvocable<void()> begin);
+  // caller is the call's user, or its network if it has none. `number`: for take_unwanted(); 0 is never taken.
+  void line_up(const CallContext& call, const TurnPtr& turn, absl::AnyInvocable<void()> begin, uint64_t number = 0);
+  // The numbers of the waiting turns for which `is_wanted` returns false. These never begin. Their calls must be ended,
+  // because no connection counts their memory any more. `is_wanted` must not use this object.
+  std::vector<uint64_t> take_unwanted(absl::FunctionRef<bool(uint64_t)> is_wanted);
   // How many turns of the call's caller wait.
   size_t waiting_of(const CallContext& call);
 
@@ -51,14 +55,19 @@ class CallTurns {
   void applied(uint64_t index);
 
  private:
+  struct Waiting {
+    std::weak_ptr<Turn> turn;
+    uint64_t number;
+  };
+
   void count_as_begun(Turn& turn);  // with the mutex held
   void begin_next();
 
   const std::function<size_t(size_t)> room_;
   const size_t max_turns_ = SIZE_MAX;
   const size_t fixed_room_ = 0;
-  std::mutex mutex_;                       // guards all below, and the turns' fields
-  ByOrigin<std::weak_ptr<Turn>> waiting_;  // a caller stands for a network there, and a connection for a host
+  std::mutex mutex_;           // guards all below, and the turns' fields
+  ByOrigin<Waiting> waiting_;  // a caller stands for a network there, and a connection for a host
   size_t turns_under_way_ = 0;
   size_t under_way_ = 0;                            // their weight
   size_t ended_ = 0;                                // since room_ was last asked

@@ -1,14 +1,13 @@
 // Counts the places that each caller has in a shared queue, so that one can't take them all.
 #pragma once
 
-#include <absl/hash/hash.h>
-
 #include <array>
 #include <atomic>
 #include <cstdint>
 #include <memory>
 #include <string>
 
+#include "base/keyed_hash.h"
 #include "base/system/network.h"
 #include "server/call/call.h"
 
@@ -27,7 +26,7 @@ class Caller {
   // A client of another member, by the number() that it has there.
   static Caller elsewhere(uint64_t number) { return Caller(number); }
 
-  uint64_t number() const { return call_ != nullptr ? absl::Hash<std::string>()(caller_of(*call_)) : number_; }
+  uint64_t number() const { return call_ != nullptr ? keyed_hash(caller_of(*call_)) : number_; }
 
  private:
   explicit Caller(uint64_t number) : number_(number) {}

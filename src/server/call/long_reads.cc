@@ -1,6 +1,5 @@
 #include "server/call/long_reads.h"
 
-#include <absl/hash/hash.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
@@ -17,6 +16,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/keyed_hash.h"
 #include "base/system/network.h"
 #include "base/system/thread.h"
 #include "server/call/errors.h"
@@ -62,13 +62,17 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
     std::string caller = read.user.empty() ? host : "user " + read.user;
 
     // While the memory for clients is used up, a read waits for other calls to free theirs. Not forever: it may need
-    // next to none.
-    bool may_run() const {
+    // next to none. But above the ceiling, reads must not make answers faster than connections can give way.
+    bool may_run(Clock::time_point last_read) const {
       constexpr auto kPatience = std::chrono::seconds(5);
+      constexpr auto kPace = std::chrono::milliseconds(20);
       const MemoryBudget* const memory = read.call->memory;
-      if (Clock::now() < read.not_before) return false;
-      return !read.needs_memory || memory == nullptr || memory->used_for(read.call->client.get()) < memory->max() ||
-             Clock::now() - since > kPatience;
+      const Clock::time_point now = Clock::now();
+      if (now < read.not_before) return false;
+      if (!read.needs_memory || memory == nullptr) return true;
+      const size_t used = memory->used_for(read.call->client.get());
+      return used < memory->max() ||
+             (now - since > kPatience && (used <= memory->ceiling() || now - last_read > kPace));
     }
   };
 
@@ -79,7 +83,7 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
       return read.work(stopped_);
     }
     // A proxy carries the calls of many users on one connection.
-    const auto of_user = absl::Hash<std::pair<uint64_t, std::string>>()({read.call->connection, read.user});
+    const auto of_user = keyed_hash(read.call->connection, read.user);
     const uint64_t line = read.call->connection != 0 ? of_user : next_own_line_--;
     const auto [waiting, first] = lines_.try_emplace(line);
     std::deque<Read>& others = waiting->second;
@@ -111,7 +115,7 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
       const size_t most = running_.size() < at_once_ ? most_of_one_ : Clock::now() - last_start_ > kHeldUp ? 1 : 0;
       // A cancelled read only frees its memory, so it does not wait for its caller's other reads.
       const auto next = most == 0 ? ready_.end() : std::ranges::find_if(ready_, [&](const Ready& ready) {
-        return ready.read.call->cancelled() || (running_.count(ready.caller) < most && ready.may_run());
+        return ready.read.call->cancelled() || (running_.count(ready.caller) < most && ready.may_run(last_read_));
       });
       if (next == ready_.end()) {
         lines_.empty() ? changed_.wait(lock) : (void)changed_.wait_for(lock, kLook);
@@ -124,6 +128,7 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
         ready_.erase(next);
         const bool is_cancelled = taken.read.call->cancelled();
         if (!is_cancelled) let_others_go_first(taken);
+        if (!is_cancelled && taken.read.needs_memory) last_read_ = Clock::now();
         lock.unlock();
         taken.read.work(is_cancelled ? errors::canceled() : Status());
       }
@@ -218,6 +223,7 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
   std::deque<Ready> ready_;
   std::multiset<std::string> running_;  // callers
   Clock::time_point last_start_;        // of a read that needed no spare thread
+  Clock::time_point last_read_;         // when one began that needs memory
   Clock::time_point last_sweep_;        // see end_cancelled()
   // By connection and user, while one of its reads is ready, runs, or waits for room: the reads behind that one.
   std::unordered_map<uint64_t, std::deque<Read>> lines_;

@@ -12,6 +12,7 @@
 
 #include "authpb/auth.pb.h"
 #include "base/crc32c.h"
+#include "base/keyed_hash.h"
 #include "kvdpb/etcd_log.pb.h"
 #include "mvccpb/kv.pb.h"
 #include "server/data/etcd_backup.h"
@@ -68,7 +69,7 @@ Status check_hash(const std::string& path, const BoltFile& file) {
 bool is_deletion(std::string_view revision) { return revision.size() == kRevisionBytes + 1 && revision.back() == 't'; }
 
 Result<uint64_t> count_keys(const std::string& path, const BoltFile& file) {
-  std::unordered_set<std::string> keys;
+  std::unordered_set<std::string, KeyedHash> keys;
   mvccpb::KeyValue kv;
   KV_RETURN_IF_ERROR(file.each("key", [&](std::string_view key, std::string_view value) {
     if (value.empty()) return Status();

@@ -16,6 +16,7 @@
 #include <string_view>
 #include <utility>
 
+#include "base/keyed_hash.h"
 #include "server/apply/applier.h"
 
 namespace kv::server {
@@ -81,8 +82,8 @@ class LeaseShares : public std::enable_shared_from_this<LeaseShares> {
   uint64_t discharge(int64_t lease);
 
   const size_t max_;
-  std::mutex mutex_;                                // guards all below
-  absl::flat_hash_map<int64_t, uint64_t> charges_;  // the user of each lease that was added while they were short
+  std::mutex mutex_;                                           // guards all below
+  absl::flat_hash_map<int64_t, uint64_t, KeyedHash> charges_;  // the user of each lease added while they were short
   Counts charged_;
   Counts under_way_;
   std::deque<std::pair<uint64_t, uint64_t>> kept_;  // the index and the user, see Grant::keep_until()

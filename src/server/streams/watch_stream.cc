@@ -1,13 +1,13 @@
 #include "server/streams/watch_stream.h"
 
 #include <absl/cleanup/cleanup.h>
-#include <absl/hash/hash.h>
 
 #include <algorithm>
 #include <mutex>
 #include <utility>
 #include <vector>
 
+#include "base/keyed_hash.h"
 #include "base/system/network.h"
 #include "server/call/author.h"
 #include "server/call/errors.h"
@@ -191,9 +191,7 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
   }
 
   bool interleaves() const override { return interleaves_; }
-  uint64_t caller() const override {
-    return absl::Hash<std::string>()(who_.nobody() ? network_of(call_->peer) : "user " + who_.user);
-  }
+  uint64_t caller() const override { return keyed_hash(who_.nobody() ? network_of(call_->peer) : "user " + who_.user); }
   size_t queued_bytes() const override { return sink_->queued_bytes(); }
   Status room_for(size_t bytes, size_t events) override {
     MemoryBudget* const budget = call_->memory;
@@ -226,9 +224,11 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
 
   void call_when_drained(size_t below_bytes) override {
     sink_->on_drained(below_bytes, [self = shared_from_this()] {
-      (void)self->parts_.hub->post([self](WatchHub& hub) {
-        if (self->stream_ != nullptr) hub.drained(self->stream_);
-      });
+      (void)self->parts_.hub->post(
+          [self](WatchHub& hub) {
+            if (self->stream_ != nullptr) hub.drained(self->stream_);
+          },
+          self->call_->connection);
     });
   }
 
@@ -239,7 +239,7 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
   // The hub hears nothing of the stream before begin(). False: the hub has stopped.
   bool post(HubWork work) {
     const std::lock_guard lock(phase_mutex_);
-    if (phase_ == Phase::kBegun) return parts_.hub->post(std::move(work));
+    if (phase_ == Phase::kBegun) return parts_.hub->post(std::move(work), call_->connection);
     if (phase_ == Phase::kWaiting) early_.push_back(std::move(work));
     return true;
   }
@@ -250,7 +250,8 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
       const std::lock_guard lock(phase_mutex_);
       if (phase_ != Phase::kWaiting) return;
       phase_ = Phase::kBegun;
-      for (HubWork& work : std::exchange(early_, {})) posted = posted && parts_.hub->post(std::move(work));
+      for (HubWork& work : std::exchange(early_, {}))
+        posted = posted && parts_.hub->post(std::move(work), call_->connection);
     }
     if (!posted) sink_->finish(errors::stopped());
   }
@@ -359,6 +360,10 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
       const std::shared_ptr<const std::string> bytes = slice.all->bytes_without_index();
       sink_->write_encoded(own, bytes,
                            std::string_view(*bytes).substr(slice.all->begin_of(slice.first), events.size()));
+    } else if (constexpr size_t kLongBytes = 64 << 10; events.size() >= kLongBytes) {
+      // Equal watchers get equal fragments.
+      const std::shared_ptr<const std::string> bytes = slice.all->copy_of(events);
+      sink_->write_encoded(own, bytes, *bytes);
     } else {
       sink_->write_encoded(own + std::string(events), nullptr, {});
     }

@@ -51,6 +51,10 @@ class IntervalTree {
   size_t size() const { return size_; }
   bool empty() const { return size_ == 0; }
 
+  // The highest end below a node is known by this many bytes: otherwise a few very long ends would make every change of
+  // the tree slow. A search for a key of this length may visit ranges in vain. Users' keys have 4 KiB at most.
+  static constexpr size_t kComparedBytes = (4 << 10) + 1;
+
  private:
   struct Node;
   using Tree = std::unique_ptr<Node>;
@@ -61,6 +65,11 @@ class IntervalTree {
     bool bounded;
 
     bool beyond(std::string_view other) const { return !bounded || key > other; }
+    End cut() const { return {key.substr(0, kComparedBytes), bounded}; }
+    // Whether an end with the same cut() can be beyond `other`.
+    bool may_be_beyond(std::string_view other) const {
+      return key.size() < kComparedBytes ? beyond(other) : !bounded || cut().key >= other.substr(0, kComparedBytes);
+    }
     bool operator<(const End& other) const { return bounded && (!other.bounded || key < other.key); }
     bool operator==(const End& other) const { return bounded == other.bounded && (!bounded || key == other.key); }
   };
@@ -75,7 +84,7 @@ class IntervalTree {
     void update() {
       max = this;
       for (const Node* child : {left.get(), right.get()}) {
-        if (child != nullptr && max->end() < child->max->end()) max = child->max;
+        if (child != nullptr && max->end().cut() < child->max->end().cut()) max = child->max;
       }
     }
 
@@ -85,7 +94,7 @@ class IntervalTree {
     const uint64_t priority;
     Value value{};
     Tree left, right;
-    const Node* max = this;  // the node with the highest end, here and below
+    const Node* max = this;  // the node with the highest cut() end, here and below
   };
 
   // Three-way, by beginning, then by end.
@@ -149,7 +158,7 @@ class IntervalTree {
   }
 
   static void stab(Node* node, std::string_view key, absl::FunctionRef<void(Value&)> visit) {
-    if (node == nullptr || !node->max->end().beyond(key)) return;
+    if (node == nullptr || !node->max->end().may_be_beyond(key)) return;
     stab(node->left.get(), key, visit);
     if (key < node->begin) return;
     if (node->end().beyond(key)) visit(node->value);

@@ -20,6 +20,7 @@
 #include <string_view>
 #include <vector>
 
+#include "base/keyed_hash.h"
 #include "base/status.h"
 #include "store/files/encoding.h"
 #include "store/keys/key_range.h"
@@ -143,7 +144,7 @@ class BlockCounts {
   MutableChunks chunks_;      // never empty, nor is any chunk
   int64_t revision_;
   uint64_t epoch_ = 1;
-  absl::flat_hash_set<std::string> oversized_, undersized_;  // first keys of blocks
+  absl::flat_hash_set<std::string, KeyedHash> oversized_, undersized_;  // first keys of blocks
 };
 
 // Finds the bounds of blocks among ascending keys. Bounds stay in memory, and keys may be long. So a bound is only as

@@ -411,6 +411,9 @@ void WatchHub::hand_out(Watcher& rider, const Chunk& chunk) {
       if (copied_bytes_ > options_.copies_max) return;
       copied_bytes_ += slice.bytes().size();
     }
+    // Fragments are copies too, unless another rider has the same ones.
+    if (&rider != turn_of_ && !slice.empty() && rider.group->spec.fragment && copied_bytes_ > options_.copies_max)
+      return;
     rider.needs_parts = chunk.mid_revision;
     if (blocked(stream, &rider)) {
       detach(rider);
@@ -418,7 +421,9 @@ void WatchHub::hand_out(Watcher& rider, const Chunk& chunk) {
     }
     const bool caught_up = chunk.end.main > cursor_;
     const bool more = chunk.mid_revision;
+    const size_t copied_before = slice.all ? slice.all->copied_bytes() : 0;
     send(rider, caught_up ? cursor_ : more ? chunk.end.main : chunk.end.main - 1, slice, more);
+    if (slice.all && !slice.needs_copy()) copied_bytes_ += slice.all->copied_bytes() - copied_before;
   }
   detach(rider);
   paused_.erase(&rider);

@@ -2,9 +2,11 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "store/files/encoding.h"
@@ -28,9 +30,22 @@ struct WatchEvents {
     if (!copy_) copy_ = std::make_shared<const std::string>(bytes);
     return copy_;
   }
+  // A copy of `part` of `bytes`. All who ask share it, for as long as one of them keeps it.
+  std::shared_ptr<const std::string> copy_of(std::string_view part) const {
+    std::weak_ptr<const std::string>& known = parts_[{part.data(), part.size()}];
+    if (auto same = known.lock()) return same;
+    copied_bytes_ += part.size();
+    const auto copy = std::make_shared<const std::string>(part);
+    known = copy;
+    return copy;
+  }
+  // By copy_of(), so far.
+  size_t copied_bytes() const { return copied_bytes_; }
 
  private:
   mutable std::shared_ptr<const std::string> copy_;
+  mutable std::map<std::pair<const char*, size_t>, std::weak_ptr<const std::string>> parts_;
+  mutable size_t copied_bytes_ = 0;
 };
 
 // Events [first, last) of a set that may be shared.

@@ -29,7 +29,6 @@
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
-#include <absl/strings/string_view.h>
 
 #include <atomic>
 #include <chrono>
@@ -40,9 +39,11 @@
 #include <string>
 #include <string_view>
 #include <tuple>
+#include <unordered_map>
 #include <utility>
 #include <vector>
 
+#include "base/keyed_hash.h"
 #include "base/random.h"
 #include "base/status.h"
 #include "store/watch/watch_event.h"
@@ -198,7 +199,7 @@ class WatchHub {
   struct Group;
   struct Watcher;
   struct Chunk;
-  using GroupKey = std::tuple<absl::string_view, absl::string_view, int>;  // points into the group's spec
+  using GroupKey = std::tuple<std::string_view, std::string_view, int>;  // points into the group's spec
   using Place = std::pair<Rev, uint64_t>;  // with the watcher's number, so that it is unique
   // Unsynced watchers whose streams can take more.
   struct Lane {
@@ -285,7 +286,7 @@ class WatchHub {
   std::multimap<int64_t, Stream*> progress_due_;
   std::vector<Stream*> progress_asked_;
   std::vector<Stream*> released_;  // no longer held up by one watcher's parts of a revision; take_up() is due
-  absl::flat_hash_map<GroupKey, std::unique_ptr<Group>> groups_;
+  std::unordered_map<GroupKey, std::unique_ptr<Group>, KeyedHash> groups_;  // keeps the hashes, see WatchIndex
   size_t watchers_ = 0;
 
   FilteredWatchIndex<Group> index_;  // groups with synced watchers

@@ -53,14 +53,22 @@ int64_t WatchHubThread::untold_revisions() const {
   return source_.revision() - told;
 }
 
-bool WatchHubThread::post(Work work) {
+bool WatchHubThread::post(Work work, uint64_t connection) {
   {
     const std::lock_guard lock(mutex_);
     if (stopped_) return false;
-    work_.push_back(std::move(work));
+    work_.emplace(connection, std::move(work));
   }
   wake();
   return true;
+}
+
+WatchHubThread::Work WatchHubThread::take_next() {
+  const std::lock_guard lock(mutex_);
+  const auto after = work_.upper_bound(served_);
+  auto next = work_.extract(after != work_.end() ? after : work_.begin());
+  served_ = next.key();
+  return std::move(next.mapped());
 }
 
 void WatchHubThread::committed() {
@@ -102,28 +110,23 @@ void WatchHubThread::sleep(int64_t until_ms) {
 void WatchHubThread::run() {
   name_this_thread("kvd-watch");
   const LoopMetrics metrics;
-  std::vector<Work> work;
-  size_t done = 0;  // of it
   double last_step_seconds = 0;
   while (true) {
     // From here on what is committed or posted is either seen below or stops sleep().
     state_.exchange(kIdle, std::memory_order_acq_rel);
-    const bool resumes = !work.empty();  // then new work is left for a later round
+    size_t waiting = 0;
     {
       const std::lock_guard lock(mutex_);
       if (stopped_) break;
-      if (!resumes) work.swap(work_);
+      waiting = work_.size();
     }
     // Events must not wait for a flood of requests, nor these for a long step after every few of them.
     constexpr double kLeastServingSeconds = 0.01;
     const double serving_seconds = std::max(kLeastServingSeconds, last_step_seconds);
     const Stopwatch serving;
-    while (done < work.size() && serving.seconds() < serving_seconds) std::exchange(work[done++], nullptr)(hub_);
-    if (!work.empty()) metrics.requests.observe(serving.seconds());
-    if (done == work.size()) {
-      work.clear();
-      done = 0;
-    }
+    size_t done = 0;
+    for (; done < waiting && serving.seconds() < serving_seconds; ++done) take_next()(hub_);
+    if (waiting > 0) metrics.requests.observe(serving.seconds());
 
     const Stopwatch stepping;
     const int64_t now_ms = clock_.monotonic_ms();
@@ -138,7 +141,7 @@ void WatchHubThread::run() {
     }
     told_.store(hub_.cursor(), std::memory_order_release);
     publish(hub_.counts());
-    if (more || resumes || !work.empty()) continue;
+    if (more || done < waiting) continue;
     unwatched_.store(hub_.counts().streams == 0);
     sleep(hub_.next_ms());
     unwatched_.store(false);
@@ -146,12 +149,9 @@ void WatchHubThread::run() {
   }
   hub_.end(reason_);
   // Posted work that was not run may own resources of its callers; they are released before the thread ends.
-  work.clear();
-  {
-    const std::lock_guard lock(mutex_);
-    work.swap(work_);
-  }
-  work.clear();
+  decltype(work_) dropped;  // destroyed without the lock
+  const std::lock_guard lock(mutex_);
+  dropped.swap(work_);
 }
 
 }  // namespace kv::store

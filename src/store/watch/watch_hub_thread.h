@@ -7,9 +7,9 @@
 #include <atomic>
 #include <condition_variable>
 #include <cstdint>
+#include <map>
 #include <mutex>
 #include <thread>
-#include <vector>
 
 #include "base/clock.h"
 #include "store/store.h"
@@ -26,9 +26,10 @@ class WatchHubThread final : public CommitListener {
   WatchHubThread& operator=(const WatchHubThread&) = delete;
 
   using Work = absl::AnyInvocable<void(WatchHub&)>;
-  // Runs `work` on the hub's thread, in the order of calls. A caller that posts for a client must limit how much a
-  // client may have waiting. False after stop(); `work` is then destroyed. Any thread.
-  bool post(Work work);
+  // Runs `work` on the hub's thread. Connections take turns, and the work of each runs in the order of calls. A caller
+  // that posts for a client must limit how much a client may have waiting. False after stop(); `work` is then
+  // destroyed. Any thread.
+  bool post(Work work, uint64_t connection = 0);
 
   // Called after each commit, on the apply thread. Costs an atomic exchange when the hub is already
   // working or has no stream.
@@ -49,7 +50,8 @@ class WatchHubThread final : public CommitListener {
   enum State : int { kIdle, kNews, kAsleep };
 
   void run();
-  void wake();  // if it sleeps
+  Work take_next();  // there must be some
+  void wake();       // if it sleeps
   // Sleeps until there is news or work, or until the hub wants a step.
   void sleep(int64_t until_ms);
 
@@ -63,7 +65,8 @@ class WatchHubThread final : public CommitListener {
 
   std::mutex mutex_;  // guards all below
   std::condition_variable woken_;
-  std::vector<Work> work_;
+  std::multimap<uint64_t, Work> work_;  // by connection
+  uint64_t served_ = 0;                 // the connection that had the last turn
   bool stopped_ = false;
   Status reason_;
   std::thread thread_;

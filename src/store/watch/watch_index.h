@@ -2,18 +2,17 @@
 // interval tree for ranges.
 #pragma once
 
-#include <absl/container/flat_hash_map.h>
 #include <absl/functional/function_ref.h>
-#include <absl/hash/hash.h>
-#include <absl/strings/string_view.h>
 
 #include <array>
 #include <functional>
 #include <optional>
 #include <string>
 #include <string_view>
+#include <unordered_map>
 #include <vector>
 
+#include "base/keyed_hash.h"
 #include "store/keys/interval_tree.h"
 #include "store/keys/key_range.h"
 
@@ -24,7 +23,7 @@ class WatchIndex {
  public:
   // A group is added once; `range` is the group's, and need not outlive the call.
   void add(const KeyRange& range, Group* group) {
-    (range.single ? keys_[range.begin] : ranges_.at(range)).push_back(group);
+    (range.single ? keys_[std::string(range.begin)] : ranges_.at(range)).push_back(group);
   }
   void remove(const KeyRange& range, Group* group) {
     if (range.single) {
@@ -52,14 +51,8 @@ class WatchIndex {
 
  private:
   using Groups = std::vector<Group*>;
-  // Abseil's hash differs in each process, so clients can not choose keys that collide.
-  struct KeyHash {
-    using is_transparent = void;
-    size_t operator()(std::string_view key) const {
-      return absl::Hash<absl::string_view>()(absl::string_view(key.data(), key.size()));
-    }
-  };
-  absl::flat_hash_map<std::string, Groups, KeyHash, std::equal_to<>> keys_;
+  // It keeps the hashes. An open table would read the longest keys again whenever short ones have come and gone.
+  std::unordered_map<std::string, Groups, KeyedHash, std::equal_to<>> keys_;
   IntervalTree<Groups> ranges_;
 };
 

@@ -10,6 +10,7 @@
 #include <utility>
 
 #include "accept/origin.h"
+#include "base/keyed_hash.h"
 
 namespace kv::api {
 
@@ -20,9 +21,9 @@ class Hoarders {
   // the `connections` is a Holding (holdings.h).
   template <typename Connections>
   Hoarders(const Connections& connections, size_t budget_bytes) {
-    absl::flat_hash_map<Host, size_t> of_host;
+    absl::flat_hash_map<Host, size_t, KeyedHash> of_host;
     for (const auto& one : connections) of_host[host_of(one.origin)] += one.held + one.slow_making;
-    absl::flat_hash_map<uint64_t, size_t> of_network;
+    absl::flat_hash_map<uint64_t, size_t, KeyedHash> of_network;
     for (const auto& [host, held] : of_host) {
       if (held > budget_bytes / 8) {
         hosts_.insert(host);
@@ -48,8 +49,8 @@ class Hoarders {
   using Host = std::pair<uint64_t, uint64_t>;
   static Host host_of(const Origin& origin) { return {origin.network, origin.host}; }
 
-  absl::flat_hash_set<Host> hosts_;
-  absl::flat_hash_set<uint64_t> networks_;
+  absl::flat_hash_set<Host, KeyedHash> hosts_;
+  absl::flat_hash_set<uint64_t, KeyedHash> networks_;
   size_t bytes_ = 0;
 };
 

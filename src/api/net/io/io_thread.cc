@@ -304,6 +304,7 @@ void IoThread::run() {
       serve(line_);
       serve_handshakes();
       serve_leftovers();
+      if (in_each_turn_) in_each_turn_();
     }
     end_turn();
     if (!dirty_.empty() || has_line() || !leftovers_.empty()) asio::post(context_, [] {});

@@ -101,6 +101,8 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   // Calls `visit` for each member; it may release what it is given.
   void for_each_member(const std::function<void(TurnMember&)>& visit);
   void mark_dirty(TurnMember& member);
+  // `work` runs in every turn from now on, before the members write.
+  void in_each_turn(Work work) { in_each_turn_ = std::move(work); }
   // Work for one member is done in slices of time, which end when the work itself finds that they are over. A slice
   // begins when a member reads or writes, and for the whole inbox.
   void begin_slice(std::chrono::nanoseconds length) { slice_end_ = std::chrono::steady_clock::now() + length; }
@@ -184,6 +186,7 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   std::vector<std::shared_ptr<TurnMember>> dirty_;
   std::vector<std::shared_ptr<TurnMember>> writing_;
   std::vector<Posted> taken_;
+  Work in_each_turn_;
   std::unique_ptr<char[]> read_buffer_;
   std::unique_ptr<char[]> write_buffer_;
   std::chrono::steady_clock::time_point slice_end_;

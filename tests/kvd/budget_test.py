@@ -1,0 +1,101 @@
+#!/usr/bin/env python3
+"""Thousands of clients, each from its own network, ask for much and read nothing. The process stays at its budget.
+
+usage: budget_test.py KVD
+
+KVD_TEST_LONG=1 runs all kinds of requests.
+"""
+import contextlib
+import json
+import os
+import resource
+import socket
+import struct
+import unittest
+
+from http2 import ACK, DATA, END_HEADERS, END_STREAM, GRPC, HEADERS, PREFACE, SETTINGS, field, frame, head, message
+from kvd_process import b64
+from one_member import BUDGET_MIB, LARGE, OneMember
+
+LONG = bool(os.environ.get("KVD_TEST_LONG"))
+CLIENTS = 3000
+RANGE = "/etcdserverpb.KV/Range"
+
+
+def http1(path, body=b"", times=3):
+    lines = f"{'POST' if body else 'GET'} {path} HTTP/1.1\r\nHost: x\r\nContent-Length: {len(body)}\r\n\r\n"
+    return (lines.encode() + body) * times
+
+
+def http2(block, body, times, end=True):
+    """With a window of 0."""
+    start = PREFACE + frame(SETTINGS, 0, 0, struct.pack(">HI", 4, 0)) + frame(SETTINGS, ACK, 0)
+    return start + b"".join(frame(HEADERS, END_HEADERS, stream, block) + frame(DATA, END_STREAM if end else 0, stream, body)
+                            for stream in range(1, 2 * times, 2))
+
+
+def grpc(path, request, times, end=True):
+    return http2(head(path, **GRPC), message(request), times, end)
+
+
+BIG = json.dumps({"key": b64("/big")}).encode()
+ALL = field(1, b"/") + field(2, b"0")
+IN_EVERY_RUN = {
+    "a_large_value_in_json": http2(head("/v3/kv/range"), BIG, 8),
+    "writes_that_return_a_stored_value": grpc("/etcdserverpb.KV/Put", field(1, b"/mid") + b"\x20\1\x28\1", 20),
+}
+IN_LONG_RUNS = {
+    "a_large_value": grpc(RANGE, field(1, b"/big"), 8),
+    "a_large_value_over_http1": http1("/v3/kv/range", BIG),
+    "a_large_value_of_v2": http2(head("/v2/keys/big", "GET"), b"", 8),
+    "a_value_of_escapes": http1("/v2/keys/escapes"),
+    "medium_values": grpc(RANGE, field(1, b"/mid"), 20),
+    "a_range": grpc(RANGE, ALL, 8),
+    "a_listing": http1("/v2/keys/?recursive=true"),
+    "metrics": http1("/metrics", times=30),
+    "history": grpc("/etcdserverpb.Watch/Watch", field(1, ALL + b"\x18\1"), 2, end=False),
+    "history_in_json": http1("/v3/watch", json.dumps({"create_request": {"key": b64("/"), "range_end": b64("0"), "start_revision": 1}}).encode(), 1),
+    "a_streamed_range": grpc("/etcdserverpb.KV/RangeStream", ALL, 2),
+    "backups": grpc("/etcdserverpb.Maintenance/Snapshot", b"", 1),
+}
+
+
+class Budget(OneMember):
+    @classmethod
+    def setUpClass(cls):
+        _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+
+    def connect(self, number):
+        client = self.enterContext(socket.socket())
+        client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2048)
+        client.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 536)  # so the kernel takes little
+        client.bind((f"127.{1 + number // 256}.{number % 256}.1", 0))
+        client.settimeout(120)
+        client.connect(("127.0.0.1", self.member.client))
+        return client
+
+    def crowd_sends(self, requests):
+        for key, value in ("/big", LARGE), ("/mid", LARGE[:200_000]), ("/escapes", "\1" * 650_000):
+            self.member.put(key, value, timeout=60)
+        for first in range(0, CLIENTS, 200):
+            for client in [self.connect(number) for number in range(first, first + 200)]:
+                with contextlib.suppress(ConnectionError):
+                    client.sendall(requests)
+            self.version()  # paces the crowd
+        self.assertTrue(self.member.running())
+        print(self.id().rpartition(".")[2], self.peak_mib(), "MiB")
+        # The process is measured every 10 ms, and on a loaded machine less often.
+        self.assertLess(self.peak_mib(), BUDGET_MIB * 5 // 4)
+
+    def version(self):
+        with contextlib.suppress(ConnectionError), socket.create_connection(("127.0.0.1", self.member.client), 120) as client:
+            client.sendall(http1("/version", times=1))
+            client.recv(1)
+
+
+for name, requests in (IN_EVERY_RUN | (IN_LONG_RUNS if LONG else {})).items():
+    setattr(Budget, f"test_{name}", lambda self, requests=requests: self.crowd_sends(requests))
+
+if __name__ == "__main__":
+    unittest.main()
