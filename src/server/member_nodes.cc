@@ -161,7 +161,6 @@ bool LocalMember::try_node(const CallPtr& call, MemoryBudget* budget, const Node
     done(std::move(status), {});
     return true;
   }
-  if (briefly && large_values_wait(*call)) (void)room->take(response.node().value().size());
   if (room->full()) return false;
   room->give_back();  // add_ttls() and the front end draw what they keep
   fill(response.mutable_header());

@@ -93,7 +93,7 @@ class CommittedNodes final : public NodeReader {
     const Result<bool> found = view_.get(path, view_.current(), Values::kNeeded, &record);
     if (!found.ok()) return found.status();
     if (!*found) return std::optional<NodeFile>();
-    keep(record.value.size());
+    if (!keep(record.value.size())) record.value = {};  // the answer is dropped
     return std::optional<NodeFile>(node_file(record));
   }
   Status files(const std::string& begin, const std::string& end, VisitFile visit) override {

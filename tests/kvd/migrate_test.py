@@ -572,6 +572,19 @@ class Migrate(unittest.TestCase):
                 connection.wait_for_refusals(1)
         self.assertEqual(self.revision(target), revision)
 
+    def test_nor_is_a_lease_that_goes_on_revoked_to_delete_its_keys(self):
+        source, _ = self.start(KVD, "kvd")
+        self.call(source, "lease/grant", ID=7, TTL=4000)
+        for half in "ab":
+            self.call(source, "kv/txn", success=[{"request_put": {"key": b64(f"k/{half}{n}"), "lease": 7}} for n in range(100)])
+        migrate, ports = self.back_to(ETCDS[-1], source)
+        target, _ = self.start(ETCDS[-1][0], "etcd", ports)
+        self.ctl(source, "del", "--prefix", "k/")
+        self.run_in_background(migrate, "migrate")
+        until(lambda: self.revision(target) == 4, what="the deletion has moved")
+        with urllib.request.urlopen(f"http://{target}/metrics", timeout=60) as page:
+            self.assertRegex(page.read().decode(), r'grpc_server_started_total{grpc_method="LeaseRevoke".*} 0\n')
+
     def test_a_member_without_a_state_does_not_speak_for_the_destination(self):
         source, _ = self.start(KVD, "old")
         target, _, ports = self.follower(source)

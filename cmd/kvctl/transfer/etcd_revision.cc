@@ -52,11 +52,15 @@ std::vector<client::Op> nested(std::vector<client::Op> ops) {
   return ops;
 }
 
-// Sets the lease of `plan`, if the events delete exactly the keys of one.
-Status find_revoked_lease(Client& etcd, Events events, const client::CallOptions& call, EtcdRevision* plan) {
+// Sets the lease of `plan`, if the events delete exactly the keys of one, and it has ended. A revocation has no guard:
+// if it were delayed, it would delete later keys of a lease that goes on.
+Status find_revoked_lease(Client& source, Client& etcd, Events events, const client::CallOptions& call,
+                          EtcdRevision* plan) {
   if (!std::ranges::all_of(events, is_deletion)) return {};
   const auto first = etcd.get(events.front().kv.key, {}, call);
   if (!first.ok() || first->kvs.empty() || first->kvs.front().lease == 0) return first.status();
+  const auto there = source.lease_time_to_live(first->kvs.front().lease, false, call);
+  if (!there.ok() || there->granted_ttl.count() > 0) return there.status();
   auto lease = etcd.lease_time_to_live(first->kvs.front().lease, true, call);
   if (!lease.ok()) return lease.status();
   std::ranges::sort(lease->keys);
@@ -93,12 +97,13 @@ Result<size_t> run_length(Client& etcd, Events rest, Events all, const client::C
 
 }  // namespace
 
-Result<EtcdRevision> plan_revision(Client& etcd, int64_t revision, Events events, const client::CallOptions& call) {
+Result<EtcdRevision> plan_revision(Client& source, Client& etcd, int64_t revision, Events events,
+                                   const client::CallOptions& call) {
   // etcd makes no revision without a change.
   if (events.empty()) return EtcdRevision{.txn = client::Txn().then(fence())};
   EtcdRevision plan;
   const bool large = events.size() > kEtcdOpsMax || bytes_of(events) > kEtcdBytesMax;
-  if (large) KV_RETURN_IF_ERROR(find_revoked_lease(etcd, events, call, &plan));
+  if (large) KV_RETURN_IF_ERROR(find_revoked_lease(source, etcd, events, call, &plan));
   if (plan.revoked_lease != 0) return plan;
   std::vector<client::Op> ops;
   for (Events rest = events; !rest.empty();) {

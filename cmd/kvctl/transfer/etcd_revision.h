@@ -21,7 +21,7 @@ struct EtcdRevision {
 
 // `etcd` is at the revision before, and is only read. With events, the transaction does nothing if it arrives twice
 // in a row. A request that has timed out may arrive much later: it does nothing once kFenceLease is revoked.
-Result<EtcdRevision> plan_revision(Client& etcd, int64_t revision, std::span<const client::Event> events,
-                                   const client::CallOptions& call);
+Result<EtcdRevision> plan_revision(Client& source, Client& etcd, int64_t revision,
+                                   std::span<const client::Event> events, const client::CallOptions& call);
 
 }  // namespace kv::kvctl

@@ -3,6 +3,7 @@
 #include <atomic>
 #include <chrono>
 #include <map>
+#include <optional>
 #include <utility>
 #include <vector>
 
@@ -10,8 +11,11 @@
 
 namespace kv::kvctl {
 
-LeaseKeeper::LeaseKeeper(Client& cluster, std::set<int64_t> except)
-    : cluster_(cluster), except_(std::move(except)), thread_([this](const std::stop_token& stop) { keep(stop); }) {}
+LeaseKeeper::LeaseKeeper(Client& cluster, std::set<int64_t> except, int64_t sign)
+    : cluster_(cluster),
+      except_(std::move(except)),
+      sign_(sign),
+      thread_([this](const std::stop_token& stop) { keep(stop); }) {}
 
 Result<std::vector<int64_t>> LeaseKeeper::list(const client::CallOptions& call) const {
   auto leases = cluster_.lease_list(call);
@@ -22,9 +26,18 @@ Result<std::vector<int64_t>> LeaseKeeper::list(const client::CallOptions& call) 
 
 void LeaseKeeper::keep(const std::stop_token& stop) const {
   constexpr std::chrono::milliseconds kInterval{500};  // the shortest lease lasts two seconds
+  constexpr std::chrono::seconds kWithoutSign{20};     // a cut-over that was killed holds its turn for ten seconds
   std::map<int64_t, client::KeepAlive> kept;
+  std::optional<std::chrono::steady_clock::time_point> sign_seen;
   while (!stop.stop_requested()) {
-    const auto ids = list({.stop = stop});
+    auto ids = list({.stop = stop});
+    const auto sign = cluster_.lease_time_to_live(sign_, false, {.stop = stop});
+    const auto now = std::chrono::steady_clock::now();
+    if (sign.ok() && sign->granted_ttl.count() > 0) sign_seen = now;
+    if (sign.ok() && ids.ok() && sign_seen && now - *sign_seen > kWithoutSign) {
+      kept.clear();
+      ids->clear();
+    }
     // A lease also counts as lost while its cluster is down. Then the cluster still has it afterwards.
     std::erase_if(kept, [](const auto& lease) { return lease.second.lost(); });
     for (const int64_t id : ids.ok() ? *ids : std::vector<int64_t>())

@@ -12,8 +12,9 @@ namespace kv::kvctl {
 
 class LeaseKeeper {
  public:
-  // `cluster` must outlive it. The leases in `except` are left alone.
-  LeaseKeeper(Client& cluster, std::set<int64_t> except);
+  // `cluster` must outlive it. The leases in `except` are left alone. So are all others, from twenty seconds after
+  // the lease `sign` has ended until it is back: another run has cut over, and this one may never learn of it.
+  LeaseKeeper(Client& cluster, std::set<int64_t> except, int64_t sign);
 
   // Gives every lease its whole time again, and waits for the answers. Any thread.
   Status renew_all(const client::CallOptions& call) const;
@@ -24,6 +25,7 @@ class LeaseKeeper {
 
   Client& cluster_;
   const std::set<int64_t> except_;
+  const int64_t sign_;
   std::jthread thread_;
 };
 

@@ -68,7 +68,7 @@ class RestoredEtcd final : public Destination {
   Result<bool> take_turn() override {
     if (!keeper_) {
       KV_RETURN_IF_ERROR(check_source());
-      keeper_.emplace(etcd_, std::set{kTurnLease, kWantedLease, kFenceLease});
+      keeper_.emplace(etcd_, std::set{kTurnLease, kWantedLease, kFenceLease}, kFenceLease);
     }
     const auto now = std::chrono::steady_clock::now();
     if (turn_.held() && (cuts_over_ || now - asked_ < kAskForRivals)) return true;
@@ -91,14 +91,14 @@ class RestoredEtcd final : public Destination {
   // Any client may have written to etcd while no run was watching, so all keys are compared.
   Status begin_at(int64_t revision) override {
     revision_ = revision;
-    KV_RETURN_IF_ERROR(compare_keys(source_, etcd_, revision, call_));
-    return grant(kFenceLease, kFenceTtl);
+    KV_RETURN_IF_ERROR(grant(kFenceLease, kFenceTtl));
+    return compare_keys(source_, etcd_, revision, call_);
   }
 
   Status add(int64_t revision, std::span<const client::Event> events) override {
     EtcdRevision plan;
     KV_RETURN_IF_ERROR(persist([&] {
-      auto planned = plan_revision(etcd_, revision, events, call_);
+      auto planned = plan_revision(source_, etcd_, revision, events, call_);
       if (planned.ok()) plan = *std::move(planned);
       return planned.status();
     }));

@@ -12,10 +12,6 @@
 
 namespace kv::server {
 
-// A single value is usually answered at once, however large. While memory is short, a large one waits like a long
-// answer: thousands of clients may be asking for it without reading.
-inline bool large_values_wait(const CallContext& call) { return call.memory != nullptr && call.memory->is_short(); }
-
 // `attempt(room, done)` reads. It either calls `done` and returns true, or returns false because the room is full.
 // While other clients hold the memory that it needs, it is repeated for a minute. `threads` must outlive the call. Any
 // thread.
