@@ -1,6 +1,8 @@
 #include "allocator.h"
 
 #include <algorithm>
+#include <chrono>
+#include <cstdint>
 #include <utility>
 
 #ifdef KVD_JEMALLOC
@@ -8,7 +10,6 @@
 #include <jemalloc/jemalloc.h>
 #include <unistd.h>
 
-#include <chrono>
 #include <condition_variable>
 #include <fstream>
 #include <mutex>
@@ -75,10 +76,16 @@ std::jthread kvd::trim_heap_near(size_t, std::function<void(size_t)>) { return {
 
 std::jthread kvd::keep_memory_below(size_t limit_bytes, kv::api::Server& server) {
   const size_t usable = limit_bytes - limit_bytes / 16;  // the process grows between two looks
-  return trim_heap_near(limit_bytes, [usable, &server, before = size_t{0}](size_t in_use) mutable {
-    const size_t now = in_use - std::min(in_use, server.memory_bytes());
+  using std::chrono::steady_clock;
+  auto measured = [usable, &server, before = size_t{0},
+                   tight_until = steady_clock::time_point()](size_t in_use) mutable {
+    // A lower limit refuses and closes honest clients too. So it applies only while the process needs it.
+    const auto now = steady_clock::now();
+    if (in_use > usable) tight_until = now + std::chrono::seconds(2);
+    const size_t seen = in_use - std::min(in_use, server.memory_bytes());
     // It must be seen twice: an account forgets its memory a moment before that is freed.
-    const size_t rest = std::min(now, std::exchange(before, now));
-    server.fit_memory_into(usable - std::min(usable, rest));
-  });
+    const size_t rest = std::min(seen, std::exchange(before, seen));
+    server.fit_memory_into(now < tight_until ? usable - std::min(usable, rest) : SIZE_MAX);
+  };
+  return trim_heap_near(limit_bytes, std::move(measured));
 }

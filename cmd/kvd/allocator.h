@@ -17,8 +17,9 @@ namespace kvd {
 // and at least every second.
 [[nodiscard]] std::jthread trim_heap_near(size_t limit_bytes, std::function<void(size_t)> measured = {});
 
-// The same, and the clients of `server` get only what the rest of the process leaves of the limit. The rest includes
-// all that no account has counted. `server` must outlive the thread.
+// The same. And for two seconds after the process was nearly at the limit, the clients of `server` get only what the
+// rest of the process leaves of it. The rest includes all that no account has counted. `server` must outlive the
+// thread.
 [[nodiscard]] std::jthread keep_memory_below(size_t limit_bytes, kv::api::Server& server);
 
 }  // namespace kvd

@@ -61,11 +61,12 @@ class MemoryBudget {
     return used - std::min(used, hoarded);
   }
   void set_hoarded(size_t bytes) { hoarded_.store(std::min(bytes, limit() / 2), std::memory_order_relaxed); }
-  size_t max() const { return limit() + extra(); }
+  size_t max() const { return std::min(limit() + extra(), max_bytes_ + max_extra_bytes_); }
   // Busy clients may pass max() for a moment. Beyond this, connections are closed (api/net/relief.h).
   size_t ceiling() const { return max() + max() / kExcessPart; }
   // Lowers the limit until the next call, so that ceiling() is `bytes`: the rest of the process needs the memory.
-  // Clients keep at least half of their budget.
+  // Clients keep at least half of their budget. An answer above a quarter of it gets the rest back (see
+  // DrawnMemory::stretch()), or its client would ask for it again and again.
   void fit_into(size_t bytes) {
     const size_t fitting = bytes / (kExcessPart + 1) * kExcessPart;
     limit_.store(std::clamp(fitting, max_bytes_ / 2, max_bytes_), std::memory_order_relaxed);
@@ -204,7 +205,8 @@ class DrawnMemory {
   // answers only the longest counts.
   void stretch(size_t answer_bytes) {
     if (budget_ == nullptr) return;
-    const size_t wanted = std::min(answer_bytes, budget_->max_extra_bytes_);
+    const size_t withheld_max = answer_bytes > budget_->max_bytes_ / 4 ? budget_->max_bytes_ / 2 : 0;
+    const size_t wanted = std::min(answer_bytes, std::max(budget_->max_extra_bytes_, withheld_max));
     if (wanted != stretch_) budget_->replace_stretch(std::exchange(stretch_, wanted), wanted);
   }
 

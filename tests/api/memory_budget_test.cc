@@ -37,6 +37,10 @@ TEST(MemoryBudget, Shrinks_to_what_the_process_leaves_but_by_half_at_most) {
   EXPECT_TRUE(budget.is_short());
   budget.fit_into(0);
   EXPECT_EQ(budget.max(), 32 * kMiB);
+  memory.stretch(16 * kMiB);
+  EXPECT_EQ(budget.max(), 32 * kMiB);
+  memory.stretch(50 * kMiB);
+  EXPECT_EQ(budget.max(), 64 * kMiB);
   budget.fit_into(1000 * kMiB);
   EXPECT_EQ(budget.max(), 64 * kMiB);
   EXPECT_FALSE(budget.is_short());

@@ -13,8 +13,9 @@ import socket
 import struct
 import unittest
 
-from http2 import ACK, DATA, END_HEADERS, END_STREAM, GRPC, HEADERS, PREFACE, SETTINGS, field, frame, head, message
-from kvd_process import b64
+from http2 import (ACK, DATA, END_HEADERS, END_STREAM, GRPC, HEADERS, PREFACE, RST_STREAM, SETTINGS, WINDOW_UPDATE, Connection,
+                   field, frame, head, message)
+from kvd_process import b64, until
 from one_member import BUDGET_MIB, LARGE, OneMember
 
 LONG = bool(os.environ.get("KVD_TEST_LONG"))
@@ -87,6 +88,23 @@ class Budget(OneMember):
         print(self.id().rpartition(".")[2], self.peak_mib(), "MiB")
         # The process is measured every 10 ms, and on a loaded machine less often.
         self.assertLess(self.peak_mib(), BUDGET_MIB * 5 // 4)
+
+    def test_a_revision_that_fits_still_reaches_its_watcher(self):
+        for number in range(32):
+            self.member.put(f"/{number}", LARGE, timeout=60)
+        watcher = self.enterContext(contextlib.closing(Connection(self.member.client, window=2**30)))
+        watcher.send(frame(WINDOW_UPDATE, 0, 0, struct.pack(">I", 2**30)))
+        watcher.socket.settimeout(120)
+        with_previous_values = ALL + b"\x30\1"
+        watcher.request(1, head("/etcdserverpb.Watch/Watch", **GRPC), message(field(1, with_previous_values)), end=False)
+        until(lambda: self.metric("\netcd_debugging_mvcc_watcher_total") == 1, what="the watch")
+        self.member.call("/v3/kv/deleterange", {"key": b64("/"), "range_end": b64("0")}, timeout=60)
+        missing = 32 * len(LARGE)
+        for kind, payload in watcher.frames():
+            self.assertFalse(kind == RST_STREAM or kind == HEADERS and missing < 32 * len(LARGE), payload)
+            missing -= len(payload) if kind == DATA else 0
+            if missing <= 0:
+                break
 
     def version(self):
         with contextlib.suppress(ConnectionError), socket.create_connection(("127.0.0.1", self.member.client), 120) as client:

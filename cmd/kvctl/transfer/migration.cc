@@ -603,10 +603,12 @@ Result<Migration::CutOver> Migration::cut_over() {
 
 Result<Migration::CutOver> Migration::finish_closed() {
   client::CallOptions call = call_;
-  call.retry = client::Retry::kIdempotent;
-  const auto closed = from_.client->alarm_activate(closed_, call);
-  may_close_later_ = may_pass(closed.status()) || closed.status().code() == Code::kCanceled;
-  if (!closed.ok()) return closed.status();
+  call.retry = client::Retry::kOnce;
+  KV_RETURN_IF_ERROR(patiently(call_.stop, steady_clock::now() + kClosedMax, [&] {
+    const Status closed = from_.client->alarm_activate(closed_, call).status();
+    may_close_later_ |= may_pass(closed) || closed.code() == Code::kCanceled;
+    return closed;
+  }));
   KV_RETURN_IF_ERROR(check_source_refuses_writes());
   const auto last = from_.client->get("x", {.count_only = true}, call_);
   if (!last.ok()) return last.status();

@@ -137,7 +137,7 @@ class Migration {
   std::mutex outcome_mutex_;  // guards outcome_ while the source is closed
   Outcome outcome_ = Outcome::kUndecided;
 
-  bool may_close_later_ = false;  // the request that closes the source had no answer
+  bool may_close_later_ = false;  // a request that closes the source had no answer
 };
 
 }  // namespace kv::kvctl
