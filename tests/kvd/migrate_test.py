@@ -556,14 +556,14 @@ class Migrate(unittest.TestCase):
         target, _ = self.start(ETCDS[-1][0], "etcd", ports)
         streams = collections.defaultdict(bytes)
         migrate[migrate.index(target)] = self.relay(target, lambda: True, streams)
-        self.ctl(source, "txn", text="\nput job/1 todo\nput balance second\n\n\n")
-        self.ctl(source, "put", "job/2", "todo")
+        self.ctl(source, "txn", text="\nput job/1 pending\nput balance second\n\n\n")
+        self.ctl(source, "put", "job/2", "pending")
         self.ctl(source, "del", "--prefix", "job/")
         self.assertEqual(subprocess.run([*migrate, "--cut-over"], capture_output=True, timeout=120).returncode, 0)
         self.ctl(target, "put", "balance", "acknowledged")
         revision = self.revision(target)
 
-        delayed = [body for stream in list(streams.values()) for body in request_bodies(stream) if b"todo" in body]
+        delayed = [body for stream in list(streams.values()) for body in request_bodies(stream) if b"pending" in body]
         self.assertGreaterEqual(len(delayed), 2)
         for body in delayed:
             with contextlib.closing(http2.Connection(ports[0])) as connection:

@@ -406,14 +406,13 @@ void WatchHub::hand_out(Watcher& rider, const Chunk& chunk) {
   const bool ends_parts = rider.mid_revision && !chunk.mid_revision;
   if (!slice.empty() || ends_parts) {
     if (!has_time(rider, slice)) return;  // its own turn will come
-    if (&rider != turn_of_ && slice.needs_copy()) {
+    // Fragments are copies too, unless another rider has the same ones.
+    const bool may_copy = slice.needs_copy() || (!slice.empty() && rider.group->spec.fragment);
+    if (&rider != turn_of_ && may_copy) {
       // In its own turn the chunk begins with its events, and its equals share them.
       if (copied_bytes_ > options_.copies_max) return;
-      copied_bytes_ += slice.bytes().size();
+      if (slice.needs_copy()) copied_bytes_ += slice.bytes().size();
     }
-    // Fragments are copies too, unless another rider has the same ones.
-    if (&rider != turn_of_ && !slice.empty() && rider.group->spec.fragment && copied_bytes_ > options_.copies_max)
-      return;
     rider.needs_parts = chunk.mid_revision;
     if (blocked(stream, &rider)) {
       detach(rider);
