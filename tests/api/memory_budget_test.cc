@@ -27,7 +27,6 @@ TEST(MemoryBudget, The_more_is_used_the_less_one_connection_may_have) {
 }
 
 TEST(MemoryBudget, Shrinks_to_what_the_process_leaves_but_by_half_at_most) {
-  constexpr size_t kMiB = 1 << 20;
   MemoryBudget budget(64 * kMiB);
   DrawnMemory memory(&budget);
   budget.fit_into(45 * kMiB);
