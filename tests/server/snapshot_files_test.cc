@@ -203,6 +203,19 @@ TEST_F(SnapshotFiles, A_complete_file_that_was_damaged_before_the_fetch_went_on_
   EXPECT_EQ(recover(), kSnapshotIndex);
 }
 
+TEST_F(SnapshotFiles, So_is_one_that_was_damaged_during_the_same_fetch) {
+  IncomingSnapshot incoming(paths_);
+  const kvdpb::SnapshotManifest manifest = open().snapshot_manifest();
+  ASSERT_TRUE(incoming.begin(manifest).ok());
+  while (const auto wanted = incoming.next()) ASSERT_TRUE(incoming.add(read(manifest, *wanted)).ok());
+  const auto all = names(paths_.incoming_state());
+  const auto name = std::ranges::find_if(all, [](const std::string& one) { return one.starts_with("OPTIONS"); });
+  ASSERT_NE(name, all.end());
+  std::fstream(paths_.incoming_state() + "/" + *name).seekp(5).put('!');
+  EXPECT_EQ(incoming.finish().status().code(), Code::kDataLoss);
+  EXPECT_TRUE(fetch().ok());
+}
+
 // Each test has its own members, so that metrics of other tests don't interfere.
 TEST_F(SnapshotFiles, A_sender_counts_what_it_sends_by_its_end) {
   const auto close = [this](uint64_t id, uint64_t from) {

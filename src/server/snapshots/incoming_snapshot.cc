@@ -64,17 +64,13 @@ Status IncomingSnapshot::begin(const kvdpb::SnapshotManifest& manifest) {
   if (hook_) hook_(SnapshotStep::kManifestWritten);
   manifest_ = manifest;
   file_ = 0;
-  earlier_.clear();
   return advance();
 }
 
 Status IncomingSnapshot::advance() {
   for (; file_ < manifest_.files_size(); ++file_) {
     const kvdpb::SnapshotFile& file = manifest_.files(file_);
-    if (size_of(path_of(file.name())) == file.size() && size_of(sum_path_of(file.name()))) {
-      earlier_.push_back(file.name());
-      continue;
-    }
+    if (size_of(path_of(file.name())) == file.size() && size_of(sum_path_of(file.name()))) continue;
     const std::string part = path_of(file.name()) + ".part";
     offset_ = size_of(part).value_or(0);
     // A partial file lacks at least its last piece, which brings the checksum. A longer one is not valid.
@@ -137,8 +133,9 @@ Status IncomingSnapshot::add(const kvdpb::SnapshotPiece& piece) {
   return advance();
 }
 
-Status IncomingSnapshot::check_earlier_files() const {
-  for (const std::string& name : earlier_) {
+Status IncomingSnapshot::check_files() const {
+  for (const kvdpb::SnapshotFile& file : manifest_.files()) {
+    const std::string& name = file.name();
     std::string kept;
     uint64_t sum = 0;
     KV_RETURN_IF_ERROR(read_file(sum_path_of(name), &kept));
@@ -152,7 +149,7 @@ Status IncomingSnapshot::check_earlier_files() const {
 Result<IncomingSnapshot::Placed> IncomingSnapshot::finish() {
   KV_CHECK(!next(), "the snapshot is not complete");
   const auto meta = [&]() -> Result<raft::SnapshotMeta> {
-    KV_RETURN_IF_ERROR(check_earlier_files());
+    KV_RETURN_IF_ERROR(check_files());
     const Result<store::StateInfo> info = store::Store::inspect(paths_.incoming_state());
     if (!info.ok()) return info.status();
     if (info->applied_index != manifest_.index() || info->applied_term != manifest_.term()) {

@@ -2,14 +2,14 @@
 // loses what is there. Knows files, not members.
 //
 // A file grows as <name>.part. It gets its own name once it is complete, matches its checksum, and is synced. After a
-// crash of the machine a .part may hold anything, which the checksum over the whole file reveals. A complete file of an
-// earlier attempt may have been on disk for days. So its checksum is kept, and it is checked again at the end.
+// crash of the machine a .part may hold anything, which the checksum over the whole file reveals. A complete file may
+// be on disk for hours or days before the last one arrives. So its checksum is kept, and it is checked again at the
+// end.
 #pragma once
 
 #include <cstdint>
 #include <optional>
 #include <string>
-#include <vector>
 
 #include "base/status.h"
 #include "kvdpb/peer.pb.h"
@@ -56,16 +56,15 @@ class IncomingSnapshot {
  private:
   std::string path_of(const std::string& name) const { return paths_.incoming_state() + "/" + name; }
   std::string sum_path_of(const std::string& name) const { return paths_.incoming() + "/" + name + ".sum"; }
-  Status check_earlier_files() const;
+  Status check_files() const;
   // Checks how much of the file at `file_` is on disk, and of those after it until one is incomplete.
   Status advance();
 
   const SnapshotPaths paths_;
   const SnapshotStepHook hook_;
   kvdpb::SnapshotManifest manifest_;
-  int file_ = 0;                      // the first incomplete one
-  uint64_t offset_ = 0;               // ... and how much of it is there
-  std::vector<std::string> earlier_;  // the files that were complete before begin()
+  int file_ = 0;         // the first incomplete one
+  uint64_t offset_ = 0;  // ... and how much of it is there
 };
 
 }  // namespace kv::server
