@@ -4,6 +4,7 @@ import collections
 import contextlib
 import json
 import os
+import re
 import shutil
 import signal
 import socket
@@ -11,6 +12,7 @@ import subprocess
 import sys
 import tempfile
 import threading
+import time
 import unittest
 import unittest.mock
 import urllib.error
@@ -517,6 +519,23 @@ class Migrate(unittest.TestCase):
         self.assertTrue(was_closed.wait(120))
         until(lambda: self.ctl(source, "put", "a", "1", check=False).returncode == 0, seconds=60, what="the source is open")
         self.assertIn("follows another", self.ctl(target, "put", "a", "2", check=False).stderr)
+
+    def test_a_longer_timeout_lets_a_slow_cut_over_finish(self):
+        source, _ = self.start(KVD, "old")
+        target, _, _ = self.follower(source)
+        was_closed = threading.Event()
+
+        def passes_late():
+            if not was_closed.is_set() and "alarms" in self.call(source, "maintenance/alarm", action="GET"):
+                was_closed.set()
+                time.sleep(11)  # longer than the default
+            return True
+
+        self.assertIn("between 1s and 24h", self.migrate(source, target, "--cut-over", "--cut-over-timeout=0s").stderr)
+        done = self.migrate(source, self.relay(target, passes_late), "--cut-over", "--cut-over-timeout=10m",
+                            "--command-timeout=600s", "--keepalive-timeout=600s")
+        self.assertEqual(done.returncode, 0, done.stderr)
+        self.assertGreater(int(re.search(r"refused for (\d+) ms", done.stdout)[1]), 11_000)
 
     def test_a_hangup_ends_it_in_order(self):
         source, _ = self.start(KVD, "old")

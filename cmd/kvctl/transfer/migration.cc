@@ -29,10 +29,10 @@ constexpr std::chrono::seconds kLook{1};
 constexpr std::chrono::milliseconds kAskAgain{200};
 constexpr std::chrono::seconds kMatchLeases{10};
 constexpr std::chrono::seconds kLeasePassMax{2};
-constexpr std::chrono::seconds kClosedMax{10};
 constexpr std::chrono::seconds kOpenMax{30};
-constexpr std::chrono::seconds kQuickPass{2};
-constexpr std::chrono::seconds kClosedForLeasesMax{5};
+// Parts of Options::closed_max: for the last pass before the source is closed, and for leases while it is.
+constexpr int kQuickPassPart = 5;
+constexpr int kLeasesPart = 2;
 constexpr auto kNoDeadline = steady_clock::time_point::max();
 constexpr int kUserPasses = 4;
 constexpr int kLeasePasses = 3;
@@ -64,8 +64,8 @@ Status users_changed() { return {Code::kAborted, "users were changed at the last
 
 Status too_many_lease_changes() { return {Code::kAborted, "too many leases began or ended at the last moment"}; }
 
-Status late() {
-  return {Code::kDeadlineExceeded, "the cut-over took longer than " + std::to_string(kClosedMax.count()) + " seconds"};
+Status late(std::chrono::nanoseconds closed_max) {
+  return {Code::kDeadlineExceeded, "the cut-over took longer than " + go_duration(closed_max)};
 }
 
 Status explain_compacted(const Status& status) { return is_compacted(status) ? compacted() : status; }
@@ -556,7 +556,7 @@ Status Migration::keep_pace() {
     KV_RETURN_IF_ERROR(destination_->finish());
     if (call_.stop.stop_requested()) return {Code::kCanceled, "interrupted"};
     has_arrived = added_ >= goal;
-    if (has_arrived && waits_.empty() && steady_clock::now() - begin < kQuickPass) return {};
+    if (has_arrived && waits_.empty() && steady_clock::now() - begin < options_.closed_max / kQuickPassPart) return {};
     KV_RETURN_IF_ERROR(catch_up());
   }
   std::string why = waits_.empty() ? "the source changes faster than the destination follows" : waits_;
@@ -569,7 +569,7 @@ Status Migration::keep_pace() {
 // The calls of the cut-over may wait for a minute, and the source's clients must not.
 void Migration::reopen_when_late(const std::stop_token& done) {
   std::unique_lock lock(outcome_mutex_);
-  std::condition_variable_any().wait_for(lock, done, kClosedMax, [] { return false; });
+  std::condition_variable_any().wait_for(lock, done, options_.closed_max, [] { return false; });
   if (done.stop_requested() || outcome_ != Outcome::kUndecided) return;
   outcome_ = Outcome::kLate;
   lock.unlock();
@@ -596,7 +596,7 @@ Result<Migration::CutOver> Migration::cut_over() {
     return finish_closed();
   }();
   if (!done.ok() && outcome_ != Outcome::kOpened)
-    return reopen_source(outcome_ == Outcome::kLate ? late() : done.status());
+    return reopen_source(outcome_ == Outcome::kLate ? late(options_.closed_max) : done.status());
   if (done.ok()) done->closed = std::chrono::duration_cast<std::chrono::milliseconds>(steady_clock::now() - begin);
   return done;
 }
@@ -604,7 +604,7 @@ Result<Migration::CutOver> Migration::cut_over() {
 Result<Migration::CutOver> Migration::finish_closed() {
   client::CallOptions call = call_;
   call.retry = client::Retry::kOnce;
-  KV_RETURN_IF_ERROR(patiently(call_.stop, steady_clock::now() + kClosedMax, [&] {
+  KV_RETURN_IF_ERROR(patiently(call_.stop, steady_clock::now() + options_.closed_max, [&] {
     const Status closed = from_.client->alarm_activate(closed_, call).status();
     may_close_later_ |= may_pass(closed) || closed.code() == Code::kCanceled;
     return closed;
@@ -613,16 +613,16 @@ Result<Migration::CutOver> Migration::finish_closed() {
   const auto last = from_.client->get("x", {.count_only = true}, call_);
   if (!last.ok()) return last.status();
   KV_RETURN_IF_ERROR(note_source(last->header));
-  const auto give_up = steady_clock::now() + kClosedMax;
+  const auto give_up = steady_clock::now() + options_.closed_max;
   while (true) {
     KV_RETURN_IF_ERROR(destination_->finish());
     if (behind() == 0) break;
-    if (steady_clock::now() > give_up) return late();
+    if (steady_clock::now() > give_up) return late(options_.closed_max);
     const auto next = next_changes(give_up);
     if (!next.ok()) return next.status();
     KV_RETURN_IF_ERROR(repeat(*next));
   }
-  KV_RETURN_IF_ERROR(match_leases(steady_clock::now() + kClosedForLeasesMax));
+  KV_RETURN_IF_ERROR(match_leases(steady_clock::now() + options_.closed_max / kLeasesPart));
   KV_RETURN_IF_ERROR(check_ttls());
   KV_RETURN_IF_ERROR(check_users());
   CutOver done{.revision = newest_};
@@ -653,7 +653,7 @@ Result<Migration::CutOver> Migration::finish_closed() {
 Status Migration::open_destination() {
   {
     const std::lock_guard lock(outcome_mutex_);
-    if (outcome_ == Outcome::kLate) return late();
+    if (outcome_ == Outcome::kLate) return late(options_.closed_max);
     outcome_ = Outcome::kOpened;
   }
   const Status opened = destination_->open({.timeout = kOpenMax, .retry = client::Retry::kIdempotent});

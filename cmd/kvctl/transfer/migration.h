@@ -40,6 +40,8 @@ class Migration {
     std::string folder;  // where a backup may be stored for a moment, if users have changed
     bool to_etcd = false;
     bool cuts_over = false;  // the caller is going to call cut_over()
+    // After this time, a cut-over that has not opened the destination gives up and opens the source again.
+    std::chrono::nanoseconds closed_max{};
   };
   Migration(Side from, Side to, Options options, client::CallOptions call);
 

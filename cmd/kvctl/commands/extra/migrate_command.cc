@@ -1,4 +1,7 @@
 // migrate: moves to another cluster while the old one is in use.
+#include <algorithm>
+#include <array>
+#include <chrono>
 #include <limits>
 #include <memory>
 #include <ostream>
@@ -24,6 +27,7 @@ struct MigrateFlags {
   bool to_etcd = false;
   bool cut_over = false;
   bool without_source = false;
+  std::chrono::nanoseconds cut_over_timeout = std::chrono::seconds(10);
   std::string cacert;
   std::string cert;
   std::string key;
@@ -41,6 +45,11 @@ void take_if_given(const std::string& given, std::string& value) {
   if (!given.empty()) value = given;
 }
 
+bool is_too_slow(const Status& status) {
+  return std::ranges::any_of(std::array{"took longer than", "changes faster than", "too many leases began"},
+                             [&](const char* words) { return status.text().find(words) != std::string::npos; });
+}
+
 Exit migrate_failed(const Status& status, const MigrateFlags& flags) {
   Exit exit = failed(status);
   if (status.text().find("may still be closed") != std::string::npos) {
@@ -55,6 +64,8 @@ Exit migrate_failed(const Status& status, const MigrateFlags& flags) {
     exit.hint = "A client may have written to etcd, or a lease has expired there. Restore it from a new backup.";
   } else if (flags.to_etcd && status == server::errors::corrupt()) {
     exit.hint = "etcd has the alarm CORRUPT, perhaps from the move to kvd. Restore it from a new backup.";
+  } else if (is_too_slow(status)) {
+    exit.hint = "Try again when there are fewer changes, or allow a longer pause of writes with --cut-over-timeout.";
   } else if (status.text().find("--memory-budget") != std::string::npos) {
     exit.hint = "Start the destination with a larger --memory-budget, and run the command again.";
   } else if (status.text().find("too large") != std::string::npos ||
@@ -150,6 +161,8 @@ Exit run_migrate(const Context& context, const MigrateFlags& flags, const Argume
   if (flags.from.empty() || flags.to.empty()) {
     return bad_args("--from and --to are needed", "kvctl migrate --from etcd1:2379 --to kvd1:2379");
   }
+  if (flags.cut_over_timeout < std::chrono::seconds(1) || flags.cut_over_timeout > std::chrono::hours(24))
+    return bad_args("--cut-over-timeout must be between 1s and 24h");
   const Signals signals(Signals::Hangup::kCaught);  // created before the clients' threads
   auto asked = client_options(context, flags.from);
   if (auto* exit = std::get_if<Exit>(&asked)) return std::move(*exit);
@@ -167,7 +180,10 @@ Exit run_migrate(const Context& context, const MigrateFlags& flags, const Argume
   client::CallOptions call = context.call_options();
   call.stop = signals.token();
   Migration migration(*std::move(from), *std::move(to),
-                      {.folder = temporary_folder(), .to_etcd = flags.to_etcd, .cuts_over = flags.cut_over},
+                      {.folder = temporary_folder(),
+                       .to_etcd = flags.to_etcd,
+                       .cuts_over = flags.cut_over,
+                       .closed_max = flags.cut_over_timeout},
                       std::move(call));
   const auto begun = migration.begin();
   if (!begun.ok()) return migrate_failed(begun.status(), flags);
@@ -206,6 +222,8 @@ void add_migrate_command(Command& root, Context& context) {
   migrate->flags.add("to", flags->to, "endpoints of the new cluster");
   migrate->flags.add("to-etcd", flags->to_etcd, "the new cluster is etcd, restored from a backup of kvd");
   migrate->flags.add("cut-over", flags->cut_over, "have the new cluster take over as soon as it is up to date");
+  migrate->flags.add("cut-over-timeout", flags->cut_over_timeout,
+                     "how long the old cluster may refuse writes before the cut-over is given up");
   migrate->flags.add("without-source", flags->without_source,
                      "the old cluster is lost: have the new one take over with what it has");
   migrate->flags.add("to-cacert", flags->cacert, "CA certificates of the new cluster, in place of --cacert");
