@@ -200,11 +200,20 @@ WaitingLine* Acceptor::next_line() {
   if (options_.is_overdrawn && options_.is_overdrawn()) return nullptr;
   for (size_t i = 0; i < waiting_.size(); ++i) {
     turn_ = 1 - turn_;
-    if (waiting_[turn_].empty()) continue;
-    if (!options_.hosts_in_handshake || options_.hosts_in_handshake(turn_ == 1) < options_.many_hosts)
-      return &waiting_[turn_];
+    if (!waiting_[turn_].empty() && handshakes_allow(turn_ == 1)) return &waiting_[turn_];
   }
   return nullptr;
+}
+
+bool Acceptor::handshakes_allow(bool preferred) {
+  auto& halted_since = halted_since_[preferred];
+  if (options_.hosts_in_handshake && options_.hosts_in_handshake(preferred) >= options_.many_hosts) {
+    const auto now = std::chrono::steady_clock::now();
+    if (!halted_since) halted_since = now;
+    if (now - *halted_since < options_.longest_halt) return false;
+  }
+  halted_since.reset();
+  return true;
 }
 
 void Acceptor::admit_some() {

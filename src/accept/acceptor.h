@@ -14,6 +14,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
+#include <optional>
 #include <string>
 #include <utility>
 
@@ -50,6 +51,9 @@ class Acceptor {
     // none would ever end. May be null.
     std::function<size_t(bool preferred)> hosts_in_handshake{};
     size_t many_hosts = 16;
+    // After this time one is admitted all the same, since that many hosts may have a long backlog each. It must be
+    // longer than a few costly handshakes.
+    std::chrono::milliseconds longest_halt{200};
     // Whether the admitted connections take more descriptors than they may, because their threads have not closed
     // others yet. No connection is admitted meanwhile. May be null.
     std::function<bool()> is_overdrawn{};
@@ -84,6 +88,7 @@ class Acceptor {
   bool is_flooded();
   // Null: no connection may be admitted now.
   WaitingLine* next_line();
+  bool handshakes_allow(bool preferred);
   size_t waiting() const { return waiting_[0].size() + waiting_[1].size(); }
 
   Options options_;
@@ -94,6 +99,7 @@ class Acceptor {
   HeaderReader headers_;
   std::array<WaitingLine, 2> waiting_;  // the second: of preferred hosts
   size_t turn_ = 0;                     // whose it is, of these two
+  std::array<std::optional<WaitingLine::Time>, 2> halted_since_;
   bool resting_ = false;
   uint16_t port_ = 0;
   std::string socket_file_;  // while it listens on a Unix socket

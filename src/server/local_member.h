@@ -46,6 +46,7 @@
 #include "server/member.h"
 #include "server/member_metrics.h"
 #include "server/members/membership.h"
+#include "server/members/peer_hosts.h"
 #include "server/members/peer_table.h"
 #include "server/members/quorum_report.h"
 #include "server/replica/engine.h"
@@ -511,6 +512,7 @@ class LocalMember final : public Member, public MembershipObserver {
   LeaseThread leases_;
   std::unique_ptr<MemberChangesThread> changes_;
   PeerTable peer_table_;
+  PeerHosts peer_hosts_{options_.data_dir};
   std::set<uint64_t> forced_out_;  // by --force-new-cluster; constant once started
   raft::Index forced_until_;       // until this is applied, the state still shows those members
   std::mutex removal_mutex_;       // guards the three below

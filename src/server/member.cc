@@ -206,6 +206,7 @@ Status LocalMember::open() {
   }
   for (const uint64_t id : removed_members(*store_)) transport_options.removed.emplace_back(id);
   for (const uint64_t id : forced_out_) transport_options.removed.emplace_back(id);
+  transport_options.origins = peer_hosts_.load();
   transport_options.answer_http = [this](std::string_view path) { return answer_http(path); };
   transport_options.on_removed = [this](raft::NodeId by) {
     was_removed("member " + hex_id(by.value()) +
@@ -531,6 +532,7 @@ void LocalMember::work() {
     stats_.sample(transport_->stats(), now_ms());
     look_at_versions_of_peers();
     peer_table_.expire(now_ms());
+    peer_hosts_.save(transport_->origins());
     stop_if_removed();
     if (jobs.empty() && leader() != 0) introduce_until_known();
     if (leader() != 0) catch_up();

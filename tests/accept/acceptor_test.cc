@@ -26,6 +26,7 @@ class AcceptorTest : public ::testing::Test {
                           .pace = Pace(milliseconds(1), 1),
                           .is_preferred = std::move(is_preferred),
                           .hosts_in_handshake = [this](bool preferred) { return preferred ? 0 : hosts_in_handshake_; },
+                          .longest_halt = longest_halt_,
                           .proxies = *TrustedProxies::parse({kProxy}),
                           .header_timeout = header_timeout_},
         [this](Accepted accepted) {
@@ -72,6 +73,7 @@ class AcceptorTest : public ::testing::Test {
   }
 
   size_t hosts_in_handshake_ = 0;
+  milliseconds longest_halt_ = std::chrono::minutes(10);
   milliseconds header_timeout_ = std::chrono::minutes(10);
   asio::io_context context_;
   std::vector<tcp::socket> clients_;
@@ -129,7 +131,18 @@ TEST_F(AcceptorTest, New_connections_wait_for_the_handshakes_that_have_begun) {
   EXPECT_EQ(ahead_of_last(), 0U);
 }
 
-TEST_F(AcceptorTest, Those_of_preferred_hosts_do_not) {
+TEST_F(AcceptorTest, A_backlog_of_handshakes_that_never_ends_slows_them_but_does_not_stop_them) {
+  hosts_in_handshake_ = 100;
+  longest_halt_ = milliseconds(20);
+  listen(1024);
+  connect("127.0.2.1", 20);
+  connect("127.0.3.1");
+  const auto began = std::chrono::steady_clock::now();
+  EXPECT_EQ(ahead_of_last(), 1U);
+  EXPECT_GE(std::chrono::steady_clock::now() - began, 2 * longest_halt_);
+}
+
+TEST_F(AcceptorTest, Those_of_preferred_hosts_do_not_wait) {
   hosts_in_handshake_ = 100;
   listen(8, [](const Origin& origin) { return origin.host == 2; });
   connect("127.0.2.1");

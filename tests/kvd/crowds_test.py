@@ -16,7 +16,7 @@ import urllib.error
 import urllib.request
 
 from http2 import GRPC, Connection, field, frame, head, indexed, literal, message, varint
-from kvd_process import Refused, Unreachable, b64, until
+from kvd_process import Refused, Unreachable, b64, free_port, until
 from one_member import BUDGET_MIB, LARGE, OneMember
 
 
@@ -331,6 +331,36 @@ class ManyWatches(OneMember):
 
     def test_that_have_no_room_for_it(self):
         self.assertLess(self.hub_seconds_for_a_large_revision(b""), 2)
+
+
+class PortForMetrics(OneMember):
+    def flags(self, directory):
+        self.port = free_port()
+        return [f"--listen-metrics-urls=http://127.0.0.1:{self.port}"]
+
+    def begin_request(self, source):
+        client = self.enterContext(socket.create_connection(("127.0.0.1", self.port), 120, (source, 0)))
+        with contextlib.suppress(ConnectionError):
+            client.sendall(b"GET /health HTTP/1.1\r\nHost: a\r\n")
+        return client
+
+    def expect_answer(self, client):
+        client.sendall(b"\r\n")
+        self.assertIn(b" 200 ", client.recv(100))
+
+    def test_a_probe_passes_unfinished_requests_of_many_networks(self):
+        for network in range(70):
+            self.begin_request(f"127.1.{network}.1")
+        self.expect_answer(self.begin_request("127.0.0.1"))
+
+    def test_one_network_can_not_push_a_slow_probe_out(self):
+        probe = self.begin_request("127.0.0.1")
+        first = self.begin_request("127.1.0.1")
+        for host in range(2, 71):
+            self.begin_request(f"127.1.0.{host}")
+        with contextlib.suppress(ConnectionError):
+            self.assertEqual(first.recv(100), b"")
+        self.expect_answer(probe)
 
 
 if __name__ == "__main__":

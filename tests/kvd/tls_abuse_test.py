@@ -11,6 +11,7 @@ import os
 import re
 import resource
 import shutil
+import signal
 import socket
 import ssl
 import struct
@@ -288,16 +289,39 @@ class TlsAbuse(TlsCase):
     def test_also_if_many_of_the_flood_send_nothing(self):
         self.joins_in_a_flood_from_its_network(silent_hosts=100)
 
+    def passes_a_flood_that_never_repeats_a_network(self, host, peer_port):
+        self.alice = self.server
+        self.flood(peer_port, [f"127.{1 + n // 256}.{n % 256}.1" for n in range(60_000)])
+        self.assertTrue(eventually(lambda: "too many connections are waiting" in self.said()))
+        self.assertGreaterEqual(sum(self.gets_in_from(host, peer_port) for _ in range(6)), 5)
+
     def test_the_host_of_an_added_member_passes_a_flood_that_never_repeats_a_network(self):
         client, port = self.both_ports()
         added = self.curl(f"https://127.0.0.1:{client}/v3/cluster/member/add", "-d",
-                          '{"peerURLs": ["https://127.250.0.1:1"], "isLearner": true}', who=self.alice)
+                          '{"peerURLs": ["https://127.249.0.1:1", "https://127.250.0.1:1"], "isLearner": true}', who=self.alice)
         self.assertIn("127.250.0.1", added.stdout)
-        self.alice = self.server
-        sources = [f"127.{1 + n // 256}.{n % 256}.1" for n in range(60_000)]
-        self.flood(port, sources)
-        self.assertTrue(eventually(lambda: "too many connections are waiting" in self.said()))
-        self.assertGreaterEqual(sum(self.gets_in_from("127.250.0.1", port) for _ in range(6)), 5)
+        self.passes_a_flood_that_never_repeats_a_network("127.250.0.1", port)
+
+    def test_so_does_after_a_restart_the_host_that_a_peer_connected_from(self):
+        # Connections to 127.250.0.x come from 127.0.0.1.
+        ports = free_ports(2)
+        urls = [f"https://127.250.0.{i + 1}:{port}" for i, port in enumerate(ports)]
+        certificate = self.ca.issue("behind-nat", hosts=("localhost", "127.0.0.1", "127.250.0.1", "127.250.0.2"))
+
+        def start(i):
+            self.serve(*self.peer_flags(certificate), wait=False, name=f"m{i}", initial_cluster=f"m0={urls[0]},m1={urls[1]}",
+                       listen_peer_urls=f"https://0.0.0.0:{ports[i]}", initial_advertise_peer_urls=urls[i],
+                       data_dir=f"{self.directory}/m{i}")
+            return self.pid
+
+        pids = start(0), start(1)
+        self.assertTrue(eventually(Path(self.directory, "m0/log/PEER_HOSTS").exists), self.said())
+        for pid in pids:
+            os.kill(pid, signal.SIGKILL)
+            os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
+        start(0)
+        self.assertTrue(eventually(lambda: self.gets_in_from("127.0.0.1", ports[0])), self.said())
+        self.passes_a_flood_that_never_repeats_a_network("127.0.0.1", ports[0])
 
     def test_a_ca_that_clients_and_peers_share_is_warned_of(self):
         self.both_ports()

@@ -367,6 +367,18 @@ TEST(TransportStrangers, The_host_of_a_member_keeps_its_place_before_its_first_h
   EXPECT_EQ(reply->welcome, Welcome::kAccepted);
 }
 
+TEST(TransportStrangers, The_host_of_a_member_that_was_listed_only_after_its_hello_is_remembered) {
+  Member member(1);
+  Stranger early(member.port());
+  ASSERT_TRUE(early.greet(NodeId(2), member.id(), 1));
+  EXPECT_TRUE(member->origins().empty());
+  member->add_peer({NodeId(2), {}});
+  ASSERT_TRUE(eventually([&] { return member->origins().contains(NodeId(2)); }));
+  EXPECT_TRUE(member->origins().at(NodeId(2)).is_localhost());
+  member->remove_peer(NodeId(2));
+  EXPECT_TRUE(eventually([&] { return member->origins().empty(); }));
+}
+
 TEST(TransportStrangers, The_dialling_side_checks_the_answer_too) {
   FalseServer server;
   Member member(1);

@@ -37,7 +37,8 @@ constexpr size_t kMostArrivingBeyondLimit = 8;
 // Closes a connection so that one from `origin` can be accepted at the limit. False: no other has to give way.
 bool make_place(const ServerCore& core, IoThread& thread, const Origin& origin) {
   const bool has_users = core.gate != nullptr && core.gate->closed();
-  const bool made = thread.make_place(origin, core.options.least_idle_ms, /*users_first=*/has_users);
+  const bool made = thread.make_place(origin, core.options.least_idle_ms, /*users_first=*/has_users) ||
+                    (core.options.short_calls_only && thread.abandon_oldest_for(origin));
   static LogLimit limit;
   if (const auto suppressed = limit.next())
     log_warning("too many client connections", {{"limit", core.options.max_connections},
@@ -244,6 +245,7 @@ ServerOptions options_for_metrics(ServerOptions of_clients, std::vector<std::str
   if (std::ranges::all_of(options.listen_urls, is_plain)) options.tls = nullptr;
   options.io_threads = 1;
   options.max_connections = std::min(options.max_connections, kConnections);
+  options.short_calls_only = true;
   options.memory_budget_bytes = kMemoryBytes;
   return options;
 }

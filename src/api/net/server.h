@@ -33,8 +33,9 @@ struct ServerOptions {
   size_t max_response_bytes = 2147483647;
   uint32_t max_concurrent_streams = 4096;  // per connection; clients are told
   size_t max_connections = 16384;
-  int64_t least_idle_ms = 1000;  // beyond that, a new connection replaces the one that has been idle for longest,
-                                 // if that has been idle for at least this long
+  int64_t least_idle_ms = 1000;   // beyond that, a new connection replaces the one that has been idle for longest,
+                                  // if that has been idle for at least this long
+  bool short_calls_only = false;  // a new host then gets a place even if no connection is idle
   size_t max_header_bytes = 64 << 10;
   size_t handler_bytes = 0;                 // that a handler takes for each open call; they count like the call's head
   size_t max_queued_bytes = 64 << 20;       // answers that wait for a slow client, per connection; and as much

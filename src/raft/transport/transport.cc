@@ -52,6 +52,7 @@ constexpr int kHandshakesAtOnce = 100;
 constexpr int kRestPerStep = 3;
 // A member waits in that line two or three times, and both sides may give up after a second.
 constexpr size_t kManyHostsInHandshake = 3;
+constexpr auto kLongestHalt = std::chrono::milliseconds(500);               // about four such steps
 constexpr std::chrono::nanoseconds kLongestRest = std::chrono::seconds(1);  // the process may have been paused
 
 uint64_t draw() {
@@ -78,7 +79,10 @@ class AsioTransport final : public Transport, public Inbound::Host {
         context_{io_,     options_,        draw(),          join_urls(options_.advertise_urls),
                  lookup_, on_unreachable_, on_stream_lost_, payloads_,
                  random_},
-        removed_(options_.removed.begin(), options_.removed.end()) {}
+        removed_(options_.removed.begin(), options_.removed.end()),
+        origins_(options_.origins) {
+    for (const NodeId id : removed_) origins_.erase(id);
+  }
 
   ~AsioTransport() override {
     KV_CHECK(std::this_thread::get_id() != thread_.get_id(), "a transport can't be destroyed by its own callback");
@@ -105,7 +109,8 @@ class AsioTransport final : public Transport, public Inbound::Host {
                                 .pace = Pace(kHandshakeInterval, kHandshakesAtOnce),
                                 .is_preferred = [this](const Origin& origin) { return is_members(origin); },
                                 .hosts_in_handshake = [this](bool members) { return handshakes_[members].hosts(); },
-                                .many_hosts = kManyHostsInHandshake};
+                                .many_hosts = kManyHostsInHandshake,
+                                .longest_halt = kLongestHalt};
       Acceptor& acceptor = acceptors_.emplace_back(
           io_, std::move(waiting),
           [this, secure = place->secure](Accepted accepted) { return take_in(std::move(accepted), secure); });
@@ -144,6 +149,8 @@ class AsioTransport final : public Transport, public Inbound::Host {
       link->learned = false;
       link->name = std::move(name);
       link->set_addresses(std::move(addresses));
+      if (const auto stream = streams_.find(link->id()); stream != streams_.end())
+        set_origin(link->id(), stream->second->origin());
     });
   }
 
@@ -160,7 +167,7 @@ class AsioTransport final : public Transport, public Inbound::Host {
       if (stopped_) return;
       if (link) link->close();
       if (payloads_.broken) payloads_.broken(id);
-      members_.erase(id);
+      set_origin(id, std::nullopt);
       context_.dialled.erase(id);
       if (removed_.size() >= kMaxRemoved) removed_.erase(removed_.begin());
       removed_.insert(id);
@@ -211,6 +218,11 @@ class AsioTransport final : public Transport, public Inbound::Host {
     const std::lock_guard lock(mutex_);
     for (const auto& [id, link] : links_) all.push_back(link->stats());
     return all;
+  }
+
+  PeerOrigins origins() const override {
+    const std::lock_guard lock(mutex_);
+    return origins_;
   }
 
   std::vector<uint16_t> bound_ports() const override { return bound_ports_; }
@@ -280,10 +292,17 @@ class AsioTransport final : public Transport, public Inbound::Host {
     return *(of_members.size() > of_others.size() ? of_members : of_others).first_to_go(newcomer);
   }
 
-  // After a restart no member has said hello yet, and a flood may keep it so.
+  // A flood may keep a member from saying hello, so the addresses of its URLs count too.
   bool is_members(const Origin& origin) const {
-    const auto is_there = [&origin](const auto& member) { return member.second == origin; };
-    return std::ranges::any_of(members_, is_there) || std::ranges::any_of(context_.dialled, is_there);
+    const auto has_come_from_there = [&origin](const auto& member) { return member.second == origin; };
+    const auto listens_there = [&origin](const auto& member) { return std::ranges::count(member.second, origin) > 0; };
+    return std::ranges::any_of(origins_, has_come_from_there) || std::ranges::any_of(context_.dialled, listens_there);
+  }
+
+  void set_origin(NodeId id, std::optional<Origin> origin) {
+    const std::lock_guard lock(mutex_);
+    origins_.erase(id);
+    if (origin) origins_.emplace(id, *origin);
   }
 
   const Options& inbound_options() const override { return options_; }
@@ -368,7 +387,7 @@ class AsioTransport final : public Transport, public Inbound::Host {
     const auto self = connection.shared_from_this();
     strangers_.remove(self);
     streams_.emplace(hello.sender, self);
-    if (!is_learned(hello.sender)) members_[hello.sender] = connection.origin();
+    if (!is_learned(hello.sender)) set_origin(hello.sender, connection.origin());
     find_or_make(hello.sender)->dial_now();
     return Welcome::kAccepted;
   }
@@ -567,7 +586,6 @@ class AsioTransport final : public Transport, public Inbound::Host {
   PeerLink::Context context_;
   std::list<std::shared_ptr<Inbound>> strangers_;       // by the time of their last step
   std::map<NodeId, std::shared_ptr<Inbound>> streams_;  // the one stream of each peer
-  std::map<NodeId, Origin> members_;                    // where known members have said hello from
   std::set<NodeId> removed_;
   LogLimit stranger_log_;
   LogLimit learned_log_;
@@ -577,8 +595,9 @@ class AsioTransport final : public Transport, public Inbound::Host {
   std::map<std::tuple<uint64_t, NodeId, Welcome>, int64_t> logged_refusals_;
   uint64_t unlogged_refusals_ = 0;
 
-  mutable std::mutex mutex_;  // guards links_
+  mutable std::mutex mutex_;  // guards the next two
   std::map<NodeId, std::shared_ptr<PeerLink>> links_;
+  PeerOrigins origins_;  // only the thread changes it, and reads it without the lock
 };
 
 Status check(const Transport::Options& options) {

@@ -10,11 +10,13 @@
 
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <memory>
 #include <string>
 #include <string_view>
 #include <vector>
 
+#include "accept/origin.h"
 #include "base/status.h"
 #include "raft/types.h"
 
@@ -64,6 +66,9 @@ struct PeerStats {
   RoundTrips round_trips;
 };
 
+// The host from which each member last said hello. Behind NAT, or with several interfaces, it is not that of its URL.
+using PeerOrigins = std::map<NodeId, Origin>;
+
 class Transport {
  public:
   struct Options {
@@ -97,6 +102,7 @@ class Transport {
     // such a stranger is refused.
     std::function<std::string(std::string_view path)> answer_http;
     std::vector<NodeId> removed;  // as after remove_peer() of each
+    PeerOrigins origins;          // of an earlier run; these hosts pass a flood of strangers, and get no other right
     // That peer refused this member's hello because this member was removed from the cluster.
     // Called again at every attempt.
     std::function<void(NodeId by)> on_removed;
@@ -143,6 +149,7 @@ class Transport {
   using Forwards = raft::Forwards;
   virtual Forwards forwards_to(NodeId peer) const = 0;
   virtual std::vector<PeerStats> stats() const = 0;
+  virtual PeerOrigins origins() const = 0;
   virtual std::vector<uint16_t> bound_ports() const = 0;
 };
 

@@ -40,6 +40,17 @@ uint64_t now_ns() {
           .count());
 }
 
+// Puts the hosts of `endpoints` first in `origins`, which keeps only the latest.
+void remember(const NameLookup::Endpoints& endpoints, std::vector<Origin>& origins) {
+  constexpr size_t kMaxOrigins = 16;
+  for (auto endpoint = endpoints.rbegin(); endpoint != endpoints.rend(); ++endpoint) {
+    const Origin origin = origin_of(*endpoint->data());
+    std::erase(origins, origin);
+    origins.insert(origins.begin(), origin);
+    if (origins.size() > kMaxOrigins) origins.pop_back();
+  }
+}
+
 }  // namespace
 
 PeerLink::PeerLink(Context& context, NodeId id)
@@ -155,13 +166,12 @@ void PeerLink::dial() {
 void PeerLink::connect(const HostPort& place, const NameLookup::Endpoints& endpoints) {
   if (place.secure && !context_.options.tls) return fail("its URL is https, and this member has no peer certificate");
   // A new member listens only after it has asked the others for the member list.
-  if (!learned) context_.dialled.try_emplace(id_, origin_of(*endpoints.front().data()));
+  if (!learned) remember(endpoints, context_.dialled[id_]);
   asio::async_connect(socket_.lowest_layer(), endpoints,
-                      [self = shared_from_this(), generation = generation_, place](
-                          const error_code& error, const StreamProtocol::endpoint& reached) {
+                      [self = shared_from_this(), generation = generation_, place](const error_code& error,
+                                                                                   const StreamProtocol::endpoint&) {
                         if (generation != self->generation_) return;
                         if (error) return self->fail(error.message());
-                        if (!self->learned) self->context_.dialled[self->id_] = origin_of(*reached.data());
                         if (place.secure) self->socket_.dial_tls(*self->context_.options.tls, place.host);
                         self->say_hello();
                       });

@@ -43,7 +43,7 @@ class PeerLink : public std::enable_shared_from_this<PeerLink> {
     Transport::OnStreamLost& on_stream_lost;  // may be empty
     Transport::Payloads& payloads;            // both may be empty
     Random& random;
-    std::map<NodeId, Origin> dialled{};  // where the members of the list were last reached, or else first tried
+    std::map<NodeId, std::vector<Origin>> dialled{};  // the latest addresses of the listed members' URLs
   };
 
   PeerLink(Context& context, NodeId id);

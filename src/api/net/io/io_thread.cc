@@ -134,6 +134,18 @@ bool IoThread::make_place(const Origin& newcomer, int64_t least_idle_ms, bool us
   return goes != nullptr;
 }
 
+bool IoThread::abandon_oldest_for(const Origin& newcomer) {
+  if (by_origin_.of(newcomer) != nullptr) return false;
+  const bool from_own_network = by_origin_.size_of(newcomer.network) > 1;
+  const Member* oldest = nullptr;
+  for (const auto& [member, kept] : members_) {
+    if (from_own_network && member->origin().network != newcomer.network) continue;
+    if (oldest == nullptr || kept.number < oldest->number) oldest = &kept;
+  }
+  if (oldest != nullptr) oldest->member->abandon();
+  return oldest != nullptr;
+}
+
 TurnMember* IoThread::oldest_of_a_crowd_of_strangers() const {
   const Member* oldest = nullptr;
   size_t strangers = 0;

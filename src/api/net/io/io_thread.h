@@ -126,6 +126,9 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   // the member goes that has been idle for the longest time, and for `least_idle_ms` at least.
   // With `users_first`: while most members have no user, the oldest of those goes instead of a user's, or of none.
   bool make_place(const Origin& newcomer, int64_t least_idle_ms, bool users_first = false);
+  // For a port of short calls, where no connection needs to stay. Abandons the oldest member, unless the newcomer's
+  // host has one already. A network that has several gives up its own oldest.
+  bool abandon_oldest_for(const Origin& newcomer);
   // Connections on this thread that have not sent anything inside TLS yet. They add and remove themselves.
   // Those of known hosts (known_hosts.h) are kept apart.
   ByOrigin<TurnMember*>& handshaking(bool of_known_hosts) { return handshaking_[of_known_hosts]; }
