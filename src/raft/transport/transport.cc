@@ -123,6 +123,7 @@ class AsioTransport final : public Transport, public Inbound::Host {
 
   void run() {
     for (Acceptor& acceptor : acceptors_) acceptor.start();
+    find_expected_hosts();
     schedule_tick();
     thread_ = std::thread([this] {
       name_this_thread("kvd-peers");
@@ -296,7 +297,19 @@ class AsioTransport final : public Transport, public Inbound::Host {
   bool is_members(const Origin& origin) const {
     const auto has_come_from_there = [&origin](const auto& member) { return member.second == origin; };
     const auto listens_there = [&origin](const auto& member) { return std::ranges::count(member.second, origin) > 0; };
-    return std::ranges::any_of(origins_, has_come_from_there) || std::ranges::any_of(context_.dialled, listens_there);
+    return std::ranges::any_of(origins_, has_come_from_there) || std::ranges::any_of(context_.dialled, listens_there) ||
+           std::ranges::count(expected_hosts_, origin) > 0;
+  }
+
+  // A member that joins dials no peer before its leader has connected.
+  void find_expected_hosts() {
+    for (const std::string& url : options_.expected_urls) {
+      const auto place = parse_peer_url(url);
+      if (!place.ok()) continue;
+      lookup_.start(*place, [this](const NameLookup::Endpoints& found) {
+        for (const auto& endpoint : found) expected_hosts_.push_back(origin_of(*endpoint.data()));
+      });
+    }
   }
 
   void set_origin(NodeId id, std::optional<Origin> origin) {
@@ -586,6 +599,7 @@ class AsioTransport final : public Transport, public Inbound::Host {
   PeerLink::Context context_;
   std::list<std::shared_ptr<Inbound>> strangers_;       // by the time of their last step
   std::map<NodeId, std::shared_ptr<Inbound>> streams_;  // the one stream of each peer
+  std::vector<Origin> expected_hosts_;
   std::set<NodeId> removed_;
   LogLimit stranger_log_;
   LogLimit learned_log_;

@@ -83,6 +83,7 @@ class Transport {
     bool check_dialler_names = true;  // --peer-skip-client-san-verification turns that last one off
     // A sender that add_peer() has not named needs a certificate that may be a server's, or one for the host of a peer
     // or of one of these URLs. They are for a member that joins: it learns of its peers only from its leader.
+    // Their hosts also pass a flood of strangers.
     std::vector<std::string> expected_urls;
     // Sent to every peer in the hello, so that a peer that does not know this member yet (it lags behind the change
     // that added it) can answer. Empty: such a peer receives from this member but can't answer.
