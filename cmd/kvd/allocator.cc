@@ -82,7 +82,8 @@ std::jthread kvd::keep_memory_below(size_t limit_bytes, kv::api::Server& server)
     // A lower limit refuses and closes honest clients too. So it applies only while the process needs it.
     const auto now = steady_clock::now();
     if (in_use > usable) tight_until = now + std::chrono::seconds(2);
-    const size_t seen = in_use - std::min(in_use, server.memory_bytes());
+    // Handshakes are left out, or strangers could take the memory of users.
+    const size_t seen = in_use - std::min(in_use, server.memory_bytes() + server.handshake_bytes());
     // It must be seen twice: an account forgets its memory a moment before that is freed.
     const size_t rest = std::min(seen, std::exchange(before, seen));
     server.fit_memory_into(now < tight_until ? usable - std::min(usable, rest) : SIZE_MAX);

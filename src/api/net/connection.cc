@@ -54,16 +54,21 @@ Connection::Connection(std::shared_ptr<ServerCore> core, IoThread& thread, std::
 void Connection::queue_up() {
   auto& known = thread_.handshaking(/*of_known_hosts=*/true);
   auto& others = thread_.handshaking(/*of_known_hosts=*/false);
-  auto& longer = known.size() > others.size() ? known : others;
-  // Honest clients are quick.
-  if (!longer.empty() && known.size() + others.size() >= core_->max_handshakes) longer.first_to_go(origin_)->abandon();
+  // Honest clients are quick. Two go for one while there are more than places.
+  for (int gone = 0; gone < 2 && known.size() + others.size() >= core_->handshake_places(); ++gone) {
+    auto& longer = known.size() > others.size() ? known : others;
+    if (!longer.empty()) longer.first_to_go(origin_)->abandon();
+  }
+  ++core_->handshakes;
   came_from_known_host_ = core_->known_hosts.contains(origin_);
   handshaking_ = thread_.handshaking(came_from_known_host_).add(origin_, this);
 }
 
 void Connection::leave_queue() {
-  if (handshaking_) thread_.handshaking(came_from_known_host_).remove(*handshaking_);
+  if (!handshaking_) return;
+  thread_.handshaking(came_from_known_host_).remove(*handshaking_);
   handshaking_.reset();
+  --core_->handshakes;
 }
 
 Connection::~Connection() { core_->connection_closed(); }

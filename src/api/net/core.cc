@@ -19,10 +19,9 @@ Gauge& connections_gauge() {
 
 // Handshakes are not charged to the budget, or strangers could use it up. Together they may take as much again.
 size_t handshakes_per_thread(const ServerOptions& options, size_t budget_bytes) {
-  constexpr size_t kHandshakeBytes = 160 << 10;  // OpenSSL allocates the length that a ClientHello claims
-  constexpr size_t kLeastHandshakes = 128;
-  const size_t fitting = budget_bytes / kHandshakeBytes / static_cast<size_t>(std::max(options.io_threads, 1));
-  return std::min(options.max_handshakes, std::max(fitting, kLeastHandshakes));
+  const size_t fitting =
+      budget_bytes / ServerCore::kHandshakeBytes / static_cast<size_t>(std::max(options.io_threads, 1));
+  return std::min(options.max_handshakes, std::max(fitting, ServerCore::kLeastHandshakes));
 }
 
 }  // namespace

@@ -30,6 +30,12 @@ struct ServerCore {
   ServerCore(const ServerCore&) = delete;
   ServerCore& operator=(const ServerCore&) = delete;
 
+  static constexpr size_t kHandshakeBytes = 160 << 10;  // OpenSSL allocates the length that a ClientHello claims
+  static constexpr size_t kLeastHandshakes = 128;
+
+  // How many handshakes one I/O thread may have now.
+  size_t handshake_places() const { return is_tight ? std::min(max_handshakes, kLeastHandshakes) : max_handshakes; }
+
   // Null when no row has that path.
   const Method* find_method(std::string_view path) const {
     const auto found = methods.find(path);
@@ -51,6 +57,8 @@ struct ServerCore {
   std::unordered_map<std::string_view, Method> methods;  // keys point into the rows
   std::atomic<size_t> connections{0};
   std::atomic<size_t> arriving{0};  // admitted, and on their way to their thread
+  std::atomic<size_t> handshakes{0};
+  std::atomic<bool> is_tight{false};  // the process is at its budget
   MemoryBudget memory;
   SharedPieces shared_pieces{memory};
   Holdings holdings;

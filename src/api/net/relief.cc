@@ -218,8 +218,15 @@ bool Relief::close_heaviest(std::string_view which, size_t most_bytes, size_t Ho
   return true;
 }
 
+// Other parts of the process may have lowered the limit only for a moment, and a closed connection is gone for good.
+bool Relief::is_spared(const Holding& one) const {
+  const bool is_stranger = one.of_stranger > 0 && core_.gate != nullptr && core_.gate->closed();
+  return one.held < kLittleBytes && !is_stranger && core_.memory.used() < core_.options.memory_budget_bytes / 4 * 3;
+}
+
 void Relief::close(Holding& one, std::string_view which) {
   const Holding was = std::exchange(one, {});
+  if (is_spared(was)) return;
   if (was.thread != &thread_) {
     freed_ += was.held;
     return;

@@ -61,6 +61,7 @@ class Relief final : private Timer {
   static constexpr size_t kStrangersPart = 8;  // all strangers together may keep this part of it
   static constexpr size_t kGrowthPart = 16;    // above its ceiling, growth by this part does not wait for the timer
   static constexpr size_t kFullPart = 16;      // it is full when less than this part is left
+  static constexpr size_t kLittleBytes = 64 << 10;  // about twice what a TLS connection with a watch takes
   static constexpr int64_t kMaxFullMs = 5000;
   static constexpr int64_t kStrictMs = 60'000;
 
@@ -72,6 +73,7 @@ class Relief final : private Timer {
   std::vector<Holding> own_holdings() const;
   void report(std::vector<Holding> own);
   void mark_hoarders();
+  bool is_spared(const Holding& one) const;
   // `unseen_bytes`: taken since some thread has looked. Those who hold them may be the ones who must go first.
   void take_back(bool refused, size_t unseen_bytes);
   void close_largest(size_t unseen_bytes);

@@ -31,7 +31,7 @@ struct ServerOptions {
 
   size_t max_request_bytes = 2 << 20;  // one message or body; larger: RESOURCE_EXHAUSTED / 413
   size_t max_response_bytes = 2147483647;
-  uint32_t max_concurrent_streams = 4096;  // per connection; clients are told
+  uint32_t max_concurrent_streams = 4096;  // per connection; clients are told. 0: no limit, as in gRPC for Go
   size_t max_connections = 16384;
   int64_t least_idle_ms = 1000;   // beyond that, a new connection replaces the one that has been idle for longest,
                                   // if that has been idle for at least this long
@@ -87,7 +87,9 @@ class Server {
   virtual size_t connections() const = 0;
   // The memory held for clients now, which counts against memory_budget_bytes.
   virtual size_t memory_bytes() const = 0;
-  // See MemoryBudget::fit_into(). Both: any thread.
+  // The most that unfinished TLS handshakes take beside it.
+  virtual size_t handshake_bytes() const = 0;
+  // See MemoryBudget::fit_into(). Unless `bytes` is SIZE_MAX, fewer handshakes are kept too. All three: any thread.
   virtual void fit_memory_into(size_t bytes) = 0;
 };
 
