@@ -428,6 +428,16 @@ class Console(unittest.TestCase):
         for change in ("Edit", "Delete", "Restore", "New"):
             self.assertFalse(page.run(f"!!{page.find('button', change)}"), change)
 
+    def test_a_long_line_of_combining_marks_is_shown_in_pieces(self):
+        value = "first\na" + "\u0301\u0316" * 90_000
+        self.put("/marks", value)
+        self.addCleanup(self.call, "deleterange", {"key": b64("/marks")})
+        self.log_in()
+        self.page.see(".tree")
+        self.page.run("location.hash = '#/keys//marks'")
+        self.page.see(".value .piece")
+        self.assertEqual(self.page.run("getSelection().selectAllChildren(document.querySelector('.value pre')), getSelection().toString()"), value)
+
     def test_texts_are_checked_and_compared(self):
         """What the pages' modules answer."""
         self.page.see(".login")

@@ -46,33 +46,39 @@ async function readLease({ id, keys }, signal) {
     keys: keys ?? (answer.keys ?? []).map(fromBase64), partial: Boolean(keys) };
 }
 
-// Reads leases of listLeases(), some at a time: browsers open few connections to a server.
-export async function readLeases(listed, signal) {
+// Some at a time: browsers open few connections to a server. What the user may not read is left out.
+async function readEach(all, read) {
   const kAtOnce = 4;
   const found = [];
   const work = async () => {
-    for (let i; (i = found.length) < listed.length; ) {
+    for (let i; (i = found.length) < all.length; ) {
       found.push(null);
-      found[i] = await readLease(listed[i], signal).catch(nullIfDenied);
+      found[i] = await read(all[i]).catch(nullIfDenied);
     }
   };
   await Promise.all(Array.from({ length: kAtOnce }, work));
-  return found.filter((lease) => lease && lease.left >= 0);
+  return found.filter(Boolean);
+}
+
+// Reads leases of listLeases().
+export async function readLeases(listed, signal) {
+  return (await readEach(listed, (lease) => readLease(lease, signal))).filter((lease) => lease.left >= 0);
 }
 
 export const revokeLease = (id) => call('lease/revoke', { ID: id });
 
 // Each contender for a lock or an election has a key NAME/LEASE, with its lease's id in hexadecimal (docs/api.md, "Locks and
 // elections"). So leases lead to all of them, however many other keys there are.
-export async function queues(leases, signal) {
+export function queueNames(leases) {
   const names = new Set();
   for (const { id, keys } of leases) {
     const mine = `/${BigInt(id).toString(16)}`;
     for (const key of keys) if (key.endsWith(mine)) names.add(key.slice(0, -mine.length));
   }
-  const found = await Promise.all([...names].sort().map((name) => queue(name, signal).catch(nullIfDenied)));
-  return found.filter(Boolean);
+  return [...names].sort();
 }
+
+export const queues = (names, signal) => readEach(names, (name) => queue(name, signal));
 
 // The oldest key holds the lock, or leads. Of a semaphore, which has its number of permits beside the queue, as many do.
 async function queue(name, signal) {

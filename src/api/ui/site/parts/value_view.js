@@ -18,20 +18,27 @@ export function valueView(kv, format, choose) {
     content(kv, format));
 }
 
+// A browser takes a minute to lay out a long line of combining marks, or of letters in both directions. In boxes it is
+// quick, and a copy of it still has no added line breaks.
+function inPieces(text) {
+  return text.split(/(?<=^|\n)([^\n]{2000,})/).flatMap((part, i) =>
+    (i % 2 && /[^\x00-\x7f]/.test(part) ? part.match(/[^]{1,2000}/gu).map((piece) => h('span', { class: 'piece' }, piece)) : [part]));
+}
+
 function content(kv, format) {
   if (!kv.value.length) return h('p', { class: 'quiet' }, 'The value is empty.');
   const box = h('pre', { class: format, tabindex: 0 });
   if (format === 'json' && kv.value.length < kColoured) {
     for (const [kind, text] of jsonParts(decode(kv.value))) {
-      box.append(kind === 'space' || kind === 'mark' ? text : h('span', { class: `json-${kind}` }, text));
+      box.append(kind === 'space' || kind === 'mark' ? text : h('span', { class: `json-${kind}` }, inPieces(text)));
     }
     return box;
   }
   const text = formats[format].show(kv.value);
-  box.textContent = text.slice(0, kShownAtOnce);
+  box.append(...inPieces(text.slice(0, kShownAtOnce)));
   if (text.length <= kShownAtOnce) return box;
   const rest = button('Show the rest', () => {
-    box.textContent = text;
+    box.replaceChildren(...inPieces(text));
     rest.remove();
   });
   return [box, rest];

@@ -2,11 +2,12 @@
 import { label, summary, toAddress } from '../lib/bytes.js';
 import { h } from '../lib/dom.js';
 import { count, duration, hexId } from '../lib/format.js';
-import { listLeases, queues, readLeases } from '../model/leases.js';
+import { listLeases, queueNames, queues, readLeases } from '../model/leases.js';
 import { every } from '../parts/every.js';
 import { limitsOf } from './leases.js';
 
 const kMostLeases = 1000;
+const kMostNames = 1000;
 
 export function locksView(_, __, signal) {
   const cards = h('div', { class: 'cards' });
@@ -15,11 +16,13 @@ export function locksView(_, __, signal) {
     const list = await listLeases(signal);
     const leases = await readLeases(list.leases.slice(0, kMostLeases), signal);
     const left = new Map(leases.map((lease) => [lease.id, lease.left]));
-    const found = await queues(leases, signal);
+    const names = queueNames(leases);
+    const found = await queues(names.slice(0, kMostNames), signal);
     cards.replaceChildren(...found.map((queue) => card(queue, left)));
     const all = list.leases.length;
     const hint = all > kMostLeases ? ` Of ${count(all, 'lease')}, the first ${kMostLeases} were looked at.` : '';
-    state.textContent = `${found.length ? '' : 'There are no locks and no elections.'}${hint} ${limitsOf(list)}`.trim();
+    const more = names.length > kMostNames ? ` Of ${count(names.length, 'name')}, the first ${kMostNames} are shown.` : '';
+    state.textContent = `${found.length ? '' : 'There are no locks and no elections.'}${hint}${more} ${limitsOf(list)}`.trim();
   };
   every(3000, read, state, signal);
   return { element: h('div', { class: 'page' }, h('header', null, h('h1', null, 'Locks and elections')), state, cards) };
