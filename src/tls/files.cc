@@ -30,6 +30,15 @@ bool is_end_of_pem() {
 
 int no_passphrase(char*, int, int, void*) { return -1; }
 
+// OpenSSL compares only the public part of a key with a certificate. RSA is left out: that check takes seconds for a
+// long key, and its private numbers are redundant, so that one wrong bit does no harm.
+bool is_consistent(EVP_PKEY* key) {
+  if (!EVP_PKEY_is_a(key, "EC")) return true;
+  const std::unique_ptr<EVP_PKEY_CTX, decltype(&EVP_PKEY_CTX_free)> context(EVP_PKEY_CTX_new(key, nullptr),
+                                                                            EVP_PKEY_CTX_free);
+  return context && EVP_PKEY_pairwise_check(context.get()) != 0;
+}
+
 }  // namespace
 
 FileStamp stamp_of(const std::string& path) {
@@ -98,8 +107,9 @@ Result<KeyPtr> read_key(const std::string& path) {
   ERR_clear_error();
   KeyPtr key(PEM_read_bio_PrivateKey(memory_of(*text).get(), nullptr, no_passphrase, nullptr));
   OPENSSL_cleanse(text->data(), text->size());
-  if (key) return key;
+  if (key && is_consistent(key.get())) return key;
   ERR_clear_error();
+  if (key) return bad(path, "is damaged: its private key does not match its public key");
   return bad(path, "contains no private key in PEM, or one that is protected by a passphrase");
 }
 

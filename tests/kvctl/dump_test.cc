@@ -198,15 +198,17 @@ TEST(Dump, What_is_no_export_is_refused_with_its_place) {
     EXPECT_NE(error(DumpFormat::kJson, text).find(part), std::string::npos) << text << "\n"
                                                                             << error(DumpFormat::kJson, text);
   }
-  for (const auto& [text, part] :
-       std::vector<std::pair<std::string, std::string>>{{"", "an empty file"},
-                                                        {"- key: a\n  value: *b\n", "an"},
-                                                        {"- key: a\n  valeu: b\n", "line 2: unknown field \"valeu\""},
-                                                        {"- key: a\n  value: ~\n", "must be text"},
-                                                        {"a: [", "unexpected list"},
-                                                        {"- [a]\n", "unexpected list"},
-                                                        {"- ? [a]\n  : b\n", "a list as a name"},
-                                                        {"[]\n---\n[]\n", "more than one document"}}) {
+  for (const auto& [text, part] : std::vector<std::pair<std::string, std::string>>{
+           {"", "an empty file"},
+           {"- key: a\n  value: *b\n", "an"},
+           {"- key: a\n  valeu: b\n", "line 2: unknown field \"valeu\""},
+           {"- key: a\n  value: ~\n", "must be text"},
+           {"a: [", "unexpected list"},
+           {"- key: a\n  value: !!binary aGk=\n", "use key_base64 or value_base64"},
+           {"- key: a\n  value: \"b\\_\"\n", "not UTF-8"},
+           {"- [a]\n", "unexpected list"},
+           {"- ? [a]\n  : b\n", "a list as a name"},
+           {"[]\n---\n[]\n", "more than one document"}}) {
     EXPECT_NE(error(DumpFormat::kYaml, text).find(part), std::string::npos) << text << "\n"
                                                                             << error(DumpFormat::kYaml, text);
     EXPECT_FALSE(read(DumpFormat::kYaml, text).status.ok()) << text;

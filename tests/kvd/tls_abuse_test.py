@@ -331,6 +331,20 @@ class TlsAbuse(TlsCase):
         self.serve("--client-cert-auth", *self.peer_flags(self.server), trusted_ca_file=self.other.ca)
         self.assertNotIn("share a CA", self.said())
 
+    def test_a_key_with_a_wrong_bit_does_not_replace_the_good_one(self):
+        own = self.ca.issue("bit")
+        port = self.start(cert_file=own[0], key_file=own[1])
+        key = bytearray(subprocess.check_output(["openssl", "ec", "-in", own[1], "-outform", "DER"], stderr=subprocess.DEVNULL))
+        key[20] ^= 1  # in the private number
+        Path(own[1] + ".new").write_text(ssl.DER_cert_to_PEM_cert(bytes(key)).replace("CERTIFICATE", "EC PRIVATE KEY"))
+        os.rename(own[1] + ".new", own[1])
+
+        def is_refused():
+            self.assertEqual(self.curl(f"https://127.0.0.1:{port}/version").returncode, 0)
+            return "is damaged" in self.said()
+
+        self.assertTrue(eventually(is_refused), self.said())
+
     def test_a_wrong_key_does_not_hold_back_a_revocation(self):
         own, victim = self.ca.issue("own"), self.ca.issue("victim", cn="victim", hosts=())
         port = self.start("--client-cert-auth", cert_file=own[0], key_file=own[1], trusted_ca_file=self.ca.ca,

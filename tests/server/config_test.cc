@@ -60,7 +60,8 @@ TEST(Config, The_memory_budget_covers_clients_buffers_and_caches) {
     EXPECT_EQ(sum, bytes - (40 << 20)) << flag;
     EXPECT_LT(m.read_cache_bytes, bytes / 2) << flag;
   }
-  for (const char* bad : {"--memory-budget=1MiB", "--memory-budget=1XB", "--memory-budget=99999999999TiB"})
+  for (const char* bad : {"--memory-budget=1MiB", "--memory-budget=1XB", "--memory-budget=99999999999TiB",
+                          "--memory-budget=-2", "--memory-budget=9223372036854775807", "--write-buffer-bytes=-1"})
     EXPECT_NE(error_of({bad}), "") << bad;
 }
 

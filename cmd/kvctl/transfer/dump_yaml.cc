@@ -114,7 +114,11 @@ class Events final : public YAML::EventHandler {
   void OnDocumentEnd() override {}
   void OnNull(const YAML::Mark& mark, YAML::anchor_t) override { scalar(mark, "", false); }
   void OnAlias(const YAML::Mark& mark, YAML::anchor_t) override { no(mark, "an alias"); }
-  void OnScalar(const YAML::Mark& mark, const std::string&, YAML::anchor_t, const std::string& value) override {
+  void OnScalar(const YAML::Mark& mark, const std::string& tag, YAML::anchor_t, const std::string& value) override {
+    if (tag == "tag:yaml.org,2002:binary") no(mark, "!!binary (use key_base64 or value_base64)");
+    // yaml-cpp turns the escapes \_ and \N into single bytes.
+    if (!is_utf8(value))
+      no(mark, "a text that is not UTF-8, or that has the escape \\_ or \\N (use \\u00a0 or \\u0085),");
     scalar(mark, value, true);
   }
   void OnSequenceStart(const YAML::Mark& mark, const std::string&, YAML::anchor_t, YAML::EmitterStyle::value) override {

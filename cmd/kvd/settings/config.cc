@@ -486,7 +486,9 @@ class Settings {
     const auto given_or = [](uint64_t given, size_t otherwise) { return given != 0 ? given : otherwise; };
     const size_t budget = given_or(flags_.memory_budget, kDefaultMemoryBudget);
     problems_.check(budget >= kLeastMemoryBudget, "--memory-budget must be 0 or at least 128MiB");
-    const MemoryPlan plan(std::max(budget, kLeastMemoryBudget));
+    constexpr size_t kLargestBudget = size_t{1} << 40;
+    problems_.check(budget <= kLargestBudget, "--memory-budget must be at most 1TiB");
+    const MemoryPlan plan(std::clamp(budget, kLeastMemoryBudget, kLargestBudget));
     server_.memory_budget_bytes = plan.clients;
     member_.max_leases = kv::server::leases_within(plan.clients);
     // A client that etcd would answer must not be refused because of a limit that no operator has chosen.

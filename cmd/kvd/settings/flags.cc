@@ -17,8 +17,9 @@ template <typename Number>
 std::function<std::string(const std::string&)> must_be_number(const std::string& help) {
   return [help](const std::string& text) {
     Number number{};
-    return CLI::detail::lexical_cast(text, number) ? std::string()
-                                                   : '"' + text + "\" is not a valid number (" + help + ")";
+    const bool wraps = std::is_unsigned_v<Number> && text.find('-') != std::string::npos;
+    return !wraps && CLI::detail::lexical_cast(text, number) ? std::string()
+                                                             : '"' + text + "\" is not a valid number (" + help + ")";
   };
 }
 
