@@ -129,12 +129,12 @@ groups:
           description: "The peer is unreachable or too slow."
 
       - alert: KvdDiskNearlyFull
-        expr: kvd_disk_free_bytes{job="kvd"} < 3 * kvd_disk_min_free_bytes{job="kvd"}
+        expr: kvd_disk_free_bytes{job="kvd"} < 3 * kvd_disk_min_free_bytes{job="kvd"} + kvd_disk_headroom_bytes{job="kvd"}
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "the disk of {{ $labels.instance }} has {{ $value | humanize1024 }}B left"
-          description: "Below --min-free-bytes the member raises an alarm. Make room on that disk."
+          description: "Below --min-free-bytes and the headroom, the member raises an alarm. Make room on that disk."
 
       - alert: KvdSpaceRunsOut
         expr: etcd_mvcc_db_total_size_in_bytes{job="kvd"} / etcd_server_quota_backend_bytes{job="kvd"} > 0.9

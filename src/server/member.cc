@@ -358,13 +358,18 @@ void LocalMember::make_engine(const raft::Configuration& configuration, bool tak
   if (const auto disk = disk_room(options_.data_dir); disk && disk->total_bytes > 0) {
     engine.truncation.max_bytes = std::min(engine.truncation.max_bytes, disk->total_bytes / 40);
     engine.truncation.catchup_bytes = engine.truncation.max_bytes / 2;
-    engine.truncation.held_bytes = std::min(engine.truncation.held_bytes, disk->total_bytes / 10);
+    // The disk may be large, and nearly full of other files.
+    const uint64_t spare = std::max(disk->free_bytes / 4, engine.truncation.max_bytes);
+    engine.truncation.held_bytes = std::min({engine.truncation.held_bytes, disk->total_bytes / 10, spare});
     // All that waits is written before any of it can be cut.
     calls_.limit_bytes(std::max<size_t>(disk->total_bytes / 40, 4 * options_.max_request_bytes));
   }
   // Each table of the log is an open file.
   engine.truncation.held_bytes = std::clamp<uint64_t>(files_kept_from_clients() / 3 * options_.log_memtable_bytes,
                                                       engine.truncation.catchup_bytes, engine.truncation.held_bytes);
+  // What is held back for a slow follower, and the writes that all members have under way.
+  const uint64_t under_way = std::min<uint64_t>(8 * options_.max_request_bytes, engine.truncation.held_bytes);
+  log_headroom_bytes_ = engine.truncation.held_bytes + std::max(engine.truncation.max_bytes, under_way);
 
   Engine::Ports ports;
   ports.log = log_.get();

@@ -188,6 +188,7 @@ void LocalMember::connect_peers() {
 
 void LocalMember::members_changed() {
   connect_peers();
+  has_peers_ = members(*store_).size() != 1;
   look_at_versions_of_peers();
   // Until that index is applied, a removed member that is forced to go on still shows as removed.
   const bool removed = store_->record(removed_record(id_)).has_value();

@@ -158,7 +158,8 @@ SpaceGuard::Ports LocalMember::space_ports() {
     // The log's next table needs room too.
     const size_t unwritten =
         stats.bytes_in_memory + SpaceGuard::kDiskBytesPerByte * proposed + options_.log_memtable_bytes;
-    return SpaceGuard::StateSize{stats.bytes_on_disk + proposed, unwritten};
+    return SpaceGuard::StateSize{stats.bytes_on_disk + proposed, unwritten,
+                                 stats.headroom_bytes + (has_peers_ ? log_headroom_bytes_ : 0)};
   };
   ports.disk = [path = options_.data_dir] { return disk_room(path); };
   ports.clock = &Clock::system();
@@ -200,6 +201,7 @@ void LocalMember::look_after_space() {
     log_warning("the disk is nearly full", {{"data_dir", options_.data_dir},
                                             {"free_bytes", space_.free_bytes()},
                                             {"reserve_bytes", space_.reserve_bytes()},
+                                            {"headroom_bytes", space_.headroom_bytes()},
                                             {"writes", others_go_on_ ? "accepted: the other members are a majority"
                                                                      : "refused until space is freed"}});
     disk_is_short_ = true;

@@ -128,8 +128,11 @@ void MemberMetrics::serve_guards() {
         [&s] { return s.damage.damaged() ? 1 : 0; });
   gauge("kvd_disk_free_bytes", "Free space on the disk of the data directory.",
         [&s] { return static_cast<double>(disk_room(s.data_dir).value_or(DiskRoom{}).free_bytes); });
-  gauge("kvd_disk_min_free_bytes", "With less free space the member raises an alarm. 0: it does not watch its disk.",
+  gauge("kvd_disk_min_free_bytes",
+        "With less free space beside the headroom, the member raises an alarm. 0: it does not watch its disk.",
         [&s] { return static_cast<double>(s.space.reserve_bytes()); });
+  gauge("kvd_disk_headroom_bytes", "Free space that is kept for merges of tables, deletions and the raft log.",
+        [&s] { return static_cast<double>(s.space.headroom_bytes()); });
 }
 
 void MemberMetrics::serve_versions() {

@@ -137,6 +137,10 @@ struct StoreStats {
   uint64_t bytes_on_disk = 0;    // all data files, and what is in memory and not flushed yet
   uint64_t bytes_in_memory = 0;  // the latter part of it
   uint64_t bytes_in_use = 0;     // an estimate of what live data takes, never more than bytes_on_disk
+  // An estimate of the free disk space that the present tables may still need, for work that can't be refused:
+  // - A merge writes new tables before it deletes the old ones: up to 768 MiB for each column family.
+  // - Deleting a key writes it again, two or three times.
+  uint64_t headroom_bytes = 0;
 };
 
 // Notified of commits.

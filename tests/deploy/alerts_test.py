@@ -63,7 +63,8 @@ CASES = {
     "KvdSlowPeers": (lambda v: took("etcd_network_peer_round_trip_time_seconds", v), 1, 0.1),
     "KvdPeerLost": (lambda v: series("etcd_network_active_peers", v), 0, 1),
     "KvdDroppedPeerMessages": (lambda v: series("etcd_network_peer_sent_failures_total", 0, v), 600, 10),
-    "KvdDiskNearlyFull": (lambda v: series("kvd_disk_free_bytes", v) + series("kvd_disk_min_free_bytes", 100), 250, 350),
+    "KvdDiskNearlyFull": (lambda v: series("kvd_disk_free_bytes", v) + series("kvd_disk_min_free_bytes", 100) +
+                          series("kvd_disk_headroom_bytes", 1000), 1250, 1350),
     "KvdSpaceRunsOut": (size, 950, 850),
     "KvdSpaceWillRunOut": (lambda v: size(100, v), 5, 1),
     "KvdManyFailedCalls": (lambda v: series("grpc_server_handled_total", 0, 90, grpc_code="OK") +

@@ -9,6 +9,7 @@ otherwise it is skipped.
 import base64
 import contextlib
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -17,7 +18,9 @@ import tempfile
 import threading
 import time
 import unittest
+import urllib.request
 from concurrent import futures
+from pathlib import Path
 
 from kvd_process import Member, Refused, Unreachable, cluster, until
 
@@ -33,6 +36,12 @@ def value_of(number, size=16 << 10):
         state = (state * 6364136223846793005 + 1442695040888963407) % (1 << 64)
         parts.append(f"{state >> 32:08x}")
     return "".join(parts)[:size]
+
+
+def metric(member, pattern):
+    """The sum of the series that match."""
+    with urllib.request.urlopen(f"http://127.0.0.1:{member.client}/metrics", timeout=60) as page:
+        return int(sum(map(float, re.findall(rf"\n{pattern} (\S+)", page.read().decode()))))
 
 
 class DiskFull(unittest.TestCase):
@@ -170,6 +179,43 @@ class DiskFull(unittest.TestCase):
         until(member.serves)
         self.nothing_is_lost(member)
 
+    def fill_with_scattered_keys(self, key_bytes, value_bytes):
+        """Each merge rewrites all of them."""
+        disk = self.small_disk(160)
+        member = self.run_member(Member(KVD, "m0", os.path.join(disk, "data"), self.directory + "/log"))
+        until(member.serves)
+
+        def random_text(size):
+            return base64.b64encode(os.urandom(size)).decode()
+
+        def write():
+            puts = [{"request_put": {"key": random_text(key_bytes), "value": random_text(value_bytes)}} for _ in range(100)]
+            return member.call("/v3/kv/txn", {"success": puts}, timeout=60)
+
+        def is_full():
+            with self.assertRaisesRegex(Refused, NO_SPACE):
+                while True:
+                    write()
+            return NO_SPACE_SEEN in member.log()
+
+        until(is_full)
+        self.assertGreater(shutil.disk_usage(disk).used, 32 << 20)
+        return member
+
+    def expect_room_for_a_merge_of_everything(self, member):
+        member.call("/v3/maintenance/defragment", {}, timeout=120)
+        self.assertNotIn("kvd: stopped", member.log())
+
+    def test_a_disk_that_clients_have_filled_has_room_for_merges(self):
+        self.expect_room_for_a_merge_of_everything(self.fill_with_scattered_keys(16, 2000))
+
+    def test_and_for_deleting_long_keys(self):
+        member = self.fill_with_scattered_keys(4000, 0)
+        deleted = member.call("/v3/kv/deleterange", {"key": "AA==", "range_end": "AA=="}, timeout=120)
+        member.call("/v3/kv/compaction", {"revision": deleted["header"]["revision"], "physical": True}, timeout=120)
+        self.expect_room_for_a_merge_of_everything(member)
+        until(lambda: self.can_put(member, 1), what="a write")
+
     def test_another_program_takes_the_last_byte_of_the_disk(self):
         disk = self.small_disk(96)
         member = self.run_member(Member(KVD, "m0", os.path.join(disk, "data"), self.directory + "/log"))
@@ -271,13 +317,33 @@ class DiskFull(unittest.TestCase):
         until(member.serves)
         self.assertNotIn("waiting for free space", member.log())
 
+    def test_nor_do_they_at_three_members_at_once(self):
+        disks = [self.small_disk(400, f"disk{i}") for i in range(3)]
+        members = [self.run_member(m) for m in cluster(KVD, self.directory, 3, {i: f"{d}/data" for i, d in enumerate(disks)})]
+        until(lambda: all(m.serves() for m in members))
+        for disk, member in zip(disks, members):
+            until(lambda: metric(member, "kvd_disk_(?:min_free|headroom)_bytes"), what="a look at the disk")
+            Path(disk, "filler").write_bytes(bytes(shutil.disk_usage(disk).free - metric(member, "kvd_disk_(?:min_free|headroom)_bytes")))
+
+        def delete(number):
+            with contextlib.suppress(Refused):  # too many at once
+                members[number % 3].call("/v3/kv/deleterange", {"key": base64.b64encode(os.urandom(1_400_000)).decode()}, timeout=60)
+
+        with futures.ThreadPoolExecutor(12) as clients:
+            list(clients.map(delete, range(150)))
+        for member in members:
+            self.assertNotIn("kvd: stopped", member.log())
+
     def test_a_write_that_may_copy_more_than_the_disk_takes_is_refused(self):
         disk = self.small_disk(96)
         member = self.run_member(Member(KVD, "m0", os.path.join(disk, "data"), self.directory + "/log"))
         until(member.serves)
-        keys = [base64.b64encode(b"k%d" % number).decode() for number in range(25)]
+        self.resize(disk, 256)
+        keys = [base64.b64encode(b"k%d" % number).decode() for number in range(50)]
         for key in keys:
             member.call("/v3/kv/put", {"key": key, "value": base64.b64encode(os.urandom(1_000_000)).decode()}, timeout=60)
+        self.resize(disk, (shutil.disk_usage(disk).used >> 20) + 125)  # more than the headroom, less than three copies
+        until(lambda: metric(member, "kvd_disk_min_free_bytes") == shutil.disk_usage(disk).total // 20, what="a look at the disk")
         copies = [{"request_put": {"key": key, "ignore_value": True}} for key in keys]
         with self.assertRaisesRegex(Refused, NO_SPACE):
             member.call("/v3/kv/txn", {"success": copies}, timeout=60)

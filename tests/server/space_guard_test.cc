@@ -63,6 +63,19 @@ TEST_F(SpaceGuardTest, One_copy_needs_the_disk_for_its_worst_case) {
   EXPECT_TRUE(g.has_disk_for_copy(128 << 20)) << "there is little to copy";
 }
 
+TEST_F(SpaceGuardTest, The_headroom_is_kept_from_growth_but_not_from_deletions) {
+  auto g = guard(0, 1000);
+  disk_->free_bytes = 10'000;
+  state_.headroom = 8700;
+  EXPECT_EQ(g.ask(100), Verdict::kDisk);
+  EXPECT_EQ(g.ask(99), Verdict::kRoom);
+  EXPECT_FALSE(g.disk_is_well());
+  EXPECT_EQ(g.headroom_bytes(), 8700U);
+  state_.headroom = 20'000;
+  EXPECT_EQ(g.look(), Verdict::kDisk);
+  EXPECT_TRUE(g.admit_to_log(2000));
+}
+
 TEST_F(SpaceGuardTest, Writes_that_cost_nothing_may_use_half_of_the_reserve_for_the_log) {
   auto g = guard(1, 1000);
   disk_->free_bytes = 1100;

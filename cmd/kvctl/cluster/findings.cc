@@ -46,10 +46,12 @@ std::time_t certificate_metric(const MemberSample& member, const std::string& li
   return static_cast<std::time_t>(metric(member, name.c_str()).value_or(0));
 }
 
+double headroom(const MemberSample& member) { return metric(member, "kvd_disk_headroom_bytes").value_or(0); }
+
 // Whether the member refuses writes because of its disk.
 bool is_below_reserve(const MemberSample& member) {
   const auto free = metric(member, "kvd_disk_free_bytes"), reserve = metric(member, "kvd_disk_min_free_bytes");
-  return free && reserve && *free < *reserve;
+  return free && reserve && *free < *reserve + headroom(member);
 }
 
 std::string size_text(double bytes) { return human_bytes(static_cast<uint64_t>(std::max(bytes, 0.0))); }
@@ -354,7 +356,7 @@ class Examination {
       }
       const auto left = disk_left(member);
       const double reserve = metric(member, "kvd_disk_min_free_bytes").value_or(0);
-      const double low = reserve > 0 ? kLowDiskReserves * reserve : kLowDiskBytes;
+      const double low = reserve > 0 ? kLowDiskReserves * reserve + headroom(member) : kLowDiskBytes;
       if (is_below_reserve(member)) {
         no_space(member.id);  // a disk without any room can't take the alarm either
       } else if (left && (*left < low || *left < (1 - kFullPart) * (used + *left))) {

@@ -41,6 +41,7 @@ void SpaceGuard::measure(int64_t now_ms) {
                                                            : default_reserve_bytes(room->total_bytes);
       free_bytes_.store(room->free_bytes, std::memory_order_relaxed);
       reserve_bytes_.store(reserve, std::memory_order_relaxed);
+      headroom_.store(static_cast<int64_t>(state.headroom), std::memory_order_relaxed);
       disk_left_.store(static_cast<int64_t>(room->free_bytes) - static_cast<int64_t>(state.in_memory + reserve),
                        std::memory_order_relaxed);
     }
@@ -51,7 +52,7 @@ void SpaceGuard::measure(int64_t now_ms) {
 SpaceGuard::Verdict SpaceGuard::verdict(int64_t cost) const {
   const int64_t admitted = admitted_.load(std::memory_order_relaxed) + cost;
   if (admitted >= quota_left_.load(std::memory_order_relaxed)) return Verdict::kQuota;
-  if (admitted * kDiskBytesPerByte >= disk_left_.load(std::memory_order_relaxed)) return Verdict::kDisk;
+  if (admitted * kDiskBytesPerByte >= disk_for_growth()) return Verdict::kDisk;
   return Verdict::kRoom;
 }
 
@@ -79,7 +80,7 @@ bool SpaceGuard::admit_to_log(size_t bytes) {
 size_t SpaceGuard::room_for_copies(size_t copied_bytes) {
   constexpr int64_t kPart = 8, kMostBytes = 256 << 20;
   const auto room = [&] {
-    return std::clamp<int64_t>(std::min(quota_left_.load(), disk_left_.load()) / kPart, 0, kMostBytes);
+    return std::clamp<int64_t>(std::min(quota_left_.load(), disk_for_growth()) / kPart, 0, kMostBytes);
   };
   const int64_t now_ms = ports_.clock->monotonic_ms();
   const int64_t copied = copied_ += static_cast<int64_t>(copied_bytes);
@@ -100,7 +101,7 @@ SpaceGuard::Verdict SpaceGuard::look() {
 
 bool SpaceGuard::disk_is_well() const {
   const int64_t reserve = static_cast<int64_t>(reserve_bytes_.load(std::memory_order_relaxed));
-  return disk_left_.load(std::memory_order_relaxed) >= reserve / 2;
+  return disk_for_growth() >= reserve / 2;
 }
 
 }  // namespace kv::server

@@ -8,7 +8,8 @@
 // memory to be written to them (StoreStats::bytes_on_disk). Compaction lowers it; the raft log does not count.
 //
 // On the disk a reserve stays free. A disk that is full to the last byte takes no deletion and no compaction either,
-// nor what other members commit meanwhile. What waits in memory counts as written.
+// nor what other members commit meanwhile. What waits in memory counts as written. Writes that cost space must
+// also leave headroom: what merges of tables, deletions of keys and the raft log may still need.
 #pragma once
 
 #include <atomic>
@@ -41,6 +42,7 @@ class SpaceGuard {
   struct StateSize {
     uint64_t bytes = 0;      // what the quota limits
     uint64_t in_memory = 0;  // the part of it that is still to be written to disk
+    uint64_t headroom = 0;   // free space for work that can't be refused
   };
   struct Ports {
     std::function<StateSize()> state;
@@ -72,12 +74,16 @@ class SpaceGuard {
   // As last measured, for messages.
   uint64_t free_bytes() const { return free_bytes_.load(std::memory_order_relaxed); }
   uint64_t reserve_bytes() const { return reserve_bytes_.load(std::memory_order_relaxed); }
+  uint64_t headroom_bytes() const { return static_cast<uint64_t>(headroom_.load(std::memory_order_relaxed)); }
 
  private:
   static constexpr int64_t kFreshMs = 20;
 
   void measure(int64_t now_ms);
   Verdict verdict(int64_t cost) const;
+  int64_t disk_for_growth() const {
+    return disk_left_.load(std::memory_order_relaxed) - headroom_.load(std::memory_order_relaxed);
+  }
 
   const Options options_;
   const Ports ports_;
@@ -89,6 +95,7 @@ class SpaceGuard {
   std::atomic<uint64_t> state_bytes_{0};
   std::atomic<int64_t> quota_left_{INT64_MAX / 4};
   std::atomic<int64_t> disk_left_{INT64_MAX / 4};  // beyond the reserve and what waits in memory
+  std::atomic<int64_t> headroom_{0};
   std::atomic<uint64_t> free_bytes_{0};
   std::atomic<uint64_t> reserve_bytes_{0};
 };

@@ -8,6 +8,7 @@
 #include "base/log.h"
 #include "base/metrics.h"
 #include "base/system/thread.h"
+#include "server/guards/space_guard.h"
 #include "server/snapshots/snapshot_metrics.h"
 
 namespace kv::server {
@@ -19,7 +20,9 @@ constexpr int kMaxDamaged = 5;
 Status check_room(const std::string& directory, uint64_t bytes) {
   std::error_code error;
   const auto space = std::filesystem::space(directory, error);
-  if (error || space.available >= bytes) return {};
+  if (error) return {};
+  bytes += default_reserve_bytes(space.capacity);  // the log and the old state are still written
+  if (space.available >= bytes) return {};
   return {Code::kResourceExhausted, "the snapshot needs " + std::to_string(bytes) + " more bytes in " + directory +
                                         ", and " + std::to_string(space.available) + " are free"};
 }
@@ -145,13 +148,16 @@ Status SnapshotReceiver::receive(const Offer& offer, IncomingSnapshot& incoming)
   KV_RETURN_IF_ERROR(incoming.begin(manifest));
   kvdpb::PeerRequest close;
   close.mutable_snapshot_close()->set_id(manifest.id());
-  if (const Status room = check_room(paths_.data_dir(), incoming.bytes_missing()); !room.ok()) {
+  const auto give_up_without_room = [&]() -> Status {
+    const Status room = check_room(paths_.data_dir(), incoming.bytes_missing());
+    if (room.ok()) return {};
     // The next copy may be smaller, and this member needs the room meanwhile.
     (void)ask(offer.from, close, options_.answer_ms);
     KV_RETURN_IF_ERROR(incoming.drop());
     (void)pause(4 * options_.after_failure_ms);  // each copy costs the sender a flush
     return room;
-  }
+  };
+  KV_RETURN_IF_ERROR(give_up_without_room());
   log_info("fetching a snapshot", {{"peer", hex_id(offer.from.value())},
                                    {"index", manifest.index()},
                                    {"missing_bytes", incoming.bytes_missing()},
@@ -178,6 +184,7 @@ Status SnapshotReceiver::receive(const Offer& offer, IncomingSnapshot& incoming)
       continue;
     }
     received.add(answer->snapshot_piece().data().size());
+    if (incoming.next()) KV_RETURN_IF_ERROR(give_up_without_room());
   }
   (void)ask(offer.from, close, options_.answer_ms);
   return {};

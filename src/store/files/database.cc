@@ -42,6 +42,11 @@ constexpr uint64_t kLeastEntryBytes = 32;
 // The most that a memtable may hold, as a multiple of write_buffer_bytes.
 constexpr size_t kMemtableRoom = 4;
 
+// RocksDB cuts its tables so that a merge into a lower level takes about this much at most.
+constexpr uint64_t kMergeBytes = 512 << 20;
+// A merge of level 0 ignores that: it takes all new tables, and the next level of about 256 MiB.
+constexpr uint64_t kLargestMergeBytes = 768 << 20;
+
 constexpr int64_t kFirstFormat = 1;
 constexpr int64_t kNewestFormat = 2;
 
@@ -83,6 +88,7 @@ rocksdb::ColumnFamilyOptions family_options(const StoreOptions& o, const std::sh
   cf.arena_block_size = std::clamp<size_t>(o.write_buffer_bytes / 64, 4 << 10, 1 << 20);
   cf.compression = rocksdb::kLZ4Compression;
   cf.level_compaction_dynamic_level_bytes = true;
+  cf.max_compaction_bytes = kMergeBytes;
   // Files with many deletions are rewritten soon, so that scans don't have to step over the tombstones for long.
   cf.table_properties_collector_factories.push_back(rocksdb::NewCompactOnDeletionCollectorFactory(128, 64));
   rocksdb::BlockBasedTableOptions table;
@@ -135,35 +141,94 @@ Status check_not_orphaned(const std::string& path) {
 
 }  // namespace
 
-// The tables that flushes are writing. RocksDB's own numbers show a table only when its flush is complete.
-class Database::FlushTables final : public rocksdb::EventListener {
+// The tables that flushes and merges are writing. RocksDB's own numbers show a table only when its job is complete.
+class Database::GrowingTables final : public rocksdb::EventListener {
  public:
   void OnTableFileCreationStarted(const rocksdb::TableFileCreationBriefInfo& table) override {
-    if (table.reason != rocksdb::TableFileCreationReason::kFlush) return;
     const std::lock_guard lock(mutex_);
-    paths_.emplace(table.job_id, table.file_path);
+    if (table.reason == rocksdb::TableFileCreationReason::kFlush) of_flushes_.emplace(table.job_id, table.file_path);
+    if (table.reason == rocksdb::TableFileCreationReason::kCompaction)
+      of_merges_.emplace(table.job_id, table.file_path);
   }
   void OnFlushCompleted(rocksdb::DB*, const rocksdb::FlushJobInfo& flush) override {
     const std::lock_guard lock(mutex_);
-    paths_.erase(paths_.begin(), paths_.upper_bound(flush.job_id));
+    of_flushes_.erase(of_flushes_.begin(), of_flushes_.upper_bound(flush.job_id));
+  }
+  void OnCompactionCompleted(rocksdb::DB*, const rocksdb::CompactionJobInfo& merge) override {
+    const std::lock_guard lock(mutex_);
+    of_merges_.erase(merge.job_id);
   }
 
-  uint64_t bytes() const {
+  uint64_t flushing_bytes() const { return bytes_of(of_flushes_); }
+  uint64_t merging_bytes() const { return bytes_of(of_merges_); }
+
+ private:
+  using Paths = std::multimap<int, std::string>;  // by job
+
+  uint64_t bytes_of(const Paths& paths) const {
     const std::lock_guard lock(mutex_);
     uint64_t sum = 0;
-    for (const auto& [job, path] : paths_) {
+    for (const auto& [job, path] : paths) {
       struct stat file {};
       if (::stat(path.c_str(), &file) == 0) sum += static_cast<uint64_t>(file.st_size);
     }
     return sum;
   }
 
- private:
-  mutable std::mutex mutex_;  // guards paths_
-  std::multimap<int, std::string> paths_;
+  mutable std::mutex mutex_;  // guards the next two
+  Paths of_flushes_;
+  Paths of_merges_;
 };
 
-uint64_t Database::flushing_bytes() const { return flush_tables_->bytes(); }
+// The bytes of the keys in the tables of head and lease, which hold the clients' keys.
+class Database::KeyBytes final : public rocksdb::EventListener {
+ public:
+  // Call it once for each of these families, when the database is open.
+  void load(rocksdb::DB& db, rocksdb::ColumnFamilyHandle* family) {
+    const std::lock_guard lock(mutex_);
+    rocksdb::TablePropertiesCollection tables;
+    db.GetPropertiesOfAllTables(family, &tables).PermitUncheckedError();  // damage is reported by reads
+    for (const auto& [path, table] : tables) set(path, table.get());
+  }
+  void OnFlushCompleted(rocksdb::DB*, const rocksdb::FlushJobInfo& flush) override {
+    const std::lock_guard lock(mutex_);
+    set(flush.file_path, &flush.table_properties);
+  }
+  void OnCompactionCompleted(rocksdb::DB*, const rocksdb::CompactionJobInfo& merge) override {
+    if (!merge.status.ok()) return;
+    const std::lock_guard lock(mutex_);
+    for (const std::string& path : merge.input_files) set(path, nullptr);
+    for (const std::string& path : merge.output_files) {
+      if (const auto table = merge.table_properties.find(path); table != merge.table_properties.end())
+        set(path, table->second.get());
+    }
+  }
+
+  // Deleting a key writes it again to head and to history, and to lease if it has one.
+  uint64_t of_deletions() const { return of_deletions_.load(); }
+
+ private:
+  // `table`: null if it is gone.
+  void set(const std::string& path, const rocksdb::TableProperties* table) {
+    const std::string name = std::filesystem::path(path).filename();
+    if (const auto old = of_tables_.extract(name)) of_deletions_ -= old.mapped();
+    if (table == nullptr) return;
+    const uint64_t copies = table->column_family_name == "head" ? 2 : table->column_family_name == "lease" ? 1 : 0;
+    if (copies > 0) of_deletions_ += of_tables_[name] = copies * table->raw_key_size;
+  }
+
+  std::mutex mutex_;  // guards of_tables_, and changes of its sum
+  std::map<std::string, uint64_t> of_tables_;
+  std::atomic<uint64_t> of_deletions_{0};
+};
+
+uint64_t Database::flushing_bytes() const { return growing_tables_->flushing_bytes(); }
+
+uint64_t Database::headroom_bytes() const {
+  uint64_t bytes = 0;
+  for (auto* family : handles_) bytes += std::min(property(family, "rocksdb.live-sst-files-size"), kLargestMergeBytes);
+  return bytes - std::min(bytes, growing_tables_->merging_bytes()) + key_bytes_->of_deletions();
+}
 
 Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options) { return open(options, false); }
 
@@ -220,8 +285,9 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
   if (for_reading) db_opts.max_open_files /= 8;
   // Each shard of the cache keeps at least one table open.
   if (db_opts.max_open_files < 512) db_opts.table_cache_numshardbits = 1;
-  database->flush_tables_ = std::make_shared<FlushTables>();
-  db_opts.listeners.push_back(database->flush_tables_);
+  database->growing_tables_ = std::make_shared<GrowingTables>();
+  database->key_bytes_ = std::make_shared<KeyBytes>();
+  db_opts.listeners = {database->growing_tables_, database->key_bytes_};
   std::shared_ptr<rocksdb::FileSystem> files = std::make_shared<BufferedScans>(rocksdb::FileSystem::Default());
   database->room_ = std::make_shared<RoomWatch>(options.path);
   const auto failed = [tell = options.disk_failed](Status status) {
@@ -251,6 +317,9 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
         database->property(database->handles_[family], "rocksdb.cur-size-all-mem-tables");
   }
 
+  if (!for_reading) {
+    for (auto* family : {database->head(), database->lease()}) database->key_bytes_->load(*db, family);
+  }
   database->may_raise_format_ = options.may_raise_format;
   database->large_value_bytes_ = options.large_value_bytes;
   KV_RETURN_IF_ERROR(database->load_format(for_reading));

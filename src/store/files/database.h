@@ -109,6 +109,8 @@ class Database {
   uint64_t unflushed_bytes() const;
   // How much of that a running flush has already written to its tables.
   uint64_t flushing_bytes() const;
+  // See StoreStats.
+  uint64_t headroom_bytes() const;
 
   // See Store::defragment().
   Status defragment(std::atomic<bool>& cancel) const;
@@ -129,7 +131,8 @@ class Database {
 
   enum Family { kWaypoints, kHead, kHistory, kMeta, kLease, kFamilies };
 
-  class FlushTables;
+  class GrowingTables;
+  class KeyBytes;
 
   Database() = default;
   static Result<std::unique_ptr<Database>> open(const StoreOptions& options, bool for_reading);
@@ -139,7 +142,8 @@ class Database {
 
   const std::unique_ptr<WaypointFilter> waypoint_filter_ = std::make_unique<WaypointFilter>();  // outlives db_
   std::unique_ptr<rocksdb::Env> env_;                                                           // outlives db_
-  std::shared_ptr<FlushTables> flush_tables_;
+  std::shared_ptr<GrowingTables> growing_tables_;
+  std::shared_ptr<KeyBytes> key_bytes_;
   std::shared_ptr<RoomWatch> room_;
   std::unique_ptr<rocksdb::DB> db_;
   rocksdb::ColumnFamilyHandle* handles_[kFamilies] = {};
