@@ -165,8 +165,8 @@ class NextState {
 };
 
 // A Range that is answered in pieces, all from the state as it was when the cursor was opened, which is kept as long as
-// the cursor lives: however much is written or compacted meanwhile, the pieces together are that one Range. One thread
-// at a time; must not outlive the store.
+// the cursor lives: however much is written or compacted meanwhile, the pieces together are that one Range. Only
+// Store::release_replaced_states() ends it early. One thread at a time; must not outlive the store.
 class RangeCursor {
  public:
   virtual ~RangeCursor() = default;
@@ -297,6 +297,8 @@ class Store : public LeaseHoldings {
   // directory removed. The changes continue without a gap: what history no longer has is below compact_revision().
   // Quick. Called on the apply thread, with no batch begun or queued.
   virtual void install(std::unique_ptr<NextState> next) = 0;
+  // Ends the cursors on states that install() has replaced, with Unavailable, so that those leave the disk. Any thread.
+  virtual void release_replaced_states() const = 0;
 };
 
 }  // namespace kv::store
