@@ -511,8 +511,8 @@ class LocalMember final : public Member, public MembershipObserver {
   SharedReads health_reads_{[this](const SharedReads::Done& done) { read_for_health(done); }};
   LeaseThread leases_;
   std::unique_ptr<MemberChangesThread> changes_;
-  uint64_t log_headroom_bytes_ =
-      0;  // how long writes that cost no space can make the log; set before any thread starts
+  // How much the log may grow while this member has peers. Constant once started.
+  uint64_t log_headroom_bytes_ = 0;
   std::atomic<bool> has_peers_{false};
   PeerTable peer_table_;
   PeerHosts peer_hosts_{options_.data_dir};

@@ -30,8 +30,7 @@ bool is_end_of_pem() {
 
 int no_passphrase(char*, int, int, void*) { return -1; }
 
-// OpenSSL compares only the public part of a key with a certificate. RSA is left out: that check takes seconds for a
-// long key, and its private numbers are redundant, so that one wrong bit does no harm.
+// OpenSSL compares only the public part of a key with a certificate. Other kinds of keys are not checked.
 bool is_consistent(EVP_PKEY* key) {
   if (!EVP_PKEY_is_a(key, "EC")) return true;
   const std::unique_ptr<EVP_PKEY_CTX, decltype(&EVP_PKEY_CTX_free)> context(EVP_PKEY_CTX_new(key, nullptr),

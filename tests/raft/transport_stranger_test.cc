@@ -350,13 +350,8 @@ class FalseServer {
   uint16_t port_ = 0;
 };
 
-TEST(TransportStrangers, The_host_of_a_member_keeps_its_place_before_its_first_hello) {
-  FalseServer server;
-  auto options = Member::options(1);
-  options.max_strangers = 4;
-  Member member(options);
-  member->add_peer({NodeId(2), {server.url()}});
-  ASSERT_TRUE(server.serve("this is no answer to a hello, but the host was reached"));
+// `member` has four places for strangers.
+void expect_localhost_to_outlast_a_flood(Member& member) {
   Stranger slow(member.port());
   std::vector<std::unique_ptr<Stranger>> flood;
   for (uint32_t network = 1; network <= 12; ++network)
@@ -367,19 +362,22 @@ TEST(TransportStrangers, The_host_of_a_member_keeps_its_place_before_its_first_h
   EXPECT_EQ(reply->welcome, Welcome::kAccepted);
 }
 
+TEST(TransportStrangers, The_host_of_a_member_keeps_its_place_before_its_first_hello) {
+  FalseServer server;
+  auto options = Member::options(1);
+  options.max_strangers = 4;
+  Member member(options);
+  member->add_peer({NodeId(2), {server.url()}});
+  ASSERT_TRUE(server.serve("this is no answer to a hello, but the host was reached"));
+  expect_localhost_to_outlast_a_flood(member);
+}
+
 TEST(TransportStrangers, So_does_the_host_that_a_joining_member_expects) {
   auto options = Member::options(1);
   options.max_strangers = 4;
   options.expected_urls = {"http://127.0.0.1:1"};
   Member member(options);
-  Stranger slow(member.port());
-  std::vector<std::unique_ptr<Stranger>> flood;
-  for (uint32_t network = 1; network <= 12; ++network)
-    flood.push_back(std::make_unique<Stranger>(member.port(), INADDR_LOOPBACK + (network << 8)));
-  for (size_t i = 0; i < 8; ++i) EXPECT_TRUE(flood[i]->is_closed_by_peer()) << i;
-  const auto reply = slow.greet(NodeId(2), member.id(), 1);
-  ASSERT_TRUE(reply);
-  EXPECT_EQ(reply->welcome, Welcome::kAccepted);
+  expect_localhost_to_outlast_a_flood(member);
 }
 
 TEST(TransportStrangers, The_host_of_a_member_that_was_listed_only_after_its_hello_is_remembered) {

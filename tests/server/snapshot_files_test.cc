@@ -188,30 +188,31 @@ TEST_F(SnapshotFiles, What_was_fetched_before_a_restart_is_not_fetched_again) {
   EXPECT_EQ(incoming.bytes_missing(), total - fetched);
 }
 
-TEST_F(SnapshotFiles, A_complete_file_that_was_damaged_before_the_fetch_went_on_is_noticed) {
+class DamagedAfterArrival : public SnapshotFiles {
+ protected:
+  void fetch_and_damage(IncomingSnapshot& incoming) {
+    const kvdpb::SnapshotManifest manifest = open().snapshot_manifest();
+    ASSERT_TRUE(incoming.begin(manifest).ok());
+    while (const auto wanted = incoming.next()) ASSERT_TRUE(incoming.add(read(manifest, *wanted)).ok());
+    // RocksDB would open the state all the same.
+    const auto all = names(paths_.incoming_state());
+    const auto name = std::ranges::find_if(all, [](const std::string& one) { return one.starts_with("OPTIONS"); });
+    ASSERT_NE(name, all.end());
+    std::fstream(paths_.incoming_state() + "/" + *name).seekp(5).put('!');
+  }
+};
+
+TEST_F(DamagedAfterArrival, A_complete_file_that_was_damaged_before_the_fetch_went_on_is_noticed) {
   IncomingSnapshot incoming(paths_);
-  const kvdpb::SnapshotManifest manifest = open().snapshot_manifest();
-  ASSERT_TRUE(incoming.begin(manifest).ok());
-  while (const auto wanted = incoming.next()) ASSERT_TRUE(incoming.add(read(manifest, *wanted)).ok());
-  // RocksDB would open the state all the same.
-  const auto all = names(paths_.incoming_state());
-  const auto name = std::ranges::find_if(all, [](const std::string& one) { return one.starts_with("OPTIONS"); });
-  ASSERT_NE(name, all.end());
-  std::fstream(paths_.incoming_state() + "/" + *name).seekp(5).put('!');
+  ASSERT_NO_FATAL_FAILURE(fetch_and_damage(incoming));
   EXPECT_EQ(fetch().status().code(), Code::kDataLoss);
   EXPECT_TRUE(fetch().ok());
   EXPECT_EQ(recover(), kSnapshotIndex);
 }
 
-TEST_F(SnapshotFiles, So_is_one_that_was_damaged_during_the_same_fetch) {
+TEST_F(DamagedAfterArrival, So_is_one_that_was_damaged_during_the_same_fetch) {
   IncomingSnapshot incoming(paths_);
-  const kvdpb::SnapshotManifest manifest = open().snapshot_manifest();
-  ASSERT_TRUE(incoming.begin(manifest).ok());
-  while (const auto wanted = incoming.next()) ASSERT_TRUE(incoming.add(read(manifest, *wanted)).ok());
-  const auto all = names(paths_.incoming_state());
-  const auto name = std::ranges::find_if(all, [](const std::string& one) { return one.starts_with("OPTIONS"); });
-  ASSERT_NE(name, all.end());
-  std::fstream(paths_.incoming_state() + "/" + *name).seekp(5).put('!');
+  ASSERT_NO_FATAL_FAILURE(fetch_and_damage(incoming));
   EXPECT_EQ(incoming.finish().status().code(), Code::kDataLoss);
   EXPECT_TRUE(fetch().ok());
 }
