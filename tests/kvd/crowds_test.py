@@ -9,6 +9,7 @@ import contextlib
 import gzip
 import http.client
 import json
+import signal
 import socket
 import threading
 import unittest
@@ -361,6 +362,17 @@ class PortForMetrics(OneMember):
         with contextlib.suppress(ConnectionError):
             self.assertEqual(first.recv(100), b"")
         self.expect_answer(probe)
+
+    def test_a_burst_does_not_pass_the_limit(self):
+        first, *_ = (self.begin_request(f"127.1.0.{host}") for host in range(1, 64))
+        until(lambda: self.metric("\nkvd_client_connections") >= 64, what="63 connections, and the one that asks")
+        self.member.process.send_signal(signal.SIGSTOP)
+        until(lambda: all(") T " in stat.read_text() for stat in self.proc.glob("task/*/stat")), what="the pause")
+        for host in range(64, 68):
+            self.begin_request(f"127.1.0.{host}")
+        self.member.process.send_signal(signal.SIGCONT)
+        with contextlib.suppress(ConnectionError):
+            self.assertEqual(first.recv(100), b"")
 
 
 if __name__ == "__main__":

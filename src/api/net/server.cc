@@ -99,21 +99,22 @@ bool NetServer::admit(Accepted accepted, bool plain, bool secure) {
   const std::optional<IpAddress> client = accepted.client();
   StreamSocket socket = std::move(accepted).move_to(thread.context());
   if (!socket.is_open()) return false;
-  const bool full = connections() >= core_->options.max_connections;
+  const bool may_be_full = connections() + core_->arriving++ >= core_->options.max_connections;
   thread.add_load(1);
-  ++core_->arriving;
-  thread.post([core = core_, &thread, socket = std::move(socket), origin, client, plain, secure, full]() mutable {
+  thread.post([core = core_, &thread, socket = std::move(socket), origin, client, plain, secure]() mutable {
     const absl::Cleanup arrived = [&] {
       thread.add_load(-1);
       --core->arriving;
     };
+    // Decided here, where the earlier connections of a burst are counted.
+    const bool full = core->connections.load(std::memory_order_relaxed) >= core->options.max_connections;
     if (full && !make_place(*core, thread, origin)) return;
     std::string peer = client ? client->name() : remote_name(socket);
     auto made = secure ? make_tls_socket(std::move(socket), std::move(peer), *core->options.tls, /*or_plain=*/plain)
                        : make_plain_socket(std::move(socket), std::move(peer));
     Connection::start(core, thread, std::move(made), origin);
   });
-  return secure || full;
+  return secure || may_be_full;
 }
 
 NetServer::NetServer(std::shared_ptr<ServerCore> core) : core_(std::move(core)) {
