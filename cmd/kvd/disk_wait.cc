@@ -9,8 +9,10 @@
 #include <cstdlib>
 #include <filesystem>
 #include <optional>
+#include <utility>
 
 #include "base/log.h"
+#include "server/data/data_directory.h"
 #include "server/guards/space_guard.h"
 
 namespace kvd {
@@ -32,7 +34,7 @@ int wait_for_room(const std::string& data_dir, int64_t min_free_bytes, const sig
   // A signal may have arrived while the process began anew.
   const timespec at_once{};
   if (const int signal = sigtimedwait(&stop_signals, nullptr, &at_once); signal > 0) return signal;
-  for (bool told = false;; told = true) {
+  for (bool told = false;;) {
     const auto room = room_for(data_dir);
     if (!room || room->total_bytes == 0) return 0;
     const uint64_t reserve = min_free_bytes >= 0 ? static_cast<uint64_t>(min_free_bytes)
@@ -44,7 +46,11 @@ int wait_for_room(const std::string& data_dir, int64_t min_free_bytes, const sig
                      {{"data_dir", data_dir}, {"free_bytes", room->free_bytes}});
       return 0;
     }
-    if (!told) {
+    if (const auto removed = kv::server::remove_leftovers(data_dir); removed.ok() && *removed) {
+      kv::log_warning("the disk is full: removed unfinished snapshots and backups", {{"data_dir", data_dir}});
+      continue;
+    }
+    if (!std::exchange(told, true)) {
       kv::log_error("the disk is full: waiting for free space before starting",
                     {{"data_dir", data_dir}, {"free_bytes", room->free_bytes}, {"needed_bytes", needed}});
     }

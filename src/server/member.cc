@@ -68,7 +68,7 @@ LocalMember::LocalMember(const MemberOptions& options, std::function<void(Status
       peer_table_(peer_table_ports()),
       leaderless_(3 * options.election_timeout_ms),
       defragmenter_([this](std::atomic<bool>& cancel) { return defragment_state(cancel); }),
-      backups_({.directory = options.data_dir + "/backup", .storage_version = std::string(kClusterVersion)},
+      backups_({.directory = backup_directory(options.data_dir), .storage_version = std::string(kClusterVersion)},
                [this](const std::string& path) { return checkpoint_for_backup(*store_, path, cluster_id_, id_); }),
       stats_(Clock::system().wall_ms(), now_ms()),
       passwords_(options.bcrypt_cost),

@@ -5,6 +5,7 @@
 
 #include "base/log.h"
 #include "server/data/backup_checkpoint.h"
+#include "server/data/data_directory.h"
 #include "server/guards/maintenance_metrics.h"
 #include "server/local_member.h"
 
@@ -103,7 +104,7 @@ Status LocalMember::start_scheduled_backups() {
        .commit_index = [this] { return engine_->commit_index(); },
        .propose = propose_in,
        .checkpoint = [this](const std::string& path) { return checkpoint_for_backup(*store_, path, cluster_id_, id_); },
-       .directory = options_.data_dir + "/backup",
+       .directory = backup_directory(options_.data_dir),
        .cluster_id = cluster_id_,
        .leaves_timeline = options_.force_new_cluster,
        .state = store_.get(),

@@ -349,6 +349,28 @@ class DiskFull(unittest.TestCase):
             member.call("/v3/kv/txn", {"success": copies}, timeout=60)
         member.call("/v3/kv/txn", {"success": copies[:1]}, timeout=60)
 
+    def test_a_member_does_not_wait_for_the_room_that_its_own_leftovers_take(self):
+        data = Path(self.small_disk(96)) / "data"
+        member = self.run_member(Member(KVD, "m0", str(data), self.directory + "/log"))
+        until(member.serves)
+        self.put(member, 0)
+        for leftover in "snapshots/incoming/state", "snapshots/outgoing-0000000000000001", "backup/1":
+            member.end()
+            (data / leftover).mkdir(parents=True)
+            self.fill(data / leftover)
+            member.start()
+            until(member.serves, what=f"a start in spite of {leftover}")
+        self.nothing_is_lost(member)
+
+    def test_but_it_leaves_the_files_of_a_member_that_runs(self):
+        data = Path(self.small_disk(96)) / "data"
+        until(self.run_member(Member(KVD, "m0", str(data), self.directory + "/log")).serves)
+        (data / "snapshots/incoming").mkdir(parents=True)
+        filler = self.fill(data / "snapshots/incoming")
+        second = self.run_member(Member(KVD, "m0", str(data), self.directory + "/second-log"))
+        until(lambda: "waiting for free space" in second.log())
+        self.assertTrue(os.path.exists(filler))
+
     def test_waiting_for_room_ends_by_a_signal(self):
         disk = self.small_disk(16)
         filler = self.fill(disk)

@@ -1,5 +1,7 @@
 #include "server/data/data_directory.h"
 
+#include <absl/cleanup/cleanup.h>
+#include <fcntl.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -141,6 +143,21 @@ Status place_log(const std::string& data_dir, const std::string& log_dir) {
   }
   KV_RETURN_IF_ERROR(make_private_directory(log_dir));
   return make_private_directory(target);
+}
+
+Result<bool> remove_leftovers(const std::string& data_dir) {
+  const int lock = ::open((data_dir + "/log/kvd.lock").c_str(), O_RDWR | O_CLOEXEC);
+  if (lock < 0) return false;
+  const absl::Cleanup unlock = [lock] { ::close(lock); };
+  if (::lockf(lock, F_TLOCK, 0) != 0) return false;
+  bool found = false;
+  for (const std::string& directory : {SnapshotPaths(data_dir).snapshots(), backup_directory(data_dir)}) {
+    std::vector<std::string> names;
+    (void)list_directory(directory, &names);
+    for (const std::string& name : names) KV_RETURN_IF_ERROR(remove_durably(directory + "/" + name));
+    found = found || !names.empty();
+  }
+  return found;
 }
 
 Status check_data_directory(const std::string& data_dir) {

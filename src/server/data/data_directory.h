@@ -26,6 +26,14 @@ Status place_log(const std::string& data_dir, const std::string& log_dir);
 // Whether a member has started in `data_dir`.
 bool has_log(const std::string& data_dir);
 
+// Removes what an ended member has left and does not need to start: copies for backups and for other members, and a
+// snapshot that it was fetching. Returns whether it found any. Does nothing while another process uses the directory.
+// Call it before this process opens the log.
+Result<bool> remove_leftovers(const std::string& data_dir);
+
+// Where the copies for backups are made.
+inline std::string backup_directory(const std::string& data_dir) { return data_dir + "/backup"; }
+
 // Ok when `data_dir` has a member's data, is empty, or does not exist. Files that volumes have by default
 // (lost+found, names that begin with a dot) do not count. Also ok for etcd's data, which is taken over at the
 // start (server/data/etcd_data.h). InvalidArgument: it has other files, which the text names, or an unfinished
