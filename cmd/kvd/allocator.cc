@@ -75,15 +75,18 @@ std::jthread kvd::trim_heap_near(size_t, std::function<void(size_t)>) { return {
 #endif
 
 std::jthread kvd::keep_memory_below(size_t limit_bytes, kv::api::Server& server) {
-  const size_t usable = limit_bytes - limit_bytes / 16;  // the process grows between two looks
+  // The process grows between two looks. Handshakes count as a fixed amount, or strangers could take the memory of
+  // users.
+  const size_t reserve = std::min(server.handshake_reserve_bytes(), limit_bytes / 2);
+  const size_t usable = limit_bytes - limit_bytes / 16 - reserve;
   using std::chrono::steady_clock;
-  auto measured = [usable, &server, before = size_t{0},
+  auto measured = [usable, reserve, &server, before = size_t{0},
                    tight_until = steady_clock::time_point()](size_t in_use) mutable {
     // A lower limit refuses and closes honest clients too. So it applies only while the process needs it.
     const auto now = steady_clock::now();
-    if (in_use > usable) tight_until = now + std::chrono::seconds(2);
-    // Handshakes are left out, or strangers could take the memory of users.
-    const size_t seen = in_use - std::min(in_use, server.memory_bytes() + server.handshake_bytes());
+    const size_t handshakes = server.handshake_bytes();
+    if (in_use > usable + std::min(handshakes, reserve)) tight_until = now + std::chrono::seconds(2);
+    const size_t seen = in_use - std::min(in_use, server.memory_bytes() + handshakes);
     // It must be seen twice: an account forgets its memory a moment before that is freed.
     const size_t rest = std::min(seen, std::exchange(before, seen));
     server.fit_memory_into(now < tight_until ? usable - std::min(usable, rest) : SIZE_MAX);

@@ -9,6 +9,7 @@
 #include <string>
 
 #include <thread>
+#include "api/json/json_writer.h"
 #include "api/json/paths.h"
 #include "api/net_fixture.h"
 #include "api/websocket_client.h"
@@ -605,6 +606,27 @@ TEST_F(GatewayTest, Calls_are_counted_with_those_of_grpc) {
   serve();
   post(kRange, R"({"key":"Zm9v"})");
   EXPECT_EQ(handled("etcdserverpb.KV", "Range", "unary", "OK"), before + 1);
+}
+
+TEST_F(GatewayTest, A_long_encoded_response_has_the_same_json_as_a_decoded_one) {
+  serve();
+  RawPeer peer(port());
+  peer.send(kWatchHead + chunk("{}"));
+  const auto open = watching();
+  etcdserverpb::WatchResponse events;
+  events.add_events();
+  for (int i = 0; i < 300; ++i) {
+    mvccpb::Event& one = *events.add_events();
+    (i % 2 == 0 ? one.mutable_kv() : one.mutable_prev_kv())->set_value(std::string(1000 + i, 'v'));
+  }
+  const auto shared = std::make_shared<const std::string>(events.SerializeAsString());
+  open->stream->write_encoded(events.default_instance(), event(1).SerializeAsString(), shared, *shared);
+  open->stream->finish({Code::kUnavailable, "the end"});
+
+  events.MergeFrom(event(1));
+  std::string expected = R"({"result":)";
+  api::append_json(events, expected);
+  EXPECT_NE(peer.receive_until("the end").find(expected + "}\n"), std::string::npos);
 }
 
 TEST_F(GatewayTest, A_long_encoded_response_is_converted_apart_and_keeps_its_place) {

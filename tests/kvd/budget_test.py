@@ -11,11 +11,14 @@ import os
 import resource
 import socket
 import struct
+import time
 import unittest
+import urllib.request
 
+from certificates import Authority
 from http2 import (ACK, DATA, END_HEADERS, END_STREAM, GRPC, HEADERS, PREFACE, RST_STREAM, SETTINGS, WINDOW_UPDATE, Connection,
-                   field, frame, head, message)
-from kvd_process import b64, until
+                   field, frame, head, message, varint)
+from kvd_process import b64, free_port, until
 from one_member import BUDGET_MIB, LARGE, OneMember
 
 LONG = bool(os.environ.get("KVD_TEST_LONG"))
@@ -61,19 +64,31 @@ IN_LONG_RUNS = {
 }
 
 
-class Budget(OneMember):
+def watches_of_history(end, revision):
+    """With previous values, in each of the front ends."""
+    create = json.dumps({"create_request": {"key": b64("/"), "range_end": b64(end), "start_revision": revision, "prev_kv": True}})
+    websocket = (b"GET /v3/watch HTTP/1.1\r\nHost: a\r\nUpgrade: websocket\r\nConnection: upgrade\r\n"
+                 b"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n")
+    in_grpc = field(1, b"/") + field(2, end.encode()) + b"\x18" + varint(revision) + b"\x30\1"
+    return {"grpc": grpc("/etcdserverpb.Watch/Watch", field(1, in_grpc), 1, end=False),
+            "json": http1("/v3/watch", create.encode(), 1),
+            "websocket": websocket + struct.pack(">BBHI", 0x81, 0x80 | 126, len(create), 0) + create.encode(),
+            "v2": http1(f"/v2/keys/?wait=true&recursive=true&stream=true&waitIndex={revision}", times=1)}
+
+
+class Crowd(OneMember):
     @classmethod
     def setUpClass(cls):
         _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
         resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
 
-    def connect(self, number):
+    def connect(self, number, port=None):
         client = self.enterContext(socket.socket())
         client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2048)
         client.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 536)  # so the kernel takes little
         client.bind((f"127.{1 + number // 256}.{number % 256}.1", 0))
         client.settimeout(120)
-        client.connect(("127.0.0.1", self.member.client))
+        client.connect(("127.0.0.1", port or self.member.client))
         return client
 
     def crowd_sends(self, requests):
@@ -84,11 +99,21 @@ class Budget(OneMember):
                 with contextlib.suppress(ConnectionError):
                     client.sendall(requests)
             self.version()  # paces the crowd
+        self.expect_the_budget()
+
+    def expect_the_budget(self):
         self.assertTrue(self.member.running())
         print(self.id().rpartition(".")[2], self.peak_mib(), "MiB")
         # The process is measured every 10 ms, and on a loaded machine less often.
         self.assertLess(self.peak_mib(), BUDGET_MIB * 5 // 4)
 
+    def version(self):
+        with contextlib.suppress(ConnectionError), socket.create_connection(("127.0.0.1", self.member.client), 120) as client:
+            client.sendall(http1("/version", times=1))
+            client.recv(1)
+
+
+class Budget(Crowd):
     def test_a_revision_that_fits_still_reaches_its_watcher(self):
         for number in range(32):
             self.member.put(f"/{number}", LARGE, timeout=60)
@@ -106,14 +131,56 @@ class Budget(OneMember):
             if missing <= 0:
                 break
 
-    def version(self):
-        with contextlib.suppress(ConnectionError), socket.create_connection(("127.0.0.1", self.member.client), 120) as client:
-            client.sendall(http1("/version", times=1))
-            client.recv(1)
+    def delete_at_once(self, values):
+        for number, value in enumerate(values):
+            self.member.put(f"/{number:03}", value, timeout=60)
+        return int(self.member.call("/v3/kv/deleterange", {"key": b64("/"), "range_end": b64("0")}, timeout=60)["header"]["revision"])
+
+    def crowd_watches_a_large_revision(self, front_end):
+        revision = self.delete_at_once(["\1" * 1_000_000] * 20)  # six times as long in /v2
+        clients = [self.connect(number) for number in range(24)]
+        for number, client in enumerate(clients):
+            client.sendall(watches_of_history(f"/z{number}", revision)[front_end])
+        for client in clients:
+            with contextlib.suppress(ConnectionError):
+                client.recv(1)
+        until(self.has_little_to_do, seconds=120, what="the end of the work")
+        self.expect_the_budget()
+
+    def has_little_to_do(self):
+        before = self.cpu_seconds()
+        time.sleep(0.5)
+        return self.cpu_seconds() - before < 0.1
+
+    def test_a_stream_of_v2_gets_a_revision_that_is_longer_than_the_budget(self):
+        revision = self.delete_at_once(["\1" * 500_000] * 50)
+        url = f"http://127.0.0.1:{self.member.client}/v2/keys/?wait=true&recursive=true&waitIndex={revision}"
+        with urllib.request.urlopen(urllib.request.Request(url, headers={"Accept": "text/event-stream"}), timeout=120) as events:
+            for number in range(50):
+                name, _, data, _ = (events.readline() for _ in range(4))
+                self.assertEqual(name, b"id: %d\n" % (revision if number == 49 else revision - 1))
+                self.assertEqual(json.loads(data.removeprefix(b"data: "))["prevNode"]["key"], f"/{number:03}")
+        self.expect_the_budget()
+
+
+class WithTls(Crowd):
+    def flags(self, directory):
+        self.tls_port = free_port()
+        certificate, key = Authority(directory, "ca").issue("server")
+        urls = f"http://127.0.0.1:{self.client_port},https://127.0.0.1:{self.tls_port}"
+        return [f"--listen-client-urls={urls}", f"--cert-file={certificate}", f"--key-file={key}"]
+
+    def test_handshakes_give_their_memory_back_when_clients_need_it(self):
+        claims_a_long_hello = b"\x16\3\3\0\5" + b"\1\1\xff\xff\3"
+        for number in range(CLIENTS, CLIENTS + 400):
+            self.connect(number, self.tls_port).sendall(claims_a_long_hello)
+        self.crowd_sends(IN_EVERY_RUN["a_large_value_in_json"])
 
 
 for name, requests in (IN_EVERY_RUN | (IN_LONG_RUNS if LONG else {})).items():
     setattr(Budget, f"test_{name}", lambda self, requests=requests: self.crowd_sends(requests))
+for name in "grpc", "json", "websocket", "v2":
+    setattr(Budget, f"test_a_large_revision_in_{name}", lambda self, name=name: self.crowd_watches_a_large_revision(name))
 
 if __name__ == "__main__":
     unittest.main()

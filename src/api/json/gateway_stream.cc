@@ -3,6 +3,7 @@
 
 #include <algorithm>
 #include <mutex>
+#include <optional>
 #include <string>
 #include <utility>
 
@@ -17,6 +18,7 @@ namespace {
 
 // Encoded responses come from the thread that serves all watchers. Longer ones than this are converted elsewhere.
 constexpr size_t kConvertAtOnceBytes = 256 << 10;
+constexpr size_t kLongLineBytes = 4 << 20;
 
 // Requests of streams are parsed on the I/O thread, which takes its time for each value. Keys are base64: no commas.
 constexpr size_t kMaxStreamValues = 4096;
@@ -68,6 +70,9 @@ class StreamCall final : public ServerStream, public std::enable_shared_from_thi
   void defer(size_t bytes, absl::AnyInvocable<void()> step);
   bool defers() const { return deferred_bytes_ > 0; }
   std::string line_of(const google::protobuf::Message& response) const;
+  // Of the message that has the fields in `own`, and `list`. Empty: they can't be decoded.
+  std::optional<std::string> line_of(const google::protobuf::Message& prototype, std::string_view own,
+                                     const EncodedList& list) const;
   bool write_line(std::string line);
   bool write_short(const google::protobuf::Message& prototype, std::string_view own,
                    const std::shared_ptr<const void>& owner, std::string_view shared);
@@ -233,6 +238,23 @@ std::string StreamCall::line_of(const google::protobuf::Message& response) const
   return line;
 }
 
+std::optional<std::string> StreamCall::line_of(const google::protobuf::Message& prototype, std::string_view own,
+                                               const EncodedList& list) const {
+  const MessagePtr first(prototype.New());
+  if (!parse_pieces(own, {}, first.get())) return std::nullopt;
+  std::string line = "{\"result\":";
+  append_json(*first, line);
+  line.pop_back();
+  if (line.back() != '{') line += ',';
+  // Growing would hold it twice. The pages of a long string take no memory until they are written.
+  constexpr size_t kFramingBytes = 32;
+  line.reserve(line.size() + list.expected_json_bytes() + kFramingBytes);
+  if (!list.append_json(line)) return std::nullopt;
+  line = framed(std::move(line) + "}}\n");
+  if (line.size() <= kLongLineBytes) line.shrink_to_fit();
+  return line;
+}
+
 bool StreamCall::write(const google::protobuf::Message& response) { return write_line(line_of(response)); }
 
 bool StreamCall::write_line(std::string line) {
@@ -260,20 +282,27 @@ bool StreamCall::write_short(const google::protobuf::Message& prototype, std::st
 bool StreamCall::write_encoded(const google::protobuf::Message& prototype, std::string_view own,
                                std::shared_ptr<const void> owner, std::string_view shared) {
   if (owner && shared.size() <= kConvertAtOnceBytes) return write_short(prototype, own, owner, shared);
+  const auto list = shared.size() > kConvertAtOnceBytes ? EncodedList::of(prototype, shared) : std::nullopt;
+  if (!list) return ServerStream::write_encoded(prototype, own, nullptr, shared);
+  // The JSON of a long one counts from now on. Otherwise many of them would all find the same room.
+  const size_t json_bytes = list->expected_json_bytes();
+  const size_t bytes = shared.size() + (json_bytes > kLongLineBytes ? json_bytes : 0);
+  auto memory = std::make_unique<DrawnMemory>(context_->memory, context_->client, DrawnMemory::Use::kPassing);
+  memory->stretch(shared.size() + json_bytes);
   // Without memory to wait in, it goes to the connection at once, which is closed if it holds too much.
-  auto memory = shared.size() > kConvertAtOnceBytes
-                    ? std::make_unique<DrawnMemory>(context_->memory, context_->client, DrawnMemory::Use::kPassing)
-                    : nullptr;
-  if (memory) memory->stretch(3 * shared.size());  // also parsed, and as text
-  if (!memory || !memory->resize(shared.size())) return ServerStream::write_encoded(prototype, own, nullptr, shared);
-  defer(shared.size(),
-        [this, &prototype, own = std::string(own), owner = std::move(owner), shared, memory = std::move(memory)] {
-          if (context_->cancelled()) return;
-          const MessagePtr response(prototype.New());
-          if (!parse_pieces(own, shared, response.get()))
-            return finish_now({Code::kInternal, "a response can't be decoded"});
-          write_now(line_of(*response));
-        });
+  if (!owner || !memory->resize(bytes)) {
+    std::optional<std::string> line = line_of(prototype, own, *list);
+    return line && write_line(*std::move(line));
+  }
+  defer(shared.size(), [this, &prototype, own = std::string(own), list, owner = std::move(owner),
+                        memory = std::move(memory)]() mutable {
+    if (context_->cancelled()) return;
+    std::optional<std::string> line = line_of(prototype, own, *list);
+    owner.reset();
+    (void)memory->resize(0);  // the exchange counts the line
+    if (!line) return finish_now({Code::kInternal, "a response can't be decoded"});
+    write_now(*std::move(line));
+  });
   return !context_->cancelled();
 }
 

@@ -1,9 +1,12 @@
 #include "api/json/json_writer.h"
 
 #include <google/protobuf/descriptor.h>
+#include <google/protobuf/io/coded_stream.h>
 
 #include <charconv>
+#include <memory>
 #include <set>
+#include <utility>
 
 #include "api/json/base64.h"
 #include "base/check.h"
@@ -90,7 +93,54 @@ bool can_carry(const Descriptor& type, std::set<const Descriptor*>& seen) {
   return true;
 }
 
+// Removes the first field from `bytes`, and returns its number and content. Empty: it is no field with a length.
+std::optional<std::pair<int, std::string_view>> take_field(std::string_view& bytes) {
+  constexpr uint32_t kWithLength = 2;
+  google::protobuf::io::CodedInputStream in(reinterpret_cast<const uint8_t*>(bytes.data()),
+                                            static_cast<int>(std::min<size_t>(bytes.size(), INT32_MAX)));
+  const uint32_t tag = in.ReadTag();
+  uint32_t length = 0;
+  if ((tag & 7) != kWithLength || !in.ReadVarint32(&length)) return std::nullopt;
+  bytes.remove_prefix(static_cast<size_t>(in.CurrentPosition()));
+  if (length > bytes.size()) return std::nullopt;
+  const std::string_view content = bytes.substr(0, length);
+  bytes.remove_prefix(length);
+  return std::pair(static_cast<int>(tag >> 3), content);
+}
+
 }  // namespace
+
+std::optional<EncodedList> EncodedList::of(const Message& outer, std::string_view bytes) {
+  EncodedList list;
+  list.bytes_ = bytes;
+  for (; !bytes.empty(); ++list.size_) {
+    const auto field = take_field(bytes);
+    if (field && list.size_ == 0) list.field_ = outer.GetDescriptor()->FindFieldByNumber(field->first);
+    if (!field || list.field_ == nullptr || list.field_->number() != field->first) return std::nullopt;
+  }
+  if (list.size_ == 0 || !list.field_->is_repeated() || list.field_->message_type() == nullptr) return std::nullopt;
+  list.element_ = outer.GetReflection()->GetMessageFactory()->GetPrototype(list.field_->message_type());
+  return list;
+}
+
+size_t EncodedList::expected_json_bytes() const {
+  constexpr size_t kNamesAndNumbersBytes = 280;
+  return bytes_.size() / 3 * 4 + size_ * kNamesAndNumbersBytes;
+}
+
+bool EncodedList::append_json(std::string& out) const {
+  out.append("\"").append(field_->name()).append("\":");
+  const std::unique_ptr<Message> element(element_->New());
+  char before = '[';
+  for (std::string_view rest = bytes_; !rest.empty(); before = ',') {
+    const std::string_view content = take_field(rest)->second;
+    if (!element->ParseFromArray(content.data(), static_cast<int>(content.size()))) return false;
+    out += before;
+    api::append_json(*element, out);
+  }
+  out += ']';
+  return true;
+}
 
 void append_json(const Message& message, std::string& out) {
   const Descriptor& type = *message.GetDescriptor();

@@ -91,7 +91,7 @@ class WebSocket final : public HttpExchange, public std::enable_shared_from_this
   bool start(HttpResponse head) override { return write(std::move(head.body)); }
   bool write(std::string piece) override {
     if (piece.ends_with('\n')) piece.pop_back();
-    return exchange_->write(piece.empty() ? "" : websocket_frame(Opcode::kText, piece));
+    return exchange_->write(piece.empty() ? "" : websocket_frame(Opcode::kText, std::move(piece)));
   }
   void finish() override { end(kNormal); }
   void break_off() override { exchange_->break_off(); }
@@ -114,7 +114,7 @@ class WebSocket final : public HttpExchange, public std::enable_shared_from_this
         case WebSocketReader::What::kData: take(event); break;
         case WebSocketReader::What::kPing:
           if (exchange_->queued_bytes() < kMaxUnsentPongs)
-            exchange_->write(websocket_frame(Opcode::kPong, event.payload));
+            exchange_->write(websocket_frame(Opcode::kPong, std::string(event.payload)));
           break;
         case WebSocketReader::What::kClose:
           return leave(event.payload.size() == 1 ? kProtocolError : event.payload.substr(0, kNormal.size()));
@@ -143,7 +143,7 @@ class WebSocket final : public HttpExchange, public std::enable_shared_from_this
   }
 
   void end(std::string_view code) {
-    exchange_->write(websocket_frame(Opcode::kClose, code));
+    exchange_->write(websocket_frame(Opcode::kClose, std::string(code)));
     exchange_->finish();
   }
 

@@ -1,6 +1,7 @@
 #include "api/json/websocket_frames.h"
 
 #include <algorithm>
+#include <utility>
 
 namespace kv::api {
 namespace {
@@ -18,16 +19,15 @@ bool is_control(Opcode opcode) { return static_cast<uint8_t>(opcode) >= 8; }
 
 }  // namespace
 
-std::string websocket_frame(Opcode opcode, std::string_view payload) {
-  std::string frame;
-  frame.reserve(payload.size() + 10);
-  frame += static_cast<char>(kFinal | static_cast<uint8_t>(opcode));
+std::string websocket_frame(Opcode opcode, std::string payload) {
+  std::string head(1, static_cast<char>(kFinal | static_cast<uint8_t>(opcode)));
   const size_t size = payload.size();
   const size_t length_bytes = size <= kMaxControlBytes ? 0 : size <= 0xffff ? 2 : 8;
-  frame += static_cast<char>(length_bytes == 0 ? size : length_bytes == 2 ? kTwoByteLength : kEightByteLength);
-  for (size_t i = length_bytes; i > 0; --i) frame += static_cast<char>(size >> 8 * (i - 1));
-  frame += payload;
-  return frame;
+  head += static_cast<char>(length_bytes == 0 ? size : length_bytes == 2 ? kTwoByteLength : kEightByteLength);
+  for (size_t i = length_bytes; i > 0; --i) head += static_cast<char>(size >> 8 * (i - 1));
+  if (payload.capacity() >= head.size() + size) return std::move(payload.insert(0, head));
+  head.reserve(head.size() + size);  // insert() would double the payload's memory
+  return std::move(head.append(payload));
 }
 
 size_t WebSocketReader::head_size() const {

@@ -11,8 +11,9 @@ namespace kv::api {
 
 enum class Opcode : uint8_t { kContinuation = 0, kText = 1, kBinary = 2, kClose = 8, kPing = 9, kPong = 10 };
 
-// A frame with the server's side of the format: final, and without a mask.
-std::string websocket_frame(Opcode opcode, std::string_view payload);
+// A frame with the server's side of the format: final, and without a mask. A long `payload` with ten spare
+// bytes is not copied.
+std::string websocket_frame(Opcode opcode, std::string payload);
 
 // Reads what a client sends. The payload of messages passes through in pieces of at most 4 KiB.
 class WebSocketReader {

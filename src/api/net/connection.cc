@@ -52,13 +52,7 @@ Connection::Connection(std::shared_ptr<ServerCore> core, IoThread& thread, std::
 }
 
 void Connection::queue_up() {
-  auto& known = thread_.handshaking(/*of_known_hosts=*/true);
-  auto& others = thread_.handshaking(/*of_known_hosts=*/false);
-  // Honest clients are quick. Two go for one while there are more than places.
-  for (int gone = 0; gone < 2 && known.size() + others.size() >= core_->handshake_places(); ++gone) {
-    auto& longer = known.size() > others.size() ? known : others;
-    if (!longer.empty()) longer.first_to_go(origin_)->abandon();
-  }
+  thread_.cut_handshakes_to(core_->handshake_places() - 1, origin_);
   ++core_->handshakes;
   came_from_known_host_ = core_->known_hosts.contains(origin_);
   handshaking_ = thread_.handshaking(came_from_known_host_).add(origin_, this);

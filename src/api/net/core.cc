@@ -17,11 +17,15 @@ Gauge& connections_gauge() {
   return gauge;
 }
 
-// Handshakes are not charged to the budget, or strangers could use it up. Together they may take as much again.
+// Handshakes are not charged to the clients' budget, or strangers could use it up. They may take as much again while
+// the process has it to spare. A quarter of that is always theirs.
+constexpr size_t kLeastHandshakes = 128;
+constexpr size_t kReservedPart = 4;
+
 size_t handshakes_per_thread(const ServerOptions& options, size_t budget_bytes) {
   const size_t fitting =
       budget_bytes / ServerCore::kHandshakeBytes / static_cast<size_t>(std::max(options.io_threads, 1));
-  return std::min(options.max_handshakes, std::max(fitting, ServerCore::kLeastHandshakes));
+  return std::min(options.max_handshakes, std::max(fitting, kLeastHandshakes));
 }
 
 }  // namespace
@@ -33,7 +37,8 @@ ServerCore::ServerCore(ServerOptions o, const CallTable& table, std::vector<Rout
       gate(table.gate()),
       memory(options.memory_budget_bytes > 0 ? options.memory_budget_bytes : machine_memory() / 4,
              options.long_answers_exceed_budget ? machine_memory() / 4 : 0),
-      max_handshakes(handshakes_per_thread(options, memory.max())) {
+      max_handshakes(handshakes_per_thread(options, memory.max())),
+      reserved_handshakes(std::clamp<size_t>(max_handshakes / kReservedPart, 1, kLeastHandshakes)) {
   for (const auto& row : table.rows()) methods.emplace(row->path, method_of(*row, options.slow_unary_ms));
 }
 

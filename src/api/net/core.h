@@ -31,10 +31,9 @@ struct ServerCore {
   ServerCore& operator=(const ServerCore&) = delete;
 
   static constexpr size_t kHandshakeBytes = 160 << 10;  // OpenSSL allocates the length that a ClientHello claims
-  static constexpr size_t kLeastHandshakes = 128;
 
   // How many handshakes one I/O thread may have now.
-  size_t handshake_places() const { return is_tight ? std::min(max_handshakes, kLeastHandshakes) : max_handshakes; }
+  size_t handshake_places() const { return is_tight ? reserved_handshakes : max_handshakes; }
 
   // Null when no row has that path.
   const Method* find_method(std::string_view path) const {
@@ -65,7 +64,8 @@ struct ServerCore {
   KnownHosts known_hosts;
   const std::shared_ptr<LeftBehind> left_behind =
       std::make_shared<LeftBehind>(memory.max(), MemoryBudget::kSmallRequestBytes + options.handler_bytes);
-  const size_t max_handshakes;  // the option, or less if the memory budget is small
+  const size_t max_handshakes;       // the option, or less if the memory budget is small
+  const size_t reserved_handshakes;  // of them, those whose memory no client gets
   ParseThread parser;
 
  private:

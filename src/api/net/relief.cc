@@ -55,6 +55,7 @@ using HeldNetwork = HeldGroup<HeldHost>;
 void Relief::start() {
   on_timer();
   thread_.in_each_turn([this] {
+    thread_.cut_handshakes_to(core_.handshake_places());
     const MemoryBudget& memory = core_.memory;
     const size_t used = memory.used();
     least_used_ = std::min(least_used_, used);

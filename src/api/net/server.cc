@@ -63,6 +63,9 @@ class NetServer final : public Server {
     core_->memory.fit_into(bytes);
   }
   size_t handshake_bytes() const override { return core_->handshakes * ServerCore::kHandshakeBytes; }
+  size_t handshake_reserve_bytes() const override {
+    return core_->options.tls ? threads_.size() * core_->reserved_handshakes * ServerCore::kHandshakeBytes : 0;
+  }
 
  private:
   // `max_files`: as in Acceptor::Options.

@@ -89,7 +89,10 @@ class Server {
   virtual size_t memory_bytes() const = 0;
   // The most that unfinished TLS handshakes take beside it.
   virtual size_t handshake_bytes() const = 0;
-  // See MemoryBudget::fit_into(). Unless `bytes` is SIZE_MAX, fewer handshakes are kept too. All three: any thread.
+  // What they may take when the process is at its budget; 0 without TLS.
+  virtual size_t handshake_reserve_bytes() const = 0;
+  // See MemoryBudget::fit_into(). Unless `bytes` is SIZE_MAX, handshakes are cut to their reserve too. All four: any
+  // thread.
   virtual void fit_memory_into(size_t bytes) = 0;
 };
 

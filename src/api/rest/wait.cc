@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <charconv>
 #include <mutex>
+#include <optional>
 #include <span>
 #include <string>
 #include <utility>
@@ -177,6 +178,7 @@ class Wait : public std::enable_shared_from_this<Wait> {
     if (request_.node.recursive() || may_be_directory_) request.set_range_end(store::below_end(path));
     request.set_start_revision(revision);
     request.set_prev_kv(true);
+    request.set_fragment(request_.stream);  // a large revision then goes at the client's pace
     auto watch = server::OwnWatch::start(
         member_, call_, std::move(request),
         [weak = weak_from_this(), wanted = true](const Status& status, const WatchResponse* response) mutable {
@@ -206,19 +208,23 @@ class Wait : public std::enable_shared_from_this<Wait> {
       if (action.action == store::kRefreshAction) continue;
       if (!(request_.stream ? stream(events, revision, action) : answer(events, revision, action))) return false;
     }
-    return true;
+    return response->fragment() || send_unsent(/*ends_revision=*/true);
   }
 
   bool stream(Events events, int64_t revision, const store::NodeAction& action) {
-    const auto matters = [this](const mvccpb::Event* event) { return concerns(event->kv().key()); };
-    auto left = std::ranges::count_if(events, matters);
     for (const mvccpb::Event* event : events) {
-      if (!matters(event)) continue;
-      // A browser resumes after the last id that it got. So only a revision's last event has the revision as its id.
-      const int64_t id = --left == 0 ? revision : revision - 1;
-      if (!send_head() || !exchange_->write(framed(change_of(*event, action), id))) return false;
+      if (!concerns(event->kv().key())) continue;
+      if (!send_unsent(unsent_ && unsent_->node().modified_index() != revision)) return false;
+      unsent_ = change_of(*event, action);
     }
     return true;
+  }
+
+  // A browser resumes after the last id that it got. So only a revision's last event has the revision as its id.
+  bool send_unsent(bool ends_revision) {
+    const auto told = std::exchange(unsent_, std::nullopt);
+    if (!told) return true;
+    return send_head() && exchange_->write(framed(*told, told->node().modified_index() - (ends_revision ? 0 : 1)));
   }
 
   // Ends a wait for one answer, if the events of this revision matter to it.
@@ -422,7 +428,8 @@ class Wait : public std::enable_shared_from_this<Wait> {
   uint64_t raft_index_ = 0;
   uint64_t raft_term_ = 0;
   int removal_checks_ = 0;
-  std::once_flag head_once_;  // guards the next
+  std::optional<kvdpb::NodeResponse> unsent_;  // a stream's newest event, until it is known to end its revision or not
+  std::once_flag head_once_;                   // guards the next
   bool has_head_ = false;
   std::mutex mutex_;  // guards both below
   bool over_ = false;

@@ -23,7 +23,8 @@ class Responses final : public WatchStream::Responses {
       finish(errors::too_many_requests());
       return false;
     }
-    if (response.canceled() || response.events_size() > 0) on_response_(Status(), &response);
+    const bool was_in_fragments = std::exchange(in_fragments_, response.fragment());
+    if (response.canceled() || response.events_size() > 0 || was_in_fragments) on_response_(Status(), &response);
     return true;
   }
   void finish(Status status) override {
@@ -40,6 +41,7 @@ class Responses final : public WatchStream::Responses {
   const OwnWatch::OnResponse on_response_;  // lives as long as the hub, the last owner, holds this; so does pace_
   const OwnWatch::Pace pace_;
   std::atomic<bool> closed_{false};
+  bool in_fragments_ = false;  // the last one may have no event
 };
 
 class StreamedWatch final : public OwnWatch {

@@ -12,9 +12,9 @@ namespace kv::server {
 
 class OwnWatch {
  public:
-  // Called with each response that has events. The last call is made once, with a `canceled` response (compacted,
-  // refused), or with null and the error that ended the stream. One call at a time, on the hub's thread: it must not
-  // block, and may end the watch. Kept until the watch is released.
+  // Called with each response that has events or ends a revision. The last call is made once, with a `canceled`
+  // response (compacted, refused), or with null and the error that ended the stream. One call at a time, on the hub's
+  // thread: it must not block, and may end the watch. Kept until the watch is released.
   using OnResponse = std::function<void(const Status&, const etcdserverpb::WatchResponse*)>;
 
   // For callers that forward the responses: the watch pauses while too much is queued there. Both are as in kv::Sink,

@@ -134,6 +134,9 @@ Status WatchHub::add_event(Group& group, const Change& change, Predecessors& pre
                                               "watch: the events of one revision are too large for one response");
     turn_has_no_room_ = !room.ok();
     KV_RETURN_IF_ERROR(room);
+    // A string that grows exists twice for a moment, so it does that rarely. Its unwritten pages take no memory.
+    constexpr size_t kGrowth = 16;
+    if (bytes > pending.bytes.capacity()) pending.bytes.reserve(std::min<size_t>(kGrowth * bytes, INT32_MAX));
   }
   pending.bytes += *event;
   pending.events.push_back({change.record.mod, static_cast<uint32_t>(pending.bytes.size())});

@@ -146,6 +146,13 @@ bool IoThread::abandon_oldest_for(const Origin& newcomer) {
   return oldest != nullptr;
 }
 
+void IoThread::cut_handshakes_to(size_t most, const Origin& newcomer) {
+  auto& others = handshaking(/*of_known_hosts=*/false);
+  auto& known = handshaking(/*of_known_hosts=*/true);
+  while (known.size() + others.size() > most)
+    (known.size() > others.size() ? known : others).first_to_go(newcomer)->abandon();
+}
+
 TurnMember* IoThread::oldest_of_a_crowd_of_strangers() const {
   const Member* oldest = nullptr;
   size_t strangers = 0;

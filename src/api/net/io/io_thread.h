@@ -132,6 +132,8 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   // Connections on this thread that have not sent anything inside TLS yet. They add and remove themselves.
   // Those of known hosts (known_hosts.h) are kept apart.
   ByOrigin<TurnMember*>& handshaking(bool of_known_hosts) { return handshaking_[of_known_hosts]; }
+  // Abandons the oldest of those hosts that have the most, since honest clients are quick.
+  void cut_handshakes_to(size_t most, const Origin& newcomer = {});
 
   // Scratch memory that connections share: its content is lost when the function that uses it returns.
   char* read_buffer() { return read_buffer_.get(); }
