@@ -239,7 +239,8 @@ void LocalMember::tell_of_short_disk() {
     command.mutable_disk_alarm()->set_member(id_);
     propose_own(std::move(command));
   }
-  yield_leadership();
+  // Only once the others know. Otherwise members that get short together pass it around, and no alarm is committed.
+  if (alarms_.raised(id_, kDiskShort)) yield_leadership();
 }
 
 void LocalMember::tell_of_room() {

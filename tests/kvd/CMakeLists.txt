@@ -47,6 +47,7 @@ if(NOT KVD_SANITIZE)
   add_test(NAME kvd_io_error COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/io_error_test.py
            $<TARGET_FILE:kvd> $<TARGET_FILE:kvd_fault_shim>)
   set_tests_properties(kvd_io_error PROPERTIES TIMEOUT 300)
+  set_tests_properties(kvd_disk_full PROPERTIES ENVIRONMENT KVD_TEST_SHIM=$<TARGET_FILE:kvd_fault_shim>)
 endif()
 
 add_test(NAME kvd_scheduled_backups COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/scheduled_backups_test.py

@@ -38,6 +38,14 @@ TEST(LogTruncation, Leaves_a_short_log_alone) {
   EXPECT_FALSE(log.wants_flush(place(149, 0)));
 }
 
+TEST(LogTruncation, Only_committed_entries_that_are_not_applied_are_a_backlog) {
+  const LogTruncation log = log_of(200, kMiB);
+  EXPECT_TRUE(log.is_backlogged(Index(100), Index(170)));
+  EXPECT_FALSE(log.is_backlogged(Index(100), Index(160)));
+  EXPECT_FALSE(log.is_backlogged(Index(0), Index(0)));
+  EXPECT_FALSE(log.is_backlogged(Index(200), Index(0)));
+}
+
 TEST(LogTruncation, Keeps_the_catch_up_entries_behind_what_is_applied) {
   const LogTruncation log = log_of(150, 100);
   EXPECT_TRUE(log.due(Index(1), Index(150)));

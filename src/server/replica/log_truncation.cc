@@ -81,6 +81,12 @@ std::optional<Index> LogTruncation::cut(const Place& place) const {
   return index;
 }
 
+bool LogTruncation::is_backlogged(Index applied, Index commit) const {
+  // The other half is for what the leader has sent already.
+  const uint64_t most = std::max(options_.held_bytes / 2, options_.max_bytes);
+  return bytes_after(applied) > bytes_after(commit) + most;
+}
+
 bool LogTruncation::wants_flush(const Place& place) const {
   if (!due(place.first, place.applied)) return false;
   return place.durable < wanted(place.applied);

@@ -191,6 +191,13 @@ void Replica::hand_to_log(Ready& ready) {
     for (const raft::Entry& entry : write.entries) bytes += entry.bytes();
     truncation_.appended(write.entries.front().index, write.entries.back().index, bytes);
   }
+  // Without acknowledgements the leader soon stops sending. It asks again after each heartbeat.
+  if (truncation_.is_backlogged(applied_, core_.commit())) {
+    std::erase_if(write.then_send, [](const Message& message) {
+      const auto* const reply = std::get_if<raft::AppendReply>(&message.body);
+      return reply != nullptr && reply->accepted;
+    });
+  }
   if (write_under_way_since_ms_ == 0) write_under_way_since_ms_ = now_ms_;
   last_write_ = write.number;
   driver_.write(std::move(write));
