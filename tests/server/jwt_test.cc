@@ -7,6 +7,7 @@
 
 #include <cstdio>
 
+#include "base/system/files.h"
 #include "base/system/network.h"
 #include "fixture.h"
 #include "server/auth/signed_tokens.h"
@@ -192,6 +193,16 @@ TEST_F(JwtTest, With_the_public_key_alone_tokens_are_checked_and_not_made) {
   EXPECT_EQ(checker->sign({"alice", 1}, kNow).status().text(), "auth: token signing attempted with verify-only key");
 }
 
+TEST_F(JwtTest, A_key_with_a_wrong_private_number_is_refused) {
+  write_keys("p256", EVP_EC_gen("P-256"));
+  std::string pem;
+  ASSERT_TRUE(read_file(file("p256.key"), &pem).ok());
+  char& letter = pem[pem.find('\n') + 56];  // the number's bytes are the 37th to the 68th
+  letter = letter == 'A' ? 'B' : 'A';
+  write("p256.key", pem);
+  EXPECT_NE(Jwt::make(options("ES256", "p256")).status().text().find("is damaged"), std::string::npos);
+}
+
 TEST_F(JwtTest, Options_that_make_no_sense_are_refused) {
   write_keys("rsa", EVP_RSA_gen(2048));
   write_keys("other", EVP_RSA_gen(2048));
@@ -202,6 +213,7 @@ TEST_F(JwtTest, Options_that_make_no_sense_are_refused) {
        {std::string(), std::string("sign-method=none"), std::string("sign-method=RS256"),
         std::string("sign-method=HS256"), "sign-method=HS256,priv-key=" + file("empty.key"),
         "sign-method=HS256,priv-key=" + file("zeroed.key"), "sign-method=HS256,priv-key=" + file("blank.key"),
+        std::string("sign-method=HS256,priv-key=/dev/zero"), "sign-method=HS256,priv-key=" + file(""),
         "sign-method=HS256,pub-key=" + file("rsa.pub"), "sign-method=RS256,priv-key=" + file("nothing"),
         "sign-method=ES256,priv-key=" + file("rsa.key"), "sign-method=RS256,priv-key=" + file("rsa.pub"),
         "sign-method=RS256,priv-key=" + file("rsa.key") + ",pub-key=" + file("other.pub"),

@@ -13,7 +13,6 @@
 #include <fstream>
 #include <map>
 #include <nlohmann/json.hpp>
-#include <sstream>
 #include <utility>
 #include <vector>
 
@@ -101,11 +100,13 @@ std::optional<std::string> from_base64url(std::string_view in) {
 Status bad_option(std::string text) { return {Code::kInvalidArgument, "--auth-token jwt: " + std::move(text)}; }
 
 Result<std::string> read_file(const std::string& option, const std::string& path) {
+  constexpr std::streamsize kMaxBytes = 1 << 20;
   std::ifstream file(path, std::ios::binary);
-  std::stringstream all;
-  all << file.rdbuf();
-  if (!file) return bad_option(option + ": can't read " + path);
-  return all.str();
+  std::string all(kMaxBytes, '\0');
+  if (file.read(all.data(), kMaxBytes)) return bad_option(option + ": " + path + " is too long for a key");
+  if (!file.eof() || file.bad()) return bad_option(option + ": can't read " + path);
+  all.resize(static_cast<size_t>(file.gcount()));
+  return all;
 }
 
 KeyPtr read_private(std::string_view pem) {
@@ -314,6 +315,9 @@ Result<std::unique_ptr<Jwt>> Jwt::make(std::string_view options, uint64_t cluste
       return bad_option("priv-key or pub-key is required");
     }
   }
+  // A wrong bit in the private number leaves a key that loads, and whose tokens are all refused.
+  if (key->private_key && !key->is_signed("probe", key->signature_of("probe").value_or("")))
+    return bad_option("priv-key: " + given["priv-key"] + " is damaged: its signatures are not valid");
   nlohmann::ordered_json head{{"alg", key->algorithm->name}, {"typ", "JWT"}};
   key->head = base64url(head.dump());
   return std::unique_ptr<Jwt>(new Jwt(std::move(key), cluster_id != 0 ? hex_id(cluster_id) : ""));
