@@ -5,12 +5,14 @@ usage: budget_test.py KVD
 
 KVD_TEST_LONG=1 runs all kinds of requests.
 """
+import concurrent.futures
 import contextlib
 import json
 import os
 import resource
 import socket
 import struct
+import threading
 import time
 import unittest
 import urllib.request
@@ -18,7 +20,7 @@ import urllib.request
 from certificates import Authority
 from http2 import (ACK, DATA, END_HEADERS, END_STREAM, GRPC, HEADERS, PREFACE, RST_STREAM, SETTINGS, WINDOW_UPDATE, Connection,
                    field, frame, head, message, varint)
-from kvd_process import b64, free_port, until
+from kvd_process import Refused, Unreachable, b64, free_port, until
 from one_member import BUDGET_MIB, LARGE, OneMember
 
 LONG = bool(os.environ.get("KVD_TEST_LONG"))
@@ -156,10 +158,68 @@ class Budget(Crowd):
         revision = self.delete_at_once(["\1" * 500_000] * 50)
         url = f"http://127.0.0.1:{self.member.client}/v2/keys/?wait=true&recursive=true&waitIndex={revision}"
         with urllib.request.urlopen(urllib.request.Request(url, headers={"Accept": "text/event-stream"}), timeout=120) as events:
-            for number in range(50):
-                name, _, data, _ = (events.readline() for _ in range(4))
-                self.assertEqual(name, b"id: %d\n" % (revision if number == 49 else revision - 1))
-                self.assertEqual(json.loads(data.removeprefix(b"data: "))["prevNode"]["key"], f"/{number:03}")
+            keys, last_id = [], None
+            while last_id != revision:
+                name, _, value = events.readline().partition(b": ")
+                self.assertTrue(name, "the stream has ended")
+                if name == b"id":
+                    self.assertIn(last_id := int(value), (revision - 1, revision))
+                if name == b"data":
+                    keys.append(json.loads(value)["prevNode"]["key"])
+            while (line := events.readline()) != b"\n":  # the rest of the event with that id, if it is one
+                keys += [json.loads(line[6:])["prevNode"]["key"]] if line.startswith(b"data: ") else []
+        self.assertEqual(keys, [f"/{number:03}" for number in range(50)])
+        self.expect_the_budget()
+
+    def test_a_stream_of_v2_keeps_nothing_while_it_reads_fragments_of_hidden_keys(self):
+        for key in "/a", *(f"/b/_{number}" for number in range(20)):
+            self.member.put(key, LARGE, timeout=60)
+        revision = self.delete_at_once([])
+        path = f"/v2/keys/?wait=true&recursive=true&stream=true&waitIndex={revision}"
+        self.connect(0).sendall(http2(head(path, "GET"), b"", 200))
+        until(self.has_little_to_do, seconds=120, what="the end of the work")
+        self.expect_the_budget()
+
+    def test_lines_of_json_count_while_they_wait_behind_a_long_one(self):
+        reader = self.enterContext(contextlib.closing(Connection(self.member.client, window=2**30)))
+        reader.send(frame(WINDOW_UPDATE, 0, 0, struct.pack(">I", 2**30)))
+        for stream in range(1, 200, 2):
+            reader.request(stream, head("/v3/watch"), json.dumps({"create_request": {"key": b64("/k")}}).encode(), end=False)
+        reader.socket.settimeout(None)
+        threading.Thread(target=reader.discard_answers, daemon=True).start()
+        until(lambda: self.metric("\netcd_debugging_mvcc_watcher_total") == 100, what="the watches")
+        slow_to_parse = http1("/v3/kv/txn", b'{"success":[' + b"{}," * 130_000 + b'{}],"x":', times=1)
+        ended = threading.Event()
+
+        def keep_the_parse_thread_busy(network):
+            while not ended.is_set():
+                with contextlib.suppress(OSError), socket.create_connection(address, 120, (f"127.1.{network}.1", 0)) as client:
+                    client.sendall(slow_to_parse)
+                    client.recv(1)
+
+        address = ("127.0.0.1", self.member.client)
+        with concurrent.futures.ThreadPoolExecutor(12) as threads, contextlib.ExitStack() as stack:
+            stack.callback(ended.set)
+            threads.map(keep_the_parse_thread_busy, range(12))
+            for size in [270_000] + [250_000] * 24:  # only the first is converted on the parse thread
+                with contextlib.suppress(Refused, Unreachable):
+                    self.member.put("/k", "v" * size, timeout=60)
+                time.sleep(0.1)  # for the watchers to get it
+        until(self.has_little_to_do, seconds=120, what="the end of the work")
+        self.expect_the_budget()
+
+    def test_range_streams_count_the_long_key_at_which_they_wait(self):
+        for key in *(f"/a{number}" for number in range(9)), "/b" + "x" * 130_000, "/c":
+            self.member.put(key, "")
+        for _ in range(8):
+            reader = self.enterContext(contextlib.closing(Connection(self.member.client, window=2**30)))
+            reader.send(frame(WINDOW_UPDATE, 0, 0, struct.pack(">I", 2**30)))
+            reader.socket.settimeout(None)
+            threading.Thread(target=reader.discard_answers, daemon=True).start()
+            with contextlib.suppress(ConnectionError):
+                for stream in range(1, 1000, 2):
+                    reader.request(stream, head("/etcdserverpb.KV/RangeStream", **GRPC), message(ALL))
+        until(self.has_little_to_do, seconds=120, what="the end of the work")
         self.expect_the_budget()
 
 

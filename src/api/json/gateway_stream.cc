@@ -111,6 +111,7 @@ class StreamCall final : public ServerStream, public std::enable_shared_from_thi
 
   std::atomic<bool> paused_{false};
   std::atomic<size_t> deferred_bytes_{0};
+  std::atomic<bool> is_cut_off_{false};  // a line was dropped, and the stream's end is on its way
   const CallTimer timer_;
   std::atomic<bool> counted_{false};
   std::mutex mutex_;  // guards both below, and the order of what is written
@@ -259,8 +260,19 @@ bool StreamCall::write(const google::protobuf::Message& response) { return write
 
 bool StreamCall::write_line(std::string line) {
   if (!defers()) return write_now(std::move(line));
+  if (is_cut_off_) return false;
   const size_t bytes = line.size();
-  defer(bytes, [this, line = std::move(line)]() mutable { write_now(std::move(line)); });
+  auto memory = std::make_unique<DrawnMemory>(context_->memory, context_->client, DrawnMemory::Use::kPassing);
+  if (!memory->resize(bytes)) {
+    // Nothing that is deferred after the end is sent, so no event is skipped. Clients resume after this code.
+    is_cut_off_ = true;
+    finish({Code::kUnavailable, "too much memory is held for clients to send a response now"});
+    return false;
+  }
+  defer(bytes, [this, line = std::move(line), memory = std::move(memory)]() mutable {
+    memory.reset();
+    write_now(std::move(line));
+  });
   return !context_->cancelled();
 }
 
@@ -281,6 +293,7 @@ bool StreamCall::write_short(const google::protobuf::Message& prototype, std::st
 
 bool StreamCall::write_encoded(const google::protobuf::Message& prototype, std::string_view own,
                                std::shared_ptr<const void> owner, std::string_view shared) {
+  if (is_cut_off_) return false;
   if (owner && shared.size() <= kConvertAtOnceBytes) return write_short(prototype, own, owner, shared);
   const auto list = shared.size() > kConvertAtOnceBytes ? EncodedList::of(prototype, shared) : std::nullopt;
   if (!list) return ServerStream::write_encoded(prototype, own, nullptr, shared);

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <charconv>
 #include <mutex>
-#include <optional>
 #include <span>
 #include <string>
 #include <utility>
@@ -206,25 +205,32 @@ class Wait : public std::enable_shared_from_this<Wait> {
       rest = rest.subspan(count);
       const store::NodeAction action = member_.node_action(revision);
       if (action.action == store::kRefreshAction) continue;
-      if (!(request_.stream ? stream(events, revision, action) : answer(events, revision, action))) return false;
+      const bool is_whole = !rest.empty() || !response->fragment();
+      if (!(request_.stream ? stream(events, revision, action, is_whole) : answer(events, revision, action)))
+        return false;
     }
-    return response->fragment() || send_unsent(/*ends_revision=*/true);
+    return response->fragment() || finish_revision();
   }
 
-  bool stream(Events events, int64_t revision, const store::NodeAction& action) {
+  // A browser resumes after the last id that it got. So only a revision's last event has the revision as its id.
+  bool stream(Events events, int64_t revision, const store::NodeAction& action, bool ends_revision) {
+    const auto matters = [this](const mvccpb::Event* event) { return concerns(event->kv().key()); };
+    auto left = std::ranges::count_if(events, matters);
     for (const mvccpb::Event* event : events) {
-      if (!concerns(event->kv().key())) continue;
-      if (!send_unsent(unsent_ && unsent_->node().modified_index() != revision)) return false;
-      unsent_ = change_of(*event, action);
+      if (!matters(event)) continue;
+      const bool is_last = --left == 0 && ends_revision;
+      if (unfinished_revision_ != revision && !finish_revision()) return false;
+      unfinished_revision_ = is_last ? 0 : revision;
+      if (!send_head() || !exchange_->write(framed(change_of(*event, action), is_last ? revision : revision - 1)))
+        return false;
     }
     return true;
   }
 
-  // A browser resumes after the last id that it got. So only a revision's last event has the revision as its id.
-  bool send_unsent(bool ends_revision) {
-    const auto told = std::exchange(unsent_, std::nullopt);
-    if (!told) return true;
-    return send_head() && exchange_->write(framed(*told, told->node().modified_index() - (ends_revision ? 0 : 1)));
+  // The last fragments of a revision may have no event for this wait. An id without data moves a browser on.
+  bool finish_revision() {
+    const int64_t revision = std::exchange(unfinished_revision_, 0);
+    return revision == 0 || !events_ || exchange_->write("id: " + std::to_string(revision) + "\n\n");
   }
 
   // Ends a wait for one answer, if the events of this revision matter to it.
@@ -428,8 +434,8 @@ class Wait : public std::enable_shared_from_this<Wait> {
   uint64_t raft_index_ = 0;
   uint64_t raft_term_ = 0;
   int removal_checks_ = 0;
-  std::optional<kvdpb::NodeResponse> unsent_;  // a stream's newest event, until it is known to end its revision or not
-  std::once_flag head_once_;                   // guards the next
+  int64_t unfinished_revision_ = 0;  // a stream has sent events of it, but not its id
+  std::once_flag head_once_;         // guards the next
   bool has_head_ = false;
   std::mutex mutex_;  // guards both below
   bool over_ = false;

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "server/call/errors.h"
+
 namespace kv::server {
 namespace {
 
@@ -10,12 +12,17 @@ using etcdserverpb::RangeStreamResponse;
 
 constexpr int64_t kFirstKeys = 10;  // etcd's: the first answer comes soon
 constexpr int64_t kMostKeys = 1 << 20;
+constexpr size_t kShortKeyBytes = 512;
 
 class RangeStream : public std::enable_shared_from_this<RangeStream> {
  public:
   RangeStream(CallPtr call, std::unique_ptr<store::RangeCursor> cursor, RangeStreamOptions options,
               std::shared_ptr<Sink<RangeStreamResponse>> sink)
-      : call_(std::move(call)), cursor_(std::move(cursor)), options_(std::move(options)), sink_(std::move(sink)) {}
+      : call_(std::move(call)),
+        cursor_(std::move(cursor)),
+        options_(std::move(options)),
+        sink_(std::move(sink)),
+        memory_(call_->memory, call_->client) {}
 
   void begin() { options_.run ? post_step() : step(); }
 
@@ -29,6 +36,12 @@ class RangeStream : public std::enable_shared_from_this<RangeStream> {
     }
     if (piece->has_header()) options_.fill(piece->mutable_header());
     const bool done = cursor_->done();
+    // The cursor keeps the last key as its place. A short one is part of what every call takes.
+    const size_t place_bytes = done || piece->kvs().empty() ? 0 : piece->kvs().rbegin()->key().size();
+    if (!memory_.resize(place_bytes > kShortKeyBytes ? place_bytes : 0)) {
+      sink_->finish(errors::too_many_requests());
+      return end();
+    }
     const size_t bytes = response.ByteSizeLong();
     if (!sink_->write(response)) return end();
     if (done) {
@@ -50,6 +63,7 @@ class RangeStream : public std::enable_shared_from_this<RangeStream> {
  private:
   void end() {
     cursor_.reset();
+    (void)memory_.resize(0);
     sink_.reset();
   }
 
@@ -57,6 +71,7 @@ class RangeStream : public std::enable_shared_from_this<RangeStream> {
   std::unique_ptr<store::RangeCursor> cursor_;
   const RangeStreamOptions options_;
   std::shared_ptr<Sink<RangeStreamResponse>> sink_;
+  DrawnMemory memory_;
   int64_t keys_ = kFirstKeys;
 };
 
