@@ -434,7 +434,8 @@ PeerCalls::Ports LocalMember::peer_call_ports() {
 void LocalMember::start_snapshots() {
   snapshot_sender_ =
       std::make_unique<SnapshotSender>(snapshot_paths_, *store_, Clock::system(), SnapshotSender::Options());
-  snapshot_receiver_ = std::make_unique<SnapshotReceiver>(snapshot_paths_, SnapshotReceiver::Options());
+  snapshot_receiver_ = std::make_unique<SnapshotReceiver>(
+      snapshot_paths_, SnapshotReceiver::Options{.min_free_bytes = options_.min_free_bytes});
   SnapshotReceiver::Ports ports;
   ports.peers = &peer_calls_;
   ports.store = store_.get();

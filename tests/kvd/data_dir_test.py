@@ -64,6 +64,16 @@ class DataDirectory(unittest.TestCase):
             file.write("of somebody else\n")
         self.assertIn("no data of kvd: notes.txt", self.refused(data_dir))
 
+    def test_a_fifo_in_place_of_a_file_is_named(self):
+        data_dir = os.path.join(self.directory, "data")
+        member = self.member(data_dir).start()
+        until(member.serves)
+        member.end()
+        os.remove(data_dir + "/state/CURRENT")
+        os.mkfifo(data_dir + "/state/CURRENT")
+        self.assertEqual(1, member.start().process.wait(timeout=60))
+        self.assertIn("state/CURRENT is not a regular file", member.log())
+
     @unittest.skipUnless(os.geteuid() == 0, "needs root, to be another user")
     def test_directory_of_another_user_is_named_with_what_to_do(self):
         os.chmod(self.directory, 0o755)

@@ -3,6 +3,7 @@
 there is space again.
 
 usage: disk_full_test.py KVD
+One test needs the path of fault_shim.so in KVD_TEST_SHIM.
 Each test mounts a small tmpfs. For that it must be root or be allowed to create a mount namespace;
 otherwise it is skipped.
 """
@@ -25,6 +26,7 @@ from pathlib import Path
 from kvd_process import Member, Refused, Unreachable, cluster, until
 
 KVD = os.path.abspath(sys.argv.pop(1))
+SHIM = os.environ.get("KVD_TEST_SHIM")
 NO_SPACE = "etcdserver: mvcc: database space exceeded"
 NO_SPACE_SEEN = "the disk is nearly full"
 
@@ -354,12 +356,17 @@ class DiskFull(unittest.TestCase):
         member = self.run_member(Member(KVD, "m0", str(data), self.directory + "/log"))
         until(member.serves)
         self.put(member, 0)
+        operators = [data / "snapshots/monday.db", data / "backup/monday.db"]
+        for file in operators:
+            file.parent.mkdir(exist_ok=True)
+            file.write_text("precious")
         for leftover in "snapshots/incoming/state", "snapshots/outgoing-0000000000000001", "backup/1":
             member.end()
             (data / leftover).mkdir(parents=True)
             self.fill(data / leftover)
             member.start()
             until(member.serves, what=f"a start in spite of {leftover}")
+        self.assertEqual([file.read_text() for file in operators], ["precious"] * 2)
         self.nothing_is_lost(member)
 
     def test_but_it_leaves_the_files_of_a_member_that_runs(self):
@@ -370,6 +377,30 @@ class DiskFull(unittest.TestCase):
         second = self.run_member(Member(KVD, "m0", str(data), self.directory + "/second-log"))
         until(lambda: "waiting for free space" in second.log())
         self.assertTrue(os.path.exists(filler))
+
+    @unittest.skipUnless(SHIM, "needs fault_shim.so")
+    def test_a_follower_that_can_not_apply_does_not_fill_its_disk_with_the_log(self):
+        disk, trigger = self.small_disk(256), Path(self.directory) / "fault"
+        *others, slow = cluster(KVD, self.directory, 3, {2: disk + "/data"}, ["--memory-budget=128MiB"])
+        for member in others:
+            self.run_member(member)
+        until(others[0].serves)
+        slow.env = {"LD_PRELOAD": SHIM, "KVD_TEST_FAULT": str(trigger)}
+        until(self.run_member(slow).serves)
+        slow.put("k", os.urandom(100_000).hex())
+        slow.end(signal.SIGTERM)
+        until(slow.start().serves)
+        trigger.write_text("hang-reads")
+        # It reads "k" from a table. A range is compared on another thread than the one that takes entries.
+        others[0].call("/v3/kv/txn", {"compare": [{"key": "aw==", "range_end": "bA==", "target": "VALUE", "value": "eA=="}],
+                                      "failure": [{"request_put": {"key": "eA=="}}]}, timeout=60)
+        for number in range(110):
+            self.acknowledged["k"] = f"{number:08}" * 125_000
+            others[0].put("k", self.acknowledged["k"], timeout=60)
+        self.assertGreater(shutil.disk_usage(disk).free, 160 << 20)
+        trigger.unlink()
+        until(lambda: slow.get("k", serializable=True) == self.acknowledged["k"], what="the last write on that member")
+        self.assertNotIn("kvd: stopped", slow.log())
 
     def test_waiting_for_room_ends_by_a_signal(self):
         disk = self.small_disk(16)

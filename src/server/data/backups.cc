@@ -1,6 +1,7 @@
 #include "server/data/backups.h"
 
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <cerrno>
@@ -12,8 +13,10 @@
 
 #include "base/log.h"
 #include "base/stopwatch.h"
+#include "base/system/files.h"
 #include "server/call/errors.h"
 #include "server/data/backup_checkpoint.h"
+#include "server/data/data_directory.h"
 #include "server/data/etcd_backup.h"
 #include "server/guards/maintenance_metrics.h"
 
@@ -38,10 +41,11 @@ Backups::Backups(Options options, Checkpoint checkpoint)
 Backups::~Backups() { stop(); }
 
 Status Backups::start() {
-  std::error_code error;
-  if (std::filesystem::remove_all(options_.directory, error) > 0)
-    log_info("removed the files of an interrupted backup", {{"directory", options_.directory}});
-  if (error) return {Code::kInternal, "backup: " + options_.directory + ": " + error.message()};
+  for (const std::string& checkpoint : backup_checkpoints(options_.directory)) {
+    KV_RETURN_IF_ERROR(remove_durably(checkpoint));
+    log_info("removed the files of an interrupted backup", {{"directory", checkpoint}});
+  }
+  (void)::rmdir(options_.directory.c_str());  // if it is empty
   const std::lock_guard lock(mutex_);
   stopped_ = false;
   thread_ = std::thread([this] { work(); });
@@ -66,8 +70,7 @@ void Backups::stop() {
     stream->sink->finish(errors::stopped());
     end(stream);
   }
-  std::error_code ignored;
-  std::filesystem::remove(options_.directory, ignored);
+  (void)::rmdir(options_.directory.c_str());
 }
 
 void Backups::serve(CallPtr call, std::shared_ptr<Responses> sink) {

@@ -26,7 +26,7 @@ namespace kv::server {
 class Backups {
  public:
   struct Options {
-    std::string directory;        // for the checkpoints; whatever is in it is removed by start()
+    std::string directory;        // for the checkpoints; start() removes those that it finds
     std::string storage_version;  // reported to clients
     size_t streams_max = 4;       // at a time; beyond: "etcdserver: too many requests"
     // Size of one response. Clients that limit how much is sent ahead take about one per round trip.

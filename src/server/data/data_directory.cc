@@ -7,6 +7,7 @@
 #include <algorithm>
 #include <array>
 #include <filesystem>
+#include <iterator>
 #include <string_view>
 #include <vector>
 
@@ -67,6 +68,9 @@ Status check_rights_within(const std::string& directory) {
   for (const std::string& name : names) {
     const Status usable = check_access(directory + "/" + name, stays_open(name) ? R_OK | W_OK : R_OK);
     if (!usable.ok() && usable.code() != Code::kNotFound) return usable;
+    // Opening a FIFO waits for ever.
+    if (std::error_code gone; fs::is_other(directory + "/" + name, gone))
+      return {Code::kInvalidArgument, directory + "/" + name + " is not a regular file"};
   }
   return {};
 }
@@ -150,14 +154,27 @@ Result<bool> remove_leftovers(const std::string& data_dir) {
   if (lock < 0) return false;
   const absl::Cleanup unlock = [lock] { ::close(lock); };
   if (::lockf(lock, F_TLOCK, 0) != 0) return false;
-  bool found = false;
-  for (const std::string& directory : {SnapshotPaths(data_dir).snapshots(), backup_directory(data_dir)}) {
-    std::vector<std::string> names;
-    (void)list_directory(directory, &names);
-    for (const std::string& name : names) KV_RETURN_IF_ERROR(remove_durably(directory + "/" + name));
-    found = found || !names.empty();
+  std::vector<std::string> paths = backup_checkpoints(backup_directory(data_dir));
+  const SnapshotPaths snapshots(data_dir);
+  std::ranges::move(snapshots.all_outgoing(), std::back_inserter(paths));
+  if (exists(snapshots.incoming())) paths.push_back(snapshots.incoming());
+  for (const std::string& path : paths) KV_RETURN_IF_ERROR(remove_durably(path));
+  return !paths.empty();
+}
+
+std::vector<std::string> backup_checkpoints(const std::string& directory) {
+  std::vector<std::string> names, paths;
+  (void)list_directory(directory, &names);
+  for (const std::string& name : names) {
+    // RocksDB adds ".tmp" until a checkpoint is complete.
+    const std::string_view stem = std::string_view(name).substr(0, name.size() - (name.ends_with(".tmp") ? 4 : 0));
+    const bool is_number = !stem.empty() && stem.find_first_not_of("0123456789") == stem.npos;
+    std::error_code error;
+    if ((is_number || stem == kScheduledCheckpoint) &&
+        fs::is_directory(fs::symlink_status(directory + "/" + name, error)))
+      paths.push_back(directory + "/" + name);
   }
-  return found;
+  return paths;
 }
 
 Status check_data_directory(const std::string& data_dir) {

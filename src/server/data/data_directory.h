@@ -4,6 +4,7 @@
 
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "base/status.h"
 
@@ -33,6 +34,9 @@ Result<bool> remove_leftovers(const std::string& data_dir);
 
 // Where the copies for backups are made.
 inline std::string backup_directory(const std::string& data_dir) { return data_dir + "/backup"; }
+inline constexpr std::string_view kScheduledCheckpoint = "scheduled";  // the others have numbers
+// The paths of those copies in `directory`. Anything else there is an operator's, perhaps finished backups.
+std::vector<std::string> backup_checkpoints(const std::string& directory);
 
 // Ok when `data_dir` has a member's data, is empty, or does not exist. Files that volumes have by default
 // (lost+found, names that begin with a dot) do not count. Also ok for etcd's data, which is taken over at the

@@ -15,6 +15,7 @@
 #include "base/system/thread.h"
 #include "server/apply/applier.h"
 #include "server/data/backup_checkpoint.h"
+#include "server/data/data_directory.h"
 
 namespace kv::server {
 namespace {
@@ -245,7 +246,7 @@ Status ScheduledBackups::remove_expired(const archive::Timeline& timeline) {
 Result<archive::Name> ScheduledBackups::make() {
   const Stopwatch watch;
   KV_RETURN_IF_ERROR(make_private_directory(ports_.directory));
-  const std::string checkpoint = ports_.directory + "/scheduled";
+  const std::string checkpoint = ports_.directory + "/" + std::string(kScheduledCheckpoint);
   std::error_code ignored;
   std::filesystem::remove_all(checkpoint, ignored);
   archive::Name name;

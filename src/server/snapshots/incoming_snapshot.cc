@@ -73,8 +73,8 @@ Status IncomingSnapshot::advance() {
     if (size_of(path_of(file.name())) == file.size() && size_of(sum_path_of(file.name()))) continue;
     const std::string part = path_of(file.name()) + ".part";
     offset_ = size_of(part).value_or(0);
-    // A partial file lacks at least its last piece, which brings the checksum. A longer one is not valid.
-    if (offset_ > 0 && offset_ >= file.size()) {
+    // A partial file lacks at least its last piece, which brings the checksum. Anything else is not valid.
+    if (offset_ == 0 || offset_ >= file.size()) {
       KV_RETURN_IF_ERROR(remove_durably(part));
       offset_ = 0;
     }

@@ -86,6 +86,14 @@ std::string SnapshotPaths::outgoing(uint64_t id) const {
   return snapshots() + "/" + std::string(kOutgoingPrefix) + hex16(id);
 }
 
+std::vector<std::string> SnapshotPaths::all_outgoing() const {
+  std::vector<std::string> names, paths;
+  (void)list_directory(snapshots(), &names);
+  for (const std::string& name : names)
+    if (name.starts_with(kOutgoingPrefix)) paths.push_back(snapshots() + "/" + name);
+  return paths;
+}
+
 std::string_view step_name(SnapshotStep step) {
   switch (step) {
     case SnapshotStep::kManifestWritten: return "manifest_written";
@@ -162,11 +170,7 @@ Status recover_snapshots(const SnapshotPaths& paths, raft::LogStore& log, const 
     for (const raft::Index older : received) KV_RETURN_IF_ERROR(remove_durably(paths.state(older)));
     KV_RETURN_IF_ERROR(finish_installation(paths, log, newest, hook));
   }
-  std::vector<std::string> names;
-  if (const Status listed = list_directory(paths.snapshots(), &names); !listed.ok())
-    return listed.code() == Code::kNotFound ? Status() : listed;
-  for (const std::string& name : names)
-    if (name.starts_with(kOutgoingPrefix)) KV_RETURN_IF_ERROR(remove_durably(paths.snapshots() + "/" + name));
+  for (const std::string& path : paths.all_outgoing()) KV_RETURN_IF_ERROR(remove_durably(path));
   return {};
 }
 

@@ -23,6 +23,7 @@
 #include <functional>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "base/status.h"
 #include "kvdpb/peer.pb.h"
@@ -41,6 +42,7 @@ class SnapshotPaths {
   std::string state(raft::Index index) const;  // state-<index>
   std::string snapshots() const { return data_dir_ + "/snapshots"; }
   std::string outgoing(uint64_t id) const;
+  std::vector<std::string> all_outgoing() const;  // that exist
   std::string incoming() const { return snapshots() + "/incoming"; }
   std::string incoming_state() const { return incoming() + "/state"; }
   std::string incoming_manifest() const { return incoming() + "/MANIFEST"; }

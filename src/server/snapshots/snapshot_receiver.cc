@@ -17,11 +17,13 @@ namespace {
 // How many damaged pieces to accept in one fetch. After that, whatever sends or stores them is broken.
 constexpr int kMaxDamaged = 5;
 
-Status check_room(const std::string& directory, uint64_t bytes) {
+Status check_room(const std::string& directory, uint64_t bytes, int64_t min_free_bytes) {
   std::error_code error;
   const auto space = std::filesystem::space(directory, error);
   if (error) return {};
-  bytes += default_reserve_bytes(space.capacity);  // the log and the old state are still written
+  // The log and the old state are still written. A larger reserve must not keep a member from catching up.
+  const uint64_t usual = default_reserve_bytes(space.capacity);
+  bytes += min_free_bytes < 0 ? usual : std::min(usual, static_cast<uint64_t>(min_free_bytes));
   if (space.available >= bytes) return {};
   return {Code::kResourceExhausted, "the snapshot needs " + std::to_string(bytes) + " more bytes in " + directory +
                                         ", and " + std::to_string(space.available) + " are free"};
@@ -150,7 +152,7 @@ Status SnapshotReceiver::receive(const Offer& offer, IncomingSnapshot& incoming)
   kvdpb::PeerRequest close;
   close.mutable_snapshot_close()->set_id(manifest.id());
   const auto give_up_without_room = [&]() -> Status {
-    const Status room = check_room(paths_.data_dir(), incoming.bytes_missing());
+    const Status room = check_room(paths_.data_dir(), incoming.bytes_missing(), options_.min_free_bytes);
     if (room.ok()) return {};
     // The next copy may be smaller, and this member needs the room meanwhile.
     (void)ask(offer.from, close, options_.answer_ms);

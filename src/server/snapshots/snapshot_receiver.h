@@ -55,6 +55,7 @@ class SnapshotReceiver {
     int64_t after_failure_ms = 1000;  // of a disk, here or at the sender
     // The fetch is given up after this long without an answer.
     int64_t give_up_ms = 10'000;
+    int64_t min_free_bytes = -1;  // as in SpaceGuard::Options
   };
 
   SnapshotReceiver(SnapshotPaths paths, const Options& options) : paths_(std::move(paths)), options_(options) {}
