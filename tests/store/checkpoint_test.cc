@@ -1,12 +1,15 @@
 #include <gmock/gmock.h>
 #include <sys/stat.h>
 
+#include <array>
 #include <atomic>
 #include <filesystem>
 #include <fstream>
+#include <set>
 #include <thread>
 
 #include "base/system/files.h"
+#include "store/files/database.h"
 #include "store/files/table_check.h"
 #include "store/store.h"
 #include "temp_store.h"
@@ -210,6 +213,62 @@ TEST(Checkpoint, Inspection_says_what_is_there_and_leaves_it_alone) {
   EXPECT_EQ(names(), before);
   EXPECT_EQ(Store::inspect(directory.path() + "/nothing").status().code(), Code::kNotFound);
   EXPECT_EQ(Store::inspect(directory.path()).status().code(), Code::kDataLoss);
+}
+
+// Writes batches that fill one family for a while, and then put the same number into each. Between them it pauses, so
+// that flushes find empty memtables.
+class BusyDatabase : public testing::Test {
+ protected:
+  static std::array<rocksdb::ColumnFamilyHandle*, 3> families(const Database& database) {
+    return {database.head(), database.lease(), database.meta()};
+  }
+
+  void write(const std::stop_token& stop) {
+    for (int number = 0; !stop.stop_requested(); ++number) {
+      rocksdb::WriteBatch batch;
+      for (int row = 0; row < 5000; ++row) batch.Put(database_->head(), std::to_string(row), "");
+      for (auto* family : families(*database_)) batch.Put(family, "number", std::to_string(number));
+      EXPECT_TRUE(database_->write(&batch).ok());
+      std::this_thread::sleep_for(std::chrono::milliseconds(number % 20));
+    }
+  }
+
+  static void expect_whole_batches_in(const std::string& path) {
+    const auto files = Database::open_for_reading(path).value();
+    std::set<std::string> numbers;
+    for (auto* family : families(*files)) {
+      rocksdb::PinnableSlice number;
+      files->get(family, "number", &number).PermitUncheckedError();
+      numbers.insert(number.ToString());
+    }
+    EXPECT_THAT(numbers, testing::SizeIs(1));
+  }
+
+  TempDir directory_;
+  StoreOptions options_{.path = directory_.path() + "/state", .flush_on_close = false};
+  std::unique_ptr<Database> database_ = Database::open(options_).value();
+};
+
+TEST_F(BusyDatabase, A_checkpoint_has_whole_batches) {
+  const std::jthread writer([this](const std::stop_token& stop) { write(stop); });
+  for (int round = 0; round < 60; ++round) {
+    const std::string copy = directory_.path() + "/" + std::to_string(round);
+    ASSERT_TRUE(database_->checkpoint(copy).ok());
+    expect_whole_batches_in(copy);
+  }
+}
+
+TEST_F(BusyDatabase, So_has_what_a_crash_leaves_of_a_defragmentation) {
+  for (int round = 0; round < 30; ++round) {
+    {
+      const std::jthread writer([this](const std::stop_token& stop) { write(stop); });
+      std::atomic<bool> cancel = false;
+      ASSERT_TRUE(database_->defragment(cancel).ok());
+    }
+    database_.reset();
+    expect_whole_batches_in(options_.path);
+    database_ = Database::open(options_).value();
+  }
 }
 
 TEST(Checkpoint, Inspection_finds_a_file_that_is_cut_short_or_gone) {

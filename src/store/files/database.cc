@@ -27,6 +27,7 @@
 #include "store/files/block_policy.h"
 #include "store/files/buffered_scans.h"
 #include "store/files/errors.h"
+#include "store/files/flush_gate.h"
 #include "store/files/memtable.h"
 #include "store/files/room_watch.h"
 #include "store/files/row_iterator.h"
@@ -287,7 +288,8 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
   if (db_opts.max_open_files < 512) db_opts.table_cache_numshardbits = 1;
   database->growing_tables_ = std::make_shared<GrowingTables>();
   database->key_bytes_ = std::make_shared<KeyBytes>();
-  db_opts.listeners = {database->growing_tables_, database->key_bytes_};
+  database->flush_gate_ = std::make_shared<FlushGate>();
+  db_opts.listeners = {database->growing_tables_, database->key_bytes_, database->flush_gate_};
   std::shared_ptr<rocksdb::FileSystem> files = std::make_shared<BufferedScans>(rocksdb::FileSystem::Default());
   database->room_ = std::make_shared<RoomWatch>(options.path);
   const auto failed = [tell = options.disk_failed](Status status) {
@@ -397,7 +399,6 @@ Status Database::write(rocksdb::WriteBatch* batch) const {
 Status Database::flush_when_full(const rocksdb::WriteBatch& batch) const {
   const uint64_t bytes = batch.GetDataSize() + batch.Count() * kLeastEntryBytes;
   if (unflushed_.fetch_add(bytes, std::memory_order_relaxed) + bytes < flush_at_bytes_) return {};
-  unflushed_.store(0, std::memory_order_relaxed);
   rocksdb::FlushOptions options;
   options.wait = false;
   options.allow_write_stall = true;
@@ -499,13 +500,13 @@ uint64_t Database::unflushed_bytes() const {
   return sum;
 }
 
-Status Database::flush() const {
-  unflushed_.store(0, std::memory_order_relaxed);
-  return flush(rocksdb::FlushOptions());
-}
+Status Database::flush() const { return flush(rocksdb::FlushOptions()); }
 
 Status Database::flush(const rocksdb::FlushOptions& options) const {
-  return from_rocksdb(db_->Flush(options, {head(), history(), meta(), lease(), waypoints()}), "state: flushing");
+  return flush_gate_->pass(options.wait, [&] {
+    unflushed_.store(0, std::memory_order_relaxed);
+    return from_rocksdb(db_->Flush(options, {head(), history(), meta(), lease(), waypoints()}), "state: flushing");
+  });
 }
 
 Status Database::checkpoint(const std::string& path) const {
@@ -514,15 +515,15 @@ Status Database::checkpoint(const std::string& path) const {
   KV_RETURN_IF_ERROR(from_rocksdb(rocksdb::Checkpoint::Create(db_.get(), &raw), what));
   const std::unique_ptr<rocksdb::Checkpoint> checkpoint(raw);
   // Flushes first, all column families at one point (atomic_flush), because there is no WAL to copy. What is applied
-  // meanwhile may or may not be in it; what was applied before the call is. RocksDB then flushes once more by itself,
-  // and finds next to nothing.
+  // meanwhile may or may not be in it; what was applied before the call is.
   const std::lock_guard lock(checkpoint_mutex_);
   if (const Result<Applied> now = applied(); now.ok() && now->unfinished) return unfinished_state_error(db_->GetName());
   KV_RETURN_IF_ERROR(flush());
   std::error_code error;
   const std::string full = std::filesystem::absolute(path, error);
   if (error) return {Code::kInternal, what + ": " + error.message()};
-  return from_rocksdb(checkpoint->CreateCheckpoint(full, 0), what);
+  constexpr uint64_t kNeverFlush = UINT64_MAX;  // RocksDB's own flush may tear a batch: see flush_gate.h
+  return from_rocksdb(checkpoint->CreateCheckpoint(full, kNeverFlush), what);
 }
 
 std::vector<std::string> Database::table_paths() const {
@@ -560,10 +561,18 @@ Status Database::rewrite_tables(std::atomic<bool>& cancel) const {
   // Includes the lowest level, which holds most of the data, but not what this call itself has written there.
   options.bottommost_level_compaction = rocksdb::BottommostLevelCompaction::kForceOptimized;
   options.canceled = &cancel;
+  options.allow_write_stall = true;  // other flushes wait for its own
   // The small families first: they finish at once, and by then the state's flush is done.
   for (auto* family : {meta(), lease(), waypoints(), head(), history()}) {
-    KV_RETURN_IF_ERROR(flush());  // as for a checkpoint
-    const rocksdb::Status s = db_->CompactRange(options, family, nullptr, nullptr);
+    KV_RETURN_IF_ERROR(flush());  // waits until one more does not stall writes
+    rocksdb::WriteBatch in_each_family;
+    for (auto* one : handles_) in_each_family.Delete(one, "");  // no row has that name
+    rocksdb::WriteOptions without_wal;
+    without_wal.disableWAL = true;
+    flush_gate_->close();
+    rocksdb::Status s = db_->Write(without_wal, &in_each_family);
+    if (s.ok()) s = db_->CompactRange(options, family, nullptr, nullptr);
+    flush_gate_->open();
     if (s.IsIncomplete() || cancel.load()) return {Code::kCanceled, "state: the defragmentation was stopped"};
     if (!s.ok()) return from_rocksdb(s, "state: defragmenting");
   }

@@ -24,6 +24,7 @@
 
 namespace kv::store {
 
+class FlushGate;
 class RoomWatch;
 
 class Database {
@@ -85,9 +86,9 @@ class Database {
 
   // Returns when all that was written before is on disk.
   //
-  // Every flush of the state begins here or in write(), with the same RocksDB call. RocksDB would begin some
-  // by itself, for another reason; when two flushes with different reasons coincide, an assertion in
-  // Debian's build ends the process.
+  // Every flush of the state begins here or in write(), with the same RocksDB call. Those that other calls of RocksDB
+  // begin can tear a batch (flush_gate.h), and an assertion in Debian's build ends the process if they coincide with
+  // one of other families.
   Status flush() const;
 
   // Creates a separate database at `path`, which must not exist, with everything that was written before the call.
@@ -144,6 +145,7 @@ class Database {
   std::unique_ptr<rocksdb::Env> env_;                                                           // outlives db_
   std::shared_ptr<GrowingTables> growing_tables_;
   std::shared_ptr<KeyBytes> key_bytes_;
+  std::shared_ptr<FlushGate> flush_gate_;
   std::shared_ptr<RoomWatch> room_;
   std::unique_ptr<rocksdb::DB> db_;
   rocksdb::ColumnFamilyHandle* handles_[kFamilies] = {};

@@ -1,0 +1,57 @@
+// Keeps other flushes away while a defragmentation begins its own.
+//
+// RocksDB before 8.1 chooses the families of that flush without stopping writers (its pull request 11148). It leaves out
+// those whose memtables are empty, although a write may be under way. The files then have a part of a batch, and a
+// crash leaves a torn state. So each memtable gets a row first, and no other flush may empty it until RocksDB has chosen.
+#pragma once
+
+#include <absl/functional/function_ref.h>
+#include <rocksdb/listener.h>
+
+#include <condition_variable>
+#include <mutex>
+
+#include "base/status.h"
+
+namespace kv::store {
+
+// Any thread.
+class FlushGate final : public rocksdb::EventListener {
+ public:
+  // Calls `flush` once the gate is open. Without `wait`, a closed gate skips it.
+  Status pass(bool wait, absl::FunctionRef<Status()> flush) {
+    std::unique_lock lock(mutex_);
+    if (is_closed_ && !wait) return {};
+    changed_.wait(lock, [this] { return !is_closed_; });
+    ++passing_;
+    lock.unlock();
+    Status flushed = flush();
+    lock.lock();
+    --passing_;
+    changed_.notify_all();
+    return flushed;
+  }
+
+  // Waits for those who pass. The gate opens again when the next flush has begun, or by open().
+  void close() {
+    std::unique_lock lock(mutex_);
+    changed_.wait(lock, [this] { return passing_ == 0 && !is_closed_; });
+    is_closed_ = true;
+  }
+
+  void open() {
+    const std::lock_guard lock(mutex_);
+    is_closed_ = false;
+    changed_.notify_all();
+  }
+
+  void OnMemTableSealed(const rocksdb::MemTableInfo&) override { open(); }
+
+ private:
+  std::mutex mutex_;  // guards all below
+  std::condition_variable changed_;
+  bool is_closed_ = false;
+  int passing_ = 0;
+};
+
+}  // namespace kv::store
