@@ -159,6 +159,18 @@ TEST(CallTurns, Only_waiting_turns_are_taken_out_when_they_are_unwanted) {
   EXPECT_EQ(begun, "124");
 }
 
+TEST(CallTurns, The_last_waiting_turn_may_be_taken_out_while_the_room_is_measured) {
+  std::vector<uint64_t> taken;
+  CallTurns turns([&](size_t) {
+    taken = turns.take_unwanted([](uint64_t) { return false; });
+    return SIZE_MAX;
+  });
+  const auto turn = turns.make(1);
+  turns.line_up(
+      *call_from("192.0.2.1:1", 1), turn, [] { FAIL() << "it was taken out"; }, 7);
+  EXPECT_EQ(taken, std::vector<uint64_t>{7});
+}
+
 TEST(CallTurns, Many_that_end_at_once_need_no_deep_stack) {
   CallTurns turns([](size_t) { return 0; });
   std::vector<CallTurns::TurnPtr> all(100'000);

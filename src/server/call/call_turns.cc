@@ -76,6 +76,7 @@ void CallTurns::begin_next() {
     lock.unlock();
     const size_t room = room_(ended);
     lock.lock();
+    if (waiting_.empty()) break;  // take_unwanted() has come in between
     if (turns_under_way_ >= max_turns_ || (under_way_ > 0 && under_way_ >= room)) break;
     TurnPtr turn = waiting_.take_next().turn.lock();
     if (!turn) continue;
