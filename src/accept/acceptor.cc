@@ -138,11 +138,22 @@ void Acceptor::close() {
 void Acceptor::wait() {
   if (!acceptor_.is_open()) return;
   acceptor_.async_wait(boost::asio::socket_base::wait_read, [this](const error_code& error) {
-    if (error != boost::asio::error::operation_aborted && acceptor_.is_open()) accept_some();
+    if (error == boost::asio::error::operation_aborted || !acceptor_.is_open()) return;
+    if (accept_some()) return wait();
+    accept_timer_.expires_after(kAcceptPause);
+    accept_timer_.async_wait([this](const error_code& cancelled) {
+      if (!cancelled) wait();
+    });
   });
 }
 
-void Acceptor::accept_some() {
+void Acceptor::catch_up() {
+  if (!acceptor_.is_open()) return;
+  if (resting_ && std::chrono::steady_clock::now() >= admit_timer_.expiry()) end_rest();
+  (void)accept_some();
+}
+
+bool Acceptor::accept_some() {
   for (int accepted = 0, given_up = 0; accepted < kAcceptedAtOnce && given_up < kGivenUpAtOnce;) {
     sockaddr_storage address{};
     socklen_t size = sizeof address;
@@ -166,15 +177,11 @@ void Acceptor::accept_some() {
       if (const auto suppressed = failed_log_.next())
         log_warning("can't accept connections, retrying",
                     {{"port", port_}, {"error", std::strerror(why)}, {"suppressed", *suppressed}});
-      accept_timer_.expires_after(kAcceptPause);
-      accept_timer_.async_wait([this](const error_code& cancelled) {
-        if (!cancelled) wait();
-      });
-      return;
+      return false;
     }
     ++accepted;  // or lost before we could: errors of the connection are reported here
   }
-  wait();
+  return true;
 }
 
 bool Acceptor::is_flooded() {
@@ -231,10 +238,14 @@ void Acceptor::rest(std::chrono::nanoseconds pause) {
   resting_ = true;
   admit_timer_.expires_after(pause);
   admit_timer_.async_wait([this](const error_code& cancelled) {
-    if (cancelled) return;
-    resting_ = false;
-    admit_some();
+    // catch_up() may have ended this rest, and begun another.
+    if (!cancelled && std::chrono::steady_clock::now() >= admit_timer_.expiry()) end_rest();
   });
+}
+
+void Acceptor::end_rest() {
+  resting_ = false;
+  admit_some();
 }
 
 }  // namespace kv

@@ -75,16 +75,21 @@ class Acceptor {
   // 0 for a Unix socket.
   uint16_t port() const { return port_; }
   void start() { wait(); }
+  // Does what is due without waiting for the context's turn. Call it while thousands of other handlers are ready, or
+  // the system's queue overflows, and drops the connections of all hosts alike.
+  void catch_up();
   // Closes the connections that wait, too.
   void close();
 
  private:
   void wait();
-  void accept_some();
+  // False: the process is short of descriptors or memory.
+  bool accept_some();
   void line_up(Accepted accepted);
   void admit_some();
   // Calls admit_some() later.
   void rest(std::chrono::nanoseconds pause);
+  void end_rest();
   bool is_flooded();
   // Null: no connection may be admitted now.
   WaitingLine* next_line();

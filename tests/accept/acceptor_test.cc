@@ -86,6 +86,16 @@ class AcceptorTest : public ::testing::Test {
 constexpr int kFlood = 480;
 constexpr size_t kFewAhead = 2 * (kFlood / 64 + 1) + 4;
 
+TEST_F(AcceptorTest, Catching_up_admits_connections_although_the_context_never_runs) {
+  listen(64);
+  connect("127.0.1.1", 5);  // it rests between two of them
+  const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(30);
+  while (admitted_.size() < 5 && std::chrono::steady_clock::now() < deadline) acceptor_->catch_up();
+  EXPECT_EQ(admitted_.size(), 5);
+  connect("127.0.2.1");
+  EXPECT_EQ(ahead_of_last(), 5) << "and it still waits for further ones";
+}
+
 TEST_F(AcceptorTest, A_network_that_floods_delays_only_itself) {
   listen(1024);
   connect("127.0.2.1", kFlood);

@@ -16,7 +16,7 @@ import unittest
 import urllib.error
 import urllib.request
 
-from http2 import GRPC, Connection, field, frame, head, indexed, literal, message, varint
+from http2 import GRPC, PREFACE, SETTINGS, Connection, field, frame, head, indexed, literal, message, varint
 from kvd_process import Refused, Unreachable, b64, free_port, until
 from one_member import BUDGET_MIB, LARGE, OneMember
 
@@ -201,6 +201,21 @@ class Crowds(OneMember):
         watch = message(field(1, field(1, b"/big/") + field(2, b"/big0") + since_then))
         self.connect().request(1, head("/etcdserverpb.Watch/Watch", token=token, **GRPC), watch, end=False)
         until(lambda: "a client that has not logged in" in self.member.log(), seconds=60, what="strangers are closed")
+
+    def test_of_small_strangers_the_oldest_give_way_and_not_one_with_a_request(self):
+        self.enable_authentication()
+        address = ("127.0.0.1", self.member.client)
+        idle = [self.enterContext(socket.create_connection(address, 120, (f"127.{1 + n // 250}.{n % 250}.1", 0))) for n in range(900)]
+        for client in idle:
+            client.sendall(PREFACE + frame(SETTINGS, 0, 0))
+            client.recv(1)
+        login = self.enterContext(socket.create_connection(address, 120, ("127.9.9.9", 0)))
+        body = b'{"name":"root","password":"password"}'
+        login.sendall(b"POST /v3/auth/authenticate HTTP/1.1\r\nHost: a\r\nX: %s\r\nContent-Length: %d\r\n\r\n" % (b"x" * 3000, len(body)))
+        until(lambda: self.open_watch_streams(32, "a", "b" * 4000, copies=14) and "has not logged in" in self.member.log(),
+              what="strangers are closed")
+        login.sendall(body)
+        self.assertIn(b" 200 ", login.recv(100))
 
     def test_strangers_give_way_to_a_user(self):
         member, token = self.member, self.enable_authentication()

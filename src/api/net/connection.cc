@@ -46,6 +46,7 @@ Connection::Connection(std::shared_ptr<ServerCore> core, IoThread& thread, std::
       origin_(origin),
       socket_(std::move(socket)),
       memory_(core_->memory),
+      opened_ms_(thread.now_ms()),
       last_moved_ms_(thread.now_ms()) {
   core_->connection_opened();
   set_hoards(core_->holdings.hoards(origin));

@@ -30,6 +30,7 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   }
   void go_on() override;
   void abandon() override { close(); }
+  int64_t opened_ms() const { return opened_ms_; }
   const Origin& origin() const override { return origin_; }
   std::optional<int64_t> idle_since_ms() const override {
     if (!unread_.empty()) return std::nullopt;
@@ -125,6 +126,7 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   std::string unsent_;    // what the socket did not accept
   MemoryAccount memory_;  // of these two, and of the socket
   size_t lingered_bytes_ = 0;
+  const int64_t opened_ms_;
   int64_t last_moved_ms_;                             // when a byte was last received or sent
   int64_t making_since_ms_ = 0, making_seen_ms_ = 0;  // see slow_making_bytes()
   int64_t unsent_since_ms_ = 0;                       // when the socket last refused bytes

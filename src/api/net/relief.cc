@@ -116,12 +116,16 @@ std::vector<Holding> Relief::own_holdings() const {
   thread_.for_each_member([&](TurnMember& member) {
     auto& connection = static_cast<Connection&>(member);
     const size_t held = connection.held_bytes();
+    // Small ones go by their age. By size, a login or a probe would go before any idle connection.
+    constexpr size_t kBytesPerMs = 8;
+    const size_t by_age = 1 + kBytesPerMs * static_cast<size_t>(thread_.now_ms() - connection.opened_ms());
     own.push_back({.thread = &thread_,
                    .connection = &member,
                    .origin = member.origin(),
                    .held = held,
                    .slow_making = connection.slow_making_bytes(),
                    .of_stranger = connection.has_user() ? 0 : held,
+                   .stranger_rank = held >= kLittleBytes ? held : std::min(by_age, kLittleBytes),
                    .standing = connection.standing_bytes(),
                    .lasting = is_short ? connection.lasting_bytes() : 0});
   });
@@ -132,7 +136,7 @@ void Relief::take_back(bool refused, size_t unseen_bytes) {
   const MemoryBudget& memory = core_.memory;
   if ((memory.is_short() || refused) && core_.gate != nullptr && core_.gate->closed())
     close_heaviest("a connection of a client that has not logged in", memory.max() / kStrangersPart,
-                   &Holding::of_stranger);
+                   &Holding::of_stranger, &Holding::stranger_rank);
   if (!memory.is_short(freed_)) return;
   end_overdue();
   if (!memory.is_short(freed_)) return;
@@ -202,20 +206,24 @@ void Relief::close_largest(size_t unseen_bytes) {
     if (core_.memory.is_short(freed_ + unseen_bytes)) close(*one, "the connection that holds the most");
 }
 
-bool Relief::close_heaviest(std::string_view which, size_t most_bytes, size_t Holding::*weight) {
+bool Relief::close_heaviest(std::string_view which, size_t most_bytes, size_t Holding::*weight, size_t Holding::*rank) {
   size_t bytes = 0;
   for (const Holding& one : all_) bytes += one.*weight;
   if (bytes <= most_bytes) return false;
   std::unordered_map<uint64_t, std::unordered_map<uint64_t, HeldHost, KeyedHash>, KeyedHash> by_origin;
   for (Holding& one : all_)
-    if (one.*weight > 0) by_origin[one.origin.network][one.origin.host].add({one.*weight, &one});
+    if (one.*weight > 0) by_origin[one.origin.network][one.origin.host].add({one.*(rank ? rank : weight), &one});
   HeldGroup<HeldNetwork> all;
   for (auto& [number, hosts] : by_origin) {
     HeldNetwork network;
     for (auto& [address, host] : hosts) network.add(std::move(host));
     all.add(std::move(network));
   }
-  while (all.bytes > most_bytes) close(*all.take_heaviest(), which);
+  while (bytes > most_bytes) {
+    Holding& heaviest = *all.take_heaviest();
+    bytes -= heaviest.*weight;
+    close(heaviest, which);
+  }
   return true;
 }
 

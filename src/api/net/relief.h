@@ -79,8 +79,9 @@ class Relief final : private Timer {
   void close_largest(size_t unseen_bytes);
   void close_lasting();
   // Closes connections until all together weigh no more than `most_bytes`: each time the heaviest of the heaviest host
-  // of the heaviest network. False: none had to go.
-  bool close_heaviest(std::string_view which, size_t most_bytes, size_t Holding::*weight);
+  // of the heaviest network. False: none had to go. With `rank`, that counts as the weight for the order.
+  bool close_heaviest(std::string_view which, size_t most_bytes, size_t Holding::*weight,
+                      size_t Holding::*rank = nullptr);
   // Or leaves it to its thread. It weighs nothing afterwards.
   void close(Holding& one, std::string_view which);
 

@@ -317,6 +317,7 @@ void IoThread::run() {
         line_up_the_ready();
         kept_up_ms = now_ms_;
       }
+      if (handlers == kHandlersPerTurn && when_behind_) when_behind_();
       run_inbox();
       timers_.fire(now_ms_);
       serve(user_line_);

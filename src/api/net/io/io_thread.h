@@ -103,6 +103,8 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   void mark_dirty(TurnMember& member);
   // `work` runs in every turn from now on, before the members write.
   void in_each_turn(Work work) { in_each_turn_ = std::move(work); }
+  // The same for the turns in which more sockets were ready than it has served.
+  void when_behind(Work work) { when_behind_ = std::move(work); }
   // Work for one member is done in slices of time, which end when the work itself finds that they are over. A slice
   // begins when a member reads or writes, and for the whole inbox.
   void begin_slice(std::chrono::nanoseconds length) { slice_end_ = std::chrono::steady_clock::now() + length; }
@@ -192,6 +194,7 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   std::vector<std::shared_ptr<TurnMember>> writing_;
   std::vector<Posted> taken_;
   Work in_each_turn_;
+  Work when_behind_;
   std::unique_ptr<char[]> read_buffer_;
   std::unique_ptr<char[]> write_buffer_;
   std::chrono::steady_clock::time_point slice_end_;
