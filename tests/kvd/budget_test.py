@@ -180,6 +180,17 @@ class Budget(Crowd):
         until(self.has_little_to_do, seconds=120, what="the end of the work")
         self.expect_the_budget()
 
+    def test_the_reads_of_v2_waits_end_with_their_clients(self):
+        self.member.put("/big", "\1" * 1_400_000, timeout=60)
+        for _ in range(200):  # a read of the first revision then takes milliseconds
+            self.member.call("/v3/kv/put", {"key": b64("/big"), "ignore_value": True}, timeout=60)
+        waits = http2(head("/v2/keys/big?wait=true&waitIndex=2", "GET"), b"", 1800)
+        for number in range(100):
+            with contextlib.suppress(ConnectionError), self.connect(number) as client:
+                client.sendall(waits)
+                time.sleep(0.1)  # for the waits to begin
+        self.expect_the_budget()
+
     def test_lines_of_json_count_while_they_wait_behind_a_long_one(self):
         reader = self.enterContext(contextlib.closing(Connection(self.member.client, window=2**30)))
         reader.send(frame(WINDOW_UPDATE, 0, 0, struct.pack(">I", 2**30)))

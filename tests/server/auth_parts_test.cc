@@ -219,6 +219,19 @@ TEST_F(BasicLoginsTest, Calls_whose_clients_have_left_do_not_pile_up) {
   EXPECT_TRUE(*staying && (*staying)->ok());
 }
 
+TEST_F(BasicLoginsTest, Nor_do_they_if_each_burst_has_a_comparison_of_its_own) {
+  int ended = 0;
+  for (int burst = 0; burst < 100; ++burst) {
+    std::vector<CallPtr> calls(100);
+    for (CallPtr& call : calls) {
+      call = call_of("user" + std::to_string(burst) + ":x");
+      logins_.prove(call, [&](const Result<store::Identity>& proved) { ended += !proved.ok(); });
+    }
+    for (const CallPtr& call : calls) call->cancel();
+  }
+  EXPECT_GT(ended, 9500);
+}
+
 TEST_F(BasicLoginsTest, A_wrong_password_is_not_remembered_and_authenticates_nobody) {
   const auto said = prove("alice:x");
   answer(0, store::auth_failed_error());

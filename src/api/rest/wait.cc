@@ -415,6 +415,7 @@ class Wait : public std::enable_shared_from_this<Wait> {
   }
 
   void over() {
+    call_->cancel();  // its reads may still wait for their turn
     std::unique_ptr<server::OwnWatch> watch;
     const std::lock_guard lock(mutex_);
     over_ = true;

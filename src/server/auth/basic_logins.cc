@@ -87,28 +87,37 @@ void BasicLogins::wait(std::vector<Waiting> calls) {
       one.is_covered |= begun != nullptr;
       comparison.waiting.push_back(std::move(one));
     }
-    if (comparison.waiting.size() >= comparison.sweep_at) gone = comparison.take_cancelled();
+    comparisons_.insert(newest);
+    waiting_ += calls.size();
+    if (waiting_ >= sweep_at_) gone = take_cancelled();
   }
   for (Waiting& one : gone) one.done(errors::canceled());
   if (!begun) return;
   prove_(login, std::move(user), std::move(secret),
-         [this, begun](const Result<store::Identity>& proved) { finish(*begun, proved); });
+         [this, begun](const Result<store::Identity>& proved) { finish(begun, proved); });
 }
 
-std::vector<BasicLogins::Waiting> BasicLogins::Comparison::take_cancelled() {
-  std::vector<Waiting> staying, gone;
-  for (Waiting& one : waiting) (one.call->cancelled() ? gone : staying).push_back(std::move(one));
-  waiting = std::move(staying);
-  sweep_at = 2 * waiting.size() + 1;
+std::vector<BasicLogins::Waiting> BasicLogins::take_cancelled() {
+  std::vector<Waiting> gone;
+  for (const auto& comparison : comparisons_) {
+    for (Waiting& one : std::exchange(comparison->waiting, {}))
+      (one.call->cancelled() ? gone : comparison->waiting).push_back(std::move(one));
+  }
+  waiting_ -= gone.size();
+  sweep_at_ = next_sweep();
   return gone;
 }
 
-void BasicLogins::finish(Comparison& comparison, const Result<store::Identity>& proved) {
+void BasicLogins::finish(const std::shared_ptr<Comparison>& finished, const Result<store::Identity>& proved) {
+  Comparison& comparison = *finished;
   std::vector<Waiting> waiting;
   {
     const std::lock_guard lock(mutex_);
     if (proved.ok()) remember(comparison, *proved);
     waiting = std::move(comparison.waiting);
+    waiting_ -= waiting.size();
+    comparisons_.erase(finished);
+    sweep_at_ = std::min(sweep_at_, next_sweep());
     const auto newest = asked_.find(comparison.caller);
     if (newest != asked_.end() && newest->second.get() == &comparison) asked_.erase(newest);
   }

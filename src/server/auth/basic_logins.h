@@ -17,6 +17,7 @@
 #include <memory>
 #include <mutex>
 #include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 #include <unordered_map>
@@ -68,12 +69,9 @@ class BasicLogins {
     Proved done;
     bool is_covered = false;  // it came before the comparison began, so "wrong" holds for it
   };
-  // A client may send calls and disconnect much faster than passwords are compared.
   struct Comparison {
     Key caller, key;  // as in Login
     std::vector<Waiting> waiting;
-    size_t sweep_at = 2;  // at this length, cancelled calls are removed
-    std::vector<Waiting> take_cancelled();
   };
 
   Key key_of(const CallContext& call, std::string_view credentials) const;
@@ -81,7 +79,10 @@ class BasicLogins {
   static void remember(Login& login, uint64_t connection);
   // Adds calls with the same credentials to their comparison, and starts one if needed.
   void wait(std::vector<Waiting> calls);
-  void finish(Comparison& comparison, const Result<store::Identity>& proved);
+  // Of all comparisons. Clients may send calls and disconnect much faster than passwords are compared.
+  std::vector<Waiting> take_cancelled();
+  size_t next_sweep() const { return 2 * waiting_ + comparisons_.size(); }
+  void finish(const std::shared_ptr<Comparison>& finished, const Result<store::Identity>& proved);
 
   const Prove prove_;
   const MayTry may_try_;
@@ -93,6 +94,9 @@ class BasicLogins {
   std::unordered_map<std::string_view, Order::iterator, KeyedHash> by_caller_;  // keys point into logins_
   // The newest of each caller. Only that one can be joined: otherwise any number of guesses would be tested against it.
   std::unordered_map<Key, std::shared_ptr<Comparison>, KeyedHash> asked_;
+  std::set<std::shared_ptr<Comparison>> comparisons_;  // all that have not finished
+  size_t waiting_ = 0;                                 // their calls
+  size_t sweep_at_ = 2;                                // at this many, the cancelled ones are removed
 };
 
 }  // namespace kv::server

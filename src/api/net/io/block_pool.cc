@@ -8,9 +8,9 @@
 namespace kv::api {
 namespace {
 
-constexpr size_t kStep = 64;            // classes are multiples of this
-constexpr size_t kClasses = 16;         // so blocks of up to 1 KiB are kept
-constexpr uint32_t kKeptBlocks = 4096;  // of each class and thread: 16,384 streams' worth is given back to malloc
+constexpr size_t kStep = 64;              // classes are multiples of this
+constexpr size_t kClasses = 16;           // so blocks of up to 1 KiB are kept
+constexpr size_t kKeptBytes = 256 << 10;  // of each class and thread; no budget counts them
 
 // The sanitizers see more when nothing is kept.
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
@@ -71,7 +71,7 @@ void pool_free(void* memory) {
   if (memory == nullptr) return;
   Header* const block = static_cast<Header*>(memory) - 1;
   const size_t c = class_of(block->size);
-  if (!kKeep || c >= kClasses || t_lists_gone || t_lists.count[c] >= kKeptBlocks) {
+  if (!kKeep || c >= kClasses || t_lists_gone || t_lists.count[c] * block->size >= kKeptBytes) {
     std::free(block);
     return;
   }
