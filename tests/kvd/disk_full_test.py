@@ -66,9 +66,9 @@ class DiskFull(unittest.TestCase):
     def resize(self, path, megabytes):
         subprocess.run(["mount", "-o", f"remount,size={megabytes}m", path], check=True)
 
-    def fill(self, path):
+    def fill(self, path, name="filler"):
         """Fills the disk to the last byte; returns the file that does it."""
-        filler = os.path.join(path, "filler")
+        filler = os.path.join(path, name)
         with open(filler, "wb", buffering=0) as file:
             for size in (1 << 20, 4096, 1):
                 try:
@@ -356,17 +356,17 @@ class DiskFull(unittest.TestCase):
         member = self.run_member(Member(KVD, "m0", str(data), self.directory + "/log"))
         until(member.serves)
         self.put(member, 0)
-        operators = [data / "snapshots/monday.db", data / "backup/monday.db"]
+        operators = [data / "snapshots/monday.db", data / "backup/monday.db", data / "backup/20260105/kvd.db"]
         for file in operators:
             file.parent.mkdir(exist_ok=True)
             file.write_text("precious")
         for leftover in "snapshots/incoming/state", "snapshots/outgoing-0000000000000001", "backup/1":
             member.end()
             (data / leftover).mkdir(parents=True)
-            self.fill(data / leftover)
+            self.fill(data / leftover, "000009.sst")
             member.start()
             until(member.serves, what=f"a start in spite of {leftover}")
-        self.assertEqual([file.read_text() for file in operators], ["precious"] * 2)
+        self.assertEqual([file.read_text() for file in operators], ["precious"] * 3)
         self.nothing_is_lost(member)
 
     def test_but_it_leaves_the_files_of_a_member_that_runs(self):

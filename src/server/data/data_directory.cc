@@ -61,6 +61,19 @@ std::string told(const std::vector<std::string>& names) {
 // Files that a running member keeps open for writing. All other existing files are only read or replaced.
 bool stays_open(std::string_view name) { return name == "LOCK" || name == "kvd.lock" || name == "SYNCED"; }
 
+// An operator's directory may have a number as its name too, such as a date.
+bool is_checkpoint(const std::string& parent, const std::string& name) {
+  // RocksDB adds ".tmp" until a checkpoint is complete.
+  const std::string stem = name.substr(0, name.size() - (name.ends_with(".tmp") ? 4 : 0));
+  const bool is_number = !stem.empty() && stem.find_first_not_of("0123456789") == stem.npos;
+  std::vector<std::string> files;
+  if ((!is_number && stem != kScheduledCheckpoint) || !list_directory(parent + "/" + name, &files).ok()) return false;
+  return std::ranges::all_of(files, [](const std::string& file) {
+    return file == "CURRENT" || file.starts_with("MANIFEST-") || file.starts_with("OPTIONS-") ||
+           file.ends_with(".sst") || file.ends_with(".log");
+  });
+}
+
 Status check_rights_within(const std::string& directory) {
   KV_RETURN_IF_ERROR(check_access(directory, R_OK | W_OK | X_OK));
   std::vector<std::string> names;
@@ -165,15 +178,8 @@ Result<bool> remove_leftovers(const std::string& data_dir) {
 std::vector<std::string> backup_checkpoints(const std::string& directory) {
   std::vector<std::string> names, paths;
   (void)list_directory(directory, &names);
-  for (const std::string& name : names) {
-    // RocksDB adds ".tmp" until a checkpoint is complete.
-    const std::string_view stem = std::string_view(name).substr(0, name.size() - (name.ends_with(".tmp") ? 4 : 0));
-    const bool is_number = !stem.empty() && stem.find_first_not_of("0123456789") == stem.npos;
-    std::error_code error;
-    if ((is_number || stem == kScheduledCheckpoint) &&
-        fs::is_directory(fs::symlink_status(directory + "/" + name, error)))
-      paths.push_back(directory + "/" + name);
-  }
+  for (const std::string& name : names)
+    if (is_checkpoint(directory, name)) paths.push_back(directory + "/" + name);
   return paths;
 }
 
