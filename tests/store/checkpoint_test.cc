@@ -271,6 +271,23 @@ TEST_F(BusyDatabase, So_has_what_a_crash_leaves_of_a_defragmentation) {
   }
 }
 
+TEST(Flushes, A_write_does_not_fail_because_the_flush_of_another_thread_has_stopped_writes) {
+  TempDir directory;
+  const auto database = Database::open({.path = directory.path() + "/state", .write_buffer_bytes = 64 << 10}).value();
+  const std::string value(64 << 10, 'v');  // each write begins a flush
+  std::vector<std::jthread> writers;
+  for (int thread = 0; thread < 4; ++thread) {
+    writers.emplace_back([&] {
+      for (int round = 0; round < 50; ++round) {
+        rocksdb::WriteBatch batch;
+        batch.Put(database->head(), "k", value);
+        const Status written = database->write(&batch);
+        ASSERT_TRUE(written.ok()) << written.text();
+      }
+    });
+  }
+}
+
 TEST(Checkpoint, Inspection_finds_a_file_that_is_cut_short_or_gone) {
   TempStore s;
   TempDir directory;

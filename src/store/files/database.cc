@@ -504,8 +504,12 @@ Status Database::flush() const { return flush(rocksdb::FlushOptions()); }
 
 Status Database::flush(const rocksdb::FlushOptions& options) const {
   return flush_gate_->pass(options.wait, [&] {
-    unflushed_.store(0, std::memory_order_relaxed);
-    return from_rocksdb(db_->Flush(options, {head(), history(), meta(), lease(), waypoints()}), "state: flushing");
+    const uint64_t unflushed = unflushed_.exchange(0, std::memory_order_relaxed);
+    const rocksdb::Status s = db_->Flush(options, {head(), history(), meta(), lease(), waypoints()});
+    if (!s.IsTryAgain() || options.wait) return from_rocksdb(s, "state: flushing");
+    // Another thread's flush has just stopped all writes until the disk has caught up. The next write asks again.
+    unflushed_.fetch_add(unflushed, std::memory_order_relaxed);
+    return Status();
   });
 }
 
