@@ -171,6 +171,15 @@ class Budget(Crowd):
         self.assertEqual(keys, [f"/{number:03}" for number in range(50)])
         self.expect_the_budget()
 
+    def test_a_stream_of_v2_says_so_when_the_rest_of_its_revision_is_compacted(self):
+        revision = self.delete_at_once(["\1" * 500_000] * 20)
+        url = f"http://127.0.0.1:{self.member.client}/v2/keys/?wait=true&recursive=true&stream=true&waitIndex={revision}"
+        with urllib.request.urlopen(url, timeout=120) as lines:
+            lines.readline()
+            self.member.put("/next", "")
+            self.member.call("/v3/kv/compaction", {"revision": revision + 1, "physical": True}, timeout=60)
+            self.assertEqual(json.loads(lines.readlines()[-1]).get("errorCode"), 401)
+
     def test_a_stream_of_v2_keeps_nothing_while_it_reads_fragments_of_hidden_keys(self):
         for key in "/a", *(f"/b/_{number}" for number in range(20)):
             self.member.put(key, LARGE, timeout=60)

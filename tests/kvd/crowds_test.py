@@ -354,6 +354,10 @@ class PortForMetrics(OneMember):
         self.port = free_port()
         return [f"--listen-metrics-urls=http://127.0.0.1:{self.port}"]
 
+    def setUp(self):
+        super().setUp()
+        until(lambda: "ready to serve" in self.member.log(), what="this port, which opens after that for clients")
+
     def begin_request(self, source):
         client = self.enterContext(socket.create_connection(("127.0.0.1", self.port), 120, (source, 0)))
         with contextlib.suppress(ConnectionError):

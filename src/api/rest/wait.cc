@@ -194,7 +194,12 @@ class Wait : public std::enable_shared_from_this<Wait> {
   // This and the two below return whether more events of this watch are wanted.
   bool on_response(const Status& status, const WatchResponse* response) {
     if (!status.ok() || response == nullptr || response->canceled()) {
-      if (send_head()) exchange_->break_off();
+      if (unfinished_revision_ != 0 && !events_) {
+        // Its client would resume after that revision, and miss the rest of it.
+        if (exchange_->write(cleared().body)) exchange_->finish();
+      } else if (send_head()) {
+        exchange_->break_off();
+      }
       return false;
     }
     for (Events rest(response->events().data(), static_cast<size_t>(response->events_size())); !rest.empty();) {
