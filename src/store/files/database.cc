@@ -575,6 +575,7 @@ Status Database::rewrite_tables(std::atomic<bool>& cancel) const {
     without_wal.disableWAL = true;
     flush_gate_->close();
     rocksdb::Status s = db_->Write(without_wal, &in_each_family);
+    flush_gate_->open_at_own_flush();
     if (s.ok()) s = db_->CompactRange(options, family, nullptr, nullptr);
     flush_gate_->open();
     if (s.IsIncomplete() || cancel.load()) return {Code::kCanceled, "state: the defragmentation was stopped"};
