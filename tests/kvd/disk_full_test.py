@@ -378,8 +378,7 @@ class DiskFull(unittest.TestCase):
         until(lambda: "waiting for free space" in second.log())
         self.assertTrue(os.path.exists(filler))
 
-    @unittest.skipUnless(SHIM, "needs fault_shim.so")
-    def test_a_follower_that_can_not_apply_does_not_fill_its_disk_with_the_log(self):
+    def write_while_one_of_three_can_not_apply(self, leads):
         disk, trigger = self.small_disk(256), Path(self.directory) / "fault"
         *others, slow = cluster(KVD, self.directory, 3, {2: disk + "/data"}, ["--memory-budget=128MiB"])
         for member in others:
@@ -387,20 +386,39 @@ class DiskFull(unittest.TestCase):
         until(others[0].serves)
         slow.env = {"LD_PRELOAD": SHIM, "KVD_TEST_FAULT": str(trigger)}
         until(self.run_member(slow).serves)
-        slow.put("k", os.urandom(100_000).hex())
+        for number in range(8):  # more than the caches hold
+            slow.put(f"old{number}", os.urandom(500_000).hex(), timeout=60)
         slow.end(signal.SIGTERM)
         until(slow.start().serves)
+        target = self.ids(others)["m2" if leads else "m1"]
+
+        def target_leads():
+            for member in *others, slow:
+                with contextlib.suppress(Refused, Unreachable):
+                    member.call("/v3/maintenance/transfer-leadership", {"targetID": target})
+            return others[0].call("/v3/maintenance/status", {}, timeout=60).get("leader") == target
+
+        until(target_leads)
         trigger.write_text("hang-reads")
-        # It reads "k" from a table. A range is compared on another thread than the one that takes entries.
-        others[0].call("/v3/kv/txn", {"compare": [{"key": "aw==", "range_end": "bA==", "target": "VALUE", "value": "eA=="}],
-                                      "failure": [{"request_put": {"key": "eA=="}}]}, timeout=60)
-        for number in range(110):
-            self.acknowledged["k"] = f"{number:08}" * 125_000
-            others[0].put("k", self.acknowledged["k"], timeout=60)
+        # It reads them from a table. A range is compared on another thread than the one that takes entries.
+        others[0].call("/v3/kv/txn", {"compare": [{"key": "bw==", "range_end": "cA==", "target": "VALUE", "result": "NOT_EQUAL", "value": "eA=="}],
+                                      "success": [{"request_put": {"key": "eA=="}}]}, timeout=60)
+        with contextlib.suppress(Refused):  # a leader makes them time out
+            for _ in range(110):
+                others[0].put("k", "v" * 1_000_000, timeout=60)
         self.assertGreater(shutil.disk_usage(disk).free, 160 << 20)
         trigger.unlink()
-        until(lambda: slow.get("k", serializable=True) == self.acknowledged["k"], what="the last write on that member")
+        until(lambda: self.can_put(slow, 0), what="a write through that member")
+        self.nothing_is_lost(slow)
         self.assertNotIn("kvd: stopped", slow.log())
+
+    @unittest.skipUnless(SHIM, "needs fault_shim.so")
+    def test_a_follower_that_can_not_apply_does_not_fill_its_disk_with_the_log(self):
+        self.write_while_one_of_three_can_not_apply(leads=False)
+
+    @unittest.skipUnless(SHIM, "needs fault_shim.so")
+    def test_nor_does_a_leader_that_can_not_apply(self):
+        self.write_while_one_of_three_can_not_apply(leads=True)
 
     def test_waiting_for_room_ends_by_a_signal(self):
         disk = self.small_disk(16)

@@ -1,10 +1,12 @@
 // Simulates a failing disk for tests: preloaded into a process (LD_PRELOAD), it makes calls fail with EIO on files
 // below a directory named "log" or "state", while the file named by KVD_TEST_FAULT exists. The first word of that file
 // selects the calls: "sync" or "write". With "hang", syncs do not return until the file changes or is removed. With
-// "full", writes fail with ENOSPC, and no disk has free space. With "hang-reads", reads of the state wait likewise.
+// "full", writes fail with ENOSPC, and no disk has free space. With "hang-reads", the reads of the thread
+// kvd-apply wait as the syncs do with "hang".
 //
 // The wall clock is ahead by an hour for each byte of the file named by KVD_TEST_CLOCK.
 #include <dlfcn.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <sys/syscall.h>
@@ -41,8 +43,7 @@ bool is_fault(int fd, const char* kind) {
     const ssize_t n = readlink(link, path, sizeof path - 1);
     if (n > 0) {
       path[n] = 0;
-      const bool spares_log = std::strcmp(kind, "hang-reads") == 0;
-      fault = (!spares_log && std::strstr(path, "/log/") != nullptr) || std::strstr(path, "/state/") != nullptr;
+      fault = std::strstr(path, "/log/") != nullptr || std::strstr(path, "/state/") != nullptr;
     }
   }
   errno = fault ? EIO : saved;
@@ -78,7 +79,9 @@ int sync_file_range(int fd, off64_t offset, off64_t bytes, unsigned flags) {
   return next<int(int, off64_t, off64_t, unsigned)>("sync_file_range")(fd, offset, bytes, flags);
 }
 ssize_t pread(int fd, void* data, size_t size, off_t at) {
-  while (is_fault(fd, "hang-reads")) usleep(10'000);
+  char thread[16] = "";
+  prctl(PR_GET_NAME, thread);
+  while (std::strcmp(thread, "kvd-apply") == 0 && is_fault(fd, "hang-reads")) usleep(10'000);
   return next<ssize_t(int, void*, size_t, off_t)>("pread")(fd, data, size, at);
 }
 ssize_t pwrite(int fd, const void* data, size_t size, off_t at) {

@@ -111,7 +111,8 @@ void Replica::advance() {
 // too much under way) stay and are tried again the next time, until they expire.
 void Replica::propose_what_waits() {
   forget_forwarded_of_another_term();
-  if (!core_.leader()) {
+  // Followers answer their clients from their own states, so nothing else slows them down for a leader's slow one.
+  if (!core_.leader() || (core_.is_leader() && truncation_.is_backlogged(applied_, core_.commit()))) {
     held_back_ = true;
     return;
   }
