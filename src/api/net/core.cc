@@ -18,7 +18,7 @@ Gauge& connections_gauge() {
 }
 
 // Handshakes are not charged to the clients' budget, or strangers could use it up. They may take as much again while
-// the process has it to spare. A quarter of that is always theirs.
+// the process has it to spare. A quarter of that is always theirs, up to kLeastHandshakes.
 constexpr size_t kLeastHandshakes = 128;
 constexpr size_t kReservedPart = 4;
 

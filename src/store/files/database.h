@@ -86,9 +86,9 @@ class Database {
 
   // Returns when all that was written before is on disk.
   //
-  // Every flush of the state begins here or in write(), with the same RocksDB call. Those that other calls of RocksDB
-  // begin can tear a batch (flush_gate.h), and an assertion in Debian's build ends the process if they coincide with
-  // one of other families.
+  // Except for a defragmentation's, flushes begin here or in write(), with the same RocksDB call. Those that other
+  // calls of RocksDB begin can tear a batch (flush_gate.h), and an assertion in Debian's build ends the process if they
+  // coincide with one of other families.
   Status flush() const;
 
   // Creates a separate database at `path`, which must not exist, with everything that was written before the call.

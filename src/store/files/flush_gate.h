@@ -1,6 +1,6 @@
 // Keeps other flushes away while a defragmentation begins its own.
 //
-// RocksDB before 8.1 chooses the families of that flush without stopping writers (its pull request 11148). It leaves
+// RocksDB 7.8 chooses the families of that flush without stopping writers (its pull request 11148). It leaves
 // out those whose memtables are empty, although a write may be under way. The files then have a part of a batch, and a
 // crash leaves a torn state. So each memtable gets a row first, and no other flush may empty it until RocksDB has
 // chosen.
