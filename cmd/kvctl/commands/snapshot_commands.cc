@@ -384,7 +384,7 @@ std::unique_ptr<Command> restore_command(Context& context) {
   f.add("initial-advertise-peer-urls", flags->initial_advertise_peer_urls,
         "URLs at which the other members reach this one");
   f.add("name", flags->name, "this member's name");
-  f.add("skip-hash-check", flags->skip_hash_check, "don't check the SHA-256 at the end of the file");
+  f.add("skip-hash-check", flags->skip_hash_check, "check neither the file's SHA-256 nor whether its state is torn");
   f.add("bump-revision", flags->bump_revision, "increase the revision by this much");
   f.add("mark-compacted", flags->mark_compacted,
         "mark all revisions up to the increased one as compacted (required with --bump-revision)");

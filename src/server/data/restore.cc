@@ -24,6 +24,7 @@
 #include "server/members/identity.h"
 #include "server/members/membership.h"
 #include "store/backup/backup_file.h"
+#include "store/family_check.h"
 #include "store/files/rewrite.h"
 #include "store/nodes/node_records.h"
 #include "store/store.h"
@@ -248,6 +249,10 @@ Result<LogPosition> unpack_ours(const RestoreOptions& options, Workplace& place)
                   options.backup + ": its header says applied index " + std::to_string(info.applied_index) +
                       " and revision " + std::to_string(info.revision) + ", but the state in it says " +
                       std::to_string(found->applied_index) + " and " + std::to_string(found->revision));
+  }
+  if (const Status whole = options.skip_hash_check ? Status() : store::check_families(state); !whole.ok()) {
+    return Status(whole.code(), options.backup + ": " + whole.text() +
+                                    "; use another backup, or --skip-hash-check if there is no other");
   }
   if (options.replay != nullptr) return options.replay->apply_to(state);
   return LogPosition{info.applied_index, info.applied_term};

@@ -29,7 +29,8 @@ struct RestoreOptions {
   std::vector<std::string> initial_advertise_peer_urls = {"http://localhost:2380"};
   std::map<std::string, std::vector<std::string>> initial_cluster;
   std::string initial_cluster_token = "etcd-cluster";
-  // Don't compare the SHA-256 at the end. The checksums inside the file are always compared.
+  // Don't compare the SHA-256 at the end, nor the parts of the state with each other (store/family_check.h). The
+  // checksums inside the file are always compared.
   bool skip_hash_check = false;
   // Both or neither. See store::Rewrite.
   int64_t bump_revision = 0;
