@@ -184,8 +184,8 @@ Result<kv::api::ServerOptions> server_options(const ProxyFlags& f) {
   if (!tls.ok()) return tls.status();
   options.tls = *std::move(tls);
   options.max_request_bytes = f.max_send_bytes + 512 * 1024;
-  options.memory_budget_bytes = (f.memory_budget + 1) / 2;  // the rest: the program, gRPC's buffers and the cache
-  options.handler_bytes = 18 << 10;                         // a stream to the member; measured
+  options.memory_budget_bytes = (f.memory_budget + 1) / 2;  // the rest: the program, the links and the cache
+  options.handler_bytes = 18 << 10;                         // a stream to the member, with its window
   options.cors = comma_list(f.cors);
   options.host_whitelist = comma_list(f.host_whitelist);
   auto proxies = kv::TrustedProxies::parse(comma_list(f.trusted_proxies));

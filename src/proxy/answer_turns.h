@@ -1,5 +1,5 @@
-// gRPC receives a whole answer before the proxy can count it. So only a limited number of calls that may have long
-// answers are under way at the members. The others wait here, where networks take turns, and so do their connections.
+// An answer for which there is no memory is refused. So only a limited number of calls that may have long answers are
+// under way at the members. The others wait here, where networks take turns, and so do their connections.
 //
 // A call needs two turns. It keeps that of its network until it is answered. It keeps the one that all networks share
 // only briefly, because a caller can make its calls wait at a member for as long as it likes.
@@ -42,7 +42,7 @@ class Converter {
   client::Loop thread_;
 };
 
-// Decides when a stream may receive a long message whose size it knows (api/net/wire/announcement.h). Callers take
+// Decides when a stream may receive a long message whose size it knows (exchange.h). Callers take
 // turns, and only a limited number of bytes is on its way.
 class Intake {
  public:

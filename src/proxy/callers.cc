@@ -10,7 +10,6 @@
 #include "accept/trusted_proxies.h"
 #include "base/utf8.h"
 #include "client/connection/calls.h"
-#include "client/connection/loop.h"
 #include "etcdserverpb/rpc.pb.h"
 #include "server/call/author.h"
 
@@ -22,7 +21,7 @@ constexpr size_t kMetadataBytesMax = 8 << 10;
 constexpr size_t kLoginsMax = 1000;
 constexpr std::chrono::seconds kLoginKept{10};
 
-// Only what a member reads. Some other names make it close the connection, and gRPC aborts the process for others.
+// Only what a member reads. Some other names make it close the connection.
 // Credentials come from the CallContext: a member must see the same user as the cache and the shared watches.
 bool is_passed_on(const std::string& key, const std::string& value) {
   constexpr auto kKnown = std::to_array<std::string_view>(
@@ -101,7 +100,7 @@ void Callers::remember(Upstream& upstream, uint64_t connection, Login login) {
   const std::lock_guard lock(mutex_);
   if (connection == 0 || logins_.size() >= kLoginsMax) return;
   if (logins_.insert_or_assign(connection, std::move(login)).second)
-    upstream.loop().post_at(std::chrono::steady_clock::now() + kLoginKept, [this, connection] { forget(connection); });
+    upstream.post_after(kLoginKept, [this, connection] { forget(connection); });
 }
 
 void Callers::forget(uint64_t connection) {

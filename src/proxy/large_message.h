@@ -8,7 +8,7 @@
 
 namespace kv::proxy {
 
-// The answer of a unary call beyond this is copied and converted on a thread of its own. It may be refused although it
+// The answer of a unary call beyond this is converted on a thread of its own. It may be refused although it
 // is a write's.
 constexpr size_t kHugeAnswerBytes = 1 << 20;
 constexpr size_t kLargeMessageBytes = 4 << 20;

@@ -52,13 +52,6 @@ const T& as(const Message& message) {
   return static_cast<const T&>(message);
 }
 
-bool writes(const etcdserverpb::TxnRequest& txn) {
-  const auto op_writes = [](const etcdserverpb::RequestOp& op) {
-    return op.has_request_txn() ? writes(op.request_txn()) : !op.has_request_range();
-  };
-  return std::ranges::any_of(txn.success(), op_writes) || std::ranges::any_of(txn.failure(), op_writes);
-}
-
 // The services of etcd's three packages, which these messages belong to.
 std::vector<const MethodDescriptor*> all_methods() {
   std::vector<const MethodDescriptor*> methods;
@@ -80,7 +73,7 @@ constexpr size_t kBudgetPerLongAnswer = 8 << 20;
 constexpr size_t kLeastLongAnswers = 8;
 
 // A longer answer is drawn from the budget, and is converted on a thread of its own.
-constexpr size_t kLongAnswerBytes = 16 << 10;
+constexpr size_t kLongAnswerBytes = Exchange::kShortBytes;
 constexpr size_t kParsedFieldBytes = 24;  // besides its bytes; a short key with its five fields takes some 130
 
 // A unary call that waits for a member.
@@ -120,7 +113,7 @@ struct Pending {
 
 class ClusterProxy final : public Proxy {
  public:
-  ClusterProxy(std::unique_ptr<Upstream> upstream, std::unique_ptr<Client> client, const Options& options,
+  ClusterProxy(std::shared_ptr<Upstream> upstream, std::unique_ptr<Client> client, const Options& options,
                std::unique_ptr<client::Registration> registration, std::unique_ptr<client::Resolver> proxies)
       : client_(std::move(client)),
         advertise_client_url_(options.advertise_client_url),
@@ -139,6 +132,9 @@ class ClusterProxy final : public Proxy {
     api::add_health(table_, [] { return true; });
     api::add_reflection(table_);
   }
+
+  // The upstream answers what is under way, for which it needs all other members.
+  ~ClusterProxy() override { upstream_->stop(); }
 
   const api::CallTable& table() const override { return table_; }
   void stop() override { watches_.stop(); }
@@ -190,7 +186,7 @@ class ClusterProxy final : public Proxy {
         // Compressing an event for each of a stream's watches would hold up the thread that all joined watches share.
         if (path == "/etcdserverpb.Watch/Watch" && !has_user && !stream->compresses())
           return watches_.serve(std::move(stream));
-        open_tunnel(*upstream_, callers_, intake_, long_messages_, path, *response, std::move(stream));
+        open_tunnel(upstream_, callers_, intake_, long_messages_, path, *response, std::move(stream));
       };
     }
     return row;
@@ -238,7 +234,8 @@ class ClusterProxy final : public Proxy {
                            .bytes = request.SerializeAsString(),
                            .reads_only = reads_only,
                            .waits = path == "/v3lockpb.Lock/Lock" || path == "/v3electionpb.Election/Campaign"};
-    // The front end counts a request once. gRPC, the cache and the call's subject each keep a copy until the answer.
+    // The front end counts a request once. The upstream, the cache and the call's subject each keep a copy until the
+    // answer.
     constexpr size_t kMoreCopies = 3;
     const bool large = sent.bytes.size() > MemoryBudget::kSmallRequestBytes;
     const auto memory = large ? std::make_shared<DrawnMemory>(call->memory, call->client) : nullptr;
@@ -256,19 +253,11 @@ class ClusterProxy final : public Proxy {
     sent.stop = pending->stop.get_token();
     sent.room_for_answer = [pending, reads_only](size_t bytes) {
       pending->may_be_refused = reads_only || bytes > kHugeAnswerBytes;
-      return bytes <= kLongAnswerBytes ? Status() : pending->hold(2 * bytes);  // its bytes, and parsed
-    };
-    sent.run_long = [this, weak = std::weak_ptr(call), stop = sent.stop](std::function<void()> work) {
-      const CallPtr alive = weak.lock();  // the work keeps it
-      huge_answers_.run(*alive, stop, std::move(work));
+      return pending->hold(2 * bytes);  // its bytes, and parsed
     };
     const bool prefixed = !key_prefix_.empty() && is_prefixed(path);
     AnswerTurns::Line* const line = turns_.line_of(path, request);
     sent.may_be_long = turns_.is_for_ranges(line) || (line != nullptr && path == "/etcdserverpb.KV/Txn");
-    // A write must not be cancelled because of another client's answer: its outcome would be unknown.
-    sent.has_ranges =
-        turns_.is_for_ranges(line) &&
-        (reads_only || (path == "/etcdserverpb.KV/Txn" && !writes(as<etcdserverpb::TxnRequest>(request))));
     call_for(call, std::move(sent), line,
              [this, call, &response, prefixed, pending, memory, then = std::move(then)](const Status& status,
                                                                                         std::string bytes, Turn turn) {
@@ -312,7 +301,7 @@ class ClusterProxy final : public Proxy {
   // `line`: where the call waits for its turn. May be null.
   void call_for(const CallPtr& call, Upstream::Request request, AnswerTurns::Line* line, Answered answered) {
     const std::stop_token stop = request.stop;
-    // The upstream answers a login while it is destroyed, too.
+    // The upstream answers a login while it stops, too.
     Upstream& upstream = *upstream_;
     auto introduced = [this, &upstream, call, stop, line, request = std::move(request),
                        answered = std::move(answered)](Result<client::Metadata> metadata) mutable {
@@ -426,7 +415,7 @@ class ClusterProxy final : public Proxy {
   Converter long_answers_{"kvd-proxy-long"};
   Converter huge_answers_{"kvd-proxy-huge"};
   Converter long_messages_{"kvd-proxy-json"};  // of streams
-  const std::unique_ptr<Upstream> upstream_;   // goes first, and answers what is under way
+  const std::shared_ptr<Upstream> upstream_;
 };
 
 }  // namespace

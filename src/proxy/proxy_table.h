@@ -23,7 +23,7 @@ class Proxy {
     // Clients see only the keys below it, and see them without it. Empty: all keys.
     std::string key_prefix{};
     size_t cache_bytes = 64 << 20;  // for the answers to serializable reads
-    // Of the process. It sets how many calls with long answers are under way (answer_turns.h), and gRPC's quota.
+    // Of the process. It sets how many calls with long answers are under way (answer_turns.h), and their windows.
     size_t budget_bytes = size_t{2} << 30;
   };
   // Connects to nothing yet, unless it registers itself. Errors as client::Client::create() and Registration::create().

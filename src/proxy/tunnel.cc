@@ -1,20 +1,12 @@
 #include "proxy/tunnel.h"
 
-#include <grpcpp/generic/generic_stub.h>
-
 #include <algorithm>
-#include <chrono>
-#include <deque>
 #include <mutex>
 #include <stop_token>
 #include <utility>
 
-#include "api/net/wire/announcement.h"
-#include "client/connection/calls.h"
-#include "client/connection/loop.h"
-#include "client/connection/poller.h"
-#include "proxy/bytes.h"
 #include "proxy/large_message.h"
+#include "server/call/errors.h"
 
 namespace kv::proxy {
 namespace {
@@ -23,257 +15,165 @@ constexpr size_t kUnreadBytesMax = 4 << 20;  // for a client that reads slowly
 constexpr size_t kRequestsMax = 64;          // for a member that does
 constexpr size_t kRequestBytesMax = 256 << 10;
 constexpr size_t kConvertAtOnceBytes = 4 << 10;
-constexpr size_t kFreeResponseBytes = 16 << 10;
 constexpr size_t kFreeRequestBytes = 4 << 10;  // keep-alives pass even when others have used up the budget
 
-class Tunnel : public std::enable_shared_from_this<Tunnel> {
+class Tunnel final : public Exchange::Listener, public std::enable_shared_from_this<Tunnel> {
  public:
-  Tunnel(Upstream& upstream, Intake& intake, Converter& converter, std::string path,
+  Tunnel(std::shared_ptr<Upstream> upstream, Intake& intake, Converter& converter,
          const google::protobuf::Message& prototype, std::shared_ptr<api::ServerStream> stream)
-      : upstream_(upstream),
+      : upstream_(std::move(upstream)),
         intake_(intake),
         converter_(converter),
-        path_(std::move(path)),
         prototype_(prototype),
         stream_(std::move(stream)),
         memory_(stream_->call()->memory, stream_->call()->client) {}
 
-  void open(Callers& callers) {
+  void open(Callers& callers, const std::string& path) {
     const auto self = shared_from_this();
-    stream_->on_request = [self](const api::MessagePtr& request) {
-      self->take(to_buffer(request->SerializeAsString()));
-    };
-    stream_->on_half_close = [self] { self->half_close(); };
-    stream_->on_cancel = [self] {
-      self->stop_.request_stop();
-      self->context_.TryCancel();
-    };
-    callers.introduce(upstream_, *stream_->call(), stop_.get_token(),
-                      [self](const Result<client::Metadata>& metadata) { self->introduced(metadata); });
-  }
-
- private:
-  using Done = client::Poller::Done;
-
-  void introduced(const Result<client::Metadata>& metadata) {
-    if (!metadata.ok()) return stream_->finish(metadata.status());
-    client::put(context_, *metadata);
-    context_.AddMetadata(std::string(api::kAnnounceSizes), "1");
-    wait_for_turn(upstream_.stream_turns(), *stream_->call(), stop_.get_token(),
-                  [self = shared_from_this()](Turn turn) {
-                    if (!turn) return self->stream_->finish({Code::kCanceled, "context canceled"});
-                    if (!self->upstream_.loop().post([self, turn] { self->connect(); }))
-                      self->stream_->finish({Code::kUnavailable, "etcdserver: server stopped"});
-                  });
-  }
-
-  void connect() {
-    if (stream_->call()->cancelled()) return stream_->finish({Code::kCanceled, "context canceled"});
-    auto member = upstream_.endpoint_for(path_, opened_);
-    if (!member.ok()) return stream_->finish(member.status());
-    place_ = std::move(member->place);
-    endpoint_ = member->endpoint;
-    self_ = shared_from_this();
-    upstream_.poller().stream_begins();
-    grpc::GenericStub stub(member->endpoint->channel);
-    call_ = stub.PrepareCall(&context_, path_, upstream_.poller().queue());
-    started_ = [this](bool) { begin(); };
-    wrote_ = [this](bool) { wrote(); };
-    read_ = [this](bool ok) { ok ? pass_back() : finish(); };
-    finished_ = [this](bool) { end(); };
-    call_->StartCall(client::Poller::tag(started_));
-  }
-
-  // After an error these fail at once, and the read ends the stream.
-  void begin() {
-    wrote();
-    read();
-  }
-  void read() { call_->Read(&response_, client::Poller::tag(read_)); }
-
-  void take(grpc::ByteBuffer request) {
-    if (enqueue(std::move(request))) return write_next();
-    stream_->finish({Code::kResourceExhausted, "etcdserver: too many requests"});
-    context_.TryCancel();
-  }
-
-  // False when the budget has no room for the request. No later one is passed on then.
-  bool enqueue(grpc::ByteBuffer request) {
-    const std::lock_guard lock(mutex_);
-    if (over_) return true;
-    if (!hold(request_bytes_ + request.Length())) {
-      over_ = true;
-      return false;
-    }
-    requests_.push_back(std::move(request));
-    const bool full = requests_.size() >= kRequestsMax || request_bytes_ >= kRequestBytesMax;
-    if (full && !std::exchange(paused_, true)) stream_->pause_reading();
-    return true;
-  }
-
-  // With the mutex held.
-  bool hold(size_t request_bytes) {
-    if (!memory_.resize(request_bytes - std::min(request_bytes, kFreeRequestBytes))) return false;
-    request_bytes_ = request_bytes;
-    return true;
-  }
-
-  void half_close() {
-    {
-      const std::lock_guard lock(mutex_);
-      half_closed_ = true;
-    }
-    write_next();
-  }
-
-  void wrote() {
-    bool last = false;
-    {
-      const std::lock_guard lock(mutex_);
-      writing_ = false;
-      hold(request_bytes_ - writes_.Length());
-      writes_.Clear();
-      last = ended_;
-    }
-    last ? release() : write_next();
-  }
-
-  // There is one write at a time.
-  void write_next() {
-    const std::lock_guard lock(mutex_);
-    if (writing_ || over_) return;
-    if (!requests_.empty()) {
-      writing_ = true;
-      writes_ = std::move(requests_.front());
-      requests_.pop_front();
-      if (requests_.empty() && std::exchange(paused_, false)) stream_->resume_reading();
-      call_->Write(writes_, client::Poller::tag(wrote_));
-    } else if (half_closed_ && !std::exchange(writes_done_, true)) {
-      writing_ = true;
-      call_->WritesDone(client::Poller::tag(wrote_));
-    }
-  }
-
-  void pass_back() {
-    answered_ = true;
-    if (response_.Length() == api::kAnnouncementBytes) {
-      if (const auto bytes = api::announced_bytes(to_string(response_))) return read_when_there_is_room(*bytes);
-    }
-    if (stream_->sends_encoded() || response_.Length() <= kConvertAtOnceBytes) return write_and_read_on();
-    // This thread also completes the calls of all clients. A message of a few kilobytes waits for free.
-    const CallContext& call = *stream_->call();
-    const size_t bytes = room_ ? 0 : response_.Length() - std::min(response_.Length(), kFreeResponseBytes);
-    const auto memory = std::make_shared<DrawnMemory>(call.memory, call.client);
-    if (const Status room = draw_for_message(call.memory, *memory, bytes); !room.ok()) {
-      stream_->finish(room);
-      return give_up();
-    }
-    converter_.run(call, stop_.get_token(), [self = shared_from_this(), memory] {
-      (void)memory->resize(0);
-      self->stop_.stop_requested() ? self->give_up() : self->write_and_read_on();
+    stream_->on_request = [self](const api::MessagePtr& request) { self->take(request->SerializeAsString()); };
+    stream_->on_half_close = [self] { self->upstream_->post([self] { self->half_close(); }); };
+    stream_->on_cancel = [self] { self->end(server::errors::canceled()); };
+    callers.introduce(*upstream_, *stream_->call(), stop_.get_token(), [self, path](Result<client::Metadata> metadata) {
+      if (!metadata.ok()) return self->end(metadata.status());
+      const Exchange::Head head{.path = path, .metadata = *std::move(metadata)};
+      if (!self->upstream_->post([self, head] { self->connect(head); }))
+        self->end({Code::kUnavailable, "etcdserver: server stopped"});
     });
   }
 
-  void read_when_there_is_room(size_t bytes) {
-    response_.Clear();
-    room_.reset();
-    intake_.wait(stream_->call(), bytes, stop_.get_token(),
-                 [self = shared_from_this()](Result<std::shared_ptr<Intake::Room>> room) {
-                   if (!room.ok()) {
-                     self->stream_->finish(room.status());
-                     return self->give_up();
-                   }
-                   self->room_ = *std::move(room);
-                   self->read();
-                 });
-  }
+ private:
+  using Request = std::shared_ptr<const std::string>;
+  using Room = std::shared_ptr<Intake::Room>;
 
-  // The read then ends the stream.
-  void give_up() {
-    context_.TryCancel();
-    response_.Clear();
-    room_.reset();
-    read();
-  }
+  // ---- any thread ----
 
-  void write_and_read_on() {
-    const bool converts = !stream_->sends_encoded();
-    const bool has_room = room_ && !converts;
-    if (room_ && converts) (void)room_->memory.resize(0);  // its copies are asked for in its place
-    const Status room = has_room ? Status() : room_for_message(stream_->call()->memory, response_.Length(), converts);
-    if (!room.ok()) stream_->finish(room);
-    if (!room.ok() || !stream_->write_encoded(prototype_, to_string(response_), nullptr, {})) context_.TryCancel();
-    response_.Clear();
-    room_.reset();
-    if (stream_->queued_bytes() <= kUnreadBytesMax) return read();
-    stream_->on_drained(kUnreadBytesMax / 2, [self = shared_from_this()] { self->read(); });
-  }
-
-  void finish() {
-    room_.reset();
-    {
-      const std::lock_guard lock(mutex_);
-      over_ = true;
-    }
-    call_->Finish(&status_, client::Poller::tag(finished_));
-  }
-
-  void end() {
-    bool last = false;
-    {
-      const std::lock_guard lock(mutex_);
-      ended_ = true;
-      last = !writing_;  // else gRPC still has the last write
-    }
-    const Status status = client::to_status(status_);
-    // A member does not count the reset of a stream that it has answered.
-    upstream_.leave(std::move(place_), endpoint_, answered_ && status.code() != Code::kUnavailable ? Status() : status);
+  // The first status counts, and what the stop ends has another.
+  void end(const Status& status) {
     stream_->finish(status);
-    if (last) release();
+    stop_.request_stop();
+    upstream_->post([self = shared_from_this()] {
+      if (const auto exchange = self->exchange_) exchange->abort(server::errors::canceled());
+    });
   }
 
-  void release() {
-    upstream_.poller().stream_ends();
-    const auto last = std::move(self_);  // until this function returns, which belongs to it
+  void take(std::string bytes) {
+    if (stop_.stop_requested()) return;
+    if (!count(1, static_cast<ptrdiff_t>(bytes.size())))
+      return end({Code::kResourceExhausted, "etcdserver: too many requests"});
+    upstream_->post([self = shared_from_this(), request = std::make_shared<const std::string>(std::move(bytes))] {
+      self->exchange_ ? self->exchange_->send(request) : self->early_requests_.push_back(request);
+    });
   }
 
-  Upstream& upstream_;
+  // Of the requests that wait for the member. False when the budget has no room for more.
+  bool count(ptrdiff_t requests, ptrdiff_t bytes) {
+    const std::lock_guard lock(mutex_);
+    const size_t all_bytes = request_bytes_ + static_cast<size_t>(bytes);
+    if (!memory_.resize(all_bytes - std::min(all_bytes, kFreeRequestBytes))) return false;
+    request_bytes_ = all_bytes;
+    requests_ += static_cast<size_t>(requests);
+    const bool is_full = requests_ >= kRequestsMax || request_bytes_ >= kRequestBytesMax;
+    if (is_full != std::exchange(is_paused_, is_full)) is_full ? stream_->pause_reading() : stream_->resume_reading();
+    return true;
+  }
+
+  // Returns whether the client has room for the next message. Otherwise that is read when it has.
+  bool pass_on(const std::string& message, Room room) {
+    const bool converts = !stream_->sends_encoded();
+    if (room && converts) (void)room->memory.resize(0);  // its copies are asked for in its place
+    const Status copies = converts ? room_for_message(stream_->call()->memory, message.size(), true) : Status();
+    if (!copies.ok() || !stream_->write_encoded(prototype_, message, nullptr, {})) {
+      end(copies.ok() ? server::errors::canceled() : copies);
+      return false;
+    }
+    if (stream_->queued_bytes() <= kUnreadBytesMax) return true;
+    stream_->on_drained(kUnreadBytesMax / 2, [self = shared_from_this()] { self->read_on_soon(); });
+    return false;
+  }
+
+  void read_on_soon(Room room = nullptr) {
+    upstream_->post([self = shared_from_this(), room = std::move(room)]() mutable {
+      if (const auto exchange = self->exchange_) {
+        self->room_ = std::move(room);
+        exchange->read_on();
+      }
+      room.reset();  // before the call that it belongs to
+    });
+  }
+
+  // ---- on the upstream's thread ----
+
+  void connect(const Exchange::Head& head) {
+    if (stop_.stop_requested()) return;
+    const auto exchange = upstream_->open(head, shared_from_this());
+    if (exchange->is_over()) return;
+    exchange_ = exchange;
+    for (const Request& request : std::exchange(early_requests_, {})) exchange->send(request);
+    if (is_half_closed_) exchange->close_output();
+  }
+
+  void half_close() {
+    is_half_closed_ = true;
+    if (exchange_) exchange_->close_output();
+  }
+
+  void on_sent(size_t requests, size_t bytes) override {
+    count(-static_cast<ptrdiff_t>(requests), -static_cast<ptrdiff_t>(bytes));
+  }
+
+  void on_long_message(size_t bytes) override {
+    intake_.wait(stream_->call(), bytes, stop_.get_token(), [self = shared_from_this()](Result<Room> room) {
+      room.ok() ? self->read_on_soon(*std::move(room)) : self->end(room.status());
+    });
+  }
+
+  void on_message(std::string message) override {
+    if (stream_->sends_encoded() || message.size() <= kConvertAtOnceBytes) {
+      if (pass_on(message, std::move(room_))) exchange_->read_on();
+      return;
+    }
+    // This thread also completes the calls of all clients.
+    const auto waiting = std::make_shared<std::pair<std::string, Room>>(std::move(message), std::move(room_));
+    converter_.run(*stream_->call(), stop_.get_token(), [self = shared_from_this(), waiting] {
+      auto [bytes, room] = std::move(*waiting);
+      if (!self->stop_.stop_requested() && self->pass_on(bytes, std::move(room))) self->read_on_soon();
+    });
+  }
+
+  void on_end(const Status& status, bool) override {
+    exchange_.reset();
+    room_.reset();
+    stream_->finish(status);
+    stop_.request_stop();
+  }
+
+  const std::shared_ptr<Upstream> upstream_;
   Intake& intake_;
   Converter& converter_;
-  const std::string path_;
   const google::protobuf::Message& prototype_;
   const std::shared_ptr<api::ServerStream> stream_;
-  const std::chrono::steady_clock::time_point opened_ = std::chrono::steady_clock::now();
-  std::shared_ptr<void> place_;  // on the connection to the member
-  const client::Endpoint* endpoint_ = nullptr;
   std::stop_source stop_;
-  grpc::ClientContext context_;
-  std::unique_ptr<grpc::GenericClientAsyncReaderWriter> call_;
-  std::shared_ptr<Tunnel> self_;  // while gRPC uses this object
-  Done started_, wrote_, read_, finished_;
-  grpc::ByteBuffer response_;
-  std::shared_ptr<Intake::Room> room_;  // for an announced message, until it is passed on
-  grpc::Status status_;
-  bool answered_ = false;
+
+  // The upstream's thread owns these.
+  std::shared_ptr<Exchange> exchange_;  // null before the caller's login, and after the end
+  std::vector<Request> early_requests_;
+  bool is_half_closed_ = false;
+  Room room_;  // for the long message that is arriving
 
   std::mutex mutex_;  // guards all below
-  std::deque<grpc::ByteBuffer> requests_;
-  grpc::ByteBuffer writes_;   // what is being written
-  size_t request_bytes_ = 0;  // of both
+  size_t requests_ = 0;
+  size_t request_bytes_ = 0;
   DrawnMemory memory_;
-  bool writing_ = true;  // or not connected yet
-  bool half_closed_ = false;
-  bool writes_done_ = false;
-  bool paused_ = false;
-  bool over_ = false;  // nothing more may be written
-  bool ended_ = false;
+  bool is_paused_ = false;
 };
 
 }  // namespace
 
-void open_tunnel(Upstream& upstream, Callers& callers, Intake& intake, Converter& converter, const std::string& path,
-                 const google::protobuf::Message& response_prototype, std::shared_ptr<api::ServerStream> stream) {
-  std::make_shared<Tunnel>(upstream, intake, converter, path, response_prototype, std::move(stream))->open(callers);
+void open_tunnel(std::shared_ptr<Upstream> upstream, Callers& callers, Intake& intake, Converter& converter,
+                 const std::string& path, const google::protobuf::Message& response_prototype,
+                 std::shared_ptr<api::ServerStream> stream) {
+  std::make_shared<Tunnel>(std::move(upstream), intake, converter, response_prototype, std::move(stream))
+      ->open(callers, path);
 }
 
 }  // namespace kv::proxy

@@ -10,9 +10,10 @@
 
 namespace kv::proxy {
 
-// `path` and `response_prototype` are those of the stream's row. The upstream and the converter must outlive the
-// stream.
-void open_tunnel(Upstream& upstream, Callers& callers, Intake& intake, Converter& converter, const std::string& path,
-                 const google::protobuf::Message& response_prototype, std::shared_ptr<api::ServerStream> stream);
+// `path` and `response_prototype` are those of the stream's row. The intake and the converter must live until the
+// upstream has stopped.
+void open_tunnel(std::shared_ptr<Upstream> upstream, Callers& callers, Intake& intake, Converter& converter,
+                 const std::string& path, const google::protobuf::Message& response_prototype,
+                 std::shared_ptr<api::ServerStream> stream);
 
 }  // namespace kv::proxy

@@ -1,237 +1,364 @@
 #include "proxy/upstream.h"
 
-#include <grpcpp/generic/generic_stub.h>
-#include <grpcpp/resource_quota.h>
-
 #include <algorithm>
-#include <atomic>
-#include <charconv>
+#include <array>
+#include <boost/asio/executor_work_guard.hpp>
+#include <boost/asio/io_context.hpp>
+#include <boost/asio/post.hpp>
+#include <deque>
+#include <mutex>
+#include <optional>
+#include <set>
+#include <thread>
+#include <utility>
 
-#include "api/net/wire/announcement.h"
-#include "client/connection/async_calls.h"
-#include "proxy/bytes.h"
+#include "base/random.h"
+#include "base/system/thread.h"
+#include "client/connection/retry.h"
+#include "proxy/lane.h"
 #include "proxy/large_message.h"
 #include "server/call/errors.h"
 
 namespace kv::proxy {
 namespace {
 
-// For calls without a deadline, such as a lock's.
-constexpr std::chrono::hours kForever{24 * 365};
-// A member that is late by a few seconds reads two rounds of resets at once. These must still be fewer than its limit.
-constexpr size_t kPlaces = 450;
-// A member refuses requests when those of one connection have 16 times its largest one.
-constexpr size_t kBytesPerConnection = 8 << 20;
-constexpr std::chrono::seconds kKeptAfterReset{2};
-// The bytes that streams keep at a member are known only there. A connection on which it has refused a call is avoided.
-constexpr std::chrono::minutes kAvoidedAfterRefusal{1};
-constexpr size_t kCallConnectionsMax = 128;  // of each kind: they have a thread each
-// gRPC may hold a window's worth for each stream, outside the budget.
-constexpr size_t kBudgetPerWindowByte = 32 << 10;
+namespace asio = boost::asio;
+using std::chrono::milliseconds;
+using std::chrono::steady_clock;
 
-bool exceeded_quota(const Status& status) {
-  return status.code() == Code::kResourceExhausted && status.text().find("Buffers full") != std::string::npos;
-}
+// Each kind has lanes of its own, so that short answers wait neither for places nor behind long ones.
+enum class Kind : uint8_t { kShort, kWaiting, kLong, kStream };
+constexpr size_t kKinds = 4;
+constexpr size_t kCallLanesMax = 128;  // of each kind. The front end limits the streams.
 
-std::shared_ptr<const grpc::ResourceQuota> quota_of(size_t bytes) {
-  constexpr size_t kLeastBytes = 16 << 20;  // connections and calls take some without any message
-  const auto quota = std::make_shared<grpc::ResourceQuota>();
-  quota->Resize(std::max(bytes, kLeastBytes));
-  return quota;
-}
+// A unary call is refused or admitted as soon as its size is known, so its window holds no memory.
+constexpr Link::Options kForCalls{.window_bytes = 2 << 20, .quiet = milliseconds(500)};
+constexpr Link::Options kForStreams{.window_bytes = Exchange::kShortBytes, .quiet = milliseconds(5000)};
 
-}  // namespace
+// The front end counts the least window with each stream. Wider ones are given while this share of the budget lasts.
+struct WideWindows {
+  static constexpr size_t kBudgetShare = 32;
 
-struct Upstream::Connection {
-  std::shared_ptr<client::Calls> calls;
-  std::shared_ptr<client::AsyncCalls> async;  // null: for streams
-  std::atomic<size_t> places_taken{0};
-  std::atomic<size_t> request_bytes{0};
-  std::atomic<std::chrono::steady_clock::time_point> avoided_until{};
-
-  bool has_room() const { return places_taken.load() < kPlaces && request_bytes.load() < kBytesPerConnection; }
-};
-
-// A unary call. Its attempts follow one another.
-struct Upstream::Exchange {
-  explicit Exchange(Request sent) : request(std::move(sent)) {}
-
-  void start(client::Endpoint& endpoint, grpc::ClientContext* context, grpc::CompletionQueue* queue,
-             grpc::Status* status, void* tag) {
-    response.Clear();
-    last_endpoint = &endpoint;
-    reader =
-        grpc::GenericStub(endpoint.channel).PrepareUnaryCall(context, request.path, to_buffer(request.bytes), queue);
-    reader->StartCall();
-    if (!request.may_be_long) return reader->Finish(&response, status, tag);
-    headers_read = [this, context, status, tag](bool) {
-      if (!has_room(*context)) {
-        stop.request_stop();  // first, or the call would be repeated at another member
-        context->TryCancel();
-      }
-      reader->Finish(&response, status, tag);
-    };
-    // gRPC notes that the headers were asked for only after it has asked. Finish() must not come between the two.
-    const std::lock_guard lock(mutex);
-    reader->ReadInitialMetadata(client::Poller::tag(headers_read));
+  size_t take() {
+    if (bytes_left < each_bytes) return 0;
+    bytes_left -= each_bytes;
+    return each_bytes;
   }
 
-  bool has_room(const grpc::ClientContext& context) {
-    const auto& headers = context.GetServerInitialMetadata();
-    const auto found = headers.find({api::kAnswerBytes.data(), api::kAnswerBytes.size()});
-    size_t bytes = 0;
-    if (found != headers.end()) std::from_chars(found->second.begin(), found->second.end(), bytes);
-    const std::lock_guard lock(mutex);
-    if (bytes == 0 || is_over || !request.room_for_answer) return true;
-    announced_bytes = std::min<size_t>(bytes, INT32_MAX);
-    refusal = request.room_for_answer(announced_bytes);
-    return refusal.ok();
+  const size_t each_bytes;
+  size_t bytes_left;
+};
+
+Status stopped() { return {Code::kUnavailable, "etcdserver: server stopped"}; }
+
+// A member does not count the reset of a stream that it has answered. Internal: the member has reset it.
+bool counts_as_reset(const Status& status) {
+  return status.code() == Code::kCanceled || status.code() == Code::kDeadlineExceeded ||
+         status.code() == Code::kInternal;
+}
+
+// Turns later calls away from a member that has no quorum, or from a lane that is full there.
+void learn_from(const Status& status, Lane& lane, std::optional<size_t> member) {
+  const bool has_no_quorum = status.text().starts_with(server::errors::no_leader().text()) ||
+                             status.text().starts_with(server::errors::timed_out().text());
+  if (member && has_no_quorum) lane.move_on_from(*member);
+  if (status == server::errors::connection_full()) lane.avoid();
+}
+
+// What calls and streams share. Only on the upstream's thread.
+struct Cluster {
+  // One that is under way.
+  struct Work {
+    virtual ~Work() = default;
+    virtual void abort(const Status& why) = 0;
+  };
+
+  // Null: there are too many calls.
+  Lane* lane_for(Kind kind) {
+    std::deque<Lane>& among = lanes[static_cast<size_t>(kind)];
+    const bool may_add = kind == Kind::kStream || among.size() < kCallLanesMax;
+    for (Lane& lane : among)
+      if (lane.has_room() && (!may_add || !lane.is_avoided())) return &lane;
+    if (!may_add) return nullptr;
+    Link::Options options = kind == Kind::kStream ? kForStreams : kForCalls;
+    if (members.size() == 1) options.quiet = {};  // there is no better one
+    return &among.emplace_back(io, members, among.size(), options, dial_timeout);
+  }
+
+  const std::vector<MemberAddress> members;
+  const milliseconds dial_timeout;
+  WideWindows for_streams;
+  WideWindows for_backups;
+  Random random{static_cast<uint64_t>(steady_clock::now().time_since_epoch().count())};
+  asio::io_context io{1};  // its handlers refer to all above
+  std::array<std::deque<Lane>, kKinds> lanes{};
+  std::set<std::shared_ptr<Work>> under_way{};
+};
+
+// Its attempts follow one another.
+class UnaryCall final : public Cluster::Work,
+                        public Exchange::Listener,
+                        public std::enable_shared_from_this<UnaryCall> {
+ public:
+  UnaryCall(Cluster& cluster, Upstream::Request request, Upstream::Answered answered)
+      : cluster_(cluster),
+        bytes_(std::make_shared<const std::string>(std::move(request.bytes))),
+        request_(std::move(request)),
+        answered_(std::move(answered)) {}
+
+  void begin(Upstream& upstream) {
+    if (request_.stop.stop_requested()) return answered_(server::errors::canceled(), {});
+    lane_ = cluster_.lane_for(request_.waits ? Kind::kWaiting : request_.may_be_long ? Kind::kLong : Kind::kShort);
+    if (lane_ == nullptr) return answered_(server::errors::too_many_requests(), {});
+    lane_->take_place(bytes_->size());
+    cluster_.under_way.insert(shared_from_this());
+    const auto weak = weak_from_this();
+    on_stop_.emplace(request_.stop, [&upstream, weak] {
+      upstream.post([weak] {
+        if (const auto self = weak.lock()) self->cancel();
+      });
+    });
+    if (request_.timeout.count() > 0) {
+      deadline_.emplace(cluster_.io, began_ + request_.timeout).async_wait([weak](const boost::system::error_code&) {
+        if (const auto self = weak.lock()) self->run_out_of_time();
+      });
+    }
+    attempt();
+  }
+
+  void abort(const Status& why) override {
+    if (!answered_) return;
+    const auto self = shared_from_this();
+    const bool was_reset = exchange_ && member_;
+    is_aborted_ = true;
+    if (const auto exchange = std::exchange(exchange_, nullptr)) exchange->abort(why);
+    finish(why, was_reset);
+  }
+
+ private:
+  milliseconds time_left() const {
+    return request_.timeout - std::chrono::duration_cast<milliseconds>(steady_clock::now() - began_);
+  }
+
+  void attempt() {
+    ++attempts_;
+    member_.reset();
+    answer_.reset();
+    const auto exchange = exchange_ = std::make_shared<Exchange>(
+        Exchange::Head{
+            .path = request_.path,
+            .metadata = request_.metadata,
+            .timeout = request_.timeout.count() > 0 ? std::max(time_left(), milliseconds(1)) : milliseconds(),
+            .window_bytes = kForCalls.window_bytes,
+            .may_go_elsewhere = request_.reads_only},
+        shared_from_this());
+    exchange->send(bytes_);
+    exchange->close_output();
+    lane_->start(exchange, [this](size_t member) { member_ = member; });
+  }
+
+  void on_long_message(size_t bytes) override {
+    const Status room = answer_                    ? Status(Code::kInternal, "the member has answered twice")
+                        : request_.room_for_answer ? request_.room_for_answer(bytes)
+                        : bytes > kHugeAnswerBytes ? Status(Code::kInternal, "the member's answer is too long")
+                                                   : Status();
+    room.ok() ? exchange_->read_on() : abort(room);
+  }
+
+  void on_message(std::string message) override {
+    if (answer_) return abort({Code::kInternal, "the member has answered twice"});
+    answer_ = std::move(message);
+    exchange_->read_on();
+  }
+
+  void on_end(const Status& status, bool was_ignored) override {
+    if (is_aborted_) return;
+    exchange_.reset();
+    if (status.ok()) return finish(answer_ ? status : Status(Code::kInternal, "the member has sent no answer"), false);
+    // A member's answer to an earlier attempt says more than the failure to find one for this.
+    if (!member_) return finish(last_.text().starts_with("etcdserver: ") ? last_ : status, false);
+    learn_from(status, *lane_, member_);
+    if (status.code() == Code::kDeadlineExceeded) return run_out_of_time();
+    last_ = explained(status, was_ignored);
+    const auto repeat = request_.reads_only ? client::Repeat::kSafe : client::Repeat::kUnsafe;
+    const bool may_repeat = was_ignored || client::may_retry(status, repeat, cluster_.members.size());
+    if (may_repeat) lane_->move_on_from(*member_);
+    if (!may_repeat || attempts_ == client::kAttemptsMax) return finish(last_, counts_as_reset(status));
+    pause_.emplace(cluster_.io, client::retry_pause(attempts_, cluster_.members.size(), cluster_.random))
+        .async_wait([weak = weak_from_this()](const boost::system::error_code&) {
+          if (const auto self = weak.lock(); self && self->answered_) self->attempt();
+        });
+  }
+
+  Status explained(const Status& status, bool was_ignored) const {
+    const bool is_vague = status.code() == Code::kUnavailable || status.code() == Code::kDeadlineExceeded;
+    if (!is_vague || !member_ || status.text().starts_with("etcdserver: ")) return status;
+    const bool is_unknown = !request_.reads_only && !was_ignored;
+    return {status.code(), cluster_.members[*member_].name + ": " + status.text() +
+                               (is_unknown ? "; the request may or may not have been carried out" : "")};
+  }
+
+  // The member may be stopped or cut off, so the next call begins elsewhere.
+  void run_out_of_time() {
+    if (!answered_) return;
+    if (member_) lane_->move_on_from(*member_);
+    const bool knows_more = request_.reads_only && last_.text().starts_with("etcdserver: ");
+    abort(knows_more ? last_ : explained({Code::kDeadlineExceeded, "context deadline exceeded"}, false));
   }
 
   // The front end has the same deadline. It cancels the call just before that has passed here.
-  bool has_used_its_time() const {
-    constexpr std::chrono::milliseconds kEarly{100};
-    return request.timeout.count() > 0 && std::chrono::steady_clock::now() - began > request.timeout - kEarly;
+  void cancel() {
+    constexpr milliseconds kEarly{100};
+    if (answered_ && member_ && request_.timeout.count() > 0 && time_left() < kEarly) lane_->move_on_from(*member_);
+    abort(server::errors::canceled());
   }
 
-  // What the caller is told when the call has ended with `status`.
-  Status end(const Status& status) {
-    const std::lock_guard lock(mutex);
-    is_over = true;
-    if (!refusal.ok()) return refusal;
-    if (exceeded_quota(status)) return {Code::kResourceExhausted, no_room_for_message().text()};
-    if (!status.ok() || !request.room_for_answer || response.Length() == announced_bytes) return status;
-    return request.room_for_answer(response.Length());
+  void finish(const Status& status, bool was_reset) {
+    const auto self = shared_from_this();
+    cluster_.under_way.erase(self);
+    lane_->leave_place(bytes_->size(), was_reset);
+    std::exchange(answered_, nullptr)(status, status.ok() ? *std::move(answer_) : std::string());
   }
 
-  const Request request;
-  const std::chrono::steady_clock::time_point began = std::chrono::steady_clock::now();
-  std::stop_source stop;
-  const std::stop_callback<std::function<void()>> on_stop{request.stop, [this] { stop.request_stop(); }};
-  const client::Endpoint* last_endpoint = nullptr;
-  grpc::ByteBuffer response;
-  std::unique_ptr<grpc::GenericClientAsyncResponseReader> reader;
-  client::Poller::Done headers_read;
+  Cluster& cluster_;
+  const std::shared_ptr<const std::string> bytes_;
+  const Upstream::Request request_;
+  Upstream::Answered answered_;  // null: the call is over
+  const steady_clock::time_point began_ = steady_clock::now();
+  Lane* lane_ = nullptr;
+  std::optional<std::stop_callback<std::function<void()>>> on_stop_;
+  std::optional<asio::steady_timer> deadline_;
+  std::optional<asio::steady_timer> pause_;
+  bool is_aborted_ = false;
+  size_t attempts_ = 0;
+  Status last_;  // the error of the last attempt that reached a member
 
-  std::mutex mutex;  // guards all below: a cancelled call ends before gRPC has reported
-  bool is_over = false;
-  size_t announced_bytes = 0;
-  Status refusal;
+  std::shared_ptr<Exchange> exchange_;  // of this attempt, as the next two
+  std::optional<size_t> member_;
+  std::optional<std::string> answer_;
 };
 
-Result<std::unique_ptr<Upstream>> Upstream::create(client::ClientOptions options, size_t budget_bytes) {
-  options.async_calls_max = SIZE_MAX;  // the places are the limit
-  std::unique_ptr<Upstream> upstream(new Upstream(std::move(options), budget_bytes));
-  if (const auto first = upstream->take_place(upstream->for_calls_); !first.ok()) return first.status();
-  return upstream;
-}
+// Keeps a stream's place and window until it ends.
+class OpenStream final : public Cluster::Work,
+                         public Exchange::Listener,
+                         public std::enable_shared_from_this<OpenStream> {
+ public:
+  OpenStream(Cluster& cluster, std::shared_ptr<Exchange::Listener> listener)
+      : cluster_(cluster), listener_(std::move(listener)) {}
 
-Upstream::Upstream(client::ClientOptions options, size_t budget_bytes)
-    : options_(std::move(options)),
-      range_quota_(quota_of(budget_bytes / 3)),
-      stream_window_bytes_(std::clamp<size_t>(budget_bytes / kBudgetPerWindowByte, 16 << 10, 64 << 10)),
-      poller_(std::make_shared<client::Poller>()),
-      loop_(std::make_shared<client::Loop>("kvd-proxy")) {}
-
-Upstream::~Upstream() {
-  Connections all;
-  {
-    const std::lock_guard lock(mutex_);
-    stopped_ = true;
-    all = for_calls_;
-    all.insert(all.end(), for_waiting_calls_.begin(), for_waiting_calls_.end());
-    all.insert(all.end(), for_ranges_.begin(), for_ranges_.end());
+  std::shared_ptr<Exchange> begin(Exchange::Head head) {
+    windows_ = head.path == "/etcdserverpb.Maintenance/Snapshot" ? &cluster_.for_backups : &cluster_.for_streams;
+    wide_bytes_ = windows_->take();
+    head.window_bytes = std::max(wide_bytes_, kForStreams.window_bytes);
+    const auto exchange = std::make_shared<Exchange>(std::move(head), shared_from_this());
+    exchange_ = exchange;
+    cluster_.under_way.insert(shared_from_this());
+    lane_ = cluster_.lane_for(Kind::kStream);
+    lane_->take_place(0);
+    lane_->start(exchange, [this](size_t member) { member_ = member; });
+    return exchange;
   }
-  for (const auto& one : all) one->calls->under_way().close();
-  loop_->stop();
-  for (const auto& one : all) one->async->stop();
-}
 
-Result<std::shared_ptr<Upstream::Connection>> Upstream::take_place(Connections& among, size_t request_bytes) {
-  const std::lock_guard lock(mutex_);
-  if (stopped_) return Status(Code::kUnavailable, "etcdserver: server stopped");
-  const auto now = std::chrono::steady_clock::now();
-  const bool may_choose = among.size() < kCallConnectionsMax;
-  auto found = std::ranges::find_if(
-      among, [&](const auto& one) { return one->has_room() && (!may_choose || one->avoided_until.load() <= now); });
-  if (found == among.end()) {
-    const bool unary = &among != &for_streams_ && &among != &for_backups_;
-    if (unary && among.size() == kCallConnectionsMax) return server::errors::too_many_requests();
-    client::ClientOptions options = options_;
-    if (&among == &for_streams_) {
-      options.read_ahead = false;
-      options.stream_window_bytes = stream_window_bytes_;
+  void abort(const Status& why) override {
+    if (const auto exchange = exchange_.lock()) exchange->abort(why);
+  }
+
+ private:
+  void on_long_message(size_t bytes) override {
+    was_answered_ = true;
+    listener_->on_long_message(bytes);
+  }
+  void on_message(std::string message) override {
+    was_answered_ = true;
+    listener_->on_message(std::move(message));
+  }
+  void on_sent(size_t requests, size_t bytes) override { listener_->on_sent(requests, bytes); }
+  void on_end(const Status& status, bool was_ignored) override {
+    cluster_.under_way.erase(shared_from_this());
+    windows_->bytes_left += wide_bytes_;
+    learn_from(status, *lane_, member_);
+    lane_->leave_place(0, member_ && !was_answered_ && counts_as_reset(status));
+    listener_->on_end(status, was_ignored);
+  }
+
+  Cluster& cluster_;
+  const std::shared_ptr<Exchange::Listener> listener_;
+  std::weak_ptr<Exchange> exchange_;
+  WideWindows* windows_ = nullptr;
+  size_t wide_bytes_ = 0;
+  Lane* lane_ = nullptr;
+  std::optional<size_t> member_;
+  bool was_answered_ = false;
+};
+
+class ThreadUpstream final : public Upstream {
+ public:
+  ThreadUpstream(std::vector<MemberAddress> members, milliseconds dial_timeout, size_t budget_bytes)
+      : cluster_(new Cluster{.members = std::move(members),
+                             .dial_timeout = dial_timeout,
+                             .for_streams = {64 << 10, budget_bytes / WideWindows::kBudgetShare},
+                             .for_backups = {2 << 20, budget_bytes / WideWindows::kBudgetShare}}),
+        thread_([this] {
+          name_this_thread("kvd-proxy");
+          const auto busy = asio::make_work_guard(cluster_->io);
+          cluster_->io.run();
+        }) {}
+  ~ThreadUpstream() override { stop(); }
+
+  void stop() override {
+    {
+      const std::lock_guard lock(mutex_);
+      if (std::exchange(is_stopped_, true)) return;
     }
-    if (&among == &for_ranges_) options.shared_quota = range_quota_;
-    auto calls = client::Calls::create(options);
-    if (!calls.ok()) return calls.status();
-    auto made = std::make_shared<Connection>();
-    made->calls = *std::move(calls);
-    if (unary) made->async = std::make_shared<client::AsyncCalls>(made->calls, poller_, loop_);
-    found = among.insert(among.end(), std::move(made));
+    asio::post(cluster_->io, [this] {
+      for (const auto& work : std::set(cluster_->under_way)) work->abort(stopped());
+      cluster_->io.stop();
+    });
+    thread_.join();
+    cluster_.reset();
   }
-  ++(*found)->places_taken;
-  (*found)->request_bytes += request_bytes;
-  return std::shared_ptr<Connection>(found->get(), [taken = *found, request_bytes](Connection*) {
-    --taken->places_taken;
-    taken->request_bytes -= request_bytes;
-  });
-}
 
-void Upstream::leave(std::shared_ptr<void> place, const client::Endpoint* endpoint, const Status& status) {
-  const bool has_no_quorum = status.text().starts_with(server::errors::no_leader().text()) ||
-                             status.text().starts_with(server::errors::timed_out().text());
-  if (place && endpoint != nullptr && has_no_quorum)
-    static_cast<Connection*>(place.get())->calls->move_on_from(endpoint);
-  if (place && status == server::errors::connection_full())
-    static_cast<Connection*>(place.get())->avoided_until = std::chrono::steady_clock::now() + kAvoidedAfterRefusal;
-  // gRPC resets a call that is cancelled or late. Internal: the member has reset it.
-  const Code code = status.code();
-  if (code == Code::kCanceled || code == Code::kDeadlineExceeded || code == Code::kInternal || exceeded_quota(status))
-    loop_->post_at(std::chrono::steady_clock::now() + kKeptAfterReset, [place = std::move(place)] {});
-}
-
-Result<Upstream::ForStream> Upstream::endpoint_for(std::string_view path, std::chrono::steady_clock::time_point since) {
-  if (since < failed_at_) return failure_;
-  const auto connection = take_place(path == "/etcdserverpb.Maintenance/Snapshot" ? for_backups_ : for_streams_);
-  if (!connection.ok()) return connection.status();
-  const auto endpoint = (*connection)->calls->pick(client::SteadyTime::max(), {});
-  if (!endpoint.ok()) {
-    failure_ = endpoint.status();
-    failed_at_ = std::chrono::steady_clock::now();
-    return failure_;
+  void call(Request request, Answered answered) override {
+    // The call is destroyed on the upstream's thread, like its timers.
+    const auto wanted = std::make_shared<std::pair<Request, Answered>>(std::move(request), std::move(answered));
+    const bool is_posted = post([this, wanted] {
+      std::make_shared<UnaryCall>(*cluster_, std::move(wanted->first), std::exchange(wanted->second, nullptr))
+          ->begin(*this);
+    });
+    if (!is_posted) wanted->second(stopped(), {});
   }
-  return ForStream{*endpoint, *connection};
-}
 
-void Upstream::call(Request request, Answered answered) {
-  Connections& among = request.waits ? for_waiting_calls_ : request.has_ranges ? for_ranges_ : for_calls_;
-  const auto place = take_place(among, request.bytes.size());
-  if (!place.ok()) return answered(place.status(), {});
-  if (request.may_be_long) request.metadata.emplace_back(api::kAnnounceSizes, "1");
-  const auto exchange = std::make_shared<Exchange>(std::move(request));
-  client::CallOptions options;
-  options.timeout = exchange->request.timeout.count() > 0 ? exchange->request.timeout : kForever;
-  options.stop = exchange->stop.get_token();
-  options.metadata = exchange->request.metadata;
-  const auto repeat = exchange->request.reads_only ? client::Repeat::kSafe : client::Repeat::kUnsafe;
-  auto ended = [this, exchange, place = *place, answered = std::move(answered)](const Status& status,
-                                                                                const std::shared_ptr<void>&) mutable {
-    if (status.code() == Code::kCanceled && exchange->last_endpoint != nullptr && exchange->has_used_its_time())
-      place->calls->move_on_from(exchange->last_endpoint);
-    leave(std::move(place), exchange->last_endpoint, status);
-    if (const Status outcome = exchange->end(status); !outcome.ok()) return answered(outcome, {});
-    const bool is_huge = exchange->response.Length() > kHugeAnswerBytes && exchange->request.run_long;
-    auto pass_on = [exchange, answered = std::move(answered)] {
-      const bool is_wanted = !exchange->request.stop.stop_requested();
-      std::string bytes = is_wanted ? to_string(exchange->response) : std::string();
-      exchange->response.Clear();
-      answered(is_wanted ? Status() : server::errors::canceled(), std::move(bytes));
-    };
-    is_huge ? exchange->request.run_long(std::move(pass_on)) : pass_on();
-  };
-  (*place)->async->submit(exchange->request.path.c_str(), repeat, options, std::bind_front(&Exchange::start, exchange),
-                          std::move(ended));
+  std::shared_ptr<Exchange> open(Exchange::Head head, std::shared_ptr<Exchange::Listener> listener) override {
+    return std::make_shared<OpenStream>(*cluster_, std::move(listener))->begin(std::move(head));
+  }
+
+  bool post(std::function<void()> task) override {
+    const std::lock_guard lock(mutex_);
+    if (!is_stopped_) asio::post(cluster_->io, std::move(task));
+    return !is_stopped_;
+  }
+
+  void post_after(milliseconds pause, std::function<void()> task) override {
+    post([this, pause, task = std::move(task)] {
+      const auto timer = std::make_shared<asio::steady_timer>(cluster_->io, pause);
+      timer->async_wait([timer, task](const boost::system::error_code&) { task(); });
+    });
+  }
+
+ private:
+  std::unique_ptr<Cluster> cluster_;
+  std::mutex mutex_;  // guards the next
+  bool is_stopped_ = false;
+  std::thread thread_;
+};
+
+}  // namespace
+
+Result<std::shared_ptr<Upstream>> Upstream::create(const client::ClientOptions& options, size_t budget_bytes) {
+  auto members = addresses_of(options);
+  if (!members.ok()) return members.status();
+  return std::shared_ptr<Upstream>(
+      std::make_shared<ThreadUpstream>(*std::move(members), options.dial_timeout, budget_bytes));
 }
 
 }  // namespace kv::proxy

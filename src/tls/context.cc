@@ -167,7 +167,7 @@ class FileContext final : public Context {
 
   Status check() const {
     const Options& o = options_;
-    if (o.cert_file.empty() || o.key_file.empty()) {
+    if (o.cert_file.empty() != o.key_file.empty() || (o.cert_file.empty() && !o.dials_only)) {
       return invalid_argument("TLS needs both a certificate and its key: certificate \"" + o.cert_file + "\", key \"" +
                               o.key_file + "\"");
     }
@@ -260,8 +260,10 @@ class FileContext final : public Context {
       KV_RETURN_IF_ERROR(set_common(context, trusted));
       SSL_CTX_set_ex_data(context, rules_index(), &made->rules);
     }
-    KV_RETURN_IF_ERROR(set_certificates(*made, old));
-    made->ca_end = end_of_ca(trusted, SSL_CTX_get0_certificate(made->accepting.get()));
+    if (!options_.cert_file.empty()) {
+      KV_RETURN_IF_ERROR(set_certificates(*made, old));
+      made->ca_end = end_of_ca(trusted, SSL_CTX_get0_certificate(made->accepting.get()));
+    }
 
     SSL_CTX* const accepting = made->accepting.get();
     SSL_CTX_set_max_cert_list(accepting, kMaxClientChainBytes);
@@ -276,6 +278,9 @@ class FileContext final : public Context {
     SSL_CTX* const dialling = made->dialling.get();
     SSL_CTX_set_max_cert_list(dialling, kMaxServerChainBytes);
     SSL_CTX_set_verify(dialling, options_.trust_anyone_dialled ? SSL_VERIFY_NONE : SSL_VERIFY_PEER, verify_certificate);
+    const auto* const offered = reinterpret_cast<const unsigned char*>(alpn_.data());
+    if (options_.dials_only && SSL_CTX_set_alpn_protos(dialling, offered, static_cast<unsigned>(alpn_.size())) != 0)
+      return Status(Code::kInternal, "OpenSSL: " + openssl_error());
     if (trusted.empty() && SSL_CTX_set_default_verify_paths(dialling) != 1) {
       return Status(Code::kInternal, "the system's root certificates: " + openssl_error());
     }
@@ -424,7 +429,7 @@ Result<std::shared_ptr<Context>> Context::create(const Options& options, std::st
   auto made = std::make_shared<FileContext>(options, std::move(name));
   KV_RETURN_IF_ERROR(made->open());
   static ExpiryMetric metric;
-  metric.add(made);
+  if (!options.cert_file.empty()) metric.add(made);
   return std::shared_ptr<Context>(std::move(made));
 }
 

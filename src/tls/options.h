@@ -17,6 +17,9 @@ struct Options {
   std::string client_cert_file;
   std::string client_key_file;
 
+  // Nothing is accepted. A certificate is then optional, and `protocols` are offered to the servers.
+  bool dials_only = false;
+
   // The CAs that are trusted for clients and for servers. Empty: the system's roots for servers that we dial, and
   // clients are not asked for a certificate.
   std::string trusted_ca_file;

@@ -48,6 +48,13 @@ class Proxy(unittest.TestCase):
         until(member.serves, what="the member serves")
         return member
 
+    def etcd(self):
+        etcd = Member(None, "etcd", None, None)
+        url = f"http://127.0.0.1:{etcd.client}"
+        words = ["etcd", f"--listen-client-urls={url}", f"--advertise-client-urls={url}", f"--listen-peer-urls=http://127.0.0.1:{etcd.peer}"]
+        self.addCleanup(self.enterContext(subprocess.Popen(words, cwd=self.directory, stderr=subprocess.DEVNULL)).kill)
+        return etcd
+
     def proxy(self, member, *flags, check_health=True):
         port = free_port()
         self.port, self.at = port, f"127.0.0.1:{port}"
@@ -160,10 +167,7 @@ class Proxy(unittest.TestCase):
 
     @unittest.skipUnless(shutil.which("etcd"), "it needs etcd")
     def test_early_progress_of_an_old_etcd_makes_no_watch_miss_events(self):
-        etcd = Member(None, "etcd", None, None)
-        url = f"http://127.0.0.1:{etcd.client}"
-        words = ["etcd", f"--listen-client-urls={url}", f"--advertise-client-urls={url}", f"--listen-peer-urls=http://127.0.0.1:{etcd.peer}"]
-        self.addCleanup(self.enterContext(subprocess.Popen(words, cwd=self.directory, stderr=subprocess.DEVNULL)).kill)
+        etcd = self.etcd()
         self.proxy(etcd)
         watch = self.enterContext(grpc.insecure_channel(self.at)).stream_stream("/etcdserverpb.Watch/Watch")
         ended = threading.Event()
@@ -217,7 +221,7 @@ class Proxy(unittest.TestCase):
             self.assertTrue(stream.result()["created"])
             self.assertIn(expected, next(line for line in stream.lines if line.startswith(b"{"))[:500].decode())
 
-    def test_streams_that_are_not_read_make_grpc_read_no_further(self):
+    def test_streams_that_are_not_read_are_received_no_further(self):
         member = self.member()
         for _ in range(100):
             member.put("k", os.urandom(100_000).hex())
@@ -230,9 +234,9 @@ class Proxy(unittest.TestCase):
         def settles():
             before = peak_mib(proxy)
             time.sleep(2)
-            return peak_mib(proxy) == before > 150
+            return peak_mib(proxy) == before and self.metric("kvd_client_memory_bytes") > 100e6
         until(settles, what="the proxy has filled the queue of each stream")
-        self.assertLess(peak_mib(proxy), 500)
+        self.assertLess(peak_mib(proxy), 250)
 
     def test_a_shared_watch_that_needs_a_leader_ends_without_one(self):
         members = [member.start() for member in cluster(KVD, self.directory, 2)]
@@ -314,7 +318,14 @@ class Proxy(unittest.TestCase):
         self.assertGreater(reads[0](field(1, b"k"), timeout=60), 1_000_000)
 
     def test_a_large_event_for_many_streams_is_received_bit_by_bit(self):
-        member = self.member("--memory-budget=4GiB")
+        self.receives_a_large_event_bit_by_bit(self.member("--memory-budget=4GiB"), metadata=[("token", "t")])
+
+    @unittest.skipUnless(shutil.which("etcd"), "it needs etcd")
+    def test_so_is_one_of_etcd(self):
+        self.receives_a_large_event_bit_by_bit(self.etcd(), compression=grpc.Compression.Gzip)  # it refuses made-up tokens
+
+    def receives_a_large_event_bit_by_bit(self, member, **unshared):
+        """`unshared`: the options of a stream that keep its watch from being joined."""
         proxy = self.proxy(member, "--memory-budget=128MiB")
         options = [("grpc.use_local_subchannel_pool", 1)]
         channels = [self.enterContext(grpc.insecure_channel(self.at, options)) for _ in range(10)]
@@ -322,7 +333,7 @@ class Proxy(unittest.TestCase):
 
         def begin(watch):
             create = field(1, field(1, b"k") + b"\x18\2")
-            stream = watch(iter([create]), timeout=600, metadata=[("token", "t")], wait_for_ready=True)  # so it is not shared
+            stream = watch(iter([create]), timeout=600, wait_for_ready=True, **unshared)
             next(stream)
             return stream
 
@@ -367,6 +378,70 @@ class Proxy(unittest.TestCase):
         self.assertLess(peak_mib(proxy), 96)
         self.assertEqual(member.call("/v3/kv/range", {"key": b64("written")})["kvs"][0]["version"], "2")
         self.assertGreater(len(txn(put + get * 2, timeout=300)), 2_800_000)
+
+    @unittest.skipUnless(shutil.which("etcd"), "it needs etcd")
+    def test_nor_is_that_of_etcd(self):
+        etcd = self.etcd()
+        proxy = self.proxy(etcd, "--memory-budget=96MiB")
+        etcd.put("k", "x" * 1_400_000, timeout=60)
+        txn = self.enterContext(grpc.insecure_channel(self.at)).unary_unary("/etcdserverpb.KV/Txn")
+        get = field(2, field(1, field(1, b"k")))
+        self.assertEqual(txn.future(get * 100, timeout=300).code(), grpc.StatusCode.RESOURCE_EXHAUSTED)
+        self.assertLess(peak_mib(proxy), 96)
+        self.assertGreater(len(txn(get * 2, timeout=300)), 2_800_000)
+
+    def test_a_read_is_sent_again_when_its_connection_breaks_and_a_write_is_not(self):
+        member, calls = self.member(), collections.Counter()
+        relay = self.enterContext(socket.create_server(("127.0.0.1", free_port())))
+
+        def pass_on(source, sink):
+            with contextlib.suppress(OSError), source, sink:
+                while data := source.recv(65536):
+                    keys = re.findall(rb"break-\w+", data) if source.getsockname() == relay.getsockname() else []
+                    calls.update(keys)
+                    if keys and calls[keys[0]] == 1:
+                        break
+                    sink.sendall(data)
+                sink.shutdown(socket.SHUT_RDWR)
+                source.shutdown(socket.SHUT_RDWR)
+
+        def accept():
+            with contextlib.suppress(OSError):
+                while ends := (relay.accept()[0], socket.create_connection(("127.0.0.1", member.client))):
+                    for pair in ends, ends[::-1]:
+                        threading.Thread(target=pass_on, args=pair, daemon=True).start()
+
+        threading.Thread(target=accept, daemon=True).start()
+        self.proxy(types.SimpleNamespace(client=relay.getsockname()[1]))
+        call = self.web()
+        self.assertEqual(call("/v3/kv/range", {"key": b64("break-read")})[0], 200)
+        self.assertIn("may or may not have been carried out", call("/v3/kv/put", {"key": b64("break-write")})[1])
+        self.assertEqual(call("/v3/kv/put", {"key": b64("next")})[0], 200)
+        self.assertEqual(calls, {b"break-read": 2, b"break-write": 1})
+
+    def test_reads_and_new_streams_leave_a_member_that_hangs(self):
+        members = [member.start() for member in cluster(KVD, self.directory, 3)]
+        for member in members:
+            self.addCleanup(member.end)
+        until(members[0].serves)
+        self.proxy(members[0], *(f"--endpoints=127.0.0.1:{member.client}" for member in members[1:]))
+        by_id = {member.call("/v3/maintenance/status", {})["header"]["member_id"]: member for member in members}
+        call, keep_alive = self.web(), self.enterContext(grpc.insecure_channel(self.at)).stream_stream("/etcdserverpb.Lease/LeaseKeepAlive")
+
+        def member_that_reads():
+            return by_id[json.loads(call("/v3/kv/range", {"key": b64(os.urandom(8).hex()), "serializable": True})[1])["header"]["member_id"]]
+
+        def keeps_alive():
+            with contextlib.suppress(grpc.RpcError):
+                return next(keep_alive(iter([b"\x08\1"]), timeout=5))
+            return None
+
+        until(keeps_alive, what="a stream")
+        first = member_that_reads()
+        first.process.send_signal(signal.SIGSTOP)
+        self.addCleanup(first.process.send_signal, signal.SIGCONT)
+        self.assertIsNot(member_that_reads(), first)
+        until(keeps_alive, what="a stream at another member")
 
     def test_a_list_that_is_refused_is_not_asked_for_again(self):
         member = self.member()
@@ -488,7 +563,7 @@ class Proxy(unittest.TestCase):
         for stat in pathlib.Path(f"/proc/{proxy.pid}/task").glob("*/stat"):
             fields = stat.read_text().split()
             ticks[fields[1]] += int(fields[13]) + int(fields[14])
-        self.assertLess(ticks["(kv-streams)"], ticks["(kvd-proxy-json)"], ticks)
+        self.assertLess(ticks["(kvd-proxy)"], ticks["(kvd-proxy-json)"], ticks)
 
     def test_calls_that_wait_at_a_member_keep_no_turns_of_other_networks_or_serializable_reads(self):
         members = [member.start() for member in cluster(KVD, self.directory, 2)]

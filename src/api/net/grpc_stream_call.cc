@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "api/net/io/work_line.h"
-#include "api/net/wire/announcement.h"
 #include "base/free_memory.h"
 #include "base/system/prefetch.h"
 
@@ -46,7 +45,6 @@ GrpcStreamCall::GrpcStreamCall(const Origin& origin, std::shared_ptr<const Strea
 void GrpcStreamCall::on_start() {
   method_.started->add();
   arm_deadline(*context_);
-  announces_ = asks_for_sizes(context_->metadata);
   method_.row->stream(shared_from_this());
 }
 
@@ -201,20 +199,11 @@ bool GrpcStreamCall::enqueue(size_t bytes, Add add) {
     queued_bytes_.fetch_add(bytes, std::memory_order_relaxed);
     method_.sent->add();
     method_.sent_bytes->add(bytes - kFrameHeaderBytes);
-    if (announces_ && bytes - kFrameHeaderBytes > kUnannouncedBytes) announce(bytes - kFrameHeaderBytes);
     add();
     wake = !std::exchange(woken_, true);
   }
   wake_io_thread(wake);
   return true;
-}
-
-void GrpcStreamCall::announce(size_t message_bytes) {
-  std::string frame(kFrameHeaderBytes, '\0');
-  frame.back() = kAnnouncementBytes;
-  frame += announcement_of(message_bytes);
-  queued_bytes_.fetch_add(frame.size(), std::memory_order_relaxed);
-  std::ranges::copy(frame, append(written_, frame.size()));
 }
 
 // The budget counts only the bytes that are used. So the first block of a row has the size of its frame, and each

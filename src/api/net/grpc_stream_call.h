@@ -64,7 +64,6 @@ class GrpcStreamCall final : public GrpcCall, public ServerStream, public std::e
   template <typename Add>
   bool enqueue(size_t bytes, Add add);
   bool enqueue(Output&& output);
-  void announce(size_t message_bytes);  // with the lock
   // Returns room for `bytes` at the end of written_ or sending_, which the caller must fill.
   template <typename Queue>
   static char* append(Queue& queue, size_t bytes);
@@ -84,7 +83,6 @@ class GrpcStreamCall final : public GrpcCall, public ServerStream, public std::e
 
   const std::shared_ptr<CallContext> context_;
   std::shared_ptr<GrpcStreamCall> self_;
-  bool announces_ = false;  // wire/announcement.h; set before the handler starts
 
   // Owned by the I/O thread: the input,
   std::string backlog_;  // received while the handler had paused reading; at most a stream's window

@@ -4,7 +4,6 @@
 #include <cstring>
 #include <utility>
 
-#include "api/net/wire/announcement.h"
 #include "api/outcome.h"
 #include "base/system/prefetch.h"
 #include "server/call/errors.h"
@@ -210,8 +209,6 @@ void GrpcUnaryCall::deliver() {
   const bool keeps_keys =
       described.load() && (subject.key.size() + subject.range_end.size() > 1024 || !subject.more.empty());
   if (!keeps_keys) (void)session()->hold_request(*this, -static_cast<ptrdiff_t>(std::exchange(held_request_bytes_, 0)));
-  if (status_.ok() && frame_.size() > kUnannouncedBytes && asks_for_sizes(metadata))
-    response_headers.emplace_back(kAnswerBytes, std::to_string(frame_.size() - kFrameHeaderBytes));
   status_.ok() ? send_headers(*this) : send_trailers_only(*this, status_);
   count(*this, status_.code());
   if (!status_.ok()) return;

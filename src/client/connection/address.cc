@@ -62,4 +62,10 @@ Result<Address> parse_address(std::string_view endpoint) {
   return Address{std::string(rest), {}, security};
 }
 
+bool uses_tls(const Address& address, const TlsOptions& tls) {
+  if (address.security != Security::kAsOptioned) return address.security == Security::kTls;
+  return tls.always || !tls.ca_file.empty() || !tls.cert_file.empty() || !tls.key_file.empty() ||
+         !tls.server_name.empty() || tls.insecure_skip_verify;
+}
+
 }  // namespace kv::client

@@ -5,6 +5,7 @@
 #include <string_view>
 
 #include "base/status.h"
+#include "client/connection/options.h"
 
 namespace kv::client {
 
@@ -23,5 +24,7 @@ struct Address {
 // Reads host:port, http://host:port, https://host:port (a path after it and a user before it are ignored), unix:path,
 // unix://path, unix:///path and unixs: likewise. A host without a port is an error: etcd has no default port either.
 Result<Address> parse_address(std::string_view endpoint);
+
+bool uses_tls(const Address& address, const TlsOptions& tls);
 
 }  // namespace kv::client

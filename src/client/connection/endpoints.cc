@@ -22,11 +22,6 @@ constexpr std::chrono::microseconds kIdle{200};
 // Go's gRPC accepts no shorter keep-alive time, and servers are set up for that.
 constexpr milliseconds kKeepaliveTimeMin{10'000};
 
-bool any_set(const TlsOptions& tls) {
-  return tls.always || !tls.ca_file.empty() || !tls.cert_file.empty() || !tls.key_file.empty() ||
-         !tls.server_name.empty() || tls.insecure_skip_verify;
-}
-
 grpc::ChannelArguments channel_arguments(const ClientOptions& options) {
   const auto ms = [](milliseconds d) { return static_cast<int>(std::clamp<int64_t>(d.count(), 1, INT32_MAX)); };
   const auto bytes = [](size_t n) { return static_cast<int>(std::min<size_t>(n, INT32_MAX)); };
@@ -40,11 +35,8 @@ grpc::ChannelArguments channel_arguments(const ClientOptions& options) {
     args.SetInt(GRPC_ARG_HTTP2_BDP_PROBE, 0);
     args.SetInt(GRPC_ARG_HTTP2_STREAM_LOOKAHEAD_BYTES, bytes(options.stream_window_bytes));
   }
-  if (options.shared_quota) {
-    args.SetResourceQuota(*options.shared_quota);
-  } else if (options.connection_bytes_max != 0) {
+  if (options.connection_bytes_max != 0)
     args.SetResourceQuota(grpc::ResourceQuota().Resize(options.connection_bytes_max));
-  }
   if (options.keepalive_time.count() > 0) {
     const milliseconds time = std::max(options.keepalive_time, kKeepaliveTimeMin);
     args.SetInt(GRPC_ARG_KEEPALIVE_TIME_MS, ms(time));
@@ -114,8 +106,7 @@ Result<std::unique_ptr<Endpoint>> Dialer::dial(std::string_view name) const {
   auto address = parse_address(name);
   if (!address.ok()) return address.status();
 
-  const bool tls =
-      address->security == Security::kTls || (address->security == Security::kAsOptioned && any_set(options_.tls));
+  const bool tls = uses_tls(*address, options_.tls);
   const std::string host = options_.tls.server_name.empty() ? address->target.substr(0, address->target.rfind(':'))
                                                             : options_.tls.server_name;
   const auto credentials =

@@ -14,10 +14,6 @@
 
 #include "base/status.h"
 
-namespace grpc {
-class ResourceQuota;
-}  // namespace grpc
-
 namespace kv::client {
 
 // Files are PEM, and are read again when they change: the next connection uses a renewed certificate. TLS is used for
@@ -96,8 +92,6 @@ struct ClientOptions {
   // For a server that is not trusted: gRPC receives a whole answer before it checks receive_bytes_max. When a
   // connection holds more than this, gRPC fails its calls ("Buffers full"). 0: no limit.
   size_t connection_bytes_max = 0;
-  // In its place: one such limit for the connections of all clients that are given this object. May be null.
-  std::shared_ptr<const grpc::ResourceQuota> shared_quota{};
 
   TlsOptions tls{};
 

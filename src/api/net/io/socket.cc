@@ -99,6 +99,10 @@ class TlsSocket final : public PlainSocket {
  public:
   TlsSocket(StreamSocket socket, std::string peer, tls::Context& context)
       : PlainSocket(std::move(socket), std::move(peer)), stream_(context.accept(asio_socket().native_handle())) {}
+  TlsSocket(StreamSocket socket, std::string peer, tls::Context& context, const std::string& dialled_host)
+      : PlainSocket(std::move(socket), std::move(peer)),
+        stream_(context.dial(asio_socket().native_handle(), dialled_host)),
+        dialled_(true) {}
 
   Transfer read(char* into, size_t room) override {
     if (told_off_) return read_to_the_end(into, room);
@@ -112,7 +116,7 @@ class TlsSocket final : public PlainSocket {
       case tls::Outcome::State::kClosed: return {.state = Transfer::State::kClosed};
       case tls::Outcome::State::kFailed: break;
     }
-    if (stream_->ready()) return {.state = Transfer::State::kFailed};
+    if (dialled_ || stream_->ready()) return {.state = Transfer::State::kFailed};
     const bool http = stream_->was_plain_http();
     tls::log_refused("client", peer(), http ? "it speaks plain HTTP" : stream_->failure());
     if (http) {
@@ -162,6 +166,7 @@ class TlsSocket final : public PlainSocket {
   size_t held_bytes() const override { return stream_->held_bytes(); }
   std::string_view protocol() const override { return stream_->protocol(); }
   std::optional<std::string> certificate_user() const override { return stream_->user(); }
+  std::string failure() const override { return stream_->failure(); }
 
  private:
   // Reads until the client ends, has sent too much, or the connection times out, and discards everything.
@@ -176,6 +181,7 @@ class TlsSocket final : public PlainSocket {
   static constexpr size_t kMaxDiscardedBytes = 4 << 20;
 
   const std::unique_ptr<tls::Stream> stream_;
+  const bool dialled_ = false;
   size_t discarded_bytes_ = 0;
   bool told_off_ = false;
   bool read_waits_for_room_ = false;
@@ -222,6 +228,11 @@ class EitherSocket final : public Socket {
 std::unique_ptr<Socket> make_tls_socket(StreamSocket socket, std::string peer, tls::Context& context, bool or_plain) {
   if (or_plain) return std::make_unique<EitherSocket>(std::move(socket), std::move(peer), context);
   return std::make_unique<TlsSocket>(std::move(socket), std::move(peer), context);
+}
+
+std::unique_ptr<Socket> make_dialled_tls_socket(StreamSocket socket, std::string peer, tls::Context& context,
+                                                const std::string& host) {
+  return std::make_unique<TlsSocket>(std::move(socket), std::move(peer), context, host);
 }
 
 std::unique_ptr<Socket> make_plain_socket(StreamSocket socket, std::string peer) {

@@ -54,6 +54,8 @@ class Socket {
   virtual std::string_view protocol() const { return {}; }
   // The user that the client's verified certificate names, which may be ""; nullopt without a certificate.
   virtual std::optional<std::string> certificate_user() const { return {}; }
+  // Why TLS has failed; empty if it has not.
+  virtual std::string failure() const { return {}; }
 };
 
 using StreamSocket = boost::asio::generic::stream_protocol::socket;
@@ -61,5 +63,8 @@ std::unique_ptr<Socket> make_plain_socket(StreamSocket socket, std::string peer)
 // A client that speaks plain HTTP/1.x gets a 400 that says so; any other client that speaks no TLS is disconnected.
 // Both are logged. With `or_plain` a client may speak either: its first byte tells, and secure() is true until then.
 std::unique_ptr<Socket> make_tls_socket(StreamSocket socket, std::string peer, tls::Context& context, bool or_plain);
+// To a server that was dialled as `host`. The first read or write starts the handshake.
+std::unique_ptr<Socket> make_dialled_tls_socket(StreamSocket socket, std::string peer, tls::Context& context,
+                                                const std::string& host);
 
 }  // namespace kv::api

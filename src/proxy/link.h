@@ -1,0 +1,72 @@
+// One HTTP/2 connection to a member, which carries exchanges. nghttp2 makes and parses its frames.
+//
+// A member that is stopped or cut off looks healthy to TCP. So when nothing has come for a while, the link asks for the
+// member's status. Without an answer the member counts as silent, until something arrives. A link that does not answer
+// a ping either is closed.
+//
+// Everything happens on the thread of the io_context.
+#pragma once
+
+#include <chrono>
+#include <cstddef>
+#include <functional>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "base/status.h"
+#include "client/connection/options.h"
+#include "proxy/exchange.h"
+
+namespace boost::asio {
+class io_context;
+}
+namespace kv::tls {
+class Context;
+}
+
+namespace kv::proxy {
+
+struct MemberAddress {
+  std::string name;       // as the user wrote it
+  std::string authority;  // host:port
+  std::string host;       // without brackets; its certificate must be valid for this
+  std::string port;
+  std::string unix_path;              // empty: TCP
+  std::shared_ptr<tls::Context> tls;  // null: plain
+};
+
+// The endpoints of `options`, in its order. InvalidArgument names an endpoint or a TLS file that is not valid.
+Result<std::vector<MemberAddress>> addresses_of(const client::ClientOptions& options);
+
+class Link {
+ public:
+  struct Options {
+    size_t window_bytes = Exchange::kShortBytes;  // with which each exchange begins
+    // After this long without a sign of life the member is asked for its status, or sooner after a new exchange. 0:
+    // never.
+    std::chrono::milliseconds quiet{0};
+  };
+  enum class State : uint8_t {
+    kConnecting,
+    kReady,
+    kSilent,
+    kClosed,  // it takes no new exchanges; after a GOAWAY the old ones go on
+  };
+
+  // Begins to connect. `on_change` is called after each change of the state, but never from within a function of the
+  // link. A link keeps itself alive until it is closed and has no exchanges. `address` must outlive it.
+  static std::shared_ptr<Link> dial(boost::asio::io_context& io, const MemberAddress& address, const Options& options,
+                                    std::function<void()> on_change);
+  virtual ~Link() = default;
+
+  virtual State state() const = 0;
+  virtual const std::string& failure() const = 0;  // why it is closed
+  // How many exchanges the member serves at once. Further ones wait.
+  virtual size_t exchanges_max() const = 0;
+
+  // The link must be ready or silent.
+  virtual void start(const std::shared_ptr<Exchange>& exchange) = 0;
+};
+
+}  // namespace kv::proxy
