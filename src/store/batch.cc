@@ -168,7 +168,7 @@ Batch::Batch(ApplyContext& context, Listener& listener)
       changes_(context.database->large_value_bytes()),
       leases_(*context.leases),
       auth_(*context.auth),
-      nodes_(*context.database, nullptr),
+      nodes_(*context.database, nullptr, &context.deleted_directories),
       revision_(context.revision),
       compact_revision_(context.compact_revision) {}
 
@@ -236,7 +236,7 @@ Result<bool> Batch::get(std::string_view key, int64_t at, Values values, Record*
 Status Batch::scan_rows(const KeyRange& range, int64_t at, bool reverse, Values values, Visitor visit,
                         AnswerRoom* room) {
   write_earlier();
-  HeadIterator head(*context_.database, nullptr, range, reverse, room);
+  HeadIterator head(*context_.database, nullptr, range, reverse, room, &context_.deleted_in_head);
   BatchChanges::KeyIterator batch =
       reverse ? changes_.keys_before(range.unbounded ? nullptr : &range.end) : changes_.keys_from(range.begin);
   for (;;) {

@@ -75,6 +75,7 @@ void Batch::write_changes(const std::vector<uint32_t>& newest, rocksdb::WriteBat
       change.encoded = short_record;
     }
     batch->Put(database.head(), slice(change.key), slice(change.encoded));
+    context_.deleted_in_head.added(change.key);
   }
   if (!short_record.empty()) database.raise_format(batch);
   leases_.write_keys(database, batch, [this](std::string_view key) -> std::optional<int64_t> {
@@ -105,6 +106,7 @@ void Batch::write_nodes(rocksdb::WriteBatch* batch) const {
   for (const auto& [name, value] : nodes_.changed()) {
     const std::string row = std::string(kMetaRecordPrefix).append(name);
     value ? batch->Put(meta, row, *value) : batch->Delete(meta, row);
+    if (value) context_.deleted_directories.added(row);
   }
 }
 
@@ -206,6 +208,7 @@ Batch::~Batch() {
   const Status status = roll_back_batch(*context_.database);
   KV_CHECK(status.ok(), "state: rolling back a batch: " + status.to_string());
   leases_.rolled_back();
+  context_.deleted_in_head = context_.deleted_directories = {};
   context_.recent->clear(context_.revision);
   context_.read_cache->clear();
   context_.published->resume();

@@ -7,12 +7,14 @@
 #include <rocksdb/perf_context.h>
 #include <rocksdb/perf_level.h>
 
+#include <algorithm>
 #include <set>
 
 #include "base/random.h"
 #include "store/change_source.h"
 #include "store/files/database.h"
 #include "store/files/deleted_ranges.h"
+#include "store/nodes/node_tree.h"
 #include "temp_store.h"
 
 namespace kv::store {
@@ -67,6 +69,16 @@ TEST(DeletedRanges, A_scan_finds_every_row_and_passes_a_long_run_of_deleted_ones
       EXPECT_TRUE(deleted.scan(*database, database->lease(), {begin, end}, take).ok());
     });
     EXPECT_EQ(found, expected) << begin << " to " << end;
+    // Not each time, or it would leave the first scan nothing to learn.
+    if (!random.one_in(3)) return seen;
+    const bool is_open = random.one_in(4), reverse = random.one_in(2);
+    const RowRange range{begin, is_open ? std::nullopt : std::optional(end)};
+    expected.assign(rows.lower_bound(begin), is_open ? rows.end() : rows.lower_bound(end));
+    if (reverse) std::ranges::reverse(expected);
+    found.clear();
+    for (RowScan all(*database, database->lease(), range, {}, reverse, &deleted); all.valid(); all.next())
+      found.emplace_back(all.key());
+    EXPECT_EQ(found, expected) << begin << " to " << end << ", open " << is_open << ", reverse " << reverse;
     return seen;
   };
   for (int step = 0; step < 1000 && !HasFailure(); ++step) {
@@ -191,6 +203,40 @@ TEST(Deleted_rows, Of_directories_cost_nothing_where_others_are_written_and_list
         << path;
   }
   EXPECT_LE(traces_seen([&] { EXPECT_TRUE(s->records("a").empty()); }), kFew);
+
+  // Writes at their own place pass them once, and still find what is created there.
+  const auto remove = [&s] {
+    kvdpb::NodeRequest request;
+    request.set_method(kvdpb::NodeRequest::DELETE);
+    request.set_path("/m");
+    request.set_dir(true);
+    return s.apply<kvdpb::NodeResponse>([&](ApplyBatch& b, auto* r) { return b.node(request, r); })->error_code();
+  };
+  remove();
+  EXPECT_LE(traces_seen([&] { EXPECT_EQ(remove(), node_error::kKeyNotFound); }), kFew);
+  write(kvdpb::NodeRequest::PUT, "/m/" + number(kDeleted / 2), true);
+  EXPECT_EQ(remove(), node_error::kDirectoryNotEmpty);
+}
+
+TEST(Deleted_rows, Of_compacted_keys_are_passed_once_by_writes) {
+  TempStore s(roomy());
+  for (int i = 0; i < kDeleted; ++i) s.put("m" + number(i), "");
+  const auto remove = [&s] {
+    etcdserverpb::DeleteRangeRequest request;
+    request.set_key("m");
+    request.set_range_end("n");
+    return s
+        .apply<etcdserverpb::DeleteRangeResponse>([&](ApplyBatch& b, auto* r) { return b.delete_range(request, r); })
+        ->deleted();
+  };
+  EXPECT_EQ(remove(), kDeleted);
+  s.put("z", "");
+  ASSERT_TRUE(s.compact(s->revision().value()).ok());
+  ASSERT_TRUE(s.wait_compacted(s->revision().value()).ok());
+  EXPECT_GE(traces_seen([&] { EXPECT_EQ(remove(), 0); }), static_cast<uint64_t>(kDeleted)) << "nothing was counted";
+  EXPECT_LE(traces_seen([&] { EXPECT_EQ(remove(), 0); }), kFew);
+  s.put("m" + number(kDeleted / 2), "");
+  EXPECT_EQ(remove(), 1);
 }
 
 // Compacted rows lie directly before the first change that a watcher or a hash reads.

@@ -11,39 +11,79 @@ namespace {
 constexpr uint64_t kStepsWorthARange = 256;
 constexpr uint64_t kStepsOfAJump = 64;  // a new iterator takes as long as so many
 constexpr size_t kBytesOfARange = 128;  // without its keys
+// A range that is remembered needs an end. Rows beyond this one are always stepped over.
+constexpr std::string_view kNearTheEnd = "\xff\xff\xff\xff\xff\xff\xff\xff";
 
 }  // namespace
 
+RowScan::RowScan(const Database& database, rocksdb::ColumnFamilyHandle* family, RowRange range,
+                 RowIterator::Options options, bool reverse, DeletedRanges* deleted)
+    : database_(database), family_(family), options_(options), reverse_(reverse), deleted_(deleted) {
+  if (deleted_ == nullptr) {
+    open(std::move(range));
+    return;
+  }
+  const uint64_t skipped = RowIterator::skipped_on_this_thread();
+  unseen_ = range;
+  rest_ = std::move(range);
+  open(take_part());
+  find_row(skipped);
+}
+
+void RowScan::next() {
+  if (deleted_ == nullptr) return reverse_ ? rows_->previous() : rows_->next();
+  const uint64_t skipped = RowIterator::skipped_on_this_thread();
+  if (reverse_) {
+    unseen_.end = key();
+    rows_->previous();
+  } else {
+    unseen_.begin.assign(key()).push_back('\0');
+    rows_->next();
+  }
+  find_row(skipped);
+}
+
+void RowScan::open(RowRange part) {
+  rows_.emplace(database_, family_, std::move(part), options_);
+  reverse_ ? rows_->last() : rows_->first();
+}
+
+RowRange RowScan::take_part() {
+  RowRange part = *std::exchange(rest_, std::nullopt);
+  const DeletedRanges::Ranges& all = deleted_->ranges_;
+  const auto begins_before_end = [&](const auto& known) { return !part.end || known->second.begin < *part.end; };
+  if (!reverse_) {
+    const auto known = all.upper_bound(part.begin);
+    if (known == all.end() || !begins_before_end(known)) return part;
+    rest_ = RowRange{known->first, std::exchange(part.end, known->second.begin)};
+    return part;
+  }
+  auto known = part.end ? all.lower_bound(*part.end) : all.end();
+  if (known == all.end() || !begins_before_end(known)) {
+    if (known == all.begin()) return part;
+    --known;
+  }
+  if (known->first > part.begin) rest_ = RowRange{std::exchange(part.begin, known->first), known->second.begin};
+  return part;
+}
+
+// Jumps over known ranges, and remembers the way to the row if it was long.
+void RowScan::find_row(uint64_t skipped_before) {
+  uint64_t jumps = 0;
+  for (; !valid() && !rows_->has_failed() && rest_; ++jumps) open(take_part());
+  const uint64_t steps = RowIterator::skipped_on_this_thread() - skipped_before + jumps * kStepsOfAJump;
+  if (steps < kStepsWorthARange || rows_->has_failed()) return;
+  RowRange empty = unseen_;
+  if (valid() && reverse_) empty.begin.assign(key()).push_back('\0');
+  if (valid() && !reverse_) empty.end = key();
+  deleted_->remember(empty.begin, empty.end.value_or(std::string(kNearTheEnd)), steps);
+}
+
 Status DeletedRanges::scan(const Database& database, rocksdb::ColumnFamilyHandle* family, const RowRange& range,
                            absl::FunctionRef<bool(std::string_view)> visit) {
-  uint64_t jumps = 0;
-  const auto steps = [&] { return RowIterator::skipped_on_this_thread() + jumps * kStepsOfAJump; };
-  std::string empty_from = range.begin;
-  uint64_t steps_before = steps();
-  const auto empty_up_to = [&](std::string_view row) {
-    if (const uint64_t taken = steps() - steps_before; taken >= kStepsWorthARange) remember(empty_from, row, taken);
-  };
-
-  for (std::string from = range.begin; from < *range.end; ++jumps) {
-    // Reads up to the next known range, and goes on behind it.
-    RowRange part{from, range.end};
-    from = *range.end;
-    if (const auto known = ranges_.upper_bound(part.begin);
-        known != ranges_.end() && known->second.begin < *range.end) {
-      part.end = known->second.begin;
-      from = known->first;
-    }
-    RowIterator it(database, family, std::move(part));
-    for (it.first(); it.valid(); it.next()) {
-      empty_up_to(it.key());
-      if (!visit(it.key())) return {};
-      empty_from.assign(it.key()).push_back('\0');
-      steps_before = steps();
-    }
-    KV_RETURN_IF_ERROR(it.status("state: scanning"));
-  }
-  empty_up_to(*range.end);
-  return {};
+  RowScan rows(database, family, range, {}, false, this);
+  while (rows.valid() && visit(rows.key())) rows.next();
+  return rows.status("state: scanning");
 }
 
 void DeletedRanges::added(std::string_view row) {

@@ -1,13 +1,15 @@
 // Remembers where a column family has long runs of deleted rows, so that scans jump over them.
 //
 // RocksDB steps over each deleted row in every scan until it has merged the row away, which may take hours. A client
-// could otherwise make each small command pay for a million rows.
+// could otherwise make each small command pay for a million rows. And one member may pay far more than the others, if
+// a reader's snapshot keeps the rows there. Then the others let more such commands into the log than it can apply.
 #pragma once
 
 #include <absl/functional/function_ref.h>
 
 #include <cstddef>
 #include <map>
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -20,7 +22,7 @@ namespace kv::store {
 // finds.
 class DeletedRanges {
  public:
-  // Calls `visit` with the key of each row in `range`, in order, until it returns false. `range` must have an end.
+  // Calls `visit` with the key of each row in `range`, in order, until it returns false.
   Status scan(const Database& database, rocksdb::ColumnFamilyHandle* family, const RowRange& range,
               absl::FunctionRef<bool(std::string_view row)> visit);
 
@@ -28,6 +30,8 @@ class DeletedRanges {
   void added(std::string_view row);
 
  private:
+  friend class RowScan;
+
   static constexpr size_t kMaxBytes = 2 << 20;  // beyond it, the half that saves the fewest steps is forgotten
 
   struct Range {
@@ -42,6 +46,35 @@ class DeletedRanges {
 
   Ranges ranges_;  // without rows, disjoint; by their ends, which are exclusive
   size_t bytes_ = 0;
+};
+
+// One pass over the rows of a range. No row may be added while it exists, unless `deleted` is null.
+class RowScan {
+ public:
+  // `deleted` may be null. It must be, if `options` have a snapshot.
+  RowScan(const Database& database, rocksdb::ColumnFamilyHandle* family, RowRange range, RowIterator::Options options,
+          bool reverse, DeletedRanges* deleted);
+
+  // As in RowIterator.
+  bool valid() const { return rows_->valid(); }
+  void next();
+  std::string_view key() const { return rows_->key(); }
+  std::string_view value() const { return rows_->value(); }
+  Status status(std::string_view what) const { return rows_->status(what); }
+
+ private:
+  void open(RowRange part);
+  RowRange take_part();
+  void find_row(uint64_t skipped_before);
+
+  const Database& database_;
+  rocksdb::ColumnFamilyHandle* const family_;
+  const RowIterator::Options options_;
+  const bool reverse_;
+  DeletedRanges* const deleted_;
+  std::optional<RowIterator> rows_;  // of the part up to the next known range
+  std::optional<RowRange> rest_;     // behind that range
+  RowRange unseen_;                  // behind the row that was shown last
 };
 
 }  // namespace kv::store

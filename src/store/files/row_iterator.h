@@ -53,6 +53,7 @@ class RowIterator {
 
   // False when there is no such row in the range, and for good after an error.
   bool valid() const { return iterator_ && iterator_->Valid(); }
+  bool has_failed() const { return iterator_ && !iterator_->status().ok(); }
   // Both are valid until it moves.
   std::string_view key() const { return {iterator_->key().data(), iterator_->key().size()}; }
   std::string_view value() const { return {iterator_->value().data(), iterator_->value().size()}; }

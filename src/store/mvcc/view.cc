@@ -14,18 +14,16 @@ Status damaged_head(std::string_view key) {
 }
 
 HeadIterator::HeadIterator(const Database& database, const rocksdb::Snapshot* snapshot, const KeyRange& range,
-                           bool reverse, AnswerRoom* room)
+                           bool reverse, AnswerRoom* room, DeletedRanges* deleted)
     : rows_(database, database.head(),
             {std::string(range.begin), range.unbounded ? std::nullopt : std::optional<std::string>(range.end)},
-            {.snapshot = snapshot}),
-      reverse_(reverse),
+            {.snapshot = snapshot}, reverse, deleted),
       room_(room) {
-  reverse ? rows_.last() : rows_.first();
   count_skipped();
 }
 
 void HeadIterator::next() {
-  reverse_ ? rows_.previous() : rows_.next();
+  rows_.next();
   count_skipped();
 }
 

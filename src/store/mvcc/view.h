@@ -19,6 +19,7 @@
 
 #include "base/status.h"
 #include "store/files/database.h"
+#include "store/files/deleted_ranges.h"
 #include "store/keys/key_range.h"
 #include "store/mvcc/answer_room.h"
 #include "store/mvcc/counts.h"
@@ -162,9 +163,9 @@ class CommittedView final : public View {
 class HeadIterator {
  public:
   // Rows that a compaction has deleted are not shown, but stepping over them counts as looks in `room`, unless it is
-  // null.
+  // null. `deleted` as in RowScan.
   HeadIterator(const Database& database, const rocksdb::Snapshot* snapshot, const KeyRange& range, bool reverse,
-               AnswerRoom* room);
+               AnswerRoom* room, DeletedRanges* deleted = nullptr);
   bool valid() const { return rows_.valid(); }
   void next();
   std::string_view key() const { return rows_.key(); }
@@ -175,10 +176,9 @@ class HeadIterator {
  private:
   void count_skipped();
 
-  RowIterator rows_;
-  const bool reverse_;
+  uint64_t skipped_ = RowIterator::skipped_on_this_thread();  // before the rows are opened
+  RowScan rows_;
   AnswerRoom* const room_;
-  uint64_t skipped_ = RowIterator::skipped_on_this_thread();
 };
 
 // The parts of a range before and after the whole blocks within it; either may be empty.

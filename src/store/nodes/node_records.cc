@@ -49,8 +49,8 @@ Status NodeRecords::directories(const std::string& begin, const std::string& end
                                 NodeReader::VisitDirectory visit) const {
   const std::string from = directory_record(begin), until = directory_record(end);
   const std::string prefix(kMetaRecordPrefix);
-  RowIterator stored(database_, database_.meta(), {prefix + from, prefix + until}, {.snapshot = snapshot_});
-  stored.first();
+  RowScan stored(database_, database_.meta(), {prefix + from, prefix + until}, {.snapshot = snapshot_}, false,
+                 deleted_);
   auto changed = changed_.lower_bound(from);
   for (;;) {
     // At once: the visitor may stop at a changed directory, and take those before it for complete.

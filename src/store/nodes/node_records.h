@@ -13,6 +13,7 @@
 #include "base/status.h"
 #include "kvdpb/command.pb.h"
 #include "store/files/database.h"
+#include "store/files/deleted_ranges.h"
 #include "store/files/encoding.h"
 #include "store/nodes/node_tree.h"
 
@@ -34,8 +35,9 @@ class NodeRecords {
   // By name, without the store's own prefix; nullopt: to be deleted.
   using Changed = std::map<std::string, std::optional<std::string>>;
 
-  // As of `snapshot`, or, with nullptr, as they are when asked. Both arguments must outlive it.
-  NodeRecords(const Database& database, const rocksdb::Snapshot* snapshot) : database_(database), snapshot_(snapshot) {}
+  // As of `snapshot`, or, with nullptr, as they are when asked. `deleted` as in RowScan. All must outlive it.
+  NodeRecords(const Database& database, const rocksdb::Snapshot* snapshot, DeletedRanges* deleted = nullptr)
+      : database_(database), snapshot_(snapshot), deleted_(deleted) {}
 
   Result<std::optional<kvdpb::NodeDirectory>> directory(const std::string& path) const;
   // Those with begin <= path < end, by path.
@@ -65,6 +67,7 @@ class NodeRecords {
 
   const Database& database_;
   const rocksdb::Snapshot* const snapshot_;
+  DeletedRanges* const deleted_;
   Changed changed_;
   size_t bytes_ = 0;
 };
