@@ -7,6 +7,7 @@
 // It has no socket and no thread. Everything happens on the upstream's thread.
 #pragma once
 
+#include <algorithm>
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
@@ -64,6 +65,7 @@ class Exchange : public std::enable_shared_from_this<Exchange> {
   void send(std::shared_ptr<const std::string> message);
   void close_output();
   void read_on();
+  void widen_window(size_t bytes) { head_.window_bytes = std::max(head_.window_bytes, bytes); }
   // Resets the stream, and tells the listener this end.
   void abort(const Status& status, bool was_ignored = false);
 

@@ -24,8 +24,8 @@ constexpr milliseconds kSearchEvery{50};
 
 }  // namespace
 
-Lane::Lane(boost::asio::io_context& io, std::span<const MemberAddress> members, size_t first,
-           const Link::Options& options, milliseconds dial_timeout)
+Lane::Lane(boost::asio::io_context& io, std::span<MemberAddress> members, size_t first, const Link::Options& options,
+           milliseconds dial_timeout)
     : io_(io),
       members_(members),
       options_(options),
@@ -33,9 +33,9 @@ Lane::Lane(boost::asio::io_context& io, std::span<const MemberAddress> members, 
       ways_(members.size()),
       current_(first % members.size()) {}
 
-bool Lane::has_room() {
+bool Lane::has_room(bool may_queue) {
   while (!reset_places_.empty() && reset_places_.front() <= steady_clock::now()) reset_places_.pop_front();
-  if (is_in(current_, State::kReady) && places_taken_ >= std::max<size_t>(1, ways_[current_].link->exchanges_max()))
+  if (!may_queue && is_in(current_, State::kReady) && places_taken_ >= ways_[current_].link->exchanges_max())
     return false;
   return places_taken_ + reset_places_.size() < kPlaces && request_bytes_ < kLaneBytesMax;
 }
@@ -64,19 +64,21 @@ void Lane::move_on_from(size_t member) {
   if (member == current_) current_ = (current_ + 1) % ways_.size();
 }
 
-void Lane::start(const std::shared_ptr<Exchange>& exchange, std::function<void(size_t)> started) {
-  if (waiting_.empty() && is_in(current_, State::kReady)) return begin({exchange, std::move(started), {}}, current_);
+void Lane::start(const std::shared_ptr<Exchange>& exchange, std::function<void(size_t)> started,
+                 std::function<void()> too_many) {
+  if (waiting_.empty() && is_in(current_, State::kReady)) return begin({exchange, std::move(started)}, current_);
   std::erase_if(waiting_, [](const Waiting& one) { return one.exchange.expired(); });
   const bool is_first = waiting_.empty();
-  waiting_.push_back({exchange, std::move(started), steady_clock::now() + dial_timeout_});
-  if (!is_first) return;
-  searching_since_ = steady_clock::now();
-  search();
+  waiting_.push_back({exchange, std::move(started), std::move(too_many), steady_clock::now() + dial_timeout_});
+  if (is_first) search();
 }
 
 void Lane::begin(const Waiting& waiting, size_t member) {
   const auto exchange = waiting.exchange.lock();
   if (!exchange || exchange->is_over()) return;
+  const Link& link = *ways_[member].link;
+  if (waiting.too_many && link.exchanges() >= link.exchanges_max()) return waiting.too_many();
+  ways_[member].was_used = true;
   waiting.started(member);
   ways_[member].link->start(exchange);
 }
@@ -108,14 +110,13 @@ void Lane::search() {
 
 // Dials the members whose turn has come. Returns the first one that is ready.
 std::optional<size_t> Lane::try_members(Time now) {
-  auto head_starts = (now - searching_since_) / kHeadStart;
   for (size_t step = 0; step < ways_.size(); ++step) {
     const size_t member = (current_ + step) % ways_.size();
     if (is_in(member, State::kReady)) return member;
     const Way& way = ways_[member];
     if (!way.link || (is_in(member, State::kClosed) && now - way.dialled_at >= kBetweenDials)) dial(member, now);
     if (is_in(member, State::kClosed)) ways_[member].failure = way.link->failure();
-    if (is_in(member, State::kConnecting) && head_starts-- == 0) break;
+    if (is_in(member, State::kConnecting) && way.has_head_start && now - way.dialled_at < kHeadStart) break;
   }
   return std::nullopt;
 }
@@ -123,6 +124,7 @@ std::optional<size_t> Lane::try_members(Time now) {
 void Lane::dial(size_t member, Time now) {
   Way& way = ways_[member];
   if (way.link) way.failure = way.link->failure();
+  way.has_head_start = !way.link || std::exchange(way.was_used, false);
   way.link = Link::dial(io_, members_[member], options_, [this] { search(); });
   way.dialled_at = now;
 }

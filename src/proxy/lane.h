@@ -25,10 +25,11 @@ namespace kv::proxy {
 class Lane {
  public:
   // `members` must outlive the lane, which begins with `first` of them. Calls wait `dial_timeout` for a link.
-  Lane(boost::asio::io_context& io, std::span<const MemberAddress> members, size_t first, const Link::Options& options,
+  Lane(boost::asio::io_context& io, std::span<MemberAddress> members, size_t first, const Link::Options& options,
        std::chrono::milliseconds dial_timeout);
 
-  bool has_room();
+  // A member may serve fewer calls at once than there are places. Only one that `may_queue` gets a place beyond those.
+  bool has_room(bool may_queue);
   void take_place(size_t request_bytes);
   void leave_place(size_t request_bytes, bool was_reset);
 
@@ -37,8 +38,10 @@ class Lane {
   bool is_avoided() const;
 
   // Starts the exchange, now or when a member is connected. `started` is told its number first. If no member can be
-  // reached in time, the exchange is aborted with Unavailable and each member's own error.
-  void start(const std::shared_ptr<Exchange>& exchange, std::function<void(size_t member)> started);
+  // reached in time, the exchange is aborted with Unavailable and each member's own error. `too_many`
+  // is called instead if it turns out that the exchange would have to queue at the member. Null: it may.
+  void start(const std::shared_ptr<Exchange>& exchange, std::function<void(size_t member)> started,
+             std::function<void()> too_many = nullptr);
   // A call at that member failed in a way that another one might not.
   void move_on_from(size_t member);
 
@@ -47,12 +50,15 @@ class Lane {
   struct Way {
     std::shared_ptr<Link> link;  // null: not dialled yet
     Time dialled_at{};
+    bool was_used = false;
+    bool has_head_start = true;  // the link before this one did not fail to connect
     std::string failure = "no answer";
   };
   struct Waiting {
     std::weak_ptr<Exchange> exchange;
     std::function<void(size_t)> started;
-    Time until;
+    std::function<void()> too_many{};
+    Time until{};
   };
 
   bool is_in(size_t member, Link::State state) const;
@@ -63,14 +69,13 @@ class Lane {
   Status unreachable() const;
 
   boost::asio::io_context& io_;
-  const std::span<const MemberAddress> members_;
+  const std::span<MemberAddress> members_;
   const Link::Options options_;
   const std::chrono::milliseconds dial_timeout_;
 
   std::vector<Way> ways_;  // by member
   size_t current_;
   std::deque<Waiting> waiting_;
-  Time searching_since_{};
   boost::asio::steady_timer timer_{io_};
 
   size_t places_taken_ = 0;

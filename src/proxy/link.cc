@@ -4,7 +4,7 @@
 
 #include <algorithm>
 #include <array>
-#include <boost/asio/connect.hpp>
+#include <atomic>
 #include <boost/asio/ip/tcp.hpp>
 #include <boost/asio/local/stream_protocol.hpp>
 #include <boost/asio/post.hpp>
@@ -13,6 +13,7 @@
 #include <map>
 #include <optional>
 #include <random>
+#include <thread>
 #include <utility>
 
 #include "api/net/io/socket.h"
@@ -21,20 +22,41 @@
 #include "tls/context.h"
 
 namespace kv::proxy {
-namespace {
 
 namespace asio = boost::asio;
 using boost::system::error_code;
-using std::chrono::milliseconds;
-using std::chrono::steady_clock;
 using SocketAddress = asio::generic::stream_protocol::endpoint;
 
+// Each has a thread, which no code waits for. So a silent name server delays neither other members nor a stop.
+struct MemberAddress::Lookup {
+  static std::shared_ptr<Lookup> begin(const std::string& host, const std::string& port) {
+    const auto lookup = std::make_shared<Lookup>();
+    std::thread([lookup, host, port] {
+      asio::io_context own;
+      for (const auto& one :
+           asio::ip::tcp::resolver(own).resolve(host, port, asio::ip::tcp::resolver::numeric_service, lookup->error))
+        lookup->addresses.emplace_back(one.endpoint());
+      lookup->is_done = true;
+    }).detach();
+    return lookup;
+  }
+
+  std::atomic<bool> is_done{false};  // then the next two may be read
+  std::vector<SocketAddress> addresses;
+  error_code error;
+};
+
+namespace {
+
+using std::chrono::milliseconds;
+using std::chrono::steady_clock;
+
 constexpr milliseconds kLookEvery{100};
+constexpr milliseconds kLookAtLookupEvery{5};
 constexpr milliseconds kConnectWithin{10'000};
+constexpr milliseconds kNextAddressAfter{1000};
 constexpr milliseconds kNewExchangeQuiet{500};
 constexpr milliseconds kStatusWithin{1500};
-// Servers answer more frequent pings with GOAWAY.
-constexpr milliseconds kPingAfter{10'000};
 constexpr milliseconds kPongWithin{6000};
 constexpr size_t kChunkBytes = 64 << 10;  // of one read or write
 constexpr int kChunksInTurn = 4;          // then other links are served
@@ -64,7 +86,8 @@ std::string timeout_text(milliseconds timeout) {
 struct AnswerHead {
   void take(std::string_view name, std::string_view value) {
     if (name == ":status") std::from_chars(value.begin(), value.end(), http_status);
-    if (name == "grpc-status") std::from_chars(value.begin(), value.end(), code.emplace(UINT_MAX));
+    if (name == "grpc-status" && std::from_chars(value.begin(), value.end(), code.emplace(UINT_MAX)).ptr != value.end())
+      code = UINT_MAX;
     std::string bad;
     if (name == "grpc-message") text = api::unescape(value, false, &bad).value_or(std::string(value));
   }
@@ -73,10 +96,23 @@ struct AnswerHead {
     if (code == 0U) return {};
     if (code)
       return {*code <= static_cast<unsigned>(Code::kUnauthenticated) ? static_cast<Code>(*code) : Code::kUnknown, text};
-    // As gRPC's document on HTTP's status codes has it: these come from a load balancer.
-    const bool is_down = http_status == 429 || (http_status >= 502 && http_status <= 504);
-    return {is_down ? Code::kUnavailable : Code::kUnknown,
+    return {code_of_http_status(),
             "the member's answer has no gRPC status, and HTTP status " + std::to_string(http_status)};
+  }
+
+  // As in gRPC's "HTTP to gRPC Status Code Mapping". Such answers come from a load balancer.
+  Code code_of_http_status() const {
+    switch (http_status) {
+      case 400: return Code::kInternal;
+      case 401: return Code::kUnauthenticated;
+      case 403: return Code::kPermissionDenied;
+      case 404: return Code::kUnimplemented;
+      case 429:
+      case 502:
+      case 503:
+      case 504: return Code::kUnavailable;
+      default: return Code::kUnknown;
+    }
   }
 
   int http_status = 0;
@@ -105,30 +141,32 @@ struct Probe final : Exchange::Listener {
 
 class Http2Link final : public Link, public Exchange::Wire, public std::enable_shared_from_this<Http2Link> {
  public:
-  Http2Link(asio::io_context& io, const MemberAddress& address, const Options& options, std::function<void()> on_change)
+  Http2Link(asio::io_context& io, MemberAddress& address, const Options& options, std::function<void()> on_change)
       : io_(io), address_(address), options_(options), on_change_(std::move(on_change)) {}
 
   void connect() {
-    look_later();
-    if (!address_.unix_path.empty()) return connect_to({asio::local::stream_protocol::endpoint(address_.unix_path)});
-    // An address must not wait behind the names of other members.
     error_code is_name;
     const auto ip = asio::ip::make_address(address_.host, is_name);
-    if (!is_name) return connect_to({asio::ip::tcp::endpoint(ip, static_cast<uint16_t>(std::stoi(address_.port)))});
-    resolver_.async_resolve(address_.host, address_.port, asio::ip::tcp::resolver::numeric_service,
-                            [self = shared_from_this()](const error_code& error, const auto& found) {
-                              if (error) return self->close(error.message());
-                              std::vector<SocketAddress> all;
-                              for (const auto& one : found) all.emplace_back(one.endpoint());
-                              self->connect_to(all);
-                            });
+    if (!address_.unix_path.empty()) {
+      untried_.emplace_back(asio::local::stream_protocol::endpoint(address_.unix_path));
+    } else if (!is_name) {
+      untried_.emplace_back(asio::ip::tcp::endpoint(ip, static_cast<uint16_t>(std::stoi(address_.port))));
+    } else {
+      if (!address_.lookup || address_.lookup->is_done)
+        address_.lookup = MemberAddress::Lookup::begin(address_.host, address_.port);
+      lookup_ = address_.lookup;
+    }
+    look_later();
+    if (!lookup_) try_next_address({});
   }
 
   State state() const override { return state_; }
   const std::string& failure() const override { return failure_; }
   size_t exchanges_max() const override {
-    return session_ ? nghttp2_session_get_remote_settings(session_.get(), NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS) : 0;
+    if (!session_) return 1;
+    return std::max(1U, nghttp2_session_get_remote_settings(session_.get(), NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS));
   }
+  size_t exchanges() const override { return streams_.size(); }
 
   void start(const std::shared_ptr<Exchange>& exchange) override {
     const Exchange::Head& head = exchange->head();
@@ -201,12 +239,27 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
     std::optional<uint32_t> closed_by;  // HTTP/2's error code
   };
 
-  void connect_to(const std::vector<SocketAddress>& addresses) {
-    if (is_over_) return;
-    asio::async_connect(connecting_, addresses, [self = shared_from_this()](const error_code& error, const auto&) {
-      if (error) return self->close(error.message());
-      if (!self->is_over_) self->begin_session();
+  void try_next_address(const error_code& failure) {
+    if (untried_.empty()) return close(failure.message());
+    error_code ignored;
+    connecting_.close(ignored);
+    tried_at_ = steady_clock::now();
+    connecting_.async_connect(untried_.front(), [self = shared_from_this()](const error_code& error) {
+      if (!self->is_over_) error ? self->try_next_address(error) : self->begin_session();
     });
+    untried_.erase(untried_.begin());
+  }
+
+  void look_while_connecting(steady_clock::time_point now) {
+    if (now - quiet_since_ > kConnectWithin) return close("no answer");
+    error_code ignored;
+    if (lookup_ && lookup_->is_done) {
+      untried_ = lookup_->addresses;
+      try_next_address(std::exchange(lookup_, nullptr)->error);
+    } else if (!socket_ && !untried_.empty() && now - tried_at_ > kNextAddressAfter) {
+      connecting_.cancel(ignored);
+    }
+    look_later();
   }
 
   void begin_session() {
@@ -222,6 +275,9 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
     nghttp2_session_callbacks_set_before_frame_send_callback(callbacks, on_sending);
     nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, on_closed);
     nghttp2_option_set_no_auto_window_update(option, 1);
+#if NGHTTP2_VERSION_NUM >= 0x013200  // an error's text may end with a blank
+    nghttp2_option_set_no_rfc9113_leading_and_trailing_ws_validation(option, 1);
+#endif
     nghttp2_session* session = nullptr;
     KV_CHECK(nghttp2_session_client_new2(&session, callbacks, this, option) == 0, "out of memory");
     nghttp2_session_callbacks_del(callbacks);
@@ -284,6 +340,8 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
       of(link).become(State::kReady);
     if (frame->hd.type == NGHTTP2_GOAWAY) {
       const std::string_view why = text_of(frame->goaway.opaque_data, frame->goaway.opaque_data_len).substr(0, 100);
+      if (why == "too_many_pings")
+        of(link).address_.ping_after = std::min<milliseconds>(2 * of(link).address_.ping_after, std::chrono::hours(2));
       of(link).retire("the member has closed the connection" + (why.empty() ? "" : ": " + std::string(why)));
     }
     if (frame->hd.type != NGHTTP2_HEADERS && frame->hd.type != NGHTTP2_DATA) return 0;
@@ -292,6 +350,7 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
     // The body of an HTTP error is no gRPC.
     stream->has_status = (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0 || stream->answer.http_status > 200;
     if (stream->has_status) stream->exchange->receive_status(stream->answer.status());
+    stream->answer.code.reset();  // only that of the trailers counts
     return 0;
   }
 
@@ -358,6 +417,7 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
       }
       output_.erase(0, put.bytes);
     }
+    if (!is_over_) close_if_done();
     if (is_over_ || std::exchange(waits_to_write_, true)) return;
     socket_->wait_writable([self = shared_from_this()] {
       self->waits_to_write_ = false;
@@ -385,7 +445,7 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
       const auto exchange = stream.exchange;
       const bool was_reset = stream.closed_by && !stream.has_status;
       const uint32_t error = stream.closed_by.value_or(0);
-      const bool was_ignored = !stream.was_sent || error == NGHTTP2_REFUSED_STREAM;
+      const bool was_ignored = !stream.was_sent || (error == NGHTTP2_REFUSED_STREAM && stream.answer.http_status == 0);
       if (stream.closed_by) streams_.erase(found);
       exchange->deliver();
       if (was_reset) exchange->abort(status_of_reset(error), was_ignored);
@@ -423,7 +483,7 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
 
   void look_later() {
     if (is_over_ || std::exchange(looks_later_, true)) return;
-    timer_.expires_after(kLookEvery);
+    timer_.expires_after(lookup_ ? kLookAtLookupEvery : kLookEvery);
     timer_.async_wait([self = shared_from_this()](const error_code&) {
       self->looks_later_ = false;
       if (self->socket_) self->work();  // this thread may have been busy, and not the member
@@ -432,11 +492,11 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
   }
 
   void look(steady_clock::time_point now) {
-    if (state_ == State::kConnecting) return now - quiet_since_ > kConnectWithin ? close("no answer") : look_later();
+    if (state_ == State::kConnecting) return look_while_connecting(now);
     if (streams_.empty()) return;
     if (pinged_at_ && now - *pinged_at_ > kPongWithin) return close("the member does not answer a ping");
     look_later();
-    if (!pinged_at_ && now - quiet_since_ > kPingAfter) {
+    if (!pinged_at_ && now - quiet_since_ > address_.ping_after) {
       pinged_at_ = now;
       (void)nghttp2_submit_ping(session_.get(), NGHTTP2_FLAG_NONE, nullptr);
       work_soon();
@@ -469,14 +529,16 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
   }
 
   asio::io_context& io_;
-  const MemberAddress& address_;
+  MemberAddress& address_;
   const Options options_;
   const std::function<void()> on_change_;
   State state_ = State::kConnecting;
   bool is_over_ = false;  // the socket is closed
   std::string failure_;
 
-  asio::ip::tcp::resolver resolver_{io_};
+  std::shared_ptr<const MemberAddress::Lookup> lookup_;  // while it is awaited
+  std::vector<SocketAddress> untried_;
+  steady_clock::time_point tried_at_;
   api::StreamSocket connecting_{io_};
   std::unique_ptr<api::Socket> socket_;
   std::unique_ptr<nghttp2_session, decltype(&nghttp2_session_del)> session_{nullptr, nghttp2_session_del};
@@ -540,7 +602,7 @@ Result<std::vector<MemberAddress>> addresses_of(const client::ClientOptions& opt
   return members;
 }
 
-std::shared_ptr<Link> Link::dial(asio::io_context& io, const MemberAddress& address, const Options& options,
+std::shared_ptr<Link> Link::dial(asio::io_context& io, MemberAddress& address, const Options& options,
                                  std::function<void()> on_change) {
   const auto link = std::make_shared<Http2Link>(io, address, options, std::move(on_change));
   link->connect();

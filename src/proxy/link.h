@@ -34,6 +34,11 @@ struct MemberAddress {
   std::string port;
   std::string unix_path;              // empty: TCP
   std::shared_ptr<tls::Context> tls;  // null: plain
+
+  // What its links share.
+  struct Lookup;
+  std::shared_ptr<Lookup> lookup;                // of the host's name; the newest
+  std::chrono::milliseconds ping_after{10'000};  // doubled when the member finds that too often
 };
 
 // The endpoints of `options`, in its order. InvalidArgument names an endpoint or a TLS file that is not valid.
@@ -56,14 +61,15 @@ class Link {
 
   // Begins to connect. `on_change` is called after each change of the state, but never from within a function of the
   // link. A link keeps itself alive until it is closed and has no exchanges. `address` must outlive it.
-  static std::shared_ptr<Link> dial(boost::asio::io_context& io, const MemberAddress& address, const Options& options,
+  static std::shared_ptr<Link> dial(boost::asio::io_context& io, MemberAddress& address, const Options& options,
                                     std::function<void()> on_change);
   virtual ~Link() = default;
 
   virtual State state() const = 0;
   virtual const std::string& failure() const = 0;  // why it is closed
-  // How many exchanges the member serves at once. Further ones wait.
+  // How many exchanges the member serves at once. Further ones wait. At least 1.
   virtual size_t exchanges_max() const = 0;
+  virtual size_t exchanges() const = 0;
 
   // The link must be ready or silent.
   virtual void start(const std::shared_ptr<Exchange>& exchange) = 0;

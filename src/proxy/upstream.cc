@@ -26,18 +26,23 @@ namespace asio = boost::asio;
 using std::chrono::milliseconds;
 using std::chrono::steady_clock;
 
-// Each kind has lanes of its own, so that short answers wait neither for places nor behind long ones.
-enum class Kind : uint8_t { kShort, kWaiting, kLong, kStream };
-constexpr size_t kKinds = 4;
+// Each kind has lanes of its own, so that short answers wait neither for places nor behind long ones, and a backup
+// does not wait for watchers that fill their connection at the member.
+enum class Kind : uint8_t { kShort, kWaiting, kLong, kStream, kBackup };
+constexpr size_t kKinds = 5;
 constexpr size_t kCallLanesMax = 128;  // of each kind. The front end limits the streams.
 
 // A unary call is refused or admitted as soon as its size is known, so its window holds no memory.
 constexpr Link::Options kForCalls{.window_bytes = 2 << 20, .quiet = milliseconds(500)};
 constexpr Link::Options kForStreams{.window_bytes = Exchange::kShortBytes, .quiet = milliseconds(5000)};
 
-// The front end counts the least window with each stream. Wider ones are given while this share of the budget lasts.
+// The front end counts the least window with each stream. Streams that are answered get wider ones, while a share of
+// the budget lasts.
 struct WideWindows {
   static constexpr size_t kBudgetShare = 32;
+
+  WideWindows(size_t window_bytes, size_t budget_bytes)
+      : each_bytes(window_bytes), bytes_left(std::max(window_bytes, budget_bytes / kBudgetShare)) {}
 
   size_t take() {
     if (bytes_left < each_bytes) return 0;
@@ -76,16 +81,17 @@ struct Cluster {
   // Null: there are too many calls.
   Lane* lane_for(Kind kind) {
     std::deque<Lane>& among = lanes[static_cast<size_t>(kind)];
-    const bool may_add = kind == Kind::kStream || among.size() < kCallLanesMax;
+    const bool is_stream = kind == Kind::kStream || kind == Kind::kBackup;
+    const bool may_add = is_stream || among.size() < kCallLanesMax;
     for (Lane& lane : among)
-      if (lane.has_room() && (!may_add || !lane.is_avoided())) return &lane;
+      if (lane.has_room(!is_stream) && (!may_add || !lane.is_avoided())) return &lane;
     if (!may_add) return nullptr;
-    Link::Options options = kind == Kind::kStream ? kForStreams : kForCalls;
+    Link::Options options = is_stream ? kForStreams : kForCalls;
     if (members.size() == 1) options.quiet = {};  // there is no better one
     return &among.emplace_back(io, members, among.size(), options, dial_timeout);
   }
 
-  const std::vector<MemberAddress> members;
+  std::vector<MemberAddress> members;
   const milliseconds dial_timeout;
   WideWindows for_streams;
   WideWindows for_backups;
@@ -247,15 +253,11 @@ class OpenStream final : public Cluster::Work,
       : cluster_(cluster), listener_(std::move(listener)) {}
 
   std::shared_ptr<Exchange> begin(Exchange::Head head) {
-    windows_ = head.path == "/etcdserverpb.Maintenance/Snapshot" ? &cluster_.for_backups : &cluster_.for_streams;
-    wide_bytes_ = windows_->take();
-    head.window_bytes = std::max(wide_bytes_, kForStreams.window_bytes);
+    if (head.path == "/etcdserverpb.Maintenance/Snapshot") kind_ = Kind::kBackup;
     const auto exchange = std::make_shared<Exchange>(std::move(head), shared_from_this());
     exchange_ = exchange;
     cluster_.under_way.insert(shared_from_this());
-    lane_ = cluster_.lane_for(Kind::kStream);
-    lane_->take_place(0);
-    lane_->start(exchange, [this](size_t member) { member_ = member; });
+    take_lane();
     return exchange;
   }
 
@@ -264,18 +266,35 @@ class OpenStream final : public Cluster::Work,
   }
 
  private:
-  void on_long_message(size_t bytes) override {
+  void take_lane() {
+    if (lane_ != nullptr) lane_->leave_place(0, false);
+    lane_ = cluster_.lane_for(kind_);
+    lane_->take_place(0);
+    lane_->start(
+        exchange_.lock(), [this](size_t member) { member_ = member; }, [this] { take_lane(); });
+  }
+
+  WideWindows& windows() { return kind_ == Kind::kBackup ? cluster_.for_backups : cluster_.for_streams; }
+
+  void note_answer() {
     was_answered_ = true;
+    if (wide_bytes_ > 0) return;
+    wide_bytes_ = windows().take();
+    exchange_.lock()->widen_window(wide_bytes_);
+  }
+
+  void on_long_message(size_t bytes) override {
+    note_answer();
     listener_->on_long_message(bytes);
   }
   void on_message(std::string message) override {
-    was_answered_ = true;
+    note_answer();
     listener_->on_message(std::move(message));
   }
   void on_sent(size_t requests, size_t bytes) override { listener_->on_sent(requests, bytes); }
   void on_end(const Status& status, bool was_ignored) override {
     cluster_.under_way.erase(shared_from_this());
-    windows_->bytes_left += wide_bytes_;
+    windows().bytes_left += wide_bytes_;
     learn_from(status, *lane_, member_);
     lane_->leave_place(0, member_ && !was_answered_ && counts_as_reset(status));
     listener_->on_end(status, was_ignored);
@@ -284,7 +303,7 @@ class OpenStream final : public Cluster::Work,
   Cluster& cluster_;
   const std::shared_ptr<Exchange::Listener> listener_;
   std::weak_ptr<Exchange> exchange_;
-  WideWindows* windows_ = nullptr;
+  Kind kind_ = Kind::kStream;
   size_t wide_bytes_ = 0;
   Lane* lane_ = nullptr;
   std::optional<size_t> member_;
@@ -296,8 +315,8 @@ class ThreadUpstream final : public Upstream {
   ThreadUpstream(std::vector<MemberAddress> members, milliseconds dial_timeout, size_t budget_bytes)
       : cluster_(new Cluster{.members = std::move(members),
                              .dial_timeout = dial_timeout,
-                             .for_streams = {64 << 10, budget_bytes / WideWindows::kBudgetShare},
-                             .for_backups = {2 << 20, budget_bytes / WideWindows::kBudgetShare}}),
+                             .for_streams = {64 << 10, budget_bytes},
+                             .for_backups = {2 << 20, budget_bytes}}),
         thread_([this] {
           name_this_thread("kvd-proxy");
           const auto busy = asio::make_work_guard(cluster_->io);

@@ -443,6 +443,24 @@ class Proxy(unittest.TestCase):
         self.assertIsNot(member_that_reads(), first)
         until(keeps_alive, what="a stream at another member")
 
+    def test_a_member_may_serve_few_calls_on_a_connection(self):
+        self.proxy(self.member("--max-concurrent-streams=2"))
+        client = self.enterContext(contextlib.closing(Connection(self.port)))
+        client.socket.settimeout(120)
+        for number in range(20):
+            client.request(2 * number + 1, head("/etcdserverpb.Lease/LeaseKeepAlive", **GRPC), message(b"\x08\1"), end=False)
+        list(itertools.islice((kind for kind, _ in client.frames() if kind == HEADERS), 20))
+        put = self.enterContext(grpc.insecure_channel(self.at)).unary_unary("/etcdserverpb.KV/Put")
+        for call in [put.future(field(1, b"k"), timeout=120) for _ in range(1000)]:
+            call.result()
+
+    def test_short_deadlines_do_not_keep_the_proxy_at_a_member_that_never_answers(self):
+        member, silent = self.member(), self.enterContext(socket.create_server(("127.0.0.1", free_port())))
+        for _ in range(4):  # each begins with one of the two, at random
+            self.proxy(member, f"--endpoints=localhost:{silent.getsockname()[1]}", check_health=False)
+            read = self.enterContext(grpc.insecure_channel(self.at)).unary_unary("/etcdserverpb.KV/Range")
+            until(lambda: read.future(field(1, b"k"), timeout=0.15).code() == grpc.StatusCode.OK, seconds=60, what="an answer")
+
     def test_a_list_that_is_refused_is_not_asked_for_again(self):
         member = self.member()
         for number in range(20):
