@@ -6,6 +6,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include <fstream>
 #include <map>
 #include <ranges>
 #include <set>
@@ -50,6 +51,25 @@ TEST_F(LogStoreTest, A_new_log_is_empty_and_begins_at_the_beginning) {
     EXPECT_TRUE(log_->entries(Index(1), Index(1), 100).empty());
     reopen();
   }
+}
+
+TEST_F(LogStoreTest, An_old_entry_is_read_without_those_of_newer_tables) {
+  constexpr size_t kEntryBytes = 256 << 10;
+  options_.memtable_bytes = 2 * kEntryBytes;
+  open();
+  for (uint64_t i = 1; i <= 60; ++i) ASSERT_TRUE(fill(i, i, 1, kEntryBytes).ok());
+  reopen();
+  const auto bytes_read = [] {
+    std::string name;
+    size_t bytes = 0;
+    std::ifstream("/proc/thread-self/io") >> name >> bytes;
+    return bytes;
+  };
+  const size_t before = bytes_read();
+  if (before == 0) GTEST_SKIP() << "this kernel does not count reads";
+  EXPECT_EQ(log_->entries(Index(2), Index(3), SIZE_MAX).size(), 1U);
+  EXPECT_GT(bytes_read() - before, kEntryBytes);
+  EXPECT_LT(bytes_read() - before, 4 * kEntryBytes);
 }
 
 TEST_F(LogStoreTest, Entries_and_hard_state_come_back) {

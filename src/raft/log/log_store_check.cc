@@ -1,4 +1,5 @@
 #include "raft/log/log_store_check.h"
+#include "raft/log/log_store_tables.h"
 
 #include <rocksdb/cache.h>
 #include <rocksdb/db.h>
@@ -43,6 +44,7 @@ LogFiles::LogFiles(std::shared_ptr<rocksdb::FileSystem> b, const std::string& pa
   table.block_cache = rocksdb::NewLRUCache(1 << 20);
   // With it, a seek reads a block only of the table that has the entry, and not of every newer one.
   table.index_type = rocksdb::BlockBasedTableOptions::kBinarySearchWithFirstKey;
+  table.flush_block_policy_factory = blocks_of_entries_alone();
   table.checksum = rocksdb::kXXH3;
   options.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
   options.max_background_jobs = 2;

@@ -1,11 +1,15 @@
 #include "raft/log/log_store_tables.h"
 
+#include <rocksdb/table.h>
+
 #include <algorithm>
 #include <tuple>
+#include <utility>
 #include <vector>
 
 #include "base/log.h"
 #include "base/system/thread.h"
+#include "raft/log/log_store_record.h"
 
 namespace kv::raft {
 namespace {
@@ -32,7 +36,37 @@ void delete_tables_up_to(rocksdb::DB& db, rocksdb::SequenceNumber sequence) {
   }
 }
 
+class EntriesAlone final : public rocksdb::FlushBlockPolicy {
+ public:
+  explicit EntriesAlone(rocksdb::FlushBlockPolicy* by_size) : by_size_(by_size) {}
+
+  // True when the block ends before this record.
+  bool Update(const rocksdb::Slice& key, const rocksdb::Slice& value) override {
+    constexpr size_t kKeyTrailerBytes = 8;  // RocksDB's sequence number and type
+    const bool is_entry = index_of_entry_key({key.data(), key.size() - kKeyTrailerBytes}).has_value();
+    const bool follows_other = std::exchange(was_other_, !is_entry);
+    return (is_entry && follows_other) || by_size_->Update(key, value);
+  }
+
+ private:
+  const std::unique_ptr<rocksdb::FlushBlockPolicy> by_size_;
+  bool was_other_ = false;
+};
+
+class EntriesAlonePolicies final : public rocksdb::FlushBlockPolicyFactory {
+ public:
+  const char* Name() const override { return "kvd.BlocksOfEntriesAlone"; }
+  rocksdb::FlushBlockPolicy* NewFlushBlockPolicy(const rocksdb::BlockBasedTableOptions& options,
+                                                 const rocksdb::BlockBuilder& block) const override {
+    return new EntriesAlone(rocksdb::FlushBlockBySizePolicyFactory().NewFlushBlockPolicy(options, block));
+  }
+};
+
 }  // namespace
+
+std::shared_ptr<rocksdb::FlushBlockPolicyFactory> blocks_of_entries_alone() {
+  return std::make_shared<EntriesAlonePolicies>();
+}
 
 void TableReaper::wrote(size_t bytes, Index last) {
   unmarked_bytes_ += bytes;
