@@ -137,7 +137,10 @@ Status Backups::begin(Stream& stream) {
   // The directory exists only while it holds a checkpoint. A member that makes no backups has no such directory.
   if (::mkdir(options_.directory.c_str(), 0700) != 0 && errno != EEXIST)
     return {Code::kInternal, "backup: " + options_.directory + ": " + std::strerror(errno)};
-  stream.directory = options_.directory + "/" + std::to_string(++made_);
+  // The operator may have files there.
+  std::error_code ignored;
+  do stream.directory = options_.directory + "/" + std::to_string(++made_);
+  while (std::filesystem::exists(std::filesystem::symlink_status(stream.directory, ignored)));
   auto info = checkpoint_(stream.directory);
   if (!info.ok()) return info.status();
   KV_RETURN_IF_ERROR(open(stream, *info));

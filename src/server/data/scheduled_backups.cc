@@ -247,11 +247,16 @@ Result<archive::Name> ScheduledBackups::make() {
   const Stopwatch watch;
   KV_RETURN_IF_ERROR(make_private_directory(ports_.directory));
   const std::string checkpoint = ports_.directory + "/" + std::string(kScheduledCheckpoint);
-  std::error_code ignored;
-  std::filesystem::remove_all(checkpoint, ignored);
+  // The operator may have files under that name. The checkpoint then fails.
+  const auto remove_checkpoint = [&] {
+    std::error_code ignored;
+    if (std::ranges::count(backup_checkpoints(ports_.directory), checkpoint) > 0)
+      std::filesystem::remove_all(checkpoint, ignored);
+  };
+  remove_checkpoint();
   archive::Name name;
   Status status = write_and_check(checkpoint, &name);
-  std::filesystem::remove_all(checkpoint, ignored);
+  remove_checkpoint();
   if (!status.ok()) return status;
   backup_metrics().made.add();
   backup_metrics().seconds.observe(watch.seconds());
