@@ -25,6 +25,7 @@ class ViewCursor final : public RangeCursor {
         left_(request_.limit() > 0 ? request_.limit() : INT64_MAX) {}
 
   bool done() const override { return done_; }
+  void ask_for_memory(std::function<bool(size_t)> has_memory) override { has_memory_ = std::move(has_memory); }
 
   Status next(int64_t max_keys, size_t max_bytes, RangeResponse* piece) override {
     KV_CHECK(!done_ && max_keys > 0, "a cursor is read until it is done");
@@ -69,7 +70,9 @@ class ViewCursor final : public RangeCursor {
   // Sorting needs all keys at once, so there is one piece: the answer of Range.
   Status sorted(RangeResponse* piece) {
     done_ = true;
-    AnswerRoom room(16 << 20);
+    AnswerRoom room(16 << 20, [&] { return !has_memory_ || has_memory_(room.used()); });
+    view_->count_looks(&room);
+    const absl::Cleanup with_the_room = [this] { view_->count_looks(nullptr); };
     KV_RETURN_IF_ERROR(answer_range(*view_, view_->current(), view_->compact_revision(), request_, room, piece));
     if (!room.full()) return {};
     return {Code::kResourceExhausted, "RangeStream sorts at most 16 MiB: ask without a sort target, or use Range"};
@@ -83,6 +86,7 @@ class ViewCursor final : public RangeCursor {
   int64_t given_ = 0;     // keys
   std::string next_key_;  // where the next piece begins; empty: at the beginning
   bool done_ = false;
+  std::function<bool(size_t)> has_memory_;
 };
 
 }  // namespace

@@ -95,6 +95,10 @@ class PinnedCursor final : public RangeCursor {
     return status;
   }
   bool done() const override { return done_; }
+  void ask_for_memory(std::function<bool(size_t)> has_memory) override {
+    const std::lock_guard lock(mutex_);
+    if (cursor_) cursor_->ask_for_memory(std::move(has_memory));
+  }
 
   bool reads(const Generation& generation) const { return of_ == &generation; }
   // Releases the state, so that a slow reader can't keep its files on the disk. Any thread; does not wait for a read.

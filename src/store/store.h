@@ -174,6 +174,9 @@ class RangeCursor {
   // last piece has header.revision, `more` and `count`; then the cursor is done().
   virtual Status next(int64_t max_keys, size_t max_bytes, etcdserverpb::RangeResponse* piece) = 0;
   virtual bool done() const = 0;
+  // A sorted Range is one long piece. `has_memory` is then asked now and then, with the size so far. After false,
+  // next() fails with ResourceExhausted.
+  virtual void ask_for_memory(std::function<bool(size_t bytes)> has_memory) = 0;
 };
 
 class Store : public LeaseHoldings {

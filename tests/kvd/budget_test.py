@@ -228,6 +228,20 @@ class Budget(Crowd):
         until(self.has_little_to_do, seconds=120, what="the end of the work")
         self.expect_the_budget()
 
+    def test_sorted_range_streams_draw_their_one_piece(self):
+        for number in range(11):
+            self.member.put(f"/s{number}", LARGE, timeout=60)
+        request = http1("/v3/kv/rangestream", json.dumps({"key": b64("/s"), "range_end": b64("/t"), "sort_target": "MOD"}).encode(), 1)
+
+        def ask(number):
+            with contextlib.suppress(ConnectionError), self.connect(number) as client:
+                client.sendall(request)
+                client.recv(1)
+
+        with concurrent.futures.ThreadPoolExecutor(16) as pool:
+            list(pool.map(ask, range(64)))
+        self.expect_the_budget()
+
     def test_range_streams_count_the_long_key_at_which_they_wait(self):
         for key in *(f"/a{number}" for number in range(9)), "/b" + "x" * 130_000, "/c":
             self.member.put(key, "")

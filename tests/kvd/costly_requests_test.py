@@ -13,6 +13,7 @@ import json
 import os
 import resource
 import socket
+import struct
 import subprocess
 import tempfile
 import threading
@@ -22,8 +23,8 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
-from http2 import (CONTINUATION, DATA, GRPC, HEADERS, PREFACE, SETTINGS, WINDOW_UPDATE, Connection, field, frame, head, hpack_int,
-                   indexed, literal, message, varint)
+from http2 import (CONTINUATION, DATA, END_HEADERS, GRPC, HEADERS, PING, PREFACE, RST_STREAM, SETTINGS, WINDOW_UPDATE,
+                   Connection, field, frame, head, hpack_int, indexed, literal, message, varint)
 from json_stream import JsonStream
 from kvd_process import Refused, b64, cluster, until
 from one_member import BUDGET_MIB, KVD, LARGE, OneMember
@@ -694,6 +695,39 @@ class BetweenMembers(unittest.TestCase):
         with concurrent.futures.ThreadPoolExecutor(16) as pool:
             list(pool.map(lambda n: members[n % 2].put(f"k{n}", LARGE[:1_000_000], timeout=60), range(32)))
         self.assertEqual(members[0].call("/v3/kv/range", {"key": b64("k0")})["header"]["revision"], "33")
+
+
+class WithoutQuorum(OneMember):
+    """Strangers' calls wait at the gate, and their clients leave."""
+
+    def setUp(self):
+        directory = self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-costly-"))
+        self.member, other = members = cluster(KVD, directory, 2, flags=[f"--memory-budget={BUDGET_MIB}MiB"])
+        for member in members:
+            self.addCleanup(member.start().end)
+        until(self.member.serves)
+        self.member.call("/v3/auth/user/add", {"name": "root", "password": "p"}, timeout=60)
+        self.member.call("/v3/auth/user/grant", {"user": "root", "role": "root"}, timeout=60)
+        self.member.call("/v3/auth/enable", {}, timeout=60)
+        other.end()
+
+    def send_and_leave(self, frames):
+        with contextlib.suppress(ConnectionError, struct.error), contextlib.closing(Connection(self.member.client, source="127.1.0.1")) as client:
+            client.socket.settimeout(120)
+            client.send(frames + frame(PING, 0, 0, b"the end!"))
+            any(kind == PING for kind, _ in client.frames())
+
+    @staticmethod
+    def reset(stream):
+        return frame(RST_STREAM, 0, stream, b"\0\0\0\x08")
+
+    def test_the_metadata_of_streams_counts(self):
+        block = head("/etcdserverpb.Watch/Watch", token="a" * 16 + ".99999999999", **GRPC)  # a token of the future
+        blocks = [block + literal("x", "x" * 4000, index=True)] + [block + indexed(62) * 14] * 899
+        frames = b"".join(frame(HEADERS, END_HEADERS, 2 * n + 1, one) + self.reset(2 * n + 1) for n, one in enumerate(blocks))
+        for _ in range(12):
+            self.send_and_leave(frames)
+        self.assertLess(self.peak_mib(), BUDGET_MIB * 5 // 4)
 
 
 class LongKeys(OneMember):

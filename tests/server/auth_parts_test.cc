@@ -117,6 +117,21 @@ TEST_F(BasicLoginsTest, A_password_that_was_right_is_not_compared_again) {
   EXPECT_EQ(find("alice:a:b")->revision, 8u);
 }
 
+// The front end counts a call for as long as it lives.
+TEST_F(BasicLoginsTest, A_call_lives_as_long_as_the_copy_of_its_password) {
+  std::weak_ptr<CallContext> first;
+  for (int i = 0; i < 10; ++i) {
+    const CallPtr call = call_of("alice:secret");
+    if (i == 0) first = call;
+    call->cancel();
+    logins_.prove(call, [](const Result<store::Identity>&) {});
+  }
+  EXPECT_FALSE(first.expired());
+  answer(0, Status(Code::kUnavailable, "no leader"));
+  asked_.clear();
+  EXPECT_TRUE(first.expired());
+}
+
 TEST_F(BasicLoginsTest, Those_who_bring_the_same_wait_for_one_comparison) {
   const auto one = prove("alice:x"), two = prove("alice:x", "10.0.0.1:5001");
   const auto elsewhere = prove("alice:x", "10.0.0.2:5000"), other = prove("alice:y");

@@ -38,6 +38,14 @@ class ExchangeCall final : public CallContext {
   const std::shared_ptr<HttpExchange> exchange_;
 };
 
+// The call of an HttpHandler's request. It is cancelled when its client is gone. `exchange` may be null.
+inline CallPtr call_of(const std::shared_ptr<HttpExchange>& exchange) {
+  if (!exchange) return std::make_shared<OwnCall>();
+  const CallPtr call = std::make_shared<ExchangeCall>(exchange);
+  exchange->on_cancel = [call] { call->cancel(); };
+  return call;
+}
+
 // Answer the exchange. The calls belong to their exchange, and end with it.
 void open_unary_call(const HttpCall& call);
 void open_stream_call(const HttpCall& call);

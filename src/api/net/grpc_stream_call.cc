@@ -16,6 +16,8 @@ class StreamContext final : public CallContext {
   explicit StreamContext(std::shared_ptr<WorkLine> line) : line_(std::move(line)) {}
   void post(absl::AnyInvocable<void()> work) override { line_->post(std::move(work)); }
 
+  std::shared_ptr<void> left_behind;
+
  private:
   const std::shared_ptr<WorkLine> line_;
 };
@@ -392,6 +394,10 @@ std::shared_ptr<void> GrpcStreamCall::on_closed() {
   on_request = nullptr;
   on_half_close = nullptr;
   return std::move(self_);
+}
+
+void GrpcStreamCall::keep_count(std::shared_ptr<void> count) {
+  static_cast<StreamContext&>(*context_).left_behind = std::move(count);
 }
 
 }  // namespace kv::api

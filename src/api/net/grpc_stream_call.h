@@ -43,6 +43,8 @@ class GrpcStreamCall final : public GrpcCall, public ServerStream, public std::e
   std::pair<size_t, Next> produce(char* into, size_t room) override;
   size_t bytes_kept_by_others() const override;
   void on_room() override { waiters_.run(); }
+  bool is_call_kept() const override { return context_.use_count() > 1; }
+  void keep_count(std::shared_ptr<void> count) override;
 
  private:
   // What is to be sent: bytes of this call, then bytes that other calls may send too. Short frames share one.

@@ -201,8 +201,8 @@ void NgHttp2Session::end_stream(Http2Stream& stream) {
   stream.session_ = nullptr;
   const std::shared_ptr<void> owner = stream.on_closed();
   if (stream.works_waiting_ > 0) drop_waiting(&stream);
-  if (owner.use_count() > 1)
-    stream.left_behind_ = core_->left_behind->add(stream.origin_, static_cast<size_t>(stream.held_request_));
+  if (owner.use_count() > 1 || stream.is_call_kept())
+    stream.keep_count(core_->left_behind->add(stream.origin_, static_cast<size_t>(stream.held_request_)));
 }
 
 // The work keeps its call with all its metadata, and a client may reset one call after another.

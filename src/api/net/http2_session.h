@@ -98,6 +98,10 @@ class Http2Stream {
   virtual size_t bytes_kept_by_others() const { return 0; }
   // Called when StreamRoom::add() returned true: waiting writers may continue.
   virtual void on_room() {}
+  // After on_closed(), for a stream whose call is an object of its own: whether others still have that call.
+  virtual bool is_call_kept() const { return false; }
+  // `count` must live as long as the stream or its call does (left_behind.h).
+  virtual void keep_count(std::shared_ptr<void> count) { left_behind_ = std::move(count); }
 
  protected:
   Http2Session* session() const { return session_; }  // null once closed

@@ -137,8 +137,7 @@ class ClusterCalls {
                  .handler = [row, self = *this, read = std::move(read), show = std::move(show)](
                                 const std::shared_ptr<HttpRequest>& http, Reply reply) {
                    auto request = std::make_unique<Request>();
-                   const auto call = std::make_shared<OwnCall>();
-                   if (http->exchange) http->exchange->on_cancel = [call] { call->cancel(); };
+                   const auto call = call_of(http->exchange);
                    if (const Status bad = fill_context(*call, *http, /*timeout_ms=*/nullptr); !bad.ok())
                      return reply(self.with_id(message_response(bad)));
                    if (auto answer = read(*http, request.get())) return reply(self.with_id(*std::move(answer)));

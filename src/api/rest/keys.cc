@@ -121,13 +121,7 @@ class KeysCall : public std::enable_shared_from_this<KeysCall> {
 void serve(server::Member& member, Activity* activity, const HttpRequest& http,
            const std::shared_ptr<HttpExchange>& exchange, const std::shared_ptr<std::atomic<int64_t>>& waits,
            Reply reply) {
-  CallPtr call;
-  if (exchange) {
-    call = std::make_shared<ExchangeCall>(exchange);
-    exchange->on_cancel = [call] { call->cancel(); };
-  } else {
-    call = std::make_shared<OwnCall>();
-  }
+  const CallPtr call = call_of(exchange);
   NodeCall parsed;
   std::optional<NodeError> bad;
   if (const Status status = fill_context(*call, http, /*timeout_ms=*/nullptr); !status.ok())

@@ -112,8 +112,7 @@ std::vector<Route> stats_routes(server::Member& member, std::shared_ptr<const st
     return Route{.method = "GET",
                  .path = std::move(path),
                  .handler = [&member, show = std::move(show)](const std::shared_ptr<HttpRequest>& http, Reply reply) {
-                   const auto call = std::make_shared<OwnCall>();
-                   if (http->exchange) http->exchange->on_cancel = [call] { call->cancel(); };
+                   const auto call = call_of(http->exchange);
                    if (const Status bad = fill_context(*call, *http, /*timeout_ms=*/nullptr); !bad.ok())
                      return reply(message_response(bad));
                    if (!member.gate().closed()) return reply(show());

@@ -69,7 +69,8 @@ void BasicLogins::prove(CallPtr call, Proved done) {
 
 void BasicLogins::wait(std::vector<Waiting> calls) {
   // The first caller may go away before the others.
-  const CallContext& first = *calls.front().call;
+  const CallPtr first_call = calls.front().call;
+  const CallContext& first = *first_call;
   const auto login = std::make_shared<OwnCall>();
   login->peer = first.peer;
   std::string user(user_of(first));
@@ -93,8 +94,9 @@ void BasicLogins::wait(std::vector<Waiting> calls) {
   }
   for (Waiting& one : gone) one.done(errors::canceled());
   if (!begun) return;
+  // The front end counts that call while it is kept, and so these copies of its credentials.
   prove_(login, std::move(user), std::move(secret),
-         [this, begun](const Result<store::Identity>& proved) { finish(begun, proved); });
+         [this, begun, first_call](const Result<store::Identity>& proved) { finish(begun, proved); });
 }
 
 std::vector<BasicLogins::Waiting> BasicLogins::take_cancelled() {

@@ -22,16 +22,20 @@ class RangeStream : public std::enable_shared_from_this<RangeStream> {
         cursor_(std::move(cursor)),
         options_(std::move(options)),
         sink_(std::move(sink)),
-        memory_(call_->memory, call_->client) {}
+        memory_(call_->memory, call_->client),
+        piece_memory_(call_->memory, call_->client, DrawnMemory::Use::kPassing) {}
 
-  void begin() { options_.run ? post_step() : step(); }
+  void begin() {
+    cursor_->ask_for_memory([this](size_t bytes) { return draw_for_piece(bytes); });
+    options_.run ? post_step() : step();
+  }
 
   void step() {
     if (call_->cancelled()) return end();
     RangeStreamResponse response;
     auto* const piece = response.mutable_range_response();
     if (Status bad = cursor_->next(keys_, options_.piece_bytes, piece); !bad.ok()) {
-      sink_->finish(std::move(bad));
+      sink_->finish(lacks_memory_ ? errors::no_memory_for_answer() : std::move(bad));
       return end();
     }
     if (piece->has_header()) options_.fill(piece->mutable_header());
@@ -61,9 +65,18 @@ class RangeStream : public std::enable_shared_from_this<RangeStream> {
   }
 
  private:
+  // For the message and its encoding. JSON is longer, and is copied as it grows.
+  bool draw_for_piece(size_t bytes) {
+    const size_t all_bytes = bytes == 0 ? 0 : bytes * (sink_->sends_encoded() ? 2 : 4);
+    piece_memory_.stretch(all_bytes);
+    lacks_memory_ = !piece_memory_.resize(all_bytes);
+    return !lacks_memory_;
+  }
+
   void end() {
     cursor_.reset();
     (void)memory_.resize(0);
+    draw_for_piece(0);  // a sorted piece is the last
     sink_.reset();
   }
 
@@ -72,6 +85,8 @@ class RangeStream : public std::enable_shared_from_this<RangeStream> {
   const RangeStreamOptions options_;
   std::shared_ptr<Sink<RangeStreamResponse>> sink_;
   DrawnMemory memory_;
+  DrawnMemory piece_memory_;  // of a sorted piece
+  bool lacks_memory_ = false;
   int64_t keys_ = kFirstKeys;
 };
 
