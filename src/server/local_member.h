@@ -30,6 +30,7 @@
 #include "server/call/errors.h"
 #include "server/call/long_reads.h"
 #include "server/call/peer_calls.h"
+#include "server/call/shared_pace.h"
 #include "server/call/shared_reads.h"
 #include "server/call/transfers.h"
 #include "server/cluster/first_start_inquiry.h"
@@ -262,6 +263,10 @@ class LocalMember final : public Member, public MembershipObserver {
   void yield_leadership();
   // The worker's check. A leader with a damaged table can't send a snapshot, so it hands over to a sound member.
   void look_after_damage();
+  // The same for a leader that applies far later than another member: keep-alives, and soon all writes, wait for it.
+  void look_after_applying();
+  // To one that has applied that index.
+  void hand_over_to_sound_member(const char* reason, uint64_t applied_index);
   // The worker's checks: they log a lasting lack of a leader, and a jump of the wall clock.
   void look_after_quorum();
   void look_at_clock();
@@ -348,6 +353,9 @@ class LocalMember final : public Member, public MembershipObserver {
   // Hands the command of the pending call `number` to the engine.
   void submit(std::string command, uint64_t number, int64_t deadline_ms, Order order = Order::kAny);
   void end_call(uint64_t number, const Status& why);
+  // The leader and a quorum, as far as they are connected. See SharedPace::Ask.
+  void ask_others_to_catch_up(const std::function<void(bool)>& then);
+  void answer_when_caught_up(raft::NodeId asker, PeerCalls::Reply reply);
   CallTurns& turns_for(size_t most_copied) { return most_copied > 0 ? copy_turns_ : long_turns_; }
   // The turn that a command needs, or null. `most_copied`: the bytes of stored values that it may copy. `completion`
   // keeps the turn until the command is applied.
@@ -505,6 +513,7 @@ class LocalMember final : public Member, public MembershipObserver {
   CallTurns copy_turns_{[this](size_t copied) { return stopped_ ? 0 : space_.room_for_copies(copied); },
                         kMaxLongWrites};
   CallTurns long_turns_{kMaxLongWrites * kLongWriteParts};
+  SharedPace shared_pace_{kMaxLongWrites * kLongWriteParts, [this](auto then) { ask_others_to_catch_up(then); }};
   CallTurns clean_up_turns_{1};
   PendingCalls calls_;
   PeerCalls peer_calls_;
@@ -541,7 +550,11 @@ class LocalMember final : public Member, public MembershipObserver {
   SlowCalls slow_calls_;
   CorruptionCheck corruption_;
   DamageCheck damage_{{}};
-  int64_t next_hand_over_ms_ = 0;  // because of damage; the worker's
+  int64_t next_hand_over_ms_ = 0;  // to a sound member; the worker's, as the next
+  struct {
+    uint64_t index = 0;  // was committed at that time
+    int64_t since_ms = 0;
+  } awaited_;
   std::atomic<bool> raising_no_space_{false};
   bool disk_is_short_ = false;             // as last reported; the worker's
   std::atomic<bool> others_go_on_{false};  // others_are_a_quorum(), as of the worker's last look

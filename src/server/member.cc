@@ -420,6 +420,7 @@ PeerCalls::Ports LocalMember::peer_call_ports() {
     if (request.has_membership())
       return changes_->serve(std::move(*request.mutable_membership()), expires_ms, std::move(reply));
     if (request.has_state_hash()) return corruption_.serve(request.state_hash(), std::move(reply));
+    if (request.has_catch_up()) return answer_when_caught_up(from, std::move(reply));
     if (request.has_status()) {
       kvdpb::PeerResponse response;
       *response.mutable_status() = own_status();
@@ -533,6 +534,7 @@ void LocalMember::work() {
     if (snapshot_sender_->needed_after()) snapshot_sender_->expire();
     look_after_space();
     look_after_damage();
+    look_after_applying();
     look_after_quorum();
     look_at_clock();
     stats_.sample(transport_->stats(), now_ms());

@@ -320,24 +320,37 @@ void LocalMember::start_corruption_check() {
 }
 
 void LocalMember::look_after_damage() {
-  if (!is_damaged() || leader() != id_ || now_ms() < next_hand_over_ms_) return;
+  if (is_damaged()) hand_over_to_sound_member("this member's state is damaged", 0);
+}
+
+void LocalMember::look_after_applying() {
+  if (store_->applied_index() >= awaited_.index) awaited_ = {engine_->commit_index(), now_ms()};
+  constexpr int64_t kElectionTimeouts = 5;
+  if (now_ms() - awaited_.since_ms > kElectionTimeouts * options_.election_timeout_ms)
+    hand_over_to_sound_member("this member applies the log far more slowly", awaited_.index);
+}
+
+void LocalMember::hand_over_to_sound_member(const char* reason, uint64_t applied_index) {
+  if (leader() != id_ || now_ms() < next_hand_over_ms_) return;
   // No write is accepted during a transfer, so one that fails is not repeated at once.
   next_hand_over_ms_ = now_ms() + 10 * options_.election_timeout_ms;
   const raft::Index committed(engine_->commit_index());
   for (const raft::PeerStats& peer : transport_->stats()) {
     if (!peer.connected || alarms_.raised(peer.id.value(), kDiskShort)) continue;
-    ask_status(peer.id.value(), [this, to = peer.id, committed](const Status& asked, StatusResponse&& theirs) {
-      if (!asked.ok() || std::ranges::count(theirs.errors(), errors::damaged_state().text()) > 0) return;
-      engine_->run([to, committed](raft::Core& core) {
-        const raft::CoreStatus status = core.status();
-        const auto is_ready = [&](const raft::PeerStatus& one) {
-          return one.id == to && !one.learner && one.match >= committed;
-        };
-        if (!core.is_leader() || status.transferee || std::ranges::none_of(status.peers, is_ready)) return;
-        log_info("transferring leadership", {{"to", hex_id(to.value())}, {"reason", "this member's state is damaged"}});
-        core.transfer_leadership(to);
-      });
-    });
+    ask_status(peer.id.value(),
+               [this, to = peer.id, committed, reason, applied_index](const Status& asked, StatusResponse&& theirs) {
+                 if (!asked.ok() || theirs.raftappliedindex() < applied_index) return;
+                 if (std::ranges::count(theirs.errors(), errors::damaged_state().text()) > 0) return;
+                 engine_->run([to, committed, reason](raft::Core& core) {
+                   const raft::CoreStatus status = core.status();
+                   const auto is_ready = [&](const raft::PeerStatus& one) {
+                     return one.id == to && !one.learner && one.match >= committed;
+                   };
+                   if (!core.is_leader() || status.transferee || std::ranges::none_of(status.peers, is_ready)) return;
+                   log_info("transferring leadership", {{"to", hex_id(to.value())}, {"reason", reason}});
+                   core.transfer_leadership(to);
+                 });
+               });
   }
 }
 

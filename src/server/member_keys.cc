@@ -232,9 +232,13 @@ CallTurns::TurnPtr LocalMember::make_turn(const CallContext& call, const kvdpb::
   }
   CallTurns& turns = turns_for(most_copied);
   CallTurns::TurnPtr turn = turns.make(weight);
-  completion = [this, &turns, turn, complete = std::move(completion)](Status status,
-                                                                      google::protobuf::Message* response) mutable {
-    if (status.code() == Code::kUnavailable) turns.keep_until(turn, engine_->commit_index());
+  completion = [this, &turns, turn, weight, complete = std::move(completion)](
+                   Status status, google::protobuf::Message* response) mutable {
+    if (status.code() == Code::kUnavailable) {
+      turns.keep_until(turn, engine_->commit_index());
+    } else if (&turns == &long_turns_ && turns.has_begun(*turn)) {
+      shared_pace_.applied(turn, weight);
+    }
     turn.reset();
     complete(std::move(status), response);
   };
@@ -269,6 +273,43 @@ void LocalMember::look_after_turns() {
       end_call(number, errors::canceled());
     turns->applied(engine_->applied_index());
   }
+  shared_pace_.ask_again();
+}
+
+void LocalMember::ask_others_to_catch_up(const std::function<void(bool)>& then) {
+  std::set<uint64_t> connected;
+  for (const raft::PeerStats& peer : transport_->stats())
+    if (peer.connected) connected.insert(peer.id.value());
+  if (connected.empty()) return then(true);
+  size_t voters = 0;
+  std::vector<uint64_t> asked;
+  for (const etcdserverpb::Member& member : members(*store_)) {
+    voters += member.islearner() ? 0 : 1;
+    if (!member.islearner() && connected.contains(member.id())) asked.push_back(member.id());
+  }
+  if (asked.empty()) return then(true);
+  const auto poll = std::make_shared<CatchUpPoll>(asked, std::min(voters / 2, asked.size()), leader());
+  kvdpb::PeerRequest request;
+  request.mutable_catch_up();
+  for (const uint64_t member : asked) {
+    peer_calls_.call(raft::NodeId(member), request, now_ms() + 5 * options_.election_timeout_ms,
+                     [poll, member, then](const Status& way, kvdpb::PeerResponse&& answer) {
+                       // An earlier version can't be asked.
+                       const auto code = static_cast<Code>(answer.code());
+                       const bool keeps_up = way.ok() && (code == Code::kOk || code == Code::kUnimplemented);
+                       if (const std::optional<bool> result = poll->count(member, keeps_up)) then(*result);
+                     });
+  }
+}
+
+void LocalMember::answer_when_caught_up(raft::NodeId asker, PeerCalls::Reply reply) {
+  Engine::ReadReady answer = [reply = std::move(reply)](const Status& read) mutable {
+    kvdpb::PeerResponse response;
+    response.set_code(static_cast<int32_t>(read.code()));
+    response.set_text(read.text());
+    reply(std::move(response));
+  };
+  if (const Status refused = engine_->read(answer, Caller::elsewhere(asker.value())); !refused.ok()) answer(refused);
 }
 
 void LocalMember::put(CallPtr call, std::unique_ptr<PutRequest> request, Done<PutResponse> done) {

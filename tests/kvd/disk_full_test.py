@@ -378,7 +378,8 @@ class DiskFull(unittest.TestCase):
         until(lambda: "waiting for free space" in second.log())
         self.assertTrue(os.path.exists(filler))
 
-    def write_while_one_of_three_can_not_apply(self, leads):
+    def one_of_three_can_not_apply(self, leads):
+        """Returns the others, that one, its disk, and the file whose removal lets it go on."""
         disk, trigger = self.small_disk(256), Path(self.directory) / "fault"
         *others, slow = cluster(KVD, self.directory, 3, {2: disk + "/data"}, ["--memory-budget=128MiB"])
         for member in others:
@@ -403,6 +404,10 @@ class DiskFull(unittest.TestCase):
         # It reads them from a table. A range is compared on another thread than the one that takes entries.
         others[0].call("/v3/kv/txn", {"compare": [{"key": "bw==", "range_end": "cA==", "target": "VALUE", "result": "NOT_EQUAL", "value": "eA=="}],
                                       "success": [{"request_put": {"key": "eA=="}}]}, timeout=60)
+        return others, slow, disk, trigger
+
+    def write_while_one_of_three_can_not_apply(self, leads):
+        others, slow, disk, trigger = self.one_of_three_can_not_apply(leads)
         with contextlib.suppress(Refused):  # a leader makes them time out
             for _ in range(110):
                 others[0].put("k", "v" * 1_000_000, timeout=60)
@@ -419,6 +424,27 @@ class DiskFull(unittest.TestCase):
     @unittest.skipUnless(SHIM, "needs fault_shim.so")
     def test_nor_does_a_leader_that_can_not_apply(self):
         self.write_while_one_of_three_can_not_apply(leads=True)
+
+    @unittest.skipUnless(SHIM, "needs fault_shim.so")
+    def test_such_a_leader_hands_over(self):
+        others, slow, _, trigger = self.one_of_three_can_not_apply(leads=True)
+        self.addCleanup(trigger.unlink)
+        until(lambda: "applies the log far more slowly" in slow.log(), seconds=60, what="the transfer")
+        until(lambda: others[0].call("/v3/maintenance/status", {}).get("leader") in [self.ids(others)[m.name] for m in others])
+
+    @unittest.skipUnless(SHIM, "needs fault_shim.so")
+    def test_long_writes_do_not_run_ahead_of_a_quorum(self):
+        (third, sound), slow, _, trigger = self.one_of_three_can_not_apply(leads=False)
+        third.end()  # so the slow one is needed
+        done = 0
+        with contextlib.suppress(Refused, Unreachable):
+            for done in range(1000):
+                sound.call("/v3/kv/deleterange", {"key": "eQ==", "range_end": "eg=="}, timeout=5)
+        self.assertLess(done, 300)
+        trigger.unlink()
+        for _ in range(300):
+            sound.call("/v3/kv/deleterange", {"key": "eQ==", "range_end": "eg=="}, timeout=60)
+        self.nothing_is_lost(slow)
 
     def test_waiting_for_room_ends_by_a_signal(self):
         disk = self.small_disk(16)

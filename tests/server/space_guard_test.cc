@@ -5,6 +5,7 @@
 #include <map>
 
 #include "server/call/call_turns.h"
+#include "server/call/shared_pace.h"
 
 #include <chrono>
 #include <future>
@@ -107,6 +108,50 @@ TEST(CallTurns, Begin_in_order_when_there_is_room) {
   EXPECT_EQ(begun, "abd") << "a write that has timed out may still be applied";
   turns.applied(7);
   EXPECT_EQ(begun, "abde");
+}
+
+TEST(SharedPace, Turns_end_only_as_fast_as_the_others_confirm) {
+  CallTurns turns(2);
+  std::deque<std::function<void(bool)>> questions;
+  SharedPace pace(4, [&](auto answer) { questions.push_back(std::move(answer)); });
+  const auto answer = [&](bool keep_up) {
+    ASSERT_EQ(questions.size(), 1U);
+    std::exchange(questions, {}).front()(keep_up);
+  };
+  // Returns how many writes could be applied one after the other.
+  const auto write = [&] {
+    for (int written = 0;; ++written) {
+      const CallTurns::TurnPtr turn = turns.make(1);
+      turns.line_up(*call_from("192.0.2.1:1", 1), turn, [] {});
+      if (!turns.has_begun(*turn)) return written;
+      pace.applied(turn, 1);
+    }
+  };
+  EXPECT_EQ(write(), 6);
+  answer(false);
+  EXPECT_EQ(write(), 0);
+  EXPECT_TRUE(questions.empty()) << "a question that has failed is not repeated at once";
+  pace.ask_again();
+  answer(true);
+  EXPECT_EQ(write(), 6);
+  answer(true);
+  EXPECT_EQ(write(), 2) << "it was asked after two of them";
+}
+
+TEST(SharedPace, A_poll_needs_the_leader_and_a_quorum) {
+  const auto results = [](uint64_t leader, const std::vector<std::pair<uint64_t, bool>>& answers) {
+    CatchUpPoll poll({1, 2, 3, 4}, 2, leader);
+    std::string told;
+    for (const auto& [member, keeps_up] : answers) {
+      const std::optional<bool> result = poll.count(member, keeps_up);
+      told += !result ? '-' : *result ? 'y' : 'n';
+    }
+    return told;
+  };
+  EXPECT_EQ(results(9, {{1, true}, {2, false}, {3, true}, {4, true}}), "--y-");
+  EXPECT_EQ(results(4, {{1, true}, {2, true}, {3, true}, {4, true}}), "---y");
+  EXPECT_EQ(results(2, {{1, true}, {2, false}, {3, true}, {4, true}}), "-n--");
+  EXPECT_EQ(results(4, {{1, false}, {2, false}, {3, false}, {4, true}}), "--n-");
 }
 
 TEST(CallTurns, Connections_take_turns) {

@@ -55,6 +55,11 @@ std::vector<uint64_t> CallTurns::take_unwanted(absl::FunctionRef<bool(uint64_t)>
   return numbers;
 }
 
+bool CallTurns::has_begun(const Turn& turn) {
+  const std::lock_guard lock(mutex_);
+  return turn.begun;
+}
+
 size_t CallTurns::waiting_of(const CallContext& call) {
   const uint64_t caller = Caller(call).number();
   const std::lock_guard lock(mutex_);

@@ -47,6 +47,7 @@ class CallTurns {
   // The numbers of the waiting turns for which `is_wanted` returns false. These never begin. Their calls must be ended,
   // because no connection counts their memory any more. `is_wanted` must not use this object.
   std::vector<uint64_t> take_unwanted(absl::FunctionRef<bool(uint64_t)> is_wanted);
+  bool has_begun(const Turn& turn);
   // How many turns of the call's caller wait.
   size_t waiting_of(const CallContext& call);
 
