@@ -60,11 +60,13 @@ void Callers::introduce(Upstream& upstream, const CallContext& call, std::stop_t
   auto metadata = metadata_of(call);
   if (!metadata.ok()) return then(metadata.status());
   if (!call.token.empty() || call.basic.empty()) return then(with_token(*std::move(metadata), call.token));
+  const std::string host = server::host_of(call.peer);
   std::optional<std::string> known;
   {
     const std::lock_guard lock(mutex_);
     const auto found = logins_.find(call.connection);
-    if (found != logins_.end() && found->second.basic == call.basic) known = found->second.token;
+    if (found != logins_.end() && found->second.host == host && found->second.basic == call.basic)
+      known = found->second.token;
   }
   if (known) return then(with_token(*std::move(metadata), *known));
 
@@ -73,22 +75,23 @@ void Callers::introduce(Upstream& upstream, const CallContext& call, std::stop_t
   const size_t colon = call.basic.find(':');
   request.set_name(call.basic.substr(0, colon));
   request.set_password(call.basic.substr(colon + 1));
-  upstream.call({.path = "/etcdserverpb.Auth/Authenticate",
-                 .bytes = request.SerializeAsString(),
-                 .metadata = address_of(call),
-                 .timeout = std::chrono::seconds(30),
-                 .stop = std::move(stop)},
-                [this, &upstream, connection = call.connection, basic = call.basic, metadata = *std::move(metadata),
-                 then = std::move(then)](const Status& status, const std::string& bytes) {
-                  if (status.code() == Code::kInvalidArgument)  // a wrong password
-                    return then(Status(Code::kUnauthenticated, status.text()));
-                  const bool auth_is_off = status.text() == "etcdserver: authentication is not enabled";
-                  if (!status.ok() && !auth_is_off) return then(status);
-                  etcdserverpb::AuthenticateResponse response;
-                  (void)response.ParseFromString(bytes);
-                  remember(upstream, connection, {basic, response.token()});
-                  then(with_token(metadata, response.token()));
-                });
+  upstream.call(
+      {.path = "/etcdserverpb.Auth/Authenticate",
+       .bytes = request.SerializeAsString(),
+       .metadata = address_of(call),
+       .timeout = std::chrono::seconds(30),
+       .stop = std::move(stop)},
+      [this, &upstream, connection = call.connection, host, basic = call.basic, metadata = *std::move(metadata),
+       then = std::move(then)](const Status& status, const std::string& bytes) {
+        if (status.code() == Code::kInvalidArgument)  // a wrong password
+          return then(Status(Code::kUnauthenticated, status.text()));
+        const bool auth_is_off = status.text() == "etcdserver: authentication is not enabled";
+        if (!status.ok() && !auth_is_off) return then(status);
+        etcdserverpb::AuthenticateResponse response;
+        (void)response.ParseFromString(bytes);
+        remember(upstream, connection, {host, basic, response.token()});
+        then(with_token(metadata, response.token()));
+      });
 }
 
 void Callers::answered(uint64_t connection, const Status& status) {

@@ -1,7 +1,8 @@
 // What the proxy tells the cluster about a caller: its metadata and its token.
 //
 // Members take no password in gRPC, so the proxy logs in for a caller with HTTP Basic. It remembers the token briefly,
-// and only for that caller's connection. Otherwise a guesser could try passwords past the members' limit on logins.
+// and only for that caller's connection and address, which differ behind a load balancer. Otherwise a guesser could
+// try passwords past the members' limit on logins.
 #pragma once
 
 #include <cstdint>
@@ -27,6 +28,7 @@ class Callers {
 
  private:
   struct Login {
+    std::string host;
     std::string basic;
     std::string token;  // empty: the cluster has authentication off
   };

@@ -331,9 +331,10 @@ class ClusterProxy final : public Proxy {
     static Counter& hits = Metrics::global().counter("etcd_grpc_proxy_cache_hits_total", "Total number of cache hits");
     static Counter& misses =
         Metrics::global().counter("etcd_grpc_proxy_cache_misses_total", "Total number of cache misses");
-    // A hit must not tell another connection that it has guessed a password.
+    // A hit must not tell another connection or address that it has guessed a password.
     const std::string token =
-        call->token + '\0' + (call->basic.empty() ? "" : std::to_string(call->connection) + ' ' + call->basic);
+        call->token + '\0' +
+        (call->basic.empty() ? "" : std::to_string(call->connection) + ' ' + call->peer + ' ' + call->basic);
     const auto asked = std::chrono::steady_clock::now();
     if (request.serializable()) {
       const auto known = cache_.find(request, token, asked);

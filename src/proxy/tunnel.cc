@@ -5,6 +5,7 @@
 #include <stop_token>
 #include <utility>
 
+#include "api/net/wire/grpc_wire.h"
 #include "proxy/large_message.h"
 #include "server/call/errors.h"
 
@@ -77,11 +78,18 @@ class Tunnel final : public Exchange::Listener, public std::enable_shared_from_t
     return true;
   }
 
+  // Short events take many times their bytes when they are parsed, and again as JSON.
+  Status room_to_convert(const std::string& message) const {
+    if (message.size() <= kConvertAtOnceBytes) return {};
+    const size_t parsed = api::parsed_bytes(*prototype_.GetDescriptor(), message).value_or(0);
+    return room_for_message(stream_->call()->memory, message.size() + 2 * parsed / kConvertedCopies, true);
+  }
+
   // Returns whether the client has room for the next message. Otherwise that is read when it has.
   bool pass_on(const std::string& message, Room room) {
     const bool converts = !stream_->sends_encoded();
     if (room && converts) (void)room->memory.resize(0);  // its copies are asked for in its place
-    const Status copies = converts ? room_for_message(stream_->call()->memory, message.size(), true) : Status();
+    const Status copies = converts ? room_to_convert(message) : Status();
     if (!copies.ok() || !stream_->write_encoded(prototype_, message, nullptr, {})) {
       end(copies.ok() ? server::errors::canceled() : copies);
       return false;

@@ -550,7 +550,9 @@ class LocalMember final : public Member, public MembershipObserver {
   SlowCalls slow_calls_;
   CorruptionCheck corruption_;
   DamageCheck damage_{{}};
-  int64_t next_hand_over_ms_ = 0;  // to a sound member; the worker's, as the next
+  int64_t next_hand_over_ms_ = 0;  // to a sound member; the worker's, as the next three
+  uint64_t slow_in_term_ = 0;
+  int64_t next_slow_term_ms_ = 0;  // before that it hands over for slowness in no other term
   struct {
     uint64_t index = 0;  // was committed at that time
     int64_t since_ms = 0;

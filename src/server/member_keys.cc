@@ -234,11 +234,9 @@ CallTurns::TurnPtr LocalMember::make_turn(const CallContext& call, const kvdpb::
   CallTurns::TurnPtr turn = turns.make(weight);
   completion = [this, &turns, turn, weight, complete = std::move(completion)](
                    Status status, google::protobuf::Message* response) mutable {
-    if (status.code() == Code::kUnavailable) {
-      turns.keep_until(turn, engine_->commit_index());
-    } else if (&turns == &long_turns_ && turns.has_begun(*turn)) {
-      shared_pace_.applied(turn, weight);
-    }
+    if (status.code() == Code::kUnavailable) turns.keep_until(turn, engine_->commit_index());
+    // Whatever the status, it may be in the log. A transaction that copies a value may compare ranges as well.
+    if (!stopped_ && turns.has_begun(*turn)) shared_pace_.add(turn, &turns == &long_turns_ ? weight : kLongWriteParts);
     turn.reset();
     complete(std::move(status), response);
   };
@@ -277,6 +275,7 @@ void LocalMember::look_after_turns() {
 }
 
 void LocalMember::ask_others_to_catch_up(const std::function<void(bool)>& then) {
+  if (stopped_) return then(false);
   std::set<uint64_t> connected;
   for (const raft::PeerStats& peer : transport_->stats())
     if (peer.connected) connected.insert(peer.id.value());

@@ -34,6 +34,17 @@ Status check_last_change(const Database& database, const Change& change) {
   return from_rocksdb(attached, "state: reading the keys of a lease");
 }
 
+// A revision that changes only directories of /v2 is not in history. So only head can show that history ends too early.
+Status check_no_key_is_newer(const Database& database, int64_t history_end) {
+  RowIterator keys(database, database.head(), RowRange::all(), {.fill_cache = false});
+  for (keys.first(); keys.valid(); keys.next()) {
+    Record record;
+    if (decode_record(keys.value(), &record) && record.mod.main > history_end)
+      return torn_at(record.mod.main, "its history ends at revision " + std::to_string(history_end));
+  }
+  return keys.status("state: reading head");
+}
+
 // `rows` is at the last row of history. Compaction may have removed any change up to `compacted`.
 Status check_newest_changes(const Database& database, RowIterator& rows, int64_t revision, int64_t compacted) {
   constexpr size_t kBytesToRead = 16 << 20, kBytesPerKey = 128;
@@ -47,14 +58,15 @@ Status check_newest_changes(const Database& database, RowIterator& rows, int64_t
       Change change;
       if (!row.change(i, &change)) return damaged_history(first);
       const int64_t main = change.record.mod.main;
-      if (seen.empty() && std::max(main, compacted) != revision)
-        return torn_at(revision, "its history ends at revision " + std::to_string(main));
+      if (main > revision) return torn_at(revision, "its history ends at revision " + std::to_string(main));
+      if (seen.empty() && std::max(main, compacted) < revision)
+        KV_RETURN_IF_ERROR(check_no_key_is_newer(database, std::max(main, compacted)));
       if (main <= compacted) return {};
       if (seen.emplace(change.key).second) KV_RETURN_IF_ERROR(check_last_change(database, change));
     }
   }
   KV_RETURN_IF_ERROR(rows.status("state: reading history"));
-  return seen.empty() && compacted < revision ? torn_at(revision, "it has no history") : Status();
+  return seen.empty() && compacted < revision ? check_no_key_is_newer(database, compacted) : Status();
 }
 
 }  // namespace

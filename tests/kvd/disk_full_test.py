@@ -434,16 +434,24 @@ class DiskFull(unittest.TestCase):
 
     @unittest.skipUnless(SHIM, "needs fault_shim.so")
     def test_long_writes_do_not_run_ahead_of_a_quorum(self):
+        self.does_not_run_ahead("/v3/kv/deleterange", {"key": "eQ==", "range_end": "eg=="})
+
+    @unittest.skipUnless(SHIM, "needs fault_shim.so")
+    def test_nor_do_those_that_may_copy_a_value(self):
+        self.does_not_run_ahead("/v3/kv/txn", {"success": [{"request_delete_range": {"key": "eQ==", "range_end": "eg=="}}],
+                                               "failure": [{"request_put": {"key": "eA==", "ignore_value": True}}]})
+
+    def does_not_run_ahead(self, path, request):
         (third, sound), slow, _, trigger = self.one_of_three_can_not_apply(leads=False)
         third.end()  # so the slow one is needed
         done = 0
         with contextlib.suppress(Refused, Unreachable):
             for done in range(1000):
-                sound.call("/v3/kv/deleterange", {"key": "eQ==", "range_end": "eg=="}, timeout=5)
+                sound.call(path, request, timeout=5)
         self.assertLess(done, 300)
         trigger.unlink()
         for _ in range(300):
-            sound.call("/v3/kv/deleterange", {"key": "eQ==", "range_end": "eg=="}, timeout=60)
+            sound.call(path, request, timeout=60)
         self.nothing_is_lost(slow)
 
     def test_waiting_for_room_ends_by_a_signal(self):

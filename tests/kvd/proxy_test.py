@@ -461,6 +461,34 @@ class Proxy(unittest.TestCase):
             read = self.enterContext(grpc.insecure_channel(self.at)).unary_unary("/etcdserverpb.KV/Range")
             until(lambda: read.future(field(1, b"k"), timeout=0.15).code() == grpc.StatusCode.OK, seconds=60, what="an answer")
 
+    def test_short_events_count_as_they_are_when_parsed(self):
+        member = self.member()
+        txn = self.enterContext(grpc.insecure_channel(f"127.0.0.1:{member.client}")).unary_unary("/etcdserverpb.KV/Txn")
+        for first in range(0, 256_000, 128):
+            txn(b"".join(field(2, field(2, field(1, b"t%d" % number))) for number in range(first, first + 128)), timeout=60)
+        keys = {"key": b64("t"), "range_end": b64("u")}
+        revision = member.call("/v3/kv/deleterange", keys, timeout=120)["header"]["revision"]
+        proxy = self.proxy(member, "--memory-budget=64MiB")
+        watch = json.dumps({"create_request": {**keys, "start_revision": revision}})
+        connection = self.enterContext(contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=120)))
+        connection.request("POST", "/v3/watch", watch, {"Authorization": "t"})  # a stream with a token is not shared
+        lines = connection.getresponse()
+        lines.readline()
+        self.assertIn(b"exceeds --memory-budget", lines.readline()[:500])
+        self.assertLess(peak_mib(proxy), 64)
+
+    def test_a_login_behind_a_load_balancer_lets_no_other_address_guess(self):
+        member = self.member("--trusted-proxies=127.0.0.1")
+        member.call("/v3/auth/user/add", {"name": "root", "password": "right"}, timeout=60)
+        member.call("/v3/auth/user/grant", {"user": "root", "role": "root"})
+        member.call("/v3/auth/enable", {})
+        self.proxy(member, "--trusted-proxies=127.0.0.1")
+        call, before = self.web(), self.count(member, "grpc_server_started_total", "Authenticate")
+        for address in "192.0.2.1", "203.0.113.9":
+            headers = {"X-Forwarded-For": address, "Authorization": "Basic " + b64("root:right")}
+            self.assertEqual(call("/v3/kv/range", {"key": b64("k"), "serializable": True}, headers)[0], 200)
+        self.assertEqual(self.count(member, "grpc_server_started_total", "Authenticate") - before, 2)
+
     def test_a_list_that_is_refused_is_not_asked_for_again(self):
         member = self.member()
         for number in range(20):

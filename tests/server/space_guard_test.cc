@@ -124,7 +124,7 @@ TEST(SharedPace, Turns_end_only_as_fast_as_the_others_confirm) {
       const CallTurns::TurnPtr turn = turns.make(1);
       turns.line_up(*call_from("192.0.2.1:1", 1), turn, [] {});
       if (!turns.has_begun(*turn)) return written;
-      pace.applied(turn, 1);
+      pace.add(turn, 1);
     }
   };
   EXPECT_EQ(write(), 6);
@@ -152,6 +152,15 @@ TEST(SharedPace, A_poll_needs_the_leader_and_a_quorum) {
   EXPECT_EQ(results(4, {{1, true}, {2, true}, {3, true}, {4, true}}), "---y");
   EXPECT_EQ(results(2, {{1, true}, {2, false}, {3, true}, {4, true}}), "-n--");
   EXPECT_EQ(results(4, {{1, false}, {2, false}, {3, false}, {4, true}}), "--n-");
+}
+
+TEST(CallTurns, Those_that_end_while_they_wait_do_not_pile_up) {
+  CallTurns turns(1);
+  const CallPtr call = call_from("192.0.2.1:1", 1);
+  const CallTurns::TurnPtr first = turns.make(1);
+  turns.line_up(*call, first, [] {});
+  for (int i = 0; i < 10'000; ++i) turns.line_up(*call, turns.make(1), [] {});
+  EXPECT_LT(turns.waiting_of(*call), 100U);
 }
 
 TEST(CallTurns, Connections_take_turns) {

@@ -80,7 +80,7 @@ TEST_F(FamilyCheckTest, History_without_the_last_batch_is_found) {
 }
 
 TEST_F(FamilyCheckTest, So_is_one_without_any) {
-  EXPECT_THAT(check_without(&Database::history, [&] { store_.put("a", "1"); }), HasSubstr("no history"));
+  EXPECT_THAT(check_without(&Database::history, [&] { store_.put("a", "1"); }), HasSubstr("ends at revision 1"));
 }
 
 TEST_F(FamilyCheckTest, Meta_without_the_last_batch_is_found) {
@@ -93,6 +93,20 @@ TEST_F(FamilyCheckTest, A_key_that_would_outlive_its_lease_is_found) {
     store_.put("b", "1");
   };
   EXPECT_THAT(check_without(&Database::lease, write), HasSubstr("missing from its lease"));
+}
+
+TEST_F(FamilyCheckTest, A_last_revision_that_only_makes_a_directory_is_sound) {
+  for (const std::string path : {"/first", "/after-a-key"}) {
+    kvdpb::NodeRequest request;
+    request.set_method(kvdpb::NodeRequest::PUT);
+    request.set_path(path);
+    request.set_dir(true);
+    ASSERT_TRUE(store_.apply<kvdpb::NodeResponse>([&](ApplyBatch& b, auto* r) { return b.node(request, r); }).ok());
+    store_.close();
+    EXPECT_EQ(check_families(store_.path()).text(), "") << path;
+    store_.open();
+    store_.put("a", "1");
+  }
 }
 
 TEST_F(FamilyCheckTest, An_empty_state_and_a_raised_revision_are_sound) {

@@ -39,6 +39,11 @@ void CallTurns::line_up(const CallContext& call, const TurnPtr& turn, absl::AnyI
     return begin();
   }
   turn->begin = std::move(begin);
+  // Callers may give up much faster than turns end.
+  if (waiting_.size() >= sweep_at_) {
+    waiting_.remove_if([](const Waiting& one) { return one.turn.expired(); });
+    sweep_at_ = std::max(kLeastSweep, 2 * waiting_.size());
+  }
   waiting_.add({.network = Caller(call).number(), .host = call.connection}, {turn, number});
   lock.unlock();
   begin_next();

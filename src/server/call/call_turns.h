@@ -61,14 +61,17 @@ class CallTurns {
     uint64_t number;
   };
 
+  static constexpr size_t kLeastSweep = 64;
+
   void count_as_begun(Turn& turn);  // with the mutex held
   void begin_next();
 
   const std::function<size_t(size_t)> room_;
   const size_t max_turns_ = SIZE_MAX;
   const size_t fixed_room_ = 0;
-  std::mutex mutex_;           // guards all below, and the turns' fields
-  ByOrigin<Waiting> waiting_;  // a caller stands for a network there, and a connection for a host
+  std::mutex mutex_;               // guards all below, and the turns' fields
+  ByOrigin<Waiting> waiting_;      // a caller stands for a network there, and a connection for a host
+  size_t sweep_at_ = kLeastSweep;  // at this many, those that have ended are removed
   size_t turns_under_way_ = 0;
   size_t under_way_ = 0;                            // their weight
   size_t ended_ = 0;                                // since room_ was last asked

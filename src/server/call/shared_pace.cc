@@ -4,7 +4,7 @@
 
 namespace kv::server {
 
-void SharedPace::applied(CallTurns::TurnPtr turn, size_t weight) {
+void SharedPace::add(CallTurns::TurnPtr turn, size_t weight) {
   std::unique_lock lock(mutex_);
   unconfirmed_ += weight;
   if (unconfirmed_ > most_weight_) {

@@ -26,8 +26,8 @@ class SharedPace {
   // `most_weight` may be unconfirmed. It asks at half of that, so that turns are rarely kept.
   SharedPace(size_t most_weight, Ask ask) : most_weight_(most_weight), ask_(std::move(ask)) {}
 
-  // This member has applied the write of a turn.
-  void applied(CallTurns::TurnPtr turn, size_t weight);
+  // The write of a turn has ended at this member.
+  void add(CallTurns::TurnPtr turn, size_t weight);
   // Repeats a question that has failed. Call it now and then.
   void ask_again();
 
