@@ -433,7 +433,9 @@ void SharedWatches::send(const std::shared_ptr<Watch>& watch, const client::Watc
   own.set_watch_id(watch->id);
   const bool knows_some = !progress && response.events.front().kv.mod_revision < watch->next;
   if (const bool converted = !caller->stream->sends_encoded(); converted || knows_some) {
-    const Status room = room_for_message(caller->stream->call()->memory, all_events->size(), converted);
+    constexpr size_t kParsedEventBytes = 100;  // in each copy
+    const size_t bytes = all_events->size() + (converted ? response.events.size() * kParsedEventBytes : 0);
+    const Status room = room_for_message(caller->stream->call()->memory, bytes, converted);
     if (!room.ok()) return refuse(caller, room);
   }
   const auto events =

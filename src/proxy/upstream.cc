@@ -57,10 +57,11 @@ struct WideWindows {
 
 Status stopped() { return {Code::kUnavailable, "etcdserver: server stopped"}; }
 
-// A member does not count the reset of a stream that it has answered. Internal: the member has reset it.
+// A member does not count the reset of a stream that it has answered. Internal: the member has reset it. It limits its
+// refusals on a connection in the same way.
 bool counts_as_reset(const Status& status) {
   return status.code() == Code::kCanceled || status.code() == Code::kDeadlineExceeded ||
-         status.code() == Code::kInternal;
+         status.code() == Code::kInternal || status == server::errors::connection_full();
 }
 
 // Turns later calls away from a member that has no quorum, or from a lane that is full there.
