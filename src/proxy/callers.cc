@@ -65,8 +65,11 @@ void Callers::introduce(Upstream& upstream, const CallContext& call, std::stop_t
   {
     const std::lock_guard lock(mutex_);
     const auto found = logins_.find(call.connection);
-    if (found != logins_.end() && found->second.host == host && found->second.basic == call.basic)
-      known = found->second.token;
+    if (found != logins_.end() && found->second.host == host) {
+      // After another password the right one is checked again: the first may have been a guess.
+      if (found->second.basic != call.basic) found->second.basic.clear();
+      if (!found->second.basic.empty()) known = found->second.token;
+    }
   }
   if (known) return then(with_token(*std::move(metadata), *known));
 

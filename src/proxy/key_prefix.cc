@@ -102,6 +102,8 @@ void remove_key_prefix(const std::string& prefix, Message& response) {
   }
 }
 
+bool removes_prefix(const api::ServerStream& stream) { return dynamic_cast<const PrefixedStream*>(&stream) != nullptr; }
+
 bool is_prefixed(std::string_view path) { return !path.starts_with("/etcdserverpb.Auth/"); }
 
 api::Row below_prefix(api::Row row, const std::string& prefix) {

@@ -14,6 +14,8 @@ api::Row below_prefix(api::Row row, const std::string& prefix);
 
 // A unary handler calls this itself, if its method is_prefixed(): it owns the response, which may be too long to copy.
 void remove_key_prefix(const std::string& prefix, google::protobuf::Message& response);
+// Whether the stream is of such a row. It then parses each response whole.
+bool removes_prefix(const api::ServerStream& stream);
 // Permissions of roles are left alone, as in etcd.
 bool is_prefixed(std::string_view path);
 

@@ -53,8 +53,6 @@ void Lane::leave_place(size_t request_bytes, bool was_reset) {
 
 void Lane::avoid() { avoided_until_ = steady_clock::now() + kAvoidedAfterRefusal; }
 
-bool Lane::is_avoided() const { return steady_clock::now() < avoided_until_; }
-
 bool Lane::is_in(size_t member, State state) const {
   return ways_[member].link && ways_[member].link->state() == state;
 }

@@ -35,7 +35,7 @@ class Lane {
 
   // The bytes that streams keep at a member are known only there. A lane on which it has refused a call is avoided.
   void avoid();
-  bool is_avoided() const;
+  std::chrono::steady_clock::time_point avoided_until() const { return avoided_until_; }
 
   // Starts the exchange, now or when a member is connected. `started` is told its number first. If no member can be
   // reached in time, the exchange is aborted with Unavailable and each member's own error. `too_many`

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "base/metrics.h"
+#include "proxy/key_prefix.h"
 #include "proxy/large_message.h"
 #include "server/call/errors.h"
 
@@ -434,7 +435,8 @@ void SharedWatches::send(const std::shared_ptr<Watch>& watch, const client::Watc
   const bool knows_some = !progress && response.events.front().kv.mod_revision < watch->next;
   if (const bool converted = !caller->stream->sends_encoded(); converted || knows_some) {
     constexpr size_t kParsedEventBytes = 100;  // in each copy
-    const size_t bytes = all_events->size() + (converted ? response.events.size() * kParsedEventBytes : 0);
+    const size_t bytes =
+        all_events->size() + (removes_prefix(*caller->stream) ? response.events.size() * kParsedEventBytes : 0);
     const Status room = room_for_message(caller->stream->call()->memory, bytes, converted);
     if (!room.ok()) return refuse(caller, room);
   }

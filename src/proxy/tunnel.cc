@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "api/net/wire/grpc_wire.h"
+#include "proxy/key_prefix.h"
 #include "proxy/large_message.h"
 #include "server/call/errors.h"
 
@@ -81,7 +82,9 @@ class Tunnel final : public Exchange::Listener, public std::enable_shared_from_t
   // Short events take many times their bytes when they are parsed, and again as JSON.
   Status room_to_convert(const std::string& message) const {
     if (message.size() <= kConvertAtOnceBytes) return {};
-    const size_t parsed = api::parsed_bytes(*prototype_.GetDescriptor(), message).value_or(0);
+    // A large message is not compressed, and so not parsed.
+    const bool is_passed_on = stream_->compresses() && message.size() > kLargeMessageBytes && !removes_prefix(*stream_);
+    const size_t parsed = is_passed_on ? 0 : api::parsed_bytes(*prototype_.GetDescriptor(), message).value_or(0);
     return room_for_message(stream_->call()->memory, message.size() + 2 * parsed / kConvertedCopies, true);
   }
 

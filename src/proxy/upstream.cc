@@ -30,8 +30,8 @@ using std::chrono::steady_clock;
 // does not wait for watchers that fill their connection at the member.
 enum class Kind : uint8_t { kShort, kWaiting, kLong, kStream, kBackup };
 constexpr size_t kKinds = 5;
-constexpr size_t kCallLanesMax = 128;       // of each kind. The front end limits the streams.
-constexpr ptrdiff_t kAvoidedLanesMax = 16;  // of each kind
+constexpr size_t kCallLanesMax = 128;    // of each kind. The front end limits the streams.
+constexpr size_t kAvoidedLanesMax = 16;  // of each kind
 
 // A unary call is refused or admitted as soon as its size is known, so its window holds no memory.
 constexpr Link::Options kForCalls{.window_bytes = 2 << 20, .quiet = milliseconds(500)};
@@ -85,11 +85,15 @@ struct Cluster {
     std::deque<Lane>& among = lanes[static_cast<size_t>(kind)];
     const bool is_stream = kind == Kind::kStream || kind == Kind::kBackup;
     const bool may_add = is_stream || among.size() < kCallLanesMax;
+    Lane* least_avoided = nullptr;
+    size_t avoided = 0;
+    for (Lane& lane : among) {
+      if (!lane.has_room(!is_stream)) continue;
+      if (lane.avoided_until() <= steady_clock::now()) return &lane;
+      if (avoided++ == 0 || lane.avoided_until() < least_avoided->avoided_until()) least_avoided = &lane;
+    }
     // A member may refuse a client on every connection.
-    const bool may_avoid = may_add && std::ranges::count_if(among, &Lane::is_avoided) < kAvoidedLanesMax;
-    for (Lane& lane : among)
-      if (lane.has_room(!is_stream) && (!may_avoid || !lane.is_avoided())) return &lane;
-    if (!may_add) return nullptr;
+    if (avoided >= kAvoidedLanesMax || !may_add) return least_avoided;
     Link::Options options = is_stream ? kForStreams : kForCalls;
     if (members.size() == 1) options.quiet = {};  // there is no better one
     return &among.emplace_back(io, members, among.size(), options, dial_timeout);

@@ -216,8 +216,8 @@ CallTurns::TurnPtr LocalMember::make_turn(const CallContext& call, const kvdpb::
                                           Completion& completion) {
   size_t weight = most_copied;
   if (most_copied == 0) {
-    // A migration's changes must keep their order.
-    if (call.by_member || call.at_revision != 0) return nullptr;
+    // A migration's changes must keep their order. What the member does for a client's connection takes a turn.
+    if ((call.by_member && call.connection == 0) || call.at_revision != 0) return nullptr;
     if (command.has_put()) {
       // The check of its rights looks at the keys on that lease, and may have to step over deleted ones.
       constexpr size_t kLeaseCheckParts = 4;

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <set>
 
+#include "base/log.h"
 #include "store/checkpoint.h"
 #include "store/files/database.h"
 #include "store/files/errors.h"
@@ -42,7 +43,10 @@ Status check_no_key_is_newer(const Database& database, int64_t history_end) {
     if (decode_record(keys.value(), &record) && record.mod.main > history_end)
       return torn_at(record.mod.main, "its history ends at revision " + std::to_string(history_end));
   }
-  return keys.status("state: reading head");
+  KV_RETURN_IF_ERROR(keys.status("state: reading head"));
+  log_warning("the last revisions have changed no key: they changed only directories of /v2, or the state is torn",
+              {{"last_change_of_a_key", history_end}});
+  return {};
 }
 
 // `rows` is at the last row of history. Compaction may have removed any change up to `compacted`.

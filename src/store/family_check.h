@@ -10,9 +10,9 @@
 
 namespace kv::store {
 
-// DataLoss says what does not match. A lost grant or revocation of a lease without keys is not noticed. Changes no
-// files, and reads about 16 MiB of history at most, and rarely all keys. `path` is the directory of a state that is not
-// open.
+// DataLoss says what does not match. A lost grant or revocation of a lease without keys is not noticed. If both head
+// and history end early, that is only logged. Changes no files, and reads about 16 MiB of history at most, and rarely
+// all keys. `path` is the directory of a state that is not open.
 Status check_families(const std::string& path);
 
 }  // namespace kv::store

@@ -440,6 +440,7 @@ class Proxy(unittest.TestCase):
         first = member_that_reads()
         first.process.send_signal(signal.SIGSTOP)
         self.addCleanup(first.process.send_signal, signal.SIGCONT)
+        os.waitid(os.P_PID, first.process.pid, os.WSTOPPED)
         self.assertIsNot(member_that_reads(), first)
         until(keeps_alive, what="a stream at another member")
 

@@ -56,6 +56,7 @@ TEST_F(LogStoreTest, A_new_log_is_empty_and_begins_at_the_beginning) {
 TEST_F(LogStoreTest, An_old_entry_is_read_without_those_of_newer_tables) {
   constexpr size_t kEntryBytes = 256 << 10;
   options_.memtable_bytes = 2 * kEntryBytes;
+  options_.cache_bytes = kEntryBytes;
   open();
   for (uint64_t i = 1; i <= 60; ++i) ASSERT_TRUE(fill(i, i, 1, kEntryBytes).ok());
   reopen();

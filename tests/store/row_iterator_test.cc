@@ -212,7 +212,7 @@ TEST(Deleted_rows, Of_directories_cost_nothing_where_others_are_written_and_list
     request.set_dir(true);
     return s.apply<kvdpb::NodeResponse>([&](ApplyBatch& b, auto* r) { return b.node(request, r); })->error_code();
   };
-  remove();
+  EXPECT_GE(traces_seen(remove), static_cast<uint64_t>(kDeleted)) << "nothing was counted";
   EXPECT_LE(traces_seen([&] { EXPECT_EQ(remove(), node_error::kKeyNotFound); }), kFew);
   write(kvdpb::NodeRequest::PUT, "/m/" + number(kDeleted / 2), true);
   EXPECT_EQ(remove(), node_error::kDirectoryNotEmpty);

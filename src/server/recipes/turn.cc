@@ -95,7 +95,9 @@ class Withdrawal : public std::enable_shared_from_this<Withdrawal> {
 
   void commit(CallTurns::TurnPtr turn) {
     hold_copies_of_key(kCopiesUnderWay);
-    member_.txn(was_refused_ ? OwnCall::of_member() : OwnCall::on_behalf_of(*call_), withdrawal_of(claim_),
+    const CallPtr call = was_refused_ ? OwnCall::of_member() : OwnCall::on_behalf_of(*call_);
+    call->connection = call_->connection;
+    member_.txn(call, withdrawal_of(claim_),
                 [self = shared_from_this(), turn = std::move(turn)](const Status& status, TxnResponse&&) mutable {
                   turn.reset();
                   if (!status.ok()) self->retry(status);
