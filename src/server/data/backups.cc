@@ -138,9 +138,9 @@ Status Backups::begin(Stream& stream) {
   if (::mkdir(options_.directory.c_str(), 0700) != 0 && errno != EEXIST)
     return {Code::kInternal, "backup: " + options_.directory + ": " + std::strerror(errno)};
   // The operator may have files there.
-  std::error_code ignored;
+  struct stat other {};
   do stream.directory = options_.directory + "/" + std::to_string(++made_);
-  while (std::filesystem::exists(std::filesystem::symlink_status(stream.directory, ignored)));
+  while (::lstat(stream.directory.c_str(), &other) == 0);
   auto info = checkpoint_(stream.directory);
   if (!info.ok()) return info.status();
   KV_RETURN_IF_ERROR(open(stream, *info));
