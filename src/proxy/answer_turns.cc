@@ -53,6 +53,8 @@ Data data_as(const google::protobuf::Message& request) {
 
 // The line holds only weak pointers. So a waiter and its turn hold each other, until the wait is over.
 struct Waiter {
+  Waiter(Turn its_turn, std::function<void(Turn)> next) : turn(std::move(its_turn)), then(std::move(next)) {}
+
   void end(bool has_turn) {
     if (over.exchange(true)) return;
     Turn own = std::move(turn);
@@ -101,7 +103,7 @@ struct Intake::Wish {
 };
 
 void Intake::wait(CallPtr call, size_t bytes, std::stop_token stop, Then then) {
-  line_up(std::make_shared<Wish>(std::move(call), bytes, std::move(stop), std::move(then)));
+  line_up(std::make_shared<Wish>(Wish{std::move(call), bytes, std::move(stop), std::move(then)}));
 }
 
 void Intake::line_up(std::shared_ptr<Wish> wish) {
@@ -164,7 +166,7 @@ void AnswerTurns::wait(Line& line, const CallPtr& call, const std::stop_token& s
     if (!of_network) return then(nullptr);
     wait_for_turn(line.of_all, *call, stop, [this, of_network, then = std::move(then)](Turn of_all) mutable {
       if (!of_all) return then(nullptr);
-      const auto both = std::make_shared<BothTurns>(std::move(of_network), std::move(of_all));
+      const auto both = std::make_shared<BothTurns>(BothTurns{std::move(of_network), std::move(of_all)});
       const auto lapse = std::chrono::ceil<Tick>(std::chrono::steady_clock::now() + kSharedTurnLasts);
       timer_.post_at(lapse, [weak = std::weak_ptr(both)] {
         if (const auto held = weak.lock()) held->of_all.reset();
