@@ -16,7 +16,6 @@
 #include "base/clock.h"
 #include "base/free_memory.h"
 #include "base/metrics.h"
-#include "client/connection/loop.h"
 #include "client/registry.h"
 #include "etcdserverpb/rpc.pb.h"
 #include "proxy/answer_turns.h"

@@ -38,8 +38,7 @@ class Tunnel final : public Exchange::Listener, public std::enable_shared_from_t
     callers.introduce(*upstream_, *stream_->call(), stop_.get_token(), [self, path](Result<client::Metadata> metadata) {
       if (!metadata.ok()) return self->end(metadata.status());
       const Exchange::Head head{.path = path, .metadata = *std::move(metadata)};
-      if (!self->upstream_->post([self, head] { self->connect(head); }))
-        self->end({Code::kUnavailable, "etcdserver: server stopped"});
+      if (!self->upstream_->post([self, head] { self->connect(head); })) self->end(server::errors::stopped());
     });
   }
 
@@ -60,8 +59,7 @@ class Tunnel final : public Exchange::Listener, public std::enable_shared_from_t
 
   void take(std::string bytes) {
     if (stop_.stop_requested()) return;
-    if (!count(1, static_cast<ptrdiff_t>(bytes.size())))
-      return end({Code::kResourceExhausted, "etcdserver: too many requests"});
+    if (!count(1, static_cast<ptrdiff_t>(bytes.size()))) return end(server::errors::too_many_requests());
     upstream_->post([self = shared_from_this(), request = std::make_shared<const std::string>(std::move(bytes))] {
       self->exchange_ ? self->exchange_->send(request) : self->early_requests_.push_back(request);
     });

@@ -55,8 +55,6 @@ struct WideWindows {
   size_t bytes_left;
 };
 
-Status stopped() { return {Code::kUnavailable, "etcdserver: server stopped"}; }
-
 // A member does not count the reset of a stream that it has answered. Internal: the member has reset it. It limits its
 // refusals on a connection in the same way.
 bool counts_as_reset(const Status& status) {
@@ -338,7 +336,7 @@ class ThreadUpstream final : public Upstream {
       if (std::exchange(is_stopped_, true)) return;
     }
     asio::post(cluster_->io, [this] {
-      for (const auto& work : std::set(cluster_->under_way)) work->abort(stopped());
+      for (const auto& work : std::set(cluster_->under_way)) work->abort(server::errors::stopped());
       cluster_->io.stop();
     });
     thread_.join();
@@ -352,7 +350,7 @@ class ThreadUpstream final : public Upstream {
       std::make_shared<UnaryCall>(*cluster_, std::move(wanted->first), std::exchange(wanted->second, nullptr))
           ->begin(*this);
     });
-    if (!is_posted) wanted->second(stopped(), {});
+    if (!is_posted) wanted->second(server::errors::stopped(), {});
   }
 
   std::shared_ptr<Exchange> open(Exchange::Head head, std::shared_ptr<Exchange::Listener> listener) override {

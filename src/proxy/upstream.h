@@ -33,7 +33,7 @@ class Upstream {
     std::stop_token stop{};
     bool reads_only = false;   // may be sent again
     bool waits = false;        // perhaps for long: such calls have lanes of their own
-    bool may_be_long = false;  // its answer may have any size: so have these
+    bool may_be_long = false;  // its answer may have any size: such calls have their own, too
     // Asked on the upstream's thread before an answer above Exchange::kShortBytes is received, and never after
     // `answered`. An error takes the answer's place. Null: answers above a megabyte are refused.
     std::function<Status(size_t bytes)> room_for_answer{};
