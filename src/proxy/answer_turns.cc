@@ -111,15 +111,34 @@ void Intake::line_up(std::shared_ptr<Wish> wish) {
       line_, *wish->call, wish->stop, [this, wish](Turn turn) { take_turn(wish, std::move(turn)); }, wish->bytes);
 }
 
+// Each message that finds room gives the readers its transfer time on a slow network. So a client that reads little or
+// nothing holds up the line only briefly.
+bool Intake::waits_for_readers(const MemoryBudget& budget, size_t bytes) {
+  constexpr std::chrono::seconds kLongest{2};
+  constexpr size_t kBytesPerMicrosecond = 20;
+  const size_t used = budget.used(), eighth = budget.max() / 8;
+  const auto now = std::chrono::steady_clock::now();
+  const std::lock_guard lock(mutex_);
+  if (used + std::min(bytes, eighth) > 5 * eighth) return now < readers_deadline_;
+  const auto earned = used < 2 * eighth ? kLongest : std::chrono::microseconds(bytes / kBytesPerMicrosecond);
+  readers_deadline_ = std::min(std::max(readers_deadline_, now) + earned, now + kLongest);
+  return false;
+}
+
 // A stream that finds no memory gives its turn up, since a shorter message may fit.
 void Intake::take_turn(std::shared_ptr<Wish> wish, Turn turn) {
   using std::chrono::seconds;
   constexpr seconds kModest{5}, kPatience{30};
   constexpr std::chrono::milliseconds kBetweenTries{100}, kTurnLasts{500};
-  if (!turn) return wish->then(server::errors::canceled());
+  if (!turn || wish->stop.stop_requested()) return wish->then(server::errors::canceled());
   const auto now = std::chrono::steady_clock::now();
   const auto waited = now - wish->refused_since.value_or(now);
   MemoryBudget* const budget = wish->call->memory;
+  // It keeps its turn meanwhile, or the callers with most streams would get all the room that is released.
+  if (budget != nullptr && waits_for_readers(*budget, wish->bytes)) {
+    timer_.post_at(std::chrono::ceil<Tick>(now), [this, wish, turn]() mutable { take_turn(wish, std::move(turn)); });
+    return;
+  }
   // At first a long message leaves the last of the memory to shorter ones.
   const bool yields = budget != nullptr && wish->bytes > MemoryBudget::kLeastShare && waited < kModest &&
                       !budget->never_fits(wish->bytes) &&

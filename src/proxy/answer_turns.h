@@ -7,10 +7,12 @@
 
 #include <google/protobuf/message.h>
 
+#include <chrono>
 #include <cstddef>
 #include <deque>
 #include <functional>
 #include <memory>
+#include <mutex>
 #include <stop_token>
 #include <string>
 #include <string_view>
@@ -44,6 +46,9 @@ class Converter {
 
 // Decides when a stream may receive a long message whose size it knows (exchange.h). Callers take
 // turns, and only a limited number of bytes is on its way.
+//
+// When memory is short, the front end closes the connections that hold most (api/net/relief.h). So messages stay at the
+// member before that point, as long as clients read the earlier ones fast enough.
 class Intake {
  public:
   explicit Intake(size_t bytes) : line_(bytes) {}
@@ -62,8 +67,11 @@ class Intake {
   struct Wish;
   void line_up(std::shared_ptr<Wish> wish);
   void take_turn(std::shared_ptr<Wish> wish, Turn turn);
+  bool waits_for_readers(const MemoryBudget& budget, size_t bytes);
 
   server::CallTurns line_;
+  std::mutex mutex_;  // guards the next
+  std::chrono::steady_clock::time_point readers_deadline_;
   client::Loop timer_{"kvd-proxy-room"};
 };
 
