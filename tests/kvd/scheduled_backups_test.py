@@ -7,6 +7,7 @@ import contextlib
 import glob
 import http.server
 import os
+import pathlib
 import signal
 import subprocess
 import threading
@@ -109,6 +110,20 @@ class ScheduledBackups(BackupCase):
         member.end()
         self.assertGreaterEqual(len([name for name in backups() if name > newest]), 2)
         self.assertEqual(member.log().count("a backup is damaged"), 2)
+
+    def test_an_operators_directories_beside_the_checkpoints_are_kept(self):
+        member = self.start("m")
+        member.end(signal.SIGTERM)
+        files = [pathlib.Path(member.data_dir, "backup", name, "monday.db") for name in ("0", "1", "2", "scheduled")]
+        for file in files:
+            file.parent.mkdir(parents=True)
+            file.write_text("precious")
+        member.flags += ["--backup-schedule=every 1s keep 1", f"--backup-to={self.path('backups')}"]
+        until(member.start().serves)
+        until(lambda: "scheduled backup failed" in member.log())
+        saved = self.kvctl(f"--endpoints=127.0.0.1:{member.client}", "snapshot", "save", self.path("saved.db"))
+        self.assertEqual(saved.returncode, 0, saved.stderr)
+        self.assertEqual([file.read_text() for file in files], ["precious"] * len(files))
 
     def serve(self, handler):
         """Starts a web server, and returns the environment that makes it the endpoint of S3."""
