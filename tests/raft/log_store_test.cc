@@ -53,6 +53,22 @@ TEST_F(LogStoreTest, A_new_log_is_empty_and_begins_at_the_beginning) {
   }
 }
 
+TEST_F(LogStoreTest, An_entry_that_is_being_cut_is_not_taken_for_a_lost_one) {
+  options_.cache_bytes = 0;
+  open();
+  ASSERT_TRUE(fill(1, 2000, 1).ok());
+  const std::jthread reader([this](const std::stop_token& stop) {
+    while (!stop.stop_requested()) {
+      const Index first = log_->first_index();
+      // Its caller then sends a snapshot, which needs the new beginning.
+      if (log_->entries(first, first + 1, SIZE_MAX).empty()) {
+        EXPECT_GT(log_->first_index(), first);
+      }
+    }
+  });
+  for (uint64_t i = 1; i <= 300; ++i) ASSERT_TRUE(log_->truncate_prefix({.index = Index(i), .term = Term(1)}).ok());
+}
+
 TEST_F(LogStoreTest, An_old_entry_is_read_without_those_of_newer_tables) {
   constexpr size_t kEntryBytes = 256 << 10;
   options_.memtable_bytes = 2 * kEntryBytes;

@@ -99,6 +99,7 @@ struct LogStore::Rep {
   Status copy_meta_records(rocksdb::WriteBatch& writes) const;
   Status commit(rocksdb::WriteBatch& batch, LogHead& next, bool sync);
   std::vector<Entry> read(Index from, Index to, size_t max_bytes, size_t& bytes) const;
+  std::vector<Entry> scan(Index from, Index to, size_t max_bytes, size_t& bytes) const;
 
   const Options options;
   LogFiles files;
@@ -112,6 +113,10 @@ struct LogStore::Rep {
   rocksdb::WriteBatch batch;
   bool unsynced = false;  // something was written since the last sync
   Status failure;         // the first error of a write; permanent
+
+  // Removed entries are gone from the database before `head` says so. The writer holds this for that time.
+  mutable std::mutex removal;  // taken before `mutex`; guards the next
+  bool removal_has_failed = false;
 
   mutable std::mutex mutex;  // guards what follows; only the writer changes it, and reads it unlocked
   LogHead head;
@@ -340,7 +345,12 @@ Status LogStore::write(const std::optional<HardState>& hard_state, const std::ve
     }
   }
   KV_CHECK(status.ok(), status.ToString());
-  KV_RETURN_IF_ERROR(rep.commit(batch, next, sync));
+  std::unique_lock removal(rep.removal, std::defer_lock);
+  if (next.last_index < rep.head.last_index) removal.lock();
+  if (Status failed = rep.commit(batch, next, sync); !failed.ok()) {
+    if (removal) rep.removal_has_failed = true;
+    return failed;
+  }
   const std::lock_guard lock(rep.mutex);
   rep.head = next;
   if (entries.empty()) return {};
@@ -383,7 +393,11 @@ Status LogStore::truncate_prefix(const SnapshotMeta& meta) {
   if (status.ok()) status = batch.Put(snapshot_key(), encode_snapshot(meta));
   KV_CHECK(status.ok(), status.ToString());
   KV_RETURN_IF_ERROR(rep.copy_meta_records(batch));
-  KV_RETURN_IF_ERROR(rep.commit(batch, next, /*sync=*/true));
+  const std::lock_guard removal(rep.removal);
+  if (Status failed = rep.commit(batch, next, /*sync=*/true); !failed.ok()) {
+    rep.removal_has_failed = true;
+    return failed;
+  }
   rep.reaper->truncated(meta.index);
   const std::lock_guard lock(rep.mutex);
   rep.head = next;
@@ -479,6 +493,19 @@ std::vector<Entry> LogStore::entries(Index from, Index to, size_t max_bytes) con
 // From disk. Stops where the log no longer holds an entry; aborts on a damaged one, because nothing that this member
 // says about its log can be trusted then.
 std::vector<Entry> LogStore::Rep::read(Index from, Index to, size_t max_bytes, size_t& bytes) const {
+  std::vector<Entry> found = scan(from, to, max_bytes, bytes);
+  if (!found.empty()) return found;
+  const std::lock_guard no_removal(removal);
+  {
+    const std::lock_guard lock(mutex);
+    if (removal_has_failed || from <= head.snapshot_index || from > head.last_index) return found;
+  }
+  found = scan(from, to, max_bytes, bytes);  // it may have been removed and written again
+  KV_CHECK(!found.empty(), damage(options.path, "entry " + to_string(from) + " is missing").text());
+  return found;
+}
+
+std::vector<Entry> LogStore::Rep::scan(Index from, Index to, size_t max_bytes, size_t& bytes) const {
   std::vector<Entry> found;
   rocksdb::ReadOptions read_options;
   const std::string upper = entry_key(to);
@@ -498,11 +525,6 @@ std::vector<Entry> LogStore::Rep::read(Index from, Index to, size_t max_bytes, s
     found.push_back(std::move(*entry));
   }
   KV_CHECK(it->status().ok(), log_status(options.path, it->status()).text());
-  if (found.empty()) {
-    const std::lock_guard lock(mutex);
-    KV_CHECK(from <= head.snapshot_index || from > head.last_index,
-             damage(options.path, "entry " + to_string(from) + " is missing").text());
-  }
   return found;
 }
 
