@@ -10,6 +10,7 @@
 #include <boost/asio/post.hpp>
 #include <boost/asio/steady_timer.hpp>
 #include <charconv>
+#include <deque>
 #include <map>
 #include <optional>
 #include <random>
@@ -166,29 +167,13 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
     if (!session_) return 1;
     return std::max(1U, nghttp2_session_get_remote_settings(session_.get(), NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS));
   }
-  size_t exchanges() const override { return streams_.size(); }
+  size_t exchanges() const override { return streams_.size() + queued_.size(); }
 
+  // nghttp2 has a queue too, but that keeps the heads of cancelled calls until their turn has come.
   void start(const std::shared_ptr<Exchange>& exchange) override {
-    const Exchange::Head& head = exchange->head();
-    std::vector<nghttp2_nv> fields = {header(":method", "POST"),
-                                      header(":scheme", address_.tls ? "https" : "http"),
-                                      header(":path", head.path),
-                                      header(":authority", address_.authority),
-                                      header("content-type", "application/grpc"),
-                                      header("te", "trailers"),
-                                      header("user-agent", "kvd-grpc-proxy")};
-    const std::string timeout = timeout_text(head.timeout);
-    if (head.timeout.count() > 0) fields.push_back(header("grpc-timeout", timeout));
-    for (const auto& [name, value] : head.metadata) fields.push_back(header(name, value));
-    const nghttp2_data_provider body{.source = {}, .read_callback = on_output};
-    const int32_t id = nghttp2_submit_request(session_.get(), nullptr, fields.data(), fields.size(), &body, nullptr);
-    if (id < 0) return exchange->abort({Code::kUnavailable, nghttp2_strerror(id)}, true);
-    if (!unanswered_since_) unanswered_since_ = steady_clock::now();
-    streams_[id].exchange = exchange;
-    exchange->attach(weak_from_this(), id);
-    if (nghttp2_session_get_next_stream_id(session_.get()) > kLastStream) retire("it has used up its stream ids");
-    look_later();
-    work_soon();
+    if (queued_.empty() && streams_.size() < exchanges_max()) return submit(exchange);
+    std::erase_if(queued_, [](const auto& one) { return one.expired(); });
+    queued_.push_back(exchange);
   }
 
   // Ends all exchanges with Unavailable and this text.
@@ -200,6 +185,7 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
     connecting_.close(ignored);
     if (socket_) socket_->close();
     timer_.cancel();
+    submit_queued();
     for (const auto& [id, stream] : std::exchange(streams_, {})) {
       if (!stream.has_status) stream.exchange->abort({Code::kUnavailable, why}, !stream.was_sent);
       stream.exchange->deliver();
@@ -238,6 +224,39 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
     bool has_news = false;
     std::optional<uint32_t> closed_by;  // HTTP/2's error code
   };
+
+  void submit(const std::shared_ptr<Exchange>& exchange) {
+    const Exchange::Head& head = exchange->head();
+    std::vector<nghttp2_nv> fields = {header(":method", "POST"),
+                                      header(":scheme", address_.tls ? "https" : "http"),
+                                      header(":path", head.path),
+                                      header(":authority", address_.authority),
+                                      header("content-type", "application/grpc"),
+                                      header("te", "trailers"),
+                                      header("user-agent", "kvd-grpc-proxy")};
+    const std::string timeout = timeout_text(head.timeout);
+    if (head.timeout.count() > 0) fields.push_back(header("grpc-timeout", timeout));
+    for (const auto& [name, value] : head.metadata) fields.push_back(header(name, value));
+    const nghttp2_data_provider body{.source = {}, .read_callback = on_output};
+    const int32_t id = nghttp2_submit_request(session_.get(), nullptr, fields.data(), fields.size(), &body, nullptr);
+    if (id < 0) return exchange->abort({Code::kUnavailable, nghttp2_strerror(id)}, true);
+    if (!unanswered_since_) unanswered_since_ = steady_clock::now();
+    streams_[id].exchange = exchange;
+    exchange->attach(weak_from_this(), id);
+    if (nghttp2_session_get_next_stream_id(session_.get()) > kLastStream) retire("it has used up its stream ids");
+    look_later();
+    work_soon();
+  }
+
+  // Also sends them away from a link that is closed.
+  void submit_queued() {
+    while (!queued_.empty() && (state_ == State::kClosed || streams_.size() < exchanges_max())) {
+      const auto exchange = queued_.front().lock();
+      queued_.pop_front();
+      if (!exchange || exchange->is_over()) continue;
+      state_ == State::kClosed ? exchange->abort({Code::kUnavailable, failure_}, true) : submit(exchange);
+    }
+  }
 
   void try_next_address(const error_code& failure) {
     if (untried_.empty()) return close(failure.message());
@@ -405,6 +424,7 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
 
   void write() {
     for (int chunks = 0; !is_over_; ++chunks) {
+      submit_queued();
       if (chunks == kChunksInTurn) return work_soon();
       if (output_.empty()) fill_output();
       if (is_over_) return;
@@ -525,6 +545,8 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
     std::vector<std::shared_ptr<Exchange>> leaving;
     for (const auto& [id, stream] : streams_)
       if (stream.exchange->head().may_go_elsewhere) leaving.push_back(stream.exchange);
+    for (const auto& one : queued_)
+      if (const auto exchange = one.lock(); exchange && exchange->head().may_go_elsewhere) leaving.push_back(exchange);
     for (const auto& exchange : leaving) exchange->abort({Code::kUnavailable, "no sign of life from the server"});
   }
 
@@ -543,6 +565,7 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
   std::unique_ptr<api::Socket> socket_;
   std::unique_ptr<nghttp2_session, decltype(&nghttp2_session_del)> session_{nullptr, nghttp2_session_del};
   std::map<int32_t, Stream> streams_;
+  std::deque<std::weak_ptr<Exchange>> queued_;  // until the member serves a further stream
   std::vector<int32_t> news_;
   std::string output_;  // TLS must be given the same bytes again after a wait
   bool waits_to_read_ = false;

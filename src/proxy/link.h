@@ -71,7 +71,7 @@ class Link {
   virtual size_t exchanges_max() const = 0;
   virtual size_t exchanges() const = 0;
 
-  // The link must be ready or silent.
+  // The link must be ready or silent. The caller keeps the exchange alive until it ends.
   virtual void start(const std::shared_ptr<Exchange>& exchange) = 0;
 };
 

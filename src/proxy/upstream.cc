@@ -33,6 +33,9 @@ constexpr size_t kKinds = 5;
 constexpr size_t kCallLanesMax = 128;    // of each kind. The front end limits the streams.
 constexpr size_t kAvoidedLanesMax = 16;  // of each kind
 
+// Whether a call may wait until its member serves a further one on that connection. The others may never end.
+bool may_queue(Kind kind) { return kind == Kind::kShort || kind == Kind::kLong; }
+
 // A unary call is refused or admitted as soon as its size is known, so its window holds no memory.
 constexpr Link::Options kForCalls{.window_bytes = 2 << 20, .quiet = milliseconds(500)};
 constexpr Link::Options kForStreams{.window_bytes = Exchange::kShortBytes, .quiet = milliseconds(5000)};
@@ -86,7 +89,7 @@ struct Cluster {
     Lane* least_avoided = nullptr;
     size_t avoided = 0;
     for (Lane& lane : among) {
-      if (!lane.has_room(!is_stream)) continue;
+      if (!lane.has_room(may_queue(kind))) continue;
       if (lane.avoided_until() <= steady_clock::now()) return &lane;
       if (avoided++ == 0 || lane.avoided_until() < least_avoided->avoided_until()) least_avoided = &lane;
     }
@@ -120,7 +123,7 @@ class UnaryCall final : public Cluster::Work,
 
   void begin(Upstream& upstream) {
     if (request_.stop.stop_requested()) return answered_(server::errors::canceled(), {});
-    lane_ = cluster_.lane_for(request_.waits ? Kind::kWaiting : request_.may_be_long ? Kind::kLong : Kind::kShort);
+    lane_ = cluster_.lane_for(kind());
     if (lane_ == nullptr) return answered_(server::errors::too_many_requests(), {});
     lane_->take_place(bytes_->size());
     cluster_.under_way.insert(shared_from_this());
@@ -148,6 +151,8 @@ class UnaryCall final : public Cluster::Work,
   }
 
  private:
+  Kind kind() const { return request_.waits ? Kind::kWaiting : request_.may_be_long ? Kind::kLong : Kind::kShort; }
+
   milliseconds time_left() const {
     return request_.timeout - std::chrono::duration_cast<milliseconds>(steady_clock::now() - began_);
   }
@@ -166,7 +171,22 @@ class UnaryCall final : public Cluster::Work,
         shared_from_this());
     exchange->send(bytes_);
     exchange->close_output();
-    lane_->start(exchange, [this](size_t member) { member_ = member; });
+    start();
+  }
+
+  void start() {
+    std::function<void()> too_many;
+    if (!may_queue(kind())) too_many = [this] { change_lane(); };
+    lane_->start(
+        exchange_, [this](size_t member) { member_ = member; }, std::move(too_many));
+  }
+
+  void change_lane() {
+    Lane* const other = cluster_.lane_for(kind());
+    if (other == nullptr) return abort(server::errors::too_many_requests());
+    std::exchange(lane_, other)->leave_place(bytes_->size(), false);
+    lane_->take_place(bytes_->size());
+    start();
   }
 
   void on_long_message(size_t bytes) override {

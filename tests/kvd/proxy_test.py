@@ -455,6 +455,18 @@ class Proxy(unittest.TestCase):
         for call in [put.future(field(1, b"k"), timeout=120) for _ in range(1000)]:
             call.result()
 
+    def test_locks_that_take_all_of_those_hold_up_no_other_lock(self):
+        member = self.member("--max-concurrent-streams=4")
+        self.proxy(member)
+        lock = self.enterContext(grpc.insecure_channel(self.at)).unary_unary("/v3lockpb.Lock/Lock")
+        for lease in range(1, 12):
+            member.call("/v3/lease/grant", {"ID": lease, "TTL": 600}, timeout=60)
+        contenders = [lock.future(field(1, b"taken") + bytes([0x10, lease])) for lease in range(1, 11)]
+        keys = {"key": b64("taken/"), "range_end": b64("taken0"), "count_only": True}
+        until(lambda: member.call("/v3/kv/range", keys, timeout=60).get("count") == "10", what="all contenders are in the queue")
+        lock(field(1, b"free") + b"\x10\x0b", timeout=120)
+        self.assertEqual(sum(one.cancel() for one in contenders), 9)
+
     def test_short_deadlines_do_not_keep_the_proxy_at_a_member_that_never_answers(self):
         member, silent = self.member(), self.enterContext(socket.create_server(("127.0.0.1", free_port())))
         for _ in range(4):  # each begins with one of the two, at random
