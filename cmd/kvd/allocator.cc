@@ -5,6 +5,11 @@
 #include <cstdint>
 #include <utility>
 
+#include "base/clock.h"
+#include "base/log.h"
+#include "base/log_limit.h"
+#include "hole_guard.h"
+
 #ifdef KVD_JEMALLOC
 
 #include <jemalloc/jemalloc.h>
@@ -31,14 +36,21 @@ size_t resident_bytes() {
   return resident_pages * static_cast<size_t>(::sysconf(_SC_PAGESIZE));
 }
 
-// Of the pages that are freed and not returned yet. 0 if it can't be read.
-size_t freed_bytes() {
+// 0 if it can't be read.
+size_t statistic(const char* name) {
+  size_t value = 0, size = sizeof value;
+  (void)mallctl(name, &value, &size, nullptr, 0);
+  return value;
+}
+
+MemoryUse measure(size_t resident) {
   static const std::string kDirtyPages = "stats.arenas." + std::to_string(MALLCTL_ARENAS_ALL) + ".pdirty";
   uint64_t epoch = 1;
   (void)mallctl("epoch", nullptr, nullptr, &epoch, sizeof epoch);  // refreshes the statistics
-  size_t pages = 0, size = sizeof pages;
-  (void)mallctl(kDirtyPages.c_str(), &pages, &size, nullptr, 0);
-  return pages * static_cast<size_t>(::sysconf(_SC_PAGESIZE));
+  const size_t freed = statistic(kDirtyPages.c_str()) * static_cast<size_t>(::sysconf(_SC_PAGESIZE));
+  const size_t active = statistic("stats.active");
+  return {.bytes = resident - std::min(resident, freed),
+          .hole_bytes = active - std::min(active, statistic("stats.allocated"))};
 }
 
 // About the least time in which clients can make the process grow by `bytes`. So an idle member rarely looks.
@@ -49,7 +61,7 @@ std::chrono::milliseconds time_to_fill(size_t bytes) {
 
 }  // namespace
 
-std::jthread trim_heap_near(size_t limit_bytes, std::function<void(size_t)> measured) {
+std::jthread trim_heap_near(size_t limit_bytes, std::function<void(MemoryUse)> measured) {
   const size_t near_bytes = limit_bytes - limit_bytes / 8;
   return std::jthread([near_bytes, measured = std::move(measured)](const std::stop_token& stop) {
     kv::name_this_thread("kvd-trim");
@@ -59,7 +71,7 @@ std::jthread trim_heap_near(size_t limit_bytes, std::function<void(size_t)> meas
     std::condition_variable_any stopped;
     while (!stop.stop_requested()) {
       const size_t resident = resident_bytes();
-      if (measured) measured(resident - std::min(resident, freed_bytes()));
+      if (measured) measured(measure(resident));
       if (resident > near_bytes) (void)mallctl(purge_all.c_str(), nullptr, nullptr, nullptr, 0);
       stopped.wait_for(lock, stop, time_to_fill(near_bytes - std::min(resident, near_bytes)), [] { return false; });
     }
@@ -70,7 +82,7 @@ std::jthread trim_heap_near(size_t limit_bytes, std::function<void(size_t)> meas
 
 #else
 
-std::jthread kvd::trim_heap_near(size_t, std::function<void(size_t)>) { return {}; }
+std::jthread kvd::trim_heap_near(size_t, std::function<void(MemoryUse)>) { return {}; }
 
 #endif
 
@@ -80,8 +92,17 @@ std::jthread kvd::keep_memory_below(size_t limit_bytes, kv::api::Server& server)
   const size_t reserve = std::min(server.handshake_reserve_bytes(), limit_bytes / 2);
   const size_t usable = limit_bytes - limit_bytes / 16 - reserve;
   using std::chrono::steady_clock;
-  auto measured = [usable, reserve, &server, before = size_t{0},
-                   tight_until = steady_clock::time_point()](size_t in_use) mutable {
+  auto measured = [usable, reserve, &server, before = size_t{0}, holes = HoleGuard(limit_bytes),
+                   tight_until = steady_clock::time_point()](MemoryUse use) mutable {
+    const size_t in_use = use.bytes;
+    const HoleGuard::Look look{.process = in_use, .holes = use.hole_bytes, .clients = server.memory_bytes()};
+    if (const auto limit = holes.limit(look, kv::Clock::system().monotonic_ms())) {
+      static kv::LogLimit log_limit;
+      if (log_limit.next())
+        kv::log_warning("fragmented memory exceeds the budget: the clients that hold the most must give way",
+                        {{"process_bytes", in_use}, {"fragmented_bytes", use.hole_bytes}});
+      return server.squeeze_memory(*limit);
+    }
     // A lower limit refuses and closes honest clients too. So it applies only while the process needs it.
     const auto now = steady_clock::now();
     const size_t handshakes = server.handshake_bytes();

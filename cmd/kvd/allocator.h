@@ -9,17 +9,21 @@
 
 namespace kvd {
 
+struct MemoryUse {
+  size_t bytes;       // resident, without the freed pages
+  size_t hole_bytes;  // of these: free space in pages that are in use
+};
+
 // Returns freed pages to the system at once while the process is close to `limit_bytes` of resident memory. Under a
 // flood of large requests, these pages would otherwise take as much again as the memory that is in use.
 //
 // It works on the returned thread, until that is destroyed. With a sanitizer's allocator it does nothing.
-// `measured` may be empty. Each look gives it the resident bytes without the freed pages: every 10 ms near the limit,
-// and at least every second.
-[[nodiscard]] std::jthread trim_heap_near(size_t limit_bytes, std::function<void(size_t)> measured = {});
+// `measured` may be empty. It is called every 10 ms near the limit, and at least every second.
+[[nodiscard]] std::jthread trim_heap_near(size_t limit_bytes, std::function<void(MemoryUse)> measured = {});
 
 // The same. And for two seconds after the process was nearly at the limit, the clients of `server` get only what the
-// rest of the process leaves of it. The rest includes all that no account has counted. `server` must outlive the
-// thread.
+// rest of the process leaves of it. The rest includes all that no account has counted. Holes can lower their limit
+// further (hole_guard.h). `server` must outlive the thread.
 [[nodiscard]] std::jthread keep_memory_below(size_t limit_bytes, kv::api::Server& server);
 
 }  // namespace kvd

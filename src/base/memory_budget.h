@@ -71,6 +71,9 @@ class MemoryBudget {
     const size_t fitting = bytes / (kExcessPart + 1) * kExcessPart;
     limit_.store(std::clamp(fitting, max_bytes_ / 2, max_bytes_), std::memory_order_relaxed);
   }
+  // The last resort: sets the limit until the next fit_into(), however low it is.
+  void squeeze(size_t bytes) { limit_.store(std::min(bytes, max_bytes_), std::memory_order_relaxed); }
+  bool is_squeezed() const { return limit() < max_bytes_ / 2; }
   // How often DrawnMemory has found no room.
   uint64_t refusals() const { return refusals_.load(std::memory_order_relaxed); }
   // Little is left, even after `freed_bytes` more are released.

@@ -7,7 +7,9 @@ KVD_TEST_LONG=1 runs all kinds of requests.
 """
 import concurrent.futures
 import contextlib
+import itertools
 import json
+import math
 import os
 import resource
 import socket
@@ -19,7 +21,7 @@ import urllib.request
 
 from certificates import Authority
 from http2 import (ACK, DATA, END_HEADERS, END_STREAM, GRPC, HEADERS, PREFACE, RST_STREAM, SETTINGS, WINDOW_UPDATE, Connection,
-                   field, frame, head, message, varint)
+                   field, frame, head, indexed, literal, message, varint)
 from kvd_process import Refused, Unreachable, b64, free_port, until
 from one_member import BUDGET_MIB, LARGE, OneMember
 
@@ -255,6 +257,69 @@ class Budget(Crowd):
                     reader.request(stream, head("/etcdserverpb.KV/RangeStream", **GRPC), message(ALL))
         until(self.has_little_to_do, seconds=120, what="the end of the work")
         self.expect_the_budget()
+
+
+class HealthCalls(Connection):
+    CHECK, WATCH = (head(f"/grpc.health.v1.Health/{name}", **GRPC) for name in ("Check", "Watch"))
+
+    def __init__(self, port):
+        super().__init__(port, window=2**30)
+        self.socket.settimeout(120)
+        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self.send(frame(WINDOW_UPDATE, 0, 0, struct.pack(">I", 2**30)))
+        self.streams, self.answers = itertools.count(1, 2), self.socket.makefile("rb")
+
+    def begin(self, block):
+        self.request(stream := next(self.streams), block, end=False)
+        return stream
+
+    def end(self, streams):
+        """Returns when the member has seen all that was sent."""
+        self.send(b"".join(frame(DATA, END_STREAM, stream, message(b"")) for stream in streams))
+        self.request(last := next(self.streams), head("/version", "GET"))
+        answered = 0
+        while answered != last:
+            size, answered = struct.unpack(">3s2xI", self.answers.read(9))
+            self.answers.read(int.from_bytes(size, "big"))
+
+    def close(self):
+        self.answers.close()
+        super().close()
+
+
+class Holes(Crowd):
+    """A few header values keep the allocator's pages from being freed, in one size class after another."""
+
+    SIZES = 896, 448, 640, 320, 224, 384, 768, 1792, 1280, 192, 160, 256, 512, 112, 128, 96, 1536, 80
+    THREADS = 4  # each has pages of its own
+
+    def flags(self, directory):
+        return [f"--io-threads={self.THREADS}"]
+
+    @staticmethod
+    def leave_holes(connections, size):
+        value, slab_bytes = indexed(62), math.lcm(size, 4096)
+        others = value * (slab_bytes // size - 1)
+        slabs = (1 << 20) // (2 * slab_bytes + 66 * len(others) + 9500)
+        pairs = {}
+        for one in connections:
+            one.end([one.begin(one.CHECK + literal("x", "v" * (size - 1), index=True))])
+            pairs[one] = [(one.begin(one.CHECK + others), one.begin(one.CHECK + value)) for _ in range(slabs)]
+            one.end([])
+        for one in connections:
+            one.end(single for _, single in pairs[one])
+            one.begin(one.WATCH + value * slabs)  # its values get the places that have just become free
+            one.end([])
+        for one in connections:
+            one.end(many for many, _ in pairs[one])
+
+    def test_their_client_gives_way(self):
+        connections = [self.enterContext(contextlib.closing(HealthCalls(self.member.client))) for _ in range(12 * self.THREADS)]
+        with contextlib.suppress(ConnectionError, struct.error):
+            for size, thread in itertools.product(self.SIZES, range(self.THREADS)):
+                self.leave_holes(connections[thread::self.THREADS], size)
+        until(lambda: self.memory_mib("VmRSS") < BUDGET_MIB * 5 // 4, what="the pages are free")
+        self.assertLess(self.peak_mib(), BUDGET_MIB * 3 // 2)
 
 
 class WithTls(Crowd):

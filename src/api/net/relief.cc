@@ -229,6 +229,7 @@ bool Relief::close_heaviest(std::string_view which, size_t most_bytes, size_t Ho
 
 // Other parts of the process may have lowered the limit only for a moment, and a closed connection is gone for good.
 bool Relief::is_spared(const Holding& one) const {
+  if (core_.memory.is_squeezed()) return false;
   const bool is_stranger = one.of_stranger > 0 && core_.gate != nullptr && core_.gate->closed();
   return one.held < kLittleBytes && !is_stranger && core_.memory.used() < core_.options.memory_budget_bytes / 4 * 3;
 }

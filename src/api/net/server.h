@@ -91,9 +91,10 @@ class Server {
   virtual size_t handshake_bytes() const = 0;
   // What they may take when the process is at its budget; 0 without TLS.
   virtual size_t handshake_reserve_bytes() const = 0;
-  // See MemoryBudget::fit_into(). Unless `bytes` is SIZE_MAX, handshakes are cut to their reserve too. All four: any
-  // thread.
+  // See MemoryBudget::fit_into(). Unless `bytes` is SIZE_MAX, handshakes are cut to their reserve too.
   virtual void fit_memory_into(size_t bytes) = 0;
+  // See MemoryBudget::squeeze(). All five: any thread.
+  virtual void squeeze_memory(size_t bytes) = 0;
 };
 
 // Adds grpc.health.v1.Health and server reflection (v1alpha and v1) for all rows of the table.
