@@ -7,6 +7,7 @@
 #include "server/apply/long_commands.h"
 #include "server/call/author.h"
 #include "server/call/long_answer.h"
+#include "server/call/read_weight.h"
 #include "server/local_member.h"
 #include "server/streams/range_stream.h"
 #include "store/files/skip_limit.h"
@@ -227,6 +228,10 @@ CallTurns::TurnPtr LocalMember::make_turn(const CallContext& call, const kvdpb::
     } else {
       if (command.has_txn()) weight = std::min(store::count_parts(command.txn()), kLongWriteParts);
       if (weight < kLongWriteParts && command_may_take_long(command.SerializeAsString())) weight = kLongWriteParts;
+      if (command.has_txn()) {
+        const auto count = [this](const store::KeyRange& range) { return store_->rough_count(range); };
+        weight = std::max(weight, read_weight(command.txn(), count, kMaxLongWrites * kLongWriteParts));
+      }
     }
     if (weight == 0) return nullptr;
   }
@@ -278,7 +283,7 @@ void LocalMember::ask_others_to_catch_up(const std::function<void(bool)>& then) 
   if (stopped_) return then(false);
   std::set<uint64_t> connected;
   for (const raft::PeerStats& peer : transport_->stats())
-    if (peer.connected) connected.insert(peer.id.value());
+    if (peer.connected && (!peer.silent || peer.id.value() == leader())) connected.insert(peer.id.value());
   if (connected.empty()) return then(true);
   size_t voters = 0;
   std::vector<uint64_t> asked;

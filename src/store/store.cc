@@ -226,6 +226,9 @@ class RocksStore final : public Store, public Batch::Listener {
     stats.bytes_in_memory -= std::min(stats.bytes_in_memory, flushing);
     return stats;
   }
+  size_t rough_count(const KeyRange& range) const override {
+    return static_cast<size_t>(std::max<int64_t>(current_.get()->counts.inner(range).keys, 0));
+  }
 
   Status range(const etcdserverpb::RangeRequest& request, etcdserverpb::RangeResponse* response,
                AnswerRoom* given) const override {

@@ -26,6 +26,7 @@
 #include "store/auth/auth_state.h"
 #include "store/auth/lease_holdings.h"
 #include "store/files/types.h"
+#include "store/keys/key_range.h"
 #include "store/mvcc/answer_room.h"
 #include "store/nodes/node_actions.h"
 #include "store/nodes/node_counts.h"
@@ -200,6 +201,8 @@ class Store : public LeaseHoldings {
                                                // truncated up to it, never beyond
   virtual Revision revision() const = 0;       // 1 for a new store, as in etcd
   virtual StoreStats stats() const = 0;
+  // How many keys a range has that is not single, without reading any. It may miss some hundred at each end.
+  virtual size_t rough_count(const KeyRange& range) const = 0;
 
   // etcd's Range at the current state. OutOfRange "etcdserver: mvcc: required revision has been compacted" /
   // "etcdserver: mvcc: required revision is a future revision". Sets header.revision.

@@ -74,6 +74,34 @@ class CostlyRequests(OneMember):
         until(takes_writes, seconds=300)
         self.assertLess(self.cpu_seconds("kvd-apply"), 6)
 
+    def put_short_keys(self, count):
+        """Returns the revision."""
+        for first in range(0, count, 125):
+            puts = [{"request_put": {"key": b64(f"k{number}")}} for number in range(first, first + 125)]
+            header = self.member.call("/v3/kv/txn", {"success": puts}, timeout=60)["header"]
+        return int(header["revision"])
+
+    def test_few_writes_that_read_many_keys_are_in_the_log_at_once(self):
+        before = self.put_short_keys(30_000)
+        finds_no_key = field(2, field(1, field(1, b"k") + field(2, b"l") + b"\x50" + varint(10**9)))  # by min_mod_revision
+        put = field(2, field(2, field(1, b"w")))
+        connection = self.send_unread("/etcdserverpb.KV/Txn", [put + finds_no_key * 100] * 100)
+        until(lambda: self.member.get("w", serializable=True) is not None, seconds=120, what="the first of them")
+        connection.close()  # which drops those that wait
+
+        def revision():
+            with contextlib.suppress(Refused):
+                return int(self.member.put("last", "", timeout=60)["header"]["revision"])
+        self.assertLess(until(revision, seconds=300) - before, 50)
+
+    def test_a_piece_of_a_range_stream_has_a_limited_number_of_keys(self):
+        self.put_short_keys(50_000)
+        request = json.dumps({"key": b64("k"), "range_end": b64("l")}).encode()
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.member.client}/v3/kv/rangestream", request, timeout=60) as lines:
+            pieces = [line.count(b'"key"') for line in lines]
+        self.assertEqual(sum(pieces), 50_000)
+        self.assertLess(max(pieces), 10_000)
+
     def test_a_stream_keeps_nothing_of_a_long_response_that_was_read(self):
         for first in range(0, 60_000, 20_000):
             puts = [{"request_put": {"key": b64(f"k{number}")}} for number in range(first, first + 20_000)]

@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include "kvdpb/command.pb.h"
+#include "server/call/read_weight.h"
 
 namespace kv::server {
 namespace {
@@ -84,6 +85,30 @@ TEST(LongCommands, A_read_of_the_past_can_take_many_steps) {
   kvdpb::Command command;
   command.mutable_txn()->add_success()->mutable_request_range()->set_revision(2);
   EXPECT_TRUE(may_take_long(batch_of(command)));
+}
+
+TEST(ReadWeight, Grows_with_the_keys_that_the_heavier_branch_may_read) {
+  etcdserverpb::TxnRequest txn;
+  const auto weight = [&txn] {
+    return read_weight(
+        txn, [](const store::KeyRange&) -> size_t { return 12'800; }, 300);
+  };
+  txn.add_success()->mutable_request_put()->set_key("k");
+  txn.add_compare()->set_key("k");
+  EXPECT_EQ(weight(), 1U);
+  auto* const range = txn.add_failure()->mutable_request_txn()->add_success()->mutable_request_range();
+  range->set_range_end("z");
+  EXPECT_EQ(weight(), 117U);
+  range->set_limit(1);
+  EXPECT_EQ(weight(), 17U);
+  range->set_min_mod_revision(5);
+  EXPECT_EQ(weight(), 117U) << "a filter may pass over all keys";
+  txn.add_success()->mutable_request_delete_range()->set_range_end("z");
+  EXPECT_EQ(weight(), 117U);
+  txn.add_compare()->set_range_end("z");
+  EXPECT_EQ(weight(), 233U);
+  txn.add_compare()->set_range_end("z");
+  EXPECT_EQ(weight(), 300U);
 }
 
 TEST(LongCommands, Damaged_bytes_are_left_to_the_applier) {

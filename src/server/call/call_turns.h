@@ -7,7 +7,7 @@
 //
 // Writes that may take long (apply/long_commands.h) can't be dropped once they are in the log. A burst of them would
 // keep every member busy for minutes. So only a fixed number go. Any transaction may read a large value with each of
-// its parts, so the short ones weigh a little, too.
+// its parts, so the short ones weigh a little, too. One that reads much weighs more (read_weight.h).
 #pragma once
 
 #include <absl/functional/any_invocable.h>

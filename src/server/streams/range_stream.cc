@@ -10,8 +10,8 @@ namespace {
 
 using etcdserverpb::RangeStreamResponse;
 
-constexpr int64_t kFirstKeys = 10;  // etcd's: the first answer comes soon
-constexpr int64_t kMostKeys = 1 << 20;
+constexpr int64_t kFirstKeys = 10;      // etcd's: the first answer comes soon
+constexpr int64_t kMostKeys = 8 << 10;  // each takes some 150 bytes in a message, however short it is
 constexpr size_t kShortKeyBytes = 512;
 
 class RangeStream : public std::enable_shared_from_this<RangeStream> {
