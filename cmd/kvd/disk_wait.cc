@@ -21,29 +21,46 @@ namespace {
 constexpr uint64_t kLeastBytes = 1 << 20;
 
 // The free space for the directory or, if it doesn't exist yet, for the nearest one above it.
-std::optional<kv::server::DiskRoom> room_for(const std::string& data_dir) {
+std::optional<kv::server::DiskRoom> room_for(const std::string& directory) {
   std::error_code error;
-  std::filesystem::path path = std::filesystem::absolute(data_dir, error);
+  std::filesystem::path path = std::filesystem::absolute(directory, error);
   while (!error && !std::filesystem::exists(path, error) && path.has_relative_path()) path = path.parent_path();
   return error ? std::nullopt : kv::server::disk_room(path);
 }
 
+struct Shortage {
+  std::string directory;
+  uint64_t free_bytes;
+  uint64_t needed_bytes;
+};
+
+std::optional<Shortage> find_shortage(const kv::server::MemberOptions& member) {
+  std::error_code ignored;
+  const std::string link = member.data_dir + "/log";
+  const std::string log = member.log_dir.empty() || std::filesystem::exists(link, ignored) ? link : member.log_dir;
+  for (const std::string& directory : {member.data_dir, log}) {
+    const auto room = room_for(directory);
+    if (!room || room->total_bytes == 0) continue;
+    const uint64_t reserve = directory != log && member.min_free_bytes >= 0
+                                 ? static_cast<uint64_t>(member.min_free_bytes)
+                                 : kv::server::log_reserve_bytes(room->total_bytes, member.min_free_bytes);
+    const uint64_t needed = std::max(kLeastBytes, reserve / 2);
+    if (room->free_bytes < needed) return Shortage{directory, room->free_bytes, needed};
+  }
+  return std::nullopt;
+}
+
 }  // namespace
 
-int wait_for_room(const std::string& data_dir, int64_t min_free_bytes, const sigset_t& stop_signals) {
+int wait_for_room(const kv::server::MemberOptions& member, const sigset_t& stop_signals) {
+  const std::string& data_dir = member.data_dir;
   // A signal may have arrived while the process began anew.
   const timespec at_once{};
   if (const int signal = sigtimedwait(&stop_signals, nullptr, &at_once); signal > 0) return signal;
   for (bool told = false;;) {
-    const auto room = room_for(data_dir);
-    if (!room || room->total_bytes == 0) return 0;
-    const uint64_t reserve = min_free_bytes >= 0 ? static_cast<uint64_t>(min_free_bytes)
-                                                 : kv::server::default_reserve_bytes(room->total_bytes);
-    const uint64_t needed = std::max(kLeastBytes, reserve / 2);
-    if (room->free_bytes >= needed) {
-      if (told)
-        kv::log_info("the disk has enough free space again",
-                     {{"data_dir", data_dir}, {"free_bytes", room->free_bytes}});
+    const auto shortage = find_shortage(member);
+    if (!shortage) {
+      if (told) kv::log_info("the disk has enough free space again", {{"data_dir", data_dir}});
       return 0;
     }
     if (const auto removed = kv::server::remove_leftovers(data_dir); removed.ok() && *removed) {
@@ -52,7 +69,9 @@ int wait_for_room(const std::string& data_dir, int64_t min_free_bytes, const sig
     }
     if (!std::exchange(told, true)) {
       kv::log_error("the disk is full: waiting for free space before starting",
-                    {{"data_dir", data_dir}, {"free_bytes", room->free_bytes}, {"needed_bytes", needed}});
+                    {{"directory", shortage->directory},
+                     {"free_bytes", shortage->free_bytes},
+                     {"needed_bytes", shortage->needed_bytes}});
     }
     const timespec second{.tv_sec = 1, .tv_nsec = 0};
     if (const int signal = sigtimedwait(&stop_signals, nullptr, &second); signal > 0) return signal;

@@ -6,16 +6,16 @@
 #pragma once
 
 #include <csignal>
-#include <cstdint>
-#include <string>
+
+#include "server/cluster/options.h"
 
 namespace kvd {
 
-// Waits until half of --min-free-bytes (see server/guards/space_guard.h), and at least a megabyte, is free on the disk
-// of `data_dir`: with less a member can't start. It first removes what the last process has left. Logs once that it
-// waits. Returns 0 when there is room, or the number of the stop signal that arrived meanwhile; these signals must be
-// blocked.
-int wait_for_room(const std::string& data_dir, int64_t min_free_bytes, const sigset_t& stop_signals);
+// Waits until half of --min-free-bytes (see server/guards/space_guard.h), and at least a megabyte, is free on the disks
+// of the state and of the log: with less a member can't start. It first removes what the last process has left. Logs
+// once that it waits. Returns 0 when there is room, or the number of the stop signal that arrived meanwhile; these
+// signals must be blocked.
+int wait_for_room(const kv::server::MemberOptions& member, const sigset_t& stop_signals);
 
 // Replaces the process with the same program and the same arguments. Any thread; all others end. It waits a second
 // first, so that a disk that is full again at once causes no busy loop.

@@ -253,7 +253,7 @@ int run(kvd::Config config, char* const* argv) {
   config.member.peer_tls = std::move(*peer_tls);
   kv::tls::warn_of_shared_ca(config.server.tls.get(), config.member.peer_tls.get());
 
-  if (kvd::wait_for_room(config.member.data_dir, config.member.min_free_bytes, stops) != 0) {
+  if (kvd::wait_for_room(config.member, stops) != 0) {
     kv::log_info("stopped while waiting for free disk space");
     return 0;
   }

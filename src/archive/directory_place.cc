@@ -93,7 +93,7 @@ class DirectoryPlace final : public Place {
   Status write(const Name& name, uint64_t size_bytes, Give give) override {
     KV_RETURN_IF_ERROR(make_private_directory(path_));
     if (!name.is_log()) remove_unfinished();
-    KV_RETURN_IF_ERROR(check_room(size_bytes));
+    KV_RETURN_IF_ERROR(check_room(size_bytes, name.is_log() ? backup_bytes_ : 0));
     // An old leader and a new one may write the same file.
     const std::string unfinished = path_ + "/" + name.text() + "~" + hex8(std::random_device()()) + ".part";
     Status status = write_file(unfinished, give);
@@ -119,15 +119,19 @@ class DirectoryPlace final : public Place {
 
   Status remove(const Name& name) override { return remove_durably(path_ + "/" + name.text()); }
 
+  void keep_room_for_backups(uint64_t bytes) override { backup_bytes_ = bytes; }
+
  private:
   // The disk may be that of the member's data, which must not be filled.
-  Status check_room(uint64_t size_bytes) const {
+  Status check_room(uint64_t size_bytes, uint64_t kept_bytes) const {
     constexpr uint64_t kReserve = 10;  // a tenth of the disk
     std::error_code error;
     const std::filesystem::space_info space = std::filesystem::space(path_, error);
-    if (error || space.available >= size_bytes + space.capacity / kReserve) return {};
+    kept_bytes = std::min<uint64_t>(kept_bytes, space.capacity / 4);
+    if (error || space.available >= size_bytes + kept_bytes + space.capacity / kReserve) return {};
     return {Code::kResourceExhausted, path_ + ": a file of " + std::to_string(size_bytes >> 20) +
-                                          " MiB would leave less than a tenth of the disk free"};
+                                          " MiB would leave less than a tenth of the disk free" +
+                                          (kept_bytes > 0 ? ", beside the room for the next backups" : "")};
   }
   // A process that was killed leaves the backup that it was writing.
   void remove_unfinished() const {
@@ -156,6 +160,7 @@ class DirectoryPlace final : public Place {
   }
 
   const std::string path_;
+  uint64_t backup_bytes_ = 0;
 };
 
 }  // namespace

@@ -36,6 +36,9 @@ class Place {
   virtual Status read(const Name& name, Take take) = 0;
   virtual Status remove(const Name& name) = 0;
 
+  // Files of the log leave room for this many bytes of backups, or for a part of the place if it is small.
+  virtual void keep_room_for_backups(uint64_t /*bytes*/) {}
+
   // Ends what another thread waits for here, soon and with an error, now and from now on.
   virtual void cancel() {}
 

@@ -355,7 +355,8 @@ void LocalMember::make_engine(const raft::Configuration& configuration, bool tak
   engine.truncation.snapshot_count = options_.snapshot_count;
   engine.truncation.catchup_entries = options_.snapshot_catchup_entries;
   // Deletions and other writes that cost no space still fill the log. It must not fill a small disk.
-  if (const auto disk = disk_room(options_.data_dir); disk && disk->total_bytes > 0) {
+  for (const auto& disk : {disk_room(options_.data_dir), disk_room(options_.data_dir + "/log")}) {
+    if (!disk || disk->total_bytes == 0) continue;
     engine.truncation.max_bytes = std::min(engine.truncation.max_bytes, disk->total_bytes / 40);
     engine.truncation.catchup_bytes = engine.truncation.max_bytes / 2;
     // The disk may be large, and nearly full of other files.

@@ -156,12 +156,16 @@ SpaceGuard::Ports LocalMember::space_ports() {
     // Proposals that are not applied yet will add to both.
     const size_t proposed = calls_.bytes();
     // The log's next table needs room too.
-    const size_t unwritten =
-        stats.bytes_in_memory + SpaceGuard::kDiskBytesPerByte * proposed + options_.log_memtable_bytes;
-    return SpaceGuard::StateSize{stats.bytes_on_disk + proposed, unwritten,
-                                 stats.headroom_bytes + (has_peers_ ? log_headroom_bytes_ : 0)};
+    const size_t of_log = SpaceGuard::kDiskBytesPerByte * proposed + options_.log_memtable_bytes;
+    const uint64_t log_headroom = has_peers_ ? log_headroom_bytes_ : 0;
+    return SpaceGuard::StateSize{.bytes = stats.bytes_on_disk + proposed,
+                                 .in_memory = stats.bytes_in_memory + of_log,
+                                 .headroom = stats.headroom_bytes + log_headroom,
+                                 .log_in_memory = of_log,
+                                 .log_headroom = log_headroom};
   };
   ports.disk = [path = options_.data_dir] { return disk_room(path); };
+  ports.log_disk = [path = options_.data_dir + "/log"] { return disk_room(path); };
   ports.clock = &Clock::system();
   return ports;
 }
@@ -192,6 +196,8 @@ void LocalMember::raise_no_space(SpaceGuard::Verdict why, absl::AnyInvocable<voi
 
 void LocalMember::look_after_space() {
   const SpaceGuard::Verdict room = space_.look();
+  options_.spare_room->set(
+      {{options_.data_dir, space_.spare_bytes()}, {options_.data_dir + "/log", space_.spare_log_bytes()}});
   others_go_on_ = others_are_a_quorum();
   look_after_turns();
   // The disk still counts as short when a smaller write would fit than the one that raised the alarm.
@@ -200,6 +206,7 @@ void LocalMember::look_after_space() {
   if (disk_is_short) store_->release_replaced_states();
   if (disk_is_short && !disk_is_short_) {
     log_warning("the disk is nearly full", {{"data_dir", options_.data_dir},
+                                            {"disk_of", space_.is_of_log_disk() ? "wal-dir" : "data-dir"},
                                             {"free_bytes", space_.free_bytes()},
                                             {"reserve_bytes", space_.reserve_bytes()},
                                             {"headroom_bytes", space_.headroom_bytes()},

@@ -98,12 +98,17 @@ Status LocalMember::start_scheduled_backups() {
       if (core.is_leader() && core.term().value() == term) (void)core.propose(data);
     });
   };
+  // When archiving stops, the raft log is held back for it, and grows.
+  const auto has_room_for_log = [this](size_t bytes) {
+    return options_.spare_room->take(options_.backups.to, bytes, log_headroom_bytes_);
+  };
   return scheduled_backups_.start(
       options_.backups,
       {.leads_in = leads_in,
        .commit_index = [this] { return engine_->commit_index(); },
        .propose = propose_in,
        .checkpoint = [this](const std::string& path) { return checkpoint_for_backup(*store_, path, cluster_id_, id_); },
+       .has_room_for_log = has_room_for_log,
        .directory = backup_directory(options_.data_dir),
        .cluster_id = cluster_id_,
        .leaves_timeline = options_.force_new_cluster,

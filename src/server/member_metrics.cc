@@ -126,8 +126,11 @@ void MemberMetrics::serve_guards() {
                                                SampleType::kGauge, [&s] { return alarm_samples(s.alarms, s.id); }));
   gauge("kvd_state_damaged", "1 while a table of this member's state is known to be damaged.",
         [&s] { return s.damage.damaged() ? 1 : 0; });
-  gauge("kvd_disk_free_bytes", "Free space on the disk of the data directory.",
-        [&s] { return static_cast<double>(disk_room(s.data_dir).value_or(DiskRoom{}).free_bytes); });
+  gauge("kvd_disk_free_bytes",
+        "Free space on the disk of the data directory, or of the log if that is nearer to an alarm.", [&s] {
+          const auto room = disk_room(s.space.is_of_log_disk() ? s.data_dir + "/log" : s.data_dir);
+          return static_cast<double>(room.value_or(DiskRoom{}).free_bytes);
+        });
   gauge("kvd_disk_min_free_bytes",
         "With less free space beside the headroom, the member raises an alarm. 0: it does not watch its disk.",
         [&s] { return static_cast<double>(s.space.reserve_bytes()); });

@@ -118,6 +118,18 @@ TEST(AuditLog, Strangers_cannot_fill_the_disk_nor_hide_the_lines_of_users) {
   std::filesystem::remove(path);
 }
 
+TEST(AuditLog, Nor_can_they_with_requests_that_end_before_they_are_judged) {
+  const std::string path = testing::TempDir() + "kvd_audit_broken_" + std::to_string(::getpid());
+  {
+    const auto log = AuditLog::open({.target = path, .rules = AuditRules::parse("write").value()}).value();
+    const OwnCall call;
+    for (int i = 0; i < 60'000; ++i)
+      log->ended({.method = "/x/Y", .deed = Deed::kWrite, .call = call, .code = Code::kInternal});
+  }
+  EXPECT_LT(std::filesystem::file_size(path), 5u << 20);
+  std::filesystem::remove(path);
+}
+
 TEST(AuditLog, A_line_fits_into_a_datagram_whatever_its_keys_are) {
   const std::string path = testing::TempDir() + "kvd_audit_" + std::to_string(::getpid());
   const std::string key(2000, '\1');

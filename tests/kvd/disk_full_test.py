@@ -23,7 +23,7 @@ import urllib.request
 from concurrent import futures
 from pathlib import Path
 
-from kvd_process import Member, Refused, Unreachable, cluster, until
+from kvd_process import Member, Refused, Unreachable, b64, cluster, until
 
 KVD = os.path.abspath(sys.argv.pop(1))
 SHIM = os.environ.get("KVD_TEST_SHIM")
@@ -304,9 +304,80 @@ class DiskFull(unittest.TestCase):
         self.nothing_is_lost(member)
 
     def test_writes_that_cost_no_space_do_not_fill_a_small_disk(self):
+        self.survives_deletions(Member(KVD, "m0", self.small_disk(96) + "/data", self.directory + "/log"))
+
+    def with_its_log_on(self, disk):
+        return Member(KVD, "m0", self.directory + "/data", self.directory + "/log", [f"--wal-dir={disk}/wal"])
+
+    def test_nor_a_small_disk_of_the_log(self):
+        self.survives_deletions(self.with_its_log_on(self.small_disk(96)))
+
+    def test_a_full_disk_of_the_log_refuses_writes_and_holds_back_a_start(self):
         disk = self.small_disk(96)
-        member = self.run_member(Member(KVD, "m0", os.path.join(disk, "data"), self.directory + "/log"))
+        member = self.run_member(self.with_its_log_on(disk))
         until(member.serves)
+        self.put(member, 0)
+        filler = self.fill(disk)
+        until(lambda: "disk_of=wal-dir" in member.log(), what="the warning")
+        self.assertEqual(self.write_until_refused(member, 1), (NO_SPACE, 0))
+        self.assertLess(metric(member, "kvd_disk_free_bytes"), metric(member, "kvd_disk_min_free_bytes"))
+        self.assertNotIn("kvd: stopped", member.log())
+        member.end()
+        member.start()
+        until(lambda: "waiting for free space" in member.log())
+        os.remove(filler)
+        until(lambda: self.can_put(member, 200), what="a write")
+        self.nothing_is_lost(member)
+
+    def test_the_archived_log_leaves_the_member_its_part_of_a_shared_disk(self):
+        disk = self.small_disk(400)
+        flags = ["--backup-schedule=every 1h keep 2", "--backup-log-interval=1s", f"--backup-to={disk}/backups"]
+        self.stops_growing_in_time(disk, flags, {"key": b64(value_of(0, 1_000_000))}, "failed to archive the log")
+
+    def test_it_leaves_room_for_the_next_backups(self):
+        disk = self.small_disk(100)
+        flags = ["--backup-schedule=every 1h keep 2", "--backup-log-interval=1s", f"--backup-to={disk}/backups"]
+        member = self.run_member(Member(KVD, "m0", self.directory + "/data", self.directory + "/log"))
+        until(member.serves)
+        for number in range(8):
+            member.put(f"k{number}", base64.b85encode(os.urandom(800_000)).decode(), timeout=60)
+        member.end(signal.SIGTERM)
+        member.flags += flags
+        until(member.start().serves)
+        until(lambda: "scheduled backup made" in member.log())
+
+        def delete():
+            member.call("/v3/kv/deleterange", {"key": base64.b64encode(os.urandom(1_000_000)).decode()}, timeout=60)
+            return "failed to archive the log" in member.log()
+
+        until(delete, seconds=300, what="the end of the growth")
+        self.assertGreater(shutil.disk_usage(disk).free, 30 << 20)
+
+    def test_the_audit_log_leaves_the_member_its_part_too(self):
+        disk = self.small_disk(96)
+        Path(disk, "filler").write_bytes(bytes(70 << 20))
+        self.stops_growing_in_time(disk, [f"--audit-log={disk}/audit"], {"key": b64("\1" * 1000), "range_end": b64("\2" * 1000)},
+                                   "the audit log can't be written")
+
+    def stops_growing_in_time(self, disk, flags, deletion, complaint):
+        member = self.run_member(Member(KVD, "m0", disk + "/data", self.directory + "/log", ["--memory-budget=128MiB", *flags]))
+        until(member.serves)
+
+        def delete():
+            for _ in range(30):
+                with contextlib.suppress(Refused):  # too many at once
+                    member.call("/v3/kv/deleterange", deletion, timeout=60)
+            return complaint in member.log()
+
+        until(delete, seconds=300, what="the end of the growth")
+        self.assertIn("the member needs the rest of this disk", member.log())
+        for _ in range(3):
+            delete()
+        until(lambda: self.can_put(member, 0), what="a write")
+        self.assertNotIn("kvd: stopped", member.log())
+
+    def survives_deletions(self, member):
+        until(self.run_member(member).serves)
 
         def delete(_):
             with contextlib.suppress(Refused):  # too many at once
@@ -317,6 +388,7 @@ class DiskFull(unittest.TestCase):
         with futures.ThreadPoolExecutor(60) as clients:
             list(clients.map(delete, range(120)))
         until(member.serves)
+        self.assertNotIn("kvd: stopped", member.log())
         self.assertNotIn("waiting for free space", member.log())
 
     def test_nor_do_they_at_three_members_at_once(self):

@@ -452,7 +452,10 @@ class Settings {
            {{"text", Format::kText}, {"console", Format::kText}, {"json", Format::kJson}}, &config_.log_format);
     problems_.add(log_files(flags_, &config_.log_files));
     if (auto rules = kv::api::AuditRules::parse(flags_.audit_rules); rules.ok())
-      config_.audit = {.target = flags_.audit_log, .rules = *std::move(rules), .member = flags_.name};
+      config_.audit = {.target = flags_.audit_log,
+                       .rules = *std::move(rules),
+                       .member = flags_.name,
+                       .spare_room = member_.spare_room};
     else
       problems_.add("--audit-rules: " + rules.status().text());
     member_.slow_call_ms = duration("warning-apply-duration", flags_.warning_apply_duration);

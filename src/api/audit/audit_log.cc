@@ -206,8 +206,11 @@ void AuditLog::ended(const EndedCall& call) {
   const std::string_view rest = line.text();
 
   Allowance* allowance = nullptr;
-  if (call.code != Code::kOk && (!call.described() || call.call.identity.nobody()))
-    allowance = call.deed == Deed::kLogin ? &failed_logins_ : is_denied(call) ? &denied_strangers_ : nullptr;
+  if (call.code != Code::kOk && (!call.described() || call.call.identity.nobody())) {
+    if (!call.described() || call.subject().refused) allowance = &broken_requests_;
+    if (is_denied(call)) allowance = &denied_strangers_;
+    if (call.deed == Deed::kLogin) allowance = &failed_logins_;
+  }
 
   const std::lock_guard lock(mutex_);
   if (waiting_.size() + rest.size() > kMaxWaitingBytes || (allowance && !allowance->take(rest.size(), call.ended_at))) {
@@ -249,9 +252,9 @@ void AuditLog::run() {
 
 void AuditLog::write_to_syslog(std::string_view lines) {
   while (!lines.empty()) {
-    if (std::chrono::steady_clock::now() > give_up_at_.load()) return lose(lines, ETIMEDOUT);
+    if (std::chrono::steady_clock::now() > give_up_at_.load()) return lose(lines, std::strerror(ETIMEDOUT));
     const size_t length = lines.find('\n');
-    if (const int error = syslog_.send(lines.substr(0, length))) return lose(lines, error);
+    if (const int error = syslog_.send(lines.substr(0, length))) return lose(lines, std::strerror(error));
     written_.add();
     lines.remove_prefix(length + 1);
   }
@@ -259,12 +262,14 @@ void AuditLog::write_to_syslog(std::string_view lines) {
 
 void AuditLog::write_to_file(std::string_view lines, uint64_t count) {
   follow_name();
-  if (torn_ && ::write(file_, "\n", 1) != 1) return lose(lines, errno);
+  if (options_.spare_room && !options_.spare_room->take(options_.target, lines.size()))
+    return lose(lines, "the member needs the rest of this disk");
+  if (torn_ && ::write(file_, "\n", 1) != 1) return lose(lines, std::strerror(errno));
   torn_ = false;
   while (!lines.empty()) {
     const ssize_t n = ::write(file_, lines.data(), lines.size());
     if (n < 0 && errno == EINTR) continue;
-    if (n <= 0) return lose(lines, errno);
+    if (n <= 0) return lose(lines, std::strerror(errno));
     const std::string_view done = lines.substr(0, static_cast<size_t>(n));
     const uint64_t whole = done.size() == lines.size() ? count : count_lines(done);
     written_.add(whole);
@@ -274,13 +279,13 @@ void AuditLog::write_to_file(std::string_view lines, uint64_t count) {
   }
 }
 
-void AuditLog::lose(std::string_view lines, int error) {
+void AuditLog::lose(std::string_view lines, const char* why) {
   const uint64_t lost = count_lines(lines);
   dropped_.add(lost);
   static LogLimit limit;
   if (limit.next()) {
     log_error("the audit log can't be written",
-              {{"file", to_syslog_ ? _PATH_LOG : options_.target}, {"error", std::strerror(error)}, {"lines", lost}});
+              {{"file", to_syslog_ ? _PATH_LOG : options_.target}, {"error", why}, {"lines", lost}});
   }
   const std::lock_guard lock(mutex_);
   missing_ += lost;

@@ -19,6 +19,7 @@
 #include "api/audit/syslog_socket.h"
 #include "base/metrics.h"
 #include "base/status.h"
+#include "base/system/spare_room.h"
 
 namespace kv::api {
 
@@ -27,7 +28,8 @@ class AuditLog final : public Activity::Watcher {
   struct Options {
     std::string target{};  // a file, which is appended to, or "syslog"
     AuditRules rules{};
-    std::string member{};  // the name in each line
+    std::string member{};                     // the name in each line
+    std::shared_ptr<SpareRoom> spare_room{};  // lines that don't fit there are dropped; may be null
   };
 
   // Internal when the file can't be opened.
@@ -57,7 +59,7 @@ class AuditLog final : public Activity::Watcher {
   void run();
   void write_to_syslog(std::string_view lines);
   void write_to_file(std::string_view lines, uint64_t count);
-  void lose(std::string_view lines, int error);
+  void lose(std::string_view lines, const char* why);
   // Adds all before the quote that ends the time. `now` spares a reading of the wall clock within a millisecond.
   void begin_line(std::chrono::steady_clock::time_point now);
 
@@ -79,6 +81,7 @@ class AuditLog final : public Activity::Watcher {
   uint64_t missing_ = 0;  // lines that were dropped and not told of yet
   Allowance failed_logins_;
   Allowance denied_strangers_;
+  Allowance broken_requests_;
   bool stopping_ = false;
   // A slow syslog must not hold up the end of the process. Read without the mutex.
   std::atomic<std::chrono::steady_clock::time_point> give_up_at_{std::chrono::steady_clock::time_point::max()};

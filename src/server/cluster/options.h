@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "archive/schedule.h"
+#include "base/system/spare_room.h"
 #include "server/guards/auto_compaction.h"
 #include "server/members/reconfiguration.h"
 
@@ -85,6 +86,7 @@ struct MemberOptions {
   int64_t quota_bytes = 0;
   // Space to keep free on data_dir's disk, by the same alarm. Negative: depends on the disk's size. 0: not checked.
   int64_t min_free_bytes = -1;
+  std::shared_ptr<SpareRoom> spare_room = std::make_shared<SpareRoom>();  // the member keeps it up to date
   // Compare states with the other members before serving, and, as the leader, at this interval (0: never).
   bool corrupt_check_at_start = false;
   int64_t corrupt_check_interval_ms = 0;

@@ -41,11 +41,21 @@ void LogArchiver::show_metrics(const archive::Schedule& schedule) {
 }
 
 LogArchiver::LogArchiver(const archive::Schedule& schedule, std::unique_ptr<archive::Place> place,
-                         const raft::LogReader& log, const store::Store& state, const Clock& clock)
-    : schedule_(schedule), place_(std::move(place)), log_(log), state_(state), clock_(clock) {}
+                         const raft::LogReader& log, const store::Store& state, const Clock& clock, HasRoom has_room)
+    : schedule_(schedule),
+      place_(std::move(place)),
+      log_(log),
+      state_(state),
+      clock_(clock),
+      has_room_(std::move(has_room)) {}
 
 void LogArchiver::resume(const archive::Timeline& timeline) {
-  if (last_ || schedule_.log_interval_ms == 0 || timeline.backups.empty()) return;
+  if (schedule_.log_interval_ms == 0 || timeline.backups.empty()) return;
+  // Any user can make the log as long as it likes, and old files are removed only after enough new backups.
+  const uint64_t backups_to_come = schedule_.keep - std::min<uint64_t>(schedule_.keep, timeline.backups.size()) + 1;
+  constexpr uint64_t kGrowth = 2, kLeastBytes = 1 << 20;
+  place_->keep_room_for_backups(backups_to_come * (kGrowth * timeline.backups.back().bytes + kLeastBytes));
+  if (last_) return;
   // The earliest end that this member's log can continue. That also fills a gap which another member has left.
   for (const archive::Timeline::Span& span : timeline.spans()) {
     last_ = span.to;
@@ -122,6 +132,7 @@ Result<bool> LogArchiver::write_next() {
 }
 
 Status LogArchiver::write_checked(const archive::Name& name, const std::string& bytes) {
+  if (!has_room_(bytes.size())) return {Code::kResourceExhausted, "the member needs the rest of this disk"};
   std::string_view left = bytes;
   KV_RETURN_IF_ERROR(place_->write(name, bytes.size(), [&](std::string* piece) {
     *piece = std::exchange(left, {});

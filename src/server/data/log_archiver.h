@@ -5,6 +5,7 @@
 #include <atomic>
 #include <cstdint>
 #include <deque>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <utility>
@@ -19,9 +20,12 @@ namespace kv::server {
 
 class LogArchiver {
  public:
+  // Whether the disk of the backups may take a file of this size.
+  using HasRoom = std::function<bool(size_t bytes)>;
+
   // All references must outlive it. With a `log_interval_ms` of 0 it archives nothing.
   LogArchiver(const archive::Schedule& schedule, std::unique_ptr<archive::Place> place, const raft::LogReader& log,
-              const store::Store& state, const Clock& clock);
+              const store::Store& state, const Clock& clock, HasRoom has_room);
 
   // Shows the metrics, also on a member that makes no backups.
   static void show_metrics(const archive::Schedule& schedule);
@@ -56,6 +60,7 @@ class LogArchiver {
   const raft::LogReader& log_;
   const store::Store& state_;
   const Clock& clock_;
+  const HasRoom has_room_;
   std::optional<archive::Name> last_;  // where the archive ends; nullopt: this member does not archive
   int64_t due_ms_ = 0;                 // by the monotonic clock
   uint64_t lost_up_to_ = 0;

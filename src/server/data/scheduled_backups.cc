@@ -72,7 +72,8 @@ Status ScheduledBackups::start(const archive::Schedule& schedule, Ports ports) {
   // The log has a Place of its own: it is written while a backup is on its way, and after that was cancelled.
   auto for_log = archive::Place::at(schedule.to);
   if (!for_log.ok()) return for_log.status();
-  archiver_ = std::make_unique<LogArchiver>(schedule_, *std::move(for_log), *ports_.log, *ports_.state, *ports_.clock);
+  archiver_ = std::make_unique<LogArchiver>(schedule_, *std::move(for_log), *ports_.log, *ports_.state, *ports_.clock,
+                                            ports_.has_room_for_log);
   thread_ = std::thread([this] { run(); });
   return {};
 }

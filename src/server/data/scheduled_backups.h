@@ -35,6 +35,7 @@ class ScheduledBackups {
     std::function<void(uint64_t term, std::string batch)> propose;
     // Makes a checkpoint of the state at a path that does not exist, and says what is in it.
     std::function<Result<store::BackupInfo>(const std::string&)> checkpoint;
+    LogArchiver::HasRoom has_room_for_log;
     std::string directory;  // for the checkpoint; created if needed
     uint64_t cluster_id = 0;
     bool leaves_timeline = false;  // the cluster that this member was part of may have come further

@@ -9,6 +9,23 @@ namespace {
 
 constexpr uint64_t kReserveBytes = 256 << 20;
 
+// All in bytes.
+struct Disk {
+  Disk(const DiskRoom& room, uint64_t reserve_bytes, uint64_t unwritten_bytes, uint64_t headroom_bytes)
+      : free(static_cast<int64_t>(room.free_bytes)),
+        reserve(static_cast<int64_t>(reserve_bytes)),
+        unwritten(static_cast<int64_t>(unwritten_bytes)),
+        headroom(static_cast<int64_t>(headroom_bytes)) {}
+
+  int64_t for_copy() const { return free - unwritten; }
+  int64_t for_log() const { return for_copy() - reserve / 2; }
+  int64_t for_growth() const { return for_copy() - reserve - headroom; }
+  bool is_well() const { return for_growth() >= reserve / 2; }
+  double reserves_left() const { return static_cast<double>(for_growth()) / static_cast<double>(reserve + 1); }
+
+  int64_t free, reserve, unwritten, headroom;
+};
+
 }  // namespace
 
 std::optional<DiskRoom> disk_room(const std::string& path) {
@@ -19,6 +36,11 @@ std::optional<DiskRoom> disk_room(const std::string& path) {
 }
 
 uint64_t default_reserve_bytes(uint64_t disk_bytes) { return std::min(kReserveBytes, disk_bytes / 20); }
+
+uint64_t log_reserve_bytes(uint64_t disk_bytes, int64_t min_free_bytes) {
+  // A negative one becomes huge.
+  return std::min(default_reserve_bytes(disk_bytes), static_cast<uint64_t>(min_free_bytes));
+}
 
 void SpaceGuard::measure(int64_t now_ms) {
   // If another thread is measuring, this one uses the present numbers. The first measurement is waited for.
@@ -34,25 +56,40 @@ void SpaceGuard::measure(int64_t now_ms) {
   if (options_.quota_bytes > 0) {
     quota_left_.store(options_.quota_bytes - static_cast<int64_t>(state.bytes), std::memory_order_relaxed);
   }
-  if (options_.min_free_bytes != 0) {
-    // A file system that can't say how full it is can't be guarded.
-    if (const auto room = ports_.disk(); room && room->total_bytes > 0) {
-      const uint64_t reserve = options_.min_free_bytes > 0 ? static_cast<uint64_t>(options_.min_free_bytes)
-                                                           : default_reserve_bytes(room->total_bytes);
-      free_bytes_.store(room->free_bytes, std::memory_order_relaxed);
-      reserve_bytes_.store(reserve, std::memory_order_relaxed);
-      headroom_.store(static_cast<int64_t>(state.headroom), std::memory_order_relaxed);
-      disk_left_.store(static_cast<int64_t>(room->free_bytes) - static_cast<int64_t>(state.in_memory + reserve),
-                       std::memory_order_relaxed);
-    }
-  }
+  if (options_.min_free_bytes != 0) measure_disks(state);
   measured_ms_.store(now_ms, std::memory_order_release);
+}
+
+void SpaceGuard::measure_disks(const StateSize& state) {
+  // A file system that can't say how full it is can't be guarded.
+  const auto room = ports_.disk();
+  if (!room || room->total_bytes == 0) return;
+  const uint64_t reserve = options_.min_free_bytes > 0 ? static_cast<uint64_t>(options_.min_free_bytes)
+                                                       : default_reserve_bytes(room->total_bytes);
+  // The log counts here in any case, since two file systems may share their space.
+  const Disk of_state(*room, reserve, state.in_memory, state.headroom);
+  Disk of_log = of_state;
+  if (const auto own = ports_.log_disk ? ports_.log_disk() : std::nullopt; own && own->total_bytes > 0) {
+    of_log = Disk(*own, log_reserve_bytes(own->total_bytes, options_.min_free_bytes), state.log_in_memory,
+                  state.log_headroom);
+  }
+  for_growth_ = std::min(of_state.for_growth(), of_log.for_growth());
+  for_log_ = std::min(of_state.for_log(), of_log.for_log());
+  for_copy_ = of_state.for_copy();
+  spare_bytes_ = of_state.for_growth() - of_state.reserve;
+  spare_log_bytes_ = of_log.for_growth() - of_log.reserve;
+  is_well_ = of_state.is_well() && of_log.is_well();
+  is_of_log_disk_ = of_state.for_growth() > 0 && of_log.reserves_left() < of_state.reserves_left();
+  const Disk& shown = is_of_log_disk_ ? of_log : of_state;
+  free_bytes_ = static_cast<uint64_t>(shown.free);
+  reserve_bytes_ = static_cast<uint64_t>(shown.reserve);
+  headroom_bytes_ = static_cast<uint64_t>(shown.headroom);
 }
 
 SpaceGuard::Verdict SpaceGuard::verdict(int64_t cost) const {
   const int64_t admitted = admitted_.load(std::memory_order_relaxed) + cost;
   if (admitted >= quota_left_.load(std::memory_order_relaxed)) return Verdict::kQuota;
-  if (admitted * kDiskBytesPerByte >= disk_for_growth()) return Verdict::kDisk;
+  if (admitted * kDiskBytesPerByte >= for_growth_.load(std::memory_order_relaxed)) return Verdict::kDisk;
   return Verdict::kRoom;
 }
 
@@ -72,7 +109,7 @@ bool SpaceGuard::admit_to_log(size_t bytes) {
   const int64_t now_ms = ports_.clock->monotonic_ms();
   if (now_ms - measured_ms_.load() >= kFreshMs) measure(now_ms);
   const int64_t logged = logged_ + static_cast<int64_t>(bytes);
-  if (kCopiesInLog * logged >= disk_left_ + static_cast<int64_t>(reserve_bytes_ / 2)) return false;
+  if (kCopiesInLog * logged >= for_log_) return false;
   logged_ += static_cast<int64_t>(bytes);
   return true;
 }
@@ -80,7 +117,7 @@ bool SpaceGuard::admit_to_log(size_t bytes) {
 size_t SpaceGuard::room_for_copies(size_t copied_bytes) {
   constexpr int64_t kPart = 8, kMostBytes = 256 << 20;
   const auto room = [&] {
-    return std::clamp<int64_t>(std::min(quota_left_.load(), disk_for_growth()) / kPart, 0, kMostBytes);
+    return std::clamp<int64_t>(std::min(quota_left_.load(), for_growth_.load()) / kPart, 0, kMostBytes);
   };
   const int64_t now_ms = ports_.clock->monotonic_ms();
   const int64_t copied = copied_ += static_cast<int64_t>(copied_bytes);
@@ -91,17 +128,12 @@ size_t SpaceGuard::room_for_copies(size_t copied_bytes) {
 bool SpaceGuard::has_disk_for_copy(size_t most_bytes) const {
   // A write copies no value twice, so it adds at most what the state has.
   const auto bytes = static_cast<int64_t>(std::min<uint64_t>(most_bytes, state_bytes_));
-  return 3 * bytes < disk_left_ + static_cast<int64_t>(reserve_bytes_);
+  return 3 * bytes < for_copy_;
 }
 
 SpaceGuard::Verdict SpaceGuard::look() {
   measure(ports_.clock->monotonic_ms());
   return verdict(0);
-}
-
-bool SpaceGuard::disk_is_well() const {
-  const int64_t reserve = static_cast<int64_t>(reserve_bytes_.load(std::memory_order_relaxed));
-  return disk_for_growth() >= reserve / 2;
 }
 
 }  // namespace kv::server

@@ -10,6 +10,8 @@
 // On the disk a reserve stays free. A disk that is full to the last byte takes no deletion and no compaction either,
 // nor what other members commit meanwhile. What waits in memory counts as written. Writes that cost space must
 // also leave headroom: what merges of tables, deletions of keys and the raft log may still need.
+//
+// The raft log may have a disk of its own (--wal-dir). The same rules hold there, for the log's part.
 #pragma once
 
 #include <atomic>
@@ -32,6 +34,8 @@ std::optional<DiskRoom> disk_room(const std::string& path);
 
 // What is kept free by default: 256 MiB, but at most a twentieth of a small disk.
 uint64_t default_reserve_bytes(uint64_t disk_bytes);
+// What is kept free on the log's disk. `min_free_bytes` is meant for the state's disk, which may be far larger.
+uint64_t log_reserve_bytes(uint64_t disk_bytes, int64_t min_free_bytes);
 
 class SpaceGuard {
  public:
@@ -43,10 +47,14 @@ class SpaceGuard {
     uint64_t bytes = 0;      // what the quota limits
     uint64_t in_memory = 0;  // the part of it that is still to be written to disk
     uint64_t headroom = 0;   // free space for work that can't be refused
+    // The raft log's parts of the last two.
+    uint64_t log_in_memory = 0;
+    uint64_t log_headroom = 0;
   };
   struct Ports {
     std::function<StateSize()> state;
     std::function<std::optional<DiskRoom>()> disk;
+    std::function<std::optional<DiskRoom>()> log_disk;  // may be the same disk, or empty
     const Clock* clock = nullptr;
   };
   // An admitted byte may be written to the log and to the state, and again when the state is rewritten.
@@ -69,21 +77,23 @@ class SpaceGuard {
   // Measures, and gives the verdict without a write. Any thread.
   Verdict look();
   // Whether enough is free, as last measured, for a shortage to be over: the reserve and half as much again.
-  bool disk_is_well() const;
+  bool disk_is_well() const { return is_well_.load(std::memory_order_relaxed); }
+  // As last measured: what other files may take on each disk, and leave a second reserve before the alarm.
+  int64_t spare_bytes() const { return spare_bytes_.load(std::memory_order_relaxed); }
+  int64_t spare_log_bytes() const { return spare_log_bytes_.load(std::memory_order_relaxed); }
 
-  // As last measured, for messages.
+  // As last measured, for messages: of the disk that is nearer to an alarm.
   uint64_t free_bytes() const { return free_bytes_.load(std::memory_order_relaxed); }
   uint64_t reserve_bytes() const { return reserve_bytes_.load(std::memory_order_relaxed); }
-  uint64_t headroom_bytes() const { return static_cast<uint64_t>(headroom_.load(std::memory_order_relaxed)); }
+  uint64_t headroom_bytes() const { return headroom_bytes_.load(std::memory_order_relaxed); }
+  bool is_of_log_disk() const { return is_of_log_disk_.load(std::memory_order_relaxed); }
 
  private:
   static constexpr int64_t kFreshMs = 20;
 
   void measure(int64_t now_ms);
+  void measure_disks(const StateSize& state);
   Verdict verdict(int64_t cost) const;
-  int64_t disk_for_growth() const {
-    return disk_left_.load(std::memory_order_relaxed) - headroom_.load(std::memory_order_relaxed);
-  }
 
   const Options options_;
   const Ports ports_;
@@ -94,8 +104,15 @@ class SpaceGuard {
   std::atomic<int64_t> logged_{0};    // by admit_to_log(), since then
   std::atomic<uint64_t> state_bytes_{0};
   std::atomic<int64_t> quota_left_{INT64_MAX / 4};
-  std::atomic<int64_t> disk_left_{INT64_MAX / 4};  // beyond the reserve and what waits in memory
-  std::atomic<int64_t> headroom_{0};
+  // The bytes of disk that each kind of write may take.
+  std::atomic<int64_t> for_growth_{INT64_MAX / 4};
+  std::atomic<int64_t> for_log_{INT64_MAX / 4};
+  std::atomic<int64_t> for_copy_{INT64_MAX / 4};
+  std::atomic<int64_t> spare_bytes_{INT64_MAX};
+  std::atomic<int64_t> spare_log_bytes_{INT64_MAX};
+  std::atomic<bool> is_well_{true};
+  std::atomic<bool> is_of_log_disk_{false};
+  std::atomic<uint64_t> headroom_bytes_{0};
   std::atomic<uint64_t> free_bytes_{0};
   std::atomic<uint64_t> reserve_bytes_{0};
 };
