@@ -356,7 +356,6 @@ class LocalMember final : public Member, public MembershipObserver {
   // The leader and a quorum, as far as they are connected. See SharedPace::Ask.
   void ask_others_to_catch_up(const std::function<void(bool)>& then);
   void answer_when_caught_up(raft::NodeId asker, PeerCalls::Reply reply);
-  CallTurns& turns_for(size_t most_copied) { return most_copied > 0 ? copy_turns_ : long_turns_; }
   // The turn that a command needs, or null. `most_copied`: the bytes of stored values that it may copy. `completion`
   // keeps the turn until the command is applied.
   CallTurns::TurnPtr make_turn(const CallContext& call, const kvdpb::Command& command, size_t most_copied,
@@ -513,6 +512,10 @@ class LocalMember final : public Member, public MembershipObserver {
   CallTurns copy_turns_{[this](size_t copied) { return stopped_ ? 0 : space_.room_for_copies(copied); },
                         kMaxLongWrites};
   CallTurns long_turns_{kMaxLongWrites * kLongWriteParts};
+  // See read_weight.h. Turns are taken by count, so light transactions would starve in one line with heavy ones.
+  static constexpr size_t kMaxLightReads = 160;
+  static constexpr size_t kMaxHeavyReads = 4096;
+  CallTurns heavy_turns_{kMaxHeavyReads};
   SharedPace shared_pace_{kMaxLongWrites * kLongWriteParts, [this](auto then) { ask_others_to_catch_up(then); }};
   CallTurns clean_up_turns_{1};
   PendingCalls calls_;

@@ -228,14 +228,15 @@ CallTurns::TurnPtr LocalMember::make_turn(const CallContext& call, const kvdpb::
     } else {
       if (command.has_txn()) weight = std::min(store::count_parts(command.txn()), kLongWriteParts);
       if (weight < kLongWriteParts && command_may_take_long(command.SerializeAsString())) weight = kLongWriteParts;
-      if (command.has_txn()) {
-        const auto count = [this](const store::KeyRange& range) { return store_->rough_count(range); };
-        weight = std::max(weight, read_weight(command.txn(), count, kMaxLongWrites * kLongWriteParts));
-      }
     }
     if (weight == 0) return nullptr;
   }
-  CallTurns& turns = turns_for(most_copied);
+  const auto count = [this](const store::KeyRange& range) { return store_->rough_count(range); };
+  const size_t reads = command.has_txn() ? read_weight(command.txn(), count, kMaxHeavyReads) : 0;
+  const bool is_heavy = reads > kMaxLightReads;
+  // The room for copies does not hold it back in that line, so it goes alone.
+  if (is_heavy) weight = most_copied > 0 ? kMaxHeavyReads : reads;
+  CallTurns& turns = is_heavy ? heavy_turns_ : most_copied > 0 ? copy_turns_ : long_turns_;
   CallTurns::TurnPtr turn = turns.make(weight);
   completion = [this, &turns, turn, weight, complete = std::move(completion)](
                    Status status, google::protobuf::Message* response) mutable {
@@ -253,25 +254,25 @@ void LocalMember::submit_in_turn(const CallTurns::TurnPtr& turn, size_t most_byt
   // One caller must not take the places of all writes.
   constexpr size_t kMostWaitingOfCaller = 32 << 10;
   if (calls_.size() > kMostWaitingOfCaller &&
-      copy_turns_.waiting_of(call) + long_turns_.waiting_of(call) >= kMostWaitingOfCaller)
+      copy_turns_.waiting_of(call) + long_turns_.waiting_of(call) + heavy_turns_.waiting_of(call) >=
+          kMostWaitingOfCaller)
     return end_call(number, errors::too_many_requests());
-  turns_for(most_bytes)
-      .line_up(
-          call, turn,
-          [this, most_bytes, command = std::move(command), number, deadline_ms = call.deadline_ms]() mutable {
-            if (!calls_.wanted(number)) return end_call(number, errors::canceled());
-            if (most_bytes == 0) return submit(std::move(command), number, deadline_ms);
-            // Those before it may have used up the space.
-            if (!space_.has_disk_for_copy(most_bytes)) return end_call(number, errors::no_space());
-            const auto room = ask_for_space(1);
-            if (room == SpaceGuard::Verdict::kRoom) return submit(std::move(command), number, deadline_ms);
-            raise_no_space(room, [this, number] { end_call(number, errors::no_space()); });
-          },
-          number);
+  CallTurns::of(*turn).line_up(
+      call, turn,
+      [this, most_bytes, command = std::move(command), number, deadline_ms = call.deadline_ms]() mutable {
+        if (!calls_.wanted(number)) return end_call(number, errors::canceled());
+        if (most_bytes == 0) return submit(std::move(command), number, deadline_ms);
+        // Those before it may have used up the space.
+        if (!space_.has_disk_for_copy(most_bytes)) return end_call(number, errors::no_space());
+        const auto room = ask_for_space(1);
+        if (room == SpaceGuard::Verdict::kRoom) return submit(std::move(command), number, deadline_ms);
+        raise_no_space(room, [this, number] { end_call(number, errors::no_space()); });
+      },
+      number);
 }
 
 void LocalMember::look_after_turns() {
-  for (CallTurns* const turns : {&copy_turns_, &long_turns_}) {
+  for (CallTurns* const turns : {&copy_turns_, &long_turns_, &heavy_turns_}) {
     for (const uint64_t number : turns->take_unwanted([this](uint64_t call) { return calls_.wanted(call); }))
       end_call(number, errors::canceled());
     turns->applied(engine_->applied_index());

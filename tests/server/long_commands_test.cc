@@ -101,6 +101,9 @@ TEST(ReadWeight, Grows_with_the_keys_that_the_heavier_branch_may_read) {
   EXPECT_EQ(weight(), 117U);
   range->set_limit(1);
   EXPECT_EQ(weight(), 17U);
+  range->set_revision(2);
+  EXPECT_EQ(weight(), 117U) << "the past has no counts";
+  range->set_revision(0);
   range->set_min_mod_revision(5);
   EXPECT_EQ(weight(), 117U) << "a filter may pass over all keys";
   txn.add_success()->mutable_request_delete_range()->set_range_end("z");

@@ -9,8 +9,8 @@ using raft::Index;
 
 class ReadQueueTest : public testing::Test {
  protected:
-  std::vector<ReadQueue::Ready> reads(int count) {
-    std::vector<ReadQueue::Ready> made;
+  std::vector<ReadQueue::Read> reads(int count) {
+    std::vector<ReadQueue::Read> made;
     for (int i = 0; i < count; ++i) made.emplace_back([this](Status status) { ends_.push_back(std::move(status)); });
     return made;
   }
@@ -30,6 +30,23 @@ TEST_F(ReadQueueTest, Reads_wait_until_the_state_reaches_their_index) {
   ASSERT_EQ(ends_.size(), 2u);
   EXPECT_TRUE(ends_[0].ok());
   EXPECT_EQ(queue_.size(), 0u);
+}
+
+TEST_F(ReadQueueTest, A_cancelled_read_ends_at_once_and_the_others_wait_on) {
+  OwnCall call;
+  auto both = reads(2);
+  both[0].call = &call;
+  queue_.answered(queue_.add(std::move(both), 100), Index(7));
+  queue_.expire(1);
+  EXPECT_TRUE(ends_.empty());
+  call.cancel();
+  queue_.expire(2);
+  ASSERT_EQ(ends_.size(), 1u);
+  EXPECT_EQ(ends_[0].code(), Code::kCanceled);
+  EXPECT_EQ(queue_.size(), 1u);
+  queue_.serve(Index(7));
+  ASSERT_EQ(ends_.size(), 2u);
+  EXPECT_TRUE(ends_[1].ok());
 }
 
 TEST_F(ReadQueueTest, Refused_reads_are_asked_about_again_under_another_id) {

@@ -342,8 +342,8 @@ void SimNode::read(uint32_t key) {
       world_->history->read_unasked(id, state_->applied().index);
       return world_->history->read_done(id, state_->read(key));
     }
-    std::vector<server::ReadQueue::Ready> reads;
-    reads.push_back([this, id, key](const Status& status) { read_answered(id, key, status.ok()); });
+    std::vector<server::ReadQueue::Read> reads;
+    reads.emplace_back([this, id, key](const Status& status) { read_answered(id, key, status.ok()); });
     replica_->set_time(now_ms());
     replica_->read(std::move(reads));
     after_input();
@@ -364,8 +364,8 @@ Result<Index> SimNode::propose(std::string data) {
 
 void SimNode::confirm(std::function<void(const Status&)> done) {
   KV_CHECK(running() && !paused_, "a member that does not run can't ask");
-  std::vector<server::ReadQueue::Ready> reads;
-  reads.push_back([done = std::move(done)](const Status& status) { done(status); });
+  std::vector<server::ReadQueue::Read> reads;
+  reads.emplace_back([done = std::move(done)](const Status& status) { done(status); });
   replica_->read(std::move(reads));
 }
 

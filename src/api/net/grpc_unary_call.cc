@@ -62,11 +62,14 @@ void GrpcUnaryCall::on_data(std::string_view bytes) {
       Result<MessagePtr> message = parse(frame);
       if (!message.ok()) return refuse(message.status());
       request_ = *std::move(message);
+      constexpr size_t kFreeBytes = 512;  // part of what every call takes
+      parsed_bytes_ = frame.payload.size() > kFreeBytes ? frame.payload.size() : 0;
+      reader_.release();
     } else {
       unread_ = {frame.compressed, reader_.take(frame)};
     }
   }
-  if (const size_t held = reader_.buffered() + unread_bytes(); held != held_request_bytes_) {
+  if (const size_t held = reader_.buffered() + unread_bytes() + parsed_bytes_; held != held_request_bytes_) {
     const ptrdiff_t change = static_cast<ptrdiff_t>(held) - static_cast<ptrdiff_t>(held_request_bytes_);
     held_request_bytes_ = held;
     if (!session()->hold_request(*this, change)) {

@@ -62,6 +62,7 @@ class GrpcUnaryCall final : public CallContext, public GrpcCall, public std::ena
   std::optional<Unread> unread_;
   bool request_ended_ = false;
   bool waits_for_room_ = false;
+  size_t parsed_bytes_ = 0;  // of a message that was parsed at once
   size_t held_request_bytes_ = 0;
   uint64_t parse_ticket_ = 0;
   bool answered_ = false;

@@ -254,7 +254,7 @@ std::vector<uint16_t> NetServer::bound_ports() const {
 }  // namespace
 
 ServerOptions options_for_metrics(ServerOptions of_clients, std::vector<std::string> urls) {
-  constexpr size_t kConnections = 64, kMemoryBytes = 32 << 20;
+  constexpr size_t kConnections = 64, kLeastMemoryBytes = 8 << 20, kMostMemoryBytes = 32 << 20;
   ServerOptions options = std::move(of_clients);
   options.listen_urls = std::move(urls);
   // Plain URLs are the purpose of this listener, so it must not warn that its certificate is unused.
@@ -263,7 +263,7 @@ ServerOptions options_for_metrics(ServerOptions of_clients, std::vector<std::str
   options.io_threads = 1;
   options.max_connections = std::min(options.max_connections, kConnections);
   options.short_calls_only = true;
-  options.memory_budget_bytes = kMemoryBytes;
+  options.memory_budget_bytes = std::clamp(options.memory_budget_bytes / 8, kLeastMemoryBytes, kMostMemoryBytes);
   return options;
 }
 

@@ -30,6 +30,8 @@ class CallTurns::Turn {
 
 CallTurns::TurnPtr CallTurns::make(size_t weight) { return std::make_shared<Turn>(*this, weight); }
 
+CallTurns& CallTurns::of(const Turn& turn) { return turn.turns; }
+
 void CallTurns::line_up(const CallContext& call, const TurnPtr& turn, absl::AnyInvocable<void()> begin,
                         uint64_t number) {
   std::unique_lock lock(mutex_);

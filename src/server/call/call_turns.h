@@ -1,13 +1,15 @@
 // Turns for calls that are a few bytes long, and whose cost is known only afterwards. Only a limited weight of them is
 // under way. The others wait, where they can still be dropped. Their callers take turns, and so do the connections of
-// each caller. A member uses turns for two kinds of writes.
+// each caller. A member uses turns for three kinds of writes.
 //
 // Writes that copy stored values (puts with ignore_value, refreshes of /v2/keys) may add megabytes. Counting the worst
 // case against the quota would raise false alarms. So only as many go as could not fill the space that is left.
 //
 // Writes that may take long (apply/long_commands.h) can't be dropped once they are in the log. A burst of them would
 // keep every member busy for minutes. So only a fixed number go. Any transaction may read a large value with each of
-// its parts, so the short ones weigh a little, too. One that reads much weighs more (read_weight.h).
+// its parts, so the short ones weigh a little, too.
+//
+// Transactions that read very much (read_weight.h) have a line of their own, in which only a few go at once.
 #pragma once
 
 #include <absl/functional/any_invocable.h>
@@ -41,6 +43,7 @@ class CallTurns {
   explicit CallTurns(size_t room) : room_([room](size_t) { return room; }), fixed_room_(room) {}
 
   TurnPtr make(size_t weight);
+  static CallTurns& of(const Turn& turn);
   // Calls `begin` when the turn has come: now, or on a thread that ends another one. It may end turns itself. The
   // caller is the call's user, or its network if it has none. `number`: for take_unwanted(); 0 is never taken.
   void line_up(const CallContext& call, const TurnPtr& turn, absl::AnyInvocable<void()> begin, uint64_t number = 0);

@@ -26,6 +26,7 @@ class Caller {
   // A client of another member, by the number() that it has there.
   static Caller elsewhere(uint64_t number) { return Caller(number); }
 
+  const CallContext* call() const { return call_; }  // null for one of another member
   uint64_t number() const { return call_ != nullptr ? keyed_hash(caller_of(*call_)) : number_; }
 
  private:

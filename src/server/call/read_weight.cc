@@ -20,6 +20,7 @@ size_t weight_of_keys(const Request& request, CountKeys count, size_t keys_max =
 
 // A limit ends the scan only in the order of keys, and if every key counts.
 size_t most_keys_read(const RangeRequest& range) {
+  if (range.revision() > 0) return SIZE_MAX;  // the count of the past walks the range
   if (range.count_only()) return 0;
   const bool filters = range.min_mod_revision() != 0 || range.max_mod_revision() != 0 ||
                        range.min_create_revision() != 0 || range.max_create_revision() != 0;

@@ -53,8 +53,8 @@ void LogArchiver::resume(const archive::Timeline& timeline) {
   if (schedule_.log_interval_ms == 0 || timeline.backups.empty()) return;
   // Any user can make the log as long as it likes, and old files are removed only after enough new backups.
   const uint64_t backups_to_come = schedule_.keep - std::min<uint64_t>(schedule_.keep, timeline.backups.size()) + 1;
-  constexpr uint64_t kGrowth = 2, kLeastBytes = 1 << 20;
-  place_->keep_room_for_backups(backups_to_come * (kGrowth * timeline.backups.back().bytes + kLeastBytes));
+  constexpr uint64_t kForGrowth = 2;
+  place_->keep_room_for_backups((backups_to_come + kForGrowth) * timeline.backups.back().bytes);
   if (last_) return;
   // The earliest end that this member's log can continue. That also fills a gap which another member has left.
   for (const archive::Timeline::Span& span : timeline.spans()) {

@@ -76,7 +76,8 @@ void SpaceGuard::measure_disks(const StateSize& state) {
   for_growth_ = std::min(of_state.for_growth(), of_log.for_growth());
   for_log_ = std::min(of_state.for_log(), of_log.for_log());
   for_copy_ = of_state.for_copy();
-  spare_bytes_ = of_state.for_growth() - of_state.reserve;
+  spare_bytes_ = of_state.for_growth() -
+                 std::min(of_state.reserve, static_cast<int64_t>(default_reserve_bytes(room->total_bytes)));
   spare_log_bytes_ = of_log.for_growth() - of_log.reserve;
   is_well_ = of_state.is_well() && of_log.is_well();
   is_of_log_disk_ = of_state.for_growth() > 0 && of_log.reserves_left() < of_state.reserves_left();

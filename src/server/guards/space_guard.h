@@ -78,7 +78,7 @@ class SpaceGuard {
   Verdict look();
   // Whether enough is free, as last measured, for a shortage to be over: the reserve and half as much again.
   bool disk_is_well() const { return is_well_.load(std::memory_order_relaxed); }
-  // As last measured: what other files may take on each disk, and leave a second reserve before the alarm.
+  // As last measured: what other files may take on each disk, and leave a default reserve before the alarm.
   int64_t spare_bytes() const { return spare_bytes_.load(std::memory_order_relaxed); }
   int64_t spare_log_bytes() const { return spare_log_bytes_.load(std::memory_order_relaxed); }
 

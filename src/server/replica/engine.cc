@@ -125,7 +125,7 @@ class Engine::Loop final : private Replica::Driver {
           next(std::move(status));
         };
       }
-      arrivals_.reads.push_back(std::move(ready));
+      arrivals_.reads.emplace_back(std::move(ready), caller ? caller->call() : nullptr);
       if (!sleeping_) return {};
     }
     waker_.wake();
@@ -177,7 +177,7 @@ class Engine::Loop final : private Replica::Driver {
       Order order;
     };
     std::vector<Proposal> proposals;
-    std::vector<ReadReady> reads;
+    std::vector<ReadQueue::Read> reads;
     std::vector<Message> messages;
     size_t message_bytes = 0;
     std::vector<absl::AnyInvocable<void(raft::Core&)>> work;
@@ -292,7 +292,7 @@ class Engine::Loop final : private Replica::Driver {
       const std::lock_guard lock(mutex_);
       std::swap(left, arrivals_);
     }
-    for (ReadReady& ready : left.reads) ready(status);
+    for (ReadQueue::Read& read : left.reads) read.ready(status);
   }
 
   bool on_engine_thread() const { return loop_of_this_thread_ == this; }

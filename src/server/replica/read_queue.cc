@@ -24,7 +24,7 @@ const ReadMetrics& metrics() {
 
 }  // namespace
 
-uint64_t ReadQueue::add(std::vector<Ready>&& reads, int64_t expires_ms) {
+uint64_t ReadQueue::add(std::vector<Read>&& reads, int64_t expires_ms) {
   size_.fetch_add(reads.size(), std::memory_order_relaxed);
   asked_[++last_id_].push_back({std::move(reads), expires_ms});
   return last_id_;
@@ -60,8 +60,12 @@ void ReadQueue::serve(raft::Index applied) {
 void ReadQueue::expire(int64_t now_ms) {
   // Collected first: a completion may change the queue, but not under the iterator.
   std::vector<std::pair<Group, Status>> expired;
+  Group cancelled;
   const auto take = [&](Group& group, const Status& status) {
-    if (group.expires_ms > now_ms) return false;
+    if (group.expires_ms > now_ms) {
+      take_cancelled(group, cancelled.reads);
+      return group.reads.empty();
+    }
     expired.emplace_back(std::move(group), status);
     return true;
   };
@@ -75,6 +79,16 @@ void ReadQueue::expire(int64_t now_ms) {
   std::erase_if(refused_, take_asked);
   metrics().slow.add(expired.size());
   for (auto& [group, status] : expired) finish(std::move(group), status);
+  finish(std::move(cancelled), errors::canceled());
+}
+
+// The others keep their order.
+void ReadQueue::take_cancelled(Group& group, std::vector<Read>& into) {
+  std::erase_if(group.reads, [&into](Read& read) {
+    if (read.call == nullptr || !read.call->cancelled()) return false;
+    into.push_back(std::move(read));
+    return true;
+  });
 }
 
 void ReadQueue::end(const Status& status) {
@@ -86,7 +100,7 @@ void ReadQueue::end(const Status& status) {
 
 void ReadQueue::finish(Group&& group, const Status& status) {
   size_.fetch_sub(group.reads.size(), std::memory_order_relaxed);
-  for (Ready& ready : group.reads) ready(status);
+  for (Read& read : group.reads) read.ready(status);
 }
 
 }  // namespace kv::server

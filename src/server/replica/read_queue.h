@@ -12,19 +12,28 @@
 #include <map>
 #include <optional>
 #include <unordered_map>
+#include <utility>
 #include <vector>
 
 #include "base/status.h"
 #include "raft/types.h"
+#include "server/call/call.h"
 
 namespace kv::server {
 
 class ReadQueue {
  public:
   using Ready = absl::AnyInvocable<void(Status)>;
+  struct Read {
+    // `its_call` may be null. Otherwise `its_ready` must keep it alive.
+    explicit Read(Ready its_ready, const CallContext* its_call = nullptr)
+        : ready(std::move(its_ready)), call(its_call) {}
+    Ready ready;
+    const CallContext* call;
+  };
 
   // Adds reads that arrived together. Returns the id to ask the core about.
-  uint64_t add(std::vector<Ready>&& reads, int64_t expires_ms);
+  uint64_t add(std::vector<Read>&& reads, int64_t expires_ms);
   // The core's answer. index 0: refused, see ask_again(). Unknown ids (already expired) are ignored.
   void answered(uint64_t id, raft::Index index);
   // Refused reads now share one request, with this id. Asked about one by one, they would crowd each other out where
@@ -33,7 +42,8 @@ class ReadQueue {
 
   // The state has reached `applied`: ends all reads whose index is reached, with ok.
   void serve(raft::Index applied);
-  // Ends all expired reads with "etcdserver: request timed out", in the form that says at which step.
+  // Ends all expired reads with "etcdserver: request timed out", in the form that says at which step. Ends those of
+  // cancelled calls too, because no connection counts their memory any more.
   void expire(int64_t now_ms);
   // Ends all waiting reads.
   void end(const Status& status);
@@ -42,9 +52,10 @@ class ReadQueue {
 
  private:
   struct Group {
-    std::vector<Ready> reads;
+    std::vector<Read> reads;
     int64_t expires_ms = 0;
   };
+  static void take_cancelled(Group& group, std::vector<Read>& into);
   void finish(Group&& group, const Status& status);
 
   uint64_t last_id_ = 0;

@@ -92,7 +92,7 @@ void Replica::propose(std::string&& command, uint64_t call, int64_t give_up_ms, 
   proposals_.add(std::move(command), call, now_ms_, std::min(now_ms_ + options_.request_timeout_ms, give_up_ms), order);
 }
 
-void Replica::read(std::vector<ReadQueue::Ready>&& reads) {
+void Replica::read(std::vector<ReadQueue::Read>&& reads) {
   core_.read_index(reads_.add(std::move(reads), now_ms_ + options_.request_timeout_ms));
 }
 

@@ -116,7 +116,7 @@ class Replica {
   void propose(std::string&& command, uint64_t call, int64_t give_up_ms, Order order = Order::kAny);
   // Reads that arrived together. Each ends once: ok when the state has everything that was committed when they arrived,
   // as a quorum has confirmed (thesis 6.4); or Unavailable.
-  void read(std::vector<ReadQueue::Ready>&& reads);
+  void read(std::vector<ReadQueue::Read>&& reads);
   // From now on the member votes and acknowledges entries.
   void take_part() { takes_part_ = true; }
   // With the meta of the fetched state. Unavailable: the leader may offer again; any other error: this member

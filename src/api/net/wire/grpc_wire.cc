@@ -230,6 +230,9 @@ std::string FrameReader::take(const Frame& frame) {
   delivered_ = false;
   std::string payload = std::exchange(buffer_, {});
   payload.erase(0, kFrameHeaderBytes);
+  // Only its size is counted. A long one is not worth the copy: its spare pages are not touched.
+  constexpr size_t kShortBytes = 32 << 10;
+  if (payload.size() < kShortBytes) payload.shrink_to_fit();
   return payload;
 }
 
