@@ -96,7 +96,10 @@ Status LocalMember::open() {
   log_options.sync = !options_.unsafe_no_fsync;
   // The core keeps the newest entries too (log_cache_bytes), and asks for older ones only.
   log_options.cache_bytes = std::min<size_t>(8 << 20, options_.log_cache_bytes);
-  log_options.memtable_bytes = options_.log_memtable_bytes;
+  const auto log_disk = disk_room(log_options.path);  // a new log is not there yet
+  log_memtable_bytes_ =
+      log_memtable_for(log_disk ? log_disk : disk_room(options_.data_dir), options_.log_memtable_bytes);
+  log_options.memtable_bytes = log_memtable_bytes_;
   const auto disk_failed = [this](Status status) {
     if (!stopped_) failed_(std::move(status));
   };
@@ -366,7 +369,7 @@ void LocalMember::make_engine(const raft::Configuration& configuration, bool tak
     calls_.limit_bytes(std::max<size_t>(disk->total_bytes / 40, 4 * options_.max_request_bytes));
   }
   // Each table of the log is an open file.
-  engine.truncation.held_bytes = std::clamp<uint64_t>(files_kept_from_clients() / 3 * options_.log_memtable_bytes,
+  engine.truncation.held_bytes = std::clamp<uint64_t>(files_kept_from_clients() / 3 * log_memtable_bytes_,
                                                       engine.truncation.catchup_bytes, engine.truncation.held_bytes);
   // What is held back for a slow follower, and the writes that all members have under way.
   const uint64_t under_way = std::min<uint64_t>(8 * options_.max_request_bytes, engine.truncation.held_bytes);

@@ -155,8 +155,9 @@ SpaceGuard::Ports LocalMember::space_ports() {
     const store::StoreStats stats = store_->stats();
     // Proposals that are not applied yet will add to both.
     const size_t proposed = calls_.bytes();
-    // The log's next table needs room too.
-    const size_t of_log = SpaceGuard::kDiskBytesPerByte * proposed + options_.log_memtable_bytes;
+    // The log's next tables need room too.
+    constexpr size_t kLogMemtables = 3;
+    const size_t of_log = SpaceGuard::kDiskBytesPerByte * proposed + kLogMemtables * log_memtable_bytes_;
     const uint64_t log_headroom = has_peers_ ? log_headroom_bytes_ : 0;
     return SpaceGuard::StateSize{.bytes = stats.bytes_on_disk + proposed,
                                  .in_memory = stats.bytes_in_memory + of_log,

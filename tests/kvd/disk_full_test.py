@@ -312,6 +312,11 @@ class DiskFull(unittest.TestCase):
     def test_nor_a_small_disk_of_the_log(self):
         self.survives_deletions(self.with_its_log_on(self.small_disk(96)))
 
+    def test_however_large_the_memory_budget_makes_its_files(self):
+        member = self.with_its_log_on(self.small_disk(96))
+        member.flags.append("--memory-budget=4GiB")
+        self.survives_deletions(member)
+
     def test_a_full_disk_of_the_log_refuses_writes_and_holds_back_a_start(self):
         disk = self.small_disk(96)
         member = self.run_member(self.with_its_log_on(disk))

@@ -42,6 +42,12 @@ uint64_t log_reserve_bytes(uint64_t disk_bytes, int64_t min_free_bytes) {
   return std::min(default_reserve_bytes(disk_bytes), static_cast<uint64_t>(min_free_bytes));
 }
 
+size_t log_memtable_for(const std::optional<DiskRoom>& disk, size_t wanted) {
+  constexpr uint64_t kLeastBytes = 1 << 20;
+  if (!disk || disk->total_bytes == 0) return wanted;
+  return std::min<uint64_t>(wanted, std::max(std::min(disk->total_bytes / 60, disk->free_bytes / 24), kLeastBytes));
+}
+
 void SpaceGuard::measure(int64_t now_ms) {
   // If another thread is measuring, this one uses the present numbers. The first measurement is waited for.
   std::unique_lock lock(mutex_, std::try_to_lock);
