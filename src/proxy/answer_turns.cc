@@ -100,6 +100,7 @@ struct Intake::Wish {
   std::stop_token stop;
   Then then;
   std::optional<std::chrono::steady_clock::time_point> refused_since{};
+  std::optional<std::chrono::steady_clock::time_point> waits_for_readers_since{};
 };
 
 void Intake::wait(CallPtr call, size_t bytes, std::stop_token stop, Then then) {
@@ -112,15 +113,18 @@ void Intake::line_up(std::shared_ptr<Wish> wish) {
 }
 
 // Each message that finds room gives the readers its transfer time on a slow network. So a client that reads little or
-// nothing holds up the line only briefly.
-bool Intake::waits_for_readers(const MemoryBudget& budget, size_t bytes) {
+// nothing holds up the line only briefly. Each wait has a limit of its own too, since shorter messages may pass.
+bool Intake::waits_for_readers(const MemoryBudget& budget, Wish& wish) {
   constexpr std::chrono::seconds kLongest{2};
   constexpr size_t kBytesPerMicrosecond = 20;
   const size_t used = budget.used(), eighth = budget.max() / 8;
   const auto now = std::chrono::steady_clock::now();
   const std::lock_guard lock(mutex_);
-  if (used + std::min(bytes, eighth) > 5 * eighth) return now < readers_deadline_;
-  const auto earned = used < 2 * eighth ? kLongest : std::chrono::microseconds(bytes / kBytesPerMicrosecond);
+  if (used + std::min(wish.bytes, eighth) > 5 * eighth) {
+    if (!wish.waits_for_readers_since) wish.waits_for_readers_since = now;
+    return now < std::min(readers_deadline_, *wish.waits_for_readers_since + kLongest);
+  }
+  const auto earned = used < 2 * eighth ? kLongest : std::chrono::microseconds(wish.bytes / kBytesPerMicrosecond);
   readers_deadline_ = std::min(std::max(readers_deadline_, now) + earned, now + kLongest);
   return false;
 }
@@ -135,7 +139,7 @@ void Intake::take_turn(std::shared_ptr<Wish> wish, Turn turn) {
   const auto waited = now - wish->refused_since.value_or(now);
   MemoryBudget* const budget = wish->call->memory;
   // It keeps its turn meanwhile, or the callers with most streams would get all the room that is released.
-  if (budget != nullptr && waits_for_readers(*budget, wish->bytes)) {
+  if (budget != nullptr && waits_for_readers(*budget, *wish)) {
     timer_.post_at(std::chrono::ceil<Tick>(now), [this, wish, turn]() mutable { take_turn(wish, std::move(turn)); });
     return;
   }

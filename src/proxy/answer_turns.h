@@ -67,7 +67,7 @@ class Intake {
   struct Wish;
   void line_up(std::shared_ptr<Wish> wish);
   void take_turn(std::shared_ptr<Wish> wish, Turn turn);
-  bool waits_for_readers(const MemoryBudget& budget, size_t bytes);
+  bool waits_for_readers(const MemoryBudget& budget, Wish& wish);
 
   server::CallTurns line_;
   std::mutex mutex_;  // guards the next

@@ -3,6 +3,7 @@
 
 #include <condition_variable>
 #include <deque>
+#include <thread>
 
 #include "proxy/answer_turns.h"
 
@@ -60,6 +61,20 @@ TEST_F(IntakeTest, Clients_that_do_not_read_let_it_get_short_so_that_they_are_cl
   wish(50);
   EXPECT_TRUE(reaches(admitted_, 50));
   EXPECT_TRUE(budget_.is_short());
+}
+
+TEST_F(IntakeTest, Shorter_messages_that_keep_passing_do_not_starve_a_long_one) {
+  wish(1);
+  read_all();
+  DrawnMemory idle_streams(&budget_);
+  idle_streams.force(39 * kMebibyte + 1);
+  wish(1);
+  const auto deadline = std::chrono::steady_clock::now() + std::chrono::minutes(1);
+  while (budget_.used() < 40 * kMebibyte && std::chrono::steady_clock::now() < deadline) {
+    intake_.wait(call_, kMebibyte / 2, stop_.get_token(), [](Result<std::shared_ptr<Intake::Room>>) {});
+    std::this_thread::sleep_for(std::chrono::milliseconds(1));
+  }
+  EXPECT_GE(budget_.used(), 40 * kMebibyte);
 }
 
 TEST_F(IntakeTest, Streams_can_end_while_they_wait) {
