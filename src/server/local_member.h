@@ -526,7 +526,7 @@ class LocalMember final : public Member, public MembershipObserver {
   // How much the log may grow while this member has peers. Constant once started.
   uint64_t log_headroom_bytes_ = 0;
   size_t log_memtable_bytes_ = 0;  // the option, or less on a small disk. Constant once started.
-  std::atomic<bool> has_peers_{false};
+  std::atomic<size_t> member_count_{1};
   PeerTable peer_table_;
   PeerHosts peer_hosts_{options_.data_dir};
   std::set<uint64_t> forced_out_;  // by --force-new-cluster; constant once started

@@ -221,7 +221,7 @@ Status LocalMember::open() {
   start_leases();
   start_snapshots();
   start_member_changes();
-  auto transport = raft::Transport::start(
+  auto transport = raft::Transport::prepare(
       transport_options, [this](std::vector<raft::Message>&& messages) { engine_->deliver(std::move(messages)); },
       [this](raft::NodeId peer) { engine_->unreachable(peer); },
       [this](raft::NodeId peer) { engine_->stream_lost(peer); },
@@ -229,6 +229,7 @@ Status LocalMember::open() {
        .broken = [this](raft::NodeId peer) { peer_calls_.broken(peer); }});
   if (!transport.ok()) return transport.status();
   transport_ = std::move(*transport);
+  transport_->run();
   members_changed();
   metrics_ = std::make_unique<MemberMetrics>(MemberMetrics::Sources{.id = id_,
                                                                     .data_dir = options_.data_dir,
@@ -365,6 +366,8 @@ void LocalMember::make_engine(const raft::Configuration& configuration, bool tak
     // The disk may be large, and nearly full of other files.
     const uint64_t spare = std::max(disk->free_bytes / 4, engine.truncation.max_bytes);
     engine.truncation.held_bytes = std::min({engine.truncation.held_bytes, disk->total_bytes / 10, spare});
+    // A follower that was late writes all of this at once. Its disk is probably like this one.
+    engine.core.max_inflight_bytes = std::min<uint64_t>(engine.core.max_inflight_bytes, disk->total_bytes / 40);
     // All that waits is written before any of it can be cut.
     calls_.limit_bytes(std::max<size_t>(disk->total_bytes / 40, 4 * options_.max_request_bytes));
   }

@@ -188,7 +188,7 @@ void LocalMember::connect_peers() {
 
 void LocalMember::members_changed() {
   connect_peers();
-  has_peers_ = members(*store_).size() != 1;
+  member_count_ = members(*store_).size();
   look_at_versions_of_peers();
   // Until that index is applied, a removed member that is forced to go on still shows as removed.
   const bool removed = store_->record(removed_record(id_)).has_value();

@@ -158,7 +158,7 @@ SpaceGuard::Ports LocalMember::space_ports() {
     // The log's next tables need room too.
     constexpr size_t kLogMemtables = 3;
     const size_t of_log = SpaceGuard::kDiskBytesPerByte * proposed + kLogMemtables * log_memtable_bytes_;
-    const uint64_t log_headroom = has_peers_ ? log_headroom_bytes_ : 0;
+    const uint64_t log_headroom = member_count_ != 1 ? log_headroom_bytes_ : 0;
     return SpaceGuard::StateSize{.bytes = stats.bytes_on_disk + proposed,
                                  .in_memory = stats.bytes_in_memory + of_log,
                                  .headroom = stats.headroom_bytes + log_headroom,

@@ -234,9 +234,9 @@ CallTurns::TurnPtr LocalMember::make_turn(const CallContext& call, const kvdpb::
   const auto count = [this](const store::KeyRange& range) { return store_->rough_count(range); };
   const size_t reads = command.has_txn() ? read_weight(command.txn(), count, kMaxHeavyReads) : 0;
   const bool is_heavy = reads > kMaxLightReads;
-  // The room for copies does not hold it back in that line, so it goes alone.
-  if (is_heavy) weight = most_copied > 0 ? kMaxHeavyReads : reads;
-  CallTurns& turns = is_heavy ? heavy_turns_ : most_copied > 0 ? copy_turns_ : long_turns_;
+  // All copies are in one line, because the check of the disk allows for one from each member.
+  if (is_heavy) weight = most_copied > 0 ? store::kMaxCopiedBytes : reads;
+  CallTurns& turns = most_copied > 0 ? copy_turns_ : is_heavy ? heavy_turns_ : long_turns_;
   CallTurns::TurnPtr turn = turns.make(weight);
   completion = [this, &turns, turn, weight, complete = std::move(completion)](
                    Status status, google::protobuf::Message* response) mutable {
@@ -263,7 +263,7 @@ void LocalMember::submit_in_turn(const CallTurns::TurnPtr& turn, size_t most_byt
         if (!calls_.wanted(number)) return end_call(number, errors::canceled());
         if (most_bytes == 0) return submit(std::move(command), number, deadline_ms);
         // Those before it may have used up the space.
-        if (!space_.has_disk_for_copy(most_bytes)) return end_call(number, errors::no_space());
+        if (!space_.has_disk_for_copy(most_bytes, member_count_)) return end_call(number, errors::no_space());
         const auto room = ask_for_space(1);
         if (room == SpaceGuard::Verdict::kRoom) return submit(std::move(command), number, deadline_ms);
         raise_no_space(room, [this, number] { end_call(number, errors::no_space()); });

@@ -123,10 +123,10 @@ TEST(AuditLog, Nor_can_they_with_requests_that_end_before_they_are_judged) {
   {
     const auto log = AuditLog::open({.target = path, .rules = AuditRules::parse("write").value()}).value();
     const OwnCall call;
-    for (int i = 0; i < 60'000; ++i)
+    for (int i = 0; i < 100'000; ++i)
       log->ended({.method = "/x/Y", .deed = Deed::kWrite, .call = call, .code = Code::kInternal});
   }
-  EXPECT_LT(std::filesystem::file_size(path), 5u << 20);
+  EXPECT_LT(std::filesystem::file_size(path), 6u << 20) << "4 MB, and the times of these short lines";
   std::filesystem::remove(path);
 }
 

@@ -79,7 +79,8 @@ class TrustedProxies(OneMember):
 class LeftBehind(unittest.TestCase):
     def test_requests_that_were_reset_count_for_their_client_and_not_for_its_proxy(self):
         directory = self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-proxies-"))
-        members = cluster(KVD, directory, 2, flags=["--trusted-proxies=127.0.0.1", "--memory-budget=128MiB"])
+        slow_ticks = ["--heartbeat-interval=500", "--election-timeout=2500"]  # each drops the reads that were cancelled
+        members = cluster(KVD, directory, 2, flags=["--trusted-proxies=127.0.0.1", "--memory-budget=128MiB", *slow_ticks])
         for member in members:
             self.addCleanup(member.start().end)
         until(members[0].serves)
@@ -95,14 +96,17 @@ class LeftBehind(unittest.TestCase):
             return None
 
         def stranger_is_refused():
-            stream, block = next(streams), head("/etcdserverpb.KV/Range", **GRPC, x_forwarded_for=STRANGER)
-            proxy.request(stream, block, message(field(1, bytes(1_000_000))))
-            status = status_of_large_read(STRANGER)
-            proxy.send(frame(RST_STREAM, 0, stream, bytes(4)))
-            return status == 429
+            batch = list(itertools.islice(streams, 11))
+            for stream in batch:
+                block = head("/etcdserverpb.KV/Range", **GRPC, x_forwarded_for=STRANGER)
+                proxy.request(stream, block, message(field(1, bytes(1_000_000))))
+                status_of_large_read(STRANGER)  # time for that request to arrive
+            proxy.send(b"".join(frame(RST_STREAM, 0, stream, bytes(4)) for stream in batch))
+            before, of_user, after = map(status_of_large_read, (STRANGER, USER, STRANGER))
+            self.assertEqual(of_user, 200)
+            return before == after == 429
 
         until(stranger_is_refused, what="the stranger has left too much behind")
-        self.assertEqual(status_of_large_read(USER), 200)
 
 
 if __name__ == "__main__":

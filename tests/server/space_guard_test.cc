@@ -57,11 +57,13 @@ TEST_F(SpaceGuardTest, One_copy_needs_the_disk_for_its_worst_case) {
   state_.bytes = 100 << 20;
   disk_->free_bytes = 200 << 20;
   g.look();
-  EXPECT_TRUE(g.has_disk_for_copy(60 << 20));
-  EXPECT_FALSE(g.has_disk_for_copy(70 << 20));
+  EXPECT_TRUE(g.has_disk_for_copy(30 << 20, 3));
+  EXPECT_FALSE(g.has_disk_for_copy(35 << 20, 3));
+  EXPECT_FALSE(g.has_disk_for_copy(35 << 20, 1));
+  EXPECT_FALSE(g.has_disk_for_copy(30 << 20, 5)) << "each member may admit one";
   state_.bytes = 1 << 20;
   g.look();
-  EXPECT_TRUE(g.has_disk_for_copy(128 << 20)) << "there is little to copy";
+  EXPECT_TRUE(g.has_disk_for_copy(128 << 20, 3)) << "there is little to copy";
 }
 
 TEST_F(SpaceGuardTest, The_headroom_is_kept_from_growth_but_not_from_deletions) {

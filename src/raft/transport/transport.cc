@@ -121,7 +121,7 @@ class AsioTransport final : public Transport, public Inbound::Host {
     return {};
   }
 
-  void run() {
+  void run() override {
     for (Acceptor& acceptor : acceptors_) acceptor.start();
     find_expected_hosts();
     schedule_tick();
@@ -633,15 +633,23 @@ Status check(const Transport::Options& options) {
 
 }  // namespace
 
-Result<std::unique_ptr<Transport>> Transport::start(const Options& options, OnMessages on_messages,
-                                                    OnUnreachable on_unreachable, OnStreamLost on_stream_lost,
-                                                    Payloads payloads) {
+Result<std::unique_ptr<Transport>> Transport::prepare(const Options& options, OnMessages on_messages,
+                                                      OnUnreachable on_unreachable, OnStreamLost on_stream_lost,
+                                                      Payloads payloads) {
   KV_RETURN_IF_ERROR(check(options));
   auto transport = std::make_unique<AsioTransport>(options, std::move(on_messages), std::move(on_unreachable),
                                                    std::move(on_stream_lost), std::move(payloads));
   KV_RETURN_IF_ERROR(transport->listen());
-  transport->run();
   return std::unique_ptr<Transport>(std::move(transport));
+}
+
+Result<std::unique_ptr<Transport>> Transport::start(const Options& options, OnMessages on_messages,
+                                                    OnUnreachable on_unreachable, OnStreamLost on_stream_lost,
+                                                    Payloads payloads) {
+  auto transport = prepare(options, std::move(on_messages), std::move(on_unreachable), std::move(on_stream_lost),
+                           std::move(payloads));
+  if (transport.ok()) (*transport)->run();
+  return transport;
 }
 
 }  // namespace kv::raft

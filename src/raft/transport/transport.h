@@ -132,6 +132,12 @@ class Transport {
   static Result<std::unique_ptr<Transport>> start(const Options& options, OnMessages on_messages,
                                                   OnUnreachable on_unreachable, OnStreamLost on_stream_lost = {},
                                                   Payloads payloads = {});
+  // The same, but no callback runs before run(). So the caller can first store the result where its callbacks use it.
+  static Result<std::unique_ptr<Transport>> prepare(const Options& options, OnMessages on_messages,
+                                                    OnUnreachable on_unreachable, OnStreamLost on_stream_lost,
+                                                    Payloads payloads);
+  // Call it once after prepare(), before any other method.
+  virtual void run() = 0;
   // Stops: closes all, joins the thread. No callback runs after it.
   virtual ~Transport() = default;
 

@@ -132,10 +132,11 @@ size_t SpaceGuard::room_for_copies(size_t copied_bytes) {
   return static_cast<size_t>(room());
 }
 
-bool SpaceGuard::has_disk_for_copy(size_t most_bytes) const {
+bool SpaceGuard::has_disk_for_copy(size_t most_bytes, size_t members) const {
   // A write copies no value twice, so it adds at most what the state has.
   const auto bytes = static_cast<int64_t>(std::min<uint64_t>(most_bytes, state_bytes_));
-  return 3 * bytes < for_copy_;
+  constexpr int64_t kPlaces = 2;  // a short value is in head and in history
+  return std::max<int64_t>(3, static_cast<int64_t>(members)) * kPlaces * bytes < for_copy_;
 }
 
 SpaceGuard::Verdict SpaceGuard::look() {

@@ -73,9 +73,9 @@ class SpaceGuard {
   // How much the writes under way may copy (call_turns.h): a part of the space that is left, since other members
   // admit theirs too. `copied_bytes`: the most that writes have copied since the last call. Any thread.
   size_t room_for_copies(size_t copied_bytes);
-  // Whether the disk could take one write that copies up to `most_bytes`, at each of three members. It may use the
-  // reserve.
-  bool has_disk_for_copy(size_t most_bytes) const;
+  // Whether the disk could take one write that copies up to `most_bytes`, from each member, and from at least three. It
+  // may use the reserve.
+  bool has_disk_for_copy(size_t most_bytes, size_t members) const;
   // Measures, and gives the verdict without a write. Any thread.
   Verdict look();
   // Whether enough is free, as last measured, for a shortage to be over: the reserve and half as much again.
