@@ -301,10 +301,10 @@ TEST_P(EngineTest, The_thread_that_delivers_a_read_index_releases_the_read) {
 
 TEST_P(EngineTest, One_caller_cannot_fill_the_queue_of_reads) {
   const auto read_from = [this](const std::string& peer) {
-    OwnCall call;
-    call.peer = peer;
-    Engine::ReadReady ready = [](const Status&) {};  // there is no leader, so it waits
-    return engine_->read(ready, Caller(call)).ok();
+    const auto call = std::make_shared<OwnCall>();
+    call->peer = peer;
+    Engine::ReadReady ready = [call](const Status&) {};  // there is no leader, so it waits
+    return engine_->read(ready, Caller(*call)).ok();
   };
   size_t taken = 0;
   while (read_from("192.0.2.1:1000")) ++taken;

@@ -91,6 +91,7 @@ class Engine {
   // (thesis 6.4): ok, or Unavailable. The call may come on the engine's thread or within deliver(), so it must not
   // block. An error ("too many requests", "server stopped") is returned at once, and `ready` is then untouched.
   // `caller`: the client, if there is one. In a crowded queue it gets no more places than are left for others.
+  // `ready` must keep the caller's call alive, and gets Canceled soon after that call is cancelled.
   // The queue has a reserve for reads without a caller: the member's own, and those for health checks.
   using ReadReady = ReadQueue::Ready;
   Status read(ReadReady& ready, const std::optional<Caller>& caller = std::nullopt);
