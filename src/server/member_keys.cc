@@ -284,7 +284,7 @@ void LocalMember::ask_others_to_catch_up(const std::function<void(bool)>& then) 
   if (stopped_) return then(false);
   std::set<uint64_t> connected;
   for (const raft::PeerStats& peer : transport_->stats())
-    if (peer.connected && (!peer.silent || peer.id.value() == leader())) connected.insert(peer.id.value());
+    if (peer.connected) connected.insert(peer.id.value());
   if (connected.empty()) return then(true);
   size_t voters = 0;
   std::vector<uint64_t> asked;
