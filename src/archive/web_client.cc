@@ -77,6 +77,14 @@ class Steps {
   Clock::duration behind_{};  // how far behind the least rate; the caller's time between steps does not count
 };
 
+// The certificate must be for this name or address. As in Go, a CN is not a host name. False for an invalid name.
+bool expect_host(SSL* ssl, const std::string& host) {
+  if (X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(ssl), host.c_str()) == 1) return true;
+  ERR_clear_error();
+  SSL_set_hostflags(ssl, X509_CHECK_FLAG_NEVER_CHECK_SUBJECT | X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS);
+  return !host.empty() && SSL_set1_host(ssl, host.c_str()) == 1;
+}
+
 class Exchange {
  public:
   Exchange(const Url& server, const WebRequest& request, const TakeBody* take, std::chrono::seconds patience,
@@ -96,8 +104,8 @@ class Exchange {
     asio::ssl::context tls(asio::ssl::context::tls_client);
     tls.set_default_verify_paths(error);
     tls.set_verify_mode(asio::ssl::verify_peer);
-    tls.set_verify_callback(asio::ssl::host_name_verification(server_.host));
     Tls stream(steps_.context(), tls);
+    if (!expect_host(stream.native_handle(), server_.host)) return failed(asio::error::host_not_found);
     SSL_set_tlsext_host_name(stream.native_handle(), server_.host.c_str());
     Tcp& lowest = beast::get_lowest_layer(stream);
     error = steps_.run(lowest, [&](auto done) { lowest.async_connect(addresses, std::move(done)); });

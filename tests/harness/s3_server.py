@@ -4,6 +4,7 @@
 """
 import hashlib
 import hmac
+import ssl
 import threading
 import urllib.parse
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -118,7 +119,8 @@ class Handler(BaseHTTPRequestHandler):
 
 
 class S3Server:
-    def __init__(self):
+    def __init__(self, tls=None):
+        """`tls`: the paths of a certificate and its key."""
         self.objects, self.parts, self.requests = {}, {}, []
         self.failures = 0  # so many requests are refused for now
         self.page = 2      # keys in an answer
@@ -126,6 +128,11 @@ class S3Server:
         self.http = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
         self.http.store = self
         self.url = f"http://127.0.0.1:{self.http.server_port}"
+        if tls:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain(*tls)
+            self.http.socket = context.wrap_socket(self.http.socket, server_side=True)
+            self.url = f"https://localhost:{self.http.server_port}"
         threading.Thread(target=self.http.serve_forever, daemon=True).start()
 
     def environment(self):

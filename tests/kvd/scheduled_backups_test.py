@@ -14,6 +14,7 @@ import threading
 import unittest
 
 from backup_case import KVD, BackupCase, metric
+from certificates import Authority
 from kvd_process import cluster, until
 from s3_server import S3Server
 
@@ -73,6 +74,19 @@ class ScheduledBackups(BackupCase):
 
         refused = self.kvctl("snapshot", "list", "s3://bucket", **{**env, "AWS_SECRET_ACCESS_KEY": "wrong"})
         self.assertIn("SignatureDoesNotMatch", refused.stderr)
+
+    def test_the_certificate_of_a_bucket_must_name_its_host(self):
+        authority = Authority(self.directory, "ca")
+        for dialled, hosts, is_accepted in (("localhost", ["localhost"], True), ("127.0.0.1", ["127.0.0.1"], True),
+                                            ("localhost", ["other"], False), ("127.0.0.1", ["127.0.0.2"], False),
+                                            ("localhost", [], False)):
+            with self.subTest(dialled=dialled, hosts=hosts):
+                s3 = S3Server(tls=authority.issue("s3", cn=dialled, hosts=hosts))
+                self.addCleanup(s3.stop)
+                s3.url = s3.url.replace("localhost", dialled)
+                listed = self.kvctl("snapshot", "list", "s3://bucket", SSL_CERT_FILE=authority.ca, **s3.environment())
+                self.assertEqual(bool(s3.requests), is_accepted, listed.stderr)
+                self.assertEqual("certificate verify failed" in listed.stderr, not is_accepted, listed.stderr)
 
     def test_a_damaged_table_makes_no_backup_and_removes_none(self):
         place = self.path("backups")
