@@ -86,14 +86,16 @@ std::jthread kvd::trim_heap_near(size_t, std::function<void(MemoryUse)>) { retur
 
 #endif
 
-std::jthread kvd::keep_memory_below(size_t limit_bytes, kv::api::Server& server) {
+std::jthread kvd::keep_memory_below(size_t limit_bytes, kv::embed::ServingMember& serving) {
+  kv::api::Server& server = serving.doors();
   // The process grows between two looks. Handshakes count as a fixed amount, or strangers could take the memory of
   // users.
   const size_t reserve = std::min(server.handshake_reserve_bytes(), limit_bytes / 2);
   const size_t usable = limit_bytes - limit_bytes / 16 - reserve;
   using std::chrono::steady_clock;
-  auto measured = [usable, reserve, &server, before = size_t{0}, holes = HoleGuard(limit_bytes),
+  auto measured = [usable, reserve, &server, &serving, before = size_t{0}, holes = HoleGuard(limit_bytes),
                    tight_until = steady_clock::time_point()](MemoryUse use) mutable {
+    server.set_memory_aside(serving.member().lease_bytes());
     const size_t in_use = use.bytes;
     const HoleGuard::Look look{.process = in_use, .holes = use.hole_bytes, .clients = server.memory_bytes()};
     if (const auto limit = holes.limit(look, kv::Clock::system().monotonic_ms())) {
@@ -110,7 +112,8 @@ std::jthread kvd::keep_memory_below(size_t limit_bytes, kv::api::Server& server)
     const size_t seen = in_use - std::min(in_use, server.memory_bytes() + handshakes);
     // It must be seen twice: an account forgets its memory a moment before that is freed.
     const size_t rest = std::min(seen, std::exchange(before, seen));
-    server.fit_memory_into(now < tight_until ? usable - std::min(usable, rest) : SIZE_MAX);
+    if (now >= tight_until) return server.fit_memory_into(SIZE_MAX, 0);
+    server.fit_memory_into(usable - std::min(usable, rest), serving.passing_bytes());
   };
   return trim_heap_near(limit_bytes, std::move(measured));
 }

@@ -5,7 +5,7 @@
 #include <functional>
 #include <thread>
 
-#include "api/net/server.h"
+#include "embed/serving_member.h"
 
 namespace kvd {
 
@@ -21,9 +21,9 @@ struct MemoryUse {
 // `measured` may be empty. It is called every 10 ms near the limit, and at least every second.
 [[nodiscard]] std::jthread trim_heap_near(size_t limit_bytes, std::function<void(MemoryUse)> measured = {});
 
-// The same. And for two seconds after the process was nearly at the limit, the clients of `server` get only what the
+// The same. And for two seconds after the process was nearly at the limit, the clients of `serving` get only what the
 // rest of the process leaves of it. The rest includes all that no account has counted. Holes can lower their limit
-// further (hole_guard.h). `server` must outlive the thread.
-[[nodiscard]] std::jthread keep_memory_below(size_t limit_bytes, kv::api::Server& server);
+// further (hole_guard.h). Leases are taken off their budget at all times. `serving` must outlive the thread.
+[[nodiscard]] std::jthread keep_memory_below(size_t limit_bytes, kv::embed::ServingMember& serving);
 
 }  // namespace kvd

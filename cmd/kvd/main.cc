@@ -283,7 +283,7 @@ int run(kvd::Config config, char* const* argv) {
   std::jthread keeper;
   if (!config.server.long_answers_exceed_budget) {
     trimmer = {};
-    keeper = kvd::keep_memory_below(config.memory_bytes, (*serving)->doors());
+    keeper = kvd::keep_memory_below(config.memory_bytes, **serving);
   }
 
   for (const kvd::FeatureGate& feature : config.features) {

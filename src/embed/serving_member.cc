@@ -62,7 +62,7 @@ Result<std::unique_ptr<ServingMember>> ServingMember::start(const server::Member
 
 void ServingMember::stop(int64_t drain_ms, int64_t hand_over_ms) {
   doors_->drain(drain_ms);
-  metrics_door_.reset();
+  if (metrics_door_) metrics_door_->drain(0);
   member_->stop(hand_over_ms);
 }
 

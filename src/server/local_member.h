@@ -156,6 +156,8 @@ class LocalMember final : public Member, public MembershipObserver {
   uint64_t id() const override { return id_; }
   uint64_t cluster_id() const override { return cluster_id_; }
   uint64_t applied_index() const override { return store_->applied_index(); }
+  size_t lease_bytes() const override { return store_->lease_count() * kLeaseMemoryBytes; }
+  size_t backup_bytes() const override { return backups_.memory_bytes(); }
   bool trusts_own_state() const override { return catch_up_.is_done_at(store_->applied_index()); }
   Leaderless& leaderless() override { return leaderless_; }
   CallTurns& clean_up_turns() override { return clean_up_turns_; }
@@ -354,8 +356,9 @@ class LocalMember final : public Member, public MembershipObserver {
   void submit(std::string command, uint64_t number, int64_t deadline_ms, Order order = Order::kAny);
   void end_call(uint64_t number, const Status& why);
   // The leader and a quorum, as far as they are connected. See SharedPace::Ask.
-  void ask_others_to_catch_up(const std::function<void(bool)>& then);
-  void answer_when_caught_up(raft::NodeId asker, PeerCalls::Reply reply);
+  // `through_leader`: the leader may be asked to ask the others.
+  void ask_others_to_catch_up(bool through_leader, const std::function<void(bool)>& then);
+  void answer_when_caught_up(raft::NodeId asker, bool for_quorum, PeerCalls::Reply reply);
   // The turn that a command needs, or null. `most_copied`: the bytes of stored values that it may copy. `completion`
   // keeps the turn until the command is applied.
   CallTurns::TurnPtr make_turn(const CallContext& call, const kvdpb::Command& command, size_t most_copied,
@@ -516,7 +519,8 @@ class LocalMember final : public Member, public MembershipObserver {
   static constexpr size_t kMaxLightReads = 160;
   static constexpr size_t kMaxHeavyReads = 4096;
   CallTurns heavy_turns_{kMaxHeavyReads};
-  SharedPace shared_pace_{kMaxLongWrites * kLongWriteParts, [this](auto then) { ask_others_to_catch_up(then); }};
+  SharedPace shared_pace_{kMaxLongWrites * kLongWriteParts,
+                          [this](auto then) { ask_others_to_catch_up(/*through_leader=*/true, then); }};
   CallTurns clean_up_turns_{1};
   PendingCalls calls_;
   PeerCalls peer_calls_;

@@ -68,7 +68,9 @@ LocalMember::LocalMember(const MemberOptions& options, std::function<void(Status
       peer_table_(peer_table_ports()),
       leaderless_(3 * options.election_timeout_ms),
       defragmenter_([this](std::atomic<bool>& cancel) { return defragment_state(cancel); }),
-      backups_({.directory = backup_directory(options.data_dir), .storage_version = std::string(kClusterVersion)},
+      backups_({.directory = backup_directory(options.data_dir),
+                .storage_version = std::string(kClusterVersion),
+                .streams_max = options.max_backups},
                [this](const std::string& path) { return checkpoint_for_backup(*store_, path, cluster_id_, id_); }),
       stats_(Clock::system().wall_ms(), now_ms()),
       passwords_(options.bcrypt_cost),
@@ -427,7 +429,7 @@ PeerCalls::Ports LocalMember::peer_call_ports() {
     if (request.has_membership())
       return changes_->serve(std::move(*request.mutable_membership()), expires_ms, std::move(reply));
     if (request.has_state_hash()) return corruption_.serve(request.state_hash(), std::move(reply));
-    if (request.has_catch_up()) return answer_when_caught_up(from, std::move(reply));
+    if (request.has_catch_up()) return answer_when_caught_up(from, request.catch_up().for_quorum(), std::move(reply));
     if (request.has_status()) {
       kvdpb::PeerResponse response;
       *response.mutable_status() = own_status();

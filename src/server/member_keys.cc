@@ -280,7 +280,7 @@ void LocalMember::look_after_turns() {
   shared_pace_.ask_again();
 }
 
-void LocalMember::ask_others_to_catch_up(const std::function<void(bool)>& then) {
+void LocalMember::ask_others_to_catch_up(bool through_leader, const std::function<void(bool)>& then) {
   if (stopped_) return then(false);
   std::set<uint64_t> connected;
   for (const raft::PeerStats& peer : transport_->stats())
@@ -293,9 +293,15 @@ void LocalMember::ask_others_to_catch_up(const std::function<void(bool)>& then) 
     if (!member.islearner() && connected.contains(member.id())) asked.push_back(member.id());
   }
   if (asked.empty()) return then(true);
-  const auto poll = std::make_shared<CatchUpPoll>(asked, std::min(voters / 2, asked.size()), leader());
+  const uint64_t leader_id = leader();
   kvdpb::PeerRequest request;
   request.mutable_catch_up();
+  // A cluster works while followers can't reach each other. Only the leader is sure to reach a quorum.
+  if (through_leader && voters / 2 > 1 && std::ranges::count(asked, leader_id) > 0) {
+    asked = {leader_id};
+    request.mutable_catch_up()->set_for_quorum(true);
+  }
+  const auto poll = std::make_shared<CatchUpPoll>(asked, std::min(voters / 2, asked.size()), leader_id);
   for (const uint64_t member : asked) {
     peer_calls_.call(raft::NodeId(member), request, now_ms() + 5 * options_.election_timeout_ms,
                      [poll, member, then](const Status& way, kvdpb::PeerResponse&& answer) {
@@ -307,12 +313,17 @@ void LocalMember::ask_others_to_catch_up(const std::function<void(bool)>& then) 
   }
 }
 
-void LocalMember::answer_when_caught_up(raft::NodeId asker, PeerCalls::Reply reply) {
-  Engine::ReadReady answer = [reply = std::move(reply)](const Status& read) mutable {
+void LocalMember::answer_when_caught_up(raft::NodeId asker, bool for_quorum, PeerCalls::Reply reply) {
+  const auto tell = [reply = std::make_shared<PeerCalls::Reply>(std::move(reply))](const Status& status) {
     kvdpb::PeerResponse response;
-    response.set_code(static_cast<int32_t>(read.code()));
-    response.set_text(read.text());
-    reply(std::move(response));
+    response.set_code(static_cast<int32_t>(status.code()));
+    response.set_text(status.text());
+    (*reply)(std::move(response));
+  };
+  Engine::ReadReady answer = [this, for_quorum, tell](const Status& read) {
+    if (!read.ok() || !for_quorum) return tell(read);
+    ask_others_to_catch_up(/*through_leader=*/false,
+                           [tell](bool keep_up) { tell(keep_up ? Status() : errors::timed_out()); });
   };
   if (const Status refused = engine_->read(answer, Caller::elsewhere(asker.value())); !refused.ok()) answer(refused);
 }

@@ -5,7 +5,6 @@
 #include <algorithm>
 
 #include "store/files/errors.h"
-#include "store/files/row_iterator.h"
 
 namespace kv::store {
 namespace {
@@ -48,6 +47,18 @@ bool decode_lease(std::string_view bytes, Lease* lease) {
   return true;
 }
 
+RowRange lease_rows() { return RowRange::with_prefix({&kLeaseKind, 1}); }
+
+Result<Lease> decode_lease_row(std::string_view row, std::string_view bytes) {
+  Lease lease;
+  if (row.size() != kRowPrefix || !decode_lease(bytes, &lease))
+    return Status(Code::kDataLoss, "state: a row of column family \"lease\" is damaged");
+  uint64_t id = 0;
+  for (const char c : row.substr(1)) id = id << 8 | static_cast<uint8_t>(c);
+  lease.id = static_cast<int64_t>(id);
+  return lease;
+}
+
 Result<std::vector<std::string>> read_lease_keys(const Database& database, const rocksdb::Snapshot* snapshot,
                                                  int64_t id, AnswerRoom& room) {
   const std::string prefix = lease_key_row(id, "");
@@ -84,17 +95,11 @@ Status LeaseTable::load(const Database& database) {
       return {Code::kDataLoss, "state: the count of granted leases is damaged"};
     }
   }
-  RowIterator it(database, database.lease(), RowRange::with_prefix({&kLeaseKind, 1}));
+  RowIterator it(database, database.lease(), lease_rows());
   for (it.first(); it.valid(); it.next()) {
-    const std::string_view row = it.key();
-    Lease lease;
-    if (row.size() != kRowPrefix || !decode_lease(it.value(), &lease)) {
-      return {Code::kDataLoss, "state: a row of column family \"lease\" is damaged"};
-    }
-    uint64_t id = 0;
-    for (const char c : row.substr(1)) id = id << 8 | static_cast<uint8_t>(c);
-    lease.id = static_cast<int64_t>(id);
-    leases_.emplace(lease.id, lease);
+    const Result<Lease> lease = decode_lease_row(it.key(), it.value());
+    if (!lease.ok()) return lease.status();
+    leases_.emplace(lease->id, *lease);
   }
   return it.status("state: reading leases");
 }

@@ -22,6 +22,7 @@
 #include "base/status.h"
 #include "store/files/database.h"
 #include "store/files/deleted_ranges.h"
+#include "store/files/row_iterator.h"
 #include "store/store.h"
 
 namespace rocksdb {
@@ -41,6 +42,10 @@ std::string lease_key_row(int64_t id, std::string_view key);
 std::string encode_lease(const Lease& lease);
 // False when the bytes are not a valid lease; they do not contain the id.
 [[nodiscard]] bool decode_lease(std::string_view bytes, Lease* lease);
+// The rows of all leases. They are in the order of their ids, taken as unsigned.
+RowRange lease_rows();
+// DataLoss when one of these is damaged.
+Result<Lease> decode_lease_row(std::string_view row, std::string_view bytes);
 
 // The keys of a lease as the database has them, in order. They are incomplete if `room` is full afterwards.
 Result<std::vector<std::string>> read_lease_keys(const Database& database, const rocksdb::Snapshot* snapshot,

@@ -19,16 +19,28 @@ class Reader final : public StateReader {
   Reader(std::unique_ptr<Database> database, StateInfo info, int64_t compacted)
       : database_(std::move(database)), info_(std::move(info)), compacted_(compacted) {
     rewind();
+    rewind_leases();
     rewind_node_records();
   }
 
   const StateInfo& info() const override { return info_; }
   int64_t compacted() const override { return compacted_; }
 
-  Result<std::vector<Lease>> leases() const override {
-    LeaseTable table;
-    KV_RETURN_IF_ERROR(table.load(*database_));
-    return table.all();
+  void rewind_leases() override {
+    leases_.emplace(*database_, database_->lease(), lease_rows(), RowIterator::Options{.fill_cache = false});
+    leases_->first();
+  }
+
+  Result<bool> next_lease(Lease* lease) override {
+    if (!leases_->valid()) {
+      KV_RETURN_IF_ERROR(leases_->status("state: reading leases"));
+      return false;
+    }
+    const Result<Lease> decoded = decode_lease_row(leases_->key(), leases_->value());
+    if (!decoded.ok()) return decoded.status();
+    *lease = *decoded;
+    leases_->next();
+    return true;
   }
 
   void rewind_node_records() override {
@@ -79,6 +91,7 @@ class Reader final : public StateReader {
   const std::unique_ptr<Database> database_;
   const StateInfo info_;
   const int64_t compacted_;
+  std::optional<RowIterator> leases_;
   std::optional<RowIterator> nodes_;
   std::optional<RowIterator> rows_;
   std::optional<HistoryReader> reader_;  // of the row; none before it is looked at

@@ -4,7 +4,6 @@
 #include <cstdint>
 #include <memory>
 #include <string>
-#include <vector>
 
 #include "base/status.h"
 #include "store/files/encoding.h"
@@ -23,7 +22,11 @@ class StateReader {
   // Up to this revision history holds only what can still be read. From there to the compact revision, which may be
   // higher, it holds more than can be read. 0: nothing is compacted.
   virtual int64_t compacted() const = 0;
-  virtual Result<std::vector<Lease>> leases() const = 0;  // by id
+
+  // The leases, in the order of their ids, taken as unsigned.
+  virtual void rewind_leases() = 0;
+  // False after the last one.
+  virtual Result<bool> next_lease(Lease* lease) = 0;
 
   // The records of /v2/keys, which info() leaves out, by name. There may be as many as keys.
   virtual void rewind_node_records() = 0;

@@ -32,6 +32,7 @@ TEST(BlockPool, Blocks_are_aligned_never_shared_and_keep_their_content_when_they
   Random random(3);
   std::vector<Filled> live;
   for (int step = 0; step < 20000; ++step) {
+    if (step % 1000 == 0) pool_begin_anew();
     if (live.empty() || random.below(100) < 52) {
       const size_t size = random.one_in(10) ? random.below(5000) : random.below(700);
       live.push_back({pool_allocate(size), size, static_cast<char>(random.below(256))});
@@ -62,6 +63,7 @@ TEST(BlockPool, Blocks_may_be_freed_by_another_thread_which_may_end) {
     std::vector<void*> blocks;
     for (int i = 0; i < 10000; ++i) blocks.push_back(pool_allocate(100));
     std::thread([&] {
+      if (round % 2 == 0) pool_begin_anew();
       for (void* block : blocks) pool_free(block);
       pool_free(pool_allocate(100));
     }).join();

@@ -45,6 +45,37 @@ TEST(MemoryBudget, Shrinks_to_what_the_process_leaves_but_by_half_at_most) {
   EXPECT_FALSE(budget.is_short());
 }
 
+TEST(MemoryBudget, No_answer_gets_back_what_is_set_aside) {
+  MemoryBudget budget(64 * kMiB);
+  DrawnMemory memory(&budget);
+  budget.set_aside(24 * kMiB);
+  EXPECT_EQ(budget.max(), 40 * kMiB);
+  EXPECT_TRUE(budget.never_fits(41 * kMiB));
+  budget.fit_into(0);
+  EXPECT_EQ(budget.max(), 20 * kMiB);
+  EXPECT_FALSE(budget.is_squeezed());
+  memory.stretch(50 * kMiB);
+  EXPECT_EQ(budget.max(), 40 * kMiB);
+  budget.set_aside(1000 * kMiB);
+  EXPECT_EQ(budget.max(), 32 * kMiB);
+  budget.set_aside(0);
+  budget.fit_into(SIZE_MAX);
+  EXPECT_EQ(budget.max(), 64 * kMiB);
+}
+
+TEST(MemoryBudget, An_answer_must_wait_for_what_is_lent) {
+  MemoryBudget budget(64 * kMiB);
+  DrawnMemory memory(&budget);
+  memory.stretch(50 * kMiB);
+  budget.fit_into(0, 20 * kMiB);
+  EXPECT_EQ(budget.max(), 44 * kMiB);
+  EXPECT_FALSE(budget.never_fits(50 * kMiB));
+  budget.fit_into(0, 1000 * kMiB);
+  EXPECT_EQ(budget.max(), 32 * kMiB);
+  budget.fit_into(0);
+  EXPECT_TRUE(memory.resize(50 * kMiB));
+}
+
 TEST(MemoryBudget, A_burst_hides_only_small_changes_and_only_until_its_end) {
   MemoryBudget budget(64 * kMiB);
   MemoryAccount account(budget);

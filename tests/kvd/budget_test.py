@@ -20,8 +20,8 @@ import unittest
 import urllib.request
 
 from certificates import Authority
-from http2 import (ACK, DATA, END_HEADERS, END_STREAM, GRPC, HEADERS, PREFACE, RST_STREAM, SETTINGS, WINDOW_UPDATE, Connection,
-                   field, frame, head, indexed, literal, message, varint)
+from http2 import (ACK, CONTINUATION, DATA, END_HEADERS, END_STREAM, GRPC, HEADERS, PREFACE, RST_STREAM, SETTINGS, WINDOW_UPDATE,
+                   Connection, field, frame, head, indexed, literal, message, varint)
 from kvd_process import Refused, Unreachable, b64, free_port, until
 from one_member import BUDGET_MIB, LARGE, OneMember
 
@@ -320,6 +320,61 @@ class Holes(Crowd):
                 self.leave_holes(connections[thread::self.THREADS], size)
         until(lambda: self.memory_mib("VmRSS") < BUDGET_MIB * 5 // 4, what="the pages are free")
         self.assertLess(self.peak_mib(), BUDGET_MIB * 3 // 2)
+
+    def test_kept_blocks_hold_no_pages_after_their_client_has_left(self):
+        before = self.memory_mib("VmRSS")
+        for size in 224, 448, 896, 640, 320:
+            in_a_slab = math.lcm(size, 4096) // size
+            # nghttp2 takes the first from the pool. The member's copies of the others are of the same size class.
+            block = (HealthCalls.CHECK + literal("x", "p" * ((size - 16) // 64 * 64 - 60), index=True) +
+                     literal("y" * (size - 1), "v" * (size - 1)) * (in_a_slab // 2))
+            pieces = [block[at:at + 16_000] for at in range(0, len(block), 16_000)]
+            with contextlib.ExitStack() as stack, contextlib.suppress(ConnectionError, struct.error):
+                for _ in range(100):
+                    one = stack.enter_context(contextlib.closing(HealthCalls(self.member.client)))
+                    for stream in itertools.islice(one.streams, 4):
+                        one.send(b"".join(frame(CONTINUATION if n else HEADERS, END_HEADERS * (n == len(pieces) - 1), stream, piece)
+                                          for n, piece in enumerate(pieces)))
+                    one.end([])
+        until(lambda: self.memory_mib("VmRSS") < before + 24, seconds=60, what="the pages are free")
+
+
+class Mixed(Crowd):
+    """Leases, backups and the port for metrics take memory that no connection of the clients' port counts."""
+
+    def flags(self, directory):
+        self.metrics_port = free_port()
+        return [f"--listen-metrics-urls=http://127.0.0.1:{self.metrics_port}", "--unsafe-no-fsync"]
+
+    def grant_leases(self, count):
+        client = self.enterContext(contextlib.closing(HealthCalls(self.member.client)))
+        grant = head("/etcdserverpb.Lease/LeaseGrant", **GRPC)
+        for granted in range(1000, count + 1, 1000):
+            client.send(b"".join(frame(HEADERS, END_HEADERS, stream, grant) + frame(DATA, END_STREAM, stream, message(b"\x08" + varint(3600)))
+                                 for stream in itertools.islice(client.streams, 1000)))
+            client.end([])
+            until(lambda: self.metric("\nkvd_leases") == granted, what="the leases")
+
+    def test_all_of_them_beside_long_answers_and_puts(self):
+        self.grant_leases(94_000)
+        for number in range(10):
+            self.member.put(f"/{number}", LARGE, timeout=60)
+        for number in range(4):
+            self.connect(number).sendall(IN_LONG_RUNS["backups"])
+        put = http1("/v3/kv/put", json.dumps({"key": b64("p"), "value": b64(LARGE)}).encode(), 1)
+
+        def ask(number):
+            with contextlib.suppress(ConnectionError):
+                self.connect(number, self.metrics_port).sendall(IN_LONG_RUNS["metrics"])
+            with contextlib.suppress(ConnectionError):
+                self.connect(number).sendall(grpc(RANGE, ALL, 1))
+            with contextlib.suppress(ConnectionError), self.connect(number) as client:
+                client.sendall(put)
+                client.recv(1)
+
+        with concurrent.futures.ThreadPoolExecutor(16) as pool:
+            list(pool.map(ask, range(4, 200)))
+        self.expect_the_budget()
 
 
 class WithTls(Crowd):

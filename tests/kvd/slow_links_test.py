@@ -52,6 +52,39 @@ class SlowPort:
         self.listener.close()
 
 
+class GuardedPort(SlowPort):
+    """A peer port that only the member `admitted` can reach, once that is set."""
+    admitted = None
+
+    def __init__(self, target):
+        super().__init__(target, bytes_per_second=10**9)
+
+    def serve(self, near):
+        hello = near.recv(32, socket.MSG_PEEK | socket.MSG_WAITALL)
+        if self.admitted in (None, int.from_bytes(hello[24:], "little")):
+            return super().serve(near)
+        return near.close()
+
+
+class FiveMembers(unittest.TestCase):
+    def test_a_follower_that_hears_only_the_leader_goes_on_with_long_writes(self):
+        directory = self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-slow-"))
+        members = [Member(KVD, f"m{i}", f"{directory}/m{i}", f"{directory}/m{i}.log") for i in range(5)]
+        ports = [self.enterContext(contextlib.closing(GuardedPort(member.peer))) for member in members]
+        initial = ",".join(f"{member.name}=http://127.0.0.1:{port.port}" for member, port in zip(members, ports))
+        for member, port in zip(members, ports):
+            member.flags = [f"--initial-cluster={initial}", f"--initial-advertise-peer-urls=http://127.0.0.1:{port.port}",
+                            "--unsafe-no-fsync", "--election-timeout=3000"]
+            self.addCleanup(member.end)
+        for member in members[1:]:
+            member.start()
+        until(members[1].serves)
+        ports[0].admitted = int(members[1].call("/v3/maintenance/status", {}, timeout=60)["leader"])
+        until(members[0].start().serves)
+        for _ in range(400):
+            members[0].call("/v3/kv/deleterange", {"key": b64("a"), "range_end": b64("b")}, timeout=60)
+
+
 class Snapshots(unittest.TestCase):
     def test_one_arrives_although_a_megabyte_takes_seven_seconds(self):
         directory = self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-slow-"))

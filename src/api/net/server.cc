@@ -58,10 +58,11 @@ class NetServer final : public Server {
   std::vector<uint16_t> bound_ports() const override;
   size_t connections() const override { return core_->connections.load(std::memory_order_relaxed); }
   size_t memory_bytes() const override { return core_->memory.used(); }
-  void fit_memory_into(size_t bytes) override {
+  void fit_memory_into(size_t bytes, size_t lent_bytes) override {
     core_->is_tight = bytes != SIZE_MAX;
-    core_->memory.fit_into(bytes);
+    core_->memory.fit_into(bytes, lent_bytes);
   }
+  void set_memory_aside(size_t bytes) override { core_->memory.set_aside(bytes); }
   void squeeze_memory(size_t bytes) override { core_->memory.squeeze(bytes); }
   size_t handshake_bytes() const override { return core_->handshakes * ServerCore::kHandshakeBytes; }
   size_t handshake_reserve_bytes() const override {

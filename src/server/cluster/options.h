@@ -18,11 +18,11 @@ class Context;
 
 namespace kv::server {
 
+// The memory of a lease at the leader, which any member may become.
+inline constexpr size_t kLeaseMemoryBytes = 320;
+
 // How many leases may exist, if clients may take this much memory. Leases get half of it.
-constexpr size_t leases_within(size_t clients_bytes) {
-  constexpr size_t kLeaseBytes = 320;
-  return clients_bytes / 2 / kLeaseBytes;
-}
+constexpr size_t leases_within(size_t clients_bytes) { return clients_bytes / 2 / kLeaseMemoryBytes; }
 
 struct MemberOptions {
   std::string name = "default";
@@ -67,6 +67,7 @@ struct MemberOptions {
   size_t max_user_key_bytes = 4 << 10;
   size_t max_txn_ops = 128;
   size_t max_leases = 0;           // see leases_within(); 0: no limit
+  size_t max_backups = 4;          // that clients receive at a time
   size_t spare_read_threads = 16;  // see LongReads
   // How often an idle watcher that asked for it is told the store's progress; up to a tenth longer, at random.
   int64_t watch_progress_interval_ms = 600'000;

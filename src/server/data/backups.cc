@@ -93,6 +93,13 @@ void Backups::serve(CallPtr call, std::shared_ptr<Responses> sink) {
   (void)turns_->push(std::move(stream));
 }
 
+size_t Backups::memory_bytes() const {
+  // Measured in etcd's format, with values of a megabyte. Most of it is blocks of the tables that are being read.
+  constexpr size_t kStreamBytes = 9 << 20;
+  const std::lock_guard lock(mutex_);
+  return streams_.size() * kStreamBytes;
+}
+
 void Backups::work() {
   name_this_thread("kvd-backup");
   std::vector<std::shared_ptr<Stream>> turns;

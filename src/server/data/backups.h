@@ -53,6 +53,8 @@ class Backups {
 
   // `sink` is finished exactly once. Any thread.
   void serve(CallPtr call, std::shared_ptr<Responses> sink);
+  // About what the streams take now, beside what their front ends have queued. Any thread.
+  size_t memory_bytes() const;
 
  private:
   struct Stream;
@@ -68,7 +70,7 @@ class Backups {
   const Checkpoint checkpoint_;
   // Holds a stream at most once. Shared, because a front end may still call its callback when everything else is gone.
   const std::shared_ptr<Inbox<std::shared_ptr<Stream>>> turns_;
-  std::mutex mutex_;  // guards the two below
+  mutable std::mutex mutex_;  // guards the two below
   bool stopped_ = true;
   std::set<std::shared_ptr<Stream>> streams_;
   uint64_t made_ = 0;  // checkpoints so far; the thread's own

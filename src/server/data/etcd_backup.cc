@@ -59,6 +59,32 @@ class History final : public BoltRows {
   mvccpb::KeyValue kv_;
 };
 
+// The bucket `lease`.
+class LeaseRows final : public BoltRows {
+ public:
+  explicit LeaseRows(std::shared_ptr<StateReader> state) : state_(std::move(state)) {}
+
+  Status rewind() override {
+    state_->rewind_leases();
+    return {};
+  }
+  Result<bool> next(std::string* key, std::string* value) override {
+    store::Lease lease;
+    const Result<bool> found = state_->next_lease(&lease);
+    if (!found.ok() || !*found) return found;
+    *key = big_endian(static_cast<uint64_t>(lease.id));
+    kvdpb::EtcdLease message;
+    message.set_id(lease.id);
+    message.set_ttl_s(lease.ttl_s);
+    // The remaining time is left out. Without its gate LeaseCheckpoint, etcd would renew the lease for only that long.
+    message.SerializeToString(value);
+    return true;
+  }
+
+ private:
+  const std::shared_ptr<StateReader> state_;
+};
+
 // kvd's own bucket.
 class NodeRows final : public BoltRows {
  public:
@@ -80,18 +106,6 @@ Rows meta_rows(const StateReader& state) {
   const int64_t scheduled = state.info().compact_revision, finished = state.compacted();
   if (scheduled > 0) rows.emplace_back("scheduledCompactRev", revision_bytes({scheduled, 0}));
   if (finished > 0) rows.emplace_back("finishedCompactRev", revision_bytes({finished, 0}));
-  return rows;
-}
-
-Rows lease_rows(const std::vector<store::Lease>& leases) {
-  Rows rows;
-  for (const store::Lease& lease : leases) {
-    kvdpb::EtcdLease message;
-    message.set_id(lease.id);
-    message.set_ttl_s(lease.ttl_s);
-    // The remaining time is left out. Without its gate LeaseCheckpoint, etcd would renew the lease for only that long.
-    rows.emplace_back(big_endian(static_cast<uint64_t>(lease.id)), message.SerializeAsString());
-  }
   return rows;
 }
 
@@ -128,8 +142,6 @@ Result<std::unique_ptr<store::BackupBytes>> open_etcd_backup(const std::string& 
   const std::shared_ptr<StateReader> state = *std::move(opened);
   const auto auth = store::AuthTable::read(state->info().records);
   if (!auth.ok()) return auth.status();
-  const auto leases = state->leases();
-  if (!leases.ok()) return leases.status();
   AuthRows users = auth_rows(**auth);
   Rows meta = meta_rows(*state);
 
@@ -142,7 +154,7 @@ Result<std::unique_ptr<store::BackupBytes>> open_etcd_backup(const std::string& 
   add("cluster", {});
   buckets.push_back({"key", std::make_unique<History>(state)});
   buckets.push_back({kOwnBucket, std::make_unique<NodeRows>(state)});
-  add("lease", lease_rows(*leases));
+  buckets.push_back({"lease", std::make_unique<LeaseRows>(state)});
   add("members", {});
   add("members_removed", {});
   add("meta", std::move(meta));

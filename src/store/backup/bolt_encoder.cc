@@ -58,6 +58,7 @@ class Elements {
   void finish(std::string* page, uint32_t pages) const {
     KV_CHECK(added_ == count_ && page->size() + elements_.size() + bytes_.size() <= size_t{pages} * kPageBytes,
              "a page is as it was planned");
+    page->reserve(size_t{pages} * kPageBytes);
     page->append(elements_).append(bytes_);
     page->resize(size_t{pages} * kPageBytes, '\0');
   }

@@ -4,6 +4,7 @@
 #include <cstdint>
 #include <cstdlib>
 #include <cstring>
+#include <utility>
 
 namespace kv::api {
 namespace {
@@ -30,17 +31,23 @@ size_t class_of(size_t size) { return size / kStep - 1; }
 
 struct FreeLists {
   ~FreeLists();
+  void clear();
   std::array<Header*, kClasses> first{};
   std::array<uint32_t, kClasses> count{};
 };
 
 // Has no destructor, so that it can still be read when the thread is about to end and its lists are destroyed.
-thread_local bool t_lists_gone = false;
+thread_local bool t_keeps_blocks = false;
 thread_local FreeLists t_lists;
 
 FreeLists::~FreeLists() {
-  t_lists_gone = true;
-  for (Header* block : first) {
+  t_keeps_blocks = false;
+  clear();
+}
+
+void FreeLists::clear() {
+  count = {};
+  for (Header* block : std::exchange(first, {})) {
     while (block != nullptr) {
       Header* const next = block->next;
       std::free(block);
@@ -51,10 +58,15 @@ FreeLists::~FreeLists() {
 
 }  // namespace
 
+void pool_begin_anew() {
+  t_lists.clear();
+  t_keeps_blocks = kKeep;
+}
+
 void* pool_allocate(size_t size) {
   size = size == 0 ? kStep : (size + kStep - 1) / kStep * kStep;
   const size_t c = class_of(size);
-  if (kKeep && c < kClasses && !t_lists_gone) {
+  if (c < kClasses && t_keeps_blocks) {
     if (Header* const block = t_lists.first[c]) {
       t_lists.first[c] = block->next;
       --t_lists.count[c];
@@ -71,7 +83,7 @@ void pool_free(void* memory) {
   if (memory == nullptr) return;
   Header* const block = static_cast<Header*>(memory) - 1;
   const size_t c = class_of(block->size);
-  if (!kKeep || c >= kClasses || t_lists_gone || t_lists.count[c] * block->size >= kKeptBytes) {
+  if (c >= kClasses || !t_keeps_blocks || t_lists.count[c] * block->size >= kKeptBytes) {
     std::free(block);
     return;
   }

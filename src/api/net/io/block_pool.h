@@ -10,6 +10,10 @@
 
 namespace kv::api {
 
+// Frees the blocks that this thread has kept. A thread keeps none before its first call, and must then repeat it
+// several times a second. A client can arrange that each kept block is alone in its pages, which then stay resident.
+void pool_begin_anew();
+
 // Like malloc, realloc and free. Null when there is no memory.
 void* pool_allocate(size_t size);
 void* pool_reallocate(void* block, size_t size);
