@@ -86,34 +86,70 @@ std::jthread kvd::trim_heap_near(size_t, std::function<void(MemoryUse)>) { retur
 
 #endif
 
-std::jthread kvd::keep_memory_below(size_t limit_bytes, kv::embed::ServingMember& serving) {
-  kv::api::Server& server = serving.doors();
+namespace kvd {
+namespace {
+
+// Sets the limits of a member by what the process takes.
+class MemoryKeeper {
+ public:
   // The process grows between two looks. Handshakes count as a fixed amount, or strangers could take the memory of
   // users.
-  const size_t reserve = std::min(server.handshake_reserve_bytes(), limit_bytes / 2);
-  const size_t usable = limit_bytes - limit_bytes / 16 - reserve;
-  using std::chrono::steady_clock;
-  auto measured = [usable, reserve, &server, &serving, before = size_t{0}, holes = HoleGuard(limit_bytes),
-                   tight_until = steady_clock::time_point()](MemoryUse use) mutable {
-    server.set_memory_aside(serving.member().lease_bytes());
-    const size_t in_use = use.bytes;
-    const HoleGuard::Look look{.process = in_use, .holes = use.hole_bytes, .clients = server.memory_bytes()};
-    if (const auto limit = holes.limit(look, kv::Clock::system().monotonic_ms())) {
-      static kv::LogLimit log_limit;
-      if (log_limit.next())
-        kv::log_warning("fragmented memory exceeds the budget: the clients that hold the most must give way",
-                        {{"process_bytes", in_use}, {"fragmented_bytes", use.hole_bytes}});
-      return server.squeeze_memory(*limit);
-    }
-    // A lower limit refuses and closes honest clients too. So it applies only while the process needs it.
-    const auto now = steady_clock::now();
+  MemoryKeeper(size_t limit_bytes, kv::embed::ServingMember& serving)
+      : serving_(serving),
+        limit_(limit_bytes),
+        reserve_(std::min(serving.doors().handshake_reserve_bytes(), limit_bytes / 2)),
+        usable_(limit_bytes - limit_bytes / 16 - reserve_),
+        holes_(limit_bytes) {}
+
+  void operator()(MemoryUse use) {
+    constexpr int64_t kTightMs = 2000, kSparingMs = 10'000;
+    kv::api::Server& server = serving_.doors();
+    const int64_t now_ms = kv::Clock::system().monotonic_ms();
+    const size_t leases = serving_.member().lease_bytes();
+    server.set_memory_aside(leases);
+    if (squeeze(use, now_ms)) return;
     const size_t handshakes = server.handshake_bytes();
-    if (in_use > usable + std::min(handshakes, reserve)) tight_until = now + std::chrono::seconds(2);
-    const size_t seen = in_use - std::min(in_use, server.memory_bytes() + handshakes);
+    const size_t seen = use.bytes - std::min(use.bytes, server.memory_bytes() + handshakes);
     // It must be seen twice: an account forgets its memory a moment before that is freed.
-    const size_t rest = std::min(seen, std::exchange(before, seen));
-    if (now >= tight_until) return server.fit_memory_into(SIZE_MAX, 0);
-    server.fit_memory_into(usable - std::min(usable, rest), serving.passing_bytes());
-  };
-  return trim_heap_near(limit_bytes, std::move(measured));
+    const size_t rest = std::min(seen, std::exchange(seen_before_, seen));
+    // The rest leaves the clients less than they keep anyway (MemoryBudget::fit_into()). So it must shrink itself.
+    if (rest + limit_ / 4 > usable_ + reserve_ + leases / 2) sparing_until_ms_ = now_ms + kSparingMs;
+    serving_.member().spare_memory(now_ms < sparing_until_ms_);
+    // A lower limit refuses and closes honest clients too. So it applies only while the process needs it.
+    if (use.bytes > usable_ + std::min(handshakes, reserve_)) tight_until_ms_ = now_ms + kTightMs;
+    if (now_ms >= tight_until_ms_) return server.fit_memory_into(SIZE_MAX, 0);
+    server.fit_memory_into(usable_ - std::min(usable_, rest), serving_.passing_bytes());
+  }
+
+ private:
+  // False: the holes are no reason to.
+  bool squeeze(MemoryUse use, int64_t now_ms) {
+    kv::api::Server& server = serving_.doors();
+    const auto limit =
+        holes_.limit({.process = use.bytes, .holes = use.hole_bytes, .clients = server.memory_bytes()}, now_ms);
+    if (!limit) return false;
+    static kv::LogLimit log_limit;
+    if (log_limit.next())
+      kv::log_warning("fragmented memory exceeds the budget: the clients that hold the most must give way",
+                      {{"process_bytes", use.bytes}, {"fragmented_bytes", use.hole_bytes}});
+    server.squeeze_memory(*limit);
+    return true;
+  }
+
+  kv::embed::ServingMember& serving_;
+  const size_t limit_;
+  const size_t reserve_;
+  const size_t usable_;
+  HoleGuard holes_;
+  size_t seen_before_ = 0;
+  int64_t tight_until_ms_ = 0;
+  int64_t sparing_until_ms_ = 0;
+};
+
+}  // namespace
+
+std::jthread keep_memory_below(size_t limit_bytes, kv::embed::ServingMember& serving) {
+  return trim_heap_near(limit_bytes, MemoryKeeper(limit_bytes, serving));
 }
+
+}  // namespace kvd

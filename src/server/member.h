@@ -144,6 +144,8 @@ class Member {
   // Estimates of the memory that no connection counts: of all leases, and of the backups that clients receive now.
   virtual size_t lease_bytes() const = 0;
   virtual size_t backup_bytes() const = 0;
+  // See LongReads::spare_memory().
+  virtual void spare_memory(bool on) = 0;
   virtual const store::NodeCounts& node_counts() const = 0;
 };
 

@@ -70,6 +70,25 @@ class LongReadsTest : public testing::Test {
   LongReads reads_{1};
 };
 
+TEST_F(LongReadsTest, While_memory_is_spared_a_read_waits_for_the_one_that_runs_but_only_for_a_second) {
+  using Clock = std::chrono::steady_clock;
+  std::promise<void> first_runs, second_runs;
+  LongReads reads(3);
+  reads.spare_memory(true);
+  const Clock::time_point begun = Clock::now();
+  reads.add(std::make_shared<Client>(1), [&, second = second_runs.get_future()](const Status&) {
+    first_runs.set_value();
+    EXPECT_EQ(second.wait_for(std::chrono::seconds(60)), std::future_status::ready);
+    note("first");
+  });
+  first_runs.get_future().wait();
+  reads.add(std::make_shared<Client>(2), [&](const Status&) {
+    EXPECT_GE(Clock::now() - begun, std::chrono::seconds(1));
+    second_runs.set_value();
+  });
+  EXPECT_TRUE(eventually([&] { return !done().empty(); }));
+}
+
 TEST_F(LongReadsTest, One_of_a_connection_at_a_time_and_the_next_when_its_client_has_room) {
   const auto one = std::make_shared<Client>(1), two = std::make_shared<Client>(2);
   add_together(one, {"1a", "1b", "1c"});

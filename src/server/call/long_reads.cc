@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <atomic>
 #include <chrono>
 #include <condition_variable>
 #include <cstdint>
@@ -108,14 +109,18 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
   void run() {
     constexpr auto kLook = std::chrono::milliseconds(20);
     constexpr auto kHeldUp = std::chrono::milliseconds(200);
+    constexpr auto kAlone = std::chrono::seconds(1);
     std::unique_lock lock(mutex_);
     while (stopped_.ok()) {
       if (end_cancelled(lock)) continue;
       // While all places are held by reads that last, a caller who has none gets a spare thread.
       const size_t most = running_.size() < at_once_ ? most_of_one_ : Clock::now() - last_start_ > kHeldUp ? 1 : 0;
+      const bool must_wait = spares_memory_ && begun_reads_ > 0 && Clock::now() - last_read_ < kAlone;
       // A cancelled read only frees its memory, so it does not wait for its caller's other reads.
       const auto next = most == 0 ? ready_.end() : std::ranges::find_if(ready_, [&](const Ready& ready) {
-        return ready.read.call->cancelled() || (running_.count(ready.caller) < most && ready.may_run(last_read_));
+        if (ready.read.call->cancelled()) return true;
+        return running_.count(ready.caller) < most && !(must_wait && ready.read.needs_memory) &&
+               ready.may_run(last_read_);
       });
       if (next == ready_.end()) {
         lines_.empty() ? changed_.wait(lock) : (void)changed_.wait_for(lock, kLook);
@@ -123,6 +128,8 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
       }
       if (running_.size() < at_once_) last_start_ = Clock::now();
       const auto running = running_.insert(next->caller);
+      const size_t begun = next->read.needs_memory ? 1 : 0;
+      begun_reads_ += begun;
       {
         Ready taken = std::move(*next);
         ready_.erase(next);
@@ -134,6 +141,7 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
       }
       lock.lock();
       running_.erase(running);
+      begun_reads_ -= begun;
     }
   }
 
@@ -151,6 +159,8 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
     for (auto& [line, waiting] : lines)
       for (Read& read : waiting) read.work(why);
   }
+
+  void spare_memory(bool on) { spares_memory_ = on; }
 
   std::mutex& mutex() { return mutex_; }
   size_t running() const { return running_.size(); }  // with the mutex held
@@ -217,11 +227,13 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
 
   const size_t at_once_;
   const size_t most_of_one_;
+  std::atomic<bool> spares_memory_{false};
   std::mutex mutex_;  // guards all below
   std::condition_variable changed_;
   Status stopped_;  // Ok while running; final once it is an error
   std::deque<Ready> ready_;
   std::multiset<std::string> running_;  // callers
+  size_t begun_reads_ = 0;              // those of them that need memory
   Clock::time_point last_start_;        // of a read that needed no spare thread
   Clock::time_point last_read_;         // when one began that needs memory
   Clock::time_point last_sweep_;        // see end_cancelled()
@@ -263,6 +275,8 @@ void LongReads::add_first(CallPtr call, Work work) {
   start_threads();
   lines_->add({std::move(call), std::move(work), {}, /*needs_memory=*/false}, /*goes_first=*/true);
 }
+
+void LongReads::spare_memory(bool on) { lines_->spare_memory(on); }
 
 void LongReads::stop(const Status& why) {
   lines_->stop(why);
