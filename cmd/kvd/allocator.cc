@@ -105,20 +105,20 @@ class MemoryKeeper {
     constexpr int64_t kTightMs = 2000, kSparingMs = 10'000;
     kv::api::Server& server = serving_.doors();
     const int64_t now_ms = kv::Clock::system().monotonic_ms();
-    const size_t leases = serving_.member().lease_bytes();
-    server.set_memory_aside(leases);
     if (squeeze(use, now_ms)) return;
     const size_t handshakes = server.handshake_bytes();
     const size_t seen = use.bytes - std::min(use.bytes, server.memory_bytes() + handshakes);
     // It must be seen twice: an account forgets its memory a moment before that is freed.
     const size_t rest = std::min(seen, std::exchange(seen_before_, seen));
+    const size_t lent = serving_.lent_bytes();
     // The rest leaves the clients less than they keep anyway (MemoryBudget::fit_into()). So it must shrink itself.
-    if (rest + limit_ / 4 > usable_ + reserve_ + leases / 2) sparing_until_ms_ = now_ms + kSparingMs;
+    if (rest + limit_ / 4 > usable_ + reserve_ + std::min(lent / 2, limit_ / 8))
+      sparing_until_ms_ = now_ms + kSparingMs;
     serving_.member().spare_memory(now_ms < sparing_until_ms_);
     // A lower limit refuses and closes honest clients too. So it applies only while the process needs it.
     if (use.bytes > usable_ + std::min(handshakes, reserve_)) tight_until_ms_ = now_ms + kTightMs;
     if (now_ms >= tight_until_ms_) return server.fit_memory_into(SIZE_MAX, 0);
-    server.fit_memory_into(usable_ - std::min(usable_, rest), serving_.passing_bytes());
+    server.fit_memory_into(usable_ - std::min(usable_, rest), lent);
   }
 
  private:

@@ -124,6 +124,18 @@ class ByOrigin {
     return remove(next);
   }
 
+  // Goes on with the turn of this host, or else with that of its network. nullopt: they have no item.
+  std::optional<T> take_more_of(const Origin& origin) {
+    if (networks_.find(origin.network) == nullptr) return std::nullopt;
+    Place next;
+    next.network = networks_.find_or_add(origin.network);
+    auto& hosts = next.network->part.hosts;
+    next.host = hosts.find(origin.host) != nullptr ? hosts.find_or_add(origin.host) : hosts.first();
+    next.item = next.host->part.begin();
+    hosts.move_to_end(next.host);
+    return remove(next);
+  }
+
   // Removes the items for which `goes` returns true.
   template <typename Predicate>
   void remove_if(Predicate goes) {

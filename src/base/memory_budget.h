@@ -36,7 +36,7 @@ class MemoryBudget {
 
   // `max_extra_bytes`: how far DrawnMemory::stretch() may raise the limit.
   explicit MemoryBudget(size_t max_bytes, size_t max_extra_bytes = 0)
-      : max_bytes_(max_bytes), max_extra_bytes_(max_extra_bytes), size_(max_bytes), limit_(max_bytes) {}
+      : max_bytes_(max_bytes), max_extra_bytes_(max_extra_bytes), limit_(max_bytes), top_(max_bytes) {}
 
   // Lowers the limit to what the answers of the last second have needed. Call it several times a second. The delay lets
   // an answer pass from the thread that made it to its connection.
@@ -49,13 +49,8 @@ class MemoryBudget {
   }
   // How far the limit is raised now.
   size_t extra() const { return extra_.load(std::memory_order_relaxed); }
-  // Takes `bytes` off the budget until the next call, at most half of it. They are for what outlives the connections
-  // that have asked for it, such as leases. No answer gets them back.
-  void set_aside(size_t bytes) { size_.store(max_bytes_ - std::min(bytes, max_bytes_ / 2), std::memory_order_relaxed); }
-  // The budget without what is set aside.
-  size_t size() const { return size_.load(std::memory_order_relaxed); }
   // Whether an answer of this size can't be made even when nothing else is held.
-  bool never_fits(size_t answer_bytes) const { return answer_bytes > size() + max_extra_bytes_; }
+  bool never_fits(size_t answer_bytes) const { return answer_bytes > max_bytes_ + max_extra_bytes_; }
 
   size_t used() const { return used_.load(std::memory_order_relaxed); }
   // What counts as used when `client` asks for more. For one that does not hoard, this leaves out what the hoarders
@@ -66,23 +61,27 @@ class MemoryBudget {
     return used - std::min(used, hoarded);
   }
   void set_hoarded(size_t bytes) { hoarded_.store(std::min(bytes, limit() / 2), std::memory_order_relaxed); }
-  size_t max() const { return std::min(limit() + extra(), unlent() + max_extra_bytes_); }
+  size_t max() const { return std::min(limit() + extra(), top_.load(std::memory_order_relaxed) + max_extra_bytes_); }
   // Busy clients may pass max() for a moment. Beyond this, connections are closed (api/net/relief.h).
   size_t ceiling() const { return max() + max() / kExcessPart; }
   // Lowers the limit until the next call, so that ceiling() is `bytes`: the rest of the process needs the memory.
-  // Clients keep at least half of their budget. An answer above a quarter of it gets the rest back (see
-  // DrawnMemory::stretch()), or its client would ask for it again and again. It does not get `lent_bytes`, which
-  // clients hold outside of this budget for a while.
+  //
+  // `lent_bytes` is what clients hold outside of their connections, such as leases. Of the remaining budget they keep
+  // at least half, and a quarter of the whole. An answer above a quarter of the whole gets all that remains (see
+  // DrawnMemory::stretch()), or its client would ask for it again and again.
   void fit_into(size_t bytes, size_t lent_bytes = 0) {
     const size_t fitting = bytes / (kExcessPart + 1) * kExcessPart;
-    limit_.store(std::clamp(fitting, size() / 2, max_bytes_), std::memory_order_relaxed);
-    lent_.store(lent_bytes, std::memory_order_relaxed);
+    const size_t remaining = max_bytes_ - std::min(lent_bytes, max_bytes_);
+    const size_t fitted = std::clamp(fitting, std::max(remaining / 2, max_bytes_ / 4), max_bytes_);
+    limit_.store(fitted, std::memory_order_relaxed);
+    top_.store(std::max(fitted, remaining), std::memory_order_relaxed);
     is_squeezed_.store(false, std::memory_order_relaxed);
   }
-  // The last resort: sets the limit until the next fit_into(), however low it is.
+  // The last resort: sets the limit until the next fit_into(), however low it is, and also for long answers.
   void squeeze(size_t bytes) {
-    limit_.store(bytes, std::memory_order_relaxed);
-    is_squeezed_.store(bytes < size() / 2, std::memory_order_relaxed);
+    limit_.store(std::min(bytes, max_bytes_), std::memory_order_relaxed);
+    top_.store(std::min(bytes, max_bytes_), std::memory_order_relaxed);
+    is_squeezed_.store(bytes < max_bytes_ / 2, std::memory_order_relaxed);
   }
   bool is_squeezed() const { return is_squeezed_.load(std::memory_order_relaxed); }
   // How often DrawnMemory has found no room.
@@ -104,11 +103,9 @@ class MemoryBudget {
 
   static constexpr size_t kExcessPart = 8;
 
-  size_t unlent() const {
-    const size_t size = this->size();
-    return size - std::min(lent_.load(std::memory_order_relaxed), size / 2);
+  size_t limit() const {
+    return std::min(limit_.load(std::memory_order_relaxed), top_.load(std::memory_order_relaxed));  // set one by one
   }
-  size_t limit() const { return std::min(limit_.load(std::memory_order_relaxed), unlent()); }
 
   // 0: none.
   void replace_stretch(size_t old_bytes, size_t new_bytes) {
@@ -121,9 +118,8 @@ class MemoryBudget {
 
   const size_t max_bytes_;
   const size_t max_extra_bytes_;
-  std::atomic<size_t> size_;
-  std::atomic<size_t> lent_{0};
   std::atomic<size_t> limit_;  // max_bytes_, or what fit_into() has left of it
+  std::atomic<size_t> top_;    // the same for a long answer
   std::atomic<bool> is_squeezed_{false};
   std::atomic<size_t> extra_{0};
   std::atomic<size_t> hoarded_{0};
@@ -226,7 +222,7 @@ class DrawnMemory {
   // answers only the longest counts.
   void stretch(size_t answer_bytes) {
     if (budget_ == nullptr) return;
-    const size_t withheld_max = answer_bytes > budget_->size() / 4 ? budget_->size() / 2 : 0;
+    const size_t withheld_max = answer_bytes > budget_->max_bytes_ / 4 ? budget_->max_bytes_ / 2 : 0;
     const size_t wanted = std::min(answer_bytes, std::max(budget_->max_extra_bytes_, withheld_max));
     if (wanted != stretch_) budget_->replace_stretch(std::exchange(stretch_, wanted), wanted);
   }

@@ -45,8 +45,8 @@ class ServingMember {
 
   server::Member& member() { return *member_; }
   api::Server& doors() { return *doors_; }
-  // What clients hold for a while beside the memory of doors(): backups, and the port for metrics. Any thread.
-  size_t passing_bytes() const { return member_->backup_bytes() + (metrics_door_ ? metrics_door_->memory_bytes() : 0); }
+  // What clients hold beside the memory of doors(): leases, backups, and the port for metrics. Any thread.
+  size_t lent_bytes() const { return member_->lent_bytes() + (metrics_door_ ? metrics_door_->memory_bytes() : 0); }
 
  private:
   explicit ServingMember(std::unique_ptr<server::Member> member);

@@ -156,9 +156,8 @@ class LocalMember final : public Member, public MembershipObserver {
   uint64_t id() const override { return id_; }
   uint64_t cluster_id() const override { return cluster_id_; }
   uint64_t applied_index() const override { return store_->applied_index(); }
-  size_t lease_bytes() const override { return store_->lease_count() * kLeaseMemoryBytes; }
   void spare_memory(bool on) override { long_reads_.spare_memory(on); }
-  size_t backup_bytes() const override { return backups_.memory_bytes(); }
+  size_t lent_bytes() const override { return store_->lease_count() * kLeaseMemoryBytes + backups_.memory_bytes(); }
   bool trusts_own_state() const override { return catch_up_.is_done_at(store_->applied_index()); }
   Leaderless& leaderless() override { return leaderless_; }
   CallTurns& clean_up_turns() override { return clean_up_turns_; }

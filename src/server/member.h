@@ -141,9 +141,8 @@ class Member {
   // Whether it was once a member of this cluster, and so can't be one again.
   virtual bool was_removed(uint64_t id) const = 0;
   virtual MemberStats stats() const = 0;
-  // Estimates of the memory that no connection counts: of all leases, and of the backups that clients receive now.
-  virtual size_t lease_bytes() const = 0;
-  virtual size_t backup_bytes() const = 0;
+  // An estimate of the memory that clients take outside of their connections: leases, and backups under way.
+  virtual size_t lent_bytes() const = 0;
   // See LongReads::spare_memory().
   virtual void spare_memory(bool on) = 0;
   virtual const store::NodeCounts& node_counts() const = 0;

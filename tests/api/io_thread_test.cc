@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include <chrono>
+#include <functional>
 #include <future>
 #include <memory>
 #include <thread>
@@ -89,6 +90,38 @@ TEST(IoThread, Members_with_much_to_do_delay_no_one_and_take_turns_by_network) {
   thread->stop();
   // Every second turn is that of the network with a single member.
   for (size_t i = 0; i + 1 < 20; ++i) EXPECT_NE(served[i], served[i + 1]) << i;
+}
+
+TEST(IoThread, The_cheap_members_of_a_network_share_one_turn) {
+  class CheapMember final : public BusyMember {
+   public:
+    CheapMember(IoThread& thread, const Origin& origin, std::vector<uint64_t>& served, std::function<void()> done)
+        : BusyMember(thread, origin, served), done_(std::move(done)) {}
+    void go_on() override { done_(); }
+
+   private:
+    const std::function<void()> done_;
+  };
+  constexpr uint64_t kCheap = 1000;
+  std::vector<uint64_t> served;  // on the thread
+  uint64_t left = kCheap;        // likewise
+  std::promise<size_t> slices_of_others;
+  const auto thread = std::make_shared<IoThread>("test", nullptr);
+  thread->start();
+  thread->post([&] {
+    const auto join = [&](const std::shared_ptr<TurnMember>& member) {
+      thread->adopt(member);
+      thread->line_up(*member);
+    };
+    join(std::make_shared<BusyMember>(*thread, Origin{1, 1}, served));
+    for (uint64_t i = 0; i < kCheap; ++i) {
+      join(std::make_shared<CheapMember>(*thread, Origin{2, i % 100}, served, [&] {
+        if (--left == 0) slices_of_others.set_value(served.size());
+      }));
+    }
+  });
+  EXPECT_LT(slices_of_others.get_future().get(), kCheap / 2);
+  thread->stop();
 }
 
 TEST(IoThread, A_user_does_not_wait_for_the_networks_of_strangers) {

@@ -45,35 +45,21 @@ TEST(MemoryBudget, Shrinks_to_what_the_process_leaves_but_by_half_at_most) {
   EXPECT_FALSE(budget.is_short());
 }
 
-TEST(MemoryBudget, No_answer_gets_back_what_is_set_aside) {
+TEST(MemoryBudget, What_is_lent_counts_only_while_the_process_needs_it) {
   MemoryBudget budget(64 * kMiB);
   DrawnMemory memory(&budget);
-  budget.set_aside(24 * kMiB);
-  EXPECT_EQ(budget.max(), 40 * kMiB);
-  EXPECT_TRUE(budget.never_fits(41 * kMiB));
-  budget.fit_into(0);
-  EXPECT_EQ(budget.max(), 20 * kMiB);
+  budget.fit_into(0, 20 * kMiB);
+  EXPECT_EQ(budget.max(), 22 * kMiB);
   EXPECT_FALSE(budget.is_squeezed());
   memory.stretch(50 * kMiB);
-  EXPECT_EQ(budget.max(), 40 * kMiB);
-  budget.set_aside(1000 * kMiB);
-  EXPECT_EQ(budget.max(), 32 * kMiB);
-  budget.set_aside(0);
-  budget.fit_into(SIZE_MAX);
-  EXPECT_EQ(budget.max(), 64 * kMiB);
-}
-
-TEST(MemoryBudget, An_answer_must_wait_for_what_is_lent) {
-  MemoryBudget budget(64 * kMiB);
-  DrawnMemory memory(&budget);
-  memory.stretch(50 * kMiB);
-  budget.fit_into(0, 20 * kMiB);
   EXPECT_EQ(budget.max(), 44 * kMiB);
-  EXPECT_FALSE(budget.never_fits(50 * kMiB));
+  EXPECT_FALSE(budget.never_fits(50 * kMiB)) << "it may wait";
   budget.fit_into(0, 1000 * kMiB);
-  EXPECT_EQ(budget.max(), 32 * kMiB);
-  budget.fit_into(0);
-  EXPECT_TRUE(memory.resize(50 * kMiB));
+  EXPECT_EQ(budget.max(), 16 * kMiB);
+  budget.fit_into(63 * kMiB, 1000 * kMiB);
+  EXPECT_EQ(budget.max(), 56 * kMiB);
+  budget.squeeze(kMiB);
+  EXPECT_EQ(budget.max(), kMiB) << "an answer does not lift that";
 }
 
 TEST(MemoryBudget, A_burst_hides_only_small_changes_and_only_until_its_end) {

@@ -373,6 +373,25 @@ class PortForMetrics(OneMember):
             self.begin_request(f"127.1.{network}.1")
         self.expect_answer(self.begin_request("127.0.0.1"))
 
+    def test_a_host_may_send_several_probes_at_once(self):
+        for network in range(70):
+            self.begin_request(f"127.1.{network}.1")
+        probes = [self.begin_request("127.0.0.1") for _ in range(3)]
+        self.expect_answer(self.begin_request("127.2.0.1"))
+        for probe in probes:
+            self.expect_answer(probe)
+
+    def test_probes_pass_a_burst_of_many_networks(self):
+        for network in range(64):
+            self.begin_request(f"127.1.{network}.1")
+        until(lambda: self.metric("\nkvd_client_connections") >= 65, what="64 connections, and the one that asks")
+        self.member.process.send_signal(signal.SIGSTOP)
+        until(lambda: all(") T " in stat.read_text() for stat in self.proc.glob("task/*/stat")), what="the pause")
+        probes = [self.begin_request(f"127.2.{network}.1") for network in range(50)]
+        self.member.process.send_signal(signal.SIGCONT)
+        for probe in probes:
+            self.expect_answer(probe)
+
     def test_one_network_can_not_push_a_slow_probe_out(self):
         probe = self.begin_request("127.0.0.1")
         first = self.begin_request("127.1.0.1")

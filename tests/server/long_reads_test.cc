@@ -70,7 +70,18 @@ class LongReadsTest : public testing::Test {
   LongReads reads_{1};
 };
 
-TEST_F(LongReadsTest, While_memory_is_spared_a_read_waits_for_the_one_that_runs_but_only_for_a_second) {
+TEST_F(LongReadsTest, While_memory_is_spared_a_slow_read_does_not_pace_the_others) {
+  constexpr size_t kOthers = 200;  // at one a second, they would outlast the wait
+  std::promise<void> others_done;
+  LongReads reads(3);
+  reads.spare_memory(true);
+  reads.add(std::make_shared<Client>(1), [others = others_done.get_future()](const Status&) { others.wait(); });
+  for (size_t i = 0; i < kOthers; ++i) reads.add(std::make_shared<Client>(2 + i), [&](const Status&) { note(""); });
+  EXPECT_TRUE(eventually([&] { return done().size() == kOthers; }));
+  others_done.set_value();
+}
+
+TEST_F(LongReadsTest, While_memory_is_spared_a_read_waits_for_that_of_its_caller_but_only_for_a_second) {
   using Clock = std::chrono::steady_clock;
   std::promise<void> first_runs, second_runs;
   LongReads reads(3);

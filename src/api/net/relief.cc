@@ -233,7 +233,7 @@ bool Relief::close_heaviest(std::string_view which, size_t most_bytes, size_t Ho
 bool Relief::is_spared(const Holding& one) const {
   if (core_.memory.is_squeezed()) return false;
   const bool is_stranger = one.of_stranger > 0 && core_.gate != nullptr && core_.gate->closed();
-  return one.held < kLittleBytes && !is_stranger && core_.memory.used() < core_.memory.size() / 4 * 3;
+  return one.held < kLittleBytes && !is_stranger && core_.memory.used() < core_.options.memory_budget_bytes / 4 * 3;
 }
 
 void Relief::close(Holding& one, std::string_view which) {

@@ -31,14 +31,16 @@ constexpr int kHandshakesPerSecond = 500;  // for each I/O thread
 // How many connections may wait to be admitted, as a part of max_connections, and at most.
 constexpr size_t kWaitingPart = 16;
 constexpr size_t kLeastWaiting = 16;
+constexpr size_t kLeastWaitingForProbes = 256;  // that port has few places, and a burst must not push a probe out
 constexpr size_t kMaxWaiting = 1024;
 constexpr size_t kMostArrivingBeyondLimit = 8;
 
 // Closes a connection so that one from `origin` can be accepted at the limit. False: no other has to give way.
 bool make_place(const ServerCore& core, IoThread& thread, const Origin& origin) {
   const bool has_users = core.gate != nullptr && core.gate->closed();
-  const bool made = thread.make_place(origin, core.options.least_idle_ms, /*users_first=*/has_users) ||
-                    (core.options.short_calls_only && thread.abandon_oldest_for(origin));
+  const bool made = core.options.short_calls_only
+                        ? thread.make_place_for_short_call(origin, core.options.least_idle_ms)
+                        : thread.make_place(origin, core.options.least_idle_ms, /*users_first=*/has_users);
   static LogLimit limit;
   if (const auto suppressed = limit.next())
     log_warning("too many client connections", {{"limit", core.options.max_connections},
@@ -62,7 +64,6 @@ class NetServer final : public Server {
     core_->is_tight = bytes != SIZE_MAX;
     core_->memory.fit_into(bytes, lent_bytes);
   }
-  void set_memory_aside(size_t bytes) override { core_->memory.set_aside(bytes); }
   void squeeze_memory(size_t bytes) override { core_->memory.squeeze(bytes); }
   size_t handshake_bytes() const override { return core_->handshakes * ServerCore::kHandshakeBytes; }
   size_t handshake_reserve_bytes() const override {
@@ -119,7 +120,8 @@ bool NetServer::admit(Accepted accepted, bool plain, bool secure) {
                        : make_plain_socket(std::move(socket), std::move(peer));
     Connection::start(core, thread, std::move(made), origin);
   });
-  return secure || may_be_full;
+  // Among the few connections of the port for health checks a place is quickly made. Pacing would only lose probes.
+  return secure || (may_be_full && !core_->options.short_calls_only);
 }
 
 NetServer::NetServer(std::shared_ptr<ServerCore> core) : core_(std::move(core)) {
@@ -148,6 +150,7 @@ Status NetServer::bind() {
 }
 
 Status NetServer::listen(const ListenAddress& address, size_t max_files) {
+  const size_t least_waiting = core_->options.short_calls_only ? kLeastWaitingForProbes : kLeastWaiting;
   // At its budget the process keeps few handshakes. Each must last a quarter of a second before a new one pushes it
   // out.
   const bool may_keep_few = address.secure && !core_->options.long_answers_exceed_budget;
@@ -157,7 +160,7 @@ Status NetServer::listen(const ListenAddress& address, size_t max_files) {
   // Those that begin together must not push each other out.
   const size_t at_once = std::min<size_t>(kHandshakesPerSecond, core_->max_handshakes / 2) * threads_.size();
   Acceptor::Options options{
-      .max_waiting = std::clamp<size_t>(core_->options.max_connections / kWaitingPart, kLeastWaiting, kMaxWaiting),
+      .max_waiting = std::clamp<size_t>(core_->options.max_connections / kWaitingPart, least_waiting, kMaxWaiting),
       .max_files = max_files,
       .reuse_port = core_->options.reuse_port,
       .pace = Pace(std::chrono::nanoseconds(std::chrono::seconds(1)) / handshakes, static_cast<int>(at_once)),

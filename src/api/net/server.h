@@ -93,9 +93,7 @@ class Server {
   virtual size_t handshake_reserve_bytes() const = 0;
   // See MemoryBudget::fit_into(). Unless `bytes` is SIZE_MAX, handshakes are cut to their reserve too.
   virtual void fit_memory_into(size_t bytes, size_t lent_bytes) = 0;
-  // See MemoryBudget::set_aside().
-  virtual void set_memory_aside(size_t bytes) = 0;
-  // See MemoryBudget::squeeze(). All six: any thread.
+  // See MemoryBudget::squeeze(). All five: any thread.
   virtual void squeeze_memory(size_t bytes) = 0;
 };
 

@@ -10,6 +10,7 @@
 #include <cstdint>
 #include <deque>
 #include <iterator>
+#include <list>
 #include <mutex>
 #include <set>
 #include <string>
@@ -109,18 +110,15 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
   void run() {
     constexpr auto kLook = std::chrono::milliseconds(20);
     constexpr auto kHeldUp = std::chrono::milliseconds(200);
-    constexpr auto kAlone = std::chrono::seconds(1);
     std::unique_lock lock(mutex_);
     while (stopped_.ok()) {
       if (end_cancelled(lock)) continue;
       // While all places are held by reads that last, a caller who has none gets a spare thread.
       const size_t most = running_.size() < at_once_ ? most_of_one_ : Clock::now() - last_start_ > kHeldUp ? 1 : 0;
-      const bool must_wait = spares_memory_ && begun_reads_ > 0 && Clock::now() - last_read_ < kAlone;
       // A cancelled read only frees its memory, so it does not wait for its caller's other reads.
       const auto next = most == 0 ? ready_.end() : std::ranges::find_if(ready_, [&](const Ready& ready) {
         if (ready.read.call->cancelled()) return true;
-        return running_.count(ready.caller) < most && !(must_wait && ready.read.needs_memory) &&
-               ready.may_run(last_read_);
+        return running_.count(ready.caller) < most && !must_spare(ready) && ready.may_run(last_read_);
       });
       if (next == ready_.end()) {
         lines_.empty() ? changed_.wait(lock) : (void)changed_.wait_for(lock, kLook);
@@ -128,8 +126,7 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
       }
       if (running_.size() < at_once_) last_start_ = Clock::now();
       const auto running = running_.insert(next->caller);
-      const size_t begun = next->read.needs_memory ? 1 : 0;
-      begun_reads_ += begun;
+      const auto begun = begun_.insert(begun_.end(), {next->caller, Clock::now(), next->read.needs_memory});
       {
         Ready taken = std::move(*next);
         ready_.erase(next);
@@ -141,7 +138,7 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
       }
       lock.lock();
       running_.erase(running);
-      begun_reads_ -= begun;
+      begun_.erase(begun);
     }
   }
 
@@ -166,6 +163,25 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
   size_t running() const { return running_.size(); }  // with the mutex held
 
  private:
+  struct Begun {
+    std::string caller;
+    Clock::time_point at;
+    bool needs_memory;
+  };
+
+  // See LongReads::spare_memory().
+  bool must_spare(const Ready& ready) const {
+    constexpr auto kYoung = std::chrono::seconds(1);
+    constexpr size_t kMostYoung = 2;
+    if (!spares_memory_ || !ready.read.needs_memory) return false;
+    size_t young = 0;
+    for (const Begun& one : begun_) {
+      if (!one.needs_memory || Clock::now() - one.at >= kYoung) continue;
+      if (one.caller == ready.caller || ++young == kMostYoung) return true;
+    }
+    return false;
+  }
+
   // Those behind the head of their line: they hold memory for which no connection answers any more. True: it has
   // released the lock.
   bool end_cancelled(std::unique_lock<std::mutex>& lock) {
@@ -233,7 +249,7 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
   Status stopped_;  // Ok while running; final once it is an error
   std::deque<Ready> ready_;
   std::multiset<std::string> running_;  // callers
-  size_t begun_reads_ = 0;              // those of them that need memory
+  std::list<Begun> begun_;              // the same reads
   Clock::time_point last_start_;        // of a read that needed no spare thread
   Clock::time_point last_read_;         // when one began that needs memory
   Clock::time_point last_sweep_;        // see end_cancelled()

@@ -40,8 +40,9 @@ class LongReads {
   void add_for(std::string user, CallPtr call, Work work);
   // The same for the last step of a read, which frees its memory. It goes before the other reads of its connection.
   void add_first(CallPtr call, Work work);
-  // While this is on, a read begins only when no other runs, or none has begun for a second. No account counts what a
-  // read takes inside RocksDB: a block of each sorted run, and a block may be a large value. Any thread.
+  // While this is on, two reads run at a time, and one of each caller. Those that have run for a second don't count, or
+  // they would hold up all others. No account counts what a read takes inside RocksDB: a block of each sorted run, and
+  // a block may be a large value. Any thread.
   void spare_memory(bool on);
   // Ends waiting reads with `why`, and returns when none is running. Must not be called on one of these threads.
   void stop(const Status& why);

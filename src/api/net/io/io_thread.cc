@@ -18,6 +18,8 @@ namespace {
 constexpr int kHandlersPerTurn = 64;
 constexpr int64_t kLongestBacklogMs = 2000;               // see line_up_the_ready()
 constexpr auto kLineTime = std::chrono::milliseconds(4);  // of each turn, for members with much to do
+// A network keeps its turn for this long. Or its many cheap members would each wait for a whole slice of the others.
+constexpr auto kNetworkTime = std::chrono::microseconds(500);
 // A made-up certificate chain costs 30 ms. When the handshakes of a turn take longer than this, they rest for as long.
 constexpr int64_t kLongHandshakesMs = 12;
 constexpr int64_t kLongestRestMs = 1000;  // the process may have been paused
@@ -134,9 +136,13 @@ bool IoThread::make_place(const Origin& newcomer, int64_t least_idle_ms, bool us
   return goes != nullptr;
 }
 
-bool IoThread::abandon_oldest_for(const Origin& newcomer) {
-  if (by_origin_.of(newcomer) != nullptr) return false;
-  const bool from_own_network = by_origin_.size_of(newcomer.network) > 1;
+bool IoThread::make_place_for_short_call(const Origin& newcomer, int64_t least_idle_ms) {
+  constexpr size_t kFew = 4;
+  const auto *busier = by_origin_.busier_than(newcomer), *own = by_origin_.of(newcomer);
+  if ((busier != nullptr && by_origin_.size_of(busier->front()->origin().network) > kFew) ||
+      (own != nullptr && own->size() >= kFew))
+    return make_place(newcomer, least_idle_ms);
+  const bool from_own_network = by_origin_.size_of(newcomer.network) >= kFew;
   const Member* oldest = nullptr;
   for (const auto& [member, kept] : members_) {
     if (from_own_network && member->origin().network != newcomer.network) continue;
@@ -196,8 +202,7 @@ void IoThread::join(Line& line, TurnMember& member) {
   member.place_ = line.add(member.origin(), member.shared_from_this());
 }
 
-void IoThread::serve_next(Line& line) {
-  const auto member = line.take_next();
+void IoThread::give_turn(const std::shared_ptr<TurnMember>& member) {
   member->line_ = nullptr;
   member->go_on();
 }
@@ -236,7 +241,7 @@ void IoThread::serve_handshakes() {
   do {
     known_host_is_next_ = !known_host_is_next_;
     const bool known = handshake_lines_[0].empty() || (known_host_is_next_ && !handshake_lines_[1].empty());
-    serve_next(handshake_lines_[known]);
+    give_turn(handshake_lines_[known].take_next());
   } while (has_handshakes() && std::chrono::steady_clock::now() < end);
   count_hosts_in_handshake();
   refresh_now();
@@ -246,10 +251,17 @@ void IoThread::serve_handshakes() {
 
 void IoThread::serve(Line& line) {
   if (line.empty()) return;
-  const auto end = std::chrono::steady_clock::now() + kLineTime;
+  auto now = std::chrono::steady_clock::now();
+  const auto end = now + kLineTime;
   do {
-    serve_next(line);
-  } while (!line.empty() && std::chrono::steady_clock::now() < end);
+    const auto network_end = now + kNetworkTime;
+    for (std::optional member = line.take_next(); member;) {
+      const Origin origin = (*member)->origin();
+      give_turn(*member);
+      now = std::chrono::steady_clock::now();
+      member = now < network_end ? line.take_more_of(origin) : std::nullopt;
+    }
+  } while (!line.empty() && now < end);
 }
 
 void IoThread::run_inbox() {

@@ -128,9 +128,9 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   // the member goes that has been idle for the longest time, and for `least_idle_ms` at least.
   // With `users_first`: while most members have no user, the oldest of those goes instead of a user's, or of none.
   bool make_place(const Origin& newcomer, int64_t least_idle_ms, bool users_first = false);
-  // For a port of short calls, where no connection needs to stay. Abandons the oldest member, unless the newcomer's
-  // host has one already. A network that has several gives up its own oldest.
-  bool abandon_oldest_for(const Origin& newcomer);
+  // The same for a port of short calls, where no connection needs to stay. The oldest member goes, so a host can send
+  // a few probes at once. Only those that have more than a few give up their own.
+  bool make_place_for_short_call(const Origin& newcomer, int64_t least_idle_ms);
   // Connections on this thread that have not sent anything inside TLS yet. They add and remove themselves.
   // Those of known hosts (known_hosts.h) are kept apart.
   ByOrigin<TurnMember*>& handshaking(bool of_known_hosts) { return handshaking_[of_known_hosts]; }
@@ -151,7 +151,7 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   void wake_for_inbox();
   using Line = TurnMember::Line;
   static void join(Line& line, TurnMember& member);
-  static void serve_next(Line& line);
+  static void give_turn(const std::shared_ptr<TurnMember>& member);  // that was taken from its line
   bool has_line() const { return !line_.empty() || !user_line_.empty(); }
   void serve(Line& line);
   bool has_handshakes() const { return !handshake_lines_[0].empty() || !handshake_lines_[1].empty(); }
