@@ -336,7 +336,14 @@ class Holes(Crowd):
                         one.send(b"".join(frame(CONTINUATION if n else HEADERS, END_HEADERS * (n == len(pieces) - 1), stream, piece)
                                           for n, piece in enumerate(pieces)))
                     one.end([])
-        until(lambda: self.memory_mib("VmRSS") < before + 24, seconds=60, what="the pages are free")
+        others = [self.enterContext(contextlib.closing(HealthCalls(self.member.client))) for _ in range(2 * self.THREADS)]
+
+        def pages_are_free():
+            for one in others * 10:  # the allocator's own cache shrinks only while its thread allocates
+                one.end([one.begin(one.CHECK + literal("z", "v" * 15_000))])
+            return self.memory_mib("VmRSS") < before + 24
+
+        until(pages_are_free, seconds=60, what="the pages are free")
 
 
 class Mixed(Crowd):
