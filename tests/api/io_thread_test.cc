@@ -282,6 +282,14 @@ TEST_F(MakePlace, The_host_with_most_connections_gives_one_up_though_all_are_in_
   EXPECT_FALSE(other->gone);
 }
 
+TEST_F(MakePlace, A_short_call_takes_the_place_of_no_other_while_one_is_free) {
+  const auto probe = add({1, 1});
+  EXPECT_TRUE(thread_->make_place_for_short_call({2, 1}, /*places=*/2, 0));
+  EXPECT_FALSE(probe->gone);
+  EXPECT_TRUE(thread_->make_place_for_short_call({2, 1}, /*places=*/1, 0));
+  EXPECT_TRUE(probe->gone);
+}
+
 TEST_F(MakePlace, A_crowd_of_strangers_gives_way_though_each_has_its_own_network) {
   for (int i = 0; i < 3; ++i) add({1, 1}, 0)->logged_in = true;
   for (uint64_t network = 2; network < 7; ++network) add({network, 1});

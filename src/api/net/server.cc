@@ -38,9 +38,10 @@ constexpr size_t kMostArrivingBeyondLimit = 8;
 // Closes a connection so that one from `origin` can be accepted at the limit. False: no other has to give way.
 bool make_place(const ServerCore& core, IoThread& thread, const Origin& origin) {
   const bool has_users = core.gate != nullptr && core.gate->closed();
-  const bool made = core.options.short_calls_only
-                        ? thread.make_place_for_short_call(origin, core.options.least_idle_ms)
-                        : thread.make_place(origin, core.options.least_idle_ms, /*users_first=*/has_users);
+  const bool made =
+      core.options.short_calls_only
+          ? thread.make_place_for_short_call(origin, core.options.max_connections, core.options.least_idle_ms)
+          : thread.make_place(origin, core.options.least_idle_ms, /*users_first=*/has_users);
   static LogLimit limit;
   if (const auto suppressed = limit.next())
     log_warning("too many client connections", {{"limit", core.options.max_connections},

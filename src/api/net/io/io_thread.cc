@@ -136,8 +136,10 @@ bool IoThread::make_place(const Origin& newcomer, int64_t least_idle_ms, bool us
   return goes != nullptr;
 }
 
-bool IoThread::make_place_for_short_call(const Origin& newcomer, int64_t least_idle_ms) {
+bool IoThread::make_place_for_short_call(const Origin& newcomer, size_t places, int64_t least_idle_ms) {
   constexpr size_t kFew = 4;
+  // The server counts closed connections until the end of this turn. If those are a flood's, a probe is the oldest.
+  if (members_.size() < places) return true;
   const auto *busier = by_origin_.busier_than(newcomer), *own = by_origin_.of(newcomer);
   if ((busier != nullptr && by_origin_.size_of(busier->front()->origin().network) > kFew) ||
       (own != nullptr && own->size() >= kFew))

@@ -129,8 +129,9 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   // With `users_first`: while most members have no user, the oldest of those goes instead of a user's, or of none.
   bool make_place(const Origin& newcomer, int64_t least_idle_ms, bool users_first = false);
   // The same for a port of short calls, where no connection needs to stay. The oldest member goes, so a host can send
-  // a few probes at once. Only those that have more than a few give up their own.
-  bool make_place_for_short_call(const Origin& newcomer, int64_t least_idle_ms);
+  // a few probes at once. Only those that have more than a few give up their own. The port has `places`, all on
+  // this thread.
+  bool make_place_for_short_call(const Origin& newcomer, size_t places, int64_t least_idle_ms);
   // Connections on this thread that have not sent anything inside TLS yet. They add and remove themselves.
   // Those of known hosts (known_hosts.h) are kept apart.
   ByOrigin<TurnMember*>& handshaking(bool of_known_hosts) { return handshaking_[of_known_hosts]; }
