@@ -32,6 +32,7 @@ class ByOrigin {
     struct Numbered {
       uint64_t number;
       Part part;
+      uint64_t since = 0;  // of a host: when it came or last had a turn, as counted by events_
     };
     using At = typename std::list<Numbered>::iterator;
 
@@ -96,6 +97,7 @@ class ByOrigin {
     place.host = place.network->part.hosts.find_or_add(origin.host);
     Items& items = place.host->part;
     hosts_ += items.empty();
+    if (items.empty()) place.host->since = ++events_;
     place.item = items.insert(items.end(), std::move(item));
     ++place.network->part.items;
     ++size_;
@@ -117,11 +119,18 @@ class ByOrigin {
 
   // The oldest item of the host whose turn it is. This and take_next(): call only when there is one.
   const T& next() { return *place_of_next().item; }
-  T take_next() {
-    const Place next = place_of_next();
-    networks_.move_to_end(next.network);
-    next.network->part.hosts.move_to_end(next.host);
-    return remove(next);
+  T take_next() { return take_in_turn(place_of_next()); }
+  // The same for the host that has waited longest for a turn, whatever its network. It looks at every network.
+  T take_of_longest_waiting_host() {
+    Place next = place_of_next();
+    for (auto network = networks_.first(); network != networks_.end(); ++network) {
+      const auto host = network->part.hosts.first();
+      if (host->since >= next.host->since) continue;
+      next.network = network;
+      next.host = host;
+    }
+    next.item = next.host->part.begin();
+    return take_in_turn(next);
   }
 
   // Goes on with the turn of this host, or else with that of its network. nullopt: they have no item.
@@ -132,8 +141,7 @@ class ByOrigin {
     auto& hosts = next.network->part.hosts;
     next.host = hosts.find(origin.host) != nullptr ? hosts.find_or_add(origin.host) : hosts.first();
     next.item = next.host->part.begin();
-    hosts.move_to_end(next.host);
-    return remove(next);
+    return take_in_turn(next);
   }
 
   // Removes the items for which `goes` returns true.
@@ -200,6 +208,13 @@ class ByOrigin {
     return 1 + (part == nullptr ? 0 : part->size());
   }
 
+  T take_in_turn(const Place& place) {
+    networks_.move_to_end(place.network);
+    place.network->part.hosts.move_to_end(place.host);
+    place.host->since = ++events_;
+    return remove(place);
+  }
+
   Place place_of_next() {
     Place next;
     next.network = networks_.first();
@@ -223,6 +238,7 @@ class ByOrigin {
   }
 
   Networks networks_;
+  uint64_t events_ = 0;
   size_t hosts_ = 0;
   size_t size_ = 0;
 };

@@ -92,6 +92,36 @@ TEST(IoThread, Members_with_much_to_do_delay_no_one_and_take_turns_by_network) {
   for (size_t i = 0; i + 1 < 20; ++i) EXPECT_NE(served[i], served[i + 1]) << i;
 }
 
+TEST(IoThread, The_waits_for_neighbours_and_for_other_networks_do_not_multiply) {
+  class Victim final : public BusyMember {
+   public:
+    using BusyMember::BusyMember;
+    void go_on() override { turn.set_value(slices->size()); }
+    const std::vector<uint64_t>* slices = nullptr;
+    std::promise<size_t> turn;
+  };
+  constexpr uint64_t kEach = 20;
+  std::vector<uint64_t> served;  // on the thread
+  const auto thread = std::make_shared<IoThread>("test", nullptr);
+  const auto victim = std::make_shared<Victim>(*thread, Origin{0, kEach}, served);
+  victim->slices = &served;
+  std::future<size_t> slices_before_it = victim->turn.get_future();
+  thread->start();
+  thread->post([&] {
+    const auto join = [&](const std::shared_ptr<TurnMember>& member) {
+      thread->adopt(member);
+      thread->line_up(*member);
+    };
+    for (uint64_t i = 0; i < kEach; ++i) {
+      join(std::make_shared<BusyMember>(*thread, Origin{0, i}, served));
+      join(std::make_shared<BusyMember>(*thread, Origin{1 + i, 0}, served));
+    }
+    join(victim);
+  });
+  EXPECT_LE(slices_before_it.get(), 2 * (kEach + kEach) + 1);
+  thread->stop();
+}
+
 TEST(IoThread, The_cheap_members_of_a_network_share_one_turn) {
   class CheapMember final : public BusyMember {
    public:

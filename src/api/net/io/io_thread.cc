@@ -251,18 +251,22 @@ void IoThread::serve_handshakes() {
   if (took_ms > kLongHandshakesMs) handshakes_due_ms_ = now_ms_ + std::min(took_ms, kLongestRestMs);
 }
 
-void IoThread::serve(Line& line) {
+// A host waits for the other hosts of its network, and before each of them for all other networks. So that these do not
+// multiply, a long turn of a network is followed by one for the host that has waited longest.
+void IoThread::serve(Line& line, bool& longest_waiting_is_next) {
   if (line.empty()) return;
   auto now = std::chrono::steady_clock::now();
   const auto end = now + kLineTime;
   do {
     const auto network_end = now + kNetworkTime;
-    for (std::optional member = line.take_next(); member;) {
+    std::optional member = longest_waiting_is_next ? line.take_of_longest_waiting_host() : line.take_next();
+    while (member) {
       const Origin origin = (*member)->origin();
       give_turn(*member);
       now = std::chrono::steady_clock::now();
       member = now < network_end ? line.take_more_of(origin) : std::nullopt;
     }
+    longest_waiting_is_next = !longest_waiting_is_next && now >= network_end;
   } while (!line.empty() && now < end);
 }
 
@@ -334,8 +338,8 @@ void IoThread::run() {
       if (handlers == kHandlersPerTurn && when_behind_) when_behind_();
       run_inbox();
       timers_.fire(now_ms_);
-      serve(user_line_);
-      serve(line_);
+      serve(user_line_, longest_waiting_user_is_next_);
+      serve(line_, longest_waiting_is_next_);
       serve_handshakes();
       serve_leftovers();
       if (in_each_turn_) in_each_turn_();

@@ -154,7 +154,7 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   static void join(Line& line, TurnMember& member);
   static void give_turn(const std::shared_ptr<TurnMember>& member);  // that was taken from its line
   bool has_line() const { return !line_.empty() || !user_line_.empty(); }
-  void serve(Line& line);
+  void serve(Line& line, bool& longest_waiting_is_next);
   bool has_handshakes() const { return !handshake_lines_[0].empty() || !handshake_lines_[1].empty(); }
   void serve_handshakes();
   void count_hosts_in_handshake();
@@ -186,6 +186,8 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   std::array<ByOrigin<TurnMember*>, 2> handshaking_;
   Line line_;
   Line user_line_;
+  bool longest_waiting_is_next_ = false;
+  bool longest_waiting_user_is_next_ = false;
   std::array<Line, 2> handshake_lines_;  // the second: of known hosts
   bool known_host_is_next_ = false;
   std::deque<Work> leftovers_;                         // of run_when_free()
