@@ -45,11 +45,26 @@ class LocksTest : public RecipeTest {
     withdraw(*member_, std::make_shared<OwnCall>(), claim);
     grant();  // is applied after the withdrawal
   }
+  // The key is written although the call is cancelled. A tick of the replica may drop such a write, so it is repeated.
   Status lock_and_leave(const std::string& name, int64_t lease) {
+    const int64_t before = revision();
+    Status status;
+    EXPECT_TRUE(eventually([&] {
+      status = lock_cancelled(name, lease);
+      return revision() > before;
+    }));
+    return status;
+  }
+  int64_t revision() {
+    etcdserverpb::RangeRequest request;
+    request.set_key("any");
+    return begin(*member_, &Member::range, request).get().response.header().revision();
+  }
+  Status lock_cancelled(const std::string& name, int64_t lease) {
     auto request = std::make_unique<LockRequest>();
     request->set_name(name);
     request->set_lease(lease);
-    const auto gone = OwnCall::of_member();  // takes no turn, so its key is written although it is cancelled
+    const auto gone = OwnCall::of_member();  // takes no turn, which would drop it at once
     gone->cancel();
     std::promise<Status> ended;
     locks().lock(gone, std::move(request), [&](Status status, LockResponse&&) { ended.set_value(std::move(status)); });
