@@ -96,7 +96,7 @@ void Batch::write_history(rocksdb::WriteBatch* batch) {
   for (HistoryBuilder& record : changes_.records()) {
     end += record.count();
     // Finishing a record only appends to its bytes.
-    batch->Put(database.history(), history_key(record.first()), record.finish());
+    put_history_record(database, record.first(), record.finish(), batch);
     finished_.push_back({record.first(), changes_.at(end - 1).record.mod, record.share_bytes()});
   }
 }

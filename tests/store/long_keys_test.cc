@@ -1,11 +1,14 @@
-// Tests that long keys don't stay in memory: in RocksDB beyond its cache, or as the bounds of counted blocks.
+// Tests that long keys and values don't stay in memory: in RocksDB beyond its cache, or as the bounds of counted
+// blocks.
 #include <gtest/gtest.h>
 #include <rocksdb/perf_context.h>
 
 #include "base/random.h"
+#include "database_in_tests.h"
 #include "store/files/database.h"
 #include "store/files/row_iterator.h"
 #include "store/mvcc/counts.h"
+#include "store/mvcc/history.h"
 #include "temp_store.h"
 
 namespace kv::store {
@@ -65,6 +68,40 @@ TEST_P(LongKeys, Are_counted_with_short_bounds) {
   for (chunks.first(); chunks.valid(); chunks.next()) bytes += chunks.value().size();
   EXPECT_GT(bytes, 0u);
   EXPECT_LT(bytes, 2000u);
+}
+
+// Compactions make the tables overlap, so that many of them wait for a merge.
+TEST(LongValuesInHistory, A_scan_holds_one_of_them_however_many_tables_it_reads) {
+  constexpr int64_t kFirst = 100, kTables = 12, kEnd = kFirst + 2 * kTables;
+  const std::string value(1 << 20, 'v');
+  TempDir directory;
+  StoreOptions options;
+  options.path = directory.path() + "/state";
+  const auto database = Database::open(options).value();
+  rocksdb::DB& db = DatabaseInTests::rocksdb(*database);
+  ASSERT_TRUE(db.SetOptions(database->history(), {{"disable_auto_compactions", "true"}}).ok());
+  for (int64_t revision = kFirst; revision < kEnd; revision += 2) {
+    rocksdb::WriteBatch batch;
+    batch.Delete(database->history(), history_key({revision - kFirst + 2, 0}));
+    for (const int64_t main : {revision, revision + 1}) put_history_record(*database, {main, 0}, value, &batch);
+    ASSERT_TRUE(database->write(&batch).ok());
+    ASSERT_TRUE(database->flush().ok());
+  }
+  RowIterator rows(*database, database->history(), RowRange::all());
+  const auto expect_at = [&](int64_t revision) {
+    ASSERT_TRUE(rows.valid()) << revision;
+    EXPECT_EQ(rows.key(), history_key({revision, 0}));
+    EXPECT_EQ(rows.value().size(), value.size());
+    EXPECT_LT(database->property(database->history(), "rocksdb.block-cache-pinned-usage"), 3 * value.size());
+  };
+  rows.first();
+  for (int64_t revision = kFirst; revision < kEnd; ++revision, rows.next())
+    ASSERT_NO_FATAL_FAILURE(expect_at(revision));
+  EXPECT_FALSE(rows.valid());
+  rows.seek_back(history_key({kEnd, 0}));
+  for (int64_t revision = kEnd - 1; revision >= kFirst; --revision, rows.previous())
+    ASSERT_NO_FATAL_FAILURE(expect_at(revision));
+  EXPECT_FALSE(rows.valid());
 }
 
 TEST(LongKeysInBlocks, A_get_of_a_short_neighbour_reads_little) {

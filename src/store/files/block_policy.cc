@@ -27,7 +27,8 @@ class SeparatorPolicy final : public rocksdb::FlushBlockPolicy {
     const rocksdb::Slice row(key.data(), key.size() - kKeyTrailerBytes);
     const bool is_first = std::exchange(is_empty_, false);
     const bool is_long = !is_first && row.size() > usual_block_bytes_;
-    bool ends = is_long || usual_->Update(key, value);
+    const bool has_long_value = !is_first && value.size() >= kValueWithOwnBlockBytes;
+    bool ends = is_long || has_long_value || usual_->Update(key, value);
     if (ends && !previous_.empty()) {
       rocksdb::BytewiseComparator()->FindShortestSeparator(&previous_, row);
       const size_t least_bytes = std::min(previous_.size() * kBlockPerSeparator, kLargestBlock);

@@ -5,15 +5,20 @@
 // Such a block grows until the entry is a small part of it, or until two keys differ early.
 //
 // A very long key begins a new block if that entry is short. Otherwise a get of the key before it could read megabytes.
+// So does a very long value.
 #pragma once
 
 #include <rocksdb/flush_block_policy.h>
 
+#include <cstddef>
 #include <memory>
 
 namespace kv::store {
 
-// For column families with the bytewise comparator. Keys of up to 128 bytes get RocksDB's usual blocks.
+inline constexpr size_t kValueWithOwnBlockBytes = 128 << 10;
+
+// For column families with the bytewise comparator. Keys of up to 128 bytes with shorter values than that get
+// RocksDB's usual blocks.
 std::shared_ptr<rocksdb::FlushBlockPolicyFactory> blocks_with_small_index();
 
 }  // namespace kv::store

@@ -88,7 +88,7 @@ class Compaction::Writer {
   void put(const HistoryReader& record, size_t begin, size_t end) {
     HistoryBuilder part;
     for (size_t i = begin; i < end; ++i) part.add_encoded(record.rev(i), record.change_bytes(i));
-    batch_.Put(database_.history(), history_key(record.rev(begin)), part.finish());
+    put_history_record(database_, record.rev(begin), part.finish(), &batch_);
   }
 
   const Database& database_;

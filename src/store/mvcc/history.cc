@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "store/files/block_policy.h"
 #include "store/files/errors.h"
 
 namespace kv::store {
@@ -24,6 +25,15 @@ bool holds(const RowIterator& rows, Rev rev) {
 Status damaged_history(Rev first) {
   return {Code::kDataLoss, "state: history record at revision " + std::to_string(first.main) + "." +
                                std::to_string(first.sub) + " is damaged"};
+}
+
+void put_history_record(const Database& database, Rev first, std::string_view bytes, rocksdb::WriteBatch* batch) {
+  const std::string key = history_key(first);
+  if (bytes.size() < kValueWithOwnBlockBytes) return (void)batch->Put(database.history(), key, slice(bytes));
+  const Rev before = first.sub > 0 ? Rev{first.main, first.sub - 1} : Rev{first.main - 1, UINT32_MAX};
+  batch->Delete(database.history(), history_key(before) + '\xff');
+  batch->Put(database.history(), key, slice(bytes));
+  batch->Delete(database.history(), key + '\0');
 }
 
 void RecentChanges::add(Entry entry) {

@@ -116,6 +116,10 @@ using ChangeVisitor = absl::FunctionRef<bool(const Change& change, std::string_v
 Status scan_history(const HistoryFiles& files, const RecentChanges* recent, int64_t after, int64_t upto,
                     ChangeVisitor visit);
 
+// Adds a finished record to `batch`. An iterator holds one block of each table, and so does a merge. So a large record
+// gets a deletion of a row that never exists on each side: there they wait with a small block, until its turn comes.
+void put_history_record(const Database& database, Rev first, std::string_view bytes, rocksdb::WriteBatch* batch);
+
 // The error for a history record that can't be read.
 Status damaged_history(Rev first);
 
