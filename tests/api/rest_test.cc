@@ -294,6 +294,15 @@ TEST_F(RestTest, Values_are_written_as_go_writes_them) {
   }
 }
 
+TEST_F(RestTest, So_are_long_runs_of_escapes) {
+  std::string form, json;
+  for (int i = 0; i < 1000; ++i) {
+    form += i == 700 ? "a" : "%0A%FF%3C";
+    json += i == 700 ? "a" : R"(\n\ufffd\u003c)";
+  }
+  EXPECT_THAT(ask("PUT", "/a", "value=" + form).body, HasSubstr("\"value\":\"" + json + "\","));
+}
+
 // A client that reads its queued data only when the test says so.
 class SlowClient final : public api::HttpExchange {
  public:

@@ -1,8 +1,11 @@
 #include "api/rest/node_json.h"
 
 #include <algorithm>
+#include <array>
+#include <cstdint>
 #include <cstdio>
 #include <ctime>
+#include <utility>
 
 #include "api/json/http_call.h"
 #include "api/json/json_writer.h"
@@ -17,44 +20,49 @@ using kvdpb::Node;
 
 namespace {
 
-// The ASCII characters that Go's encoder writes as they are.
-bool is_plain(unsigned char c) {
-  return c >= ' ' && c < 0x80 && c != '"' && c != '\\' && c != '<' && c != '>' && c != '&';
-}
+struct Escape {
+  static constexpr size_t kLongest = 6;
 
-// How Go's encoder writes the others; empty: unchanged.
-std::string go_escape(const CodePoint& c) {
-  if (!c.valid()) return "\\ufffd";
-  switch (c.value) {
-    case '"': return "\\\"";
-    case '\\': return "\\\\";
-    case '\n': return "\\n";
-    case '\r': return "\\r";
-    case '\t': return "\\t";
-    case '<':
-    case '>':
-    case '&':
-    case 0x2028:
-    case 0x2029: break;
-    default:
-      if (c.value >= ' ') return {};
+  static constexpr Escape by_letter(char letter) { return {{'\\', letter}, 2}; }
+  static constexpr Escape by_number(char32_t code) {
+    const auto digit = [code](int shift) { return "0123456789abcdef"[code >> shift & 15]; };
+    return {{'\\', 'u', digit(12), digit(8), digit(4), digit(0)}, kLongest};
   }
-  std::string text = "\\u";
-  for (int shift = 12; shift >= 0; shift -= 4) text += "0123456789abcdef"[c.value >> shift & 15];
-  return text;
+
+  std::array<char, kLongest> text{};
+  uint8_t size = 0;  // 0: the character stays as it is
+};
+
+// How Go's encoder writes each byte that is no part of a longer character.
+constexpr auto kEscapes = [] {
+  std::array<Escape, 256> all{};
+  for (char32_t c = 0; c < all.size(); ++c) {
+    if (c < ' ' || c == '<' || c == '>' || c == '&') all[c] = Escape::by_number(c);
+    if (c >= 0x80) all[c] = Escape::by_number(kReplacementCharacter);
+  }
+  for (const auto& [c, letter] : {std::pair{'"', '"'}, {'\\', '\\'}, {'\n', 'n'}, {'\r', 'r'}, {'\t', 't'}})
+    all[static_cast<uint8_t>(c)] = Escape::by_letter(letter);
+  return all;
+}();
+
+// Calls `found(at, length, escape)` for each character that Go's encoder does not write as it is. A client can store a
+// value that has only such characters, and an I/O thread writes it. So this must be quick for them, too.
+template <typename Found>
+void find_escapes(std::string_view text, Found found) {
+  for (size_t at = 0, length; at < text.size(); at += length) {
+    const auto byte = static_cast<uint8_t>(text[at]);
+    length = 1;
+    if (kEscapes[byte].size == 0) continue;
+    const CodePoint c = byte < 0xc2 ? CodePoint() : decode_utf8(text.substr(at));
+    length = std::max<size_t>(c.length, 1);
+    if (length == 1) found(at, length, kEscapes[byte]);
+    if (c.value == 0x2028 || c.value == 0x2029) found(at, length, Escape::by_number(c.value));
+  }
 }
 
 size_t go_string_bytes(std::string_view text) {
-  size_t bytes = 2;
-  for (size_t at = 0; at < text.size();) {
-    if (is_plain(static_cast<unsigned char>(text[at]))) {
-      ++bytes, ++at;
-      continue;
-    }
-    const CodePoint c = decode_utf8(text.substr(at));
-    bytes += std::max<size_t>(go_escape(c).size(), c.length);
-    at += c.length;
-  }
+  size_t bytes = text.size() + 2;
+  find_escapes(text, [&](size_t, size_t length, const Escape& escape) { bytes += escape.size - length; });
   return bytes;
 }
 
@@ -137,21 +145,21 @@ int node_error_http_status(int code) {
 }
 
 void append_go_string(std::string_view text, std::string& out) {
+  // Escapes that follow each other are collected here, because appending each takes four times as long.
+  std::array<char, 512> run;
+  size_t run_bytes = 0, written = 0;
+  const auto write_up_to = [&](size_t end) {
+    out.append(run.data(), std::exchange(run_bytes, 0)).append(text.substr(written, end - written));
+  };
   out += '"';
-  size_t written = 0;
-  for (size_t at = 0; at < text.size();) {
-    if (is_plain(static_cast<unsigned char>(text[at]))) {
-      ++at;
-      continue;
-    }
-    const CodePoint c = decode_utf8(text.substr(at));
-    if (const std::string escape = go_escape(c); !escape.empty()) {
-      out.append(text.substr(written, at - written)).append(escape);
-      written = at + c.length;
-    }
-    at += c.length;
-  }
-  out.append(text.substr(written)).append("\"");
+  find_escapes(text, [&](size_t at, size_t length, const Escape& escape) {
+    if (at > written || run_bytes + Escape::kLongest > run.size()) write_up_to(at);
+    std::ranges::copy(escape.text, run.begin() + run_bytes);
+    run_bytes += escape.size;
+    written = at + length;
+  });
+  write_up_to(text.size());
+  out += '"';
 }
 
 // At most kMaxNodeDepth deep, or as deep as keys that were written through another front end.
