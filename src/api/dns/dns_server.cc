@@ -38,6 +38,7 @@ constexpr size_t kMaxTcpBytes = UINT16_MAX;
 constexpr size_t kMaxConnections = 64;
 constexpr size_t kMaxReadBytes = 8 << 20;  // that all questions together may hold
 constexpr int kMaxUnderWay = 16;           // questions with long reads; a client whose packet is dropped asks again
+constexpr auto kAcceptPause = std::chrono::milliseconds(100);
 constexpr auto kPatience = std::chrono::seconds(10);
 
 using Reply = std::function<void(std::string)>;
@@ -204,7 +205,7 @@ class TcpConnection : public std::enable_shared_from_this<TcpConnection> {
 class TcpListener : public std::enable_shared_from_this<TcpListener> {
  public:
   TcpListener(asio::io_context& context, const std::shared_ptr<const Answers>& answers)
-      : acceptor_(context), answers_(answers) {}
+      : acceptor_(context), pause_(context), answers_(answers) {}
 
   void listen(const tcp::endpoint& address) {
     acceptor_.open(address.protocol());
@@ -216,7 +217,8 @@ class TcpListener : public std::enable_shared_from_this<TcpListener> {
   void accept() {
     acceptor_.async_accept([self = shared_from_this()](error_code error, tcp::socket socket) {
       if (error == asio::error::operation_aborted) return;
-      if (!error) self->admit(std::move(socket));
+      if (error) return self->accept_later();
+      self->admit(std::move(socket));
       self->accept();
     });
   }
@@ -226,6 +228,14 @@ class TcpListener : public std::enable_shared_from_this<TcpListener> {
     Origin origin;
     std::weak_ptr<TcpConnection> connection;
   };
+
+  // Without a free file, each attempt fails at once. Asio itself passes over connections that were aborted.
+  void accept_later() {
+    pause_.expires_after(kAcceptPause);
+    pause_.async_wait([self = shared_from_this()](error_code cancelled) {
+      if (!cancelled) self->accept();
+    });
+  }
 
   void admit(tcp::socket socket) {
     error_code error;
@@ -253,6 +263,7 @@ class TcpListener : public std::enable_shared_from_this<TcpListener> {
   }
 
   tcp::acceptor acceptor_;
+  asio::steady_timer pause_;
   const std::shared_ptr<const Answers> answers_;
   std::vector<Admitted> admitted_;  // the oldest first
 };
