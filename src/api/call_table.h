@@ -45,7 +45,9 @@ class ServerStream {
   // Set by the handler before it returns from starting. A request is the row's request type.
   std::function<void(MessagePtr)> on_request;
   std::function<void()> on_half_close;  // the client will send no more
-  std::function<void()> on_cancel;      // the client is gone, or the deadline has passed; nothing more arrives
+  // The call has ended, and not by the handler's finish(): the client is gone, the deadline has passed, or a response
+  // could not be sent. Nothing more arrives.
+  std::function<void()> on_cancel;
   // Backpressure on the client: no further on_request until resume_reading(). Any thread.
   virtual void pause_reading() = 0;
   virtual void resume_reading() = 0;

@@ -313,8 +313,9 @@ bool StreamCall::write_encoded(const google::protobuf::Message& prototype, std::
     std::optional<std::string> line = line_of(prototype, own, *list);
     owner.reset();
     (void)memory->resize(0);  // the exchange counts the line
-    if (!line) return finish_now({Code::kInternal, "a response can't be decoded"});
-    write_now(*std::move(line));
+    if (line) return (void)write_now(*std::move(line));
+    is_cut_off_ = true;
+    finish_now({Code::kInternal, "a response can't be decoded"});
   });
   return !context_->cancelled();
 }
@@ -372,6 +373,7 @@ void StreamCall::on_closed() {
     finished_ = true;
   }
   count(Code::kCanceled);
+  if (is_cut_off_) cancel_handler();  // it has not asked for this end
   context_->cancel();
   on_cancel = nullptr;
   on_request = nullptr;

@@ -157,6 +157,7 @@ bool GrpcStreamCall::write(const google::protobuf::Message& response) {
   if (over_.load(std::memory_order_acquire)) return false;
   Result<FrameBytes> frame = frame_of(response);
   if (!frame.ok()) {
+    is_cut_off_ = true;
     finish(frame.status());
     return false;
   }
@@ -384,7 +385,7 @@ std::shared_ptr<void> GrpcStreamCall::on_closed() {
   bool finished_by_handler = false;
   {
     const std::lock_guard lock(mutex_);
-    finished_by_handler = finished_;
+    finished_by_handler = finished_ && !is_cut_off_;
     finished_ = true;
     written_.clear();
   }

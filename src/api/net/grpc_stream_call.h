@@ -104,7 +104,8 @@ class GrpcStreamCall final : public GrpcCall, public ServerStream, public std::e
 
   std::atomic<bool> paused_{false};
   std::atomic<size_t> queued_bytes_{0};
-  std::atomic<bool> over_{false};  // write() refuses
+  std::atomic<bool> over_{false};        // write() refuses
+  std::atomic<bool> is_cut_off_{false};  // write() has ended the call, and the handler must be told
   DrainWaiters waiters_;
 
   std::mutex mutex_;             // guards all below
