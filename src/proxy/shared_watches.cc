@@ -90,6 +90,8 @@ void read_next_request(const std::shared_ptr<api::ServerStream>& stream) {
 struct SharedWatches::Caller {
   std::shared_ptr<api::ServerStream> stream;
   std::map<int64_t, std::shared_ptr<Watch>> watches{};
+  std::set<int64_t> parked{};  // of those: they are in no group until the client has read more
+  bool awaits_drain = false;
   int64_t next_id = 0;
   bool over = false;
   std::stop_source stop{};  // for its questions to the cluster
@@ -222,6 +224,7 @@ void SharedWatches::created(Caller& caller, const std::shared_ptr<Watch>& watch,
 void SharedWatches::remove(Caller& caller, std::shared_ptr<Watch> watch) {
   leave_group(watch);
   caller.watches.erase(watch->id);
+  caller.parked.erase(watch->id);
   (void)memory_->resize(memory_->held() - memory_bytes(watch->wanted));
 }
 
@@ -444,12 +447,18 @@ void SharedWatches::send(const std::shared_ptr<Watch>& watch, const client::Watc
       knows_some ? std::make_shared<const std::string>(encode(response.events, watch->next)) : all_events;
   if (!progress) watch->next = response.events.back().kv.mod_revision + 1;
   caller->stream->write_encoded(WatchResponse::default_instance(), own.SerializeAsString(), events, *events);
-  if (caller->stream->queued_bytes() <= kQueuedBytesMax) return;
+  if (caller->stream->queued_bytes() > kQueuedBytesMax) park(caller, watch);
+}
+
+// A stream has one callback for all of them. It may never be called, and so must hold nothing of a cancelled watch.
+void SharedWatches::park(const std::shared_ptr<Caller>& caller, const std::shared_ptr<Watch>& watch) {
   leave_group(watch);
-  caller->stream->on_drained(kQueuedBytesMax / 2, [this, watch, caller] {
-    loop_.post([this, watch, caller] {
-      const auto still = caller->watches.find(watch->id);
-      if (!caller->over && still != caller->watches.end() && still->second == watch) join(watch);
+  caller->parked.insert(watch->id);
+  if (std::exchange(caller->awaits_drain, true)) return;
+  caller->stream->on_drained(kQueuedBytesMax / 2, [this, caller] {
+    loop_.post([this, caller] {
+      caller->awaits_drain = false;
+      for (const int64_t id : std::exchange(caller->parked, {})) join(caller->watches.at(id));
     });
   });
 }

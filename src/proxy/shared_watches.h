@@ -80,6 +80,7 @@ class SharedWatches {
   void deliver(uint64_t group_id, const client::WatchResponse& response, DrawnMemory& memory);
   void send(const std::shared_ptr<Watch>& watch, const client::WatchResponse& response,
             const std::shared_ptr<const std::string>& all_events);
+  void park(const std::shared_ptr<Caller>& caller, const std::shared_ptr<Watch>& watch);
   void merge(Group& group, int64_t last_event);
   void end(uint64_t group_id, const client::WatchEnd& end);
 

@@ -25,7 +25,7 @@ from concurrent import futures
 
 import grpc
 
-from http2 import GRPC, HEADERS, Connection, field, head, message
+from http2 import DATA, GRPC, HEADERS, WINDOW_UPDATE, Connection, field, frame, head, message
 from json_stream import JsonStream
 from kvd_process import Member, b64, cluster, free_port, until
 
@@ -573,6 +573,67 @@ class Proxy(unittest.TestCase):
         answers = watch(iter([lasting, *[create, cancel] * 600, field(1, field(1, b"k") + b"\x38\6")]), timeout=300)
         self.assertTrue(any(b"too many requests" in answer or b"\x10\6" in answer for answer in answers))
         answers.cancel()
+        self.assertLess(peak_mib(proxy), 128)
+
+    def watchers(self, member):
+        with urllib.request.urlopen(f"http://127.0.0.1:{member.client}/metrics", timeout=60) as answer:
+            return int(re.search(r"^etcd_debugging_mvcc_watcher_total (\d+)", answer.read().decode(), re.MULTILINE)[1])
+
+    def test_the_watches_of_a_stream_that_is_cut_off_are_removed(self):
+        member = self.member()
+        self.proxy(member, "--memory-budget=128MiB")
+
+        def is_cut_off():
+            with JsonStream(self.port) as stream:
+                def add(end_bytes):
+                    stream.send({"create_request": {"key": b64("k"), "range_end": b64("l" + "x" * end_bytes)}})
+                    return not stream.result().get("canceled")
+
+                for _ in range(200):
+                    add(0)
+                for end_bytes in 200_000, 20_000, 2000, 200, 0:
+                    while add(end_bytes):
+                        pass
+                member.put("k", "v" * 1_000_000, timeout=60)
+                last = b""
+                with contextlib.suppress(ConnectionError):
+                    for last in itertools.islice((line for line in stream.lines if line.startswith(b"{")), 200):
+                        if b'"error"' in last[:100]:
+                            break
+            until(lambda: self.watchers(member) == 0, seconds=60, what="the watches are removed")
+            return b"to send a response now" in last
+
+        for _ in range(8):  # one stream alone may also end in another way
+            until(is_cut_off, what="a stream is cut off")
+
+    def test_cancelled_watches_do_not_wait_for_a_slow_client(self):
+        """A watch waits from 4 MiB of unread events down to 2 MiB. This client stays between 3.5 and 4.7 MB."""
+        member = self.member("--unsafe-no-fsync")
+        proxy = self.proxy(member, "--memory-budget=128MiB")
+        client = self.enterContext(contextlib.closing(Connection(self.port, window=0)))
+        client.socket.settimeout(120)
+        threading.Thread(target=client.discard_answers, daemon=True).start()
+        client.request(1, head("/etcdserverpb.Watch/Watch", **GRPC), end=False)
+
+        def send(request):
+            data = message(request)
+            client.send(b"".join(frame(DATA, 0, 1, data[at:at + 16_000]) for at in range(0, len(data), 16_000)))
+
+        def expect_watchers(condition):
+            deadline = time.monotonic() + 120
+            while not condition(self.watchers(member)):  # until() pauses too long for a thousand such waits
+                self.assertLess(time.monotonic(), deadline)
+
+        for watches, value_bytes, end_bytes in (10, 470_000, 0), *[(12, 100_000, 250_000)] * 49:
+            for number in range(1, watches + 1):
+                send(field(1, field(1, b"k") + field(2, b"l" * (end_bytes + number)) + bytes([0x38, number])))
+                expect_watchers(lambda count: count == number)
+            member.put("k", "v" * value_bytes, timeout=60)
+            expect_watchers(lambda count: count < watches)
+            client.send(b"".join(frame(WINDOW_UPDATE, 0, stream, (1_201_000).to_bytes(4, "big")) for stream in (0, 1)))
+            for watch in range(1, 13):
+                send(field(2, bytes([8, watch])))
+            expect_watchers(lambda count: count == 0)
         self.assertLess(peak_mib(proxy), 128)
 
     def test_thousands_of_short_lists_are_answered(self):
