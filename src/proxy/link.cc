@@ -61,6 +61,7 @@ constexpr milliseconds kStatusWithin{1500};
 constexpr milliseconds kPongWithin{6000};
 constexpr size_t kChunkBytes = 64 << 10;  // of one read or write
 constexpr int kChunksInTurn = 4;          // then other links are served
+constexpr size_t kUnsentFramesMax = 32;   // in nghttp2's queue
 // The windows of the streams limit what arrives.
 constexpr int32_t kConnectionWindow = 1 << 30;
 constexpr uint32_t kLastStream = 1U << 30;
@@ -167,13 +168,16 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
     if (!session_) return 1;
     return std::max(1U, nghttp2_session_get_remote_settings(session_.get(), NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS));
   }
-  size_t exchanges() const override { return streams_.size() + queued_.size(); }
+  size_t exchanges() const override {
+    return streams_.size() + queued_.size() - static_cast<size_t>(std::ranges::count_if(queued_, has_ended));
+  }
 
   // nghttp2 has a queue too, but that keeps the heads of cancelled calls until their turn has come.
   void start(const std::shared_ptr<Exchange>& exchange) override {
-    if (queued_.empty() && streams_.size() < exchanges_max()) return submit(exchange);
+    if (queued_.empty() && may_submit()) return submit(exchange);
     std::erase_if(queued_, [](const auto& one) { return one.expired(); });
     queued_.push_back(exchange);
+    if (streams_.size() < exchanges_max()) await_answer();
   }
 
   // Ends all exchanges with Unavailable and this text.
@@ -225,6 +229,23 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
     std::optional<uint32_t> closed_by;  // HTTP/2's error code
   };
 
+  static bool has_ended(const std::weak_ptr<Exchange>& queued) {
+    const auto exchange = queued.lock();
+    return !exchange || exchange->is_over();
+  }
+
+  // Frames pile up while the member reads nothing.
+  bool may_submit() const {
+    return streams_.size() < exchanges_max() &&
+           nghttp2_session_get_outbound_queue_size(session_.get()) < kUnsentFramesMax;
+  }
+
+  void await_answer() {
+    if (!unanswered_since_) unanswered_since_ = steady_clock::now();
+    look_later();
+    work_soon();
+  }
+
   void submit(const std::shared_ptr<Exchange>& exchange) {
     const Exchange::Head& head = exchange->head();
     std::vector<nghttp2_nv> fields = {header(":method", "POST"),
@@ -240,17 +261,15 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
     const nghttp2_data_provider body{.source = {}, .read_callback = on_output};
     const int32_t id = nghttp2_submit_request(session_.get(), nullptr, fields.data(), fields.size(), &body, nullptr);
     if (id < 0) return exchange->abort({Code::kUnavailable, nghttp2_strerror(id)}, true);
-    if (!unanswered_since_) unanswered_since_ = steady_clock::now();
     streams_[id].exchange = exchange;
     exchange->attach(weak_from_this(), id);
     if (nghttp2_session_get_next_stream_id(session_.get()) > kLastStream) retire("it has used up its stream ids");
-    look_later();
-    work_soon();
+    await_answer();
   }
 
   // Also sends them away from a link that is closed.
   void submit_queued() {
-    while (!queued_.empty() && (state_ == State::kClosed || streams_.size() < exchanges_max())) {
+    while (!queued_.empty() && (state_ == State::kClosed || may_submit())) {
       const auto exchange = queued_.front().lock();
       queued_.pop_front();
       if (!exchange || exchange->is_over()) continue;
@@ -428,6 +447,7 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
       if (chunks == kChunksInTurn) return work_soon();
       if (output_.empty()) fill_output();
       if (is_over_) return;
+      if (output_.empty() && !queued_.empty() && may_submit()) continue;  // it has only dropped cancelled heads
       if (output_.empty()) return close_if_done();
       const api::Transfer put = socket_->write(output_.data(), output_.size());
       if (put.state == api::Transfer::State::kWouldBlock) break;
@@ -513,7 +533,7 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
 
   void look(steady_clock::time_point now) {
     if (state_ == State::kConnecting) return look_while_connecting(now);
-    if (streams_.empty()) return;
+    if (streams_.empty() && queued_.empty()) return;
     if (pinged_at_ && now - *pinged_at_ > kPongWithin) return close("the member does not answer a ping");
     look_later();
     if (!pinged_at_ && now - quiet_since_ > address_.ping_after) {
@@ -536,7 +556,7 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
     probe_ = listener->exchange = probe;
     probe->send(std::make_shared<const std::string>());
     probe->close_output();
-    start(probe);
+    submit(probe);
   }
 
   // A write that was sent waits on: it can't be sent again, and may still be answered.
@@ -565,7 +585,7 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
   std::unique_ptr<api::Socket> socket_;
   std::unique_ptr<nghttp2_session, decltype(&nghttp2_session_del)> session_{nullptr, nghttp2_session_del};
   std::map<int32_t, Stream> streams_;
-  std::deque<std::weak_ptr<Exchange>> queued_;  // until the member serves a further stream
+  std::deque<std::weak_ptr<Exchange>> queued_;  // until may_submit()
   std::vector<int32_t> news_;
   std::string output_;  // TLS must be given the same bytes again after a wait
   bool waits_to_read_ = false;

@@ -636,6 +636,28 @@ class Proxy(unittest.TestCase):
             expect_watchers(lambda count: count == 0)
         self.assertLess(peak_mib(proxy), 128)
 
+    def test_cancelled_calls_do_not_wait_for_a_member_that_hangs(self):
+        member = self.member()
+        proxy = self.proxy(member, "--memory-budget=128MiB")
+
+        def begun():
+            return self.count(types.SimpleNamespace(client=self.port), "grpc_server_started_total", "LeaseKeepAlive")
+
+        def open_and_leave():
+            before = begun()
+            with contextlib.closing(Connection(self.port)) as client:
+                for number in range(200):
+                    block = head("/etcdserverpb.Lease/LeaseKeepAlive", **GRPC, token="~" * 3900, tracestate=f"{number}" + "~" * 3900)
+                    client.request(2 * number + 1, block, end=False)
+                until(lambda: begun() >= before + 200, what="the calls have begun")
+
+        for _ in range(60):  # the proxy makes its connections
+            open_and_leave()
+        member.process.send_signal(signal.SIGSTOP)
+        for _ in range(300):
+            open_and_leave()
+        self.assertLess(peak_mib(proxy), 90)  # it takes about 50
+
     def test_thousands_of_short_lists_are_answered(self):
         member = self.member()
         member.put("k", "v")
