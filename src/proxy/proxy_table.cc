@@ -245,7 +245,9 @@ class ClusterProxy final : public Proxy {
       const int64_t left_ms = call->deadline_ms - Clock::system().monotonic_ms();
       // A timeout turns the calls of all clients to another member. A shorter one only cancels its own call.
       constexpr int64_t kLeastTimeoutMs = 1000;
-      sent.timeout = std::chrono::milliseconds(std::max(left_ms, kLeastTimeoutMs));
+      // gRPC allows 11,000 years, but a clock in nanoseconds overflows after 292.
+      constexpr int64_t kLongestTimeoutMs = std::chrono::milliseconds(std::chrono::years(100)).count();
+      sent.timeout = std::chrono::milliseconds(std::clamp(left_ms, kLeastTimeoutMs, kLongestTimeoutMs));
     }
     const auto pending = std::make_shared<Pending>(*call);
     call->on_cancel([pending] { pending->stop.request_stop(); });

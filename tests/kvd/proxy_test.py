@@ -658,6 +658,15 @@ class Proxy(unittest.TestCase):
             open_and_leave()
         self.assertLess(peak_mib(proxy), 90)  # it takes about 50
 
+    def test_the_longest_timeouts_do_not_end_at_once(self):
+        member = self.member()
+        member.put("k", "v")
+        self.proxy(member)
+        call = self.web()
+        for timeout in "2562047H", "3000000H", "99999999H":
+            status, body = call("/v3/kv/range", {"key": b64("k")}, {"Grpc-Timeout": timeout})
+            self.assertEqual(status, 200, f"{timeout}: {body}")
+
     def test_thousands_of_short_lists_are_answered(self):
         member = self.member()
         member.put("k", "v")
