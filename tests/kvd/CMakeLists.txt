@@ -95,7 +95,9 @@ add_test(NAME kvd_migrate COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_D
 set_tests_properties(kvd_migrate PROPERTIES TIMEOUT 900 FIXTURES_REQUIRED etcd_today)
 # Debian's python3-grpcio, as above.
 add_test(NAME kvd_proxy COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/proxy_test.py $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl>)
-set_tests_properties(kvd_proxy PROPERTIES TIMEOUT 900)
+add_test(NAME kvd_proxy_load COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/proxy_load_test.py $<TARGET_FILE:kvd>
+         $<TARGET_FILE:kvctl>)
+set_tests_properties(kvd_proxy kvd_proxy_load PROPERTIES TIMEOUT 900)
 add_test(NAME kvd_etcd_snapshot COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/etcd_snapshot_test.py
          $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl> ${etcd_today})
 set_tests_properties(kvd_etcd_snapshot PROPERTIES TIMEOUT 300 FIXTURES_REQUIRED etcd_today)

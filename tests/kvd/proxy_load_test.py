@@ -1,0 +1,475 @@
+#!/usr/bin/env python3
+"""kvd grpc-proxy under load and abuse: it keeps its budget, and one client does not hold up the others."""
+import collections
+import contextlib
+import gzip
+import http.client
+import itertools
+import json
+import os
+import pathlib
+import re
+import shutil
+import signal
+import socket
+import threading
+import time
+import types
+import unittest
+import urllib.request
+from concurrent import futures
+
+import grpc
+
+from http2 import DATA, GRPC, WINDOW_UPDATE, Connection, field, frame, head, message
+from json_stream import JsonStream
+from kvd_process import b64, cluster, free_port, until
+from proxy_case import KVD, ProxyCase, peak_mib
+
+
+class ProxyLoad(ProxyCase):
+    def test_calls_that_are_dropped_close_no_connection_of_others(self):
+        member = self.member()
+        self.proxy(member)
+        lease = int(member.call("/v3/lease/grant", {"TTL": 600})["ID"])
+        member.call("/v3/lock/lock", {"name": b64("l"), "lease": lease})
+        member.call("/v3/lease/grant", {"TTL": 600, "ID": 1})
+        for path, body, rounds in (("/etcdserverpb.Lease/LeaseKeepAlive", None, (700, 700)),
+                                   ("/v3lockpb.Lock/Lock", message(field(1, b"l") + b"\x10\x01"), (1200,))):
+            method, total = path.split("/")[-1], 0
+            for calls in rounds:
+                connections = [Connection(self.port) for _ in range(calls // 100)]
+                for connection in connections:
+                    for i in range(100):
+                        connection.request(2 * i + 1, head(path, **GRPC), body, end=body is not None)
+                total += calls
+                for name in "grpc_server_started_total", "grpc_server_handled_total":
+                    until(lambda: self.count(member, name, method) >= total, what=f"{name} of {method}")
+                    for connection in connections:
+                        connection.close()
+        self.assertNotIn("too_many_resets", member.log())
+
+    def test_a_large_revision_needs_room_in_the_budget(self):
+        member = self.member()
+        for i in range(12):
+            member.put(f"big/{i}", "v" * 1_000_000)
+        keys = {"key": b64("big/"), "range_end": b64("big0")}
+        revision = member.call("/v3/kv/deleterange", keys)["header"]["revision"]
+        watch = {"create_request": {**keys, "start_revision": revision, "prev_kv": True}}
+        # Too little for the revision, too little for its copies as JSON, and enough.
+        for mebibytes, expected in (16, "exceeds --memory-budget"), (64, "exceeds --memory-budget"), (1024, '"events"'):
+            self.proxy(member, f"--memory-budget={mebibytes << 20}")
+            stream = self.stream()
+            stream.send(watch)
+            self.assertTrue(stream.result()["created"])
+            self.assertIn(expected, next(line for line in stream.lines if line.startswith(b"{"))[:500].decode())
+
+    def test_streams_that_are_not_read_are_received_no_further(self):
+        member = self.member()
+        for _ in range(100):
+            member.put("k", os.urandom(100_000).hex())
+        proxy = self.proxy(member, f"--memory-budget={2 << 30}")  # so that it closes no connection
+        connection = self.enterContext(contextlib.closing(Connection(self.port, window=0)))
+        history = message(field(1, field(1, b"k") + b"\x18\2"))
+        for number in range(40):  # a stream with a token is not shared
+            connection.request(2 * number + 1, head("/etcdserverpb.Watch/Watch", token="t", **GRPC), history, end=False)
+
+        def settles():
+            before = peak_mib(proxy)
+            time.sleep(2)
+            return peak_mib(proxy) == before and self.metric("kvd_client_memory_bytes") > 100e6
+        until(settles, what="the proxy has filled the queue of each stream")
+        self.assertLess(peak_mib(proxy), 250)
+
+    def test_the_budget_is_for_the_whole_process(self):
+        member = self.member()
+        proxy = self.proxy(member, "--memory-budget=128MiB")
+
+        def watches():
+            with urllib.request.urlopen(f"http://127.0.0.1:{member.client}/metrics", timeout=60) as answer:
+                return int(re.search(r"\netcd_debugging_mvcc_watcher_total (\d+)", answer.read().decode())[1])
+
+        for client in range(8):  # none of them reads, and no two watches are equal
+            connection = self.enterContext(contextlib.closing(Connection(self.port)))
+            body = b"".join(message(field(1, field(1, b"a") + field(2, b"z%d-%d" % (client, i)))) for i in range(500))
+            connection.request(1, head("/etcdserverpb.Watch/Watch", **GRPC), body, end=False)
+        until(lambda: watches() == 4000, seconds=120, what="all watches")
+        until(lambda: member.put("k", "v" * 60_000, timeout=60) and watches() == 0, seconds=120, what="the end of all watches")
+        self.assertLess(peak_mib(proxy), 192)
+
+    def test_streams_pass_a_connection_that_others_have_filled(self):
+        member = self.member()
+        member.call("/v3/lease/grant", {"ID": 7, "TTL": 5000})
+        self.proxy(member)
+
+        def keeps_alive():
+            with JsonStream(self.port, "/v3/lease/keepalive") as stream, contextlib.suppress(KeyError):
+                stream.send({"ID": 7})
+                return stream.result()
+
+        # Ever shorter names fill the connection to the last byte.
+        for size in [1_000_000] * 20 + [500_000] * 3 + [100_000] * 4 + [20_000] * 6 + [4000] * 6 + [500] * 10:
+            observer = self.enterContext(contextlib.closing(Connection(self.port)))
+            observer.request(1, head("/v3electionpb.Election/Observe", **GRPC), message(field(1, b"n" * size)))
+            until(keeps_alive, what="a new stream")
+
+    def test_a_long_answer_needs_room_in_the_budget(self):
+        member = self.member()
+        member.put("/k", "x" * 1_000_000)
+        self.proxy(member, f"--memory-budget={64 << 20}", "--namespace=/")
+        channel = self.enterContext(grpc.insecure_channel(self.at, [("grpc.max_receive_message_length", -1)]))
+        txn, read = channel.unary_unary("/etcdserverpb.KV/Txn"), field(2, field(1, field(1, b"k")))
+        for _ in range(5):  # the room is given back
+            self.assertEqual(txn(read * 5, timeout=120).count(field(1, b"k")), 5)
+        self.assertEqual(txn.future(read * 40, timeout=120).code(), grpc.StatusCode.RESOURCE_EXHAUSTED)
+
+    def test_many_long_reads_at_once_keep_the_budget(self):
+        member = self.member("--memory-budget=4GiB")
+        member.put("k", "x" * 1_000_000)
+        proxy = self.proxy(member, "--memory-budget=128MiB")
+        channels = [self.enterContext(grpc.insecure_channel(self.at, [("grpc.use_local_subchannel_pool", 1)])) for _ in range(10)]
+        reads = [channel.unary_unary("/etcdserverpb.KV/Range", response_deserializer=len) for channel in channels]
+        calls = [read.future(field(1, b"k"), timeout=300) for read in reads for _ in range(150)]
+        for call in calls:
+            call.code()
+        self.assertLess(peak_mib(proxy), 160)
+        self.assertGreater(reads[0](field(1, b"k"), timeout=60), 1_000_000)
+
+    def test_a_large_event_for_many_streams_is_received_bit_by_bit(self):
+        self.receives_a_large_event_bit_by_bit(self.member("--memory-budget=4GiB"), metadata=[("token", "t")])
+
+    @unittest.skipUnless(shutil.which("etcd"), "it needs etcd")
+    def test_so_is_one_of_etcd(self):
+        self.receives_a_large_event_bit_by_bit(self.etcd(), compression=grpc.Compression.Gzip)  # it refuses made-up tokens
+
+    def receives_a_large_event_bit_by_bit(self, member, **unshared):
+        """`unshared`: the options of a stream that keep its watch from being joined."""
+        proxy = self.proxy(member, "--memory-budget=128MiB")
+        options = [("grpc.use_local_subchannel_pool", 1)]
+        channels = [self.enterContext(grpc.insecure_channel(self.at, options)) for _ in range(10)]
+        watches = [channel.stream_stream("/etcdserverpb.Watch/Watch", response_deserializer=len) for channel in channels]
+
+        def begin(watch):
+            create = field(1, field(1, b"k") + b"\x18\2")
+            stream = watch(iter([create]), timeout=600, wait_for_ready=True, **unshared)
+            next(stream)
+            return stream
+
+        def event_bytes(watch, stream):
+            # On a loaded machine this client reads too slowly, and is cut off. It then resumes, as real ones do.
+            deadline = time.monotonic() + 300
+            while time.monotonic() < deadline:
+                with contextlib.suppress(grpc.RpcError):
+                    return next(stream or begin(watch))
+                stream = None
+                time.sleep(0.1)
+            return 0
+
+        watches *= 30
+        streams = [begin(watch) for watch in watches]
+        with futures.ThreadPoolExecutor(len(streams)) as readers:
+            events = readers.map(event_bytes, watches, streams)
+            member.put("k", "x" * 1_400_000, timeout=60)
+            self.assertGreater(min(events), 1_400_000)
+        self.assertLess(peak_mib(proxy), 160)
+
+    def test_a_huge_answer_is_not_received_whole(self):
+        member = self.member("--memory-budget=4GiB")
+        for number in range(4):
+            member.put(f"k{number}", "x" * 1_000_000)
+        proxy = self.proxy(member, "--memory-budget=128MiB")
+        txn = self.enterContext(grpc.insecure_channel(self.at)).unary_unary("/etcdserverpb.KV/Txn")
+        read = field(2, field(1, field(1, b"k") + field(2, b"l")))
+        self.assertEqual(txn.future(read * 100, timeout=300).code(), grpc.StatusCode.RESOURCE_EXHAUSTED)
+        self.assertLess(peak_mib(proxy), 200)
+        self.assertGreater(len(txn(read, timeout=300)), 4_000_000)
+
+    def test_nor_is_that_of_a_write_or_of_single_keys(self):
+        member = self.member("--memory-budget=8GiB")
+        member.put("k", "x" * 1_400_000)
+        proxy = self.proxy(member, "--memory-budget=96MiB")
+        txn = self.enterContext(grpc.insecure_channel(self.at)).unary_unary("/etcdserverpb.KV/Txn")
+        get, put = field(2, field(1, field(1, b"k"))), field(2, field(2, field(1, b"written")))
+        for request in get * 127, put + get * 20:
+            for answer in [txn.future(request, timeout=300) for _ in range(2)]:
+                self.assertEqual(answer.code(), grpc.StatusCode.RESOURCE_EXHAUSTED)
+        self.assertLess(peak_mib(proxy), 96)
+        self.assertEqual(member.call("/v3/kv/range", {"key": b64("written")})["kvs"][0]["version"], "2")
+        self.assertGreater(len(txn(put + get * 2, timeout=300)), 2_800_000)
+
+    @unittest.skipUnless(shutil.which("etcd"), "it needs etcd")
+    def test_nor_is_that_of_etcd(self):
+        etcd = self.etcd()
+        proxy = self.proxy(etcd, "--memory-budget=96MiB")
+        etcd.put("k", "x" * 1_400_000, timeout=60)
+        txn = self.enterContext(grpc.insecure_channel(self.at)).unary_unary("/etcdserverpb.KV/Txn")
+        get = field(2, field(1, field(1, b"k")))
+        self.assertEqual(txn.future(get * 100, timeout=300).code(), grpc.StatusCode.RESOURCE_EXHAUSTED)
+        self.assertLess(peak_mib(proxy), 96)
+        self.assertGreater(len(txn(get * 2, timeout=300)), 2_800_000)
+
+    def test_short_events_count_as_they_are_when_parsed(self):
+        member = self.member()
+        txn = self.enterContext(grpc.insecure_channel(f"127.0.0.1:{member.client}")).unary_unary("/etcdserverpb.KV/Txn")
+        for first in range(0, 256_000, 128):
+            txn(b"".join(field(2, field(2, field(1, b"t%d" % number))) for number in range(first, first + 128)), timeout=60)
+        keys = {"key": b64("t"), "range_end": b64("u")}
+        revision = member.call("/v3/kv/deleterange", keys, timeout=120)["header"]["revision"]
+        proxy = self.proxy(member, "--memory-budget=64MiB")
+        watch = json.dumps({"create_request": {**keys, "start_revision": revision}})
+        connection = self.enterContext(contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=120)))
+        connection.request("POST", "/v3/watch", watch, {"Authorization": "t"})  # a stream with a token is not shared
+        lines = connection.getresponse()
+        lines.readline()
+        self.assertIn(b"exceeds --memory-budget", lines.readline()[:500])
+        self.assertLess(peak_mib(proxy), 64)
+
+    def test_cancelled_watches_count_until_the_member_has_seen_them(self):
+        ended = threading.Event()
+        server = grpc.server(futures.ThreadPoolExecutor(8), handlers=[
+            grpc.method_handlers_generic_handler("etcdserverpb.KV", {
+                "Range": grpc.unary_unary_rpc_method_handler(lambda *_: field(1, b"\x18\1"))}),
+            grpc.method_handlers_generic_handler("etcdserverpb.Watch", {
+                "Watch": grpc.stream_stream_rpc_method_handler(lambda *_: iter(ended.wait, True))})])  # it reads nothing
+        member = types.SimpleNamespace(client=server.add_insecure_port(f"127.0.0.1:{free_port()}"))
+        server.start()
+        self.addCleanup(server.stop, 0)
+        self.addCleanup(ended.set)
+        proxy = self.proxy(member, "--memory-budget=128MiB")
+        lasting = field(1, field(1, b"k"))  # it keeps the shared stream open
+        create, cancel = field(1, field(1, b"k") + field(2, b"z" * 250_000) + b"\x38\5"), field(2, b"\x08\5")
+        watch = self.enterContext(grpc.insecure_channel(self.at)).stream_stream("/etcdserverpb.Watch/Watch")
+        answers = watch(iter([lasting, *[create, cancel] * 600, field(1, field(1, b"k") + b"\x38\6")]), timeout=300)
+        self.assertTrue(any(b"too many requests" in answer or b"\x10\6" in answer for answer in answers))
+        answers.cancel()
+        self.assertLess(peak_mib(proxy), 128)
+
+    def test_the_watches_of_a_stream_that_is_cut_off_are_removed(self):
+        member = self.member()
+        self.proxy(member, "--memory-budget=128MiB")
+
+        def is_cut_off():
+            with JsonStream(self.port) as stream:
+                def add(end_bytes):
+                    stream.send({"create_request": {"key": b64("k"), "range_end": b64("l" + "x" * end_bytes)}})
+                    return not stream.result().get("canceled")
+
+                for _ in range(200):
+                    add(0)
+                for end_bytes in 200_000, 20_000, 2000, 200, 0:
+                    while add(end_bytes):
+                        pass
+                member.put("k", "v" * 1_000_000, timeout=60)
+                last = b""
+                with contextlib.suppress(ConnectionError):
+                    for last in itertools.islice((line for line in stream.lines if line.startswith(b"{")), 200):
+                        if b'"error"' in last[:100]:
+                            break
+            until(lambda: self.watchers(member) == 0, seconds=60, what="the watches are removed")
+            return b"to send a response now" in last
+
+        for _ in range(8):  # one stream alone may also end in another way
+            until(is_cut_off, what="a stream is cut off")
+
+    def test_cancelled_watches_do_not_wait_for_a_slow_client(self):
+        """A watch waits from 4 MiB of unread events down to 2 MiB. This client stays between 3.5 and 4.7 MB."""
+        member = self.member("--unsafe-no-fsync")
+        proxy = self.proxy(member, "--memory-budget=128MiB")
+        client = self.enterContext(contextlib.closing(Connection(self.port, window=0)))
+        client.socket.settimeout(120)
+        threading.Thread(target=client.discard_answers, daemon=True).start()
+        client.request(1, head("/etcdserverpb.Watch/Watch", **GRPC), end=False)
+
+        def send(request):
+            data = message(request)
+            client.send(b"".join(frame(DATA, 0, 1, data[at:at + 16_000]) for at in range(0, len(data), 16_000)))
+
+        def expect_watchers(condition):
+            deadline = time.monotonic() + 120
+            while not condition(self.watchers(member)):  # until() pauses too long for a thousand such waits
+                self.assertLess(time.monotonic(), deadline)
+
+        for watches, value_bytes, end_bytes in (10, 470_000, 0), *[(12, 100_000, 250_000)] * 49:
+            for number in range(1, watches + 1):
+                send(field(1, field(1, b"k") + field(2, b"l" * (end_bytes + number)) + bytes([0x38, number])))
+                expect_watchers(lambda count: count == number)
+            member.put("k", "v" * value_bytes, timeout=60)
+            expect_watchers(lambda count: count < watches)
+            client.send(b"".join(frame(WINDOW_UPDATE, 0, stream, (1_201_000).to_bytes(4, "big")) for stream in (0, 1)))
+            for watch in range(1, 13):
+                send(field(2, bytes([8, watch])))
+            expect_watchers(lambda count: count == 0)
+        self.assertLess(peak_mib(proxy), 128)
+
+    def test_cancelled_calls_do_not_wait_for_a_member_that_hangs(self):
+        member = self.member()
+        proxy = self.proxy(member, "--memory-budget=128MiB")
+
+        def begun():
+            return self.count(types.SimpleNamespace(client=self.port), "grpc_server_started_total", "LeaseKeepAlive")
+
+        def open_and_leave():
+            before = begun()
+            with contextlib.closing(Connection(self.port)) as client:
+                for number in range(200):
+                    block = head("/etcdserverpb.Lease/LeaseKeepAlive", **GRPC, token="~" * 3900, tracestate=f"{number}" + "~" * 3900)
+                    client.request(2 * number + 1, block, end=False)
+                until(lambda: begun() >= before + 200, what="the calls have begun")
+
+        for _ in range(60):  # the proxy makes its connections
+            open_and_leave()
+        member.process.send_signal(signal.SIGSTOP)
+        for _ in range(300):
+            open_and_leave()
+        self.assertLess(peak_mib(proxy), 90)  # it takes about 50
+
+    def test_thousands_of_short_lists_are_answered(self):
+        member = self.member()
+        member.put("k", "v")
+        self.proxy(member)
+        read = self.enterContext(grpc.insecure_channel(self.at)).unary_unary("/etcdserverpb.KV/Range")
+        for _ in range(5000):
+            self.assertIn(field(1, b"k"), read(field(1, b"k") + field(2, b"l"), timeout=120))
+
+    def test_long_answers_of_one_connection_hold_up_no_other(self):
+        member = self.member("--memory-budget=4GiB")
+        for first in range(0, 5120, 128):
+            puts = [{"request_put": {"key": b64(f"t{number}")}} for number in range(first, first + 128)]
+            member.call("/v3/kv/txn", {"success": puts}, timeout=60)
+        member.put("k", "x" * 20_000)
+        self.proxy(member, "--memory-budget=8GiB")
+        hog = self.enterContext(contextlib.closing(Connection(self.port, window=0)))
+        body = json.dumps({"success": [{"request_range": {"key": b64("t"), "range_end": b64("u")}}] * 4}).encode()
+        for number in range(800):
+            hog.request(2 * number + 1, head("/v3/kv/txn"), body)
+        until(lambda: self.count(member, "grpc_server_handled_total", "Txn") >= 40 + 800, seconds=300, what="all answers")
+
+        def converted():
+            return sum(map(int, re.findall(r'grpc_server_handled_total{.*"Txn".* (\d+)\n', self.page("/metrics"))))
+
+        before = converted()
+        self.assertEqual(self.web()("/v3/kv/range", {"key": b64("k")})[0], 200)
+        self.assertLess(converted() - before, 100)
+
+    def test_the_json_of_long_events_is_not_made_on_the_thread_of_all_calls(self):
+        member = self.member()
+        for first in range(0, 12_800, 128):
+            puts = [{"request_put": {"key": b64(f"t{number}")}} for number in range(first, first + 128)]
+            member.call("/v3/kv/txn", {"success": puts}, timeout=60)
+        keys = {"key": b64("t"), "range_end": b64("u")}
+        revision = member.call("/v3/kv/deleterange", keys, timeout=60)["header"]["revision"]
+        proxy = self.proxy(member)
+        for _ in range(100):
+            connection = self.enterContext(contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)))
+            watch = json.dumps({"create_request": {**keys, "start_revision": revision}})
+            connection.request("POST", "/v3/watch", watch, {"Authorization": "t"})  # a stream with a token is not shared
+            lines = connection.getresponse()
+            self.assertIn(b'"created":true', lines.readline())
+            self.assertEqual(lines.readline().count(b'"DELETE"'), 12_800)
+        ticks = collections.Counter()
+        for stat in pathlib.Path(f"/proc/{proxy.pid}/task").glob("*/stat"):
+            fields = stat.read_text().split()
+            ticks[fields[1]] += int(fields[13]) + int(fields[14])
+        self.assertLess(ticks["(kvd-proxy)"], ticks["(kvd-proxy-json)"], ticks)
+
+    def test_calls_that_wait_at_a_member_keep_no_turns_of_other_networks_or_serializable_reads(self):
+        members = [member.start() for member in cluster(KVD, self.directory, 2)]
+        for member in members:
+            self.addCleanup(member.end)
+        until(members[0].serves)
+        self.proxy(members[0], "--memory-budget=64MiB")  # eight turns
+        members[1].end()
+        crowds = [self.enterContext(contextlib.closing(Connection(self.port, source=f"127.0.{n}.1"))) for n in range(3)]
+        for crowd in crowds:
+            for number in range(200):
+                crowd.request(2 * number + 1, head("/etcdserverpb.KV/Range", **GRPC), message(field(1, b"k")))
+
+        def at_member():
+            handled = self.count(members[0], "grpc_server_handled_total", "Range")
+            return self.count(members[0], "grpc_server_started_total", "Range") - handled
+
+        until(lambda: at_member() > 8, what="the calls of several networks")
+        self.assertEqual(self.web()("/v3/kv/range", {"key": b64("k"), "serializable": True})[0], 200)
+
+    def test_calls_that_wait_for_a_turn_can_leave(self):
+        member = self.member()
+        self.proxy(member, "--memory-budget=64MiB")  # eight turns
+        channel = self.enterContext(grpc.insecure_channel(self.at))
+        read = channel.unary_unary("/etcdserverpb.KV/Range")
+        ranges, before = field(1, b"a") + field(2, b"z"), self.count(member, "grpc_server_started_total", "Range")
+        member.process.send_signal(signal.SIGSTOP)
+        calls = []
+        for total in 8, 50:
+            calls += [read.future(ranges, timeout=300) for _ in range(total - len(calls))]
+            until(lambda: re.search(rf'grpc_server_started_total{{.*"Range".* {total}\n', self.page("/metrics")), what="the calls")
+        for call in calls[8:48]:
+            call.cancel()
+        until(lambda: re.search(r'"Canceled",grpc_method="Range".* 40\n', self.page("/metrics")), what="40 have left")
+        member.process.send_signal(signal.SIGCONT)
+        for call in calls[:8] + calls[48:]:
+            call.result()
+        self.assertEqual(self.count(member, "grpc_server_started_total", "Range") - before, 10)
+
+    def test_answers_of_less_than_a_megabyte_count_too(self):
+        member = self.member()
+        for first in range(0, 38_400, 128):
+            puts = [{"request_put": {"key": b64(f"t{number}")}} for number in range(first, first + 128)]
+            member.call("/v3/kv/txn", {"success": puts}, timeout=60)
+        for mebibytes, expected in (8, "exceeds --memory-budget"), (64, '"count":"38400"'):  # parsed, it takes 6 MB
+            self.proxy(member, f"--memory-budget={mebibytes}MiB")
+            self.assertIn(expected, self.web()("/v3/kv/range", {"key": b64("t"), "range_end": b64("u")})[1][-200:])
+
+    def test_large_writes_at_one_moment_use_several_connections(self):
+        self.proxy(self.member("--memory-budget=4GiB"), f"--memory-budget={2 << 30}")
+        channels = [self.enterContext(grpc.insecure_channel(self.at, [("grpc.use_local_subchannel_pool", 1)])) for _ in range(60)]
+        put = field(1, b"k") + field(2, bytes(1_400_000))
+        calls = [channel.unary_unary("/etcdserverpb.KV/Put").future(put, timeout=120) for channel in channels]
+        self.assertNotIn(grpc.StatusCode.RESOURCE_EXHAUSTED, [call.code() for call in calls])
+
+    def test_requests_that_wait_for_the_member_count_against_the_budget(self):
+        member = self.member()
+        proxy = self.proxy(member, f"--memory-budget={64 << 20}")
+        large = json.dumps({"create_request": {"key": b64("k" * 1_000_000)}}).encode()
+        member.process.send_signal(signal.SIGSTOP)
+
+        def fill(_):
+            with contextlib.suppress(OSError):
+                stream = self.enterContext(socket.create_connection(("127.0.0.1", self.port), timeout=2))
+                stream.sendall(b"POST /v3/watch HTTP/1.1\r\nHost: localhost\r\nAuthorization: made-up\r\n"
+                               b"Transfer-Encoding: chunked\r\n\r\n")
+                for _ in range(60):
+                    stream.sendall(b"%x\r\n%s\r\n" % (len(large), large))
+
+        with futures.ThreadPoolExecutor(6) as pool:
+            list(pool.map(fill, range(6)))
+        self.assertLess(peak_mib(proxy), 200)
+
+    def test_so_do_the_copies_of_unary_ones(self):
+        member = self.member()
+        self.proxy(member, f"--memory-budget={64 << 20}")
+        member.process.send_signal(signal.SIGSTOP)
+        body = message(gzip.compress(field(1, b"k" * 1_500_000)), compressed=True)
+        for _ in range(2):  # 12 MB in all, and the proxy keeps them four times
+            connection = self.enterContext(contextlib.closing(Connection(self.port)))
+            for stream in 1, 3, 5, 7:
+                connection.request(stream, head("/etcdserverpb.KV/Range", grpc_encoding="gzip", **GRPC), body)
+        refused = r'"ResourceExhausted",grpc_method="Range".* [1-9]'
+        until(lambda: re.search(refused, self.page("/metrics")), seconds=60, what="a refusal")
+
+    def test_watches_count_against_the_memory_for_clients(self):
+        self.proxy(self.member(), f"--memory-budget={512 << 20}")
+        stream = self.stream()
+
+        def watch():
+            stream.send({"create_request": {"key": b64("k" * 200_000)}})
+            return stream.result().get("cancel_reason", "")
+
+        self.assertTrue(any("too many requests" in watch() for _ in range(1000)))
+        for number in range(3):
+            stream.send({"cancel_request": {"watch_id": number}})
+            stream.result()
+        self.assertEqual(watch(), "")
+
+
+if __name__ == "__main__":
+    unittest.main()
