@@ -70,6 +70,7 @@ void Exchange::receive_status(Status status) { status_ = std::move(status); }
 
 void Exchange::read_on() {
   is_paused_ = false;
+  stalled_since_.reset();
   deliver();
 }
 

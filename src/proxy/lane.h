@@ -33,7 +33,8 @@ class Lane {
   void take_place(size_t request_bytes);
   void leave_place(size_t request_bytes, bool was_reset);
 
-  // The bytes that streams keep at a member are known only there. A lane on which it has refused a call is avoided.
+  // The bytes that streams keep at a member are known only there. A lane on which it has refused a call is avoided,
+  // and so is one with a stream that is not read.
   void avoid();
   std::chrono::steady_clock::time_point avoided_until() const { return avoided_until_; }
 

@@ -81,6 +81,57 @@ class ProxyLoad(ProxyCase):
         until(settles, what="the proxy has filled the queue of each stream")
         self.assertLess(peak_mib(proxy), 250)
 
+    def watch(self, channel, key):
+        """A stream with a token is not shared."""
+        request = field(1, field(1, key))
+        answers = channel.stream_stream("/etcdserverpb.Watch/Watch")(iter([request]), 120, [("token", "t")])
+        next(answers)
+        return answers
+
+    def channel(self):
+        options = [("grpc.use_local_subchannel_pool", 1), ("grpc.http2.bdp_probe", 0)]
+        return self.enterContext(grpc.insecure_channel(self.at, options))
+
+    def stall(self, member, streams):
+        """Returns watches of one connection that have more events than the proxy and the member would queue."""
+        channel = self.channel()
+        unread = [self.watch(channel, b"large") for _ in range(streams)]
+        for _ in range(30):
+            member.put("large", "v" * 1_000_000, timeout=60)
+        return unread
+
+    def read_large_events(self, answers):
+        events = 0
+        while events < 30:
+            events += len(next(answers)) // 1_000_000
+
+    def test_streams_that_are_not_read_hold_up_no_other_client(self):
+        member = self.member("--unsafe-no-fsync")
+        self.proxy(member, f"--memory-budget={4 << 30}")  # so that it closes no connection
+        other = self.watch(self.channel(), b"small")
+        unread = self.stall(member, 150)
+        began = time.monotonic()
+        for number in range(20):
+            member.put("small", f"value {number}", timeout=60)
+            self.assertIn(b"value %d" % number, next(other))
+        self.assertLess(time.monotonic() - began, 40)  # a stream that is not read at all ends after a minute anyway
+        until(lambda: self.watchers(member) == 2, what="one unread stream is left")
+        with futures.ThreadPoolExecutor(len(unread)) as pool:
+            reads = [pool.submit(self.read_large_events, answers) for answers in unread]
+        ends = collections.Counter((end.code(), end.details()) for read in reads if (end := read.exception()))
+        self.assertEqual(ends, {(grpc.StatusCode.UNAVAILABLE, "grpc-proxy: the client reads this stream too slowly"): 149})
+
+    def test_they_go_on_if_they_can_hold_up_only_their_own_client(self):
+        member = self.member("--unsafe-no-fsync")
+        self.proxy(member, f"--memory-budget={4 << 30}")
+        unread = self.stall(member, 3)
+        until(lambda: self.metric("kvd_client_memory_bytes") > 3 * (4 << 20), what="their queues are full")
+        other = self.watch(self.channel(), b"small")  # it takes another lane
+        time.sleep(4)  # they would be ended after two seconds
+        for answers in unread:
+            self.read_large_events(answers)
+        other.cancel()
+
     def test_the_budget_is_for_the_whole_process(self):
         member = self.member()
         proxy = self.proxy(member, "--memory-budget=128MiB")
