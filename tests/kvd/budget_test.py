@@ -12,6 +12,7 @@ import json
 import math
 import os
 import resource
+import select
 import socket
 import struct
 import threading
@@ -382,6 +383,36 @@ class Mixed(Crowd):
         with concurrent.futures.ThreadPoolExecutor(16) as pool:
             list(pool.map(ask, range(4, 200)))
         self.expect_the_budget()
+
+
+class IdleCrowd(Crowd):
+    def test_a_newcomer_is_not_taken_for_the_heaviest_of_them(self):
+        def open_stream(client, number, padding):
+            block = head("/etcdserverpb.Watch/Watch", **GRPC, padding="x" * padding)
+            with contextlib.suppress(ConnectionError):
+                client.sendall(frame(HEADERS, END_HEADERS, 2 * number + 1, block))
+
+        def join(number):
+            client = self.connect(number)
+            client.sendall(PREFACE + frame(SETTINGS, 0, 0) + frame(SETTINGS, ACK, 0))
+            client.recv(1)
+            closed.register(client, select.POLLRDHUP)
+            return client
+
+        closed, streams = select.poll(), itertools.count()
+        crowd = [join(number) for number in range(2000)]
+        newcomer = join(len(crowd))
+        open_stream(newcomer, 0, padding=15_000)
+
+        def crowd_grows_until_some_are_closed():
+            number = next(streams)
+            for client in crowd:
+                open_stream(client, number, padding=1000)
+            self.version()
+            return len(closed.poll(100)) > 1
+
+        until(crowd_grows_until_some_are_closed)
+        self.assertNotIn(newcomer.fileno(), dict(closed.poll(0)))
 
 
 class WithTls(Crowd):

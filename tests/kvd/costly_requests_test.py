@@ -538,7 +538,7 @@ class CostlyRequests(OneMember):
     def expect_hoarders_to_give_way(self, hoard):
         def watch():
             with JsonStream(self.member.client) as stream:
-                stream.send({"create_request": {"key": b64("k")}})
+                stream.send({"create_request": {"key": b64("k" * 4096)}})  # a short one passes a full budget
                 return "canceled" not in stream.result()
 
         while watch() and "memory for clients" not in self.member.log():

@@ -276,6 +276,24 @@ TEST_F(LoneWatch, What_its_watches_take_is_bounded_and_given_back) {
   EXPECT_TRUE(eventually([&] { return budget.used() == 0; }));
 }
 
+TEST_F(LoneWatch, A_connection_gets_a_few_when_others_have_filled_the_budget) {
+  MemoryBudget budget(1 << 20);
+  DrawnMemory of_others(&budget);
+  of_others.force(budget.max());
+  const auto call = std::make_shared<InlineCall>();
+  call->memory = &budget;
+  call->client = std::make_shared<ClientRecord>();
+  size_t made = 0;
+  for (std::deque<Watching> streams; streams.size() < 20;) {
+    Watching& w = streams.emplace_back(member(), call);
+    w.stream->request(create("k"));
+    made += w.inbox->next()->canceled() ? 0 : 1;
+  }
+  EXPECT_GE(made, 3u);
+  EXPECT_LE(made, 8u);
+  EXPECT_TRUE(eventually([&] { return budget.used() == of_others.held(); }));
+}
+
 TEST_F(LoneWatch, Ends_with_the_member) {
   Watching w(member());
   w.stream->request(create("a"));

@@ -124,6 +124,7 @@ std::vector<Holding> Relief::own_holdings() const {
     own.push_back({.thread = &thread_,
                    .connection = &member,
                    .origin = member.origin(),
+                   .opened_ms = connection.opened_ms(),
                    .held = held,
                    .slow_making = connection.slow_making_bytes(),
                    .of_stranger = connection.has_user() ? 0 : held,
@@ -136,6 +137,7 @@ std::vector<Holding> Relief::own_holdings() const {
 
 void Relief::take_back(bool refused, size_t unseen_bytes) {
   const MemoryBudget& memory = core_.memory;
+  mark_newest();
   if ((memory.is_short() || refused) && core_.gate != nullptr && core_.gate->closed())
     close_heaviest("a connection of a client that has not logged in", memory.max() / kStrangersPart,
                    &Holding::of_stranger, &Holding::stranger_rank);
@@ -147,6 +149,20 @@ void Relief::take_back(bool refused, size_t unseen_bytes) {
   if (memory.used() > memory.ceiling() + freed_)
     close_heaviest("a connection of the host that holds the most", memory.max(), &Holding::held);
   close_lasting();
+}
+
+void Relief::mark_newest() {
+  std::vector<Holding*> little;
+  for (Holding& one : all_) {
+    one.is_newest = false;
+    if (one.held < kLittleBytes) little.push_back(&one);
+  }
+  std::ranges::stable_sort(little, std::greater<>(), &Holding::opened_ms);
+  size_t bytes = 0;
+  for (Holding* const one : little) {
+    bytes += one->held;
+    one->is_newest = bytes <= core_.memory.max() / kNewestPart;
+  }
 }
 
 void Relief::close_lasting() {
@@ -213,15 +229,17 @@ bool Relief::close_heaviest(std::string_view which, size_t most_bytes, size_t Ho
   for (const Holding& one : all_) bytes += one.*weight;
   if (bytes <= most_bytes) return false;
   std::unordered_map<uint64_t, std::unordered_map<uint64_t, HeldHost, KeyedHash>, KeyedHash> by_origin;
-  for (Holding& one : all_)
-    if (one.*weight > 0) by_origin[one.origin.network][one.origin.host].add({one.*(rank ? rank : weight), &one});
+  for (Holding& one : all_) {
+    if (one.*weight > 0 && !one.is_newest)
+      by_origin[one.origin.network][one.origin.host].add({one.*(rank ? rank : weight), &one});
+  }
   HeldGroup<HeldNetwork> all;
   for (auto& [number, hosts] : by_origin) {
     HeldNetwork network;
     for (auto& [address, host] : hosts) network.add(std::move(host));
     all.add(std::move(network));
   }
-  while (bytes > most_bytes) {
+  while (bytes > most_bytes && all.bytes > 0) {
     Holding& heaviest = *all.take_heaviest();
     bytes -= heaviest.*weight;
     close(heaviest, which);

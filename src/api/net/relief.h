@@ -10,6 +10,9 @@
 // 5. The hosts with the most watches, idle connections and stale data, if these keep it full for seconds. For a minute
 //    afterwards they give way at once, so that they can't fill it again.
 //
+// The newest small connections are left alone, as far as they hold little together. Among thousands of idle ones from
+// as many networks, a probe with its one request would be the heaviest.
+//
 // Meanwhile the hosts that hold little may use what the hoarders hold (io/hoarders.h). The fourth step then makes room.
 //
 // Each I/O thread makes the same choice among the connections of all threads, and closes those that are its own.
@@ -61,6 +64,7 @@ class Relief final : private Timer {
   static constexpr size_t kStrangersPart = 8;  // all strangers together may keep this part of it
   static constexpr size_t kGrowthPart = 16;    // above its ceiling, growth by this part does not wait for the timer
   static constexpr size_t kFullPart = 16;      // it is full when less than this part is left
+  static constexpr size_t kNewestPart = 16;    // the newest connections may keep this part
   static constexpr size_t kLittleBytes = 64 << 10;  // about twice what a TLS connection with a watch takes
   static constexpr int64_t kMaxFullMs = 5000;
   static constexpr int64_t kStrictMs = 60'000;
@@ -73,6 +77,7 @@ class Relief final : private Timer {
   std::vector<Holding> own_holdings() const;
   void report(std::vector<Holding> own);
   void mark_hoarders();
+  void mark_newest();
   bool is_spared(const Holding& one) const;
   // `unseen_bytes`: taken since some thread has looked. Those who hold them may be the ones who must go first.
   void take_back(bool refused, size_t unseen_bytes);

@@ -127,9 +127,17 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
     const size_t bytes = memory_.held() + WatchHub::memory_bytes(spec);
     const bool hoards = bytes > MemoryBudget::kLeastShare && call_->memory != nullptr &&
                         call_->memory->is_short_for(call_->client.get());
-    if (status.ok() && (hoards || !memory_.resize(bytes))) status = errors::too_many_requests();
+    if (status.ok() && (hoards || !draw(bytes))) status = errors::too_many_requests();
     sink_->asked(who_, spec.key, spec.range_end, status);
     return reason(status);
+  }
+  // The first few watches of a connection take less than the connection itself. Others may have filled the budget.
+  bool draw(size_t bytes) {
+    constexpr size_t kFewWatchesBytes = 4 << 10;
+    if (memory_.resize(bytes)) return true;
+    if (!call_->client || call_->client->drawn_bytes + (bytes - memory_.held()) > kFewWatchesBytes) return false;
+    memory_.force(bytes);
+    return true;
   }
   std::string refuse_again(const WatchSpec& spec) override {
     // A certificate still proves its user. A caller that came while authentication was off on this member has not been

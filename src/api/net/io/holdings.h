@@ -24,12 +24,14 @@ struct Holding {
   const IoThread* thread = nullptr;
   TurnMember* connection = nullptr;  // only for that thread, and only until it does something else
   Origin origin{};
+  int64_t opened_ms = 0;
   size_t held = 0;
   size_t slow_making = 0;    // can make a hoarder, but closes no connection: an honest read may be slow
   size_t of_stranger = 0;    // `held`, unless a call has proved a user
   size_t stranger_rank = 0;  // decides which stranger goes first
   size_t standing = 0;
   size_t lasting = 0;
+  bool is_newest = false;  // see Relief
 };
 
 // Any thread.
