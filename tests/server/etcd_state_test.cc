@@ -169,6 +169,11 @@ TEST_F(EtcdState, Entries_whose_outcome_is_in_doubt_are_refused) {
       {by("eve") + nested},
       {by("eve") + "put { key: 'e' }", "alarm { action: DEACTIVATE alarm: NOSPACE memberID: 1 }"},
       {by("root") + "put { key: 'e' lease: 9 }", "lease_grant { ID: 9 TTL: 60 }"},
+      {by("root") + "put { key: 'e' lease: 9 }", by("root") + "lease_revoke { ID: 9 }",
+       "lease_grant { ID: 9 TTL: 60 }"},
+      {by("eve") + "put { key: 'e' }", full, "alarm { action: DEACTIVATE alarm: NOSPACE memberID: 1 }"},
+      {by("eve") +
+       "txn { success { request_put { key: 'e' } } failure { request_delete_range { key: 'e' range_end: 'a' } } }"},
       {by("eve") + txn("key: 'e' lease: 9")},
       {by("eve") + txn("key: 'e' prev_kv: true")},
       {full, by("eve") + "delete_range { key: 'r' }"},
@@ -180,6 +185,27 @@ TEST_F(EtcdState, Entries_whose_outcome_is_in_doubt_are_refused) {
   };
   for (const auto& log : in_doubt) EXPECT_THAT(trial(log).text(), testing::HasSubstr("start etcd")) << log.back();
   EXPECT_EQ(open()->applied_index(), 1u) << "the state itself is unchanged";
+}
+
+TEST_F(EtcdState, A_write_is_in_doubt_if_the_database_has_turned_authentication_off_after_it) {
+  database_["auth"]["authEnabled"] = std::string(1, '\0');
+  ASSERT_TRUE(convert().ok());
+  EXPECT_THAT(trial({"delete_range { key: 'r' }", by("root", 4) + "auth_disable {}"}).text(),
+              testing::HasSubstr("seems to be applied"));
+}
+
+TEST_F(EtcdState, A_field_whose_tag_has_more_than_32_bits_is_not_taken_for_a_known_one) {
+  const auto translated = [](const std::string& tag_of_success) {
+    const auto deletion = encoded<etcdserverpb::RequestOp>("request_delete_range { key: 'r' }");
+    const std::string txn = tag_of_success + static_cast<char>(deletion.size()) + deletion;
+    const char tag_of_txn = kvdpb::EtcdRequest::kTxnFieldNumber << 3 | 2;
+    return translate_etcd_entry(raft::Index(2), raft::Term(1), 0,
+                                std::string{tag_of_txn, static_cast<char>(txn.size())} + txn);
+  };
+  EXPECT_TRUE(translated("\x12").ok());
+  const auto wide = translated("\x92\x80\x80\x80\x10");
+  ASSERT_FALSE(wide.ok());
+  EXPECT_THAT(wide.status().text(), testing::HasSubstr("etcd reads differently"));
 }
 
 TEST_F(EtcdState, A_gap_in_the_revisions_is_damage_unless_it_is_compacted_or_came_from_kvd) {

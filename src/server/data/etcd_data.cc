@@ -289,7 +289,14 @@ Status take_over_etcd_data(const std::string& data_dir, const std::string& wal_d
 
 Status resume_after_takeover(const std::string& data_dir) {
   const std::string database = data_dir + "/member/snap/db", file = data_dir + "/log" + kEtcdMarkFile;
-  if (!is_there(database) || !is_there(file)) return {};
+  if (!is_there(database)) return {};
+  if (!is_there(file)) {
+    log_warning(
+        "etcd's data is ignored, because kvd has its own in this directory. To convert etcd's, move log, state "
+        "and any state-* away",
+        {{"directory", data_dir + "/member"}});
+    return {};
+  }
   // A crash may have left it. Should the log ever be missing, it would cause a second takeover, of outdated data.
   if (is_there(data_dir + "/converting")) KV_RETURN_IF_ERROR(remove_durably(data_dir + "/converting"));
   std::string then;

@@ -1,6 +1,7 @@
 #include "server/data/etcd_log.h"
 
 #include <google/protobuf/io/coded_stream.h>
+#include <google/protobuf/wire_format_lite.h>
 #include <openssl/evp.h>
 
 #include <algorithm>
@@ -403,6 +404,29 @@ bool parse(std::string_view data, int levels, EtcdRequest* request) {
   return request->ParseFromCodedStream(&in) && in.ConsumedEntireMessage();
 }
 
+// etcd skips a field whose tag has more than 32 bits, and keeps it in its log. Our parser drops the upper bits, and so
+// would read a field that etcd has ignored. `data` must have been parsed, which limits the depth.
+bool has_wide_tag(const google::protobuf::Descriptor& type, std::string_view data) {
+  using Wire = google::protobuf::internal::WireFormatLite;
+  google::protobuf::io::CodedInputStream in(reinterpret_cast<const uint8_t*>(data.data()),
+                                            static_cast<int>(data.size()));
+  for (uint64_t wide = 0; in.ReadVarint64(&wide);) {
+    if (wide > UINT32_MAX) return true;
+    const auto tag = static_cast<uint32_t>(wide);
+    const auto* const field = type.FindFieldByNumber(Wire::GetTagFieldNumber(tag));
+    if (field == nullptr || field->message_type() == nullptr ||
+        Wire::GetTagWireType(tag) != Wire::WIRETYPE_LENGTH_DELIMITED) {
+      if (!Wire::SkipField(&in, tag)) return true;
+      continue;
+    }
+    int size = 0;
+    if (!in.ReadVarintSizeAsInt(&size)) return true;
+    const auto nested = data.substr(static_cast<size_t>(in.CurrentPosition()), static_cast<size_t>(size));
+    if (!in.Skip(size) || has_wide_tag(*field->message_type(), nested)) return true;
+  }
+  return false;
+}
+
 // etcd before 3.5 logs these as they are.
 bool is_v2_request(std::string_view data) {
   constexpr std::string_view kMethods[] = {"PUT", "POST", "DELETE", "QGET", "GET", "HEAD", "SYNC"};
@@ -440,6 +464,8 @@ Result<raft::Entry> translate_etcd_entry(Index index, Term term, int32_t type, s
   const Result<bool> changes = translate(index, request, batch.add_commands());
   if (!changes.ok()) return changes.status();
   if (!*changes) return entry;
+  if (has_wide_tag(*EtcdRequest::descriptor(), data))
+    return unapplied_etcd_entry(index, "has a field that etcd reads differently");
   entry.type = raft::EntryType::kCommand;
   entry.data = std::make_shared<const std::string>(batch.SerializeAsString());
   return entry;

@@ -41,6 +41,21 @@ bool is_checked_only_by_newer_etcd(const etcdserverpb::RequestOp& op) {
   return op.has_request_txn() || op.request_put().lease() != 0 || op.request_put().prev_kv();
 }
 
+template <typename Range>
+bool is_inverted(const Range& range) {
+  return !range.range_end().empty() && range.range_end() != std::string_view("\0", 1) &&
+         range.range_end() <= range.key();
+}
+
+// etcd's tree of permissions may deny a range that ends before it begins, where kvd permits it.
+bool has_inverted_range(const etcdserverpb::TxnRequest& txn) {
+  return std::ranges::any_of(txn.compare(), is_inverted<etcdserverpb::Compare>) ||
+         has_operation(txn, [](const etcdserverpb::RequestOp& op) {
+           return is_inverted(op.request_range()) || is_inverted(op.request_delete_range()) ||
+                  (op.has_request_txn() && has_inverted_range(op.request_txn()));
+         });
+}
+
 bool is_for_lack_of_rights(const Status& status) {
   return status == store::permission_denied_error() || status == store::old_auth_revision_error() ||
          status == store::user_empty_error() || status == store::user_not_found_error();
@@ -61,7 +76,10 @@ class EtcdTrial {
   explicit EtcdTrial(store::Store& store) : store_(store), first_revision_(store.revision().value()) {
     alarms_.load(store, 0);
     for (const etcdserverpb::Member& member : members(store)) members_[member.id()] = member;
-    first_auth_revision_ = store.begin()->auth().now().revision();
+    first_alarms_.load(store, 0);
+    const auto batch = store.begin();
+    first_auth_revision_ = batch->auth().now().revision();
+    first_auth_enabled_ = batch->auth().now().enabled();
   }
 
   Status run(const raft::Entry& entry) {
@@ -86,7 +104,12 @@ class EtcdTrial {
     if (batch->revision() != first_revision_ && may_be_applied_already(command, *batch))
       return unapplied_etcd_entry(entry.index, "seems to be applied, so etcd may have refused the writes before it");
     const uint64_t auth_revision = batch->auth().now().revision();
+    const int64_t revision = batch->revision();
+    const bool is_root = batch->auth().now().permit_root({command.user(), command.auth_revision()}).ok();
+    note_lease(command, *batch);
     const Status status = apply_command(*row_of(command), command, round);
+    if (batch->revision() != revision && !is_root && has_inverted_range(command.txn()))
+      return unapplied_etcd_entry(entry.index, "has a range that ends before it begins, so etcd may have refused it");
     // Versions of etcd may count changes of users differently.
     if (auth_revision != first_auth_revision_ &&
         (command.auth_revision() > auth_revision || status == store::old_auth_revision_error()))
@@ -98,12 +121,21 @@ class EtcdTrial {
   }
 
  private:
-  // etcd 3.4 notes its place in the log only with a change of keys, so its alarms and leases may be ahead. A write that
-  // it refused for an alarm, or for want of a lease, would succeed now.
+  // etcd 3.4 notes its place in the log only with a change of keys, so its alarms, leases and users may be ahead.
+  // A write that it refused for want of space, a lease or a login would succeed now. The database itself must be asked:
+  // the entries in between may have undone the sign.
   bool may_be_applied_already(const kvdpb::Command& command, const store::ApplyBatch& batch) const {
-    if (command.has_lease_grant()) return batch.lease(command.lease_grant().id()).has_value();
-    return command.alarm().action() == etcdserverpb::AlarmRequest::DEACTIVATE &&
-           !alarms_.raised(command.alarm().memberid(), command.alarm().alarm());
+    if (command.has_lease_grant())
+      return revoked_.contains(command.lease_grant().id()) || batch.lease(command.lease_grant().id()).has_value();
+    if (command.has_auth_disable()) return !first_auth_enabled_;
+    const etcdserverpb::AlarmRequest& alarm = command.alarm();
+    return alarm.action() == etcdserverpb::AlarmRequest::DEACTIVATE &&
+           !(first_alarms_.raised(alarm.memberid(), alarm.alarm()) && alarms_.raised(alarm.memberid(), alarm.alarm()));
+  }
+
+  void note_lease(const kvdpb::Command& command, const store::ApplyBatch& batch) {
+    const int64_t id = command.lease_revoke().id();
+    if (command.has_lease_revoke() && batch.lease(id)) revoked_.insert(id);
   }
 
   bool etcd_may_accept(const kvdpb::Command& command, const Status& refusal) const {
@@ -169,9 +201,12 @@ class EtcdTrial {
 
   store::Store& store_;
   const int64_t first_revision_;
+  Alarms first_alarms_;
   Alarms alarms_;
+  std::set<int64_t> revoked_;  // the leases that these entries have ended
   std::set<int> alarm_types_;  // that were raised at some time
   uint64_t first_auth_revision_ = 0;
+  bool first_auth_enabled_ = false;
   std::map<uint64_t, etcdserverpb::Member> members_;
   std::set<uint64_t> removed_;  // by these entries
 };
