@@ -9,7 +9,7 @@
 #include <cstdio>
 #include <cstring>
 #include <ctime>
-#include <deque>
+#include <list>
 #include <optional>
 #include <string>
 #include <utility>
@@ -207,10 +207,10 @@ class Http1Session final : public Session, private Timer {
   bool bodiless_ = false;
   std::optional<HttpResponse> head_;
   bool whole_ = false;
-  std::deque<std::string> pieces_;
-  size_t waiting_bytes_ = 0;  // of pieces_
-  ptrdiff_t held_body_ = 0;   // that the handler keeps
-  bool all_taken_ = false;    // nothing comes after `pieces_`
+  std::list<std::string> pieces_;  // a deque keeps memory for its greatest length
+  size_t waiting_bytes_ = 0;       // of pieces_
+  ptrdiff_t held_body_ = 0;        // that the handler keeps
+  bool all_taken_ = false;         // nothing comes after `pieces_`
   bool broken_off_ = false;
   bool head_written_ = false;
 
@@ -635,7 +635,8 @@ size_t Http1Session::produce(char* into, size_t room) {
 }
 
 void Http1Session::count_memory() {
-  const size_t waiting = waiting_bytes_ + pieces_.size() * sizeof(std::string) + (head_ ? head_->body.size() : 0);
+  constexpr size_t kPieceBytes = sizeof(std::string) + 2 * sizeof(void*);
+  const size_t waiting = waiting_bytes_ + pieces_.size() * kPieceBytes + (head_ ? head_->body.size() : 0);
   const size_t now = input_.capacity() + head_bytes_ + output_bytes() + waiting;
   memory_.add(kConnectionBytes + static_cast<ptrdiff_t>(now) + held_body_ - memory_.held());
 }

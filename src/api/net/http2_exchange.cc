@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <cctype>
 #include <cstring>
-#include <deque>
+#include <list>
 #include <string>
 #include <utility>
 
@@ -181,8 +181,8 @@ class Http2Exchange final : public Http2Stream, public OpenExchange, private Tim
   std::string backlog_;    // received, and not delivered yet; at most a stream's window
   size_t body_bytes_ = 0;  // received so far
   bool input_ended_ = false;
-  bool waits_for_room_ = false;  // not started yet: too much waits for this client
-  std::deque<std::string> sending_;
+  bool waits_for_room_ = false;     // not started yet: too much waits for this client
+  std::list<std::string> sending_;  // a deque keeps memory for its greatest length
   size_t sent_of_first_ = 0;
   bool head_sent_ = false;
   bool bodiless_ = false;

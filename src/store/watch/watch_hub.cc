@@ -311,6 +311,8 @@ void WatchHub::detach(Watcher& watcher) {
       group.synced[watcher.position] = last;
       last->position = watcher.position;
       group.synced.pop_back();
+      // Only the watchers that are left count against a budget.
+      if (group.synced.size() < group.synced.capacity() / 4) group.synced.shrink_to_fit();
       if (group.synced.empty()) index_.remove(&group);
       --synced_;
       return;
