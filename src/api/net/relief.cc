@@ -159,7 +159,10 @@ void Relief::mark_newest() {
   }
   std::ranges::stable_sort(little, std::greater<>(), &Holding::opened_ms);
   size_t bytes = 0;
+  std::unordered_map<uint64_t, size_t, KeyedHash> by_network;
   for (Holding* const one : little) {
+    // Otherwise one host could take all places, and others would be closed for what it holds.
+    if ((by_network[one->origin.network] += one->held) > kLittleBytes) continue;
     bytes += one->held;
     one->is_newest = bytes <= core_.memory.max() / kNewestPart;
   }

@@ -10,8 +10,8 @@
 // 5. The hosts with the most watches, idle connections and stale data, if these keep it full for seconds. For a minute
 //    afterwards they give way at once, so that they can't fill it again.
 //
-// The newest small connections are left alone, as far as they hold little together. Among thousands of idle ones from
-// as many networks, a probe with its one request would be the heaviest.
+// The newest small connections are left alone, as far as they hold little, for each network and together. Among
+// thousands of idle ones from as many networks, a probe with its one request would be the heaviest.
 //
 // Meanwhile the hosts that hold little may use what the hoarders hold (io/hoarders.h). The fourth step then makes room.
 //
