@@ -70,7 +70,6 @@ void Exchange::receive_status(Status status) { status_ = std::move(status); }
 
 void Exchange::read_on() {
   is_paused_ = false;
-  stalled_since_.reset();
   deliver();
 }
 

@@ -33,7 +33,6 @@ class Exchange : public std::enable_shared_from_this<Exchange> {
     std::chrono::milliseconds timeout{0};  // told to the member; 0: none
     size_t window_bytes = kShortBytes;     // at least that of its link
     bool may_go_elsewhere = false;         // it ends when its member falls silent
-    uint64_t caller = 0;                   // of a stream: the connection of its client
   };
 
   // Kept until the end. Its functions may call those of the exchange.
@@ -66,9 +65,6 @@ class Exchange : public std::enable_shared_from_this<Exchange> {
   void send(std::shared_ptr<const std::string> message);
   void close_output();
   void read_on();
-  // The client has yet to read the earlier messages. That lasts until read_on().
-  void stall() { stalled_since_ = std::chrono::steady_clock::now(); }
-  std::optional<std::chrono::steady_clock::time_point> stalled_since() const { return stalled_since_; }
   void widen_window(size_t bytes) { head_.window_bytes = std::max(head_.window_bytes, bytes); }
   // Resets the stream, and tells the listener this end.
   void abort(const Status& status, bool was_ignored = false);
@@ -108,7 +104,6 @@ class Exchange : public std::enable_shared_from_this<Exchange> {
   bool was_told_ = false;                // its size
   std::string message_;
   std::optional<Status> status_;
-  std::optional<std::chrono::steady_clock::time_point> stalled_since_;
   bool is_paused_ = false;
   bool is_delivering_ = false;
 };

@@ -37,8 +37,7 @@ class Tunnel final : public Exchange::Listener, public std::enable_shared_from_t
     stream_->on_cancel = [self] { self->end(server::errors::canceled()); };
     callers.introduce(*upstream_, *stream_->call(), stop_.get_token(), [self, path](Result<client::Metadata> metadata) {
       if (!metadata.ok()) return self->end(metadata.status());
-      const Exchange::Head head{
-          .path = path, .metadata = *std::move(metadata), .caller = self->stream_->call()->connection};
+      const Exchange::Head head{.path = path, .metadata = *std::move(metadata)};
       if (!self->upstream_->post([self, head] { self->connect(head); })) self->end(server::errors::stopped());
     });
   }
@@ -97,9 +96,6 @@ class Tunnel final : public Exchange::Listener, public std::enable_shared_from_t
       return false;
     }
     if (stream_->queued_bytes() <= kUnreadBytesMax) return true;
-    upstream_->post([self = shared_from_this()] {
-      if (self->exchange_) self->upstream_->stall(*self->exchange_);
-    });
     stream_->on_drained(kUnreadBytesMax / 2, [self = shared_from_this()] { self->read_on_soon(); });
     return false;
   }

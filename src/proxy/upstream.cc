@@ -17,7 +17,6 @@
 #include "client/connection/retry.h"
 #include "proxy/lane.h"
 #include "proxy/large_message.h"
-#include "proxy/stalls.h"
 #include "server/call/errors.h"
 
 namespace kv::proxy {
@@ -71,7 +70,7 @@ void learn_from(const Status& status, Lane& lane, std::optional<size_t> member) 
   const bool has_no_quorum = status.text().starts_with(server::errors::no_leader().text()) ||
                              status.text().starts_with(server::errors::timed_out().text());
   if (member && has_no_quorum) lane.move_on_from(*member);
-  if (status == server::errors::connection_full()) lane.avoid();
+  if (status == server::errors::connection_full() || status == held_up_others()) lane.avoid();
 }
 
 // What calls and streams share. Only on the upstream's thread.
@@ -108,7 +107,6 @@ struct Cluster {
   Random random{static_cast<uint64_t>(steady_clock::now().time_since_epoch().count())};
   asio::io_context io{1};  // its handlers refer to all above
   std::array<std::deque<Lane>, kKinds> lanes{};
-  Stalls stalls{io};
   std::set<std::shared_ptr<Work>> under_way{};
 };
 
@@ -298,7 +296,6 @@ class OpenStream final : public Cluster::Work,
     if (lane_ != nullptr) lane_->leave_place(0, false);
     lane_ = cluster_.lane_for(kind_);
     lane_->take_place(0);
-    if (kind_ == Kind::kStream) cluster_.stalls.add(exchange_.lock(), *lane_);
     lane_->start(
         exchange_.lock(), [this](size_t member) { member_ = member; }, [this] { take_lane(); });
   }
@@ -323,7 +320,6 @@ class OpenStream final : public Cluster::Work,
   void on_sent(size_t requests, size_t bytes) override { listener_->on_sent(requests, bytes); }
   void on_end(const Status& status, bool was_ignored) override {
     cluster_.under_way.erase(shared_from_this());
-    cluster_.stalls.remove(exchange_.lock());
     windows().bytes_left += wide_bytes_;
     learn_from(status, *lane_, member_);
     lane_->leave_place(0, member_ && !was_answered_ && counts_as_reset(status));
@@ -380,8 +376,6 @@ class ThreadUpstream final : public Upstream {
   std::shared_ptr<Exchange> open(Exchange::Head head, std::shared_ptr<Exchange::Listener> listener) override {
     return std::make_shared<OpenStream>(*cluster_, std::move(listener))->begin(std::move(head));
   }
-
-  void stall(Exchange& stream) override { cluster_->stalls.note(stream.shared_from_this()); }
 
   bool post(std::function<void()> task) override {
     const std::lock_guard lock(mutex_);

@@ -44,9 +44,6 @@ class Upstream {
 
   // Begins a stream. The caller must keep the exchange until its end. Only on the upstream's thread.
   virtual std::shared_ptr<Exchange> open(Exchange::Head head, std::shared_ptr<Exchange::Listener> listener) = 0;
-  // The stream waits for its client, until read_on(). It may be ended with Unavailable if that holds up the streams of
-  // other clients (stalls.h). Only on the upstream's thread.
-  virtual void stall(Exchange& stream) = 0;
 
   // Run the task on the upstream's thread. After stop() it is dropped, and post() returns false.
   virtual bool post(std::function<void()> task) = 0;

@@ -23,8 +23,8 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
-from http2 import (CONTINUATION, DATA, END_HEADERS, GRPC, HEADERS, PING, PREFACE, RST_STREAM, SETTINGS, WINDOW_UPDATE,
-                   Connection, field, frame, head, hpack_int, indexed, literal, message, varint)
+from http2 import (CONTINUATION, DATA, END_HEADERS, END_STREAM, GRPC, HEADERS, PING, PREFACE, RST_STREAM, SETTINGS,
+                   WINDOW_UPDATE, Connection, field, frame, head, hpack_int, indexed, literal, message, varint)
 from json_stream import JsonStream
 from kvd_process import Refused, b64, cluster, until
 from one_member import BUDGET_MIB, KVD, LARGE, OneMember
@@ -48,6 +48,16 @@ class CostlyRequests(OneMember):
             connection.request(1, head("/etcdserverpb.Watch/Watch", **GRPC), message(field(15, b"x" * 1_000_000)), end=False)
             self.member.get("k")  # paces this client
         self.expect_little_memory()
+
+    def test_nor_does_a_request_whose_last_frame_never_ends(self):
+        body = message(field(1, b"") * 4095)  # fifty times as large when it is parsed
+        padded = 8
+        for flags, payload in [(END_STREAM, body + b"x"), (END_STREAM | padded, b"\1" + body + b"\0")] * 400:
+            connection = self.enterContext(contextlib.closing(Connection(self.member.client)))
+            connection.request(1, head("/etcdserverpb.KV/Txn", **GRPC), end=False)
+            connection.send(frame(DATA, flags, 1, payload)[:-1])
+            self.member.get("k")  # paces this client
+        self.assertLess(self.peak_mib(), BUDGET_MIB)
 
     def test_the_end_of_a_chunked_body_may_be_cut_anywhere(self):
         for body in b"0\r\n\r\n", b"00;a\r\n\r\n", b"0\r\na:\r\n\r\n", b"1\r\nx\r\n0\r\n\r\n":

@@ -17,6 +17,17 @@ constexpr int kMaxPingStrikes = 2;  // as grpc-go
 constexpr size_t kForgivenStreams = 128;
 constexpr size_t kHeaderBombFactor = 8;  // this many times max_header_bytes in one block ends the connection
 
+// The proxy need not be trusted: this only decides between the streams of its own connection.
+size_t proxied_client_of(const RequestHead& head) {
+  std::string_view host, token;
+  for (const auto& [name, value] : head.headers) {
+    if (name == TrustedProxies::kHeader) host = value;
+    if (name == "token" || name == "authorization") token = value;
+  }
+  const std::hash<std::string_view> hash;
+  return host.empty() ? 0 : (31 * hash(host) + hash(token)) | 1;
+}
+
 }  // namespace
 
 void RequestHead::clear() {
@@ -56,6 +67,7 @@ void NgHttp2Session::receive(std::string_view bytes) {
 // that sends trailers because it could not yet know that we had reset the stream is neither.
 int NgHttp2Session::on_begin_frame(const nghttp2_frame_hd& head) {
   switch (head.type) {
+    case NGHTTP2_DATA: data_bytes_left_ = head.length; break;
     case NGHTTP2_HEADERS:
       if (head.stream_id <= last_opened_ && head.stream_id % 2 == 1 && !forgiven(head.stream_id) &&
           nghttp2_session_find_stream(session_, head.stream_id) == nullptr) {
@@ -157,7 +169,9 @@ int NgHttp2Session::on_data_chunk(int32_t id, uint8_t flags, std::string_view by
     nghttp2_session_consume_stream(session_, id, bytes.size());
     return 0;
   }
-  if ((flags & NGHTTP2_FLAG_END_STREAM) != 0) stream->ending_ = true;
+  // The flag alone is only a promise: the rest of its frame, or its padding, may never come.
+  data_bytes_left_ -= bytes.size();
+  if ((flags & NGHTTP2_FLAG_END_STREAM) != 0 && data_bytes_left_ == 0) stream->ending_ = true;
   stream->received_ += static_cast<int64_t>(bytes.size());
   if (stream->promised_ >= 0 && stream->received_ > stream->promised_) {
     malformed(id);
@@ -282,6 +296,7 @@ void NgHttp2Session::open_stream(int32_t id, bool ended) {
                 : refuse(id, std::array{HeaderField{":status", "429", true}});
   }
 
+  const size_t proxied_client = proxied_client_of(head_);
   Http2Stream* stream = nullptr;
   if (grpc) {
     Result<Http2Stream*> made = open_grpc_call(core_, *this, head_);
@@ -294,6 +309,7 @@ void NgHttp2Session::open_stream(int32_t id, bool ended) {
   }
   attach(*stream, id);
   stream->origin_ = from;
+  stream->proxied_client_ = proxied_client;
   held_heads_ += stream->head_bytes_ = head_bytes;
   (void)hold_request(*stream, head_bytes);  // as long as it is open: its call has the head's fields
   stream->ending_ = ended;

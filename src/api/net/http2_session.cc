@@ -162,6 +162,7 @@ void NgHttp2Session::disconnected() {
   header_timer_.cancel();
   drain_timer_.cancel();
   stall_timer_.cancel();
+  starving_timer_.cancel();
   dying_ = true;
   const auto dropped = std::exchange(waiting_, {});
   while (streams_ != nullptr) end_stream(*streams_);
@@ -294,6 +295,8 @@ void NgHttp2Session::hold_pieces(Http2Stream& stream, ptrdiff_t bytes, ptrdiff_t
     stream.progress_.begin(stream.moved_ms_);
     if (!stall_timer_.is_set()) thread().timers().set(stall_timer_, stream.moved_ms_ + core_->options.stall_timeout_ms);
   }
+  if (stream.in_pieces_ && stream.proxied_client_ != 0 && !starving_timer_.is_set())
+    thread().timers().set(starving_timer_, thread().now_ms() + kStarvingCheckMs);
   // The writer checks the limit at the time of its write, and others may use up the budget in the meantime.
   const bool ignored =
       stream.in_pieces_ && stream.held_answer_ > static_cast<ptrdiff_t>(core_->options.max_queued_bytes);
@@ -374,6 +377,36 @@ void NgHttp2Session::check_stalls() {
     }
   }
   if (next_ms != TimerWheel::kNever) thread().timers().set(stall_timer_, next_ms);
+}
+
+bool NgHttp2Session::has_several_clients() const {
+  for (const Http2Stream* stream = streams_; stream != nullptr; stream = stream->next_)
+    if (stream->proxied_client_ != streams_->proxied_client_) return true;
+  return false;
+}
+
+void NgHttp2Session::check_starving() {
+  std::vector<Http2Stream*> holders;
+  for (Http2Stream* stream = streams_; stream != nullptr; stream = stream->next_)
+    if (stream->in_pieces_ && stream->held_answer_ > 0 && !stream->cut_off_) holders.push_back(stream);
+  const bool has_opened = std::exchange(seen_openings_, stream_room_->openings()) != stream_room_->openings();
+  starving_checks_ = !holders.empty() && !has_opened && stream_room_->starves_reader() ? starving_checks_ + 1 : 0;
+  if (!holders.empty()) thread().timers().set(starving_timer_, thread().now_ms() + kStarvingCheckMs);
+  if (starving_checks_ < kStarvingChecks || !has_several_clients()) return;
+
+  starving_checks_ = 0;
+  auto excess = static_cast<ptrdiff_t>(stream_room_->excess_bytes());
+  static LogLimit limit;
+  if (const auto suppressed = limit.next())
+    log_warning("cancelling unread streams: they hold up other clients of a proxy",
+                {{"client", peer()}, {"excess_bytes", excess}, {"suppressed", *suppressed}});
+  std::ranges::sort(holders, std::greater<>(), &Http2Stream::held_answer_);
+  for (auto next = holders.begin(); next != holders.end() && excess > 0; ++next) {
+    excess -= (*next)->held_answer_;
+    (*next)->cut_off_ = true;
+    nghttp2_submit_rst_stream(session_, NGHTTP2_FLAG_NONE, (*next)->id_, NGHTTP2_FLOW_CONTROL_ERROR);
+  }
+  host_.want_write();
 }
 
 size_t NgHttp2Session::sending_bytes() const {

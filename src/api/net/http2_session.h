@@ -107,7 +107,7 @@ class Http2Stream {
   Http2Session* session() const { return session_; }  // null once closed
   // The answer is written in pieces, and its writer respects a StreamRoom. Must be called before hold_answer().
   void answer_in_pieces() { in_pieces_ = true; }
-  // Nothing follows the bytes that on_data() is being given, except the rest of their frame.
+  // Nothing follows the bytes that on_data() is being given.
   bool request_ends() const { return ending_; }
 
  private:
@@ -126,11 +126,12 @@ class Http2Stream {
   bool takes_turns_ = false;
   ptrdiff_t held_request_ = 0;
   Origin origin_;                      // of its client, which a trusted proxy may name
+  size_t proxied_client_ = 0;          // a hash of the client that a proxy names, and of its token; 0: no proxy
   std::shared_ptr<void> left_behind_;  // see LeftBehind
   ptrdiff_t head_bytes_ = 0;           // a part of it
   int64_t promised_ = -1;              // bytes of the body, by content-length; -1: not given
   int64_t received_ = 0;
-  bool ending_ = false;       // the frame that ends the client's half has begun to arrive
+  bool ending_ = false;       // the last bytes of the client's half have arrived
   bool answered_ = false;     // a response was submitted
   bool deferred_ = false;     // produce() said kWait
   bool cut_off_ = false;      // its end is being sent

@@ -34,6 +34,8 @@ class NgHttp2Session final : public Http2Session {
   static constexpr ptrdiff_t kStreamBytes = 4 << 10;
   // Frames that are made but not sent yet. They include refusals, which count towards no stream.
   static constexpr size_t kMaxQueuedFrames = 4096;
+  static constexpr int64_t kStarvingCheckMs = 1000;
+  static constexpr int kStarvingChecks = 3;
   static constexpr int64_t kLonelyPingMs = 7200'000;  // pings with no stream open may come this often (grpc-go's rule)
 
   NgHttp2Session(std::shared_ptr<ServerCore> core, SessionHost& host);
@@ -142,6 +144,11 @@ class NgHttp2Session final : public Http2Session {
   // Ends streams, or the connection, if the client has hardly read anything of what waits for stall_timeout_ms. The
   // connection itself handles a client that does not read its socket.
   void check_stalls();
+  // A proxy puts the streams of many clients on one connection. If they keep its StreamRoom shut for seconds while a
+  // stream that is read waits, those that hold most are reset with FLOW_CONTROL_ERROR. Only the server can tell that:
+  // the proxy knows neither what waits here nor the limit. A client that can hold up only itself is left alone.
+  void check_starving();
+  bool has_several_clients() const;
   void check_liveness();  // keep-alive pings and the idle timeout
   void on_slow_headers();
   void finish_drain();
@@ -187,6 +194,7 @@ class NgHttp2Session final : public Http2Session {
   int32_t forgiven_up_to_ = 0;    // as are all up to here
 
   size_t unreturned_bytes_ = 0;     // of the connection's window, since the last receive() began
+  size_t data_bytes_left_ = 0;      // of the DATA frame that is arriving, with its padding
   const uint8_t* frame_ = nullptr;  // from nghttp2, and not yet copied out
   size_t frame_bytes_ = 0;
 
@@ -203,6 +211,9 @@ class NgHttp2Session final : public Http2Session {
   SessionTimer header_timer_{*this, &NgHttp2Session::on_slow_headers};
   SessionTimer drain_timer_{*this, &NgHttp2Session::finish_drain};
   SessionTimer stall_timer_{*this, &NgHttp2Session::check_stalls};
+  SessionTimer starving_timer_{*this, &NgHttp2Session::check_starving};
+  uint64_t seen_openings_ = 0;  // of stream_room_
+  int starving_checks_ = 0;     // in a row
   bool draining_ = false;
   bool drained_ = false;             // the second GOAWAY is submitted
   int32_t last_served_ = INT32_MAX;  // the last stream that it names; later streams are not carried out

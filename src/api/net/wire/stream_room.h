@@ -3,8 +3,10 @@
 // for the client.
 #pragma once
 
+#include <algorithm>
 #include <atomic>
 #include <cstddef>
+#include <cstdint>
 #include <memory>
 #include <utility>
 
@@ -26,7 +28,9 @@ class StreamRoom {
     if (has_room(own_bytes)) return own_bytes;
     // Sequentially consistent with add(): one of the two sees the other.
     refused_.store(true);
-    return has_room(own_bytes) ? own_bytes : own_bytes + kNoRoom;
+    if (has_room(own_bytes)) return own_bytes;
+    if (own_bytes < kShortBytes) refused_reader_.store(true);
+    return own_bytes + kNoRoom;
   }
 
   // True when a writer that had to wait may continue.
@@ -38,7 +42,19 @@ class StreamRoom {
   bool may_go_on() {
     if (!refused_.load() || bytes_.load() >= 2 * budget_->share(max_bytes_, client_.get())) return false;
     refused_.store(false);
+    refused_reader_.store(false);
+    ++openings_;
     return true;
+  }
+
+  // A stream whose client reads it was refused, and may not go on yet.
+  bool starves_reader() const { return refused_reader_.load() && !has_room(0); }
+  // How often writers were told to go on. Only on the connection's thread.
+  uint64_t openings() const { return openings_; }
+  // How much must be dropped until there is room for all writers.
+  size_t excess_bytes() const {
+    const size_t all = bytes_.load();
+    return all - std::min(all, budget_->share(max_bytes_, client_.get()));
   }
 
  private:
@@ -54,7 +70,9 @@ class StreamRoom {
   const size_t max_bytes_;
   const std::shared_ptr<const ClientRecord> client_;
   std::atomic<size_t> bytes_{0};
-  mutable std::atomic<bool> refused_{false};  // since a writer was last told to continue
+  mutable std::atomic<bool> refused_{false};         // since a writer was last told to continue
+  mutable std::atomic<bool> refused_reader_{false};  // the same, for one with a short queue
+  uint64_t openings_ = 0;
 };
 
 }  // namespace kv::api
