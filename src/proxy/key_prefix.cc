@@ -70,6 +70,8 @@ class PrefixedStream final : public api::ServerStream {
   void pause_reading() override { client_->pause_reading(); }
   void resume_reading() override { client_->resume_reading(); }
 
+  api::ServerStream& client() const { return *client_; }
+
   // The callbacks own the handler, so they must be where the front end drops them.
   void hand_over_callbacks() {
     client_->on_request = [prefix = prefix_, take = std::exchange(on_request, nullptr)](api::MessagePtr request) {
@@ -103,6 +105,11 @@ void remove_key_prefix(const std::string& prefix, Message& response) {
 }
 
 bool removes_prefix(const api::ServerStream& stream) { return dynamic_cast<const PrefixedStream*>(&stream) != nullptr; }
+
+api::ServerStream& unprefixed(api::ServerStream& stream) {
+  const auto* const prefixed = dynamic_cast<const PrefixedStream*>(&stream);
+  return prefixed != nullptr ? prefixed->client() : stream;
+}
 
 bool is_prefixed(std::string_view path) { return !path.starts_with("/etcdserverpb.Auth/"); }
 

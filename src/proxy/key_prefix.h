@@ -16,6 +16,9 @@ api::Row below_prefix(api::Row row, const std::string& prefix);
 void remove_key_prefix(const std::string& prefix, google::protobuf::Message& response);
 // Whether the stream is of such a row. It then parses each response whole.
 bool removes_prefix(const api::ServerStream& stream);
+// The same stream, but it sends responses as they are. A handler that removes the prefix itself can do so once for
+// many.
+api::ServerStream& unprefixed(api::ServerStream& stream);
 // Permissions of roles are left alone, as in etcd.
 bool is_prefixed(std::string_view path);
 

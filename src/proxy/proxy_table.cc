@@ -123,7 +123,7 @@ class ClusterProxy final : public Proxy {
         turns_(std::max(kLeastLongAnswers, options.budget_bytes / kBudgetPerLongAnswer)),
         intake_(options.budget_bytes / 16),
         watches_(
-            *client_,
+            *client_, key_prefix_,
             [this](const CallPtr& call, const auto& watch, auto stop, auto then) { ask(call, watch, stop, then); },
             [this](auto then) { probe_for_leader(then); }),
         upstream_(std::move(upstream)) {

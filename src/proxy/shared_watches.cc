@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "base/metrics.h"
+#include "base/system/network.h"
 #include "proxy/key_prefix.h"
 #include "proxy/large_message.h"
 #include "server/call/errors.h"
@@ -16,7 +17,13 @@ using etcdserverpb::ResponseHeader;
 using etcdserverpb::WatchCreateRequest;
 using etcdserverpb::WatchResponse;
 
+// A watch leaves its group when its event takes the stream's queue beyond the first. Beyond the second it leaves
+// without that event, or each of a stream's many watches would add one.
 constexpr size_t kQueuedBytesMax = 4 << 20;
+constexpr size_t kAllQueuedBytesMax = 16 << 20;
+// A member ends the stream that all watches share if one request is too long for it. It accepts 512 KiB at least.
+constexpr size_t kMaxRequestBytes = 256 << 10;
+constexpr size_t kShortRequestBytes = 512;  // longer ones count against the budget while they wait
 // A client can make thousands of groups with equal keys, so a search looks only at the oldest.
 constexpr size_t kGroupsAsked = 32;
 // A member's streams, too, outlast an election: etcd waits for three election timeouts.
@@ -40,8 +47,8 @@ ResponseHeader to_proto(const client::ResponseHeader& from) {
   return header;
 }
 
-void fill(const client::KeyValue& from, mvccpb::KeyValue* to) {
-  to->set_key(from.key);
+void fill(const client::KeyValue& from, std::string_view prefix, mvccpb::KeyValue* to) {
+  to->mutable_key()->assign(from.key, from.key.starts_with(prefix) ? prefix.size() : 0);
   to->set_create_revision(from.create_revision);
   to->set_mod_revision(from.mod_revision);
   to->set_version(from.version);
@@ -60,23 +67,6 @@ size_t bytes_of(const std::vector<client::Event>& events) {
   return bytes;
 }
 
-// The events from revision `from` on, as they stand in a WatchResponse. One at a time, which saves a copy of them all.
-std::string encode(const std::vector<client::Event>& events, int64_t from) {
-  std::string bytes;
-  if (from == 0) bytes.reserve(bytes_of(events));
-  WatchResponse one;
-  for (const client::Event& event : events) {
-    if (event.kv.mod_revision < from) continue;
-    one.Clear();
-    mvccpb::Event* const to = one.add_events();
-    to->set_type(event.type == client::EventType::kDelete ? mvccpb::Event::DELETE : mvccpb::Event::PUT);
-    fill(event.kv, to->mutable_kv());
-    if (event.prev_kv) fill(*event.prev_kv, to->mutable_prev_kv());
-    one.AppendToString(&bytes);
-  }
-  return bytes;
-}
-
 // A watch's keys are kept several times, here and in the client.
 size_t memory_bytes(const WatchCreateRequest& request) { return 1024 + 8 * request.ByteSizeLong(); }
 
@@ -89,12 +79,31 @@ void read_next_request(const std::shared_ptr<api::ServerStream>& stream) {
 // A client's stream.
 struct SharedWatches::Caller {
   std::shared_ptr<api::ServerStream> stream;
+  std::string network;
   std::map<int64_t, std::shared_ptr<Watch>> watches{};
   std::set<int64_t> parked{};  // of those: they are in no group until the client has read more
   bool awaits_drain = false;
   int64_t next_id = 0;
   bool over = false;
   std::stop_source stop{};  // for its questions to the cluster
+};
+
+// A client's request, while it waits for the loop and then for the member. Nothing is kept of one that is refused.
+struct SharedWatches::Request {
+  Request(const etcdserverpb::WatchRequest& sent, const CallContext& call) : memory(call.memory, call.client) {
+    const size_t bytes = sent.create_request().ByteSizeLong();
+    if (bytes > kMaxRequestBytes) {
+      refusal = server::errors::too_large();
+    } else if (bytes > kShortRequestBytes && !memory.resize(memory_bytes(sent.create_request()))) {
+      refusal = server::errors::too_many_requests();
+    }
+    refusal.ok() ? message.CopyFrom(sent)
+                 : message.mutable_create_request()->set_watch_id(sent.create_request().watch_id());
+  }
+
+  etcdserverpb::WatchRequest message;
+  Status refusal;
+  DrawnMemory memory;
 };
 
 struct SharedWatches::Watch {
@@ -106,12 +115,64 @@ struct SharedWatches::Watch {
   uint64_t group = 0;  // 0: none
 };
 
+// Watches of the future come last, so that an event need not look at them.
+struct SharedWatches::ByStart {
+  bool operator()(const std::shared_ptr<Watch>& a, const std::shared_ptr<Watch>& b) const {
+    return std::pair(a->wanted.start_revision(), a.get()) < std::pair(b->wanted.start_revision(), b.get());
+  }
+};
+
+// The events of one response, as they stand in a WatchResponse. Watches that need the same ones share their bytes.
+class SharedWatches::EncodedEvents {
+ public:
+  using Bytes = std::shared_ptr<const std::string>;
+
+  // Their keys lose `prefix`. One event at a time, which saves a copy of them all.
+  EncodedEvents(const std::vector<client::Event>& events, std::string_view prefix) {
+    std::string bytes;
+    bytes.reserve(bytes_of(events));
+    WatchResponse one;
+    for (const client::Event& event : events) {
+      if (revisions_.empty() || revisions_.back().revision != event.kv.mod_revision)
+        revisions_.push_back({event.kv.mod_revision, bytes.size()});
+      one.Clear();
+      mvccpb::Event* const to = one.add_events();
+      to->set_type(event.type == client::EventType::kDelete ? mvccpb::Event::DELETE : mvccpb::Event::PUT);
+      fill(event.kv, prefix, to->mutable_kv());
+      if (event.prev_kv) fill(*event.prev_kv, prefix, to->mutable_prev_kv());
+      one.AppendToString(&bytes);
+    }
+    all_ = std::make_shared<const std::string>(std::move(bytes));
+  }
+
+  size_t size() const { return all_->size(); }
+
+  // Those from `revision` on. It must not be beyond the last one.
+  Bytes from(int64_t revision) {
+    const auto first = std::ranges::lower_bound(revisions_, revision, {}, &Revision::revision);
+    if (first == revisions_.begin()) return all_;
+    Bytes rest = first->rest.lock();
+    if (!rest) first->rest = rest = std::make_shared<const std::string>(*all_, first->offset);
+    return rest;
+  }
+
+ private:
+  struct Revision {
+    int64_t revision;
+    size_t offset;
+    std::weak_ptr<const std::string> rest{};  // weak: only the streams' queues count it
+  };
+
+  Bytes all_;
+  std::vector<Revision> revisions_;
+};
+
 struct SharedWatches::Group {
   uint64_t id;
   Keys keys;
   int64_t told;          // everything up to this revision
   int64_t caught_up_at;  // the cluster's revision when the group began
-  std::set<std::shared_ptr<Watch>> watches{};
+  std::set<std::shared_ptr<Watch>, ByStart> watches{};
   std::unique_ptr<client::Watcher> watcher{};
 
   // Whether a watch may join that needs everything from revision `next` on.
@@ -130,11 +191,12 @@ void SharedWatches::stop() {
 
 void SharedWatches::serve(std::shared_ptr<api::ServerStream> stream) {
   api::ServerStream& in = *stream;
-  auto caller = std::make_shared<Caller>(Caller{.stream = std::move(stream)});
+  auto caller = std::make_shared<Caller>(Caller{.stream = std::move(stream), .network = network_of(in.call()->peer)});
   in.on_request = [this, caller](const api::MessagePtr& message) {
-    auto request = std::make_shared<etcdserverpb::WatchRequest>(static_cast<etcdserverpb::WatchRequest&>(*message));
+    auto request =
+        std::make_shared<Request>(static_cast<etcdserverpb::WatchRequest&>(*message), *caller->stream->call());
     caller->stream->pause_reading();
-    loop_.post([this, caller, request] { take(caller, *request); });
+    loop_.post([this, caller, request] { take(caller, request); });
   };
   // A client that sends no more may still read, as with etcd: nothing happens at its half-close.
   in.on_cancel = [this, caller] {
@@ -143,15 +205,17 @@ void SharedWatches::serve(std::shared_ptr<api::ServerStream> stream) {
   };
 }
 
-void SharedWatches::take(const std::shared_ptr<Caller>& caller, const etcdserverpb::WatchRequest& request) {
+void SharedWatches::take(const std::shared_ptr<Caller>& caller, const std::shared_ptr<Request>& request) {
   if (caller->over || caller->stop.stop_requested()) return;
-  if (request.has_create_request()) return create(caller, request.create_request());
-  if (request.has_cancel_request()) cancel(caller, request.cancel_request().watch_id());
-  if (request.has_progress_request()) tell_progress(caller);
+  const etcdserverpb::WatchRequest& message = request->message;
+  if (message.has_create_request()) return create(caller, request);
+  if (message.has_cancel_request()) cancel(caller, message.cancel_request().watch_id());
+  if (message.has_progress_request()) tell_progress(caller);
   read_next_request(caller->stream);
 }
 
-void SharedWatches::create(const std::shared_ptr<Caller>& caller, WatchCreateRequest request) {
+void SharedWatches::create(const std::shared_ptr<Caller>& caller, const std::shared_ptr<Request>& waiting) {
+  WatchCreateRequest request = std::move(*waiting->message.mutable_create_request());
   int64_t id = request.watch_id();
   if (id == 0) {
     while (caller->watches.contains(caller->next_id)) ++caller->next_id;
@@ -160,18 +224,14 @@ void SharedWatches::create(const std::shared_ptr<Caller>& caller, WatchCreateReq
   // etcd's rule: the empty key stands for the smallest one.
   if (request.key().empty()) request.set_key(std::string(1, '\0'));
   const auto watch = std::make_shared<Watch>(Watch{.caller = caller, .id = id, .wanted = request});
-  // Long keys count while the member is asked, too.
-  constexpr size_t kShortBytes = 512;
-  const CallPtr& call = caller->stream->call();
-  const auto memory = std::make_shared<DrawnMemory>(call->memory, call->client);
-  if (request.ByteSizeLong() > kShortBytes && !memory->resize(memory_bytes(request))) {
-    created(*caller, watch, server::errors::too_many_requests(), {});
+  if (!waiting->refusal.ok()) {
+    created(*caller, watch, waiting->refusal, {});
     return read_next_request(caller->stream);
   }
-  ask_(call, request, caller->stop.get_token(),
-       [this, caller, watch, memory](const Status& status, const ResponseHeader& header) {
-         (void)memory->resize(0);
-         loop_.post([this, caller, watch, status, header] {
+  ask_(caller->stream->call(), request, caller->stop.get_token(),
+       [this, caller, watch, waiting](const Status& status, const ResponseHeader& header) {
+         loop_.post([this, caller, watch, waiting, status, header] {
+           (void)waiting->memory.resize(0);
            if (caller->over) return;
            created(*caller, watch, status, header);
            read_next_request(caller->stream);
@@ -179,20 +239,27 @@ void SharedWatches::create(const std::shared_ptr<Caller>& caller, WatchCreateReq
        });
 }
 
-void SharedWatches::created(Caller& caller, const std::shared_ptr<Watch>& watch, Status status,
-                            const ResponseHeader& header) {
+// Watches last, so they may take only half of the budget. The rest is for requests and answers, also for those that
+// cancel watches. A further sixteenth is for networks that have few, or one client could keep all others out.
+bool SharedWatches::draw(const Caller& caller, size_t bytes) {
+  constexpr size_t kFewPart = 256, kReservePart = 16;
   MemoryBudget* const budget = caller.stream->call()->memory;
   if (!memory_) memory_.emplace(budget);
+  if (budget != nullptr) {
+    const auto own = bytes_by_network_.find(caller.network);
+    const bool has_few = (own == bytes_by_network_.end() ? 0 : own->second) + bytes <= budget->max() / kFewPart;
+    const size_t most = budget->max() / 2 + (has_few ? budget->max() / kReservePart : 0);
+    if (std::max(memory_->held(), client_bytes_->load()) + bytes > most) return false;
+  }
+  if (!memory_->resize(memory_->held() + bytes)) return false;
+  bytes_by_network_[caller.network] += bytes;
+  return true;
+}
+
+void SharedWatches::created(Caller& caller, const std::shared_ptr<Watch>& watch, Status status,
+                            const ResponseHeader& header) {
   const bool taken = caller.watches.contains(watch->id);
-  // A member ends the stream that all watches share if one request is too long for it. It accepts 512 KiB at least.
-  constexpr size_t kMaxRequestBytes = 256 << 10;
-  if (status.ok() && watch->wanted.ByteSizeLong() > kMaxRequestBytes) status = server::errors::too_large();
-  // Watches last, so they may take only half. The rest is for requests and answers, also for those that cancel watches.
-  const size_t bytes = memory_bytes(watch->wanted);
-  const bool are_many =
-      budget != nullptr && std::max(memory_->held(), client_bytes_->load()) + bytes > budget->max() / 2;
-  if (status.ok() && !taken && (are_many || !memory_->resize(memory_->held() + bytes)))
-    status = server::errors::too_many_requests();
+  if (status.ok() && !taken && !draw(caller, memory_bytes(watch->wanted))) status = server::errors::too_many_requests();
   WatchResponse response;
   *response.mutable_header() = header;
   response.set_created(true);
@@ -225,7 +292,9 @@ void SharedWatches::remove(Caller& caller, std::shared_ptr<Watch> watch) {
   leave_group(watch);
   caller.watches.erase(watch->id);
   caller.parked.erase(watch->id);
-  (void)memory_->resize(memory_->held() - memory_bytes(watch->wanted));
+  const size_t bytes = memory_bytes(watch->wanted);
+  (void)memory_->resize(memory_->held() - bytes);
+  if ((bytes_by_network_.at(caller.network) -= bytes) == 0) bytes_by_network_.erase(caller.network);
 }
 
 SharedWatches::Group* SharedWatches::find_group(const Keys& keys, int64_t next, uint64_t other_than) {
@@ -411,43 +480,48 @@ void SharedWatches::deliver(uint64_t group_id, const client::WatchResponse& resp
   if (found == groups_.end()) return;
   Group& group = *found->second;
   const int64_t told = response.events.empty() ? response.header.revision : response.events.back().kv.mod_revision;
-  const auto all = std::make_shared<const std::string>(encode(response.events, 0));
+  EncodedEvents events(response.events, key_prefix_);
   (void)memory.resize(0);  // the streams' queues count it from here on
   static Counter& joined =
       Metrics::global().counter("etcd_grpc_proxy_events_coalescing_total", "Total number of events coalescing");
   joined.add(response.events.size() * (group.watches.size() - 1));
   group.told = std::max(group.told, told);
   newest_ = std::max(newest_, response.header.revision);
-  const auto watches = group.watches;  // one that is too slow leaves
-  for (const std::shared_ptr<Watch>& watch : watches) send(watch, response, all);
+  const auto of_future = std::ranges::find_if(
+      group.watches, [told](const auto& watch) { return watch->wanted.start_revision() > told + 1; });
+  const std::vector due(group.watches.begin(), of_future);  // one that is too slow leaves
+  for (const std::shared_ptr<Watch>& watch : due) send(watch, response, events);
   // etcd before 3.4.25 and 3.5.8 reports progress beyond events that it has not sent yet. A merge would skip those.
   if (response.events.empty()) return answer_awaited_progress();
   if (groups_.contains(group_id)) merge(group, told);
 }
 
 void SharedWatches::send(const std::shared_ptr<Watch>& watch, const client::WatchResponse& response,
-                         const std::shared_ptr<const std::string>& all_events) {
+                         EncodedEvents& all_events) {
   const auto caller = watch->caller.lock();
-  if (!caller || caller->over) return;
+  if (!caller || caller->over || caller->stop.stop_requested()) return;
   const bool progress = response.events.empty();
   if (progress && (!watch->wanted.progress_notify() || response.header.revision < watch->next - 1)) return;
   if (!progress && response.events.back().kv.mod_revision < watch->next) return;
+  api::ServerStream& out = unprefixed(*caller->stream);
+  if (out.queued_bytes() > kAllQueuedBytesMax) {
+    if (progress) return;
+    // It has missed nothing before these events, so older history may be compacted.
+    watch->next = std::max(watch->next, response.events.front().kv.mod_revision);
+    return park(caller, watch);
+  }
   WatchResponse own;
   *own.mutable_header() = to_proto(response.header);
   own.set_watch_id(watch->id);
   const bool knows_some = !progress && response.events.front().kv.mod_revision < watch->next;
-  if (const bool converted = !caller->stream->sends_encoded(); converted || knows_some) {
-    constexpr size_t kParsedEventBytes = 100;  // in each copy
-    const size_t bytes =
-        all_events->size() + (removes_prefix(*caller->stream) ? response.events.size() * kParsedEventBytes : 0);
-    const Status room = room_for_message(caller->stream->call()->memory, bytes, converted);
+  if (const bool converted = !out.sends_encoded(); converted || knows_some) {
+    const Status room = room_for_message(out.call()->memory, all_events.size(), converted);
     if (!room.ok()) return refuse(caller, room);
   }
-  const auto events =
-      knows_some ? std::make_shared<const std::string>(encode(response.events, watch->next)) : all_events;
+  const EncodedEvents::Bytes events = all_events.from(watch->next);
   if (!progress) watch->next = response.events.back().kv.mod_revision + 1;
-  caller->stream->write_encoded(WatchResponse::default_instance(), own.SerializeAsString(), events, *events);
-  if (caller->stream->queued_bytes() > kQueuedBytesMax) park(caller, watch);
+  out.write_encoded(WatchResponse::default_instance(), own.SerializeAsString(), events, *events);
+  if (!progress && out.queued_bytes() > kQueuedBytesMax) park(caller, watch);
 }
 
 // A stream has one callback for all of them. It may never be called, and so must hold nothing of a cancelled watch.

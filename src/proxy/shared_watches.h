@@ -38,8 +38,9 @@ class SharedWatches {
   // Finds out whether the cluster says that it has no leader.
   using Probe = std::function<void(std::function<void(bool leaderless)> then)>;
 
-  SharedWatches(Client& cluster, Ask ask, Probe probe)
-      : cluster_(cluster), ask_(std::move(ask)), probe_(std::move(probe)) {}
+  // `key_prefix` is that of the rows whose streams it serves (key_prefix.h).
+  SharedWatches(Client& cluster, std::string key_prefix, Ask ask, Probe probe)
+      : cluster_(cluster), key_prefix_(std::move(key_prefix)), ask_(std::move(ask)), probe_(std::move(probe)) {}
   ~SharedWatches() { stop(); }
   // Ends all watches; their streams are the front end's. Call it before the streams are gone.
   void stop();
@@ -49,8 +50,11 @@ class SharedWatches {
 
  private:
   struct Caller;
+  struct Request;
   struct Watch;
   struct Group;
+  struct ByStart;
+  class EncodedEvents;
   // What makes watches equal, besides their beginning.
   using Keys = std::string;
 
@@ -58,8 +62,10 @@ class SharedWatches {
   void receive(uint64_t group_id, MemoryBudget* budget, client::WatchResponse&& response);
 
   // All below on the loop's thread.
-  void take(const std::shared_ptr<Caller>& caller, const etcdserverpb::WatchRequest& request);
-  void create(const std::shared_ptr<Caller>& caller, etcdserverpb::WatchCreateRequest request);
+  void take(const std::shared_ptr<Caller>& caller, const std::shared_ptr<Request>& request);
+  void create(const std::shared_ptr<Caller>& caller, const std::shared_ptr<Request>& waiting);
+  // False: there is no room for a further watch of this caller.
+  bool draw(const Caller& caller, size_t bytes);
   void created(Caller& caller, const std::shared_ptr<Watch>& watch, Status status,
                const etcdserverpb::ResponseHeader& header);
   void remove(Caller& caller, std::shared_ptr<Watch> watch);
@@ -78,21 +84,22 @@ class SharedWatches {
   void join(const std::shared_ptr<Watch>& watch);
   void leave_group(const std::shared_ptr<Watch>& watch);
   void deliver(uint64_t group_id, const client::WatchResponse& response, DrawnMemory& memory);
-  void send(const std::shared_ptr<Watch>& watch, const client::WatchResponse& response,
-            const std::shared_ptr<const std::string>& all_events);
+  void send(const std::shared_ptr<Watch>& watch, const client::WatchResponse& response, EncodedEvents& all_events);
   void park(const std::shared_ptr<Caller>& caller, const std::shared_ptr<Watch>& watch);
   void merge(Group& group, int64_t last_event);
   void end(uint64_t group_id, const client::WatchEnd& end);
 
   Client& cluster_;
+  const std::string key_prefix_;
   const Ask ask_;
   const Probe probe_;
   std::map<uint64_t, std::unique_ptr<Group>> groups_;
   std::map<Keys, std::set<uint64_t>> by_keys_;
   uint64_t last_group_ = 0;
-  int64_t newest_ = 0;                 // the cluster's revision, as last heard
-  std::optional<DrawnMemory> memory_;  // of all watches
-  bool progress_wanted_ = false;       // since the cluster was last asked
+  int64_t newest_ = 0;                              // the cluster's revision, as last heard
+  std::optional<DrawnMemory> memory_;               // of all watches
+  std::map<std::string, size_t> bytes_by_network_;  // the same, of each network that has some
+  bool progress_wanted_ = false;                    // since the cluster was last asked
   bool progress_pauses_ = false;
   std::set<std::shared_ptr<Caller>> awaiting_progress_;
   bool answers_progress_soon_ = false;

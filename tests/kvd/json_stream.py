@@ -4,8 +4,8 @@ import socket
 
 
 class JsonStream:
-    def __init__(self, port, path="/v3/watch"):
-        self.socket = socket.create_connection(("127.0.0.1", port), timeout=120)
+    def __init__(self, port, path="/v3/watch", source=None):
+        self.socket = socket.create_connection(("127.0.0.1", port), timeout=120, source_address=source and (source, 0))
         self.socket.sendall(f"POST {path} HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n".encode())
         self.lines = self.socket.makefile("rb")
 

@@ -21,7 +21,7 @@ from concurrent import futures
 
 import grpc
 
-from http2 import DATA, GRPC, WINDOW_UPDATE, Connection, field, frame, head, message
+from http2 import DATA, END_HEADERS, END_STREAM, GRPC, HEADERS, WINDOW_UPDATE, Connection, field, frame, head, message, varint
 from json_stream import JsonStream
 from kvd_process import b64, cluster, free_port, until
 from proxy_case import KVD, ProxyCase, peak_mib
@@ -82,9 +82,9 @@ class ProxyLoad(ProxyCase):
         self.assertLess(peak_mib(proxy), 250)
 
     def watch(self, channel, key):
-        """A stream with a token is not shared."""
+        """A stream with a token is not shared. Each key has its own, as if it belonged to another user."""
         request = field(1, field(1, key))
-        answers = channel.stream_stream("/etcdserverpb.Watch/Watch")(iter([request]), 120, [("token", "t")])
+        answers = channel.stream_stream("/etcdserverpb.Watch/Watch")(iter([request]), 120, [("token", key.decode())])
         next(answers)
         return answers
 
@@ -115,22 +115,108 @@ class ProxyLoad(ProxyCase):
             member.put("small", f"value {number}", timeout=60)
             self.assertIn(b"value %d" % number, next(other))
         self.assertLess(time.monotonic() - began, 40)  # a stream that is not read at all ends after a minute anyway
-        until(lambda: self.watchers(member) == 2, what="one unread stream is left")
         with futures.ThreadPoolExecutor(len(unread)) as pool:
             reads = [pool.submit(self.read_large_events, answers) for answers in unread]
-        ends = collections.Counter((end.code(), end.details()) for read in reads if (end := read.exception()))
-        self.assertEqual(ends, {(grpc.StatusCode.UNAVAILABLE, "grpc-proxy: the client reads this stream too slowly"): 149})
+        ends = {(end.code(), end.details()) for read in reads if (end := read.exception())}
+        self.assertEqual(ends, {(grpc.StatusCode.UNAVAILABLE, "grpc-proxy: the client reads this stream too slowly")})
 
-    def test_they_go_on_if_they_can_hold_up_only_their_own_client(self):
+    def test_they_go_on_while_others_have_room(self):
         member = self.member("--unsafe-no-fsync")
         self.proxy(member, f"--memory-budget={4 << 30}")
+        other = self.watch(self.channel(), b"small")
         unread = self.stall(member, 3)
-        until(lambda: self.metric("kvd_client_memory_bytes") > 3 * (4 << 20), what="their queues are full")
-        other = self.watch(self.channel(), b"small")  # it takes another lane
-        time.sleep(4)  # they would be ended after two seconds
+        for _ in range(12):  # they would be ended after four seconds
+            member.put("small", "v", timeout=60)
+            next(other)
+            time.sleep(0.5)
         for answers in unread:
             self.read_large_events(answers)
-        other.cancel()
+
+    def join_watches(self, count, create):
+        """Makes equal watches, whose answers are never read."""
+        connection = self.enterContext(contextlib.closing(Connection(self.port, window=0)))
+        connection.socket.settimeout(120)
+        for number in range(count // 100):
+            connection.request(2 * number + 1, head("/etcdserverpb.Watch/Watch", **GRPC), message(field(1, create)) * 100, end=False)
+        until(lambda: self.metric("etcd_grpc_proxy_watchers_coalescing_total") >= count - 1, seconds=120, what="the watches")
+
+    def seconds_of_joining(self, member, proxy, namespace=""):
+        """The CPU time of the thread of joined watches, once it has passed on all events so far."""
+        with JsonStream(self.port) as stream:
+            stream.send({"create_request": {"key": b64("last")}})
+            stream.result()
+            member.put(namespace + "last", "", timeout=60)
+            stream.result()
+        thread = next(t for t in pathlib.Path(f"/proc/{proxy.pid}/task").iterdir() if (t / "comm").read_text() == "kvd-proxy-watch\n")
+        return sum(map(int, (thread / "stat").read_text().split()[13:15])) / os.sysconf("SC_CLK_TCK")
+
+    def put_many(self, member, prefix):
+        """Returns the revision after 10,000 keys."""
+        for first in range(0, 10_000, 100):
+            puts = [{"request_put": {"key": b64(f"{prefix}{number}")}} for number in range(first, first + 100)]
+            answer = member.call("/v3/kv/txn", {"success": puts}, timeout=60)
+        return int(answer["header"]["revision"])
+
+    def test_a_namespace_is_removed_once_for_equal_watches(self):
+        member = self.member("--unsafe-no-fsync")
+        self.put_many(member, "team/k")
+        proxy = self.proxy(member, "--namespace=team/")
+        self.join_watches(2000, field(1, b"k") + field(2, b"l"))
+        before = self.seconds_of_joining(member, proxy, "team/")
+        member.call("/v3/kv/deleterange", {"key": b64("team/k"), "range_end": b64("team/l")}, timeout=60)
+        self.assertLess(self.seconds_of_joining(member, proxy, "team/") - before, 0.5)
+
+    def test_a_stream_with_many_watches_gets_each_event_once(self):
+        member = self.member()
+        self.proxy(member)
+        stream = self.stream()
+        for _ in range(100):
+            stream.send({"create_request": {"key": b64("k")}})
+            stream.result()
+        member.call("/v3/kv/compaction", {"revision": [member.put("other", "") for _ in range(3)][-1]["header"]["revision"]})
+        revisions = [member.put("k", value, timeout=60)["header"]["revision"] for value in ("v" * 1_000_000, "")]
+        seen = collections.defaultdict(list)
+        while sum(map(len, seen.values())) < 200:
+            result = stream.result()
+            seen[result.get("watch_id")] += [event["kv"]["mod_revision"] for event in result["events"]]
+        self.assertEqual(list(seen.values()), [revisions] * 100)
+
+    def test_watches_of_the_future_cost_nothing_until_then(self):
+        member = self.member("--unsafe-no-fsync")
+        proxy = self.proxy(member)
+        self.join_watches(50_000, field(1, b"k") + b"\x18" + varint(1 << 60))
+        before = self.seconds_of_joining(member, proxy)
+        for _ in range(2000):
+            member.put("k", "", timeout=60)
+        self.assertLess(self.seconds_of_joining(member, proxy) - before, 1)
+
+    def test_watches_that_begin_within_a_response_share_its_rest(self):
+        member = self.member("--unsafe-no-fsync")
+        revision = self.put_many(member, "k")
+        proxy = self.proxy(member)
+        self.join_watches(2000, field(1, b"k") + field(2, b"l") + b"\x18" + varint(revision + 6))
+        calls = [("Put", field(1, b"k"))] * 5 + [("DeleteRange", field(1, b"k") + field(2, b"l"))]
+        writer = self.enterContext(contextlib.closing(Connection(member.client)))
+        writer.send(b"".join(frame(HEADERS, END_HEADERS, 2 * number + 1, head(f"/etcdserverpb.KV/{method}", **GRPC)) +
+                             frame(DATA, END_STREAM, 2 * number + 1, message(body))
+                             for number, (method, body) in enumerate(calls)))  # at once, so they reach the proxy together
+        until(lambda: member.get("k0") is None, what="the deletion")
+        self.seconds_of_joining(member, proxy)
+        self.assertLess(peak_mib(proxy), 128)
+
+    def test_one_network_cannot_take_all_room_for_joined_watches(self):
+        self.proxy(self.member(), "--memory-budget=128MiB")
+        hoarder = self.stream()
+
+        def is_made(stream, key):
+            stream.send({"create_request": {"key": b64(key)}})
+            return not stream.result().get("canceled")
+
+        for key_bytes in 200_000, 20_000, 2000, 200, 1:
+            while is_made(hoarder, "k" * key_bytes):
+                pass
+        with JsonStream(self.port, source="127.1.0.1") as other:
+            self.assertTrue(is_made(other, "other"))
 
     def test_the_budget_is_for_the_whole_process(self):
         member = self.member()
