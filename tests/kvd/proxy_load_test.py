@@ -382,21 +382,23 @@ class ProxyLoad(ProxyCase):
         self.assertLess(peak_mib(proxy), 128)
 
     def test_the_watches_of_a_stream_that_is_cut_off_are_removed(self):
+        """Short events find no room to wait behind long ones, which are converted on another thread."""
         member = self.member()
-        self.proxy(member, "--memory-budget=128MiB")
+        self.proxy(member, "--memory-budget=32MiB")
+        puts = [{"request_put": {"key": b64(key), "value": b64("v" * size)}} for key, size in (("k", 900_000), ("s", 200_000))]
 
         def is_cut_off():
             with JsonStream(self.port) as stream:
-                def add(end_bytes):
-                    stream.send({"create_request": {"key": b64("k"), "range_end": b64("l" + "x" * end_bytes)}})
+                def add(key, end_bytes=0):
+                    stream.send({"create_request": {"key": b64(key), "range_end": b64(key + "x" * (1 + end_bytes))}})
                     return not stream.result().get("canceled")
 
-                for _ in range(200):
-                    add(0)
+                for key in "k" * 4 + "s" * 200:
+                    add(key)
                 for end_bytes in 200_000, 20_000, 2000, 200, 0:
-                    while add(end_bytes):
+                    while add("x", end_bytes):
                         pass
-                member.put("k", "v" * 1_000_000, timeout=60)
+                member.call("/v3/kv/txn", {"success": puts}, timeout=60)
                 last = b""
                 with contextlib.suppress(ConnectionError):
                     for last in itertools.islice((line for line in stream.lines if line.startswith(b"{")), 200):
