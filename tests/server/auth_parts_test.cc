@@ -276,6 +276,7 @@ TEST(Passwords, A_hash_fits_its_password_and_no_other) {
   EXPECT_TRUE(bcrypt_fits("secret", hash));
   EXPECT_FALSE(bcrypt_fits("Secret", hash));
   EXPECT_FALSE(bcrypt_fits("", hash));
+  EXPECT_FALSE(bcrypt_fits("passwordXYZ", "abJnggxhB/yWI")) << "DES reads only eight characters";
   EXPECT_NE(bcrypt_hash("secret", 4).value(), hash);  // another salt
   // As Go's bcrypt writes it; etcd's state holds such hashes.
   EXPECT_TRUE(bcrypt_fits("U*U", "$2a$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW"));

@@ -168,6 +168,13 @@ TEST_F(SignedTokensTest, A_network_without_time_keeps_its_known_tokens_and_earns
   EXPECT_TRUE(tokens_.find(unknown, "192.0.2.1:2"));
 }
 
+TEST_F(SignedTokensTest, Expired_tokens_take_a_network_s_time_like_false_ones) {
+  clock_.ms = (kNow + 365 * 86'400) * 1000;
+  int sent = 0;
+  while (sent < 5000 && tokens_.find(sign(), "192.0.2.1:1")) ++sent;
+  EXPECT_LT(sent, 5000);
+}
+
 TEST_F(SignedTokensTest, Many_networks_share_one_limit_and_lock_no_other_out) {
   flood("192.0.2.1:1");
   for (int host = 2; host < 20; ++host) EXPECT_EQ(flood("192.0.2." + std::to_string(host) + ":1"), 1);

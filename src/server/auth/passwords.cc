@@ -41,6 +41,8 @@ Result<std::string> bcrypt_hash(const std::string& password, int cost) {
 }
 
 bool bcrypt_fits(const std::string& password, const std::string& hash) {
+  // libcrypt also knows weak schemes, and a hash may come from etcd's files.
+  if (!hash.starts_with("$2")) return false;
   // bcrypt reads no more. libcrypt refuses a long password at once, and that time would show that the user exists.
   constexpr size_t kReadBytes = 72;
   std::array<char, kReadBytes + 1> beginning{};

@@ -43,11 +43,9 @@ std::unique_ptr<const SignedClaims> SignedTokens::find(std::string_view token, s
   auto claims = verify_(token);
   const int64_t took_us = thread_time_us() - began_us;
   lock.lock();
-  if (claims) {
-    good_.put(digest, *claims);
-  } else {
-    charge(network, took_us);
-  }
+  if (claims) good_.put(digest, *claims);
+  // A former user may have more expired tokens than are remembered.
+  if (!claims || !claims->hold_at(clock_.wall_ms() / 1000)) charge(network, took_us);
   return claims;
 }
 

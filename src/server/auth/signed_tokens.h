@@ -1,8 +1,9 @@
 // Limits what signed tokens cost a member. A signature takes up to milliseconds to verify, on the thread of a front
 // end, and anyone can send false ones.
 //
-// A good token is verified once and then remembered. The time that false tokens take is counted for their network. A
-// network that has used up its time gets no token verified until it has earned more. Remembered tokens always pass.
+// A good token is verified once and then remembered. The time that false or expired tokens take is counted for their
+// network. A network that has used up its time gets no token verified until it has earned more. Remembered tokens
+// always pass.
 #pragma once
 
 #include <array>
