@@ -83,7 +83,7 @@ Status read_members(const store::BoltFile& file, Cluster* cluster) {
 Status read_meta(const store::BoltFile& file, Cluster* cluster) {
   return file.each("meta", [&](std::string_view key, std::string_view value) -> Status {
     if (key == "consistent_index") {
-      if (value.size() != sizeof(uint64_t)) return damaged("the applied index");
+      if (value.size() != sizeof(uint64_t) || from_big_endian(value) > INT64_MAX) return damaged("the applied index");
       cluster->applied = raft::Index(from_big_endian(value));
     }
     if (key != "confState") return {};
@@ -109,6 +109,7 @@ Status settle_members(const EtcdLog& log, Cluster* cluster) {
     (member.islearner() ? configuration.learners : configuration.voters).emplace_back(member.id());
     cluster->records.emplace_back(member_record(member.id()), member.SerializeAsString());
   }
+  if (configuration.voters.empty()) return damaged("the list of voting members");
   cluster->records.emplace_back(kConfigurationRecord, encode(configuration));
   return {};
 }

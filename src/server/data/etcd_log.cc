@@ -7,6 +7,7 @@
 #include <algorithm>
 #include <cinttypes>
 #include <cstdio>
+#include <filesystem>
 #include <memory>
 #include <nlohmann/json.hpp>
 #include <utility>
@@ -235,7 +236,7 @@ class Reader {
       }
       case kSnapshot: {
         kvdpb::EtcdPlace place;
-        if (!place.ParseFromString(record.data())) return false;
+        if (!place.ParseFromString(record.data()) || place.term() > kMaxTerm) return false;
         if (Index(place.index()) >= newest_snapshot_) {
           newest_snapshot_ = Index(place.index());
           newest_snapshot_term_ = Term(place.term());
@@ -476,6 +477,11 @@ Result<EtcdLog> read_etcd_log(const std::string& directory, Index applied, const
   KV_RETURN_IF_ERROR(list_directory(directory, &names));
   std::erase_if(names, [](const std::string& name) { return !name.ends_with(".wal"); });
   if (names.empty()) return Status(Code::kDataLoss, directory + " contains no log of etcd");
+  for (const std::string& name : names) {
+    std::error_code error;
+    if (!std::filesystem::is_regular_file(directory + "/" + name, error) && !error)
+      return Status(Code::kDataLoss, directory + "/" + name + " is not a regular file");
+  }
   EtcdLog log;
   Reader reader(&log, applied);
   for (const std::string& name : names)
