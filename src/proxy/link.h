@@ -75,7 +75,4 @@ class Link {
   virtual void start(const std::shared_ptr<Exchange>& exchange) = 0;
 };
 
-// The end of a stream that its member has reset, because the streams of other clients waited behind its answers.
-inline Status held_up_others() { return {Code::kUnavailable, "grpc-proxy: the client reads this stream too slowly"}; }
-
 }  // namespace kv::proxy

@@ -70,7 +70,7 @@ void learn_from(const Status& status, Lane& lane, std::optional<size_t> member) 
   const bool has_no_quorum = status.text().starts_with(server::errors::no_leader().text()) ||
                              status.text().starts_with(server::errors::timed_out().text());
   if (member && has_no_quorum) lane.move_on_from(*member);
-  if (status == server::errors::connection_full() || status == held_up_others()) lane.avoid();
+  if (status == server::errors::connection_full()) lane.avoid();
 }
 
 // What calls and streams share. Only on the upstream's thread.

@@ -91,9 +91,14 @@ void LocalMember::compare(std::shared_ptr<Login> login) {
   auto may_begin = [&limit, call = l.call, user = l.user] {
     return call->cancelled() ? errors::canceled() : limit.may_try(user, call->peer, now_ms());
   };
+  std::shared_ptr<void> waits;
+  if (const std::shared_ptr<ClientRecord> client = l.call->client) {
+    ++client->logins;
+    waits = {nullptr, [client](void*) { --client->logins; }};
+  }
   passwords_.compare(
       who, std::move(l.password), std::move(hash), std::move(may_begin),
-      [this, &limit, mark, login = std::move(login), revision = state->revision()](Result<bool> fits) {
+      [this, &limit, mark, waits, login = std::move(login), revision = state->revision()](Result<bool> fits) {
         if (!fits.ok()) return login->done(fits.status());
         const std::string& from = login->call->peer;
         if (!*fits) {

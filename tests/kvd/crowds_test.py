@@ -278,6 +278,28 @@ class CrowdsOnManyThreads(OneMember):
     test_strangers_give_way_to_a_user = Crowds.test_strangers_give_way_to_a_user
 
 
+class SlowLogins(OneMember):
+    def flags(self, directory):
+        return ["--bcrypt-cost=16"]  # a login takes seconds, as it does behind the guesses of others
+
+    def test_a_login_that_waits_outlasts_a_flood_of_newer_strangers(self):
+        self.member.call("/v3/auth/user/add", {"name": "root", "password": "password"}, timeout=120)
+        self.member.call("/v3/auth/user/grant", {"user": "root", "role": "root"}, timeout=60)
+        self.member.call("/v3/auth/enable", {}, timeout=60)
+        hashing_seconds = self.cpu_seconds("kvd-passwords")
+        login = self.enterContext(socket.create_connection(("127.0.0.1", self.member.client), 120, ("127.9.9.9", 0)))
+        body = b'{"name":"root","password":"password"}'
+        login.sendall(b"POST /v3/auth/authenticate HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
+        until(lambda: self.cpu_seconds("kvd-passwords") > hashing_seconds + 0.1, what="the password is being compared")
+        just_below_64_kib = head("/etcdserverpb.Watch/Watch", **GRPC) + literal("x", "a" * 1000, index=True) + indexed(62) * 19
+        for number in range(1000):
+            with contextlib.suppress(ConnectionError):
+                stranger = self.enterContext(contextlib.closing(Connection(self.member.client, source=f"127.1.{number % 250}.1")))
+                stranger.request(1, just_below_64_kib, end=False)
+        until(lambda: "has not logged in" in self.member.log(), what="strangers are closed")
+        self.assertIn(b" 200 ", login.recv(100))
+
+
 class SlowWrites(OneMember):
     def flags(self, directory):
         return ["--max-txn-ops=512"]

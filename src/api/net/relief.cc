@@ -121,6 +121,9 @@ std::vector<Holding> Relief::own_holdings() const {
     // Small ones go by their age. By size, a login or a probe would go before any idle connection.
     constexpr size_t kBytesPerMs = 8;
     const size_t by_age = 1 + kBytesPerMs * static_cast<size_t>(thread_.now_ms() - connection.opened_ms());
+    // But a login may wait for seconds, while a flood of newer connections comes. So logins go last, the largest first.
+    constexpr size_t kLoginBytesPerRank = 1 << 10;
+    const size_t small_rank = connection.logs_in() ? 1 + held / kLoginBytesPerRank : std::min(by_age, kLittleBytes);
     own.push_back({.thread = &thread_,
                    .connection = &member,
                    .origin = member.origin(),
@@ -128,7 +131,7 @@ std::vector<Holding> Relief::own_holdings() const {
                    .held = held,
                    .slow_making = connection.slow_making_bytes(),
                    .of_stranger = connection.has_user() ? 0 : held,
-                   .stranger_rank = held >= kLittleBytes ? held : std::min(by_age, kLittleBytes),
+                   .stranger_rank = held >= kLittleBytes ? held : small_rank,
                    .standing = connection.standing_bytes(),
                    .lasting = is_short ? connection.lasting_bytes() : 0});
   });
