@@ -164,6 +164,8 @@ TEST_F(EtcdState, Entries_whose_outcome_is_in_doubt_are_refused) {
              by("eve", 4) + "put { key: 'e' }", by("root") + txn("key: 'e' lease: 9 prev_kv: true"),
              R"(node_id: 2 context: '{"peerURLs":["http://b:1"]}')", full, by("root") + txn("key: 'e'")});
   EXPECT_TRUE(certain.ok()) << certain.text();
+  const std::string grant = "lease_grant { ID: 7 TTL: 60 }";
+  EXPECT_TRUE(trial({by("eve") + "put { key: 'e' }", grant, "lease_revoke { ID: 7 }", grant}).ok());
   const std::vector<std::vector<std::string>> in_doubt = {
       {full, by("root") + nested},
       {by("eve") + nested},

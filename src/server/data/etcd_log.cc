@@ -461,12 +461,12 @@ Result<raft::Entry> translate_etcd_entry(Index index, Term term, int32_t type, s
     if (is_v2_request(data)) return entry;
     return unapplied_etcd_entry(index, "can't be read, perhaps because a name in it is not UTF-8");
   }
+  if (has_wide_tag(*EtcdRequest::descriptor(), data))
+    return unapplied_etcd_entry(index, "has a field that etcd reads differently");
   kvdpb::Batch batch;
   const Result<bool> changes = translate(index, request, batch.add_commands());
   if (!changes.ok()) return changes.status();
   if (!*changes) return entry;
-  if (has_wide_tag(*EtcdRequest::descriptor(), data))
-    return unapplied_etcd_entry(index, "has a field that etcd reads differently");
   entry.type = raft::EntryType::kCommand;
   entry.data = std::make_shared<const std::string>(batch.SerializeAsString());
   return entry;

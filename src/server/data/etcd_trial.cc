@@ -134,8 +134,10 @@ class EtcdTrial {
   }
 
   void note_lease(const kvdpb::Command& command, const store::ApplyBatch& batch) {
+    if (command.has_lease_grant() && !batch.lease(command.lease_grant().id()))
+      granted_.insert(command.lease_grant().id());
     const int64_t id = command.lease_revoke().id();
-    if (command.has_lease_revoke() && batch.lease(id)) revoked_.insert(id);
+    if (command.has_lease_revoke() && batch.lease(id) && !granted_.contains(id)) revoked_.insert(id);
   }
 
   bool etcd_may_accept(const kvdpb::Command& command, const Status& refusal) const {
@@ -203,7 +205,8 @@ class EtcdTrial {
   const int64_t first_revision_;
   Alarms first_alarms_;
   Alarms alarms_;
-  std::set<int64_t> revoked_;  // the leases that these entries have ended
+  std::set<int64_t> granted_;  // by these entries
+  std::set<int64_t> revoked_;  // the leases of the database that these entries have ended
   std::set<int> alarm_types_;  // that were raised at some time
   uint64_t first_auth_revision_ = 0;
   bool first_auth_enabled_ = false;
