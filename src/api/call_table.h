@@ -65,6 +65,9 @@ struct Row {
   // A stream that keeps its own queue very short. It never waits for other streams of its connection, which behind a
   // proxy are those of other clients.
   bool short_queue = false;
+  // A stream whose long responses are never converted on the writer's thread, not even when the budget is full. So
+  // nothing slows that writer down, and it must limit its own copies.
+  bool converts_apart = false;
   // The gate that the handler asks first, see CallTable. A codec may ask it before it parses a request, so that nothing
   // is parsed for callers without the right to call.
   Gate* gate = nullptr;

@@ -34,7 +34,7 @@ class Lane {
   void leave_place(size_t request_bytes, bool was_reset);
 
   // The bytes that streams keep at a member are known only there. A lane on which it has refused a call is avoided,
-  // and so is one on which it has reset a stream for want of room.
+  // and so is one on which it has cut a stream off.
   void avoid();
   std::chrono::steady_clock::time_point avoided_until() const { return avoided_until_; }
 

@@ -128,7 +128,6 @@ Status status_of_reset(uint32_t error) {
     case NGHTTP2_REFUSED_STREAM: return {Code::kUnavailable, text};
     case NGHTTP2_CANCEL: return {Code::kCanceled, text};
     case NGHTTP2_ENHANCE_YOUR_CALM: return {Code::kResourceExhausted, text};
-    case NGHTTP2_FLOW_CONTROL_ERROR: return held_up_others();
     default: return {Code::kInternal, text};
   }
 }

@@ -177,6 +177,7 @@ class ClusterProxy final : public Proxy {
     if (row.kind == api::Kind::kUnary) {
       row.unary = unary_handler(row.path, *row.response_prototype, row.reads_only);
     } else {
+      row.converts_apart = true;  // all joined watches share one thread
       row.stream = [this, path = row.path,
                     response = row.response_prototype](std::shared_ptr<api::ServerStream> stream) {
         // What a user may see is not for others: only watches without one are joined.

@@ -29,6 +29,7 @@ constexpr size_t kGroupsAsked = 32;
 // A member's streams, too, outlast an election: etcd waits for three election timeouts.
 constexpr std::chrono::seconds kProbePause{1};
 constexpr int kLeaderlessProbes = 3;
+constexpr std::chrono::milliseconds kUnparkPause{100};  // for the events of those that have just come back
 constexpr std::chrono::milliseconds kProgressPause{100};
 constexpr std::chrono::microseconds kProgressPausePerGroup{100};
 
@@ -81,7 +82,9 @@ struct SharedWatches::Caller {
   std::shared_ptr<api::ServerStream> stream;
   std::string network;
   std::map<int64_t, std::shared_ptr<Watch>> watches{};
-  std::set<int64_t> parked{};  // of those: they are in no group until the client has read more
+  // Of those, the ones that are in no group until the client has read more, with the size of their last events.
+  std::map<int64_t, size_t> parked{};
+  int64_t last_unparked = 0;
   bool awaits_drain = false;
   int64_t next_id = 0;
   bool over = false;
@@ -151,19 +154,20 @@ class SharedWatches::EncodedEvents {
   Bytes from(int64_t revision) {
     const auto first = std::ranges::lower_bound(revisions_, revision, {}, &Revision::revision);
     if (first == revisions_.begin()) return all_;
-    Bytes rest = first->rest.lock();
-    if (!rest) first->rest = rest = std::make_shared<const std::string>(*all_, first->offset);
-    return rest;
+    // Watches ask in the order of their start, so the last one is enough to keep.
+    if (!rest_ || rest_->size() != size() - first->offset)
+      rest_ = std::make_shared<const std::string>(*all_, first->offset);
+    return rest_;
   }
 
  private:
   struct Revision {
     int64_t revision;
     size_t offset;
-    std::weak_ptr<const std::string> rest{};  // weak: only the streams' queues count it
   };
 
   Bytes all_;
+  Bytes rest_;
   std::vector<Revision> revisions_;
 };
 
@@ -508,7 +512,7 @@ void SharedWatches::send(const std::shared_ptr<Watch>& watch, const client::Watc
     if (progress) return;
     // It has missed nothing before these events, so older history may be compacted.
     watch->next = std::max(watch->next, response.events.front().kv.mod_revision);
-    return park(caller, watch);
+    return park(caller, watch, all_events.size());
   }
   WatchResponse own;
   *own.mutable_header() = to_proto(response.header);
@@ -521,20 +525,33 @@ void SharedWatches::send(const std::shared_ptr<Watch>& watch, const client::Watc
   const EncodedEvents::Bytes events = all_events.from(watch->next);
   if (!progress) watch->next = response.events.back().kv.mod_revision + 1;
   out.write_encoded(WatchResponse::default_instance(), own.SerializeAsString(), events, *events);
-  if (!progress && out.queued_bytes() > kQueuedBytesMax) park(caller, watch);
+  if (!progress && out.queued_bytes() > kQueuedBytesMax) park(caller, watch, events->size());
+}
+
+void SharedWatches::park(const std::shared_ptr<Caller>& caller, const std::shared_ptr<Watch>& watch, size_t bytes) {
+  leave_group(watch);
+  caller->parked[watch->id] = bytes;
+  if (!std::exchange(caller->awaits_drain, true)) await_drain(caller);
 }
 
 // A stream has one callback for all of them. It may never be called, and so must hold nothing of a cancelled watch.
-void SharedWatches::park(const std::shared_ptr<Caller>& caller, const std::shared_ptr<Watch>& watch) {
-  leave_group(watch);
-  caller->parked.insert(watch->id);
-  if (std::exchange(caller->awaits_drain, true)) return;
-  caller->stream->on_drained(kQueuedBytesMax / 2, [this, caller] {
-    loop_.post([this, caller] {
-      caller->awaits_drain = false;
-      for (const int64_t id : std::exchange(caller->parked, {})) join(caller->watches.at(id));
-    });
-  });
+void SharedWatches::await_drain(const std::shared_ptr<Caller>& caller) {
+  caller->stream->on_drained(kQueuedBytesMax / 2, [this, caller] { loop_.post([this, caller] { unpark(caller); }); });
+}
+
+// They take turns, as many as may fit the queue. The member would send the events of further ones in vain.
+void SharedWatches::unpark(const std::shared_ptr<Caller>& caller) {
+  for (size_t bytes = 0; bytes < kAllQueuedBytesMax / 2 && !caller->parked.empty();) {
+    auto next = caller->parked.upper_bound(caller->last_unparked);
+    if (next == caller->parked.end()) next = caller->parked.begin();
+    caller->last_unparked = next->first;
+    bytes += next->second;
+    caller->parked.erase(next);
+    join(caller->watches.at(caller->last_unparked));
+  }
+  caller->awaits_drain = !caller->parked.empty();
+  if (caller->awaits_drain)
+    loop_.post_at(std::chrono::steady_clock::now() + kUnparkPause, [this, caller] { await_drain(caller); });
 }
 
 // Another group that is not ahead has everything that the watches of this one still need.

@@ -85,7 +85,9 @@ class SharedWatches {
   void leave_group(const std::shared_ptr<Watch>& watch);
   void deliver(uint64_t group_id, const client::WatchResponse& response, DrawnMemory& memory);
   void send(const std::shared_ptr<Watch>& watch, const client::WatchResponse& response, EncodedEvents& all_events);
-  void park(const std::shared_ptr<Caller>& caller, const std::shared_ptr<Watch>& watch);
+  void park(const std::shared_ptr<Caller>& caller, const std::shared_ptr<Watch>& watch, size_t bytes);
+  void await_drain(const std::shared_ptr<Caller>& caller);
+  void unpark(const std::shared_ptr<Caller>& caller);
   void merge(Group& group, int64_t last_event);
   void end(uint64_t group_id, const client::WatchEnd& end);
 

@@ -322,6 +322,8 @@ class OpenStream final : public Cluster::Work,
     cluster_.under_way.erase(shared_from_this());
     windows().bytes_left += wide_bytes_;
     learn_from(status, *lane_, member_);
+    // Its member has cut it off, perhaps because others waited behind it. They should not do so again when it resumes.
+    if (status.code() == Code::kInternal && was_answered_) lane_->avoid();
     lane_->leave_place(0, member_ && !was_answered_ && counts_as_reset(status));
     listener_->on_end(status, was_ignored);
   }

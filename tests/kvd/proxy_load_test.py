@@ -118,7 +118,8 @@ class ProxyLoad(ProxyCase):
         with futures.ThreadPoolExecutor(len(unread)) as pool:
             reads = [pool.submit(self.read_large_events, answers) for answers in unread]
         ends = {(end.code(), end.details()) for read in reads if (end := read.exception())}
-        self.assertEqual(ends, {(grpc.StatusCode.UNAVAILABLE, "grpc-proxy: the client reads this stream too slowly")})
+        self.assertEqual(ends, {(grpc.StatusCode.INTERNAL, "the member has reset the call: INTERNAL_ERROR")})
+        self.assertIn("they hold up other clients of a proxy", member.log())
 
     def test_they_go_on_while_others_have_room(self):
         member = self.member("--unsafe-no-fsync")

@@ -317,13 +317,13 @@ bool StreamCall::write_encoded(const google::protobuf::Message& prototype, std::
   const size_t bytes = shared.size() + (json_bytes > kLongLineBytes ? json_bytes : 0);
   auto memory = std::make_unique<DrawnMemory>(context_->memory, context_->client, DrawnMemory::Use::kPassing);
   memory->stretch(shared.size() + json_bytes);
-  if (!owner) {
+  const bool has_room = owner && memory->resize(bytes);
+  // Without memory to wait in, it goes to the connection at once, which is closed if it holds too much.
+  if (!has_room && !(owner && call_.method.row->converts_apart)) {
     std::optional<std::string> line = line_of(prototype, own, *list);
     return line && write_line(*std::move(line));
   }
-  // Even without room it is not converted here, where all other watchers would wait. The connection is closed if it
-  // holds too much.
-  if (!memory->resize(bytes)) memory->force(shared.size());
+  if (!has_room) memory->force(shared.size());
   defer(shared.size(), [this, &prototype, own = std::string(own), list, owner = std::move(owner),
                         memory = std::move(memory)]() mutable {
     if (context_->cancelled()) return;

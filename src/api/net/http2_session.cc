@@ -4,8 +4,10 @@
 #include <array>
 #include <cstring>
 #include <iterator>
+#include <map>
 #include <tuple>
 #include <utility>
+#include <vector>
 
 #include "api/net/io/block_pool.h"
 #include "api/net/nghttp2_session.h"
@@ -400,13 +402,15 @@ void NgHttp2Session::check_starving() {
   if (const auto suppressed = limit.next())
     log_warning("cancelling unread streams: they hold up other clients of a proxy",
                 {{"client", peer()}, {"excess_bytes", excess}, {"suppressed", *suppressed}});
-  std::ranges::sort(holders, std::greater<>(), &Http2Stream::held_answer_);
+  std::map<size_t, ptrdiff_t> by_client;
+  for (const Http2Stream* const stream : holders) by_client[stream->proxied_client_] += stream->held_answer_;
+  std::ranges::sort(holders, std::greater<>(), [&](const Http2Stream* stream) {
+    return std::tuple(by_client[stream->proxied_client_], -stream->moved_ms_);
+  });
   for (auto next = holders.begin(); next != holders.end() && excess > 0; ++next) {
     excess -= (*next)->held_answer_;
-    (*next)->cut_off_ = true;
-    nghttp2_submit_rst_stream(session_, NGHTTP2_FLAG_NONE, (*next)->id_, NGHTTP2_FLOW_CONTROL_ERROR);
+    cut_off(**next);
   }
-  host_.want_write();
 }
 
 size_t NgHttp2Session::sending_bytes() const {

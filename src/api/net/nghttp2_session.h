@@ -145,7 +145,7 @@ class NgHttp2Session final : public Http2Session {
   // connection itself handles a client that does not read its socket.
   void check_stalls();
   // A proxy puts the streams of many clients on one connection. If they keep its StreamRoom shut for seconds while a
-  // stream that is read waits, those that hold most are reset with FLOW_CONTROL_ERROR. Only the server can tell that:
+  // stream that is read waits, the client that holds most has streams cut off. Only the server can tell that:
   // the proxy knows neither what waits here nor the limit. A client that can hold up only itself is left alone.
   void check_starving();
   bool has_several_clients() const;
