@@ -125,6 +125,7 @@ class FromEtcd(unittest.TestCase):
         status = self.take("endpoint status")
         self.assertIn(", kvd ", self.type(status))
         self.assertEqual(before[1], json.loads(self.type(status + " -w json"))[0]["Status"]["header"]["revision"])
+        self.assertRegex(self.type(self.take("endpoint hashkv")), r"2379, \d+")
 
         # Keys of v2, which only an old etcd has.
         old = self.start(f"{OLD_ETCD} --enable-v2 {alone('m1', '10.0.2.1')}", "old")

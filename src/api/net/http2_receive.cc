@@ -7,6 +7,7 @@
 #include "api/net/grpc_call.h"
 #include "api/net/http2_exchange.h"
 #include "api/net/nghttp2_session.h"
+#include "base/keyed_hash.h"
 #include "base/log.h"
 #include "server/call/errors.h"
 
@@ -24,8 +25,7 @@ size_t proxied_client_of(const RequestHead& head) {
     if (name == TrustedProxies::kHeader) host = value;
     if (name == "token" || name == "authorization") token = value;
   }
-  const std::hash<std::string_view> hash;
-  return host.empty() ? 0 : (31 * hash(host) + hash(token)) | 1;
+  return host.empty() ? 0 : keyed_hash(host, token) | 1;
 }
 
 }  // namespace
