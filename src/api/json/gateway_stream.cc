@@ -23,35 +23,20 @@ constexpr size_t kLongLineBytes = 4 << 20;
 // Requests of streams are parsed on the I/O thread, which takes its time for each value. Keys are base64: no commas.
 constexpr size_t kMaxStreamValues = 4096;
 
-// What was last made of bytes that their owner keeps. The same events go to many streams, one after the other.
-template <typename Made>
-struct LastMade {
-  bool is_of(std::string_view other) const {
-    return !owner.expired() && bytes.data() == other.data() && bytes.size() == other.size();
-  }
-
-  std::weak_ptr<const void> owner;
-  std::string_view bytes;
-  Made made;
-};
-
-// The JSON of `bytes`, which `owner` keeps. Empty: they can't be decoded.
+// The JSON of `bytes`, which `owner` keeps. Empty: they can't be decoded. The same events go to many streams, one after
+// the other, so each thread keeps its last result.
 const std::string& shared_json(const google::protobuf::Message& prototype, const std::shared_ptr<const void>& owner,
                                std::string_view bytes) {
-  thread_local LastMade<std::string> last;
-  if (last.is_of(bytes)) return last.made;
+  thread_local struct {
+    std::weak_ptr<const void> owner;
+    std::string_view bytes;
+    std::string json;
+  } last;
+  if (!last.owner.expired() && last.bytes.data() == bytes.data() && last.bytes.size() == bytes.size()) return last.json;
   last = {owner, bytes, {}};
   const MessagePtr message(prototype.New());
-  if (parse_pieces({}, bytes, message.get())) append_json(*message, last.made);
-  return last.made;
-}
-
-// As EncodedList::of(), which walks all elements. `owner` may be null.
-std::optional<EncodedList> shared_list(const google::protobuf::Message& prototype,
-                                       const std::shared_ptr<const void>& owner, std::string_view bytes) {
-  thread_local LastMade<std::optional<EncodedList>> last;
-  if (!last.is_of(bytes)) last = {owner, bytes, EncodedList::of(prototype, bytes)};
-  return last.made;
+  if (parse_pieces({}, bytes, message.get())) append_json(*message, last.json);
+  return last.json;
 }
 
 class StreamCall final : public ServerStream, public std::enable_shared_from_this<StreamCall> {
@@ -310,7 +295,7 @@ bool StreamCall::write_encoded(const google::protobuf::Message& prototype, std::
                                std::shared_ptr<const void> owner, std::string_view shared) {
   if (is_cut_off_) return false;
   if (owner && shared.size() <= kConvertAtOnceBytes) return write_short(prototype, own, owner, shared);
-  const auto list = shared.size() > kConvertAtOnceBytes ? shared_list(prototype, owner, shared) : std::nullopt;
+  const auto list = shared.size() > kConvertAtOnceBytes ? EncodedList::of(prototype, shared) : std::nullopt;
   if (!list) return ServerStream::write_encoded(prototype, own, nullptr, shared);
   // The JSON of a long one counts from now on. Otherwise many of them would all find the same room.
   const size_t json_bytes = list->expected_json_bytes();

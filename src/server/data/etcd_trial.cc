@@ -12,6 +12,7 @@
 #include "store/auth/auth_changes.h"
 #include "store/auth/auth_errors.h"
 #include "store/files/errors.h"
+#include "store/keys/key_range.h"
 
 namespace kv::server {
 namespace {
@@ -43,8 +44,7 @@ bool is_checked_only_by_newer_etcd(const etcdserverpb::RequestOp& op) {
 
 template <typename Range>
 bool is_inverted(const Range& range) {
-  return !range.range_end().empty() && range.range_end() != std::string_view("\0", 1) &&
-         range.range_end() <= range.key();
+  return store::KeyRange::of(range.key(), range.range_end()).empty();
 }
 
 // etcd's tree of permissions may deny a range that ends before it begins, where kvd permits it.
