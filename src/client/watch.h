@@ -117,7 +117,7 @@ class Watcher {
   // Asks the server for the progress of this client's watches. Each of them gets a response with progress(), after
   // all events up to its header's revision. (Servers before etcd 3.4.25 and 3.5.8 may report too high a revision:
   // so this bookmark is passed on, but a watch that resumes does not start from it.) Nothing arrives while there
-  // is no connection.
+  // is no connection. While one watch reads history, etcd answers for none of them, and kvd for the others.
   void request_progress();
 
   // When the server of this watch last gave a sign of life. A quiet server is asked every five seconds, and left if it

@@ -337,6 +337,20 @@ TEST_F(WatchHubTest, Manual_progress_waits_until_all_are_synced_and_needs_a_watc
   EXPECT_EQ(o.sink->replies.back().revision, 11);
 }
 
+TEST_F(WatchHubTest, A_stream_that_interleaves_is_told_the_progress_of_its_synced_watchers) {
+  Open o = open();
+  o.sink->joins_by_watch = true;
+  hub().create(o.stream, {.key = "a"});
+  hub().create(o.stream, {.key = "b", .start_revision = 100});
+  store_.put("c", "2");
+  hub().request_progress(o.stream);
+  EXPECT_EQ(told(o), (Told{"created 0@1", "created 1@1", "progress 0@2"}));
+  store_.put("c", "3");
+  EXPECT_EQ(told(o), (Told{})) << "it has not asked again";
+  hub().request_progress(o.stream);
+  EXPECT_EQ(told(o), (Told{"progress 0@3"}));
+}
+
 TEST_F(WatchHubTest, A_slow_stream_falls_behind_alone_and_within_its_bound) {
   options_.stream_bytes_max = 10'000;
   options_.chunk_bytes = 2'000;

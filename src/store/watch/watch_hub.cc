@@ -129,9 +129,9 @@ void WatchHub::cancel(Stream* stream, int64_t watch_id) {
 
 void WatchHub::request_progress(Stream* stream) {
   ask(*stream, [this, stream] {
-    if (stream->watchers.empty() || stream->progress_asked) return;
-    stream->progress_asked = true;
-    progress_asked_.push_back(stream);
+    if (stream->watchers.empty()) return;
+    stream->asked_anew = true;
+    if (!std::exchange(stream->progress_asked, true)) progress_asked_.push_back(stream);
   });
 }
 
@@ -210,8 +210,19 @@ void WatchHub::check_rights() {
   }
 }
 
+// A proxy's stream has the watchers of many clients. One that keeps reading history must not stop the others' progress.
+// History may have filled the stream since the request. The next request then waits, which limits the queue.
+void WatchHub::tell_synced(Stream& stream, int64_t now_ms) {
+  constexpr size_t kWatchersPerMs = 20;  // a short request must not buy much work
+  if (!stream.sink->interleaves() || now_ms < stream.next_telling_ms) return;
+  stream.next_telling_ms = now_ms + static_cast<int64_t>(stream.watchers.size() / kWatchersPerMs);
+  for (const auto& [id, watcher] : stream.watchers)
+    if (watcher->state == Watcher::State::kSynced) stream.sink->progress(id, cursor_);
+}
+
 void WatchHub::send_progress(int64_t now_ms) {
-  std::erase_if(progress_asked_, [this](Stream* stream) {
+  std::erase_if(progress_asked_, [this, now_ms](Stream* stream) {
+    if (std::exchange(stream->asked_anew, false) && stream->behind > 0) tell_synced(*stream, now_ms);
     if (!stream->watchers.empty() && (stream->behind > 0 || blocked(*stream, nullptr))) return false;
     stream->progress_asked = false;
     if (!stream->watchers.empty()) stream->sink->progress(WatchSink::kNoWatch, cursor_);

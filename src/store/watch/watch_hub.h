@@ -158,6 +158,7 @@ class WatchHub {
   // A watcher that does not exist (any more) gets no answer, as in etcd.
   void cancel(Stream* stream, int64_t watch_id);
   // Answered by progress(kNoWatch) once all watchers of the stream are synced; not at all when there are none.
+  // While some are behind, a sink that interleaves() may be told of each of the others.
   void request_progress(Stream* stream);
   // Requests of the stream that wait for its queue to drain. The caller must limit them.
   size_t held_requests(const Stream* stream) const;
@@ -234,6 +235,7 @@ class WatchHub {
   void do_cancel(Stream& stream, int64_t watch_id);
   void check_rights();
   void send_progress(int64_t now_ms);
+  void tell_synced(Stream& stream, int64_t now_ms);
   // True when the stream can't take a response for `watcher` (null: of another kind) now; take_up() will be called.
   bool blocked(Stream& stream, const Watcher* watcher);
   // The stream can take more: resumes what waits for that. May create and remove watchers.

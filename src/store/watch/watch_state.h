@@ -67,6 +67,9 @@ class WatchHub::Stream {
     return !sink->interleaves() || (watcher != nullptr && watcher->needs_parts);
   }
   bool progress_asked = false;
+  // See tell_synced().
+  bool asked_anew = false;
+  int64_t next_telling_ms = INT64_MIN;
   std::multimap<int64_t, Stream*>::iterator progress_due;
 };
 
