@@ -26,6 +26,8 @@ constexpr size_t kMaxRequestBytes = 256 << 10;
 constexpr size_t kShortRequestBytes = 512;  // longer ones count against the budget while they wait
 // A client can make thousands of groups with equal keys, so a search looks only at the oldest.
 constexpr size_t kGroupsAsked = 32;
+// What each network may have on the spare stream. A client whose watches take more than that does not get there.
+constexpr size_t kSpareBytes = 1 << 20;
 // A member's streams, too, outlast an election: etcd waits for three election timeouts.
 constexpr std::chrono::seconds kProbePause{1};
 constexpr int kLeaderlessProbes = 3;
@@ -82,6 +84,7 @@ struct SharedWatches::Caller {
   std::shared_ptr<api::ServerStream> stream;
   std::string network;
   std::map<int64_t, std::shared_ptr<Watch>> watches{};
+  size_t bytes = 0;  // of their memory
   // Of those, the ones that are in no group until the client has read more, with the size of their last events.
   std::map<int64_t, size_t> parked{};
   int64_t last_unparked = 0;
@@ -178,7 +181,9 @@ struct SharedWatches::Group {
   int64_t caught_up_at;  // the cluster's revision when the group began
   std::set<std::shared_ptr<Watch>, ByStart> watches{};
   std::unique_ptr<client::Watcher> watcher{};
+  std::shared_ptr<void> spare{};  // its place on the spare stream, if it is there
 
+  bool is_spare() const { return spare != nullptr; }
   // Whether a watch may join that needs everything from revision `next` on.
   bool takes(int64_t next) const { return told + 1 == next || (told < next && told >= caught_up_at); }
 };
@@ -245,7 +250,7 @@ void SharedWatches::create(const std::shared_ptr<Caller>& caller, const std::sha
 
 // Watches last, so they may take only half of the budget. The rest is for requests and answers, also for those that
 // cancel watches. A further sixteenth is for networks that have few, or one client could keep all others out.
-bool SharedWatches::draw(const Caller& caller, size_t bytes) {
+bool SharedWatches::draw(Caller& caller, size_t bytes) {
   constexpr size_t kFewPart = 256, kReservePart = 16;
   MemoryBudget* const budget = caller.stream->call()->memory;
   if (!memory_) memory_.emplace(budget);
@@ -256,6 +261,7 @@ bool SharedWatches::draw(const Caller& caller, size_t bytes) {
     if (std::max(memory_->held(), client_bytes_->load()) + bytes > most) return false;
   }
   if (!memory_->resize(memory_->held() + bytes)) return false;
+  caller.bytes += bytes;
   bytes_by_network_[caller.network] += bytes;
   return true;
 }
@@ -298,6 +304,7 @@ void SharedWatches::remove(Caller& caller, std::shared_ptr<Watch> watch) {
   caller.parked.erase(watch->id);
   const size_t bytes = memory_bytes(watch->wanted);
   (void)memory_->resize(memory_->held() - bytes);
+  caller.bytes -= bytes;
   if ((bytes_by_network_.at(caller.network) -= bytes) == 0) bytes_by_network_.erase(caller.network);
 }
 
@@ -326,15 +333,21 @@ void SharedWatches::join(const std::shared_ptr<Watch>& watch) {
   group->watches.insert(watch);
   watch->group = id;
   by_keys_[watch->keys].insert(id);
-  const WatchCreateRequest& wanted = watch->wanted;
+  open(*group, *watch);
+  groups_.emplace(id, std::move(group));
+}
+
+void SharedWatches::open(Group& group, const Watch& watch) {
+  const uint64_t id = group.id;
+  const WatchCreateRequest& wanted = watch.wanted;
   client::WatchOptions options{.range_end = wanted.range_end(),
-                               .start_revision = told + 1,
+                               .start_revision = group.told + 1,
                                .prev_kv = wanted.prev_kv(),
                                .progress_notify = wanted.progress_notify()};
   options.no_put = std::ranges::count(wanted.filters(), WatchCreateRequest::NOPUT) > 0;
   options.no_delete = std::ranges::count(wanted.filters(), WatchCreateRequest::NODELETE) > 0;
   client::WatchCallbacks callbacks;
-  MemoryBudget* const budget = watch->caller.lock()->stream->call()->memory;
+  MemoryBudget* const budget = watch.caller.lock()->stream->call()->memory;
   callbacks.on_response = [this, id, budget](client::WatchResponse&& response) {
     receive(id, budget, std::move(response));
   };
@@ -344,9 +357,26 @@ void SharedWatches::join(const std::shared_ptr<Watch>& watch) {
   callbacks.on_end = [this, id, counted](const client::WatchEnd& why) {
     loop_.post([this, id, why] { end(id, why); });
   };
-  group->watcher =
-      std::make_unique<client::Watcher>(cluster_.watch(wanted.key(), std::move(options), std::move(callbacks)));
-  groups_.emplace(id, std::move(group));
+  Client& client = group.is_spare() ? spare_ : cluster_;
+  group.watcher =
+      std::make_unique<client::Watcher>(client.watch(wanted.key(), std::move(options), std::move(callbacks)));
+}
+
+bool SharedWatches::move_to_spare(Group& group) {
+  for (const std::shared_ptr<Watch>& watch : group.watches) {
+    const auto caller = watch->caller.lock();
+    if (!caller || caller->bytes > kSpareBytes) continue;
+    const size_t bytes = memory_bytes(watch->wanted);
+    const auto held = spare_bytes_by_network_.find(caller->network);
+    if ((held == spare_bytes_by_network_.end() ? 0 : held->second) + bytes > kSpareBytes) continue;
+    spare_bytes_by_network_[caller->network] += bytes;
+    group.spare = std::shared_ptr<void>(&group, [this, network = caller->network, bytes](void*) {
+      if ((spare_bytes_by_network_.at(network) -= bytes) == 0) spare_bytes_by_network_.erase(network);
+    });
+    open(group, *watch);
+    return true;
+  }
+  return false;
 }
 
 void SharedWatches::leave_group(const std::shared_ptr<Watch>& watch) {
@@ -415,11 +445,14 @@ void SharedWatches::answer_awaited_progress() {
   });
 }
 
-// All groups share one stream, so each of them gets the answer to one request. The pause grows with that work.
+// All groups of a stream get the answer to one request. The pause grows with that work.
 void SharedWatches::ask_for_progress() {
   progress_wanted_ = progress_pauses_;
   if (progress_pauses_ || groups_.empty()) return;
-  groups_.begin()->second->watcher->request_progress();
+  for (const bool spare : {false, true}) {
+    const auto one = std::ranges::find(groups_, spare, [](const auto& group) { return group.second->is_spare(); });
+    if (one != groups_.end()) one->second->watcher->request_progress();
+  }
   progress_pauses_ = true;
   const auto pause = kProgressPause + kProgressPausePerGroup * static_cast<int64_t>(groups_.size());
   loop_.post_at(std::chrono::steady_clock::now() + pause, [this] {
@@ -572,6 +605,8 @@ void SharedWatches::merge(Group& group, int64_t last_event) {
 void SharedWatches::end(uint64_t group_id, const client::WatchEnd& why) {
   const auto found = groups_.find(group_id);
   if (found == groups_.end()) return;
+  const bool lacks_room = why.status.text().ends_with(server::errors::too_many_requests().text());
+  if (lacks_room && !found->second->is_spare() && move_to_spare(*found->second)) return;
   const auto watches = found->second->watches;
   // What the group was told does not count here: etcd 3.4 reports progress for a watch that it then ends as compacted.
   for (const std::shared_ptr<Watch>& watch : watches) leave_group(watch);

@@ -8,6 +8,9 @@
 //
 // A client that reads slowly leaves its group, and comes back when it has read what was sent. The others do not wait
 // for it. A client's requests are read one at a time, and only while it reads the responses.
+//
+// All groups share one stream. A member that is short of memory takes no further watches on a stream that has many, so
+// one client could keep all others out. A group that is refused there gets a spare stream, if its client has few.
 #pragma once
 
 #include <atomic>
@@ -38,9 +41,13 @@ class SharedWatches {
   // Finds out whether the cluster says that it has no leader.
   using Probe = std::function<void(std::function<void(bool leaderless)> then)>;
 
-  // `key_prefix` is that of the rows whose streams it serves (key_prefix.h).
-  SharedWatches(Client& cluster, std::string key_prefix, Ask ask, Probe probe)
-      : cluster_(cluster), key_prefix_(std::move(key_prefix)), ask_(std::move(ask)), probe_(std::move(probe)) {}
+  // `key_prefix` is that of the rows whose streams it serves (key_prefix.h). `spare` is a second client of the cluster.
+  SharedWatches(Client& cluster, Client& spare, std::string key_prefix, Ask ask, Probe probe)
+      : cluster_(cluster),
+        spare_(spare),
+        key_prefix_(std::move(key_prefix)),
+        ask_(std::move(ask)),
+        probe_(std::move(probe)) {}
   ~SharedWatches() { stop(); }
   // Ends all watches; their streams are the front end's. Call it before the streams are gone.
   void stop();
@@ -65,7 +72,7 @@ class SharedWatches {
   void take(const std::shared_ptr<Caller>& caller, const std::shared_ptr<Request>& request);
   void create(const std::shared_ptr<Caller>& caller, const std::shared_ptr<Request>& waiting);
   // False: there is no room for a further watch of this caller.
-  bool draw(const Caller& caller, size_t bytes);
+  bool draw(Caller& caller, size_t bytes);
   void created(Caller& caller, const std::shared_ptr<Watch>& watch, Status status,
                const etcdserverpb::ResponseHeader& header);
   void remove(Caller& caller, std::shared_ptr<Watch> watch);
@@ -82,6 +89,10 @@ class SharedWatches {
   // One that takes a watch of these keys from revision `next` on, or null.
   Group* find_group(const Keys& keys, int64_t next, uint64_t other_than = 0);
   void join(const std::shared_ptr<Watch>& watch);
+  // Begins the group's watch of the cluster. `watch` is one of the group's.
+  void open(Group& group, const Watch& watch);
+  // False: none of the group's clients may use the spare stream.
+  bool move_to_spare(Group& group);
   void leave_group(const std::shared_ptr<Watch>& watch);
   void deliver(uint64_t group_id, const client::WatchResponse& response, DrawnMemory& memory);
   void send(const std::shared_ptr<Watch>& watch, const client::WatchResponse& response, EncodedEvents& all_events);
@@ -92,9 +103,11 @@ class SharedWatches {
   void end(uint64_t group_id, const client::WatchEnd& end);
 
   Client& cluster_;
+  Client& spare_;
   const std::string key_prefix_;
   const Ask ask_;
   const Probe probe_;
+  std::map<std::string, size_t> spare_bytes_by_network_;  // of the groups on the spare stream
   std::map<uint64_t, std::unique_ptr<Group>> groups_;
   std::map<Keys, std::set<uint64_t>> by_keys_;
   uint64_t last_group_ = 0;

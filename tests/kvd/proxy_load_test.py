@@ -219,6 +219,27 @@ class ProxyLoad(ProxyCase):
         with JsonStream(self.port, source="127.1.0.1") as other:
             self.assertTrue(is_made(other, "other"))
 
+    def test_watches_that_fill_the_member_keep_no_other_client_out(self):
+        member = self.member("--memory-budget=128MiB")
+        self.proxy(member)
+        hoarder, other = self.stream(), self.stream()
+        numbers = itertools.count()
+        for key_bytes in 20_000, 500:  # long keys are refused sooner
+            refused = 0
+            while refused < 200:
+                hoarder.send({"create_request": {"key": b64(f"{next(numbers)}".ljust(key_bytes, "k"))}})
+                while "created" not in hoarder.result():
+                    refused += 1
+        with JsonStream(self.port, source="127.1.0.1") as distant:
+            for stream in other, distant:
+                for number in range(400):
+                    stream.send({"create_request": {"key": b64(f"{id(stream)}/{number}" + "k" * 100)}})
+                    self.assertNotIn("canceled", stream.result())
+                revision = member.put(f"{id(stream)}/399" + "k" * 100, "")["header"]["revision"]
+                self.assertIn("events", stream.result())
+                stream.send({"progress_request": {}})
+                self.assertEqual(stream.result()["header"]["revision"], revision)
+
     def test_the_budget_is_for_the_whole_process(self):
         member = self.member()
         proxy = self.proxy(member, "--memory-budget=128MiB")

@@ -125,8 +125,9 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
     Status status = refuse_caller(spec);
     // The last of the memory is for streams that hold little.
     const size_t bytes = memory_.held() + WatchHub::memory_bytes(spec);
-    const bool hoards = bytes > MemoryBudget::kLeastShare && call_->memory != nullptr &&
-                        call_->memory->is_short_for(call_->client.get());
+    const MemoryBudget* const budget = call_->memory;
+    const bool hoards = budget != nullptr && budget->is_short_for(call_->client.get()) &&
+                        bytes > budget->share(SIZE_MAX, call_->client.get());
     if (status.ok() && (hoards || !draw(bytes))) status = errors::too_many_requests();
     sink_->asked(who_, spec.key, spec.range_end, status);
     return reason(status);
