@@ -39,6 +39,14 @@ TEST_F(Files, What_is_written_is_read_and_nothing_else_is_left) {
   EXPECT_EQ(std::distance(fs::directory_iterator(path_), fs::directory_iterator()), 1);
 }
 
+TEST_F(Files, A_link_in_the_place_of_the_unfinished_file_is_not_followed) {
+  ASSERT_TRUE(write_file_durably(in("other"), "kept").ok());
+  fs::create_symlink(in("other"), in("a.tmp"));
+  ASSERT_TRUE(write_file_durably(in("a"), "new").ok());
+  EXPECT_EQ(content("a"), "new");
+  EXPECT_EQ(content("other"), "kept");
+}
+
 TEST_F(Files, A_rename_replaces_a_file_and_no_directory_that_holds_something) {
   ASSERT_TRUE(write_file_durably(in("a"), "1").ok());
   ASSERT_TRUE(write_file_durably(in("b"), "2").ok());

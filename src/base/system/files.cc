@@ -92,7 +92,8 @@ Status remove_durably(const std::string& path) {
 Status write_file_durably(const std::string& path, std::string_view bytes) {
   const std::string unfinished = path + ".tmp";
   {
-    Descriptor file(unfinished, O_WRONLY | O_CREAT | O_TRUNC);
+    ::unlink(unfinished.c_str());  // it may be a link to another file
+    Descriptor file(unfinished, O_WRONLY | O_CREAT | O_EXCL);
     if (file.get() < 0) return failed("creating", unfinished, errno);
     KV_RETURN_IF_ERROR(write_all(file, unfinished, bytes));
     if (::fsync(file.get()) != 0) return failed("syncing", unfinished, errno);
