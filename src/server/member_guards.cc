@@ -5,6 +5,7 @@
 
 #include "base/log.h"
 #include "base/metrics.h"
+#include "server/data/etcd_data.h"
 #include "server/local_member.h"
 #include "server/members/downgrade.h"
 
@@ -324,6 +325,14 @@ void LocalMember::start_corruption_check() {
     command.mutable_alarm()->set_alarm(CORRUPT);
     propose_own(std::move(command));
   };
+  if (awaits_comparison(options_.data_dir)) {
+    // An entry of this term comes after all of etcd's.
+    ports.caught_up = [this] {
+      return engine_->soft_state().leader != raft::NodeId(0) && store_->applied_term() == term_;
+    };
+    // If that fails, the next start compares again.
+    ports.first_check_done = [this] { (void)note_comparison(options_.data_dir); };
+  }
   corruption_.start(std::move(ports));
 }
 

@@ -4,6 +4,8 @@ import hashlib
 import itertools
 import json
 import os
+import pathlib
+import re
 import shutil
 import signal
 import subprocess
@@ -168,7 +170,9 @@ class EtcdData(unittest.TestCase):
             return len(set(map(str, found))) == 1 and found[0]
 
         until(hashes, what="the same history in all members", seconds=60)
+        until(lambda: not list(pathlib.Path(cluster.directory).glob("*/log/ETCD_UNCOMPARED")), what="the comparison", seconds=120)
         for name, files in etcds_files.items():
+            self.assertIn("no difference", cluster.log(name))
             self.assertEqual(tree(os.path.join(cluster.data(name), "member")), files, "etcd's files stay as they are")
         # Data that was converted once is not converted again.
         cluster.stop(number=signal.SIGTERM)
@@ -382,6 +386,34 @@ class EtcdData(unittest.TestCase):
         leased("ends", 3)
         ctl(at, "put", "last", "1", user=None)
         until(lambda: all_have(["first", "last", "stays"]), what="the end of the lease on all members", seconds=30)
+
+    def test_members_that_differ_raise_an_alarm(self):
+        cluster = self.cluster(3)
+        at, database = cluster.endpoints, pathlib.Path(cluster.data("m2"), "member", "snap", "db")
+        cluster.start(list(ETCDS.values())[-1])
+        cluster.serves()
+        ctl(at, "put", "key", "the right value", user=None)
+        ctl(cluster.clients["m2"], "put", "last", "", user=None)
+        cluster.stop(number=signal.SIGTERM)
+        database.write_bytes(database.read_bytes().replace(b"the right value", b"the wrong value"))
+        cluster.start(KVD)
+        until(lambda: "CORRUPT" in ctl(at, "alarm", "list", user=None, check=False).stdout, what="the alarm", seconds=120)
+        self.assertIn("corrupt", ctl(at, "put", "key", "", user=None, check=False).stderr)
+
+    def test_requests_that_etcd_refused_are_not_held_in_memory(self):
+        cluster = self.cluster(1)
+        cluster.start(list(ETCDS.values())[0])
+        cluster.serves()
+        ctl(cluster.endpoints, "put", "key", "kept", user=None)
+        for _ in range(150):
+            refused = ctl(cluster.endpoints, "put", "key", "--lease=1", text="v" * 1_400_000, user=None, check=False)
+            self.assertIn("lease not found", refused.stderr)
+        cluster.stop()
+        cluster.start(KVD, flags=["--memory-budget=128MiB"])
+        cluster.serves()
+        self.assertEqual(ctl(cluster.endpoints, "get", "key", user=None).stdout.split(), ["key", "kept"])
+        status = pathlib.Path(f"/proc/{cluster.processes['m0'].pid}/status").read_text(encoding="utf-8")
+        self.assertLess(int(re.search(r"VmHWM:\s*(\d+)", status)[1]) >> 10, 192)
 
     def test_a_write_that_kvd_would_refuse_is_not_dropped(self):
         cluster, etcd = self.cluster(1), list(ETCDS.values())[0]

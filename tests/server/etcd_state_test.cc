@@ -91,7 +91,9 @@ class EtcdState : public testing::Test {
     return "header { username: '" + user + "' auth_revision: " + std::to_string(auth_revision) + " } ";
   }
   Status trial(const std::vector<std::string>& requests) {
-    return try_etcd_entries(state_, log_of(requests), directory_.path() + "/" + std::to_string(++states_));
+    const std::vector<raft::Entry> log = log_of(requests);
+    const auto read = [&log](size_t i) { return Result<raft::Entry>(log[i]); };
+    return try_etcd_entries(state_, log.size(), read, directory_.path() + "/" + std::to_string(++states_));
   }
 
   // Leases and users, and the number that the next grant gets.

@@ -9,6 +9,7 @@
 #include <cstring>
 #include <filesystem>
 #include <nlohmann/json.hpp>
+#include <utility>
 
 #include "base/checksum.h"
 #include "base/log.h"
@@ -33,6 +34,7 @@ namespace fs = std::filesystem;
 using nlohmann::json;
 
 constexpr uint64_t kBesideBytes = 64 << 20;
+constexpr size_t kSliceBytes = 4 << 20;  // of entries that are written at once
 
 Status damaged(const std::string& what) { return {Code::kDataLoss, "etcd's database: " + what + " can't be read"}; }
 
@@ -151,6 +153,7 @@ Status make_log(const std::string& path, const EtcdLog& etcd, const Cluster& clu
   raft::LogStore::Options options;
   options.path = path;
   options.prepare_files = false;
+  options.cache_bytes = options.memtable_bytes = kSliceBytes;
   auto log = raft::LogStore::open(options);
   if (!log.ok()) return log.status();
   kvdpb::Bootstrap bootstrap;
@@ -164,11 +167,22 @@ Status make_log(const std::string& path, const EtcdLog& etcd, const Cluster& clu
   // etcd writes entries before their term, so a crash can part them. It has given no vote in that term then.
   if (!etcd.entries.empty() && etcd.entries.back().term > hard_state.term)
     hard_state = {etcd.entries.back().term, raft::NodeId(0), hard_state.commit};
-  return (*log)->write(hard_state, etcd.entries, /*sync=*/true);
+  std::vector<raft::Entry> slice;
+  size_t bytes = 0;
+  for (const EtcdEntryPlace& place : etcd.entries) {
+    auto entry = place.read();
+    if (!entry.ok()) return entry.status();
+    slice.push_back(*std::move(entry));
+    if ((bytes += place.size) < kSliceBytes) continue;
+    KV_RETURN_IF_ERROR((*log)->write(std::nullopt, std::exchange(slice, {}), /*sync=*/false));
+    bytes = 0;
+  }
+  return (*log)->write(hard_state, slice, /*sync=*/true);
 }
 
 // In the log's directory, so that it comes and goes with the log.
 constexpr const char* kEtcdMarkFile = "/ETCD_MARK";
+constexpr const char* kUncomparedFile = "/ETCD_UNCOMPARED";
 
 // The first two pages of the database count its transactions, and etcd commits one whenever it starts. Unlike the
 // file's time, they stay the same in a copy.
@@ -213,12 +227,14 @@ Status convert(const std::string& database, const std::string& wal, const Places
   if (!converted.ok()) return converted.status();
   // Otherwise the whole log would be applied a second time.
   if (applied == raft::Index(0) && converted->revision > 1) return damaged("the applied index");
-  KV_RETURN_IF_ERROR(try_etcd_entries(places.state, log->entries, places.trial));
+  const auto read_entry = [&log](size_t i) { return log->entries[i].read(); };
+  KV_RETURN_IF_ERROR(try_etcd_entries(places.state, log->entries.size(), read_entry, places.trial));
   KV_RETURN_IF_ERROR(remove_durably(places.trial));
   KV_RETURN_IF_ERROR(make_log(places.log, *log, cluster, applied));
   const auto mark = mark_of_database(database);
   if (!mark.ok()) return mark.status();
   KV_RETURN_IF_ERROR(write_file_durably(places.log + kEtcdMarkFile, *mark));
+  KV_RETURN_IF_ERROR(write_file_durably(places.log + kUncomparedFile, ""));
   log_info("read etcd's data",
            {{"revision", converted->revision}, {"applied_index", applied.value()}, {"entries", log->entries.size()}});
   KV_RETURN_IF_ERROR(sync_tree(places.state));
@@ -287,6 +303,10 @@ Status take_over_etcd_data(const std::string& data_dir, const std::string& wal_d
   log_info("converted etcd's data; the original files are unchanged", {{"directory", data_dir + "/member"}});
   return {};
 }
+
+bool awaits_comparison(const std::string& data_dir) { return is_there(data_dir + "/log" + kUncomparedFile); }
+
+Status note_comparison(const std::string& data_dir) { return remove_durably(data_dir + "/log" + kUncomparedFile); }
 
 Status resume_after_takeover(const std::string& data_dir) {
   const std::string database = data_dir + "/member/snap/db", file = data_dir + "/log" + kEtcdMarkFile;

@@ -21,6 +21,11 @@ bool may_be_etcd_data(const std::string& data_dir);
 // too small. After an error etcd's files are unchanged, and kvd has none.
 Status take_over_etcd_data(const std::string& data_dir, const std::string& wal_dir);
 
+// Whether the member came from etcd, and its keys have not been compared with the other members' since. Members of etcd
+// may differ unnoticed, and each has left its own part of the log for kvd to decide.
+bool awaits_comparison(const std::string& data_dir);
+Status note_comparison(const std::string& data_dir);
+
 // For every start. Removes what a complete takeover has left. InvalidArgument if etcd has run on the directory since:
 // each program may then have writes that the other lacks, and only the operator knows which count.
 Status resume_after_takeover(const std::string& data_dir);

@@ -29,6 +29,7 @@ using raft::Term;
 enum RecordType : int64_t { kMetadata = 1, kEntry = 2, kState = 3, kCrc = 4, kSnapshot = 5 };
 
 constexpr size_t kSectorBytes = 512;
+constexpr uint64_t kUsualFileBytes = 128 << 20;  // etcd begins a new file after 64 MB
 // No cluster gets so far. A record's type has no checksum, so such a term is a field of another kind of record.
 constexpr uint64_t kMaxTerm = uint64_t{1} << 48;
 
@@ -127,7 +128,11 @@ class Reader {
 
   Status read(const std::string& path, bool last) {
     std::string file;
+    std::error_code unknown;
+    if (const uint64_t bytes = std::filesystem::file_size(path, unknown); !unknown)
+      file.reserve(std::min(bytes, kUsualFileBytes));
     KV_RETURN_IF_ERROR(read_file(path, &file));
+    const auto shared_path = std::make_shared<const std::string>(path);
     size_t at = 0;
     while (file.size() - at >= 8) {
       const uint64_t field = little_endian(std::string_view(file).substr(at, 8));
@@ -152,7 +157,8 @@ class Reader {
         const uint32_t crc = crc32c(crc_, record.data());
         if (crc != record.crc()) return torn ? end_at(path, file, at) : damaged(path, at, "wrong checksum");
         crc_ = crc;
-        if (!take(record)) return damaged(path, at, "a record can't be read");
+        const EtcdEntryPlace place{{}, {}, shared_path, begin, size, crc32c(0, bytes)};
+        if (!take(record, place)) return damaged(path, at, "a record can't be read");
       }
       at = begin + size + padding;
     }
@@ -178,7 +184,7 @@ class Reader {
     return {};
   }
 
-  // Translates the entries that are kept.
+  // Checks the entries that are kept.
   Status finish(const std::string& directory) {
     if (newest_snapshot_ > applied_) {
       return {Code::kFailedPrecondition,
@@ -189,15 +195,13 @@ class Reader {
     std::erase_if(log_.member_events, [&](const EtcdMemberEvent& event) { return event.index <= newest_snapshot_; });
     if (applied_ != Index(0) && log_.applied_term == Term(0))
       return damaged(directory, 0, "entry " + to_string(applied_) + ", which was applied, is missing");
-    for (const kvdpb::EtcdEntry& entry : entries_) {
-      if (Index(entry.index()) != applied_ + 1 + log_.entries.size())
-        return damaged(directory, 0, "entry " + to_string(applied_ + 1 + log_.entries.size()) + " is missing");
-      auto translated = translate_etcd_entry(Index(entry.index()), Term(entry.term()), entry.type(), entry.data());
-      if (!translated.ok()) return translated.status();
-      log_.entries.push_back(*std::move(translated));
+    Index last = applied_;
+    for (const EtcdEntryPlace& entry : log_.entries) {
+      if (entry.index != last + 1) return damaged(directory, 0, "entry " + to_string(last + 1) + " is missing");
+      KV_RETURN_IF_ERROR(entry.read().status());
+      last = entry.index;
     }
     // etcd has entries on disk before it reports them as committed.
-    const Index last = applied_ + log_.entries.size();
     if (log_.hard_state.commit > last)
       return damaged(directory, 0, "entry " + to_string(log_.hard_state.commit) + ", which was committed, is missing");
     return {};
@@ -216,7 +220,7 @@ class Reader {
     return {};
   }
 
-  bool take(const kvdpb::EtcdRecord& record) {
+  bool take(const kvdpb::EtcdRecord& record, EtcdEntryPlace of_record) {
     switch (record.type()) {
       case kMetadata: {
         kvdpb::EtcdMetadata metadata;
@@ -254,12 +258,14 @@ class Reader {
         const Index index(entry.index());
         if (index == applied_) log_.applied_term = Term(entry.term());
         // An entry replaces everything from its index on.
-        while (!entries_.empty() && Index(entries_.back().index()) >= index) entries_.pop_back();
+        while (!log_.entries.empty() && log_.entries.back().index >= index) log_.entries.pop_back();
         std::vector<EtcdMemberEvent>& events = log_.member_events;
         while (!events.empty() && events.back().index >= index) events.pop_back();
         if (const auto event = member_event_of(entry)) events.push_back(*event);
         log_.has_v2_keys = log_.has_v2_keys || writes_v2_key(entry);
-        if (index > applied_) entries_.push_back(std::move(entry));
+        of_record.index = index;
+        of_record.term = Term(entry.term());
+        if (index > applied_) log_.entries.push_back(std::move(of_record));
         return true;
       }
       default: return false;  // as in etcd
@@ -271,7 +277,6 @@ class Reader {
   Index newest_snapshot_;  // that the log mentions
   Term newest_snapshot_term_;
   uint32_t crc_ = 0;
-  std::vector<kvdpb::EtcdEntry> entries_;
 };
 
 // ---- entries ----
@@ -470,6 +475,16 @@ Result<raft::Entry> translate_etcd_entry(Index index, Term term, int32_t type, s
   entry.type = raft::EntryType::kCommand;
   entry.data = std::make_shared<const std::string>(batch.SerializeAsString());
   return entry;
+}
+
+Result<raft::Entry> EtcdEntryPlace::read() const {
+  std::string bytes;
+  KV_RETURN_IF_ERROR(read_file_part(*path, offset, size, &bytes));
+  kvdpb::EtcdRecord record;
+  kvdpb::EtcdEntry entry;
+  if (crc32c(0, bytes) != crc || !record.ParseFromString(bytes) || !entry.ParseFromString(record.data()))
+    return damaged(*path, offset, "a record has changed since it was first read");
+  return translate_etcd_entry(index, term, entry.type(), entry.data());
 }
 
 Result<EtcdLog> read_etcd_log(const std::string& directory, Index applied, const std::string& snapshots) {

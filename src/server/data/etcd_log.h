@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <memory>
 #include <optional>
 #include <string>
 #include <vector>
@@ -19,12 +20,25 @@ struct EtcdMemberEvent {
   uint64_t id;
 };
 
+// Where an entry is. The entries may be gigabytes together: etcd logs the requests that it refuses, too.
+struct EtcdEntryPlace {
+  raft::Index index;
+  raft::Term term;
+  std::shared_ptr<const std::string> path;
+  size_t offset;  // of its record
+  size_t size;
+  uint32_t crc;  // of these bytes
+
+  // Reads and translates it. DataLoss: the file has changed.
+  Result<raft::Entry> read() const;
+};
+
 struct EtcdLog {
   uint64_t member_id = 0;
   uint64_t cluster_id = 0;
   raft::HardState hard_state;
-  raft::Term applied_term;           // of the last entry that the database has applied
-  std::vector<raft::Entry> entries;  // those after it, with etcd's terms and indexes
+  raft::Term applied_term;              // of the last entry that the database has applied
+  std::vector<EtcdEntryPlace> entries;  // those after it, with etcd's terms and indexes
 
   std::optional<raft::Configuration> snapshot_members;  // at the newest snapshot; nullopt: not known
   std::vector<EtcdMemberEvent> member_events;           // after that snapshot

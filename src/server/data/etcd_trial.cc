@@ -216,9 +216,9 @@ class EtcdTrial {
 
 }  // namespace
 
-Status try_etcd_entries(const std::string& state, const std::vector<raft::Entry>& entries, const std::string& scratch) {
-  if (std::ranges::all_of(entries, [](const raft::Entry& entry) { return entry.type == raft::EntryType::kNoop; }))
-    return {};
+Status try_etcd_entries(const std::string& state, size_t count, const std::function<Result<raft::Entry>(size_t)>& read,
+                        const std::string& scratch) {
+  if (count == 0) return {};
   KV_RETURN_IF_ERROR(copy_for_trial(state, scratch));
   store::StoreOptions options;
   options.path = scratch;
@@ -227,8 +227,11 @@ Status try_etcd_entries(const std::string& state, const std::vector<raft::Entry>
   const auto copy = store::Store::open(options);
   if (!copy.ok()) return copy.status();
   EtcdTrial trial(**copy);
-  for (const raft::Entry& entry : entries)
-    if (entry.index.value() > (*copy)->applied_index()) KV_RETURN_IF_ERROR(trial.run(entry));
+  for (size_t i = 0; i < count; ++i) {
+    const Result<raft::Entry> entry = read(i);
+    if (!entry.ok()) return entry.status();
+    if (entry->index.value() > (*copy)->applied_index()) KV_RETURN_IF_ERROR(trial.run(*entry));
+  }
   return {};
 }
 

@@ -51,6 +51,7 @@ void CorruptionCheck::start(Ports ports) {
   ports_ = std::move(ports);
   worker_ = std::thread([this] { work(); });
   if (options_.interval_ms > 0 || options_.compacted_interval_ms > 0) watcher_ = std::thread([this] { watch(); });
+  if (ports_.first_check_done) first_checker_ = std::thread([this] { check_first(); });
 }
 
 void CorruptionCheck::stop() {
@@ -61,6 +62,7 @@ void CorruptionCheck::stop() {
   changed_.notify_all();
   jobs_.close();
   if (watcher_.joinable()) watcher_.join();
+  if (first_checker_.joinable()) first_checker_.join();
   if (worker_.joinable()) worker_.join();
 }
 
@@ -296,15 +298,27 @@ void CorruptionCheck::watch() {
   }
 }
 
-void CorruptionCheck::check() {
+// A member may be down or compact just then. So it is repeated, ever more rarely.
+void CorruptionCheck::check_first() {
+  constexpr int64_t kFirstPauseMs = 5000, kLongestPauseMs = 3'600'000;
+  name_this_thread("kvd-first-check");
+  for (int64_t pause_ms = kFirstPauseMs;; pause_ms = std::min(2 * pause_ms, kLongestPauseMs)) {
+    while (!ports_.caught_up())
+      if (!sleep(kAskAgainMs)) return;
+    if (check()) return ports_.first_check_done();
+    if (!sleep(pause_ms)) return;
+  }
+}
+
+bool CorruptionCheck::check() {
   static Counter& checks =
-      Metrics::global().counter("kvd_corruption_checks_total", "Comparisons of the members' states by this leader");
+      Metrics::global().counter("kvd_corruption_checks_total", "Comparisons of the members' states by this member");
   const std::vector<raft::NodeId> others = ports_.others();
-  if (others.empty()) return;
+  if (others.empty()) return true;
   const auto own = hash_now(0, pace(), maintenance_metrics().hash_revision_seconds);
   if (!own.ok()) {
     log_warning("can't hash this member's state", {{"error", own.status().text()}});
-    return;
+    return false;
   }
   auto answers = ask(others, *own, ports_.clock->monotonic_ms() + options_.behind_ms);
   const size_t compared = answers.size();
@@ -326,6 +340,7 @@ void CorruptionCheck::check() {
     log_info("compared the members' states: no difference",
              {{"revision", own->hash_revision}, {"compared_members", compared + 1}, {"members", others.size() + 1}});
   }
+  return !differ.empty() || compared == others.size();
 }
 
 }  // namespace kv::server

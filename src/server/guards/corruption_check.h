@@ -1,6 +1,7 @@
 // Checks that members that should have the same state do: at start (--experimental-initial-corrupt-check), before this
-// member serves any client, and every --corrupt-check-time by the leader. It compares the store's hash of one revision,
-// among members whose history begins at the same compact revision.
+// member serves any client, and every --corrupt-check-time by the leader. After a takeover from etcd, each member
+// does so once. It compares the store's hash of one revision, among members whose history begins at the same compact
+// revision.
 //
 // A majority that agrees is right, and members that differ are named. A member also differs when it has applied as much
 // of the log as the requesting member but does not reach the revision: it has lost changes. A missing answer, or one
@@ -58,6 +59,9 @@ class CorruptionCheck {
     std::function<std::vector<raft::NodeId>()> others;  // all members but this one
     std::function<bool()> leads;
     std::function<void(uint64_t member)> corrupt;  // called once for each member that differs, in a check
+    // If set, checks begin as soon as `caught_up` says so. It is called when one has been conclusive.
+    std::function<void()> first_check_done;
+    std::function<bool()> caught_up;
   };
 
   explicit CorruptionCheck(const Options& options);
@@ -80,8 +84,9 @@ class CorruptionCheck {
   // when some differ and no majority has this member's state.
   Status check_at_start(int64_t patience_ms);
 
-  // Runs one of the leader's checks now; blocks. Reports to Ports::corrupt.
-  void check();
+  // Runs one of the leader's checks now; blocks. Reports to Ports::corrupt. True if it was conclusive: it has
+  // found a difference, or compared all members.
+  bool check();
 
  private:
   using Job = absl::AnyInvocable<void(bool stopped)>;
@@ -95,6 +100,7 @@ class CorruptionCheck {
   store::HashResult as_before_compaction(int64_t asked, const store::HashResult& now);
   void work();
   void watch();
+  void check_first();
   // Lets a hash continue at the bounded rate; false once it must stop.
   store::HashPace pace();
   // Asks the others for the hash comparable to `own`; those unreachable or behind, until `deadline_ms`.
@@ -109,6 +115,7 @@ class CorruptionCheck {
   std::map<int64_t, store::HashResult> answered_;  // by revision; the worker's own
   std::thread worker_;
   std::thread watcher_;
+  std::thread first_checker_;
   std::mutex mutex_;  // guards stopping_
   std::condition_variable changed_;
   bool stopping_ = false;
