@@ -1,0 +1,205 @@
+#!/usr/bin/env python3
+"""Calls that once cost a member with users far more memory or time than their client.
+
+usage: costly_users_test.py KVD
+"""
+import base64
+import contextlib
+import http.client
+import json
+import subprocess
+import tempfile
+import unittest
+import urllib.error
+import urllib.request
+
+from http2 import GRPC, Connection, field, head, message
+from kvd_process import b64, cluster, until
+from one_member import BUDGET_MIB, KVD, OneMember
+
+
+class WithUsers(OneMember):
+    def call_as(self, token, path, body):
+        url = f"http://127.0.0.1:{self.member.client}{path}"
+        request = urllib.request.Request(url, json.dumps(body).encode(), {"Authorization": token})
+        try:
+            with urllib.request.urlopen(request, timeout=60) as answer:
+                return json.load(answer)
+        except urllib.error.HTTPError as refusal:
+            with refusal:
+                return json.load(refusal)["message"]
+
+    def log_in(self):
+        """The tokens of root, and of a guest who has no role."""
+        users = "root", "guest"
+        for name in users:
+            self.member.call("/v3/auth/user/add", {"name": name, "password": "p"})
+        self.member.call("/v3/auth/user/grant", {"user": "root", "role": "root"})
+        self.member.call("/v3/auth/enable", {})
+        return (self.member.call("/v3/auth/authenticate", {"name": n, "password": "p"})["token"] for n in users)
+
+    def give_guest_the_keys_of_k(self, root):
+        permission = {"permType": "READWRITE", "key": b64("k"), "range_end": b64("l")}
+        self.call_as(root, "/v3/auth/role/add", {"name": "k"})
+        self.call_as(root, "/v3/auth/role/grant", {"name": "k", "perm": permission})
+        self.call_as(root, "/v3/auth/user/grant", {"user": "guest", "role": "k"})
+
+
+class Leases(WithUsers):
+    def setUp(self):
+        directory = self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-costly-"))
+        self.members = cluster(KVD, directory, 2, flags=[f"--memory-budget={BUDGET_MIB}MiB", "--election-timeout=5000"])
+        for member in self.members:
+            self.addCleanup(member.start().end)
+        until(lambda: all(member.serves() for member in self.members))
+        self.member = self.members[0]
+
+    def test_a_listing_asks_the_leader_once_for_all_ttls(self):
+        def status(member):
+            return member.call("/v3/maintenance/status", {}, timeout=60)
+        self.member = next(m for m in self.members if status(m)["leader"] != status(m)["header"]["member_id"])
+        url = f"http://127.0.0.1:{self.member.client}/v2/keys/d"
+        for number in range(300):
+            put = urllib.request.Request(f"{url}/{number}?ttl={(number + 1) * 1000}", method="PUT")
+            urllib.request.urlopen(put, timeout=60).close()
+        before = self.metric("\netcd_network_peer_sent_bytes_total")
+        with urllib.request.urlopen(url, timeout=60) as answer:
+            nodes = json.load(answer)["node"]["nodes"]
+        self.assertLess(self.metric("\netcd_network_peer_sent_bytes_total") - before, 300 * 30)
+        self.assertEqual({node["key"]: (node["ttl"] - 1) // 1000 for node in nodes}, {f"/d/{n}": n for n in range(300)})
+
+    def test_one_user_does_not_get_all_leases(self):
+        root, guest = self.log_in()
+        self.call_as(root, "/v3/auth/user/add", {"name": "other", "password": "p"})
+        other = self.member.call("/v3/auth/authenticate", {"name": "other", "password": "p"}, timeout=60)["token"]
+        grant, sent = head("/etcdserverpb.Lease/LeaseGrant", **GRPC, token=guest), 0
+        self.call_as(root, "/v3/auth/role/add", {"name": "v2"})
+        permission = {"permType": "READWRITE", "key": b64("/"), "range_end": b64("0")}
+        self.call_as(root, "/v3/auth/role/grant", {"name": "v2", "perm": permission})
+        self.call_as(root, "/v3/auth/user/grant", {"user": "guest", "role": "v2"})
+
+        def put_with_ttl(path, form):
+            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.member.client, 60)) as connection:
+                connection.request("PUT", f"/v2/keys/{path}?ttl=3600&{form}", headers={"Authorization": guest})
+                return connection.getresponse().status
+
+        self.assertEqual((put_with_ttl("file", "value=1"), put_with_ttl("dir", "dir=true")), (201, 201))
+
+        def is_refused_for_good():
+            nonlocal sent
+            before = self.metric("\nkvd_leases")
+            with contextlib.closing(Connection(self.member.client, window=0)) as connection:
+                connection.socket.settimeout(120)
+                for number in range(2000):
+                    connection.request(2 * number + 1, grant, message(b"\x08\xff\x7f"))
+                sent += 2000
+                until(lambda: self.metric('grpc_server_handled_total.*grpc_method="LeaseGrant"') >= sent, what="answers")
+            return before > 78_000 and self.metric("\nkvd_leases") == before
+
+        until(is_refused_for_good, seconds=600, what="the guest has its share")
+        self.assertIn("too many leases", self.call_as(guest, "/v3/lease/grant", {"TTL": 60}))
+        self.assertEqual(put_with_ttl("new", "value=1"), 429)
+        for refresh in ("file", "value=2"), ("file", "refresh=true"), ("dir", "dir=true&prevExist=true"):
+            self.assertEqual(put_with_ttl(*refresh), 200, refresh)
+        for token in other, root:
+            self.assertIn("ID", self.call_as(token, "/v3/lease/grant", {"TTL": 60}))
+        self.member = self.members[1]
+        self.assertEqual(put_with_ttl("file", "value=3"), 200)  # so this member has applied all grants
+        self.assertIn("too many leases", self.call_as(guest, "/v3/lease/grant", {"TTL": 60}))
+
+
+class DeletedKeys(WithUsers):
+    def flags(self, directory):
+        budget = "--memory-budget=4GiB"  # a flush would merge them away
+        return ["--bcrypt-cost=4", budget, "--io-threads=1", "--max-user-key-bytes=65536"]
+
+    def test_long_ones_on_a_lease_make_its_keep_alives_hold_up_no_other_client(self):
+        root, guest = self.log_in()
+        self.give_guest_the_keys_of_k(root)
+        self.call_as(guest, "/v3/lease/grant", {"ID": 7, "TTL": 5000})
+        for number in range(600):
+            self.call_as(guest, "/v3/kv/put", {"key": b64("k" * 64_800 + str(number)), "lease": 7})
+        self.assertEqual(self.call_as(guest, "/v3/kv/deleterange", {"key": b64("k"), "range_end": b64("l")})["deleted"], "600")
+        before = self.cpu_seconds("api-io-0")
+        connection = self.enterContext(contextlib.closing(Connection(self.member.client)))
+        for stream in range(1, 10, 2):
+            connection.request(stream, head("/etcdserverpb.Lease/LeaseKeepAlive", **GRPC, token=guest), message(b"\x08\7") * 200)
+        until(lambda: self.metric('"OK",grpc_method="LeaseKeepAlive"') == 5, seconds=180, what="all answers")
+        self.assertLess(self.cpu_seconds("api-io-0") - before, 1.5)
+
+
+class DeniedWrites(WithUsers):
+    def flags(self, directory):
+        return ["--bcrypt-cost=4", f"--quota-backend-bytes={4 << 20}"]
+
+    def test_only_root_writes_very_long_keys(self):
+        root, guest = self.log_in()
+        self.give_guest_the_keys_of_k(root)
+        self.assertIn("header", self.call_as(guest, "/v3/kv/put", {"key": b64("k" * 4096)}))
+        long = {"key": b64("k" * 4097)}
+        for method, body in ("put", long), ("txn", {"success": [{"request_txn": {"failure": [{"request_put": long}]}}]}):
+            self.assertIn("only root may write a key of more than 4096 bytes", self.call_as(guest, "/v3/kv/" + method, body))
+        self.assertIn("header", self.call_as(root, "/v3/kv/put", long))
+        self.assertEqual(self.call_as(guest, "/v3/kv/deleterange", long)["deleted"], "1")
+
+    def test_only_root_nests_very_many_ranges(self):
+        root, guest = self.log_in()
+        self.give_guest_the_keys_of_k(root)
+        keys = {"key": b64("k1"), "range_end": b64("k2")}
+        deletion = {"request_delete_range": keys}
+        for inner in {"success": [deletion] * 16}, {"compare": [keys] * 16}:
+            most = {"success": [deletion] + [{"request_txn": inner}] * 16}
+            self.assertIn("header", self.call_as(guest, "/v3/kv/txn", most))
+            more = {"success": [deletion] + [{"request_txn": inner}] * 17}
+            self.assertIn("only root may compare or delete more than 256 ranges", self.call_as(guest, "/v3/kv/txn", more))
+            self.assertIn("header", self.call_as(root, "/v3/kv/txn", more))
+
+    def test_they_reach_no_log_and_raise_no_alarm(self):
+        root, guest = self.log_in()
+        before = self.call_as(root, "/v3/maintenance/status", {})["raftIndex"]
+        keys = iter(range(30**3))
+
+        def txn(depth):
+            return {"success": [{"request_txn": txn(depth - 1)} if depth else {"request_put": {"key": b64(str(next(keys)))}}
+                                for _ in range(30)]}
+
+        for method, body in ("put", {"key": b64("k")}), ("deleterange", {"key": b64("k")}), ("txn", txn(2)):
+            self.assertEqual(self.call_as(guest, "/v3/kv/" + method, body), "etcdserver: permission denied")
+        self.assertEqual(self.call_as(root, "/v3/maintenance/status", {})["raftIndex"], before)
+        self.assertIn("header", self.call_as(root, "/v3/kv/put", {"key": b64("k")}))
+
+
+class CostlyTokens(OneMember):
+    def flags(self, directory):
+        key = directory + "/key"
+        subprocess.run(["openssl", "ecparam", "-genkey", "-noout", "-name", "secp521r1", "-out", key], check=True)
+        return [f"--auth-token=jwt,sign-method=ES512,priv-key={key}"]
+
+    def setUp(self):
+        super().setUp()
+        self.member.call("/v3/auth/user/add", {"name": "root", "password": "password"}, timeout=60)
+        self.member.call("/v3/auth/user/grant", {"user": "root", "role": "root"}, timeout=60)
+        self.member.call("/v3/auth/enable", {}, timeout=60)
+
+    def test_the_thread_of_all_watches_verifies_no_token(self):
+        token = "e30.e30." + base64.urlsafe_b64encode(b"\1" * 132).decode()
+        with contextlib.closing(Connection(self.member.client, window=1 << 30)) as connection:
+            connection.socket.settimeout(120)
+            for number in range(900):
+                connection.request(2 * number + 1, head("/etcdserverpb.Watch/Watch", token=token, **GRPC),
+                                   message(field(1, b"")), end=False)
+            until(lambda: self.metric('grpc_server_msg_sent_total.*"Watch"') == 900, what="refusals")
+        self.assertLess(self.cpu_seconds("kvd-watch"), self.cpu_seconds() / 3)
+
+    def test_a_false_token_is_not_parsed_and_is_verified_once_for_a_stream(self):
+        for header in b'{"alg":"ES512"}', b'{"alg":' + b"[" * 5000 + b"]" * 5000 + b"}":
+            token = ".".join(base64.urlsafe_b64encode(part).decode().rstrip("=") for part in (header, b"{}", b"\1" * 132))
+            before, answered = self.cpu_seconds(), self.metric('grpc_server_msg_sent_total.*"Watch"')
+            with contextlib.closing(Connection(self.member.client, window=1 << 30)) as connection:
+                connection.request(1, head("/etcdserverpb.Watch/Watch", token=token, **GRPC), message(field(1, b"")) * 3000, end=False)
+                until(lambda: self.metric('grpc_server_msg_sent_total.*"Watch"') == answered + 3000, what="refusals")
+            self.assertLess(self.cpu_seconds() - before, 0.7)
+
+
+if __name__ == "__main__":
+    unittest.main()
