@@ -28,6 +28,7 @@ constexpr size_t kShortRequestBytes = 512;  // longer ones count against the bud
 constexpr size_t kGroupsAsked = 32;
 // What each network may have on the spare stream. A client whose watches take more than that does not get there.
 constexpr size_t kSpareBytes = 1 << 20;
+constexpr std::chrono::seconds kSparePause{5};  // until a group tries the shared stream again
 // A member's streams, too, outlast an election: etcd waits for three election timeouts.
 constexpr std::chrono::seconds kProbePause{1};
 constexpr int kLeaderlessProbes = 3;
@@ -181,9 +182,9 @@ struct SharedWatches::Group {
   int64_t caught_up_at;  // the cluster's revision when the group began
   std::set<std::shared_ptr<Watch>, ByStart> watches{};
   std::unique_ptr<client::Watcher> watcher{};
-  std::shared_ptr<void> spare{};  // its place on the spare stream, if it is there
-
-  bool is_spare() const { return spare != nullptr; }
+  bool is_spare = false;
+  std::shared_ptr<void> spare_place{};  // kept until the shared stream has taken it back
+  std::chrono::steady_clock::time_point moved_at{};
   // Whether a watch may join that needs everything from revision `next` on.
   bool takes(int64_t next) const { return told + 1 == next || (told < next && told >= caught_up_at); }
 };
@@ -333,11 +334,12 @@ void SharedWatches::join(const std::shared_ptr<Watch>& watch) {
   group->watches.insert(watch);
   watch->group = id;
   by_keys_[watch->keys].insert(id);
-  open(*group, *watch);
+  open(*group);
   groups_.emplace(id, std::move(group));
 }
 
-void SharedWatches::open(Group& group, const Watch& watch) {
+void SharedWatches::open(Group& group) {
+  const Watch& watch = **group.watches.begin();
   const uint64_t id = group.id;
   const WatchCreateRequest& wanted = watch.wanted;
   client::WatchOptions options{.range_end = wanted.range_end(),
@@ -357,12 +359,12 @@ void SharedWatches::open(Group& group, const Watch& watch) {
   callbacks.on_end = [this, id, counted](const client::WatchEnd& why) {
     loop_.post([this, id, why] { end(id, why); });
   };
-  Client& client = group.is_spare() ? spare_ : cluster_;
+  Client& client = group.is_spare ? spare_ : cluster_;
   group.watcher =
       std::make_unique<client::Watcher>(client.watch(wanted.key(), std::move(options), std::move(callbacks)));
 }
 
-bool SharedWatches::move_to_spare(Group& group) {
+std::shared_ptr<void> SharedWatches::find_spare_place(const Group& group) {
   for (const std::shared_ptr<Watch>& watch : group.watches) {
     const auto caller = watch->caller.lock();
     if (!caller || caller->bytes > kSpareBytes) continue;
@@ -370,13 +372,24 @@ bool SharedWatches::move_to_spare(Group& group) {
     const auto held = spare_bytes_by_network_.find(caller->network);
     if ((held == spare_bytes_by_network_.end() ? 0 : held->second) + bytes > kSpareBytes) continue;
     spare_bytes_by_network_[caller->network] += bytes;
-    group.spare = std::shared_ptr<void>(&group, [this, network = caller->network, bytes](void*) {
+    return std::shared_ptr<void>(this, [this, network = caller->network, bytes](void*) {
       if ((spare_bytes_by_network_.at(network) -= bytes) == 0) spare_bytes_by_network_.erase(network);
     });
-    open(group, *watch);
-    return true;
   }
-  return false;
+  return nullptr;
+}
+
+void SharedWatches::change_stream(Group& group) {
+  group.is_spare = !group.is_spare;
+  group.moved_at = std::chrono::steady_clock::now();
+  open(group);
+}
+
+// A client with watches on both streams may get no answer about progress. The group has just been told its own, so it
+// needs no old history to move.
+void SharedWatches::leave_spare(Group& group) {
+  if (!group.spare_place || std::chrono::steady_clock::now() < group.moved_at + kSparePause) return;
+  group.is_spare ? change_stream(group) : group.spare_place.reset();
 }
 
 void SharedWatches::leave_group(const std::shared_ptr<Watch>& watch) {
@@ -450,7 +463,7 @@ void SharedWatches::ask_for_progress() {
   progress_wanted_ = progress_pauses_;
   if (progress_pauses_ || groups_.empty()) return;
   for (const bool spare : {false, true}) {
-    const auto one = std::ranges::find(groups_, spare, [](const auto& group) { return group.second->is_spare(); });
+    const auto one = std::ranges::find(groups_, spare, [](const auto& group) { return group.second->is_spare; });
     if (one != groups_.end()) one->second->watcher->request_progress();
   }
   progress_pauses_ = true;
@@ -528,9 +541,10 @@ void SharedWatches::deliver(uint64_t group_id, const client::WatchResponse& resp
       group.watches, [told](const auto& watch) { return watch->wanted.start_revision() > told + 1; });
   const std::vector due(group.watches.begin(), of_future);  // one that is too slow leaves
   for (const std::shared_ptr<Watch>& watch : due) send(watch, response, events);
+  if (response.events.empty()) answer_awaited_progress();
+  if (!groups_.contains(group_id)) return;
   // etcd before 3.4.25 and 3.5.8 reports progress beyond events that it has not sent yet. A merge would skip those.
-  if (response.events.empty()) return answer_awaited_progress();
-  if (groups_.contains(group_id)) merge(group, told);
+  response.events.empty() ? leave_spare(group) : merge(group, told);
 }
 
 void SharedWatches::send(const std::shared_ptr<Watch>& watch, const client::WatchResponse& response,
@@ -606,7 +620,10 @@ void SharedWatches::end(uint64_t group_id, const client::WatchEnd& why) {
   const auto found = groups_.find(group_id);
   if (found == groups_.end()) return;
   const bool lacks_room = why.status.text().ends_with(server::errors::too_many_requests().text());
-  if (lacks_room && !found->second->is_spare() && move_to_spare(*found->second)) return;
+  if (Group& group = *found->second; lacks_room && !group.is_spare) {
+    if (!group.spare_place) group.spare_place = find_spare_place(group);
+    if (group.spare_place) return change_stream(group);
+  }
   const auto watches = found->second->watches;
   // What the group was told does not count here: etcd 3.4 reports progress for a watch that it then ends as compacted.
   for (const std::shared_ptr<Watch>& watch : watches) leave_group(watch);

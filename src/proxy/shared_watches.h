@@ -89,10 +89,12 @@ class SharedWatches {
   // One that takes a watch of these keys from revision `next` on, or null.
   Group* find_group(const Keys& keys, int64_t next, uint64_t other_than = 0);
   void join(const std::shared_ptr<Watch>& watch);
-  // Begins the group's watch of the cluster. `watch` is one of the group's.
-  void open(Group& group, const Watch& watch);
-  // False: none of the group's clients may use the spare stream.
-  bool move_to_spare(Group& group);
+  // Begins the group's watch of the cluster, in the place of any earlier one.
+  void open(Group& group);
+  // Null: none of the group's clients may use the spare stream.
+  std::shared_ptr<void> find_spare_place(const Group& group);
+  void change_stream(Group& group);
+  void leave_spare(Group& group);
   void leave_group(const std::shared_ptr<Watch>& watch);
   void deliver(uint64_t group_id, const client::WatchResponse& response, DrawnMemory& memory);
   void send(const std::shared_ptr<Watch>& watch, const client::WatchResponse& response, EncodedEvents& all_events);

@@ -222,7 +222,9 @@ class ProxyLoad(ProxyCase):
     def test_watches_that_fill_the_member_keep_no_other_client_out(self):
         member = self.member("--memory-budget=128MiB")
         self.proxy(member)
-        hoarder, other = self.stream(), self.stream()
+        hoarder, other, earlier = self.stream(), self.stream(), self.stream()
+        earlier.send({"create_request": {"key": b64("keeps the shared stream open")}})
+        earlier.result()
         numbers = itertools.count()
         for key_bytes in 20_000, 500:  # long keys are refused sooner
             refused = 0
@@ -239,6 +241,17 @@ class ProxyLoad(ProxyCase):
                 self.assertIn("events", stream.result())
                 stream.send({"progress_request": {}})
                 self.assertEqual(stream.result()["header"]["revision"], revision)
+        # The watches go back when there is room again.
+        hoarder.socket.shutdown(socket.SHUT_RDWR)
+
+        def spare_stream_has_ended():
+            other.send({"progress_request": {}})
+            self.assertNotIn("canceled", other.result())
+            return self.count(member, "grpc_server_started_total", "Watch") - self.count(member, "grpc_server_handled_total", "Watch") == 1
+
+        until(spare_stream_has_ended, seconds=120, what="the end of the spare stream")
+        member.put(f"{id(other)}/0" + "k" * 100, "")
+        self.assertIn("events", other.result())
 
     def test_the_budget_is_for_the_whole_process(self):
         member = self.member()
