@@ -91,11 +91,7 @@ void LocalMember::compare(std::shared_ptr<Login> login) {
   auto may_begin = [&limit, call = l.call, user = l.user] {
     return call->cancelled() ? errors::canceled() : limit.may_try(user, call->peer, now_ms());
   };
-  std::shared_ptr<void> waits;
-  if (const std::shared_ptr<ClientRecord> client = l.call->client) {
-    ++client->logins;
-    waits = {nullptr, [client](void*) { --client->logins; }};
-  }
+  const std::shared_ptr<void> waits = count_waiting_login(l.call->client);
   passwords_.compare(
       who, std::move(l.password), std::move(hash), std::move(may_begin),
       [this, &limit, mark, waits, login = std::move(login), revision = state->revision()](Result<bool> fits) {

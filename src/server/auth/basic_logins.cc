@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "base/check.h"
+#include "server/auth/login_limit.h"
 #include "server/call/errors.h"
 #include "store/auth/auth_errors.h"
 
@@ -63,7 +64,8 @@ Result<std::optional<store::Identity>> BasicLogins::find(const CallContext& call
 
 void BasicLogins::prove(CallPtr call, Proved done) {
   std::vector<Waiting> one;
-  one.push_back({std::move(call), std::move(done)});
+  auto counted = count_waiting_login(call->client);
+  one.push_back({std::move(call), std::move(done), std::move(counted)});
   wait(std::move(one));
 }
 

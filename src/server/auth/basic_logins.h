@@ -67,7 +67,8 @@ class BasicLogins {
   struct Waiting {
     CallPtr call;
     Proved done;
-    bool is_covered = false;  // it came before the comparison began, so "wrong" holds for it
+    std::shared_ptr<void> counted;  // see count_waiting_login()
+    bool is_covered = false;        // it came before the comparison began, so "wrong" holds for it
   };
   struct Comparison {
     Key caller, key;  // as in Login

@@ -9,6 +9,7 @@
 
 #include <cstdint>
 #include <list>
+#include <memory>
 #include <mutex>
 #include <string>
 #include <string_view>
@@ -16,9 +17,17 @@
 #include <vector>
 
 #include "base/keyed_hash.h"
+#include "base/memory_budget.h"
 #include "base/status.h"
 
 namespace kv::server {
+
+// Counts in ClientRecord::logins while the result lives. `client` may be null.
+inline std::shared_ptr<void> count_waiting_login(const std::shared_ptr<ClientRecord>& client) {
+  if (!client) return nullptr;
+  ++client->logins;
+  return {nullptr, [client](void*) { --client->logins; }};
+}
 
 // Names a pair of user and network: a hash, because strangers can make up users as long as they like. `peer`:
 // "192.0.2.1:51234"; the port is ignored.
