@@ -176,6 +176,18 @@ class CostlyServices(OneMember):
                 pass
         self.assertTrue(all(watch(other, 1000) for _ in range(100)))
 
+    def test_many_small_streams_do_not_keep_a_larger_one_from_growing(self):
+        def watch(stream, count):
+            for _ in range(count):
+                stream.send({"create_request": {"key": b64("k" * 500)}})
+                self.assertNotIn("canceled", stream.result())
+
+        larger = self.stream()
+        watch(larger, 6000)
+        while self.metric("\nkvd_client_memory_bytes") < 50 << 20:  # of 64, so that no connection has to go
+            watch(self.enterContext(JsonStream(self.member.client, source="127.1.0.1")), 160)
+        watch(larger, 100)
+
     def test_watches_with_long_keys_take_what_they_count(self):
         stream, before = self.stream(), self.peak_mib()
         for number in itertools.count():

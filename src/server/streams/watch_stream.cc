@@ -123,11 +123,10 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
   std::string refuse(const WatchSpec& spec) override {
     if (spec.no_memory) return reason(errors::too_many_requests());
     Status status = refuse_caller(spec);
-    // The last of the memory is for streams that hold little.
+    // One stream does not get the last of the memory. Many may fill it: their host then gives way (api/net/relief.h).
     const size_t bytes = memory_.held() + WatchHub::memory_bytes(spec);
     const MemoryBudget* const budget = call_->memory;
-    const bool hoards = budget != nullptr && budget->is_short_for(call_->client.get()) &&
-                        bytes > budget->share(SIZE_MAX, call_->client.get());
+    const bool hoards = budget != nullptr && budget->is_short_for(call_->client.get()) && bytes > budget->max() / 4;
     if (status.ok() && (hoards || !draw(bytes))) status = errors::too_many_requests();
     sink_->asked(who_, spec.key, spec.range_end, status);
     return reason(status);
