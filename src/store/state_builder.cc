@@ -100,7 +100,7 @@ class Builder final : public StateBuilder {
     KV_RETURN_IF_ERROR(write());
     KV_RETURN_IF_ERROR(count_keys(applied.revision));
     batch_.Put(database_->meta(), slice(kMetaApplied), encode_applied(applied));
-    if (compact_revision_ > 0) batch_.Put(database_->meta(), slice(kMetaCompact), encode_int64(compact_revision_));
+    if (compact_revision_ >= 0) batch_.Put(database_->meta(), slice(kMetaCompact), encode_int64(compact_revision_));
     KV_RETURN_IF_ERROR(write());
     KV_RETURN_IF_ERROR(database_->flush());
     database_.reset();

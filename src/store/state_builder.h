@@ -16,7 +16,7 @@ namespace kv::store {
 
 class StateBuilder {
  public:
-  // `path` becomes the state's directory and must not exist. Everything up to `compact_revision` is compacted; 0:
+  // `path` becomes the state's directory and must not exist. Everything up to `compact_revision` is compacted; -1:
   // nothing. Memory use does not depend on the amount of data.
   static Result<std::unique_ptr<StateBuilder>> create(const std::string& path, int64_t compact_revision);
   virtual ~StateBuilder() = default;

@@ -387,6 +387,19 @@ class EtcdData(unittest.TestCase):
         ctl(at, "put", "last", "1", user=None)
         until(lambda: all_have(["first", "last", "stays"]), what="the end of the lease on all members", seconds=30)
 
+    def test_a_learner_with_new_urls_stays_a_learner(self):
+        cluster = self.cluster(1)
+        at = cluster.endpoints
+        cluster.start(list(ETCDS.values())[0])
+        cluster.serves()
+        added = ctl(at, "member", "add", "other", "--learner", f"--peer-urls=http://127.0.0.1:{free_port()}", user=None)
+        ctl(at, "member", "update", added.stdout.split()[1], f"--peer-urls=http://127.0.0.1:{free_port()}", user=None)
+        ctl(at, "put", "key", "", user=None)
+        cluster.stop(number=signal.SIGTERM)
+        cluster.start(KVD)
+        cluster.serves()
+        self.assertIn("true", ctl(at, "member", "list", user=None).stdout)
+
     def test_members_that_differ_raise_an_alarm(self):
         cluster = self.cluster(3)
         at, database = cluster.endpoints, pathlib.Path(cluster.data("m2"), "member", "snap", "db")

@@ -32,7 +32,7 @@ class EtcdState : public testing::Test {
     return big_endian(static_cast<uint64_t>(main)) + '_' + big_endian(0);
   }
 
-  // Root, and eve who may write the key "e". The key "r" has the lease 9. There is one member.
+  // Root, and eve who may write the key "e". The key "r" has the lease 9. There is one member, and 3 was removed.
   EtcdState() {
     for (const char* name : {"alarm", "cluster", "members", "members_removed", "meta"}) database_[name];
     database_["auth"] = {{"authEnabled", "\1"}, {"authRevision", big_endian(5)}};
@@ -68,8 +68,9 @@ class EtcdState : public testing::Test {
     for (std::string bytes; encoder->remaining_bytes() > 0 && encoder->read(1 << 20, &bytes).ok();) out << bytes;
     out.close();
     const auto member = encoded<etcdserverpb::Member>("ID: 1 peerURLs: 'http://a:1'");
-    const auto done =
-        convert_etcd_snapshot(state_ + ".db", state_, {.continues_log = true, .records = {{member_record(1), member}}});
+    const auto done = convert_etcd_snapshot(
+        state_ + ".db", state_,
+        {.continues_log = true, .records = {{member_record(1), member}, {removed_record(3), ""}}});
     return done.ok() ? Status() : done.status();
   }
   std::unique_ptr<store::Store> open() const {
@@ -186,9 +187,20 @@ TEST_F(EtcdState, Entries_whose_outcome_is_in_doubt_are_refused) {
       {by("root") + "auth_role_grant_permission { name: 'e' perm { key: 'z' range_end: 'a' } }"},
       {R"(node_id: 2 context: '{"peerURLs":["http://a:1"]}')"},
       {R"(node_id: 2 context: '{"isPromote":true}')"},
+      {R"(node_id: 1 type: 3 context: '{"peerURLs":["http://a:1"],"isLearner":true}')"},
+      {R"(node_id: 1 context: '{"peerURLs":["http://b:1"]}')"},
+      {R"(node_id: 3 context: '{"peerURLs":["http://c:1"]}')"},
   };
   for (const auto& log : in_doubt) EXPECT_THAT(trial(log).text(), testing::HasSubstr("start etcd")) << log.back();
   EXPECT_EQ(open()->applied_index(), 1u) << "the state itself is unchanged";
+}
+
+TEST_F(EtcdState, A_compaction_at_revision_0_is_kept) {
+  ASSERT_TRUE(convert().ok());
+  EXPECT_EQ(open()->stats().compact_revision, -1);
+  database_["meta"]["finishedCompactRev"] = row_of_revision(0);
+  ASSERT_TRUE(convert().ok());
+  EXPECT_EQ(open()->stats().compact_revision, 0);
 }
 
 TEST_F(EtcdState, A_write_is_in_doubt_if_the_database_has_turned_authentication_off_after_it) {

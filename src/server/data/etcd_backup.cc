@@ -104,8 +104,8 @@ Rows meta_rows(const StateReader& state) {
   Rows rows = {{"consistent_index", big_endian(state.info().applied_index)},
                {"term", big_endian(state.info().applied_term)}};
   const int64_t scheduled = state.info().compact_revision, finished = state.compacted();
-  if (scheduled > 0) rows.emplace_back("scheduledCompactRev", revision_bytes({scheduled, 0}));
-  if (finished > 0) rows.emplace_back("finishedCompactRev", revision_bytes({finished, 0}));
+  if (scheduled >= 0) rows.emplace_back("scheduledCompactRev", revision_bytes({scheduled, 0}));
+  if (finished > 0 || scheduled == 0) rows.emplace_back("finishedCompactRev", revision_bytes({finished, 0}));
   return rows;
 }
 

@@ -102,9 +102,10 @@ std::optional<EtcdMemberEvent> member_event_of(const kvdpb::EtcdEntry& entry) {
   if (entry.type() != 1 || !change.ParseFromString(entry.data()) || change.type() == 2) return std::nullopt;
   const auto context = nlohmann::json::parse(change.context(), nullptr, /*allow_exceptions=*/false);
   const bool promotes = context.contains("isPromote") && context["isPromote"] == true;
-  const auto kind = change.type() == 1 ? EtcdMemberEvent::kRemoved
-                    : promotes         ? EtcdMemberEvent::kPromoted
-                                       : EtcdMemberEvent::kAdded;
+  const auto kind = change.type() == 1   ? EtcdMemberEvent::kRemoved
+                    : promotes           ? EtcdMemberEvent::kPromoted
+                    : change.type() == 3 ? EtcdMemberEvent::kAddedLearner
+                                         : EtcdMemberEvent::kAdded;
   return EtcdMemberEvent{Index(entry.index()), kind, change.node_id()};
 }
 

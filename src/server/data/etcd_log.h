@@ -16,7 +16,7 @@ namespace kv::server {
 // An entry that changes the members, applied or not.
 struct EtcdMemberEvent {
   raft::Index index;
-  enum Kind : uint8_t { kAdded, kPromoted, kRemoved } kind;
+  enum Kind : uint8_t { kAdded, kAddedLearner, kPromoted, kRemoved } kind;
   uint64_t id;
 };
 

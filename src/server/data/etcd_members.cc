@@ -16,6 +16,7 @@ Result<std::vector<etcdserverpb::Member>> current_etcd_members(std::vector<etcds
 
   struct Known {
     bool voter = false;
+    bool may_vote = false;
     bool certain = false;  // etcd may have refused a change when it applied it
   };
   std::map<uint64_t, Known> known;
@@ -23,12 +24,14 @@ Result<std::vector<etcdserverpb::Member>> current_etcd_members(std::vector<etcds
   for (const raft::NodeId id : log.snapshot_members->learners) known[id.value()] = {.certain = true};
   // The member list of etcd 3.4 may be ahead of `applied`, so later changes may show in it or not.
   for (const EtcdMemberEvent& event : log.member_events) {
-    if (event.kind == EtcdMemberEvent::kAdded) {
-      known.try_emplace(event.id, Known{.certain = event.index <= applied && in_conf_state.contains(event.id)});
+    if (event.kind == EtcdMemberEvent::kAdded || event.kind == EtcdMemberEvent::kAddedLearner) {
+      const Known added{.certain = event.index <= applied && in_conf_state.contains(event.id)};
+      known.try_emplace(event.id, added).first->second.may_vote |= event.kind == EtcdMemberEvent::kAdded;
     } else if (const auto found = known.find(event.id); found == known.end()) {
       continue;
     } else if (event.kind == EtcdMemberEvent::kPromoted) {
       found->second.voter |= event.index <= applied;
+      found->second.may_vote = true;
     } else if (event.index <= applied) {
       known.erase(found);
     } else {
@@ -40,7 +43,8 @@ Result<std::vector<etcdserverpb::Member>> current_etcd_members(std::vector<etcds
   for (etcdserverpb::Member& member : listed) {
     const auto found = known.extract(member.id());
     if (found.empty()) continue;
-    if (found.mapped().voter) member.set_islearner(false);
+    // In etcd 3.4, new URLs make the list call a learner a voter.
+    member.set_islearner(!found.mapped().voter && (member.islearner() || !found.mapped().may_vote));
     members.push_back(std::move(member));
   }
   for (const auto& [id, missing] : known) {

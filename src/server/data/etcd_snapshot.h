@@ -14,8 +14,8 @@ namespace kv::server {
 struct EtcdSnapshot {
   uint32_t hash = 0;  // as etcdutl prints it; by look_at_etcd_snapshot() only
   int64_t revision = 0;
-  int64_t compact_revision = 0;
-  uint64_t keys = 0;  // that exist at `revision`; counted by look_at_etcd_snapshot() only
+  int64_t compact_revision = -1;  // never compacted; etcd accepts a compaction at 0
+  uint64_t keys = 0;              // that exist at `revision`; counted by look_at_etcd_snapshot() only
   uint64_t size_bytes = 0;
   uint64_t applied_index = 0;
   uint64_t applied_term = 0;

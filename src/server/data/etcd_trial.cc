@@ -9,6 +9,7 @@
 #include "server/apply/commands.h"
 #include "server/call/errors.h"
 #include "server/data/etcd_log.h"
+#include "server/members/membership.h"
 #include "store/auth/auth_changes.h"
 #include "store/auth/auth_errors.h"
 #include "store/files/errors.h"
@@ -170,11 +171,15 @@ class EtcdTrial {
     }
     // The member list of etcd 3.4 may be ahead of its log, so it may have this member already.
     const bool known = members_.contains(id);
-    if (removed_.contains(id) || (!context.has_member() && !known)) return doubtful_change(entry.index);
+    if (removed_.contains(id) || store_.record(removed_record(id)) || (!context.has_member() && !known))
+      return doubtful_change(entry.index);
     if (!context.has_member()) {
       members_[id].set_islearner(false);
       return {};
     }
+    if (known && (members_[id].islearner() != context.member().islearner() ||
+                  !std::ranges::equal(members_[id].peerurls(), context.member().peerurls())))
+      return doubtful_change(entry.index);
     const auto is_learner = [](const auto& member) { return member.second.islearner(); };
     const bool second_learner = context.member().islearner() && std::ranges::any_of(members_, is_learner);
     if (!known && (second_learner || is_taken(id, context.member().peerurls()))) return doubtful_change(entry.index);

@@ -138,9 +138,18 @@ Result<store::HashResult> CorruptionCheck::hash_now(int64_t revision, const stor
   return hashed;
 }
 
+// A peer asks again while a long hash is made. Those questions get that hash, and later ones a new one.
+Result<store::HashResult> CorruptionCheck::hash_for_peer(int64_t revision, int64_t asked_ms) {
+  std::erase_if(served_, [asked_ms](const auto& one) { return one.second.done_ms <= asked_ms; });
+  if (const auto made = served_.find(revision); made != served_.end()) return made->second.hash;
+  auto hashed = hash_now(revision, pace(), maintenance_metrics().hash_revision_seconds);
+  if (hashed.ok()) served_[revision] = {*hashed, ports_.clock->monotonic_ms()};
+  return hashed;
+}
+
 void CorruptionCheck::serve(const kvdpb::StateHashRequest& request, PeerCalls::Reply reply) {
   auto shared = std::make_shared<PeerCalls::Reply>(std::move(reply));
-  const bool taken = push([this, request, shared](bool stopped) {
+  const bool taken = push([this, request, shared, asked_ms = ports_.clock->monotonic_ms()](bool stopped) {
     if (stopped) return (*shared)(error_response(errors::stopped()));
     kvdpb::PeerResponse response;
     kvdpb::StateHash& answer = *response.mutable_state_hash();
@@ -151,7 +160,7 @@ void CorruptionCheck::serve(const kvdpb::StateHashRequest& request, PeerCalls::R
       answer.set_falls_short(true);
       return (*shared)(std::move(response));
     }
-    const auto hashed = hash_now(request.revision(), pace(), maintenance_metrics().hash_revision_seconds);
+    const auto hashed = hash_for_peer(request.revision(), asked_ms);
     if (!hashed.ok()) return (*shared)(error_response(hashed.status()));
     answer.set_hash(hashed->hash);
     answer.set_compact_revision(hashed->compact_revision);
@@ -337,7 +346,8 @@ bool CorruptionCheck::check() {
     ports_.corrupt(member);
   }
   if (differ.empty()) {
-    log_info("compared the members' states: no difference",
+    log_info(compared == others.size() ? "compared the members' states: no difference"
+                                       : "compared only some members' states",
              {{"revision", own->hash_revision}, {"compared_members", compared + 1}, {"members", others.size() + 1}});
   }
   return !differ.empty() || compared == others.size();

@@ -92,11 +92,16 @@ class CorruptionCheck {
   using Job = absl::AnyInvocable<void(bool stopped)>;
   // The members that were asked, and their answers.
   struct Asked;
+  struct Served {
+    store::HashResult hash;
+    int64_t done_ms = 0;
+  };
 
   bool push(Job job);
   void hash(int64_t revision, Histogram& seconds, Hashed done);
   // The store's hash, timed.
   Result<store::HashResult> hash_now(int64_t revision, const store::HashPace& pace, Histogram& seconds) const;
+  Result<store::HashResult> hash_for_peer(int64_t revision, int64_t asked_ms);
   store::HashResult as_before_compaction(int64_t asked, const store::HashResult& now);
   void work();
   void watch();
@@ -113,6 +118,7 @@ class CorruptionCheck {
   Ports ports_;
   Inbox<Job> jobs_;
   std::map<int64_t, store::HashResult> answered_;  // by revision; the worker's own
+  std::map<int64_t, Served> served_;               // likewise
   std::thread worker_;
   std::thread watcher_;
   std::thread first_checker_;
