@@ -50,15 +50,8 @@ Result<std::string> value_of(const ServiceEndpoint& endpoint) {
 }
 
 std::optional<ServiceEndpoint> endpoint_of(const KeyValue& kv, const std::string& prefix) {
-  if (kv.value.size() > kValueBytesMax) return std::nullopt;
-  const auto json = parse(kv.value);
-  if (!json || !json->is_object()) return std::nullopt;
-  const auto address = json->find("Addr");
-  if (address == json->end() || !address->is_string()) return std::nullopt;
-  ServiceEndpoint endpoint{.id = kv.key.substr(prefix.size()), .address = address->get<std::string>()};
-  if (const auto metadata = json->find("Metadata"); metadata != json->end() && !metadata->is_null()) {
-    endpoint.metadata = metadata->dump();
-  }
+  auto endpoint = parse_endpoint(kv.value);
+  if (endpoint) endpoint->id = kv.key.substr(prefix.size());
   return endpoint;
 }
 
@@ -67,6 +60,19 @@ void add(std::vector<ServiceEndpoint>& to, const KeyValue& kv, const std::string
 }
 
 }  // namespace
+
+std::optional<ServiceEndpoint> parse_endpoint(const std::string& value) {
+  if (value.size() > kValueBytesMax) return std::nullopt;
+  const auto json = parse(value);
+  if (!json || !json->is_object()) return std::nullopt;
+  const auto address = json->find("Addr");
+  if (address == json->end() || !address->is_string()) return std::nullopt;
+  ServiceEndpoint endpoint{.address = address->get<std::string>()};
+  if (const auto metadata = json->find("Metadata"); metadata != json->end() && !metadata->is_null()) {
+    endpoint.metadata = metadata->dump();
+  }
+  return endpoint;
+}
 
 Result<std::vector<ServiceEndpoint>> resolve(Client& client, std::string_view service, const CallOptions& call) {
   const std::string prefix = prefix_of(service);

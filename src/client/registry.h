@@ -39,6 +39,9 @@ struct ServiceEndpoint {
   bool operator==(const ServiceEndpoint&) const = default;
 };
 
+// The endpoint in the value of a registration, without its id. Nothing if it is not valid, or longer than 16 KiB.
+std::optional<ServiceEndpoint> parse_endpoint(const std::string& value);
+
 // The endpoints that are registered for `service` now, ordered by id. Values that are not valid endpoints are left out.
 Result<std::vector<ServiceEndpoint>> resolve(Client& client, std::string_view service, const CallOptions& call = {});
 

@@ -61,6 +61,7 @@ void WatchStream::add(Watch watch) {
   const Status gone = calls_->cancelled({});
   const bool open = gone.ok() && loop_.post(task([this, watch] {
     if (watch->phase == Phase::kEnded) return;
+    watch->number = ++added_;
     watches_.insert(watch);
     if (is_connected()) {
       create(watch);
@@ -129,8 +130,11 @@ std::unique_ptr<WatchStream::Call> WatchStream::prepare(Endpoint& endpoint, grpc
   return endpoint.watch->PrepareAsyncWatch(context, queue);
 }
 
+// The oldest first: a member that is short of memory may refuse the last ones.
 void WatchStream::connected() {
-  for (const auto& watch : watches_) {
+  std::vector<Watch> all(watches_.begin(), watches_.end());
+  std::ranges::sort(all, {}, &WatchState::number);
+  for (const auto& watch : all) {
     if (watch->phase == Phase::kWaiting) create(watch);
   }
 }

@@ -40,6 +40,7 @@ struct WatchState {
     kEnded,
   };
   Phase phase = Phase::kWaiting;
+  uint64_t number = 0;    // in the order in which the stream got them
   int64_t id = -1;        // the server's, while active
   bool denied = false;    // permission was refused since it was last active
   int64_t next_revision;  // all events before it are in the buffer or have passed through it; 0: not known yet
@@ -95,6 +96,7 @@ class WatchStream final : public ResumingStream<etcdserverpb::WatchRequest, etcd
 
   const std::shared_ptr<Loop> callbacks_;
   // The stream's thread owns these.
+  uint64_t added_ = 0;
   std::unordered_set<Watch> watches_{};          // all that haven't ended
   std::unordered_map<int64_t, Watch> active_{};  // by the server's id
   std::deque<Watch> creating_{};  // in the order in which the server was asked, which is that of its answers

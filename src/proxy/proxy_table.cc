@@ -22,6 +22,7 @@
 #include "proxy/callers.h"
 #include "proxy/key_prefix.h"
 #include "proxy/large_message.h"
+#include "proxy/proxy_list.h"
 #include "proxy/range_cache.h"
 #include "proxy/shared_watches.h"
 #include "proxy/tunnel.h"
@@ -113,14 +114,13 @@ struct Pending {
 class ClusterProxy final : public Proxy {
  public:
   ClusterProxy(std::shared_ptr<Upstream> upstream, std::unique_ptr<Client> client, std::unique_ptr<Client> spare,
-               const Options& options, std::unique_ptr<client::Registration> registration,
-               std::unique_ptr<client::Resolver> proxies)
+               const Options& options, std::unique_ptr<client::Registration> registration)
       : client_(std::move(client)),
         spare_(std::move(spare)),
         advertise_client_url_(options.advertise_client_url),
         key_prefix_(options.key_prefix),
         registration_(std::move(registration)),
-        proxies_(std::move(proxies)),
+        proxies_(options.resolver_prefix),
         cache_({.bytes = options.cache_bytes}),
         turns_(std::max(kLeastLongAnswers, options.budget_bytes / kBudgetPerLongAnswer)),
         intake_(options.budget_bytes / 16),
@@ -210,15 +210,7 @@ class ClusterProxy final : public Proxy {
       };
     }
     if (path == "/etcdserverpb.Cluster/MemberList" && !advertise_client_url_.empty()) {
-      return [this](const CallPtr&, const MessagePtr&, UnaryDone done) {
-        etcdserverpb::MemberListResponse proxies;
-        if (proxies_) {
-          for (const client::ServiceEndpoint& one : proxies_->endpoints())
-            proxies.add_members()->add_clienturls(one.address);
-        }
-        if (proxies.members().empty()) proxies.add_members()->add_clienturls(advertise_client_url_);
-        done({}, &proxies);
-      };
+      return [this, once](const CallPtr&, const MessagePtr&, UnaryDone done) { list_proxies(once(std::move(done))); };
     }
     return [this, plain, once, path](const CallPtr& call, const MessagePtr& request, UnaryDone done) {
       const auto forget = forgetter(path, *request);
@@ -228,6 +220,16 @@ class ClusterProxy final : public Proxy {
         then(status, answer);
       });
     };
+  }
+
+  void list_proxies(Then then) {
+    const auto answer = [this, then = std::move(then)](const std::vector<std::string>& addresses) {
+      etcdserverpb::MemberListResponse list;
+      for (const std::string& address : addresses) list.add_members()->add_clienturls(address);
+      if (addresses.empty()) list.add_members()->add_clienturls(advertise_client_url_);
+      then({}, &list);
+    };
+    registration_ ? proxies_.get(*upstream_, answer) : answer({});
   }
 
   void forward(const std::string& path, const Message& response, bool reads_only, const CallPtr& call,
@@ -409,8 +411,8 @@ class ClusterProxy final : public Proxy {
   const std::unique_ptr<Client> spare_;  // see shared_watches.h
   const std::string advertise_client_url_;
   const std::string key_prefix_;
-  const std::unique_ptr<client::Registration> registration_;  // null, as the next: this proxy is not registered
-  const std::unique_ptr<client::Resolver> proxies_;
+  const std::unique_ptr<client::Registration> registration_;  // null: this proxy is not registered
+  ProxyList proxies_;
   RangeCache cache_;
   AnswerTurns turns_;
   Intake intake_;
@@ -434,20 +436,15 @@ Result<std::unique_ptr<Proxy>> Proxy::create(const Options& options) {
   auto spare = Client::create(options.cluster);
   if (!spare.ok()) return spare.status();
   std::unique_ptr<client::Registration> registration;
-  std::unique_ptr<client::Resolver> proxies;
   if (!options.resolver_prefix.empty()) {
     auto registered =
         client::Registration::create(**client, options.resolver_prefix, {.address = options.advertise_client_url},
                                      {.ttl = std::chrono::seconds(std::max<int64_t>(options.resolver_ttl_s, 1))});
     if (!registered.ok()) return registered.status();
-    auto resolver = client::Resolver::create(**client, options.resolver_prefix);
-    if (!resolver.ok()) return resolver.status();
     registration = *std::move(registered);
-    proxies = *std::move(resolver);
   }
   return std::unique_ptr<Proxy>(std::make_unique<ClusterProxy>(*std::move(upstream), *std::move(client),
-                                                               *std::move(spare), options, std::move(registration),
-                                                               std::move(proxies)));
+                                                               *std::move(spare), options, std::move(registration)));
 }
 
 }  // namespace kv::proxy

@@ -631,7 +631,7 @@ void SharedWatches::end(uint64_t group_id, const client::WatchEnd& why) {
   for (const std::shared_ptr<Watch>& watch : watches) {
     const auto caller = watch->caller.lock();
     if (!caller) continue;
-    if (why.compact_revision != 0 && watch->next > why.compact_revision) {
+    if (why.compact_revision != 0 && watch->next >= why.compact_revision) {
       join(watch);  // it needs nothing of what is gone
       continue;
     }

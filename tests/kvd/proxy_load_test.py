@@ -253,6 +253,23 @@ class ProxyLoad(ProxyCase):
         member.put(f"{id(other)}/0" + "k" * 100, "")
         self.assertIn("events", other.result())
 
+    def test_large_values_among_the_registered_proxies_are_not_kept(self):
+        member = self.member("--unsafe-no-fsync")
+        proxy = self.proxy(member, "--resolver-prefix=/proxies")
+        call = self.web()
+
+        def listed():
+            return [one["clientURLs"][0] for one in json.loads(call("/v3/cluster/member/list", {})[1])["members"]]
+
+        member.put("/proxies/other", '{"Addr":"other:2379"}')
+        until(lambda: listed() == [self.at, "other:2379"], seconds=60, what="both proxies")
+        for number in range(150):
+            member.put(f"/proxies/{number}", "v" * 1_000_000, timeout=60)
+            self.assertEqual(listed(), [self.at, "other:2379"])
+        member.call("/v3/kv/deleterange", {"key": b64("/proxies/0"), "range_end": b64("/proxies0")}, timeout=60)
+        until(lambda: listed() == [self.at], seconds=60, what="one proxy")
+        self.assertLess(peak_mib(proxy), 100)
+
     def test_the_budget_is_for_the_whole_process(self):
         member = self.member()
         proxy = self.proxy(member, "--memory-budget=128MiB")
