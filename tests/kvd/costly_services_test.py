@@ -8,6 +8,7 @@ import gzip
 import itertools
 import json
 import socket
+import struct
 import time
 import unittest
 import urllib.error
@@ -187,6 +188,22 @@ class CostlyServices(OneMember):
         while self.metric("\nkvd_client_memory_bytes") < 50 << 20:  # of 64, so that no connection has to go
             watch(self.enterContext(JsonStream(self.member.client, source="127.1.0.1")), 160)
         watch(larger, 100)
+
+    def test_one_long_revision_neither_holds_up_a_proxys_other_client_nor_is_cut_off(self):
+        for number in range(18):
+            self.member.put(f"a{number}", LARGE, timeout=60)
+        proxy = self.enterContext(contextlib.closing(Connection(self.member.client)))
+        proxy.socket.settimeout(120)
+        proxy.send(frame(WINDOW_UPDATE, 0, 0, struct.pack(">I", 1 << 30)))
+        for stream, watch in (1, field(1, b"a") + field(2, b"b") + b"\x30\1"), (3, field(1, b"other")):  # the first with prev_kv
+            proxy.request(stream, head("/etcdserverpb.Watch/Watch", **GRPC, x_forwarded_for=f"10.0.0.{stream}"), message(field(1, watch)), end=False)
+        until(lambda: self.metric("\netcd_debugging_mvcc_watcher_total") == 2, seconds=60, what="the watches")
+        self.member.call("/v3/kv/deleterange", {"key": b64("a"), "range_end": b64("b")}, timeout=60)
+        frames = proxy.frames()
+        next(payload for _, payload in frames if len(payload) > 10_000)
+        self.member.put("other", "its event", timeout=60)
+        next(payload for _, payload in frames if b"its event" in payload)
+        self.assertNotIn("cancelling", self.member.log())
 
     def test_watches_with_long_keys_take_what_they_count(self):
         stream, before = self.stream(), self.peak_mib()

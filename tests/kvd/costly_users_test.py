@@ -14,6 +14,7 @@ import urllib.error
 import urllib.request
 
 from http2 import GRPC, Connection, field, head, message
+from json_stream import JsonStream
 from kvd_process import b64, cluster, until
 from one_member import BUDGET_MIB, KVD, OneMember
 
@@ -43,6 +44,15 @@ class WithUsers(OneMember):
         self.call_as(root, "/v3/auth/role/add", {"name": "k"})
         self.call_as(root, "/v3/auth/role/grant", {"name": "k", "perm": permission})
         self.call_as(root, "/v3/auth/user/grant", {"user": "guest", "role": "k"})
+
+
+class Watches(WithUsers):
+    def test_a_user_gets_those_of_long_keys_while_half_of_the_budget_is_used(self):
+        root, _ = self.log_in()
+        stream = self.enterContext(JsonStream(self.member.client, token=root))
+        for _ in range(200):  # 40 MB of 64 MiB
+            stream.send({"create_request": {"key": b64("k" * 100_000)}})
+            self.assertNotIn("canceled", stream.result())
 
 
 class Leases(WithUsers):

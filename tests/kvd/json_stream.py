@@ -4,9 +4,10 @@ import socket
 
 
 class JsonStream:
-    def __init__(self, port, path="/v3/watch", source=None):
+    def __init__(self, port, path="/v3/watch", source=None, token=None):
         self.socket = socket.create_connection(("127.0.0.1", port), timeout=120, source_address=source and (source, 0))
-        self.socket.sendall(f"POST {path} HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n".encode())
+        login = f"Authorization: {token}\r\n" if token else ""
+        self.socket.sendall(f"POST {path} HTTP/1.1\r\nHost: a\r\n{login}Transfer-Encoding: chunked\r\n\r\n".encode())
         self.lines = self.socket.makefile("rb")
 
     def __enter__(self):

@@ -391,10 +391,13 @@ void NgHttp2Session::check_starving() {
   std::vector<Http2Stream*> holders;
   for (Http2Stream* stream = streams_; stream != nullptr; stream = stream->next_)
     if (stream->in_pieces_ && stream->held_answer_ > 0 && !stream->cut_off_) holders.push_back(stream);
+  const bool is_shared = has_several_clients();
+  stream_room_->spare(is_shared ? sending_bytes() : 0);
+  if (is_shared) room_may_have_grown();
   const bool has_opened = std::exchange(seen_openings_, stream_room_->openings()) != stream_room_->openings();
   starving_checks_ = !holders.empty() && !has_opened && stream_room_->starves_reader() ? starving_checks_ + 1 : 0;
   if (!holders.empty()) thread().timers().set(starving_timer_, thread().now_ms() + kStarvingCheckMs);
-  if (starving_checks_ < kStarvingChecks || !has_several_clients()) return;
+  if (starving_checks_ < kStarvingChecks || !is_shared) return;
 
   starving_checks_ = 0;
   auto excess = static_cast<ptrdiff_t>(stream_room_->excess_bytes());

@@ -40,12 +40,16 @@ class StreamRoom {
   }
   // The same, for when other connections may have released memory.
   bool may_go_on() {
-    if (!refused_.load() || bytes_.load() >= 2 * budget_->share(max_bytes_, client_.get())) return false;
+    if (!refused_.load() || !has_room(0)) return false;
     refused_.store(false);
     refused_reader_.store(false);
     ++openings_;
     return true;
   }
+
+  // Streams with short queues need not wait for this much. It is for one long message, which counts until its last
+  // byte is sent.
+  void spare(size_t bytes) { spared_bytes_.store(bytes); }
 
   // A stream whose client reads it was refused, and may not go on yet.
   bool starves_reader() const { return refused_reader_.load() && !has_room(0); }
@@ -63,13 +67,14 @@ class StreamRoom {
 
   bool has_room(size_t own_bytes) const {
     const size_t all = bytes_.load(), share = budget_->share(max_bytes_, client_.get());
-    return all < share || (all < 2 * share && own_bytes < kShortBytes);
+    return all < share || (all < 2 * share + spared_bytes_.load() && own_bytes < kShortBytes);
   }
 
   const std::shared_ptr<const MemoryBudget> budget_;
   const size_t max_bytes_;
   const std::shared_ptr<const ClientRecord> client_;
   std::atomic<size_t> bytes_{0};
+  std::atomic<size_t> spared_bytes_{0};
   mutable std::atomic<bool> refused_{false};         // since a writer was last told to continue
   mutable std::atomic<bool> refused_reader_{false};  // the same, for one with a short queue
   uint64_t openings_ = 0;
