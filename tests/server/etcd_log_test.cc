@@ -171,6 +171,15 @@ TEST_F(EtcdLogFile, Has_what_follows_the_database_as_the_last_leader_wrote_it) {
   EXPECT_EQ(log->hard_state.commit, Index(5));
 }
 
+TEST_F(EtcdLogFile, Only_a_snapshot_that_contradicts_the_log_drops_the_entries_after_it) {
+  for (uint64_t i = 1; i <= 9; ++i) entry(i, i < 5 ? 1 : 2);
+  snapshot(3, 1);
+  EXPECT_EQ(read(3).value().entries.size(), 6u);
+  snapshot(6, 3);
+  state(3, 6);
+  EXPECT_EQ(read(6).value().entries.size(), 0u);
+}
+
 TEST_F(EtcdLogFile, A_snapshot_that_is_not_in_the_database_yet_is_told) {
   for (uint64_t i = 1; i <= 6; ++i) entry(i, 1);
   snapshot(20, 2);

@@ -56,7 +56,9 @@ struct Cluster {
   std::vector<etcdserverpb::Member> members;
   std::set<uint64_t> in_conf_state;  // since 3.5
   raft::Configuration configuration;
-  raft::Index applied;  // up to where the database has applied etcd's log; 0: it does not say yet
+  raft::Index applied;        // up to where the database has applied etcd's log; 0: it does not say yet
+  raft::Term applied_term;    // of that entry; 0: it does not say
+  bool is_versioned = false;  // since 3.6. A restore by an older etcd may keep the term of another cluster
   std::vector<std::pair<std::string, std::string>> records;  // for the state
 };
 
@@ -88,6 +90,8 @@ Status read_meta(const store::BoltFile& file, Cluster* cluster) {
       if (value.size() != sizeof(uint64_t) || from_big_endian(value) > INT64_MAX) return damaged("the applied index");
       cluster->applied = raft::Index(from_big_endian(value));
     }
+    if (key == "term" && value.size() == sizeof(uint64_t)) cluster->applied_term = raft::Term(from_big_endian(value));
+    if (key == "storageVersion") cluster->is_versioned = true;
     if (key != "confState") return {};
     const json state = parse(value);
     try {
@@ -216,6 +220,9 @@ Status convert(const std::string& database, const std::string& wal, const Places
   }
   const auto log = read_etcd_log(wal, applied, fs::path(database).parent_path());
   if (!log.ok()) return log.status();
+  // The log still has a deposed leader's entry in that place.
+  if (cluster.is_versioned && cluster.applied_term != raft::Term(0) && cluster.applied_term != log->applied_term)
+    return etcd_log_is_behind(wal, applied);
   KV_RETURN_IF_ERROR(settle_members(*log, &cluster));
   if (log->has_v2_keys)
     log_warning("etcd has keys of its v2 API, which are not converted: docs/from-etcd.md says how to copy them");

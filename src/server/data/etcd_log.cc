@@ -8,6 +8,7 @@
 #include <cinttypes>
 #include <cstdio>
 #include <filesystem>
+#include <map>
 #include <memory>
 #include <nlohmann/json.hpp>
 #include <utility>
@@ -194,8 +195,7 @@ class Reader {
                   "once more, wait until it serves, and stop it"};
     }
     std::erase_if(log_.member_events, [&](const EtcdMemberEvent& event) { return event.index <= newest_snapshot_; });
-    if (applied_ != Index(0) && log_.applied_term == Term(0))
-      return damaged(directory, 0, "entry " + to_string(applied_) + ", which was applied, is missing");
+    if (applied_ != Index(0) && log_.applied_term == Term(0)) return etcd_log_is_behind(directory, applied_);
     Index last = applied_;
     for (const EtcdEntryPlace& entry : log_.entries) {
       if (entry.index != last + 1) return damaged(directory, 0, "entry " + to_string(last + 1) + " is missing");
@@ -219,6 +219,12 @@ class Reader {
     }
     log_warning("etcd's log ends with a torn write, which is cut off", {{"file", path}, {"offset", at}});
     return {};
+  }
+
+  void drop_from(Index index) {
+    while (!log_.entries.empty() && log_.entries.back().index >= index) log_.entries.pop_back();
+    while (!log_.member_events.empty() && log_.member_events.back().index >= index) log_.member_events.pop_back();
+    term_starts_.erase(term_starts_.lower_bound(index), term_starts_.end());
   }
 
   bool take(const kvdpb::EtcdRecord& record, EtcdEntryPlace of_record) {
@@ -251,6 +257,12 @@ class Reader {
             log_.snapshot_members = configuration_of(place.configuration());
         }
         if (Index(place.index()) == applied_) log_.applied_term = Term(place.term());
+        // A snapshot of the leader replaces a log that contradicts it.
+        const auto next_term = term_starts_.upper_bound(Index(place.index()));
+        if (next_term != term_starts_.begin() && std::prev(next_term)->second != Term(place.term())) {
+          drop_from(Index(place.index()) + 1);
+          term_starts_[Index(place.index())] = Term(place.term());
+        }
         return true;
       }
       case kEntry: {
@@ -259,10 +271,10 @@ class Reader {
         const Index index(entry.index());
         if (index == applied_) log_.applied_term = Term(entry.term());
         // An entry replaces everything from its index on.
-        while (!log_.entries.empty() && log_.entries.back().index >= index) log_.entries.pop_back();
-        std::vector<EtcdMemberEvent>& events = log_.member_events;
-        while (!events.empty() && events.back().index >= index) events.pop_back();
-        if (const auto event = member_event_of(entry)) events.push_back(*event);
+        drop_from(index);
+        if (term_starts_.empty() || term_starts_.rbegin()->second != Term(entry.term()))
+          term_starts_[index] = Term(entry.term());
+        if (const auto event = member_event_of(entry)) log_.member_events.push_back(*event);
         log_.has_v2_keys = log_.has_v2_keys || writes_v2_key(entry);
         of_record.index = index;
         of_record.term = Term(entry.term());
@@ -277,6 +289,7 @@ class Reader {
   const Index applied_;
   Index newest_snapshot_;  // that the log mentions
   Term newest_snapshot_term_;
+  std::map<Index, Term> term_starts_;  // of the entries so far
   uint32_t crc_ = 0;
 };
 
@@ -453,6 +466,13 @@ Status unapplied_etcd_entry(Index index, const std::string& what) {
           "entry " + to_string(index) + " of etcd's log, which its database has not applied, " + what +
               ". To have it applied, start etcd on the directory once more, wait until it serves, put or delete a key, "
               "and stop it. If other members already run kvd, see docs/from-etcd.md"};
+}
+
+Status etcd_log_is_behind(const std::string& directory, Index applied) {
+  return {Code::kDataLoss,
+          directory + ": entry " + to_string(applied) +
+              ", which was applied, is missing. That can happen if etcd was killed. Start etcd once more on all "
+              "members, put a key, and stop them by SIGTERM. If other members already run kvd, see docs/from-etcd.md"};
 }
 
 Result<raft::Entry> translate_etcd_entry(Index index, Term term, int32_t type, std::string_view data) {

@@ -54,6 +54,10 @@ Result<EtcdLog> read_etcd_log(const std::string& directory, raft::Index applied,
 // Gives the same entry on every member that has it. Its command is marked as `from_etcd`.
 Result<raft::Entry> translate_etcd_entry(raft::Index index, raft::Term term, int32_t type, std::string_view data);
 
+// The error for a log that lacks the entry which the database has applied last. A follower of etcd 3.7 may apply an
+// entry before it has logged it.
+Status etcd_log_is_behind(const std::string& directory, raft::Index applied);
+
 // The error for an entry that only etcd can apply. `what` continues a sentence whose subject is the entry.
 Status unapplied_etcd_entry(raft::Index index, const std::string& what);
 

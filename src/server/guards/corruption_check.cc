@@ -77,7 +77,7 @@ store::HashPace CorruptionCheck::pace() {
     uint64_t bytes = 0;
   };
   return [this, read = std::make_shared<Read>(Read{ports_.clock->monotonic_ms()})](size_t bytes) {
-    read->bytes += bytes;
+    if (clients_waiting_ == 0) read->bytes += bytes;
     const int64_t due_ms = static_cast<int64_t>(read->bytes * 1000 / options_.bytes_per_s);
     return sleep(std::max<int64_t>(0, read->since_ms + due_ms - ports_.clock->monotonic_ms()));
   };
@@ -104,14 +104,18 @@ void CorruptionCheck::hash_all(Hashed done) { hash(0, maintenance_metrics().hash
 
 void CorruptionCheck::hash(int64_t revision, Histogram& seconds, Hashed done) {
   auto shared = std::make_shared<Hashed>(std::move(done));
+  ++clients_waiting_;
   const bool taken = push([this, revision, &seconds, shared](bool stopped) {
+    --clients_waiting_;
     if (stopped) return (*shared)(errors::stopped());
     const auto hashed = hash_now(
         revision, [this](size_t) { return sleep(0); }, seconds);
     if (!hashed.ok()) return (*shared)(hashed.status());
     (*shared)(as_before_compaction(revision, *hashed));
   });
-  if (!taken) (*shared)(sleep(0) ? errors::too_many_requests() : errors::stopped());
+  if (taken) return;
+  --clients_waiting_;
+  (*shared)(sleep(0) ? errors::too_many_requests() : errors::stopped());
 }
 
 // etcd hashes during each compaction. kvd's compaction does not read all keys, so it keeps what clients were told.

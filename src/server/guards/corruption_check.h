@@ -13,6 +13,7 @@
 
 #include <absl/functional/any_invocable.h>
 
+#include <atomic>
 #include <condition_variable>
 #include <cstdint>
 #include <functional>
@@ -117,6 +118,7 @@ class CorruptionCheck {
   const Options options_;
   Ports ports_;
   Inbox<Job> jobs_;
+  std::atomic<size_t> clients_waiting_{0};         // in jobs_; the hashes before theirs are not slowed down
   std::map<int64_t, store::HashResult> answered_;  // by revision; the worker's own
   std::map<int64_t, Served> served_;               // likewise
   std::thread worker_;
