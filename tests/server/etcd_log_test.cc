@@ -60,6 +60,12 @@ TEST(EtcdLog, Nested_transactions_are_kept_or_refused_and_never_left_out) {
   EXPECT_THAT(translated(request).status().text(), HasSubstr("start etcd on the directory once more"));
 }
 
+TEST(EtcdLog, An_alarm_with_an_unknown_action_is_no_change) {
+  EtcdRequest request;
+  request.mutable_alarm()->set_action(static_cast<etcdserverpb::AlarmRequest::AlarmAction>(5));
+  EXPECT_EQ(translated(request).value().type, raft::EntryType::kNoop);
+}
+
 TEST(EtcdLog, Requests_of_v2_are_no_changes) {
   // ID 1, Method "PUT", Path "/0/version".
   const auto entry = translate_etcd_entry(Index(7), Term(2), 0, "\x08\x01\x12\x03PUT\x1a\x0a/0/version");

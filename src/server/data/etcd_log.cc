@@ -349,7 +349,8 @@ Result<bool> translate(Index index, EtcdRequest& request, kvdpb::Command* comman
     return true;
   }
   command->set_by_member(true);
-  if (request.has_alarm() && request.alarm().action() != etcdserverpb::AlarmRequest::GET) {
+  if (const auto action = request.alarm().action();
+      action == etcdserverpb::AlarmRequest::ACTIVATE || action == etcdserverpb::AlarmRequest::DEACTIVATE) {
     command->set_allocated_alarm(request.release_alarm());
     return true;
   }
