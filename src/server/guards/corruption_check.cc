@@ -77,7 +77,7 @@ store::HashPace CorruptionCheck::pace() {
     uint64_t bytes = 0;
   };
   return [this, read = std::make_shared<Read>(Read{ports_.clock->monotonic_ms()})](size_t bytes) {
-    if (clients_waiting_ == 0) read->bytes += bytes;
+    if (urgent_.use_count() == 1) read->bytes += bytes;
     const int64_t due_ms = static_cast<int64_t>(read->bytes * 1000 / options_.bytes_per_s);
     return sleep(std::max<int64_t>(0, read->since_ms + due_ms - ports_.clock->monotonic_ms()));
   };
@@ -91,7 +91,7 @@ void CorruptionCheck::work() {
   name_this_thread("kvd-hash");
   std::vector<Job> jobs;
   while (jobs_.take_all(jobs, std::chrono::steady_clock::time_point::max())) {
-    for (Job& job : jobs) job(!sleep(0));
+    for (Job& job : jobs) std::exchange(job, nullptr)(!sleep(0));
   }
   for (Job& job : jobs) job(true);
 }
@@ -104,18 +104,14 @@ void CorruptionCheck::hash_all(Hashed done) { hash(0, maintenance_metrics().hash
 
 void CorruptionCheck::hash(int64_t revision, Histogram& seconds, Hashed done) {
   auto shared = std::make_shared<Hashed>(std::move(done));
-  ++clients_waiting_;
-  const bool taken = push([this, revision, &seconds, shared](bool stopped) {
-    --clients_waiting_;
+  const bool taken = push([this, revision, &seconds, shared, urgent = urgent_](bool stopped) {
     if (stopped) return (*shared)(errors::stopped());
     const auto hashed = hash_now(
         revision, [this](size_t) { return sleep(0); }, seconds);
     if (!hashed.ok()) return (*shared)(hashed.status());
     (*shared)(as_before_compaction(revision, *hashed));
   });
-  if (taken) return;
-  --clients_waiting_;
-  (*shared)(sleep(0) ? errors::too_many_requests() : errors::stopped());
+  if (!taken) (*shared)(sleep(0) ? errors::too_many_requests() : errors::stopped());
 }
 
 // etcd hashes during each compaction. kvd's compaction does not read all keys, so it keeps what clients were told.
@@ -153,7 +149,8 @@ Result<store::HashResult> CorruptionCheck::hash_for_peer(int64_t revision, int64
 
 void CorruptionCheck::serve(const kvdpb::StateHashRequest& request, PeerCalls::Reply reply) {
   auto shared = std::make_shared<PeerCalls::Reply>(std::move(reply));
-  const bool taken = push([this, request, shared, asked_ms = ports_.clock->monotonic_ms()](bool stopped) {
+  const bool taken = push([this, request, shared, urgent = request.urgent() ? urgent_ : nullptr,
+                           asked_ms = ports_.clock->monotonic_ms()](bool stopped) {
     if (stopped) return (*shared)(error_response(errors::stopped()));
     kvdpb::PeerResponse response;
     kvdpb::StateHash& answer = *response.mutable_state_hash();
@@ -191,12 +188,13 @@ struct CorruptionCheck::Asked {
 };
 
 std::vector<MemberHash> CorruptionCheck::ask(const std::vector<raft::NodeId>& others, const store::HashResult& own,
-                                             int64_t deadline_ms) {
+                                             int64_t deadline_ms, bool urgent) {
   auto asked = std::make_shared<Asked>();
   for (const raft::NodeId id : others) asked->members.push_back({.id = id});
   kvdpb::PeerRequest question;
   question.mutable_state_hash()->set_revision(own.hash_revision);
   question.mutable_state_hash()->set_applied_index(own.applied_index);
+  question.mutable_state_hash()->set_urgent(urgent);
   const int64_t give_up_ms = ports_.clock->monotonic_ms() + options_.answer_timeout_ms;
   const auto answered = [asked, own](size_t i, const Status& status, const kvdpb::PeerResponse& response) {
     const std::lock_guard lock(asked->mutex);
@@ -266,7 +264,7 @@ Status CorruptionCheck::check_at_start(int64_t patience_ms) {
   const auto own = hash_now(
       0, [this](size_t) { return sleep(0); }, maintenance_metrics().hash_revision_seconds);
   if (!own.ok()) return own.status();
-  const auto answers = ask(others, *own, ports_.clock->monotonic_ms() + patience_ms);
+  const auto answers = ask(others, *own, ports_.clock->monotonic_ms() + patience_ms, /*urgent=*/true);
   size_t agree = 1;
   std::string differ;
   for (const MemberHash& answer : answers) {
@@ -333,7 +331,7 @@ bool CorruptionCheck::check() {
     log_warning("can't hash this member's state", {{"error", own.status().text()}});
     return false;
   }
-  auto answers = ask(others, *own, ports_.clock->monotonic_ms() + options_.behind_ms);
+  auto answers = ask(others, *own, ports_.clock->monotonic_ms() + options_.behind_ms, /*urgent=*/false);
   const size_t compared = answers.size();
   answers.push_back({ports_.self.value(), own->hash});
   checks.add();

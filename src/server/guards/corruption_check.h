@@ -13,11 +13,11 @@
 
 #include <absl/functional/any_invocable.h>
 
-#include <atomic>
 #include <condition_variable>
 #include <cstdint>
 #include <functional>
 #include <map>
+#include <memory>
 #include <mutex>
 #include <optional>
 #include <thread>
@@ -111,14 +111,15 @@ class CorruptionCheck {
   store::HashPace pace();
   // Asks the others for the hash comparable to `own`; those unreachable or behind, until `deadline_ms`.
   std::vector<MemberHash> ask(const std::vector<raft::NodeId>& others, const store::HashResult& own,
-                              int64_t deadline_ms);
+                              int64_t deadline_ms, bool urgent);
   // False once it must stop.
   bool sleep(int64_t ms);
 
   const Options options_;
   Ports ports_;
+  // Each job that a client or a starting member waits for has a copy. No hash is slowed down meanwhile.
+  const std::shared_ptr<const bool> urgent_ = std::make_shared<const bool>();
   Inbox<Job> jobs_;
-  std::atomic<size_t> clients_waiting_{0};         // in jobs_; the hashes before theirs are not slowed down
   std::map<int64_t, store::HashResult> answered_;  // by revision; the worker's own
   std::map<int64_t, Served> served_;               // likewise
   std::thread worker_;
