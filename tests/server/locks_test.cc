@@ -203,6 +203,8 @@ TEST_F(LocksTest, A_caller_whose_withdrawals_pile_up_gets_no_lock_with_a_long_na
   const std::string long_name(1000, 'n');
   EXPECT_EQ(lock(long_name, lease).get().status, errors::too_many_requests());
   EXPECT_TRUE(lock("short", lease).get().status.ok());
+  for (int i = 0; i < 1000; ++i) withdraw(*member_, std::make_shared<OwnCall>(), repeated);
+  EXPECT_EQ(lock("short", lease).get().status, errors::too_many_requests()) << "nor any other, if they are very many";
   slow.reset();
   EXPECT_TRUE(eventually([&] { return lock(long_name, lease).get().status.ok(); }));
 }

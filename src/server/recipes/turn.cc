@@ -174,10 +174,10 @@ void with_lease(Member& member, CallPtr call, int64_t lease, absl::AnyInvocable<
 
 void put_claim(Member& member, CallPtr call, Claim claim, const std::string& value,
                absl::AnyInvocable<void(Status, Claimed)> next) {
-  // Closing connections does not free the keys of withdrawals that wait. So a caller must not pile up long ones.
-  constexpr size_t kShortKeyBytes = 160, kMaxWaitingWithdrawals = 32;
-  if (claim.key.size() > kShortKeyBytes && member.clean_up_turns().waiting_of(*call) >= kMaxWaitingWithdrawals)
-    return next(errors::too_many_requests(), {});
+  // Closing connections does not free the keys of withdrawals that wait. So a caller must not pile them up.
+  constexpr size_t kShortKeyBytes = 160, kMaxShortWithdrawals = 1024, kMaxLongWithdrawals = 32;
+  const size_t most = claim.key.size() > kShortKeyBytes ? kMaxLongWithdrawals : kMaxShortWithdrawals;
+  if (member.clean_up_turns().waiting_of(*call) >= most) return next(errors::too_many_requests(), {});
   auto txn = std::make_unique<TxnRequest>();
   auto* put = txn->add_success()->mutable_request_put();
   put->set_key(claim.key);
