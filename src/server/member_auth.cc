@@ -54,6 +54,7 @@ void LocalMember::authenticate(CallPtr call, std::unique_ptr<AuthenticateRequest
   Secret password(request->mutable_password());
   prove(call, std::move(*request->mutable_name()), std::move(password),
         [this, call, done = std::move(done)](const Result<store::Identity>& proved) mutable {
+          if (proved.ok() && call->client) call->client->user_seen = true;
           proved.ok() ? issue_token(call, *proved, std::move(done)) : done(proved.status(), {});
         });
 }
@@ -85,7 +86,10 @@ void LocalMember::compare(std::shared_ptr<Login> login) {
   // The same mistake again is refused like an unknown user: no faster, but without a comparison.
   if (limit.has_failed(l.user, peer, mark)) hash.clear();
   const std::string network = network_of(peer);
-  const Passwords::Login who{.network = network, .user = l.user, .known = known_logins_.contains(l.user, peer)};
+  const Passwords::Login who{
+      .network = network, .user = l.user, .known = known_logins_.contains(l.user, peer), .has_left = [call = l.call] {
+        return call->cancelled();
+      }};
   // Asked again when it is its turn: otherwise a client could have hundreds of guesses compared by sending them at
   // once.
   auto may_begin = [&limit, call = l.call, user = l.user] {

@@ -283,20 +283,34 @@ class SlowLogins(OneMember):
         return ["--bcrypt-cost=16"]  # a login takes seconds, as it does behind the guesses of others
 
     def test_a_login_that_waits_outlasts_a_flood_of_newer_strangers(self):
-        body = b'{"name":"root","password":"password"}'
-        self.expect_it_to_outlast_them(b"POST /v3/auth/authenticate HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
+        self.expect_it_to_outlast_them(self.login_of("root"))
 
     def test_so_does_one_by_http_basic(self):
         self.expect_it_to_outlast_them(f"GET /v2/keys HTTP/1.1\r\nHost: a\r\nAuthorization: Basic {b64('root:password')}\r\n\r\n".encode())
 
-    def expect_it_to_outlast_them(self, request):
+    def test_that_of_a_known_host_also_outlasts_smaller_logins(self):
+        self.expect_it_to_outlast_them(self.login_of("root", padding=1000), source="127.0.0.1", other_logins=3000)
+
+    @staticmethod
+    def login_of(name, padding=1):
+        body = json.dumps({"name": name, "password": "password"})
+        return f"POST /v3/auth/authenticate HTTP/1.1\r\nHost: {'a' * padding}\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode()
+
+    def send_from(self, source, request):
+        connection = self.enterContext(socket.create_connection(("127.0.0.1", self.member.client), 120, (source, 0)))
+        connection.sendall(request)
+        return connection
+
+    def expect_it_to_outlast_them(self, request, source="127.9.9.9", other_logins=0):
         self.member.call("/v3/auth/user/add", {"name": "root", "password": "password"}, timeout=120)
         self.member.call("/v3/auth/user/grant", {"user": "root", "role": "root"}, timeout=60)
         self.member.call("/v3/auth/enable", {}, timeout=60)
         hashing_seconds = self.cpu_seconds("kvd-passwords")
-        login = self.enterContext(socket.create_connection(("127.0.0.1", self.member.client), 120, ("127.9.9.9", 0)))
-        login.sendall(request)
+        login = self.send_from(source, request)
         until(lambda: self.cpu_seconds("kvd-passwords") > hashing_seconds + 0.1, what="the password is being compared")
+        for number in range(other_logins):
+            with contextlib.suppress(ConnectionError):
+                self.send_from(f"127.{10 + number // 250}.{number % 250}.1", self.login_of(f"made up {number}"))
         just_below_64_kib = head("/etcdserverpb.Watch/Watch", **GRPC) + literal("x", "a" * 1000, index=True) + indexed(62) * 19
         for number in range(1000):
             with contextlib.suppress(ConnectionError):

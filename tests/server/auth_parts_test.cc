@@ -387,6 +387,19 @@ class Busy {
   std::promise<void> free_;
 };
 
+TEST(Passwords, Logins_whose_callers_have_left_do_not_wait_for_their_turn) {
+  const std::string hash = bcrypt_hash("secret", 10).value();
+  Answers answers;
+  Passwords passwords(10);
+  {
+    const Busy busy(passwords);
+    for (int i = 0; i < 200; ++i) ask(passwords, "a", hash, answers.as("stays"));
+    const Passwords::Login leaves{.network = "a", .user = "somebody", .has_left = [] { return true; }};
+    for (const std::string& its_hash : {hash, std::string()}) ask(passwords, leaves, its_hash, answers.as("left"));
+  }
+  EXPECT_EQ(std::ranges::count(answers.wait_for(15), "left " + errors::canceled().text()), 2);
+}
+
 TEST(Passwords, Networks_take_turns_and_the_greediest_loses_its_place) {
   const std::string hash = bcrypt_hash("secret", 4).value();
   Answers answers;

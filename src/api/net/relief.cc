@@ -121,9 +121,10 @@ std::vector<Holding> Relief::own_holdings() const {
     // Small ones go by their age. By size, a login or a probe would go before any idle connection.
     constexpr size_t kBytesPerMs = 8;
     const size_t by_age = 1 + kBytesPerMs * static_cast<size_t>(thread_.now_ms() - connection.opened_ms());
-    // But a login may wait for seconds, while a flood of newer connections comes. So logins go last, the largest first.
-    constexpr size_t kLoginBytesPerRank = 1 << 10;
-    const size_t small_rank = connection.logs_in() ? 1 + held / kLoginBytesPerRank : std::min(by_age, kLittleBytes);
+    // But a login may wait for seconds, while a flood of newer connections comes. So logins go last, and those of known
+    // hosts last of all. The others weigh the same: a flood's are smaller than honest ones.
+    const auto login_rank = [&]() -> size_t { return core_.known_hosts.contains(member.origin()) ? 1 : 4; };
+    const size_t small_rank = connection.logs_in() ? login_rank() : std::min(by_age, kLittleBytes);
     own.push_back({.thread = &thread_,
                    .connection = &member,
                    .origin = member.origin(),

@@ -84,7 +84,7 @@ void BasicLogins::wait(std::vector<Waiting> calls) {
   {
     const std::lock_guard lock(mutex_);
     std::shared_ptr<Comparison>& newest = asked_[caller];
-    if (!newest || newest->key != key) newest = begun = std::make_shared<Comparison>(Comparison{caller, key});
+    if (!newest || newest->key != key) newest = begun = std::make_shared<Comparison>(Comparison{caller, key, login});
     Comparison& comparison = *newest;
     for (Waiting& one : calls) {
       one.is_covered |= begun != nullptr;
@@ -92,7 +92,7 @@ void BasicLogins::wait(std::vector<Waiting> calls) {
     }
     comparisons_.insert(newest);
     waiting_ += calls.size();
-    if (waiting_ >= sweep_at_) gone = take_cancelled();
+    if (waiting_ >= sweep_at_ || std::chrono::steady_clock::now() >= sweep_due_) gone = take_cancelled();
   }
   for (Waiting& one : gone) one.done(errors::canceled());
   if (!begun) return;
@@ -106,10 +106,19 @@ std::vector<BasicLogins::Waiting> BasicLogins::take_cancelled() {
   for (const auto& comparison : comparisons_) {
     for (Waiting& one : std::exchange(comparison->waiting, {}))
       (one.call->cancelled() ? gone : comparison->waiting).push_back(std::move(one));
+    if (!comparison->waiting.empty()) continue;
+    forget(*comparison);
+    comparison->login->cancel();
   }
   waiting_ -= gone.size();
   sweep_at_ = next_sweep();
+  sweep_due_ = std::chrono::steady_clock::now() + std::chrono::milliseconds(100);
   return gone;
+}
+
+void BasicLogins::forget(const Comparison& comparison) {
+  const auto newest = asked_.find(comparison.caller);
+  if (newest != asked_.end() && newest->second.get() == &comparison) asked_.erase(newest);
 }
 
 void BasicLogins::finish(const std::shared_ptr<Comparison>& finished, const Result<store::Identity>& proved) {
@@ -122,8 +131,7 @@ void BasicLogins::finish(const std::shared_ptr<Comparison>& finished, const Resu
     waiting_ -= waiting.size();
     comparisons_.erase(finished);
     sweep_at_ = std::min(sweep_at_, next_sweep());
-    const auto newest = asked_.find(comparison.caller);
-    if (newest != asked_.end() && newest->second.get() == &comparison) asked_.erase(newest);
+    forget(comparison);
   }
   const bool wrong = !proved.ok() && proved.status() == store::auth_failed_error();
   std::vector<Waiting> later;  // the password may have become right since the comparison began

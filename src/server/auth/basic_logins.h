@@ -10,6 +10,7 @@
 #include <absl/functional/any_invocable.h>
 
 #include <array>
+#include <chrono>
 #include <cstdint>
 #include <deque>
 #include <functional>
@@ -72,6 +73,7 @@ class BasicLogins {
   };
   struct Comparison {
     Key caller, key;  // as in Login
+    CallPtr login;    // that compares; cancelled when no call waits for it
     std::vector<Waiting> waiting;
   };
 
@@ -83,6 +85,8 @@ class BasicLogins {
   // Of all comparisons. Clients may send calls and disconnect much faster than passwords are compared.
   std::vector<Waiting> take_cancelled();
   size_t next_sweep() const { return 2 * waiting_ + comparisons_.size(); }
+  // No further call joins it.
+  void forget(const Comparison& comparison);
   void finish(const std::shared_ptr<Comparison>& finished, const Result<store::Identity>& proved);
 
   const Prove prove_;
@@ -98,6 +102,7 @@ class BasicLogins {
   std::set<std::shared_ptr<Comparison>> comparisons_;  // all that have not finished
   size_t waiting_ = 0;                                 // their calls
   size_t sweep_at_ = 2;                                // at this many, the cancelled ones are removed
+  std::chrono::steady_clock::time_point sweep_due_{};  // or by the first call from then on
 };
 
 }  // namespace kv::server

@@ -18,6 +18,8 @@
 namespace kv::server {
 namespace {
 
+constexpr std::chrono::milliseconds kSweepPause{100};
+
 // libcrypt's scratch memory, which holds data computed from the password.
 struct Scratch {
   Scratch() : data(std::make_unique<crypt_data>()) {}
@@ -86,7 +88,7 @@ void Passwords::hash(Secret password, Hashed done) {
 void Passwords::compare(const Login& login, Secret password, std::string hash, absl::AnyInvocable<Status()> may_begin,
                         Compared done) {
   const Origin origin{keyed_hash(login.network), keyed_hash(login.user)};
-  Comparison comparison{std::move(password), std::move(hash), std::move(may_begin), std::move(done)};
+  Comparison comparison{std::move(password), std::move(hash), std::move(may_begin), std::move(done), login.has_left};
   std::optional<Status> refusal;
   std::optional<Comparison> displaced;
   {
@@ -96,7 +98,7 @@ void Passwords::compare(const Login& login, Secret password, std::string hash, a
     } else if (comparison.hash.empty() && unmeasured_.size() >= kMaxPretended) {
       refusal = errors::too_many_requests();
     } else if (comparison.hash.empty()) {
-      pretend(origin.network, {std::move(comparison.may_begin), std::move(comparison.done)});
+      pretend(origin.network, {std::move(comparison.may_begin), std::move(comparison.done), login.has_left});
     } else if (!queue(lines_[login.known ? 1 : 0], origin, comparison, &displaced)) {
       refusal = errors::too_many_requests();
     }
@@ -163,6 +165,25 @@ bool Passwords::tell_pretended(std::unique_lock<std::mutex>& lock) {
   return true;
 }
 
+// They keep their calls, which no connection counts any more (api/net/io/left_behind.h).
+void Passwords::drop_those_that_left(std::unique_lock<std::mutex>& lock) {
+  const Time now = std::chrono::steady_clock::now();
+  if (now < next_sweep_) return;
+  next_sweep_ = now + kSweepPause;
+  std::vector<Compared> gone;
+  const auto take_if_gone = [&gone](auto& login) {
+    if (!login.has_left || !login.has_left()) return false;
+    gone.push_back(std::move(login.done));
+    return true;
+  };
+  for (Line& line : lines_) line.remove_if(take_if_gone);
+  for (auto one = pretended_.begin(); one != pretended_.end();)
+    one = take_if_gone(one->second) ? pretended_.erase(one) : std::next(one);
+  lock.unlock();
+  for (Compared& done : std::exchange(gone, {})) done(errors::canceled());
+  lock.lock();
+}
+
 bool Passwords::hash_one(std::unique_lock<std::mutex>& lock) {
   if (hashes_.empty()) return false;
   Hash next = std::move(hashes_.front());
@@ -202,12 +223,14 @@ void Passwords::run() {
   std::unique_lock lock(mutex_);
   while (!stopped_) {
     measure(lock);
+    drop_those_that_left(lock);
     bool told = false;
     while (!stopped_ && tell_pretended(lock)) told = true;
     const bool hashed = !stopped_ && hash_one(lock);
     const bool compared = !stopped_ && compare_one(lock);
     if (told || hashed || compared || stopped_) continue;
-    pretended_.empty() ? work_.wait(lock) : (void)work_.wait_until(lock, pretended_.begin()->first);
+    pretended_.empty() ? work_.wait(lock)
+                       : (void)work_.wait_until(lock, std::min(pretended_.begin()->first, next_sweep_));
   }
   // Nothing more is added from here on.
   lock.unlock();

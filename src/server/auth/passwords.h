@@ -14,6 +14,7 @@
 #include <condition_variable>
 #include <cstdint>
 #include <deque>
+#include <functional>
 #include <map>
 #include <mutex>
 #include <optional>
@@ -58,6 +59,8 @@ class Passwords {
     std::string_view network;  // base/system/network.h
     std::string_view user;
     bool known = false;  // the user has logged in from there before (server/auth/known_logins.h)
+    // Whether the caller has left. Its login then ends with Canceled, before its turn. Must not block; may be empty.
+    std::function<bool()> has_left{};
   };
   // An empty hash matches no password but takes as long to compare, so timing does not reveal which users exist.
   // `may_begin` is asked when it is this login's turn: by then its caller may have gone away, or others may have
@@ -78,10 +81,12 @@ class Passwords {
     std::string hash;
     absl::AnyInvocable<Status()> may_begin;
     Compared done;
+    std::function<bool()> has_left;
   };
   struct Refusal {
     absl::AnyInvocable<Status()> may_begin;
     Compared done;
+    std::function<bool()> has_left;
   };
   using Line = ByOrigin<Comparison>;  // the hosts in it are users
 
@@ -91,6 +96,7 @@ class Passwords {
   void pretend(uint64_t network, Refusal refusal);
   void measure(std::unique_lock<std::mutex>& lock);
   bool tell_pretended(std::unique_lock<std::mutex>& lock);
+  void drop_those_that_left(std::unique_lock<std::mutex>& lock);
   bool hash_one(std::unique_lock<std::mutex>& lock);
   bool compare_one(std::unique_lock<std::mutex>& lock);
 
@@ -102,11 +108,13 @@ class Passwords {
   std::condition_variable work_;
   bool stopped_ = false;
   std::deque<Hash> hashes_;
-  std::array<Line, 2> lines_;                                 // comparisons: of strangers, of known users
-  size_t turn_ = 0;                                           // whose it is, of these two
-  std::multimap<Time, Refusal> pretended_;                    // by when they are answered
-  std::chrono::steady_clock::duration took_{0};               // of a recent comparison; 0: not known yet
-  std::vector<std::pair<uint64_t, Refusal>> unmeasured_;      // unknown users, with their networks, until it is known
+  std::array<Line, 2> lines_;                             // comparisons: of strangers, of known users
+  size_t turn_ = 0;                                       // whose it is, of these two
+  std::multimap<Time, Refusal> pretended_;                // by when they are answered
+  std::chrono::steady_clock::duration took_{0};           // of a recent comparison; 0: not known yet
+  std::vector<std::pair<uint64_t, Refusal>> unmeasured_;  // unknown users, with their networks, until it is known
+
+  Time next_sweep_{};
 
   std::thread thread_;
 };
