@@ -345,7 +345,7 @@ void SharedWatches::open(Group& group) {
   client::WatchOptions options{.range_end = wanted.range_end(),
                                .start_revision = group.told + 1,
                                .prev_kv = wanted.prev_kv(),
-                               .progress_notify = wanted.progress_notify()};
+                               .progress_notify = true};  // or a quiet one would resume at its beginning
   options.no_put = std::ranges::count(wanted.filters(), WatchCreateRequest::NOPUT) > 0;
   options.no_delete = std::ranges::count(wanted.filters(), WatchCreateRequest::NODELETE) > 0;
   client::WatchCallbacks callbacks;
