@@ -7,6 +7,7 @@
 
 #include "fixture.h"
 #include "kvdpb/etcd_log.pb.h"
+#include "server/apply/alarms.h"
 #include "server/apply/applier.h"
 #include "server/data/etcd_log.h"
 #include "server/data/etcd_numbers.h"
@@ -59,7 +60,7 @@ class EtcdState : public testing::Test {
   }
 
   // Converts database_ into a new directory, state_. It has applied entry 1.
-  Status convert() {
+  Status convert(std::vector<std::pair<std::string, std::string>> records = {}) {
     std::vector<store::BoltBucket> buckets;
     for (const auto& [name, rows] : database_) buckets.push_back({name, store::bolt_rows({rows.begin(), rows.end()})});
     const auto encoder = store::BoltEncoder::open(std::move(buckets)).value();
@@ -68,9 +69,8 @@ class EtcdState : public testing::Test {
     for (std::string bytes; encoder->remaining_bytes() > 0 && encoder->read(1 << 20, &bytes).ok();) out << bytes;
     out.close();
     const auto member = encoded<etcdserverpb::Member>("ID: 1 peerURLs: 'http://a:1'");
-    const auto done = convert_etcd_snapshot(
-        state_ + ".db", state_,
-        {.continues_log = true, .records = {{member_record(1), member}, {removed_record(3), ""}}});
+    records.insert(records.end(), {{member_record(1), member}, {removed_record(3), ""}});
+    const auto done = convert_etcd_snapshot(state_ + ".db", state_, {.continues_log = true, .records = records});
     return done.ok() ? Status() : done.status();
   }
   std::unique_ptr<store::Store> open() const {
@@ -193,6 +193,18 @@ TEST_F(EtcdState, Entries_whose_outcome_is_in_doubt_are_refused) {
   };
   for (const auto& log : in_doubt) EXPECT_THAT(trial(log).text(), testing::HasSubstr("start etcd")) << log.back();
   EXPECT_EQ(open()->applied_index(), 1u) << "the state itself is unchanged";
+}
+
+TEST_F(EtcdState, Leases_are_in_doubt_if_the_database_has_a_later_change_of_an_alarm) {
+  const std::string grant = "lease_grant { ID: 7 TTL: 60 }",
+                    raise = "alarm { action: ACTIVATE alarm: NOSPACE memberID: 1 }",
+                    disarm = "alarm { action: DEACTIVATE alarm: NOSPACE memberID: 1 }";
+  ASSERT_TRUE(convert().ok());
+  EXPECT_TRUE(trial({grant, raise}).ok());
+  EXPECT_THAT(trial({grant, disarm}).text(), testing::HasSubstr("seems to be applied"));
+  ASSERT_TRUE(convert({{alarm_record(etcdserverpb::NOSPACE, 1), ""}}).ok());
+  EXPECT_TRUE(trial({grant, disarm}).ok());
+  EXPECT_THAT(trial({grant, raise}).text(), testing::HasSubstr("seems to be applied"));
 }
 
 TEST_F(EtcdState, A_compaction_at_revision_0_is_kept) {

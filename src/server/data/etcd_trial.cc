@@ -104,6 +104,10 @@ class EtcdTrial {
       return unapplied_etcd_entry(entry.index, "changes one of several permissions for the same key");
     if (batch->revision() != first_revision_ && may_be_applied_already(command, *batch))
       return unapplied_etcd_entry(entry.index, "seems to be applied, so etcd may have refused the writes before it");
+    if (changes_leases_ && is_in_database(command.alarm()))
+      return unapplied_etcd_entry(entry.index,
+                                  "seems to be applied, so etcd may have decided the leases before it otherwise");
+    changes_leases_ |= command.has_lease_grant() || command.has_lease_revoke();
     const uint64_t auth_revision = batch->auth().now().revision();
     const int64_t revision = batch->revision();
     const bool is_root = batch->auth().now().permit_root({command.user(), command.auth_revision()}).ok();
@@ -129,9 +133,15 @@ class EtcdTrial {
     if (command.has_lease_grant())
       return revoked_.contains(command.lease_grant().id()) || batch.lease(command.lease_grant().id()).has_value();
     if (command.has_auth_disable()) return !first_auth_enabled_;
-    const etcdserverpb::AlarmRequest& alarm = command.alarm();
+    return command.alarm().action() == etcdserverpb::AlarmRequest::DEACTIVATE && is_in_database(command.alarm());
+  }
+
+  // Whether the database may have this change already. The entries before it then met other alarms in etcd.
+  bool is_in_database(const etcdserverpb::AlarmRequest& alarm) const {
+    const bool at_first = first_alarms_.raised(alarm.memberid(), alarm.alarm());
+    if (alarm.action() == etcdserverpb::AlarmRequest::ACTIVATE) return at_first;
     return alarm.action() == etcdserverpb::AlarmRequest::DEACTIVATE &&
-           !(first_alarms_.raised(alarm.memberid(), alarm.alarm()) && alarms_.raised(alarm.memberid(), alarm.alarm()));
+           !(at_first && alarms_.raised(alarm.memberid(), alarm.alarm()));
   }
 
   void note_lease(const kvdpb::Command& command, const store::ApplyBatch& batch) {
@@ -210,9 +220,10 @@ class EtcdTrial {
   const int64_t first_revision_;
   Alarms first_alarms_;
   Alarms alarms_;
-  std::set<int64_t> granted_;  // by these entries
-  std::set<int64_t> revoked_;  // the leases of the database that these entries have ended
-  std::set<int> alarm_types_;  // that were raised at some time
+  bool changes_leases_ = false;  // one of the entries so far asks for that
+  std::set<int64_t> granted_;    // by these entries
+  std::set<int64_t> revoked_;    // the leases of the database that these entries have ended
+  std::set<int> alarm_types_;    // that were raised at some time
   uint64_t first_auth_revision_ = 0;
   bool first_auth_enabled_ = false;
   std::map<uint64_t, etcdserverpb::Member> members_;
