@@ -154,6 +154,19 @@ std::vector<int64_t> take(Watcher& watcher, size_t count) {
   return revisions;
 }
 
+TEST(WatchFailure, A_stream_that_ends_while_requests_and_responses_are_under_way_is_opened_again) {
+  FakeMember member([](FakeMember& self, FakeMember::Stream& stream) {
+    for (int id = 0; id < 2; ++id) self.create(stream, id, 1);
+    if (self.streams() == 5) FakeMember::send(stream, 0, {7});
+    for (int revision = 2; revision < 2000; ++revision) FakeMember::send(stream, 1, {revision});
+    return grpc::Status(grpc::StatusCode::UNAVAILABLE, "no memory");
+  });
+  const auto client = client_for({member.endpoint});
+  std::vector<Watcher> watchers;
+  for (int i = 0; i < 500; ++i) watchers.push_back(client->watch(std::string(50'000, 'k')));
+  EXPECT_THAT(take(watchers[0], 1), testing::ElementsAre(7));
+}
+
 TEST(WatchFailure, Member_without_a_leader_is_left_and_the_next_begins_behind_the_last_event) {
   FakeMember cut_off([](FakeMember& self, FakeMember::Stream& stream) {
     self.create(stream, 0, 10);

@@ -48,7 +48,7 @@ class BidiStream : public std::enable_shared_from_this<BidiStream<Request, Respo
   // Requests are dropped when the stream is over. The sender bounds the queue: one request per watch or lease.
   void send(Request request) {
     const std::lock_guard lock(mutex_);
-    if (closing_) return;
+    if (closing_ || write_failed_) return;
     requests_.push_back(std::move(request));
     write_next();
   }
@@ -78,7 +78,7 @@ class BidiStream : public std::enable_shared_from_this<BidiStream<Request, Respo
     call_->Read(&response_, Poller::tag(read_));
   }
   void write_next() {
-    if (closing_ || !open_ || writing_ || requests_.empty()) return;
+    if (closing_ || write_failed_ || !open_ || writing_ || requests_.empty()) return;
     writing_ = true;
     call_->Write(requests_.front(), Poller::tag(written_));
   }
@@ -110,7 +110,9 @@ class BidiStream : public std::enable_shared_from_this<BidiStream<Request, Respo
   void on_written(bool ok) {
     const std::lock_guard lock(mutex_);
     writing_ = false;
-    if (!ok || closing_) return close();
+    if (closing_) return close();
+    // gRPC tells the status only when all responses have been read. So a failed read ends the stream, and only that.
+    write_failed_ = !ok;
     requests_.pop_front();
     write_next();
   }
@@ -128,7 +130,7 @@ class BidiStream : public std::enable_shared_from_this<BidiStream<Request, Respo
 
   const std::function<void(Response&&)> on_message_;
   const std::function<void(const grpc::Status&)> on_end_;
-  Poller* poller_ = nullptr;  // waits for our end in its destructor
+  Poller* poller_ = nullptr;      // waits for our end in its destructor
   Endpoint* endpoint_ = nullptr;  // as above
   grpc::ClientContext context_;
   std::optional<UnderWay::Entry> entry_;
@@ -148,6 +150,7 @@ class BidiStream : public std::enable_shared_from_this<BidiStream<Request, Respo
   bool open_ = false;
   bool reading_ = false;
   bool writing_ = false;
+  bool write_failed_ = false;
   bool closing_ = false;  // only Finish() may still be started
   bool finishing_ = false;
   bool ended_ = false;
