@@ -334,6 +334,16 @@ TEST(Passwords, A_login_that_may_not_begin_when_its_turn_comes_is_not_worked_for
   EXPECT_EQ(promise.get_future().get().status().code(), Code::kCanceled);
 }
 
+TEST(Passwords, An_unknown_users_guess_counts_like_a_real_one_if_its_caller_leaves_meanwhile) {
+  Passwords passwords(4);
+  std::promise<Result<bool>> promise;
+  std::string password = "secret";
+  passwords.compare(
+      {.network = "10.0.0.1", .user = "alice", .has_left = [] { return true; }}, Secret(&password), "",
+      [] { return errors::canceled(); }, [&promise](Result<bool> fits) { promise.set_value(std::move(fits)); });
+  EXPECT_TRUE(promise.get_future().get().ok());
+}
+
 // Collects answers in the order in which they come.
 class Answers {
  public:
@@ -393,7 +403,7 @@ TEST(Passwords, Logins_whose_callers_have_left_do_not_wait_for_their_turn) {
   Passwords passwords(10);
   {
     const Busy busy(passwords);
-    for (int i = 0; i < 200; ++i) ask(passwords, "a", hash, answers.as("stays"));
+    for (int i = 0; i < 200; ++i) ask(passwords, std::to_string(i), hash, answers.as("stays"));
     const Passwords::Login leaves{.network = "a", .user = "somebody", .has_left = [] { return true; }};
     for (const std::string& its_hash : {hash, std::string()}) ask(passwords, leaves, its_hash, answers.as("left"));
   }

@@ -156,7 +156,7 @@ bool Passwords::tell_pretended(std::unique_lock<std::mutex>& lock) {
   Refusal refusal = std::move(first->second);
   pretended_.erase(first);
   lock.unlock();
-  if (Status refused = refusal.may_begin(); refused.ok()) {
+  if (Status refused = refusal.may_begin(); refused.ok() || refused == errors::canceled()) {
     refusal.done(false);
   } else {
     refusal.done(std::move(refused));
@@ -177,7 +177,8 @@ void Passwords::drop_those_that_left(std::unique_lock<std::mutex>& lock) {
     return true;
   };
   for (Line& line : lines_) line.remove_if(take_if_gone);
-  for (auto one = pretended_.begin(); one != pretended_.end();)
+  // A real comparison that has begun counts as a guess, also if its caller leaves. So must a pretended one.
+  for (auto one = pretended_.upper_bound(now + took_); one != pretended_.end();)
     one = take_if_gone(one->second) ? pretended_.erase(one) : std::next(one);
   lock.unlock();
   for (Compared& done : std::exchange(gone, {})) done(errors::canceled());
