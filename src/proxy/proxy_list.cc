@@ -1,5 +1,7 @@
 #include "proxy/proxy_list.h"
 
+#include "base/log.h"
+#include "base/log_limit.h"
 #include "client/model/types.h"
 #include "client/registry.h"
 #include "etcdserverpb/rpc.pb.h"
@@ -10,6 +12,7 @@ namespace {
 constexpr int64_t kMaxProxies = 1000;
 constexpr size_t kMaxAddressBytes = 300;  // a host name and a port
 constexpr std::chrono::seconds kFreshFor{1};
+constexpr std::chrono::seconds kKeptFor{30};
 constexpr std::chrono::seconds kTimeout{2};
 
 }  // namespace
@@ -40,15 +43,20 @@ void ProxyList::get(Upstream& upstream, Then then) {
 void ProxyList::answered(const Status& status, const std::string& bytes) {
   etcdserverpb::RangeResponse response;
   const bool is_read = status.ok() && response.ParseFromString(bytes);
+  static LogLimit limit;
+  if (!is_read && limit.next())
+    log_warning("can't read the list of proxies", {{"prefix", prefix_}, {"error", status.text()}});
   std::vector<std::string> addresses;
   for (const mvccpb::KeyValue& kv : response.kvs()) {
     const auto endpoint = client::parse_endpoint(kv.value());
     if (endpoint && endpoint->address.size() <= kMaxAddressBytes) addresses.push_back(endpoint->address);
   }
   std::unique_lock lock(mutex_);
-  if (is_read) addresses_ = std::move(addresses);
+  const auto now = std::chrono::steady_clock::now();
+  if (is_read) valid_until_ = now + kKeptFor;
+  if (is_read || now >= valid_until_) addresses_ = is_read ? std::move(addresses) : std::vector<std::string>();
   const std::vector<std::string> known = addresses_;
-  fresh_until_ = std::chrono::steady_clock::now() + kFreshFor;
+  fresh_until_ = now + kFreshFor;
   const std::vector<Then> waiting = std::exchange(waiting_, {});
   lock.unlock();
   for (const Then& then : waiting) then(known);

@@ -22,8 +22,8 @@ class ProxyList {
 
   explicit ProxyList(std::string service) : prefix_(std::move(service) + '/') {}
 
-  // Calls `then` once, on any thread. The list may be a second old. It is the last known one if the cluster does not
-  // answer, or if the first keys take more than a megabyte.
+  // Calls `then` once, on any thread. The list may be a second old. If the cluster does not answer, or the first keys
+  // take more than a megabyte, it is the last known one for 30 s, and then empty.
   void get(Upstream& upstream, Then then);
 
  private:
@@ -33,6 +33,7 @@ class ProxyList {
   std::mutex mutex_;  // guards all below
   std::vector<std::string> addresses_;
   std::chrono::steady_clock::time_point fresh_until_{};
+  std::chrono::steady_clock::time_point valid_until_{};
   std::vector<Then> waiting_;  // for the read that is under way
 };
 

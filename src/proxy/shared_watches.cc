@@ -185,6 +185,7 @@ struct SharedWatches::Group {
   bool is_spare = false;
   std::shared_ptr<void> spare_place{};  // kept until the shared stream has taken it back
   std::chrono::steady_clock::time_point moved_at{};
+
   // Whether a watch may join that needs everything from revision `next` on.
   bool takes(int64_t next) const { return told + 1 == next || (told < next && told >= caught_up_at); }
 };
@@ -345,7 +346,7 @@ void SharedWatches::open(Group& group) {
   client::WatchOptions options{.range_end = wanted.range_end(),
                                .start_revision = group.told + 1,
                                .prev_kv = wanted.prev_kv(),
-                               .progress_notify = true};  // or a quiet one would resume at its beginning
+                               .progress_notify = wanted.progress_notify()};
   options.no_put = std::ranges::count(wanted.filters(), WatchCreateRequest::NOPUT) > 0;
   options.no_delete = std::ranges::count(wanted.filters(), WatchCreateRequest::NODELETE) > 0;
   client::WatchCallbacks callbacks;
@@ -386,10 +387,13 @@ void SharedWatches::change_stream(Group& group) {
 }
 
 // A client with watches on both streams may get no answer about progress. The group has just been told its own, so it
-// needs no old history to move.
+// needs no old history to move. It moves only to a stream that answers.
 void SharedWatches::leave_spare(Group& group) {
-  if (!group.spare_place || std::chrono::steady_clock::now() < group.moved_at + kSparePause) return;
-  group.is_spare ? change_stream(group) : group.spare_place.reset();
+  const auto now = std::chrono::steady_clock::now();
+  if (!group.is_spare) shared_answered_at_ = now;
+  if (!group.spare_place || now < group.moved_at + kSparePause) return;
+  if (!group.is_spare) return group.spare_place.reset();
+  if (now < shared_answered_at_ + kSparePause) change_stream(group);
 }
 
 void SharedWatches::leave_group(const std::shared_ptr<Watch>& watch) {

@@ -14,6 +14,7 @@
 #pragma once
 
 #include <atomic>
+#include <chrono>
 #include <cstdint>
 #include <functional>
 #include <map>
@@ -118,6 +119,7 @@ class SharedWatches {
   std::map<std::string, size_t> bytes_by_network_;  // the same, of each network that has some
   bool progress_wanted_ = false;                    // since the cluster was last asked
   bool progress_pauses_ = false;
+  std::chrono::steady_clock::time_point shared_answered_at_{};  // with progress, on the stream that is not the spare
   std::set<std::shared_ptr<Caller>> awaiting_progress_;
   bool answers_progress_soon_ = false;
   std::set<std::shared_ptr<Caller>> needing_leader_;  // metadata `hasleader`

@@ -221,7 +221,8 @@ Status convert(const std::string& database, const std::string& wal, const Places
   const auto log = read_etcd_log(wal, applied, fs::path(database).parent_path());
   if (!log.ok()) return log.status();
   // The log still has a deposed leader's entry in that place.
-  if (cluster.is_versioned && cluster.applied_term != raft::Term(0) && cluster.applied_term != log->applied_term)
+  if (cluster.is_versioned && log->hard_state.commit < applied && cluster.applied_term != raft::Term(0) &&
+      cluster.applied_term != log->applied_term)
     return etcd_log_is_behind(wal, applied);
   KV_RETURN_IF_ERROR(settle_members(*log, &cluster));
   if (log->has_v2_keys)

@@ -130,8 +130,8 @@ class Reader {
 
   Status read(const std::string& path, bool last) {
     std::string file;
-    std::error_code unknown;
-    if (const uint64_t bytes = std::filesystem::file_size(path, unknown); !unknown)
+    std::error_code error;
+    if (const uint64_t bytes = std::filesystem::file_size(path, error); !error)
       file.reserve(std::min(bytes, kUsualFileBytes));
     KV_RETURN_IF_ERROR(read_file(path, &file));
     const auto shared_path = std::make_shared<const std::string>(path);
