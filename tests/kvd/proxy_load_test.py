@@ -265,7 +265,7 @@ class ProxyLoad(ProxyCase):
         until(lambda: listed() == [self.at, "other:2379"], seconds=60, what="both proxies")
         for number in range(150):
             member.put(f"/proxies/{number}", "v" * 1_000_000, timeout=60)
-            self.assertIn(self.at, listed())
+            self.assertIn(listed(), ([self.at, "other:2379"], [self.at]))  # the last list ends after 30 s
         member.call("/v3/kv/deleterange", {"key": b64("/proxies/0"), "range_end": b64("/proxies0")}, timeout=60)
         until(lambda: listed() == [self.at], seconds=60, what="one proxy")
         self.assertLess(peak_mib(proxy), 100)

@@ -156,6 +156,7 @@ bool Passwords::tell_pretended(std::unique_lock<std::mutex>& lock) {
   Refusal refusal = std::move(first->second);
   pretended_.erase(first);
   lock.unlock();
+  // A caller that left before its comparison would have begun was dropped already. Any other has made a guess.
   if (Status refused = refusal.may_begin(); refused.ok() || refused == errors::canceled()) {
     refusal.done(false);
   } else {
