@@ -58,6 +58,11 @@ Result<int64_t> Watcher::wait_created(const Wait& wait) {
 
 void Watcher::request_progress() { stream_->request_progress(); }
 
+WatchProgress Watcher::progress() const {
+  const std::lock_guard lock(state_->mutex);
+  return state_->progress;
+}
+
 std::chrono::steady_clock::time_point Watcher::heard_at() const { return stream_->heard_at(); }
 
 std::optional<WatchEnd> Watcher::end() const {

@@ -52,6 +52,9 @@ struct WatchOptions {
   bool progress_notify = false;  // report a quiet watch's progress at intervals (etcd: every 10 min)
   bool no_put = false;           // leave out puts
   bool no_delete = false;        // leave out deletions
+  // Answers to Watcher::request_progress() come as responses. Without this they only show in Watcher::progress(), which
+  // costs far less when a client has many watches.
+  bool progress_responses = true;
 
   // How much may wait for the consumer: the bytes of keys and values, plus 64 per event. A response is never split, so
   // one that is larger than the limit is accepted too, alone.
@@ -68,6 +71,12 @@ struct WatchResponse {
 
   // No event, but a bookmark: everything up to header.revision has been delivered.
   bool progress() const { return events.empty(); }
+};
+
+// How far a watch has come. Some of its responses may still wait for the consumer.
+struct WatchProgress {
+  int64_t last_event = 0;  // the revision of the newest event that has arrived; 0: none has
+  int64_t revision = 0;    // the server has said that no further one follows up to here; 0: it has not said anything
 };
 
 // Why a watch is over.
@@ -115,10 +124,11 @@ class Watcher {
   Result<int64_t> wait_created(const Wait& wait = {});
 
   // Asks the server for the progress of this client's watches. Each of them gets a response with progress(), after
-  // all events up to its header's revision. (Servers before etcd 3.4.25 and 3.5.8 may report too high a revision:
-  // so this bookmark is passed on, but a watch that resumes does not start from it.) Nothing arrives while there
-  // is no connection. While one watch reads history, etcd answers for none of them, and kvd for the others.
+  // all events up to its header's revision. A watch that resumes starts after kvd's answer. (Servers before etcd 3.4.25
+  // and 3.5.8 may report too high a revision: so etcd's answer is only passed on.) Nothing arrives while there is no
+  // connection. While one watch reads history, etcd answers for none of them, and kvd for the others.
   void request_progress();
+  WatchProgress progress() const;
 
   // When the server of this watch last gave a sign of life. A quiet server is asked every five seconds, and left if it
   // doesn't answer: so an older time means that no server can be reached. Zero before the first.

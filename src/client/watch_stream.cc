@@ -1,5 +1,7 @@
 #include "client/watch_stream.h"
 
+#include <google/protobuf/io/coded_stream.h>
+
 #include <algorithm>
 #include <iterator>
 #include <utility>
@@ -14,6 +16,23 @@ namespace pb = etcdserverpb;
 
 // The watch id in etcd's answers that belong to no watch: to a failed creation, or to a progress request.
 constexpr int64_t kNoWatch = -1;
+// The same in kvd's answer to a progress request, which lists the watches that it is not about (docs/grpc.md).
+constexpr int64_t kAllButListed = -2;
+constexpr uint32_t kListedTag = 1000 << 3;  // a varint. No other unknown field comes before it
+
+// Sorted.
+std::vector<int64_t> listed_watches(pb::WatchResponse response) {
+  response.clear_header();
+  response.clear_watch_id();
+  const std::string bytes = response.SerializeAsString();  // the fields that protobuf does not know
+  google::protobuf::io::CodedInputStream fields(reinterpret_cast<const uint8_t*>(bytes.data()),
+                                                static_cast<int>(bytes.size()));
+  std::vector<int64_t> ids;
+  for (uint64_t id = 0; fields.ReadTag() == kListedTag && fields.ReadVarint64(&id);)
+    ids.push_back(static_cast<int64_t>(id));
+  std::ranges::sort(ids);
+  return ids;
+}
 
 size_t bytes_of(const WatchResponse& response) {
   constexpr size_t kEventBytes = 64;
@@ -127,6 +146,7 @@ std::unique_ptr<WatchStream::Call> WatchStream::prepare(Endpoint& endpoint, grpc
                                                         grpc::CompletionQueue* queue) {
   // Fragments are joined for each watch, so a large revision need not hold up the others. etcd ignores this.
   context->AddMetadata("kvd-interleave-fragments", "1");
+  context->AddMetadata("kvd-partial-progress", "1");
   return endpoint.watch->PrepareAsyncWatch(context, queue);
 }
 
@@ -184,12 +204,8 @@ void WatchStream::cancel(int64_t id) {
 
 void WatchStream::received(pb::WatchResponse&& response) {
   if (response.created()) return created(std::move(response));
-  if (response.watch_id() == kNoWatch && !response.canceled()) {
-    std::vector<Watch> all;  // deliver() may take one out
-    for (const auto& [id, watch] : active_) all.push_back(watch);
-    for (const auto& watch : all) deliver(watch, pb::WatchResponse(response), false);
-    return;
-  }
+  const bool is_for_many = response.watch_id() == kNoWatch || response.watch_id() == kAllButListed;
+  if (is_for_many && !response.canceled()) return progressed(response);
   const auto at = active_.find(response.watch_id());
   if (at == active_.end()) return;  // the rest of a watch that we have cancelled
   const Watch watch = at->second;
@@ -234,6 +250,28 @@ void WatchStream::cancelled(const Watch& watch, const pb::WatchResponse& respons
   end(watch, {.status = why, .compact_revision = response.compact_revision(), .header = from_proto(response.header())});
 }
 
+void WatchStream::progressed(const pb::WatchResponse& response) {
+  const bool bookmark = response.watch_id() == kAllButListed;
+  const int64_t revision = response.header().revision();
+  const std::vector<int64_t> behind = listed_watches(response);
+  std::vector<Watch> responding;  // deliver() may take one out of active_
+  for (const auto& [id, watch] : active_) {
+    if (watch->fragments || std::ranges::binary_search(behind, id)) continue;
+    if (watch->options.progress_responses) {
+      responding.push_back(watch);
+      continue;
+    }
+    if (bookmark) watch->next_revision = std::max(watch->next_revision, revision + 1);
+    const std::lock_guard lock(watch->mutex);
+    watch->progress.revision = std::max(watch->progress.revision, revision);
+  }
+  for (const Watch& watch : responding) {
+    pb::WatchResponse own;
+    *own.mutable_header() = response.header();
+    deliver(watch, std::move(own), bookmark);
+  }
+}
+
 void WatchStream::deliver(const Watch& watch, pb::WatchResponse&& response, bool bookmark) {
   const bool more = response.fragment();
   WatchResponse got = from_proto(std::move(response));
@@ -273,6 +311,9 @@ void WatchStream::deliver(const Watch& watch, pb::WatchResponse&& response, bool
   bool full;
   {
     const std::lock_guard lock(watch->mutex);
+    if (!got.events.empty()) watch->progress.last_event = got.events.back().kv.mod_revision;
+    const int64_t reached = got.events.empty() ? got.header.revision : watch->progress.last_event;
+    watch->progress.revision = std::max(watch->progress.revision, reached);
     watch->buffered_bytes += bytes_of(got);
     watch->buffered.push_back(std::move(got));
     full = watch->paused = watch->buffered_bytes > watch->options.buffer_bytes_max;

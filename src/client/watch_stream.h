@@ -54,6 +54,7 @@ struct WatchState {
   bool paused = false;      // the consumer has to wake the stream up when there is room
   bool delivering = false;  // a callback task is under way
   std::optional<int64_t> created_revision{};
+  WatchProgress progress{};
   std::optional<WatchEnd> end{};
 };
 
@@ -87,6 +88,7 @@ class WatchStream final : public ResumingStream<etcdserverpb::WatchRequest, etcd
   void cancel(int64_t id);
   void created(etcdserverpb::WatchResponse&& response);
   void cancelled(const Watch& watch, const etcdserverpb::WatchResponse& response);
+  void progressed(const etcdserverpb::WatchResponse& response);
   void deliver(const Watch& watch, etcdserverpb::WatchResponse&& response, bool bookmark);
   void end_all(const Status& status);
   void end(const Watch& watch, WatchEnd end);

@@ -113,10 +113,9 @@ struct Pending {
 
 class ClusterProxy final : public Proxy {
  public:
-  ClusterProxy(std::shared_ptr<Upstream> upstream, std::unique_ptr<Client> client, std::unique_ptr<Client> spare,
-               const Options& options, std::unique_ptr<client::Registration> registration)
+  ClusterProxy(std::shared_ptr<Upstream> upstream, std::unique_ptr<Client> client, const Options& options,
+               std::unique_ptr<client::Registration> registration)
       : client_(std::move(client)),
-        spare_(std::move(spare)),
         advertise_client_url_(options.advertise_client_url),
         key_prefix_(options.key_prefix),
         registration_(std::move(registration)),
@@ -125,7 +124,7 @@ class ClusterProxy final : public Proxy {
         turns_(std::max(kLeastLongAnswers, options.budget_bytes / kBudgetPerLongAnswer)),
         intake_(options.budget_bytes / 16),
         watches_(
-            *client_, *spare_, key_prefix_,
+            *client_, key_prefix_,
             [this](const CallPtr& call, const auto& watch, auto stop, auto then) { ask(call, watch, stop, then); },
             [this](auto then) { probe_for_leader(then); }),
         upstream_(std::move(upstream)) {
@@ -408,7 +407,6 @@ class ClusterProxy final : public Proxy {
   }
 
   const std::unique_ptr<Client> client_;
-  const std::unique_ptr<Client> spare_;  // see shared_watches.h
   const std::string advertise_client_url_;
   const std::string key_prefix_;
   const std::unique_ptr<client::Registration> registration_;  // null: this proxy is not registered
@@ -433,8 +431,6 @@ Result<std::unique_ptr<Proxy>> Proxy::create(const Options& options) {
   if (!upstream.ok()) return upstream.status();
   auto client = Client::create(options.cluster);
   if (!client.ok()) return client.status();
-  auto spare = Client::create(options.cluster);
-  if (!spare.ok()) return spare.status();
   std::unique_ptr<client::Registration> registration;
   if (!options.resolver_prefix.empty()) {
     auto registered =
@@ -443,8 +439,8 @@ Result<std::unique_ptr<Proxy>> Proxy::create(const Options& options) {
     if (!registered.ok()) return registered.status();
     registration = *std::move(registered);
   }
-  return std::unique_ptr<Proxy>(std::make_unique<ClusterProxy>(*std::move(upstream), *std::move(client),
-                                                               *std::move(spare), options, std::move(registration)));
+  return std::unique_ptr<Proxy>(
+      std::make_unique<ClusterProxy>(*std::move(upstream), *std::move(client), options, std::move(registration)));
 }
 
 }  // namespace kv::proxy

@@ -4,6 +4,7 @@
 #include <chrono>
 #include <utility>
 
+#include "accept/ip_address.h"
 #include "base/metrics.h"
 #include "base/system/network.h"
 #include "proxy/key_prefix.h"
@@ -26,15 +27,17 @@ constexpr size_t kMaxRequestBytes = 256 << 10;
 constexpr size_t kShortRequestBytes = 512;  // longer ones count against the budget while they wait
 // A client can make thousands of groups with equal keys, so a search looks only at the oldest.
 constexpr size_t kGroupsAsked = 32;
-// What each network may have on the spare stream. A client whose watches take more than that does not get there.
-constexpr size_t kSpareBytes = 1 << 20;
-constexpr std::chrono::seconds kSparePause{5};  // until a group tries the shared stream again
+// A member whose memory stays full closes connections after five seconds (api/net/relief.h).
+constexpr std::chrono::seconds kMaxWaitForRoom{20};
+constexpr std::chrono::milliseconds kFirstRoomPause{100};
+constexpr int kRoomPauseDoublings = 4;
+constexpr std::chrono::seconds kBookmarkPause{2};
 // A member's streams, too, outlast an election: etcd waits for three election timeouts.
 constexpr std::chrono::seconds kProbePause{1};
 constexpr int kLeaderlessProbes = 3;
 constexpr std::chrono::milliseconds kUnparkPause{100};  // for the events of those that have just come back
 constexpr std::chrono::milliseconds kProgressPause{100};
-constexpr std::chrono::microseconds kProgressPausePerGroup{100};
+constexpr std::chrono::microseconds kProgressPausePerGroup{2};
 
 Gauge& joined_watches() {
   static Gauge& gauge = Metrics::global().gauge("etcd_grpc_proxy_watchers_coalescing_total",
@@ -74,6 +77,11 @@ size_t bytes_of(const std::vector<client::Event>& events) {
 // A watch's keys are kept several times, here and in the client.
 size_t memory_bytes(const WatchCreateRequest& request) { return 1024 + 8 * request.ByteSizeLong(); }
 
+// About what a member counts for it.
+size_t member_bytes(const WatchCreateRequest& request) {
+  return 512 + 2 * (request.key().size() + request.range_end().size());
+}
+
 void read_next_request(const std::shared_ptr<api::ServerStream>& stream) {
   stream->on_drained(kQueuedBytesMax, [stream] { stream->resume_reading(); });
 }
@@ -84,6 +92,7 @@ void read_next_request(const std::shared_ptr<api::ServerStream>& stream) {
 struct SharedWatches::Caller {
   std::shared_ptr<api::ServerStream> stream;
   std::string network;
+  WatchShares::Payer payer;
   std::map<int64_t, std::shared_ptr<Watch>> watches{};
   size_t bytes = 0;  // of their memory
   // Of those, the ones that are in no group until the client has read more, with the size of their last events.
@@ -115,6 +124,7 @@ struct SharedWatches::Request {
 
 struct SharedWatches::Watch {
   std::weak_ptr<Caller> caller;
+  WatchShares::Payer payer;
   int64_t id;
   WatchCreateRequest wanted;
   Keys keys;
@@ -182,9 +192,15 @@ struct SharedWatches::Group {
   int64_t caught_up_at;  // the cluster's revision when the group began
   std::set<std::shared_ptr<Watch>, ByStart> watches{};
   std::unique_ptr<client::Watcher> watcher{};
-  bool is_spare = false;
-  std::shared_ptr<void> spare_place{};  // kept until the shared stream has taken it back
-  std::chrono::steady_clock::time_point moved_at{};
+  // It counts in the shares for the stream of one of its watches.
+  std::shared_ptr<Watch> paying{};
+  // Since a member has last accepted it.
+  struct Refusals {
+    std::chrono::steady_clock::time_point first_at = std::chrono::steady_clock::now();
+    int of_full_stream = 0;
+    int of_full_member = 0;
+  };
+  std::optional<Refusals> refusals{};
 
   // Whether a watch may join that needs everything from revision `next` on.
   bool takes(int64_t next) const { return told + 1 == next || (told < next && told >= caught_up_at); }
@@ -202,7 +218,10 @@ void SharedWatches::stop() {
 
 void SharedWatches::serve(std::shared_ptr<api::ServerStream> stream) {
   api::ServerStream& in = *stream;
-  auto caller = std::make_shared<Caller>(Caller{.stream = std::move(stream), .network = network_of(in.call()->peer)});
+  const Origin origin = IpAddress::of_name(in.call()->peer).value_or(IpAddress()).origin();
+  auto caller = std::make_shared<Caller>(Caller{.stream = std::move(stream),
+                                                .network = network_of(in.call()->peer),
+                                                .payer = {origin.network, origin.host, ++last_caller_}});
   in.on_request = [this, caller](const api::MessagePtr& message) {
     auto request =
         std::make_shared<Request>(static_cast<etcdserverpb::WatchRequest&>(*message), *caller->stream->call());
@@ -234,7 +253,8 @@ void SharedWatches::create(const std::shared_ptr<Caller>& caller, const std::sha
   }
   // etcd's rule: the empty key stands for the smallest one.
   if (request.key().empty()) request.set_key(std::string(1, '\0'));
-  const auto watch = std::make_shared<Watch>(Watch{.caller = caller, .id = id, .wanted = request});
+  const auto watch =
+      std::make_shared<Watch>(Watch{.caller = caller, .payer = caller->payer, .id = id, .wanted = request});
   if (!waiting->refusal.ok()) {
     created(*caller, watch, waiting->refusal, {});
     return read_next_request(caller->stream);
@@ -280,8 +300,7 @@ void SharedWatches::created(Caller& caller, const std::shared_ptr<Watch>& watch,
   if (taken) {
     response.set_cancel_reason("mvcc: duplicate watch ID provided on the WatchStream");
   } else if (!status.ok()) {
-    response.set_cancel_reason("rpc error: code = " + std::string(code_name(status.code())) +
-                               " desc = " + status.text());
+    response.set_cancel_reason(server::errors::watch_refusal(status));
   }
   caller.stream->write(response);
   if (response.canceled()) return;
@@ -316,7 +335,9 @@ SharedWatches::Group* SharedWatches::find_group(const Keys& keys, int64_t next, 
   size_t asked = 0;
   for (auto id = equal->second.begin(); id != equal->second.end() && asked < kGroupsAsked; ++id, ++asked) {
     Group* const group = groups_.at(*id).get();
-    if (*id != other_than && group->takes(next)) return group;
+    if (*id == other_than) continue;
+    if (!group->takes(next)) update_told(*group);
+    if (group->takes(next)) return group;
   }
   return nullptr;
 }
@@ -335,8 +356,10 @@ void SharedWatches::join(const std::shared_ptr<Watch>& watch) {
   group->watches.insert(watch);
   watch->group = id;
   by_keys_[watch->keys].insert(id);
+  change_payer(*group);
   open(*group);
   groups_.emplace(id, std::move(group));
+  if (!keeps_bookmarks_) keep_bookmarks();
 }
 
 void SharedWatches::open(Group& group) {
@@ -349,6 +372,7 @@ void SharedWatches::open(Group& group) {
                                .progress_notify = wanted.progress_notify()};
   options.no_put = std::ranges::count(wanted.filters(), WatchCreateRequest::NOPUT) > 0;
   options.no_delete = std::ranges::count(wanted.filters(), WatchCreateRequest::NODELETE) > 0;
+  options.progress_responses = false;
   client::WatchCallbacks callbacks;
   MemoryBudget* const budget = watch.caller.lock()->stream->call()->memory;
   callbacks.on_response = [this, id, budget](client::WatchResponse&& response) {
@@ -360,40 +384,54 @@ void SharedWatches::open(Group& group) {
   callbacks.on_end = [this, id, counted](const client::WatchEnd& why) {
     loop_.post([this, id, why] { end(id, why); });
   };
-  Client& client = group.is_spare ? spare_ : cluster_;
   group.watcher =
-      std::make_unique<client::Watcher>(client.watch(wanted.key(), std::move(options), std::move(callbacks)));
+      std::make_unique<client::Watcher>(cluster_.watch(wanted.key(), std::move(options), std::move(callbacks)));
 }
 
-std::shared_ptr<void> SharedWatches::find_spare_place(const Group& group) {
-  for (const std::shared_ptr<Watch>& watch : group.watches) {
-    const auto caller = watch->caller.lock();
-    if (!caller || caller->bytes > kSpareBytes) continue;
-    const size_t bytes = memory_bytes(watch->wanted);
-    const auto held = spare_bytes_by_network_.find(caller->network);
-    if ((held == spare_bytes_by_network_.end() ? 0 : held->second) + bytes > kSpareBytes) continue;
-    spare_bytes_by_network_[caller->network] += bytes;
-    return std::shared_ptr<void>(this, [this, network = caller->network, bytes](void*) {
-      if ((spare_bytes_by_network_.at(network) -= bytes) == 0) spare_bytes_by_network_.erase(network);
-    });
+void SharedWatches::change_payer(Group& group) {
+  if (const auto was = std::exchange(group.paying, nullptr))
+    shares_.remove(was->payer, group.id, member_bytes(was->wanted));
+  if (group.watches.empty()) return;
+  group.paying = *group.watches.begin();
+  shares_.add(group.paying->payer, group.id, member_bytes(group.paying->wanted));
+}
+
+void SharedWatches::update_told(Group& group) {
+  const client::WatchProgress progress = group.watcher->progress();
+  if (progress.last_event > group.told) return;  // on its way to this thread
+  group.told = std::max(group.told, progress.revision);
+  newest_ = std::max(newest_, progress.revision);
+}
+
+// The member reads the cancellations first. The room that is needed is not known, so each attempt makes twice as much.
+void SharedWatches::make_room(Group& group, const client::WatchEnd& why) {
+  constexpr int kMaxDoublings = 16;
+  while (!shares_.victim_for(group.paying->payer)) {
+    const bool is_last = group.watches.size() == 1;
+    end(group.paying, why);
+    if (is_last) return;
   }
-  return nullptr;
-}
-
-void SharedWatches::change_stream(Group& group) {
-  group.is_spare = !group.is_spare;
-  group.moved_at = std::chrono::steady_clock::now();
+  const size_t wanted_bytes = member_bytes(group.paying->wanted)
+                              << std::min(group.refusals->of_full_stream++, kMaxDoublings);
+  for (size_t freed_bytes = 0; freed_bytes < wanted_bytes;) {
+    const std::optional<uint64_t> id = shares_.victim_for(group.paying->payer);
+    if (!id) break;
+    // A group with further watches passes to one of them, and frees nothing. The next attempt makes up for that.
+    const std::shared_ptr<Watch>& victim = groups_.at(*id)->paying;
+    freed_bytes += member_bytes(victim->wanted);
+    end(victim, why);
+  }
   open(group);
 }
 
-// A client with watches on both streams may get no answer about progress. The group has just been told its own, so it
-// needs no old history to move. It moves only to a stream that answers.
-void SharedWatches::leave_spare(Group& group) {
+bool SharedWatches::wait_for_room(Group& group) {
   const auto now = std::chrono::steady_clock::now();
-  if (!group.is_spare) shared_answered_at_ = now;
-  if (!group.spare_place || now < group.moved_at + kSparePause) return;
-  if (!group.is_spare) return group.spare_place.reset();
-  if (now < shared_answered_at_ + kSparePause) change_stream(group);
+  if (now > group.refusals->first_at + kMaxWaitForRoom) return false;
+  const auto pause = kFirstRoomPause * (1 << std::min(group.refusals->of_full_member++, kRoomPauseDoublings));
+  loop_.post_at(now + pause, [this, id = group.id] {
+    if (const auto found = groups_.find(id); found != groups_.end()) open(*found->second);
+  });
+  return true;
 }
 
 void SharedWatches::leave_group(const std::shared_ptr<Watch>& watch) {
@@ -401,6 +439,7 @@ void SharedWatches::leave_group(const std::shared_ptr<Watch>& watch) {
   if (found == groups_.end()) return;
   Group& group = *found->second;
   group.watches.erase(watch);
+  if (group.paying == watch) change_payer(group);
   if (!group.watches.empty()) return joined_watches().add(-1);
   std::set<uint64_t>& equal = by_keys_[group.keys];
   equal.erase(group.id);
@@ -438,8 +477,9 @@ bool SharedWatches::answer_progress(Caller& caller) {
   int64_t told = INT64_MAX, furthest = 0;
   bool reads_slowly = false;
   for (const auto& [id, watch] : caller.watches) {
-    if (watch->wanted.start_revision() > newest_ + 1) return true;  // a member gives no answer either
     const auto group = groups_.find(watch->group);
+    if (group != groups_.end()) update_told(*group->second);
+    if (watch->wanted.start_revision() > newest_ + 1) return true;  // a member gives no answer either
     told = std::min(told, group == groups_.end() ? watch->next - 1 : std::max(group->second->told, watch->next - 1));
     furthest = std::max(furthest, watch->next - 1);
     reads_slowly = reads_slowly || group == groups_.end();
@@ -453,28 +493,26 @@ bool SharedWatches::answer_progress(Caller& caller) {
   return true;
 }
 
-// Once for all responses that wait for the loop.
-void SharedWatches::answer_awaited_progress() {
-  if (awaiting_progress_.empty() || std::exchange(answers_progress_soon_, true)) return;
-  loop_.post([this] {
-    answers_progress_soon_ = false;
-    std::erase_if(awaiting_progress_, [this](const auto& caller) { return answer_progress(*caller); });
-  });
-}
-
-// All groups of a stream get the answer to one request. The pause grows with that work.
+// All groups get the answer to one request. The pause grows with that work.
 void SharedWatches::ask_for_progress() {
   progress_wanted_ = progress_pauses_;
   if (progress_pauses_ || groups_.empty()) return;
-  for (const bool spare : {false, true}) {
-    const auto one = std::ranges::find(groups_, spare, [](const auto& group) { return group.second->is_spare; });
-    if (one != groups_.end()) one->second->watcher->request_progress();
-  }
+  groups_.begin()->second->watcher->request_progress();
   progress_pauses_ = true;
   const auto pause = kProgressPause + kProgressPausePerGroup * static_cast<int64_t>(groups_.size());
   loop_.post_at(std::chrono::steady_clock::now() + pause, [this] {
     progress_pauses_ = false;
+    std::erase_if(awaiting_progress_, [this](const auto& caller) { return answer_progress(*caller); });
     if (progress_wanted_ || !awaiting_progress_.empty()) ask_for_progress();
+  });
+}
+
+void SharedWatches::keep_bookmarks() {
+  keeps_bookmarks_ = !groups_.empty();
+  if (!keeps_bookmarks_) return;
+  loop_.post_at(std::chrono::steady_clock::now() + kBookmarkPause, [this] {
+    ask_for_progress();
+    keep_bookmarks();
   });
 }
 
@@ -545,10 +583,8 @@ void SharedWatches::deliver(uint64_t group_id, const client::WatchResponse& resp
       group.watches, [told](const auto& watch) { return watch->wanted.start_revision() > told + 1; });
   const std::vector due(group.watches.begin(), of_future);  // one that is too slow leaves
   for (const std::shared_ptr<Watch>& watch : due) send(watch, response, events);
-  if (response.events.empty()) answer_awaited_progress();
-  if (!groups_.contains(group_id)) return;
   // etcd before 3.4.25 and 3.5.8 reports progress beyond events that it has not sent yet. A merge would skip those.
-  response.events.empty() ? leave_spare(group) : merge(group, told);
+  if (!response.events.empty() && groups_.contains(group_id)) merge(group, told);
 }
 
 void SharedWatches::send(const std::shared_ptr<Watch>& watch, const client::WatchResponse& response,
@@ -616,6 +652,7 @@ void SharedWatches::merge(Group& group, int64_t last_event) {
     other->watches.insert(watch);
   }
   joined_watches().add(1);
+  change_payer(group);
   by_keys_.at(other->keys).erase(group.id);
   groups_.erase(group.id);
 }
@@ -623,31 +660,35 @@ void SharedWatches::merge(Group& group, int64_t last_event) {
 void SharedWatches::end(uint64_t group_id, const client::WatchEnd& why) {
   const auto found = groups_.find(group_id);
   if (found == groups_.end()) return;
-  const bool lacks_room = why.status.text().ends_with(server::errors::too_many_requests().text());
-  if (Group& group = *found->second; lacks_room && !group.is_spare) {
-    if (!group.spare_place) group.spare_place = find_spare_place(group);
-    if (group.spare_place) return change_stream(group);
+  Group& group = *found->second;
+  if (why.status.text().ends_with(server::errors::too_many_requests().text())) {
+    update_told(group);
+    if (!group.refusals || group.watcher->wait_created().ok())
+      group.refusals = Group::Refusals();  // it has ended: no wait
+    if (why.status.text().ends_with(server::errors::too_many_watches_on_stream().text())) return make_room(group, why);
+    if (wait_for_room(group)) return;
   }
-  const auto watches = found->second->watches;
+  const auto watches = group.watches;
   // What the group was told does not count here: etcd 3.4 reports progress for a watch that it then ends as compacted.
   for (const std::shared_ptr<Watch>& watch : watches) leave_group(watch);
   newest_ = std::max(newest_, why.compact_revision);
   for (const std::shared_ptr<Watch>& watch : watches) {
-    const auto caller = watch->caller.lock();
-    if (!caller) continue;
-    if (why.compact_revision != 0 && watch->next >= why.compact_revision) {
-      join(watch);  // it needs nothing of what is gone
-      continue;
-    }
-    WatchResponse response;
-    *response.mutable_header() = to_proto(why.header);
-    response.set_watch_id(watch->id);
-    response.set_canceled(true);
-    response.set_compact_revision(why.compact_revision);
-    if (why.compact_revision == 0) response.set_cancel_reason(why.status.text());
-    remove(*caller, watch);
-    caller->stream->write(response);
+    const bool needs_nothing_gone = why.compact_revision != 0 && watch->next >= why.compact_revision;
+    needs_nothing_gone && !watch->caller.expired() ? join(watch) : end(watch, why);
   }
+}
+
+void SharedWatches::end(std::shared_ptr<Watch> watch, const client::WatchEnd& why) {
+  const auto caller = watch->caller.lock();
+  if (!caller) return leave_group(watch);
+  WatchResponse response;
+  *response.mutable_header() = to_proto(why.header);
+  response.set_watch_id(watch->id);
+  response.set_canceled(true);
+  response.set_compact_revision(why.compact_revision);
+  if (why.compact_revision == 0) response.set_cancel_reason(why.status.text());
+  remove(*caller, watch);
+  caller->stream->write(response);
 }
 
 }  // namespace kv::proxy

@@ -10,7 +10,10 @@
 // for it. A client's requests are read one at a time, and only while it reads the responses.
 //
 // All groups share one stream. A member that is short of memory takes no further watches on a stream that has many, so
-// one client could keep all others out. A group that is refused there gets a spare stream, if its client has few.
+// one client could keep all others out. So a client with many groups loses its newest ones when those of a much lighter
+// client are refused (watch_shares.h). If others have filled the member, a group waits until the member has made room.
+//
+// The cluster is asked for the progress of all groups now and then. After a failover, quiet groups resume there.
 #pragma once
 
 #include <atomic>
@@ -29,6 +32,7 @@
 #include "client/client.h"
 #include "client/connection/loop.h"
 #include "etcdserverpb/rpc.pb.h"
+#include "proxy/watch_shares.h"
 
 namespace kv::proxy {
 
@@ -42,13 +46,9 @@ class SharedWatches {
   // Finds out whether the cluster says that it has no leader.
   using Probe = std::function<void(std::function<void(bool leaderless)> then)>;
 
-  // `key_prefix` is that of the rows whose streams it serves (key_prefix.h). `spare` is a second client of the cluster.
-  SharedWatches(Client& cluster, Client& spare, std::string key_prefix, Ask ask, Probe probe)
-      : cluster_(cluster),
-        spare_(spare),
-        key_prefix_(std::move(key_prefix)),
-        ask_(std::move(ask)),
-        probe_(std::move(probe)) {}
+  // `key_prefix` is that of the rows whose streams it serves (key_prefix.h).
+  SharedWatches(Client& cluster, std::string key_prefix, Ask ask, Probe probe)
+      : cluster_(cluster), key_prefix_(std::move(key_prefix)), ask_(std::move(ask)), probe_(std::move(probe)) {}
   ~SharedWatches() { stop(); }
   // Ends all watches; their streams are the front end's. Call it before the streams are gone.
   void stop();
@@ -80,8 +80,8 @@ class SharedWatches {
   void cancel(const std::shared_ptr<Caller>& caller, int64_t id);
   void tell_progress(const std::shared_ptr<Caller>& caller);
   bool answer_progress(Caller& caller);
-  void answer_awaited_progress();
   void ask_for_progress();
+  void keep_bookmarks();
   void probe_for_leader();
   void probed(bool leaderless);
   void refuse(const std::shared_ptr<Caller>& caller, const Status& why);
@@ -92,10 +92,14 @@ class SharedWatches {
   void join(const std::shared_ptr<Watch>& watch);
   // Begins the group's watch of the cluster, in the place of any earlier one.
   void open(Group& group);
-  // Null: none of the group's clients may use the spare stream.
-  std::shared_ptr<void> find_spare_place(const Group& group);
-  void change_stream(Group& group);
-  void leave_spare(Group& group);
+  // Its first watch pays for the group from now on. Nothing is paid for an empty one.
+  void change_payer(Group& group);
+  // Takes what the client library has heard of the group's progress.
+  void update_told(Group& group);
+  // The member has refused the group, since the shared stream holds too much. It tries again or ends.
+  void make_room(Group& group, const client::WatchEnd& why);
+  // The same if others hold the memory. False: it has waited long enough.
+  bool wait_for_room(Group& group);
   void leave_group(const std::shared_ptr<Watch>& watch);
   void deliver(uint64_t group_id, const client::WatchResponse& response, DrawnMemory& memory);
   void send(const std::shared_ptr<Watch>& watch, const client::WatchResponse& response, EncodedEvents& all_events);
@@ -104,13 +108,14 @@ class SharedWatches {
   void unpark(const std::shared_ptr<Caller>& caller);
   void merge(Group& group, int64_t last_event);
   void end(uint64_t group_id, const client::WatchEnd& end);
+  void end(std::shared_ptr<Watch> watch, const client::WatchEnd& end);
 
   Client& cluster_;
-  Client& spare_;
   const std::string key_prefix_;
   const Ask ask_;
   const Probe probe_;
-  std::map<std::string, size_t> spare_bytes_by_network_;  // of the groups on the spare stream
+  std::atomic<uint64_t> last_caller_{0};  // any thread
+  WatchShares shares_;
   std::map<uint64_t, std::unique_ptr<Group>> groups_;
   std::map<Keys, std::set<uint64_t>> by_keys_;
   uint64_t last_group_ = 0;
@@ -119,9 +124,8 @@ class SharedWatches {
   std::map<std::string, size_t> bytes_by_network_;  // the same, of each network that has some
   bool progress_wanted_ = false;                    // since the cluster was last asked
   bool progress_pauses_ = false;
-  std::chrono::steady_clock::time_point shared_answered_at_{};  // with progress, on the stream that is not the spare
+  bool keeps_bookmarks_ = false;
   std::set<std::shared_ptr<Caller>> awaiting_progress_;
-  bool answers_progress_soon_ = false;
   std::set<std::shared_ptr<Caller>> needing_leader_;  // metadata `hasleader`
   bool probes_ = false;                               // one is under way or due
   int leaderless_probes_ = 0;                         // in a row

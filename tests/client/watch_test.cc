@@ -120,6 +120,24 @@ TEST_P(ClientWatch, Progress_asked_for_comes_to_every_watch_behind_its_events) {
   }
 }
 
+TEST_P(ClientWatch, Progress_can_be_read_instead_of_being_sent) {
+  Servers servers(GetParam(), 1);
+  const auto client = servers.client();
+  Watcher watcher = client->watch("a", {.progress_responses = false});
+  ASSERT_TRUE(watcher.wait_created(at_most(kPatience)).ok());
+  const int64_t event = client->put("a", "1").value().header.revision;
+  EXPECT_EQ(take_events(watcher, 1).size(), 1u);
+  const int64_t later = client->put("b", "1").value().header.revision;
+  Watcher asking = client->watch("c");
+  ASSERT_TRUE(asking.wait_created(at_most(kPatience)).ok());
+  asking.request_progress();
+  ASSERT_TRUE(asking.next(at_most(kPatience)).ok());
+  EXPECT_EQ(watcher.progress().revision, later);
+  EXPECT_EQ(watcher.progress().last_event, event);
+  ASSERT_TRUE(client->put("a", "2").ok());
+  EXPECT_FALSE(watcher.next(at_most(kPatience)).value().progress());
+}
+
 TEST_P(ClientWatch, Fragments_are_put_together) {
   Servers servers(GetParam(), 1);
   const auto client = servers.client();

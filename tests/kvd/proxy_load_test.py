@@ -241,17 +241,47 @@ class ProxyLoad(ProxyCase):
                 self.assertIn("events", stream.result())
                 stream.send({"progress_request": {}})
                 self.assertEqual(stream.result()["header"]["revision"], revision)
-        # The watches go back when there is room again.
-        hoarder.socket.shutdown(socket.SHUT_RDWR)
 
-        def spare_stream_has_ended():
-            other.send({"progress_request": {}})
-            self.assertNotIn("canceled", other.result())
-            return self.count(member, "grpc_server_started_total", "Watch") - self.count(member, "grpc_server_handled_total", "Watch") == 1
+    def test_so_do_those_of_many_networks_that_leave_no_room_at_all(self):
+        member = self.member("--memory-budget=128MiB")
+        self.proxy(member)
+        hoarders = [self.enterContext(JsonStream(self.port, source=f"127.2.{number}.1")) for number in range(100)]
+        for key_bytes in 100_000, 10_000, 1000:
+            for round_ in range(10):
+                for number, hoarder in enumerate(hoarders):
+                    hoarder.send({"create_request": {"key": b64(f"{number}/{round_}".ljust(key_bytes, "k"))}})
+                    while "created" not in hoarder.result():
+                        pass
+        with JsonStream(self.port, source="127.1.0.1") as other:
+            for number in range(3):
+                key = f"other/{number}".ljust(10_000, "k")
+                other.send({"create_request": {"key": b64(key)}})
+                self.assertNotIn("canceled", other.result())
+                member.put(key, "")
+                self.assertIn("events", other.result())
 
-        until(spare_stream_has_ended, seconds=120, what="the end of the spare stream")
-        member.put(f"{id(other)}/0" + "k" * 100, "")
-        self.assertIn("events", other.result())
+    def test_a_watch_waits_until_a_full_member_has_made_room(self):
+        member = self.member("--memory-budget=128MiB")
+        self.proxy(member)
+        honest = self.stream()
+        for number in range(100):  # a member never refuses the first few
+            honest.send({"create_request": {"key": b64(f"early/{number}")}})
+            honest.result()
+        # The member sees these as the proxy's own, because they come from its address.
+        hoarders, numbers = [self.enterContext(JsonStream(member.client)) for _ in range(8)], itertools.count()
+        for key_bytes, at_once in (100_000, 1), (500, 100):  # long keys are refused sooner
+            for hoarder in hoarders:
+                with contextlib.suppress(ConnectionError, StopIteration):
+                    answers = []
+                    while not any("canceled" in answer for answer in answers):
+                        for _ in range(at_once):
+                            hoarder.send({"create_request": {"key": b64(f"{next(numbers)}".ljust(key_bytes, "k"))}})
+                        answers = [hoarder.result() for _ in range(at_once)]
+        for number in range(1000):
+            honest.send({"create_request": {"key": b64(f"late/{number}".ljust(500, "k"))}})
+            self.assertNotIn("canceled", honest.result())
+        member.put("late/999".ljust(500, "k"), "")
+        self.assertIn("events", honest.result())
 
     def test_large_values_among_the_registered_proxies_are_not_kept(self):
         member = self.member("--unsafe-no-fsync")

@@ -37,7 +37,7 @@ class Proxy(ProxyCase):
     def test_progress_is_asked_once_for_all_watches(self):
         member = self.member()
         self.proxy(member)
-        stream, watches = self.stream(), 200
+        stream, watches, began = self.stream(), 200, time.monotonic()
         for i in range(watches):
             stream.send({"create_request": {"key": b64(f"k{i}")}})
             stream.result()
@@ -54,7 +54,9 @@ class Proxy(ProxyCase):
         # The request for this watch follows all others on the member's stream.
         stream.send({"create_request": {"key": b64("other"), "start_revision": revision}})
         until(lambda: "events" in stream.result(), what="the event")
-        self.assertLessEqual(self.count(member, "grpc_server_msg_received_total", "Watch"), watches + asked + 1)
+        received = self.count(member, "grpc_server_msg_received_total", "Watch")
+        bookmarks = (time.monotonic() - began) // 2  # the proxy also asks by itself
+        self.assertLessEqual(received, watches + asked + 1 + bookmarks)
 
     def test_progress_is_never_behind_an_event_that_was_sent(self):
         member = self.member()
@@ -68,6 +70,23 @@ class Proxy(ProxyCase):
             self.assertIn("events", stream.result())
             stream.send({"progress_request": {}})
             self.assertEqual(stream.result()["header"]["revision"], revision)
+
+    def test_a_quiet_watch_resumes_after_a_compaction(self):
+        member = self.member()
+        self.proxy(member)
+        stream = self.stream()
+        stream.send({"create_request": {"key": b64("quiet")}})
+        stream.result()
+        for value in "abc":
+            revision = member.put("other", value)["header"]["revision"]
+        member.call("/v3/kv/compaction", {"revision": revision})
+        # The second request for progress follows the answer to the first by seconds.
+        asked = self.count(member, "grpc_server_msg_received_total", "Watch")
+        until(lambda: self.count(member, "grpc_server_msg_received_total", "Watch") >= asked + 3, what="the proxy asks for progress")
+        member.end()
+        until(member.start().serves, what="the member serves again")
+        member.put("quiet", "")
+        self.assertIn("events", stream.result())
 
     @unittest.skipUnless(shutil.which("etcd"), "it needs etcd")
     def test_early_progress_of_an_old_etcd_makes_no_watch_miss_events(self):

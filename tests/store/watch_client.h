@@ -22,6 +22,7 @@ struct WatchReply {
   int64_t compact_revision = 0;
   std::string reason;
   bool more = false;
+  std::vector<int64_t> behind;  // a progress is not about these
   std::vector<mvccpb::Event> events;
   const void* shared = nullptr;  // whose bytes the events are
   size_t bytes = 0;
@@ -59,12 +60,19 @@ class WatchClient final : public WatchSink {
   void progress(int64_t watch_id, int64_t revision) override {
     add({.kind = Kind::kProgress, .watch_id = watch_id, .revision = revision});
   }
+  void partial_progress(int64_t revision, std::span<const int64_t> behind) override {
+    add({.kind = Kind::kProgress,
+         .watch_id = kNoWatch,
+         .revision = revision,
+         .behind = {behind.begin(), behind.end()}});
+  }
   void failed(const Status& status) override { add({.kind = Kind::kFailed, .reason = status.text()}); }
   void held(size_t requests) override { held_requests = requests; }
   size_t queued_bytes() const override { return queued; }
   bool is_closing() const override { return closing; }
   bool converts() const override { return is_costly; }
   bool interleaves() const override { return joins_by_watch; }
+  bool takes_partial_progress() const override { return joins_by_watch; }
   uint64_t caller() const override { return caller_number; }
   Status room_for(size_t, size_t) override { return room; }
   void call_when_drained(size_t below_bytes) override {

@@ -52,7 +52,10 @@ class WatchHubTest : public testing::Test {
         case Kind::kCanceled:
           out.push_back("canceled " + id + at + " compacted " + std::to_string(r.compact_revision) + r.reason);
           break;
-        case Kind::kProgress: out.push_back("progress " + id + at); break;
+        case Kind::kProgress:
+          out.push_back("progress " + id + at);
+          for (const int64_t behind : r.behind) out.back() += " without " + std::to_string(behind);
+          break;
         case Kind::kFailed: out.push_back("failed " + r.reason); break;
         case Kind::kEvents: {
           std::string events = id + ":";
@@ -344,11 +347,25 @@ TEST_F(WatchHubTest, A_stream_that_interleaves_is_told_the_progress_of_its_synce
   hub().create(o.stream, {.key = "b", .start_revision = 100});
   store_.put("c", "2");
   hub().request_progress(o.stream);
-  EXPECT_EQ(told(o), (Told{"created 0@1", "created 1@1", "progress 0@2"}));
+  EXPECT_EQ(told(o), (Told{"created 0@1", "created 1@1", "progress -1@2 without 1"}));
   store_.put("c", "3");
   EXPECT_EQ(told(o), (Told{})) << "it has not asked again";
   hub().request_progress(o.stream);
-  EXPECT_EQ(told(o), (Told{"progress 0@3"}));
+  EXPECT_EQ(told(o), (Told{"progress -1@3 without 1"}));
+}
+
+TEST_F(WatchHubTest, A_stream_with_many_watchers_is_told_that_after_a_pause) {
+  Open o = open();
+  o.sink->joins_by_watch = true;
+  hub().create(o.stream, {.key = "b", .start_revision = 100});
+  for (int i = 0; i < 5000; ++i) hub().create(o.stream, {.key = "a"});
+  hub().request_progress(o.stream);
+  EXPECT_EQ(told(o).back(), "progress -1@1 without 0");
+  hub().request_progress(o.stream);
+  EXPECT_EQ(told(o), (Told{}));
+  ASSERT_LT(hub().next_ms(), now_ms_ + 100);
+  now_ms_ = hub().next_ms();
+  EXPECT_EQ(told(o), (Told{"progress -1@1 without 0"}));
 }
 
 TEST_F(WatchHubTest, A_slow_stream_falls_behind_alone_and_within_its_bound) {

@@ -108,6 +108,7 @@ class Client {
       return expect(watches[reply.watch_id], reply.revision, {});
     }
     for (auto& [id, watched] : watches) {
+      if (std::ranges::count(reply.behind, id) > 0) continue;
       ASSERT_LE(watched.spec.start_revision, reply.revision) << "a watch of the future was told of the past";
       expect(watched, reply.revision, {});
     }

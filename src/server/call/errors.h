@@ -30,6 +30,15 @@ inline Status state_replaced() {
   return {Code::kUnavailable, "etcdserver: this member has installed a snapshot of the leader's state meanwhile"};
 }
 inline Status too_many_requests() { return {Code::kResourceExhausted, "etcdserver: too many requests"}; }
+// Only for kvd's own clients, whose other watches on the stream are in the way.
+inline Status too_many_watches_on_stream() {
+  return {Code::kResourceExhausted, "watch: this stream holds too much: " + too_many_requests().text()};
+}
+// Why a watch is refused, as Go's gRPC prints an error. etcd's clients of 3.5 and before compare the whole text to
+// decide whether to log in again.
+inline std::string watch_refusal(const Status& why) {
+  return "rpc error: code = " + std::string(code_name(why.code())) + " desc = " + why.text();
+}
 // Not one of etcd's errors: etcd has no such limit.
 inline Status no_memory_for_answer() {
   return {Code::kResourceExhausted,

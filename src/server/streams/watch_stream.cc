@@ -51,12 +51,11 @@ void put_number(std::string* out, int field, uint64_t n) {
   put_varint(out, n);
 }
 
-// Why a watch is refused, as Go's gRPC prints an error. etcd's clients of 3.5 and before compare the whole text to
-// decide whether to log in again.
-std::string reason(const Status& refusal) {
-  if (refusal.ok()) return {};
-  return "rpc error: code = " + std::string(code_name(refusal.code())) + " desc = " + refusal.text();
+bool has_metadata(const CallContext& call, std::string_view key) {
+  return std::ranges::any_of(call.metadata, [key](const auto& one) { return one.first == key; });
 }
+
+std::string reason(const Status& refusal) { return refusal.ok() ? std::string() : errors::watch_refusal(refusal); }
 
 }  // namespace
 
@@ -121,13 +120,16 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
   // ---- WatchSink ----
 
   std::string refuse(const WatchSpec& spec) override {
-    if (spec.no_memory) return reason(errors::too_many_requests());
-    Status status = refuse_caller(spec);
-    // One stream does not get the last of the memory. Many may fill it: their host then gives way (api/net/relief.h).
     const size_t bytes = memory_.held() + WatchHub::memory_bytes(spec);
     const MemoryBudget* const budget = call_->memory;
-    const bool hoards = budget != nullptr && budget->is_short_for(call_->client.get()) && bytes > budget->max() / 4;
-    if (status.ok() && (hoards || !draw(bytes))) status = errors::too_many_requests();
+    const bool is_heavy = budget != nullptr && bytes > budget->max() / 4;
+    // A proxy must know whether it helps to end some of the stream's other watches.
+    const auto no_room = is_heavy && interleaves_ ? errors::too_many_watches_on_stream : errors::too_many_requests;
+    if (spec.no_memory) return reason(no_room());
+    Status status = refuse_caller(spec);
+    // One stream does not get the last of the memory. Many may fill it: their host then gives way (api/net/relief.h).
+    const bool hoards = is_heavy && budget->is_short_for(call_->client.get());
+    if (status.ok() && (hoards || !draw(bytes))) status = no_room();
     sink_->asked(who_, spec.key, spec.range_end, status);
     return reason(status);
   }
@@ -171,7 +173,22 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
     sink_->write(response);
   }
 
-  void progress(int64_t watch_id, int64_t revision) override { sink_->write(answer(watch_id, revision)); }
+  void progress(int64_t watch_id, int64_t revision) override {
+    if (watch_id == kNoWatch && takes_partial_progress_) return partial_progress(revision, {});
+    sink_->write(answer(watch_id, revision));
+  }
+
+  // kvd's own response (docs/grpc.md). etcd's message has no field for the list.
+  void partial_progress(int64_t revision, std::span<const int64_t> behind) override {
+    constexpr int64_t kAllButListed = -2;
+    constexpr uint64_t kListedField = 1000;
+    std::string own = answer(kAllButListed, revision).SerializeAsString();
+    for (const int64_t watch_id : behind) {
+      put_varint(&own, kListedField << 3);
+      put_varint(&own, static_cast<uint64_t>(watch_id));
+    }
+    sink_->write_encoded(own, nullptr, {});
+  }
 
   void events(int64_t watch_id, int64_t revision, const WatchSlice& slice, bool more, bool fragment) override {
     if (!fragment) return write(watch_id, revision, slice, more);
@@ -199,6 +216,7 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
   }
 
   bool interleaves() const override { return interleaves_; }
+  bool takes_partial_progress() const override { return takes_partial_progress_; }
   uint64_t caller() const override { return keyed_hash(who_.nobody() ? network_of(call_->peer) : "user " + who_.user); }
   size_t queued_bytes() const override { return sink_->queued_bytes(); }
   Status room_for(size_t bytes, size_t events) override {
@@ -380,8 +398,8 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
 
   const Parts parts_;
   const CallPtr call_;
-  const bool interleaves_ =
-      std::ranges::any_of(call_->metadata, [](const auto& one) { return one.first == "kvd-interleave-fragments"; });
+  const bool interleaves_ = has_metadata(*call_, "kvd-interleave-fragments");
+  const bool takes_partial_progress_ = interleaves_ && has_metadata(*call_, "kvd-partial-progress");
   const std::shared_ptr<Responses> sink_;
   WatchHub::Stream* stream_ = nullptr;
   DrawnMemory memory_;   // for the watches

@@ -130,7 +130,7 @@ void WatchHub::cancel(Stream* stream, int64_t watch_id) {
 void WatchHub::request_progress(Stream* stream) {
   ask(*stream, [this, stream] {
     if (stream->watchers.empty()) return;
-    stream->asked_anew = true;
+    stream->wants_telling = stream->sink->takes_partial_progress();
     if (!std::exchange(stream->progress_asked, true)) progress_asked_.push_back(stream);
   });
 }
@@ -213,16 +213,20 @@ void WatchHub::check_rights() {
 // A proxy's stream has the watchers of many clients. One that keeps reading history must not stop the others' progress.
 // History may have filled the stream since the request. The next request then waits, which limits the queue.
 void WatchHub::tell_synced(Stream& stream, int64_t now_ms) {
-  constexpr size_t kWatchersPerMs = 20;  // a short request must not buy much work
-  if (!stream.sink->interleaves() || now_ms < stream.next_telling_ms) return;
+  constexpr size_t kWatchersPerMs = 500;  // a short request must not buy much work
+  if (now_ms < stream.next_telling_ms) return;
+  stream.wants_telling = false;
   stream.next_telling_ms = now_ms + static_cast<int64_t>(stream.watchers.size() / kWatchersPerMs);
+  std::vector<int64_t> behind;
   for (const auto& [id, watcher] : stream.watchers)
-    if (watcher->state == Watcher::State::kSynced) stream.sink->progress(id, cursor_);
+    if (watcher->state != Watcher::State::kSynced) behind.push_back(id);
+  if (behind.size() < stream.watchers.size()) stream.sink->partial_progress(cursor_, behind);
 }
 
 void WatchHub::send_progress(int64_t now_ms) {
   std::erase_if(progress_asked_, [this, now_ms](Stream* stream) {
-    if (std::exchange(stream->asked_anew, false) && stream->behind > 0) tell_synced(*stream, now_ms);
+    if (stream->behind == 0) stream->wants_telling = false;
+    if (stream->wants_telling) tell_synced(*stream, now_ms);
     if (!stream->watchers.empty() && (stream->behind > 0 || blocked(*stream, nullptr))) return false;
     stream->progress_asked = false;
     if (!stream->watchers.empty()) stream->sink->progress(WatchSink::kNoWatch, cursor_);
@@ -250,7 +254,12 @@ bool WatchHub::step(int64_t now_ms) {
   return !lanes_[0].turns.empty() || !lanes_[1].turns.empty() || !released_.empty() || cursor_ < source_.revision();
 }
 
-int64_t WatchHub::next_ms() const { return progress_due_.empty() ? INT64_MAX : progress_due_.begin()->first; }
+int64_t WatchHub::next_ms() const {
+  int64_t next = progress_due_.empty() ? INT64_MAX : progress_due_.begin()->first;
+  for (const Stream* const stream : progress_asked_)
+    if (stream->wants_telling) next = std::min(next, stream->next_telling_ms);
+  return next;
+}
 
 void WatchHub::fail(const std::vector<Stream*>& streams, const Status& status) {
   for (Stream* const stream : streams) {

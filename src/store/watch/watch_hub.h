@@ -36,6 +36,7 @@
 #include <list>
 #include <map>
 #include <memory>
+#include <span>
 #include <string>
 #include <string_view>
 #include <tuple>
@@ -93,6 +94,8 @@ class WatchSink {
   virtual void events(int64_t watch_id, int64_t revision, const WatchSlice& slice, bool more, bool fragment) = 0;
   // All that concerns the watcher up to `revision` was sent; kNoWatch: all that concerns any watcher of the stream.
   virtual void progress(int64_t watch_id, int64_t revision) = 0;
+  // The same for all watchers of the stream but those that are `behind`. Only if the sink takes_partial_progress().
+  virtual void partial_progress(int64_t /*revision*/, std::span<const int64_t> /*behind*/) {}
   // The state can't be read; the stream must end.
   virtual void failed(const Status& status) = 0;
 
@@ -112,6 +115,8 @@ class WatchSink {
   // Whether other responses may come between the parts of a revision. Only one watcher at a time gets parts even so.
   // The answer must not change.
   virtual bool interleaves() const { return false; }
+  // Only a sink that interleaves() may say so.
+  virtual bool takes_partial_progress() const { return false; }
   // Asks for a call of WatchHub::drained() once fewer than this many bytes wait, but not from within this call.
   virtual void call_when_drained(size_t below_bytes) = 0;
 
@@ -158,7 +163,7 @@ class WatchHub {
   // A watcher that does not exist (any more) gets no answer, as in etcd.
   void cancel(Stream* stream, int64_t watch_id);
   // Answered by progress(kNoWatch) once all watchers of the stream are synced; not at all when there are none.
-  // While some are behind, a sink that interleaves() may be told of each of the others.
+  // While some are behind, it is first answered by partial_progress(), if the sink takes that.
   void request_progress(Stream* stream);
   // Requests of the stream that wait for its queue to drain. The caller must limit them.
   size_t held_requests(const Stream* stream) const;

@@ -68,7 +68,7 @@ class WatchHub::Stream {
   }
   bool progress_asked = false;
   // See tell_synced().
-  bool asked_anew = false;
+  bool wants_telling = false;
   int64_t next_telling_ms = INT64_MIN;
   std::multimap<int64_t, Stream*>::iterator progress_due;
 };
