@@ -28,10 +28,13 @@ class RecentOrigins {
     if (newer_.size() >= generation_) older_ = std::exchange(newer_, {});
     return newer_[key] = count;
   }
-  bool contains(const Origin& origin) const {
-    const Key key{origin.network, origin.host};
-    return newer_.contains(key) || older_.contains(key);
+  uint64_t count(const Origin& origin) const {
+    for (const auto* const generation : {&newer_, &older_})
+      if (const auto found = generation->find({origin.network, origin.host}); found != generation->end())
+        return found->second;
+    return 0;
   }
+  bool contains(const Origin& origin) const { return count(origin) > 0; }
   void clear() { *this = RecentOrigins(generation_); }
 
  private:

@@ -21,6 +21,7 @@ namespace kv {
 struct ClientRecord {
   std::atomic<bool> user_seen{false};    // a call has proved a user
   std::atomic<uint32_t> logins{0};       // that wait for their password to be compared
+  std::atomic<bool> new_login{false};    // one has begun since the connection was last asked
   std::atomic<size_t> drawn_bytes{0};    // see DrawnMemory
   std::atomic<size_t> passing_bytes{0};  // the same for Use::kPassing
   std::atomic<bool> hoards{false};       // its host or its network does, see MemoryBudget::used_for()

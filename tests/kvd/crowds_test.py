@@ -8,7 +8,9 @@ import concurrent.futures
 import contextlib
 import gzip
 import http.client
+import itertools
 import json
+import select
 import signal
 import socket
 import threading
@@ -279,6 +281,8 @@ class CrowdsOnManyThreads(OneMember):
 
 
 class SlowLogins(OneMember):
+    enable_authentication = Crowds.enable_authentication
+
     def flags(self, directory):
         return ["--bcrypt-cost=16"]  # a login takes seconds, as it does behind the guesses of others
 
@@ -291,6 +295,38 @@ class SlowLogins(OneMember):
     def test_that_of_a_known_host_also_outlasts_smaller_logins(self):
         self.expect_it_to_outlast_them(self.login_of("root", padding=1000), source="127.0.0.1", other_logins=3000)
 
+    def test_those_of_unknown_hosts_outlast_those_of_hosts_that_keep_coming(self):
+        self.enable_authentication()
+        flood, names = {}, itertools.count()
+
+        def is_waiting(login):
+            waiting = select.poll()
+            waiting.register(login, select.POLLIN)
+            return not waiting.poll(0)
+
+        def come_again():
+            for host in range(2000):
+                if host in flood and is_waiting(flood[host]):
+                    continue
+                if host in flood:
+                    flood.pop(host).close()
+                with contextlib.suppress(ConnectionError):
+                    request = self.login_of(f"made up {next(names)}", padding=4000)
+                    flood[host] = self.send_from(f"127.{10 + host // 250}.{host % 250}.1", request)
+            self.flood_with_strangers()
+
+        def is_answered(login):
+            with contextlib.suppress(ConnectionError):
+                return login.recv(100) != b""
+            return False
+
+        for _ in range(3):
+            come_again()
+        logins = [self.send_from(f"127.9.{host}.9", self.login_of(f"mistyped {host}")) for host in range(100)]
+        for _ in range(3):
+            come_again()
+        self.assertGreaterEqual(sum(map(is_answered, logins)), 90)
+
     @staticmethod
     def login_of(name, padding=1):
         body = json.dumps({"name": name, "password": "password"})
@@ -300,6 +336,13 @@ class SlowLogins(OneMember):
         connection = self.enterContext(socket.create_connection(("127.0.0.1", self.member.client), 120, (source, 0)))
         connection.sendall(request)
         return connection
+
+    def flood_with_strangers(self):
+        just_below_64_kib = head("/etcdserverpb.Watch/Watch", **GRPC) + literal("x", "a" * 1000, index=True) + indexed(62) * 19
+        for number in range(1000):
+            with contextlib.suppress(ConnectionError):
+                stranger = self.enterContext(contextlib.closing(Connection(self.member.client, source=f"127.1.{number % 250}.1")))
+                stranger.request(1, just_below_64_kib, end=False)
 
     def expect_it_to_outlast_them(self, request, source="127.9.9.9", other_logins=0):
         self.member.call("/v3/auth/user/add", {"name": "root", "password": "password"}, timeout=120)
@@ -311,11 +354,7 @@ class SlowLogins(OneMember):
         for number in range(other_logins):
             with contextlib.suppress(ConnectionError):
                 self.send_from(f"127.{10 + number // 250}.{number % 250}.1", self.login_of(f"made up {number}"))
-        just_below_64_kib = head("/etcdserverpb.Watch/Watch", **GRPC) + literal("x", "a" * 1000, index=True) + indexed(62) * 19
-        for number in range(1000):
-            with contextlib.suppress(ConnectionError):
-                stranger = self.enterContext(contextlib.closing(Connection(self.member.client, source=f"127.1.{number % 250}.1")))
-                stranger.request(1, just_below_64_kib, end=False)
+        self.flood_with_strangers()
         until(lambda: "has not logged in" in self.member.log(), what="strangers are closed")
         self.assertIn(b" 200 ", login.recv(100))
 

@@ -57,6 +57,7 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
     return held == 0 ? 0 : held - std::min(held, session_->passing_bytes());
   }
   bool has_user() const override { return client_->user_seen.load(std::memory_order_relaxed); }
+  bool take_new_login() { return client_->new_login.exchange(false, std::memory_order_relaxed); }
   bool logs_in() const { return client_->logins.load(std::memory_order_relaxed) > 0; }
   void set_hoards(bool hoards) { client_->hoards.store(hoards, std::memory_order_relaxed); }
   void room_may_have_grown() {

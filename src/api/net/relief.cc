@@ -88,6 +88,7 @@ void Relief::look() {
 
   // The other threads need the report before memory is short.
   if (memory.used() <= memory.max() / 2 && !refused) return report({});
+  count_logins();
   report(own_holdings());
   if (!memory.is_short() && !refused) return;
   Holdings::Report all = core_.holdings.all(thread_.now_ms());
@@ -121,10 +122,8 @@ std::vector<Holding> Relief::own_holdings() const {
     // Small ones go by their age. By size, a login or a probe would go before any idle connection.
     constexpr size_t kBytesPerMs = 8;
     const size_t by_age = 1 + kBytesPerMs * static_cast<size_t>(thread_.now_ms() - connection.opened_ms());
-    // But a login may wait for seconds, while a flood of newer connections comes. So logins go last, and those of known
-    // hosts last of all. The others weigh the same: a flood's are smaller than honest ones.
-    const auto login_rank = [&]() -> size_t { return core_.known_hosts.contains(member.origin()) ? 1 : 4; };
-    const size_t small_rank = connection.logs_in() ? login_rank() : std::min(by_age, kLittleBytes);
+    // But a login may wait for seconds, while a flood of newer connections comes. So logins go last.
+    const size_t small_rank = connection.logs_in() ? login_rank(member.origin()) : std::min(by_age, kLittleBytes);
     own.push_back({.thread = &thread_,
                    .connection = &member,
                    .origin = member.origin(),
@@ -137,6 +136,21 @@ std::vector<Holding> Relief::own_holdings() const {
                    .lasting = is_short ? connection.lasting_bytes() : 0});
   });
   return own;
+}
+
+void Relief::count_logins() {
+  const int64_t now_ms = thread_.now_ms();
+  thread_.for_each_member([&](TurnMember& member) {
+    if (!static_cast<Connection&>(member).take_new_login()) return;
+    if (now_ms - std::exchange(last_login_ms_, now_ms) > kStrictMs) logins_.clear();
+    logins_.add(member.origin());
+  });
+}
+
+// Size says nothing: a flood's logins are smaller than honest ones. But its hosts come again and again.
+size_t Relief::login_rank(const Origin& origin) const {
+  constexpr size_t kEach = 4, kMostLogins = 256;
+  return core_.known_hosts.contains(origin) ? 1 : kEach * std::clamp<size_t>(logins_.count(origin), 1, kMostLogins);
 }
 
 void Relief::take_back(bool refused, size_t unseen_bytes) {

@@ -23,6 +23,7 @@
 #include <string_view>
 #include <vector>
 
+#include "accept/recent_origins.h"
 #include "api/net/core.h"
 #include "api/net/io/io_thread.h"
 #include "api/net/io/timer_wheel.h"
@@ -69,12 +70,17 @@ class Relief final : private Timer {
   static constexpr int64_t kMaxFullMs = 5000;
   static constexpr int64_t kStrictMs = 60'000;
 
+  static constexpr size_t kRememberedHosts = 4096;
+
   void on_timer() override;
   void look();
   // A long answer has raised the limit while it was made. It needs that room until it has been sent.
   void keep_room_for_answers();
   void end_overdue();
+  void count_logins();
   std::vector<Holding> own_holdings() const;
+  // Of a small connection whose login waits. The highest is closed first.
+  size_t login_rank(const Origin& origin) const;
   void report(std::vector<Holding> own);
   void mark_hoarders();
   void mark_newest();
@@ -97,6 +103,8 @@ class Relief final : private Timer {
   uint64_t refusals_ = 0;    // of the budget, as last seen
   size_t least_used_ = 0;    // of the budget, since the last look
   bool was_tight_ = false;
+  RecentOrigins logins_{kRememberedHosts};  // seen while memory was half used, since the last minute without any
+  int64_t last_login_ms_ = 0;
   // During take_back():
   std::vector<Holding> all_;
   size_t freed_ = 0;  // what will be released soon, also by other threads

@@ -26,6 +26,7 @@ namespace kv::server {
 inline std::shared_ptr<void> count_waiting_login(const std::shared_ptr<ClientRecord>& client) {
   if (!client) return nullptr;
   ++client->logins;
+  client->new_login = true;
   return {nullptr, [client](void*) { --client->logins; }};
 }
 
