@@ -117,7 +117,12 @@ void LocalMember::compare(std::shared_ptr<Login> login) {
 
 void LocalMember::issue_token(const CallPtr& call, const store::Identity& identity, Done<AuthenticateResponse> done) {
   if (const Jwt* jwt = authorizer_->jwt()) {
-    auto token = jwt->sign(identity, Clock::system().wall_ms() / 1000);
+    const auto state = store_->auth();
+    // A later password's salt would keep the token alive in a cluster with other revisions.
+    if (!state->permit_user(identity).ok()) return done(store::auth_failed_error(), {});
+    const store::AuthUser* const user = state->user(identity.user);
+    auto token = jwt->sign(identity, Clock::system().wall_ms() / 1000,
+                           user != nullptr ? part_of_salt(user->password_hash) : std::string_view());
     AuthenticateResponse response;
     fill(response.mutable_header());
     if (token.ok()) {

@@ -183,6 +183,22 @@ class Users(unittest.TestCase):
         self.assertEqual((400, "etcdserver: revision of auth store is old"), (status, answer["message"]))
         again.must("/v3/auth/user/list", {}, again.log_in("new"))
 
+    def test_a_new_password_ends_the_signed_tokens_of_a_copy_of_the_cluster(self):
+        key = self.key("ec.pem", "ecparam", "-name", "prime256v1", "-genkey", "-noout")
+        flag = f"--auth-token=jwt,sign-method=ES256,priv-key={key},ttl=10m"
+        member = self.member(flag)
+        member.enable()
+        member.daemon.end()
+        copy = self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-auth-"))
+        shutil.copytree(member.directory, copy, dirs_exist_ok=True)
+        member, drill = self.member(flag, directory=member.directory), self.member(flag, directory=copy)
+        for role in "abc":  # its revision runs ahead
+            drill.must("/v3/auth/role/add", {"name": role}, drill.log_in())
+        token = drill.log_in()
+        member.must("/v3/auth/user/changepw", {"name": "root", "password": "new"}, token)
+        self.assertEqual(401, member.post("/v3/auth/user/list", {}, token)[0])
+        member.must("/v3/auth/user/list", {}, member.log_in("new"))
+
     def test_flags_that_make_no_sense_are_refused(self):
         key = self.key("rsa.pem", "genrsa", "2048")
         directory = tempfile.mkdtemp(prefix="kvd-auth-")

@@ -302,6 +302,11 @@ TEST(Passwords, No_password_fits_a_user_without_one) {
   EXPECT_FALSE(compare(passwords, std::string("secret\0more", 11), hash).value());
 }
 
+TEST(Passwords, A_hash_that_would_take_days_is_not_compared) {
+  Passwords passwords(4);
+  EXPECT_FALSE(compare(passwords, "guess", "$2a$31$" + std::string(53, '.')).value());
+}
+
 TEST(Passwords, Too_many_at_a_time_are_refused_and_all_are_answered) {
   Passwords passwords(10);
   std::atomic<int> answered{0}, refused{0};

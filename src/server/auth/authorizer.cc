@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "server/auth/passwords.h"
 #include "store/auth/auth_errors.h"
 
 namespace kv::server {
@@ -11,6 +12,12 @@ namespace {
 std::string_view bare(std::string_view token) {
   constexpr std::string_view kBearer = "Bearer ";
   return token.starts_with(kBearer) ? token.substr(kBearer.size()) : token;
+}
+
+// Whether the token was issued for another password than its user has, although its revision would let it pass.
+bool is_of_other_password(const SignedClaims& claims, const store::AuthState& state) {
+  const store::AuthUser* const user = claims.salt.empty() ? nullptr : state.user(claims.identity.user);
+  return user != nullptr && claims.salt != part_of_salt(user->password_hash) && state.permit_user(claims.identity).ok();
 }
 
 }  // namespace
@@ -91,8 +98,18 @@ void Authorizer::admit_by_password(CallPtr call, Right right, absl::AnyInvocable
   });
 }
 
+const SignedClaims* Authorizer::claims_of(const CallContext& call) const {
+  std::call_once(call.token_verified, [&] { call.claims = signed_.find(bare(call.token), call.peer); });
+  return call.claims.get();
+}
+
 bool Authorizer::is_ahead(const CallContext& call) const {
-  if (jwt_ || call.token.empty()) return false;
+  if (call.token.empty()) return false;
+  if (jwt_) {
+    const SignedClaims* const claims = store_.auth_enabled() ? claims_of(call) : nullptr;
+    const auto state = store_.auth();
+    return claims != nullptr && claims->identity.revision > state->revision() && is_of_other_password(*claims, *state);
+  }
   const auto index = SimpleTokens::index_of(bare(call.token));
   return index && *index > store_.applied_index();
 }
@@ -124,13 +141,14 @@ Result<store::Identity> Authorizer::identify(const CallContext& call) const {
   if (!call.identity.nobody()) return call.identity;
   if (!store_.auth_enabled()) return store::Identity();
   if (!call.token.empty()) {
-    const std::string_view token = bare(call.token);
     if (jwt_) {
-      std::call_once(call.token_verified, [&] { call.claims = signed_.find(token, call.peer); });
-      if (!call.claims || !call.claims->hold_at(clock_.wall_ms() / 1000)) return store::invalid_auth_token_error();
-      return call.claims->identity;
+      const SignedClaims* const claims = claims_of(call);
+      if (claims == nullptr || !claims->hold_at(clock_.wall_ms() / 1000) ||
+          is_of_other_password(*claims, *store_.auth()))
+        return store::invalid_auth_token_error();
+      return claims->identity;
     }
-    auto found = simple_.find(token, clock_.monotonic_ms());
+    auto found = simple_.find(bare(call.token), clock_.monotonic_ms());
     // A simple token is only as good as its user. Once the user is gone or has a new password, the token is not valid.
     if (!found || !store_.auth()->permit_user(*found).ok()) return store::invalid_auth_token_error();
     return *std::move(found);

@@ -57,7 +57,9 @@ class Authorizer final : public Gate {
 
   void admit_by_password(CallPtr call, Right right, absl::AnyInvocable<void(Status)> admitted);
   Status judge(CallContext& call, Right right) const;
-  // Whether another member issued the token, in a log entry that this member has not applied yet.
+  // Null: the call's JWT is false.
+  const SignedClaims* claims_of(const CallContext& call) const;
+  // Whether the token needs a log entry that this member may not have applied yet: its own, or that of a new password.
   bool is_ahead(const CallContext& call) const;
 
   const store::Store& store_;

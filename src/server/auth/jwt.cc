@@ -323,12 +323,13 @@ Result<std::unique_ptr<Jwt>> Jwt::make(std::string_view options, uint64_t cluste
   return std::unique_ptr<Jwt>(new Jwt(std::move(key), cluster_id != 0 ? hex_id(cluster_id) : ""));
 }
 
-Result<std::string> Jwt::sign(const store::Identity& identity, int64_t now_s) const {
+Result<std::string> Jwt::sign(const store::Identity& identity, int64_t now_s, std::string_view salt) const {
   if (key_->algorithm->family != Family::kHmac && !key_->private_key)
     return Status(Code::kUnknown, "auth: token signing attempted with verify-only key");
   nlohmann::ordered_json claims{
       {"exp", now_s + key_->ttl_s}, {"revision", identity.revision}, {"username", identity.user}};
   if (!cluster_.empty()) claims["cluster"] = cluster_;
+  if (!salt.empty()) claims["salt"] = salt;
   const std::string text =
       key_->head + "." + base64url(claims.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace));
   const auto signature = key_->signature_of(text);
@@ -361,12 +362,15 @@ std::unique_ptr<const SignedClaims> Jwt::verify(std::string_view token) const {
       exp == claims.end() || !exp->is_number())
     return nullptr;
   if (nbf != claims.end() && !nbf->is_number()) return nullptr;
+  const auto salt = claims.value("salt", nlohmann::json(""));
+  if (!salt.is_string()) return nullptr;
   const double number = revision->get<double>();
   if (!(number >= 1 && number < 9e15)) return nullptr;
   return std::make_unique<SignedClaims>(
       SignedClaims{.identity = {user->get<std::string>(), static_cast<uint64_t>(number)},
                    .not_before_s = nbf != claims.end() ? nbf->get<double>() : 0,
-                   .expires_s = exp->get<double>()});
+                   .expires_s = exp->get<double>(),
+                   .salt = salt.get<std::string>()});
 }
 
 }  // namespace kv::server

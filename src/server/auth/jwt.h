@@ -5,6 +5,9 @@
 // revisions lie in its future, and no new password would end them. Tokens without the claim are accepted, as etcd's
 // are.
 //
+// Another has a part of the salt of the user's password hash. Two clusters may have one id, such as two restores of a
+// backup, and their revisions say nothing about each other. A new password has a new salt, and ends the tokens of both.
+//
 // Only the algorithm named by the flag counts. A token that names another, or "none", is invalid, however it is signed.
 #pragma once
 
@@ -30,7 +33,7 @@ class Jwt {
   ~Jwt();
 
   // Internal "auth: token signing attempted with verify-only key" without the private key.
-  Result<std::string> sign(const store::Identity& identity, int64_t now_s) const;
+  Result<std::string> sign(const store::Identity& identity, int64_t now_s, std::string_view salt = {}) const;
   // Null: not signed by our key with our algorithm, for another cluster, or without the claims. Nothing is parsed
   // before the signature is verified. The caller must check the times.
   std::unique_ptr<const SignedClaims> verify(std::string_view token) const;

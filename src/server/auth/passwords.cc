@@ -6,12 +6,15 @@
 
 #include <algorithm>
 #include <array>
+#include <charconv>
 #include <functional>
 #include <memory>
 #include <optional>
 #include <utility>
 
 #include "base/keyed_hash.h"
+#include "base/log.h"
+#include "base/log_limit.h"
 #include "base/system/thread.h"
 #include "server/call/errors.h"
 
@@ -27,7 +30,24 @@ struct Scratch {
   std::unique_ptr<crypt_data> data;
 };
 
+// A hash is "$2b$10$", 22 characters of salt and 31 of the result.
+constexpr size_t kCostAt = 4, kSaltAt = 7;
+constexpr size_t kHashBytes = 60;
+
+// 0: it names none.
+int cost_of(std::string_view hash) {
+  int cost = 0;
+  if (hash.size() > kSaltAt) std::from_chars(&hash[kCostAt], &hash[kSaltAt], cost);
+  return cost;
+}
+
 }  // namespace
+
+std::string_view part_of_salt(std::string_view hash) {
+  constexpr size_t kCharacters = 8;
+  const std::string_view part = hash.size() == kHashBytes ? hash.substr(kSaltAt, kCharacters) : std::string_view();
+  return std::ranges::all_of(part, [](char c) { return c >= '.' && c <= 'z'; }) ? part : std::string_view();
+}
 
 Result<std::string> bcrypt_hash(const std::string& password, int cost) {
   uint8_t random[16];
@@ -87,6 +107,13 @@ void Passwords::hash(Secret password, Hashed done) {
 
 void Passwords::compare(const Login& login, Secret password, std::string hash, absl::AnyInvocable<Status()> may_begin,
                         Compared done) {
+  if (const int cost = cost_of(hash); cost > std::max(cost_, kMaxForeignCost)) {
+    static LogLimit limit;
+    if (limit.next())
+      log_warning("a password hash is too costly to compare: set a new password, or raise --bcrypt-cost",
+                  {{"user", login.user}, {"cost", cost}});
+    hash.clear();
+  }
   const Origin origin{keyed_hash(login.network), keyed_hash(login.user)};
   Comparison comparison{std::move(password), std::move(hash), std::move(may_begin), std::move(done), login.has_left};
   std::optional<Status> refusal;

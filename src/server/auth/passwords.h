@@ -43,6 +43,8 @@ class Passwords {
   static constexpr size_t kMaxComparisons = 256;
   // Refusals of unknown users that are delayed. Beyond this many, the first one is sent early.
   static constexpr size_t kMaxPretended = 4'096;
+  // A hash may come from elsewhere. This cost takes some seconds, and one guess at cost 31 would take days.
+  static constexpr int kMaxForeignCost = 16;
 
   explicit Passwords(int cost);
   // Waiting calls are answered with "etcdserver: server stopped".
@@ -64,7 +66,8 @@ class Passwords {
   };
   // An empty hash matches no password but takes as long to compare, so timing does not reveal which users exist.
   // `may_begin` is asked when it is this login's turn: by then its caller may have gone away, or others may have
-  // guessed too often. Its error is the answer.
+  // guessed too often. Its error is the answer. A hash counts as empty if its cost is above both kMaxForeignCost and
+  // the cost of new hashes.
   void compare(const Login& login, Secret password, std::string hash, absl::AnyInvocable<Status()> may_begin,
                Compared done);
 
@@ -122,5 +125,7 @@ class Passwords {
 // Both run on the calling thread. Internal when libcrypt fails.
 Result<std::string> bcrypt_hash(const std::string& password, int cost);
 bool bcrypt_fits(const std::string& password, const std::string& hash);
+// 48 bits of the hash's salt, as text. They tell nothing about the password. Empty if it is no hash of bcrypt.
+std::string_view part_of_salt(std::string_view hash);
 
 }  // namespace kv::server

@@ -42,6 +42,7 @@ struct SignedClaims {
   store::Identity identity;
   double not_before_s = 0;
   double expires_s = 0;
+  std::string salt{};  // see server/auth/jwt.h; empty: the token names none
 
   bool hold_at(int64_t now_s) const {
     const auto now = static_cast<double>(now_s);
