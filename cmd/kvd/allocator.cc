@@ -53,6 +53,39 @@ MemoryUse measure(size_t resident) {
           .hole_bytes = active - std::min(active, statistic("stats.allocated"))};
 }
 
+// 0: the thread that frees pages returns them to the system at once. That costs page faults.
+void keep_freed_pages_for(ssize_t ms) {
+  unsigned arenas = 0;
+  size_t size = sizeof arenas;
+  (void)mallctl("opt.narenas", &arenas, &size, nullptr, 0);
+  (void)mallctl("arenas.dirty_decay_ms", nullptr, nullptr, &ms, sizeof ms);  // for those that are not in use yet
+  for (unsigned i = 0; i < arenas; ++i)
+    (void)mallctl(("arena." + std::to_string(i) + ".dirty_decay_ms").c_str(), nullptr, nullptr, &ms, sizeof ms);
+}
+
+// Near the limit, busy threads can free and take more between two purges than the process has to spare.
+class FreedPages {
+ public:
+  explicit FreedPages(size_t limit_bytes) : high_bytes_(limit_bytes / 4 * 3) {
+    size_t size = sizeof usual_ms_;
+    (void)mallctl("opt.dirty_decay_ms", &usual_ms_, &size, nullptr, 0);
+  }
+
+  void adapt_to(size_t resident) {
+    constexpr std::chrono::seconds kCalmTime{2};
+    const auto now = std::chrono::steady_clock::now();
+    if (resident > high_bytes_) eager_until_ = now + kCalmTime;
+    const bool is_eager = now < eager_until_;
+    if (std::exchange(is_eager_, is_eager) != is_eager) keep_freed_pages_for(is_eager ? 0 : usual_ms_);
+  }
+
+ private:
+  const size_t high_bytes_;
+  ssize_t usual_ms_ = 0;
+  bool is_eager_ = false;
+  std::chrono::steady_clock::time_point eager_until_{};
+};
+
 // About the least time in which clients can make the process grow by `bytes`. So an idle member rarely looks.
 std::chrono::milliseconds time_to_fill(size_t bytes) {
   constexpr size_t kBytesPerMs = 1 << 20;
@@ -63,14 +96,16 @@ std::chrono::milliseconds time_to_fill(size_t bytes) {
 
 std::jthread trim_heap_near(size_t limit_bytes, std::function<void(MemoryUse)> measured) {
   const size_t near_bytes = limit_bytes - limit_bytes / 8;
-  return std::jthread([near_bytes, measured = std::move(measured)](const std::stop_token& stop) {
+  return std::jthread([limit_bytes, near_bytes, measured = std::move(measured)](const std::stop_token& stop) {
     kv::name_this_thread("kvd-trim");
     const std::string purge_all = "arena." + std::to_string(MALLCTL_ARENAS_ALL) + ".purge";
+    FreedPages freed_pages(limit_bytes);
     std::mutex mutex;
     std::unique_lock lock(mutex);
     std::condition_variable_any stopped;
     while (!stop.stop_requested()) {
       const size_t resident = resident_bytes();
+      freed_pages.adapt_to(resident);
       if (measured) measured(measure(resident));
       if (resident > near_bytes) (void)mallctl(purge_all.c_str(), nullptr, nullptr, nullptr, 0);
       stopped.wait_for(lock, stop, time_to_fill(near_bytes - std::min(resident, near_bytes)), [] { return false; });

@@ -398,6 +398,23 @@ TEST_F(WatchHubTest, Who_loses_the_right_is_canceled_before_what_comes_after) {
   EXPECT_EQ(told(o), (Told{"created -1@4 etcdserver: permission denied"}));
 }
 
+TEST_F(WatchHubTest, And_before_a_progress_that_does_not_list_it) {
+  options_.stream_bytes_max = 1000;
+  Open o = open();
+  o.sink->joins_by_watch = true;
+  hub().create(o.stream, {.key = "a"});
+  hub().create(o.stream, {.key = "secret"});
+  hub().create(o.stream, {.key = "b", .start_revision = 100});
+  (void)told(o);
+  hub().request_progress(o.stream);
+  o.sink->queued += 2000;
+  store_.put("secret", "1");
+  o.sink->forbidden = "secret";
+  ++rights_;
+  settle();
+  EXPECT_TRUE(o.sink->replies.empty());
+}
+
 TEST_F(WatchHubTest, And_before_a_waiting_request_takes_its_id) {
   options_.stream_bytes_max = 1;
   Open o = open();

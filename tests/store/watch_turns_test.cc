@@ -1,4 +1,6 @@
 // Watchers that fall behind, and how they take turns with the others.
+#include <gmock/gmock.h>
+
 #include <algorithm>
 #include <future>
 #include <thread>
@@ -185,6 +187,19 @@ TEST_F(WatchHubTest, Few_riders_get_a_copy_of_a_small_part_of_a_chunk) {
   EXPECT_EQ(served(), 5);
   (void)hub().step(now_ms_);
   EXPECT_EQ(served(), 100) << "the others share the next chunk";
+}
+
+TEST_F(WatchHubTest, Copies_of_a_short_event_count_with_their_memory) {
+  options_.copies_max = 20'000;
+  options_.riders_max = 1;
+  Open o = open();
+  for (int i = 0; i < 500; ++i) hub().create(o.stream, {.key = "a", .range_end = "b" + std::to_string(i)});
+  (void)told(o);
+  store_.put("a", "");
+  (void)hub().step(now_ms_);
+  const size_t at_once = o.sink->replies.size();
+  EXPECT_LT(at_once * sizeof(WatchEvents), options_.copies_max);
+  EXPECT_EQ(told(o).size(), 500U);
 }
 
 TEST_F(WatchHubTest, A_client_that_does_not_read_gets_no_further_answers_either) {

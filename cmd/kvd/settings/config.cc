@@ -499,6 +499,7 @@ class Settings {
     if (flags_.memory_budget != 0) member_.max_key_bytes = plan.key;
     constexpr size_t kBudgetPerSpareThread = 32 << 20;  // a parsed transaction takes up to 10 MB there
     member_.spare_read_threads = std::min(member_.spare_read_threads, budget / kBudgetPerSpareThread);
+    member_.watch_copies_bytes = std::min(member_.watch_copies_bytes, budget / 16);
     constexpr size_t kBudgetPerBackup = 64 << 20;
     member_.max_backups = std::min(member_.max_backups, budget / kBudgetPerBackup);
     member_.write_buffer_bytes = given_or(flags_.write_buffer_bytes, plan.write_buffer);

@@ -119,6 +119,7 @@ Status fill_context(CallContext& context, const HttpRequest& request, int64_t* t
       key = std::string(kGateway) + name;
     }
     if (!is_key(key)) continue;
+    if (key == "kvd-partial-progress") continue;  // JSON can't show the list in that answer (docs/grpc.md)
     if (key.ends_with("-bin")) {
       std::optional<std::string> bytes = base64_decode(value);
       if (!bytes) return {Code::kInvalidArgument, "invalid binary header " + name};

@@ -18,14 +18,15 @@ Gauge& connections_gauge() {
 }
 
 // Handshakes are not charged to the clients' budget, or strangers could use it up. They may take as much again while
-// the process has it to spare. A quarter of that is always theirs, up to kLeastHandshakes.
+// the process has it to spare. A quarter of that is always theirs, up to kLeastHandshakes for a thread.
 constexpr size_t kLeastHandshakes = 128;
 constexpr size_t kReservedPart = 4;
 
 size_t handshakes_per_thread(const ServerOptions& options, size_t budget_bytes) {
-  const size_t fitting =
-      budget_bytes / ServerCore::kHandshakeBytes / static_cast<size_t>(std::max(options.io_threads, 1));
-  return std::min(options.max_handshakes, std::max(fitting, kLeastHandshakes));
+  constexpr size_t kLeastPerThread = 16;
+  const size_t all = std::max(budget_bytes / ServerCore::kHandshakeBytes, kLeastHandshakes);
+  const size_t each = all / static_cast<size_t>(std::max(options.io_threads, 1));
+  return std::min(options.max_handshakes, std::max(each, kLeastPerThread));
 }
 
 }  // namespace

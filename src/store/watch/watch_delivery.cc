@@ -43,11 +43,12 @@ void WatchHub::deliver_up_to(int64_t upto) {
   Status status;
   int64_t revision = 0;
   const Result<bool> recent = source_.read_recent(from, upto, [&](const Change& change) {
-    if (change.record.mod.main != revision && pending_bytes_ >= options_.chunk_bytes) flush();
+    const bool has_enough = pending_bytes_ >= options_.chunk_bytes || copies_bytes() >= options_.copies_max / 2;
+    if (change.record.mod.main != revision && has_enough) flush();
     revision = change.record.mod.main;
     status = match(index_, change, predecessors);
     for (Group* const group : overflowed_) {
-      const Rev first{group->pending->events.front().rev.main, 0};
+      const Rev first{group->pending ? group->pending->events.front().rev.main : revision, 0};
       while (!group->synced.empty()) set_aside(*group->synced.front(), first);
     }
     return status.ok();
@@ -70,12 +71,7 @@ void WatchHub::deliver_up_to(int64_t upto) {
     }
     return;
   }
-  for (Group* const group : touched_) {
-    group->pending = nullptr;
-    group->overflowed = false;
-  }
-  touched_.clear();
-  pending_bytes_ = 0;
+  drop_pending();
   fail(streams, recent.ok() ? status : recent.status());
 }
 
@@ -107,11 +103,7 @@ Status WatchHub::add_event(Group& group, const Change& change, Predecessors& pre
   } else if (event->empty()) {
     append_watch_event(change, nullptr, event);
   }
-  if (!group.pending) {
-    group.pending = std::make_shared<WatchEvents>();
-    touched_.push_back(&group);
-  }
-  WatchEvents& pending = *group.pending;
+  if (!group.pending && !group.overflowed) touched_.push_back(&group);
   const bool is_guest = group.riding && !group.of_leaders_caller;
   // A rider that has overflowed probably does so again, if it may need parts or its events are many and short.
   constexpr size_t kShortEventBytes = 256;
@@ -119,13 +111,18 @@ Status WatchHub::add_event(Group& group, const Change& change, Predecessors& pre
       group.riding && !is_guest && lane_ == 1 && (group.spec.fragment || event->size() < kShortEventBytes);
   const size_t most =
       may_be_in_vain ? std::min(options_.copies_max, guest_bytes_ + 2 * options_.chunk_bytes) : options_.copies_max;
-  if (event->empty() || (!must_have && pending_bytes_ + event->size() > most) ||
-      (is_guest && guest_bytes_ + event->size() > options_.chunk_bytes)) {
+  const bool fits = pending_bytes_ + event->size() <= most && copies_bytes() + event->size() <= options_.copies_max;
+  if (event->empty() || (!must_have && !fits) || (is_guest && guest_bytes_ + event->size() > options_.chunk_bytes)) {
     group.overflowed = true;
-    // Records at least where its watchers must read on.
-    if (pending.events.empty()) pending.events.push_back({change.record.mod, 0});
     return {};
   }
+  // Short events take many times their bytes: their index and their string both grow by doubling.
+  overhead_bytes_ += 2 * sizeof(WatchEvents::Event) + std::min(event->size(), kShortEventBytes);
+  if (!group.pending) {
+    group.pending = std::make_shared<WatchEvents>();
+    overhead_bytes_ += sizeof(WatchEvents) + 64;  // with what the allocator adds
+  }
+  WatchEvents& pending = *group.pending;
   const size_t bytes = pending.bytes.size() + event->size();
   if (must_have && is_large(*turn_of_->stream, bytes, pending.events.size() + 1)) {
     // Offsets are of 32 bits; a revision of four gigabytes can't be sent in one message anyway.
@@ -158,10 +155,10 @@ Result<bool> WatchHub::find_predecessor(const Change& change, Predecessors& pred
 void WatchHub::flush() {
   const Waker::Burst burst;
   for (Group* const group : touched_) {
+    if (group->overflowed) continue;  // it has no synced watchers any more
     WatchSlice slice;
     slice.all = std::move(group->pending);
     slice.last = slice.all->events.size();
-    group->overflowed = false;  // if it was, it has no synced watchers any more
     const Rev first{slice.all->events.front().rev.main, 0};
     for (size_t i = 0; i < group->synced.size();) {
       Watcher& watcher = *group->synced[i];
@@ -174,8 +171,17 @@ void WatchHub::flush() {
       ++i;
     }
   }
+  drop_pending();
+}
+
+void WatchHub::drop_pending() {
+  for (Group* const group : touched_) {
+    group->pending = nullptr;
+    group->overflowed = false;
+  }
   touched_.clear();
   pending_bytes_ = 0;
+  overhead_bytes_ = 0;
 }
 
 bool WatchHub::has_time(const Watcher& watcher, const WatchSlice& slice) const {
@@ -269,12 +275,7 @@ void WatchHub::catch_up() {
   Lane& lane = lanes_[lane_];
   if (const auto own = lane.turns.find(lane.last_turn); own != lane.turns.end())
     own->second.rounds_to_wait = converted_bytes_ / options_.chunk_bytes;
-  for (Group* const group : touched_) {
-    group->pending = nullptr;
-    group->overflowed = false;
-  }
-  touched_.clear();
-  pending_bytes_ = 0;
+  drop_pending();
   for (Watcher* const rider : too_late) cancel_compacted(*rider);
   // A revision that is too large is only a problem of the watcher whose turn it is.
   if (std::exchange(turn_has_no_room_, false)) return fail({&stream}, status);

@@ -130,7 +130,7 @@ class WatchSink {
 struct WatchHubOptions {
   size_t stream_bytes_max = 4 << 20;  // queued in a stream, before its watchers fall behind
   size_t chunk_bytes = 1 << 20;       // of events that are encoded before they are sent
-  size_t copies_max = 16 << 20;       // ... and of one revision's for different watchers, each of which gets a copy
+  size_t copies_max = 16 << 20;       // of memory for one revision's events, of which different watchers get copies
   size_t converted_max = 64 << 10;    // bytes of events that sinks convert in one step, unless a single one has more
   size_t converted_events_max = 8 << 10;  // in one response, unless a revision has more; twice that needs room
   size_t chunk_changes = 64 << 10;        // read from history in one step
@@ -260,6 +260,8 @@ class WatchHub {
   void deliver_new();
   void deliver_up_to(int64_t upto);
   void flush();
+  void drop_pending();
+  size_t copies_bytes() const { return pending_bytes_ + overhead_bytes_; }
   // Adds the change to the groups that want it, and lists those that overflow in overflowed_.
   Status match(const FilteredWatchIndex<Group>& index, const Change& change, Predecessors& predecessors);
   Status add_event(Group& group, const Change& change, Predecessors& predecessors);
@@ -305,7 +307,9 @@ class WatchHub {
   // Groups with events that were matched but not sent yet, and the size of those events.
   std::vector<Group*> touched_;
   size_t pending_bytes_ = 0;
-  size_t guest_bytes_ = 0;  // of them, for riders of other callers only. They must not cut the leader's chunk short
+  size_t overhead_bytes_ = 0;  // the memory that they take beside that
+  size_t guest_bytes_ =
+      0;  // of pending_bytes_, for riders of other callers only. They must not cut the leader's chunk short
   std::vector<Group*> overflowed_;  // by the current change; they must leave the index before the next
   size_t converted_bytes_ = 0;      // in this step
   size_t responses_ = 0;            // of new events, in this step
