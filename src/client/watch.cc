@@ -56,7 +56,7 @@ Result<int64_t> Watcher::wait_created(const Wait& wait) {
   return state_->end->status;
 }
 
-void Watcher::request_progress() { stream_->request_progress(); }
+void Watcher::request_progress(std::function<void()> answered) { stream_->request_progress(std::move(answered)); }
 
 WatchProgress Watcher::progress() const {
   const std::lock_guard lock(state_->mutex);

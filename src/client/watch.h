@@ -73,10 +73,10 @@ struct WatchResponse {
   bool progress() const { return events.empty(); }
 };
 
-// How far a watch has come. Some of its responses may still wait for the consumer.
+// What the server has last said of a watch's progress. Responses up to there may still wait for the consumer.
 struct WatchProgress {
-  int64_t last_event = 0;  // the revision of the newest event that has arrived; 0: none has
-  int64_t revision = 0;    // the server has said that no further one follows up to here; 0: it has not said anything
+  int64_t revision = 0;    // all events up to here have arrived; 0: it has not said anything
+  int64_t last_event = 0;  // the revision of the last one of them; 0: the watch has had none
 };
 
 // Why a watch is over.
@@ -127,7 +127,8 @@ class Watcher {
   // all events up to its header's revision. A watch that resumes starts after kvd's answer. (Servers before etcd 3.4.25
   // and 3.5.8 may report too high a revision: so etcd's answer is only passed on.) Nothing arrives while there is no
   // connection. While one watch reads history, etcd answers for none of them, and kvd for the others.
-  void request_progress();
+  // `answered` runs like a callback after the next answer, unless a later request replaces it.
+  void request_progress(std::function<void()> answered = nullptr);
   WatchProgress progress() const;
 
   // When the server of this watch last gave a sign of life. A quiet server is asked every five seconds, and left if it

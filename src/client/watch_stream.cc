@@ -116,8 +116,9 @@ void WatchStream::resume(const Watch& watch) {
   }));
 }
 
-void WatchStream::request_progress() {
-  loop_.post(task([this] {
+void WatchStream::request_progress(std::function<void()> answered) {
+  loop_.post(task([this, answered = std::move(answered)] {
+    if (answered) progress_answered_ = answered;
     pb::WatchRequest request;
     request.mutable_progress_request();
     send(std::move(request));
@@ -263,13 +264,14 @@ void WatchStream::progressed(const pb::WatchResponse& response) {
     }
     if (bookmark) watch->next_revision = std::max(watch->next_revision, revision + 1);
     const std::lock_guard lock(watch->mutex);
-    watch->progress.revision = std::max(watch->progress.revision, revision);
+    watch->progress = {.revision = revision, .last_event = watch->last_event};
   }
   for (const Watch& watch : responding) {
     pb::WatchResponse own;
     *own.mutable_header() = response.header();
     deliver(watch, std::move(own), bookmark);
   }
+  if (progress_answered_) callbacks_->post(std::exchange(progress_answered_, nullptr));
 }
 
 void WatchStream::deliver(const Watch& watch, pb::WatchResponse&& response, bool bookmark) {
@@ -303,7 +305,8 @@ void WatchStream::deliver(const Watch& watch, pb::WatchResponse&& response, bool
     watch->fragment_bytes = bytes_of(*watch->fragments);
   }
   if (!got.events.empty()) {
-    watch->next_revision = got.events.back().kv.mod_revision + 1;
+    watch->last_event = got.events.back().kv.mod_revision;
+    watch->next_revision = watch->last_event + 1;
     std::stop_source(watch->callbacks.stop_at_event).request_stop();
   } else if (bookmark) {
     watch->next_revision = std::max(watch->next_revision, got.header.revision + 1);
@@ -311,9 +314,7 @@ void WatchStream::deliver(const Watch& watch, pb::WatchResponse&& response, bool
   bool full;
   {
     const std::lock_guard lock(watch->mutex);
-    if (!got.events.empty()) watch->progress.last_event = got.events.back().kv.mod_revision;
-    const int64_t reached = got.events.empty() ? got.header.revision : watch->progress.last_event;
-    watch->progress.revision = std::max(watch->progress.revision, reached);
+    if (got.events.empty()) watch->progress = {.revision = got.header.revision, .last_event = watch->last_event};
     watch->buffered_bytes += bytes_of(got);
     watch->buffered.push_back(std::move(got));
     full = watch->paused = watch->buffered_bytes > watch->options.buffer_bytes_max;

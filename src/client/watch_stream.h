@@ -44,6 +44,7 @@ struct WatchState {
   int64_t id = -1;        // the server's, while active
   bool denied = false;    // permission was refused since it was last active
   int64_t next_revision;  // all events before it are in the buffer or have passed through it; 0: not known yet
+  int64_t last_event = 0;
   std::optional<WatchResponse> fragments{};  // of a response that is not complete
   size_t fragment_bytes = 0;                 // of `fragments`, while there are any
 
@@ -67,7 +68,7 @@ class WatchStream final : public ResumingStream<etcdserverpb::WatchRequest, etcd
   void add(std::shared_ptr<WatchState> watch);
   void remove(const std::shared_ptr<WatchState>& watch);
   void resume(const std::shared_ptr<WatchState>& watch);  // there is room again
-  void request_progress();
+  void request_progress(std::function<void()> answered);
 
   // Takes the oldest response out of the buffer, if there is one.
   std::optional<WatchResponse> take(const std::shared_ptr<WatchState>& watch);
@@ -99,6 +100,7 @@ class WatchStream final : public ResumingStream<etcdserverpb::WatchRequest, etcd
   const std::shared_ptr<Loop> callbacks_;
   // The stream's thread owns these.
   uint64_t added_ = 0;
+  std::function<void()> progress_answered_{};
   std::unordered_set<Watch> watches_{};          // all that haven't ended
   std::unordered_map<int64_t, Watch> active_{};  // by the server's id
   std::deque<Watch> creating_{};  // in the order in which the server was asked, which is that of its answers

@@ -32,6 +32,8 @@ constexpr std::chrono::seconds kMaxWaitForRoom{20};
 constexpr std::chrono::milliseconds kFirstRoomPause{100};
 constexpr int kRoomPauseDoublings = 4;
 constexpr std::chrono::seconds kBookmarkPause{2};
+constexpr size_t kOpeningBytesMax = 256 << 10;  // about 500 short watches
+constexpr std::chrono::milliseconds kOpeningPause{5};
 // A member's streams, too, outlast an election: etcd waits for three election timeouts.
 constexpr std::chrono::seconds kProbePause{1};
 constexpr int kLeaderlessProbes = 3;
@@ -81,6 +83,8 @@ size_t memory_bytes(const WatchCreateRequest& request) { return 1024 + 8 * reque
 size_t member_bytes(const WatchCreateRequest& request) {
   return 512 + 2 * (request.key().size() + request.range_end().size());
 }
+
+bool was_accepted(client::Watcher& watcher) { return watcher.wait_created({.deadline = {}}).ok(); }
 
 void read_next_request(const std::shared_ptr<api::ServerStream>& stream) {
   stream->on_drained(kQueuedBytesMax, [stream] { stream->resume_reading(); });
@@ -191,7 +195,9 @@ struct SharedWatches::Group {
   int64_t told;          // everything up to this revision
   int64_t caught_up_at;  // the cluster's revision when the group began
   std::set<std::shared_ptr<Watch>, ByStart> watches{};
-  std::unique_ptr<client::Watcher> watcher{};
+  std::shared_ptr<client::Watcher> watcher{};  // null until its first turn
+  std::optional<ByOrigin<uint64_t>::Place> place_in_line{};
+  size_t all_bytes_when_opened = 0;  // of the shares
   // It counts in the shares for the stream of one of its watches.
   std::shared_ptr<Watch> paying{};
   // Since a member has last accepted it.
@@ -207,9 +213,11 @@ struct SharedWatches::Group {
 };
 
 void SharedWatches::stop() {
+  gate_->close();
   loop_.stop();
   // The thread has ended, so this one owns its state.
   groups_.clear();
+  opening_.clear();
   by_keys_.clear();
   awaiting_progress_.clear();
   needing_leader_.clear();
@@ -357,9 +365,30 @@ void SharedWatches::join(const std::shared_ptr<Watch>& watch) {
   watch->group = id;
   by_keys_[watch->keys].insert(id);
   change_payer(*group);
-  open(*group);
-  groups_.emplace(id, std::move(group));
+  line_up(*groups_.emplace(id, std::move(group)).first->second);
   if (!keeps_bookmarks_) keep_bookmarks();
+}
+
+void SharedWatches::line_up(Group& group) {
+  const auto& [network, host, stream] = group.paying->payer;
+  group.place_in_line = line_.add({.network = keyed_hash(network) ^ host, .host = stream}, group.id);
+  open_next();
+}
+
+void SharedWatches::open_next() {
+  const auto is_answered = [](client::Watcher& watcher) { return watcher.end() || was_accepted(watcher); };
+  for (; !opening_.empty() && is_answered(*opening_.front().watcher); opening_.pop_front())
+    opening_bytes_ -= opening_.front().bytes;
+  while (!line_.empty() && opening_bytes_ < kOpeningBytesMax) {
+    Group& group = *groups_.at(line_.take_next());
+    group.place_in_line.reset();
+    open(group);
+  }
+  if (opening_.empty() || std::exchange(opens_soon_, true)) return;
+  loop_.post_at(std::chrono::steady_clock::now() + kOpeningPause, [this] {
+    opens_soon_ = false;
+    open_next();
+  });
 }
 
 void SharedWatches::open(Group& group) {
@@ -385,7 +414,10 @@ void SharedWatches::open(Group& group) {
     loop_.post([this, id, why] { end(id, why); });
   };
   group.watcher =
-      std::make_unique<client::Watcher>(cluster_.watch(wanted.key(), std::move(options), std::move(callbacks)));
+      std::make_shared<client::Watcher>(cluster_.watch(wanted.key(), std::move(options), std::move(callbacks)));
+  group.all_bytes_when_opened = shares_.bytes();
+  opening_.push_back({group.watcher, member_bytes(wanted)});
+  opening_bytes_ += opening_.back().bytes;
 }
 
 void SharedWatches::change_payer(Group& group) {
@@ -397,6 +429,7 @@ void SharedWatches::change_payer(Group& group) {
 }
 
 void SharedWatches::update_told(Group& group) {
+  if (!group.watcher) return;
   const client::WatchProgress progress = group.watcher->progress();
   if (progress.last_event > group.told) return;  // on its way to this thread
   group.told = std::max(group.told, progress.revision);
@@ -406,6 +439,8 @@ void SharedWatches::update_told(Group& group) {
 // The member reads the cancellations first. The room that is needed is not known, so each attempt makes twice as much.
 void SharedWatches::make_room(Group& group, const client::WatchEnd& why) {
   constexpr int kMaxDoublings = 16;
+  // Watches have ended since, so there may be room. If not, it is sure that those who hold it are still there.
+  if (shares_.bytes() < group.all_bytes_when_opened / 16 * 15) return line_up(group);
   while (!shares_.victim_for(group.paying->payer)) {
     const bool is_last = group.watches.size() == 1;
     end(group.paying, why);
@@ -421,7 +456,8 @@ void SharedWatches::make_room(Group& group, const client::WatchEnd& why) {
     freed_bytes += member_bytes(victim->wanted);
     end(victim, why);
   }
-  open(group);
+  open(group);  // before those in line can take the room
+  open_next();
 }
 
 bool SharedWatches::wait_for_room(Group& group) {
@@ -429,7 +465,7 @@ bool SharedWatches::wait_for_room(Group& group) {
   if (now > group.refusals->first_at + kMaxWaitForRoom) return false;
   const auto pause = kFirstRoomPause * (1 << std::min(group.refusals->of_full_member++, kRoomPauseDoublings));
   loop_.post_at(now + pause, [this, id = group.id] {
-    if (const auto found = groups_.find(id); found != groups_.end()) open(*found->second);
+    if (const auto found = groups_.find(id); found != groups_.end()) line_up(*found->second);
   });
   return true;
 }
@@ -441,10 +477,15 @@ void SharedWatches::leave_group(const std::shared_ptr<Watch>& watch) {
   group.watches.erase(watch);
   if (group.paying == watch) change_payer(group);
   if (!group.watches.empty()) return joined_watches().add(-1);
-  std::set<uint64_t>& equal = by_keys_[group.keys];
+  erase(group);
+}
+
+void SharedWatches::erase(Group& group) {
+  if (group.place_in_line) line_.remove(*group.place_in_line);
+  std::set<uint64_t>& equal = by_keys_.at(group.keys);
   equal.erase(group.id);
   if (equal.empty()) by_keys_.erase(group.keys);
-  groups_.erase(found);
+  groups_.erase(groups_.find(group.id));
 }
 
 void SharedWatches::cancel(const std::shared_ptr<Caller>& caller, int64_t id) {
@@ -493,16 +534,23 @@ bool SharedWatches::answer_progress(Caller& caller) {
   return true;
 }
 
+void SharedWatches::answer_awaited_progress() {
+  std::erase_if(awaiting_progress_, [this](const auto& caller) { return answer_progress(*caller); });
+}
+
 // All groups get the answer to one request. The pause grows with that work.
 void SharedWatches::ask_for_progress() {
   progress_wanted_ = progress_pauses_;
   if (progress_pauses_ || groups_.empty()) return;
-  groups_.begin()->second->watcher->request_progress();
+  client::Watcher& any = opening_.empty() ? *groups_.begin()->second->watcher : *opening_.front().watcher;
+  // Right behind the answer. A little later a busy watch would be ahead of the quiet ones again.
+  any.request_progress(
+      [this, gate = gate_] { gate->run([this] { loop_.post([this] { answer_awaited_progress(); }); }); });
   progress_pauses_ = true;
   const auto pause = kProgressPause + kProgressPausePerGroup * static_cast<int64_t>(groups_.size());
   loop_.post_at(std::chrono::steady_clock::now() + pause, [this] {
     progress_pauses_ = false;
-    std::erase_if(awaiting_progress_, [this](const auto& caller) { return answer_progress(*caller); });
+    answer_awaited_progress();
     if (progress_wanted_ || !awaiting_progress_.empty()) ask_for_progress();
   });
 }
@@ -646,6 +694,7 @@ void SharedWatches::merge(Group& group, int64_t last_event) {
   Group* const other = find_group(group.keys, last_event + 1, group.id);
   // Only the smaller one moves, or thousands of watches could move thousands of times.
   if (other == nullptr || other->watches.size() < group.watches.size()) return;
+  if (!other->watcher || other->watcher->end() || !was_accepted(*other->watcher)) return;  // it may never get events
   for (const std::shared_ptr<Watch>& watch : std::exchange(group.watches, {})) {
     watch->group = other->id;
     watch->next = std::max(watch->next, last_event + 1);
@@ -653,8 +702,7 @@ void SharedWatches::merge(Group& group, int64_t last_event) {
   }
   joined_watches().add(1);
   change_payer(group);
-  by_keys_.at(other->keys).erase(group.id);
-  groups_.erase(group.id);
+  erase(group);
 }
 
 void SharedWatches::end(uint64_t group_id, const client::WatchEnd& why) {
@@ -663,8 +711,7 @@ void SharedWatches::end(uint64_t group_id, const client::WatchEnd& why) {
   Group& group = *found->second;
   if (why.status.text().ends_with(server::errors::too_many_requests().text())) {
     update_told(group);
-    if (!group.refusals || group.watcher->wait_created().ok())
-      group.refusals = Group::Refusals();  // it has ended: no wait
+    if (!group.refusals || was_accepted(*group.watcher)) group.refusals = Group::Refusals();
     if (why.status.text().ends_with(server::errors::too_many_watches_on_stream().text())) return make_room(group, why);
     if (wait_for_room(group)) return;
   }

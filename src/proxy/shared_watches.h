@@ -13,12 +13,15 @@
 // one client could keep all others out. So a client with many groups loses its newest ones when those of a much lighter
 // client are refused (watch_shares.h). If others have filled the member, a group waits until the member has made room.
 //
+// Only a few groups at a time are on their way to the member, or its answers to them would hold up all events.
+//
 // The cluster is asked for the progress of all groups now and then. After a failover, quiet groups resume there.
 #pragma once
 
 #include <atomic>
 #include <chrono>
 #include <cstdint>
+#include <deque>
 #include <functional>
 #include <map>
 #include <memory>
@@ -28,6 +31,7 @@
 #include <string>
 #include <vector>
 
+#include "accept/by_origin.h"
 #include "api/call_table.h"
 #include "client/client.h"
 #include "client/connection/loop.h"
@@ -80,6 +84,7 @@ class SharedWatches {
   void cancel(const std::shared_ptr<Caller>& caller, int64_t id);
   void tell_progress(const std::shared_ptr<Caller>& caller);
   bool answer_progress(Caller& caller);
+  void answer_awaited_progress();
   void ask_for_progress();
   void keep_bookmarks();
   void probe_for_leader();
@@ -90,8 +95,12 @@ class SharedWatches {
   // One that takes a watch of these keys from revision `next` on, or null.
   Group* find_group(const Keys& keys, int64_t next, uint64_t other_than = 0);
   void join(const std::shared_ptr<Watch>& watch);
+  // Opens the group when it is the turn of its client.
+  void line_up(Group& group);
+  void open_next();
   // Begins the group's watch of the cluster, in the place of any earlier one.
   void open(Group& group);
+  void erase(Group& group);
   // Its first watch pays for the group from now on. Nothing is paid for an empty one.
   void change_payer(Group& group);
   // Takes what the client library has heard of the group's progress.
@@ -116,6 +125,14 @@ class SharedWatches {
   const Probe probe_;
   std::atomic<uint64_t> last_caller_{0};  // any thread
   WatchShares shares_;
+  ByOrigin<uint64_t> line_;  // groups that wait to be opened; hosts take turns, and so do the streams of each
+  struct Opening {
+    std::shared_ptr<client::Watcher> watcher;
+    size_t bytes;
+  };
+  std::deque<Opening> opening_;  // not answered yet, the oldest first; also those whose group has ended
+  size_t opening_bytes_ = 0;
+  bool opens_soon_ = false;
   std::map<uint64_t, std::unique_ptr<Group>> groups_;
   std::map<Keys, std::set<uint64_t>> by_keys_;
   uint64_t last_group_ = 0;
@@ -132,6 +149,8 @@ class SharedWatches {
   std::atomic<size_t> waiting_responses_{0};          // for the loop; any thread
   // Of the watches that the client library keeps. It keeps a cancelled one until the member has answered its creation.
   const std::shared_ptr<std::atomic<size_t>> client_bytes_ = std::make_shared<std::atomic<size_t>>(0);
+  // For a callback that no watcher's end stops.
+  const std::shared_ptr<client::CallbackGate> gate_ = std::make_shared<client::CallbackGate>();
   client::Loop loop_{"kvd-proxy-watch"};
 };
 

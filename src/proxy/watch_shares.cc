@@ -3,6 +3,7 @@
 namespace kv::proxy {
 
 void WatchShares::add(const Payer& payer, uint64_t group, size_t bytes) {
+  all_.bytes += bytes;
   Share* whole = &all_;
   for (const uint64_t number : payer) {
     Share& part = whole->parts[number];
@@ -14,6 +15,7 @@ void WatchShares::add(const Payer& payer, uint64_t group, size_t bytes) {
 }
 
 void WatchShares::remove(const Payer& payer, uint64_t group, size_t bytes) {
+  all_.bytes -= bytes;
   Share* whole = &all_;
   for (const uint64_t number : payer) {
     Share& part = whole->parts.at(number);

@@ -25,6 +25,8 @@ class WatchShares {
   // Takes what add() was given.
   void remove(const Payer& payer, uint64_t group, size_t bytes);
 
+  size_t bytes() const { return all_.bytes; }
+
   // The group that should end to make room for `needy`, which is the newest one of the heaviest stream of the heaviest
   // host. nullopt: no network, no host of its network and no stream of its host has twice as much as its own.
   std::optional<uint64_t> victim_for(const Payer& needy) const;

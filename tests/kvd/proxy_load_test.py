@@ -260,6 +260,28 @@ class ProxyLoad(ProxyCase):
                 member.put(key, "")
                 self.assertIn("events", other.result())
 
+    def test_a_heavy_client_loses_only_the_room_that_a_light_one_needs(self):
+        member = self.member("--memory-budget=128MiB")
+        self.proxy(member)
+        heavy, numbers, refused = self.stream(), itertools.count(), 0
+        while refused < 10:
+            heavy.send({"create_request": {"key": b64(f"{next(numbers)}".ljust(20_000, "k"))}})
+            while "created" not in heavy.result():
+                refused += 1
+        before = self.watchers(member)
+        # Now the member is far shorter of memory than the heavy client has made it.
+        direct = self.enterContext(JsonStream(member.client))
+        for _ in range(200):
+            direct.send({"create_request": {"key": b64(f"{next(numbers)}".ljust(20_000, "k"))}})
+            before += "canceled" not in direct.result()
+        with JsonStream(self.port, source="127.1.0.1") as light:
+            key = "light".ljust(30_000, "k")
+            light.send({"create_request": {"key": b64(key)}})
+            light.result()
+            member.put(key, "")
+            self.assertIn("events", light.result())
+        self.assertGreater(self.watchers(member), before - 50)
+
     def test_a_watch_waits_until_a_full_member_has_made_room(self):
         member = self.member("--memory-budget=128MiB")
         self.proxy(member)

@@ -71,6 +71,27 @@ class Proxy(ProxyCase):
             stream.send({"progress_request": {}})
             self.assertEqual(stream.result()["header"]["revision"], revision)
 
+    def test_progress_is_answered_beside_a_watch_that_never_rests(self):
+        member = self.member("--unsafe-no-fsync")
+        self.proxy(member)
+        stream, ended = self.stream(), threading.Event()
+        for key in "busy", "quiet":
+            stream.send({"create_request": {"key": b64(key)}})
+            stream.result()
+
+        def write():
+            while not ended.wait(0.005):
+                member.put("busy", "", timeout=60)
+
+        writer = threading.Thread(target=write)
+        writer.start()
+        self.addCleanup(writer.join)
+        self.addCleanup(ended.set)
+        for _ in range(20):
+            self.assertIn("events", stream.result())
+            stream.send({"progress_request": {}})
+            self.assertTrue(any("events" not in stream.result() for _ in range(5000)), "no answer")
+
     def test_a_quiet_watch_resumes_after_a_compaction(self):
         member = self.member()
         self.proxy(member)

@@ -128,8 +128,12 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
     if (spec.no_memory) return reason(no_room());
     Status status = refuse_caller(spec);
     // One stream does not get the last of the memory. Many may fill it: their host then gives way (api/net/relief.h).
-    const bool hoards = is_heavy && budget->is_short_for(call_->client.get());
-    if (status.ok() && (hoards || !draw(bytes))) status = no_room();
+    const bool hoards = is_heavy && bytes > refused_at_bytes_ && budget->is_short_for(call_->client.get());
+    if (status.ok() && (hoards || !draw(bytes))) {
+      status = no_room();
+      if (interleaves_) refused_at_bytes_ = memory_.held();
+    }
+    if (status.ok() && interleaves_) was_permitted_ = true;
     sink_->asked(who_, spec.key, spec.range_end, status);
     return reason(status);
   }
@@ -317,7 +321,7 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
   // The caller's rights are not checked yet, so one that may be a stranger gets little once half of the budget is used.
   bool may_wait_with(size_t bytes) const {
     const MemoryBudget* const budget = call_->memory;
-    if (call_->client && call_->client->user_seen) return true;
+    if (was_permitted_ || (call_->client && call_->client->user_seen)) return true;
     if (budget == nullptr || budget->used() + bytes <= budget->max() / 2) return true;
     return (call_->client ? call_->client->drawn_bytes.load() : 0) + bytes <= MemoryBudget::kLeastShare;
   }
@@ -402,7 +406,9 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
   const bool takes_partial_progress_ = interleaves_ && has_metadata(*call_, "kvd-partial-progress");
   const std::shared_ptr<Responses> sink_;
   WatchHub::Stream* stream_ = nullptr;
-  DrawnMemory memory_;   // for the watches
+  DrawnMemory memory_;  // for the watches
+  // A proxy's stream may grow back to this. So it needs to end only one watch to make room for another.
+  size_t refused_at_bytes_ = 0;
   store::Identity who_;  // as last proved by the caller
   std::string header_, own_;
   std::pair<int64_t, uint64_t> header_of_{-1, 0};  // revision and term
@@ -412,6 +418,7 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
   std::vector<HubWork> early_;
 
   std::atomic<bool> closing_{false};          // requests that still wait are dropped
+  std::atomic<bool> was_permitted_{false};    // a watch; set for a proxy's stream only
   std::atomic<bool> short_of_memory_{false};  // for the last request
   std::atomic<size_t> posted_{0};             // on their way to the hub
   std::atomic<size_t> held_{0};               // in the hub, which can't answer yet
