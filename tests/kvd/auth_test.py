@@ -195,9 +195,13 @@ class Users(unittest.TestCase):
         for role in "abc":  # its revision runs ahead
             drill.must("/v3/auth/role/add", {"name": role}, drill.log_in())
         token = drill.log_in()
+        stream = self.enterContext(JsonStream(member.port, token=token))
+        stream.send({"create_request": {"key": b64("a")}})
+        self.assertNotIn("canceled", stream.result())
         member.must("/v3/auth/user/changepw", {"name": "root", "password": "new"}, token)
         self.assertEqual(401, member.post("/v3/auth/user/list", {}, token)[0])
-        member.must("/v3/auth/user/list", {}, member.log_in("new"))
+        member.must("/v3/kv/put", {"key": b64("a")}, member.log_in("new"))
+        self.assertIn("canceled", stream.result())
 
     def test_flags_that_make_no_sense_are_refused(self):
         key = self.key("rsa.pem", "genrsa", "2048")

@@ -14,6 +14,7 @@ import select
 import signal
 import socket
 import threading
+import time
 import unittest
 import urllib.error
 import urllib.request
@@ -313,15 +314,18 @@ class SlowLogins(OneMember):
                 with contextlib.suppress(ConnectionError):
                     request = self.login_of(f"made up {next(names)}", padding=4000)
                     flood[host] = self.send_from(f"127.{10 + host // 250}.{host % 250}.1", request)
-            self.flood_with_strangers()
+            with contextlib.ExitStack() as strangers:
+                self.flood_with_strangers(strangers.enter_context)
 
         def is_answered(login):
             with contextlib.suppress(ConnectionError):
                 return login.recv(100) != b""
             return False
 
-        for _ in range(3):
+        began, rounds = time.monotonic(), 0
+        while rounds < 4 or time.monotonic() < began + 16:  # a host counts once in five seconds
             come_again()
+            rounds += 1
         logins = [self.send_from(f"127.9.{host}.9", self.login_of(f"mistyped {host}")) for host in range(100)]
         for _ in range(3):
             come_again()
@@ -337,11 +341,11 @@ class SlowLogins(OneMember):
         connection.sendall(request)
         return connection
 
-    def flood_with_strangers(self):
+    def flood_with_strangers(self, keep):
         just_below_64_kib = head("/etcdserverpb.Watch/Watch", **GRPC) + literal("x", "a" * 1000, index=True) + indexed(62) * 19
         for number in range(1000):
             with contextlib.suppress(ConnectionError):
-                stranger = self.enterContext(contextlib.closing(Connection(self.member.client, source=f"127.1.{number % 250}.1")))
+                stranger = keep(contextlib.closing(Connection(self.member.client, source=f"127.1.{number % 250}.1")))
                 stranger.request(1, just_below_64_kib, end=False)
 
     def expect_it_to_outlast_them(self, request, source="127.9.9.9", other_logins=0):
@@ -354,7 +358,7 @@ class SlowLogins(OneMember):
         for number in range(other_logins):
             with contextlib.suppress(ConnectionError):
                 self.send_from(f"127.{10 + number // 250}.{number % 250}.1", self.login_of(f"made up {number}"))
-        self.flood_with_strangers()
+        self.flood_with_strangers(self.enterContext)
         until(lambda: "has not logged in" in self.member.log(), what="strangers are closed")
         self.assertIn(b" 200 ", login.recv(100))
 

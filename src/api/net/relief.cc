@@ -138,12 +138,17 @@ std::vector<Holding> Relief::own_holdings() const {
   return own;
 }
 
+// A host counts once in each period. Otherwise an honest one that tries again at once would overtake a flood.
 void Relief::count_logins() {
   const int64_t now_ms = thread_.now_ms();
   thread_.for_each_member([&](TurnMember& member) {
     if (!static_cast<Connection&>(member).take_new_login()) return;
     if (now_ms - std::exchange(last_login_ms_, now_ms) > kStrictMs) logins_.clear();
-    logins_.add(member.origin());
+    if (now_ms >= period_ends_ms_) {
+      logins_of_period_.clear();
+      period_ends_ms_ = now_ms + kLoginPeriodMs;
+    }
+    if (logins_of_period_.add(member.origin()) == 1) logins_.add(member.origin());
   });
 }
 

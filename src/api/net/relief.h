@@ -71,6 +71,7 @@ class Relief final : private Timer {
   static constexpr int64_t kStrictMs = 60'000;
 
   static constexpr size_t kRememberedHosts = 4096;
+  static constexpr int64_t kLoginPeriodMs = 5000;
 
   void on_timer() override;
   void look();
@@ -105,6 +106,8 @@ class Relief final : private Timer {
   bool was_tight_ = false;
   RecentOrigins logins_{kRememberedHosts};  // seen while memory was half used, since the last minute without any
   int64_t last_login_ms_ = 0;
+  RecentOrigins logins_of_period_{kRememberedHosts};
+  int64_t period_ends_ms_ = 0;
   // During take_back():
   std::vector<Holding> all_;
   size_t freed_ = 0;  // what will be released soon, also by other threads

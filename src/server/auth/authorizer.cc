@@ -1,5 +1,6 @@
 #include "server/auth/authorizer.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "server/auth/passwords.h"
@@ -56,7 +57,7 @@ void Authorizer::admit(CallPtr call, Right right, absl::AnyInvocable<void(Status
   if (call->token.empty() && !call->basic.empty())
     return admit_by_password(std::move(call), right, std::move(admitted));
   Status judged;
-  if (!is_ahead(*call)) {
+  if (!is_ahead(*call, right)) {
     const bool first_time = call->identity.nobody();
     judged = judge(*call, right);
     // A proved user may have been added, or given the role, in an entry that this member has not applied yet. A call
@@ -103,12 +104,14 @@ const SignedClaims* Authorizer::claims_of(const CallContext& call) const {
   return call.claims.get();
 }
 
-bool Authorizer::is_ahead(const CallContext& call) const {
+bool Authorizer::is_ahead(const CallContext& call, Right right) const {
   if (call.token.empty()) return false;
   if (jwt_) {
     const SignedClaims* const claims = store_.auth_enabled() ? claims_of(call) : nullptr;
     const auto state = store_.auth();
-    return claims != nullptr && claims->identity.revision > state->revision() && is_of_other_password(*claims, *state);
+    if (claims == nullptr || claims->identity.revision <= state->revision()) return false;
+    // A refused watch gets no second try.
+    return right == Right::kEach || is_of_other_password(*claims, *state);
   }
   const auto index = SimpleTokens::index_of(bare(call.token));
   return index && *index > store_.applied_index();
@@ -143,10 +146,12 @@ Result<store::Identity> Authorizer::identify(const CallContext& call) const {
   if (!call.token.empty()) {
     if (jwt_) {
       const SignedClaims* const claims = claims_of(call);
-      if (claims == nullptr || !claims->hold_at(clock_.wall_ms() / 1000) ||
-          is_of_other_password(*claims, *store_.auth()))
+      const auto state = store_.auth();
+      if (claims == nullptr || !claims->hold_at(clock_.wall_ms() / 1000) || is_of_other_password(*claims, *state))
         return store::invalid_auth_token_error();
-      return claims->identity;
+      if (claims->salt.empty()) return claims->identity;
+      // The salt proves the password of this state, and no later one. Streams and writes keep the identity.
+      return store::Identity{claims->identity.user, std::min(claims->identity.revision, state->revision())};
     }
     auto found = simple_.find(bare(call.token), clock_.monotonic_ms());
     // A simple token is only as good as its user. Once the user is gone or has a new password, the token is not valid.

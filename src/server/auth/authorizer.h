@@ -59,8 +59,8 @@ class Authorizer final : public Gate {
   Status judge(CallContext& call, Right right) const;
   // Null: the call's JWT is false.
   const SignedClaims* claims_of(const CallContext& call) const;
-  // Whether the token needs a log entry that this member may not have applied yet: its own, or that of a new password.
-  bool is_ahead(const CallContext& call) const;
+  // Whether the token needs a log entry that this member may not have applied yet: its own, or a change of users.
+  bool is_ahead(const CallContext& call, Right right) const;
 
   const store::Store& store_;
   const Clock& clock_;
