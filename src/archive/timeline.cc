@@ -29,7 +29,9 @@ std::vector<Name> Timeline::expired(size_t keep, int64_t latest_ms) const {
     if (backup.name.time_ms <= latest_ms) names.push_back(backup.name);
   if (keep == 0 || names.empty()) return {};
   const size_t old = names.size() - std::min(keep, names.size());
-  const uint64_t needed_after = names[old].index;
+  // It may be our own clock that is wrong. So the log stays for the newest backups whatever their times.
+  const Stored& oldest_to_keep = backups[backups.size() - std::min(keep, backups.size())];
+  const uint64_t needed_after = std::min(names[old].index, oldest_to_keep.name.index);
   names.resize(old);
   // The log goes last, so that an interruption leaves no backup without its log.
   for (const Stored& file : log)

@@ -206,6 +206,8 @@ Result<WebAnswer> ask_web(const Url& server, const WebRequest& request, const Ta
     return Exchange(server, request, take, patience, cancel).run();
   } catch (const std::length_error&) {  // Beast throws for a trailer field of 64 KiB
     return Status(Code::kResourceExhausted, server.authority() + ": the answer is too long");
+  } catch (const boost::system::system_error& error) {  // Asio throws when it gets no file descriptor
+    return Status(Code::kUnavailable, server.authority() + ": " + error.code().message());
   }
 }
 

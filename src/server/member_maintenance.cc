@@ -107,6 +107,7 @@ Status LocalMember::start_scheduled_backups() {
       {.leads_in = leads_in,
        .commit_index = [this] { return engine_->commit_index(); },
        .propose = propose_in,
+       .check_state = [this] { return alarms_.refuses_reads(); },
        .checkpoint = [this](const std::string& path) { return checkpoint_for_backup(*store_, path, cluster_id_, id_); },
        .has_room_for_log = has_room_for_log,
        .directory = backup_directory(options_.data_dir),

@@ -297,6 +297,17 @@ class PointInTime(BackupCase):
         self.assertEqual(self.value(f"--to-revision={revisions[3]}", **env), "3")
         self.assertEqual(self.value(f"--to-revision={revisions[-1]}", **env), "last")
 
+    def test_a_log_that_always_lags_does_not_keep_a_backup_from_ending(self):
+        s3 = S3Server()
+        self.addCleanup(s3.stop)
+        self.place = "s3://bucket/kvd"
+        member = self.start("m", *self.flags("every 2s"), env=s3.environment())
+        for i in range(10):
+            put(member, os.urandom(500_000).hex(), key=f"large/{i}")
+        s3.spoil = lambda data: time.sleep(1) or data
+        made = metric(member, 'kvd_backups_total{result="ok"}')
+        until(lambda: put(member, "more") and metric(member, 'kvd_backups_total{result="ok"}') >= made + 2)
+
     def test_clusters_with_one_id_keep_apart_and_each_removes_only_its_own(self):
         same = "--initial-advertise-peer-urls=http://localhost:2380"
         quiet, busy = self.start("quiet", same, *self.flags()), self.start("busy", same, *self.flags("every 1s keep 1"))

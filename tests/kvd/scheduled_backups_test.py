@@ -109,6 +109,29 @@ class ScheduledBackups(BackupCase):
         self.assertEqual(self.kvctl("snapshot", "list", "--verify", place).returncode, 0)
         self.restore(place)
 
+    def test_a_leader_that_is_known_to_be_corrupt_makes_none_and_removes_none(self):
+        place = self.path("backups")
+        member = self.start("m", "--backup-schedule=every 1s keep 1", f"--backup-to={place}")
+        until(lambda: metric(member, 'kvd_backups_total{result="ok"}'))
+        own = member.put("k", "")["header"]["member_id"]
+        member.call("/v3/maintenance/alarm", {"action": "ACTIVATE", "memberID": own, "alarm": "CORRUPT"})
+        until(lambda: "scheduled backup failed" in member.log(), seconds=60)
+        sound = glob.glob(f"{place}/*.backup")
+        failed = metric(member, 'kvd_backups_total{result="failed"}')
+        until(lambda: metric(member, 'kvd_backups_total{result="failed"}') > failed + 1)
+        self.assertEqual((len(sound), glob.glob(f"{place}/*.backup")), (1, sound))
+
+    def test_members_that_get_other_states_from_one_backup_are_not_of_one_cluster(self):
+        member = self.start("m")
+        backup = self.path("saved.db")
+        self.assertEqual(self.kvctl(f"--endpoints=127.0.0.1:{member.client}", "snapshot", "save", backup).returncode, 0)
+        ids = set()
+        for name, flags in ("plain", []), ("following", ["--follow"]):
+            done = self.kvctl("snapshot", "restore", backup, "--data-dir", self.path(name), *flags)
+            self.assertEqual(done.returncode, 0, done.stderr)
+            ids.add(self.start(name).call("/v3/maintenance/status", {})["header"]["cluster_id"])
+        self.assertEqual(len(ids), 2)
+
     def test_damaged_backups_push_no_sound_one_out(self):
         place = self.path("backups")
         backups = lambda: sorted(glob.glob(f"{place}/*.backup"))

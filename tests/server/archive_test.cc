@@ -13,6 +13,7 @@
 #include "archive/timeline.h"
 #include "archive/web_client.h"
 #include "fixture.h"
+#include "server/data/log_replay.h"
 
 namespace kv::archive {
 namespace {
@@ -63,6 +64,31 @@ TEST(Archive, The_log_is_kept_from_the_oldest_backup_on_and_its_gaps_are_seen) {
   EXPECT_THAT(expired(1, 40), testing::ElementsAre(10, 15, 14));
   EXPECT_THAT(expired(0, 100), testing::IsEmpty());
   EXPECT_THAT(expired(4, 100), testing::IsEmpty());
+}
+
+// A file of the log follows each backup. Their times are given in minutes.
+Timeline timeline_at(std::initializer_list<int64_t> minutes) {
+  Timeline timeline;
+  uint64_t index = 0;
+  for (const int64_t minute : minutes) {
+    index += 10;
+    timeline.backups.push_back({{.time_ms = minute * 60'000, .index = index}});
+    timeline.log.push_back({{.time_ms = minute * 60'000, .first_index = index - 5, .index = index + 4}});
+  }
+  return timeline;
+}
+
+TEST(Archive, A_leader_whose_clock_is_behind_keeps_the_log_of_earlier_backups) {
+  EXPECT_TRUE(timeline_at({60, 70, 80, 1}).expired(4, 2 * 60'000).empty());
+}
+
+TEST(Archive, A_restore_to_a_time_does_not_believe_one_backup_of_a_wrong_clock) {
+  const auto start = [](const Timeline& timeline) {
+    return server::backup_before(timeline, {.time_ms = 25 * 60'000})->name.time_ms / 60'000;
+  };
+  EXPECT_EQ(start(timeline_at({10, 20, 30, 40, 5, 50})), 20);
+  EXPECT_EQ(start(timeline_at({10, 20, 30, 5, 40})), 20);
+  EXPECT_EQ(start(timeline_at({10, 1000, 15, 18, 20, 30})), 20);
 }
 
 TEST(Archive, A_schedule_says_how_often_and_how_many) {

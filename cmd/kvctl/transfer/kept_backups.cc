@@ -179,6 +179,10 @@ Result<server::Restored> restore_once(const Context& context, const BackupChoice
   const auto timeline = choose_timeline(**place, choice, named);
   if (!timeline.ok()) return timeline.status();
   const archive::Stored* const backup = server::backup_before(*timeline, choice.point);
+  const auto is_earlier = [&](const archive::Stored& one) { return one.name.before_ms() <= choice.point.time_ms; };
+  if (choice.point.time_ms && !std::ranges::is_partitioned(timeline->backups, is_earlier))
+    context.err << "Warning: the times of the backups go backwards, so a member's clock was wrong. Check the restored "
+                   "state, or use --to-revision.\n";
   if (backup == nullptr) {
     const archive::Name& oldest = timeline->backups.front().name;
     return Status(Code::kOutOfRange,

@@ -65,6 +65,9 @@ class Replayer {
     const bool of_client = command.call() != 0 && !command.by_member();
     undated_ =
         command.time_ms() == 0 && (of_client || command.has_lease_expiry()) && file_before_ms_ > *replay_.point.time_ms;
+    constexpr int64_t kMaxSkewMs = 60'000;
+    misdated_ = command.time_ms() > *replay_.point.time_ms && file_before_ms_ <= *replay_.point.time_ms &&
+                command.time_ms() > file_before_ms_ + kMaxSkewMs;
     return undated_ || command.time_ms() > *replay_.point.time_ms;
   }
 
@@ -81,6 +84,10 @@ class Replayer {
     }
     file_before_ms_ = stored.name.before_ms();
     KV_RETURN_IF_ERROR(applier_.apply(entries));
+    if (misdated_) {
+      return {Code::kFailedPrecondition,
+              stored.name.text() + " has a change that is dated later than the file, so a member's clock was wrong"};
+    }
     if (!undated_) return {};
     return {Code::kFailedPrecondition,
             stored.name.text() + " has a change without a time, from a member that ran without the backup settings"};
@@ -111,19 +118,36 @@ class Replayer {
   std::multimap<uint64_t, archive::Name> by_last_index_;
   int64_t file_before_ms_ = 0;   // of the file that is being applied
   bool undated_ = false;         // the next command may be from before the point, or from after it
+  bool misdated_ = false;        // the same, because its member and the leader disagree
   int64_t revision_before_ = 0;  // the revision before the last command that was applied
 };
+
+// Whether most of the files from `first` to `last` are from after that time.
+bool are_mostly_later(const archive::Timeline& timeline, uint64_t first, uint64_t last, int64_t time_ms) {
+  int64_t lead = 0;
+  for (const auto* files : {&timeline.backups, &timeline.log}) {
+    for (const archive::Stored& file : *files)
+      if (file.name.index >= first && file.name.index <= last) lead += file.name.before_ms() > time_ms ? 1 : -1;
+  }
+  return lead >= 0;
+}
 
 }  // namespace
 
 const archive::Stored* backup_before(const archive::Timeline& timeline, const RestorePoint& point) {
   const archive::Stored* found = nullptr;
+  const archive::Stored* first_later = nullptr;  // since `found`
   for (const archive::Stored& backup : timeline.backups) {
     // The first one, so that members get the same state while further backups arrive.
     if (point.revision == backup.name.revision) return &backup;
-    if (backup.name.revision <= point.revision.value_or(INT64_MAX) &&
-        backup.name.before_ms() <= point.time_ms.value_or(INT64_MAX))
+    if (backup.name.revision > point.revision.value_or(INT64_MAX)) continue;
+    if (backup.name.before_ms() > point.time_ms.value_or(INT64_MAX)) {
+      if (first_later == nullptr) first_later = &backup;
+    } else if (!first_later ||
+               !are_mostly_later(timeline, first_later->name.index, backup.name.index, *point.time_ms)) {
       found = &backup;
+      first_later = nullptr;
+    }
   }
   return found;
 }

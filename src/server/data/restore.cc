@@ -300,7 +300,8 @@ Result<Restored> restore_in(Workplace& place, const RestoreOptions& options) {
   auto bootstrap = first_members(member);
   if (!bootstrap.ok()) return bootstrap.status();
 
-  const auto unpacked = is_etcd_snapshot(options.backup) ? unpack_etcds(options, place) : unpack_ours(options, place);
+  const bool is_etcds = is_etcd_snapshot(options.backup);
+  const auto unpacked = is_etcds ? unpack_etcds(options, place) : unpack_ours(options, place);
   if (!unpacked.ok()) return unpacked.status();
   if (options.follow) KV_RETURN_IF_ERROR(check_can_follow(place.state()));
 
@@ -318,6 +319,9 @@ Result<Restored> restore_in(Workplace& place, const RestoreOptions& options) {
       {bootstrap->cluster_id(), meta.index.value(), meta.term.value(), static_cast<uint64_t>(options.bump_revision)}));
   // Two points in time may lie within one entry.
   if (unpacked->commands > 0) bootstrap->set_cluster_id(cluster_id({bootstrap->cluster_id(), unpacked->commands}));
+  // One entry also gives other states with `follow`, or in etcd's format, which numbers the leases anew.
+  if (options.follow || is_etcds)
+    bootstrap->set_cluster_id(cluster_id({bootstrap->cluster_id(), uint64_t{options.follow}, uint64_t{is_etcds}}));
   store::Rewrite change;
   change.applied_index = meta.index.value();
   change.applied_term = meta.term.value();

@@ -98,7 +98,12 @@ bool ScheduledBackups::stopping() {
 
 Status ScheduledBackups::go_on() {
   if (stopping()) return {Code::kCanceled, "the member stops"};
+  // A log that lags has a whole file to write each time. So a quarter of the time is kept for the long work.
+  const int64_t began_ms = ports_.clock->monotonic_ms();
+  if (began_ms < log_rests_until_ms_) return {};
   archiver_->work();
+  const int64_t now_ms = ports_.clock->monotonic_ms();
+  log_rests_until_ms_ = now_ms + (now_ms - began_ms) / 3;
   return {};
 }
 
@@ -206,6 +211,7 @@ Status ScheduledBackups::look(bool extra) {
   tenure_.next_ms = note_newest(*before) + schedule_.interval_ms;
   const int64_t now_ms = ports_.clock->wall_ms();
   if (!extra && now_ms < tenure_.next_ms) return {};
+  KV_RETURN_IF_ERROR(ports_.check_state());
   const auto made = make();
   if (!made.ok()) return made.status();
   tenure_.next_ms = now_ms / 1000 * 1000 + schedule_.interval_ms;
@@ -239,6 +245,8 @@ Status ScheduledBackups::remove_expired(const archive::Timeline& timeline) {
   }
   for (const archive::Name& name : timeline.expired(schedule_.keep + unsound, latest_ms)) {
     KV_RETURN_IF_ERROR(go_on());
+    // The newest backup may be the next leader's, which removes it if its own check fails.
+    if (ports_.leads_in() != tenure_.term) break;
     KV_RETURN_IF_ERROR(place_->remove(name));
   }
   return {};

@@ -33,6 +33,8 @@ class ScheduledBackups {
     std::function<uint64_t()> commit_index;
     // Proposes a serialized kvdpb::Batch, if this member still leads in that term.
     std::function<void(uint64_t term, std::string batch)> propose;
+    // Fails while the state is known to be wrong. Its backups would push the sound ones out.
+    std::function<Status()> check_state = [] { return Status(); };
     // Makes a checkpoint of the state at a path that does not exist, and says what is in it.
     std::function<Result<store::BackupInfo>(const std::string&)> checkpoint;
     LogArchiver::HasRoom has_room_for_log;
@@ -91,6 +93,7 @@ class ScheduledBackups {
   Ports ports_;
   std::unique_ptr<archive::Place> place_;
   std::unique_ptr<LogArchiver> archiver_;
+  int64_t log_rests_until_ms_ = 0;     // see go_on()
   Tenure tenure_;                      // the thread's own, like the next two
   std::map<std::string, bool> sound_;  // by name, the backups that this process has read
   uint32_t left_timeline_ = 0;         // must not be continued after --force-new-cluster
