@@ -66,9 +66,12 @@ void keep_freed_pages_for(ssize_t ms) {
 // Near the limit, busy threads can free and take more between two purges than the process has to spare.
 class FreedPages {
  public:
-  explicit FreedPages(size_t limit_bytes) : high_bytes_(limit_bytes / 4 * 3) {
+  explicit FreedPages(size_t high_bytes) : high_bytes_(high_bytes) {
     size_t size = sizeof usual_ms_;
     (void)mallctl("opt.dirty_decay_ms", &usual_ms_, &size, nullptr, 0);
+  }
+  ~FreedPages() {
+    if (is_eager_) keep_freed_pages_for(usual_ms_);
   }
 
   void adapt_to(size_t resident) {
@@ -96,10 +99,10 @@ std::chrono::milliseconds time_to_fill(size_t bytes) {
 
 std::jthread trim_heap_near(size_t limit_bytes, std::function<void(MemoryUse)> measured) {
   const size_t near_bytes = limit_bytes - limit_bytes / 8;
-  return std::jthread([limit_bytes, near_bytes, measured = std::move(measured)](const std::stop_token& stop) {
+  return std::jthread([near_bytes, measured = std::move(measured)](const std::stop_token& stop) {
     kv::name_this_thread("kvd-trim");
     const std::string purge_all = "arena." + std::to_string(MALLCTL_ARENAS_ALL) + ".purge";
-    FreedPages freed_pages(limit_bytes);
+    FreedPages freed_pages(near_bytes);
     std::mutex mutex;
     std::unique_lock lock(mutex);
     std::condition_variable_any stopped;

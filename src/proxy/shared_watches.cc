@@ -192,6 +192,7 @@ class SharedWatches::EncodedEvents {
 struct SharedWatches::Group {
   uint64_t id;
   Keys keys;
+  size_t bytes;          // at the member
   int64_t told;          // everything up to this revision
   int64_t caught_up_at;  // the cluster's revision when the group began
   std::set<std::shared_ptr<Watch>, ByStart> watches{};
@@ -360,7 +361,8 @@ void SharedWatches::join(const std::shared_ptr<Watch>& watch) {
   const uint64_t id = ++last_group_;
   // No group begins in the future: the cluster reports no progress on a stream with such a watch, and all share one.
   const int64_t told = std::min(watch->next - 1, newest_);
-  auto group = std::make_unique<Group>(Group{.id = id, .keys = watch->keys, .told = told, .caught_up_at = newest_});
+  auto group = std::make_unique<Group>(Group{
+      .id = id, .keys = watch->keys, .bytes = member_bytes(watch->wanted), .told = told, .caught_up_at = newest_});
   group->watches.insert(watch);
   watch->group = id;
   by_keys_[watch->keys].insert(id);
@@ -369,20 +371,28 @@ void SharedWatches::join(const std::shared_ptr<Watch>& watch) {
   if (!keeps_bookmarks_) keep_bookmarks();
 }
 
+SharedWatches::Line& SharedWatches::line_for(size_t bytes) {
+  constexpr size_t kShortBytes = 2 << 10;
+  return lines_[bytes <= kShortBytes ? 0 : 1];
+}
+
 void SharedWatches::line_up(Group& group) {
   const auto& [network, host, stream] = group.paying->payer;
-  group.place_in_line = line_.add({.network = keyed_hash(network) ^ host, .host = stream}, group.id);
+  group.place_in_line =
+      line_for(group.bytes).waiting.add({.network = keyed_hash(network) ^ host, .host = stream}, group.id);
   open_next();
 }
 
 void SharedWatches::open_next() {
   const auto is_answered = [](client::Watcher& watcher) { return watcher.end() || was_accepted(watcher); };
   for (; !opening_.empty() && is_answered(*opening_.front().watcher); opening_.pop_front())
-    opening_bytes_ -= opening_.front().bytes;
-  while (!line_.empty() && opening_bytes_ < kOpeningBytesMax) {
-    Group& group = *groups_.at(line_.take_next());
-    group.place_in_line.reset();
-    open(group);
+    line_for(opening_.front().bytes).opening_bytes -= opening_.front().bytes;
+  for (Line& line : lines_) {
+    while (!line.waiting.empty() && line.opening_bytes < kOpeningBytesMax) {
+      Group& group = *groups_.at(line.waiting.take_next());
+      group.place_in_line.reset();
+      open(group);
+    }
   }
   if (opening_.empty() || std::exchange(opens_soon_, true)) return;
   loop_.post_at(std::chrono::steady_clock::now() + kOpeningPause, [this] {
@@ -416,16 +426,15 @@ void SharedWatches::open(Group& group) {
   group.watcher =
       std::make_shared<client::Watcher>(cluster_.watch(wanted.key(), std::move(options), std::move(callbacks)));
   group.all_bytes_when_opened = shares_.bytes();
-  opening_.push_back({group.watcher, member_bytes(wanted)});
-  opening_bytes_ += opening_.back().bytes;
+  opening_.push_back({group.watcher, group.bytes});
+  line_for(group.bytes).opening_bytes += group.bytes;
 }
 
 void SharedWatches::change_payer(Group& group) {
-  if (const auto was = std::exchange(group.paying, nullptr))
-    shares_.remove(was->payer, group.id, member_bytes(was->wanted));
+  if (const auto was = std::exchange(group.paying, nullptr)) shares_.remove(was->payer, group.id, group.bytes);
   if (group.watches.empty()) return;
   group.paying = *group.watches.begin();
-  shares_.add(group.paying->payer, group.id, member_bytes(group.paying->wanted));
+  shares_.add(group.paying->payer, group.id, group.bytes);
 }
 
 void SharedWatches::update_told(Group& group) {
@@ -446,8 +455,7 @@ void SharedWatches::make_room(Group& group, const client::WatchEnd& why) {
     end(group.paying, why);
     if (is_last) return;
   }
-  const size_t wanted_bytes = member_bytes(group.paying->wanted)
-                              << std::min(group.refusals->of_full_stream++, kMaxDoublings);
+  const size_t wanted_bytes = group.bytes << std::min(group.refusals->of_full_stream++, kMaxDoublings);
   for (size_t freed_bytes = 0; freed_bytes < wanted_bytes;) {
     const std::optional<uint64_t> id = shares_.victim_for(group.paying->payer);
     if (!id) break;
@@ -481,7 +489,7 @@ void SharedWatches::leave_group(const std::shared_ptr<Watch>& watch) {
 }
 
 void SharedWatches::erase(Group& group) {
-  if (group.place_in_line) line_.remove(*group.place_in_line);
+  if (group.place_in_line) line_for(group.bytes).waiting.remove(*group.place_in_line);
   std::set<uint64_t>& equal = by_keys_.at(group.keys);
   equal.erase(group.id);
   if (equal.empty()) by_keys_.erase(group.keys);

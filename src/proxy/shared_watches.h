@@ -18,6 +18,7 @@
 // The cluster is asked for the progress of all groups now and then. After a failover, quiet groups resume there.
 #pragma once
 
+#include <array>
 #include <atomic>
 #include <chrono>
 #include <cstdint>
@@ -69,6 +70,10 @@ class SharedWatches {
   class EncodedEvents;
   // What makes watches equal, besides their beginning.
   using Keys = std::string;
+  struct Line {
+    ByOrigin<uint64_t> waiting;  // groups; hosts take turns, and so do the streams of each
+    size_t opening_bytes = 0;
+  };
 
   // On the client's thread for callbacks.
   void receive(uint64_t group_id, MemoryBudget* budget, client::WatchResponse&& response);
@@ -95,6 +100,7 @@ class SharedWatches {
   // One that takes a watch of these keys from revision `next` on, or null.
   Group* find_group(const Keys& keys, int64_t next, uint64_t other_than = 0);
   void join(const std::shared_ptr<Watch>& watch);
+  Line& line_for(size_t bytes);
   // Opens the group when it is the turn of its client.
   void line_up(Group& group);
   void open_next();
@@ -125,13 +131,12 @@ class SharedWatches {
   const Probe probe_;
   std::atomic<uint64_t> last_caller_{0};  // any thread
   WatchShares shares_;
-  ByOrigin<uint64_t> line_;  // groups that wait to be opened; hosts take turns, and so do the streams of each
+  std::array<Line, 2> lines_;  // the second is for long keys, which take long turns
   struct Opening {
     std::shared_ptr<client::Watcher> watcher;
     size_t bytes;
   };
   std::deque<Opening> opening_;  // not answered yet, the oldest first; also those whose group has ended
-  size_t opening_bytes_ = 0;
   bool opens_soon_ = false;
   std::map<uint64_t, std::unique_ptr<Group>> groups_;
   std::map<Keys, std::set<uint64_t>> by_keys_;

@@ -184,6 +184,23 @@ class PointInTime(BackupCase):
         archived(member)
         self.assertRegex(self.refused("--to-time", before), "without a time.*--to-revision 4")
 
+    def test_a_time_is_refused_where_the_times_of_the_backups_go_backwards(self):
+        member = self.start("m", *self.flags("every 1s"))
+        archived(member)
+        put(member, "wanted")
+        made = metric(member, 'kvd_backups_total{result="ok"}')
+        until(lambda: metric(member, 'kvd_backups_total{result="ok"}') >= made + 3)
+        moment = now()
+        made = metric(member, 'kvd_backups_total{result="ok"}')
+        until(lambda: put(member, "later") and metric(member, 'kvd_backups_total{result="ok"}') >= made + 4)
+        archived(member)
+        member.end()
+        newest = max(self.files("*.backup"))
+        os.rename(newest, re.sub(r"-\d{8}T", "-19700101T", newest))
+        right, misdated = (shlex.split(line)[0] for line in self.refused("--to-time", moment).splitlines()[1:])
+        self.assertIn("-19700101T", misdated)
+        self.assertEqual(self.restored(right, "k", "--to-time", moment), "wanted")
+
     def test_a_file_that_is_not_what_its_name_says_is_refused(self):
         member, other = self.start("m", *self.flags()), self.start("other")
         archived(member)

@@ -13,7 +13,6 @@
 #include "archive/timeline.h"
 #include "archive/web_client.h"
 #include "fixture.h"
-#include "server/data/log_replay.h"
 
 namespace kv::archive {
 namespace {
@@ -80,15 +79,6 @@ Timeline timeline_at(std::initializer_list<int64_t> minutes) {
 
 TEST(Archive, A_leader_whose_clock_is_behind_keeps_the_log_of_earlier_backups) {
   EXPECT_TRUE(timeline_at({60, 70, 80, 1}).expired(4, 2 * 60'000).empty());
-}
-
-TEST(Archive, A_restore_to_a_time_does_not_believe_one_backup_of_a_wrong_clock) {
-  const auto start = [](const Timeline& timeline) {
-    return server::backup_before(timeline, {.time_ms = 25 * 60'000})->name.time_ms / 60'000;
-  };
-  EXPECT_EQ(start(timeline_at({10, 20, 30, 40, 5, 50})), 20);
-  EXPECT_EQ(start(timeline_at({10, 20, 30, 5, 40})), 20);
-  EXPECT_EQ(start(timeline_at({10, 1000, 15, 18, 20, 30})), 20);
 }
 
 TEST(Archive, A_schedule_says_how_often_and_how_many) {

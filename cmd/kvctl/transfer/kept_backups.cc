@@ -169,6 +169,20 @@ Status with_older_backup(const Status& damage, archive::Place& place, const std:
   return damage;
 }
 
+// Where times go backwards, the files can't tell whether a clock was ahead before or behind afterwards.
+Status check_order(const archive::Timeline& timeline, const std::string& folder, int64_t time_ms) {
+  const auto is_earlier = [time_ms](const archive::Stored& one) { return one.name.before_ms() <= time_ms; };
+  if (std::ranges::is_partitioned(timeline.backups, is_earlier)) return {};
+  std::string text =
+      "the times of the backups go backwards, so a member's clock was wrong. Give --to-revision, or name one of these "
+      "backups in place of the folder, and keep the other flags:";
+  for (auto one = timeline.backups.begin(); one != timeline.backups.end(); ++one) {
+    if (!is_earlier(*one) || (one + 1 != timeline.backups.end() && is_earlier(*(one + 1)))) continue;
+    text += "\n  " + for_shell(folder + (folder.ends_with('/') ? "" : "/") + one->name.text());
+  }
+  return {Code::kFailedPrecondition, text};
+}
+
 Result<server::Restored> restore_once(const Context& context, const BackupChoice& choice,
                                       server::RestoreOptions options) {
   const size_t slash = choice.place.rfind('/');
@@ -178,11 +192,8 @@ Result<server::Restored> restore_once(const Context& context, const BackupChoice
   if (!place.ok()) return place.status();
   const auto timeline = choose_timeline(**place, choice, named);
   if (!timeline.ok()) return timeline.status();
+  if (choice.point.time_ms) KV_RETURN_IF_ERROR(check_order(*timeline, folder, *choice.point.time_ms));
   const archive::Stored* const backup = server::backup_before(*timeline, choice.point);
-  const auto is_earlier = [&](const archive::Stored& one) { return one.name.before_ms() <= choice.point.time_ms; };
-  if (choice.point.time_ms && !std::ranges::is_partitioned(timeline->backups, is_earlier))
-    context.err << "Warning: the times of the backups go backwards, so a member's clock was wrong. Check the restored "
-                   "state, or use --to-revision.\n";
   if (backup == nullptr) {
     const archive::Name& oldest = timeline->backups.front().name;
     return Status(Code::kOutOfRange,

@@ -55,7 +55,7 @@ void GrpcStreamCall::on_data(std::string_view bytes) {
   if (!backlog_.empty() || paused_.load(std::memory_order_relaxed)) {
     backlog_ += bytes;  // the window is returned as it is read
   } else {
-    read_messages(bytes);
+    backlog_ = bytes.substr(bytes.size() - read_messages(bytes));
   }
   account_for_input();
 }
@@ -65,17 +65,18 @@ void GrpcStreamCall::on_end() {
   if (backlog_.empty()) read_end();
 }
 
-void GrpcStreamCall::read_messages(std::string_view bytes) {
+size_t GrpcStreamCall::read_messages(std::string_view bytes) {
   const size_t before = bytes.size();
+  size_t left = 0;
   reading_ = true;
   while (!bytes.empty() && !over_.load(std::memory_order_relaxed)) {
     if (paused_.load(std::memory_order_relaxed)) {
-      backlog_ = bytes;
+      left = bytes.size();
       break;
     }
     // The size of a message says nothing about its cost: it may inflate, or make its handler read the store.
     if (!thread().has_time()) {
-      backlog_ = bytes;
+      left = bytes.size();
       read_backlog_in_turn();
       break;
     }
@@ -110,7 +111,8 @@ void GrpcStreamCall::read_messages(std::string_view bytes) {
   }
   reader_.release();
   reading_ = false;
-  session()->consumed(*this, before - backlog_.size());
+  session()->consumed(*this, before - left);
+  return left;
 }
 
 void GrpcStreamCall::read_end() {
@@ -125,7 +127,7 @@ void GrpcStreamCall::read_end() {
 }
 
 void GrpcStreamCall::account_for_input() {
-  const size_t held = backlog_.size() + reader_.buffered() + kept_bytes_;
+  const size_t held = backlog_.size() - backlog_read_ + reader_.buffered() + kept_bytes_;
   if (held == held_input_) return;
   const ptrdiff_t change = static_cast<ptrdiff_t>(held) - static_cast<ptrdiff_t>(held_input_);
   held_input_ = held;
@@ -145,8 +147,15 @@ void GrpcStreamCall::read_backlog_in_turn() {
 
 void GrpcStreamCall::read_backlog() {
   if (session() == nullptr || reading_ || backlog_.empty()) return;
-  const std::string bytes = std::exchange(backlog_, {});
-  read_messages(bytes);
+  // A handler may pause after each message, so the rest is rarely copied.
+  std::string bytes = std::exchange(backlog_, {});
+  const size_t left = read_messages(std::string_view(bytes).substr(std::exchange(backlog_read_, 0)));
+  if (left > bytes.size() / 8 * 7) {
+    backlog_read_ = bytes.size() - left;
+    backlog_ = std::move(bytes);
+  } else {
+    backlog_ = bytes.substr(bytes.size() - left);
+  }
   account_for_input();
   if (input_ended_ && backlog_.empty()) read_end();
 }
@@ -374,6 +383,7 @@ void GrpcStreamCall::let_go(bool tell_handler) {
   over_.store(true, std::memory_order_release);
   context_->cancel();
   free_memory(backlog_);
+  backlog_read_ = 0;
   // The callbacks hold the handler's state, which holds this. The one that may be on the stack stays until
   // on_closed().
   auto tell = std::exchange(on_cancel, nullptr);

@@ -70,7 +70,8 @@ class GrpcStreamCall final : public GrpcCall, public ServerStream, public std::e
   template <typename Queue>
   static char* append(Queue& queue, size_t bytes);
   // Passes requests to the handler until it pauses, the bytes end, or an error occurs.
-  void read_messages(std::string_view bytes);
+  // Returns how many of the bytes must wait.
+  size_t read_messages(std::string_view bytes);
   void read_backlog();
   void read_backlog_in_turn();  // any thread
   void read_end();
@@ -87,7 +88,8 @@ class GrpcStreamCall final : public GrpcCall, public ServerStream, public std::e
   std::shared_ptr<GrpcStreamCall> self_;
 
   // Owned by the I/O thread: the input,
-  std::string backlog_;  // received while the handler had paused reading; at most a stream's window
+  std::string backlog_;      // received while the handler had paused reading; at most a stream's window
+  size_t backlog_read_ = 0;  // its beginning, which has been read; an eighth at most
   size_t held_input_ = 0;
   size_t kept_bytes_ = 0;  // by the handler; a part of it
   uint64_t requests_ = 0;

@@ -155,8 +155,7 @@ Status NetServer::listen(const ListenAddress& address, size_t max_files) {
   // At its budget the process keeps few handshakes. Each must last a quarter of a second before a new one pushes it
   // out.
   const bool may_keep_few = address.secure && !core_->options.long_answers_exceed_budget;
-  const size_t each = std::min<size_t>(kHandshakesPerSecond,
-                                       may_keep_few ? 4 * std::max<size_t>(core_->reserved_handshakes, 32) : SIZE_MAX);
+  const size_t each = std::min<size_t>(kHandshakesPerSecond, may_keep_few ? 4 * core_->reserved_handshakes : SIZE_MAX);
   const auto handshakes = static_cast<int>(each * threads_.size());
   // Those that begin together must not push each other out.
   const size_t at_once = std::min<size_t>(kHandshakesPerSecond, core_->max_handshakes / 2) * threads_.size();

@@ -122,32 +122,16 @@ class Replayer {
   int64_t revision_before_ = 0;  // the revision before the last command that was applied
 };
 
-// Whether most of the files from `first` to `last` are from after that time.
-bool are_mostly_later(const archive::Timeline& timeline, uint64_t first, uint64_t last, int64_t time_ms) {
-  int64_t lead = 0;
-  for (const auto* files : {&timeline.backups, &timeline.log}) {
-    for (const archive::Stored& file : *files)
-      if (file.name.index >= first && file.name.index <= last) lead += file.name.before_ms() > time_ms ? 1 : -1;
-  }
-  return lead >= 0;
-}
-
 }  // namespace
 
 const archive::Stored* backup_before(const archive::Timeline& timeline, const RestorePoint& point) {
   const archive::Stored* found = nullptr;
-  const archive::Stored* first_later = nullptr;  // since `found`
   for (const archive::Stored& backup : timeline.backups) {
     // The first one, so that members get the same state while further backups arrive.
     if (point.revision == backup.name.revision) return &backup;
-    if (backup.name.revision > point.revision.value_or(INT64_MAX)) continue;
-    if (backup.name.before_ms() > point.time_ms.value_or(INT64_MAX)) {
-      if (first_later == nullptr) first_later = &backup;
-    } else if (!first_later ||
-               !are_mostly_later(timeline, first_later->name.index, backup.name.index, *point.time_ms)) {
+    if (backup.name.revision <= point.revision.value_or(INT64_MAX) &&
+        backup.name.before_ms() <= point.time_ms.value_or(INT64_MAX))
       found = &backup;
-      first_later = nullptr;
-    }
   }
   return found;
 }

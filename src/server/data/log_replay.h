@@ -18,8 +18,7 @@ struct RestorePoint {
   std::optional<int64_t> revision{};  // stops after the change that made this revision
 };
 
-// The backup from which the least log leads to `point`; null if all are from after it. Where times go backwards, a
-// clock was behind or ahead. It then believes the majority of the files in between.
+// The backup from which the least log leads to `point`; null if all are from after it.
 const archive::Stored* backup_before(const archive::Timeline& timeline, const RestorePoint& point);
 
 // NotFound, DataLoss, or an error of the place.
