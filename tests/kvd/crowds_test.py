@@ -326,7 +326,12 @@ class SlowLogins(OneMember):
         while rounds < 4 or time.monotonic() < began + 16:  # a host counts once in five seconds
             come_again()
             rounds += 1
+        # Until its request has been read, a connection is a stranger like any other. So these come in a calm moment.
+        while flood:
+            flood.popitem()[1].close()
+        until(self.member.serves)
         logins = [self.send_from(f"127.9.{host}.9", self.login_of(f"mistyped {host}")) for host in range(100)]
+        until(self.member.serves)
         for _ in range(3):
             come_again()
         self.assertGreaterEqual(sum(map(is_answered, logins)), 90)

@@ -271,8 +271,8 @@ class ProxyLoad(ProxyCase):
         before = self.watchers(member)
         # Now the member is far shorter of memory than the heavy client has made it.
         direct = self.enterContext(JsonStream(member.client))
-        for _ in range(200):
-            direct.send({"create_request": {"key": b64(f"{next(numbers)}".ljust(20_000, "k"))}})
+        for _ in range(4000):
+            direct.send({"create_request": {"key": b64(f"{next(numbers)}".ljust(500, "k"))}})
             before += "canceled" not in direct.result()
         with JsonStream(self.port, source="127.1.0.1") as light:
             key = "light".ljust(30_000, "k")

@@ -98,6 +98,7 @@ class Proxy(ProxyCase):
         stream = self.stream()
         stream.send({"create_request": {"key": b64("quiet")}})
         stream.result()
+        until(lambda: self.watchers(member) == 1, what="the member has the watch")  # the proxy answers before that
         for value in "abc":
             revision = member.put("other", value)["header"]["revision"]
         member.call("/v3/kv/compaction", {"revision": revision})
