@@ -448,7 +448,7 @@ void SharedWatches::update_told(Group& group) {
 // The member reads the cancellations first. The room that is needed is not known, so each attempt makes twice as much.
 void SharedWatches::make_room(Group& group, const client::WatchEnd& why) {
   constexpr int kMaxDoublings = 16;
-  // Watches have ended since, so there may be room. If not, it is sure that those who hold it are still there.
+  // Many watches have ended since the request, so the refusal may be out of date.
   if (shares_.bytes() < group.all_bytes_when_opened / 16 * 15) return line_up(group);
   while (!shares_.victim_for(group.paying->payer)) {
     const bool is_last = group.watches.size() == 1;

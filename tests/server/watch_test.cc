@@ -113,6 +113,7 @@ class LoneWatch : public testing::Test {
 
   TempDirectory directory_;
   MemberOptions options_;
+  std::optional<MemoryBudget> budget_;  // the hub closes a stream after the test's body has ended
   std::unique_ptr<Member> member_;
 };
 
@@ -230,7 +231,7 @@ TEST_F(LoneWatch, Requests_of_a_client_that_does_not_read_wait) {
 }
 
 TEST_F(LoneWatch, Short_requests_that_wait_are_counted_and_fill_the_stream_when_memory_is_short) {
-  MemoryBudget budget(16 << 10);
+  MemoryBudget& budget = budget_.emplace(16 << 10);
   const auto call = std::make_shared<InlineCall>();
   call->memory = &budget;
   Watching w(member(), call);
@@ -249,7 +250,7 @@ TEST_F(LoneWatch, Short_requests_that_wait_are_counted_and_fill_the_stream_when_
 }
 
 TEST_F(LoneWatch, What_its_watches_take_is_bounded_and_given_back) {
-  MemoryBudget budget(1 << 20);
+  MemoryBudget& budget = budget_.emplace(1 << 20);
   const auto call = std::make_shared<InlineCall>();
   call->memory = &budget;
   Watching w(member(), call);
@@ -277,7 +278,7 @@ TEST_F(LoneWatch, What_its_watches_take_is_bounded_and_given_back) {
 }
 
 TEST_F(LoneWatch, A_connection_gets_a_few_when_others_have_filled_the_budget) {
-  MemoryBudget budget(1 << 20);
+  MemoryBudget& budget = budget_.emplace(1 << 20);
   DrawnMemory of_others(&budget);
   of_others.force(budget.max());
   const auto call = std::make_shared<InlineCall>();
