@@ -204,7 +204,8 @@ void WatchHub::check_rights() {
       // The watcher gets nothing that it may no longer see, whether or not it can be told already.
       const bool later = !stream->held.empty() || blocked(*stream, &watcher);
       remove(watcher);
-      if (later) stream->wants_telling = false;                   // a progress would count it among the synced ones
+      // A progress would count it among the synced ones.
+      if (later) stream->wants_telling = false;
       later ? stream->held.push_front(std::move(tell)) : tell();  // before a request that may take its id
     }
     if (was_held_up && stream->exclusive == nullptr) released_.push_back(stream.get());

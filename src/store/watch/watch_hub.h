@@ -308,8 +308,8 @@ class WatchHub {
   std::vector<Group*> touched_;
   size_t pending_bytes_ = 0;
   size_t overhead_bytes_ = 0;  // the memory that they take beside that
-  size_t guest_bytes_ =
-      0;  // of pending_bytes_, for riders of other callers only. They must not cut the leader's chunk short
+  // Of pending_bytes_, those for riders of other callers only. They must not cut the leader's chunk short.
+  size_t guest_bytes_ = 0;
   std::vector<Group*> overflowed_;  // by the current change; they must leave the index before the next
   size_t converted_bytes_ = 0;      // in this step
   size_t responses_ = 0;            // of new events, in this step
