@@ -213,6 +213,8 @@ class LocalMember final : public Member, public MembershipObserver {
   void connect_peers();
   // --force-new-cluster, before any peer is heard.
   Status become_the_only_member(const raft::Configuration& configuration);
+  // At every start, since that flag may have been given before a crash.
+  Status find_forced_out(const raft::Configuration& configuration);
   Status refuse_to_remove_the_living() const;
   // MembershipObserver. Also called at the start, and when another member's state was installed.
   void members_changed() override;

@@ -169,6 +169,7 @@ Status LocalMember::open() {
 
   alarms_.load(*store_, id_);
   if (options_.force_new_cluster) KV_RETURN_IF_ERROR(become_the_only_member(*configuration));
+  KV_RETURN_IF_ERROR(find_forced_out(*configuration));
 
   store::WatchHubOptions watch_options;
   watch_options.chunk_bytes = options_.watch_chunk_bytes;

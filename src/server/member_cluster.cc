@@ -164,13 +164,21 @@ Status LocalMember::become_the_only_member(const raft::Configuration& configurat
   etcdserverpb::Member self;
   self.set_id(id_);
   for (const std::string& url : options_.initial_advertise_peer_urls) self.add_peerurls(url);
-  const auto forced = force_new_cluster(*log_, configuration, raft::Index(store_->applied_index()), self);
-  if (!forced.ok()) return forced.status();
-  forced_out_.insert(forced->leave.begin(), forced->leave.end());
-  forced_until_ = forced->last;
+  KV_RETURN_IF_ERROR(force_new_cluster(*log_, configuration, raft::Index(store_->applied_index()), self));
   delete_removal_note(options_.data_dir);
-  log_warning("starting a new cluster of this member alone; entries that only other members had are lost",
-              {{"member", hex_id(id_)}, {"removed_members", forced->leave.size()}, {"index", forced->last.value()}});
+  return {};
+}
+
+Status LocalMember::find_forced_out(const raft::Configuration& configuration) {
+  auto forced = unapplied_force(*log_, configuration, raft::Index(store_->applied_index()), id_);
+  if (!forced.ok()) return forced.status();
+  forced_out_ = std::move(forced->leave);
+  forced_until_ = forced->last;
+  if (options_.force_new_cluster) {
+    log_warning(
+        "starting a new cluster of this member alone; entries that only other members had are lost",
+        {{"member", hex_id(id_)}, {"removed_members", forced_out_.size()}, {"index", log_->last_index().value()}});
+  }
   return {};
 }
 

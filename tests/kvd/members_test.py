@@ -359,6 +359,27 @@ class Members(unittest.TestCase):
             self.assertEqual("50", member.call("/v3/kv/range", {"key": b64("k"), "range_end": b64("l"), "count_only": True})["count"])
         self.assert_equal_hashes()
 
+    def test_a_forced_member_that_crashes_does_not_follow_the_old_cluster(self):
+        self.start_three()
+        survivor, *others = self.members
+        for _ in range(300):  # their replay keeps the state behind the removals for a moment
+            survivor.call("/v3/kv/put", {"key": b64("old"), "value": b64("v" * 5000)})
+        for member in self.members:
+            member.end()
+        survivor.start("", "new", "--force-new-cluster")
+        self.eventually(survivor.serves, "it serves alone")
+        survivor.call("/v3/kv/put", {"key": b64("new")})
+        survivor.end()
+        for member in others:
+            member.start("", "new")
+        self.eventually(others[0].serves, "the old cluster serves")
+        before = len(survivor.said())
+        survivor.start("", "new")
+        self.eventually(survivor.serves, "it serves alone again")
+        self.assertEqual("1", survivor.call("/v3/kv/range", {"key": b64("new")})["count"])
+        self.assertEqual([EXIT_REMOVED] * 2, [member.process.wait(timeout=60) for member in others])
+        self.assertNotIn("a member was removed", survivor.said()[before:])  # it knew that from its start
+
 
 if __name__ == "__main__":
     unittest.main()

@@ -1,6 +1,9 @@
 #include "server/cluster/force_new_cluster.h"
 
+#include <absl/strings/numbers.h>
+
 #include <algorithm>
+#include <vector>
 
 #include "kvdpb/command.pb.h"
 #include "raft/core/configuration.h"
@@ -18,10 +21,15 @@ using raft::NodeId;
 
 constexpr size_t kChunkBytes = 4 << 20;
 
-// The configuration that results from `configuration` and the changes in the log from `from` on.
-Result<Configuration> at_end(const raft::LogStore& log, Configuration configuration, Index from) {
-  while (from <= log.last_index()) {
-    const std::vector<Entry> entries = log.entries(from, log.last_index() + 1, kChunkBytes);
+// The log's meta record with the last index of a force. A crash may have kept its entries from being written.
+constexpr std::string_view kForcedName = "forced";
+
+// The configuration that results from `configuration` and the changes in the log from `from` to `last`. `seen` gets the
+// members of all before it.
+Result<Configuration> after_changes(const raft::LogStore& log, Configuration configuration, Index from, Index last,
+                                    std::set<uint64_t>* seen = nullptr) {
+  while (from <= last) {
+    const std::vector<Entry> entries = log.entries(from, last + 1, kChunkBytes);
     for (const Entry& entry : entries) {
       from = entry.index + 1;
       if (entry.type != EntryType::kConfigChange) continue;
@@ -29,6 +37,8 @@ Result<Configuration> at_end(const raft::LogStore& log, Configuration configurat
       if (!change) {
         return Status(Code::kDataLoss, "log entry " + to_string(entry.index) + " is not a valid change of members");
       }
+      if (seen != nullptr)
+        for (const NodeId id : raft::members(configuration)) seen->insert(id.value());
       // An invalid change has no effect, as when it is applied.
       if (auto next = raft::changed(configuration, *change); next.ok()) configuration = std::move(*next);
     }
@@ -38,11 +48,11 @@ Result<Configuration> at_end(const raft::LogStore& log, Configuration configurat
 
 }  // namespace
 
-Result<ForcedCluster> force_new_cluster(raft::LogStore& log, Configuration configuration, Index applied,
-                                        const etcdserverpb::Member& self) {
+Status force_new_cluster(raft::LogStore& log, Configuration configuration, Index applied,
+                         const etcdserverpb::Member& self) {
   if (configuration.voters.empty())
     return Status(Code::kInvalidArgument, "--force-new-cluster needs a member's data, and this one has none yet");
-  auto last = at_end(log, std::move(configuration), applied + 1);
+  auto last = after_changes(log, std::move(configuration), applied + 1, log.last_index());
   if (!last.ok()) return last.status();
   configuration = std::move(*last);
 
@@ -67,16 +77,27 @@ Result<ForcedCluster> force_new_cluster(raft::LogStore& log, Configuration confi
     if (!raft::is_member(configuration, id)) *context.mutable_member() = self;
     KV_RETURN_IF_ERROR(append({.changes = {{ChangeType::kAddVoter, id}}, .context = context.SerializeAsString()}));
   }
-  ForcedCluster forced;
   for (const NodeId other : raft::members(configuration)) {
-    if (other == id) continue;
-    forced.leave.push_back(other.value());
-    KV_RETURN_IF_ERROR(append({.changes = {{ChangeType::kRemove, other}}, .context = {}}));
+    if (other != id) KV_RETURN_IF_ERROR(append({.changes = {{ChangeType::kRemove, other}}, .context = {}}));
   }
-  forced.last = log.last_index() + entries.size();
-  if (entries.empty()) return forced;
-  hard.commit = forced.last;
-  KV_RETURN_IF_ERROR(log.write(hard, entries, /*sync=*/true));
+  hard.commit = log.last_index() + entries.size();
+  KV_RETURN_IF_ERROR(log.put_meta(kForcedName, to_string(hard.commit)));
+  return log.write(hard, entries, /*sync=*/true);
+}
+
+Result<ForcedCluster> unapplied_force(const raft::LogStore& log, Configuration configuration, Index applied,
+                                      uint64_t self) {
+  const auto record = log.get_meta(kForcedName);
+  if (!record.ok()) return record.status();
+  uint64_t last = 0;
+  if (*record && !absl::SimpleAtoi(**record, &last))
+    return Status(Code::kDataLoss, "the log's record of --force-new-cluster is damaged");
+  ForcedCluster forced{.last = Index(last)};
+  if (forced.last <= applied || forced.last > log.hard_state().commit) return ForcedCluster();
+  const auto reached = after_changes(log, std::move(configuration), applied + 1, forced.last, &forced.leave);
+  if (!reached.ok()) return reached.status();
+  if (raft::members(*reached) != std::vector{NodeId(self)}) return ForcedCluster();
+  forced.leave.erase(self);
   return forced;
 }
 

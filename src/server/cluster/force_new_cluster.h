@@ -9,7 +9,7 @@
 #pragma once
 
 #include <cstdint>
-#include <vector>
+#include <set>
 
 #include "base/status.h"
 #include "etcdserverpb/rpc.pb.h"
@@ -18,14 +18,19 @@
 
 namespace kv::server {
 
+// `configuration` and `applied` are the state's, `self` is this member as its list shows it. Adds no entry when the
+// member is already alone. InvalidArgument for a member that has no state to continue with.
+Status force_new_cluster(raft::LogStore& log, raft::Configuration configuration, raft::Index applied,
+                         const etcdserverpb::Member& self);
+
 struct ForcedCluster {
-  raft::Index last;             // when this is applied, the member is alone
-  std::vector<uint64_t> leave;  // the members that it removes
+  raft::Index last;          // when this is applied, the member is alone
+  std::set<uint64_t> leave;  // the members that the log removes up to there
 };
 
-// `configuration` and `applied` are the state's, `self` is this member as its list shows it. Changes nothing when the
-// member is already alone. InvalidArgument for a member that has no state to continue with.
-Result<ForcedCluster> force_new_cluster(raft::LogStore& log, raft::Configuration configuration, raft::Index applied,
-                                        const etcdserverpb::Member& self);
+// What the state does not show yet of a forced cluster; nothing if it shows all. A crash can set the state back, so ask
+// at every start. Those who leave must not be heard for a moment, or their leader could replace this member's state.
+Result<ForcedCluster> unapplied_force(const raft::LogStore& log, raft::Configuration configuration, raft::Index applied,
+                                      uint64_t self);
 
 }  // namespace kv::server
