@@ -3,6 +3,7 @@
 
 #include <absl/functional/function_ref.h>
 
+#include <cstddef>
 #include <cstdint>
 #include <memory>
 #include <string>
@@ -38,6 +39,9 @@ class Place {
 
   // Files of the log leave room for this many bytes of backups, or for a part of the place if it is small.
   virtual void keep_room_for_backups(uint64_t /*bytes*/) {}
+
+  // With more files than this, list() may fail.
+  virtual size_t max_files() const { return SIZE_MAX; }
 
   // Ends what another thread waits for here, soon and with an error, now and from now on.
   virtual void cancel() {}

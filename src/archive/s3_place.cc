@@ -155,6 +155,8 @@ class S3Place final : public Place {
 
   Status remove(const Name& name) override { return ask("DELETE", name.text(), {}, {}).status(); }
 
+  size_t max_files() const override { return kMaxNames; }
+
   void cancel() override { cancelled_ = true; }
 
  private:

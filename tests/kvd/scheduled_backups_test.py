@@ -12,11 +12,12 @@ import signal
 import subprocess
 import threading
 import unittest
+from unittest import mock
 
 from backup_case import KVD, BackupCase, metric
 from certificates import Authority
 from kvd_process import cluster, until
-from s3_server import S3Server
+from s3_server import Handler, S3Server
 
 END = b"</ListBucketResult>"
 
@@ -46,6 +47,26 @@ class ScheduledBackups(BackupCase):
         until(lambda: any(m.serves() for m in left) and makers())
         next(m for m in left if m.serves()).put("k", "second")
         self.assertEqual(until(lambda: self.restored(place, "k") == "second"), True)
+
+    def test_the_log_stops_before_a_bucket_has_too_many_files_to_be_listed(self):
+        list_own = Handler.list
+        # With the first backup and two files of the log, that is the limit.
+        others = [f"<Contents><Key>kvd-{1:016}-20260101T000000Z-r{number}.backup</Key></Contents>" for number in range(899_997)]
+
+        def list_others_first(handler, store, bucket, asked):
+            first = int(asked.get("continuation-token", 0))
+            if first >= len(others):
+                return list_own(handler, store, bucket, {"prefix": asked["prefix"]})
+            page = "".join(others[first:first + 1000]) + f"<NextContinuationToken>{first + 1000}</NextContinuationToken>"
+            return handler.answer(200, b"<ListBucketResult>" + page.encode() + END)
+        self.enterContext(mock.patch.object(Handler, "list", list_others_first))
+        server = S3Server()
+        self.addCleanup(server.stop)
+        member = self.start("m", "--backup-schedule=every 1h", "--backup-to=s3://bucket", "--backup-log-interval=100ms",
+                            env=server.environment())
+        until(lambda: member.put("k", "") and ("too many files" in member.log() or len(server.objects) > 3), seconds=300)
+        self.assertEqual(sorted(name.rsplit(".")[-1] for name in server.objects), ["backup", "log", "log"])
+        self.assertIn("very many files", member.log())
 
     def test_a_bucket_holds_small_and_large_ones(self):
         s3 = S3Server()
@@ -120,6 +141,29 @@ class ScheduledBackups(BackupCase):
         failed = metric(member, 'kvd_backups_total{result="failed"}')
         until(lambda: metric(member, 'kvd_backups_total{result="failed"}') > failed + 1)
         self.assertEqual((len(sound), glob.glob(f"{place}/*.backup")), (1, sound))
+
+    def test_a_restore_warns_of_a_backup_whose_member_was_corrupt(self):
+        member = self.start("m")
+        own = member.put("k", "")["header"]["member_id"]
+        for named, warns in ("1", False), (own, True):
+            member.call("/v3/maintenance/alarm", {"action": "ACTIVATE", "memberID": named, "alarm": "CORRUPT"})
+            backup = self.path(f"{named}.db")
+            self.assertEqual(self.kvctl(f"--endpoints=127.0.0.1:{member.client}", "snapshot", "save", backup).returncode, 0)
+            done = self.kvctl("snapshot", "restore", backup, "--data-dir", self.path(named))
+            self.assertEqual((done.returncode, "CORRUPT" in done.stderr), (0, warns), done.stderr)
+
+    def test_a_backup_is_not_taken_from_a_corrupt_member_if_there_is_another(self):
+        members = cluster(KVD, self.directory, 3, flags=["--unsafe-no-fsync"])
+        for member in members:
+            self.addCleanup(member.end)
+            member.start()
+        until(lambda: all(member.serves() for member in members))
+        endpoints = {member.put("k", "")["header"]["member_id"]: f"127.0.0.1:{member.client}" for member in members}
+        for sound, endpoint in endpoints.items():
+            for action, named in [("DEACTIVATE", sound)] + [("ACTIVATE", other) for other in endpoints if other != sound]:
+                members[0].call("/v3/maintenance/alarm", {"action": action, "memberID": named, "alarm": "CORRUPT"})
+            done = self.kvctl("--endpoints", ",".join(endpoints.values()), "snapshot", "save", self.path(f"{sound}.db"))
+            self.assertRegex(done.stderr, f"From (http://)?{endpoint},")
 
     def test_members_that_get_other_states_from_one_backup_are_not_of_one_cluster(self):
         member = self.start("m")

@@ -2,11 +2,13 @@
 #include <unistd.h>
 #include <yaml-cpp/yaml.h>
 
+#include <algorithm>
 #include <cctype>
 #include <cstdlib>
 #include <filesystem>
 #include <iostream>
 #include <memory>
+#include <tuple>
 #include <utility>
 
 #include "kvctl/cluster/sampler.h"
@@ -45,15 +47,19 @@ bool is_terminal(const std::ostream& stream) { return &stream == &std::cerr && :
 // ---- save ----
 
 // The endpoint to back up from: of several, the one with the newest data, and rather not the leader, which has most to
-// do.
+// do. One that a CORRUPT alarm names comes last.
 std::variant<std::string, Exit> chosen_endpoint(const Context& context) {
   if (context.globals.endpoints.size() == 1) return context.globals.endpoints[0];
   const auto sampler = Sampler::create(context, {.cluster = false, .metrics = false});
   if (const auto* exit = std::get_if<Exit>(&sampler)) return *exit;
   const ClusterSample sample = std::get<0>(sampler)->take();
   const MemberSample* best = nullptr;
-  const auto rank = [](const client::MemberStatus& status) {
-    return std::pair(status.header.revision, status.leader != status.header.member_id);
+  const auto rank = [&sample](const client::MemberStatus& status) {
+    const auto names_it = [&status](const client::Alarm& alarm) {
+      return alarm.type == client::AlarmType::kCorrupt && alarm.member_id == status.header.member_id;
+    };
+    const bool is_sound = !sample.alarms || std::ranges::none_of(*sample.alarms, names_it);
+    return std::tuple(is_sound, status.header.revision, status.leader != status.header.member_id);
   };
   for (const MemberSample& member : sample.members) {
     if (member.status && (best == nullptr || rank(*member.status) > rank(*best->status))) best = &member;

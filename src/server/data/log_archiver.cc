@@ -66,6 +66,16 @@ void LogArchiver::resume(const archive::Timeline& timeline) {
   seen_.clear();
 }
 
+void LogArchiver::counted(size_t files) {
+  files_ = files;
+  if (schedule_.log_interval_ms == 0 || files < place_->max_files() / 2) return;
+  log_warning("the place of the backups has very many files: keep fewer backups, or remove old timelines",
+              {{"to", schedule_.to}, {"files", files}, {"log_stops_at", max_files()}});
+}
+
+// The rest is for backups.
+size_t LogArchiver::max_files() const { return place_->max_files() / 10 * 9; }
+
 void LogArchiver::stand_by() {
   last_.reset();
   lost_up_to_ = 0;
@@ -133,6 +143,7 @@ Result<bool> LogArchiver::write_next() {
 
 Status LogArchiver::write_checked(const archive::Name& name, const std::string& bytes) {
   if (!has_room_(bytes.size())) return {Code::kResourceExhausted, "the member needs the rest of this disk"};
+  if (files_ >= max_files()) return {Code::kResourceExhausted, "the place has too many files"};
   std::string_view left = bytes;
   KV_RETURN_IF_ERROR(place_->write(name, bytes.size(), [&](std::string* piece) {
     *piece = std::exchange(left, {});
@@ -146,6 +157,7 @@ Status LogArchiver::write_checked(const archive::Name& name, const std::string& 
   });
   if (checked.code() == Code::kDataLoss) (void)place_->remove(name);
   KV_RETURN_IF_ERROR(checked);
+  ++files_;
   archiver_metrics().written.add();
   archiver_metrics().bytes.add(bytes.size());
   return {};

@@ -32,6 +32,9 @@ class LogArchiver {
 
   // Goes on after what `timeline` has, unless it is archiving already. Does nothing before the first backup.
   void resume(const archive::Timeline& timeline);
+  // The place has this many files, of all clusters. The log stops before they are too many to be listed, because
+  // backups and restores would fail then.
+  void counted(size_t files);
   // Another member archives. Call this at least once a second for as long as that holds.
   void stand_by();
   // Writes the next file if one is due. Logs and counts a failure. Returns the milliseconds until the next is due.
@@ -52,6 +55,7 @@ class LogArchiver {
   // True: that was all.
   Result<bool> write_next();
   Status write_checked(const archive::Name& name, const std::string& bytes);
+  size_t max_files() const;
   uint64_t applied() const;
   void hold_from(uint64_t index) { needed_after_ = index > 0 ? index - 1 : 0; }
 
@@ -64,6 +68,7 @@ class LogArchiver {
   std::optional<archive::Name> last_;  // where the archive ends; nullopt: this member does not archive
   int64_t due_ms_ = 0;                 // by the monotonic clock
   uint64_t lost_up_to_ = 0;
+  size_t files_ = 0;                               // in the place
   std::deque<std::pair<int64_t, uint64_t>> seen_;  // times and applied indexes, while it stands by
   std::atomic<uint64_t> needed_after_{0};
   std::atomic<bool> cancelled_{false};

@@ -10,6 +10,7 @@
 #include <cstring>
 #include <filesystem>
 
+#include "base/log.h"
 #include "base/system/access.h"
 #include "base/system/files.h"
 #include "base/system/pinned_directory.h"
@@ -227,6 +228,20 @@ Status make_log(const std::string& path, const kvdpb::Bootstrap& bootstrap, cons
   return (*log)->write(hard_state, {}, true);
 }
 
+// The alarm goes with the old cluster's records, and the state may be all that is left. So this only warns.
+Status warn_if_corrupt(const std::string& state, uint64_t made_by) {
+  const auto alarms = store::read_records(state, kAlarmPrefix);
+  if (!alarms.ok()) return alarms.status();
+  const auto is_about_it = [made_by](const auto& record) {
+    return record.first == alarm_record(etcdserverpb::CORRUPT, made_by) ||
+           record.first == alarm_record(etcdserverpb::CORRUPT, 0);
+  };
+  if (std::ranges::any_of(*alarms, is_about_it))
+    log_warning(
+        "a CORRUPT alarm names the member that made this backup: prefer an older one, or one of another member");
+  return {};
+}
+
 Result<LogPosition> unpack_ours(const RestoreOptions& options, Workplace& place) {
   auto backup = store::BackupFile::open(options.backup);
   if (!backup.ok()) return backup.status();
@@ -254,8 +269,10 @@ Result<LogPosition> unpack_ours(const RestoreOptions& options, Workplace& place)
     return Status(whole.code(), options.backup + ": " + whole.text() +
                                     "; use another backup, or --skip-hash-check if there is no other");
   }
-  if (options.replay != nullptr) return options.replay->apply_to(state);
-  return LogPosition{info.applied_index, info.applied_term};
+  Result<LogPosition> reached = LogPosition{info.applied_index, info.applied_term};
+  if (options.replay != nullptr) reached = options.replay->apply_to(state);
+  if (reached.ok()) KV_RETURN_IF_ERROR(warn_if_corrupt(state, info.member_id));
+  return reached;
 }
 
 Result<LogPosition> unpack_etcds(const RestoreOptions& options, Workplace& place) {

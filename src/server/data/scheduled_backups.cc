@@ -169,6 +169,7 @@ void ScheduledBackups::propose_timeline() {
 Result<archive::Timeline> ScheduledBackups::own_timeline() {
   auto stored = place_->list();
   if (!stored.ok()) return stored.status();
+  archiver_->counted(stored->size());
   std::erase_if(*stored, [&](const archive::Stored& one) {
     return one.name.cluster_id != ports_.cluster_id || one.name.timeline != tenure_.timeline;
   });

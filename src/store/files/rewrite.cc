@@ -7,14 +7,28 @@
 #include "store/files/row_iterator.h"
 
 namespace kv::store {
+namespace {
 
-Result<int64_t> rewrite(const std::string& path, const Rewrite& change) {
+auto open_existing(const std::string& path) {
   StoreOptions options;
   options.path = path;
   options.create_if_missing = false;
   options.write_buffer_bytes = 8 << 20;
   options.block_cache_bytes = 8 << 20;
-  auto database = Database::open(options);
+  return Database::open(options);
+}
+
+}  // namespace
+
+Result<std::vector<std::pair<std::string, std::string>>> read_records(const std::string& path,
+                                                                      std::string_view prefix) {
+  const auto database = open_existing(path);
+  if (!database.ok()) return database.status();
+  return (*database)->records(prefix);
+}
+
+Result<int64_t> rewrite(const std::string& path, const Rewrite& change) {
+  auto database = open_existing(path);
   if (!database.ok()) return database.status();
 
   const Result<Applied> found = (*database)->applied();

@@ -5,6 +5,7 @@
 
 #include <cstdint>
 #include <string>
+#include <string_view>
 #include <utility>
 #include <vector>
 
@@ -28,5 +29,8 @@ struct Rewrite {
 // DataLoss when the state is damaged, Unavailable when another process has it open, InvalidArgument when the bump is
 // too large.
 Result<int64_t> rewrite(const std::string& path, const Rewrite& change);
+
+// The server's records whose names begin with `prefix`, of a state that is not open. Errors as above.
+Result<std::vector<std::pair<std::string, std::string>>> read_records(const std::string& path, std::string_view prefix);
 
 }  // namespace kv::store
