@@ -297,6 +297,33 @@ TEST_F(AuthTest, Later_commands_of_a_batch_meet_what_earlier_ones_did) {
   EXPECT_EQ(may_write(), permission_denied_error());
 }
 
+TEST_F(AuthTest, The_users_of_a_large_role_share_its_keys_and_see_its_changes) {
+  enable_with_alice(Permission::READWRITE, "a", "b");
+  must(add_role("large"));
+  must(add_user("bob"));
+  for (const char* user : {"alice", "bob"}) must(grant_role(user, "large"));
+  for (int i = 100; i < 200; ++i) must(grant("large", Permission::READ, "k" + std::to_string(i)));
+  must(grant("large", Permission::WRITE, "b", "c"));
+  const auto state = store_->auth();
+  ASSERT_NE(state->user("bob")->readable.end_after("k150"), nullptr);
+  EXPECT_EQ(state->user("alice")->readable.end_after("k150"), state->user("bob")->readable.end_after("k150"));
+  EXPECT_TRUE(permit(now("alice"), delete_request("a", "c")).ok());
+  EXPECT_EQ(permit(now("bob"), delete_request("a", "c")), permission_denied_error());
+  EXPECT_EQ(permit(now("bob"), put_request("k150", "v")), permission_denied_error());
+  hang_on_lease(7, "a1");
+  hang_on_lease(7, "b1");
+  auto put = put_request("b2", "v");
+  put.set_lease(7);
+  EXPECT_TRUE(permit(now("alice"), put).ok());
+  EXPECT_EQ(permit(now("bob"), put), permission_denied_error());
+  must(revoke("large", "b", "c"));
+  EXPECT_EQ(permit(now("alice"), delete_request("b", "")), permission_denied_error());
+  // It becomes a small role again.
+  for (int i = 101; i < 200; ++i) must(revoke("large", "k" + std::to_string(i)));
+  EXPECT_TRUE(store_->auth()->permit_read(now("bob"), "k100", "").ok());
+  EXPECT_EQ(store_->auth()->permit_read(now("bob"), "k101", ""), permission_denied_error());
+}
+
 TEST_F(AuthTest, A_previous_value_must_be_readable) {
   enable_with_alice(Permission::WRITE, "a", "b");
   auto put = put_request("a", "v");

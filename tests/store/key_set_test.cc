@@ -3,10 +3,12 @@
 
 #include <gtest/gtest.h>
 
+#include <memory>
 #include <random>
 #include <set>
 #include <vector>
 
+#include "store/auth/permitted_keys.h"
 #include "store/keys/key_range.h"
 #include "temp_store.h"
 
@@ -115,6 +117,41 @@ TEST(KeySet, Many_ranges_without_some_keys_cover_what_the_model_says) {
     for (size_t i = 0; i < round % 4u; ++i) removed.push_back(ranges[random() % ranges.size()].key);
     compare(added, ranges, removed);
     if (testing::Test::HasFatalFailure()) return;
+  }
+}
+
+TEST(PermittedKeys, The_union_of_sets_covers_what_the_model_says) {
+  const auto ranges = all_ranges();
+  const uint32_t seed = std::random_device()();
+  std::mt19937 random(seed);
+  for (int round = 0; round < 400; ++round) {
+    NamedModel model;
+    const auto add_some = [&](auto& keys, int count) {
+      for (int i = 0; i < count; ++i) {
+        const Named& n = ranges[random() % ranges.size()];
+        keys.add(n.key, n.range_end);
+        model.add(n);
+      }
+    };
+    const auto shared = std::make_shared<KeySet>();
+    add_some(*shared, round % 5);
+    PermittedKeys permitted(shared);
+    add_some(permitted, round % 6);
+    for (const Named& n : ranges)
+      ASSERT_EQ(permitted.covers(n.key, n.range_end), model.covers(n)) << "seed " << seed << ", asked " << show(n);
+  }
+}
+
+TEST(PermittedKeys, Ranges_that_alternate_are_passed_in_one_step) {
+  const auto shared = std::make_shared<KeySet>();
+  for (int i = 101; i < 200; i += 2) shared->add(std::to_string(i), std::to_string(i + 1));
+  for (const bool backwards : {false, true}) {
+    PermittedKeys permitted(shared);
+    for (int i = 0; i < 100; i += 2) {
+      const int begin = backwards ? 198 - i : 100 + i;
+      permitted.add(std::to_string(begin), std::to_string(begin + 1));
+    }
+    EXPECT_EQ(*permitted.end_after("100"), "200");
   }
 }
 

@@ -21,23 +21,64 @@ bool has_role(const AuthUser& user, std::string_view role) {
 
 auto place(const authpb::Permission& p) { return std::tie(p.key(), p.range_end()); }
 
-// Derives the user's rights from its roles.
-void derive_rights(const AuthState::Roles& roles, AuthUser* user) {
-  user->root = has_role(*user, kRoot);
-  user->readable = {};
-  user->writable = {};
-  for (const std::string& name : user->roles) {
-    const auto role = roles.find(name);
-    if (role == roles.end()) continue;
-    for (const authpb::Permission& p : role->second->permissions) {
-      if (p.key().empty()) continue;  // only etcd 3.4 accepts it, and there it allows nothing
-      if (p.permtype() == authpb::Permission::READ || p.permtype() == authpb::Permission::READWRITE)
-        user->readable.add(p.key(), p.range_end());
-      if (p.permtype() == authpb::Permission::WRITE || p.permtype() == authpb::Permission::READWRITE)
-        user->writable.add(p.key(), p.range_end());
-    }
+template <typename Keys>
+void add_permitted_keys(const AuthRole& role, Keys* readable, Keys* writable) {
+  for (const authpb::Permission& p : role.permissions) {
+    if (p.key().empty()) continue;  // only etcd 3.4 accepts it, and there it allows nothing
+    if (p.permtype() == authpb::Permission::READ || p.permtype() == authpb::Permission::READWRITE)
+      readable->add(p.key(), p.range_end());
+    if (p.permtype() == authpb::Permission::WRITE || p.permtype() == authpb::Permission::READWRITE)
+      writable->add(p.key(), p.range_end());
   }
 }
+
+bool is_large(const AuthRole& role) {
+  constexpr size_t kMaxCopiedBytes = 2 << 10, kRangeBytes = 128;
+  size_t bytes = 0;
+  return std::ranges::any_of(role.permissions, [&bytes](const authpb::Permission& p) {
+    bytes += kRangeBytes + p.key().size() + p.range_end().size();
+    return bytes > kMaxCopiedBytes;
+  });
+}
+
+// Derives the rights of users from their roles, and lets them share what they can.
+class RightsMaker {
+ public:
+  // Both must outlive it. The rights of `users` are shared too.
+  explicit RightsMaker(const AuthState::Roles& roles, const AuthState::Users* users = nullptr)
+      : roles_(roles), users_(users) {}
+
+  void derive(AuthUser* user) {
+    LargeRoles::List large, small;
+    for (const std::string& name : user->roles) {
+      if (const auto role = roles_.find(name); role != roles_.end())
+        (is_large(*role->second) ? large : small).push_back(role->second);
+    }
+    user->root = has_role(*user, kRoot);
+    auto& shared = user->large_roles;
+    if (!shared || shared->roles != large) shared = large.empty() ? nullptr : find_or_make(large);
+    user->readable = shared ? PermittedKeys({shared, &shared->readable}) : PermittedKeys();
+    user->writable = shared ? PermittedKeys({shared, &shared->writable}) : PermittedKeys();
+    for (const auto& role : small) add_permitted_keys(*role, &user->readable, &user->writable);
+  }
+
+ private:
+  std::shared_ptr<const LargeRoles> find_or_make(const LargeRoles::List& roles) {
+    auto& known = made_[roles];
+    if (known) return known;
+    if (users_ != nullptr) {
+      for (const auto& [name, other] : *users_)
+        if (other->large_roles && other->large_roles->roles == roles) return known = other->large_roles;
+    }
+    LargeRoles made{.roles = roles};
+    for (const auto& role : roles) add_permitted_keys(*role, &made.readable, &made.writable);
+    return known = std::make_shared<const LargeRoles>(std::move(made));
+  }
+
+  const AuthState::Roles& roles_;
+  const AuthState::Users* const users_;
+  std::map<LargeRoles::List, std::shared_ptr<const LargeRoles>> made_;
+};
 
 // etcd's rules: the key is not empty, and a range can hold a key.
 bool is_range(std::string_view key, std::string_view range_end) {
@@ -148,8 +189,9 @@ Result<std::shared_ptr<const AuthState>> AuthTable::read(const Records& records)
       return damaged(name);
     }
   }
+  RightsMaker rights(state->roles_);
   for (auto& [name, user] : users) {
-    derive_rights(state->roles_, &user);
+    rights.derive(&user);
     state->users_[name] = std::make_shared<const AuthUser>(std::move(user));
   }
   return std::shared_ptr<const AuthState>(std::move(state));
@@ -183,7 +225,7 @@ void AuthChanges::count() {
 
 void AuthChanges::put_user(const std::string& name, AuthUser user) {
   AuthState& s = change();
-  derive_rights(s.roles_, &user);
+  RightsMaker(s.roles_, &s.users_).derive(&user);
   records_[auth_user_record(name)] = encode_auth_user(user);
   s.users_[name] = std::make_shared<const AuthUser>(std::move(user));
 }
@@ -196,10 +238,11 @@ void AuthChanges::put_role(const std::string& name, AuthRole role) {
 
 void AuthChanges::renew_rights_of_holders(const std::string& role) {
   AuthState& s = change();
+  RightsMaker rights(s.roles_);
   for (auto& [name, user] : s.users_) {
     if (!has_role(*user, role)) continue;
     AuthUser renewed = *user;
-    derive_rights(s.roles_, &renewed);
+    rights.derive(&renewed);
     user = std::make_shared<const AuthUser>(std::move(renewed));
   }
 }

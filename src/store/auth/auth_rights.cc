@@ -67,7 +67,7 @@ Status Rights::permit_ops(const google::protobuf::RepeatedPtrField<RequestOp>& o
   return {};
 }
 
-Status Rights::permit_keys_on(int64_t lease, const KeySet& allowed) const {
+Status Rights::permit_keys_on(int64_t lease, const PermittedKeys& allowed) const {
   for (std::string from;;) {
     const auto key = leases_.next_key_on(lease, from);
     if (!key.ok()) return key.status();
@@ -79,7 +79,7 @@ Status Rights::permit_keys_on(int64_t lease, const KeySet& allowed) const {
   }
 }
 
-Status Rights::permit_directory_on(int64_t lease, const KeySet& allowed) const {
+Status Rights::permit_directory_on(int64_t lease, const PermittedKeys& allowed) const {
   const auto path = leases_.directory_on(lease);
   if (!path.ok()) return path.status();
   if (!*path) return {};
@@ -90,7 +90,7 @@ Status Rights::permit_directory_on(int64_t lease, const KeySet& allowed) const {
 Status Rights::permit_to_write_lease(int64_t lease) const {
   if (writable_leases_.contains(lease) || state_.permit_root(who_).ok()) return {};
   KV_RETURN_IF_ERROR(state_.permit_user(who_));
-  const KeySet& writable = state_.user(who_.user)->writable;
+  const PermittedKeys& writable = state_.user(who_.user)->writable;
   KV_RETURN_IF_ERROR(permit_keys_on(lease, writable));
   KV_RETURN_IF_ERROR(permit_directory_on(lease, writable));
   writable_leases_.insert(lease);
@@ -100,7 +100,7 @@ Status Rights::permit_to_write_lease(int64_t lease) const {
 Status Rights::permit_to_read_lease(int64_t lease) const {
   if (state_.permit_root(who_).ok()) return {};
   KV_RETURN_IF_ERROR(state_.permit_user(who_));
-  const KeySet& readable = state_.user(who_.user)->readable;
+  const PermittedKeys& readable = state_.user(who_.user)->readable;
   KV_RETURN_IF_ERROR(permit_keys_on(lease, readable));
   return permit_directory_on(lease, readable);
 }

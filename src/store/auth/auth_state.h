@@ -18,12 +18,24 @@
 #include "authpb/auth.pb.h"
 #include "base/status.h"
 #include "store/auth/identity.h"
-#include "store/keys/key_set.h"
+#include "store/auth/permitted_keys.h"
 
 namespace kv::store {
 
 // The user that must exist before authentication is turned on, and the role that may do everything.
 inline constexpr std::string_view kRoot = "root";
+
+struct AuthRole {
+  std::vector<authpb::Permission> permissions;  // sorted by key and range_end, each pair once
+};
+
+// What some large roles permit together.
+struct LargeRoles {
+  using List = std::vector<std::shared_ptr<const AuthRole>>;
+
+  List roles;
+  KeySet readable, writable;
+};
 
 struct AuthUser {
   std::string password_hash;       // bcrypt; empty: no password matches
@@ -33,11 +45,8 @@ struct AuthUser {
 
   // Derived from the roles.
   bool root = false;
-  KeySet readable, writable;
-};
-
-struct AuthRole {
-  std::vector<authpb::Permission> permissions;  // sorted by key and range_end, each pair once
+  std::shared_ptr<const LargeRoles> large_roles;  // null: it has none
+  PermittedKeys readable, writable;
 };
 
 class AuthState {
