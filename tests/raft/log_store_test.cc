@@ -311,6 +311,23 @@ TEST_F(LogStoreTest, Write_ahead_logs_are_used_again_and_do_not_pile_up) {
   EXPECT_LE(files_with(options_.path, ".log").size(), 12u) << "restarts leave one each, up to a limit";
 }
 
+// A write may have failed in it, which leaves blocks that ext4 never really writes again.
+TEST_F(LogStoreTest, A_file_of_an_earlier_start_is_not_reused) {
+  options_.memtable_bytes = 1 << 20;
+  open();
+  ASSERT_TRUE(fill(1, 10, 1).ok());
+  const std::string first = options_.path + "/" + std::filesystem::path(newest_wal(options_.path)).filename().string();
+  const std::string second_name = options_.path + ".kept";
+  std::filesystem::create_hard_link(first, second_name);
+  reopen();
+  for (uint64_t next = 11; std::filesystem::exists(first); ++next) {
+    ASSERT_LT(next, 10000u);
+    ASSERT_TRUE(fill(next, next, 1, 20000).ok());
+  }
+  EXPECT_EQ(std::filesystem::hard_link_count(second_name), 1u);
+  std::filesystem::remove(second_name);
+}
+
 // A new log's first file grows block by block. Once the log is in use, a preallocated one takes over.
 TEST_F(LogStoreTest, A_prepared_file_takes_over_soon) {
   options_.memtable_bytes = 4 << 20;

@@ -3,6 +3,7 @@
 #include <rocksdb/db.h>
 #include <rocksdb/write_batch.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <cerrno>
@@ -158,7 +159,10 @@ Status LogStore::Rep::open() {
   // Our own lock, taken before anything is read: RocksDB takes its own only when it opens for writing.
   if (rocksdb::IOStatus s = files.base->LockFile(path + "/kvd.lock", rocksdb::IOOptions(), &file_lock, nullptr);
       !s.ok()) {
-    return {Code::kUnavailable, "the raft log in " + path + " is in use by another process: " + s.ToString()};
+    const bool is_writable = ::access(path.c_str(), W_OK) == 0;
+    return {Code::kUnavailable, "the raft log in " + path +
+                                    (is_writable ? " is in use by another process: " : " can't be written: ") +
+                                    s.ToString()};
   }
   auto mark = SyncedMark::open(files.base, path, /*create=*/!exists);
   if (!mark.ok()) return mark_status(path, mark.status());

@@ -209,6 +209,7 @@ class WalWritableFile final : public FSWritableFile {
   // After a failed write or sync the contents of the disk are unknown; nothing more is written (fsyncgate).
   IOStatus fail(const IOStatus& status) {
     failed_ = status;
+    files_.note_failure();
     return status;
   }
 
@@ -498,6 +499,11 @@ void WalFileSystem::note_torn(const std::string& name) {
   last_torn_ = std::max(last_torn_, name);
 }
 
+void WalFileSystem::note_failure() {
+  const std::lock_guard lock(mutex_);
+  reusable_.clear();
+}
+
 IOStatus WalFileSystem::NewSequentialFile(const std::string& name, const FileOptions& options,
                                           std::unique_ptr<FSSequentialFile>* file, IODebugContext* debug) {
   const auto wal = wal_number(name);
@@ -532,6 +538,8 @@ IOStatus WalFileSystem::NewWritableFile(const std::string& name, const FileOptio
   const uint64_t quarter = std::max<uint64_t>(1, prepared_bytes_ / 4);
   *file = std::make_unique<WalWritableFile>(std::move(opened), header, *this,
                                             reused ? quarter : std::min(kFirstAskBytes, quarter));
+  const std::lock_guard lock(mutex_);
+  reusable_.insert(*wal);
   return IOStatus::OK();
 }
 
@@ -549,11 +557,12 @@ IOStatus WalFileSystem::ReuseWritableFile(const std::string& name, const std::st
 }
 
 IOStatus WalFileSystem::DeleteFile(const std::string& name, const IOOptions& options, IODebugContext* debug) {
-  if (!wal_number(name)) return target()->DeleteFile(name, options, debug);
+  const auto wal = wal_number(name);
+  if (!wal) return target()->DeleteFile(name, options, debug);
   const std::lock_guard lock(mutex_);
   uint64_t size = 0;
-  if (spares_.size() < kMaxSpares && target()->GetFileSize(name, options, &size, debug).ok() &&
-      size <= kMaxSpareBytes) {
+  if (reusable_.erase(*wal) > 0 && spares_.size() < kMaxSpares &&
+      target()->GetFileSize(name, options, &size, debug).ok() && size <= kMaxSpareBytes) {
     const std::string spare = new_spare_name();
     if (target()->RenameFile(name, spare, options, debug).ok()) {
       spares_.push_back(spare);

@@ -20,6 +20,7 @@
 #include <condition_variable>
 #include <memory>
 #include <mutex>
+#include <set>
 #include <string>
 #include <thread>
 #include <vector>
@@ -53,7 +54,8 @@ class WalFileSystem final : public rocksdb::FileSystemWrapper {
                                       const rocksdb::FileOptions& options,
                                       std::unique_ptr<rocksdb::FSWritableFile>* file,
                                       rocksdb::IODebugContext* debug) override;
-  // Keeps a few write-ahead logs as spares.
+  // Keeps a few write-ahead logs as spares, but only those that this object has written without an error. After a
+  // failed write, ext4 can acknowledge later writes of those blocks, and still read zeros there after the next mount.
   rocksdb::IOStatus DeleteFile(const std::string& name, const rocksdb::IOOptions& options,
                                rocksdb::IODebugContext* debug) override;
 
@@ -63,6 +65,7 @@ class WalFileSystem final : public rocksdb::FileSystemWrapper {
 
   // For the files.
   void note_torn(const std::string& name);
+  void note_failure();
   void want_spare();
 
  private:
@@ -80,6 +83,7 @@ class WalFileSystem final : public rocksdb::FileSystemWrapper {
 
   mutable std::mutex mutex_;         // guards what follows
   std::vector<std::string> spares_;  // full paths
+  std::set<uint64_t> reusable_;      // numbers of write-ahead logs
   std::string last_torn_;
   bool grows_ = false;   // the newest file has no blocks of its own yet
   bool wanted_ = false;  // the preparer must check whether a spare is missing
