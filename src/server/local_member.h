@@ -213,6 +213,8 @@ class LocalMember final : public Member, public MembershipObserver {
   void connect_peers();
   // --force-new-cluster, before any peer is heard.
   Status become_the_only_member(const raft::Configuration& configuration);
+  // A Raft message has come. The transport's thread.
+  void stop_if_founded_again(raft::NodeId from);
   // At every start, since that flag may have been given before a crash.
   Status find_forced_out(const raft::Configuration& configuration);
   Status refuse_to_remove_the_living() const;
@@ -535,10 +537,11 @@ class LocalMember final : public Member, public MembershipObserver {
   std::atomic<size_t> member_count_{1};
   PeerTable peer_table_;
   PeerHosts peer_hosts_{options_.data_dir};
-  std::set<uint64_t> forced_out_;  // by --force-new-cluster; constant once started
-  raft::Index forced_until_;       // until this is applied, the state still shows those members
-  std::mutex removal_mutex_;       // guards the three below
-  std::optional<Status> removal_;  // this member was removed
+  std::set<uint64_t> forced_out_;                     // by --force-new-cluster; constant once started
+  raft::Index forced_until_;                          // until this is applied, the state still shows those members
+  std::atomic<int64_t> doubts_founding_until_ms_{0};  // see stop_if_founded_again()
+  std::mutex removal_mutex_;                          // guards the three below
+  std::optional<Status> removal_;                     // this member was removed
   bool removal_proven_ = false;
   int64_t removed_ms_ = 0;  // since when it is known
   bool removal_told_ = false;

@@ -142,6 +142,8 @@ Status LocalMember::open() {
                                      {"entries_to_replay", log_->last_index() - raft::Index(store_->applied_index())}});
   } else {
     log_info("data directory is new", {{"data_dir", options_.data_dir}});
+    constexpr int64_t kDoubtMs = 10 * 60'000;
+    if (bootstrap->members_size() == 1) doubts_founding_until_ms_ = now_ms() + kDoubtMs;
   }
   if (const auto unused = unused_flags(options_, *bootstrap, members(*store_))) {
     log_warning(unused->text,
@@ -226,7 +228,11 @@ Status LocalMember::open() {
   start_snapshots();
   start_member_changes();
   auto transport = raft::Transport::prepare(
-      transport_options, [this](std::vector<raft::Message>&& messages) { engine_->deliver(std::move(messages)); },
+      transport_options,
+      [this](std::vector<raft::Message>&& messages) {
+        if (!messages.empty()) stop_if_founded_again(messages.front().from);
+        engine_->deliver(std::move(messages));
+      },
       [this](raft::NodeId peer) { engine_->unreachable(peer); },
       [this](raft::NodeId peer) { engine_->stream_lost(peer); },
       {.received = [this](raft::NodeId from, std::string_view bytes) { return peer_calls_.receive(from, bytes); },

@@ -213,6 +213,25 @@ void LocalMember::was_removed(const std::string& how, bool proven) {
   removed_ms_ = now_ms();
 }
 
+// A member that founds a cluster alone has no one to ask whether it has done so before, and lost its disk. But the
+// members that it added then still call it. Strangers could do so too, so this holds only for some minutes after the
+// first start.
+void LocalMember::stop_if_founded_again(raft::NodeId from) {
+  if (doubts_founding_until_ms_.load(std::memory_order_relaxed) == 0) return;
+  if (now_ms() > doubts_founding_until_ms_.exchange(0)) return;
+  if (members(*store_).size() > 1 || !removed_members(*store_).empty()) return;
+  const Status status(
+      Code::kFailedPrecondition,
+      "member " + hex_id(id_) + " began a new cluster, since " + options_.data_dir + " held no data. But member " +
+          hex_id(from.value()) +
+          " knows it from a cluster that exists. Is its disk mounted? If its data is lost, delete that "
+          "directory, and replace the member with `kvctl member remove` and `kvctl member add`. To go on "
+          "as a separate cluster, delete the file REMOVED there");
+  leave_removal_note(options_.data_dir, status);
+  log_error("stopping this member", {{"error", status.text()}});
+  failed_(status);
+}
+
 void LocalMember::stop_if_removed() {
   Status removal;
   bool proven = false;
@@ -233,9 +252,10 @@ void LocalMember::stop_if_removed() {
 
 std::string LocalMember::answer_http(std::string_view path) const {
   // Read in this order: what the list shows is at least as new as the applied index says.
+  const raft::Index commit = log_->hard_state().commit;
   const raft::Index last = log_->last_index();
   const raft::Index applied(store_->applied_index());
-  return answer_peer_http(path, {cluster_id_, members(*store_), last, applied}, cluster_version());
+  return answer_peer_http(path, {cluster_id_, members(*store_), last, applied, commit}, cluster_version());
 }
 
 }  // namespace kv::server

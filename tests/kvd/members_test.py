@@ -333,6 +333,52 @@ class Members(unittest.TestCase):
             shutil.rmtree(new.data)
             shutil.rmtree(f"{wal}/log")
 
+    def grow_to_three(self):
+        founder = self.member("m1")
+        founder.start(f"m1={founder.peer_url}")
+        self.members = [founder]
+        for name in "m2", "m3":
+            self.eventually(lambda: all(m.serves() for m in self.members), "all serve")
+            new = self.add(name)
+            new.start(new.cluster, "existing")
+            self.eventually(new.serves, "the new member serves")
+            self.members.append(new)
+            self.eventually(lambda: self.listed()[self.id_of(new)][1] == "started", "it has told its name")
+        return self.members
+
+    def test_a_founder_that_lost_its_disk_does_not_serve_a_second_cluster(self):
+        founder, *_ = self.grow_to_three()
+        founder.end()
+        shutil.rmtree(founder.data)
+        for _ in range(2):
+            founder.start(f"m1={founder.peer_url}")
+            self.assertEqual(1, founder.process.wait(timeout=60))
+            self.assertIn("Is its disk mounted?", founder.said().splitlines()[-1])
+
+    def test_a_member_that_joined_and_lost_its_disk_is_not_taken_back_on_the_word_of_one_that_lags(self):
+        first, stale, old = self.grow_to_three()
+        self.remove(old)
+        self.eventually(lambda: first.serves() and stale.serves(), "two serve")
+        new = self.add("m4")
+        self.eventually(stale.serves, "it knows of the new member")
+        # It must not hear that member's name, so it stops and starts again from a copy.
+        stale.end(signal.SIGTERM)
+        shutil.copytree(stale.data, stale.data + ".copy")
+        stale.start("")
+        self.eventually(stale.serves, "it answers the new member")
+        new.start(new.cluster, "existing")
+        self.eventually(new.serves, "the new member serves")
+        for member in first, stale, new:
+            member.end()
+        for data in new.data, stale.data:
+            shutil.rmtree(data)
+        os.rename(stale.data + ".copy", stale.data)
+        stale.start("")
+        self.eventually(lambda: stale.said().count("member started") == 3, "it has started")
+        new.start(new.cluster, "existing")
+        self.assertEqual(1, new.process.wait(timeout=60))
+        self.assertIn("too few others confirm", new.said())
+
     def test_one_is_forced_to_be_a_cluster_and_grows_again(self):
         self.start_three()
         for i in range(50):

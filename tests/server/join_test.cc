@@ -77,6 +77,48 @@ TEST_F(Join, One_that_took_part_before_and_lost_its_data_is_refused) {
   EXPECT_NE(trouble().find("a member that lost its data can't come back under its id"), std::string::npos);
 }
 
+class JoinByAnswers : public Join {
+ protected:
+  ClusterInfo at(uint64_t applied, uint64_t commit) const {
+    return {cluster_.cluster_id, cluster_.members, raft::Index(100), raft::Index(applied), raft::Index(commit)};
+  }
+  Code verdict() const { return answers_.place(options_).status().code(); }
+
+  JoinAnswers answers_;
+};
+
+TEST_F(JoinByAnswers, Each_quorum_must_have_a_voter_that_has_replayed_its_log) {
+  answers_.add("http://a:1", at(10, 10));
+  EXPECT_EQ(verdict(), Code::kUnavailable);
+  answers_.add("http://b:2", at(5, 20));
+  EXPECT_EQ(verdict(), Code::kUnavailable);
+  answers_.add("http://b:2", at(20, 30));
+  EXPECT_EQ(verdict(), Code::kOk);
+}
+
+TEST_F(JoinByAnswers, Two_urls_of_one_voter_count_once_and_one_without_data_not_at_all) {
+  for (const char* url : {"http://b:1", "http://b:2"}) answers_.add(url, at(10, 10));
+  answers_.add("http://a:1", {cluster_.cluster_id, cluster_.members});
+  EXPECT_EQ(verdict(), Code::kUnavailable);
+}
+
+TEST_F(JoinByAnswers, The_newest_answer_decides) {
+  answers_.add("http://a:1", at(10, 10));
+  cluster_.members[2].set_name("m3");
+  answers_.add("http://b:1", at(20, 20));
+  EXPECT_EQ(verdict(), Code::kInvalidArgument);
+  // It was replaced by one with the same URL.
+  cluster_.members[2] = member(4, "", {"http://c:1"});
+  answers_.add("http://a:1", at(30, 30));
+  EXPECT_EQ(answers_.place(options_)->member_id(), 4u);
+}
+
+TEST_F(JoinByAnswers, One_of_two_voters_is_enough_for_a_learner) {
+  cluster_.members[2].set_islearner(true);
+  answers_.add("http://a:1", at(10, 10));
+  EXPECT_EQ(verdict(), Code::kOk);
+}
+
 TEST_F(Join, Nobody_to_ask_is_said_with_every_address) {
   const std::string url = "http://127.0.0.1:" + std::to_string(free_port());
   options_.initial_cluster = {{"m1", {url}}, {"m3", {"http://c:1"}}};

@@ -5,6 +5,7 @@
 #include <set>
 #include <string>
 #include <thread>
+#include <utility>
 
 #include "base/log.h"
 #include "server/members/membership.h"
@@ -73,6 +74,53 @@ Result<kvdpb::Bootstrap> place_in(const ClusterInfo& cluster, const MemberOption
   return bootstrap;
 }
 
+void JoinAnswers::add(const std::string& url, ClusterInfo answer) {
+  const auto [known, is_new] = by_url_.try_emplace(url);
+  if (is_new || known->second.cluster.cluster_id != answer.cluster_id || !known->second.cluster.last_index)
+    known->second.must_apply = answer.commit_index;
+  known->second.cluster = std::move(answer);
+}
+
+Status JoinAnswers::check_enough(const ClusterInfo& newest, uint64_t self) const {
+  const auto counts = [&](const std::string& url) {
+    const auto found = by_url_.find(url);
+    if (found == by_url_.end()) return false;
+    const auto& [cluster, must_apply] = found->second;
+    return cluster.cluster_id == newest.cluster_id && cluster.last_index && cluster.applied_index >= must_apply;
+  };
+  size_t voters = 0;
+  Urls silent;
+  for (const etcdserverpb::Member& member : newest.members) {
+    if (member.islearner()) continue;
+    ++voters;
+    if (member.id() == self || std::ranges::none_of(member.peerurls(), counts)) silent.push_back(hex_id(member.id()));
+  }
+  if (silent.size() <= voters / 2) return {};
+  return {Code::kUnavailable,
+          "member " + hex_id(self) + " has no data, and too few others confirm that it never had any. The voters " +
+              joined(silent) + " could have acknowledged writes that the rest lack. Start the others of them first"};
+}
+
+Result<kvdpb::Bootstrap> JoinAnswers::place(const MemberOptions& options) const {
+  // A URL may lead to another cluster.
+  std::map<uint64_t, const ClusterInfo*> newest;
+  for (const auto& [url, answer] : by_url_) {
+    const ClusterInfo*& known = newest[answer.cluster.cluster_id];
+    if (known == nullptr || known->applied_index < answer.cluster.applied_index) known = &answer.cluster;
+  }
+  Status misfit;
+  for (const auto& [id, cluster] : newest) {
+    auto place = place_in(*cluster, options);
+    if (!place.ok()) {
+      misfit = place.status();
+      continue;
+    }
+    KV_RETURN_IF_ERROR(check_enough(*cluster, place->member_id()));
+    return place;
+  }
+  return misfit;
+}
+
 Result<kvdpb::Bootstrap> join_cluster(const MemberOptions& options, const std::shared_ptr<tls::Context>& tls,
                                       int64_t patience_ms) {
   if (options.initial_cluster.empty())
@@ -81,18 +129,20 @@ Result<kvdpb::Bootstrap> join_cluster(const MemberOptions& options, const std::s
   Urls peers;
   for (const auto& [name, urls] : options.initial_cluster)
     if (name != options.name) peers.insert(peers.end(), urls.begin(), urls.end());
+  JoinAnswers answers;
   Status misfit;
   std::string silent;
   const auto until = std::chrono::steady_clock::now() + std::chrono::milliseconds(patience_ms);
   while (true) {
     silent.clear();
     for (const std::string& url : peers) {
-      const auto cluster = fetch_members(url, tls, kAnswerTimeoutMs);
+      auto cluster = fetch_members(url, tls, kAnswerTimeoutMs);
       if (!cluster.ok()) {
         silent += (silent.empty() ? "" : "; ") + url + ": " + cluster.status().text();
         continue;
       }
-      auto place = place_in(*cluster, options);
+      answers.add(url, *std::move(cluster));
+      auto place = answers.place(options);
       if (place.ok()) return place;
       misfit = place.status();
     }

@@ -2,6 +2,9 @@
 // for the member list, and takes the id that the cluster gave to its URLs when it was added.
 #pragma once
 
+#include <map>
+#include <string>
+
 #include "base/status.h"
 #include "kvdpb/command.pb.h"
 #include "server/cluster/options.h"
@@ -16,9 +19,31 @@ namespace kv::server {
 // again under its id has lost its promises (Protocol-aware recovery, FAST 2018).
 Result<kvdpb::Bootstrap> place_in(const ClusterInfo& cluster, const MemberOptions& options);
 
+// What the other members' answers say together. One that lags, or replays its log, may not know yet that this member
+// took part. With its help, a member that lost its data could elect a leader that lacks acknowledged writes.
+//
+// So the newest answer decides, and enough voters must have answered that each quorum has one of them. A voter counts
+// once it has applied what it knew to be committed when it was first asked. The rest of its log may need this member.
+class JoinAnswers {
+ public:
+  void add(const std::string& url, ClusterInfo answer);
+
+  // As place_in(). Unavailable: too few voters count yet. There must be an answer.
+  Result<kvdpb::Bootstrap> place(const MemberOptions& options) const;
+
+ private:
+  struct Answer {
+    ClusterInfo cluster;
+    raft::Index must_apply;
+  };
+  Status check_enough(const ClusterInfo& newest, uint64_t self) const;
+
+  std::map<std::string, Answer> by_url_;
+};
+
 // Asks one member after the other, repeatedly for `patience_ms`, since one that lags does not know the new member yet.
 // `tls` is for https, and may be null.
-// Unavailable when no member answers.
+// Unavailable when too few members answer.
 Result<kvdpb::Bootstrap> join_cluster(const MemberOptions& options, const std::shared_ptr<tls::Context>& tls,
                                       int64_t patience_ms);
 

@@ -25,6 +25,7 @@ struct ClusterInfo {
   // How far the answering member has got. Members of earlier versions and etcd's don't say so.
   raft::Index last_index;     // of its raft log
   raft::Index applied_index;  // `members` is the list as of this entry
+  raft::Index commit_index;   // as its log has it
 };
 
 // A complete HTTP/1.1 response to a GET of `path`.
