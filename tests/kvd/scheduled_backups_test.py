@@ -142,6 +142,13 @@ class ScheduledBackups(BackupCase):
         until(lambda: metric(member, 'kvd_backups_total{result="failed"}') > failed + 1)
         self.assertEqual((len(sound), glob.glob(f"{place}/*.backup")), (1, sound))
 
+    def test_a_restore_with_settings_of_discovery_needs_the_members(self):
+        backup = self.path("saved.db")
+        self.assertEqual(self.kvctl(f"--endpoints=127.0.0.1:{self.start('m').client}", "snapshot", "save", backup).returncode, 0)
+        for flags, refused in ([], True), (["--initial-cluster=default=http://localhost:2380"], False):
+            done = self.kvctl("snapshot", "restore", backup, "--data-dir", self.path("new"), *flags, ETCD_DISCOVERY_SRV="example.com")
+            self.assertEqual((done.returncode != 0, "give --initial-cluster" in done.stderr), (refused, refused), done.stderr)
+
     def test_a_restore_warns_of_a_backup_whose_member_was_corrupt(self):
         member = self.start("m")
         own = member.put("k", "")["header"]["member_id"]
@@ -164,6 +171,13 @@ class ScheduledBackups(BackupCase):
                 members[0].call("/v3/maintenance/alarm", {"action": action, "memberID": named, "alarm": "CORRUPT"})
             done = self.kvctl("--endpoints", ",".join(endpoints.values()), "snapshot", "save", self.path(f"{sound}.db"))
             self.assertRegex(done.stderr, f"From (http://)?{endpoint},")
+        # Their states differ, so the members that are restored from them must not form one cluster.
+        clusters = set()
+        for named, endpoint in endpoints.items():
+            backup = self.path(f"{named}.db")
+            self.assertEqual(self.kvctl("--endpoints", endpoint, "snapshot", "save", backup).returncode, 0)
+            clusters.add(self.kvctl("snapshot", "restore", backup, "--data-dir", self.path(named)).stderr.split()[-1])
+        self.assertEqual(len(clusters), 3)
 
     def test_members_that_get_other_states_from_one_backup_are_not_of_one_cluster(self):
         member = self.start("m")

@@ -273,17 +273,26 @@ Result<RestoreFlags> completed(RestoreFlags flags, const Flags& given, bool* nam
         flags.config_file.empty() ? YAML::Node(YAML::NodeType::Map) : YAML::LoadFile(flags.config_file);
     if (!file.IsMap() && !file.IsNull())
       return invalid_argument("--config-file " + flags.config_file + " has no settings");
-    const auto take = [&](const std::string& flag, std::string* value) {
-      return given.changed(flag) || take_from_environment("KVD_", flag, value) ||
+    const auto take_setting = [&](const std::string& flag, std::string* value) {
+      return take_from_environment("KVD_", flag, value) ||
              (flags.config_file.empty() ? take_from_environment("ETCD_", flag, value)
                                         : take_from_file(file, flag, value)) ||
              take_from_environment("KVD_DEFAULT_", flag, value);
+    };
+    const auto take = [&](const std::string& flag, std::string* value) {
+      return given.changed(flag) || take_setting(flag, value);
     };
     *named = take("name", &flags.name);
     take("data-dir", &flags.data_dir);
     // The member's own directory for the log does not belong to another data directory.
     if (!given.changed("data-dir")) take("wal-dir", &flags.wal_dir);
     take("initial-cluster", &flags.initial_cluster);
+    // Each member would become a cluster of its own.
+    for (const char* discovery : {"discovery", "discovery-srv", "discovery-endpoints"}) {
+      if (std::string value; flags.initial_cluster.empty() && take_setting(discovery, &value))
+        return invalid_argument(std::string("the settings have ") + discovery +
+                                ", which a restore can't use: give --initial-cluster");
+    }
     take("initial-cluster-token", &flags.initial_cluster_token);
     if (!take("initial-advertise-peer-urls", &flags.initial_advertise_peer_urls))
       take_from_file(file, "listen-peer-urls", &flags.initial_advertise_peer_urls);

@@ -158,6 +158,8 @@ Status place_log(const std::string& data_dir, const std::string& log_dir) {
     if (!error) fs::create_symlink(target, link, error);
     if (error) return failed();
   }
+  // A log on another disk must not outlast a power cut without its link: it would seem to be another member's.
+  KV_RETURN_IF_ERROR(sync_path(data_dir));
   KV_RETURN_IF_ERROR(make_private_directory(log_dir));
   return make_private_directory(target);
 }

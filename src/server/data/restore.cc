@@ -160,7 +160,6 @@ class Workplace {
     if (log_place_) {
       KV_RETURN_IF_ERROR(hand_over(*log_place_, log_home_->path(), "log"));
       KV_RETURN_IF_ERROR(place_log(target_, log_dir_));
-      KV_RETURN_IF_ERROR(sync_path(target_));
       KV_RETURN_IF_ERROR(remove_durably(log_home_->path() + "/restoring"));
     } else {
       KV_RETURN_IF_ERROR(hand_over(*place_, target_, "log"));
@@ -228,21 +227,19 @@ Status make_log(const std::string& path, const kvdpb::Bootstrap& bootstrap, cons
   return (*log)->write(hard_state, {}, true);
 }
 
-// The alarm goes with the old cluster's records, and the state may be all that is left. So this only warns.
-Status warn_if_corrupt(const std::string& state, uint64_t made_by) {
+// Whether a CORRUPT alarm in that state names the member, or all members.
+Result<bool> is_known_as_corrupt(const std::string& state, uint64_t made_by) {
   const auto alarms = store::read_records(state, kAlarmPrefix);
   if (!alarms.ok()) return alarms.status();
   const auto is_about_it = [made_by](const auto& record) {
     return record.first == alarm_record(etcdserverpb::CORRUPT, made_by) ||
            record.first == alarm_record(etcdserverpb::CORRUPT, 0);
   };
-  if (std::ranges::any_of(*alarms, is_about_it))
-    log_warning(
-        "a CORRUPT alarm names the member that made this backup: prefer an older one, or one of another member");
-  return {};
+  return std::ranges::any_of(*alarms, is_about_it);
 }
 
-Result<LogPosition> unpack_ours(const RestoreOptions& options, Workplace& place) {
+// `made_by` gets the id of the member that made the backup.
+Result<LogPosition> unpack_ours(const RestoreOptions& options, Workplace& place, uint64_t* made_by) {
   auto backup = store::BackupFile::open(options.backup);
   if (!backup.ok()) return backup.status();
   KV_RETURN_IF_ERROR(place.open());
@@ -269,10 +266,9 @@ Result<LogPosition> unpack_ours(const RestoreOptions& options, Workplace& place)
     return Status(whole.code(), options.backup + ": " + whole.text() +
                                     "; use another backup, or --skip-hash-check if there is no other");
   }
-  Result<LogPosition> reached = LogPosition{info.applied_index, info.applied_term};
-  if (options.replay != nullptr) reached = options.replay->apply_to(state);
-  if (reached.ok()) KV_RETURN_IF_ERROR(warn_if_corrupt(state, info.member_id));
-  return reached;
+  *made_by = info.member_id;
+  if (options.replay != nullptr) return options.replay->apply_to(state);
+  return LogPosition{info.applied_index, info.applied_term};
 }
 
 Result<LogPosition> unpack_etcds(const RestoreOptions& options, Workplace& place) {
@@ -294,9 +290,12 @@ Status check(const RestoreOptions& options) {
   if (options.follow && options.bump_revision > 0)
     return {Code::kInvalidArgument, "--follow keeps the revisions, so it can't be combined with --bump-revision"};
   if (options.data_dir.empty()) return {Code::kInvalidArgument, "--data-dir is empty"};
-  if (!options.log_dir.empty() && has_log(options.log_dir))
-    return {Code::kFailedPrecondition, "wal-dir \"" + options.log_dir + "\" not empty: it has log"};
-  return {};
+  if (options.log_dir.empty() || !has_log(options.log_dir)) return {};
+  std::error_code ignored;
+  const bool was_interrupted = fs::exists(options.data_dir + "/restoring", ignored);
+  return {Code::kFailedPrecondition,
+          "wal-dir \"" + options.log_dir + "\" not empty: it has log" +
+              (was_interrupted ? ". If the interrupted restore into this data directory has left it, remove it" : "")};
 }
 
 // A migration repeats only changes of keys. The copy of a directory would outlive it, and take later keys with it.
@@ -318,7 +317,8 @@ Result<Restored> restore_in(Workplace& place, const RestoreOptions& options) {
   if (!bootstrap.ok()) return bootstrap.status();
 
   const bool is_etcds = is_etcd_snapshot(options.backup);
-  const auto unpacked = is_etcds ? unpack_etcds(options, place) : unpack_ours(options, place);
+  uint64_t made_by = 0;
+  const auto unpacked = is_etcds ? unpack_etcds(options, place) : unpack_ours(options, place, &made_by);
   if (!unpacked.ok()) return unpacked.status();
   if (options.follow) KV_RETURN_IF_ERROR(check_can_follow(place.state()));
 
@@ -339,6 +339,15 @@ Result<Restored> restore_in(Workplace& place, const RestoreOptions& options) {
   // One entry also gives other states with `follow`, or in etcd's format, which numbers the leases anew.
   if (options.follow || is_etcds)
     bootstrap->set_cluster_id(cluster_id({bootstrap->cluster_id(), uint64_t{options.follow}, uint64_t{is_etcds}}));
+  const auto is_corrupt = is_known_as_corrupt(place.state(), made_by);
+  if (!is_corrupt.ok()) return is_corrupt.status();
+  // The alarm goes with the old cluster's records. This state may be all that is left, so it is not refused. But the
+  // backups of other members have the same index, and another state.
+  if (*is_corrupt) {
+    log_warning(
+        "a CORRUPT alarm names the member that made this backup: prefer an older one, or one of another member");
+    bootstrap->set_cluster_id(cluster_id({bootstrap->cluster_id(), made_by}));
+  }
   store::Rewrite change;
   change.applied_index = meta.index.value();
   change.applied_term = meta.term.value();
