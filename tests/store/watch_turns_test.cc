@@ -212,6 +212,23 @@ TEST_F(WatchHubTest, A_client_that_does_not_read_gets_no_further_answers_either)
   EXPECT_EQ(o.sink->held_requests, 0U);
 }
 
+TEST_F(WatchHubTest, A_stream_that_events_keep_full_takes_all_cancellations_and_some_other_requests) {
+  options_.stream_bytes_max = 10 << 10;
+  Open o = open();
+  for (int i = 0; i < 100; ++i) hub().create(o.stream, {.key = "a", .range_end = "b" + std::to_string(i)});
+  (void)told(o);
+  for (int round = 0; round < 2; ++round) {
+    store_.put("a", std::string(1000, 'v'));
+    settle();
+    for (int i = 0; i < 40; ++i) hub().cancel(o.stream, round * 40 + i);
+    EXPECT_EQ(hub().held_requests(o.stream), 0U);
+    for (int i = 0; i < 15; ++i) hub().create(o.stream, {.key = "other"});
+    EXPECT_EQ(hub().held_requests(o.stream), 5U);
+    (void)told(o);
+  }
+  EXPECT_EQ(hub().counts().watchers, 50U);
+}
+
 TEST_F(WatchHubTest, A_compaction_that_overtakes_a_slow_stream_cancels_its_watchers) {
   options_.stream_bytes_max = 2'000;
   Open o = open();

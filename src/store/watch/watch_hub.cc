@@ -89,6 +89,7 @@ bool WatchHub::blocked(Stream& stream, const Watcher* watcher) {
 
 void WatchHub::drained(Stream* stream) {
   stream->full = false;
+  stream->extra_answers = 0;
   take_up(*stream);
 }
 
@@ -110,9 +111,15 @@ void WatchHub::take_up(Stream& stream) {
 
 // ---- Requests
 
+// Events can fill a stream again as soon as it has drained, and its requests would hardly get a turn. So some pass
+// while it is full. Those that end a watcher all do, since they free more than their answers take.
 template <typename Request>
-void WatchHub::ask(Stream& stream, Request request) {
-  if (stream.held.empty() && !blocked(stream, nullptr)) return request();
+void WatchHub::ask(Stream& stream, Request request, bool ends_watcher) {
+  constexpr size_t kBytesPerExtraAnswer = 1 << 10;  // of the limit; each takes far less
+  if (stream.held.empty() && !stream.is_held_for(nullptr) && !stream.sink->is_closing()) {
+    if (ends_watcher || !blocked(stream, nullptr)) return request();
+    if (stream.extra_answers++ < options_.stream_bytes_max / kBytesPerExtraAnswer) return request();
+  }
   stream.held.push_back(std::move(request));
 }
 
@@ -124,7 +131,8 @@ void WatchHub::create(Stream* stream, WatchSpec spec, std::shared_ptr<void> memo
 }
 
 void WatchHub::cancel(Stream* stream, int64_t watch_id) {
-  ask(*stream, [this, stream, watch_id] { do_cancel(*stream, watch_id); });
+  ask(
+      *stream, [this, stream, watch_id] { do_cancel(*stream, watch_id); }, stream->watchers.contains(watch_id));
 }
 
 void WatchHub::request_progress(Stream* stream) {
@@ -213,7 +221,7 @@ void WatchHub::check_rights() {
 }
 
 // A proxy's stream has the watchers of many clients. One that keeps reading history must not stop the others' progress.
-// History may have filled the stream since the request. The next request then waits, which limits the queue.
+// History may have filled the stream since the request. Further requests soon wait then, which limits the queue.
 void WatchHub::tell_synced(Stream& stream, int64_t now_ms) {
   constexpr size_t kWatchersPerMs = 500;  // a short request must not buy much work
   if (now_ms < stream.next_telling_ms) return;
@@ -222,7 +230,10 @@ void WatchHub::tell_synced(Stream& stream, int64_t now_ms) {
   std::vector<int64_t> behind;
   for (const auto& [id, watcher] : stream.watchers)
     if (watcher->state != Watcher::State::kSynced) behind.push_back(id);
-  if (behind.size() < stream.watchers.size()) stream.sink->partial_progress(cursor_, behind);
+  if (behind.size() == stream.watchers.size()) return;
+  constexpr size_t kIdsPerAnswer = 8;  // take about as much room
+  if (stream.full) stream.extra_answers += behind.size() / kIdsPerAnswer;
+  stream.sink->partial_progress(cursor_, behind);
 }
 
 void WatchHub::send_progress(int64_t now_ms) {

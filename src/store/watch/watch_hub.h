@@ -16,9 +16,9 @@
 //
 // Memory: one change may concern thousands of watchers that all ask for something different. Beyond copies_max the
 // remaining ones read it from history, one after the other. A stream has at most stream_bytes_max and one more response
-// queued; a response is as large as a chunk or, if that is larger, as a single revision (with `fragment`: as a chunk).
-// The sink is asked before such a large revision is encoded for it.
-// What a stream can't take is not kept: it is read again when the stream has drained.
+// queued, and some answers to requests; a response is as large as a chunk or, if that is larger, as a single revision
+// (with `fragment`: as a chunk). The sink is asked before such a large revision is encoded for it. What a stream can't
+// take is not kept: it is read again when the stream has drained.
 //
 // Time: some sinks convert each event, to JSON for example, which takes a hundred times as long as passing it on.
 // Beyond converted_max in one step, their watchers become unsynced and take turns, so that they don't delay all others.
@@ -235,7 +235,7 @@ class WatchHub {
 
   // ---- requests (watch_hub.cc) ----
   template <typename Request>
-  void ask(Stream& stream, Request request);
+  void ask(Stream& stream, Request request, bool ends_watcher = false);
   void do_create(Stream& stream, WatchSpec&& spec);
   void do_cancel(Stream& stream, int64_t watch_id);
   void check_rights();

@@ -59,6 +59,7 @@ class WatchHub::Stream {
   std::list<Watcher*> parked;              // unsynced, while the stream can't take more
   std::deque<std::function<void()>> held;  // requests made while it could not take the answer
   bool full = false;                       // more is queued than allowed; drained() will be called
+  size_t extra_answers = 0;                // to requests, since then
   // Was sent a part of a revision: most clients join the parts only when they arrive one after the other.
   Watcher* exclusive = nullptr;
   // Whether `watcher` must wait for the last of those parts. Null: the answer to a request.
