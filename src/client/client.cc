@@ -96,6 +96,10 @@ Watcher Client::watch(std::string_view key, WatchOptions options, WatchCallbacks
                                               space_->prefix().size()));
 }
 
+void Client::request_progress(std::function<void()> answered) {
+  streams_->get(streams_->watches, calls_)->request_progress(std::move(answered));
+}
+
 KeepAlive Client::keep_alive(int64_t lease, KeepAliveOptions options) {
   return KeepAlive(streams_->get(streams_->keep_alives, calls_),
                    std::make_shared<KeptLease>(lease, std::move(options)));

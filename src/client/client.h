@@ -120,6 +120,8 @@ class Client {
   // Never fails at once: the Watcher returns errors. See watch.h. The deletion of a watched key is an event, also when
   // the key is deleted with its lease.
   Watcher watch(std::string_view key, WatchOptions options = {}, WatchCallbacks callbacks = {});
+  // The same as Watcher::request_progress(), which concerns all watches of a client.
+  void request_progress(std::function<void()> answered = nullptr);
 
   // A lease that lasts for `ttl`, or a little longer. With `id` = 0 the server chooses the id; an id that is taken
   // fails with AlreadyExists. When the server chooses, the call is retried like a read. At worst that leaves a second

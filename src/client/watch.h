@@ -75,8 +75,9 @@ struct WatchResponse {
 
 // What the server has last said of a watch's progress. Responses up to there may still wait for the consumer.
 struct WatchProgress {
-  int64_t revision = 0;    // all events up to here have arrived; 0: it has not said anything
-  int64_t last_event = 0;  // the revision of the last one of them; 0: the watch has had none
+  int64_t revision = 0;      // all events up to here have arrived; 0: it has not said anything
+  int64_t last_event = 0;    // the revision of the last one of them; 0: the watch has had none
+  bool is_bookmark = false;  // it is certain, so the watch would resume there
 };
 
 // Why a watch is over.

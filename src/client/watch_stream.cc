@@ -264,7 +264,7 @@ void WatchStream::progressed(const pb::WatchResponse& response) {
     }
     if (bookmark) watch->next_revision = std::max(watch->next_revision, revision + 1);
     const std::lock_guard lock(watch->mutex);
-    watch->progress = {.revision = revision, .last_event = watch->last_event};
+    watch->progress = {.revision = revision, .last_event = watch->last_event, .is_bookmark = bookmark};
   }
   for (const Watch& watch : responding) {
     pb::WatchResponse own;
@@ -314,7 +314,8 @@ void WatchStream::deliver(const Watch& watch, pb::WatchResponse&& response, bool
   bool full;
   {
     const std::lock_guard lock(watch->mutex);
-    if (got.events.empty()) watch->progress = {.revision = got.header.revision, .last_event = watch->last_event};
+    if (got.events.empty())
+      watch->progress = {.revision = got.header.revision, .last_event = watch->last_event, .is_bookmark = bookmark};
     watch->buffered_bytes += bytes_of(got);
     watch->buffered.push_back(std::move(got));
     full = watch->paused = watch->buffered_bytes > watch->options.buffer_bytes_max;

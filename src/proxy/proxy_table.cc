@@ -113,9 +113,10 @@ struct Pending {
 
 class ClusterProxy final : public Proxy {
  public:
-  ClusterProxy(std::shared_ptr<Upstream> upstream, std::unique_ptr<Client> client, const Options& options,
-               std::unique_ptr<client::Registration> registration)
+  ClusterProxy(std::shared_ptr<Upstream> upstream, std::unique_ptr<Client> client, std::unique_ptr<Client> heavy_client,
+               const Options& options, std::unique_ptr<client::Registration> registration)
       : client_(std::move(client)),
+        heavy_client_(std::move(heavy_client)),
         advertise_client_url_(options.advertise_client_url),
         key_prefix_(options.key_prefix),
         registration_(std::move(registration)),
@@ -124,9 +125,9 @@ class ClusterProxy final : public Proxy {
         turns_(std::max(kLeastLongAnswers, options.budget_bytes / kBudgetPerLongAnswer)),
         intake_(options.budget_bytes / 16),
         watches_(
-            *client_, key_prefix_,
+            *client_, *heavy_client_, key_prefix_,
             [this](const CallPtr& call, const auto& watch, auto stop, auto then) { ask(call, watch, stop, then); },
-            [this](auto then) { probe_for_leader(then); }),
+            [this](auto then) { probe_cluster(then); }),
         upstream_(std::move(upstream)) {
     for (const MethodDescriptor* method : all_methods()) table_.add(below_prefix(row_of(*method), options.key_prefix));
     api::add_health(table_, [] { return true; });
@@ -393,7 +394,7 @@ class ClusterProxy final : public Proxy {
              });
   }
 
-  void probe_for_leader(std::function<void(bool leaderless)> then) {
+  void probe_cluster(std::function<void(const SharedWatches::Probed&)> then) {
     etcdserverpb::RangeRequest read;
     read.set_key("health");
     read.set_serializable(true);
@@ -401,12 +402,16 @@ class ClusterProxy final : public Proxy {
     Upstream::Request request = probe("/etcdserverpb.KV/Range", read.SerializeAsString());
     request.metadata = {{"hasleader", "true"}};
     request.timeout = std::chrono::seconds(1);  // until then it is repeated at the other members
-    upstream_->call(std::move(request), [then = std::move(then)](const Status& status, const std::string&) {
-      then(status.text().find(server::errors::no_leader().text()) != std::string::npos);
+    upstream_->call(std::move(request), [then = std::move(then)](const Status& status, const std::string& bytes) {
+      etcdserverpb::RangeResponse response;
+      (void)response.ParseFromString(bytes);
+      then({.leaderless = status.text().find(server::errors::no_leader().text()) != std::string::npos,
+            .revision = response.header().revision()});
     });
   }
 
   const std::unique_ptr<Client> client_;
+  const std::unique_ptr<Client> heavy_client_;  // for the joined watches of heavy clients
   const std::string advertise_client_url_;
   const std::string key_prefix_;
   const std::unique_ptr<client::Registration> registration_;  // null: this proxy is not registered
@@ -431,6 +436,8 @@ Result<std::unique_ptr<Proxy>> Proxy::create(const Options& options) {
   if (!upstream.ok()) return upstream.status();
   auto client = Client::create(options.cluster);
   if (!client.ok()) return client.status();
+  auto heavy_client = Client::create(options.cluster);
+  if (!heavy_client.ok()) return heavy_client.status();
   std::unique_ptr<client::Registration> registration;
   if (!options.resolver_prefix.empty()) {
     auto registered =
@@ -439,8 +446,8 @@ Result<std::unique_ptr<Proxy>> Proxy::create(const Options& options) {
     if (!registered.ok()) return registered.status();
     registration = *std::move(registered);
   }
-  return std::unique_ptr<Proxy>(
-      std::make_unique<ClusterProxy>(*std::move(upstream), *std::move(client), options, std::move(registration)));
+  return std::unique_ptr<Proxy>(std::make_unique<ClusterProxy>(
+      *std::move(upstream), *std::move(client), *std::move(heavy_client), options, std::move(registration)));
 }
 
 }  // namespace kv::proxy

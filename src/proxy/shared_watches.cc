@@ -1,7 +1,9 @@
+// The side of SharedWatches that faces the clients: their requests, events and progress.
 #include "proxy/shared_watches.h"
 
 #include <algorithm>
 #include <chrono>
+#include <iterator>
 #include <utility>
 
 #include "accept/ip_address.h"
@@ -9,6 +11,7 @@
 #include "base/system/network.h"
 #include "proxy/key_prefix.h"
 #include "proxy/large_message.h"
+#include "proxy/shared_watches_state.h"
 #include "server/call/errors.h"
 
 namespace kv::proxy {
@@ -25,27 +28,13 @@ constexpr size_t kAllQueuedBytesMax = 16 << 20;
 // A member ends the stream that all watches share if one request is too long for it. It accepts 512 KiB at least.
 constexpr size_t kMaxRequestBytes = 256 << 10;
 constexpr size_t kShortRequestBytes = 512;  // longer ones count against the budget while they wait
-// A client can make thousands of groups with equal keys, so a search looks only at the oldest.
-constexpr size_t kGroupsAsked = 32;
-// A member whose memory stays full closes connections after five seconds (api/net/relief.h).
-constexpr std::chrono::seconds kMaxWaitForRoom{20};
-constexpr std::chrono::milliseconds kFirstRoomPause{100};
-constexpr int kRoomPauseDoublings = 4;
 constexpr std::chrono::seconds kBookmarkPause{2};
-constexpr size_t kOpeningBytesMax = 256 << 10;  // about 500 short watches
-constexpr std::chrono::milliseconds kOpeningPause{5};
 // A member's streams, too, outlast an election: etcd waits for three election timeouts.
 constexpr std::chrono::seconds kProbePause{1};
 constexpr int kLeaderlessProbes = 3;
 constexpr std::chrono::milliseconds kUnparkPause{100};  // for the events of those that have just come back
 constexpr std::chrono::milliseconds kProgressPause{100};
 constexpr std::chrono::microseconds kProgressPausePerGroup{2};
-
-Gauge& joined_watches() {
-  static Gauge& gauge = Metrics::global().gauge("etcd_grpc_proxy_watchers_coalescing_total",
-                                                "Total number of current watchers coalescing");
-  return gauge;
-}
 
 ResponseHeader to_proto(const client::ResponseHeader& from) {
   ResponseHeader header;
@@ -56,57 +45,11 @@ ResponseHeader to_proto(const client::ResponseHeader& from) {
   return header;
 }
 
-void fill(const client::KeyValue& from, std::string_view prefix, mvccpb::KeyValue* to) {
-  to->mutable_key()->assign(from.key, from.key.starts_with(prefix) ? prefix.size() : 0);
-  to->set_create_revision(from.create_revision);
-  to->set_mod_revision(from.mod_revision);
-  to->set_version(from.version);
-  to->set_value(from.value);
-  to->set_lease(from.lease);
-}
-
-// A little more than the events take when they are encoded.
-size_t bytes_of(const std::vector<client::Event>& events) {
-  constexpr size_t kNumbersBytes = 64;
-  size_t bytes = 0;
-  for (const client::Event& event : events) {
-    bytes += kNumbersBytes + event.kv.key.size() + event.kv.value.size();
-    if (event.prev_kv) bytes += kNumbersBytes + event.prev_kv->key.size() + event.prev_kv->value.size();
-  }
-  return bytes;
-}
-
-// A watch's keys are kept several times, here and in the client.
-size_t memory_bytes(const WatchCreateRequest& request) { return 1024 + 8 * request.ByteSizeLong(); }
-
-// About what a member counts for it.
-size_t member_bytes(const WatchCreateRequest& request) {
-  return 512 + 2 * (request.key().size() + request.range_end().size());
-}
-
-bool was_accepted(client::Watcher& watcher) { return watcher.wait_created({.deadline = {}}).ok(); }
-
 void read_next_request(const std::shared_ptr<api::ServerStream>& stream) {
   stream->on_drained(kQueuedBytesMax, [stream] { stream->resume_reading(); });
 }
 
 }  // namespace
-
-// A client's stream.
-struct SharedWatches::Caller {
-  std::shared_ptr<api::ServerStream> stream;
-  std::string network;
-  WatchShares::Payer payer;
-  std::map<int64_t, std::shared_ptr<Watch>> watches{};
-  size_t bytes = 0;  // of their memory
-  // Of those, the ones that are in no group until the client has read more, with the size of their last events.
-  std::map<int64_t, size_t> parked{};
-  int64_t last_unparked = 0;
-  bool awaits_drain = false;
-  int64_t next_id = 0;
-  bool over = false;
-  std::stop_source stop{};  // for its questions to the cluster
-};
 
 // A client's request, while it waits for the loop and then for the member. Nothing is kept of one that is refused.
 struct SharedWatches::Request {
@@ -126,100 +69,25 @@ struct SharedWatches::Request {
   DrawnMemory memory;
 };
 
-struct SharedWatches::Watch {
-  std::weak_ptr<Caller> caller;
-  WatchShares::Payer payer;
-  int64_t id;
-  WatchCreateRequest wanted;
-  Keys keys;
-  int64_t next = 0;    // the first revision that it has not been told
-  uint64_t group = 0;  // 0: none
-};
-
-// Watches of the future come last, so that an event need not look at them.
-struct SharedWatches::ByStart {
-  bool operator()(const std::shared_ptr<Watch>& a, const std::shared_ptr<Watch>& b) const {
-    return std::pair(a->wanted.start_revision(), a.get()) < std::pair(b->wanted.start_revision(), b.get());
-  }
-};
-
-// The events of one response, as they stand in a WatchResponse. Watches that need the same ones share their bytes.
-class SharedWatches::EncodedEvents {
- public:
-  using Bytes = std::shared_ptr<const std::string>;
-
-  // Their keys lose `prefix`. One event at a time, which saves a copy of them all.
-  EncodedEvents(const std::vector<client::Event>& events, std::string_view prefix) {
-    std::string bytes;
-    bytes.reserve(bytes_of(events));
-    WatchResponse one;
-    for (const client::Event& event : events) {
-      if (revisions_.empty() || revisions_.back().revision != event.kv.mod_revision)
-        revisions_.push_back({event.kv.mod_revision, bytes.size()});
-      one.Clear();
-      mvccpb::Event* const to = one.add_events();
-      to->set_type(event.type == client::EventType::kDelete ? mvccpb::Event::DELETE : mvccpb::Event::PUT);
-      fill(event.kv, prefix, to->mutable_kv());
-      if (event.prev_kv) fill(*event.prev_kv, prefix, to->mutable_prev_kv());
-      one.AppendToString(&bytes);
-    }
-    all_ = std::make_shared<const std::string>(std::move(bytes));
-  }
-
-  size_t size() const { return all_->size(); }
-
-  // Those from `revision` on. It must not be beyond the last one.
-  Bytes from(int64_t revision) {
-    const auto first = std::ranges::lower_bound(revisions_, revision, {}, &Revision::revision);
-    if (first == revisions_.begin()) return all_;
-    // Watches ask in the order of their start, so the last one is enough to keep.
-    if (!rest_ || rest_->size() != size() - first->offset)
-      rest_ = std::make_shared<const std::string>(*all_, first->offset);
-    return rest_;
-  }
-
- private:
-  struct Revision {
-    int64_t revision;
-    size_t offset;
+SharedWatches::SharedWatches(Client& for_most, Client& for_heavy, std::string key_prefix, Ask ask, Probe probe)
+    : key_prefix_(std::move(key_prefix)), ask_(std::move(ask)), probe_(std::move(probe)) {
+  const OpeningLine::Open take_turn = [this](uint64_t id) {
+    Group& group = *groups_.at(id);
+    group.place_in_line.reset();
+    open(group);
   };
+  routes_.push_back({for_most, OpeningLine(loop_, take_turn)});
+  routes_.push_back({for_heavy, OpeningLine(loop_, take_turn)});
+}
 
-  Bytes all_;
-  Bytes rest_;
-  std::vector<Revision> revisions_;
-};
-
-struct SharedWatches::Group {
-  uint64_t id;
-  Keys keys;
-  size_t bytes;          // at the member
-  int64_t told;          // everything up to this revision
-  int64_t caught_up_at;  // the cluster's revision when the group began
-  std::set<std::shared_ptr<Watch>, ByStart> watches{};
-  std::shared_ptr<client::Watcher> watcher{};  // null until its first turn
-  std::optional<ByOrigin<uint64_t>::Place> place_in_line{};
-  size_t all_bytes_when_opened = 0;  // of the shares
-  // It counts in the shares for the stream of one of its watches.
-  std::shared_ptr<Watch> paying{};
-  // Since a member has last accepted it.
-  struct Refusals {
-    std::chrono::steady_clock::time_point first_at = std::chrono::steady_clock::now();
-    int of_full_stream = 0;
-    int of_full_member = 0;
-  };
-  std::optional<Refusals> refusals{};
-
-  // Whether a watch may join that needs everything from revision `next` on.
-  bool takes(int64_t next) const { return told + 1 == next || (told < next && told >= caught_up_at); }
-};
+SharedWatches::~SharedWatches() { stop(); }
 
 void SharedWatches::stop() {
-  gate_->close();
+  for (const Route& route : routes_) route.gate->close();
   loop_.stop();
   // The thread has ended, so this one owns its state.
   groups_.clear();
-  opening_.clear();
-  by_keys_.clear();
+  routes_.clear();
   awaiting_progress_.clear();
   needing_leader_.clear();
   memory_.reset();
@@ -338,164 +206,6 @@ void SharedWatches::remove(Caller& caller, std::shared_ptr<Watch> watch) {
   if ((bytes_by_network_.at(caller.network) -= bytes) == 0) bytes_by_network_.erase(caller.network);
 }
 
-SharedWatches::Group* SharedWatches::find_group(const Keys& keys, int64_t next, uint64_t other_than) {
-  const auto equal = by_keys_.find(keys);
-  if (equal == by_keys_.end()) return nullptr;
-  size_t asked = 0;
-  for (auto id = equal->second.begin(); id != equal->second.end() && asked < kGroupsAsked; ++id, ++asked) {
-    Group* const group = groups_.at(*id).get();
-    if (*id == other_than) continue;
-    if (!group->takes(next)) update_told(*group);
-    if (group->takes(next)) return group;
-  }
-  return nullptr;
-}
-
-void SharedWatches::join(const std::shared_ptr<Watch>& watch) {
-  if (Group* const found = find_group(watch->keys, watch->next)) {
-    watch->group = found->id;
-    found->watches.insert(watch);
-    joined_watches().add(1);
-    return;
-  }
-  const uint64_t id = ++last_group_;
-  // No group begins in the future: the cluster reports no progress on a stream with such a watch, and all share one.
-  const int64_t told = std::min(watch->next - 1, newest_);
-  auto group = std::make_unique<Group>(Group{
-      .id = id, .keys = watch->keys, .bytes = member_bytes(watch->wanted), .told = told, .caught_up_at = newest_});
-  group->watches.insert(watch);
-  watch->group = id;
-  by_keys_[watch->keys].insert(id);
-  change_payer(*group);
-  line_up(*groups_.emplace(id, std::move(group)).first->second);
-  if (!keeps_bookmarks_) keep_bookmarks();
-}
-
-SharedWatches::Line& SharedWatches::line_for(size_t bytes) {
-  constexpr size_t kShortBytes = 2 << 10;
-  return lines_[bytes <= kShortBytes ? 0 : 1];
-}
-
-void SharedWatches::line_up(Group& group) {
-  const auto& [network, host, stream] = group.paying->payer;
-  group.place_in_line =
-      line_for(group.bytes).waiting.add({.network = keyed_hash(network) ^ host, .host = stream}, group.id);
-  open_next();
-}
-
-void SharedWatches::open_next() {
-  const auto is_answered = [](client::Watcher& watcher) { return watcher.end() || was_accepted(watcher); };
-  for (; !opening_.empty() && is_answered(*opening_.front().watcher); opening_.pop_front())
-    line_for(opening_.front().bytes).opening_bytes -= opening_.front().bytes;
-  for (Line& line : lines_) {
-    while (!line.waiting.empty() && line.opening_bytes < kOpeningBytesMax) {
-      Group& group = *groups_.at(line.waiting.take_next());
-      group.place_in_line.reset();
-      open(group);
-    }
-  }
-  if (opening_.empty() || std::exchange(opens_soon_, true)) return;
-  loop_.post_at(std::chrono::steady_clock::now() + kOpeningPause, [this] {
-    opens_soon_ = false;
-    open_next();
-  });
-}
-
-void SharedWatches::open(Group& group) {
-  const Watch& watch = **group.watches.begin();
-  const uint64_t id = group.id;
-  const WatchCreateRequest& wanted = watch.wanted;
-  client::WatchOptions options{.range_end = wanted.range_end(),
-                               .start_revision = group.told + 1,
-                               .prev_kv = wanted.prev_kv(),
-                               .progress_notify = wanted.progress_notify()};
-  options.no_put = std::ranges::count(wanted.filters(), WatchCreateRequest::NOPUT) > 0;
-  options.no_delete = std::ranges::count(wanted.filters(), WatchCreateRequest::NODELETE) > 0;
-  options.progress_responses = false;
-  client::WatchCallbacks callbacks;
-  MemoryBudget* const budget = watch.caller.lock()->stream->call()->memory;
-  callbacks.on_response = [this, id, budget](client::WatchResponse&& response) {
-    receive(id, budget, std::move(response));
-  };
-  const size_t bytes = memory_bytes(wanted);
-  *client_bytes_ += bytes;
-  const std::shared_ptr<void> counted(nullptr, [all = client_bytes_, bytes](void*) { *all -= bytes; });
-  callbacks.on_end = [this, id, counted](const client::WatchEnd& why) {
-    loop_.post([this, id, why] { end(id, why); });
-  };
-  group.watcher =
-      std::make_shared<client::Watcher>(cluster_.watch(wanted.key(), std::move(options), std::move(callbacks)));
-  group.all_bytes_when_opened = shares_.bytes();
-  opening_.push_back({group.watcher, group.bytes});
-  line_for(group.bytes).opening_bytes += group.bytes;
-}
-
-void SharedWatches::change_payer(Group& group) {
-  if (const auto was = std::exchange(group.paying, nullptr)) shares_.remove(was->payer, group.id, group.bytes);
-  if (group.watches.empty()) return;
-  group.paying = *group.watches.begin();
-  shares_.add(group.paying->payer, group.id, group.bytes);
-}
-
-void SharedWatches::update_told(Group& group) {
-  if (!group.watcher) return;
-  const client::WatchProgress progress = group.watcher->progress();
-  if (progress.last_event > group.told) return;  // on its way to this thread
-  group.told = std::max(group.told, progress.revision);
-  newest_ = std::max(newest_, progress.revision);
-}
-
-// The member reads the cancellations first. The room that is needed is not known, so each attempt makes twice as much.
-void SharedWatches::make_room(Group& group, const client::WatchEnd& why) {
-  constexpr int kMaxDoublings = 16;
-  // Many watches have ended since the request, so the refusal may be out of date.
-  if (shares_.bytes() < group.all_bytes_when_opened / 16 * 15) return line_up(group);
-  while (!shares_.victim_for(group.paying->payer)) {
-    const bool is_last = group.watches.size() == 1;
-    end(group.paying, why);
-    if (is_last) return;
-  }
-  const size_t wanted_bytes = group.bytes << std::min(group.refusals->of_full_stream++, kMaxDoublings);
-  for (size_t freed_bytes = 0; freed_bytes < wanted_bytes;) {
-    const std::optional<uint64_t> id = shares_.victim_for(group.paying->payer);
-    if (!id) break;
-    // A group with further watches passes to one of them, and frees nothing. The next attempt makes up for that.
-    const std::shared_ptr<Watch>& victim = groups_.at(*id)->paying;
-    freed_bytes += member_bytes(victim->wanted);
-    end(victim, why);
-  }
-  open(group);  // before those in line can take the room
-  open_next();
-}
-
-bool SharedWatches::wait_for_room(Group& group) {
-  const auto now = std::chrono::steady_clock::now();
-  if (now > group.refusals->first_at + kMaxWaitForRoom) return false;
-  const auto pause = kFirstRoomPause * (1 << std::min(group.refusals->of_full_member++, kRoomPauseDoublings));
-  loop_.post_at(now + pause, [this, id = group.id] {
-    if (const auto found = groups_.find(id); found != groups_.end()) line_up(*found->second);
-  });
-  return true;
-}
-
-void SharedWatches::leave_group(const std::shared_ptr<Watch>& watch) {
-  const auto found = groups_.find(std::exchange(watch->group, 0));
-  if (found == groups_.end()) return;
-  Group& group = *found->second;
-  group.watches.erase(watch);
-  if (group.paying == watch) change_payer(group);
-  if (!group.watches.empty()) return joined_watches().add(-1);
-  erase(group);
-}
-
-void SharedWatches::erase(Group& group) {
-  if (group.place_in_line) line_for(group.bytes).waiting.remove(*group.place_in_line);
-  std::set<uint64_t>& equal = by_keys_.at(group.keys);
-  equal.erase(group.id);
-  if (equal.empty()) by_keys_.erase(group.keys);
-  groups_.erase(groups_.find(group.id));
-}
-
 void SharedWatches::cancel(const std::shared_ptr<Caller>& caller, int64_t id) {
   const auto found = caller->watches.find(id);
   if (found == caller->watches.end()) return;
@@ -521,11 +231,12 @@ void SharedWatches::tell_progress(const std::shared_ptr<Caller>& caller) {
 }
 
 // Reports what every watch of the stream has been told. Clients resume all of them from there, so it must not be less
-// than what one of them has got. False: it is, for now.
+// than what one of them has got, or than an earlier answer. False: it is, for now.
 bool SharedWatches::answer_progress(Caller& caller) {
-  int64_t told = INT64_MAX, furthest = 0;
+  int64_t told = INT64_MAX, furthest = caller.told;
   bool reads_slowly = false;
   for (const auto& [id, watch] : caller.watches) {
+    if (caller.is_heavy) move_at_bookmark(watch);
     const auto group = groups_.find(watch->group);
     if (group != groups_.end()) update_told(*group->second);
     if (watch->wanted.start_revision() > newest_ + 1) return true;  // a member gives no answer either
@@ -535,6 +246,7 @@ bool SharedWatches::answer_progress(Caller& caller) {
   }
   if (told < furthest) return reads_slowly;  // such a client gets no answer: it may never catch up
   if (told == INT64_MAX || told <= 0) return true;
+  caller.told = told;
   WatchResponse response;
   response.mutable_header()->set_revision(told);
   response.set_watch_id(-1);
@@ -546,14 +258,16 @@ void SharedWatches::answer_awaited_progress() {
   std::erase_if(awaiting_progress_, [this](const auto& caller) { return answer_progress(*caller); });
 }
 
-// All groups get the answer to one request. The pause grows with that work.
+// All groups of a route get the answer to one request. The pause grows with that work.
 void SharedWatches::ask_for_progress() {
   progress_wanted_ = progress_pauses_;
   if (progress_pauses_ || groups_.empty()) return;
-  client::Watcher& any = opening_.empty() ? *groups_.begin()->second->watcher : *opening_.front().watcher;
-  // Right behind the answer. A little later a busy watch would be ahead of the quiet ones again.
-  any.request_progress(
-      [this, gate = gate_] { gate->run([this] { loop_.post([this] { answer_awaited_progress(); }); }); });
+  for (const Route& route : routes_) {
+    if (route.by_keys.empty()) continue;
+    // Right behind the answer. A little later a busy watch would be ahead of the quiet ones again.
+    route.cluster.request_progress(
+        [this, gate = route.gate] { gate->run([this] { loop_.post([this] { answer_awaited_progress(); }); }); });
+  }
   progress_pauses_ = true;
   const auto pause = kProgressPause + kProgressPausePerGroup * static_cast<int64_t>(groups_.size());
   loop_.post_at(std::chrono::steady_clock::now() + pause, [this] {
@@ -576,7 +290,7 @@ void SharedWatches::keep_bookmarks() {
 void SharedWatches::probe_for_leader() {
   probes_ = true;
   loop_.post_at(std::chrono::steady_clock::now() + kProbePause, [this] {
-    probe_([this](bool leaderless) { loop_.post([this, leaderless] { probed(leaderless); }); });
+    probe_([this](const Probed& found) { loop_.post([this, found] { probed(found.leaderless); }); });
   });
 }
 
@@ -603,23 +317,47 @@ void SharedWatches::refuse_group(uint64_t group_id, const Status& why) {
     if (const auto caller = watch->caller.lock()) refuse(caller, why);
 }
 
+// A response costs the loop work for each watch of its group. So a loop that is behind sends several as one, and the
+// others wait for one pass over the watches, however fast the events come.
+bool SharedWatches::append(Arrived& waiting, client::WatchResponse& response) {
+  constexpr size_t kMaxBytes = 128 << 10;
+  const std::lock_guard lock(waiting.mutex);
+  auto& events = waiting.response.events;
+  if (waiting.is_taken || events.empty() || response.events.empty()) return false;
+  const size_t bytes = waiting.bytes + EncodedEvents::bytes_of(response.events);
+  if (bytes > kMaxBytes || !waiting.memory.resize(bytes)) return false;
+  waiting.bytes = bytes;
+  waiting.response.header = response.header;
+  std::ranges::move(response.events, std::back_inserter(events));
+  return true;
+}
+
 // Events count against the budget while they wait for the loop. Thousands of groups may each have a copy.
-void SharedWatches::receive(uint64_t group_id, MemoryBudget* budget, client::WatchResponse&& response) {
-  const auto memory = std::make_shared<DrawnMemory>(budget);
+void SharedWatches::receive(uint64_t group_id, MemoryBudget* budget, std::weak_ptr<Arrived>& last,
+                            client::WatchResponse&& response) {
+  if (const auto waiting = last.lock(); waiting && append(*waiting, response)) return;
+  last.reset();
+  const auto arrived = std::make_shared<Arrived>(budget);
   constexpr size_t kResponseBytes = 512;
-  const size_t bytes = kResponseBytes + bytes_of(response.events);
+  arrived->bytes = kResponseBytes + EncodedEvents::bytes_of(response.events);
   // A few short ones pass even when others have filled the budget.
   constexpr size_t kFewResponses = 512;
-  const bool is_harmless = bytes <= MemoryBudget::kSmallRequestBytes && waiting_responses_ < kFewResponses;
-  if (const Status room = is_harmless ? Status() : draw_for_message(budget, *memory, bytes); !room.ok()) {
+  const bool is_harmless = arrived->bytes <= MemoryBudget::kSmallRequestBytes && waiting_responses_ < kFewResponses;
+  if (const Status room = is_harmless ? Status() : draw_for_message(budget, arrived->memory, arrived->bytes);
+      !room.ok()) {
     loop_.post([this, group_id, room] { refuse_group(group_id, room); });
     return;
   }
-  const auto shared = std::make_shared<client::WatchResponse>(std::move(response));
+  arrived->response = std::move(response);
+  last = arrived;
   ++waiting_responses_;
-  loop_.post([this, group_id, shared, memory] {
+  loop_.post([this, group_id, arrived] {
     --waiting_responses_;
-    deliver(group_id, *shared, *memory);
+    {
+      const std::lock_guard lock(arrived->mutex);
+      arrived->is_taken = true;
+    }
+    deliver(group_id, arrived->response, arrived->memory);
   });
 }
 
@@ -635,10 +373,15 @@ void SharedWatches::deliver(uint64_t group_id, const client::WatchResponse& resp
   joined.add(response.events.size() * (group.watches.size() - 1));
   group.told = std::max(group.told, told);
   newest_ = std::max(newest_, response.header.revision);
+  const bool may_move = !response.events.empty() && &group.route == &routes_.front();
+  if (may_move) count_for_lag(*group.paying, response.events.front().kv.mod_revision, events.size());
   const auto of_future = std::ranges::find_if(
       group.watches, [told](const auto& watch) { return watch->wanted.start_revision() > told + 1; });
   const std::vector due(group.watches.begin(), of_future);  // one that is too slow leaves
-  for (const std::shared_ptr<Watch>& watch : due) send(watch, response, events);
+  for (const std::shared_ptr<Watch>& watch : due) {
+    send(watch, response, events);
+    if (may_move && watch->group == group_id) move_if_heavy(watch);
+  }
   // etcd before 3.4.25 and 3.5.8 reports progress beyond events that it has not sent yet. A merge would skip those.
   if (!response.events.empty() && groups_.contains(group_id)) merge(group, told);
 }
@@ -695,42 +438,6 @@ void SharedWatches::unpark(const std::shared_ptr<Caller>& caller) {
   caller->awaits_drain = !caller->parked.empty();
   if (caller->awaits_drain)
     loop_.post_at(std::chrono::steady_clock::now() + kUnparkPause, [this, caller] { await_drain(caller); });
-}
-
-// Another group that is not ahead has everything that the watches of this one still need.
-void SharedWatches::merge(Group& group, int64_t last_event) {
-  Group* const other = find_group(group.keys, last_event + 1, group.id);
-  // Only the smaller one moves, or thousands of watches could move thousands of times.
-  if (other == nullptr || other->watches.size() < group.watches.size()) return;
-  if (!other->watcher || other->watcher->end() || !was_accepted(*other->watcher)) return;  // it may never get events
-  for (const std::shared_ptr<Watch>& watch : std::exchange(group.watches, {})) {
-    watch->group = other->id;
-    watch->next = std::max(watch->next, last_event + 1);
-    other->watches.insert(watch);
-  }
-  joined_watches().add(1);
-  change_payer(group);
-  erase(group);
-}
-
-void SharedWatches::end(uint64_t group_id, const client::WatchEnd& why) {
-  const auto found = groups_.find(group_id);
-  if (found == groups_.end()) return;
-  Group& group = *found->second;
-  if (why.status.text().ends_with(server::errors::too_many_requests().text())) {
-    update_told(group);
-    if (!group.refusals || was_accepted(*group.watcher)) group.refusals = Group::Refusals();
-    if (why.status.text().ends_with(server::errors::too_many_watches_on_stream().text())) return make_room(group, why);
-    if (wait_for_room(group)) return;
-  }
-  const auto watches = group.watches;
-  // What the group was told does not count here: etcd 3.4 reports progress for a watch that it then ends as compacted.
-  for (const std::shared_ptr<Watch>& watch : watches) leave_group(watch);
-  newest_ = std::max(newest_, why.compact_revision);
-  for (const std::shared_ptr<Watch>& watch : watches) {
-    const bool needs_nothing_gone = why.compact_revision != 0 && watch->next >= why.compact_revision;
-    needs_nothing_gone && !watch->caller.expired() ? join(watch) : end(watch, why);
-  }
 }
 
 void SharedWatches::end(std::shared_ptr<Watch> watch, const client::WatchEnd& why) {

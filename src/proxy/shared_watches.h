@@ -9,16 +9,17 @@
 // A client that reads slowly leaves its group, and comes back when it has read what was sent. The others do not wait
 // for it. A client's requests are read one at a time, and only while it reads the responses.
 //
-// All groups share one stream. A member that is short of memory takes no further watches on a stream that has many, so
+// The groups share one stream. A member that is short of memory takes no further watches on a stream that has many, so
 // one client could keep all others out. So a client with many groups loses its newest ones when those of a much lighter
 // client are refused (watch_shares.h). If others have filled the member, a group waits until the member has made room.
 //
-// Only a few groups at a time are on their way to the member, or its answers to them would hold up all events.
+// One write can concern thousands of groups, and their events would delay all others. A client that makes the stream
+// late (stream_lag.h) moves to a second one, which all such clients share. Each of its watches moves right after an
+// event or a bookmark, since it is certain there what the watch has been told.
 //
 // The cluster is asked for the progress of all groups now and then. After a failover, quiet groups resume there.
 #pragma once
 
-#include <array>
 #include <atomic>
 #include <chrono>
 #include <cstdint>
@@ -32,11 +33,13 @@
 #include <string>
 #include <vector>
 
-#include "accept/by_origin.h"
 #include "api/call_table.h"
 #include "client/client.h"
 #include "client/connection/loop.h"
 #include "etcdserverpb/rpc.pb.h"
+#include "proxy/encoded_events.h"
+#include "proxy/opening_line.h"
+#include "proxy/stream_lag.h"
 #include "proxy/watch_shares.h"
 
 namespace kv::proxy {
@@ -48,13 +51,16 @@ class SharedWatches {
       std::function<void(const CallPtr& call, const etcdserverpb::WatchCreateRequest& watch, std::stop_token stop,
                          std::function<void(const Status&, const etcdserverpb::ResponseHeader&)> then)>;
 
-  // Finds out whether the cluster says that it has no leader.
-  using Probe = std::function<void(std::function<void(bool leaderless)> then)>;
+  struct Probed {
+    bool leaderless = false;  // the cluster says so
+    int64_t revision = 0;     // of some member; 0: none has answered
+  };
+  using Probe = std::function<void(std::function<void(const Probed&)> then)>;
 
-  // `key_prefix` is that of the rows whose streams it serves (key_prefix.h).
-  SharedWatches(Client& cluster, std::string key_prefix, Ask ask, Probe probe)
-      : cluster_(cluster), key_prefix_(std::move(key_prefix)), ask_(std::move(ask)), probe_(std::move(probe)) {}
-  ~SharedWatches() { stop(); }
+  // The two clients are of the same cluster, and each carries one stream. `key_prefix` is that of the rows whose
+  // streams it serves (key_prefix.h).
+  SharedWatches(Client& for_most, Client& for_heavy, std::string key_prefix, Ask ask, Probe probe);
+  ~SharedWatches();
   // Ends all watches; their streams are the front end's. Call it before the streams are gone.
   void stop();
 
@@ -65,18 +71,23 @@ class SharedWatches {
   struct Caller;
   struct Request;
   struct Watch;
+  struct Arrived;
   struct Group;
   struct ByStart;
-  class EncodedEvents;
   // What makes watches equal, besides their beginning.
   using Keys = std::string;
-  struct Line {
-    ByOrigin<uint64_t> waiting;  // groups; hosts take turns, and so do the streams of each
-    size_t opening_bytes = 0;
+  // A stream to a member.
+  struct Route {
+    Client& cluster;
+    OpeningLine line;
+    std::map<Keys, std::set<uint64_t>> by_keys{};  // its groups
+    // For a callback that no watcher's end stops.
+    const std::shared_ptr<client::CallbackGate> gate = std::make_shared<client::CallbackGate>();
   };
 
-  // On the client's thread for callbacks.
-  void receive(uint64_t group_id, MemoryBudget* budget, client::WatchResponse&& response);
+  // On either client's thread for callbacks. `last` is the group's previous response.
+  void receive(uint64_t group_id, MemoryBudget* budget, std::weak_ptr<Arrived>& last, client::WatchResponse&& response);
+  static bool append(Arrived& waiting, client::WatchResponse& response);
 
   // All below on the loop's thread.
   void take(const std::shared_ptr<Caller>& caller, const std::shared_ptr<Request>& request);
@@ -92,18 +103,20 @@ class SharedWatches {
   void answer_awaited_progress();
   void ask_for_progress();
   void keep_bookmarks();
+  void count_for_lag(const Watch& paying, int64_t revision, size_t bytes);
+  void move_if_heavy(const std::shared_ptr<Watch>& watch);
+  void move_at_bookmark(const std::shared_ptr<Watch>& watch);
+  void measure_lag();
   void probe_for_leader();
   void probed(bool leaderless);
   void refuse(const std::shared_ptr<Caller>& caller, const Status& why);
   void refuse_group(uint64_t group_id, const Status& why);
   void leave(const std::shared_ptr<Caller>& caller);
   // One that takes a watch of these keys from revision `next` on, or null.
-  Group* find_group(const Keys& keys, int64_t next, uint64_t other_than = 0);
+  Group* find_group(const Route& route, const Keys& keys, int64_t next, uint64_t other_than = 0);
   void join(const std::shared_ptr<Watch>& watch);
-  Line& line_for(size_t bytes);
   // Opens the group when it is the turn of its client.
   void line_up(Group& group);
-  void open_next();
   // Begins the group's watch of the cluster, in the place of any earlier one.
   void open(Group& group);
   void erase(Group& group);
@@ -125,21 +138,15 @@ class SharedWatches {
   void end(uint64_t group_id, const client::WatchEnd& end);
   void end(std::shared_ptr<Watch> watch, const client::WatchEnd& end);
 
-  Client& cluster_;
   const std::string key_prefix_;
   const Ask ask_;
   const Probe probe_;
   std::atomic<uint64_t> last_caller_{0};  // any thread
   WatchShares shares_;
-  std::array<Line, 2> lines_;  // the second is for long keys, which take long turns
-  struct Opening {
-    std::shared_ptr<client::Watcher> watcher;
-    size_t bytes;
-  };
-  std::deque<Opening> opening_;  // not answered yet, the oldest first; also those whose group has ended
-  bool opens_soon_ = false;
+  std::deque<Route> routes_;  // the main one, and that of heavy clients; none after stop()
+  StreamLag lag_;             // of the main route
+  bool measures_lag_ = false;
   std::map<uint64_t, std::unique_ptr<Group>> groups_;
-  std::map<Keys, std::set<uint64_t>> by_keys_;
   uint64_t last_group_ = 0;
   int64_t newest_ = 0;                              // the cluster's revision, as last heard
   std::optional<DrawnMemory> memory_;               // of all watches
@@ -154,8 +161,6 @@ class SharedWatches {
   std::atomic<size_t> waiting_responses_{0};          // for the loop; any thread
   // Of the watches that the client library keeps. It keeps a cancelled one until the member has answered its creation.
   const std::shared_ptr<std::atomic<size_t>> client_bytes_ = std::make_shared<std::atomic<size_t>>(0);
-  // For a callback that no watcher's end stops.
-  const std::shared_ptr<client::CallbackGate> gate_ = std::make_shared<client::CallbackGate>();
   client::Loop loop_{"kvd-proxy-watch"};
 };
 

@@ -1,5 +1,5 @@
 find_package(Python3 REQUIRED COMPONENTS Interpreter)
-kvd_test(kvd_unit_test SOURCES discovery_test.cc exchange_test.cc hole_guard_test.cc intake_test.cc range_cache_test.cc watch_shares_test.cc ${CMAKE_SOURCE_DIR}/cmd/kvd/discovery.cc DEPS kv_dns kv_proxy kv_server)
+kvd_test(kvd_unit_test SOURCES discovery_test.cc exchange_test.cc hole_guard_test.cc intake_test.cc range_cache_test.cc stream_lag_test.cc watch_shares_test.cc ${CMAKE_SOURCE_DIR}/cmd/kvd/discovery.cc DEPS kv_dns kv_proxy kv_server)
 target_include_directories(kvd_unit_test PRIVATE ${CMAKE_SOURCE_DIR}/cmd/kvd)
 add_test(NAME kvd_cli COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/cli_test.py $<TARGET_FILE:kvd>)
 add_test(NAME kvd_data_dir COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/data_dir_test.py $<TARGET_FILE:kvd>
@@ -100,7 +100,9 @@ set_tests_properties(kvd_migrate PROPERTIES TIMEOUT 900 FIXTURES_REQUIRED etcd_t
 add_test(NAME kvd_proxy COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/proxy_test.py $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl>)
 add_test(NAME kvd_proxy_load COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/proxy_load_test.py $<TARGET_FILE:kvd>
          $<TARGET_FILE:kvctl>)
-set_tests_properties(kvd_proxy kvd_proxy_load PROPERTIES TIMEOUT 900)
+add_test(NAME kvd_proxy_watch COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/proxy_watch_test.py $<TARGET_FILE:kvd>
+         $<TARGET_FILE:kvctl>)
+set_tests_properties(kvd_proxy kvd_proxy_load kvd_proxy_watch PROPERTIES TIMEOUT 900)
 add_test(NAME kvd_etcd_snapshot COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/etcd_snapshot_test.py
          $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl> ${etcd_today})
 set_tests_properties(kvd_etcd_snapshot PROPERTIES TIMEOUT 300 FIXTURES_REQUIRED etcd_today)
