@@ -127,6 +127,9 @@ std::jthread kvd::trim_heap_near(size_t, std::function<void(MemoryUse)>) { retur
 namespace kvd {
 namespace {
 
+// Clients take that much between two looks, however small the budget is.
+constexpr size_t kLeastMarginBytes = 12 << 20;
+
 // Sets the limits of a member by what the process takes.
 class MemoryKeeper {
  public:
@@ -136,7 +139,7 @@ class MemoryKeeper {
       : serving_(serving),
         limit_(limit_bytes),
         reserve_(std::min(serving.doors().handshake_reserve_bytes(), limit_bytes / 2)),
-        usable_(limit_bytes - limit_bytes / 16 - reserve_),
+        usable_(limit_bytes - std::max(limit_bytes / 16, kLeastMarginBytes) - reserve_),
         holes_(limit_bytes) {}
 
   void operator()(MemoryUse use) {
