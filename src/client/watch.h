@@ -127,7 +127,8 @@ class Watcher {
   // Asks the server for the progress of this client's watches. Each of them gets a response with progress(), after
   // all events up to its header's revision. A watch that resumes starts after kvd's answer. (Servers before etcd 3.4.25
   // and 3.5.8 may report too high a revision: so etcd's answer is only passed on.) Nothing arrives while there is no
-  // connection. While one watch reads history, etcd answers for none of them, and kvd for the others.
+  // connection. While one watch reads history, etcd answers for none of them, and kvd for the others. A watch
+  // of history misses an answer of etcd that may be older than the watch.
   // `answered` runs like a callback after the next answer, unless a later request replaces it.
   void request_progress(std::function<void()> answered = nullptr);
   WatchProgress progress() const;

@@ -121,6 +121,7 @@ void WatchStream::request_progress(std::function<void()> answered) {
     if (answered) progress_answered_ = answered;
     pb::WatchRequest request;
     request.mutable_progress_request();
+    if (is_connected()) ++progress_requests_;
     send(std::move(request));
   }));
 }
@@ -165,6 +166,7 @@ void WatchStream::disconnected() {
     watch->fragments.reset();
     if (watch->phase == Phase::kCreating || watch->phase == Phase::kActive) watch->phase = Phase::kWaiting;
   }
+  progress_requests_ = progress_requests_done_ = 0;
   active_.clear();
   creating_.clear();
 }
@@ -193,6 +195,7 @@ void WatchStream::create(const Watch& watch) {
   if (watch->options.no_put) create->add_filters(pb::WatchCreateRequest::NOPUT);
   if (watch->options.no_delete) create->add_filters(pb::WatchCreateRequest::NODELETE);
   watch->phase = Phase::kCreating;
+  watch->progress_requests = progress_requests_;
   creating_.push_back(watch);
   send(std::move(request));
 }
@@ -230,6 +233,7 @@ void WatchStream::created(pb::WatchResponse&& response) {
   watch->denied = false;
   watch->phase = Phase::kActive;
   watch->id = response.watch_id();
+  watch->created_at = response.header().revision();
   active_[watch->id] = watch;
   // A watch "from now on" begins after the revision that this answer names, whichever member it resumes at.
   if (watch->next_revision == 0) watch->next_revision = response.header().revision() + 1;
@@ -251,13 +255,22 @@ void WatchStream::cancelled(const Watch& watch, const pb::WatchResponse& respons
   end(watch, {.status = why, .compact_revision = response.compact_revision(), .header = from_proto(response.header())});
 }
 
+// Such an answer waits behind events, but `created` does not. It would hide the history that the new watch asks for.
+bool WatchStream::may_be_older(int64_t revision, const WatchState& watch) {
+  if (revision > watch.created_at)
+    progress_requests_done_ = std::max(progress_requests_done_, watch.progress_requests + 1);
+  return progress_requests_done_ <= watch.progress_requests && revision >= watch.next_revision;
+}
+
 void WatchStream::progressed(const pb::WatchResponse& response) {
   const bool bookmark = response.watch_id() == kAllButListed;
   const int64_t revision = response.header().revision();
   const std::vector<int64_t> behind = listed_watches(response);
+  ++progress_requests_done_;
   std::vector<Watch> responding;  // deliver() may take one out of active_
   for (const auto& [id, watch] : active_) {
     if (watch->fragments || std::ranges::binary_search(behind, id)) continue;
+    if (!bookmark && may_be_older(revision, *watch)) continue;
     if (watch->options.progress_responses) {
       responding.push_back(watch);
       continue;

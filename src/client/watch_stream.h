@@ -45,6 +45,8 @@ struct WatchState {
   bool denied = false;    // permission was refused since it was last active
   int64_t next_revision;  // all events before it are in the buffer or have passed through it; 0: not known yet
   int64_t last_event = 0;
+  uint64_t progress_requests = 0;            // that the stream had sent before it was last created
+  int64_t created_at = 0;                    // the server's revision then
   std::optional<WatchResponse> fragments{};  // of a response that is not complete
   size_t fragment_bytes = 0;                 // of `fragments`, while there are any
 
@@ -89,6 +91,8 @@ class WatchStream final : public ResumingStream<etcdserverpb::WatchRequest, etcd
   void cancel(int64_t id);
   void created(etcdserverpb::WatchResponse&& response);
   void cancelled(const Watch& watch, const etcdserverpb::WatchResponse& response);
+  // Whether etcd's answer about progress may have been made before that watch existed.
+  bool may_be_older(int64_t revision, const WatchState& watch);
   void progressed(const etcdserverpb::WatchResponse& response);
   void deliver(const Watch& watch, etcdserverpb::WatchResponse&& response, bool bookmark);
   void end_all(const Status& status);
@@ -100,6 +104,8 @@ class WatchStream final : public ResumingStream<etcdserverpb::WatchRequest, etcd
   const std::shared_ptr<Loop> callbacks_;
   // The stream's thread owns these.
   uint64_t added_ = 0;
+  // On this connection. etcd drops some requests, so more than that may be done with.
+  uint64_t progress_requests_ = 0, progress_requests_done_ = 0;
   std::function<void()> progress_answered_{};
   std::unordered_set<Watch> watches_{};          // all that haven't ended
   std::unordered_map<int64_t, Watch> active_{};  // by the server's id

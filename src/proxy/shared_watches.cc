@@ -382,6 +382,8 @@ void SharedWatches::deliver(uint64_t group_id, const client::WatchResponse& resp
     send(watch, response, events);
     if (may_move && watch->group == group_id) move_if_heavy(watch);
   }
+  // Watches of the future keep their group busy too.
+  while (may_move && groups_.contains(group_id) && move_if_heavy(group.paying)) continue;
   // etcd before 3.4.25 and 3.5.8 reports progress beyond events that it has not sent yet. A merge would skip those.
   if (!response.events.empty() && groups_.contains(group_id)) merge(group, told);
 }

@@ -104,7 +104,8 @@ class SharedWatches {
   void ask_for_progress();
   void keep_bookmarks();
   void count_for_lag(const Watch& paying, int64_t revision, size_t bytes);
-  void move_if_heavy(const std::shared_ptr<Watch>& watch);
+  // From the main route. False: it stays.
+  bool move_if_heavy(std::shared_ptr<Watch> watch);
   void move_at_bookmark(const std::shared_ptr<Watch>& watch);
   void measure_lag();
   void probe_for_leader();

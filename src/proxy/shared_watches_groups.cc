@@ -220,11 +220,12 @@ void SharedWatches::count_for_lag(const Watch& paying, int64_t revision, size_t 
   if (!measures_lag_) measure_lag();
 }
 
-void SharedWatches::move_if_heavy(const std::shared_ptr<Watch>& watch) {
+bool SharedWatches::move_if_heavy(std::shared_ptr<Watch> watch) {
   const auto caller = watch->caller.lock();
-  if (!caller || !caller->is_heavy || caller->stop.stop_requested()) return;
+  if (!caller || !caller->is_heavy || caller->stop.stop_requested()) return false;
   leave_group(watch);
   join(watch);
+  return true;
 }
 
 // The two routes are rarely at the same revision, so a client's progress needs its quiet watches on the other one too.

@@ -7,11 +7,16 @@ import os
 import pathlib
 import socket
 import threading
+import time
+import types
 import unittest
+from concurrent import futures
+
+import grpc
 
 from http2 import DATA, END_HEADERS, END_STREAM, GRPC, HEADERS, WINDOW_UPDATE, Connection, field, frame, head, message, varint
 from json_stream import JsonStream
-from kvd_process import b64, until
+from kvd_process import b64, free_port, until
 from proxy_case import ProxyCase, peak_mib
 
 
@@ -246,6 +251,13 @@ class JoinedWatches(ProxyCase):
         until(lambda: seen.get(str(count)), seconds=60, what="the event of the quiet watch")
         self.assertEqual(seen[str(count)], [revision])
 
+    def test_so_does_one_whose_watches_begin_in_the_future(self):
+        member = self.member("--unsafe-no-fsync")
+        self.proxy(member)
+        self.drained_watches([{"key": b64(f"a{number}"), "range_end": b64("l"), "start_revision": 1 << 40} for number in range(5000)])
+        until(lambda: [member.put("k", "", timeout=60) for _ in range(10)] and self.count(member, "grpc_server_started_total", "Watch") == 2,
+              seconds=30, what="a second stream")
+
     def test_a_proxy_that_is_behind_sends_the_events_of_equal_watches_together(self):
         member = self.member("--unsafe-no-fsync")
         self.proxy(member)
@@ -270,6 +282,46 @@ class JoinedWatches(ProxyCase):
             self.assertEqual(list(itertools.chain(*responses)), revisions)
             return len(responses) < puts // 2
         until(sends_together, seconds=60, what="few responses")
+
+    def test_an_answer_of_etcd_about_progress_does_not_hold_for_a_later_watch(self):
+        header = field(1, b"\x18\x0a")  # revision 10
+        progress = header + b"\x10" + varint((1 << 64) - 1)
+        asked = threading.Event()
+
+        def watch(requests, _):
+            watches = 0
+            for request in requests:
+                if request.startswith(b"\x1a"):
+                    asked.set()
+                    yield from [progress] * (watches == 2)
+                    continue
+                own = header + b"\x10" + varint(watches)
+                watches += 1
+                yield own + b"\x18\1"
+                if watches == 2:
+                    yield progress  # it has waited behind events
+                    time.sleep(1)  # for a proxy that would pass it on
+                    yield own + field(11, field(2, field(1, b"k") + b"\x18\2"))
+        etcd = types.SimpleNamespace(client=free_port())
+        server = grpc.server(futures.ThreadPoolExecutor(4), [
+            grpc.method_handlers_generic_handler("etcdserverpb.KV", {"Range": grpc.unary_unary_rpc_method_handler(lambda *_: header)}),
+            grpc.method_handlers_generic_handler("etcdserverpb.Watch", {"Watch": grpc.stream_stream_rpc_method_handler(watch)})])
+        server.add_insecure_port(f"127.0.0.1:{etcd.client}")
+        server.start()
+        self.addCleanup(server.stop, 0)
+        self.proxy(etcd)
+        self.stream().send({"create_request": {"key": b64("other")}})
+        self.assertTrue(asked.wait(60))
+        stream = self.stream()
+        stream.send({"create_request": {"key": b64("k"), "start_revision": 2}})
+        stream.send({"progress_request": {}})
+        answers = [stream.result()]
+        while answers[-1]["header"]["revision"] != "10" or answers[-1].get("watch_id") != "-1":
+            answers.append(stream.result())
+            if answers[-1].get("watch_id") == "-1":
+                time.sleep(0.05)
+                stream.send({"progress_request": {}})
+        self.assertTrue(any("events" in answer for answer in answers), answers)
 
 
 if __name__ == "__main__":

@@ -239,6 +239,7 @@ Status convert(const std::string& database, const std::string& wal, const Places
   KV_RETURN_IF_ERROR(try_etcd_entries(places.state, log->entries.size(), read_entry, places.trial));
   KV_RETURN_IF_ERROR(remove_durably(places.trial));
   KV_RETURN_IF_ERROR(make_log(places.log, *log, cluster, applied));
+  KV_RETURN_IF_ERROR(sync_path(database));  // an etcd that was killed may have left its last write in the page cache
   const auto mark = mark_of_database(database);
   if (!mark.ok()) return mark.status();
   KV_RETURN_IF_ERROR(write_file_durably(places.log + kEtcdMarkFile, *mark));
