@@ -233,6 +233,7 @@ void SharedWatches::tell_progress(const std::shared_ptr<Caller>& caller) {
 // Reports what every watch of the stream has been told. Clients resume all of them from there, so it must not be less
 // than what one of them has got, or than an earlier answer. False: it is, for now.
 bool SharedWatches::answer_progress(Caller& caller) {
+  if (std::chrono::steady_clock::now() < caller.progress_pause_ends) return caller.watches.empty();
   int64_t told = INT64_MAX, furthest = caller.told;
   bool reads_slowly = false;
   for (const auto& [id, watch] : caller.watches) {
@@ -450,7 +451,11 @@ void SharedWatches::end(std::shared_ptr<Watch> watch, const client::WatchEnd& wh
   response.set_watch_id(watch->id);
   response.set_canceled(true);
   response.set_compact_revision(why.compact_revision);
-  if (why.compact_revision == 0) response.set_cancel_reason(why.status.text());
+  if (why.compact_revision == 0) {
+    response.set_cancel_reason(why.status.text());
+    // etcd's Go client panics if the progress of the whole stream follows at once.
+    caller->progress_pause_ends = std::chrono::steady_clock::now() + std::chrono::seconds(1);
+  }
   remove(*caller, watch);
   caller->stream->write(response);
 }

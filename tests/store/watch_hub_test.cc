@@ -398,6 +398,39 @@ TEST_F(WatchHubTest, Who_loses_the_right_is_canceled_before_what_comes_after) {
   EXPECT_EQ(told(o), (Told{"created -1@4 etcdserver: permission denied"}));
 }
 
+TEST_F(WatchHubTest, And_before_any_event_of_another_if_its_parts_are_unfinished) {
+  options_.chunk_bytes = 1'000;
+  for (int i = 0; i < 100; ++i) store_.put("k" + std::to_string(100 + i), std::string(50, 'v'));
+  store_.del("k", "l");
+  Open o = open();
+  hub().create(o.stream, {.key = "a"});
+  hub().create(o.stream, {.key = "k", .range_end = "l", .start_revision = 102, .prev_kv = true, .fragment = true});
+  hub().step(now_ms_);
+  hub().request_progress(o.stream);
+  ASSERT_EQ(hub().held_requests(o.stream), 1U);
+  o.sink->forbidden = "k";
+  ++rights_;
+  store_.put("a", "1");
+  const Told all = told(o);
+  const auto last_part = std::ranges::find_if(all.rbegin(), all.rend(), [](auto& one) { return one.ends_with("..."); });
+  ASSERT_NE(last_part, all.rend());
+  EXPECT_TRUE(last_part.base()->starts_with("canceled 1")) << *last_part.base();
+}
+
+TEST_F(WatchHubTest, And_a_second_before_the_progress_of_its_stream) {
+  Open o = open();
+  hub().create(o.stream, {.key = "a"});
+  hub().create(o.stream, {.key = "secret", .start_revision = 100});
+  hub().request_progress(o.stream);
+  (void)told(o);
+  o.sink->forbidden = "secret";
+  ++rights_;
+  EXPECT_EQ(told(o).size(), 1U);
+  EXPECT_EQ(hub().next_ms(), now_ms_ + 1000);
+  now_ms_ += 1000;
+  EXPECT_EQ(told(o), (Told{"progress -1@1"}));
+}
+
 TEST_F(WatchHubTest, And_before_a_progress_that_does_not_list_it) {
   options_.stream_bytes_max = 1000;
   Open o = open();

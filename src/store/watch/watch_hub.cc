@@ -206,11 +206,13 @@ void WatchHub::check_rights() {
       Watcher& watcher = *it++->second;
       std::string why = stream->sink->refuse_again(watcher.group->spec);
       if (why.empty()) continue;
-      auto tell = [this, sink = stream->sink.get(), id = watcher.id, why = std::move(why)] {
-        sink->canceled(id, cursor_, 0, why);
+      auto tell = [this, own = stream.get(), id = watcher.id, why = std::move(why)] {
+        own->sink->canceled(id, cursor_, 0, why);
+        own->surprised = !own->sink->takes_partial_progress();
       };
       // The watcher gets nothing that it may no longer see, whether or not it can be told already.
-      const bool later = !stream->held.empty() || blocked(*stream, &watcher);
+      // One whose parts are unfinished is told at once: clients would drop the events of others until then.
+      const bool later = stream->exclusive != &watcher && (!stream->held.empty() || blocked(*stream, &watcher));
       remove(watcher);
       // A progress would count it among the synced ones.
       if (later) stream->wants_telling = false;
@@ -236,11 +238,21 @@ void WatchHub::tell_synced(Stream& stream, int64_t now_ms) {
   stream.sink->partial_progress(cursor_, behind);
 }
 
+// etcd's Go client panics if the progress of a whole stream comes right after a cancellation that it has not asked for.
+bool WatchHub::pauses_progress(Stream& stream, int64_t now_ms) {
+  constexpr int64_t kPauseMs = 1000;
+  if (std::exchange(stream.surprised, false)) stream.progress_pause_ends_ms = now_ms + kPauseMs;
+  if (stream.progress_pause_ends_ms && now_ms >= *stream.progress_pause_ends_ms) stream.progress_pause_ends_ms.reset();
+  return stream.progress_pause_ends_ms.has_value();
+}
+
 void WatchHub::send_progress(int64_t now_ms) {
   std::erase_if(progress_asked_, [this, now_ms](Stream* stream) {
     if (stream->behind == 0) stream->wants_telling = false;
     if (stream->wants_telling) tell_synced(*stream, now_ms);
-    if (!stream->watchers.empty() && (stream->behind > 0 || blocked(*stream, nullptr))) return false;
+    if (!stream->watchers.empty() &&
+        (pauses_progress(*stream, now_ms) || stream->behind > 0 || blocked(*stream, nullptr)))
+      return false;
     stream->progress_asked = false;
     if (!stream->watchers.empty()) stream->sink->progress(WatchSink::kNoWatch, cursor_);
     return true;
@@ -269,8 +281,10 @@ bool WatchHub::step(int64_t now_ms) {
 
 int64_t WatchHub::next_ms() const {
   int64_t next = progress_due_.empty() ? INT64_MAX : progress_due_.begin()->first;
-  for (const Stream* const stream : progress_asked_)
+  for (const Stream* const stream : progress_asked_) {
     if (stream->wants_telling) next = std::min(next, stream->next_telling_ms);
+    next = std::min(next, stream->progress_pause_ends_ms.value_or(INT64_MAX));
+  }
   return next;
 }
 

@@ -239,6 +239,7 @@ class WatchHub {
   void do_create(Stream& stream, WatchSpec&& spec);
   void do_cancel(Stream& stream, int64_t watch_id);
   void check_rights();
+  static bool pauses_progress(Stream& stream, int64_t now_ms);
   void send_progress(int64_t now_ms);
   void tell_synced(Stream& stream, int64_t now_ms);
   // True when the stream can't take a response for `watcher` (null: of another kind) now; take_up() will be called.

@@ -3,6 +3,7 @@
 
 #include <deque>
 #include <functional>
+#include <optional>
 
 #include "store/watch/watch_hub.h"
 
@@ -71,6 +72,9 @@ class WatchHub::Stream {
   // See tell_synced().
   bool wants_telling = false;
   int64_t next_telling_ms = INT64_MIN;
+  // See pauses_progress().
+  bool surprised = false;
+  std::optional<int64_t> progress_pause_ends_ms;
   std::multimap<int64_t, Stream*>::iterator progress_due;
 };
 
