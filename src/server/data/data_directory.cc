@@ -153,15 +153,17 @@ Status place_log(const std::string& data_dir, const std::string& log_dir) {
     log_warning("--wal-dir is not used: the raft log already exists elsewhere",
                 {{"log", link.string()}, {"wal_dir", log_dir}});
     return {};
-  } else {
+  }
+  // The link comes last. One that leads nowhere means a lost log, and blocks every start.
+  KV_RETURN_IF_ERROR(make_private_directory(log_dir));
+  KV_RETURN_IF_ERROR(make_private_directory(target));
+  if (there.type() != fs::file_type::symlink) {
     fs::remove(link, error);
     if (!error) fs::create_symlink(target, link, error);
     if (error) return failed();
   }
   // A log on another disk must not outlast a power cut without its link: it would seem to be another member's.
-  KV_RETURN_IF_ERROR(sync_path(data_dir));
-  KV_RETURN_IF_ERROR(make_private_directory(log_dir));
-  return make_private_directory(target);
+  return sync_path(data_dir);
 }
 
 Result<bool> remove_leftovers(const std::string& data_dir) {
