@@ -213,7 +213,7 @@ class LocalMember final : public Member, public MembershipObserver {
   void connect_peers();
   // --force-new-cluster, before any peer is heard.
   Status become_the_only_member(const raft::Configuration& configuration);
-  // A Raft message has come. The transport's thread.
+  // Another member has said hello. The transport's thread.
   void stop_if_founded_again(raft::NodeId from);
   // At every start, since that flag may have been given before a crash.
   Status find_forced_out(const raft::Configuration& configuration);

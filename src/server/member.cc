@@ -223,16 +223,13 @@ Status LocalMember::open() {
                     "that member and start this one again",
                 /*proven=*/false);
   };
+  transport_options.on_greeted = [this](raft::NodeId by) { stop_if_founded_again(by); };
   make_engine(*configuration, !bootstrap->unproven());
   start_leases();
   start_snapshots();
   start_member_changes();
   auto transport = raft::Transport::prepare(
-      transport_options,
-      [this](std::vector<raft::Message>&& messages) {
-        if (!messages.empty()) stop_if_founded_again(messages.front().from);
-        engine_->deliver(std::move(messages));
-      },
+      transport_options, [this](std::vector<raft::Message>&& messages) { engine_->deliver(std::move(messages)); },
       [this](raft::NodeId peer) { engine_->unreachable(peer); },
       [this](raft::NodeId peer) { engine_->stream_lost(peer); },
       {.received = [this](raft::NodeId from, std::string_view bytes) { return peer_calls_.receive(from, bytes); },

@@ -225,8 +225,8 @@ void LocalMember::stop_if_founded_again(raft::NodeId from) {
       "member " + hex_id(id_) + " began a new cluster, since " + options_.data_dir + " held no data. But member " +
           hex_id(from.value()) +
           " knows it from a cluster that exists. Is its disk mounted? If its data is lost, delete that "
-          "directory, and replace the member with `kvctl member remove` and `kvctl member add`. To go on "
-          "as a separate cluster, delete the file REMOVED there");
+          "directory, run `kvctl member remove` and `kvctl member add`, and start it with the settings that the "
+          "latter prints. To go on as a separate cluster, delete the file REMOVED there");
   leave_removal_note(options_.data_dir, status);
   log_error("stopping this member", {{"error", status.text()}});
   failed_(status);

@@ -355,6 +355,30 @@ class Members(unittest.TestCase):
             self.assertEqual(1, founder.process.wait(timeout=60))
             self.assertIn("Is its disk mounted?", founder.said().splitlines()[-1])
 
+    def test_nor_does_one_that_has_only_a_learner(self):
+        founder = self.member("m1")
+        founder.start(f"m1={founder.peer_url}")
+        self.members = [founder]
+        self.eventually(founder.serves, "it serves")
+        learner = self.add("m2", "--learner")
+        learner.start(learner.cluster, "existing")
+        self.eventually(learner.serves, "the learner serves")
+        founder.end()
+        shutil.rmtree(founder.data)
+        founder.start(f"m1={founder.peer_url}")
+        self.assertEqual(1, founder.process.wait(timeout=60))
+
+    def test_a_member_that_joined_last_and_lost_its_disk_is_refused_when_all_have_crashed(self):
+        *others, last = self.grow_to_three()
+        self.eventually(lambda: all(m.serves() for m in others), "they know its name")
+        for member in self.members:
+            member.end()
+        shutil.rmtree(last.data)
+        for member in others:
+            member.start("")
+        last.start(last.cluster, "existing")
+        self.assertEqual(1, last.process.wait(timeout=60))
+
     def test_a_member_that_joined_and_lost_its_disk_is_not_taken_back_on_the_word_of_one_that_lags(self):
         first, stale, old = self.grow_to_three()
         self.remove(old)

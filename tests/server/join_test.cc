@@ -79,8 +79,8 @@ TEST_F(Join, One_that_took_part_before_and_lost_its_data_is_refused) {
 
 class JoinByAnswers : public Join {
  protected:
-  ClusterInfo at(uint64_t applied, uint64_t commit) const {
-    return {cluster_.cluster_id, cluster_.members, raft::Index(100), raft::Index(applied), raft::Index(commit)};
+  ClusterInfo at(uint64_t applied, uint64_t last, uint64_t commit = 0) const {
+    return {cluster_.cluster_id, cluster_.members, raft::Index(last), raft::Index(applied), raft::Index(commit)};
   }
   Code verdict() const { return answers_.place(options_).status().code(); }
 
@@ -100,6 +100,15 @@ TEST_F(JoinByAnswers, Two_urls_of_one_voter_count_once_and_one_without_data_not_
   for (const char* url : {"http://b:1", "http://b:2"}) answers_.add(url, at(10, 10));
   answers_.add("http://a:1", {cluster_.cluster_id, cluster_.members});
   EXPECT_EQ(verdict(), Code::kUnavailable);
+}
+
+TEST_F(JoinByAnswers, The_only_other_voter_need_not_apply_what_it_cannot_commit_alone) {
+  cluster_.members.erase(cluster_.members.begin() + 1);
+  options_.initial_cluster.erase("m2");
+  answers_.add("http://a:1", at(5, 20, 10));
+  EXPECT_EQ(verdict(), Code::kUnavailable);
+  answers_.add("http://a:1", at(10, 25, 10));
+  EXPECT_EQ(verdict(), Code::kOk);
 }
 
 TEST_F(JoinByAnswers, The_newest_answer_decides) {

@@ -378,6 +378,8 @@ class AsioTransport final : public Transport, public Inbound::Host {
 
   Welcome admit(Inbound& connection, const Hello& hello) override {
     if (hello.cluster_id != options_.cluster_id) return Welcome::kWrongCluster;
+    if (options_.on_greeted && hello.sender && hello.sender != options_.id && may_speak_as(connection, hello))
+      options_.on_greeted(hello.sender);
     if (hello.receiver != options_.id) return Welcome::kWrongReceiver;
     if (hello.sender == options_.id || !hello.sender) return Welcome::kDuplicateSender;
     if (removed_.contains(hello.sender)) return Welcome::kRemovedSender;

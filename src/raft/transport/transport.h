@@ -107,6 +107,8 @@ class Transport {
     // That peer refused this member's hello because this member was removed from the cluster.
     // Called again at every attempt.
     std::function<void(NodeId by)> on_removed;
+    // Another member of this cluster has said hello, perhaps to an id that is not ours. On the transport's thread.
+    std::function<void(NodeId by)> on_greeted;
   };
 
   // Called on the transport's thread, in batches: everything that one read returned. Must not block for long.

@@ -76,16 +76,24 @@ Result<kvdpb::Bootstrap> place_in(const ClusterInfo& cluster, const MemberOption
 
 void JoinAnswers::add(const std::string& url, ClusterInfo answer) {
   const auto [known, is_new] = by_url_.try_emplace(url);
-  if (is_new || known->second.cluster.cluster_id != answer.cluster_id || !known->second.cluster.last_index)
-    known->second.must_apply = answer.commit_index;
-  known->second.cluster = std::move(answer);
+  Answer& kept = known->second;
+  if (is_new || kept.cluster.cluster_id != answer.cluster_id || !kept.cluster.last_index) {
+    kept.first_last_index = answer.last_index;
+    kept.first_commit_index = answer.commit_index;
+  }
+  // A log may also become shorter. What is removed then was never committed.
+  kept.first_last_index = std::min(kept.first_last_index, answer.last_index);
+  kept.cluster = std::move(answer);
 }
 
 Status JoinAnswers::check_enough(const ClusterInfo& newest, uint64_t self) const {
+  const auto other_voters = std::ranges::count_if(
+      newest.members, [self](const auto& member) { return !member.islearner() && member.id() != self; });
   const auto counts = [&](const std::string& url) {
     const auto found = by_url_.find(url);
     if (found == by_url_.end()) return false;
-    const auto& [cluster, must_apply] = found->second;
+    const auto& [cluster, last, commit] = found->second;
+    const raft::Index must_apply = other_voters == 1 ? commit : last;
     return cluster.cluster_id == newest.cluster_id && cluster.last_index && cluster.applied_index >= must_apply;
   };
   size_t voters = 0;
@@ -96,9 +104,11 @@ Status JoinAnswers::check_enough(const ClusterInfo& newest, uint64_t self) const
     if (member.id() == self || std::ranges::none_of(member.peerurls(), counts)) silent.push_back(hex_id(member.id()));
   }
   if (silent.size() <= voters / 2) return {};
-  return {Code::kUnavailable,
-          "member " + hex_id(self) + " has no data, and too few others confirm that it never had any. The voters " +
-              joined(silent) + " could have acknowledged writes that the rest lack. Start the others of them first"};
+  return {Code::kUnavailable, "member " + hex_id(self) +
+                                  " has no data, and too few others confirm that it never had any. The voters " +
+                                  joined(silent) +
+                                  " could have acknowledged writes that the rest lack. Start the others of them first. "
+                                  "If they are lost for good, give --force-new-cluster to a member that is left"};
 }
 
 Result<kvdpb::Bootstrap> JoinAnswers::place(const MemberOptions& options) const {
@@ -133,7 +143,7 @@ Result<kvdpb::Bootstrap> join_cluster(const MemberOptions& options, const std::s
   Status misfit;
   std::string silent;
   const auto until = std::chrono::steady_clock::now() + std::chrono::milliseconds(patience_ms);
-  while (true) {
+  for (bool is_first_round = true;; is_first_round = false) {
     silent.clear();
     for (const std::string& url : peers) {
       auto cluster = fetch_members(url, tls, kAnswerTimeoutMs);
@@ -146,7 +156,9 @@ Result<kvdpb::Bootstrap> join_cluster(const MemberOptions& options, const std::s
       if (place.ok()) return place;
       misfit = place.status();
     }
-    if (std::chrono::steady_clock::now() >= until) break;
+    // Silent members may have taken all the time, and a busy one counts only at its second answer.
+    const bool needs_second_round = is_first_round && misfit.code() == Code::kUnavailable;
+    if (std::chrono::steady_clock::now() >= until && !needs_second_round) break;
     std::this_thread::sleep_for(std::chrono::milliseconds(kPauseMs));
   }
   if (!misfit.ok()) return misfit;

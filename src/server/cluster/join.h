@@ -23,7 +23,8 @@ Result<kvdpb::Bootstrap> place_in(const ClusterInfo& cluster, const MemberOption
 // took part. With its help, a member that lost its data could elect a leader that lacks acknowledged writes.
 //
 // So the newest answer decides, and enough voters must have answered that each quorum has one of them. A voter counts
-// once it has applied what it knew to be committed when it was first asked. The rest of its log may need this member.
+// once it has applied all that its log had when it was first asked: a crash makes it forget what was committed last.
+// The only other voter may need this member for that, so what it knows as committed is enough. It has every write.
 class JoinAnswers {
  public:
   void add(const std::string& url, ClusterInfo answer);
@@ -34,7 +35,7 @@ class JoinAnswers {
  private:
   struct Answer {
     ClusterInfo cluster;
-    raft::Index must_apply;
+    raft::Index first_last_index, first_commit_index;
   };
   Status check_enough(const ClusterInfo& newest, uint64_t self) const;
 

@@ -158,6 +158,7 @@ Status place_log(const std::string& data_dir, const std::string& log_dir) {
   KV_RETURN_IF_ERROR(make_private_directory(log_dir));
   KV_RETURN_IF_ERROR(make_private_directory(target));
   if (there.type() != fs::file_type::symlink) {
+    KV_RETURN_IF_ERROR(sync_path(log_dir));
     fs::remove(link, error);
     if (!error) fs::create_symlink(target, link, error);
     if (error) return failed();

@@ -113,6 +113,7 @@ void WatchHub::take_up(Stream& stream) {
 
 // Events can fill a stream again as soon as it has drained, and its requests would hardly get a turn. So some pass
 // while it is full. Those that end a watcher all do, since they free more than their answers take.
+// None passes one that waits.
 template <typename Request>
 void WatchHub::ask(Stream& stream, Request request, bool ends_watcher) {
   constexpr size_t kBytesPerExtraAnswer = 1 << 10;  // of the limit; each takes far less
