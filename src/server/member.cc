@@ -110,6 +110,7 @@ Status LocalMember::open() {
   auto log = raft::LogStore::open(log_options);
   if (!log.ok()) return log.status();
   log_ = std::move(*log);
+  claim_log(options_.data_dir);
   if (const auto removal = removal_note(options_.data_dir); removal && !options_.force_new_cluster) return *removal;
   auto bootstrap = identify(*log_, options_);
   if (!bootstrap.ok()) return bootstrap.status();
@@ -136,14 +137,19 @@ Status LocalMember::open() {
   if (!configuration.ok()) return configuration.status();
   begins_without_state_ = bootstrap->unproven() || bootstrap->members().empty();
   KV_RETURN_IF_ERROR(catch_up_.open(options_.data_dir, *log_, store_->applied_index(), bootstrap->members_size() == 1));
+  const auto is_restored = is_just_restored(*log_);
+  if (!is_restored.ok()) return is_restored.status();
+  // A restore can be repeated, so such a member may have forgotten its promises, like one on an empty disk.
+  const bool is_new = !log_->last_index() || (*is_restored && !options_.force_new_cluster);
+  const bool must_ask = bootstrap->unproven() || (is_new && *is_restored && bootstrap->members_size() > 1);
+  constexpr int64_t kDoubtMs = 10 * 60'000;
+  if (is_new && bootstrap->members_size() == 1) doubts_founding_until_ms_ = now_ms() + kDoubtMs;
   if (log_->last_index()) {
     log_info("data directory read", {{"data_dir", options_.data_dir},
                                      {"revision", store_->revision().value()},
                                      {"entries_to_replay", log_->last_index() - raft::Index(store_->applied_index())}});
   } else {
     log_info("data directory is new", {{"data_dir", options_.data_dir}});
-    constexpr int64_t kDoubtMs = 10 * 60'000;
-    if (bootstrap->members_size() == 1) doubts_founding_until_ms_ = now_ms() + kDoubtMs;
   }
   if (const auto unused = unused_flags(options_, *bootstrap, members(*store_))) {
     log_warning(unused->text,
@@ -224,7 +230,7 @@ Status LocalMember::open() {
                 /*proven=*/false);
   };
   transport_options.on_greeted = [this](raft::NodeId by) { stop_if_founded_again(by); };
-  make_engine(*configuration, !bootstrap->unproven());
+  make_engine(*configuration, !must_ask);
   start_leases();
   start_snapshots();
   start_member_changes();
@@ -263,7 +269,7 @@ Status LocalMember::open() {
   const bool replays = log_->last_index() > raft::Index(store_->applied_index());
   const std::string known = listed(members(*store_));
   engine_->start();
-  if (bootstrap->unproven()) begin_when_proven(*std::move(bootstrap));
+  if (must_ask) begin_when_proven(*std::move(bootstrap));
   // A lone member has no others to wait for.
   if (configuration->voters.size() == 1 && configuration->voters[0] == raft::NodeId(id_))
     engine_->run([](raft::Core& core) { core.campaign(); });
@@ -314,6 +320,7 @@ void LocalMember::stop(int64_t grace_ms) {
 void LocalMember::begin_when_proven(kvdpb::Bootstrap bootstrap) {
   FirstStartInquiry::Options options;
   options.data_dir = options_.data_dir;
+  options.restored_at = log_->last_index();
   options.tls = options_.peer_tls;
   options.patience_ms = 3 * options_.election_timeout_ms;
   const kvdpb::Bootstrap self = bootstrap;
@@ -324,8 +331,10 @@ void LocalMember::begin_when_proven(kvdpb::Bootstrap bootstrap) {
           return failed_(std::move(verdict));
         }
         // On disk before the first vote: from then on this member has promises to keep.
+        const bool was_restored = !bootstrap.unproven();
         bootstrap.set_unproven(false);
-        if (Status written = write_identity(*log_, bootstrap); !written.ok()) return failed_(std::move(written));
+        Status written = was_restored ? clear_restored(*log_) : write_identity(*log_, bootstrap);
+        if (!written.ok()) return failed_(std::move(written));
         begins_without_state_ = false;
         log_info("first start: this member may vote now", {{"member", hex_id(id_)}, {"cluster", hex_id(cluster_id_)}});
         engine_->take_part();

@@ -222,8 +222,8 @@ void LocalMember::stop_if_founded_again(raft::NodeId from) {
   if (members(*store_).size() > 1 || !removed_members(*store_).empty()) return;
   const Status status(
       Code::kFailedPrecondition,
-      "member " + hex_id(id_) + " began a new cluster, since " + options_.data_dir + " held no data. But member " +
-          hex_id(from.value()) +
+      "member " + hex_id(id_) + " began a new cluster, since " + options_.data_dir +
+          " held no data, or only a backup. But member " + hex_id(from.value()) +
           " knows it from a cluster that exists. Is its disk mounted? If its data is lost, delete that "
           "directory, run `kvctl member remove` and `kvctl member add`, and start it with the settings that the "
           "latter prints. To go on as a separate cluster, delete the file REMOVED there");

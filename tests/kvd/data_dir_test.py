@@ -123,6 +123,35 @@ class DataDirectory(unittest.TestCase):
         until(member.start().serves, what="the member finds its log without the flag", seconds=60)
         self.assertEqual("v", member.get("k"))
 
+    def test_a_copy_of_a_data_directory_does_not_write_to_the_log_of_the_original(self):
+        data_dir, wal, copy, moved = (os.path.join(self.directory, name) for name in ("data", "wal", "copy", "moved"))
+
+        def serve(directory, value):
+            member = self.member(directory, *([f"--wal-dir={wal}"] if directory == data_dir else [])).start()
+            until(member.serves, what=f"{directory} serves", seconds=60)
+            before = member.get("k")
+            member.put("k", value, timeout=60)
+            member.end(signal.SIGTERM)
+            os.remove(member.log_path)
+            return before
+
+        serve(data_dir, "original")
+        shutil.copytree(data_dir, copy, symlinks=True)
+        before = tree(wal)
+        self.assertIn(f"have the same raft log, {os.path.realpath(wal)}/log", self.refused(copy))
+        self.assertEqual(before, tree(wal))
+        # What the message advises works, and so does a move.
+        shutil.copytree(wal, wal + ".copy")
+        os.remove(f"{copy}/log")
+        os.symlink(f"{wal}.copy/log", f"{copy}/log")
+        self.assertEqual("original", serve(copy, "copied"))
+        os.rename(data_dir, moved)
+        self.assertEqual("original", serve(moved, "moved"))
+        shutil.copytree(moved, data_dir, symlinks=True)
+        self.assertIn(f"delete the link {os.path.realpath(moved)}/log", self.refused(data_dir))
+        os.remove(f"{moved}/log")
+        self.assertEqual("moved", serve(data_dir, "replaced"))
+
     def test_flags_of_another_first_cluster_are_told(self):
         member = self.member(os.path.join(self.directory, "data")).start()
         until(member.serves, what="the member serves", seconds=60)

@@ -165,7 +165,7 @@ class Members(unittest.TestCase):
     def eventually(self, condition, what, seconds=60):
         deadline = time.monotonic() + seconds
         while not condition():
-            self.assertLess(time.monotonic(), deadline, what + "\n" + "\n".join(m.said()[-1500:] for m in self.members))
+            self.assertLess(time.monotonic(), deadline, what + "\n" + "\n".join(m.said()[-1500:] for m in self.members if m.process))
             time.sleep(0.02)
 
     def kvctl(self, *args, via=None, code=0):
@@ -355,7 +355,61 @@ class Members(unittest.TestCase):
             self.assertEqual(1, founder.process.wait(timeout=60))
             self.assertIn("Is its disk mounted?", founder.said().splitlines()[-1])
 
-    def test_nor_does_one_that_has_only_a_learner(self):
+    def backup(self):
+        source, path = self.member("source"), os.path.join(self.directory, "backup.db")
+        source.start("")
+        self.members = [source]
+        self.eventually(source.serves, "it serves")
+        self.kvctl("snapshot", "save", path)
+        source.end()
+        return path
+
+    def restore(self, member, backup):
+        member.end()
+        shutil.rmtree(member.data, ignore_errors=True)
+        cluster = ",".join(f"{m.name}={m.peer_url}" for m in self.members)
+        self.kvctl("snapshot", "restore", backup, f"--name={member.name}", f"--data-dir={member.data}",
+                   f"--initial-cluster={cluster}", f"--initial-advertise-peer-urls={member.peer_url}", via=[member])
+
+    def test_a_member_that_is_restored_a_second_time_is_not_taken_back(self):
+        backup = self.backup()
+        first, second, late = self.members = [self.member(f"m{i}") for i in (1, 2, 3)]
+        for member in self.members:
+            self.restore(member, backup)
+        for member in first, second:
+            member.start("")
+        self.eventually(lambda: first.serves() and second.serves(), "a majority begins without the third")
+        late.start("")
+        self.eventually(lambda: late.serves() and self.listed()[self.id_of(late)][4], "the third joins later")
+        self.eventually(first.serves, "the first knows that")
+        late.end()
+        self.eventually(lambda: first.serves() and second.serves(), "the others go on")
+        first.call("/v3/kv/put", {"key": b64("k"), "value": b64("only two have it")}, timeout=60)
+        first.end()
+        self.restore(second, backup)
+        for member in second, late:
+            member.start("")
+        self.assertEqual(1, second.process.wait(timeout=60))
+        self.assertIn("holds only the backup that it began with", second.said().splitlines()[-1])
+        first.start("")
+        self.eventually(late.serves, "the others serve")
+        self.assertEqual("only two have it\n", self.kvctl("get", "k", "--print-value-only", via=[late]))
+
+    def test_a_founder_that_is_restored_a_second_time_stops(self):
+        backup, founder = self.backup(), self.member("m1")
+        self.members = [founder]
+        self.restore(founder, backup)
+        founder.start("")
+        self.eventually(founder.serves, "it serves")
+        learner = self.add("m2", "--learner")
+        learner.start(learner.cluster, "existing")
+        self.eventually(learner.serves, "the learner serves")
+        self.restore(founder, backup)
+        founder.start("")
+        self.assertEqual(1, founder.process.wait(timeout=60))
+        self.assertIn("or only a backup", founder.said().splitlines()[-1])
+
+    def test_a_founder_that_lost_its_disk_stops_for_a_learner_too(self):
         founder = self.member("m1")
         founder.start(f"m1={founder.peer_url}")
         self.members = [founder]

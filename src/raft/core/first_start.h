@@ -15,6 +15,8 @@
 //   - With fewer answers it waits, unless all members that answered have no data either and form a quorum with this
 //     one. Then the cluster is new as far as can be known, and it begins after `patience_ms`.
 //
+// A member that was restored from a backup asks in the same way. The backup counts as no data.
+//
 // A disk that is emptied right after a member's first start, before that entry is committed, is not noticed.
 //
 // A pure state machine: no thread, no clock, no network. Not thread-safe.

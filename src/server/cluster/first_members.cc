@@ -60,6 +60,17 @@ Status write_identity(raft::LogStore& log, const kvdpb::Bootstrap& bootstrap) {
   return log.put_meta(kBootstrapName, bootstrap.SerializeAsString());
 }
 
+Status mark_restored(raft::LogStore& log) { return log.put_meta(kRestoredName, to_string(log.last_index())); }
+
+Status clear_restored(raft::LogStore& log) { return log.put_meta(kRestoredName, ""); }
+
+// An older kvd does not clear the mark.
+Result<bool> is_just_restored(const raft::LogStore& log) {
+  const auto mark = log.get_meta(kRestoredName);
+  if (!mark.ok()) return mark.status();
+  return *mark == to_string(log.last_index());
+}
+
 FirstRecords first_records(const kvdpb::Bootstrap& bootstrap) {
   FirstRecords first;
   for (const etcdserverpb::Member& member : bootstrap.members()) {

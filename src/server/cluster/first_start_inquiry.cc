@@ -95,7 +95,10 @@ void FirstStartInquiry::ask(const etcdserverpb::Member& other) {
             hex_id(self_.cluster_id()) +
             "; --initial-cluster and --initial-cluster-token must be the same on all members";
     } else {
-      first_start_.answered(raft::NodeId(other.id()), testimony_about(self_.member_id(), *cluster));
+      raft::FirstStart::Testimony testimony = testimony_about(self_.member_id(), *cluster);
+      // A member that has nothing but the backup is as new as one without data.
+      if (testimony.last_index <= options_.restored_at) testimony.last_index = {};
+      first_start_.answered(raft::NodeId(other.id()), testimony);
       why = url + " is still applying its log";
       break;
     }
@@ -109,7 +112,9 @@ void FirstStartInquiry::tell_who_is_silent() const {
     const auto why = why_.find(id);
     who += (who.empty() ? "" : ", ") + (why == why_.end() ? hex_id(id.value()) : why->second);
   }
-  log_warning("this member has no data: asking the other members whether it was in the cluster before",
+  log_warning(options_.restored_at
+                  ? "this member was restored: asking the other members whether it was in the cluster before"
+                  : "this member has no data: asking the other members whether it was in the cluster before",
               {{"answers_needed", first_start_.needed()}, {"no_answer_from", who}});
 }
 
@@ -119,6 +124,17 @@ Status FirstStartInquiry::refusal(raft::FirstStart::Verdict verdict) const {
     return {Code::kInvalidArgument,
             "member " + id + " was removed from cluster " + hex_id(self_.cluster_id()) +
                 ". Add this member again with `kvctl member add` and start it with --initial-cluster-state=existing"};
+  }
+  if (options_.restored_at) {
+    return {Code::kInvalidArgument,
+            "member " + id + " has already taken part in cluster " + hex_id(self_.cluster_id()) + ", but " +
+                options_.data_dir +
+                " holds only the backup that it began with. It can't come back like that, because acknowledged writes "
+                "could be lost. Remove it with `kvctl member remove " +
+                id +
+                "`, add it again with `kvctl member add`, and start it on an empty directory with "
+                "--initial-cluster-state=existing. To go back to the backup instead, stop and restore all members "
+                "before you start one"};
   }
   return {Code::kInvalidArgument,
           "member " + id + " has already been bootstrapped, but " + options_.data_dir +

@@ -1,4 +1,4 @@
-// Asks the other first members whether this member, which holds no data, has taken part before
+// Asks the other first members whether this member, which holds no data or only a backup, has taken part before
 // (raft/core/first_start.h), until the answer is certain. Uses plain HTTP on their peer ports, as a
 // joining member does.
 #pragma once
@@ -22,7 +22,8 @@ namespace kv::server {
 class FirstStartInquiry {
  public:
   struct Options {
-    std::string data_dir;  // named in errors
+    std::string data_dir;     // named in errors
+    raft::Index restored_at;  // where the logs of a restored cluster begin; 0: this member has no data
     std::shared_ptr<tls::Context> tls;
     int64_t patience_ms = 3000;
   };

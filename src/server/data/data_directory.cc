@@ -6,6 +6,7 @@
 
 #include <algorithm>
 #include <array>
+#include <climits>
 #include <filesystem>
 #include <iterator>
 #include <string_view>
@@ -23,6 +24,7 @@ namespace {
 namespace fs = std::filesystem;
 
 constexpr size_t kNamesTold = 3;
+constexpr const char* kOwnerFile = "/log/DATA_DIR";
 
 // A path that can't be checked counts as existing: opening it will say why.
 bool exists(const std::string& path) {
@@ -101,6 +103,24 @@ Status check_rights_of_member(const std::string& data_dir) {
   return {};
 }
 
+// The data directory that has last used the log of `data_dir`. Empty: that is not known.
+std::string owner_of_log(const std::string& data_dir) {
+  std::string owner;
+  return read_file_part(data_dir + kOwnerFile, 0, PATH_MAX, &owner).ok() ? owner : "";
+}
+
+// A copy of a data directory has the same link. An owner that was moved, or whose link was changed, has no claim.
+Status check_log_is_not_shared(const std::string& data_dir) {
+  const std::string owner = owner_of_log(data_dir);
+  std::error_code error;
+  if (owner.empty() || !fs::equivalent(owner + "/log", data_dir + "/log", error)) return {};
+  if (fs::equivalent(owner, data_dir, error) || error) return {};
+  return {Code::kInvalidArgument,
+          data_dir + " and " + owner + " have the same raft log, " + fs::canonical(data_dir + "/log", error).string() +
+              ". Is one a copy of the other? To run a copy, copy the log too, and make " + data_dir +
+              "/log a symbolic link to that. If it replaces the original, delete the link " + owner + "/log"};
+}
+
 }  // namespace
 
 // Any of these is created before a member knows its identity (docs/formats.md, "The data directory").
@@ -167,6 +187,15 @@ Status place_log(const std::string& data_dir, const std::string& log_dir) {
   return sync_path(data_dir);
 }
 
+void claim_log(const std::string& data_dir) {
+  std::error_code error;
+  if (!fs::is_symlink(data_dir + "/log", error)) return;
+  const std::string own = fs::canonical(data_dir, error);
+  if (error || owner_of_log(data_dir) == own) return;
+  if (const Status written = write_file_durably(data_dir + kOwnerFile, own); !written.ok())
+    log_warning("can't record which data directory the raft log belongs to", {{"error", written.text()}});
+}
+
 Result<bool> remove_leftovers(const std::string& data_dir) {
   const int lock = ::open((data_dir + "/log/kvd.lock").c_str(), O_RDWR | O_CLOEXEC);
   if (lock < 0) return false;
@@ -196,7 +225,8 @@ Status check_data_directory(const std::string& data_dir) {
                                         " was not finished. Run `kvctl snapshot restore` again, or delete the contents "
                                         "of the directory to start without the backup"};
   }
-  if (has_log(data_dir) || is_etcd_data(data_dir)) return {};
+  if (has_log(data_dir)) return check_log_is_not_shared(data_dir);
+  if (is_etcd_data(data_dir)) return {};
   std::error_code ignored;
   if (const fs::path log = fs::read_symlink(data_dir + "/log", ignored);
       !ignored && exists(current_state(data_dir) + "/CURRENT")) {

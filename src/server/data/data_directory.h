@@ -24,6 +24,9 @@ bool is_of_volume(std::string_view name);
 // log that is already in the data directory stays there, with a warning. Creates both directories if necessary.
 Status place_log(const std::string& data_dir, const std::string& log_dir);
 
+// Records in a log outside of `data_dir` that it belongs there. Call it while the log is locked. A failure is logged.
+void claim_log(const std::string& data_dir);
+
 // Whether a member has started in `data_dir`.
 bool has_log(const std::string& data_dir);
 
@@ -40,8 +43,8 @@ std::vector<std::string> backup_checkpoints(const std::string& directory);
 
 // Ok when `data_dir` has a member's data, is empty, or does not exist. Files that volumes have by default
 // (lost+found, names that begin with a dot) do not count. Also ok for etcd's data, which is taken over at the
-// start (server/data/etcd_data.h). InvalidArgument: it has other files, which the text names, or an unfinished
-// restore. Changes nothing.
+// start (server/data/etcd_data.h). InvalidArgument: it has other files, which the text names, an unfinished
+// restore, or the log of another data directory. Changes nothing.
 Status check_data_directory(const std::string& data_dir);
 
 }  // namespace kv::server

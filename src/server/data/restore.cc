@@ -221,6 +221,7 @@ Status make_log(const std::string& path, const kvdpb::Bootstrap& bootstrap, cons
   if (!log.ok()) return log.status();
   KV_RETURN_IF_ERROR(write_identity(**log, bootstrap));
   KV_RETURN_IF_ERROR((*log)->truncate_prefix(begins_after));
+  KV_RETURN_IF_ERROR(mark_restored(**log));
   raft::HardState hard_state;
   hard_state.term = begins_after.term;
   hard_state.commit = begins_after.index;
