@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "base/free_memory.h"
 #include "store/files/errors.h"
 
 namespace kv::store {
@@ -51,6 +52,50 @@ void sort_by_target(const RangeRequest& r, RangeResponse* response) {
     return descend ? less(r.sort_target(), *b, *a) : less(r.sort_target(), *a, *b);
   });
 }
+
+// While a sorted range is scanned, drops the keys that its limit will cut off anyway. Their room is used again.
+class BestKeys {
+ public:
+  BestKeys(const RangeRequest& request, AnswerRoom& room, RangeResponse* response)
+      : request_(request), room_(room), response_(response) {}
+
+  // As AnswerRoom::take().
+  bool take(size_t bytes) {
+    drop_others();
+    const size_t covered = std::min(bytes, spare_bytes_);
+    spare_bytes_ -= covered;
+    if (covered < bytes || spare_keys_ == 0) return room_.take(bytes - covered);
+    --spare_keys_;
+    return !room_.full();
+  }
+
+ private:
+  void drop_others() {
+    constexpr int kLeastDropped = 16;
+    auto* const kvs = response_->mutable_kvs();
+    const int64_t limit = request_.limit();
+    // Comparing values can take long, and only their room limits that.
+    const bool is_by_number =
+        request_.sort_target() != RangeRequest::KEY && request_.sort_target() != RangeRequest::VALUE;
+    if (limit <= 0 || !is_by_number || (kvs->size() - kLeastDropped) / 2 < limit) return;
+    sort_by_target(request_, response_);
+    // RemoveLast() keeps the message for the next key, so an arena does not grow. One more stays, to set `more`.
+    while (kvs->size() > limit + 1) {
+      KeyValue& last = *kvs->rbegin();
+      ++spare_keys_;
+      spare_bytes_ += last.key().size() + last.value().size();
+      free_memory(*last.mutable_key());
+      free_memory(*last.mutable_value());
+      kvs->RemoveLast();
+    }
+  }
+
+  const RangeRequest& request_;
+  AnswerRoom& room_;
+  RangeResponse* const response_;
+  size_t spare_keys_ = 0;
+  size_t spare_bytes_ = 0;
+};
 
 Status answer_single(View& view, int64_t at, const RangeRequest& request, bool with_value, AnswerRoom& room,
                      RangeResponse* response) {
@@ -113,11 +158,12 @@ Status answer_range(View& view, int64_t current, int64_t compact_revision, const
   const int64_t limit = request.limit() > 0 ? request.limit() : INT64_MAX;
   int64_t seen = 0;
   bool exhausted = true;
+  BestKeys best(request, room, response);
   KV_RETURN_IF_ERROR(
       view.scan(range, at, reverse, values_if(!fast_keys_only), [&](std::string_view key, const Record& record) {
         ++seen;
         if (!passes_filters(request, record)) return true;
-        if (!room.take(key.size() + (fast_keys_only ? 0 : record.value.size()))) return false;
+        if (!best.take(key.size() + (fast_keys_only ? 0 : record.value.size()))) return false;
         fill_key_value(key, record, !fast_keys_only, response->add_kvs());
         if (cut_scan && response->kvs_size() > limit) {
           exhausted = false;
