@@ -1,7 +1,7 @@
 # The seeded simulator: kvd_sim for people, sim_test for ctest. See README.md.
 kvd_library(kvd_simulator
   SOURCES breaks.cc chain_state_machine.cc change_checker.cc change_service.cc checker.cc cluster.cc command.cc digest.cc history.cc nemesis.cc
-          options.cc runner.cc sim_disk.cc sim_network.cc sim_node.cc
+          options.cc runner.cc sim_disk.cc sim_network.cc sim_node.cc sim_node_storage.cc
   DEPS kv_server_core kv_raft_core kv_base)
 
 # The machine with the real store; apart, so that the simulator of the core stays light.

@@ -254,7 +254,7 @@ class SimNode final : private server::Replica::Driver {
   std::deque<EventQueue::Action> inbox_;  // what arrived while it was paused
   bool advance_scheduled_ = false;
   std::optional<std::pair<raft::SoftState, raft::Term>> leader_news_;  // not told yet
-  raft::Ready taken_;  // the last one, until it is in the log
+  raft::Ready taken_;                                                  // the last one, until it is in the log
   std::deque<Outstanding> outstanding_;
   bool syncing_ = false;
   uint64_t acknowledged_ = 0;
@@ -282,5 +282,10 @@ class SimNode final : private server::Replica::Driver {
   std::shared_ptr<const StateImage> placed_;
   std::shared_ptr<const StateImage> stale_image_;  // for Break::kInstallStale
 };
+
+template <typename Line>
+void SimNode::note(uint64_t digest, Line&& line) {
+  world_->trace->note(world_->events->now_us(), id_.value(), digest, std::forward<Line>(line));
+}
 
 }  // namespace kv::sim
