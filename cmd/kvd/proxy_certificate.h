@@ -1,8 +1,8 @@
 // The certificate that `kvd grpc-proxy` shows to members. It must have no Common Name: members take that name for a
 // user, and would give that user's rights to every client of the proxy.
 //
-// gRPC reads the files again when they are renewed, and can't be made to check them. So it gets copies in memory, and
-// the copies are replaced only by a certificate that has passed the check.
+// TLS reads its files again when they are renewed. So it gets copies in memory, and the copies are replaced only by a
+// certificate that has passed the check.
 #pragma once
 
 #include <condition_variable>

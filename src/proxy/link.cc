@@ -141,12 +141,14 @@ struct Probe final : Exchange::Listener {
   std::weak_ptr<Exchange> exchange;
 };
 
-class Http2Link final : public Link, public Exchange::Wire, public std::enable_shared_from_this<Http2Link> {
+class Dialler : public std::enable_shared_from_this<Dialler> {
  public:
-  Http2Link(asio::io_context& io, MemberAddress& address, const Options& options, std::function<void()> on_change)
-      : io_(io), address_(address), options_(options), on_change_(std::move(on_change)) {}
+  using Done = absl::AnyInvocable<void(Result<std::unique_ptr<api::Socket>>)>;
 
-  void connect() {
+  Dialler(asio::io_context& io, MemberAddress& address, Done done)
+      : address_(address), done_(std::move(done)), socket_(io), timer_(io) {}
+
+  void start() {
     error_code is_name;
     const auto ip = asio::ip::make_address(address_.host, is_name);
     if (!address_.unix_path.empty()) {
@@ -160,6 +162,70 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
     }
     look_later();
     if (!lookup_) try_next_address({});
+  }
+
+ private:
+  void try_next_address(const error_code& failure) {
+    if (untried_.empty()) return finish(Status(Code::kUnavailable, failure.message()));
+    error_code ignored;
+    socket_.close(ignored);
+    tried_at_ = steady_clock::now();
+    socket_.async_connect(untried_.front(), [self = shared_from_this()](const error_code& error) {
+      if (self->done_) error ? self->try_next_address(error) : self->finish(self->connected());
+    });
+    untried_.erase(untried_.begin());
+  }
+
+  std::unique_ptr<api::Socket> connected() {
+    if (!address_.tls) return api::make_plain_socket(std::move(socket_), address_.name);
+    return api::make_dialled_tls_socket(std::move(socket_), address_.name, *address_.tls, address_.host);
+  }
+
+  void look_later() {
+    timer_.expires_after(lookup_ ? kLookAtLookupEvery : kLookEvery);
+    timer_.async_wait([self = shared_from_this()](const error_code&) {
+      if (self->done_) self->look(steady_clock::now());
+    });
+  }
+
+  void look(steady_clock::time_point now) {
+    if (now - began_ > kConnectWithin) return finish(Status(Code::kUnavailable, "no answer"));
+    error_code ignored;
+    if (lookup_ && lookup_->is_done) {
+      untried_ = lookup_->addresses;
+      try_next_address(std::exchange(lookup_, nullptr)->error);
+    } else if (!untried_.empty() && now - tried_at_ > kNextAddressAfter) {
+      socket_.cancel(ignored);
+    }
+    look_later();
+  }
+
+  void finish(Result<std::unique_ptr<api::Socket>> socket) {
+    error_code ignored;
+    socket_.close(ignored);
+    timer_.cancel();
+    std::exchange(done_, nullptr)(std::move(socket));
+  }
+
+  MemberAddress& address_;
+  Done done_;  // null: it has been called
+  const steady_clock::time_point began_ = steady_clock::now();
+  std::shared_ptr<const MemberAddress::Lookup> lookup_;  // while it is awaited
+  std::vector<SocketAddress> untried_;
+  steady_clock::time_point tried_at_;
+  api::StreamSocket socket_;
+  asio::steady_timer timer_;
+};
+
+class Http2Link final : public Link, public Exchange::Wire, public std::enable_shared_from_this<Http2Link> {
+ public:
+  Http2Link(asio::io_context& io, MemberAddress& address, const Options& options, std::function<void()> on_change)
+      : io_(io), address_(address), options_(options), on_change_(std::move(on_change)) {}
+
+  void connect() {
+    connect_to(io_, address_, [self = shared_from_this()](Result<std::unique_ptr<api::Socket>> socket) {
+      socket.ok() ? self->begin_session(*std::move(socket)) : self->close(socket.status().text());
+    });
   }
 
   State state() const override { return state_; }
@@ -185,8 +251,6 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
     if (std::exchange(is_over_, true)) return;
     const auto self = shared_from_this();
     retire(why);
-    error_code ignored;
-    connecting_.close(ignored);
     if (socket_) socket_->close();
     timer_.cancel();
     submit_queued();
@@ -277,33 +341,9 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
     }
   }
 
-  void try_next_address(const error_code& failure) {
-    if (untried_.empty()) return close(failure.message());
-    error_code ignored;
-    connecting_.close(ignored);
-    tried_at_ = steady_clock::now();
-    connecting_.async_connect(untried_.front(), [self = shared_from_this()](const error_code& error) {
-      if (!self->is_over_) error ? self->try_next_address(error) : self->begin_session();
-    });
-    untried_.erase(untried_.begin());
-  }
-
-  void look_while_connecting(steady_clock::time_point now) {
-    if (now - quiet_since_ > kConnectWithin) return close("no answer");
-    error_code ignored;
-    if (lookup_ && lookup_->is_done) {
-      untried_ = lookup_->addresses;
-      try_next_address(std::exchange(lookup_, nullptr)->error);
-    } else if (!socket_ && !untried_.empty() && now - tried_at_ > kNextAddressAfter) {
-      connecting_.cancel(ignored);
-    }
+  void begin_session(std::unique_ptr<api::Socket> socket) {
+    socket_ = std::move(socket);
     look_later();
-  }
-
-  void begin_session() {
-    socket_ = address_.tls
-                  ? api::make_dialled_tls_socket(std::move(connecting_), address_.name, *address_.tls, address_.host)
-                  : api::make_plain_socket(std::move(connecting_), address_.name);
     nghttp2_session_callbacks* callbacks = nullptr;
     nghttp2_option* option = nullptr;
     KV_CHECK(nghttp2_session_callbacks_new(&callbacks) == 0 && nghttp2_option_new(&option) == 0, "out of memory");
@@ -523,16 +563,16 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
 
   void look_later() {
     if (is_over_ || std::exchange(looks_later_, true)) return;
-    timer_.expires_after(lookup_ ? kLookAtLookupEvery : kLookEvery);
+    timer_.expires_after(kLookEvery);
     timer_.async_wait([self = shared_from_this()](const error_code&) {
       self->looks_later_ = false;
-      if (self->socket_) self->work();  // this thread may have been busy, and not the member
+      self->work();  // this thread may have been busy, and not the member
       if (!self->is_over_) self->look(steady_clock::now());
     });
   }
 
   void look(steady_clock::time_point now) {
-    if (state_ == State::kConnecting) return look_while_connecting(now);
+    if (state_ == State::kConnecting) return now - quiet_since_ > kConnectWithin ? close("no answer") : look_later();
     if (streams_.empty() && queued_.empty()) return;
     if (pinged_at_ && now - *pinged_at_ > kPongWithin) return close("the member does not answer a ping");
     look_later();
@@ -578,10 +618,6 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
   bool is_over_ = false;  // the socket is closed
   std::string failure_;
 
-  std::shared_ptr<const MemberAddress::Lookup> lookup_;  // while it is awaited
-  std::vector<SocketAddress> untried_;
-  steady_clock::time_point tried_at_;
-  api::StreamSocket connecting_{io_};
   std::unique_ptr<api::Socket> socket_;
   std::unique_ptr<nghttp2_session, decltype(&nghttp2_session_del)> session_{nullptr, nghttp2_session_del};
   std::map<int32_t, Stream> streams_;
@@ -643,6 +679,10 @@ Result<std::vector<MemberAddress>> addresses_of(const client::ClientOptions& opt
   }
   if (options.order == client::EndpointOrder::kRandom) std::ranges::shuffle(members, std::random_device());
   return members;
+}
+
+void connect_to(asio::io_context& io, MemberAddress& address, Dialler::Done done) {
+  std::make_shared<Dialler>(io, address, std::move(done))->start();
 }
 
 std::shared_ptr<Link> Link::dial(asio::io_context& io, MemberAddress& address, const Options& options,

@@ -7,6 +7,8 @@
 // Everything happens on the thread of the io_context.
 #pragma once
 
+#include <absl/functional/any_invocable.h>
+
 #include <chrono>
 #include <cstddef>
 #include <functional>
@@ -20,6 +22,9 @@
 
 namespace boost::asio {
 class io_context;
+}
+namespace kv::api {
+class Socket;
 }
 namespace kv::tls {
 class Context;
@@ -43,6 +48,11 @@ struct MemberAddress {
 
 // The endpoints of `options`, in its order. InvalidArgument names an endpoint or a TLS file that is not valid.
 Result<std::vector<MemberAddress>> addresses_of(const client::ClientOptions& options);
+
+// Tries each address of the member's name, for ten seconds in all. `done` is called once, and never from within this
+// function. A TLS handshake has yet to begin then. `address` must live until then.
+void connect_to(boost::asio::io_context& io, MemberAddress& address,
+                absl::AnyInvocable<void(Result<std::unique_ptr<api::Socket>>)> done);
 
 class Link {
  public:

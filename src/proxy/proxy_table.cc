@@ -25,6 +25,7 @@
 #include "proxy/proxy_list.h"
 #include "proxy/range_cache.h"
 #include "proxy/shared_watches.h"
+#include "proxy/tls_relay.h"
 #include "proxy/tunnel.h"
 #include "proxy/upstream.h"
 #include "server/call/errors.h"
@@ -113,9 +114,11 @@ struct Pending {
 
 class ClusterProxy final : public Proxy {
  public:
-  ClusterProxy(std::shared_ptr<Upstream> upstream, std::unique_ptr<Client> client, std::unique_ptr<Client> heavy_client,
-               const Options& options, std::unique_ptr<client::Registration> registration)
-      : client_(std::move(client)),
+  ClusterProxy(std::shared_ptr<Upstream> upstream, std::unique_ptr<TlsRelay> relay, std::unique_ptr<Client> client,
+               std::unique_ptr<Client> heavy_client, const Options& options,
+               std::unique_ptr<client::Registration> registration)
+      : relay_(std::move(relay)),
+        client_(std::move(client)),
         heavy_client_(std::move(heavy_client)),
         advertise_client_url_(options.advertise_client_url),
         key_prefix_(options.key_prefix),
@@ -410,6 +413,7 @@ class ClusterProxy final : public Proxy {
     });
   }
 
+  const std::unique_ptr<TlsRelay> relay_;
   const std::unique_ptr<Client> client_;
   const std::unique_ptr<Client> heavy_client_;  // for the joined watches of heavy clients
   const std::string advertise_client_url_;
@@ -434,9 +438,11 @@ class ClusterProxy final : public Proxy {
 Result<std::unique_ptr<Proxy>> Proxy::create(const Options& options) {
   auto upstream = Upstream::create(options.cluster, options.budget_bytes);
   if (!upstream.ok()) return upstream.status();
-  auto client = Client::create(options.cluster);
+  auto relay = TlsRelay::create(options.cluster);
+  if (!relay.ok()) return relay.status();
+  auto client = Client::create((*relay)->options());
   if (!client.ok()) return client.status();
-  auto heavy_client = Client::create(options.cluster);
+  auto heavy_client = Client::create((*relay)->options());
   if (!heavy_client.ok()) return heavy_client.status();
   std::unique_ptr<client::Registration> registration;
   if (!options.resolver_prefix.empty()) {
@@ -446,8 +452,9 @@ Result<std::unique_ptr<Proxy>> Proxy::create(const Options& options) {
     if (!registered.ok()) return registered.status();
     registration = *std::move(registered);
   }
-  return std::unique_ptr<Proxy>(std::make_unique<ClusterProxy>(
-      *std::move(upstream), *std::move(client), *std::move(heavy_client), options, std::move(registration)));
+  return std::unique_ptr<Proxy>(std::make_unique<ClusterProxy>(*std::move(upstream), *std::move(relay),
+                                                               *std::move(client), *std::move(heavy_client), options,
+                                                               std::move(registration)));
 }
 
 }  // namespace kv::proxy

@@ -57,6 +57,8 @@ struct SharedWatches::Request {
     const size_t bytes = sent.create_request().ByteSizeLong();
     if (bytes > kMaxRequestBytes) {
       refusal = server::errors::too_large();
+    } else if (sent.create_request().start_revision() < 0) {
+      refusal = {Code::kOutOfRange, "etcdserver: mvcc: required revision has been compacted"};
     } else if (bytes > kShortRequestBytes && !memory.resize(memory_bytes(sent.create_request()))) {
       refusal = server::errors::too_many_requests();
     }
@@ -177,7 +179,8 @@ void SharedWatches::created(Caller& caller, const std::shared_ptr<Watch>& watch,
   if (taken) {
     response.set_cancel_reason("mvcc: duplicate watch ID provided on the WatchStream");
   } else if (!status.ok()) {
-    response.set_cancel_reason(server::errors::watch_refusal(status));
+    response.set_cancel_reason(status.code() == Code::kOutOfRange ? status.text()
+                                                                  : server::errors::watch_refusal(status));
   }
   caller.stream->write(response);
   if (response.canceled()) return;

@@ -36,14 +36,14 @@ class Authority:
     def openssl(self, *arguments):
         return run("openssl", *arguments, cwd=self.directory)
 
-    def issue(self, name, cn="", hosts=("localhost", "127.0.0.1"), expired=False):
+    def issue(self, name, cn="", hosts=("localhost", "127.0.0.1"), expired=False, curve="P-256"):
         """Writes NAME.pem and NAME-key.pem, each replaced by rename; returns their paths."""
         with open(self.path(f"{name}.ext"), "w") as f:
             f.write("keyUsage=critical,digitalSignature\nextendedKeyUsage=serverAuth,clientAuth\n")
             if hosts:
                 names = ("IP:" + h if h[0].isdigit() or ":" in h else "DNS:" + h for h in hosts)
                 f.write("subjectAltName=" + ",".join(names) + "\n")
-        self.openssl("req", "-new", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-config",
+        self.openssl("req", "-new", "-newkey", "ec", "-pkeyopt", f"ec_paramgen_curve:{curve}", "-nodes", "-config",
                      "openssl.cnf", "-subj", f"/CN={cn}" if cn else "/", "-keyout", f"{name}-key.pem.new", "-out",
                      f"{name}.csr")
         now = datetime.datetime.now(datetime.timezone.utc)

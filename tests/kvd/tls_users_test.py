@@ -3,13 +3,18 @@
 
 Requests about users go to Debian's etcd first, if it is installed: kvd's answers must be the same.
 """
+import contextlib
+import glob
+import json
 import os
 import shutil
 import signal
+import socket
 import subprocess
 import unittest
 
-from tls_case import KVD, KVCTL, TlsCase, eventually, free_ports
+from json_stream import JsonStream
+from tls_case import KVD, KVCTL, PATIENCE_S, TlsCase, eventually, free_ports
 
 DENIED = "etcdserver: permission denied"
 
@@ -129,6 +134,53 @@ class CertificateUsers(TlsCase):
         self.assertTrue(eventually(lambda: "using the renewed certificate" in self.said(log)), self.said(log))
         restart_member(f"--client-crl-file={revoked}")
         self.assertIn("user name is empty", list_users())
+
+    def proxy(self, port, *flags, **environment):
+        (front,) = free_ports(1)
+        with open(os.path.join(self.directory, "proxy.log"), "wb") as log:
+            proxy = subprocess.Popen([KVD, "grpc-proxy", "start", f"--endpoints=https://localhost:{port}",
+                                      f"--listen-addr=127.0.0.1:{front}", *flags], stderr=log, env=os.environ | environment)
+        self.addCleanup(proxy.wait)
+        self.addCleanup(proxy.kill)
+        self.assertTrue(eventually(lambda: '"true"' in self.curl(f"http://127.0.0.1:{front}/health").stdout))
+        return proxy, front
+
+    def assert_joined_watches_work(self, front):
+        with JsonStream(front) as stream:
+            stream.socket.settimeout(PATIENCE_S)
+            stream.send({"create_request": {"key": "aw=="}})
+            self.assertTrue(stream.result()["created"])
+            for value in "c21hbGw=", "YWJj" * 300_000:
+                self.curl(f"http://127.0.0.1:{front}/v3/kv/put", "-d", "@" + self.body({"key": "aw==", "value": value}))
+                self.assertEqual(value, stream.result()["events"][0]["kv"]["value"])
+
+    def body(self, message):
+        path = os.path.join(self.directory, "body.json")
+        with open(path, "w", encoding="utf-8") as file:
+            json.dump(message, file)
+        return path
+
+    def test_joined_watches_of_the_proxy_work_with_every_tls_that_its_calls_work_with(self):
+        for curve, flags in (("P-384", []), ("P-256", ["--cipher-suites=TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256"])):
+            with self.subTest(curve=curve, flags=flags):
+                cert, key = self.ca.issue("member", curve=curve)
+                port = self.start("--tls-max-version=TLS1.2", *flags, cert_file=cert, key_file=key)
+                self.assert_joined_watches_work(self.proxy(port, f"--cacert={self.ca.ca}")[1])
+        self.assert_joined_watches_work(self.proxy(self.serve(), SSL_CERT_FILE=self.ca.ca)[1])
+
+    def test_the_proxy_lends_its_certificate_to_no_other_process(self):
+        cert, key = self.ca.issue("proxy", hosts=())
+        proxy, front = self.proxy(self.serve_known(), f"--cacert={self.ca.ca}", f"--cert={cert}", f"--key={key}")
+        self.assert_joined_watches_work(front)
+        files = {os.path.realpath(path).rsplit("/", 1)[1] for path in glob.glob(f"/proc/{proxy.pid}/fd/*")}
+        with open("/proc/net/unix", encoding="utf-8") as table:
+            (name,) = {row[7] for row in map(str.split, table) if f"socket:[{row[6]}]" in files and len(row) > 7}
+        with socket.socket(socket.AF_UNIX) as stranger:
+            stranger.settimeout(PATIENCE_S)
+            stranger.connect("\0" + name[1:])
+            with contextlib.suppress(ConnectionError):
+                stranger.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0")
+                self.assertEqual(b"", stranger.recv(100))
 
     def python(self, port, **more):
         try:

@@ -37,6 +37,10 @@ Result<Address> parse_address(std::string_view endpoint) {
     return true;
   };
   Security security = Security::kAsOptioned;
+  if (const size_t slash = rest.find('/', kRelayScheme.size()); slash != rest.npos && take(kRelayScheme)) {
+    return Address{"unix-abstract:" + std::string(rest.substr(0, slash - kRelayScheme.size())),
+                   std::string(endpoint.substr(slash + 1)), Security::kPlain};
+  }
   if (take("unixs:")) return parse_unix(endpoint, rest, Security::kTls);
   if (take("unix:")) return parse_unix(endpoint, rest, Security::kAsOptioned);
   if (take("http://")) {

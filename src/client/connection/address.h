@@ -21,6 +21,9 @@ struct Address {
   Security security = Security::kAsOptioned;
 };
 
+// "kvd-relay://NAME/AUTHORITY" is the abstract socket of a relay, which adds TLS (proxy/tls_relay.h).
+inline constexpr std::string_view kRelayScheme = "kvd-relay://";
+
 // Reads host:port, http://host:port, https://host:port (a path after it and a user before it are ignored), unix:path,
 // unix://path, unix:///path and unixs: likewise. A host without a port is an error: etcd has no default port either.
 Result<Address> parse_address(std::string_view endpoint);
