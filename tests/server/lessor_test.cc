@@ -75,6 +75,7 @@ class SlowRounds : public testing::Test {
 
   // Returns it while it waits for its round.
   LeaseCalls::QuestionPtr keep_alive(int64_t now_ms) {
+    run_until(now_ms);
     auto question = std::make_unique<LeaseCalls::Question>();
     question->request.mutable_lease_keep_alive()->set_id(7);
     question->expires_ms = Lessor::kNever;
@@ -83,17 +84,38 @@ class SlowRounds : public testing::Test {
     return std::move(work.confirm.at(0));
   }
   void end_round(LeaseCalls::QuestionPtr question, Status status, int64_t now_ms) {
+    run_until(now_ms);
     LeaseCalls::Work work;
     calls_.confirmed(std::move(question), std::move(status), now_ms, &work);
   }
+  // Gives the ticks that it asks for, unless the process is paused.
+  void run_until(int64_t now_ms) {
+    while (!is_paused_ && calls_.next_ms() < now_ms) {
+      LeaseCalls::Work work;
+      calls_.tick(now_ms_ = std::max(now_ms_, calls_.next_ms()), &work);
+    }
+    now_ms_ = now_ms;
+  }
   bool expires_at(int64_t now_ms) {
+    run_until(now_ms);
     LeaseCalls::Work work;
     calls_.round_over(Status(), now_ms, &work);
     return !expired(work.propose).empty();
   }
 
   LeaseCalls calls_{LeaseCalls::Options()};
+  int64_t now_ms_ = 0;
+  bool is_paused_ = false;
 };
+
+TEST_F(SlowRounds, The_time_in_which_the_leader_is_paused_does_not_count) {
+  EXPECT_FALSE(expires_at(1200));
+  is_paused_ = true;
+  EXPECT_FALSE(expires_at(11'200));
+  is_paused_ = false;
+  EXPECT_FALSE(expires_at(12'000));
+  EXPECT_TRUE(expires_at(12'001));
+}
 
 TEST_F(SlowRounds, A_lease_does_not_expire_while_a_keep_alive_waits) {
   auto first = keep_alive(500), second = keep_alive(1000);

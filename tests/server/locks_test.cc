@@ -152,15 +152,16 @@ TEST_F(LocksTest, Nor_does_a_late_unlock_that_was_given_up) {
   const int64_t lease = grant();
   const Claim first = claim("l", lease);
   ASSERT_TRUE(lock("l", lease).get().status.ok());
-  const auto release_first = [&](const CallPtr& call) {
+  const auto release_first = [&](const CallPtr& call, int64_t retry_until_ms = INT64_MAX) {
     std::promise<Status> ended;
-    release(*member_, call, first.key, first.written,
+    release(*member_, call, first.key, first.written, retry_until_ms,
             [&](Status status, etcdserverpb::ResponseHeader&&) { ended.set_value(std::move(status)); });
     return ended.get_future().get();
   };
   const auto gone = std::make_shared<OwnCall>();
   gone->cancel();
   EXPECT_FALSE(release_first(gone).ok());
+  EXPECT_EQ(release_first(std::make_shared<OwnCall>(), 0), errors::timed_out()) << "at a member that was cut off";
   EXPECT_EQ(count("l/"), 1u);
   EXPECT_TRUE(release_first(std::make_shared<OwnCall>()).ok()) << "at a member that is behind";
   EXPECT_EQ(count("l/"), 0u);

@@ -225,10 +225,10 @@ TEST(BriefReads, End_among_keys_that_are_not_there) {
 // Clients ask like this for the holder of a lock, and for the contender before them.
 TEST(SortedReads, Need_room_only_for_about_their_limit) {
   using etcdserverpb::RangeRequest;
-  constexpr int kKeys = 1000;
+  constexpr int kSorted = 1000;
   TempStore s;
-  for (int i = 0; i < kKeys; ++i) s.put("k" + std::to_string(i * 7 % kKeys), std::string(i % 100, 'v'));
-  for (int i = 0; i < kKeys; i += 3) s.put("k" + std::to_string(i), "again");
+  for (int i = 0; i < kSorted; ++i) s.put("k" + std::to_string(i * 7 % kSorted), std::string(i % 100, 'v'));
+  for (int i = 0; i < kSorted; i += 3) s.put("k" + std::to_string(i), "again");
   for (const auto target : {RangeRequest::CREATE, RangeRequest::MOD, RangeRequest::VERSION}) {
     for (const auto order : {RangeRequest::ASCEND, RangeRequest::DESCEND}) {
       RangeRequest request = range_request("k", "l");
@@ -236,7 +236,7 @@ TEST(SortedReads, Need_room_only_for_about_their_limit) {
       request.set_sort_order(order);
       etcdserverpb::RangeResponse expected, first;
       ASSERT_TRUE(s->range(request, &expected).ok());
-      expected.mutable_kvs()->DeleteSubrange(10, kKeys - 10);
+      expected.mutable_kvs()->DeleteSubrange(10, kSorted - 10);
       expected.set_more(true);
       request.set_limit(10);
       AnswerRoom room(16 << 10), too_small(2 << 10);

@@ -57,6 +57,7 @@ void LeaseCalls::soft_state_changed(const raft::SoftState& soft, raft::Term term
 void LeaseCalls::applied(const LeaseNews& news, absl::FunctionRef<std::vector<store::Lease>()> leases, int64_t now_ms) {
   count(news);
   if (!leading_ || stopped_) return;
+  notice_pause(now_ms);
   if (lessor_.term() != leading_) {
     // All that earlier leaders committed is applied; from here on this leader's clock counts.
     if (news.term != leading_) return;
@@ -140,6 +141,7 @@ void LeaseCalls::leader_answered(QuestionPtr question, Status way, kvdpb::PeerRe
 }
 
 void LeaseCalls::confirmed(QuestionPtr question, Status status, int64_t now_ms, Work* work) {
+  notice_pause(now_ms);
   const bool is_keep_alive = question->request.has_lease_keep_alive();
   if (is_keep_alive) lessor_.keep_alive_waited(question->lease(), !status.ok(), now_ms);
   if (!status.ok()) return work->answer.push_back({std::move(question), std::move(status), {}});
@@ -193,14 +195,23 @@ void LeaseCalls::wait(QuestionPtr question, int64_t retry_ms, Status trouble, Wo
 
 // ---- time ----
 
+// A pause usually ends the term, which renews all leases. It does not if the others have no quorum meanwhile.
+void LeaseCalls::notice_pause(int64_t now_ms) {
+  const int64_t since_ms = std::exchange(awake_ms_, now_ms);
+  if (options_.pause_ms != 0 && now_ms - since_ms > options_.pause_ms) lessor_.stood_still(since_ms, now_ms - since_ms);
+}
+
 int64_t LeaseCalls::next_ms() const {
   if (stopped_) return Lessor::kNever;
   if (retry_all_ || !to_clear_.empty()) return 0;
-  if (round_asked_) return next_retry_ms_;
-  return std::min(next_retry_ms_, std::max(lessor_.next_ms(), round_not_before_ms_));
+  const bool stays_awake = options_.pause_ms != 0 && lessor_.size() > 0;
+  const int64_t next = std::min(next_retry_ms_, stays_awake ? awake_ms_ + options_.pause_ms / 2 : Lessor::kNever);
+  if (round_asked_) return next;
+  return std::min(next, std::max(lessor_.next_ms(), round_not_before_ms_));
 }
 
 void LeaseCalls::tick(int64_t now_ms, Work* work) {
+  notice_pause(now_ms);
   std::list<QuestionPtr> due;
   const bool all = std::exchange(retry_all_, false);
   if (all || next_retry_ms_ <= now_ms) {
@@ -226,6 +237,7 @@ void LeaseCalls::tick(int64_t now_ms, Work* work) {
 void LeaseCalls::round_over(const Status& status, int64_t now_ms, Work* work) {
   round_asked_ = false;
   if (stopped_) return;
+  notice_pause(now_ms);
   if (status.ok()) {
     propose(lessor_.due(now_ms), work);
   } else {

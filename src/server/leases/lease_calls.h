@@ -33,6 +33,9 @@ class LeaseCalls {
   struct Options {
     Lessor::Options lessor;
     size_t max_questions = 1 << 16;  // that wait here; beyond: "etcdserver: too many requests"
+    // A leader that gets no input for this long was paused, since it asks for two ticks in that time. No keep-alive
+    // could reach it, so the time does not count for leases. 0: all time counts.
+    int64_t pause_ms = 1000;
   };
 
   struct Question {
@@ -108,6 +111,7 @@ class LeaseCalls {
   int64_t remaining_ms(int64_t id, int64_t now_ms) const;
 
  private:
+  void notice_pause(int64_t now_ms);
   void keep_alive(QuestionPtr question, int64_t now_ms, Work* work);
   void time_to_live(QuestionPtr question, int64_t now_ms, Work* work);
   // Puts a question aside until `retry_ms`, or until something happens to its lease or to the leader.
@@ -122,6 +126,7 @@ class LeaseCalls {
   std::list<QuestionPtr> waiting_;
   int64_t next_retry_ms_ = Lessor::kNever;  // of the waiting questions: at or before the first
   bool retry_all_ = false;
+  int64_t awake_ms_ = 0;  // see notice_pause()
   int64_t round_not_before_ms_ = 0;
   bool round_asked_ = false;  // a round that confirms leadership for proposals is under way
   bool stopped_ = false;

@@ -22,6 +22,11 @@ void Lessor::resign() {
   round_end_ms_ = 0;
 }
 
+void Lessor::stood_still(int64_t from_ms, int64_t for_ms) {
+  for (Lease* const lease : heap_)
+    if (lease->expiry_ms > from_ms && lease->expiry_number == 0) lease->expiry_ms += for_ms;
+}
+
 // ---- what the log did ----
 
 void Lessor::granted(const store::Lease& granted, int64_t now_ms) {

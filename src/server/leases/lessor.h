@@ -56,6 +56,8 @@ class Lessor {
   void resign();
   // The term that it leads; 0: none. Without a term, none of the following has any effect.
   raft::Term term() const { return term_; }
+  // Leases that still ran at `from_ms` get that much more time. Linear in their number.
+  void stood_still(int64_t from_ms, int64_t for_ms);
 
   // ---- what the log did ----
 

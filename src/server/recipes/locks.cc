@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "base/clock.h"
 #include "server/recipes/turn.h"
 
 namespace kv::server {
@@ -75,9 +76,13 @@ void Locks::unlock(CallPtr call, std::unique_ptr<UnlockRequest> request, Done<Un
     if (status.code() == Code::kPermissionDenied) return delete_key(member_, call, key, std::move(done));
     done(std::move(status), unlocked(header));
   };
+  // Clients wait longer than this before they try another member.
+  constexpr int64_t kRetryMs = 250;
+  const int64_t retry_until_ms = Clock::system().monotonic_ms() + kRetryMs;
   peek(member_, request->key(),
-       [this, call, key = request->key(), released = std::move(released)](const mvccpb::KeyValue& stored) mutable {
-         release(member_, call, key, stored.mod_revision(), std::move(released));
+       [this, call, retry_until_ms, key = request->key(),
+        released = std::move(released)](const mvccpb::KeyValue& stored) mutable {
+         release(member_, call, key, stored.mod_revision(), retry_until_ms, std::move(released));
        });
 }
 

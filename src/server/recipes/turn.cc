@@ -4,6 +4,7 @@
 #include <cstdio>
 #include <utility>
 
+#include "base/clock.h"
 #include "server/call/call_turns.h"
 #include "server/call/errors.h"
 
@@ -213,19 +214,22 @@ void peek(Member& member, const std::string& key, absl::AnyInvocable<void(const 
                [next = std::move(next)](const Status&, RangeResponse&& found) mutable { next(first_of(found)); });
 }
 
-void release(Member& member, const CallPtr& call, const std::string& key, int64_t written, Done<ResponseHeader> done) {
+void release(Member& member, const CallPtr& call, const std::string& key, int64_t written, int64_t retry_until_ms,
+             Done<ResponseHeader> done) {
   auto txn = if_written_at(key, written);
   txn->add_success()->mutable_request_delete_range()->set_key(key);
   *txn->add_failure()->mutable_request_range() = key_alone(key);
-  member.txn(call, std::move(txn),
-             [&member, call, key, done = std::move(done)](Status status, TxnResponse&& response) mutable {
-               if (!status.ok()) return done(std::move(status), {});
-               const int64_t written_now =
-                   response.succeeded() ? 0 : first_of(response.responses(0).response_range()).mod_revision();
-               if (written_now == 0) return done(Status(), std::move(*response.mutable_header()));
-               if (call->cancelled()) return done(errors::canceled(), {});
-               release(member, call, key, written_now, std::move(done));
-             });
+  member.txn(
+      call, std::move(txn),
+      [&member, call, key, retry_until_ms, done = std::move(done)](Status status, TxnResponse&& response) mutable {
+        if (!status.ok()) return done(std::move(status), {});
+        const int64_t written_now =
+            response.succeeded() ? 0 : first_of(response.responses(0).response_range()).mod_revision();
+        if (written_now == 0) return done(Status(), std::move(*response.mutable_header()));
+        if (call->cancelled()) return done(errors::canceled(), {});
+        if (Clock::system().monotonic_ms() > retry_until_ms) return done(errors::timed_out(), {});
+        release(member, call, key, written_now, retry_until_ms, std::move(done));
+      });
 }
 
 // ---- Turn ----

@@ -85,8 +85,10 @@ void peek(Member& member, const std::string& key, absl::AnyInvocable<void(const 
 
 // Deletes `key`, which the caller believes was last written at `written`. A newer key is deleted only by a second
 // attempt, and only while the caller still waits. So a release that was given up, and is applied late, does not take
-// away a lock that its caller has got again meanwhile. Needs the rights to read and write the key.
-void release(Member& member, const CallPtr& call, const std::string& key, int64_t written,
+// away a lock that its caller has got again meanwhile. A member that is cut off does not hear that the caller has left.
+// So it fails with Unavailable instead after `retry_until_ms`, on the monotonic clock. Needs the rights to read and
+// write the key.
+void release(Member& member, const CallPtr& call, const std::string& key, int64_t written, int64_t retry_until_ms,
              Done<etcdserverpb::ResponseHeader> done);
 
 // Waits until no older key is left. `over` is called once, from any thread: with the header of a read that found the
