@@ -150,7 +150,7 @@ class MemoryKeeper {
     const size_t handshakes = server.handshake_bytes();
     const size_t seen = use.bytes - std::min(use.bytes, server.memory_bytes() + handshakes);
     // It must be seen twice: an account forgets its memory a moment before that is freed.
-    const size_t rest = std::min(seen, std::exchange(seen_before_, seen));
+    const size_t rest = highest_lately(std::min(seen, std::exchange(seen_before_, seen)), now_ms);
     const size_t lent = serving_.lent_bytes();
     // The rest leaves the clients less than they keep anyway (MemoryBudget::fit_into()). So it must shrink itself.
     if (rest + limit_ / 4 > usable_ + reserve_ + std::min(lent / 2, limit_ / 8))
@@ -163,6 +163,17 @@ class MemoryKeeper {
   }
 
  private:
+  // A long answer draws the memory for its encoding before it takes it. The rest then seems smaller than it is.
+  size_t highest_lately(size_t rest, int64_t now_ms) {
+    constexpr int64_t kPeriodMs = 500;
+    if (now_ms >= period_ends_ms_) {
+      last_period_ = std::exchange(this_period_, 0);
+      period_ends_ms_ = now_ms + kPeriodMs;
+    }
+    this_period_ = std::max(this_period_, rest);
+    return std::max(this_period_, last_period_);
+  }
+
   // False: the holes are no reason to.
   bool squeeze(MemoryUse use, int64_t now_ms) {
     kv::api::Server& server = serving_.doors();
@@ -183,6 +194,8 @@ class MemoryKeeper {
   const size_t usable_;
   HoleGuard holes_;
   size_t seen_before_ = 0;
+  size_t this_period_ = 0, last_period_ = 0;  // see highest_lately()
+  int64_t period_ends_ms_ = 0;
   int64_t tight_until_ms_ = 0;
   int64_t sparing_until_ms_ = 0;
 };
