@@ -311,6 +311,15 @@ class CostlyRequests(OneMember):
             self.member.put("/k", "v", timeout=60)
             self.assertIn(b"a line is too long", answers.read())
 
+    def test_an_unread_answer_of_a_wait_takes_no_cpu(self):
+        connection = self.enterContext(contextlib.closing(Connection(self.member.client, window=0)))
+        connection.send(frame(HEADERS, END_HEADERS | END_STREAM, 1, head("/v2/keys/k?wait=true", "GET")))
+        until(lambda: self.metric("\netcd_debugging_mvcc_watcher_total") == 1, what="the wait")
+        for value in "\1" * 800_000, "next":
+            self.member.put("/k", value, timeout=60)
+        until(lambda: self.metric("\netcd_debugging_mvcc_watcher_total") == 0, seconds=30, what="the end of its watch")
+        self.assertLess(self.cpu_seconds("kvd-watch"), 1)
+
     def test_unread_refusals_do_not_repeat_a_long_path(self):
         start = literal(":method", "POST") + literal(":scheme", "http")
         path, kind = literal(":path", "/" + "%" * 2100, index=True), literal("content-type", "application/grpc")

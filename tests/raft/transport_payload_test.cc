@@ -46,7 +46,7 @@ TEST(TransportPayload, Is_refused_at_once_when_it_cannot_be_sent) {
   EXPECT_TRUE(eventually([&] { return !b.payloads().empty() && b.payloads().back().second == "last"; }));
 }
 
-TEST(TransportPayload, Who_waits_for_an_answer_hears_of_either_stream_that_ends) {
+TEST(TransportPayload, Who_waits_for_an_answer_hears_of_either_stream_that_ends_and_of_a_new_one) {
   Member a(1);
   {
     Member b(2);
@@ -54,9 +54,9 @@ TEST(TransportPayload, Who_waits_for_an_answer_hears_of_either_stream_that_ends)
     b.knows(a);
     ASSERT_TRUE(a.wait_connected(b.id()));
     ASSERT_TRUE(b.wait_connected(a.id()));
-    EXPECT_TRUE(a.broken().empty());
+    EXPECT_EQ(a.broken().size(), 1u) << "until its stream began, the peer could not answer";
   }
-  EXPECT_TRUE(eventually([&] { return a.broken().size() >= 2; })) << "that to the peer and that from it";
+  EXPECT_TRUE(eventually([&] { return a.broken().size() >= 3; })) << "that to the peer and that from it";
   EXPECT_EQ(a.broken()[0], NodeId(2));
   EXPECT_FALSE(a->send_payload(NodeId(2), "gone"));
 }

@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include <algorithm>
+#include <ctime>
 #include <map>
 #include <string>
 #include <vector>
@@ -46,10 +47,10 @@ TEST(IntervalTree, The_same_range_has_one_value) {
   EXPECT_EQ(tree.get(KeyRange::of("a", kZero)), nullptr);
 }
 
-TEST(IntervalTree, Ends_that_differ_only_beyond_the_compared_bytes_stay_apart) {
-  constexpr size_t kCompared = IntervalTree<int>::kComparedBytes;
+TEST(IntervalTree, Ends_around_the_length_that_is_ranked_stay_apart) {
+  constexpr size_t kShort = IntervalTree<int>::kShortEndBytes;
   std::vector<std::string> keys;
-  for (const size_t length : {kCompared - 2, kCompared - 1, kCompared, kCompared + 1})
+  for (const size_t length : {kShort - 2, kShort - 1, kShort, kShort + 1})
     for (const char* tail : {"", "a", "k", "z", "zz"}) keys.push_back(std::string(length, 'k') + tail);
   for (int round = 0; round < 20; ++round) {  // each tree has another shape
     IntervalTree<int> tree;
@@ -57,6 +58,23 @@ TEST(IntervalTree, Ends_that_differ_only_beyond_the_compared_bytes_stay_apart) {
     for (const std::string& key : keys)
       ASSERT_EQ(std::ssize(found(tree, key)), std::ranges::count_if(keys, [&](const auto& end) { return key < end; }));
   }
+}
+
+// In ascending order, ranks run out of gaps again and again.
+TEST(IntervalTree, A_long_key_does_not_visit_all_ranges_with_long_ends) {
+  constexpr int kRanges = 4000;
+  const std::string common(IntervalTree<int>::kShortEndBytes + 10, 'k');
+  const auto end = [&](int i) { return common + std::to_string(10'000 + i); };
+  IntervalTree<int> tree;
+  for (int i = 0; i < kRanges; ++i) tree.at(KeyRange::of(std::to_string(i * 7 % kRanges), end(i))) = i;
+  for (int i = 0; i < kRanges; i += 2) tree.erase(KeyRange::of(std::to_string(i * 7 % kRanges), end(i)));
+  for (int i = 0; i < kRanges; i += 200) ASSERT_EQ(std::ssize(found(tree, end(i))), (kRanges - i) / 2);
+  const auto cpu_time = [&](const std::string& key, int times) {
+    const std::clock_t began = std::clock();
+    for (int i = 0; i < times; ++i) tree.visit(key, [](int&) {});
+    return std::clock() - began;
+  };
+  EXPECT_LT(cpu_time(end(kRanges), 1000), cpu_time(common, 100)) << "a key in none of them, and a key in all";
 }
 
 // Compared with a linear search through a list. Short keys over a small alphabet, so that ranges nest, touch and

@@ -164,7 +164,7 @@ class Wait : public std::enable_shared_from_this<Wait> {
     } else if (!send_head()) {
       return;
     }
-    if (only_head) return exchange_->finish();
+    if (only_head) return finish();
     watch_from(request_.wait_index);
     if (events_) exchange_->post([self = shared_from_this()] { self->beat(); });
   }
@@ -196,7 +196,7 @@ class Wait : public std::enable_shared_from_this<Wait> {
     if (!status.ok() || response == nullptr || response->canceled()) {
       if (unfinished_revision_ != 0 && !events_) {
         // Its client would resume after that revision, and miss the rest of it.
-        if (exchange_->write(cleared().body)) exchange_->finish();
+        if (exchange_->write(cleared().body)) finish();
       } else if (send_head()) {
         exchange_->break_off();
       }
@@ -309,12 +309,12 @@ class Wait : public std::enable_shared_from_this<Wait> {
   }
 
   void finish_with(const kvdpb::NodeResponse& told) {
-    if (send_head() && exchange_->write(node_answer(told))) exchange_->finish();
+    if (send_head() && exchange_->write(node_answer(told))) finish();
   }
 
   // After the head, an empty answer makes the client ask again, as etcd's does when a wait times out.
   void ask_to_read_again() {
-    if (!answer_instead(cleared())) exchange_->finish();
+    if (!answer_instead(cleared())) finish();
   }
 
   // A wait for one answer ends empty: v2's clients would take an error after the head for an event.
@@ -322,7 +322,7 @@ class Wait : public std::enable_shared_from_this<Wait> {
     HttpResponse error = node_failure(server::errors::stopped(), member_.cluster_id());
     if (answer_instead(error)) return;
     if (request_.stream) exchange_->write(events_ ? "event: error\ndata: " + error.body + "\n" : error.body);
-    exchange_->finish();
+    finish();
   }
 
   static bool is_below(const std::string& key, const std::string& directory) {
@@ -419,8 +419,18 @@ class Wait : public std::enable_shared_from_this<Wait> {
     exchange_->respond(node_failure(status, member_.cluster_id()));
   }
 
+  // The answer may stay unread. A finished exchange no longer makes a watch wait, so the hub would ask it in a loop.
+  void finish() {
+    exchange_->finish();
+    stop_watching();
+  }
+
   void over() {
     call_->cancel();  // its reads may still wait for their turn
+    stop_watching();
+  }
+
+  void stop_watching() {
     std::unique_ptr<server::OwnWatch> watch;
     const std::lock_guard lock(mutex_);
     over_ = true;

@@ -396,8 +396,9 @@ class AsioTransport final : public Transport, public Inbound::Host {
                                                                     {"suppressed", *suppressed}});
       old->second->close();
       streams_.erase(old);
-      if (payloads_.broken) payloads_.broken(hello.sender);
     }
+    // Also without an old stream: the peer has dropped its answers while it had none.
+    if (payloads_.broken) payloads_.broken(hello.sender);
     if (!knows(hello.sender) && !learn(hello, connection.origin())) return Welcome::kTooMany;
     const auto self = connection.shared_from_this();
     strangers_.remove(self);

@@ -126,7 +126,8 @@ class Transport {
   struct Payloads {
     // False: the bytes are not valid, and the stream that they arrived on is closed.
     std::function<bool(NodeId from, std::string_view payload)> received;
-    // The stream to or from that peer has ended: what was sent may be lost, and so may its answer.
+    // The stream to or from that peer has ended, or a new one from it begins: what was sent may be lost, and so may
+    // its answer.
     std::function<void(NodeId peer)> broken;
   };
 

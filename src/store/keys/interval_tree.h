@@ -9,8 +9,10 @@
 #include <absl/functional/function_ref.h>
 
 #include <cstdint>
+#include <iterator>
 #include <memory>
 #include <random>
+#include <set>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -28,6 +30,7 @@ class IntervalTree {
     if (Node* const found = find(range)) return found->value;
     auto node = std::make_unique<Node>(range, next_priority());
     Value& value = node->value;
+    if (node->has_long_end()) rank(*node);
     auto [before, after] = split(std::move(root_), range);
     root_ = merge(merge(std::move(before), std::move(node)), std::move(after));
     ++size_;
@@ -51,9 +54,9 @@ class IntervalTree {
   size_t size() const { return size_; }
   bool empty() const { return size_ == 0; }
 
-  // The highest end below a node is known by this many bytes: otherwise a few very long ends would make every change of
-  // the tree slow. A search for a key of this length may visit ranges in vain. Users' keys have 4 KiB at most.
-  static constexpr size_t kComparedBytes = (4 << 10) + 1;
+  // Longer ends are compared with each other by a rank. Otherwise a few of them would make every change of the tree
+  // slow.
+  static constexpr size_t kShortEndBytes = 4 << 10;
 
  private:
   struct Node;
@@ -65,11 +68,6 @@ class IntervalTree {
     bool bounded;
 
     bool beyond(std::string_view other) const { return !bounded || key > other; }
-    End cut() const { return {key.substr(0, kComparedBytes), bounded}; }
-    // Whether an end with the same cut() can be beyond `other`.
-    bool may_be_beyond(std::string_view other) const {
-      return key.size() < kComparedBytes ? beyond(other) : !bounded || cut().key >= other.substr(0, kComparedBytes);
-    }
     bool operator<(const End& other) const { return bounded && (!other.bounded || key < other.key); }
     bool operator==(const End& other) const { return bounded == other.bounded && (!bounded || key == other.key); }
   };
@@ -81,10 +79,14 @@ class IntervalTree {
       update();
     }
     End end() const { return {end_key, bounded}; }
+    bool has_long_end() const { return bounded && end_key.size() > kShortEndBytes; }
+    bool ends_before(const Node& other) const {
+      return has_long_end() && other.has_long_end() ? rank < other.rank : end() < other.end();
+    }
     void update() {
       max = this;
       for (const Node* child : {left.get(), right.get()}) {
-        if (child != nullptr && max->end().cut() < child->max->end().cut()) max = child->max;
+        if (child != nullptr && max->ends_before(*child->max)) max = child->max;
       }
     }
 
@@ -94,8 +96,28 @@ class IntervalTree {
     const uint64_t priority;
     Value value{};
     Tree left, right;
-    const Node* max = this;  // the node with the highest cut() end, here and below
+    const Node* max = this;  // the node with the highest end, here and below
+    uint64_t rank = 0;       // of a long end: it has the order of `long_ends_`
   };
+
+  struct ByEnd {
+    bool operator()(const Node* a, const Node* b) const {
+      const int order = a->end_key.compare(b->end_key);
+      return order != 0 ? order < 0 : a->begin < b->begin;
+    }
+  };
+
+  // Takes the middle between its neighbours. When they have no gap, all ranks are spread out again.
+  void rank(Node& node) {
+    const auto at = long_ends_.insert(&node).first;
+    const uint64_t below = at == long_ends_.begin() ? 0 : (*std::prev(at))->rank;
+    const uint64_t above = std::next(at) == long_ends_.end() ? UINT64_MAX : (*std::next(at))->rank;
+    node.rank = below + (above - below) / 2;
+    if (node.rank != below) return;
+    const uint64_t gap = UINT64_MAX / (long_ends_.size() + 1);
+    uint64_t next = 0;
+    for (Node* const one : long_ends_) one->rank = next += gap;
+  }
 
   // Three-way, by beginning, then by end.
   static int compare(const KeyRange& range, const Node& node) {
@@ -144,10 +166,11 @@ class IntervalTree {
     return after;
   }
 
-  static bool erase(Tree& tree, const KeyRange& range) {
+  bool erase(Tree& tree, const KeyRange& range) {
     if (!tree) return false;
     const int order = compare(range, *tree);
     if (order == 0) {
+      if (tree->has_long_end()) long_ends_.erase(tree.get());
       Tree merged = merge(std::move(tree->left), std::move(tree->right));
       tree = std::move(merged);
       return true;
@@ -158,7 +181,7 @@ class IntervalTree {
   }
 
   static void stab(Node* node, std::string_view key, absl::FunctionRef<void(Value&)> visit) {
-    if (node == nullptr || !node->max->end().may_be_beyond(key)) return;
+    if (node == nullptr || !node->max->end().beyond(key)) return;
     stab(node->left.get(), key, visit);
     if (key < node->begin) return;
     if (node->end().beyond(key)) visit(node->value);
@@ -174,6 +197,7 @@ class IntervalTree {
   }
 
   Tree root_;
+  std::set<Node*, ByEnd> long_ends_;
   size_t size_ = 0;
   uint64_t random_ = uint64_t{std::random_device()()} << 32 | std::random_device()() | 1;
 };
