@@ -155,6 +155,7 @@ class LocalMember final : public Member, public MembershipObserver {
 
   uint64_t id() const override { return id_; }
   uint64_t cluster_id() const override { return cluster_id_; }
+  int64_t election_timeout_ms() const override { return options_.election_timeout_ms; }
   uint64_t applied_index() const override { return store_->applied_index(); }
   void spare_memory(bool on) override { long_reads_.spare_memory(on); }
   size_t lent_bytes() const override { return store_->lease_count() * kLeaseMemoryBytes + backups_.memory_bytes(); }
@@ -214,7 +215,7 @@ class LocalMember final : public Member, public MembershipObserver {
   // --force-new-cluster, before any peer is heard.
   Status become_the_only_member(const raft::Configuration& configuration);
   // Another member has said hello. The transport's thread.
-  void stop_if_founded_again(raft::NodeId from);
+  void stop_if_founded_again(raft::NodeId from, bool is_of_this_cluster);
   // At every start, since that flag may have been given before a crash.
   Status find_forced_out(const raft::Configuration& configuration);
   Status refuse_to_remove_the_living() const;
@@ -225,7 +226,9 @@ class LocalMember final : public Member, public MembershipObserver {
   template <typename Response>
   void change_members(const CallContext& call, kvdpb::MembershipRequest request, Done<Response> done);
   // Answers a non-member's GET on the peer port, as etcd does: the member list and the version.
-  std::string answer_http(std::string_view path) const;
+  std::string answer_http(std::string_view path);
+  // See ClusterInfo::listed_index. It has the log searched if it does not know, and returns 0 meanwhile.
+  raft::Index listed_index(raft::Index applied, raft::Index last);
   // Any thread.
   // `proven`: this member's own log says so.
   void was_removed(const std::string& how, bool proven);
@@ -540,8 +543,18 @@ class LocalMember final : public Member, public MembershipObserver {
   std::set<uint64_t> forced_out_;                     // by --force-new-cluster; constant once started
   raft::Index forced_until_;                          // until this is applied, the state still shows those members
   std::atomic<int64_t> doubts_founding_until_ms_{0};  // see stop_if_founded_again()
-  std::mutex removal_mutex_;                          // guards the three below
-  std::optional<Status> removal_;                     // this member was removed
+  bool was_just_restored_ = false;                    // constant once started
+  // The end of the log, when listed_index() last had it searched.
+  struct Tail {
+    raft::Index last;
+    std::optional<raft::Term> term;
+    bool keeps_members = false;
+  };
+  std::mutex tail_mutex_;  // guards the next two
+  Tail tail_;
+  bool searches_tail_ = false;
+  std::mutex removal_mutex_;       // guards the three below
+  std::optional<Status> removal_;  // this member was removed
   bool removal_proven_ = false;
   int64_t removed_ms_ = 0;  // since when it is known
   bool removal_told_ = false;

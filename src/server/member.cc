@@ -110,7 +110,6 @@ Status LocalMember::open() {
   auto log = raft::LogStore::open(log_options);
   if (!log.ok()) return log.status();
   log_ = std::move(*log);
-  claim_log(options_.data_dir);
   if (const auto removal = removal_note(options_.data_dir); removal && !options_.force_new_cluster) return *removal;
   auto bootstrap = identify(*log_, options_);
   if (!bootstrap.ok()) return bootstrap.status();
@@ -135,13 +134,15 @@ Status LocalMember::open() {
   store_ = std::move(*store);
   auto configuration = prepare_state(*store_, *log_, *bootstrap);
   if (!configuration.ok()) return configuration.status();
+  claim_log(options_.data_dir);
   begins_without_state_ = bootstrap->unproven() || bootstrap->members().empty();
   KV_RETURN_IF_ERROR(catch_up_.open(options_.data_dir, *log_, store_->applied_index(), bootstrap->members_size() == 1));
   const auto is_restored = is_just_restored(*log_);
   if (!is_restored.ok()) return is_restored.status();
   // A restore can be repeated, so such a member may have forgotten its promises, like one on an empty disk.
-  const bool is_new = !log_->last_index() || (*is_restored && !options_.force_new_cluster);
-  const bool must_ask = bootstrap->unproven() || (is_new && *is_restored && bootstrap->members_size() > 1);
+  was_just_restored_ = *is_restored && !options_.force_new_cluster;
+  const bool is_new = !log_->last_index() || was_just_restored_;
+  const bool must_ask = bootstrap->unproven() || (was_just_restored_ && bootstrap->members_size() > 1);
   constexpr int64_t kDoubtMs = 10 * 60'000;
   if (is_new && bootstrap->members_size() == 1) doubts_founding_until_ms_ = now_ms() + kDoubtMs;
   if (log_->last_index()) {
@@ -229,7 +230,7 @@ Status LocalMember::open() {
                     "that member and start this one again",
                 /*proven=*/false);
   };
-  transport_options.on_greeted = [this](raft::NodeId by) { stop_if_founded_again(by); };
+  transport_options.on_greeted = [this](raft::NodeId by, bool same) { stop_if_founded_again(by, same); };
   make_engine(*configuration, !must_ask);
   start_leases();
   start_snapshots();
@@ -322,6 +323,7 @@ void LocalMember::begin_when_proven(kvdpb::Bootstrap bootstrap) {
   options.data_dir = options_.data_dir;
   options.restored_at = log_->last_index();
   options.tls = options_.peer_tls;
+  options.answer_ms = answer_time_ms(options_.election_timeout_ms);
   options.patience_ms = 3 * options_.election_timeout_ms;
   const kvdpb::Bootstrap self = bootstrap;
   first_start_ = std::make_unique<FirstStartInquiry>(
@@ -412,6 +414,7 @@ void LocalMember::make_engine(const raft::Configuration& configuration, bool tak
   };
   ports.snapshot_installed = [this](const raft::SnapshotMeta&) {
     changes_->state_replaced();
+    defragmenter_.state_replaced();
     (void)heavy_work_.push([this] {
       members_changed();
       introduce_until_known();

@@ -118,6 +118,7 @@ class Member {
   // ---- facts: any thread ----
   virtual uint64_t id() const = 0;
   virtual uint64_t cluster_id() const = 0;
+  virtual int64_t election_timeout_ms() const = 0;
   virtual uint64_t leader() const = 0;         // 0: none known
   virtual uint64_t applied_index() const = 0;  // of the last entry of the log that it has applied
   // False while its state is missing, or may be from before `auth enable` (server/auth/catch_up.h). Until then the

@@ -1,5 +1,6 @@
 // The member list and its changes.
 #include "base/log.h"
+#include "server/apply/log_search.h"
 #include "server/cluster/force_new_cluster.h"
 #include "server/cluster/peer_http.h"
 #include "server/local_member.h"
@@ -143,11 +144,11 @@ PeerTable::Ports LocalMember::peer_table_ports() {
 
 // The others would stop at once, and what only they have would be lost.
 Status LocalMember::refuse_to_remove_the_living() const {
-  constexpr int64_t kAnswerMs = 1000;
+  const int64_t answer_ms = std::max<int64_t>(3000, answer_time_ms(options_.election_timeout_ms));
   for (const etcdserverpb::Member& other : members(*store_)) {
     if (other.id() == id_) continue;
     for (const std::string& url : other.peerurls()) {
-      const auto answer = fetch_members(url, options_.peer_tls, kAnswerMs);
+      const auto answer = fetch_members(url, options_.peer_tls, answer_ms);
       if (!answer.ok() || answer->cluster_id != cluster_id_) continue;
       // etcd's members don't say how far they are. A trial with a copy of their data may go on beside them.
       if (answer->last_index == raft::Index()) continue;
@@ -215,8 +216,10 @@ void LocalMember::was_removed(const std::string& how, bool proven) {
 
 // A member that founds a cluster alone has no one to ask whether it has done so before, and lost its disk. But the
 // members that it added then still call it. Strangers could do so too, so this holds only for some minutes after the
-// first start.
-void LocalMember::stop_if_founded_again(raft::NodeId from) {
+// first start. A cluster that was restored has another id than the flags give. But a member that was just restored is
+// meant to leave its old cluster.
+void LocalMember::stop_if_founded_again(raft::NodeId from, bool is_of_this_cluster) {
+  if (was_just_restored_ && !is_of_this_cluster) return;
   if (doubts_founding_until_ms_.load(std::memory_order_relaxed) == 0) return;
   if (now_ms() > doubts_founding_until_ms_.exchange(0)) return;
   if (members(*store_).size() > 1 || !removed_members(*store_).empty()) return;
@@ -250,12 +253,31 @@ void LocalMember::stop_if_removed() {
   failed_(std::move(removal));
 }
 
-std::string LocalMember::answer_http(std::string_view path) const {
+// Without a leader, the end of the log is never applied. A new member that would restore the quorum must not wait for
+// that.
+raft::Index LocalMember::listed_index(raft::Index applied, raft::Index last) {
+  if (applied >= last || leader() != 0) return {};
+  const std::optional<raft::Term> term = log_->term(last);
+  const std::lock_guard lock(tail_mutex_);
+  if (searches_tail_ || !term) return {};
+  if (tail_.last == last && tail_.term == term) return tail_.keeps_members ? last : raft::Index();
+  searches_tail_ = heavy_work_.push([this, applied, last, term] {
+    const auto names_a_member = [](const kvdpb::Command& command) { return command.has_member_attributes(); };
+    const bool keeps_members = !last_entry_with(*log_, applied, last, names_a_member, /*or_members=*/true);
+    const std::lock_guard searched(tail_mutex_);
+    searches_tail_ = false;
+    if (log_->term(last) == term) tail_ = {last, term, keeps_members};
+  });
+  return {};
+}
+
+std::string LocalMember::answer_http(std::string_view path) {
   // Read in this order: what the list shows is at least as new as the applied index says.
   const raft::Index commit = log_->hard_state().commit;
   const raft::Index last = log_->last_index();
   const raft::Index applied(store_->applied_index());
-  return answer_peer_http(path, {cluster_id_, members(*store_), last, applied, commit}, cluster_version());
+  const raft::Index listed = listed_index(applied, last);
+  return answer_peer_http(path, {cluster_id_, members(*store_), last, applied, commit, listed}, cluster_version());
 }
 
 }  // namespace kv::server

@@ -139,6 +139,9 @@ class DataDirectory(unittest.TestCase):
         shutil.copytree(data_dir, copy, symlinks=True)
         before = tree(wal)
         self.assertIn(f"have the same raft log, {os.path.realpath(wal)}/log", self.refused(copy))
+        stray = self.member(os.path.join(self.directory, "typo"), f"--wal-dir={wal}").start()
+        self.assertEqual(1, stray.process.wait(timeout=60))
+        self.assertIn(f"holds the raft log of the member in {os.path.realpath(data_dir)}", stray.log())
         self.assertEqual(before, tree(wal))
         # What the message advises works, and so does a move.
         shutil.copytree(wal, wal + ".copy")

@@ -395,7 +395,43 @@ class Members(unittest.TestCase):
         self.eventually(late.serves, "the others serve")
         self.assertEqual("only two have it\n", self.kvctl("get", "k", "--print-value-only", via=[late]))
 
-    def test_a_founder_that_is_restored_a_second_time_stops(self):
+    def test_a_restored_cluster_refuses_a_majority_on_empty_disks(self):
+        backup = self.backup()
+        *emptied, kept = self.members = [self.member(f"m{i}") for i in (1, 2, 3)]
+        for member in self.members:
+            self.restore(member, backup)
+        for member in self.members:
+            member.start("")
+        self.eventually(kept.serves, "it serves")
+        self.eventually(lambda: self.kvctl("member", "list", via=[kept]).count("http://") == 6, "all have told their URLs")
+        for member in emptied:
+            member.end()
+            shutil.rmtree(member.data)
+        for member in emptied:
+            member.start(",".join(f"{m.name}={m.peer_url}" for m in self.members))
+        for member in emptied:
+            self.assertEqual(1, member.process.wait(timeout=60))
+            self.assertIn("Is its disk mounted?", member.said().splitlines()[-1])
+
+    def test_a_write_without_a_quorum_does_not_keep_the_fourth_voter_out(self):
+        self.start_three()
+        self.eventually(lambda: any(m.leads() for m in self.members), "one leads")
+        new = self.add("m4")
+        self.eventually(lambda: all(m.serves() for m in self.members), "all know it")
+        leader = next(m for m in self.members if m.leads())
+        next(m for m in self.members if m is not leader).end()
+        with self.assertRaises((OSError, RuntimeError)):
+            leader.call("/v3/kv/put", {"key": b64("k")}, timeout=1)
+        self.members.append(new)
+
+        def joins():
+            if not new.running():
+                new.start(new.cluster, "existing")
+            return new.serves()
+
+        self.eventually(joins, "the new member brings the quorum back")
+
+    def test_a_restored_founder_stops_on_an_empty_disk_and_if_it_is_restored_again(self):
         backup, founder = self.backup(), self.member("m1")
         self.members = [founder]
         self.restore(founder, backup)
@@ -408,6 +444,10 @@ class Members(unittest.TestCase):
         founder.start("")
         self.assertEqual(1, founder.process.wait(timeout=60))
         self.assertIn("or only a backup", founder.said().splitlines()[-1])
+        shutil.rmtree(founder.data)
+        founder.start(f"m1={founder.peer_url}")
+        self.assertEqual(1, founder.process.wait(timeout=60))
+        self.assertIn("Is its disk mounted?", founder.said().splitlines()[-1])
 
     def test_a_founder_that_lost_its_disk_stops_for_a_learner_too(self):
         founder = self.member("m1")

@@ -382,6 +382,13 @@ TEST_P(LoneEngineTest, The_only_voter_knows_that_nobody_else_leads_and_no_strang
   EXPECT_TRUE(engine_->leads_alone());
 }
 
+TEST_P(LoneEngineTest, It_follows_no_stranger_before_it_leads_either) {
+  commit(2, 7, 1, 0);
+  engine_->run([](raft::Core& core) { core.campaign(); });
+  ASSERT_TRUE(eventually([&] { return engine_->leads_alone(); }));
+  EXPECT_EQ(term_, 1);
+}
+
 TEST_P(LoneEngineTest, With_a_second_voter_it_must_ask) {
   engine_->run([](raft::Core& core) { core.campaign(); });
   ASSERT_TRUE(eventually([&] { return engine_->leads_alone(); }));

@@ -96,6 +96,17 @@ TEST_F(JoinByAnswers, Each_quorum_must_have_a_voter_that_has_replayed_its_log) {
   EXPECT_EQ(verdict(), Code::kOk);
 }
 
+TEST_F(JoinByAnswers, A_voter_without_a_quorum_counts_if_the_rest_of_its_log_keeps_the_members) {
+  answers_.add("http://a:1", at(10, 10));
+  ClusterInfo waiting = at(10, 20);
+  waiting.listed_index = raft::Index(19);
+  answers_.add("http://b:2", waiting);
+  EXPECT_EQ(verdict(), Code::kUnavailable);
+  waiting.listed_index = raft::Index(20);
+  answers_.add("http://b:2", waiting);
+  EXPECT_EQ(verdict(), Code::kOk);
+}
+
 TEST_F(JoinByAnswers, Two_urls_of_one_voter_count_once_and_one_without_data_not_at_all) {
   for (const char* url : {"http://b:1", "http://b:2"}) answers_.add(url, at(10, 10));
   answers_.add("http://a:1", {cluster_.cluster_id, cluster_.members});

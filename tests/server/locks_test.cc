@@ -154,8 +154,8 @@ TEST_F(LocksTest, Nor_does_a_late_unlock_that_was_given_up) {
   ASSERT_TRUE(lock("l", lease).get().status.ok());
   const auto release_first = [&](const CallPtr& call, int64_t retry_until_ms = INT64_MAX) {
     std::promise<Status> ended;
-    release(*member_, call, first.key, first.written, retry_until_ms,
-            [&](Status status, etcdserverpb::ResponseHeader&&) { ended.set_value(std::move(status)); });
+    attempt_release(*member_, call, {.key = first.key, .written = first.written, .retry_until_ms = retry_until_ms},
+                    [&](Status status, etcdserverpb::ResponseHeader&&) { ended.set_value(std::move(status)); });
     return ended.get_future().get();
   };
   const auto gone = std::make_shared<OwnCall>();
@@ -164,6 +164,23 @@ TEST_F(LocksTest, Nor_does_a_late_unlock_that_was_given_up) {
   EXPECT_EQ(release_first(std::make_shared<OwnCall>(), 0), errors::timed_out()) << "at a member that was cut off";
   EXPECT_EQ(count("l/"), 1u);
   EXPECT_TRUE(release_first(std::make_shared<OwnCall>()).ok()) << "at a member that is behind";
+  EXPECT_EQ(count("l/"), 0u);
+}
+
+TEST_F(LocksTest, Nor_does_one_that_has_waited_at_the_gate_meanwhile) {
+  const int64_t lease = grant();
+  const Claim first = claim("l", lease), second = claim("l", lease);
+  const auto release_held_at = [&](int64_t revision) {
+    const auto call = std::make_shared<OwnCall>();
+    call->gate_wait = {.since_ms = Clock::system().monotonic_ms() - 60'000, .revision = revision};
+    std::promise<Status> ended;
+    release(*member_, call, first.key, first.revision,
+            [&](Status status, etcdserverpb::ResponseHeader&&) { ended.set_value(std::move(status)); });
+    return ended.get_future().get();
+  };
+  EXPECT_EQ(release_held_at(first.written), errors::timed_out());
+  EXPECT_EQ(count("l/"), 1u);
+  EXPECT_TRUE(release_held_at(second.written).ok());
   EXPECT_EQ(count("l/"), 0u);
 }
 

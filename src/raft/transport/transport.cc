@@ -377,9 +377,11 @@ class AsioTransport final : public Transport, public Inbound::Host {
   }
 
   Welcome admit(Inbound& connection, const Hello& hello) override {
-    if (hello.cluster_id != options_.cluster_id) return Welcome::kWrongCluster;
-    if (options_.on_greeted && hello.sender && hello.sender != options_.id && may_speak_as(connection, hello))
-      options_.on_greeted(hello.sender);
+    const bool is_of_this_cluster = hello.cluster_id == options_.cluster_id;
+    if (options_.on_greeted && (is_of_this_cluster || hello.receiver == options_.id) && hello.sender &&
+        hello.sender != options_.id && may_speak_as(connection, hello))
+      options_.on_greeted(hello.sender, is_of_this_cluster);
+    if (!is_of_this_cluster) return Welcome::kWrongCluster;
     if (hello.receiver != options_.id) return Welcome::kWrongReceiver;
     if (hello.sender == options_.id || !hello.sender) return Welcome::kDuplicateSender;
     if (removed_.contains(hello.sender)) return Welcome::kRemovedSender;

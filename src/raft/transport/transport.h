@@ -107,8 +107,9 @@ class Transport {
     // That peer refused this member's hello because this member was removed from the cluster.
     // Called again at every attempt.
     std::function<void(NodeId by)> on_removed;
-    // Another member of this cluster has said hello, perhaps to an id that is not ours. On the transport's thread.
-    std::function<void(NodeId by)> on_greeted;
+    // Another member of this cluster has said hello, perhaps to an id that is not ours. Or one of another cluster has,
+    // to our id. On the transport's thread.
+    std::function<void(NodeId by, bool is_of_this_cluster)> on_greeted;
   };
 
   // Called on the transport's thread, in batches: everything that one read returned. Must not block for long.

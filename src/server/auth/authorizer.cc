@@ -67,6 +67,7 @@ void Authorizer::admit(CallPtr call, Right right, absl::AnyInvocable<void(Status
   }
   // Once this member has applied everything committed by now, it knows the token, whose entry was committed earlier.
   // One confirmation serves all waiting calls, so a made-up token costs no more than a linearizable read.
+  note_wait(*call);
   auto shared = std::make_shared<absl::AnyInvocable<void(Status)>>(std::move(admitted));
   confirm_(*call, [this, call, right, shared, judged](const Status& confirmed) {
     if (confirmed.ok() && !judged.ok()) call->identity = {};  // a certificate's is as old as the state that gave it
@@ -84,6 +85,7 @@ void Authorizer::admit_by_password(CallPtr call, Right right, absl::AnyInvocable
     Status judged = judge(context, right);
     return admitted(std::move(judged));
   }
+  note_wait(context);
   logins_.prove(call, [this, call, right, admitted = std::move(admitted)](Result<store::Identity> proved) mutable {
     wipe(&call->basic);
     Status status = proved.status();
@@ -97,6 +99,10 @@ void Authorizer::admit_by_password(CallPtr call, Right right, absl::AnyInvocable
           admitted(std::move(judged));
         });
   });
+}
+
+void Authorizer::note_wait(CallContext& call) const {
+  if (!call.gate_wait) call.gate_wait = {.since_ms = clock_.monotonic_ms(), .revision = store_.revision().value()};
 }
 
 const SignedClaims* Authorizer::claims_of(const CallContext& call) const {

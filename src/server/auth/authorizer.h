@@ -56,6 +56,7 @@ class Authorizer final : public Gate {
              Confirm confirm, BasicLogins::Prove prove, BasicLogins::MayTry may_try);
 
   void admit_by_password(CallPtr call, Right right, absl::AnyInvocable<void(Status)> admitted);
+  void note_wait(CallContext& call) const;
   Status judge(CallContext& call, Right right) const;
   // Null: the call's JWT is false.
   const SignedClaims* claims_of(const CallContext& call) const;

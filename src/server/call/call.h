@@ -79,6 +79,12 @@ class CallContext {
   // For the gate alone. A stream is judged for each of its messages, but its token's signature is verified once.
   mutable std::once_flag token_verified;
   mutable std::unique_ptr<const SignedClaims> claims;
+  // Set by the gate if it makes the call wait: since when, and the member's revision then.
+  struct GateWait {
+    int64_t since_ms = 0;
+    int64_t revision = 0;
+  };
+  std::optional<GateWait> gate_wait;
   // Shared by the calls of a connection. May be null.
   std::shared_ptr<ClientRecord> client;
   // The budget for memory that is held for this caller besides the call itself (DrawnMemory). Null: not counted.

@@ -11,7 +11,6 @@
 namespace kv::server {
 namespace {
 
-constexpr int64_t kAnswerMs = 500;
 constexpr int64_t kFirstPauseMs = 20;
 constexpr int64_t kLongestPauseMs = 500;
 // How often the log names the members that have not answered.
@@ -66,7 +65,7 @@ void FirstStartInquiry::run() {
   while (true) {
     for (const etcdserverpb::Member& other : self_.members()) {
       if (other.id() == self_.member_id()) continue;
-      ask(other);
+      if (Status refused = ask(other); !refused.ok()) return done_(std::move(refused));
       if (!pause(0)) return;
     }
     switch (const raft::FirstStart::Verdict verdict = first_start_.verdict(now_ms())) {
@@ -84,13 +83,30 @@ void FirstStartInquiry::run() {
   }
 }
 
-void FirstStartInquiry::ask(const etcdserverpb::Member& other) {
+Status FirstStartInquiry::check_not_in(const ClusterInfo& other_cluster, const std::string& url) const {
+  if (options_.restored_at) return {};  // it is meant to leave its old cluster
+  const auto& own = std::ranges::find(self_.members(), self_.member_id(), &etcdserverpb::Member::id)->peerurls();
+  for (const etcdserverpb::Member& member : other_cluster.members) {
+    if (member.clienturls_size() == 0 || std::ranges::find_first_of(member.peerurls(), own) == member.peerurls().end())
+      continue;
+    return {Code::kInvalidArgument,
+            url + " belongs to cluster " + hex_id(other_cluster.cluster_id) + ", whose member " + hex_id(member.id()) +
+                " has this member's peer URL. But " + options_.data_dir +
+                " holds no data. Is its disk mounted? If its data is lost, run `kvctl member remove` and `kvctl member "
+                "add`, and start it with the settings that the latter prints. To begin an empty cluster instead, stop "
+                "all members of that one"};
+  }
+  return {};
+}
+
+Status FirstStartInquiry::ask(const etcdserverpb::Member& other) {
   std::string why;
   for (const std::string& url : other.peerurls()) {
-    const auto cluster = fetch_members(url, options_.tls, kAnswerMs);
+    const auto cluster = fetch_members(url, options_.tls, options_.answer_ms);
     if (!cluster.ok()) {
       why = url + ": " + cluster.status().text();
     } else if (cluster->cluster_id != self_.cluster_id()) {
+      KV_RETURN_IF_ERROR(check_not_in(*cluster, url));
       why = url + " belongs to cluster " + hex_id(cluster->cluster_id) + ", this member to " +
             hex_id(self_.cluster_id()) +
             "; --initial-cluster and --initial-cluster-token must be the same on all members";
@@ -104,6 +120,7 @@ void FirstStartInquiry::ask(const etcdserverpb::Member& other) {
     }
   }
   why_[raft::NodeId(other.id())] = other.name() + " (" + why + ")";
+  return {};
 }
 
 void FirstStartInquiry::tell_who_is_silent() const {

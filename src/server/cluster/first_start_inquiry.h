@@ -25,6 +25,7 @@ class FirstStartInquiry {
     std::string data_dir;     // named in errors
     raft::Index restored_at;  // where the logs of a restored cluster begin; 0: this member has no data
     std::shared_ptr<tls::Context> tls;
+    int64_t answer_ms = 1000;  // for one request
     int64_t patience_ms = 3000;
   };
   // Called once, on the inquiry's thread. Ok: the member may take part. FailedPrecondition: it must not, and the text
@@ -36,12 +37,14 @@ class FirstStartInquiry {
   FirstStartInquiry(const FirstStartInquiry&) = delete;
   FirstStartInquiry& operator=(const FirstStartInquiry&) = delete;
 
-  // Returns when the thread has ended. A running request may take half a second.
+  // Returns when the thread has ended. A running request may take `answer_ms`.
   void stop();
 
  private:
   void run();
-  void ask(const etcdserverpb::Member& other);
+  Status ask(const etcdserverpb::Member& other);  // an error: this member must not begin
+  // A cluster that was restored has another id than the flags give, and so may one whose members have changed.
+  Status check_not_in(const ClusterInfo& other_cluster, const std::string& url) const;
   bool pause(int64_t ms);  // false: stopped
   void tell_who_is_silent() const;
   Status refusal(raft::FirstStart::Verdict verdict) const;

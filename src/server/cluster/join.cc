@@ -15,7 +15,6 @@ namespace {
 
 using Urls = std::vector<std::string>;
 
-constexpr int64_t kAnswerTimeoutMs = 2000;
 constexpr int64_t kPauseMs = 100;
 
 template <typename List>
@@ -94,7 +93,8 @@ Status JoinAnswers::check_enough(const ClusterInfo& newest, uint64_t self) const
     if (found == by_url_.end()) return false;
     const auto& [cluster, last, commit] = found->second;
     const raft::Index must_apply = other_voters == 1 ? commit : last;
-    return cluster.cluster_id == newest.cluster_id && cluster.last_index && cluster.applied_index >= must_apply;
+    return cluster.cluster_id == newest.cluster_id && cluster.last_index &&
+           std::max(cluster.applied_index, cluster.listed_index) >= must_apply;
   };
   size_t voters = 0;
   Urls silent;
@@ -146,7 +146,7 @@ Result<kvdpb::Bootstrap> join_cluster(const MemberOptions& options, const std::s
   for (bool is_first_round = true;; is_first_round = false) {
     silent.clear();
     for (const std::string& url : peers) {
-      auto cluster = fetch_members(url, tls, kAnswerTimeoutMs);
+      auto cluster = fetch_members(url, tls, std::max<int64_t>(2000, answer_time_ms(options.election_timeout_ms)));
       if (!cluster.ok()) {
         silent += (silent.empty() ? "" : "; ") + url + ": " + cluster.status().text();
         continue;

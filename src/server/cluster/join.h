@@ -24,7 +24,8 @@ Result<kvdpb::Bootstrap> place_in(const ClusterInfo& cluster, const MemberOption
 //
 // So the newest answer decides, and enough voters must have answered that each quorum has one of them. A voter counts
 // once it has applied all that its log had when it was first asked: a crash makes it forget what was committed last.
-// The only other voter may need this member for that, so what it knows as committed is enough. It has every write.
+// It may need this member for that. So it also counts if it has looked through the rest, and found nothing about
+// members. For the only other voter, what it knows as committed is enough. It has every write.
 class JoinAnswers {
  public:
   void add(const std::string& url, ClusterInfo answer);

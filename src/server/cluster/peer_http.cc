@@ -24,6 +24,7 @@ constexpr std::string_view kClusterIdHeader = "X-Etcd-Cluster-ID";
 constexpr std::string_view kLastIndexHeader = "X-Kvd-Last-Index";
 constexpr std::string_view kAppliedIndexHeader = "X-Kvd-Applied-Index";
 constexpr std::string_view kCommitIndexHeader = "X-Kvd-Commit-Index";
+constexpr std::string_view kListedIndexHeader = "X-Kvd-Listed-Index";
 // Limit for a response. A member list takes some kilobytes.
 constexpr size_t kMaxResponseBytes = 1 << 20;
 
@@ -35,6 +36,7 @@ std::string response(std::string_view status, std::string_view type, const Clust
   out.append("\r\n").append(kLastIndexHeader).append(": ").append(to_string(cluster.last_index));
   out.append("\r\n").append(kAppliedIndexHeader).append(": ").append(to_string(cluster.applied_index));
   out.append("\r\n").append(kCommitIndexHeader).append(": ").append(to_string(cluster.commit_index));
+  out.append("\r\n").append(kListedIndexHeader).append(": ").append(to_string(cluster.listed_index));
   out += "\r\nContent-Length: " + std::to_string(body.size()) + "\r\nConnection: close\r\n\r\n" + body;
   return out;
 }
@@ -117,10 +119,12 @@ Result<ClusterInfo> read(const http::response<http::string_body>& response) {
   const auto last = read_index(response, kLastIndexHeader);
   const auto applied = read_index(response, kAppliedIndexHeader);
   const auto commit = read_index(response, kCommitIndexHeader);
-  if (!last || !applied || !commit) return nonsense("an index is not a number");
+  const auto listed = read_index(response, kListedIndexHeader);
+  if (!last || !applied || !commit || !listed) return nonsense("an index is not a number");
   info.last_index = *last;
   info.applied_index = *applied;
   info.commit_index = *commit;
+  info.listed_index = *listed;
   if (info.members.empty()) return nonsense("the list is empty");
   return info;
 }

@@ -2,6 +2,7 @@
 // joining member gets the member list this way, since it has no id yet to say hello with.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <memory>
 #include <string>
@@ -23,9 +24,10 @@ struct ClusterInfo {
   uint64_t cluster_id = 0;
   std::vector<etcdserverpb::Member> members;
   // How far the answering member has got. Members of earlier versions and etcd's don't say so.
-  raft::Index last_index;     // of its raft log
-  raft::Index applied_index;  // `members` is the list as of this entry
-  raft::Index commit_index;   // as its log has it
+  raft::Index last_index;      // of its raft log
+  raft::Index applied_index;   // `members` is the list as of this entry
+  raft::Index commit_index;    // as its log has it
+  raft::Index listed_index{};  // the entries after `applied_index`, up to this one, would not change `members`
 };
 
 // A complete HTTP/1.1 response to a GET of `path`.
@@ -33,6 +35,11 @@ std::string answer_peer_http(std::string_view path, const ClusterInfo& cluster, 
 
 // Parses a complete response to GET /members. The text of an error says what is wrong with it.
 Result<ClusterInfo> read_members_response(std::string_view response);
+
+// How long to wait for fetch_members(). It takes three round trips, and an election timeout should be ten.
+constexpr int64_t answer_time_ms(int64_t election_timeout_ms) {
+  return std::clamp<int64_t>(election_timeout_ms, 1000, 5000);
+}
 
 // Asks the member at `url` ("http://host:port"; https needs `tls`) for /members. Blocks for at most `timeout_ms`.
 // Unavailable when no member answers there.

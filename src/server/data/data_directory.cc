@@ -103,18 +103,25 @@ Status check_rights_of_member(const std::string& data_dir) {
   return {};
 }
 
-// The data directory that has last used the log of `data_dir`. Empty: that is not known.
-std::string owner_of_log(const std::string& data_dir) {
+// The data directory that has last used the log in `home`/log. Empty: that is not known.
+std::string owner_of_log(const std::string& home) {
   std::string owner;
-  return read_file_part(data_dir + kOwnerFile, 0, PATH_MAX, &owner).ok() ? owner : "";
+  return read_file_part(home + kOwnerFile, 0, PATH_MAX, &owner).ok() ? owner : "";
 }
 
-// A copy of a data directory has the same link. An owner that was moved, or whose link was changed, has no claim.
-Status check_log_is_not_shared(const std::string& data_dir) {
-  const std::string owner = owner_of_log(data_dir);
+// Empty if that is `data_dir`. An owner that was moved, or whose link was changed, has no claim.
+std::string other_owner_of_log(const std::string& home, const std::string& data_dir) {
+  const std::string owner = owner_of_log(home);
   std::error_code error;
-  if (owner.empty() || !fs::equivalent(owner + "/log", data_dir + "/log", error)) return {};
-  if (fs::equivalent(owner, data_dir, error) || error) return {};
+  if (owner.empty() || !fs::equivalent(owner + "/log", home + "/log", error)) return {};
+  return fs::equivalent(owner, data_dir, error) || error ? "" : owner;
+}
+
+// A copy of a data directory has the same link.
+Status check_log_is_not_shared(const std::string& data_dir) {
+  const std::string owner = other_owner_of_log(data_dir, data_dir);
+  if (owner.empty()) return {};
+  std::error_code error;
   return {Code::kInvalidArgument,
           data_dir + " and " + owner + " have the same raft log, " + fs::canonical(data_dir + "/log", error).string() +
               ". Is one a copy of the other? To run a copy, copy the log too, and make " + data_dir +
@@ -173,6 +180,10 @@ Status place_log(const std::string& data_dir, const std::string& log_dir) {
     log_warning("--wal-dir is not used: the raft log already exists elsewhere",
                 {{"log", link.string()}, {"wal_dir", log_dir}});
     return {};
+  }
+  if (const std::string owner = other_owner_of_log(log_dir, data_dir); !owner.empty()) {
+    return {Code::kInvalidArgument, "--wal-dir " + log_dir + " holds the raft log of the member in " + owner +
+                                        ": give that as --data-dir, or choose another --wal-dir"};
   }
   // The link comes last. One that leads nowhere means a lost log, and blocks every start.
   KV_RETURN_IF_ERROR(make_private_directory(log_dir));

@@ -233,13 +233,13 @@ void Elections::leader(CallPtr call, std::unique_ptr<LeaderRequest> request, Don
 
 void Elections::resign(CallPtr call, std::unique_ptr<ResignRequest> request, Done<ResignResponse> done) {
   if (!request->has_leader()) return done(leader_missing(), {});
-  auto txn = if_still_there(request->leader().key(), request->leader().rev());
-  txn->add_success()->mutable_request_delete_range()->set_key(request->leader().key());
-  member_.txn(std::move(call), std::move(txn), [done = std::move(done)](Status status, TxnResponse&& response) mutable {
-    ResignResponse answer;
-    if (status.ok()) *answer.mutable_header() = response.header();
-    done(std::move(status), std::move(answer));
-  });
+  if (!draw_for_contender(*call, request->ByteSizeLong(), done)) return;  // it makes as many copies of its key
+  release(member_, call, request->leader().key(), request->leader().rev(),
+          [done = std::move(done)](Status status, ResponseHeader&& header) mutable {
+            ResignResponse answer;
+            if (status.ok()) *answer.mutable_header() = std::move(header);
+            done(std::move(status), std::move(answer));
+          });
 }
 
 void Elections::observe(CallPtr call, const LeaderRequest& request, std::shared_ptr<Sink<LeaderResponse>> sink) {

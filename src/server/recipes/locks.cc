@@ -2,7 +2,6 @@
 
 #include <utility>
 
-#include "base/clock.h"
 #include "server/recipes/turn.h"
 
 namespace kv::server {
@@ -76,14 +75,7 @@ void Locks::unlock(CallPtr call, std::unique_ptr<UnlockRequest> request, Done<Un
     if (status.code() == Code::kPermissionDenied) return delete_key(member_, call, key, std::move(done));
     done(std::move(status), unlocked(header));
   };
-  // Clients wait longer than this before they try another member.
-  constexpr int64_t kRetryMs = 250;
-  const int64_t retry_until_ms = Clock::system().monotonic_ms() + kRetryMs;
-  peek(member_, request->key(),
-       [this, call, retry_until_ms, key = request->key(),
-        released = std::move(released)](const mvccpb::KeyValue& stored) mutable {
-         release(member_, call, key, stored.mod_revision(), retry_until_ms, std::move(released));
-       });
+  release(member_, call, request->key(), std::nullopt, std::move(released));
 }
 
 }  // namespace kv::server

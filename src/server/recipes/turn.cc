@@ -1,5 +1,6 @@
 #include "server/recipes/turn.h"
 
+#include <algorithm>
 #include <cinttypes>
 #include <cstdio>
 #include <utility>
@@ -214,22 +215,39 @@ void peek(Member& member, const std::string& key, absl::AnyInvocable<void(const 
                [next = std::move(next)](const Status&, RangeResponse&& found) mutable { next(first_of(found)); });
 }
 
-void release(Member& member, const CallPtr& call, const std::string& key, int64_t written, int64_t retry_until_ms,
+void release(Member& member, const CallPtr& call, const std::string& key, std::optional<int64_t> created,
              Done<ResponseHeader> done) {
-  auto txn = if_written_at(key, written);
-  txn->add_success()->mutable_request_delete_range()->set_key(key);
-  *txn->add_failure()->mutable_request_range() = key_alone(key);
-  member.txn(
-      call, std::move(txn),
-      [&member, call, key, retry_until_ms, done = std::move(done)](Status status, TxnResponse&& response) mutable {
-        if (!status.ok()) return done(std::move(status), {});
-        const int64_t written_now =
-            response.succeeded() ? 0 : first_of(response.responses(0).response_range()).mod_revision();
-        if (written_now == 0) return done(Status(), std::move(*response.mutable_header()));
-        if (call->cancelled()) return done(errors::canceled(), {});
-        if (Clock::system().monotonic_ms() > retry_until_ms) return done(errors::timed_out(), {});
-        release(member, call, key, written_now, retry_until_ms, std::move(done));
-      });
+  // Time for two round trips. Clients wait longer before they try another member.
+  const int64_t retry_ms = std::max<int64_t>(250, member.election_timeout_ms() / 4);
+  const int64_t came_ms = call->gate_wait ? call->gate_wait->since_ms : Clock::system().monotonic_ms();
+  Release first{.key = key, .created = created, .retry_until_ms = came_ms + retry_ms};
+  peek(member, key,
+       [&member, call, first = std::move(first), done = std::move(done)](const mvccpb::KeyValue& stored) mutable {
+         // A key that is newer than the call is left to the second attempt.
+         first.written =
+             call->gate_wait && stored.mod_revision() > call->gate_wait->revision ? 0 : stored.mod_revision();
+         attempt_release(member, call, std::move(first), std::move(done));
+       });
+}
+
+void attempt_release(Member& member, const CallPtr& call, Release release, Done<ResponseHeader> done) {
+  auto txn = if_written_at(release.key, release.written);
+  if (release.created) *txn->add_compare() = created_at(release.key, *release.created);
+  txn->add_success()->mutable_request_delete_range()->set_key(release.key);
+  *txn->add_failure()->mutable_request_range() = key_alone(release.key);
+  member.txn(call, std::move(txn),
+             [&member, call, release = std::move(release), done = std::move(done)](Status status,
+                                                                                   TxnResponse&& response) mutable {
+               if (!status.ok()) return done(std::move(status), {});
+               const auto now =
+                   response.succeeded() ? mvccpb::KeyValue() : first_of(response.responses(0).response_range());
+               if (now.mod_revision() == 0 || (release.created && *release.created != now.create_revision()))
+                 return done(Status(), std::move(*response.mutable_header()));
+               if (call->cancelled()) return done(errors::canceled(), {});
+               if (Clock::system().monotonic_ms() > release.retry_until_ms) return done(errors::timed_out(), {});
+               release.written = now.mod_revision();
+               attempt_release(member, call, std::move(release), std::move(done));
+             });
 }
 
 // ---- Turn ----

@@ -15,6 +15,7 @@
 #include <cstdint>
 #include <memory>
 #include <mutex>
+#include <optional>
 #include <string>
 
 #include "etcdserverpb/rpc.pb.h"
@@ -83,13 +84,23 @@ void withdraw(Member& member, const CallPtr& call, const Claim& claim);
 // The key without its value, from this member's own state, which may be behind. Empty if it is not found there.
 void peek(Member& member, const std::string& key, absl::AnyInvocable<void(const mvccpb::KeyValue&)> next);
 
-// Deletes `key`, which the caller believes was last written at `written`. A newer key is deleted only by a second
-// attempt, and only while the caller still waits. So a release that was given up, and is applied late, does not take
-// away a lock that its caller has got again meanwhile. A member that is cut off does not hear that the caller has left.
-// So it fails with Unavailable instead after `retry_until_ms`, on the monotonic clock. Needs the rights to read and
-// write the key.
-void release(Member& member, const CallPtr& call, const std::string& key, int64_t written, int64_t retry_until_ms,
+// Deletes `key`, if it was created at `created`; nullopt: at any revision. Needs the rights to read and write the key.
+//
+// A release that was given up, and is applied late, must not take away a lock that its caller has got again meanwhile.
+// So it deletes the key as this member had it when the call came. A newer one is deleted only by a second attempt, and
+// only while the caller still waits. A member that is cut off does not hear that the caller has left. So it fails with
+// Unavailable instead after a quarter of an election timeout, or 250 ms if that is longer.
+void release(Member& member, const CallPtr& call, const std::string& key, std::optional<int64_t> created,
              Done<etcdserverpb::ResponseHeader> done);
+
+// One attempt of that, and those that follow.
+struct Release {
+  std::string key;
+  std::optional<int64_t> created{};
+  int64_t written = 0;         // the revision at which the key is believed to have been last written
+  int64_t retry_until_ms = 0;  // on the monotonic clock
+};
+void attempt_release(Member& member, const CallPtr& call, Release release, Done<etcdserverpb::ResponseHeader> done);
 
 // Waits until no older key is left. `over` is called once, from any thread: with the header of a read that found the
 // claim's key, or with an error. NotFound: the key is gone (its lease has expired, or it was deleted). Canceled: the

@@ -66,6 +66,9 @@ void Replica::step(Message&& message) {
   const bool by_member = raft::is_voter(configurations_.back().second, message.from) ||
                          raft::is_learner(configurations_.back().second, message.from);
   if (std::holds_alternative<raft::Forward>(message.body) && !by_member) return;
+  // No other member can lead without the only voter. One that seems to is of an earlier cluster with the same id.
+  const raft::Configuration& known = configurations_.back().second;
+  if (!by_member && !known.joint() && known.voters.size() == 1 && known.voters[0] == options_.core.id) return;
   // Any host can say hello. One that no configuration here names may be new, and lead; but then the leader that is
   // known here falls silent, and is forgotten after an election timeout. Until then it may not begin a term either,
   // because that would make the leader forgotten at once.
