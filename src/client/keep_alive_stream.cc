@@ -27,7 +27,7 @@ void KeepAliveStream::add(Lease lease) {
     lease->ttl = lease->options.ttl;
     if (lease->ttl.count() <= 0) lease->ttl = calls_->options().call_timeout;
     lease->send_at = now;
-    lease->lost_at = now + lease->ttl;
+    lease->lost_at = lease->options.granted_at.value_or(now) + lease->ttl;
     leases_.emplace(lease->id, lease);
     want(true);
     arm(lease);

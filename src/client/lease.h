@@ -57,6 +57,8 @@ struct KeepAliveOptions {
   // These run on the client's callback thread (see WatchCallbacks).
   std::function<void(const LeaseKeepAliveResponse&)> on_alive{};
   std::function<void(const Status&)> on_lost{};  // the last call
+  // When the grant was sent: until the first answer, the TTL counts from then. None: from now.
+  std::optional<std::chrono::steady_clock::time_point> granted_at{};
 };
 
 struct KeptLease;

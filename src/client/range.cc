@@ -40,6 +40,10 @@ void Range::read_page() {
                           .keys_only = options_.keys_only},
                          options_.call);
   ++pages_;
+  if (got.status().code() == Code::kResourceExhausted && page_limit_ > 1) {  // the values are too large for so many
+    page_limit_ = std::max<int64_t>(page_limit_ / kGrowth, 1);
+    return read_page();
+  }
   if (!got.ok()) {
     status_ = got.status();
     return;

@@ -11,20 +11,23 @@ namespace kv::client {
 Result<std::shared_ptr<Session>> Session::create(Client& client, const SessionOptions& options) {
   int64_t lease = options.lease;
   std::chrono::seconds ttl = options.ttl;
+  const auto asked_at = std::chrono::steady_clock::now();
   if (lease == 0) {
     const auto granted = client.lease_grant(options.ttl, 0, options.call);
     if (!granted.ok()) return granted.status();
     lease = granted->id;
     ttl = granted->ttl;
   }
-  return std::shared_ptr<Session>(new Session(client, lease, ttl));
+  return std::shared_ptr<Session>(new Session(client, lease, ttl, asked_at));
 }
 
-Session::Session(Client& client, int64_t lease, std::chrono::seconds ttl)
+Session::Session(Client& client, int64_t lease, std::chrono::seconds ttl,
+                 std::chrono::steady_clock::time_point granted_at)
     : client_(client.in_namespace({})),
       strays_(std::make_unique<StrayKeys>()),
-      alive_(client_->keep_alive(lease,
-                                 {.ttl = ttl, .on_alive = [this](const LeaseKeepAliveResponse&) { on_alive(); }})) {}
+      alive_(client_->keep_alive(
+          lease,
+          {.ttl = ttl, .on_alive = [this](const LeaseKeepAliveResponse&) { on_alive(); }, .granted_at = granted_at})) {}
 
 Session::~Session() {
   ending_.request_stop();

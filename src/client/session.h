@@ -58,7 +58,7 @@ class Session : public std::enable_shared_from_this<Session> {
  private:
   friend class Lock;
   friend class Ticket;
-  Session(Client& client, int64_t lease, std::chrono::seconds ttl);
+  Session(Client& client, int64_t lease, std::chrono::seconds ttl, std::chrono::steady_clock::time_point granted_at);
 
   // A session has one key under a name, so the threads that share it take turns for each name.
   Status begin_turn(const std::string& name, const Wait& wait);

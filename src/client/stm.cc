@@ -159,6 +159,12 @@ class StmRunner {
     return std::move(Txn().when(std::move(unchanged)).then(std::move(writes)).otherwise(std::move(again)));
   }
 
+  // Whether the commit makes one of its own compares fail for good. A key that was absent can be so again.
+  bool takes_effect_once() const {
+    return std::ranges::any_of(stm_.reads_,
+                               [this](const auto& read) { return read.second && stm_.writes_.contains(read.first); });
+  }
+
   // True when it is done, false when others were faster: the next run then starts from their result.
   Result<bool> commit(ResponseHeader& header) {
     if (stm_.writes_.empty()) {
@@ -181,10 +187,8 @@ class StmRunner {
         return false;
       }
       if (!unknown && worth_repeating(done.status())) unknown = done.status();
-      // Every key that is written is compared with what was read. So of two identical commits at most one
-      // has an effect.
-      const bool safe = stm_.revision_ != 0;
-      if (!safe || !worth_repeating(done.status()) || sent == kResends || !pause_within(options_.wait).ok()) {
+      if (!takes_effect_once() || !worth_repeating(done.status()) || sent == kResends ||
+          !pause_within(options_.wait).ok()) {
         return unknown ? *unknown : done.status();
       }
     }

@@ -81,9 +81,9 @@ struct StmResponse {
 // Runs `body` until its writes are carried out. An exception of the body leaves this function, and nothing is written.
 // Fails with what the body returns, with DeadlineExceeded or Canceled as `wait` says, and as Client::commit() does.
 //
-// A commit that was not answered is sent again if the body has read something: the store can then tell whether it was
-// carried out before, and doesn't carry it out twice. It fails with Unavailable or DeadlineExceeded if that stays
-// unknown. A commit without any read is sent once.
+// A commit that was not answered is sent again if it changes a key that the body has read and found: the store then
+// can't carry it out twice. Any other commit is sent once. It fails with Unavailable or DeadlineExceeded if its outcome
+// stays unknown.
 //
 // A server limits the operations in one transaction (--max-txn-ops, 128): reads and writes count together.
 Result<StmResponse> transact(Client& client, const std::function<Status(Stm&)>& body, const StmOptions& options = {});

@@ -650,5 +650,26 @@ TEST(ClientFailure, Many_threads_share_one_client_through_a_failover) {
   for (auto& thread : threads) thread.join();
 }
 
+// A key that a commit has created may be gone again when the commit is repeated.
+TEST(UnansweredStm, Is_sent_again_only_if_it_changes_a_key_that_it_has_found) {
+  for (const std::string written : {"read", "new"}) {
+    FakeMember member("value");
+    member.succeeds = true;
+    member.behaviour = [&](grpc::ServerContext&) {
+      return member.txns == 1 ? grpc::Status(grpc::StatusCode::UNAVAILABLE, "etcdserver: request timed out")
+                              : grpc::Status::OK;
+    };
+    const auto client = Client::create({.endpoints = {member.endpoint()}});
+    ASSERT_TRUE(client.ok());
+    const auto done = transact(**client, [&](Stm& stm) {
+      const Status read = stm.get("read").status();
+      stm.put(written, "v");
+      return read;
+    });
+    EXPECT_EQ(done.ok(), written == "read");
+    EXPECT_EQ(member.txns, written == "read" ? 2 : 1);
+  }
+}
+
 }  // namespace
 }  // namespace kv::client

@@ -63,6 +63,11 @@ def main():
         done = run(kvd, "import", exported["x.json"], "--if-absent")
         check("--if-absent keeps it", b"3001 created, 0 overwritten, 0 unchanged, 1 skipped" in done.stdout and
               b"1 key lost its lease" in done.stderr, done)
+        done = run(kvd, "import", exported["x.json"], "--if-absent", "--leases")
+        check("--if-absent gives an existing key no lease", b"0 overwritten, 3000 unchanged, 2 skipped" in done.stdout, done)
+        os.mkfifo(os.path.join(scratch, "pipe"))
+        done = run(kvd, "export", "-o", os.path.join(scratch, "pipe"))
+        check("a special file is not replaced", b"is not a regular file" in done.stderr, done)
         done = run(kvd, "import", exported["x.yaml"], "--overwrite", "--leases")
         check("--overwrite puts it", b"0 created, 2 overwritten, 3000 unchanged" in done.stdout, done)
         lease = json.loads(run(kvd, "get", "/leased", "-w", "json").stdout)["kvs"][0].get("lease", 0)

@@ -92,7 +92,7 @@ Status HealthCheck::ask() const {
 
 Status HealthCheck::execute() const {
   const ChildExit ended =
-      run_child({"timeout", std::to_string(timeout_.count()), "sh", "-c", "exec >/dev/null; " + what_}, {});
+      run_child({"timeout", "-k", "1", std::to_string(timeout_.count()), "sh", "-c", "exec >/dev/null; " + what_}, {});
   if (ended.error.empty()) return {};
   constexpr int kTimedOut = 124;  // of timeout(1)
   return {Code::kUnavailable, go_quote(what_) + ": " + (ended.code == kTimedOut ? "timed out" : ended.error)};

@@ -48,6 +48,10 @@ Result<std::vector<client::KeyValue>> KeyPages::next() {
   if (over_) return std::vector<client::KeyValue>();
   auto page = client_.get(
       range_.key, {.range_end = range_.end, .limit = limit_, .revision = revision_, .keys_only = keys_only_}, call_);
+  if (page.status().code() == Code::kResourceExhausted && limit_ > 1) {  // the values are too large for so many
+    limit_ = std::max<int64_t>(limit_ / 8, 1);
+    return next();
+  }
   if (!page.ok()) return page.status();
   for (const auto& kv : page->kvs) KV_RETURN_IF_ERROR(check_within(range_, kv.key));
   if (count_ == 0) count_ = page->count;

@@ -161,6 +161,10 @@ std::string formatted_text(const Given& given) {
           out += value;
           continue;
         }
+        if (value.size() >= sizeof text && flags.find('.') == flags.npos) {  // longer than any width that is kept
+          out += value;
+          continue;
+        }
         std::snprintf(text, sizeof text, (flags + "s").c_str(), value.c_str());
         break;
       }

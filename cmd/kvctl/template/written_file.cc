@@ -10,11 +10,19 @@
 #include <filesystem>
 #include <fstream>
 #include <iterator>
+#include <tuple>
 
 namespace kv::kvctl {
 namespace {
 
-constexpr mode_t kUsualMode = 0644;
+// umask() can't be read without changing it, which other threads would see.
+mode_t mode_of_new_file() {
+  std::ifstream status("/proc/self/status");
+  mode_t mask = 0;
+  for (std::string word; status >> word;)
+    if (word == "Umask:") status >> std::oct >> mask;
+  return 0644 & ~mask;
+}
 
 }  // namespace
 
@@ -55,10 +63,12 @@ Status WrittenFile::write(std::string_view text) {
     if (n < 0 && errno != EINTR) status = error(temporary_);
     if (n > 0) text.remove_prefix(static_cast<size_t>(n));
   }
-  if (status.ok() && ::fchmod(fd, replaces ? old.st_mode & 07777 : kUsualMode) != 0) status = error(temporary_);
   if (status.ok() && replaces && ::geteuid() == 0 && ::fchown(fd, old.st_uid, old.st_gid) != 0) {
     status = error(temporary_);
   }
+  // Any other user can keep only a group that it belongs to.
+  if (replaces && ::geteuid() != 0) std::ignore = ::fchown(fd, ::geteuid(), old.st_gid);
+  if (status.ok() && ::fchmod(fd, replaces ? old.st_mode & 07777 : mode_of_new_file()) != 0) status = error(temporary_);
   if (status.ok() && ::fsync(fd) != 0) status = error(temporary_);
   ::close(fd);
   return status;

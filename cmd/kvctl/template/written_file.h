@@ -12,8 +12,8 @@ namespace kv::kvctl {
 // nullopt when there is no such file.
 Result<std::optional<std::string>> read_rendered(const std::string& path);
 
-// Replaces a file as a whole, so that no reader sees a part of it. It keeps the mode and, for root, the owner of the
-// old one.
+// Replaces a file as a whole, so that no reader sees a part of it. It keeps the mode of the old one, and its owner
+// and group as far as this user may.
 class WrittenFile {
  public:
   // Where a symbolic link leads is replaced, not the link.

@@ -68,11 +68,11 @@ Status Importer::write(bool& changed_meanwhile) {
     } else if (there->value == entry.value && (there->lease != 0 || entry.lease == 0 || !options_.leases)) {
       ++counts.unchanged;
       continue;
-    } else if (there->value == entry.value || options_.existing == Existing::kOverwrite) {
-      ++counts.overwritten;
     } else if (options_.existing == Existing::kSkip) {
       ++counts.skipped;
       continue;
+    } else if (there->value == entry.value || options_.existing == Existing::kOverwrite) {
+      ++counts.overwritten;
     } else if (options_.dry_run) {
       if (counts.refused++ == 0) counts.refused_key = key;
       continue;

@@ -71,6 +71,10 @@ Result<int64_t> copy_all(Client& source, Client& destination, const MirrorOption
   std::string key = first_key(options);
   while (true) {
     const auto read = source.get(key, page, options.call);
+    if (read.status().code() == Code::kResourceExhausted && page.limit > 1) {  // the values are too large for so many
+      page.limit = std::max<int64_t>(page.limit / 8, 1);
+      continue;
+    }
     if (!read.ok()) return read.status();
     if (page.revision == 0) {
       page.revision = read->header.revision;
@@ -79,6 +83,9 @@ Result<int64_t> copy_all(Client& source, Client& destination, const MirrorOption
     KV_RETURN_IF_ERROR(copy_page(destination, read->kvs, options, progress));
     if (!read->more || read->kvs.empty()) return page.revision;
     key = read->kvs.back().key + '\0';
+    size_t bytes = 0;
+    for (const client::KeyValue& kv : read->kvs) bytes += kv.value.size();
+    if (bytes < kCopyBytes) page.limit = std::min<int64_t>(2 * page.limit, kPageKeys);
   }
 }
 

@@ -66,6 +66,7 @@ class TemplateRun {
   // the last time. Goes on after an error, and returns the last one.
   Exit render(const TemplateKeys& keys) {
     Exit last;
+    owes_file_ = false;
     std::vector<std::string> commands = std::exchange(failed_, {});
     for (const Target& target : targets_) {
       const auto text = render_template(target.nodes, keys);
@@ -74,7 +75,11 @@ class TemplateRun {
         continue;
       }
       bool changed = false;
-      if (Exit exit = update(target, *text, &changed); exit.code != kExitOk) last = tell(std::move(exit));
+      if (Exit exit = update(target, *text, &changed); exit.code != kExitOk) {
+        owes_file_ = true;
+        last = tell(std::move(exit));
+        continue;
+      }
       if (changed && !target.command.empty() && std::ranges::find(commands, target.command) == commands.end()) {
         commands.push_back(target.command);
       }
@@ -90,8 +95,8 @@ class TemplateRun {
     context_.out.flush();
     return last;
   }
-  // Whether a command must be run again.
-  bool owes() const { return !failed_.empty(); }
+  // Whether a file or a command must be tried again.
+  bool owes() const { return owes_file_ || !failed_.empty(); }
 
  private:
   // The command goes on, so the error is printed now.
@@ -125,7 +130,6 @@ class TemplateRun {
         check.replace(at, 2, file.temporary());
       }
       if (Exit refused = run(check); refused.code != kExitOk) {
-        *changed = false;
         refused.error = target.destination + " is left as it was: " + refused.error;
         return refused;
       }
@@ -150,6 +154,7 @@ class TemplateRun {
   const TemplateFlags& flags_;
   const std::vector<Target> targets_;
   std::vector<std::string> failed_{};  // commands
+  bool owes_file_ = false;
 };
 
 // Wakes the loop when the keys have changed.

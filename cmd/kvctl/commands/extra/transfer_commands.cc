@@ -4,6 +4,7 @@
 
 #include <cstdio>
 #include <ext/stdio_filebuf.h>
+#include <filesystem>
 #include <fstream>
 #include <functional>
 #include <iostream>
@@ -115,6 +116,11 @@ Exit run_export(const Context& context, const ExportFlags& flags, const Argument
   auto next = keys.next();
   if (!next.ok()) return read_failed(client, range, next.status(), call);
 
+  // It would be replaced, and not written to.
+  if (std::error_code ignored;
+      to_file && (std::filesystem::is_other(flags.output, ignored) || flags.output.starts_with("/dev/std") ||
+                  flags.output.starts_with("/dev/fd/")))
+    return {kExitIo, flags.output + " is not a regular file", "Leave -o out to print the keys."};
   OutputFile file;
   if (to_file && !file.open(flags.output)) {
     return {kExitIo, flags.output + ".part can't be written",
