@@ -39,20 +39,30 @@ struct Entrance {
   std::string last_failure{};
 };
 
-// One connection. It lives until either side ends; the library has the timeouts.
+// One connection. It lives until either side ends. Once the member has answered, the library has the timeouts.
 class Pipe : public std::enable_shared_from_this<Pipe> {
  public:
   Pipe(asio::io_context& io, Entrance& entrance, std::unique_ptr<api::Socket> library,
        std::unique_ptr<api::Socket> member)
       : io_(io), entrance_(entrance), library_(std::move(library)), member_(std::move(member)) {}
 
+  // While the handshake hangs, the library's socket is not read, and so its end is not seen.
+  void start() {
+    timer_.async_wait([self = shared_from_this()](const error_code&) {
+      if (self->was_answered_ || self->is_over_) return;
+      self->entrance_.report("no answer");
+      self->close();
+    });
+    work();
+  }
+
+ private:
   // Both directions each time: TLS may need either for the other.
   void work() {
     pass(answers_);
     pass(requests_);
   }
 
- private:
   struct Direction {
     api::Socket& from;
     api::Socket& to;
@@ -96,6 +106,7 @@ class Pipe : public std::enable_shared_from_this<Pipe> {
 
   void close() {
     is_over_ = true;
+    timer_.cancel();
     if (!was_answered_ && !member_->failure().empty()) entrance_.report("TLS: " + member_->failure());
     library_->close();
     member_->close();
@@ -106,6 +117,7 @@ class Pipe : public std::enable_shared_from_this<Pipe> {
   const std::unique_ptr<api::Socket> library_, member_;
   Direction requests_{*library_, *member_};
   Direction answers_{*member_, *library_};
+  asio::steady_timer timer_{io_, std::chrono::seconds(10)};
   bool was_answered_ = false;
   bool is_over_ = false;
 };
@@ -173,7 +185,7 @@ class ThreadRelay final : public TlsRelay {
     connect_to(io_, entrance.member,
                [this, &entrance, library = std::move(library)](Result<std::unique_ptr<api::Socket>> member) mutable {
                  if (!member.ok()) return entrance.report(member.status().text());
-                 std::make_shared<Pipe>(io_, entrance, std::move(library), *std::move(member))->work();
+                 std::make_shared<Pipe>(io_, entrance, std::move(library), *std::move(member))->start();
                });
   }
 

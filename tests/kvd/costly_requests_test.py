@@ -420,5 +420,20 @@ class LongKeys(OneMember):
             self.assertIn(socket.inet_aton("192.0.2.7"), asker.recv(512))
 
 
+class DnsOnAllAddresses(OneMember):
+    def flags(self, directory):
+        return [f"--listen-dns=0.0.0.0:{self.dns}"]
+
+    def test_an_answer_comes_from_the_address_that_was_asked(self):
+        self.member.put("/services/web/a", "192.0.2.7:80", timeout=60)
+        with socket.socket(type=socket.SOCK_DGRAM) as asker:
+            asker.settimeout(30)
+            asker.connect(("127.0.0.2", self.dns))
+            for _ in range(20):
+                asker.send(b"id\0\0\0\1\0\0\0\0\0\0\3web\3kvd\5local\0\0\1\0\1")
+            for _ in range(20):
+                self.assertIn(socket.inet_aton("192.0.2.7"), asker.recv(512))
+
+
 if __name__ == "__main__":
     unittest.main()

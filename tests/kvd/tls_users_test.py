@@ -168,6 +168,20 @@ class CertificateUsers(TlsCase):
                 self.assert_joined_watches_work(self.proxy(port, f"--cacert={self.ca.ca}")[1])
         self.assert_joined_watches_work(self.proxy(self.serve(), SSL_CERT_FILE=self.ca.ca)[1])
 
+    def test_the_proxy_gives_up_a_handshake_that_hangs(self):
+        _, front = self.proxy(port := self.serve(), f"--cacert={self.ca.ca}")
+        with JsonStream(front) as stream:
+            stream.send({"create_request": {"key": "aw=="}})
+            stream.result()
+            os.kill(self.pid, signal.SIGKILL)
+            os.waitid(os.P_PID, self.pid, os.WEXITED | os.WNOWAIT)
+            with socket.create_server(("127.0.0.1", port)) as silent:
+                silent.settimeout(PATIENCE_S)
+                with silent.accept()[0] as connection:
+                    connection.settimeout(2 * PATIENCE_S)
+                    while connection.recv(4096):
+                        pass
+
     def test_the_proxy_lends_its_certificate_to_no_other_process(self):
         cert, key = self.ca.issue("proxy", hosts=())
         proxy, front = self.proxy(self.serve_known(), f"--cacert={self.ca.ca}", f"--cert={cert}", f"--key={key}")

@@ -1,5 +1,8 @@
 #include "api/dns/dns_server.h"
 
+#include <netinet/in.h>
+#include <sys/socket.h>
+
 #include <algorithm>
 #include <array>
 #include <atomic>
@@ -11,6 +14,7 @@
 #include <boost/asio/steady_timer.hpp>
 #include <boost/asio/write.hpp>
 #include <chrono>
+#include <cstring>
 #include <functional>
 #include <thread>
 #include <utility>
@@ -117,6 +121,37 @@ class Answers {
   const std::shared_ptr<std::atomic<int>> under_way_ = std::make_shared<std::atomic<int>>(0);
 };
 
+// Whom a datagram came from, and which of this host's addresses it went to. The answer must come from that one, or the
+// client drops it.
+struct ReturnPath {
+  msghdr header(iovec* data) {
+    msghdr header{};
+    header.msg_name = &client;
+    header.msg_namelen = client_bytes;
+    header.msg_iov = data;
+    header.msg_iovlen = 1;
+    header.msg_control = own.data();
+    header.msg_controllen = own_bytes;
+    return header;
+  }
+
+  // The answer may leave by another interface.
+  void take(msghdr& received) {
+    client_bytes = received.msg_namelen;
+    own_bytes = received.msg_controllen;
+    cmsghdr* const info = CMSG_FIRSTHDR(&received);
+    if (info == nullptr) return;
+    const size_t interface =
+        info->cmsg_level == IPPROTO_IP ? offsetof(in_pktinfo, ipi_ifindex) : offsetof(in6_pktinfo, ipi6_ifindex);
+    std::memset(CMSG_DATA(info) + interface, 0, sizeof(int));
+  }
+
+  sockaddr_in6 client{};
+  socklen_t client_bytes = sizeof client;
+  alignas(cmsghdr) std::array<char, CMSG_SPACE(sizeof(in6_pktinfo))> own{};
+  size_t own_bytes = own.size();
+};
+
 class UdpListener : public std::enable_shared_from_this<UdpListener> {
  public:
   UdpListener(asio::io_context& context, const std::shared_ptr<const Answers>& answers)
@@ -124,34 +159,46 @@ class UdpListener : public std::enable_shared_from_this<UdpListener> {
 
   void listen(const udp::endpoint& address) {
     socket_.open(address.protocol());
+    const int on = 1;
+    const bool is_v4 = address.address().is_v4();
+    (void)::setsockopt(socket_.native_handle(), is_v4 ? IPPROTO_IP : IPPROTO_IPV6,
+                       is_v4 ? IP_PKTINFO : IPV6_RECVPKTINFO, &on, sizeof on);
     socket_.bind(address);
     socket_.non_blocking(true);
   }
   uint16_t port() const { return socket_.local_endpoint().port(); }
 
   void receive() {
-    socket_.async_receive_from(asio::buffer(buffer_), client_, [self = shared_from_this()](error_code error, size_t n) {
+    socket_.async_wait(udp::socket::wait_read, [self = shared_from_this()](error_code error) {
       if (error == asio::error::operation_aborted) return;
-      if (!error) {
-        self->answers_->answer({self->buffer_.data(), n}, kPlainUdpBytes, true,
-                               [self, to = self->client_](std::string bytes) { self->send(std::move(bytes), to); });
-      }
+      self->answer_one();
       self->receive();
     });
   }
 
  private:
+  void answer_one() {
+    ReturnPath path;
+    iovec data{buffer_.data(), buffer_.size()};
+    msghdr header = path.header(&data);
+    const ssize_t size = ::recvmsg(socket_.native_handle(), &header, 0);
+    if (size < 0) return;
+    path.take(header);
+    answers_->answer({buffer_.data(), static_cast<size_t>(size)}, kPlainUdpBytes, true,
+                     [self = shared_from_this(), path](std::string bytes) { self->send(std::move(bytes), path); });
+  }
+
   // Any thread. A full buffer loses the answer, and the client asks again.
-  void send(std::string bytes, const udp::endpoint& to) {
-    asio::post(socket_.get_executor(), [self = shared_from_this(), bytes = std::move(bytes), to] {
-      error_code ignored;
-      self->socket_.send_to(asio::buffer(bytes), to, 0, ignored);
+  void send(std::string bytes, ReturnPath path) {
+    asio::post(socket_.get_executor(), [self = shared_from_this(), bytes = std::move(bytes), path]() mutable {
+      iovec data{bytes.data(), bytes.size()};
+      const msghdr header = path.header(&data);
+      (void)::sendmsg(self->socket_.native_handle(), &header, 0);
     });
   }
 
   udp::socket socket_;
   const std::shared_ptr<const Answers> answers_;
-  udp::endpoint client_;
   std::array<char, 4096> buffer_{};
 };
 

@@ -198,6 +198,8 @@ func drawFlags(binary string, given []string, random *rand.Rand) []string {
 		{"bcrypt-cost", []string{"4", "10"}},
 		{"corrupt-check-time", []string{"0", "3s"}},
 		{"watch-progress-notify-interval", []string{"300ms"}},
+		// A follower is served from this cache, however far the log is cut. A small one makes it need snapshots.
+		{"log-cache-bytes", []string{"65536", "8000000"}},
 	} {
 		if value := flag.values[random.IntN(len(flag.values))]; cluster.HasFlag(binary, "--"+flag.name) {
 			flags = append(flags, "--"+flag.name+"="+value)
