@@ -224,6 +224,7 @@ void Cache::replace(State&& state, int64_t revision) {
   std::vector<Event> events;
   {
     const std::lock_guard lock(mutex_);
+    if (revision < revision_) return;  // wait_revision() has found meanwhile that nothing is missing
     for (auto& [key, old] : state_) {
       if (state.contains(key)) continue;
       KeyValue gone{.key = key, .mod_revision = revision};
@@ -235,7 +236,7 @@ void Cache::replace(State&& state, int64_t revision) {
       events.push_back({.kv = kv, .prev_kv = at != state_.end() ? std::optional(at->second) : std::nullopt});
     }
     state_ = std::move(state);
-    revision_ = std::max(revision_, revision);
+    revision_ = revision;
   }
   changed_.notify_all();
   tell(events);

@@ -11,12 +11,17 @@ namespace kv::client {
 Result<std::shared_ptr<Session>> Session::create(Client& client, const SessionOptions& options) {
   int64_t lease = options.lease;
   std::chrono::seconds ttl = options.ttl;
-  const auto asked_at = std::chrono::steady_clock::now();
+  auto asked_at = std::chrono::steady_clock::now();
   if (lease == 0) {
     const auto granted = client.lease_grant(options.ttl, 0, options.call);
     if (!granted.ok()) return granted.status();
     lease = granted->id;
     ttl = granted->ttl;
+    // The grant may have waited for an election. Too little of the TTL is certain then.
+    if (const auto now = std::chrono::steady_clock::now(); 3 * (now - asked_at) > ttl) {
+      KV_RETURN_IF_ERROR(client.lease_keep_alive_once(lease, options.call).status());
+      asked_at = now;
+    }
   }
   return std::shared_ptr<Session>(new Session(client, lease, ttl, asked_at));
 }

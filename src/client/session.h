@@ -23,7 +23,7 @@ namespace kv::client {
 struct SessionOptions {
   std::chrono::seconds ttl{60};  // how long others have to wait after this program dies
   int64_t lease = 0;             // an existing lease that no other session uses, see orphan(); 0: a new one
-  CallOptions call{};            // for the call of create() that grants the lease
+  CallOptions call{};            // for the calls of create() that grant the lease
 };
 
 class Lock;

@@ -278,6 +278,9 @@ class LocalMember final : public Member, public MembershipObserver {
   void hand_over_to_sound_member(const char* reason, uint64_t applied_index);
   // The worker's checks: they log a lasting lack of a leader, and a jump of the wall clock.
   void look_after_quorum();
+  // A member that can't write its log, or can't reach its leader, may still hear that leader. But its watches get
+  // nothing. So it counts as without a leader for clients that ask for one.
+  void look_for_stall();
   void look_at_clock();
   // A compaction leaves space that can be freed. While the alarm is raised, it is freed at once.
   void free_space_after_compaction();
@@ -298,7 +301,7 @@ class LocalMember final : public Member, public MembershipObserver {
   // ---- how calls are served ----
 
   Status require_leader(const CallContext& call) const {
-    return call.has_leader && leader() == 0 ? errors::no_leader() : Status();
+    return call.has_leader && (leader() == 0 || is_stalled_) ? errors::no_leader() : Status();
   }
 
   void fill(ResponseHeader* header) const;
@@ -538,6 +541,8 @@ class LocalMember final : public Member, public MembershipObserver {
   uint64_t log_headroom_bytes_ = 0;
   size_t log_memtable_bytes_ = 0;  // the option, or less on a small disk. Constant once started.
   std::atomic<size_t> member_count_{1};
+  std::atomic<bool> is_stalled_{false};   // see look_for_stall()
+  int64_t reached_leader_ms_ = now_ms();  // the worker's own
   PeerTable peer_table_;
   PeerHosts peer_hosts_{options_.data_dir};
   std::set<uint64_t> forced_out_;                     // by --force-new-cluster; constant once started
@@ -548,7 +553,7 @@ class LocalMember final : public Member, public MembershipObserver {
   struct Tail {
     raft::Index last;
     std::optional<raft::Term> term;
-    bool keeps_members = false;
+    raft::Index about_members;  // the last entry that is, of those that were not applied then
   };
   std::mutex tail_mutex_;  // guards the next two
   Tail tail_;

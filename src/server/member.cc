@@ -174,7 +174,11 @@ Status LocalMember::open() {
       });
   if (!authorizer.ok()) return authorizer.status();
   authorizer_ = *std::move(authorizer);
-  authorizer_->tokens().ignore_up_to(log_->last_index().value());
+  // The end of the log may be replaced by entries of a later term, whose tokens are new.
+  authorizer_->tokens().ignore(
+      [this, last = log_->last_index(), term = log_->term(log_->last_index())](uint64_t index) {
+        return raft::Index(index) <= last && log_->term(raft::Index(index)) <= term;
+      });
 
   alarms_.load(*store_, id_);
   if (options_.force_new_cluster) KV_RETURN_IF_ERROR(become_the_only_member(*configuration));
@@ -542,6 +546,19 @@ void LocalMember::look_at_versions_of_peers() {
   may_raise_format_ = !options_.keep_data_format && !all.empty() && std::all_of(all.begin(), all.end(), is_new);
 }
 
+void LocalMember::look_for_stall() {
+  const int64_t now = now_ms(), patience_ms = std::max<int64_t>(5000, 3 * options_.election_timeout_ms);
+  const raft::NodeId known(leader());
+  if (!known || known.value() == id_ || transport_->forwards_to(known) != raft::Forwards::kLost)
+    reached_leader_ms_ = now;
+  const bool disk_hangs = now - engine_->writes_since_ms().value_or(now) > patience_ms;
+  const bool is_stalled = member_count_ > 1 && (disk_hangs || now - reached_leader_ms_ > patience_ms);
+  if (is_stalled_.exchange(is_stalled) != is_stalled && is_stalled)
+    log_warning("this member falls behind: clients that ask for a leader are sent away",
+                {{"reason", disk_hangs ? "a write of the log does not end" : "it can't connect to the leader"}});
+  if (is_stalled) leaderless_.tell_all();
+}
+
 void LocalMember::work() {
   name_this_thread("kvd-worker");
   std::vector<absl::AnyInvocable<void()>> jobs;
@@ -562,6 +579,7 @@ void LocalMember::work() {
     look_after_damage();
     look_after_applying();
     look_after_quorum();
+    look_for_stall();
     look_at_clock();
     stats_.sample(transport_->stats(), now_ms());
     look_at_versions_of_peers();

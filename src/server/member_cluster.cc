@@ -229,7 +229,8 @@ void LocalMember::stop_if_founded_again(raft::NodeId from, bool is_of_this_clust
           " held no data, or only a backup. But member " + hex_id(from.value()) +
           " knows it from a cluster that exists. Is its disk mounted? If its data is lost, delete that "
           "directory, run `kvctl member remove` and `kvctl member add`, and start it with the settings that the "
-          "latter prints. To go on as a separate cluster, delete the file REMOVED there");
+          "latter prints. To begin a separate cluster instead, empty it and give another "
+          "--initial-cluster-token");
   leave_removal_note(options_.data_dir, status);
   log_error("stopping this member", {{"error", status.text()}});
   failed_(status);
@@ -260,13 +261,13 @@ raft::Index LocalMember::listed_index(raft::Index applied, raft::Index last) {
   const std::optional<raft::Term> term = log_->term(last);
   const std::lock_guard lock(tail_mutex_);
   if (searches_tail_ || !term) return {};
-  if (tail_.last == last && tail_.term == term) return tail_.keeps_members ? last : raft::Index();
+  if (tail_.last == last && tail_.term == term) return tail_.about_members <= applied ? last : raft::Index();
   searches_tail_ = heavy_work_.push([this, applied, last, term] {
     const auto names_a_member = [](const kvdpb::Command& command) { return command.has_member_attributes(); };
-    const bool keeps_members = !last_entry_with(*log_, applied, last, names_a_member, /*or_members=*/true);
+    const raft::Index found = last_entry_with(*log_, applied, last, names_a_member, /*or_members=*/true);
     const std::lock_guard searched(tail_mutex_);
     searches_tail_ = false;
-    if (log_->term(last) == term) tail_ = {last, term, keeps_members};
+    if (log_->term(last) == term) tail_ = {last, term, found};
   });
   return {};
 }

@@ -671,5 +671,23 @@ TEST(UnansweredStm, Is_sent_again_only_if_it_changes_a_key_that_it_has_found) {
   }
 }
 
+TEST(SlowLogin, Turns_the_next_call_to_another_member) {
+  FakeMember cut_off("cut off"), sound("sound");
+  cut_off.auth.behaviour = [](grpc::ServerContext& context) {
+    while (!context.IsCancelled()) std::this_thread::sleep_for(milliseconds(10));
+    return grpc::Status::CANCELLED;
+  };
+  ClientOptions options;
+  options.endpoints = {cut_off.endpoint(), sound.endpoint()};
+  options.order = EndpointOrder::kAsGiven;
+  options.user = "user";
+  options.password = "password";
+  const auto client = Client::create(options);
+  ASSERT_TRUE(client.ok());
+  for (int calls = 0; calls < 30 && sound.reads == 0; ++calls)
+    (void)(*client)->get("k", {}, {.timeout = milliseconds(1000)});
+  EXPECT_GT(sound.reads, 0);
+}
+
 }  // namespace
 }  // namespace kv::client

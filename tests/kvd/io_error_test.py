@@ -13,6 +13,8 @@ import tempfile
 import threading
 import time
 import unittest
+import urllib.error
+import urllib.request
 
 from kvd_process import Member, Refused, Unreachable, cluster, until
 
@@ -147,6 +149,35 @@ class IoError(unittest.TestCase):
         self.assertTrue(members[leader].running())
         os.remove(self.trigger)
         until(lambda: all(m.serves() for m in members))
+
+    def test_a_follower_whose_disk_hangs_sends_its_watchers_away(self):
+        members = cluster(KVD, self.directory, 3, flags=["--pipeline-threads=3"])
+        for member in members:
+            member.env = {"LD_PRELOAD": SHIM, "KVD_TEST_FAULT": self.trigger + member.name}
+            self.addCleanup(member.end)
+            member.start()
+        until(lambda: all(m.serves() for m in members))
+        statuses = {m: m.call("/v3/maintenance/status", {}) for m in members}
+        stalled = next(m for m, status in statuses.items() if status.get("leader") != status["header"]["member_id"])
+        other = next(m for m in members if m is not stalled)
+
+        def watch():
+            request = urllib.request.Request(f"http://127.0.0.1:{stalled.client}/v3/watch", b'{"create_request":{"key":"aw=="}}',
+                                             {"Grpc-Metadata-Hasleader": "true"})
+            try:
+                return self.enterContext(urllib.request.urlopen(request, timeout=60))
+            except urllib.error.HTTPError as refusal:
+                return self.enterContext(refusal)
+
+        stream = watch()
+        self.assertIn(b"created", stream.readline())
+        self.trigger += stalled.name
+        self.fail_disk("hang")
+        other.put("other", "v", timeout=60)
+        self.assertIn(b"no leader", stream.readline())
+        self.assertIn(b"no leader", watch().readline())
+        os.remove(self.trigger)
+        until(lambda: b"created" in watch().readline(), what="it takes watches again")
 
     def test_a_jump_of_the_clock_is_logged_and_ends_no_lease(self):
         self.fail_disk("")

@@ -142,6 +142,7 @@ class Wait : public std::enable_shared_from_this<Wait> {
   // False when it is too late: the head has been sent.
   bool answer_instead(HttpResponse error) {
     std::call_once(head_once_, [&] { exchange_->respond(std::move(error)); });
+    if (!has_head_) stop_watching();  // as in finish()
     return !has_head_;
   }
 

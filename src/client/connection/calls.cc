@@ -126,12 +126,15 @@ Result<Calls::Begun> Calls::begin(const char* method, const CallOptions& call) c
   return begun;
 }
 
+// Whatever was too slow there, the next call begins elsewhere: that endpoint may be stopped or cut off.
+void Calls::leave_if_slow(const Status& status, Endpoint& endpoint) {
+  if (status.code() != Code::kDeadlineExceeded) return;
+  endpoint.avoid();
+  endpoints_.move_on_from(&endpoint);
+}
+
 bool Calls::try_again(History& history, const Status& status, Endpoint& endpoint, bool elsewhere) {
-  // Whatever was too slow here, the next call begins elsewhere: this endpoint may be stopped or cut off.
-  if (status.code() == Code::kDeadlineExceeded && elsewhere) {
-    endpoint.avoid();
-    endpoints_.move_on_from(&endpoint);
-  }
+  if (elsewhere) leave_if_slow(status, endpoint);
   // A retry that the deadline cuts off says less than what a server answered before.
   const bool cut_off = status.code() == Code::kDeadlineExceeded && history.repeat == Repeat::kSafe;
   if (cut_off && history.last.text().starts_with("etcdserver: ")) return false;
@@ -158,7 +161,8 @@ Status Calls::unreachable(const History& history, const Status& unreachable) {
   return Status(unreachable.code(), unreachable.text() + "; before that " + history.last.text());
 }
 
-bool Calls::try_login_again(History& history, const Status& status, Endpoint& endpoint) {
+bool Calls::try_login_again(History& history, const Status& status, Endpoint& endpoint, bool elsewhere) {
+  if (elsewhere) leave_if_slow(status, endpoint);
   history.last = explained(status, endpoint, Repeat::kSafe);
   if (!may_retry(status, Repeat::kSafe, endpoints_.size())) return false;
   endpoints_.move_on_from(&endpoint);
@@ -192,7 +196,7 @@ Status Calls::attempt_all(const char* method, Repeat repeat, const CallOptions& 
     grpc::ClientContext context;
     const auto login_kind = only != nullptr ? kind : UnderWay::Kind::kRead;  // a login may be repeated
     if (const Status s = authorise(**endpoint, context, deadline, call.stop, login_kind); !s.ok()) {
-      if (!try_login_again(history, s, **endpoint)) break;
+      if (!try_login_again(history, s, **endpoint, only == nullptr)) break;
       continue;
     }
     put(context, metadata);

@@ -59,7 +59,7 @@ class Calls {
   // Whether a call that ended with `status` on `endpoint` must be tried again; if not, `history.last` is its answer.
   bool try_again(History& history, const Status& status, Endpoint& endpoint, bool elsewhere = true);
   // The same after a login on `endpoint`: the call itself was not sent, so a write may be tried again too.
-  bool try_login_again(History& history, const Status& status, Endpoint& endpoint);
+  bool try_login_again(History& history, const Status& status, Endpoint& endpoint, bool elsewhere = true);
   // The answer of a call for which no endpoint could be reached, given the results of its earlier attempts.
   static Status unreachable(const History& history, const Status& unreachable);
   SteadyTime deadline_of(const CallOptions& call) const;
@@ -105,6 +105,7 @@ class Calls {
   Status use_endpoints(std::vector<std::string> names);
 
  private:
+  void leave_if_slow(const Status& status, Endpoint& endpoint);
   Status attempt_all(const char* method, Repeat repeat, const CallOptions& call, const Metadata& metadata,
                      const Attempt& attempt, Endpoint* only);
   bool pause_before(size_t attempt, SteadyTime deadline);

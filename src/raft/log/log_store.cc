@@ -466,9 +466,9 @@ std::vector<Entry> LogStore::entries(Index from, Index to, size_t max_bytes) con
   Index cached;
   {
     const std::lock_guard lock(rep_->mutex);
-    KV_CHECK(to <= rep_->head.last_index + 1, "entries beyond the end of the log");
-    // The writer may have cut the log since the caller asked where it begins.
-    if (from <= rep_->head.snapshot_index) return found;
+    // The writer may have cut the log since the caller asked where it begins and ends.
+    to = std::min(to, rep_->head.last_index + 1);
+    if (from <= rep_->head.snapshot_index || from >= to) return found;
     cached = rep_->cache.empty() ? to : std::max(from, std::min(to, rep_->cache.first()));
     if (cached == from) {
       for (Index i = from; i < to; ++i) {

@@ -37,16 +37,12 @@ std::optional<uint64_t> SimpleTokens::index_of(std::string_view token) {
   return index;
 }
 
-void SimpleTokens::ignore_up_to(uint64_t index) {
-  const std::lock_guard lock(mutex_);
-  ignored_up_to_ = index;
-}
-
 void SimpleTokens::assigned(const std::string& token, store::Identity identity) {
+  if (is_replayed_ && is_replayed_(index_of(token).value_or(UINT64_MAX))) return;
   const int64_t now_ms = Clock::system().monotonic_ms();
   const std::lock_guard lock(mutex_);
   drop_expired(now_ms);
-  if (by_text_.contains(token) || index_of(token).value_or(UINT64_MAX) <= ignored_up_to_) return;
+  if (by_text_.contains(token)) return;
   if (tokens_.size() >= max_tokens_) drop_first();
   tokens_.push_back({token, std::move(identity), now_ms + ttl_ms_});
   by_text_.emplace(tokens_.back().text, std::prev(tokens_.end()));

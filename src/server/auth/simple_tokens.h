@@ -4,6 +4,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <list>
 #include <mutex>
 #include <optional>
@@ -30,8 +31,8 @@ class SimpleTokens final : public TokenObserver {
   // The index of the log entry that issued the token, from behind the "."; nullopt when it is not a token of this kind.
   static std::optional<uint64_t> index_of(std::string_view token);
 
-  // The log is replayed up to `index` after a start. The tokens of those entries may have expired long ago.
-  void ignore_up_to(uint64_t index);
+  // The tokens of entries that are replayed after a start may have expired long ago. Call it before any is assigned.
+  void ignore(std::function<bool(uint64_t index)> is_replayed) { is_replayed_ = std::move(is_replayed); }
   void assigned(const std::string& token, store::Identity identity) override;
 
   // The token's user. Also renews the token's time to live.
@@ -51,10 +52,10 @@ class SimpleTokens final : public TokenObserver {
 
   const int64_t ttl_ms_;
   const size_t max_tokens_;
+  std::function<bool(uint64_t)> is_replayed_;  // may be empty
 
   mutable std::mutex mutex_;  // guards all below
-  uint64_t ignored_up_to_ = 0;
-  Order tokens_;  // by their last use, which is the order in which they expire
+  Order tokens_;              // by their last use, which is the order in which they expire
   std::unordered_map<std::string_view, Order::iterator, KeyedHash> by_text_;  // keys point into tokens_
 };
 

@@ -32,10 +32,17 @@ void Leaderless::leader_known(bool known, int64_t now_ms) {
 }
 
 void Leaderless::expire(int64_t now_ms) {
-  std::map<uint64_t, std::function<void()>> lost;
   {
     const std::lock_guard lock(waiters_->mutex);
     if (waiters_->since_ms == kNever || now_ms - waiters_->since_ms < patience_ms_) return;
+  }
+  tell_all();
+}
+
+void Leaderless::tell_all() {
+  std::map<uint64_t, std::function<void()>> lost;
+  {
+    const std::lock_guard lock(waiters_->mutex);
     lost.swap(waiters_->lost);
   }
   for (const auto& [number, call] : lost) call();

@@ -24,6 +24,8 @@ class Leaderless {
   void leader_known(bool known, int64_t now_ms);
   // Checks the time. Call it a few times per patience. Any thread.
   void expire(int64_t now_ms);
+  // Acts as if the patience were over. Any thread.
+  void tell_all();
 
  private:
   static constexpr int64_t kNever = INT64_MAX;

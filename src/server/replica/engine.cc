@@ -303,6 +303,9 @@ class Engine::Loop final : private Replica::Driver {
     if (!write.begin_after) {
       // The Readys of reads have nothing to write. They need no other thread, unless an earlier write is not done.
       if (write.empty() && !last_unwritten_) return replica_.written({write.number, std::move(write.then_send)});
+      // Then they would pile up while the disk hangs. So that write's end counts for them too.
+      last_ready_ = write.number;
+      if (write.empty() && write.then_send.empty()) return;
       last_unwritten_ = write.number;
     }
     on_own_thread([this, write = std::move(write)]() mutable {
@@ -311,7 +314,10 @@ class Engine::Loop final : private Replica::Driver {
   }
 
   void tell_replica(Replica::Written&& done) {
-    if (!done.begun_after && done.number == last_unwritten_) last_unwritten_.reset();
+    if (!done.begun_after && done.number == last_unwritten_) {
+      last_unwritten_.reset();
+      done.number = last_ready_;
+    }
     replica_.written(std::move(done));
   }
 
@@ -320,12 +326,14 @@ class Engine::Loop final : private Replica::Driver {
     for (LogWrite& write : join(std::move(writes))) {
       Status status;
       std::optional<Index> begun_after;
+      engine_.writes_since_ms_.store(ports_.clock->monotonic_ms(), std::memory_order_relaxed);
       if (write.begin_after) {
         status = ports_.log->truncate_prefix(*write.begin_after);
         begun_after = write.begin_after->index;
       } else if (!write.empty()) {
         status = ports_.log->write(write.hard_state, write.entries, write.sync);
       }
+      engine_.writes_since_ms_.store(0, std::memory_order_relaxed);
       Replica::Written done{write.number, std::move(write.then_send), std::move(status), begun_after};
       const bool failed = !done.status.ok();
       if (!on_engine_thread()) {
@@ -468,6 +476,7 @@ class Engine::Loop final : private Replica::Driver {
   Replica replica_;
   std::vector<absl::AnyInvocable<void()>> left_to_engine_;
   std::optional<uint64_t> last_unwritten_;  // the number of the newest write, until the replica knows that it is done
+  uint64_t last_ready_ = 0;                 // that one, or a later one with nothing to write
   Index applied_elsewhere_;                 // the last entry that was handed to the apply stage's own thread
   std::unique_ptr<store::NextState> next_;  // fetched, and not served yet
 

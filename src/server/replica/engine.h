@@ -115,6 +115,11 @@ class Engine {
   raft::SoftState soft_state() const;
   uint64_t commit_index() const { return commit_.load(std::memory_order_relaxed); }
   uint64_t applied_index() const { return applied_.load(std::memory_order_relaxed); }
+  // When the write of the log began that is under way, if one is.
+  std::optional<int64_t> writes_since_ms() const {
+    const int64_t since_ms = writes_since_ms_.load(std::memory_order_relaxed);
+    return since_ms != 0 ? std::optional(since_ms) : std::nullopt;
+  }
 
  private:
   class Loop;
@@ -122,6 +127,7 @@ class Engine {
   std::atomic<uint64_t>& term_;
   std::atomic<uint64_t> commit_{0};
   std::atomic<uint64_t> applied_{0};
+  std::atomic<int64_t> writes_since_ms_{0};
   std::atomic<uint64_t> leader_{0};
   std::atomic<uint8_t> role_{0};
   std::atomic<bool> alone_{false};

@@ -16,13 +16,12 @@ void WatchHub::deliver_new() {
   // Must follow the read of the revision: nothing that was committed after rights were lost may be sent.
   check_rights();
   lookup_time_ = {};
-  while (true) {
+  while (cursor_ < present) {
     while (!waiting_.empty() && waiting_.begin()->first <= cursor_ + 1) {
       Watcher& watcher = *waiting_.begin()->second;
       detach(watcher);
       sync(watcher);
     }
-    if (cursor_ >= present) return;
     const bool had_synced = synced_ > 0;
     deliver_up_to(waiting_.empty() ? present : std::min(present, waiting_.begin()->first - 1));
     if (!had_synced || synced_ > 0) continue;
