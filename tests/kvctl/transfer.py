@@ -95,6 +95,13 @@ def main():
         check("another value is refused", done.returncode == 1 and b"already exists with another value" in done.stderr, done)
         done = run(etcd, "export", "--rev", "9999999")
         check("a revision to come is an error", done.returncode == 1 and done.stdout == b"", done)
+    os.environ["KVD_MEMORY_BUDGET"] = "128MiB"
+    small, peer = free_ports(2)
+    with server(options.kvd, small, peer, peer):
+        for number in range(40):
+            run(small, "put", f"/large/{number}", stdin=b"v" * 1_000_000)
+        done = run(small, "export", "--command-timeout=60s")
+        check("a page that is too much for the member is made smaller", done.stdout.count(b"/large/") == 40, done.stderr)
     print(f"{failures} failed" if failures else "all passed")
     sys.exit(1 if failures else 0)
 

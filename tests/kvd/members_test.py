@@ -5,6 +5,7 @@ What an operator types: kvctl member add, the new member with the printed enviro
 three members replaced one by one while clients write.
 """
 import base64
+import contextlib
 import http.client
 import itertools
 import json
@@ -68,11 +69,11 @@ class Member:
         with open(self.log_path, encoding="utf-8") as log:
             return log.read()
 
-    def call(self, path, body, timeout=8):
+    def call(self, path, body, timeout=8, token=None):
         """The answer of the JSON gateway; raises OSError or RuntimeError."""
         connection = http.client.HTTPConnection("127.0.0.1", self.client_port, timeout=timeout)
         try:
-            connection.request("POST", path, json.dumps(body))
+            connection.request("POST", path, json.dumps(body), {"Authorization": token} if token else {})
             answer = connection.getresponse()
             text = answer.read().decode()
             if answer.status != 200:
@@ -412,6 +413,25 @@ class Members(unittest.TestCase):
         for member in emptied:
             self.assertEqual(1, member.process.wait(timeout=60))
             self.assertIn("Is its disk mounted?", member.said().splitlines()[-1])
+
+    def test_a_member_whose_last_entries_were_replaced_takes_new_tokens(self):
+        self.start_three("--bcrypt-cost=4")
+        for words in "user add root:secret", "user grant-role root root", "auth enable":
+            self.kvctl(*words.split())
+        old = max(self.members, key=lambda m: max((l for l in m.said().splitlines() if "became the leader" in l), default=""))
+        token = old.call("/v3/auth/authenticate", {"name": "root", "password": "secret"}, timeout=60)["token"]
+        others = [m for m in self.members if m is not old]
+        for member in others:
+            member.end()
+        for _ in range(30):
+            with contextlib.suppress(OSError, RuntimeError):
+                old.call("/v3/kv/put", {"key": b64("k")}, timeout=0.02, token=token)
+        old.end()
+        for member in others:
+            member.start("")
+        self.kvctl("--user=root:secret", "--dial-timeout=50s", "--command-timeout=50s", "get", "k", via=others)
+        old.start("")
+        self.kvctl("--user=root:secret", "--dial-timeout=50s", "--command-timeout=50s", "get", "k", via=[old])
 
     def test_a_write_without_a_quorum_does_not_keep_the_fourth_voter_out(self):
         self.start_three()

@@ -168,6 +168,7 @@ class ResumingStream : public std::enable_shared_from_this<ResumingStream<Reques
       calls_->login().forget_token();
       return retry();
     }
+    if (!token_refused(why)) logged_in_again_ = false;  // the new token may expire before this trouble ends
     if (refused_for_good(why) && !refused(why)) return;
     calls_->move_on_from(endpoint);
     retry();

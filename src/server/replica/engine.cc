@@ -303,9 +303,11 @@ class Engine::Loop final : private Replica::Driver {
     if (!write.begin_after) {
       // The Readys of reads have nothing to write. They need no other thread, unless an earlier write is not done.
       if (write.empty() && !last_unwritten_) return replica_.written({write.number, std::move(write.then_send)});
-      // Then they would pile up while the disk hangs. So that write's end counts for them too.
       last_ready_ = write.number;
-      if (write.empty() && write.then_send.empty()) return;
+      if (write.empty()) return hold(std::move(write.then_send));
+      write.then_send.insert(write.then_send.begin(), std::make_move_iterator(held_.begin()),
+                             std::make_move_iterator(held_.end()));
+      held_.clear();
       last_unwritten_ = write.number;
     }
     on_own_thread([this, write = std::move(write)]() mutable {
@@ -313,10 +315,19 @@ class Engine::Loop final : private Replica::Driver {
     });
   }
 
+  // Such Readys would pile up while the disk hangs. So the end of the earlier write counts for them too, and only their
+  // newest messages wait for it. Raft lets messages get lost.
+  void hold(std::vector<Message>&& messages) {
+    constexpr size_t kMostHeld = 256;
+    if (held_.size() >= kMostHeld) held_.erase(held_.begin(), held_.end() - kMostHeld / 2);
+    std::ranges::move(messages, std::back_inserter(held_));
+  }
+
   void tell_replica(Replica::Written&& done) {
     if (!done.begun_after && done.number == last_unwritten_) {
       last_unwritten_.reset();
       done.number = last_ready_;
+      std::ranges::move(std::exchange(held_, {}), std::back_inserter(done.then_send));
     }
     replica_.written(std::move(done));
   }
@@ -477,6 +488,7 @@ class Engine::Loop final : private Replica::Driver {
   std::vector<absl::AnyInvocable<void()>> left_to_engine_;
   std::optional<uint64_t> last_unwritten_;  // the number of the newest write, until the replica knows that it is done
   uint64_t last_ready_ = 0;                 // that one, or a later one with nothing to write
+  std::vector<Message> held_;               // see hold()
   Index applied_elsewhere_;                 // the last entry that was handed to the apply stage's own thread
   std::unique_ptr<store::NextState> next_;  // fetched, and not served yet
 
