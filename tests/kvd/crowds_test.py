@@ -198,6 +198,9 @@ class Crowds(OneMember):
             self.member.put(f"/big/{number}", LARGE, timeout=60)
         deleted = self.member.call("/v3/kv/deleterange", {"key": b64("/big/"), "range_end": b64("/big0")}, timeout=60)
         since_then = b"\x18" + varint(int(deleted["header"]["revision"])) + b"\x30\1"  # with previous values
+        # The buffers of those writes could make memory short too early.
+        self.member.end(signal.SIGTERM)
+        until(self.member.start().serves)
         token = self.enable_authentication()
         while self.metric("\nkvd_client_memory_bytes") < (BUDGET_MIB << 20) / 2 * 0.55:
             self.open_watch_streams(1, "a", "b" * 4000, copies=14)
