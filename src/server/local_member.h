@@ -553,7 +553,7 @@ class LocalMember final : public Member, public MembershipObserver {
   struct Tail {
     raft::Index last;
     std::optional<raft::Term> term;
-    raft::Index about_members;  // the last entry that is, of those that were not applied then
+    raft::Index about_members;  // the last entry that may change the member list; 0: none was found
   };
   std::mutex tail_mutex_;  // guards the next two
   Tail tail_;

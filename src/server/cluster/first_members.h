@@ -17,7 +17,7 @@ namespace kv::server {
 
 // The log's meta record that holds the member's identity.
 inline constexpr std::string_view kBootstrapName = "bootstrap";
-// The one that holds the index at which a restore has ended the log, until that member may take part.
+// The meta record that holds the last index of a restored log, until its member may take part.
 inline constexpr std::string_view kRestoredName = "restored";
 
 // The first members from the options, including this one; InvalidArgument when the options contradict each other.
@@ -26,7 +26,7 @@ Result<kvdpb::Bootstrap> first_members(const MemberOptions& options);
 // Writes this member's identity into its log. Synced.
 Status write_identity(raft::LogStore& log, const kvdpb::Bootstrap& bootstrap);
 
-// Records that a restore has made this log, which may have been done before for the same member. Synced, like the next.
+// The mark says that a restore has made this log. Both calls sync it.
 Status mark_restored(raft::LogStore& log);
 Status clear_restored(raft::LogStore& log);
 // Whether the log has that mark, and is still as the restore has left it.
