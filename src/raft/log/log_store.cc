@@ -460,6 +460,11 @@ std::optional<Term> LogStore::term(Index index) const {
 }
 
 std::vector<Entry> LogStore::entries(Index from, Index to, size_t max_bytes) const {
+  KV_CHECK(from >= to || to <= last_index() + 1, "entries beyond the end of the log");
+  return remaining_entries(from, to, max_bytes);
+}
+
+std::vector<Entry> LogStore::remaining_entries(Index from, Index to, size_t max_bytes) const {
   std::vector<Entry> found;
   if (from >= to) return found;
   size_t bytes = 0;

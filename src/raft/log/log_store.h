@@ -65,6 +65,8 @@ class LogStore final : public LogReader {
   Index last_index() const override;
   std::optional<Term> term(Index index) const override;
   std::vector<Entry> entries(Index from, Index to, size_t max_bytes) const override;
+  // The same for a reader under which the writer may cut the log's end: `to` may lie beyond it.
+  std::vector<Entry> remaining_entries(Index from, Index to, size_t max_bytes) const;
 
   // Small named values, stored beside the log (how the member began). Synced.
   Status put_meta(std::string_view name, std::string_view value);

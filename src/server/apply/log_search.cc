@@ -22,7 +22,7 @@ raft::Index last_entry_with(const raft::LogStore& log, raft::Index after, raft::
   };
   raft::Index found;
   for (raft::Index next = after + 1; next <= last;) {
-    const std::vector<raft::Entry> entries = log.entries(next, last + 1, kPieceBytes);
+    const std::vector<raft::Entry> entries = log.remaining_entries(next, last + 1, kPieceBytes);
     if (entries.empty()) return last;
     for (const raft::Entry& entry : entries)
       if (counts(entry)) found = entry.index;

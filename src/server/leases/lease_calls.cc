@@ -198,13 +198,13 @@ void LeaseCalls::wait(QuestionPtr question, int64_t retry_ms, Status trouble, Wo
 // A pause usually ends the term, which renews all leases. It does not if the others have no quorum meanwhile.
 void LeaseCalls::notice_pause(int64_t now_ms) {
   const int64_t since_ms = std::exchange(awake_ms_, now_ms);
-  if (options_.pause_ms != 0 && now_ms - since_ms > options_.pause_ms) lessor_.stood_still(since_ms, now_ms - since_ms);
+  if (now_ms - since_ms > options_.pause_ms) lessor_.stood_still(since_ms, now_ms - since_ms);
 }
 
 int64_t LeaseCalls::next_ms() const {
   if (stopped_) return Lessor::kNever;
   if (retry_all_ || !to_clear_.empty()) return 0;
-  const bool stays_awake = options_.pause_ms != 0 && lessor_.size() > 0;
+  const bool stays_awake = lessor_.size() > 0;
   const int64_t next = std::min(next_retry_ms_, stays_awake ? awake_ms_ + options_.pause_ms / 2 : Lessor::kNever);
   if (round_asked_) return next;
   return std::min(next, std::max(lessor_.next_ms(), round_not_before_ms_));

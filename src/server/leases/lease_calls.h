@@ -34,7 +34,7 @@ class LeaseCalls {
     Lessor::Options lessor;
     size_t max_questions = 1 << 16;  // that wait here; beyond: "etcdserver: too many requests"
     // A leader that gets no input for this long was paused, since it asks for two ticks in that time. No keep-alive
-    // could reach it, so the time does not count for leases. 0: all time counts.
+    // could reach it, so the time does not count for leases.
     int64_t pause_ms = 1000;
   };
 
