@@ -273,6 +273,12 @@ class BackupTest(unittest.TestCase):
         self.assertEqual(*(self.ok(kvctl(*root, "endpoint", "hashkv", "--rev", str(revision["header"]["revision"]),
                                          endpoint=m.endpoint)).split(", ")[1] for m in (first, second)))
 
+    def test_a_pipe_is_not_replaced_by_a_backup(self):
+        os.mkfifo(self.path("pipe"))
+        refused = kvctl("snapshot", "save", self.path("pipe"), endpoint=self.member().endpoint)
+        self.assertIn("would be replaced by a file", refused.stderr)
+        self.assertFalse(os.path.isfile(self.path("pipe")))
+
     def test_killed_members_directory_has_all_that_was_acknowledged(self):
         member = self.member()
         for i in range(200):

@@ -147,6 +147,8 @@ def templates(kvctl, folder):
     check("--once writes and runs", once.returncode == 0 and once.stdout == "ran\n" and open(target).read() == "a=1\n", once)
     again = kvctl.piped("template", "--once", f"{source}:{target}:echo ran")
     check("what is the same is not written", again.stdout == "" and again.returncode == 0, again)
+    os.mkfifo(pipe := os.path.join(folder, "pipe"))
+    check("a pipe is not replaced", "would be replaced" in kvctl.piped("template", "--once", f"{source}:{pipe}").stderr)
     os.chmod(target, 0o640)
     kvctl.piped("put", "/app/b", "bad")
     refused = kvctl.piped("template", "--once", "--check", "! grep bad {}", f"{source}:{target}:echo ran")

@@ -36,6 +36,8 @@ Status SnapshotFile::error(const char* doing) const {
 }
 
 Status SnapshotFile::open() {
+  if (std::error_code ignored; std::filesystem::is_other(path_, ignored))
+    return {Code::kFailedPrecondition, path_ + " is a device, a pipe or a socket, and would be replaced by a file"};
   const Status taken(Code::kFailedPrecondition, "another process is writing " + part());
   // A file that is there already is never written to: another user may own it, or have it open.
   if (const int old = ::open(part().c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC | O_NOFOLLOW); old >= 0) {

@@ -2,6 +2,7 @@
 #include <algorithm>
 #include <chrono>
 #include <condition_variable>
+#include <filesystem>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -117,6 +118,8 @@ class TemplateRun {
       context_.out << text;
       return {};
     }
+    if (std::error_code ignored; std::filesystem::is_other(target.destination, ignored))
+      return {kExitIo, target.destination + " is a device, a pipe or a socket, and would be replaced by a file"};
     const auto old = read_rendered(target.destination);
     if (!old.ok()) return {kExitIo, old.status().text()};
     *changed = !*old || **old != text;
