@@ -259,7 +259,13 @@ void CallReport::describe(CallSubject subject) const {
   call_->described.store(true, std::memory_order_release);
 }
 
-void CallReport::end(Code code) const {
+CallReport::~CallReport() {
+  if (const auto alive = unreported_to_.lock(); alive && call_->described.load(std::memory_order_acquire))
+    end(Code::kCanceled);
+}
+
+void CallReport::end(Code code) {
+  unreported_to_.reset();
   if (activity_ == nullptr || !activity_->watched()) return;
   const auto took = std::chrono::steady_clock::now() - begin_;
   activity_->ended({.method = method_,

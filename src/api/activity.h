@@ -57,7 +57,7 @@ std::string shown(std::string_view text);
 kvdpb::Call to_message(const EndedCall& call);
 
 // Any thread may call any function.
-class Activity {
+class Activity : public std::enable_shared_from_this<Activity> {
  public:
   class Watcher {
    public:
@@ -91,16 +91,22 @@ class Activity {
 class CallReport {
  public:
   CallReport(Activity* activity, std::string_view method, Deed deed, CallPtr call)
-      : activity_(activity), method_(method), deed_(deed), call_(std::move(call)) {}
+      : activity_(activity), method_(method), deed_(deed), call_(std::move(call)) {
+    if (activity != nullptr && activity->watched()) unreported_to_ = activity->weak_from_this();
+  }
+  // A call that was described, and is dropped with its connection, ends as cancelled. It may have taken effect.
+  ~CallReport();
+  CallReport(CallReport&&) = default;
   // Once it is known who asks for what.
   void describe(CallSubject subject) const;
-  void end(Code code) const;
+  void end(Code code);
 
  private:
   Activity* const activity_;
   const std::string_view method_;  // of static storage
   const Deed deed_;
-  const CallPtr call_;
+  CallPtr call_;
+  std::weak_ptr<Activity> unreported_to_;  // empty after end(), or if nothing listens
   const std::chrono::steady_clock::time_point begin_ = std::chrono::steady_clock::now();
 };
 

@@ -104,7 +104,7 @@ class CallTable {
 
  private:
   Gate* const gate_;
-  const std::unique_ptr<Activity> activity_ = std::make_unique<Activity>();
+  const std::shared_ptr<Activity> activity_ = std::make_shared<Activity>();
   std::vector<std::unique_ptr<Row>> rows_;
   std::unordered_map<std::string_view, const Row*> by_path_;  // keys point into rows_
 };

@@ -73,6 +73,27 @@ TEST(Activity, A_transaction_names_all_its_keys_when_somebody_watches) {
   EXPECT_FALSE(whole.only_reads);
 }
 
+TEST(Activity, A_call_that_is_dropped_is_reported_once_as_cancelled) {
+  struct Codes final : Activity::Watcher {
+    void ended(const EndedCall& call) override { seen.push_back(call.code); }
+    std::vector<Code> seen;
+  };
+  const auto codes = std::make_shared<Codes>();
+  auto activity = std::make_shared<Activity>();
+  activity->add(codes);
+  const auto report = [&] { return CallReport(activity.get(), "/v2/keys", Deed::kWrite, call_for("/k")); };
+  report().end(Code::kOk);
+  {
+    CallReport first = report();
+    const CallReport moved = std::move(first);
+  }
+  {
+    const CallReport outlives_the_server = report();
+    activity.reset();
+  }
+  EXPECT_THAT(codes->seen, testing::ElementsAre(Code::kOk, Code::kCanceled));
+}
+
 TEST(AuditLog, Writes_a_line_of_JSON_for_a_call) {
   std::string folder = (std::filesystem::temp_directory_path() / "kvd_audit_XXXXXX").string();
   ASSERT_NE(::mkdtemp(folder.data()), nullptr);

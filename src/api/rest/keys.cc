@@ -109,7 +109,7 @@ class KeysCall : public std::enable_shared_from_this<KeysCall> {
   }
 
   server::Member& member_;
-  const CallReport report_;
+  CallReport report_;
   const std::string accept_;
   const bool bare_;  // noValueOnSuccess
   Reply reply_;

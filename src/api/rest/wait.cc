@@ -439,7 +439,7 @@ class Wait : public std::enable_shared_from_this<Wait> {
   }
 
   server::Member& member_;
-  const CallReport report_;
+  CallReport report_;
   const std::shared_ptr<HttpExchange> exchange_;
   const CallPtr call_;
   NodeCall request_;

@@ -36,7 +36,7 @@ class Responses final : public WatchStream::Responses {
     if (!activity_.watched()) return;
     const auto call = OwnCall::on_behalf_of(*stream_->call());
     call->identity = who;
-    const CallReport report(&activity_, kWatchPath, Deed::kRead, call);
+    CallReport report(&activity_, kWatchPath, Deed::kRead, call);
     // A stranger's keys are not worth a line, as with a call that the gate refuses.
     const bool stranger = who.nobody() && !status.ok() && status.code() != Code::kResourceExhausted;
     report.describe(stranger ? CallSubject{.refused = true} : CallSubject{.key = key, .range_end = range_end});
