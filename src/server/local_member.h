@@ -503,6 +503,8 @@ class LocalMember final : public Member, public MembershipObserver {
 
   // The worker: does what takes long and must not hold up a front end or the engine.
   void work();
+  // The watchdog: ends what has waited too long. It never touches a disk, since the worker may hang with one.
+  void watch_the_time(const std::stop_token& stop);
 
   const MemberOptions options_;
   const std::function<void(Status)> failed_;
@@ -542,7 +544,8 @@ class LocalMember final : public Member, public MembershipObserver {
   size_t log_memtable_bytes_ = 0;  // the option, or less on a small disk. Constant once started.
   std::atomic<size_t> member_count_{1};
   std::atomic<bool> is_stalled_{false};   // see look_for_stall()
-  int64_t reached_leader_ms_ = now_ms();  // the worker's own
+  std::atomic<bool> is_cut_off_{false};   // it is stalled, and gets no answers from a leader either
+  int64_t reached_leader_ms_ = now_ms();  // the watchdog's own
   PeerTable peer_table_;
   PeerHosts peer_hosts_{options_.data_dir};
   std::set<uint64_t> forced_out_;                     // by --force-new-cluster; constant once started
@@ -607,6 +610,7 @@ class LocalMember final : public Member, public MembershipObserver {
   std::unique_ptr<SnapshotReceiver> snapshot_receiver_;
   std::atomic<bool> flushing_{false};
   std::thread worker_;
+  std::jthread watchdog_;
   uint64_t last_leader_ = 0;  // as last counted; the engine's thread only, like the next
   std::pair<raft::NodeId, raft::Term> lost_leader_;
   std::unique_ptr<MemberMetrics> metrics_;  // reads nearly all of the above: destroyed first

@@ -2,6 +2,7 @@
 #include "server/member.h"
 
 #include <algorithm>
+#include <condition_variable>
 #include <random>
 
 #include "base/log.h"
@@ -227,6 +228,15 @@ Status LocalMember::open() {
   for (const uint64_t id : removed_members(*store_)) transport_options.removed.emplace_back(id);
   for (const uint64_t id : forced_out_) transport_options.removed.emplace_back(id);
   transport_options.origins = peer_hosts_.load();
+  auto incarnations = load_incarnations(*log_, raft::NodeId(id_), random_number());
+  if (!incarnations.ok()) return incarnations.status();
+  transport_options.incarnations = *std::move(incarnations);
+  transport_options.on_incarnations = [this](const raft::Incarnations& known) {
+    (void)heavy_work_.push([this, known] {
+      if (const Status stored = store_incarnations(*log_, known); !stored.ok())
+        log_warning("can't record the incarnations of the other members", {{"error", stored.text()}});
+    });
+  };
   transport_options.answer_http = [this](std::string_view path) { return answer_http(path); };
   transport_options.on_removed = [this](raft::NodeId by) {
     was_removed("member " + hex_id(by.value()) +
@@ -266,6 +276,7 @@ Status LocalMember::open() {
   KV_RETURN_IF_ERROR(backups_.start());
   KV_RETURN_IF_ERROR(start_scheduled_backups());
   worker_ = std::thread([this] { work(); });
+  watchdog_ = std::jthread([this](const std::stop_token& stop) { watch_the_time(stop); });
   start_corruption_check();
   damage_.start({.failed_reads = [] { return store::store_metrics().failed_reads.value(); },
                  .tables = [this] { return store_->table_paths(); }});
@@ -297,6 +308,7 @@ void LocalMember::stop(int64_t grace_ms) {
   if (engine_ && grace_ms > 0) hand_over_leadership(grace_ms);
   metrics_.reset();
   if (first_start_) first_start_->stop();
+  watchdog_ = {};
   heavy_work_.close();
   defragmenter_.stop();
   scheduled_backups_.stop();
@@ -513,6 +525,7 @@ void LocalMember::on_soft_state(raft::SoftState soft, raft::Term term) {
               {"term", term.value()},
               {"role", raft::role_name(soft.role)}});
     transfers_.leader_is(soft.leader.value());
+    transport_->settle();
     introduce_myself();
     catch_up();
   } else {
@@ -553,33 +566,44 @@ void LocalMember::look_for_stall() {
     reached_leader_ms_ = now;
   const bool disk_hangs = now - engine_->writes_since_ms().value_or(now) > patience_ms;
   const bool is_stalled = member_count_ > 1 && (disk_hangs || now - reached_leader_ms_ > patience_ms);
-  if (is_stalled_.exchange(is_stalled) != is_stalled && is_stalled)
+  const bool was_stalled = is_stalled_.exchange(is_stalled);
+  is_cut_off_ = is_stalled && (known.value() == id_ || now - reached_leader_ms_ > patience_ms);
+  if (is_stalled) is_cut_off_ ? leaderless_.tell_all() : leaderless_.tell_log_stands_still();
+  if (is_stalled && !was_stalled)
     log_warning("this member falls behind: clients that ask for a leader are sent away",
                 {{"reason", disk_hangs ? "a write of the log does not end" : "it can't connect to the leader"}});
-  if (is_stalled) leaderless_.tell_all();
+}
+
+void LocalMember::watch_the_time(const std::stop_token& stop) {
+  name_this_thread("kvd-watchdog");
+  constexpr std::chrono::milliseconds kLookInterval(500);
+  std::mutex mutex;
+  std::unique_lock lock(mutex);
+  std::condition_variable_any never;
+  while (!never.wait_for(lock, stop, kLookInterval, [&stop] { return stop.stop_requested(); })) {
+    transfers_.expire(now_ms());
+    peer_calls_.expire();
+    leaderless_.expire(now_ms());
+    look_for_stall();
+  }
 }
 
 void LocalMember::work() {
   name_this_thread("kvd-worker");
   std::vector<absl::AnyInvocable<void()>> jobs;
-  // Checks for transfers that time out, for an introduction that was lost on its way, and for history that is old
-  // enough to compact.
+  // Checks for an introduction that was lost on its way, and for history that is old enough to compact.
   const auto next_look = [this] {
     const int64_t wait_ms = std::min<int64_t>(500, std::max<int64_t>(1, auto_compaction_.next_ms() - now_ms()));
     return std::chrono::steady_clock::now() + std::chrono::milliseconds(wait_ms);
   };
   while (heavy_work_.take_all(jobs, next_look())) {
     for (auto& job : jobs) job();
-    transfers_.expire(now_ms());
     compact_when_due();
-    peer_calls_.expire();
-    leaderless_.expire(now_ms());
     if (snapshot_sender_->needed_after()) snapshot_sender_->expire();
     look_after_space();
     look_after_damage();
     look_after_applying();
     look_after_quorum();
-    look_for_stall();
     look_at_clock();
     stats_.sample(transport_->stats(), now_ms());
     look_at_versions_of_peers();

@@ -303,7 +303,8 @@ int64_t LocalMember::min_lease_ttl_s() const {
 }
 
 void LocalMember::ask_leader(CallPtr call, kvdpb::PeerRequest question, LeaseThread::Done done) {
-  if (Status refused = require_leader(*call); !refused.ok()) return done(std::move(refused), {});
+  // A follower whose disk hangs can still ask.
+  if (call->has_leader && (leader() == 0 || is_cut_off_)) return done(errors::no_leader(), {});
   leases_.ask(std::move(question), std::move(call), now_ms() + request_timeout_ms(), std::move(done));
 }
 

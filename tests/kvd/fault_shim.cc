@@ -1,8 +1,8 @@
 // Simulates a failing disk for tests: preloaded into a process (LD_PRELOAD), it makes calls fail with EIO on files
 // below a directory named "log" or "state", while the file named by KVD_TEST_FAULT exists. The first word of that file
 // selects the calls: "sync" or "write". With "hang", syncs do not return until the file changes or is removed. With
-// "full", writes fail with ENOSPC, and no disk has free space. With "hang-reads", the reads of the thread
-// kvd-apply wait as the syncs do with "hang".
+// "full", writes fail with ENOSPC, and no disk has free space. With "hang-state", only the syncs below "state" wait.
+// With "hang-reads", the reads of the thread kvd-apply wait as the syncs do with "hang".
 //
 // The wall clock is ahead by an hour for each byte of the file named by KVD_TEST_CLOCK.
 #include <dlfcn.h>
@@ -43,7 +43,8 @@ bool is_fault(int fd, const char* kind) {
     const ssize_t n = readlink(link, path, sizeof path - 1);
     if (n > 0) {
       path[n] = 0;
-      fault = std::strstr(path, "/log/") != nullptr || std::strstr(path, "/state/") != nullptr;
+      fault = std::strstr(path, "/state/") != nullptr ||
+              (std::strstr(path, "/log/") != nullptr && std::strcmp(kind, "hang-state") != 0);
     }
   }
   errno = fault ? EIO : saved;
@@ -51,7 +52,7 @@ bool is_fault(int fd, const char* kind) {
 }
 
 bool sync_fails(int fd) {
-  while (is_fault(fd, "hang")) usleep(10'000);
+  while (is_fault(fd, "hang-state") || is_fault(fd, "hang")) usleep(10'000);
   return is_fault(fd, "sync");
 }
 

@@ -151,7 +151,8 @@ class IoError(unittest.TestCase):
         until(lambda: all(m.serves() for m in members))
 
     def test_a_follower_whose_disk_hangs_sends_its_watchers_away(self):
-        members = cluster(KVD, self.directory, 3, flags=["--pipeline-threads=3"])
+        members = cluster(KVD, self.directory, 3,
+                          flags=["--pipeline-threads=3", "--snapshot-count=20", "--snapshot-catchup-entries=10"])
         for member in members:
             member.env = {"LD_PRELOAD": SHIM, "KVD_TEST_FAULT": self.trigger + member.name}
             self.addCleanup(member.end)
@@ -169,13 +170,20 @@ class IoError(unittest.TestCase):
             except urllib.error.HTTPError as refusal:
                 return self.enterContext(refusal)
 
+        other.call("/v3/lease/grant", {"ID": 7, "TTL": 600}, timeout=60)
         stream = watch()
         self.assertIn(b"created", stream.readline())
         self.trigger += stalled.name
+        self.fail_disk("hang-state")
+        for _ in range(100):  # the worker waits for a flush of the state by then
+            other.put("other", "v", timeout=60)
         self.fail_disk("hang")
         other.put("other", "v", timeout=60)
         self.assertIn(b"no leader", stream.readline())
         self.assertIn(b"no leader", watch().readline())
+        renewal = urllib.request.Request(f"http://127.0.0.1:{stalled.client}/v3/lease/keepalive", b'{"ID":7}',
+                                         {"Grpc-Metadata-Hasleader": "true"})
+        self.assertIn(b'"TTL":"600"', self.enterContext(urllib.request.urlopen(renewal, timeout=60)).readline())
         os.remove(self.trigger)
         until(lambda: b"created" in watch().readline(), what="it takes watches again")
 

@@ -221,6 +221,18 @@ TEST_F(LogStoreTest, Named_values_come_back) {
   EXPECT_EQ(*log_->get_meta("other"), std::nullopt);
 }
 
+TEST_F(LogStoreTest, Another_thread_may_store_a_named_value_while_entries_are_written) {
+  open();
+  std::thread other([this] {
+    for (int i = 1; i <= 200; ++i) EXPECT_TRUE(log_->put_meta("count", std::to_string(i)).ok());
+  });
+  for (uint64_t i = 1; i <= 200; ++i) EXPECT_TRUE(fill(i, i, 1).ok());
+  other.join();
+  reopen();
+  EXPECT_EQ(log_->last_index(), Index(200));
+  EXPECT_EQ(*log_->get_meta("count"), "200");
+}
+
 TEST_F(LogStoreTest, A_second_opener_is_refused_until_the_first_is_gone) {
   open();
   ASSERT_TRUE(fill(1, 3, 1).ok());

@@ -54,9 +54,10 @@ TEST(TransportPayload, Who_waits_for_an_answer_hears_of_either_stream_that_ends_
     b.knows(a);
     ASSERT_TRUE(a.wait_connected(b.id()));
     ASSERT_TRUE(b.wait_connected(a.id()));
-    EXPECT_EQ(a.broken().size(), 1u) << "until its stream began, the peer could not answer";
+    EXPECT_TRUE(eventually([&] { return a.broken().size() == 2; }))
+        << "at its hello and at its first frame: until then, the peer could not answer";
   }
-  EXPECT_TRUE(eventually([&] { return a.broken().size() >= 3; })) << "that to the peer and that from it";
+  EXPECT_TRUE(eventually([&] { return a.broken().size() >= 4; })) << "that to the peer and that from it";
   EXPECT_EQ(a.broken()[0], NodeId(2));
   EXPECT_FALSE(a->send_payload(NodeId(2), "gone"));
 }

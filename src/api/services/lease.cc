@@ -31,9 +31,10 @@ class KeepAliveStream : public std::enable_shared_from_this<KeepAliveStream> {
     // As in etcd: a client that asks for this must not stay with a member that is cut off.
     if (stream_->call()->has_leader) {
       if (member_.leader() == 0) return stream_->finish(server::errors::no_leader());
-      leaderless_ = member_.leaderless().when_lost([weak = weak_from_this()] {
+      const auto lost = [weak = weak_from_this()] {
         if (const auto self = weak.lock()) self->end(server::errors::no_leader());
-      });
+      };
+      leaderless_ = member_.leaderless().when_lost(lost, server::Leaderless::Needs::kLeader);
     }
     stream_->on_request = [self = shared_from_this()](MessagePtr request) { self->request(std::move(request)); };
     stream_->on_half_close = [self = shared_from_this()] { self->half_close(); };

@@ -115,6 +115,8 @@ struct LogStore::Rep {
   bool unsynced = false;  // something was written since the last sync
   Status failure;         // the first error of a write; permanent
 
+  std::mutex writer;  // the thread that holds it is the writer; taken before the two below
+
   // Removed entries are gone from the database before `head` says so. The writer holds this for that time.
   mutable std::mutex removal;  // taken before `mutex`; guards the next
   bool removal_has_failed = false;
@@ -317,6 +319,7 @@ Status LogStore::Rep::commit(rocksdb::WriteBatch& writes, LogHead& next, bool sy
 
 Status LogStore::write(const std::optional<HardState>& hard_state, const std::vector<Entry>& entries, bool sync) {
   Rep& rep = *rep_;
+  const std::lock_guard turn(rep.writer);
   if (!rep.failure.ok()) return rep.failure;
   if (!hard_state && entries.empty() && !(sync && rep.unsynced)) return {};
   LogHead next = rep.head;
@@ -378,6 +381,7 @@ Status LogStore::Rep::copy_meta_records(rocksdb::WriteBatch& writes) const {
 
 Status LogStore::truncate_prefix(const SnapshotMeta& meta) {
   Rep& rep = *rep_;
+  const std::lock_guard turn(rep.writer);
   if (!rep.failure.ok()) return rep.failure;
   if (meta.index <= rep.head.snapshot_index) return {};
   const bool keeps_rest = meta.index <= rep.head.last_index && rep.terms.at(meta.index) == meta.term;
@@ -418,6 +422,7 @@ Status LogStore::truncate_prefix(const SnapshotMeta& meta) {
 
 Status LogStore::put_meta(std::string_view name, std::string_view value) {
   Rep& rep = *rep_;
+  const std::lock_guard turn(rep.writer);
   if (!rep.failure.ok()) return rep.failure;
   rep.batch.Clear();
   const rocksdb::Status status = rep.batch.Put(meta_key(name), encode_meta(name, value));

@@ -68,7 +68,8 @@ class LogStore final : public LogReader {
   // The same for a reader under which the writer may cut the log's end: `to` may lie beyond it.
   std::vector<Entry> remaining_entries(Index from, Index to, size_t max_bytes) const;
 
-  // Small named values, stored beside the log (how the member began). Synced.
+  // Small named values, stored beside the log (how the member began). Synced. Any thread: put_meta() waits for a write
+  // that is under way.
   Status put_meta(std::string_view name, std::string_view value);
   Result<std::optional<std::string>> get_meta(std::string_view name) const;
 

@@ -81,7 +81,11 @@ class AsioTransport final : public Transport, public Inbound::Host {
                  random_},
         removed_(options_.removed.begin(), options_.removed.end()),
         origins_(options_.origins) {
-    for (const NodeId id : removed_) origins_.erase(id);
+    context_.incarnations = options_.incarnations;
+    for (const NodeId id : removed_) {
+      origins_.erase(id);
+      if (id != options_.id) context_.incarnations.erase(id);
+    }
   }
 
   ~AsioTransport() override {
@@ -147,11 +151,13 @@ class AsioTransport final : public Transport, public Inbound::Host {
     asio::post(io_, [this, link = find_or_make(peer.id), name = peer.name, addresses = std::move(addresses)]() mutable {
       if (stopped_) return;
       removed_.erase(link->id());
-      link->learned = false;
+      const bool was_learned = std::exchange(link->learned, false);
       link->name = std::move(name);
       link->set_addresses(std::move(addresses));
       if (const auto stream = streams_.find(link->id()); stream != streams_.end())
         set_origin(link->id(), stream->second->origin());
+      if (was_learned) link->tell_incarnations();
+      compare_all_incarnations();
     });
   }
 
@@ -176,6 +182,15 @@ class AsioTransport final : public Transport, public Inbound::Host {
         stream->second->close();
         streams_.erase(stream);
       }
+      if (id != options_.id && context_.incarnations.erase(id) > 0) incarnations_changed();
+    });
+  }
+
+  void settle() override {
+    asio::post(io_, [this] {
+      if (stopped_ || std::exchange(context_.is_settled, true)) return;
+      compare_all_incarnations();
+      for (const auto& link : all_links()) link->tell_incarnations();
     });
   }
 
@@ -406,7 +421,9 @@ class AsioTransport final : public Transport, public Inbound::Host {
     strangers_.remove(self);
     streams_.emplace(hello.sender, self);
     if (!is_learned(hello.sender)) set_origin(hello.sender, connection.origin());
-    find_or_make(hello.sender)->dial_now();
+    const auto link = find_or_make(hello.sender);
+    link->has_other_history = false;
+    link->dial_now();
     return Welcome::kAccepted;
   }
 
@@ -546,12 +563,61 @@ class AsioTransport final : public Transport, public Inbound::Host {
       const std::lock_guard lock(mutex_);
       const auto link = links_.find(connection.peer());
       if (link == links_.end()) return;
+      link->second->has_other_history = false;
       if (why != "closed") link->second->add_failed_receive();
       if (!link->second->learned) return;
       forgotten = std::move(link->second);
       links_.erase(link);
     }
     forgotten->close();
+  }
+
+  // ---- incarnations ----
+
+  void was_told(Inbound& connection, bool is_first) override {
+    // The peer has dropped its answers until now: the answer to its hello may have been late.
+    if (is_first && payloads_.broken) payloads_.broken(connection.peer());
+    if (compare_incarnations(connection)) incarnations_changed();
+  }
+
+  // Also keeps what the peer knows about listed members. True: some of that was new.
+  bool compare_incarnations(Inbound& connection) {
+    const ToldIncarnations& told = connection.told();
+    const NodeId conflict = first_conflict(context_.incarnations, told.known);
+    if (std::exchange(connection.conflict, conflict) != conflict) {
+      find_or_make(connection.peer())->has_other_history = static_cast<bool>(conflict);
+      if (payloads_.broken) payloads_.broken(connection.peer());
+    }
+    if (connection.conflict || !told.may_keep || !context_.is_settled || is_learned(connection.peer())) return false;
+    const size_t before = context_.incarnations.size();
+    for (const auto& [member, incarnation] : told.known)
+      if (knows(member) && !is_learned(member)) context_.incarnations.emplace(member, incarnation);
+    return context_.incarnations.size() > before;
+  }
+
+  void compare_all_incarnations() {
+    bool changed = false;
+    for (const auto& [id, stream] : streams_) changed |= compare_incarnations(*stream);
+    if (changed) incarnations_changed();
+  }
+
+  void incarnations_changed() {
+    if (options_.on_incarnations) options_.on_incarnations(context_.incarnations);
+    compare_all_incarnations();
+    for (const auto& link : all_links()) link->tell_incarnations();
+  }
+
+  void log_conflicts(int64_t now) {
+    constexpr int64_t kRepeatMs = 60'000;
+    if (now < next_conflict_log_ms_) return;
+    for (const auto& [id, stream] : streams_) {
+      if (!stream->conflict) continue;
+      next_conflict_log_ms_ = now + kRepeatMs;
+      log_error(
+          "ignoring a peer that has another history: a member has begun again on an empty disk or from a backup. "
+          "Decide whose data is to stay, and replace the other members",
+          {{"name", name_of(id)}, {"peer", hex_id(id.value())}, {"began_again", hex_id(stream->conflict.value())}});
+    }
   }
 
   // ---- time ----
@@ -572,6 +638,7 @@ class AsioTransport final : public Transport, public Inbound::Host {
         if (now - stream->last_read_ms() >= options_.idle_timeout_ms) stream->fail("no data for too long");
       }
       for (const auto& link : all_links()) link->tick(now);
+      log_conflicts(now);
       schedule_tick();
     });
   }
@@ -613,6 +680,7 @@ class AsioTransport final : public Transport, public Inbound::Host {
   // When each was logged, by cluster, sender and reason. `refusal_log_` bounds their number.
   std::map<std::tuple<uint64_t, NodeId, Welcome>, int64_t> logged_refusals_;
   uint64_t unlogged_refusals_ = 0;
+  int64_t next_conflict_log_ms_ = 0;
 
   mutable std::mutex mutex_;  // guards the next two
   std::map<NodeId, std::shared_ptr<PeerLink>> links_;

@@ -18,6 +18,7 @@
 
 #include "accept/origin.h"
 #include "base/status.h"
+#include "raft/transport/incarnations.h"
 #include "raft/types.h"
 
 namespace kv::tls {
@@ -53,6 +54,7 @@ struct RoundTrips {
 struct PeerStats {
   NodeId id;
   bool connected = false;
+  bool has_other_history = false;     // see incarnations.h; it does not count as connected then
   bool silent = false;                // it is connected, but has not answered a ping for two seconds
   bool reads_state_format_2 = false;  // known only while it is connected
   uint64_t sent_bytes = 0;
@@ -104,6 +106,10 @@ class Transport {
     std::function<std::string(std::string_view path)> answer_http;
     std::vector<NodeId> removed;  // as after remove_peer() of each
     PeerOrigins origins;          // of an earlier run; these hosts pass a flood of strangers, and get no other right
+    // Of an earlier run, with this member's own. The messages and payloads of a peer that knows others are dropped.
+    Incarnations incarnations;
+    // They have changed, and should be stored. On the transport's thread.
+    std::function<void(const Incarnations&)> on_incarnations;
     // That peer refused this member's hello because this member was removed from the cluster.
     // Called again at every attempt.
     std::function<void(NodeId by)> on_removed;
@@ -152,10 +158,13 @@ class Transport {
   // Closes the peer's streams. From now on, until add_peer(), its hello is refused as that of a removed member; members
   // that were never added are accepted, because this member may lag behind the change that added them.
   virtual void remove_peer(NodeId id) = 0;
+  // This member has a leader, so it belongs to the cluster. From now on it exchanges incarnations, and does not only
+  // compare them.
+  virtual void settle() = 0;
   // Encodes and queues; never blocks. Messages to unknown peers are dropped.
   virtual void send(std::vector<Message> messages) = 0;
-  // Queues a payload; never blocks. False, and nothing is sent: the peer is unknown, away, too old to take payloads, or
-  // its queue is full. True does not guarantee delivery.
+  // Queues a payload; never blocks. False, and nothing is sent: the peer is unknown, away, ignored, too old to take
+  // payloads, or its queue is full. True does not guarantee delivery.
   [[nodiscard]] virtual bool send_payload(NodeId to, std::string payload) = 0;
   using Forwards = raft::Forwards;
   virtual Forwards forwards_to(NodeId peer) const = 0;

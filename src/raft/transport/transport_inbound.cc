@@ -187,16 +187,24 @@ void Inbound::on_frames() {
         trouble = "frame without a valid message";
       } else if (message->from != peer_ || message->to != host_.inbound_options().id) {
         trouble = "message with another sender or receiver";
-      } else {
+      } else if (!conflict) {
         messages_.push_back(std::move(*message));
       }
     } else if (frame.kind == FrameKind::kPayload && protocol_ >= kPayloadProtocol) {
       if (frame.body.size() > host_.inbound_options().max_payload_bytes) {
         trouble = "payload longer than the limit";
-      } else if (!host_.deliver_payload(*this, frame.body)) {
+      } else if (!conflict && !host_.deliver_payload(*this, frame.body)) {
         trouble = "invalid payload";
       }
       if (closed_) return;
+    } else if (frame.kind == FrameKind::kIncarnations && protocol_ >= kIncarnationProtocol) {
+      auto told = decode_told(frame.body);
+      if (!told) {
+        trouble = "invalid list of incarnations";
+        break;
+      }
+      told_ = *std::move(told);
+      host_.was_told(*this, /*is_first=*/frames_read_ == 1);
     } else {
       trouble = "unexpected type of frame";
     }

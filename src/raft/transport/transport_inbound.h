@@ -35,6 +35,8 @@ class Inbound : public std::enable_shared_from_this<Inbound> {
     virtual void deliver(Inbound& connection, std::vector<Message>&& messages, uint64_t bytes) = 0;
     // False: the bytes are not valid.
     virtual bool deliver_payload(Inbound& connection, std::string_view payload) = 0;
+    // told() has changed. `is_first`: it is the first frame, so the peer has taken the answer to its hello.
+    virtual void was_told(Inbound& connection, bool is_first) = 0;
     // Whether the connection may keep `bytes` of a frame that has not ended yet. May close others.
     virtual bool may_keep(Inbound& connection, size_t bytes) = 0;
     // The connection is closed; `stranger` when it never sent a valid hello. `why` is empty if it is not news.
@@ -61,6 +63,10 @@ class Inbound : public std::enable_shared_from_this<Inbound> {
   int64_t accepted_ms() const { return accepted_ms_; }
   int64_t last_read_ms() const { return last_read_ms_; }
   size_t kept_bytes() const { return capacity_; }
+  const ToldIncarnations& told() const { return told_; }
+
+  // The member about whose incarnation the peer disagrees, or 0. Meanwhile its messages and payloads are dropped.
+  NodeId conflict;
 
  private:
   void read();
@@ -84,6 +90,7 @@ class Inbound : public std::enable_shared_from_this<Inbound> {
   NodeId peer_;
   uint64_t instance_ = 0;
   uint16_t protocol_ = 0;  // once open
+  ToldIncarnations told_;
 
   // Bytes [begin_, end_) of the buffer are received and not yet decoded.
   std::unique_ptr<char[]> buffer_;

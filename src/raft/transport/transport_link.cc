@@ -99,7 +99,7 @@ bool PeerLink::write_at_once() {
 }
 
 PeerLink::Queued PeerLink::push_payload(std::string&& payload) {
-  if (payload.size() > context_.options.max_payload_bytes) return Queued::kRefused;
+  if (payload.size() > context_.options.max_payload_bytes || has_other_history) return Queued::kRefused;
   const std::lock_guard lock(mutex_);
   if (protocol() < kPayloadProtocol || payload_bytes_ + payload.size() > context_.options.max_queued_payload_bytes) {
     return Queued::kRefused;
@@ -112,7 +112,8 @@ PeerLink::Queued PeerLink::push_payload(std::string&& payload) {
 PeerStats PeerLink::stats() const {
   PeerStats stats;
   stats.id = id_;
-  stats.connected = protocol() != 0;
+  stats.has_other_history = has_other_history;
+  stats.connected = protocol() != 0 && !stats.has_other_history;
   stats.silent = stats.connected && silent_.load(std::memory_order_relaxed);
   stats.reads_state_format_2 = protocol() >= kStateFormat2Protocol;
   stats.sent_bytes = sent_bytes_.load(std::memory_order_relaxed);
@@ -255,7 +256,7 @@ void PeerLink::established(uint16_t protocol) {
   if (tell) context_.on_unreachable(id_);
   make_ping_due();
   read_pongs();
-  flush();
+  tell_incarnations();
 }
 
 void PeerLink::fail(std::string_view why) {
@@ -328,7 +329,7 @@ void PeerLink::reset_stream() {
   ++generation_;
   timer_.cancel();
   socket_.close();
-  writing_ = ping_due_ = awaiting_pong_ = false;
+  writing_ = incarnations_due_ = ping_due_ = awaiting_pong_ = false;
   frames_sent_ = frames_read_ = 0;
   read_size_ = 0;
   pieces_.clear();
@@ -362,6 +363,11 @@ void PeerLink::flush() {
   if (state_ == State::kConnected && !writing_) write();
 }
 
+void PeerLink::tell_incarnations() {
+  incarnations_due_ = protocol() >= kIncarnationProtocol;
+  flush();
+}
+
 // Encodes everything in the queue and starts to write it.
 void PeerLink::write() {
   batch_.clear();
@@ -375,6 +381,10 @@ void PeerLink::write() {
     // All of queued_bytes_ is now in the batch: nothing was being written.
     gather_bytes_ = queued_bytes_;
     gather_payload_bytes_ = payload_bytes_;
+  }
+  if (std::exchange(incarnations_due_, false)) {
+    const ToldIncarnations told{.known = context_.incarnations, .may_keep = context_.is_settled && !learned};
+    gather_.append(incarnations_frame(told, frames_sent_++));
   }
   for (const Message& message : batch_) {
     const Gather::Mark start = gather_.mark();
@@ -428,7 +438,7 @@ void PeerLink::write_rest() {
       }
     }
     tell_unreachable();
-    if ((more || ping_due_) && state_ == State::kConnected) write();
+    if ((more || incarnations_due_ || ping_due_) && state_ == State::kConnected) write();
     return;
   }
   // One writev for as many pieces as the kernel takes. (asio::async_write would cut it at 64 KiB a call.)

@@ -44,6 +44,8 @@ class PeerLink : public std::enable_shared_from_this<PeerLink> {
     Transport::Payloads& payloads;            // both may be empty
     Random& random;
     std::map<NodeId, std::vector<Origin>> dialled{};  // the latest addresses of the listed members' URLs
+    Incarnations incarnations{};
+    bool is_settled = false;  // Transport::settle() was called
   };
 
   PeerLink(Context& context, NodeId id);
@@ -69,12 +71,15 @@ class PeerLink : public std::enable_shared_from_this<PeerLink> {
   const std::vector<HostPort>& addresses() const { return addresses_; }
   void dial_now();  // the peer is back: don't wait for the next attempt
   void flush();
+  void tell_incarnations();  // those of the context, again
   void tick(int64_t now_ms);
   void close();  // for good; no callback after it
 
   // The peer is known only from its own hello, and is forgotten when its stream to us ends.
   bool learned = false;
   std::string name;  // as in PeerAddress
+  // Its stream to us has a conflict (Inbound::conflict), so it ignores ours too. Any thread may read it.
+  std::atomic<bool> has_other_history{false};
 
  private:
   using tcp = boost::asio::ip::tcp;
@@ -115,6 +120,7 @@ class PeerLink : public std::enable_shared_from_this<PeerLink> {
   uint64_t frames_sent_ = 0;  // guarded by mutex_ while idle_socket_ is set
   uint64_t frames_read_ = 0;
   bool writing_ = false;
+  bool incarnations_due_ = false;
   // One ping at a time: due, then on its way, then answered.
   bool ping_due_ = false;
   bool awaiting_pong_ = false;

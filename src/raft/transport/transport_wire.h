@@ -11,12 +11,13 @@
 
 #include "base/status.h"
 #include "raft/transport/codec.h"
+#include "raft/transport/incarnations.h"
 #include "raft/types.h"
 
 namespace kv::raft {
 
 inline constexpr uint16_t kOldestProtocol = 1;
-inline constexpr uint16_t kNewestProtocol = 4;
+inline constexpr uint16_t kNewestProtocol = 5;
 // From this version on, a stream may carry payload frames.
 inline constexpr uint16_t kPayloadProtocol = 2;
 // From this version on, a leader accepts a Forward only in its own term. Before, it could keep it and
@@ -24,6 +25,8 @@ inline constexpr uint16_t kPayloadProtocol = 2;
 inline constexpr uint16_t kForwardInTermProtocol = 3;
 // From this version on, a member reads states of format 2. The frames are those of version 3.
 inline constexpr uint16_t kStateFormat2Protocol = 4;
+// From this version on, a stream begins with a frame of incarnations (incarnations.h).
+inline constexpr uint16_t kIncarnationProtocol = 5;
 
 // What a dialling member sends first.
 struct Hello {
@@ -77,7 +80,7 @@ std::optional<HelloReply> decode_hello_reply(std::string_view bytes);
 
 // ---- frames ------------------------------------------------------------------------------------------------
 
-enum class FrameKind : uint8_t { kMessage = 1, kPing = 2, kPong = 3, kPayload = 4 };
+enum class FrameKind : uint8_t { kMessage = 1, kPing = 2, kPong = 3, kPayload = 4, kIncarnations = 5 };
 
 inline constexpr size_t kFrameHeaderBytes = 16;
 
@@ -86,6 +89,7 @@ inline constexpr size_t kFrameHeaderBytes = 16;
 size_t append_message_frame(const Message& message, uint64_t number, Gather& out);
 // Bytes that the transport carries without interpreting them.
 std::string payload_frame(std::string_view payload, uint64_t number);
+std::string incarnations_frame(const ToldIncarnations& told, uint64_t number);
 // A ping or pong; its body is eight bytes that a pong repeats.
 std::string small_frame(FrameKind kind, uint64_t value, uint64_t number);
 

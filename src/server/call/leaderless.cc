@@ -4,21 +4,18 @@
 
 namespace kv::server {
 
-Leaderless::Registration Leaderless::when_lost(std::function<void()> lost) {
+Leaderless::Registration Leaderless::when_lost(std::function<void()> lost, Needs needs) {
   uint64_t number = 0;
   {
     const std::lock_guard lock(waiters_->mutex);
     number = waiters_->next++;
-    waiters_->lost.emplace(number, std::move(lost));
+    waiters_->lost[needs].emplace(number, std::move(lost));
   }
   // The notifier itself may be gone by then.
-  return {nullptr, [waiters = waiters_, number](void*) {
-            std::function<void()> dropped;  // destroyed after the lock is released
+  return {nullptr, [waiters = waiters_, number, needs](void*) {
+            std::map<uint64_t, std::function<void()>>::node_type dropped;  // destroyed after the lock is released
             const std::lock_guard lock(waiters->mutex);
-            if (const auto it = waiters->lost.find(number); it != waiters->lost.end()) {
-              dropped = std::move(it->second);
-              waiters->lost.erase(it);
-            }
+            dropped = waiters->lost[needs].extract(number);
           }};
 }
 
@@ -40,10 +37,17 @@ void Leaderless::expire(int64_t now_ms) {
 }
 
 void Leaderless::tell_all() {
+  tell(Needs::kLeader);
+  tell(Needs::kLeaderAndLog);
+}
+
+void Leaderless::tell_log_stands_still() { tell(Needs::kLeaderAndLog); }
+
+void Leaderless::tell(Needs needs) {
   std::map<uint64_t, std::function<void()>> lost;
   {
     const std::lock_guard lock(waiters_->mutex);
-    lost.swap(waiters_->lost);
+    lost.swap(waiters_->lost[needs]);
   }
   for (const auto& [number, call] : lost) call();
 }

@@ -17,8 +17,10 @@ class Leaderless {
 
   // Ends when destroyed or reset. A call of `lost` may still be running then, but none begins afterwards.
   using Registration = std::shared_ptr<void>;
+  // A watch needs this member's own log. A keep-alive only needs a way to the leader.
+  enum class Needs : uint8_t { kLeader, kLeaderAndLog };
   // `lost` is called once, from any thread, when there has been no leader for long enough. Any thread.
-  [[nodiscard]] Registration when_lost(std::function<void()> lost);
+  [[nodiscard]] Registration when_lost(std::function<void()> lost, Needs needs = Needs::kLeaderAndLog);
 
   // Reports whether a leader is known. Any thread.
   void leader_known(bool known, int64_t now_ms);
@@ -26,13 +28,17 @@ class Leaderless {
   void expire(int64_t now_ms);
   // Acts as if the patience were over. Any thread.
   void tell_all();
+  // The same only for those that need the log.
+  void tell_log_stands_still();
 
  private:
   static constexpr int64_t kNever = INT64_MAX;
 
+  void tell(Needs needs);
+
   struct Waiters {
     std::mutex mutex;  // guards all below
-    std::map<uint64_t, std::function<void()>> lost;
+    std::map<Needs, std::map<uint64_t, std::function<void()>>> lost;
     uint64_t next = 0;
     int64_t since_ms = kNever;  // there has been no leader since
   };

@@ -12,6 +12,7 @@ namespace kv::server {
 namespace {
 
 constexpr int64_t kJoinPatienceMs = 5000;
+constexpr std::string_view kIncarnationsName = "incarnations";
 
 }  // namespace
 
@@ -48,6 +49,22 @@ Result<kvdpb::Bootstrap> identify(raft::LogStore& log, const MemberOptions& opti
   bootstrap->set_unproven(bootstrap->members_size() > 1);
   KV_RETURN_IF_ERROR(write_identity(log, *bootstrap));
   return bootstrap;
+}
+
+Result<raft::Incarnations> load_incarnations(raft::LogStore& log, raft::NodeId self, uint64_t random) {
+  const auto stored = log.get_meta(kIncarnationsName);
+  if (!stored.ok()) return stored.status();
+  const auto known = raft::decode_incarnations(stored->value_or(""));
+  if (!known) return Status(Code::kDataLoss, "the record of the members' incarnations in this member's log is damaged");
+  if (known->contains(self)) return *known;
+  // An earlier start that never took part may have had another member's flags.
+  const raft::Incarnations first{{self, random}};
+  KV_RETURN_IF_ERROR(store_incarnations(log, first));
+  return first;
+}
+
+Status store_incarnations(raft::LogStore& log, const raft::Incarnations& incarnations) {
+  return log.put_meta(kIncarnationsName, raft::encode_incarnations(incarnations));
 }
 
 Result<raft::Configuration> prepare_state(store::Store& store, const raft::LogStore& log,

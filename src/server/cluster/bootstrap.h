@@ -4,6 +4,7 @@
 #include "base/status.h"
 #include "kvdpb/command.pb.h"
 #include "raft/log/log_store.h"
+#include "raft/transport/incarnations.h"
 #include "raft/types.h"
 #include "server/cluster/options.h"
 #include "store/store.h"
@@ -21,5 +22,9 @@ Result<kvdpb::Bootstrap> identify(raft::LogStore& log, const MemberOptions& opti
 // not ahead of the log. Returns the configuration that raft starts with.
 Result<raft::Configuration> prepare_state(store::Store& store, const raft::LogStore& log,
                                           const kvdpb::Bootstrap& bootstrap);
+
+// Reads the incarnations that this member knows. If it has none of its own yet, `random` is stored as that.
+Result<raft::Incarnations> load_incarnations(raft::LogStore& log, raft::NodeId self, uint64_t random);
+Status store_incarnations(raft::LogStore& log, const raft::Incarnations& incarnations);
 
 }  // namespace kv::server

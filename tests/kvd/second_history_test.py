@@ -1,0 +1,135 @@
+#!/usr/bin/env python3
+"""Two clusters with the same ids: second_history_test.py KVD KVCTL [unittest's arguments]
+
+Members that begin again on empty disks, while the others are down, can't know that. When the two sides meet, neither
+may take the other's log for its own.
+"""
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import unittest
+
+from kvd_process import Member, Refused, Unreachable, cluster, until
+
+KVD, KVCTL = (os.path.abspath(sys.argv.pop(1)) for _ in range(2))
+IGNORING = "ignoring a peer that has another history"
+
+
+def succeeds(call):
+    try:
+        call()
+        return True
+    except (Refused, Unreachable):
+        return False
+
+
+class SecondHistory(unittest.TestCase):
+    def setUp(self):
+        self.directory = self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-history-"))
+
+    def start(self, *members):
+        for member in members:
+            self.addCleanup(member.start().end)
+
+    def stop(self, *members):
+        for member in members:
+            member.end(signal.SIGTERM)
+
+    def member(self, name):
+        return Member(KVD, name, os.path.join(self.directory, name), os.path.join(self.directory, name + ".log"))
+
+    def put(self, member, key, value):
+        until(lambda: succeeds(lambda: member.put(key, value)), what="a write")
+
+    def wait_for_names(self, *members):
+        for member in members:
+            until(member.serves, what="a leader")
+            until(lambda: all("clientURLs" in m for m in member.call("/v3/cluster/member/list", {})["members"]))
+
+    def add(self, via, new, learner=False):
+        url = f"http://127.0.0.1:{new.peer}"
+
+        def is_listed():
+            succeeds(lambda: via.call("/v3/cluster/member/add", {"peerURLs": [url], "isLearner": learner}))
+            return any(url in m["peerURLs"] for m in via.call("/v3/cluster/member/list", {})["members"])
+
+        until(is_listed, what="the addition")
+
+    def join(self, new, others):
+        urls = ",".join(f"{m.name}=http://127.0.0.1:{m.peer}" for m in (*others, new))
+        new.flags = [f"--initial-cluster={urls}", "--initial-cluster-state=existing"]
+        self.start(new)
+
+    def grow(self, members, name):
+        """Adds a voter to the cluster of `members`, and returns all of them."""
+        new = self.member(name)
+        self.add(members[0], new)
+        self.join(new, members)
+        self.wait_for_names(*members, new)
+        return [*members, new]
+
+    def test_a_member_that_returns_does_not_join_a_majority_that_began_again(self):
+        *emptied, kept = members = cluster(KVD, self.directory, 3, flags=["--experimental-initial-corrupt-check=true"])
+        self.start(*members)
+        self.wait_for_names(*members)
+        self.put(kept, "k", "old")
+        self.stop(kept, *emptied)
+        for member in emptied:
+            os.rename(member.data_dir, member.data_dir + ".unmounted")
+        self.start(*emptied)
+        for _ in range(30):  # a longer log than the old one
+            self.put(emptied[0], "other", "new")
+        self.start(kept)
+        until(lambda: IGNORING in kept.log() or kept.serves() or not kept.running())
+        self.assertFalse(kept.serves(), "it has joined, with a key that the others lack")
+        self.assertIn(IGNORING, kept.log())
+        until(lambda: all(IGNORING in m.log() for m in emptied), what="the other side's error")
+        self.put(emptied[1], "other", "newer")
+        self.assertIn("another history", until(kept.health)["detail"])
+        doctor = [KVCTL, "doctor", "-w", "json", "--endpoints=" + ",".join(f"127.0.0.1:{m.client}" for m in members)]
+        until(lambda: b'"two-histories"' in subprocess.run(doctor, capture_output=True, check=False).stdout, what="the advice")
+        self.assertEqual(("old", None), (kept.get("k", serializable=True), kept.get("other", serializable=True)))
+
+        self.stop(*emptied)
+        for member in emptied:
+            shutil.rmtree(member.data_dir)
+            os.rename(member.data_dir + ".unmounted", member.data_dir)
+        self.start(*emptied)
+        for member in members:
+            until(member.serves, what="the old cluster")
+            self.assertEqual(("old", None), (member.get("k"), member.get("other")))
+
+    def test_a_founder_that_began_again_and_grew_does_not_follow_its_old_cluster(self):
+        founder = self.member("founder")
+        self.start(founder)
+        until(founder.serves)
+        _, second, third = self.grow(self.grow([founder], "second"), "third")
+        # This one never meets the founder, and knows it only from the others.
+        late = self.member("late")
+        self.add(second, late, learner=True)
+        self.stop(founder)
+        self.put(second, "k", "old")
+        self.join(late, [founder, second, third])
+        until(lambda: succeeds(lambda: late.get("k", serializable=True)) and late.get("k", serializable=True))
+        self.stop(late, second, third)
+
+        shutil.rmtree(founder.data_dir)
+        self.start(founder)
+        until(founder.serves)
+        self.grow([founder], "fourth")
+        self.put(founder, "k", "new")
+        self.start(second, third, late)
+        until(second.serves)
+        until(lambda: IGNORING in late.log() or not founder.running(), seconds=60, what="an error")
+        for _ in range(10):
+            self.put(second, "k", "older")
+            self.put(founder, "other", "new")
+        self.assertIn(IGNORING, founder.log())
+        self.assertEqual(("new", "older"), (founder.get("k"), second.get("k")))
+
+
+if __name__ == "__main__":
+    unittest.main()
