@@ -278,9 +278,10 @@ class LocalMember final : public Member, public MembershipObserver {
   void hand_over_to_sound_member(const char* reason, uint64_t applied_index);
   // The worker's checks: they log a lasting lack of a leader, and a jump of the wall clock.
   void look_after_quorum();
-  // A member that can't write its log, or can't reach its leader, may still hear that leader. But its watches get
-  // nothing. So it counts as without a leader for clients that ask for one.
+  // A member that can't write or apply its log, or can't reach its leader, may still hear that leader. But its watches
+  // get nothing. So it counts as without a leader for clients that ask for one.
   void look_for_stall();
+  int64_t applying_stands_since_ms(raft::NodeId leader);
   void look_at_clock();
   // A compaction leaves space that can be freed. While the alarm is raised, it is freed at once.
   void free_space_after_compaction();
@@ -545,7 +546,10 @@ class LocalMember final : public Member, public MembershipObserver {
   std::atomic<size_t> member_count_{1};
   std::atomic<bool> is_stalled_{false};   // see look_for_stall()
   std::atomic<bool> is_cut_off_{false};   // it is stalled, and gets no answers from a leader either
-  int64_t reached_leader_ms_ = now_ms();  // the watchdog's own
+  int64_t reached_leader_ms_ = now_ms();  // the watchdog's own, as the next two
+  int64_t kept_up_ms_ = now_ms();
+  uint64_t seen_applied_ = 0;
+  std::atomic<uint64_t> leaders_applied_{0};  // as it last told the watchdog
   PeerTable peer_table_;
   PeerHosts peer_hosts_{options_.data_dir};
   std::set<uint64_t> forced_out_;                     // by --force-new-cluster; constant once started

@@ -559,19 +559,36 @@ void LocalMember::look_at_versions_of_peers() {
   may_raise_format_ = !options_.keep_data_format && !all.empty() && std::all_of(all.begin(), all.end(), is_new);
 }
 
+// A long command holds up all members alike. So the time counts only once the leader is past it.
+int64_t LocalMember::applying_stands_since_ms(raft::NodeId leader) {
+  const uint64_t applied = engine_->applied_index();
+  const bool stands = std::exchange(seen_applied_, applied) == applied && applied < engine_->commit_index() && leader &&
+                      leader.value() != id_;
+  if (stands && leaders_applied_ > applied) return kept_up_ms_;
+  if (stands) {
+    peer_calls_.ask_status(leader, now_ms() + 2 * options_.election_timeout_ms,
+                           [this](const Status& asked, const kvdpb::PeerResponse& answer) {
+                             if (asked.ok()) leaders_applied_ = answer.status().raftappliedindex();
+                           });
+  }
+  return kept_up_ms_ = now_ms();
+}
+
 void LocalMember::look_for_stall() {
   const int64_t now = now_ms(), patience_ms = std::max<int64_t>(5000, 3 * options_.election_timeout_ms);
   const raft::NodeId known(leader());
   if (!known || known.value() == id_ || transport_->forwards_to(known) != raft::Forwards::kLost)
     reached_leader_ms_ = now;
-  const bool disk_hangs = now - engine_->writes_since_ms().value_or(now) > patience_ms;
+  const int64_t busy_since_ms = std::min(engine_->writes_since_ms().value_or(now), applying_stands_since_ms(known));
+  const bool disk_hangs = now - busy_since_ms > patience_ms;
   const bool is_stalled = member_count_ > 1 && (disk_hangs || now - reached_leader_ms_ > patience_ms);
   const bool was_stalled = is_stalled_.exchange(is_stalled);
   is_cut_off_ = is_stalled && (known.value() == id_ || now - reached_leader_ms_ > patience_ms);
   if (is_stalled) is_cut_off_ ? leaderless_.tell_all() : leaderless_.tell_log_stands_still();
   if (is_stalled && !was_stalled)
-    log_warning("this member falls behind: clients that ask for a leader are sent away",
-                {{"reason", disk_hangs ? "a write of the log does not end" : "it can't connect to the leader"}});
+    log_warning(
+        "this member falls behind: clients that ask for a leader are sent away",
+        {{"reason", disk_hangs ? "writing or applying the log does not end" : "it can't connect to the leader"}});
 }
 
 void LocalMember::watch_the_time(const std::stop_token& stop) {

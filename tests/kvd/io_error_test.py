@@ -8,6 +8,7 @@ SHIM is fault_shim.so, which makes the disk fail while a file exists. The member
 import os
 import re
 import shutil
+import signal
 import sys
 import tempfile
 import threading
@@ -186,6 +187,25 @@ class IoError(unittest.TestCase):
         self.assertIn(b'"TTL":"600"', self.enterContext(urllib.request.urlopen(renewal, timeout=60)).readline())
         os.remove(self.trigger)
         until(lambda: b"created" in watch().readline(), what="it takes watches again")
+
+    def test_a_follower_that_cannot_read_its_state_sends_its_watchers_away(self):
+        members = cluster(KVD, self.directory, 3, flags=["--pipeline-threads=3"])
+        for member in members:
+            self.addCleanup(member.start().end)
+        until(lambda: all(m.serves() for m in members))
+        stalled, other, _ = members
+        stalled.put("k", "in a table after the restart", timeout=60)
+        stalled.end(signal.SIGTERM)
+        until(other.serves)
+        stalled.start({"LD_PRELOAD": SHIM, "KVD_TEST_FAULT": self.trigger})
+        until(stalled.serves)
+        request = urllib.request.Request(f"http://127.0.0.1:{stalled.client}/v3/watch", b'{"create_request":{"key":"aw=="}}',
+                                         {"Grpc-Metadata-Hasleader": "true"})
+        stream = self.enterContext(urllib.request.urlopen(request, timeout=60))
+        self.assertIn(b"created", stream.readline())
+        self.fail_disk("hang-reads")
+        other.call("/v3/kv/put", {"key": "aw==", "ignore_value": True}, timeout=60)
+        self.assertIn(b"no leader", stream.readline())
 
     def test_a_jump_of_the_clock_is_logged_and_ends_no_lease(self):
         self.fail_disk("")
