@@ -544,9 +544,11 @@ class LocalMember final : public Member, public MembershipObserver {
   uint64_t log_headroom_bytes_ = 0;
   size_t log_memtable_bytes_ = 0;  // the option, or less on a small disk. Constant once started.
   std::atomic<size_t> member_count_{1};
-  std::atomic<bool> is_stalled_{false};   // see look_for_stall()
-  std::atomic<bool> is_cut_off_{false};   // it is stalled, and gets no answers from a leader either
-  int64_t reached_leader_ms_ = now_ms();  // the watchdog's own, as the next two
+  std::atomic<bool> has_other_voters_{false};
+  std::atomic<bool> ignores_a_peer_{false};  // that has another history; as the watchdog last saw
+  std::atomic<bool> is_stalled_{false};      // see look_for_stall()
+  std::atomic<bool> is_cut_off_{false};      // it is stalled, and gets no answers from a leader either
+  int64_t reached_leader_ms_ = now_ms();     // the watchdog's own, as the next two
   int64_t kept_up_ms_ = now_ms();
   uint64_t seen_applied_ = 0;
   std::atomic<uint64_t> leaders_applied_{0};  // as it last told the watchdog

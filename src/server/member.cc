@@ -88,7 +88,8 @@ Status LocalMember::open() {
     log_warning("other users can delete this member's data: set the mode of its directory to 0700",
                 {{"data_dir", options_.data_dir}});
   KV_RETURN_IF_ERROR(make_private_directory(options_.data_dir));
-  if (is_etcd_data(options_.data_dir)) KV_RETURN_IF_ERROR(take_over_etcd_data(options_.data_dir, options_.log_dir));
+  const bool takes_over = is_etcd_data(options_.data_dir);
+  if (takes_over) KV_RETURN_IF_ERROR(take_over_etcd_data(options_.data_dir, options_.log_dir));
   if (!options_.log_dir.empty()) KV_RETURN_IF_ERROR(place_log(options_.data_dir, options_.log_dir));
   KV_RETURN_IF_ERROR(resume_after_takeover(options_.data_dir));
   // Asked again, because a read error looks like "no". With a new log, etcd's data would be ignored for good.
@@ -228,7 +229,8 @@ Status LocalMember::open() {
   for (const uint64_t id : removed_members(*store_)) transport_options.removed.emplace_back(id);
   for (const uint64_t id : forced_out_) transport_options.removed.emplace_back(id);
   transport_options.origins = peer_hosts_.load();
-  auto incarnations = load_incarnations(*log_, raft::NodeId(id_), random_number());
+  auto incarnations =
+      load_incarnations(*log_, raft::NodeId(id_), is_new || takes_over ? random_number() : kOldIncarnation);
   if (!incarnations.ok()) return incarnations.status();
   transport_options.incarnations = *std::move(incarnations);
   transport_options.on_incarnations = [this](const raft::Incarnations& known) {
@@ -257,7 +259,6 @@ Status LocalMember::open() {
        .broken = [this](raft::NodeId peer) { peer_calls_.broken(peer); }});
   if (!transport.ok()) return transport.status();
   transport_ = std::move(*transport);
-  transport_->run();
   members_changed();
   metrics_ = std::make_unique<MemberMetrics>(MemberMetrics::Sources{.id = id_,
                                                                     .data_dir = options_.data_dir,
@@ -280,6 +281,8 @@ Status LocalMember::open() {
   start_corruption_check();
   damage_.start({.failed_reads = [] { return store::store_metrics().failed_reads.value(); },
                  .tables = [this] { return store_->table_paths(); }});
+  // Last, because a peer that waits may ask any of the parts above at once.
+  transport_->run();
   if (options_.corrupt_check_at_start) KV_RETURN_IF_ERROR(corruption_.check_at_start(request_timeout_ms()));
   // After a crash, the state may list members that the rest of the log removes.
   const bool replays = log_->last_index() > raft::Index(store_->applied_index());
@@ -581,7 +584,7 @@ void LocalMember::look_for_stall() {
     reached_leader_ms_ = now;
   const int64_t busy_since_ms = std::min(engine_->writes_since_ms().value_or(now), applying_stands_since_ms(known));
   const bool disk_hangs = now - busy_since_ms > patience_ms;
-  const bool is_stalled = member_count_ > 1 && (disk_hangs || now - reached_leader_ms_ > patience_ms);
+  const bool is_stalled = has_other_voters_ && (disk_hangs || now - reached_leader_ms_ > patience_ms);
   const bool was_stalled = is_stalled_.exchange(is_stalled);
   is_cut_off_ = is_stalled && (known.value() == id_ || now - reached_leader_ms_ > patience_ms);
   if (is_stalled) is_cut_off_ ? leaderless_.tell_all() : leaderless_.tell_log_stands_still();
@@ -601,6 +604,7 @@ void LocalMember::watch_the_time(const std::stop_token& stop) {
     transfers_.expire(now_ms());
     peer_calls_.expire();
     leaderless_.expire(now_ms());
+    ignores_a_peer_ = std::ranges::any_of(transport_->stats(), &raft::PeerStats::has_other_history);
     look_for_stall();
   }
 }

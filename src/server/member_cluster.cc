@@ -197,7 +197,9 @@ void LocalMember::connect_peers() {
 
 void LocalMember::members_changed() {
   connect_peers();
-  member_count_ = members(*store_).size();
+  const std::vector<etcdserverpb::Member> all = members(*store_);
+  member_count_ = all.size();
+  has_other_voters_ = std::ranges::any_of(all, [this](const auto& one) { return one.id() != id_ && !one.islearner(); });
   look_at_versions_of_peers();
   // Until that index is applied, a removed member that is forced to go on still shows as removed.
   const bool removed = store_->record(removed_record(id_)).has_value();

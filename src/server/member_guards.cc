@@ -84,6 +84,7 @@ StatusResponse LocalMember::own_status() const {
   if (leader() == 0) response.add_errors(errors::no_leader().text());
   if (alarms_.following()) response.add_errors(errors::following().text());
   if (is_damaged()) response.add_errors(errors::damaged_state().text());
+  if (ignores_a_peer_) response.add_errors(errors::two_histories().text());
   for (const AlarmMember& alarm : alarms_.list()) response.add_errors(alarm_text(alarm));
   return response;
 }

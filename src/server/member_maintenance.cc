@@ -58,13 +58,11 @@ void LocalMember::read_for_health(const SharedReads::Done& done) {
 
 std::string LocalMember::why_no_leader() const {
   std::set<uint64_t> reached{id_};
-  bool ignores_some = false;
-  for (const raft::PeerStats& peer : transport_->stats()) {
+  for (const raft::PeerStats& peer : transport_->stats())
     if (peer.connected && !peer.silent) reached.insert(peer.id.value());
-    ignores_some |= peer.has_other_history;
-  }
   return quorum_report_.text(members(*store_), reached) +
-         (ignores_some ? "; some members run, but have another history: see \"Two histories\" in docs/runbook.md" : "");
+         (ignores_a_peer_ ? "; some members run, but have another history: see \"Two histories\" in docs/runbook.md"
+                          : "");
 }
 
 void LocalMember::look_after_quorum() {

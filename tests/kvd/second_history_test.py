@@ -88,7 +88,7 @@ class SecondHistory(unittest.TestCase):
         self.assertIn(IGNORING, kept.log())
         until(lambda: all(IGNORING in m.log() for m in emptied), what="the other side's error")
         self.put(emptied[1], "other", "newer")
-        self.assertIn("another history", until(kept.health)["detail"])
+        until(lambda: "another history" in (kept.health() or {}).get("detail", ""), what="the reason at /health")
         doctor = [KVCTL, "doctor", "-w", "json", "--endpoints=" + ",".join(f"127.0.0.1:{m.client}" for m in members)]
         until(lambda: b'"two-histories"' in subprocess.run(doctor, capture_output=True, check=False).stdout, what="the advice")
         self.assertEqual(("old", None), (kept.get("k", serializable=True), kept.get("other", serializable=True)))
@@ -101,6 +101,20 @@ class SecondHistory(unittest.TestCase):
         for member in members:
             until(member.serves, what="the old cluster")
             self.assertEqual(("old", None), (member.get("k"), member.get("other")))
+
+    def test_the_check_at_the_start_does_not_wait_for_a_member_that_is_down_or_ignored(self):
+        first, second, emptied = members = cluster(KVD, self.directory, 3)
+        self.start(*members)
+        self.wait_for_names(*members)
+        self.stop(emptied, second)
+        shutil.rmtree(emptied.data_dir)
+        # With this timeout it asks the missing member so often that a doubled wait would overflow.
+        second.flags += ["--experimental-initial-corrupt-check=true", "--election-timeout=5000"]
+        emptied.flags.append("--experimental-initial-corrupt-check=true")
+        self.start(emptied)
+        self.assertEqual(1, emptied.process.wait(timeout=120))
+        self.start(second)
+        until(second.serves, what="the start")
 
     def test_a_founder_that_began_again_and_grew_does_not_follow_its_old_cluster(self):
         founder = self.member("founder")

@@ -116,6 +116,7 @@ class Examination {
     if (std::none_of(sample_.members.begin(), sample_.members.end(), [](const auto& m) { return m.status; })) {
       no_member_answers();
     } else {
+      two_histories();
       quorum();
       alarms();
       damage();
@@ -254,10 +255,21 @@ class Examination {
     }
   }
 
-  void damage() {
-    const Names damaged = names_of([](const MemberSample& member) {
-      return member.status && std::ranges::count(member.status->errors, server::errors::damaged_state().text()) > 0;
+  Names that_report(const Status& error) const {
+    return names_of([&error](const MemberSample& member) {
+      return member.status && std::ranges::count(member.status->errors, error.text()) > 0;
     });
+  }
+
+  void two_histories() {
+    const Names ignoring = that_report(server::errors::two_histories());
+    if (ignoring.empty()) return;
+    add(Urgency::kNow, "two-histories", "a peer with another history is ignored by " + listed(ignoring),
+        "Members have begun again. Decide whose data is to stay: see \"Two histories\" in docs/runbook.md.");
+  }
+
+  void damage() {
+    const Names damaged = that_report(server::errors::damaged_state());
     if (damaged.empty()) return;
     add(Urgency::kNow, "damaged", "the files of " + listed(damaged) + " are damaged: some reads fail there",
         "The member's log names the file. See \"Damaged member\" in docs/runbook.md.");

@@ -146,7 +146,7 @@ class Transport {
   static Result<std::unique_ptr<Transport>> prepare(const Options& options, OnMessages on_messages,
                                                     OnUnreachable on_unreachable, OnStreamLost on_stream_lost,
                                                     Payloads payloads);
-  // Call it once after prepare(), before any other method.
+  // Call it once after prepare(). What other methods were asked to do until then has waited.
   virtual void run() = 0;
   // Stops: closes all, joins the thread. No callback runs after it.
   virtual ~Transport() = default;

@@ -24,6 +24,7 @@ inline Status timed_out_leader() {
 }
 inline Status no_leader() { return {Code::kUnavailable, "etcdserver: no leader"}; }
 inline Status damaged_state() { return {Code::kDataLoss, "etcdserver: this member's state is damaged"}; }
+inline Status two_histories() { return {Code::kDataLoss, "etcdserver: a peer has another history"}; }
 inline Status no_state() { return {Code::kUnavailable, "etcdserver: this member has not received any data yet"}; }
 inline Status leader_changed() { return {Code::kUnavailable, "etcdserver: leader changed"}; }
 inline Status state_replaced() {

@@ -51,14 +51,14 @@ Result<kvdpb::Bootstrap> identify(raft::LogStore& log, const MemberOptions& opti
   return bootstrap;
 }
 
-Result<raft::Incarnations> load_incarnations(raft::LogStore& log, raft::NodeId self, uint64_t random) {
+Result<raft::Incarnations> load_incarnations(raft::LogStore& log, raft::NodeId self, uint64_t own) {
   const auto stored = log.get_meta(kIncarnationsName);
   if (!stored.ok()) return stored.status();
   const auto known = raft::decode_incarnations(stored->value_or(""));
   if (!known) return Status(Code::kDataLoss, "the record of the members' incarnations in this member's log is damaged");
   if (known->contains(self)) return *known;
   // An earlier start that never took part may have had another member's flags.
-  const raft::Incarnations first{{self, random}};
+  const raft::Incarnations first{{self, own}};
   KV_RETURN_IF_ERROR(store_incarnations(log, first));
   return first;
 }

@@ -23,8 +23,10 @@ Result<kvdpb::Bootstrap> identify(raft::LogStore& log, const MemberOptions& opti
 Result<raft::Configuration> prepare_state(store::Store& store, const raft::LogStore& log,
                                           const kvdpb::Bootstrap& bootstrap);
 
-// Reads the incarnations that this member knows. If it has none of its own yet, `random` is stored as that.
-Result<raft::Incarnations> load_incarnations(raft::LogStore& log, raft::NodeId self, uint64_t random);
+// Of a log that an older version has made. It is no random number, because an upgrade may be undone and repeated.
+inline constexpr uint64_t kOldIncarnation = 1;
+// Reads the incarnations that this member knows. If it has none of its own yet, `own` is stored as that.
+Result<raft::Incarnations> load_incarnations(raft::LogStore& log, raft::NodeId self, uint64_t own);
 Status store_incarnations(raft::LogStore& log, const raft::Incarnations& incarnations);
 
 }  // namespace kv::server

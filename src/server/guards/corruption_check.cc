@@ -231,7 +231,7 @@ std::vector<MemberHash> CorruptionCheck::ask(const std::vector<raft::NodeId>& ot
         if (!member.waiting && !member.over && (now_ms < ask_until_ms || member.trouble.empty())) {
           member.waiting = true;
           again.emplace_back(i, std::min(give_up_ms, now_ms + member.timeout_ms));
-          member.timeout_ms *= 2;
+          member.timeout_ms = std::min(2 * member.timeout_ms, options_.answer_timeout_ms);
         }
         waiting |= member.waiting;
       }

@@ -219,6 +219,7 @@ void Elections::proclaim(CallPtr call, std::unique_ptr<ProclaimRequest> request,
 }
 
 void Elections::leader(CallPtr call, std::unique_ptr<LeaderRequest> request, Done<LeaderResponse> done) {
+  if (!draw_for_contender(*call, request->ByteSizeLong(), done)) return;  // its name is copied while it waits
   member_.range(std::move(call), std::make_unique<RangeRequest>(oldest_of(request->name() + "/")),
                 [done = std::move(done)](Status status, RangeResponse&& response) mutable {
                   if (status.ok() && response.kvs_size() == 0) status = no_leader();

@@ -77,14 +77,6 @@ void print_findings_json(const Context& context, const ClusterSample& sample, co
   context.out << "]}\n";
 }
 
-// Only members without a leader say so.
-bool sees_two_histories(const Globals& globals) {
-  return std::ranges::any_of(globals.endpoints, [one = globals](const std::string& endpoint) mutable {
-    one.endpoints = {endpoint};
-    return why_no_leader(one).value_or("").find("another history") != std::string::npos;
-  });
-}
-
 Exit run_doctor(const Context& context, const Arguments& arguments) {
   if (!arguments.empty()) return bad_args("doctor takes no arguments", "Name the cluster with --endpoints.");
   const std::string& format = context.globals.write_out;
@@ -104,12 +96,6 @@ Exit run_doctor(const Context& context, const Arguments& arguments) {
     findings.insert(findings.begin(),
                     {Urgency::kNow, "no-quorum", why,
                      "Start the missing members; logins fail until then. See \"Lost majority\" in docs/runbook.md."});
-  }
-  if (std::ranges::count(findings, "no-leader", &Finding::what) > 0 && sees_two_histories(context.globals)) {
-    std::erase_if(findings, [](const Finding& finding) { return finding.what == "no-leader"; });
-    findings.insert(findings.begin(),
-                    {Urgency::kNow, "two-histories", "some members have begun again, and the others ignore them",
-                     "Decide whose data is to stay. See \"Two histories\" in docs/runbook.md."});
   }
   if (format == "json") {
     print_findings_json(context, sample, findings);
