@@ -272,7 +272,8 @@ class LocalMember final : public Member, public MembershipObserver {
   void yield_leadership();
   // The worker's check. A leader with a damaged table can't send a snapshot, so it hands over to a sound member.
   void look_after_damage();
-  // The same for a leader that applies far later than another member: keep-alives, and soon all writes, wait for it.
+  // The watchdog does the same for a leader that applies far later than another member: keep-alives, and soon all
+  // writes, wait for it.
   void look_after_applying();
   // To one that has applied that index.
   void hand_over_to_sound_member(const char* reason, uint64_t applied_index);
@@ -282,6 +283,7 @@ class LocalMember final : public Member, public MembershipObserver {
   // get nothing. So it counts as without a leader for clients that ask for one.
   void look_for_stall();
   int64_t applying_stands_since_ms(raft::NodeId leader);
+  bool confirms_that_it_leads(raft::NodeId leader);
   void look_at_clock();
   // A compaction leaves space that can be freed. While the alarm is raised, it is freed at once.
   void free_space_after_compaction();
@@ -504,7 +506,7 @@ class LocalMember final : public Member, public MembershipObserver {
 
   // The worker: does what takes long and must not hold up a front end or the engine.
   void work();
-  // The watchdog: ends what has waited too long. It never touches a disk, since the worker may hang with one.
+  // The watchdog: ends what has waited too long. It uses no file of the member: the worker may hang with its disk.
   void watch_the_time(const std::stop_token& stop);
 
   const MemberOptions options_;
@@ -552,6 +554,7 @@ class LocalMember final : public Member, public MembershipObserver {
   int64_t kept_up_ms_ = now_ms();
   uint64_t seen_applied_ = 0;
   std::atomic<uint64_t> leaders_applied_{0};  // as it last told the watchdog
+  std::atomic<int64_t> leader_confirmed_ms_{0};
   PeerTable peer_table_;
   PeerHosts peer_hosts_{options_.data_dir};
   std::set<uint64_t> forced_out_;                     // by --force-new-cluster; constant once started
@@ -590,7 +593,8 @@ class LocalMember final : public Member, public MembershipObserver {
   SlowCalls slow_calls_;
   CorruptionCheck corruption_;
   DamageCheck damage_{{}};
-  int64_t next_hand_over_ms_ = 0;  // to a sound member; the worker's, as the next three
+  std::atomic<int64_t> next_hand_over_ms_{0};  // to a sound member
+  // The next three are the watchdog's.
   uint64_t slow_in_term_ = 0;
   int64_t next_slow_term_ms_ = 0;  // before that it hands over for slowness in no other term
   struct {

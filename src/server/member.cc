@@ -26,6 +26,8 @@
 namespace kv::server {
 namespace {
 
+constexpr int64_t kWatchdogMs = 500;  // between its looks
+
 int pipeline_threads(const MemberOptions& options) {
   if (options.pipeline_threads != 0) return options.pipeline_threads;
   return std::thread::hardware_concurrency() >= 4 ? 3 : 1;
@@ -562,7 +564,7 @@ void LocalMember::look_at_versions_of_peers() {
   may_raise_format_ = !options_.keep_data_format && !all.empty() && std::all_of(all.begin(), all.end(), is_new);
 }
 
-// A long command holds up all members alike. So the time counts only once the leader is past it.
+// A long write holds up all members alike. So the time counts only once the leader is past it.
 int64_t LocalMember::applying_stands_since_ms(raft::NodeId leader) {
   const uint64_t applied = engine_->applied_index();
   const bool stands = std::exchange(seen_applied_, applied) == applied && applied < engine_->commit_index() && leader &&
@@ -577,16 +579,32 @@ int64_t LocalMember::applying_stands_since_ms(raft::NodeId leader) {
   return kept_up_ms_ = now_ms();
 }
 
+// An engine that hangs with its disk does not learn of a new leader.
+bool LocalMember::confirms_that_it_leads(raft::NodeId leader) {
+  const int64_t patience_ms = 2 * options_.election_timeout_ms;
+  if (!leader || leader.value() == id_) return false;
+  peer_calls_.ask_status(leader, now_ms() + patience_ms,
+                         [this, leader](const Status& asked, const kvdpb::PeerResponse& answer) {
+                           if (asked.ok() && answer.status().leader() == leader.value())
+                             leader_confirmed_ms_ = now_ms();
+                         });
+  return now_ms() - leader_confirmed_ms_ <= std::max<int64_t>(patience_ms, 4 * kWatchdogMs);
+}
+
 void LocalMember::look_for_stall() {
   const int64_t now = now_ms(), patience_ms = std::max<int64_t>(5000, 3 * options_.election_timeout_ms);
+  // Only the member that a client asks does the reads of its transaction, and they may take seconds.
+  const int64_t apply_patience_ms = 6 * patience_ms;
   const raft::NodeId known(leader());
   if (!known || known.value() == id_ || transport_->forwards_to(known) != raft::Forwards::kLost)
     reached_leader_ms_ = now;
-  const int64_t busy_since_ms = std::min(engine_->writes_since_ms().value_or(now), applying_stands_since_ms(known));
-  const bool disk_hangs = now - busy_since_ms > patience_ms;
+  const int64_t applies_ms = now - applying_stands_since_ms(known);
+  const bool disk_hangs =
+      now - engine_->writes_since_ms().value_or(now) > patience_ms || applies_ms > apply_patience_ms;
   const bool is_stalled = has_other_voters_ && (disk_hangs || now - reached_leader_ms_ > patience_ms);
   const bool was_stalled = is_stalled_.exchange(is_stalled);
-  is_cut_off_ = is_stalled && (known.value() == id_ || now - reached_leader_ms_ > patience_ms);
+  if (!is_stalled) leader_confirmed_ms_ = now;
+  is_cut_off_ = is_stalled && (now - reached_leader_ms_ > patience_ms || !confirms_that_it_leads(known));
   if (is_stalled) is_cut_off_ ? leaderless_.tell_all() : leaderless_.tell_log_stands_still();
   if (is_stalled && !was_stalled)
     log_warning(
@@ -596,15 +614,16 @@ void LocalMember::look_for_stall() {
 
 void LocalMember::watch_the_time(const std::stop_token& stop) {
   name_this_thread("kvd-watchdog");
-  constexpr std::chrono::milliseconds kLookInterval(500);
   std::mutex mutex;
   std::unique_lock lock(mutex);
   std::condition_variable_any never;
-  while (!never.wait_for(lock, stop, kLookInterval, [&stop] { return stop.stop_requested(); })) {
+  while (
+      !never.wait_for(lock, stop, std::chrono::milliseconds(kWatchdogMs), [&stop] { return stop.stop_requested(); })) {
     transfers_.expire(now_ms());
     peer_calls_.expire();
     leaderless_.expire(now_ms());
     ignores_a_peer_ = std::ranges::any_of(transport_->stats(), &raft::PeerStats::has_other_history);
+    look_after_applying();
     look_for_stall();
   }
 }
@@ -623,7 +642,6 @@ void LocalMember::work() {
     if (snapshot_sender_->needed_after()) snapshot_sender_->expire();
     look_after_space();
     look_after_damage();
-    look_after_applying();
     look_after_quorum();
     look_at_clock();
     stats_.sample(transport_->stats(), now_ms());

@@ -361,20 +361,23 @@ void LocalMember::hand_over_to_sound_member(const char* reason, uint64_t applied
   const raft::Index committed(engine_->commit_index());
   for (const raft::PeerStats& peer : transport_->stats()) {
     if (!peer.connected || alarms_.raised(peer.id.value(), kDiskShort)) continue;
-    ask_status(peer.id.value(),
-               [this, to = peer.id, committed, reason, applied_index](const Status& asked, StatusResponse&& theirs) {
-                 if (!asked.ok() || theirs.raftappliedindex() < applied_index) return;
-                 if (std::ranges::count(theirs.errors(), errors::damaged_state().text()) > 0) return;
-                 engine_->run([to, committed, reason](raft::Core& core) {
-                   const raft::CoreStatus status = core.status();
-                   const auto is_ready = [&](const raft::PeerStatus& one) {
-                     return one.id == to && !one.learner && one.match >= committed;
-                   };
-                   if (!core.is_leader() || status.transferee || std::ranges::none_of(status.peers, is_ready)) return;
-                   log_info("transferring leadership", {{"to", hex_id(to.value())}, {"reason", reason}});
-                   core.transfer_leadership(to);
-                 });
-               });
+    // ask_status() would read the member list from a disk that may hang.
+    peer_calls_.ask_status(
+        peer.id, now_ms() + 2 * options_.election_timeout_ms,
+        [this, to = peer.id, committed, reason, applied_index](const Status& asked, kvdpb::PeerResponse&& answer) {
+          const StatusResponse& theirs = answer.status();
+          if (!asked.ok() || !answer.has_status() || theirs.raftappliedindex() < applied_index) return;
+          if (std::ranges::count(theirs.errors(), errors::damaged_state().text()) > 0) return;
+          engine_->run([to, committed, reason](raft::Core& core) {
+            const raft::CoreStatus status = core.status();
+            const auto is_ready = [&](const raft::PeerStatus& one) {
+              return one.id == to && !one.learner && one.match >= committed;
+            };
+            if (!core.is_leader() || status.transferee || std::ranges::none_of(status.peers, is_ready)) return;
+            log_info("transferring leadership", {{"to", hex_id(to.value())}, {"reason", reason}});
+            core.transfer_leadership(to);
+          });
+        });
   }
 }
 

@@ -42,6 +42,7 @@ void read_stream(std::string_view rest) {
     if (frame.state != FrameRead::State::kWhole) return;
     if (frame.kind == FrameKind::kMessage) read_message(frame.body);
     if (frame.kind == FrameKind::kPing) (void)read_small_body(frame.body);
+    if (frame.kind == FrameKind::kIncarnations) (void)decode_told(frame.body);
     rest.remove_prefix(frame.size);
   }
 }
@@ -58,6 +59,7 @@ std::unique_ptr<Transport> start_transport() {
   options.listen_urls = {"unix://" + scratch("peer").string()};
   options.max_frame_bytes = options.max_payload_bytes = kMaxBodyBytes;
   options.removed = {NodeId(4)};
+  options.incarnations = {{NodeId(1), 1}};
   options.answer_http = [](std::string_view path) { return "HTTP/1.1 200 OK\r\n\r\n" + std::string(path); };
   const auto take = [](std::vector<Message>&& messages) {
     for (const Message& message : messages)
@@ -68,6 +70,7 @@ std::unique_ptr<Transport> start_transport() {
                        options, take, [](NodeId) {}, [](NodeId) {}, {payload, [](NodeId) {}})
                        .value();
   for (const uint64_t id : {2, 3}) transport->add_peer({NodeId(id), {"unix://" + scratch("nowhere").string()}});
+  transport->settle();
   return transport;
 }
 
@@ -97,6 +100,16 @@ std::string message_frame(std::string_view body, uint64_t number) {
   return out;
 }
 
+// Few members and numbers, so that some agree and some don't.
+ToldIncarnations told_by(Choices& choices) {
+  ToldIncarnations told{.known = {}, .may_keep = choices.byte() % 2 == 0};
+  for (size_t rows = choices.byte() % 4; rows > 0; --rows) {
+    const size_t row = choices.byte();
+    told.known[NodeId(row % 8)] = row / 128 + 1;
+  }
+  return told;
+}
+
 // Hellos, frames with right checksums, and other bytes, on a few connections at once.
 void talk_to_transport(Choices& choices) {
   struct Stream {
@@ -114,7 +127,12 @@ void talk_to_transport(Choices& choices) {
       case 0: stream->socket.send(hello_of(choices)); break;
       case 1: stream->socket.send(message_frame(text(), stream->frames++)); break;
       case 2: stream->socket.send(payload_frame(text(), stream->frames++)); break;
-      case 3: stream->socket.send(small_frame(FrameKind(choices.byte() % 6), 7, stream->frames++)); break;
+      case 3: {
+        const auto kind = FrameKind(choices.byte() % 7);
+        stream->socket.send(kind == FrameKind::kIncarnations ? incarnations_frame(told_by(choices), stream->frames++)
+                                                             : small_frame(kind, 7, stream->frames++));
+        break;
+      }
       case 4: stream->socket.send(text()); break;
       case 5: transport->remove_peer(NodeId(2 + step / 128)); break;
       case 6: transport->send({{NodeId(1), NodeId(choices.byte()), Term(1), Heartbeat{}}}); break;

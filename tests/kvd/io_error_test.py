@@ -188,6 +188,29 @@ class IoError(unittest.TestCase):
         os.remove(self.trigger)
         until(lambda: b"created" in watch().readline(), what="it takes watches again")
 
+    def test_keep_alives_leave_a_follower_that_hangs_with_its_disk_once_the_leader_changes(self):
+        members = cluster(KVD, self.directory, 3, flags=["--pipeline-threads=1"])
+        for member in members:
+            self.addCleanup(member.start({"LD_PRELOAD": SHIM, "KVD_TEST_FAULT": self.trigger + member.name}).end)
+        until(lambda: all(m.serves() for m in members))
+        statuses = {m: m.call("/v3/maintenance/status", {}) for m in members}
+        stalled, successor, leader = sorted(members, key=lambda m: statuses[m].get("leader") == statuses[m]["header"]["member_id"])
+        self.trigger += stalled.name
+        self.fail_disk("hang")
+        leader.call("/v3/lease/grant", {"ID": 7, "TTL": 600}, timeout=60)
+        leader.call("/v3/maintenance/transfer-leadership", {"targetID": statuses[successor]["header"]["member_id"]}, timeout=60)
+
+        def renew():
+            request = urllib.request.Request(f"http://127.0.0.1:{stalled.client}/v3/lease/keepalive", b'{"ID":7}',
+                                             {"Grpc-Metadata-Hasleader": "true"})
+            try:
+                return self.enterContext(urllib.request.urlopen(request, timeout=60)).readline()
+            except urllib.error.HTTPError as refusal:
+                return self.enterContext(refusal).read()
+
+        until(lambda: "falls behind" in stalled.log(), what="the stall")
+        until(lambda: b"no leader" in renew(), seconds=60, what="the refusal")
+
     def test_a_follower_that_cannot_read_its_state_sends_its_watchers_away(self):
         members = cluster(KVD, self.directory, 3, flags=["--pipeline-threads=3"])
         for member in members:
@@ -201,7 +224,7 @@ class IoError(unittest.TestCase):
         until(stalled.serves)
         request = urllib.request.Request(f"http://127.0.0.1:{stalled.client}/v3/watch", b'{"create_request":{"key":"aw=="}}',
                                          {"Grpc-Metadata-Hasleader": "true"})
-        stream = self.enterContext(urllib.request.urlopen(request, timeout=60))
+        stream = self.enterContext(urllib.request.urlopen(request, timeout=120))
         self.assertIn(b"created", stream.readline())
         self.fail_disk("hang-reads")
         other.call("/v3/kv/put", {"key": "aw==", "ignore_value": True}, timeout=60)

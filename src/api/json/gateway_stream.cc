@@ -347,8 +347,6 @@ void StreamCall::finish_now(const Status& status) {
   const std::lock_guard lock(mutex_);
   if (std::exchange(finished_, true)) return;
   count(status.code());
-  // The handler has not asked for this end. Until it is told, it would find the queue full and drained in turn.
-  if (is_cut_off_) call_.exchange->post([self = shared_from_this()] { self->cancel_handler(); });
   if (!started_) {
     HttpResponse only = status.ok() ? json_head(*context_) : json_error(status);
     if (!status.ok()) only.body = stream_error(status);

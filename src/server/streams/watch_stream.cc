@@ -166,7 +166,7 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
     response.set_created(true);
     response.set_canceled(!refused_because.empty());
     response.set_cancel_reason(std::string(refused_because));
-    sink_->write(response);
+    sent(sink_->write(response));
   }
 
   void canceled(int64_t watch_id, int64_t revision, int64_t compact_revision, std::string_view reason) override {
@@ -174,12 +174,12 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
     response.set_canceled(true);
     response.set_compact_revision(compact_revision);
     response.set_cancel_reason(std::string(reason));
-    sink_->write(response);
+    sent(sink_->write(response));
   }
 
   void progress(int64_t watch_id, int64_t revision) override {
     if (watch_id == kNoWatch && takes_partial_progress_) return partial_progress(revision, {});
-    sink_->write(answer(watch_id, revision));
+    sent(sink_->write(answer(watch_id, revision)));
   }
 
   // kvd's own response (docs/grpc.md). etcd's message has no field for the list.
@@ -191,7 +191,7 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
       put_varint(&own, kListedField << 3);
       put_varint(&own, static_cast<uint64_t>(watch_id));
     }
-    sink_->write_encoded(own, nullptr, {});
+    sent(sink_->write_encoded(own, nullptr, {}));
   }
 
   void events(int64_t watch_id, int64_t revision, const WatchSlice& slice, bool more, bool fragment) override {
@@ -265,6 +265,12 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
  private:
   enum class Phase : uint8_t { kWaiting, kBegun, kEndedEarly };
   using HubWork = absl::AnyInvocable<void(WatchHub&)>;
+
+  // A front end may end the stream by itself, and tell of that only once its client has read the rest. Until then the
+  // hub would find the queue full and drained in turn.
+  void sent(bool goes_on) {
+    if (!goes_on) closing_ = true;
+  }
 
   // The hub hears nothing of the stream before begin(). False: the hub has stopped.
   bool post(HubWork work) {
@@ -384,19 +390,19 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
     put_number(&own, 7, more ? 1 : 0);
     const std::string_view events = slice.bytes();
     if (slice.empty()) {
-      sink_->write_encoded(own, nullptr, {});
+      sent(sink_->write_encoded(own, nullptr, {}));
     } else if (slice.is_worth(slice.all->memory_bytes())) {
-      sink_->write_encoded(own, slice.all, events);
+      sent(sink_->write_encoded(own, slice.all, events));
     } else if (!slice.needs_copy()) {
       const std::shared_ptr<const std::string> bytes = slice.all->bytes_without_index();
-      sink_->write_encoded(own, bytes,
-                           std::string_view(*bytes).substr(slice.all->begin_of(slice.first), events.size()));
+      sent(sink_->write_encoded(own, bytes,
+                                std::string_view(*bytes).substr(slice.all->begin_of(slice.first), events.size())));
     } else if (constexpr size_t kLongBytes = 64 << 10; events.size() >= kLongBytes) {
       // Equal watchers get equal fragments.
       const std::shared_ptr<const std::string> bytes = slice.all->copy_of(events);
-      sink_->write_encoded(own, bytes, *bytes);
+      sent(sink_->write_encoded(own, bytes, *bytes));
     } else {
-      sink_->write_encoded(own + std::string(events), nullptr, {});
+      sent(sink_->write_encoded(own + std::string(events), nullptr, {}));
     }
   }
 

@@ -170,7 +170,9 @@ class WatchHub {
   void drained(Stream* stream);
   // The estimated memory that its watchers take here. Their group and the index each have a copy of the keys.
   size_t memory_bytes(const Stream* stream) const;
-  static size_t memory_bytes(const WatchSpec& spec) { return 640 + 2 * (spec.key.size() + spec.range_end.size()); }
+  static size_t memory_bytes(const WatchSpec& spec) {
+    return (spec.range_end.empty() ? 584 : 640) + 2 * (spec.key.size() + spec.range_end.size());
+  }
 
   // ---- all streams ----
   // All streams fail with `status` and are closed.
