@@ -231,9 +231,12 @@ class CostlyServices(OneMember):
 
     def test_watches_that_keep_the_budget_full_give_way(self):
         def watch():
-            stream = self.stream()
-            stream.send({"create_request": {"key": b64("h" * 100_000)}})
-            return "canceled" not in stream.result()
+            for _ in range(10):
+                with contextlib.suppress(ConnectionError, StopIteration):  # the one that gives way may be the newest
+                    stream = self.stream()
+                    stream.send({"create_request": {"key": b64("h" * 100_000)}})
+                    return "canceled" not in stream.result()
+            self.fail("no watch is answered")
 
         while watch():
             pass
