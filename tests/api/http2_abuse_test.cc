@@ -109,6 +109,21 @@ TEST(ParseThread, A_user_waits_for_one_request_of_strangers_however_many_connect
   EXPECT_EQ(order, "usunsss");
 }
 
+TEST(ParseThread, Costly_work_of_many_networks_lets_other_work_pass) {
+  api::ParseThread parser;
+  std::promise<void> filled, over;
+  std::string order;
+  ASSERT_TRUE(parser.push({1, {}, false, /*is_costly=*/true}, [&] { filled.get_future().wait(); }));
+  for (uint64_t network = 2; network < 6; ++network)
+    ASSERT_TRUE(parser.push({network, {.network = network}, false, /*is_costly=*/true}, [&] { order += 'c'; }));
+  parser.drop(2, parser.push({2, {.network = 2}, false, /*is_costly=*/true}, [&] { order += 'd'; }));
+  ASSERT_TRUE(parser.push({6, {.network = 6}, false, /*is_costly=*/true}, [&] { over.set_value(); }));
+  ASSERT_TRUE(parser.push({5, {.network = 5}}, [&] { order += 's'; }));
+  filled.set_value();
+  over.get_future().wait();
+  EXPECT_EQ(order, "scccc");
+}
+
 TEST(FrameScanner, Only_these_frames_are_taken_out_however_the_bytes_are_cut) {
   const auto reset = [](uint32_t id) {
     return encode_frame({.type = kRstStream, .stream = id, .payload = big_endian_32(8)});

@@ -119,22 +119,37 @@ void GrpcUnaryCall::ask_gate() {
 }
 
 void GrpcUnaryCall::read_request() {
-  const auto read = [](GrpcUnaryCall& call) {
-    const Unread unread = *std::exchange(call.unread_, std::nullopt);
-    Result<MessagePtr> message =
-        call.parse({.compressed = unread.compressed, .payload = unread.payload}, SIZE_MAX, SIZE_MAX, call.memory);
-    if (!message.ok()) return call.finish(message.status(), nullptr);
-    call.request_ = *std::move(message);
-    call.hand_over();
-  };
   // The ends of many requests may arrive together, long after their messages.
   constexpr size_t kQuickBytes = 1 << 10;
   const size_t most_bytes = thread().has_time() ? ParseThread::kFromBytes : kQuickBytes;
-  if (!unread_->compressed && unread_->payload.size() <= most_bytes) return read(*this);
-  parse_ticket_ = parser_.push({connection, session()->origin(), client->user_seen}, [self = shared_from_this(), read] {
-    if (!self->cancelled()) read(*self);
-  });
+  if (!unread_->compressed && unread_->payload.size() <= most_bytes) return read_now(SIZE_MAX);
+  read_apart(/*is_costly=*/false);
+}
+
+void GrpcUnaryCall::read_apart(bool is_costly) {
+  const size_t max_fields = is_costly ? SIZE_MAX : ParseThread::kCostlyFields;
+  parse_ticket_ = parser_.push({connection, session()->origin(), client->user_seen, is_costly},
+                               [self = shared_from_this(), max_fields] {
+                                 if (!self->cancelled()) self->read_now(max_fields);
+                               });
   if (parse_ticket_ == 0) refuse(server::errors::stopped());
+}
+
+void GrpcUnaryCall::read_now(size_t max_fields) {
+  Unread unread = *std::exchange(unread_, std::nullopt);
+  Result<MessagePtr> message =
+      parse({.compressed = unread.compressed, .payload = unread.payload}, SIZE_MAX, max_fields, memory);
+  if (message.ok()) {
+    request_ = *std::move(message);
+    return hand_over();
+  }
+  if (max_fields == SIZE_MAX || message.status().code() != Code::kResourceExhausted)
+    return finish(message.status(), nullptr);
+  thread().post([self = shared_from_this(), unread = std::move(unread)]() mutable {
+    if (self->session() == nullptr || self->answered_) return;
+    self->unread_ = std::move(unread);
+    self->read_apart(/*is_costly=*/true);
+  });
 }
 
 void GrpcUnaryCall::post(absl::AnyInvocable<void()> work) {

@@ -45,6 +45,9 @@ class GrpcUnaryCall final : public CallContext, public GrpcCall, public std::ena
   // sends is parsed before the gate has admitted the caller.
   void ask_gate();
   void read_request();
+  void read_apart(bool is_costly);
+  // Any thread. A request with more than `max_fields` is put in the line of the costly ones.
+  void read_now(size_t max_fields);
   void hand_over();  // any thread
 
   // A message as it arrived.

@@ -20,11 +20,11 @@ uint64_t ParseThread::push(const Caller& caller, Work work) {
   const std::lock_guard lock(mutex_);
   if (stopped_) return 0;
   if (!thread_.joinable()) thread_ = std::thread([this] { run(); });
-  const auto [found, is_new] = waiting_.try_emplace(caller.connection);
+  const auto [found, is_new] = waiting_.try_emplace({caller.connection, caller.is_costly});
   Line& line = found->second;
   if (is_new) {
-    line.is_user = caller.is_user;
-    line.place = turns_[line.is_user].add(caller.origin, caller);
+    line.kind = caller.is_costly ? kCostly : caller.is_user ? kUsers : kStrangers;
+    line.place = turns_[line.kind].add(caller.origin, caller);
   }
   line.work.emplace(++last_ticket_, std::move(work));
   changed_.notify_one();
@@ -34,28 +34,36 @@ uint64_t ParseThread::push(const Caller& caller, Work work) {
 void ParseThread::drop(uint64_t connection, uint64_t ticket) {
   decltype(Line::work)::node_type dropped;  // destroyed without the lock
   const std::lock_guard lock(mutex_);
-  const auto found = waiting_.find(connection);
-  if (found == waiting_.end()) return;
-  Line& line = found->second;
-  dropped = line.work.extract(ticket);
-  if (!line.work.empty() || !line.place) return;
-  turns_[line.is_user].remove(*line.place);
-  waiting_.erase(found);
+  for (const bool is_costly : {false, true}) {
+    const auto found = waiting_.find({connection, is_costly});
+    if (found == waiting_.end() || !found->second.work.contains(ticket)) continue;
+    Line& line = found->second;
+    dropped = line.work.extract(ticket);
+    if (!line.work.empty() || !line.place) return;
+    turns_[line.kind].remove(*line.place);
+    waiting_.erase(found);
+  }
 }
 
 void ParseThread::run() {
+  using std::chrono::steady_clock;
   name_this_thread("api-parse");
   std::unique_lock lock(mutex_);
-  for (bool users = false;; users = !users) {
+  steady_clock::time_point costly_from;
+  for (Kind kind = kStrangers;; kind = static_cast<Kind>((kind + 1) % kKinds)) {
     changed_.wait(lock, [this] { return stopped_ || !waiting_.empty(); });
     if (stopped_) return;
-    if (!turns_[users].empty()) take_turn(turns_[users].take_next(), lock);
+    const auto began = steady_clock::now();
+    const bool others_wait = !turns_[kStrangers].empty() || !turns_[kUsers].empty();
+    if (turns_[kind].empty() || (kind == kCostly && others_wait && began < costly_from)) continue;
+    take_turn(turns_[kind].take_next(), lock);
+    if (kind == kCostly) costly_from = began + 2 * (steady_clock::now() - began);
   }
 }
 
 void ParseThread::take_turn(const Caller& caller, std::unique_lock<std::mutex>& lock) {
   const auto end = std::chrono::steady_clock::now() + std::chrono::milliseconds(1);
-  Line& line = waiting_.at(caller.connection);
+  Line& line = waiting_.at({caller.connection, caller.is_costly});
   line.place.reset();
   do {
     Work work = std::move(line.work.extract(line.work.begin()).mapped());
@@ -65,14 +73,14 @@ void ParseThread::take_turn(const Caller& caller, std::unique_lock<std::mutex>& 
     if (stopped_) return;
   } while (!line.work.empty() && std::chrono::steady_clock::now() < end);
   if (line.work.empty()) {
-    waiting_.erase(caller.connection);
+    waiting_.erase({caller.connection, caller.is_costly});
   } else {
-    line.place = turns_[line.is_user].add(caller.origin, caller);
+    line.place = turns_[line.kind].add(caller.origin, caller);
   }
 }
 
 void ParseThread::stop() {
-  std::unordered_map<uint64_t, Line> dropped;
+  Lines dropped;
   {
     const std::lock_guard lock(mutex_);
     stopped_ = true;

@@ -3,6 +3,9 @@
 //
 // Connections take turns, by their networks and hosts. Those that have proved a user get every second turn. A turn is
 // one long request, or as many short ones as fit into a millisecond.
+//
+// A kilobyte of gzip can hold such a transaction. So requests with very many fields wait in a line of their own, which
+// gets half of the time at most while others wait.
 #pragma once
 
 #include <absl/functional/any_invocable.h>
@@ -15,7 +18,7 @@
 #include <mutex>
 #include <optional>
 #include <thread>
-#include <unordered_map>
+#include <utility>
 
 #include "accept/by_origin.h"
 #include "base/memory_budget.h"
@@ -33,11 +36,14 @@ class ParseThread {
   using Work = absl::AnyInvocable<void()>;
   // Requests above this many bytes, and compressed ones, are parsed here.
   static constexpr size_t kFromBytes = 64 << 10;
+  // A request with more fields than this is costly. So many take about a millisecond.
+  static constexpr size_t kCostlyFields = 8192;
 
   struct Caller {
     uint64_t connection = 0;
     Origin origin;
     bool is_user = false;
+    bool is_costly = false;  // such work keeps no order with the other work of its connection
   };
 
   ~ParseThread();
@@ -53,19 +59,21 @@ class ParseThread {
 
  private:
   using Turns = ByOrigin<Caller>;
+  enum Kind : uint8_t { kStrangers, kUsers, kCostly, kKinds };
   struct Line {
     std::map<uint64_t, Work> work;  // by ticket
-    bool is_user = false;
+    Kind kind = kStrangers;
     std::optional<Turns::Place> place;  // none during its turn
   };
+  using Lines = std::map<std::pair<uint64_t, bool>, Line>;  // by connection, and whether the work is costly
 
   void run();
   void take_turn(const Caller& caller, std::unique_lock<std::mutex>& lock);
 
   std::mutex mutex_;  // guards all below
   std::condition_variable changed_;
-  std::unordered_map<uint64_t, Line> waiting_;  // by connection
-  std::array<Turns, 2> turns_;                  // strangers, and users
+  Lines waiting_;
+  std::array<Turns, kKinds> turns_;
   uint64_t last_ticket_ = 0;
   bool stopped_ = false;
   std::thread thread_;
