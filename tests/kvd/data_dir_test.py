@@ -70,9 +70,11 @@ class DataDirectory(unittest.TestCase):
         until(member.serves)
         member.end()
         os.remove(data_dir + "/state/CURRENT")
-        os.mkfifo(data_dir + "/state/CURRENT")
-        self.assertEqual(1, member.start().process.wait(timeout=60))
-        self.assertIn("state/CURRENT is not a regular file", member.log())
+        for name in "state/CURRENT", "NEW", "REMOVED":
+            os.mkfifo(f"{data_dir}/{name}")
+            self.assertEqual(1, member.start().process.wait(timeout=60))
+            self.assertIn(f"{name} is not a regular file", member.log())
+            os.remove(f"{data_dir}/{name}")
 
     @unittest.skipUnless(os.geteuid() == 0, "needs root, to be another user")
     def test_directory_of_another_user_is_named_with_what_to_do(self):

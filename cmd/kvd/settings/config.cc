@@ -491,6 +491,9 @@ class Settings {
     problems_.check(budget >= kLeastMemoryBudget, "--memory-budget must be 0 or at least 128MiB");
     constexpr size_t kLargestBudget = size_t{1} << 40;
     problems_.check(budget <= kLargestBudget, "--memory-budget must be at most 1TiB");
+    problems_.check(
+        std::max({flags_.write_buffer_bytes, flags_.block_cache_bytes, flags_.log_cache_bytes}) <= kLargestBudget,
+        "--write-buffer-bytes, --block-cache-bytes and --log-cache-bytes must be at most 1TiB");
     const MemoryPlan plan(std::clamp(budget, kLeastMemoryBudget, kLargestBudget));
     server_.memory_budget_bytes = plan.clients;
     member_.max_leases = kv::server::leases_within(plan.clients);

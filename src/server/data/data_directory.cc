@@ -76,6 +76,12 @@ bool is_checkpoint(const std::string& parent, const std::string& name) {
   });
 }
 
+// Opening a FIFO waits for ever.
+Status check_is_no_device(const std::string& path) {
+  if (std::error_code gone; fs::is_other(path, gone)) return {Code::kInvalidArgument, path + " is not a regular file"};
+  return {};
+}
+
 Status check_rights_within(const std::string& directory) {
   KV_RETURN_IF_ERROR(check_access(directory, R_OK | W_OK | X_OK));
   std::vector<std::string> names;
@@ -83,9 +89,7 @@ Status check_rights_within(const std::string& directory) {
   for (const std::string& name : names) {
     const Status usable = check_access(directory + "/" + name, stays_open(name) ? R_OK | W_OK : R_OK);
     if (!usable.ok() && usable.code() != Code::kNotFound) return usable;
-    // Opening a FIFO waits for ever.
-    if (std::error_code gone; fs::is_other(directory + "/" + name, gone))
-      return {Code::kInvalidArgument, directory + "/" + name + " is not a regular file"};
+    KV_RETURN_IF_ERROR(check_is_no_device(directory + "/" + name));
   }
   return {};
 }
@@ -99,6 +103,8 @@ Status check_rights_of_member(const std::string& data_dir) {
     const std::string path = data_dir + "/" + name;
     if ((name == "log" || name.starts_with("state")) && fs::is_directory(path, error))
       KV_RETURN_IF_ERROR(check_rights_within(path));
+    // The directory may also hold the socket of a listener.
+    if (!fs::is_socket(path, error) && !is_of_volume(name)) KV_RETURN_IF_ERROR(check_is_no_device(path));
   }
   return {};
 }
