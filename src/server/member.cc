@@ -530,7 +530,7 @@ void LocalMember::on_soft_state(raft::SoftState soft, raft::Term term) {
               {"term", term.value()},
               {"role", raft::role_name(soft.role)}});
     transfers_.leader_is(soft.leader.value());
-    transport_->settle();
+    transport_->follow(soft.leader, term);
     introduce_myself();
     catch_up();
   } else {

@@ -59,7 +59,7 @@ std::unique_ptr<Transport> start_transport() {
   options.listen_urls = {"unix://" + scratch("peer").string()};
   options.max_frame_bytes = options.max_payload_bytes = kMaxBodyBytes;
   options.removed = {NodeId(4)};
-  options.incarnations = {{NodeId(1), 1}};
+  options.incarnations.members = {{NodeId(1), 1}};
   options.answer_http = [](std::string_view path) { return "HTTP/1.1 200 OK\r\n\r\n" + std::string(path); };
   const auto take = [](std::vector<Message>&& messages) {
     for (const Message& message : messages)
@@ -70,7 +70,7 @@ std::unique_ptr<Transport> start_transport() {
                        options, take, [](NodeId) {}, [](NodeId) {}, {payload, [](NodeId) {}})
                        .value();
   for (const uint64_t id : {2, 3}) transport->add_peer({NodeId(id), {"unix://" + scratch("nowhere").string()}});
-  transport->settle();
+  transport->follow(NodeId(2), Term(1));
   return transport;
 }
 
@@ -105,7 +105,7 @@ ToldIncarnations told_by(Choices& choices) {
   ToldIncarnations told{.known = {}, .may_keep = choices.byte() % 2 == 0};
   for (size_t rows = choices.byte() % 4; rows > 0; --rows) {
     const size_t row = choices.byte();
-    told.known[NodeId(row % 8)] = row / 128 + 1;
+    (row & 64 ? told.known.terms[Term(row % 8)] : told.known.members[NodeId(row % 8)]) = row / 128 + 1;
   }
   return told;
 }

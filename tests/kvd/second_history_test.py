@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Two clusters with the same ids: second_history_test.py KVD KVCTL [unittest's arguments]
 
-Members that begin again on empty disks, while the others are down, can't know that. When the two sides meet, neither
-may take the other's log for its own.
+Members that begin again on empty or older disks, while the others are down, can't know that. When the two sides meet,
+neither may take the other's log for its own.
 """
 import os
 import shutil
@@ -101,6 +101,38 @@ class SecondHistory(unittest.TestCase):
         for member in members:
             until(member.serves, what="the old cluster")
             self.assertEqual(("old", None), (member.get("k"), member.get("other")))
+
+    def test_nor_one_that_went_back_to_copies_of_its_disks(self):
+        def term(member):
+            return int(member.call("/v3/maintenance/status", {})["raftTerm"])
+
+        *copied, kept = members = cluster(KVD, self.directory, 3)
+        self.start(*members)
+        self.wait_for_names(*members)
+        self.stop(*members[::-1])
+        # With one candidate no vote is split, so both histories elect their leader in the next term.
+        for member in copied[1], kept:
+            member.flags += ["--election-timeout=50000", "--initial-election-tick-advance=false"]
+        for member in copied:
+            shutil.copytree(member.data_dir, member.data_dir + ".copy")
+        self.start(*members)
+        self.put(kept, "k", "old")
+        old_term = term(kept)
+        self.stop(*members[::-1])
+        for member in copied:
+            shutil.rmtree(member.data_dir)
+            os.rename(member.data_dir + ".copy", member.data_dir)
+        self.start(*copied)
+        for _ in range(30):  # a longer log than the old one
+            self.put(copied[0], "other", "new")
+        if term(copied[0]) != old_term:
+            self.skipTest("a slow machine has needed a second election")
+        self.start(kept)
+        until(lambda: IGNORING in kept.log() or kept.serves() or not kept.running())
+        self.assertFalse(kept.serves(), "it has joined, with a key that the others lack")
+        self.assertIn("repeated_term", kept.log())
+        self.put(copied[1], "other", "newer")
+        self.assertEqual(("old", None), (kept.get("k", serializable=True), kept.get("other", serializable=True)))
 
     def test_the_check_at_the_start_does_not_wait_for_a_member_that_is_down_or_ignored(self):
         first, second, emptied = members = cluster(KVD, self.directory, 3)

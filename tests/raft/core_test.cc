@@ -357,6 +357,17 @@ TEST(Core, A_leader_whose_log_differs_from_what_is_committed_here_is_reported_an
   }
 }
 
+TEST(Core, So_is_one_with_a_later_term_among_the_entries_that_are_compacted_here) {
+  for (const uint64_t term : {3, 4}) {
+    Follower follower;
+    const SnapshotMeta meta{.index = Index(9), .term = Term(3), .configuration = follower.node().machine.configuration};
+    follower.hear(2, 3, SnapshotOffer{.meta = meta});
+    follower.install(meta);
+    follower.hear(3, 5, Follower::append(4, 2, 0, {Follower::entry(5, term)}));
+    EXPECT_EQ(follower.core().take_ready().contradiction.has_value(), term == 4);
+  }
+}
+
 TEST(Core, Old_requests_and_compacted_entries_contradict_nothing) {
   Follower follower;
   follower.hear(2, 1, Follower::append(0, 0, 3, {Follower::entry(1, 1), Follower::entry(2, 1), Follower::entry(3, 1)}));

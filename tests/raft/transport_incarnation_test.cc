@@ -43,13 +43,13 @@ void tell_and_send(Member& member, uint64_t id, const ToldIncarnations& told) {
 }
 
 TEST(TransportIncarnations, A_conflict_about_any_member_silences_the_peer) {
-  const Incarnations known{{NodeId(1), 10}, {NodeId(2), 20}, {NodeId(3), 30}};
-  for (const auto& [other, incarnation] : known) {
+  const Incarnations known{.members = {{NodeId(1), 10}, {NodeId(2), 20}, {NodeId(3), 30}}};
+  for (const auto& [other, incarnation] : known.members) {
     Stored stored;
     Member member(stored.options(1, known));
-    member->settle();
+    member->follow(NodeId(9), Term(1));
     Incarnations theirs = known;
-    theirs[other] = incarnation + 1;
+    theirs.members[other] = incarnation + 1;
     tell_and_send(member, 2, {theirs, true});
     EXPECT_TRUE(member.received().empty() && member.payloads().empty()) << other.value();
     EXPECT_EQ(stored.known(), known);
@@ -60,41 +60,74 @@ TEST(TransportIncarnations, A_conflict_about_any_member_silences_the_peer) {
 }
 
 TEST(TransportIncarnations, They_are_kept_only_between_settled_members_and_only_for_listed_ones) {
-  const Incarnations own{{NodeId(1), 10}};
+  const Incarnations own{.members = {{NodeId(1), 10}}};
   Stored stored;
   Member member(stored.options(1, own));
   for (const uint64_t id : {2, 3, 4}) member->add_peer({NodeId(id), {}});
-  tell_and_send(member, 2, {{{NodeId(2), 20}}, true});
+  tell_and_send(member, 2, {{.members = {{NodeId(2), 20}}}, true});
   EXPECT_EQ(stored.known(), own) << "this member has had no leader";
   member->remove_peer(NodeId(2));
-  member->settle();
-  tell_and_send(member, 3, {{{NodeId(3), 30}}, false});
+  member->follow(NodeId(9), Term(1));
+  tell_and_send(member, 3, {{.members = {{NodeId(3), 30}}}, false});
   EXPECT_EQ(stored.known(), own) << "the peer has had none";
-  tell_and_send(member, 5, {{{NodeId(3), 30}, {NodeId(5), 50}}, true});
+  tell_and_send(member, 5, {{.members = {{NodeId(3), 30}, {NodeId(5), 50}}}, true});
   EXPECT_EQ(stored.known(), own) << "the peer is not listed";
-  tell_and_send(member, 4, {{{NodeId(2), 20}, {NodeId(3), 31}, {NodeId(4), 40}}, true});
-  EXPECT_EQ(stored.known(), (Incarnations{{NodeId(1), 10}, {NodeId(3), 31}, {NodeId(4), 40}}));
+  tell_and_send(member, 4, {{.members = {{NodeId(2), 20}, {NodeId(3), 31}, {NodeId(4), 40}}}, true});
+  EXPECT_EQ(stored.known(), (Incarnations{.members = {{NodeId(1), 10}, {NodeId(3), 31}, {NodeId(4), 40}}}));
   member->remove_peer(NodeId(3));
-  EXPECT_TRUE(eventually([&] { return !stored.known().contains(NodeId(3)); }));
+  EXPECT_TRUE(eventually([&] { return !stored.known().members.contains(NodeId(3)); }));
 }
 
 TEST(TransportIncarnations, They_reach_a_member_that_never_met_their_owner) {
   Stored of_a, of_b, of_c;
-  Member a(of_a.options(1, {{NodeId(1), 10}})), b(of_b.options(2, {{NodeId(2), 20}})),
-      c(of_c.options(3, {{NodeId(3), 30}}));
+  Member a(of_a.options(1, {.members = {{NodeId(1), 10}}})), b(of_b.options(2, {.members = {{NodeId(2), 20}}})),
+      c(of_c.options(3, {.members = {{NodeId(3), 30}}}));
   c->add_peer({a.id(), {}});
   c.knows(b);
   b.knows(c);
   b.knows(a);
   a.knows(b);
-  for (Member* member : {&c, &b, &a}) (*member)->settle();
-  const Incarnations all{{NodeId(1), 10}, {NodeId(2), 20}, {NodeId(3), 30}};
+  for (Member* member : {&c, &b, &a}) (*member)->follow(NodeId(9), Term(1));
+  const Incarnations all{.members = {{NodeId(1), 10}, {NodeId(2), 20}, {NodeId(3), 30}}};
   EXPECT_TRUE(eventually([&] { return of_c.known() == all; }));
+}
+
+TEST(TransportIncarnations, A_leader_draws_that_of_its_term_and_only_its_followers_take_it) {
+  Stored of_a, of_b, of_c;
+  Member a(of_a.options(1, {})), b(of_b.options(2, {})), c(of_c.options(3, {.members = {{NodeId(3), 30}}}));
+  for (Member* follower : {&b, &c}) {
+    a.knows(*follower);
+    follower->knows(a);
+  }
+  c->follow(b.id(), Term(6));
+  ASSERT_TRUE(eventually([&] { return c.stats_of(a.id()).connected; }));
+  for (Member* member : {&a, &b}) (*member)->follow(a.id(), Term(7));
+  ASSERT_TRUE(eventually([&] { return of_b.known().terms.contains(Term(7)); }));
+  EXPECT_EQ(of_b.known().terms, of_a.known().terms);
+  c->add_peer({NodeId(4), {}});
+  tell_and_send(c, 4, {of_a.known(), true});
+  EXPECT_TRUE(of_c.known().terms.empty());
+  c->follow(a.id(), Term(7));
+  EXPECT_TRUE(eventually([&] { return of_c.known().terms == of_a.known().terms; }));
+
+  tell_and_send(b, 4, {{.members = {}, .terms = {{Term(7), of_a.known().terms[Term(7)] + 1}}}, true});
+  EXPECT_TRUE(b.received().empty() && b.payloads().empty());
+}
+
+TEST(TransportIncarnations, Only_the_newest_terms_are_kept) {
+  Incarnations known{.members = {{NodeId(1), 10}}};
+  for (uint64_t term = 1; term <= Incarnations::kMaxTerms + 1; ++term) EXPECT_TRUE(known.add_terms({{Term(term), 1}}));
+  EXPECT_EQ(known.terms.begin()->first, Term(2));
+  EXPECT_FALSE(known.add_terms({{Term(1), 1}, {Term(2), 1}})) << "members would tell each other for ever";
+  EXPECT_EQ(decode_incarnations(encode_incarnations(known)), known);
+  known.terms[Term(1)] = 1;
+  EXPECT_FALSE(decode_incarnations(encode_incarnations(known)));
 }
 
 TEST(TransportIncarnations, A_question_to_an_ignored_peer_is_refused_at_once) {
   Stored of_a, of_b;
-  Member a(of_a.options(1, {{NodeId(1), 10}, {NodeId(2), 20}})), b(of_b.options(2, {{NodeId(2), 21}}));
+  Member a(of_a.options(1, {.members = {{NodeId(1), 10}, {NodeId(2), 20}}})),
+      b(of_b.options(2, {.members = {{NodeId(2), 21}}}));
   a.knows(b);
   b.knows(a);
   for (const auto& [member, peer] : {std::pair(&a, &b), std::pair(&b, &a)}) {
@@ -106,9 +139,9 @@ TEST(TransportIncarnations, A_question_to_an_ignored_peer_is_refused_at_once) {
 }
 
 TEST(TransportIncarnations, Invalid_lists_are_refused) {
-  const std::string row = encode_incarnations({{NodeId(1), 10}});
+  const std::string row = encode_incarnations({.members = {{NodeId(1), 10}}});
   EXPECT_TRUE(decode_told('\1' + row));
-  const std::string of_member_0 = encode_incarnations({{NodeId(), 10}});
+  const std::string of_member_0 = encode_incarnations({.members = {{NodeId(), 10}}});
   for (const std::string& bytes : {std::string(), '\2' + row, '\1' + row + "x", '\1' + row + row, '\1' + of_member_0})
     EXPECT_FALSE(decode_told(bytes));
 }

@@ -211,7 +211,8 @@ void Core::State::accept_append(NodeId to, Index index) {
 
 bool Core::State::contradicts(NodeId leader, Index index, Term term) {
   const std::optional<Term> ours = log_.term(index);
-  if (!ours || *ours == term) return false;  // unknown: compacted, and so committed long ago
+  // Of a compacted entry we know only that terms never descend along a log.
+  if (ours ? *ours == term : term <= log_.term(hard_.commit).value_or(term)) return false;
   contradiction_ = {.leader = leader, .index = index, .leader_term = hard_.term};
   return true;
 }

@@ -4,9 +4,14 @@
 //
 // So each log gets a random number when it is made: the member's incarnation. Members keep those of each other, and
 // pass them on. Two members that disagree about one of them don't listen to each other. Kafka's directory ids
-// (KIP-853) serve the same purpose. No I/O here.
+// (KIP-853) serve the same purpose.
+//
+// A majority that goes back to older copies of its disks keeps its incarnations, but it uses some terms a second time.
+// So each term gets an incarnation too, from its leader. One history has at most one leader in a term (thesis, 3.4).
+// No I/O here.
 #pragma once
 
+#include <cstddef>
 #include <cstdint>
 #include <map>
 #include <optional>
@@ -17,11 +22,27 @@
 
 namespace kv::raft {
 
-// By member, as far as one member knows them. Its own is among them.
-using Incarnations = std::map<NodeId, uint64_t>;
+// As far as one member knows them.
+struct Incarnations {
+  static constexpr size_t kMaxTerms = 256;
 
-// A member that both know, in different incarnations. 0: they agree.
-NodeId first_conflict(const Incarnations& ours, const Incarnations& theirs);
+  std::map<NodeId, uint64_t> members;  // its own is among them
+  std::map<Term, uint64_t> terms{};    // the newest ones that its leaders have known
+
+  // Adds those of `more` whose terms it lacks, and forgets the oldest beyond kMaxTerms. True: something has changed.
+  bool add_terms(const std::map<Term, uint64_t>& more);
+  bool operator==(const Incarnations&) const = default;
+};
+
+// What two members know in different incarnations.
+struct Conflict {
+  NodeId member;  // 0: they agree on all members
+  Term term;      // 0: they agree on all terms
+
+  explicit operator bool() const { return member || term; }
+  bool operator==(const Conflict&) const = default;
+};
+Conflict first_conflict(const Incarnations& ours, const Incarnations& theirs);
 
 // What a member tells a peer, before any message and after each change.
 struct ToldIncarnations {

@@ -84,7 +84,7 @@ class AsioTransport final : public Transport, public Inbound::Host {
     context_.incarnations = options_.incarnations;
     for (const NodeId id : removed_) {
       origins_.erase(id);
-      if (id != options_.id) context_.incarnations.erase(id);
+      if (id != options_.id) context_.incarnations.members.erase(id);
     }
   }
 
@@ -182,15 +182,18 @@ class AsioTransport final : public Transport, public Inbound::Host {
         stream->second->close();
         streams_.erase(stream);
       }
-      if (id != options_.id && context_.incarnations.erase(id) > 0) incarnations_changed();
+      if (id != options_.id && context_.incarnations.members.erase(id) > 0) incarnations_changed();
     });
   }
 
-  void settle() override {
-    asio::post(io_, [this] {
-      if (stopped_ || std::exchange(context_.is_settled, true)) return;
+  void follow(NodeId leader, Term term) override {
+    asio::post(io_, [this, leader, term] {
+      if (stopped_) return;
+      leader_ = leader;
+      const bool was_settled = std::exchange(context_.is_settled, true);
+      if (leader == options_.id && context_.incarnations.add_terms({{term, draw()}})) return incarnations_changed();
       compare_all_incarnations();
-      for (const auto& link : all_links()) link->tell_incarnations();
+      if (!was_settled) tell_all_incarnations();
     });
   }
 
@@ -580,19 +583,21 @@ class AsioTransport final : public Transport, public Inbound::Host {
     if (compare_incarnations(connection)) incarnations_changed();
   }
 
-  // Also keeps what the peer knows about listed members. True: some of that was new.
+  // Also keeps what the peer knows about listed members, and what the leader knows about terms. True: some of that was
+  // new.
   bool compare_incarnations(Inbound& connection) {
     const ToldIncarnations& told = connection.told();
-    const NodeId conflict = first_conflict(context_.incarnations, told.known);
+    Incarnations& known = context_.incarnations;
+    const Conflict conflict = first_conflict(known, told.known);
     if (std::exchange(connection.conflict, conflict) != conflict) {
       find_or_make(connection.peer())->has_other_history = static_cast<bool>(conflict);
       if (payloads_.broken) payloads_.broken(connection.peer());
     }
     if (connection.conflict || !told.may_keep || !context_.is_settled || is_learned(connection.peer())) return false;
-    const size_t before = context_.incarnations.size();
-    for (const auto& [member, incarnation] : told.known)
-      if (knows(member) && !is_learned(member)) context_.incarnations.emplace(member, incarnation);
-    return context_.incarnations.size() > before;
+    bool changed = connection.peer() == leader_ && known.add_terms(told.known.terms);
+    for (const auto& [member, incarnation] : told.known.members)
+      if (knows(member) && !is_learned(member)) changed |= known.members.emplace(member, incarnation).second;
+    return changed;
   }
 
   void compare_all_incarnations() {
@@ -604,6 +609,10 @@ class AsioTransport final : public Transport, public Inbound::Host {
   void incarnations_changed() {
     if (options_.on_incarnations) options_.on_incarnations(context_.incarnations);
     compare_all_incarnations();
+    tell_all_incarnations();
+  }
+
+  void tell_all_incarnations() {
     for (const auto& link : all_links()) link->tell_incarnations();
   }
 
@@ -613,10 +622,13 @@ class AsioTransport final : public Transport, public Inbound::Host {
     for (const auto& [id, stream] : streams_) {
       if (!stream->conflict) continue;
       next_conflict_log_ms_ = now + kRepeatMs;
+      const auto [member, term] = stream->conflict;
       log_error(
-          "ignoring a peer that has another history: a member has begun again on an empty disk or from a backup. "
-          "Decide whose data is to stay, and replace the other members",
-          {{"name", name_of(id)}, {"peer", hex_id(id.value())}, {"began_again", hex_id(stream->conflict.value())}});
+          "ignoring a peer that has another history: members have begun again on empty disks, from a backup, or from "
+          "older copies of their disks. Decide whose data is to stay, and replace the other members",
+          {{"name", name_of(id)},
+           {"peer", hex_id(id.value())},
+           member ? LogField("began_again", hex_id(member.value())) : LogField("repeated_term", term.value())});
     }
   }
 
@@ -673,6 +685,7 @@ class AsioTransport final : public Transport, public Inbound::Host {
   std::map<NodeId, std::shared_ptr<Inbound>> streams_;  // the one stream of each peer
   std::vector<Origin> expected_hosts_;
   std::set<NodeId> removed_;
+  NodeId leader_;  // the last one
   LogLimit stranger_log_;
   LogLimit learned_log_;
   LogLimit member_log_;

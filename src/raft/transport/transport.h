@@ -158,9 +158,9 @@ class Transport {
   // Closes the peer's streams. From now on, until add_peer(), its hello is refused as that of a removed member; members
   // that were never added are accepted, because this member may lag behind the change that added them.
   virtual void remove_peer(NodeId id) = 0;
-  // This member has a leader, so it belongs to the cluster. From now on it exchanges incarnations, and does not only
-  // compare them.
-  virtual void settle() = 0;
+  // This member has a leader, which may be itself, so it belongs to the cluster. From now on it exchanges incarnations,
+  // and does not only compare them. It takes those of terms only from this leader, whose log it takes too.
+  virtual void follow(NodeId leader, Term term) = 0;
   // Encodes and queues; never blocks. Messages to unknown peers are dropped.
   virtual void send(std::vector<Message> messages) = 0;
   // Queues a payload; never blocks. False, and nothing is sent: the peer is unknown, away, ignored, too old to take

@@ -65,8 +65,8 @@ class Inbound : public std::enable_shared_from_this<Inbound> {
   size_t kept_bytes() const { return capacity_; }
   const ToldIncarnations& told() const { return told_; }
 
-  // The member about whose incarnation the peer disagrees, or 0. Meanwhile its messages and payloads are dropped.
-  NodeId conflict;
+  // While there is one, the peer's messages and payloads are dropped.
+  Conflict conflict;
 
  private:
   void read();

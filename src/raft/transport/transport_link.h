@@ -45,7 +45,7 @@ class PeerLink : public std::enable_shared_from_this<PeerLink> {
     Random& random;
     std::map<NodeId, std::vector<Origin>> dialled{};  // the latest addresses of the listed members' URLs
     Incarnations incarnations{};
-    bool is_settled = false;  // Transport::settle() was called
+    bool is_settled = false;  // Transport::follow() was called
   };
 
   PeerLink(Context& context, NodeId id);

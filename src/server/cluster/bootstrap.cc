@@ -56,9 +56,9 @@ Result<raft::Incarnations> load_incarnations(raft::LogStore& log, raft::NodeId s
   if (!stored.ok()) return stored.status();
   const auto known = raft::decode_incarnations(stored->value_or(""));
   if (!known) return Status(Code::kDataLoss, "the record of the members' incarnations in this member's log is damaged");
-  if (known->contains(self)) return *known;
+  if (known->members.contains(self)) return *known;
   // An earlier start that never took part may have had another member's flags.
-  const raft::Incarnations first{{self, own}};
+  const raft::Incarnations first{.members = {{self, own}}};
   KV_RETURN_IF_ERROR(store_incarnations(log, first));
   return first;
 }
