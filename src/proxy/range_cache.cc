@@ -47,6 +47,7 @@ RangeCache::Answer RangeCache::find(const etcdserverpb::RangeRequest& request, c
 
 void RangeCache::add(const etcdserverpb::RangeRequest& request, const std::string& token, Answer answer, Time asked,
                      uint64_t writes) {
+  if (request.key().size() + request.range_end().size() > kMaxKeyBytes) return;
   std::string name = name_of(request, token);
   constexpr size_t kParsedKeyBytes = 160;  // besides its key and value
   // The name has the keys, and so has the entry.

@@ -22,6 +22,8 @@ class RangeCache {
     size_t bytes = 64 << 20;
     std::chrono::milliseconds age{1000};
   };
+  // Of a request's key and end together. Each write compares its keys with those of all answers.
+  static constexpr size_t kMaxKeyBytes = 512;
   using Answer = std::shared_ptr<const etcdserverpb::RangeResponse>;
   using Time = std::chrono::steady_clock::time_point;
 

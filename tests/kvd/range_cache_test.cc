@@ -60,6 +60,15 @@ TEST_F(RangeCacheTest, An_answer_from_before_a_write_is_not_kept) {
   EXPECT_FALSE(knows(range("a")));
 }
 
+TEST(RangeCache, Long_keys_are_not_kept_because_each_write_would_compare_them) {
+  RangeCache cache({});
+  for (const size_t more : {0, 1}) {
+    const auto request = range("a", std::string(RangeCache::kMaxKeyBytes - 1 + more, 'b'));
+    cache.add(request, "", answer(), {}, cache.writes());
+    EXPECT_EQ(cache.find(request, "", {}) != nullptr, more == 0);
+  }
+}
+
 TEST_F(RangeCacheTest, What_was_asked_for_last_stays) {
   for (const char* key : {"a", "b", "c"}) add(range(key));
   EXPECT_TRUE(knows(range("a")));
