@@ -564,16 +564,20 @@ void LocalMember::look_at_versions_of_peers() {
   may_raise_format_ = !options_.keep_data_format && !all.empty() && std::all_of(all.begin(), all.end(), is_new);
 }
 
-// A long write holds up all members alike. So the time counts only once the leader is past it.
+// A long write holds up all members alike. So the time counts only once the leader is past it, or without another
+// leader any peer. A leader whose engine hangs with its disk still takes itself for the leader.
 int64_t LocalMember::applying_stands_since_ms(raft::NodeId leader) {
   const uint64_t applied = engine_->applied_index();
-  const bool stands = std::exchange(seen_applied_, applied) == applied && applied < engine_->commit_index() && leader &&
-                      leader.value() != id_;
-  if (stands && leaders_applied_ > applied) return kept_up_ms_;
-  if (stands) {
-    peer_calls_.ask_status(leader, now_ms() + 2 * options_.election_timeout_ms,
+  const bool stands = std::exchange(seen_applied_, applied) == applied && applied < engine_->commit_index();
+  if (!stands) return kept_up_ms_ = now_ms();
+  if (others_applied_ > applied) return kept_up_ms_;
+  const bool follows = leader && leader.value() != id_;
+  for (const raft::PeerStats& peer : transport_->stats()) {
+    if (follows ? peer.id != leader : !peer.connected) continue;
+    peer_calls_.ask_status(peer.id, now_ms() + 2 * options_.election_timeout_ms,
                            [this](const Status& asked, const kvdpb::PeerResponse& answer) {
-                             if (asked.ok()) leaders_applied_ = answer.status().raftappliedindex();
+                             if (asked.ok())
+                               others_applied_ = std::max(others_applied_.load(), answer.status().raftappliedindex());
                            });
   }
   return kept_up_ms_ = now_ms();

@@ -345,10 +345,11 @@ void LocalMember::look_after_applying() {
   if (store_->applied_index() >= awaited_.index) awaited_ = {engine_->commit_index(), now_ms()};
   constexpr int64_t kElectionTimeouts = 10;
   if (leader() != id_ || now_ms() - awaited_.since_ms <= kElectionTimeouts * options_.election_timeout_ms) return;
-  // A user can make each leader slow in turn, and a new leader renews all leases.
+  // A user can make each leader slow in turn, and a new leader renews all leases. But one that hangs answers no
+  // keep-alive.
   constexpr int64_t kBetweenTermsMs = 10 * 60'000;
   const uint64_t term = term_.load();
-  if (term != slow_in_term_ && now_ms() < next_slow_term_ms_) return;
+  if (term != slow_in_term_ && now_ms() < next_slow_term_ms_ && !is_stalled_) return;
   slow_in_term_ = term;
   next_slow_term_ms_ = now_ms() + kBetweenTermsMs;
   hand_over_to_sound_member("this member applies the log far more slowly", awaited_.index);

@@ -5,6 +5,7 @@ that jumps.
 usage: io_error_test.py KVD SHIM
 SHIM is fault_shim.so, which makes the disk fail while a file exists. The member itself has no switch for it.
 """
+import contextlib
 import os
 import re
 import shutil
@@ -211,8 +212,9 @@ class IoError(unittest.TestCase):
         until(lambda: "falls behind" in stalled.log(), what="the stall")
         until(lambda: b"no leader" in renew(), seconds=60, what="the refusal")
 
-    def test_a_follower_that_cannot_read_its_state_sends_its_watchers_away(self):
-        members = cluster(KVD, self.directory, 3, flags=["--pipeline-threads=3"])
+    def stall_the_state(self, threads, leads):
+        """Returns the members, once the first has sent its watcher away."""
+        members = cluster(KVD, self.directory, 3, flags=[f"--pipeline-threads={threads}"])
         for member in members:
             self.addCleanup(member.start().end)
         until(lambda: all(m.serves() for m in members))
@@ -222,13 +224,41 @@ class IoError(unittest.TestCase):
         until(other.serves)
         stalled.start({"LD_PRELOAD": SHIM, "KVD_TEST_FAULT": self.trigger})
         until(stalled.serves)
+        if leads:
+            self.make_the_first_lead(members)
         request = urllib.request.Request(f"http://127.0.0.1:{stalled.client}/v3/watch", b'{"create_request":{"key":"aw=="}}',
                                          {"Grpc-Metadata-Hasleader": "true"})
         stream = self.enterContext(urllib.request.urlopen(request, timeout=120))
         self.assertIn(b"created", stream.readline())
         self.fail_disk("hang-reads")
-        other.call("/v3/kv/put", {"key": "aw==", "ignore_value": True}, timeout=60)
+        with contextlib.suppress(Refused):  # the leader may hang before it tells of the commit
+            # Both read the old key. The engine leaves one that copies its value to the other thread.
+            other.call("/v3/kv/put", {"key": "aw==", "ignore_value": threads > 1}, timeout=60)
         self.assertIn(b"no leader", stream.readline())
+        return members
+
+    def make_the_first_lead(self, members):
+        first, *others = members
+        target = {"targetID": first.call("/v3/maintenance/status", {})["header"]["member_id"]}
+        before = first.log().count("became the leader")
+
+        def has_led():
+            for other in others:
+                with contextlib.suppress(Refused, Unreachable):
+                    other.call("/v3/maintenance/transfer-leadership", target)
+            return first.log().count("became the leader") > before
+
+        until(has_led, seconds=60, what="the transfer")
+
+    def test_a_follower_that_cannot_read_its_state_sends_its_watchers_away_and_never_leads_for_long(self):
+        stalled, *_ = members = self.stall_the_state(threads=3, leads=False)
+        own_id = stalled.call("/v3/maintenance/status", {})["header"]["member_id"]
+        for _ in range(2):
+            self.make_the_first_lead(members)
+            until(lambda: stalled.call("/v3/maintenance/status", {}).get("leader", own_id) != own_id, seconds=60, what="another leader")
+
+    def test_a_leader_whose_engine_hangs_with_its_state_sends_its_watchers_away(self):
+        self.stall_the_state(threads=1, leads=True)
 
     def test_a_jump_of_the_clock_is_logged_and_ends_no_lease(self):
         self.fail_disk("")
