@@ -328,9 +328,12 @@ bool SharedWatches::append(Arrived& waiting, client::WatchResponse& response) {
   const std::lock_guard lock(waiting.mutex);
   auto& events = waiting.response.events;
   if (waiting.is_taken || events.empty() || response.events.empty()) return false;
-  const size_t bytes = waiting.bytes + EncodedEvents::bytes_of(response.events);
-  if (bytes > kMaxBytes || !waiting.memory.resize(bytes)) return false;
-  waiting.bytes = bytes;
+  const size_t bytes = waiting.encoded_bytes + EncodedEvents::bytes_of(response.events);
+  const size_t count = events.size() + response.events.size();
+  const size_t places = count <= events.capacity() ? events.capacity() : std::max(count, 2 * events.size());
+  if (bytes > kMaxBytes || !waiting.memory.resize(bytes + places * sizeof(client::Event))) return false;
+  waiting.encoded_bytes = bytes;
+  events.reserve(places);
   waiting.response.header = response.header;
   std::ranges::move(response.events, std::back_inserter(events));
   return true;
@@ -343,12 +346,14 @@ void SharedWatches::receive(uint64_t group_id, MemoryBudget* budget, std::weak_p
   last.reset();
   const auto arrived = std::make_shared<Arrived>(budget);
   constexpr size_t kResponseBytes = 512;
-  arrived->bytes = kResponseBytes + EncodedEvents::bytes_of(response.events);
+  arrived->encoded_bytes = kResponseBytes + EncodedEvents::bytes_of(response.events);
+  // A short event takes several times as much while it is not encoded.
+  const size_t bytes = arrived->encoded_bytes + response.events.capacity() * sizeof(client::Event);
   // A few short ones pass even when others have filled the budget.
   constexpr size_t kFewResponses = 512;
-  const bool is_harmless = arrived->bytes <= MemoryBudget::kSmallRequestBytes && waiting_responses_ < kFewResponses;
-  if (const Status room = is_harmless ? Status() : draw_for_message(budget, arrived->memory, arrived->bytes);
-      !room.ok()) {
+  const bool is_harmless =
+      arrived->encoded_bytes <= MemoryBudget::kSmallRequestBytes && waiting_responses_ < kFewResponses;
+  if (const Status room = is_harmless ? Status() : draw_for_message(budget, arrived->memory, bytes); !room.ok()) {
     loop_.post([this, group_id, room] { refuse_group(group_id, room); });
     return;
   }

@@ -56,7 +56,7 @@ struct SharedWatches::Arrived {
   std::mutex mutex;  // guards all below
   bool is_taken = false;
   client::WatchResponse response;
-  size_t bytes = 0;
+  size_t encoded_bytes = 0;
   DrawnMemory memory;
 };
 

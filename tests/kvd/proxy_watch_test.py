@@ -103,6 +103,26 @@ class JoinedWatches(ProxyCase):
         self.seconds_of_joining(member, proxy)
         self.assertLess(peak_mib(proxy), 128)
 
+    def test_short_events_count_with_what_they_take_before_they_are_encoded(self):
+        member = self.member("--unsafe-no-fsync")
+        for _ in range(60):
+            member.call("/v3/kv/txn", {"success": [{"request_put": {"key": b64(chr(n))}} for n in range(1, 128)]}, timeout=60)
+        proxy = self.proxy(member, "--memory-budget=128MiB")
+
+        def read(number):
+            with contextlib.suppress(OSError, StopIteration, KeyError), JsonStream(self.port) as stream:
+                for watch in range(10):
+                    stream.send({"create_request": {"key": b64("\1"), "range_end": b64(f"\x7f{number}.{watch}"), "start_revision": 2}})
+                done = 0
+                for line in stream.lines:  # or until it is refused
+                    done += b'"mod_revision":"61"' in line
+                    if done == 10 or b'"error"' in line:
+                        break
+
+        with futures.ThreadPoolExecutor(200) as pool:
+            list(pool.map(read, range(200)))
+        self.assertLess(peak_mib(proxy), 160)  # it took 272
+
     def test_one_network_cannot_take_all_room_for_joined_watches(self):
         self.proxy(self.member(), "--memory-budget=128MiB")
         hoarder = self.stream()
