@@ -66,7 +66,7 @@ std::string common_name(const X509* certificate) {
   if (size < 0) return {};
   std::string name(reinterpret_cast<const char*>(utf8), static_cast<size_t>(size));
   OPENSSL_free(utf8);
-  return name.find('\0') == std::string::npos ? name : std::string();
+  return name.size() <= kMaxCommonNameBytes && name.find('\0') == std::string::npos ? name : std::string();
 }
 
 bool is_for_host(X509* certificate, const std::string& host) {

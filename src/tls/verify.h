@@ -15,7 +15,10 @@ struct Rules {
   std::vector<std::string> allowed_hostnames;
 };
 
-// The common name of a certificate; empty when it has none, or one with a zero byte in it.
+// RFC 5280 allows 64 characters. Each call has a copy of the name.
+inline constexpr size_t kMaxCommonNameBytes = 256;
+
+// The common name of a certificate. Empty when it has none, a longer one, or one with a zero byte in it.
 std::string common_name(const X509* certificate);
 // Whether the certificate is valid for that name or address, by its subject alternative names. As in Go, a CN is
 // not a host name.

@@ -27,7 +27,8 @@ void add_extension(X509* certificate, X509* issuer, int nid, const std::string& 
 void set_name(X509* certificate, const std::string& cn) {
   X509_NAME* const name = X509_get_subject_name(certificate);
   const auto add = [name](const char* field, const std::string& text) {
-    X509_NAME_add_entry_by_txt(name, field, MBSTRING_UTF8, reinterpret_cast<const unsigned char*>(text.data()),
+    // With this type, OpenSSL does not limit the length.
+    X509_NAME_add_entry_by_txt(name, field, V_ASN1_UTF8STRING, reinterpret_cast<const unsigned char*>(text.data()),
                                static_cast<int>(text.size()), -1, 0);
   };
   add("O", "kvd test");

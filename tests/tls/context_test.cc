@@ -90,6 +90,18 @@ TEST_F(TlsContext, A_verified_certificate_without_a_CN_is_told_from_none) {
   EXPECT_EQ(pair.accepted->user(), "");
 }
 
+TEST_F(TlsContext, A_very_long_CN_names_no_user) {
+  Options options = with(server_);
+  options.client_cert_auth = true;
+  auto server = make(options);
+  for (const size_t bytes : {256, 257}) {
+    auto client = make(with(ca_.issue("long", {.cn = std::string(bytes, 'n')})));
+    StreamPair pair(*server, *client);
+    ASSERT_TRUE(pair.shake_hands());
+    EXPECT_EQ(pair.accepted->user(), std::string(bytes == 256 ? bytes : 0, 'n'));
+  }
+}
+
 TEST_F(TlsContext, Who_shows_no_certificate_or_a_foreign_one_is_refused) {
   Options options = with(server_);
   options.client_cert_auth = true;
