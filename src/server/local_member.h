@@ -553,6 +553,7 @@ class LocalMember final : public Member, public MembershipObserver {
   int64_t reached_leader_ms_ = now_ms();     // the watchdog's own, as the next two
   int64_t kept_up_ms_ = now_ms();
   uint64_t seen_applied_ = 0;
+  std::atomic<uint64_t> offered_index_{0};   // of the last snapshot that this member began to fetch
   std::atomic<uint64_t> others_applied_{0};  // the highest that a peer has told the watchdog
   std::atomic<int64_t> leader_confirmed_ms_{0};
   PeerTable peer_table_;

@@ -431,6 +431,7 @@ void LocalMember::make_engine(const raft::Configuration& configuration, bool tak
   };
   ports.soft_state_changed = [this](raft::SoftState soft, raft::Term term) { on_soft_state(soft, term); };
   ports.fetch_snapshot = [this](const raft::SnapshotMeta& offered, raft::NodeId from) {
+    offered_index_ = offered.index.value();
     snapshot_receiver_->fetch(offered, from);
   };
   ports.snapshot_installed = [this](const raft::SnapshotMeta&) {
@@ -568,7 +569,8 @@ void LocalMember::look_at_versions_of_peers() {
 // leader any peer. A leader whose engine hangs with its disk still takes itself for the leader.
 int64_t LocalMember::applying_stands_since_ms(raft::NodeId leader) {
   const uint64_t applied = engine_->applied_index();
-  const bool stands = std::exchange(seen_applied_, applied) == applied && applied < engine_->commit_index();
+  const uint64_t due = std::max(engine_->commit_index(), offered_index_.load());
+  const bool stands = std::exchange(seen_applied_, applied) == applied && applied < due;
   if (!stands) return kept_up_ms_ = now_ms();
   if (others_applied_ > applied) return kept_up_ms_;
   const bool follows = leader && leader.value() != id_;

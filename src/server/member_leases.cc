@@ -94,16 +94,31 @@ void LocalMember::lease_keep_alive(CallPtr call, std::unique_ptr<LeaseKeepAliveR
 }
 
 void LocalMember::keep_alive_after_barrier(CallPtr call, int64_t id, Done<LeaseKeepAliveResponse> done) {
+  struct Waiting {
+    Done<LeaseKeepAliveResponse> done;  // for the first that takes it
+    std::atomic<bool> is_taken{false};
+  };
+  const auto waiting = std::make_shared<Waiting>();
+  waiting->done = std::move(done);
+  // The barrier needs this member's own log, which may stand still.
+  Leaderless::Registration stall;
+  if (call->has_leader) {
+    stall = leaderless_.when_lost([waiting] {
+      if (!waiting->is_taken.exchange(true)) waiting->done(errors::no_leader(), {});
+    });
+  }
   CallContext& context = *call;
-  engine_->read_for(context, [this, call = std::move(call), id, done = std::move(done)](const Status& ready) mutable {
-    if (!ready.ok()) return done(ready, {});
-    if (call->cancelled()) return done(errors::canceled(), {});
+  engine_->read_for(context, [this, call = std::move(call), id, waiting, stall](const Status& ready) mutable {
+    if (waiting->is_taken.exchange(true)) return;
+    Done<LeaseKeepAliveResponse> answer = std::move(waiting->done);
+    if (!ready.ok()) return answer(ready, {});
+    if (call->cancelled()) return answer(errors::canceled(), {});
     const auto who = authorizer_->who(*call);
-    if (!who.ok()) return done(who.status(), {});
+    if (!who.ok()) return answer(who.status(), {});
     auto may_write = [this, who = *who, id] { return rights_of(*store_->auth(), who).permit_to_write_lease(id); };
-    check_lease(call, *who, std::move(may_write), [this, call, id, done = std::move(done)](Status status) mutable {
-      if (!status.ok()) return done(std::move(status), {});
-      keep_alive(std::move(call), id, std::nullopt, std::move(done));
+    check_lease(call, *who, std::move(may_write), [this, call, id, answer = std::move(answer)](Status status) mutable {
+      if (!status.ok()) return answer(std::move(status), {});
+      keep_alive(std::move(call), id, std::nullopt, std::move(answer));
     });
   });
 }

@@ -2,7 +2,8 @@
 // below a directory named "log" or "state", while the file named by KVD_TEST_FAULT exists. The first word of that file
 // selects the calls: "sync" or "write". With "hang", syncs do not return until the file changes or is removed. With
 // "full", writes fail with ENOSPC, and no disk has free space. With "hang-state", only the syncs below "state" wait.
-// With "hang-reads", the reads of the threads that apply the log wait as the syncs do with "hang".
+// With "hang-reads", the reads of the threads that apply the log wait as the syncs do with "hang". With "hang-all",
+// the reads of the thread of watches and all syncs wait.
 //
 // The wall clock is ahead by an hour for each byte of the file named by KVD_TEST_CLOCK.
 #include <dlfcn.h>
@@ -52,7 +53,7 @@ bool is_fault(int fd, const char* kind) {
 }
 
 bool sync_fails(int fd) {
-  while (is_fault(fd, "hang-state") || is_fault(fd, "hang")) usleep(10'000);
+  while (is_fault(fd, "hang-state") || is_fault(fd, "hang") || is_fault(fd, "hang-all")) usleep(10'000);
   return is_fault(fd, "sync");
 }
 
@@ -84,6 +85,7 @@ ssize_t pread(int fd, void* data, size_t size, off_t at) {
   prctl(PR_GET_NAME, thread);
   const bool applies = std::strcmp(thread, "kvd-apply") == 0 || std::strcmp(thread, "kvd-engine") == 0;
   while (applies && is_fault(fd, "hang-reads")) usleep(10'000);
+  while (std::strcmp(thread, "kvd-watch") == 0 && is_fault(fd, "hang-all")) usleep(10'000);
   return next<ssize_t(int, void*, size_t, off_t)>("pread")(fd, data, size, at);
 }
 ssize_t pwrite(int fd, const void* data, size_t size, off_t at) {

@@ -6,6 +6,7 @@ usage: io_error_test.py KVD SHIM
 SHIM is fault_shim.so, which makes the disk fail while a file exists. The member itself has no switch for it.
 """
 import contextlib
+import json
 import os
 import re
 import shutil
@@ -18,6 +19,7 @@ import unittest
 import urllib.error
 import urllib.request
 
+from json_stream import JsonStream
 from kvd_process import Member, Refused, Unreachable, cluster, until
 
 SHIM = os.path.abspath(sys.argv.pop(2))
@@ -211,6 +213,43 @@ class IoError(unittest.TestCase):
 
         until(lambda: "falls behind" in stalled.log(), what="the stall")
         until(lambda: b"no leader" in renew(), seconds=60, what="the refusal")
+
+    def test_clients_leave_a_hung_follower_that_reads_history_and_lacks_the_newest_users(self):
+        def post(member, path, body, token):
+            request = urllib.request.Request(f"http://127.0.0.1:{member.client}/v3/{path}", json.dumps(body).encode(),
+                                             {"Grpc-Metadata-Hasleader": "true", "Authorization": token})
+            try:
+                return self.enterContext(urllib.request.urlopen(request, timeout=60))
+            except urllib.error.HTTPError as refusal:
+                return self.enterContext(refusal)
+
+        members = cluster(KVD, self.directory, 3, flags=["--pipeline-threads=1"])
+        for member in members:
+            self.addCleanup(member.start().end)
+        until(lambda: all(m.serves() for m in members))
+        stalled, other, _ = members
+        for _ in range(30):  # in a table after the restart, and more than the member loads at its start
+            stalled.put("k", os.urandom(500_000).hex(), timeout=60)
+        stalled.end(signal.SIGTERM)
+        until(other.serves)
+        stalled.start({"LD_PRELOAD": SHIM, "KVD_TEST_FAULT": self.trigger})
+        until(stalled.serves)
+        logins = [{"name": name, "password": "a long password"} for name in ("root", "alice")]
+        for path, body in (("lease/grant", {"ID": 7, "TTL": 600}), *(("auth/user/add", login) for login in logins),
+                           ("auth/role/add", {"name": "root"}), ("auth/user/grant", {"user": "root", "role": "root"}),
+                           ("auth/enable", {})):
+            stalled.call("/v3/" + path, body, timeout=60)
+        root, alice = (stalled.call("/v3/auth/authenticate", login, timeout=60)["token"] for login in logins)
+        stream = post(stalled, "watch", {"create_request": {"key": "aw=="}}, root)
+        self.assertIn(b"created", stream.readline())
+
+        self.fail_disk("hang-all")
+        history = self.enterContext(JsonStream(stalled.client, token=root))
+        history.send({"create_request": {"key": "aw==", "start_revision": 2}})
+        self.assertTrue(history.result()["created"])
+        until(lambda: post(other, "auth/role/add", {"name": os.urandom(4).hex()}, root).status == 200, what="a change of roles")
+        self.assertIn(b"no leader", stream.readline())
+        self.assertIn(b"no leader", post(stalled, "lease/keepalive", {"ID": 7}, alice).readline())
 
     def stall_the_state(self, threads, leads):
         """Returns the members, once the first has sent its watcher away."""

@@ -104,6 +104,13 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
     });
   }
 
+  // Does not wait for the hub, whose thread may hang with the disk. The caller holds no lock.
+  void send_away() {
+    closing_ = true;
+    sink_->finish(errors::no_leader());
+    close(std::nullopt);
+  }
+
   size_t waiting() const { return posted_.load() + held_.load(); }
 
   bool is_full() const { return waiting() >= (short_of_memory_ ? 1 : kWaitingMax); }
@@ -456,7 +463,7 @@ void WatchStream::when_waiting(size_t below, absl::AnyInvocable<void()> ready) {
 void WatchStream::end(Status status) { connection_->close(std::move(status)); }
 
 void WatchStream::end_without(Leaderless& leaderless) {
-  leaderless_ = leaderless.when_lost([connection = connection_] { connection->close(errors::no_leader()); });
+  leaderless_ = leaderless.when_lost([connection = connection_] { connection->send_away(); });
 }
 
 }  // namespace kv::server
