@@ -58,8 +58,14 @@ constexpr std::array kGroupLists = {"X25519MLKEM768:X25519:P-256:P-384:P-521", "
 int version_number(Version version) { return version == Version::kTls13 ? TLS1_3_VERSION : TLS1_2_VERSION; }
 
 // Everything that a handshake uses. Never changed, only replaced as a whole. Streams keep the one that
-// they started with.
+// they started with, for their handshake.
 struct Material {
+  // OpenSSL's contexts live on in open streams.
+  ~Material() {
+    for (SSL_CTX* const context : {accepting.get(), dialling.get()})
+      if (context != nullptr) SSL_CTX_set_ex_data(context, rules_index(), nullptr);
+  }
+
   SslContextPtr accepting;
   SslContextPtr dialling;
   Rules rules;

@@ -198,6 +198,7 @@ class SslStream final : public Stream {
     (void)ready();
     wire_.bytes_until_pause = std::min(room, kMaxBytesPerRead) + kRecordBytes;
     const Outcome outcome = read_records(into, room);
+    if (ready()) kept_.reset();
     if (std::exchange(wire_.bytes_until_pause, kNoPause) == 0 && !failed_ &&
         outcome.state != Outcome::State::kWantWrite)
       more_ = true;
@@ -356,7 +357,7 @@ class SslStream final : public Stream {
     return fail(std::move(why));
   }
 
-  const std::shared_ptr<const void> kept_;
+  std::shared_ptr<const void> kept_;
   size_t hello_bytes_ = 0;  // that OpenSSL keeps of the lists of a ClientHello; set in context.cc
   mutable Wire wire_;
   SslPtr ssl_;

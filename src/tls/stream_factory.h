@@ -15,7 +15,8 @@ struct StreamRole {
   bool names_user = false;  // a verified CN is a user's name
 };
 
-// `kept` is what the context refers to; it lives as long as the stream.
+// `kept` is what the context refers to; the stream keeps it until the first read after its handshake. A revocation list
+// may have many megabytes, and a connection may outlast many of them.
 std::unique_ptr<Stream> make_stream(SSL_CTX* context, std::shared_ptr<const void> kept, int fd, const StreamRole& role);
 
 }  // namespace kv::tls

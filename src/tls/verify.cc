@@ -104,7 +104,8 @@ int verify_certificate(int ok, X509_STORE_CTX* chain) {
   }
   const auto* const rules = static_cast<const Rules*>(SSL_CTX_get_ex_data(SSL_get_SSL_CTX(ssl), rules_index()));
   X509* const certificate = X509_STORE_CTX_get_current_cert(chain);
-  if (rules == nullptr || certificate == nullptr) return ok;
+  if (rules == nullptr) return 0;  // they are gone after the handshake, and no other may follow
+  if (certificate == nullptr) return ok;
   if (is_revoked(rules->revoked, certificate)) {
     X509_STORE_CTX_set_error(chain, X509_V_ERR_CERT_REVOKED);
     return 0;

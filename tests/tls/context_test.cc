@@ -2,9 +2,11 @@
 #include "tls/context.h"
 
 #include <gtest/gtest.h>
+#include <malloc.h>
 #include <openssl/ssl.h>
 
 #include <fstream>
+#include <numeric>
 
 #include "tls/authority.h"
 #include "tls/pair.h"
@@ -166,6 +168,22 @@ TEST_F(TlsContext, Revoked_certificates_are_refused_on_both_sides) {
     EXPECT_NE(out.dialled->failure().find("certificate revoked"), std::string::npos) << out.dialled->failure();
     EXPECT_TRUE(StreamPair(*judge, *good).shake_hands());
   }
+}
+
+TEST_F(TlsContext, An_open_stream_does_not_keep_the_revocation_list) {
+  std::vector<uint64_t> serials(20'000);
+  std::iota(serials.begin(), serials.end(), 1'000'000);
+  Options strict = with(server_);
+  strict.crl_file = ca_.revoke("crl", serials);
+  auto client = make(with(client_));
+  const size_t before = mallinfo2().uordblks;
+  auto server = make(strict);
+  StreamPair pair(*server, *client);
+  ASSERT_TRUE(pair.shake_hands());
+  char byte = 0;
+  (void)pair.accepted->read(&byte, 1);
+  server.reset();
+  EXPECT_LT(mallinfo2().uordblks, before + (1 << 20));
 }
 
 TEST_F(TlsContext, A_revocation_list_that_is_followed_by_a_lost_sector_is_refused) {
