@@ -29,6 +29,9 @@ const char* malloc_conf = "background_thread:true,dirty_decay_ms:5000,muzzy_deca
 namespace kvd {
 namespace {
 
+// Freed pages can grow by half as much between two looks, however small the limit is.
+constexpr size_t kLeastTrimMarginBytes = 28 << 20;
+
 // 0 if it can't be read.
 size_t resident_bytes() {
   size_t all_pages = 0, resident_pages = 0;
@@ -98,7 +101,7 @@ std::chrono::milliseconds time_to_fill(size_t bytes) {
 }  // namespace
 
 std::jthread trim_heap_near(size_t limit_bytes, std::function<void(MemoryUse)> measured) {
-  const size_t near_bytes = limit_bytes - limit_bytes / 8;
+  const size_t near_bytes = limit_bytes - std::max(limit_bytes / 8, std::min(kLeastTrimMarginBytes, limit_bytes / 4));
   return std::jthread([near_bytes, measured = std::move(measured)](const std::stop_token& stop) {
     kv::name_this_thread("kvd-trim");
     const std::string purge_all = "arena." + std::to_string(MALLCTL_ARENAS_ALL) + ".purge";
@@ -128,7 +131,7 @@ namespace kvd {
 namespace {
 
 // Clients take that much between two looks, however small the budget is.
-constexpr size_t kLeastMarginBytes = 12 << 20;
+constexpr size_t kLeastMarginBytes = 20 << 20;
 
 // Sets the limits of a member by what the process takes.
 class MemoryKeeper {
