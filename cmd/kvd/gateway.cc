@@ -186,15 +186,15 @@ class Gateway {
   awaitable<void> serve(std::unique_ptr<Connection> connection) {
     tcp::socket& client = connection->client;
     tcp::socket& member = connection->member;
+    error_code ignored;
+    client.set_option(asio::socket_base::keep_alive(true), ignored);
+    (void)::setsockopt(client.native_handle(), IPPROTO_TCP, TCP_USER_TIMEOUT, &kUnreadMs, sizeof kUnreadMs);
     if (only_get_) {
       co_await serve_one_get(*connection);
     } else if (co_await dial_any(*connection)) {
-      error_code ignored;
       client.set_option(tcp::no_delay(true), ignored);
       member.set_option(tcp::no_delay(true), ignored);
-      client.set_option(asio::socket_base::keep_alive(true), ignored);
       member.set_option(asio::socket_base::keep_alive(true), ignored);
-      (void)::setsockopt(client.native_handle(), IPPROTO_TCP, TCP_USER_TIMEOUT, &kUnreadMs, sizeof kUnreadMs);
       if (!names_clients_ || name_client(client, member))
         co_await (pass_requests(*connection) && pass_answers(*connection));
     }

@@ -42,6 +42,7 @@ bool Lane::has_room(bool may_queue) {
 
 void Lane::take_place(size_t request_bytes) {
   ++places_taken_;
+  is_in_use_ = true;
   request_bytes_ += request_bytes;
 }
 
@@ -60,6 +61,13 @@ bool Lane::is_in(size_t member, State state) const {
 // Only the first of many calls that fail at one member moves the lane.
 void Lane::move_on_from(size_t member) {
   if (member == current_) current_ = (current_ + 1) % ways_.size();
+}
+
+void Lane::close_if_unused() {
+  if (std::exchange(is_in_use_, places_taken_ > 0)) return;
+  for (Way& way : ways_) {
+    if (const std::shared_ptr<Link> link = std::exchange(way, {}).link) link->close("it is not needed");
+  }
 }
 
 void Lane::start(const std::shared_ptr<Exchange>& exchange, std::function<void(size_t)> started,

@@ -45,6 +45,8 @@ class Lane {
              std::function<void()> too_many = nullptr);
   // A call at that member failed in a way that another one might not.
   void move_on_from(size_t member);
+  // Closes the links if no place was taken or held since the last call. A later exchange dials again.
+  void close_if_unused();
 
  private:
   using Time = std::chrono::steady_clock::time_point;
@@ -80,6 +82,7 @@ class Lane {
   boost::asio::steady_timer timer_{io_};
 
   size_t places_taken_ = 0;
+  bool is_in_use_ = false;  // since close_if_unused()
   size_t request_bytes_ = 0;
   std::deque<Time> reset_places_;  // until when each is kept
   Time avoided_until_{};

@@ -247,7 +247,7 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
   }
 
   // Ends all exchanges with Unavailable and this text.
-  void close(const std::string& why) {
+  void close(const std::string& why) override {
     if (std::exchange(is_over_, true)) return;
     const auto self = shared_from_this();
     retire(why);

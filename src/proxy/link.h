@@ -83,6 +83,8 @@ class Link {
 
   // The link must be ready or silent. The caller keeps the exchange alive until it ends.
   virtual void start(const std::shared_ptr<Exchange>& exchange) = 0;
+  // Its exchanges end with Unavailable.
+  virtual void close(const std::string& why) = 0;
 };
 
 }  // namespace kv::proxy

@@ -30,8 +30,9 @@ using std::chrono::steady_clock;
 // does not wait for watchers that fill their connection at the member.
 enum class Kind : uint8_t { kShort, kWaiting, kLong, kStream, kBackup };
 constexpr size_t kKinds = 5;
-constexpr size_t kCallLanesMax = 128;    // of each kind. The front end limits the streams.
-constexpr size_t kAvoidedLanesMax = 16;  // of each kind
+constexpr size_t kCallLanesMax = 128;              // of each kind. The front end limits the streams.
+constexpr size_t kAvoidedLanesMax = 16;            // of each kind
+constexpr std::chrono::seconds kSpareLaneTime{5};  // up to twice as long; the first lane of each kind stays
 
 // Whether a call may wait until its member serves a further one on that connection. The others may never end.
 bool may_queue(Kind kind) { return kind == Kind::kShort || kind == Kind::kLong; }
@@ -100,6 +101,16 @@ struct Cluster {
     return &among.emplace_back(io, members, among.size(), options, dial_timeout);
   }
 
+  // A burst of calls leaves hundreds of connections. They would keep the files that clients need.
+  void close_spare_lanes() {
+    for (std::deque<Lane>& among : lanes)
+      for (size_t number = 1; number < among.size(); ++number) among[number].close_if_unused();
+    sweeper.expires_after(kSpareLaneTime);
+    sweeper.async_wait([this](const boost::system::error_code& error) {
+      if (!error) close_spare_lanes();
+    });
+  }
+
   std::vector<MemberAddress> members;
   const milliseconds dial_timeout;
   WideWindows for_streams;
@@ -108,6 +119,7 @@ struct Cluster {
   asio::io_context io{1};  // its handlers refer to all above
   std::array<std::deque<Lane>, kKinds> lanes{};
   std::set<std::shared_ptr<Work>> under_way{};
+  asio::steady_timer sweeper{io};
 };
 
 // Its attempts follow one another.
@@ -348,6 +360,7 @@ class ThreadUpstream final : public Upstream {
         thread_([this] {
           name_this_thread("kvd-proxy");
           const auto busy = asio::make_work_guard(cluster_->io);
+          cluster_->close_spare_lanes();
           cluster_->io.run();
         }) {}
   ~ThreadUpstream() override { stop(); }

@@ -394,6 +394,24 @@ class ProxyLoad(ProxyCase):
             open_and_leave()
         self.assertLess(peak_mib(proxy), 90)  # it takes about 50
 
+    def test_the_connections_for_a_burst_of_calls_are_closed_afterwards(self):
+        member = self.member()
+        proxy = self.proxy(member)
+
+        def files():
+            return len(os.listdir(f"/proc/{proxy.pid}/fd"))
+
+        def burst():
+            with contextlib.closing(Connection(self.port)) as client:
+                for number in range(3000):
+                    client.request(2 * number + 1, head("/etcdserverpb.Lease/LeaseKeepAlive", **GRPC), b"", end=False)
+                until(lambda: files() >= before + 5, what="further connections")
+
+        before = files()
+        burst()
+        until(lambda: files() <= before + 2, seconds=60, what="closed connections")
+        burst()
+
     def test_thousands_of_short_lists_are_answered(self):
         member = self.member()
         member.put("k", "v")
