@@ -103,8 +103,7 @@ Status check_rights_of_member(const std::string& data_dir) {
     const std::string path = data_dir + "/" + name;
     if ((name == "log" || name.starts_with("state")) && fs::is_directory(path, error))
       KV_RETURN_IF_ERROR(check_rights_within(path));
-    // The directory may also hold the socket of a listener.
-    if (!fs::is_socket(path, error) && !is_of_volume(name)) KV_RETURN_IF_ERROR(check_is_no_device(path));
+    if (name == "NEW" || name == "REMOVED") KV_RETURN_IF_ERROR(check_is_no_device(path));
   }
   return {};
 }

@@ -23,7 +23,7 @@ uint64_t ParseThread::push(const Caller& caller, Work work) {
   const auto [found, is_new] = waiting_.try_emplace({caller.connection, caller.is_costly});
   Line& line = found->second;
   if (is_new) {
-    line.kind = caller.is_costly ? kCostly : caller.is_user ? kUsers : kStrangers;
+    line.kind = static_cast<Kind>((caller.is_costly ? kCostlyStrangers : kStrangers) + caller.is_user);
     line.place = turns_[line.kind].add(caller.origin, caller);
   }
   line.work.emplace(++last_ticket_, std::move(work));
@@ -49,15 +49,22 @@ void ParseThread::run() {
   using std::chrono::steady_clock;
   name_this_thread("api-parse");
   std::unique_lock lock(mutex_);
+  // Of strangers and of users in turn. False: none waits.
+  const auto serve = [&](Kind strangers, Kind users, bool& was_user) {
+    was_user = !turns_[users].empty() && (!was_user || turns_[strangers].empty());
+    Turns& turns = turns_[was_user ? users : strangers];
+    if (turns.empty()) return false;
+    take_turn(turns.take_next(), lock);
+    return true;
+  };
   steady_clock::time_point costly_from;
-  for (Kind kind = kStrangers;; kind = static_cast<Kind>((kind + 1) % kKinds)) {
+  for (bool was_user = false, was_costly_user = false;;) {
     changed_.wait(lock, [this] { return stopped_ || !waiting_.empty(); });
     if (stopped_) return;
+    const bool others_waited = serve(kStrangers, kUsers, was_user);
     const auto began = steady_clock::now();
-    const bool others_wait = !turns_[kStrangers].empty() || !turns_[kUsers].empty();
-    if (turns_[kind].empty() || (kind == kCostly && others_wait && began < costly_from)) continue;
-    take_turn(turns_[kind].take_next(), lock);
-    if (kind == kCostly) costly_from = began + 2 * (steady_clock::now() - began);
+    if (stopped_ || (others_waited && began < costly_from)) continue;
+    if (serve(kCostlyStrangers, kCostlyUsers, was_costly_user)) costly_from = began + 2 * (steady_clock::now() - began);
   }
 }
 

@@ -4,8 +4,8 @@
 // Connections take turns, by their networks and hosts. Those that have proved a user get every second turn. A turn is
 // one long request, or as many short ones as fit into a millisecond.
 //
-// A kilobyte of gzip can hold such a transaction. So requests with very many fields wait in a line of their own, which
-// gets half of the time at most while others wait.
+// A kilobyte of gzip can hold such a transaction. So requests with very many fields wait in lines of their own, which
+// get half of the time at most while others wait.
 #pragma once
 
 #include <absl/functional/any_invocable.h>
@@ -59,7 +59,7 @@ class ParseThread {
 
  private:
   using Turns = ByOrigin<Caller>;
-  enum Kind : uint8_t { kStrangers, kUsers, kCostly, kKinds };
+  enum Kind : uint8_t { kStrangers, kUsers, kCostlyStrangers, kCostlyUsers, kKinds };
   struct Line {
     std::map<uint64_t, Work> work;  // by ticket
     Kind kind = kStrangers;
