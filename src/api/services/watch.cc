@@ -25,6 +25,7 @@ class Responses final : public WatchStream::Responses {
   }
   bool sends_encoded() const override { return stream_->sends_encoded(); }
   void finish(Status status) override { stream_->finish(std::move(status)); }
+  bool finishes_on_any_thread() const override { return true; }
   size_t queued_bytes() const override { return stream_->queued_bytes(); }
   void on_drained(size_t below_bytes, absl::AnyInvocable<void()> ready) override {
     stream_->on_drained(below_bytes, std::move(ready));

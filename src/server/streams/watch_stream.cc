@@ -104,8 +104,9 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
     });
   }
 
-  // Does not wait for the hub, whose thread may hang with the disk. The caller holds no lock.
+  // If it can, it does not wait for the hub, whose thread may hang with the disk. The caller holds no lock.
   void send_away() {
+    if (!sink_->finishes_on_any_thread()) return close(errors::no_leader());
     closing_ = true;
     sink_->finish(errors::no_leader());
     close(std::nullopt);

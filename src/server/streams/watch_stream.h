@@ -22,6 +22,8 @@ class WatchStream {
     // A watch of these keys has begun for this user, or was refused with `status`. On the hub's thread.
     virtual void asked(const store::Identity&, const std::string& /*key*/, const std::string& /*range_end*/,
                        const Status& /*status*/) {}
+    // Whether finish() may be called on any thread, also during a write. Otherwise only the hub's thread calls it.
+    virtual bool finishes_on_any_thread() const { return false; }
   };
 
   // What the streams of a member share.
