@@ -613,9 +613,10 @@ void LocalMember::look_for_stall() {
   is_cut_off_ = is_stalled && (now - reached_leader_ms_ > patience_ms || !confirms_that_it_leads(known));
   if (is_stalled) is_cut_off_ ? leaderless_.tell_all() : leaderless_.tell_log_stands_still();
   if (is_stalled && !was_stalled)
-    log_warning(
-        "this member falls behind: clients that ask for a leader are sent away",
-        {{"reason", disk_hangs ? "writing or applying the log does not end" : "it can't connect to the leader"}});
+    log_warning("this member falls behind: clients that ask for a leader are sent away",
+                {{"reason", !disk_hangs                      ? "it can't connect to the leader"
+                            : offered_index_ > seen_applied_ ? "it still waits for a snapshot"
+                                                             : "writing or applying the log does not end"}});
 }
 
 void LocalMember::watch_the_time(const std::stop_token& stop) {

@@ -7,9 +7,30 @@
 #include <mutex>
 
 #include "members_fixture.h"
+#include "raft/log/log_store.h"
+#include "server/cluster/bootstrap.h"
 
 namespace kv::server {
 namespace {
+
+TEST(LoadIncarnations, Forgets_the_terms_of_a_leader_whose_entries_were_never_taken) {
+  using raft::Term;
+  const TempDirectory directory;
+  raft::LogStore::Options options;
+  options.path = directory.path() + "/log";
+  options.prepare_files = false;
+  const auto log = raft::LogStore::open(options);
+  ASSERT_TRUE(log.ok());
+  const raft::Entry entry{.index = raft::Index(1),
+                          .term = Term(2),
+                          .type = raft::EntryType::kNoop,
+                          .data = std::make_shared<const std::string>()};
+  ASSERT_TRUE((*log)->write(raft::HardState{.term = Term(3), .vote = {}, .commit = {}}, {entry}, true).ok());
+  raft::Incarnations known{.members = {{raft::NodeId(1), 10}}, .terms = {{Term(2), 20}, {Term(3), 30}}};
+  ASSERT_TRUE(store_incarnations(**log, known).ok());
+  known.terms.erase(Term(3));
+  EXPECT_EQ(*load_incarnations(**log, raft::NodeId(1), 11), known);
+}
 
 TEST(FirstStartInquiry, A_list_of_members_tells_whether_one_took_part) {
   ClusterInfo cluster;

@@ -54,8 +54,11 @@ Result<kvdpb::Bootstrap> identify(raft::LogStore& log, const MemberOptions& opti
 Result<raft::Incarnations> load_incarnations(raft::LogStore& log, raft::NodeId self, uint64_t own) {
   const auto stored = log.get_meta(kIncarnationsName);
   if (!stored.ok()) return stored.status();
-  const auto known = raft::decode_incarnations(stored->value_or(""));
+  auto known = raft::decode_incarnations(stored->value_or(""));
   if (!known) return Status(Code::kDataLoss, "the record of the members' incarnations in this member's log is damaged");
+  // A member that has stopped because its leader's log contradicts its own has not joined that leader's history.
+  const raft::Term last_term = log.term(log.last_index()).value_or(raft::Term());
+  known->terms.erase(known->terms.upper_bound(last_term), known->terms.end());
   if (known->members.contains(self)) return *known;
   // An earlier start that never took part may have had another member's flags.
   const raft::Incarnations first{.members = {{self, own}}};

@@ -265,7 +265,8 @@ void Replica::contradicted(const raft::Contradiction& found) {
         "the log of the leader, member " + hex_id(found.leader.value()) + ", has another entry at index " +
             to_string(found.index) +
             ", which is committed here: other members lost acknowledged writes. This member stops so that its copy "
-            "stays as it is. Compare the members' data (kvctl hashkv DIR) before anything is deleted"});
+            "stays as it is. Compare the members' data (kvctl hashkv DIR) before anything is deleted, and read "
+            "\"Two histories\" in docs/runbook.md"});
 }
 
 // The disk or the state can't be trusted: from here on nothing is written, applied or answered.
