@@ -40,8 +40,10 @@ void add_key_prefix(const std::string& prefix, Message& request) {
     const bool is_end = field->name() == "range_end";
     if (!is_end && !holds_key(field)) return;
     const std::string key = message.GetReflection()->GetString(message, field);
-    // A put without a key must remain an error.
-    if (key.empty() && (is_end || message.GetDescriptor() == etcdserverpb::PutRequest::descriptor())) return;
+    const bool writes = message.GetDescriptor() == etcdserverpb::PutRequest::descriptor() ||
+                        message.GetDescriptor() == etcdserverpb::DeleteRangeRequest::descriptor();
+    // A write without a key must remain an error.
+    if (key.empty() && (is_end || writes)) return;
     message.GetReflection()->SetString(
         &message, field, is_end && key == client::unbounded() ? client::prefix_end(prefix) : prefix + key);
   });

@@ -328,6 +328,8 @@ class SslStream final : public Stream {
     return {Outcome::State::kFailed};
   }
 
+  const char* how_closed() const { return ready() ? "closed by the other side" : "closed during the handshake"; }
+
   Outcome why_not(int result) {
     switch (SSL_get_error(ssl_.get(), result)) {
       case SSL_ERROR_WANT_READ: return {Outcome::State::kWantRead};
@@ -335,7 +337,7 @@ class SslStream final : public Stream {
       case SSL_ERROR_ZERO_RETURN: return {Outcome::State::kClosed};
       case SSL_ERROR_SYSCALL:
         if (wire_.cut != nullptr) return fail(wire_.cut);
-        return fail(wire_.error != 0 ? std::strerror(wire_.error) : "closed during the handshake");
+        return fail(wire_.error != 0 ? std::strerror(wire_.error) : how_closed());
       default: break;
     }
     if (wire_.refused_chain != nullptr) return fail(wire_.refused_chain);
@@ -343,7 +345,7 @@ class SslStream final : public Stream {
       // Many clients end without close_notify. The protocol inside (HTTP's lengths, frames) shows whether the
       // data was complete.
       ended_ = ready();
-      fail("closed during the handshake");
+      fail(how_closed());
       return {ended_ ? Outcome::State::kClosed : Outcome::State::kFailed};
     }
     const long verified = SSL_get_verify_result(ssl_.get());

@@ -496,6 +496,7 @@ class Proxy(ProxyCase):
         self.assertRegex(self.ctl("txn", text='value("b") = "1"\n\nput b 2\nget b\n\n\n'), r"(?s)SUCCESS.*\nb\n2\n")
         for consistency in "lss":
             self.assertEqual(self.ctl("get", "", "--from-key", f"--consistency={consistency}"), "b\n2\n")
+        self.assertIn("key is not provided", self.web()("/v3/kv/deleterange", {"range_end": b64("\0")})[1])
         self.assertEqual(self.ctl("del", "", "--from-key", "--prev-kv"), "1\nb\n2\n")
         self.assertEqual((member.get("a"), member.get("ns0")), ("outside", "outside"))
         with open(os.path.join(self.directory, "watch"), "w") as file:
