@@ -29,7 +29,7 @@ const char* malloc_conf = "background_thread:true,dirty_decay_ms:5000,muzzy_deca
 namespace kvd {
 namespace {
 
-// Freed pages can grow by half as much between two looks, however small the limit is.
+// Clients can add 10 MiB between two looks, however small the limit is.
 constexpr size_t kLeastTrimMarginBytes = 28 << 20;
 
 // 0 if it can't be read.

@@ -307,6 +307,29 @@ TEST(Passwords, A_hash_that_would_take_days_is_not_compared) {
   EXPECT_FALSE(compare(passwords, "guess", "$2a$31$" + std::string(53, '.')).value());
 }
 
+TEST(Passwords, The_first_unknown_user_is_answered_if_it_comes_while_others_are_dropped) {
+  std::promise<void> answered;
+  Passwords passwords(4);
+  const std::string hash = bcrypt_hash("secret", 4).value();
+  std::string empty;
+  const auto unknown_user_comes = [&](const Result<bool>&) {
+    passwords.compare(
+        {.network = "10.0.0.2", .user = "unknown"}, Secret(&empty), "", [] { return Status(); },
+        [&](const Result<bool>&) { answered.set_value(); });
+  };
+  const auto another_comes_and_leaves = [&] {
+    passwords.compare(
+        {.network = "10.0.0.1", .user = "bob", .has_left = [] { return true; }}, Secret(&empty), hash,
+        [] { return errors::canceled(); }, unknown_user_comes);
+    std::this_thread::sleep_for(std::chrono::milliseconds(150));  // at least until the next look for those that left
+    return errors::canceled();
+  };
+  passwords.compare({.network = "10.0.0.1", .user = "alice"}, Secret(&empty), hash, another_comes_and_leaves,
+                    [](const Result<bool>&) {});
+  EXPECT_EQ(answered.get_future().wait_for(std::chrono::seconds(20)), std::future_status::ready);
+  passwords.stop();
+}
+
 TEST(Passwords, Too_many_at_a_time_are_refused_and_all_are_answered) {
   Passwords passwords(10);
   std::atomic<int> answered{0}, refused{0};

@@ -257,7 +257,8 @@ void Passwords::run() {
     while (!stopped_ && tell_pretended(lock)) told = true;
     const bool hashed = !stopped_ && hash_one(lock);
     const bool compared = !stopped_ && compare_one(lock);
-    if (told || hashed || compared || stopped_) continue;
+    // An unknown user may have come while the lock was released.
+    if (told || hashed || compared || stopped_ || !unmeasured_.empty()) continue;
     pretended_.empty() ? work_.wait(lock)
                        : (void)work_.wait_until(lock, std::min(pretended_.begin()->first, next_sweep_));
   }
