@@ -3,7 +3,6 @@
 #include <sys/random.h>
 
 #include <algorithm>
-#include <array>
 #include <boost/asio/executor_work_guard.hpp>
 #include <boost/asio/post.hpp>
 #include <chrono>
@@ -28,6 +27,7 @@
 #include "raft/transport/transport_inbound.h"
 #include "raft/transport/transport_link.h"
 #include "raft/transport/transport_lookup.h"
+#include "raft/transport/transport_strangers.h"
 #include "raft/transport/transport_wire.h"
 
 namespace kv::raft {
@@ -47,13 +47,9 @@ constexpr size_t kMaxWaiting = 256;  // connections that wait for their handshak
 // for one. Members need few.
 constexpr auto kHandshakeInterval = std::chrono::milliseconds(5);
 constexpr int kHandshakesAtOnce = 100;
-// A made-up certificate chain costs 30 ms. So the steps of handshakes wait in line, and each is followed by a rest of
-// this many times its length.
-constexpr int kRestPerStep = 3;
-// A member waits in that line two or three times, and both sides may give up after a second.
+// A member waits in the line of handshakes two or three times, and both sides may give up after a second.
 constexpr size_t kManyHostsInHandshake = 3;
-constexpr auto kLongestHalt = std::chrono::milliseconds(500);               // about four such steps
-constexpr std::chrono::nanoseconds kLongestRest = std::chrono::seconds(1);  // the process may have been paused
+constexpr auto kLongestHalt = std::chrono::milliseconds(500);  // about four of the most costly steps
 
 uint64_t draw() {
   uint64_t value = 0;
@@ -74,7 +70,6 @@ class AsioTransport final : public Transport, public Inbound::Host {
         payloads_(std::move(payloads)),
         random_(draw()),
         tick_timer_(io_),
-        rest_timer_(io_),
         lookup_(io_),
         context_{io_,     options_,        draw(),          join_urls(options_.advertise_urls),
                  lookup_, on_unreachable_, on_stream_lost_, payloads_,
@@ -107,14 +102,15 @@ class AsioTransport final : public Transport, public Inbound::Host {
       }
       const auto endpoints = NameLookup::resolve(*place);
       if (endpoints.empty()) return {Code::kInvalidArgument, "peer URL \"" + url + "\": unknown host"};
-      Acceptor::Options waiting{.max_waiting = kMaxWaiting,
-                                .max_files = files_for_waiting() / options_.listen_urls.size(),
-                                .reuse_port = options_.reuse_port,
-                                .pace = Pace(kHandshakeInterval, kHandshakesAtOnce),
-                                .is_preferred = [this](const Origin& origin) { return is_members(origin); },
-                                .hosts_in_handshake = [this](bool members) { return handshakes_[members].hosts(); },
-                                .many_hosts = kManyHostsInHandshake,
-                                .longest_halt = kLongestHalt};
+      Acceptor::Options waiting{
+          .max_waiting = kMaxWaiting,
+          .max_files = files_for_waiting() / options_.listen_urls.size(),
+          .reuse_port = options_.reuse_port,
+          .pace = Pace(kHandshakeInterval, kHandshakesAtOnce),
+          .is_preferred = [this](const Origin& origin) { return is_members(origin); },
+          .hosts_in_handshake = [this](bool members) { return strangers_.hosts_in_line(members); },
+          .many_hosts = kManyHostsInHandshake,
+          .longest_halt = kLongestHalt};
       Acceptor& acceptor = acceptors_.emplace_back(
           io_, std::move(waiting),
           [this, secure = place->secure](Accepted accepted) { return take_in(std::move(accepted), secure); });
@@ -272,14 +268,10 @@ class AsioTransport final : public Transport, public Inbound::Host {
     stopped_ = true;
     work_.reset();
     tick_timer_.cancel();
-    rest_timer_.cancel();
-    handshake_places_.clear();
-    for (auto& line : handshakes_) line = {};
     for (Acceptor& acceptor : acceptors_) acceptor.close();
-    for (const auto& stranger : strangers_) stranger->close();
+    strangers_.close();
     for (const auto& [id, stream] : streams_) stream->close();
     for (const auto& link : all_links()) link->close();
-    strangers_.clear();
     streams_.clear();
   }
 
@@ -290,25 +282,9 @@ class AsioTransport final : public Transport, public Inbound::Host {
     const Origin origin = accepted.origin();
     StreamProtocol::socket socket = std::move(accepted).move_to(io_);
     if (!socket.is_open()) return false;
-    if (!strangers_.empty() && strangers_.size() >= max_strangers_)
-      stranger_to_close(origin).fail("too many connections without a handshake");
-    strangers_.push_back(
+    strangers_.add(
         std::make_shared<Inbound>(*this, std::move(socket), origin, now_ms(), secure ? options_.tls.get() : nullptr));
-    strangers_.back()->start();
     return secure;
-  }
-
-  // An honest one says hello at once, unless its handshake waits for this thread. The hosts of members keep half of the
-  // places.
-  Inbound& stranger_to_close(const Origin& newcomer) {
-    ByOrigin<Inbound*> of_members, of_others;
-    for (const bool waits : {false, true}) {
-      for (const auto& one : strangers_) {
-        if (handshake_places_.contains(one.get()) == waits)
-          (is_members(one->origin()) ? of_members : of_others).add(one->origin(), one.get());
-      }
-    }
-    return *(of_members.size() > of_others.size() ? of_members : of_others).first_to_go(newcomer);
   }
 
   // A flood may keep a member from saying hello, so the addresses of its URLs count too.
@@ -338,38 +314,7 @@ class AsioTransport final : public Transport, public Inbound::Host {
 
   const Options& inbound_options() const override { return options_; }
 
-  void line_up(Inbound& connection) override {
-    Handshakes& line = handshakes_[is_members(connection.origin()) ? 1 : 0];
-    handshake_places_[&connection] = {&line, line.add(connection.origin(), connection.shared_from_this())};
-    if (!resting_) rest({});
-  }
-
-  // Does the next step of a handshake after `pause`.
-  void rest(std::chrono::nanoseconds pause) {
-    resting_ = true;
-    rest_timer_.expires_after(pause);
-    rest_timer_.async_wait([this](const error_code&) {
-      resting_ = false;
-      const auto connection = stopped_ ? nullptr : next_handshake();
-      if (!connection) return;
-      if (const auto place = std::ranges::find(strangers_, connection); place != strangers_.end())
-        strangers_.splice(strangers_.end(), strangers_, place);
-      const auto began = std::chrono::steady_clock::now();
-      connection->handshake_step();
-      rest(std::min<std::chrono::nanoseconds>((std::chrono::steady_clock::now() - began) * kRestPerStep, kLongestRest));
-    });
-  }
-
-  // Every second turn is for the hosts of members. Null: no connection waits.
-  std::shared_ptr<Inbound> next_handshake() {
-    for (size_t i = 0; i < handshakes_.size(); ++i) {
-      auto& line = handshakes_[++handshake_turn_ % handshakes_.size()];
-      if (line.empty()) continue;
-      handshake_places_.erase(line.next().get());
-      return line.take_next();
-    }
-    return nullptr;
-  }
+  void line_up(Inbound& connection) override { strangers_.line_up(connection); }
 
   // A certificate for client use only is a user's, unless it names a member's host.
   bool may_be_member(const Inbound& connection) const override {
@@ -421,7 +366,7 @@ class AsioTransport final : public Transport, public Inbound::Host {
     if (payloads_.broken) payloads_.broken(hello.sender);
     if (!knows(hello.sender) && !learn(hello, connection.origin())) return Welcome::kTooMany;
     const auto self = connection.shared_from_this();
-    strangers_.remove(self);
+    strangers_.remove(connection);
     streams_.emplace(hello.sender, self);
     if (!is_learned(hello.sender)) set_origin(hello.sender, connection.origin());
     const auto link = find_or_make(hello.sender);
@@ -542,9 +487,7 @@ class AsioTransport final : public Transport, public Inbound::Host {
   void closed(Inbound& connection, bool stranger, std::string_view why) override {
     const auto self = connection.shared_from_this();
     if (stranger) {
-      strangers_.remove(self);
-      if (const auto waiting = handshake_places_.extract(&connection))
-        waiting.mapped().first->remove(waiting.mapped().second);
+      strangers_.remove(connection);
       if (why.empty()) return;
       if (const auto suppressed = stranger_log_.next())
         log_warning("closed a connection to the peer port",
@@ -642,10 +585,8 @@ class AsioTransport final : public Transport, public Inbound::Host {
     tick_timer_.async_wait([this](const error_code&) {
       if (stopped_) return;
       const int64_t now = now_ms();
-      // fail() takes the connection out of its container.
-      for (const auto& stranger : std::list(strangers_)) {
-        if (now - stranger->accepted_ms() >= options_.hello_timeout_ms) stranger->fail("no handshake in time");
-      }
+      strangers_.fail_accepted_until(now - options_.hello_timeout_ms);
+      // fail() takes the connection out of the map.
       for (const auto& [id, stream] : std::map(streams_)) {
         if (now - stream->last_read_ms() >= options_.idle_timeout_ms) stream->fail("no data for too long");
       }
@@ -671,17 +612,11 @@ class AsioTransport final : public Transport, public Inbound::Host {
   bool stopped_ = false;
   Random random_;
   asio::steady_timer tick_timer_;
-  asio::steady_timer rest_timer_;
-  bool resting_ = false;
-  const size_t max_strangers_ = std::min(options_.max_strangers, files_for_waiting());
-  using Handshakes = ByOrigin<std::shared_ptr<Inbound>>;
-  std::array<Handshakes, 2> handshakes_;  // that can go on; the second: of members' hosts
-  std::map<const Inbound*, std::pair<Handshakes*, Handshakes::Place>> handshake_places_;
-  size_t handshake_turn_ = 0;
   std::list<Acceptor> acceptors_;
   NameLookup lookup_;
   PeerLink::Context context_;
-  std::list<std::shared_ptr<Inbound>> strangers_;       // by the time of their last step
+  Strangers strangers_{io_, std::min(options_.max_strangers, files_for_waiting()),
+                       [this](const Origin& origin) { return is_members(origin); }};
   std::map<NodeId, std::shared_ptr<Inbound>> streams_;  // the one stream of each peer
   std::vector<Origin> expected_hosts_;
   std::set<NodeId> removed_;
