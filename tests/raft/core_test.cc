@@ -376,7 +376,8 @@ TEST(Core, Old_requests_and_compacted_entries_contradict_nothing) {
   EXPECT_FALSE(follower.core().take_ready().contradiction);
 }
 
-TEST(Core, A_leader_tells_which_follower_lost_what_it_had_acknowledged) {
+// A first member gets its configuration from its flags again. One that has joined has none on an empty disk.
+void expect_that_the_leader_notices_an_emptied_follower(bool keeps_configuration) {
   Cluster cluster;
   add_voters(cluster, {1, 2, 3});
   Node& leader = cluster.node(NodeId(1));
@@ -391,6 +392,7 @@ TEST(Core, A_leader_tells_which_follower_lost_what_it_had_acknowledged) {
   emptied.machine.applied = {};
   emptied.machine.applied_term = {};
   emptied.machine.commands.clear();
+  if (!keeps_configuration) emptied.machine.configuration = {};
   cluster.start(NodeId(2));
   const auto lost = [&] {
     std::vector<NodeId> out;
@@ -407,6 +409,14 @@ TEST(Core, A_leader_tells_which_follower_lost_what_it_had_acknowledged) {
     ASSERT_TRUE(cluster.stabilize());
   }
   EXPECT_EQ(lost(), ids({2}));
+}
+
+TEST(Core, A_leader_tells_which_follower_lost_what_it_had_acknowledged) {
+  expect_that_the_leader_notices_an_emptied_follower(/*keeps_configuration=*/true);
+}
+
+TEST(Core, So_it_does_if_that_follower_has_lost_its_configuration_too) {
+  expect_that_the_leader_notices_an_emptied_follower(/*keeps_configuration=*/false);
 }
 
 TEST(Core, Forwards_a_bounded_number_of_bytes_in_one_Ready) {

@@ -116,7 +116,11 @@ void Core::State::on(const Message& message, const AppendReply& reply) {
   }
   if (!reply.index) {
     // It refuses even the beginning of the log: it has no configuration to apply changes to (core.h, InitialState).
-    if (peer->progress.state() == ProgressState::kProbe && !peer->progress.match()) offer_snapshot(*peer);
+    if (peer->progress.match()) {
+      ++peer->refused_at_match;  // its disk was emptied, or the answer is old
+    } else if (peer->progress.state() == ProgressState::kProbe) {
+      offer_snapshot(*peer);
+    }
     return;
   }
   // Backtracking by conflict term (3.5, end): the follower's hint skips what is newer than our entry at `index`, and
