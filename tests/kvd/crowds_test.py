@@ -19,7 +19,7 @@ import unittest
 import urllib.error
 import urllib.request
 
-from http2 import GRPC, PREFACE, SETTINGS, Connection, field, frame, head, indexed, literal, message, varint
+from http2 import GRPC, PREFACE, SETTINGS, Connection, field, frame, head, indexed, literal, many_calls, message, varint
 from kvd_process import Refused, Unreachable, b64, free_port, until
 from one_member import BUDGET_MIB, LARGE, OneMember
 
@@ -46,6 +46,18 @@ class Crowds(OneMember):
                 connection.request(2 * number + 1, block, end=False)
         self.pace()
         return connection
+
+    def test_a_busy_member_begins_no_calls_of_clients_that_have_left(self):
+        calls = many_calls("/etcdserverpb.Watch/Watch", None, 900)
+        self.member.process.send_signal(signal.SIGSTOP)
+        clients = [self.connect() for _ in range(500)]
+        for client in clients:
+            client.send(calls)
+            client.socket.shutdown(socket.SHUT_WR)
+        self.member.process.send_signal(signal.SIGCONT)
+        for client in clients:
+            client.discard_answers()
+        self.assertLess(self.metric('\ngrpc_server_started_total{.*grpc_method="Watch"'), 15_000)  # it begins about 500
 
     def test_commas_in_binary_metadata_make_no_thousands_of_fields(self):
         self.open_watch_streams(500, "-bin", "," * 4000, copies=4).wait_for_refusals(500)

@@ -57,6 +57,15 @@ def message(body, compressed=False):
     return bytes([compressed]) + struct.pack(">I", len(body)) + body
 
 
+def many_calls(path, body, count):
+    """The first gRPC calls of a connection, in a few bytes each. Without a body they stay open."""
+    fields = {":method": "POST", ":scheme": "http", ":path": path, ":authority": "x", "content-type": "application/grpc", "te": "trailers"}
+    first = b"".join(literal(name, value, index=True) for name, value in fields.items())
+    later = b"".join(indexed(62 + age) for age in reversed(range(len(fields))))
+    return b"".join(frame(HEADERS, END_HEADERS, stream, first if stream == 1 else later)
+                    + (frame(DATA, END_STREAM, stream, body) if body else b"") for stream in range(1, 2 * count, 2))
+
+
 class Connection:
     """`window`: how much the other side may send on each stream; `receive`: the size of the socket's buffer."""
 

@@ -86,7 +86,11 @@ void Connection::wait_readable() {
 
 void Connection::resume_reading() { wait_readable(); }
 
+// In HTTP/2, the end of input cancels all calls. A busy thread would begin hundreds for each client that has left, and
+// keep them until that connection's next turn. So it looks ahead, here and in start_session().
 void Connection::go_on() {
+  has_waited_ = true;
+  if (is_http2_ && state_ == State::kTalking && socket_->peer_has_closed()) return close();
   write_some();
   if (!unread_.empty() || (!reading_ && !input_ended_)) read_some();
 }
@@ -144,32 +148,26 @@ void Connection::receive(std::string_view bytes) {
     case State::kClosed: return;
     case State::kSniffing: break;
   }
-  if (const std::string_view agreed = socket_->protocol(); !agreed.empty()) {
-    start_session(/*http2=*/agreed == "h2");
-    session_->receive(bytes);
-    return;
-  }
-  if (sniffed_.empty() && bytes.starts_with(kPreface)) {
-    start_session(/*http2=*/true);
-    session_->receive(bytes);
-    return;
-  }
+  if (const std::string_view agreed = socket_->protocol(); !agreed.empty())
+    return start_session(/*http2=*/agreed == "h2", bytes);
+  if (sniffed_.empty() && bytes.starts_with(kPreface)) return start_session(/*http2=*/true, bytes);
   sniffed_ += bytes;
   const size_t known = std::min(sniffed_.size(), kPreface.size());
   const bool maybe_http2 = sniffed_.compare(0, known, kPreface, 0, known) == 0;
   if (maybe_http2 && known < kPreface.size()) return;  // a piece of the preface; the timer is running
-  const std::string first = std::exchange(sniffed_, {});
-  start_session(maybe_http2);
-  session_->receive(first);
+  start_session(maybe_http2, std::exchange(sniffed_, {}));
 }
 
-void Connection::start_session(bool http2) {
+void Connection::start_session(bool http2, std::string_view first_bytes) {
+  if (http2 && has_waited_ && socket_->peer_has_closed()) return close();
   Timer::cancel();
   leave_queue();
   certificate_user_ = socket_->certificate_user();
+  is_http2_ = http2;
   session_ = http2 ? make_http2_session(core_, *this) : make_http1_session(core_, *this);
   state_ = State::kTalking;
   if (draining_) session_->drain();
+  session_->receive(first_bytes);
 }
 
 size_t Connection::write(const char* data, size_t size) {

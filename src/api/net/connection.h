@@ -94,7 +94,7 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   void on_end_of_input();
   void receive_in_time(std::string_view bytes);
   void receive(std::string_view bytes);
-  void start_session(bool http2);
+  void start_session(bool http2, std::string_view first_bytes);
   void queue_up();
   void leave_queue();
   // Returns how many bytes the socket accepted; fewer than `size` when it is full for now, or broken.
@@ -116,6 +116,8 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   bool reading_ = false;  // a wait for readable is pending
   bool blocked_ = false;  // a wait for writable is pending
   int64_t unblocked_ms_ = -1;
+  bool is_http2_ = false;
+  bool has_waited_ = false;  // in a line of its thread
   bool input_ended_ = false;
   bool draining_ = false;
   bool given_up_ = false;

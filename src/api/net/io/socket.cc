@@ -1,5 +1,6 @@
 #include "api/net/io/socket.h"
 
+#include <poll.h>
 #include <sys/socket.h>
 
 #include <algorithm>
@@ -57,6 +58,11 @@ class PlainSocket : public Socket {
     socket_.async_wait(asio::socket_base::wait_write, [ready = std::move(ready)](const error_code& error) mutable {
       if (error != asio::error::operation_aborted) ready();
     });
+  }
+
+  bool peer_has_closed() override {
+    pollfd asked{.fd = socket_.native_handle(), .events = POLLRDHUP, .revents = 0};
+    return ::poll(&asked, 1, 0) == 1 && (asked.revents & POLLRDHUP) != 0;
   }
 
   void shutdown_write() override {
@@ -209,6 +215,7 @@ class EitherSocket final : public Socket {
   Transfer write(const char* data, size_t size) override { return socket_->write(data, size); }
   void wait_readable(Ready ready) override { socket_->wait_readable(std::move(ready)); }
   void wait_writable(Ready ready) override { socket_->wait_writable(std::move(ready)); }
+  bool peer_has_closed() override { return socket_->peer_has_closed(); }
   void shutdown_write() override { socket_->shutdown_write(); }
   void close() override { socket_->close(); }
   const std::string& peer() const override { return socket_->peer(); }

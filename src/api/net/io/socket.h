@@ -39,6 +39,9 @@ class Socket {
   virtual void wait_readable(Ready ready) = 0;
   virtual void wait_writable(Ready ready) = 0;
 
+  // Whether the peer has ended its output, also if some of that is still unread. It costs a system call.
+  virtual bool peer_has_closed() { return false; }
+
   // Ends the output: the peer reads an end of file. What the peer sends can still be read.
   virtual void shutdown_write() = 0;
   virtual void close() = 0;
