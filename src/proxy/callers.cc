@@ -7,6 +7,7 @@
 #include <string_view>
 #include <utility>
 
+#include "accept/ip_address.h"
 #include "accept/trusted_proxies.h"
 #include "base/utf8.h"
 #include "client/connection/calls.h"
@@ -56,6 +57,8 @@ client::Metadata with_token(client::Metadata metadata, const std::string& token)
 
 }  // namespace
 
+Origin origin_of(const CallContext& call) { return IpAddress::of_name(call.peer).value_or(IpAddress()).origin(); }
+
 void Callers::introduce(Upstream& upstream, const CallContext& call, std::stop_token stop, Then then) {
   auto metadata = metadata_of(call);
   if (!metadata.ok()) return then(metadata.status());
@@ -82,6 +85,7 @@ void Callers::introduce(Upstream& upstream, const CallContext& call, std::stop_t
       {.path = "/etcdserverpb.Auth/Authenticate",
        .bytes = request.SerializeAsString(),
        .metadata = address_of(call),
+       .caller = origin_of(call),
        .timeout = std::chrono::seconds(30),
        .stop = std::move(stop)},
       [this, &upstream, connection = call.connection, host, basic = call.basic, metadata = *std::move(metadata),

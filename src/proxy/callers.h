@@ -12,10 +12,13 @@
 #include <string>
 #include <unordered_map>
 
-#include "proxy/upstream.h"
+#include "proxy/upstream/upstream.h"
 #include "server/call/call.h"
 
 namespace kv::proxy {
+
+// Where the call comes from. All clients of Unix sockets have one origin.
+Origin origin_of(const CallContext& call);
 
 // Any thread.
 class Callers {

@@ -11,7 +11,7 @@
 #include <utility>
 #include <vector>
 
-#include "proxy/upstream.h"
+#include "proxy/upstream/upstream.h"
 
 namespace kv::proxy {
 

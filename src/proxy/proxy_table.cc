@@ -20,6 +20,7 @@
 #include "etcdserverpb/rpc.pb.h"
 #include "proxy/answer_turns.h"
 #include "proxy/callers.h"
+#include "proxy/drop_limit.h"
 #include "proxy/key_prefix.h"
 #include "proxy/large_message.h"
 #include "proxy/proxy_list.h"
@@ -27,7 +28,7 @@
 #include "proxy/shared_watches.h"
 #include "proxy/tls_relay.h"
 #include "proxy/tunnel.h"
-#include "proxy/upstream.h"
+#include "proxy/upstream/upstream.h"
 #include "server/call/errors.h"
 #include "server/call/shared_reads.h"
 #include "v3electionpb/v3election.pb.h"
@@ -191,7 +192,7 @@ class ClusterProxy final : public Proxy {
         // Compressing an event for each of a stream's watches would hold up the thread that all joined watches share.
         if (path == "/etcdserverpb.Watch/Watch" && !has_user && !stream->compresses())
           return watches_.serve(std::move(stream));
-        open_tunnel(upstream_, callers_, intake_, long_messages_, path, *response, std::move(stream));
+        open_tunnel(upstream_, drops_, callers_, intake_, long_messages_, path, *response, std::move(stream));
       };
     }
     return row;
@@ -310,6 +311,22 @@ class ClusterProxy final : public Proxy {
   // `line`: where the call waits for its turn. May be null.
   void call_for(const CallPtr& call, Upstream::Request request, AnswerTurns::Line* line, Answered answered) {
     const std::stop_token stop = request.stop;
+    drops_.admit(*call, stop,
+                 [this, call, line, request = std::move(request),
+                  answered = std::move(answered)](DropLimit::Ticket ticket) mutable {
+                   if (!ticket) return answered(server::errors::canceled(), {}, nullptr);
+                   call_admitted(call, std::move(request), line,
+                                 [ticket = std::move(ticket), answered = std::move(answered)](
+                                     const Status& status, std::string bytes, Turn turn) mutable {
+                                   ticket.reset();
+                                   answered(status, std::move(bytes), std::move(turn));
+                                 });
+                 });
+  }
+
+  void call_admitted(const CallPtr& call, Upstream::Request request, AnswerTurns::Line* line, Answered answered) {
+    const std::stop_token stop = request.stop;
+    request.caller = origin_of(*call);
     // The upstream answers a login while it stops, too.
     Upstream& upstream = *upstream_;
     auto introduced = [this, &upstream, call, stop, line, request = std::move(request),
@@ -422,6 +439,7 @@ class ClusterProxy final : public Proxy {
   ProxyList proxies_;
   RangeCache cache_;
   AnswerTurns turns_;
+  DropLimit drops_;
   Intake intake_;
   Callers callers_;
   server::SharedReads health_reads_{[this](auto done) { read_for_health(std::move(done)); }};

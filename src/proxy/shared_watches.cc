@@ -6,9 +6,9 @@
 #include <iterator>
 #include <utility>
 
-#include "accept/ip_address.h"
 #include "base/metrics.h"
 #include "base/system/network.h"
+#include "proxy/callers.h"
 #include "proxy/key_prefix.h"
 #include "proxy/large_message.h"
 #include "proxy/shared_watches_state.h"
@@ -43,6 +43,12 @@ ResponseHeader to_proto(const client::ResponseHeader& from) {
   header.set_revision(from.revision);
   header.set_raft_term(from.raft_term);
   return header;
+}
+
+// An end of one zero byte means all keys from the first on.
+bool is_empty_range(const WatchCreateRequest& watch) {
+  const std::string& end = watch.range_end();
+  return !end.empty() && end != std::string_view("\0", 1) && end <= watch.key();
 }
 
 void read_next_request(const std::shared_ptr<api::ServerStream>& stream) {
@@ -97,7 +103,7 @@ void SharedWatches::stop() {
 
 void SharedWatches::serve(std::shared_ptr<api::ServerStream> stream) {
   api::ServerStream& in = *stream;
-  const Origin origin = IpAddress::of_name(in.call()->peer).value_or(IpAddress()).origin();
+  const Origin origin = origin_of(*in.call());
   auto caller = std::make_shared<Caller>(Caller{.stream = std::move(stream),
                                                 .network = network_of(in.call()->peer),
                                                 .payer = {origin.network, origin.host, ++last_caller_}});
@@ -170,6 +176,7 @@ bool SharedWatches::draw(Caller& caller, size_t bytes) {
 void SharedWatches::created(Caller& caller, const std::shared_ptr<Watch>& watch, Status status,
                             const ResponseHeader& header) {
   const bool taken = caller.watches.contains(watch->id);
+  if (status.ok() && is_empty_range(watch->wanted)) status = {Code::kOutOfRange, "mvcc: watcher range is empty"};
   if (status.ok() && !taken && !draw(caller, memory_bytes(watch->wanted))) status = server::errors::too_many_requests();
   WatchResponse response;
   *response.mutable_header() = header;

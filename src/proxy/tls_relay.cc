@@ -16,7 +16,7 @@
 #include "base/log.h"
 #include "base/system/thread.h"
 #include "client/connection/address.h"
-#include "proxy/link.h"
+#include "proxy/upstream/link.h"
 
 namespace kv::proxy {
 namespace {

@@ -30,23 +30,33 @@ class Tunnel final : public Exchange::Listener, public std::enable_shared_from_t
         stream_(std::move(stream)),
         memory_(stream_->call()->memory, stream_->call()->client) {}
 
-  void open(Callers& callers, const std::string& path) {
+  void open(DropLimit& drops, Callers& callers, const std::string& path) {
     const auto self = shared_from_this();
     stream_->on_request = [self](const api::MessagePtr& request) { self->take(request->SerializeAsString()); };
     stream_->on_half_close = [self] { self->upstream_->post([self] { self->half_close(); }); };
     stream_->on_cancel = [self] { self->end(server::errors::canceled()); };
-    callers.introduce(*upstream_, *stream_->call(), stop_.get_token(), [self, path](Result<client::Metadata> metadata) {
-      if (!metadata.ok()) return self->end(metadata.status());
-      const Exchange::Head head{.path = path, .metadata = *std::move(metadata)};
-      if (!self->upstream_->post([self, head] { self->connect(head); })) self->end(server::errors::stopped());
+    drops.admit(*stream_->call(), stop_.get_token(), [self, &callers, path](const Ticket& ticket) {
+      if (ticket) self->introduce(callers, path, ticket);
     });
   }
 
  private:
+  using Ticket = DropLimit::Ticket;
   using Request = std::shared_ptr<const std::string>;
   using Room = std::shared_ptr<Intake::Room>;
 
   // ---- any thread ----
+
+  void introduce(Callers& callers, const std::string& path, const Ticket& ticket) {
+    const auto introduced = [self = shared_from_this(), path, ticket](Result<client::Metadata> metadata) {
+      if (!metadata.ok()) return self->end(metadata.status());
+      const Exchange::Head head{.path = path, .metadata = *std::move(metadata)};
+      if (!self->upstream_->post_in_turn(origin_of(*self->stream_->call()),
+                                         [self, head, ticket] { self->connect(head, ticket); }))
+        self->end(server::errors::stopped());
+    };
+    callers.introduce(*upstream_, *stream_->call(), stop_.get_token(), introduced);
+  }
 
   // The first status counts, and what the stop ends has another.
   void end(const Status& status) {
@@ -112,11 +122,12 @@ class Tunnel final : public Exchange::Listener, public std::enable_shared_from_t
 
   // ---- on the upstream's thread ----
 
-  void connect(const Exchange::Head& head) {
+  void connect(const Exchange::Head& head, const Ticket& ticket) {
     if (stop_.stop_requested()) return;
     const auto exchange = upstream_->open(head, shared_from_this());
     if (exchange->is_over()) return;
     exchange_ = exchange;
+    ticket_ = ticket;
     for (const Request& request : std::exchange(early_requests_, {})) exchange->send(request);
     if (is_half_closed_) exchange->close_output();
   }
@@ -131,12 +142,14 @@ class Tunnel final : public Exchange::Listener, public std::enable_shared_from_t
   }
 
   void on_long_message(size_t bytes) override {
+    ticket_.reset();
     intake_.wait(stream_->call(), bytes, stop_.get_token(), [self = shared_from_this()](Result<Room> room) {
       room.ok() ? self->read_on_soon(*std::move(room)) : self->end(room.status());
     });
   }
 
   void on_message(std::string message) override {
+    ticket_.reset();
     if (stream_->sends_encoded() || message.size() <= kConvertAtOnceBytes) {
       if (pass_on(message, std::move(room_))) exchange_->read_on();
       return;
@@ -151,6 +164,7 @@ class Tunnel final : public Exchange::Listener, public std::enable_shared_from_t
 
   void on_end(const Status& status, bool) override {
     exchange_.reset();
+    ticket_.reset();
     room_.reset();
     stream_->finish(status);
     stop_.request_stop();
@@ -165,6 +179,7 @@ class Tunnel final : public Exchange::Listener, public std::enable_shared_from_t
 
   // The upstream's thread owns these.
   std::shared_ptr<Exchange> exchange_;  // null before the caller's login, and after the end
+  Ticket ticket_;                       // until the first answer
   std::vector<Request> early_requests_;
   bool is_half_closed_ = false;
   Room room_;  // for the long message that is arriving
@@ -178,11 +193,11 @@ class Tunnel final : public Exchange::Listener, public std::enable_shared_from_t
 
 }  // namespace
 
-void open_tunnel(std::shared_ptr<Upstream> upstream, Callers& callers, Intake& intake, Converter& converter,
-                 const std::string& path, const google::protobuf::Message& response_prototype,
+void open_tunnel(std::shared_ptr<Upstream> upstream, DropLimit& drops, Callers& callers, Intake& intake,
+                 Converter& converter, const std::string& path, const google::protobuf::Message& response_prototype,
                  std::shared_ptr<api::ServerStream> stream) {
   std::make_shared<Tunnel>(std::move(upstream), intake, converter, response_prototype, std::move(stream))
-      ->open(callers, path);
+      ->open(drops, callers, path);
 }
 
 }  // namespace kv::proxy

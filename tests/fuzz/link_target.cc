@@ -12,7 +12,7 @@
 #include "base/check.h"
 #include "fuzz/http2_frames.h"
 #include "fuzz/scratch.h"
-#include "proxy/link.h"
+#include "proxy/upstream/link.h"
 
 namespace kv::fuzz {
 namespace {

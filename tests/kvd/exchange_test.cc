@@ -1,4 +1,4 @@
-#include "proxy/exchange.h"
+#include "proxy/upstream/exchange.h"
 
 #include <gtest/gtest.h>
 

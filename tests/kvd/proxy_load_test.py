@@ -21,7 +21,7 @@ from concurrent import futures
 
 import grpc
 
-from http2 import DATA, GRPC, WINDOW_UPDATE, Connection, field, frame, head, message
+from http2 import DATA, GRPC, PING, WINDOW_UPDATE, Connection, field, frame, head, many_calls, message
 from json_stream import JsonStream
 from kvd_process import b64, cluster, free_port, until
 from proxy_case import KVD, ProxyCase, peak_mib
@@ -48,6 +48,23 @@ class ProxyLoad(ProxyCase):
                     for connection in connections:
                         connection.close()
         self.assertNotIn("too_many_resets", member.log())
+
+    def test_a_flood_of_dropped_calls_stays_at_the_proxy(self):
+        member = self.member()
+        self.proxy(member)
+        member.call("/v3/lease/grant", {"TTL": 600, "ID": 1})
+        member.call("/v3/lock/lock", {"name": b64("l"), "lease": int(member.call("/v3/lease/grant", {"TTL": 600})["ID"])})
+        for path, body in ("/etcdserverpb.Lease/LeaseKeepAlive", None), ("/v3lockpb.Lock/Lock", message(field(1, b"l") + b"\x10\1")):
+            calls = many_calls(path, body, 900) + frame(PING, 0, 0, bytes(8))
+            began = time.monotonic()
+            for _ in range(100):
+                with contextlib.closing(Connection(self.port)) as client:
+                    client.socket.settimeout(60)
+                    client.send(calls)
+                    next(kind for kind, _ in client.frames() if kind == PING)
+            reached = self.count(member, "grpc_server_started_total", path.split("/")[-1])
+            self.assertLess(reached, 8000 + 4000 * (time.monotonic() - began), path)
+            self.assertEqual(self.web()("/v3/kv/put", {"key": b64("k")})[0], 200)  # from the same network
 
     def test_a_large_revision_needs_room_in_the_budget(self):
         member = self.member()

@@ -70,15 +70,16 @@ class JoinedWatches(ProxyCase):
             seen[result.get("watch_id")] += [event["kv"]["mod_revision"] for event in result["events"]]
         self.assertEqual(list(seen.values()), [revisions] * 100)
 
-    def test_a_negative_start_is_refused_as_by_a_member(self):
+    def test_a_negative_start_and_an_empty_range_are_refused_as_by_a_member(self):
         member = self.member()
         self.proxy(member)
-        answers = []
-        for port in member.client, self.port:
-            with JsonStream(port) as stream:
-                stream.send({"create_request": {"key": b64("k"), "start_revision": -1}})
-                answers.append(stream.result() | {"header": None})
-        self.assertEqual(*answers)
+        for wanted in {"start_revision": -1}, {"range_end": b64("k")}, {"range_end": b64("a")}:
+            answers = []
+            for port in member.client, self.port:
+                with JsonStream(port) as stream:
+                    stream.send({"create_request": {"key": b64("k"), **wanted}})
+                    answers.append(stream.result() | {"header": None})
+            self.assertEqual(*answers)
 
     def test_watches_of_the_future_cost_nothing_until_then(self):
         member = self.member("--unsafe-no-fsync")

@@ -18,7 +18,7 @@
 
 #include "base/status.h"
 #include "client/connection/options.h"
-#include "proxy/exchange.h"
+#include "proxy/upstream/exchange.h"
 
 namespace boost::asio {
 class io_context;

@@ -18,7 +18,7 @@
 #include <vector>
 
 #include "base/status.h"
-#include "proxy/link.h"
+#include "proxy/upstream/link.h"
 
 namespace kv::proxy {
 

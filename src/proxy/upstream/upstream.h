@@ -8,9 +8,10 @@
 #include <stop_token>
 #include <string>
 
+#include "accept/origin.h"
 #include "base/status.h"
 #include "client/connection/options.h"
-#include "proxy/exchange.h"
+#include "proxy/upstream/exchange.h"
 
 namespace kv::proxy {
 
@@ -29,6 +30,7 @@ class Upstream {
     std::string path;  // "/etcdserverpb.KV/Range"
     std::string bytes;
     client::Metadata metadata{};
+    Origin caller{};                       // see post_in_turn()
     std::chrono::milliseconds timeout{0};  // 0: none
     std::stop_token stop{};
     bool reads_only = false;   // may be sent again
@@ -48,6 +50,9 @@ class Upstream {
   // Run the task on the upstream's thread. After stop() it is dropped, and post() returns false.
   virtual bool post(std::function<void()> task) = 0;
   virtual void post_after(std::chrono::milliseconds pause, std::function<void()> task) = 0;
+  // The same as post() for a task that begins a call. Those can come faster than the thread begins them, so networks
+  // take turns, and so do the hosts of each.
+  virtual bool post_in_turn(const Origin& caller, std::function<void()> task) = 0;
 };
 
 }  // namespace kv::proxy

@@ -1,4 +1,4 @@
-#include "proxy/lane.h"
+#include "proxy/upstream/lane.h"
 
 #include <algorithm>
 #include <boost/asio/io_context.hpp>
@@ -9,7 +9,6 @@ namespace {
 
 using std::chrono::milliseconds;
 using std::chrono::steady_clock;
-using State = Link::State;
 
 // A member that is late by a few seconds reads two rounds of resets at once. These must still be fewer than its limit.
 constexpr size_t kPlaces = 450;
@@ -35,7 +34,7 @@ Lane::Lane(boost::asio::io_context& io, std::span<MemberAddress> members, size_t
 
 bool Lane::has_room(bool may_queue) {
   while (!reset_places_.empty() && reset_places_.front() <= steady_clock::now()) reset_places_.pop_front();
-  if (!may_queue && is_in(current_, State::kReady) && places_taken_ >= ways_[current_].link->exchanges_max())
+  if (!may_queue && is_in(current_, Link::State::kReady) && places_taken_ >= ways_[current_].link->exchanges_max())
     return false;
   return places_taken_ + reset_places_.size() < kPlaces && request_bytes_ < kLaneBytesMax;
 }
@@ -54,7 +53,7 @@ void Lane::leave_place(size_t request_bytes, bool was_reset) {
 
 void Lane::avoid() { avoided_until_ = steady_clock::now() + kAvoidedAfterRefusal; }
 
-bool Lane::is_in(size_t member, State state) const {
+bool Lane::is_in(size_t member, Link::State state) const {
   return ways_[member].link && ways_[member].link->state() == state;
 }
 
@@ -72,7 +71,7 @@ void Lane::close_if_unused() {
 
 void Lane::start(const std::shared_ptr<Exchange>& exchange, std::function<void(size_t)> started,
                  std::function<void()> too_many) {
-  if (waiting_.empty() && is_in(current_, State::kReady)) return begin({exchange, std::move(started)}, current_);
+  if (waiting_.empty() && is_in(current_, Link::State::kReady)) return begin({exchange, std::move(started)}, current_);
   std::erase_if(waiting_, [](const Waiting& one) { return one.exchange.expired(); });
   const bool is_first = waiting_.empty();
   waiting_.push_back({exchange, std::move(started), std::move(too_many), steady_clock::now() + dial_timeout_});
@@ -105,7 +104,7 @@ void Lane::search() {
     const Waiting late = std::move(waiting_.front());
     waiting_.pop_front();
     size_t silent = 0;  // the last resort
-    while (silent < ways_.size() && !is_in(silent, State::kSilent)) ++silent;
+    while (silent < ways_.size() && !is_in(silent, Link::State::kSilent)) ++silent;
     if (silent < ways_.size()) {
       begin(late, silent);
     } else if (const auto exchange = late.exchange.lock()) {
@@ -118,11 +117,11 @@ void Lane::search() {
 std::optional<size_t> Lane::try_members(Time now) {
   for (size_t step = 0; step < ways_.size(); ++step) {
     const size_t member = (current_ + step) % ways_.size();
-    if (is_in(member, State::kReady)) return member;
+    if (is_in(member, Link::State::kReady)) return member;
     const Way& way = ways_[member];
-    if (!way.link || (is_in(member, State::kClosed) && now - way.dialled_at >= kBetweenDials)) dial(member, now);
-    if (is_in(member, State::kClosed)) ways_[member].failure = way.link->failure();
-    if (is_in(member, State::kConnecting) && way.has_head_start && now - way.dialled_at < kHeadStart) break;
+    if (!way.link || (is_in(member, Link::State::kClosed) && now - way.dialled_at >= kBetweenDials)) dial(member, now);
+    if (is_in(member, Link::State::kClosed)) ways_[member].failure = way.link->failure();
+    if (is_in(member, Link::State::kConnecting) && way.has_head_start && now - way.dialled_at < kHeadStart) break;
   }
   return std::nullopt;
 }

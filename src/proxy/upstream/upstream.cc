@@ -1,4 +1,4 @@
-#include "proxy/upstream.h"
+#include "proxy/upstream/upstream.h"
 
 #include <algorithm>
 #include <array>
@@ -12,11 +12,12 @@
 #include <thread>
 #include <utility>
 
+#include "accept/by_origin.h"
 #include "base/random.h"
 #include "base/system/thread.h"
 #include "client/connection/retry.h"
-#include "proxy/lane.h"
 #include "proxy/large_message.h"
+#include "proxy/upstream/lane.h"
 #include "server/call/errors.h"
 
 namespace kv::proxy {
@@ -371,6 +372,8 @@ class ThreadUpstream final : public Upstream {
       if (std::exchange(is_stopped_, true)) return;
     }
     asio::post(cluster_->io, [this] {
+      while (run_next_in_line()) {
+      }
       for (const auto& work : std::set(cluster_->under_way)) work->abort(server::errors::stopped());
       cluster_->io.stop();
     });
@@ -381,7 +384,7 @@ class ThreadUpstream final : public Upstream {
   void call(Request request, Answered answered) override {
     // The call is destroyed on the upstream's thread, like its timers.
     const auto wanted = std::make_shared<std::pair<Request, Answered>>(std::move(request), std::move(answered));
-    const bool is_posted = post([this, wanted] {
+    const bool is_posted = post_in_turn(wanted->first.caller, [this, wanted] {
       std::make_shared<UnaryCall>(*cluster_, std::move(wanted->first), std::exchange(wanted->second, nullptr))
           ->begin(*this);
     });
@@ -405,10 +408,38 @@ class ThreadUpstream final : public Upstream {
     });
   }
 
+  bool post_in_turn(const Origin& caller, std::function<void()> task) override {
+    const std::lock_guard lock(mutex_);
+    if (is_stopped_) return false;
+    line_.add(caller, std::move(task));
+    if (!std::exchange(serves_line_, true)) asio::post(cluster_->io, [this] { serve_line(); });
+    return true;
+  }
+
  private:
+  void serve_line() {
+    constexpr int kTasksInTurn = 64;  // then the links are served
+    for (int tasks = 0; tasks < kTasksInTurn; ++tasks)
+      if (!run_next_in_line()) return;
+    asio::post(cluster_->io, [this] { serve_line(); });
+  }
+
+  // False: the line is empty.
+  bool run_next_in_line() {
+    std::unique_lock lock(mutex_);
+    serves_line_ = !line_.empty();
+    if (line_.empty()) return false;
+    const std::function<void()> task = line_.take_next();
+    lock.unlock();
+    task();
+    return true;
+  }
+
   std::unique_ptr<Cluster> cluster_;
-  std::mutex mutex_;  // guards the next
+  std::mutex mutex_;  // guards the next three
   bool is_stopped_ = false;
+  ByOrigin<std::function<void()>> line_;
+  bool serves_line_ = false;  // serve_line() runs, or is posted
   std::thread thread_;
 };
 

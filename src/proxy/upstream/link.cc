@@ -1,4 +1,4 @@
-#include "proxy/link.h"
+#include "proxy/upstream/link.h"
 
 #include <nghttp2/nghttp2.h>
 
