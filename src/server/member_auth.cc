@@ -77,7 +77,9 @@ void LocalMember::compare(std::shared_ptr<Login> login) {
   if (state->user(login->user) == nullptr) shorten_unknown(login->user);
   LoginLimit& limit = login_limit_of(*state, login->user);
   const std::string& peer = login->call->peer;
-  if (Status wait = limit.may_try(login->user, peer, now_ms()); !wait.ok()) return login->done(std::move(wait));
+  const bool is_known = known_logins_.contains_address(login->user, peer);
+  if (Status wait = limit.may_try(login->user, peer, now_ms(), is_known); !wait.ok())
+    return login->done(std::move(wait));
   // An unknown user, or one that has only a certificate, is refused like a wrong password, and no faster.
   const store::AuthUser* user = state->user(login->user);
   std::string hash = user != nullptr && !user->no_password ? user->password_hash : std::string();
@@ -92,8 +94,8 @@ void LocalMember::compare(std::shared_ptr<Login> login) {
       }};
   // Asked again when it is its turn: otherwise a client could have hundreds of guesses compared by sending them at
   // once.
-  auto may_begin = [&limit, call = l.call, user = l.user] {
-    return call->cancelled() ? errors::canceled() : limit.may_try(user, call->peer, now_ms());
+  auto may_begin = [&limit, is_known, call = l.call, user = l.user] {
+    return call->cancelled() ? errors::canceled() : limit.may_try(user, call->peer, now_ms(), is_known);
   };
   const std::shared_ptr<void> waits = count_waiting_login(l.call->client);
   passwords_.compare(

@@ -585,6 +585,32 @@ TEST(LoginLimit, The_same_wrong_password_again_is_no_new_guess) {
   EXPECT_FALSE(limit.may_try("alice", "10.0.0.1:9", 100).ok());
 }
 
+std::string in_one_network(uint64_t host) { return "[fd00::" + std::to_string(host) + "]:9"; }
+
+TEST(LoginLimit, One_address_of_IPv6_does_not_lock_its_neighbours_out) {
+  LoginLimit limit;
+  for (uint64_t guess = 0; guess < 20; ++guess) limit.failed("alice", in_one_network(1), guess, 0);
+  EXPECT_FALSE(limit.may_try("alice", in_one_network(1), 0, /*is_known=*/true).ok());
+  EXPECT_TRUE(limit.may_try("alice", in_one_network(2), 0).ok());
+}
+
+TEST(LoginLimit, Many_addresses_of_a_network_lock_out_only_those_that_are_not_known) {
+  LoginLimit limit;
+  constexpr uint64_t kOldPassword = 1000;
+  for (uint64_t host = 1; host < 20; ++host) limit.failed("alice", in_one_network(host), kOldPassword, 0);
+  EXPECT_TRUE(limit.may_try("alice", in_one_network(99), 0).ok());
+  // An old mistake at first does not make an address's guesses free.
+  for (uint64_t host = 2; host < 2 + LoginLimit::kFreeFailures; ++host)
+    limit.failed("alice", in_one_network(host), host, 0);
+  EXPECT_FALSE(limit.may_try("alice", in_one_network(99), 0).ok());
+  EXPECT_TRUE(limit.may_try("alice", in_one_network(99), 0, /*is_known=*/true).ok());
+
+  KnownLogins logins;
+  logins.add("alice", in_one_network(99));
+  EXPECT_TRUE(logins.contains_address("alice", in_one_network(99)));
+  EXPECT_FALSE(logins.contains_address("alice", in_one_network(98)));
+}
+
 TEST(LoginLimit, It_forgets_and_does_not_grow) {
   LoginLimit limit;
   for (uint64_t i = 0; i < 5; ++i) limit.failed("alice", "10.0.0.1:9", i, 0);

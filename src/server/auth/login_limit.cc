@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <cstring>
 #include <random>
+#include <utility>
 
 #include "base/system/network.h"
 #include "server/auth/secret.h"
@@ -28,19 +29,30 @@ uint64_t draw_salt() {
 
 }  // namespace
 
-std::string login_name(std::string_view user, std::string_view peer) {
-  // A user's name can't be mistaken for part of an address: the address comes first, and has no blank.
+// A user's name can't be mistaken for part of an address: the address comes first, and has no blank.
+std::string name_in_network(std::string_view user, std::string_view peer) {
   return sha256(network_of(peer).append(" ").append(user));
+}
+
+std::string name_at_address(std::string_view user, std::string_view peer) {
+  return sha256(std::string(peer.substr(0, peer.rfind(':'))).append(" ").append(user));
 }
 
 LoginLimit::LoginLimit() : salt_{draw_salt(), draw_salt()} {}
 
+LoginLimit::Pair* LoginLimit::find(const std::string& name) {
+  const auto found = by_name_.find(name);
+  return found == by_name_.end() ? nullptr : &*found->second;
+}
+
+bool LoginLimit::has_failed(const std::string& name, uint64_t mark) {
+  const Pair* const pair = find(name);
+  return pair != nullptr && std::ranges::count(pair->mistakes, mark) > 0;
+}
+
 bool LoginLimit::has_failed(std::string_view user, std::string_view peer, uint64_t mark) {
   const std::lock_guard lock(mutex_);
-  const auto found = by_name_.find(login_name(user, peer));
-  if (found == by_name_.end()) return false;
-  const std::vector<uint64_t>& mistakes = found->second->mistakes;
-  return std::find(mistakes.begin(), mistakes.end(), mark) != mistakes.end();
+  return has_failed(name_at_address(user, peer), mark) || has_failed(name_in_network(user, peer), mark);
 }
 
 uint64_t LoginLimit::mark_of(std::string_view password, std::string_view hash) const {
@@ -52,17 +64,30 @@ uint64_t LoginLimit::mark_of(std::string_view password, std::string_view hash) c
   return mark;
 }
 
-Status LoginLimit::may_try(std::string_view user, std::string_view peer, int64_t now_ms) {
+Status LoginLimit::may_try(std::string_view user, std::string_view peer, int64_t now_ms, bool is_known) {
   const std::lock_guard lock(mutex_);
   while (!pairs_.empty() && pairs_.front().last_ms + kForgetMs <= now_ms) drop_first();
-  const auto found = by_name_.find(login_name(user, peer));
-  if (found == by_name_.end() || found->second->not_before_ms <= now_ms) return {};
-  return errors::too_many_requests();
+  const auto waits = [&](const std::string& name) {
+    const Pair* const pair = find(name);
+    return pair != nullptr && pair->not_before_ms > now_ms;
+  };
+  const bool must_wait = waits(name_at_address(user, peer)) || (!is_known && waits(name_in_network(user, peer)));
+  return must_wait ? errors::too_many_requests() : Status();
 }
 
 void LoginLimit::failed(std::string_view user, std::string_view peer, uint64_t mark, int64_t now_ms) {
+  const std::string address = name_at_address(user, peer), network = name_in_network(user, peer);
   const std::lock_guard lock(mutex_);
-  std::string name = login_name(user, peer);
+  // An old mistake makes no new pair, or a network could push all others out for free.
+  if (address == network || has_failed(network, mark)) return (void)count_failure(network, mark, now_ms);
+  Pair& pair = count_failure(address, mark, now_ms);
+  if (now_ms < pair.counts_for_network_until_ms) return;
+  // The network forgets one address before it counts again. So a network can keep only some thirty guessing.
+  pair.counts_for_network_until_ms = now_ms + 2 * kForgetMs;
+  count_failure(network, mark, now_ms);
+}
+
+LoginLimit::Pair& LoginLimit::count_failure(std::string name, uint64_t mark, int64_t now_ms) {
   const auto found = by_name_.find(name);
   if (found == by_name_.end()) {
     if (pairs_.size() >= kMaxPairs) drop_first();
@@ -73,17 +98,19 @@ void LoginLimit::failed(std::string_view user, std::string_view peer, uint64_t m
   }
   Pair& pair = pairs_.back();
   pair.last_ms = now_ms;
-  if (std::find(pair.mistakes.begin(), pair.mistakes.end(), mark) != pair.mistakes.end()) return;
+  if (std::ranges::count(pair.mistakes, mark) > 0) return pair;
   if (pair.mistakes.size() == kKnownMistakes) pair.mistakes.erase(pair.mistakes.begin());
   pair.mistakes.push_back(mark);
-  if (++pair.failures <= kFreeFailures) return;
+  if (++pair.failures <= kFreeFailures) return pair;
   const int doublings = std::min(pair.failures - kFreeFailures - 1, 16);
   pair.not_before_ms = now_ms + std::min(kFirstWaitMs << doublings, kLongestWaitMs);
+  return pair;
 }
 
+// The network's count stays: the guesser may be a neighbour.
 void LoginLimit::succeeded(std::string_view user, std::string_view peer) {
   const std::lock_guard lock(mutex_);
-  const auto found = by_name_.find(login_name(user, peer));
+  const auto found = by_name_.find(name_at_address(user, peer));
   if (found == by_name_.end()) return;
   const auto pair = found->second;
   by_name_.erase(found);
