@@ -8,8 +8,8 @@
 #include <cstdlib>
 #include <ctime>
 #include <map>
-#include <set>
 #include <thread>
+#include <tuple>
 #include <utility>
 
 #include "archive/web_client.h"
@@ -86,8 +86,6 @@ class S3Place final : public Place {
 
   Result<std::vector<Stored>> list() override {
     std::vector<Stored> found;
-    std::set<std::string> seen;  // a backup that is listed twice must not count twice among those that are kept
-    size_t listed = 0;
     std::map<std::string, std::string> query = {{"list-type", "2"}, {"prefix", prefix_ + "kvd-"}};
     for (int page = 0;; ++page) {
       if (page == kMaxPages) return Status(Code::kResourceExhausted, place() + ": the listing does not end");
@@ -104,15 +102,20 @@ class S3Place final : public Place {
         const std::string key = first(entry, "Key");
         if (!key.starts_with(prefix_)) continue;
         const auto name = Name::parse(key.substr(prefix_.size()));
-        listed += name.has_value();
-        if (name && seen.insert(name->text()).second)
-          found.push_back({*name, std::strtoull(first(entry, "Size").c_str(), nullptr, 10)});
+        if (name) found.push_back({*name, std::strtoull(first(entry, "Size").c_str(), nullptr, 10)});
       }
-      if (listed > kMaxNames) return Status(Code::kResourceExhausted, place() + ": the listing is too long");
+      if (found.size() > kMaxNames) return Status(Code::kResourceExhausted, place() + ": the listing is too long");
       if (next.empty()) break;
       query["continuation-token"] = next;
     }
-    std::ranges::stable_sort(found, {}, [](const Stored& stored) { return stored.name.time_ms; });
+    const auto order = [](const Stored& stored) {
+      const Name& name = stored.name;
+      return std::tuple(name.time_ms, name.cluster_id, name.revision, name.timeline, name.first_index, name.index,
+                        name.fingerprint);
+    };
+    std::ranges::sort(found, {}, order);
+    // A backup that is listed twice must not count twice among those that are kept.
+    found.erase(std::ranges::unique(found, {}, order).begin(), found.end());
     return found;
   }
 

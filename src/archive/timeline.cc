@@ -1,6 +1,8 @@
 #include "archive/timeline.h"
 
 #include <algorithm>
+#include <iterator>
+#include <map>
 #include <utility>
 
 namespace kv::archive {
@@ -39,19 +41,28 @@ std::vector<Name> Timeline::expired(size_t keep, int64_t latest_ms) const {
   return names;
 }
 
+Timeline timeline_of(std::vector<Stored> files) {
+  if (files.empty()) return {};
+  Timeline timeline{.cluster_id = files.front().name.cluster_id, .id = files.front().name.timeline};
+  const auto is_backup = [](const Stored& one) { return !one.name.is_log(); };
+  std::ranges::copy_if(files, std::back_inserter(timeline.backups), is_backup);
+  std::erase_if(files, is_backup);
+  timeline.log = std::move(files);
+  std::ranges::sort(timeline.backups, {}, [](const Stored& s) { return std::pair(s.name.index, s.name.time_ms); });
+  std::ranges::sort(timeline.log, {}, [](const Stored& s) { return std::pair(s.name.first_index, s.name.index); });
+  return timeline;
+}
+
 std::vector<Timeline> timelines_of(const std::vector<Stored>& stored) {
-  std::vector<Timeline> all;
+  std::vector<std::vector<Stored>> groups;  // in the order of their first files
+  std::map<std::pair<uint64_t, uint32_t>, size_t> numbers;
   for (const Stored& one : stored) {
-    auto own = std::ranges::find_if(all, [&](const Timeline& timeline) {
-      return timeline.cluster_id == one.name.cluster_id && timeline.id == one.name.timeline;
-    });
-    if (own == all.end()) own = all.insert(own, Timeline{.cluster_id = one.name.cluster_id, .id = one.name.timeline});
-    (one.name.is_log() ? own->log : own->backups).push_back(one);
+    const auto [at, is_new] = numbers.try_emplace({one.name.cluster_id, one.name.timeline}, groups.size());
+    if (is_new) groups.emplace_back();
+    groups[at->second].push_back(one);
   }
-  for (Timeline& timeline : all) {
-    std::ranges::sort(timeline.backups, {}, [](const Stored& s) { return std::pair(s.name.index, s.name.time_ms); });
-    std::ranges::sort(timeline.log, {}, [](const Stored& s) { return std::pair(s.name.first_index, s.name.index); });
-  }
+  std::vector<Timeline> all;
+  for (std::vector<Stored>& files : groups) all.push_back(timeline_of(std::move(files)));
   return all;
 }
 

@@ -29,6 +29,8 @@ struct Timeline {
   std::vector<Name> expired(size_t keep, int64_t latest_ms) const;
 };
 
+// All of `files` must be of one timeline. It reuses their memory: there may be a million.
+Timeline timeline_of(std::vector<Stored> files);
 std::vector<Timeline> timelines_of(const std::vector<Stored>& stored);
 
 }  // namespace kv::archive

@@ -326,6 +326,8 @@ class OtherFiles(WithMember):
                              ("peer-transport-security:\n  &lient-cert-auth:\n", "line 2 has ! or &"),
                              *((f"# a comment{end}quota-backend-bytes: many\n", "quota-backend-bytes")
                                for end in "\r\x85\u2028\u2029"),
+                             ("discovery-config: &a\n  config: *a\n  auth: *a\n" + "".join(f"  k{n}: 1\n" for n in range(5000)),
+                              "too many settings"),
                              ("cors:\n- a: b\n", "cors must be a value or a list of values"),
                              ("# a lost sector" + "\0" * 512 + "\n", "line 1 has a control character"),
                              (f"name: &a {'x' * 100_000}\ncors: [{'*a,' * 100}]\n", "cors is too long")):

@@ -281,9 +281,10 @@ class MadeBackup {
 };
 
 TEST_F(BackupFileTest, Refuses_names_that_lead_out_of_the_directory) {
-  for (const std::string& name : {std::string("../CURRENT"), std::string("/etc/passwd"), std::string("a/b"),
-                                  std::string(".."), std::string("."), std::string(".hidden"), std::string("a\0b", 3),
-                                  std::string("a b"), std::string("caf\xc3\xa9"), std::string()}) {
+  for (const std::string& name :
+       {std::string("../CURRENT"), std::string("/etc/passwd"), std::string("a/b"), std::string(".."), std::string("."),
+        std::string(".hidden"), std::string("a\0b", 3), std::string("a b"), std::string("caf\xc3\xa9"), std::string(),
+        std::string("18446744073709551615.log")}) {
     MadeBackup made;
     made.file(10, name);
     made.table_bytes = backup::kEntryHeadBytes + name.size();

@@ -189,9 +189,13 @@ void for_each_entry(const YAML::Node& map, const std::function<void(const std::s
 
 void read_file(CLI::App& app, const std::string& path, std::vector<std::string>* warnings, Problems* problems) {
   const auto wrong = [&](const std::string& text) { problems->add("--config-file: " + path + ": " + text); };
-  // An alias can make a map contain itself, so the depth has a limit.
+  // An alias can make a map contain itself, so the depth has a limit, and so has the number of settings.
+  constexpr size_t kMaxSettings = 2000;
+  size_t settings = 0;
   const std::function<void(const std::string&, const YAML::Node&, int)> set = [&](const std::string& name,
                                                                                   const YAML::Node& node, int depth) {
+    if (++settings == kMaxSettings) wrong("it has too many settings");
+    if (settings >= kMaxSettings) return;
     if (const auto prefix = prefix_of_map(name); prefix && depth < 3 && (node.IsMap() || node.IsNull())) {
       for_each_entry(node, [&](const std::string& inner, const YAML::Node& value) {
         set(flag_in_map(*prefix, inner), value, depth + 1);

@@ -176,6 +176,7 @@ Result<archive::Timeline> ScheduledBackups::own_timeline() {
   // A copy of a data directory has the timeline of the original, but other entries. A leader that was replaced and does
   // not know it yet may come to the same conclusion, but it can't commit a new timeline.
   for (const archive::Stored& one : *stored) {
+    if (stopping()) return Status(Code::kCanceled, "the member stops");
     const uint32_t own = archiver_->fingerprint_at(one.name.index);
     const bool differs = own != 0 && one.name.fingerprint != 0 && own != one.name.fingerprint;
     if (!differs && one.name.index <= ports_.commit_index()) continue;
@@ -188,8 +189,7 @@ Result<archive::Timeline> ScheduledBackups::own_timeline() {
   decltype(sound_) listed;
   for (const archive::Stored& one : *stored) listed.insert(sound_.extract(one.name.text()));
   sound_ = std::move(listed);
-  if (stored->empty()) return archive::Timeline();
-  return std::move(archive::timelines_of(*stored).front());
+  return archive::timeline_of(*std::move(stored));
 }
 
 int64_t ScheduledBackups::note_newest(const archive::Timeline& timeline) {

@@ -55,6 +55,9 @@ inline uint64_t piece_checksum(std::string_view piece, uint64_t offset) { return
 // Whether a file's name is valid: only names that RocksDB uses. No path out of the directory, and nothing hidden.
 inline bool is_file_name(std::string_view name) {
   if (name.empty() || name.size() > kNameMaxBytes || name[0] == '.') return false;
+  // RocksDB counts on from the number in a name, and aborts if that is too large.
+  constexpr ptrdiff_t kDigitsMax = 16;
+  if (std::ranges::count_if(name, [](char c) { return c >= '0' && c <= '9'; }) > kDigitsMax) return false;
   return std::all_of(name.begin(), name.end(), [](char c) {
     return (c >= '0' && c <= '9') || (c >= 'A' && c <= 'Z') || (c >= 'a' && c <= 'z') || c == '-' || c == '_' ||
            c == '.';
