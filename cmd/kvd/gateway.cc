@@ -221,6 +221,17 @@ class Gateway {
       connection.close();
     }
     connection.client_ended.expires_at({});
+    co_await until_gone(connection.client);
+    connection.close();
+  }
+
+  // A client that has ended its output may still read, and a member that hangs never closes. Only a probe tells whether
+  // the client is gone. Its kernel refuses one a minute after it has closed.
+  static awaitable<void> until_gone(tcp::socket& client) {
+    constexpr int kProbeEverySeconds = 5;
+    for (const int option : {TCP_KEEPIDLE, TCP_KEEPINTVL})
+      (void)::setsockopt(client.native_handle(), IPPROTO_TCP, option, &kProbeEverySeconds, sizeof kProbeEverySeconds);
+    co_await client.async_wait(tcp::socket::wait_error, kAwait);
   }
 
   // Who closes first can't use that port for a minute (TIME_WAIT), and a host has 28,000 for each member. So a flood

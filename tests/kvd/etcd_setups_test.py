@@ -326,6 +326,29 @@ class EtcdSetups(unittest.TestCase):
         self.assertLess(waiting, 6100)
         self.put_and_get(f"http://127.0.0.1:{port}")
 
+    def test_the_gateway_frees_the_places_of_clients_that_have_left_a_silent_member(self):
+        silent, port = self.enterContext(socket.create_server(("127.0.0.1", 0))), free_port()
+        words = ["gateway", "start", f"--endpoints=127.0.0.1:{silent.getsockname()[1]}", f"--listen-addr=127.0.0.1:{port}"]
+        gateway = self.enterContext(subprocess.Popen([KVD, *words], stderr=subprocess.PIPE))
+        self.addCleanup(gateway.kill)
+        self.assertIn(b"ready to proxy client requests", gateway.stderr.readline())
+
+        def connect_and_end_output():
+            client = self.enterContext(socket.create_connection(("127.0.0.1", port), 60))
+            client.shutdown(socket.SHUT_WR)
+            passed_on = self.enterContext(silent.accept()[0])
+            self.assertEqual(passed_on.recv(1), b"")
+            return client, passed_on
+
+        reader, to_reader = connect_and_end_output()
+        files = len(os.listdir(f"/proc/{gateway.pid}/fd"))
+        leaver, _ = connect_and_end_output()
+        leaver.setsockopt(socket.IPPROTO_TCP, socket.TCP_LINGER2, 1)  # its kernel forgets it after a second
+        leaver.close()
+        until(lambda: len(os.listdir(f"/proc/{gateway.pid}/fd")) <= files, seconds=60, what="its place is free")
+        to_reader.sendall(b"late")
+        self.assertEqual(reader.recv(4), b"late")
+
     def crowd_the_gateway(self, wrapper, flags):
         member, port = self.member("m"), free_port()
         until(member.serves)
