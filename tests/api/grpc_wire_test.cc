@@ -76,6 +76,8 @@ TEST(Gzip, A_bomb_is_stopped_at_the_limit) {
   const std::string bomb = gzip(std::string(64 << 20, '\0'));
   EXPECT_LT(bomb.size(), 512U << 10);
   EXPECT_EQ(gunzip(bomb, 1 << 20).status().code(), Code::kResourceExhausted);
+  // One that promises less is not inflated any further.
+  EXPECT_EQ(gunzip(bomb.substr(0, bomb.size() - 4) + std::string(4, '\0'), 1 << 20).status().code(), Code::kInternal);
   EXPECT_EQ(gunzip(gzip("four"), 3).status().code(), Code::kResourceExhausted);
   EXPECT_TRUE(gunzip(gzip("four"), 4).ok());
 }

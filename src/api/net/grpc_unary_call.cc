@@ -123,7 +123,11 @@ void GrpcUnaryCall::read_request() {
   constexpr size_t kQuickBytes = 1 << 10;
   const size_t most_bytes = thread().has_time() ? ParseThread::kFromBytes : kQuickBytes;
   if (!unread_->compressed && unread_->payload.size() <= most_bytes) return read_now(SIZE_MAX);
-  read_apart(/*is_costly=*/false);
+  // Zeros inflate a thousandfold, which takes milliseconds.
+  constexpr size_t kFreeBytes = 64 << 10, kUsualRatio = 16;
+  const std::string& payload = unread_->payload;
+  read_apart(/*is_costly=*/unread_->compressed &&
+             promised_by_gzip(payload) > kFreeBytes + kUsualRatio * payload.size());
 }
 
 void GrpcUnaryCall::read_apart(bool is_costly) {

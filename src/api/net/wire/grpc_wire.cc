@@ -157,9 +157,11 @@ Result<std::string> gunzip(std::string_view bytes, size_t max_bytes) {
   std::string out;
   int result = Z_OK;
   // Memory is allocated as it is filled, so that a zip bomb costs no more than what it has unpacked so far.
-  while (result == Z_OK && out.size() <= max_bytes) {
+  // It has waited in line with the size that it promises.
+  const size_t most = std::min(max_bytes, promised_by_gzip(bytes));
+  while (result == Z_OK && out.size() <= most) {
     const size_t have = out.size();
-    const size_t room = std::min(std::max<size_t>(have, 4096), max_bytes + 1 - have);
+    const size_t room = std::min(std::max<size_t>(have, 4096), most + 1 - have);
     out.resize(have + room);
     stream.next_out = reinterpret_cast<Bytef*>(out.data() + have);
     stream.avail_out = static_cast<uInt>(room);
