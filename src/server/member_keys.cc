@@ -253,9 +253,12 @@ void LocalMember::submit_in_turn(const CallTurns::TurnPtr& turn, size_t most_byt
                                  std::string command, uint64_t number) {
   // One caller must not take the places of all writes.
   constexpr size_t kMostWaitingOfCaller = 32 << 10;
-  if (calls_.size() > kMostWaitingOfCaller &&
-      copy_turns_.waiting_of(call) + long_turns_.waiting_of(call) + heavy_turns_.waiting_of(call) >=
-          kMostWaitingOfCaller)
+  // Nor all their bytes.
+  constexpr size_t kShortBytes = 1 << 10, kMostWaitingWhenScarce = 8;
+  const size_t most_waiting =
+      command.size() > kShortBytes && calls_.has_few_bytes_left() ? kMostWaitingWhenScarce : kMostWaitingOfCaller;
+  if (calls_.size() > most_waiting &&
+      copy_turns_.waiting_of(call) + long_turns_.waiting_of(call) + heavy_turns_.waiting_of(call) >= most_waiting)
     return end_call(number, errors::too_many_requests());
   CallTurns::of(*turn).line_up(
       call, turn,

@@ -5,8 +5,10 @@ usage: costly_users_test.py KVD
 """
 import base64
 import contextlib
+import gzip
 import http.client
 import json
+import re
 import subprocess
 import tempfile
 import unittest
@@ -209,6 +211,34 @@ class CostlyTokens(OneMember):
                 connection.request(1, head("/etcdserverpb.Watch/Watch", token=token, **GRPC), message(field(1, b"")) * 3000, end=False)
                 until(lambda: self.metric('grpc_server_msg_sent_total.*"Watch"') == answered + 3000, what="refusals")
             self.assertLess(self.cpu_seconds() - before, 0.7)
+
+
+class WaitingWrites(unittest.TestCase):
+    def test_the_transactions_of_one_caller_leave_room_for_the_puts_of_others(self):
+        directory = self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-costly-"))
+        member, other = (one.start() for one in cluster(KVD, directory, 2, flags=["--memory-budget=4GiB"]))
+        self.addCleanup(member.end)
+        self.addCleanup(other.end)
+        until(member.serves)
+        other.end()  # so writes wait
+        deletion = field(2, field(3, field(1, b"k") + field(2, b"l" * 1_400_000)))
+        block, body = head("/etcdserverpb.KV/Txn", **GRPC, grpc_encoding="gzip"), message(gzip.compress(deletion), True)
+        crowd = [self.enterContext(contextlib.closing(Connection(member.client, window=0, source="127.66.0.1"))) for _ in range(25)]
+        for client in crowd:
+            for number in range(8):
+                client.request(2 * number + 1, block, body)
+
+        def ended():
+            with urllib.request.urlopen(f"http://127.0.0.1:{member.client}/metrics", timeout=60) as page:
+                return sum(map(float, re.findall(r'\ngrpc_server_handled_total.*"Txn".* (\S+)', page.read().decode())))
+
+        until(lambda: ended() >= 5, what="refusals")
+        body = json.dumps({"key": b64("k"), "value": b64("v" * 1_400_000)}).encode()
+        put = urllib.request.Request(f"http://127.0.0.1:{member.client}/v3/kv/put", body, {"Grpc-Timeout": "1S"})
+        with self.assertRaises(urllib.error.HTTPError) as failure:
+            urllib.request.urlopen(put, timeout=60)
+        with failure.exception as answer:
+            self.assertNotIn(b"too many requests", answer.read())
 
 
 if __name__ == "__main__":

@@ -150,6 +150,11 @@ size_t PendingCalls::size() const {
   return calls_.size();
 }
 
+bool PendingCalls::has_few_bytes_left() const {
+  const std::lock_guard lock(mutex_);
+  return bytes_ > max_bytes_ - max_bytes_ / 4;
+}
+
 size_t PendingCalls::bytes() const {
   const std::lock_guard lock(mutex_);
   return bytes_;

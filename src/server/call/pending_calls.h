@@ -71,6 +71,7 @@ class PendingCalls {
   void close(Status status);
 
   size_t size() const;
+  bool has_few_bytes_left() const;  // less than a quarter
   // Of the waiting proposals.
   size_t bytes() const;
 
