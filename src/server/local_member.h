@@ -165,6 +165,9 @@ class LocalMember final : public Member, public MembershipObserver {
   uint64_t leader() const override { return engine_->soft_state().leader.value(); }
   std::string cluster_version() const override { return store_->record(kClusterVersionRecord).value_or("not_decided"); }
 
+  Status require_leader(const CallContext& call) const override {
+    return call.has_leader && (leader() == 0 || is_stalled_) ? errors::no_leader() : Status();
+  }
   std::string why_no_leader() const override;
   void check_health(bool serializable, std::function<void(Status)> done) override;
 
@@ -237,7 +240,7 @@ class LocalMember final : public Member, public MembershipObserver {
 
   Status start_scheduled_backups();
   void start_snapshots();
-  // On the engine's thread.
+  // Any thread.
   void flush_soon();
 
   // On the engine's thread.
@@ -302,10 +305,6 @@ class LocalMember final : public Member, public MembershipObserver {
   void read_for_health(const SharedReads::Done& done);
 
   // ---- how calls are served ----
-
-  Status require_leader(const CallContext& call) const {
-    return call.has_leader && (leader() == 0 || is_stalled_) ? errors::no_leader() : Status();
-  }
 
   void fill(ResponseHeader* header) const;
 
@@ -555,6 +554,7 @@ class LocalMember final : public Member, public MembershipObserver {
   uint64_t seen_applied_ = 0;
   std::atomic<uint64_t> offered_index_{0};   // of the last snapshot that this member began to fetch
   std::atomic<uint64_t> others_applied_{0};  // the highest that a peer has told the watchdog
+  std::atomic<uint64_t> others_term_{0};     // likewise
   std::atomic<int64_t> leader_confirmed_ms_{0};
   PeerTable peer_table_;
   PeerHosts peer_hosts_{options_.data_dir};

@@ -213,6 +213,7 @@ Status LocalMember::open() {
   applier_ = std::make_unique<Applier>(*store_, calls_, id_, cluster_id_, term_, &leases_, &authorizer_->tokens(),
                                        &alarms_, this);
   applier_->time_by(&slow_calls_);
+  applier_->flush_by([this] { flush_soon(); });
   applier_->limit_writes(std::min(options_.max_bytes_under_way, MemberOptions().max_bytes_under_way));
   raft::Transport::Options transport_options;
   transport_options.cluster_id = cluster_id_;
@@ -572,17 +573,17 @@ int64_t LocalMember::applying_stands_since_ms(raft::NodeId leader) {
   const uint64_t due = std::max(engine_->commit_index(), offered_index_.load());
   const bool stands = std::exchange(seen_applied_, applied) == applied && applied < due;
   if (!stands) return kept_up_ms_ = now_ms();
-  if (others_applied_ > applied) return kept_up_ms_;
   const bool follows = leader && leader.value() != id_;
   for (const raft::PeerStats& peer : transport_->stats()) {
     if (follows ? peer.id != leader : !peer.connected) continue;
     peer_calls_.ask_status(peer.id, now_ms() + 2 * options_.election_timeout_ms,
                            [this](const Status& asked, const kvdpb::PeerResponse& answer) {
-                             if (asked.ok())
-                               others_applied_ = std::max(others_applied_.load(), answer.status().raftappliedindex());
+                             if (!asked.ok()) return;
+                             others_applied_ = std::max(others_applied_.load(), answer.status().raftappliedindex());
+                             others_term_ = std::max(others_term_.load(), answer.status().raftterm());
                            });
   }
-  return kept_up_ms_ = now_ms();
+  return others_applied_ > applied ? kept_up_ms_ : kept_up_ms_ = now_ms();
 }
 
 // An engine that hangs with its disk does not learn of a new leader.
@@ -605,8 +606,10 @@ void LocalMember::look_for_stall() {
   if (!known || known.value() == id_ || transport_->forwards_to(known) != raft::Forwards::kLost)
     reached_leader_ms_ = now;
   const int64_t applies_ms = now - applying_stands_since_ms(known);
+  // An engine that runs learns of a new term at once, however long applying takes.
+  const bool misses_a_term = applies_ms > kWatchdogMs && others_term_ > term_;
   const bool disk_hangs =
-      now - engine_->writes_since_ms().value_or(now) > patience_ms || applies_ms > apply_patience_ms;
+      now - engine_->writes_since_ms().value_or(now) > patience_ms || applies_ms > apply_patience_ms || misses_a_term;
   const bool is_stalled = has_other_voters_ && (disk_hangs || now - reached_leader_ms_ > patience_ms);
   const bool was_stalled = is_stalled_.exchange(is_stalled);
   if (!is_stalled) leader_confirmed_ms_ = now;

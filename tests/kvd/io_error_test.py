@@ -270,10 +270,13 @@ class IoError(unittest.TestCase):
         stream = self.enterContext(urllib.request.urlopen(request, timeout=120))
         self.assertIn(b"created", stream.readline())
         self.fail_disk("hang-reads")
+        began = time.monotonic()
         with contextlib.suppress(Refused):  # the leader may hang before it tells of the commit
             # Both read the old key. The engine leaves one that copies its value to the other thread.
             other.call("/v3/kv/put", {"key": "aw==", "ignore_value": threads > 1}, timeout=60)
         self.assertIn(b"no leader", stream.readline())
+        if leads:  # once the others have a new leader, and not after the 30 s that applying may take
+            self.assertLess(time.monotonic() - began, 29)
         return members
 
     def make_the_first_lead(self, members):

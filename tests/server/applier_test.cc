@@ -137,6 +137,38 @@ TEST_F(ApplierTest, Commands_that_copy_much_are_committed_in_pieces) {
   EXPECT_FALSE(store_->record("applied/part"));
 }
 
+// Each command takes 300 ms by it.
+struct SlowTimer final : ApplyTimer {
+  int64_t now_ms() const override { return now += 300; }
+  void applied(int64_t, const CommittedEntry*, const CommittedEntry*) override {}
+  mutable int64_t now = 0;
+};
+
+TEST_F(ApplierTest, Work_that_takes_long_is_flushed_although_it_writes_little) {
+  SlowTimer timer;
+  applier_->time_by(&timer);
+  std::vector<int64_t> flushed_at_ms{0};
+  applier_->flush_by([&] { flushed_at_ms.push_back(timer.now); });
+  ASSERT_TRUE(applier_->apply({entry_of(1, std::vector(100, put_command(kOther, 1, "k")))}).ok());
+  EXPECT_EQ(store_->revision().value(), 101);
+  flushed_at_ms.push_back(timer.now);
+  for (size_t i = 1; i < flushed_at_ms.size(); ++i) EXPECT_LT(flushed_at_ms[i] - flushed_at_ms[i - 1], 7000);
+}
+
+TEST_F(ApplierTest, A_member_that_stops_leaves_the_rest_of_long_work_to_its_next_start) {
+  SlowTimer timer;
+  applier_->time_by(&timer);
+  applier_->give_up_long_work();
+  const std::vector<CommittedEntry> entries{entry_of(1, std::vector(100, put_command(kOther, 1, "k")))};
+  EXPECT_EQ(applier_->apply(entries).code(), Code::kUnavailable);
+  EXPECT_LT(store_->revision().value(), 10);
+  EXPECT_EQ(store_->applied_index(), 0u);
+
+  Applier next(*store_, calls_, kSelf, 1, term_);
+  ASSERT_TRUE(next.apply(entries).ok());
+  EXPECT_EQ(store_->revision().value(), 101);
+}
+
 // A key that is put again after a compaction in the same batch would hide that it was there before: a reader that had
 // begun at an earlier revision found it missing, and the counts of keys did too.
 TEST_F(ApplierTest, A_compaction_ends_its_batch) {

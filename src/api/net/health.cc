@@ -94,12 +94,14 @@ bool known_service(const CallTable& table, const std::string& name) {
 
 }  // namespace
 
-void add_health(CallTable& table, std::function<bool()> serving) {
+void add_health(CallTable& table, std::function<bool()> serving, std::function<Status(const CallContext&)> admit) {
   const auto watch = std::make_shared<HealthWatch>(std::move(serving));
 
   Row check = unary_row<HealthCheckRequest, HealthCheckResponse>(
       "/grpc.health.v1.Health/Check", Right::kOpen,
-      [&table, watch](CallPtr, std::unique_ptr<HealthCheckRequest> request, Done<HealthCheckResponse> done) {
+      [&table, watch, admit = std::move(admit)](CallPtr call, std::unique_ptr<HealthCheckRequest> request,
+                                                Done<HealthCheckResponse> done) {
+        if (Status refused = admit ? admit(*call) : Status(); !refused.ok()) return done(std::move(refused), {});
         if (!known_service(table, request->service())) return done({Code::kNotFound, "unknown service"}, {});
         HealthCheckResponse response;
         response.set_status(watch->status());

@@ -98,8 +98,10 @@ class Server {
 };
 
 // Adds grpc.health.v1.Health and server reflection (v1alpha and v1) for all rows of the table.
-// `serving` answers for the service "" and for each known one; any thread.
-void add_health(CallTable& table, std::function<bool()> serving);
+// `serving` answers for the service "" and for each known one; any thread. An error of `admit` is the answer of Check.
+// It may be null.
+void add_health(CallTable& table, std::function<bool()> serving,
+                std::function<Status(const CallContext&)> admit = nullptr);
 void add_reflection(CallTable& table);
 
 }  // namespace kv::api

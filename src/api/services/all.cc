@@ -20,7 +20,7 @@ void add_all_services(CallTable& table, server::Member& member, server::Locks& l
   add_activity(table, member);
   add_lock(table, locks);
   add_election(table, elections);
-  add_health(table, std::move(serving));
+  add_health(table, std::move(serving), [&member](const CallContext& call) { return member.require_leader(call); });
   add_reflection(table);
   catch_up_before_root_calls(table, member);
 }

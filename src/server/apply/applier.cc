@@ -33,6 +33,10 @@ constexpr size_t kMaxPipelinedBytes = 256 << 10;
 constexpr size_t kMaxHandedOverBytes = 2 << 20;
 // About what short puts take when they are parsed.
 constexpr size_t kParsedBytesPerByte = 8;
+// Answers, a flush and a stop wait for the end of a batch.
+constexpr int64_t kLongestBatchMs = 1000;
+// A crash loses up to twice as much work.
+constexpr int64_t kFlushPeriodMs = 3000;
 
 std::vector<std::string_view> keys_of_puts(const kvdpb::Batch& batch) {
   std::vector<std::string_view> keys;
@@ -130,11 +134,12 @@ struct Applier::Batch {
     answers.push_back({std::move(status), response});
   }
   bool is_full(const store::ApplyBatch& changes) const {
-    return is_late || !changes.takes_more() || changes.bytes() >= max_written_bytes || values.is_crowded();
+    return is_late || takes_long || !changes.takes_more() || changes.bytes() >= max_written_bytes ||
+           values.is_crowded();
   }
   // Several batches are in a pipeline at once, and the budget for clients sees their answers late: they must be small.
   bool suits_pipeline(const store::ApplyBatch& changes) const {
-    return commands >= kLeastHandedOver && changes.changes_only_keys() && !values.is_crowded() &&
+    return commands >= kLeastHandedOver && !takes_long && changes.changes_only_keys() && !values.is_crowded() &&
            changes.bytes() + values.used() <= kMaxHandedOverBytes;
   }
 
@@ -148,6 +153,7 @@ struct Applier::Batch {
   LeaseNews news;
   bool members_changed = false;
   bool is_late = false;  // for apply_briefly()
+  bool takes_long = false;
   // For the ApplyTimer.
   int64_t began_ms = 0;
   const CommittedEntry* first = nullptr;
@@ -252,6 +258,8 @@ Status Applier::apply_batch(const CommittedEntry** next, const CommittedEntry* e
   batch->members_changed = round.members.changed();
   batch->first = first;
   batch->last = part.index != 0 ? e + 1 : e;
+  const bool took_long = batch->takes_long;
+  const int64_t took_ms = timer_ != nullptr ? timer_->now_ms() - batch->began_ms : 0;
 
   if (pipeline != nullptr && batch->suits_pipeline(*changes)) {
     const raft::Entry& last = (e - 1)->entry;
@@ -267,7 +275,17 @@ Status Applier::apply_batch(const CommittedEntry** next, const CommittedEntry* e
   }
   part_ = part;
   *next = e;
-  return {};
+  bound_replay(took_ms);
+  return took_long && gives_up_ ? errors::stopped() : Status();
+}
+
+// A busy member flushes by itself, when its memtables are full.
+void Applier::bound_replay(int64_t took_ms) {
+  period_took_ms_ += took_ms;
+  if (!flush_soon_ || period_took_ms_ < kFlushPeriodMs) return;
+  if (store_.durable_index() <= period_began_at_) flush_soon_();
+  period_took_ms_ = 0;
+  period_began_at_ = applied_index();
 }
 
 Status Applier::apply_commands(const raft::Entry& entry, Round& round, Batch& batch, Part* part) {
@@ -303,6 +321,7 @@ Status Applier::apply_commands(const raft::Entry& entry, Round& round, Batch& ba
     if (with_values) batch.values.end(own, &status, &response);
     constexpr size_t kQuickCommands = 16;  // a put is too short to read the clock for each
     if (with_values || batch.commands % kQuickCommands == 0) batch.is_late = is_late();
+    batch.takes_long = timer_ != nullptr && timer_->now_ms() - batch.began_ms > kLongestBatchMs;
     if (!own) continue;
     if (command.has_member_update() && status.ok())
       batch.membership.push_back(static_cast<kvdpb::MembershipResponse*>(response));

@@ -125,8 +125,12 @@ class Applier {
           const std::atomic<uint64_t>& term, LeaseObserver* leases = nullptr, TokenObserver* tokens = nullptr,
           Alarms* alarms = nullptr, MembershipObserver* members = nullptr);
 
-  // Call time_by() and the two limits before the first apply(). `timer` may be null.
+  // Call time_by(), flush_by() and the two limits before the first apply(). `timer` may be null. With one, a batch ends
+  // after about a second.
   void time_by(ApplyTimer* timer) { timer_ = timer; }
+  // After a crash, all entries since the last flush are applied again. Short ones can take long and write nothing. So
+  // `flush_soon` is called when they have taken some seconds, on the thread that applies. It needs a timer.
+  void flush_by(std::function<void()> flush_soon) { flush_soon_ = std::move(flush_soon); }
   // Limits the stored data in the answers to one batch, all together. A call whose answer does not fit is told only
   // that it has taken effect.
   void limit_answers(size_t max_bytes) { max_answer_bytes_ = max_bytes; }
@@ -148,6 +152,9 @@ class Applier {
   // The same without a pipeline, for a thread that has other duties. It stops between two commands when `time` is over,
   // and returns false. apply() with the same entries then does the rest. `entries` must not be empty.
   Result<bool> apply_briefly(const std::vector<CommittedEntry>& entries, std::chrono::nanoseconds time);
+  // The member stops. apply() then fails with Unavailable after a batch that has taken long, and leaves the rest to the
+  // next start. Any thread.
+  void give_up_long_work() { gives_up_ = true; }
   // For a Pipeline. Any thread.
   Status commit(const Batch& batch);
   void answer(Batch& batch);
@@ -175,6 +182,7 @@ class Applier {
   uint64_t applied_index() const { return std::max(store_.applied_index(), handed_over_index_); }
   bool is_late() const { return time_ends_ && std::chrono::steady_clock::now() >= *time_ends_; }
   void load_part();
+  void bound_replay(int64_t took_ms);
 
   store::Store& store_;
   PendingCalls& calls_;
@@ -186,6 +194,10 @@ class Applier {
   Alarms* const alarms_;
   MembershipObserver* const members_;
   ApplyTimer* timer_ = nullptr;
+  std::function<void()> flush_soon_;
+  int64_t period_took_ms_ = 0;  // for applying, since the state was at the next index
+  uint64_t period_began_at_ = 0;
+  std::atomic<bool> gives_up_{false};
   size_t max_answer_bytes_ = 128 << 20;
   size_t max_written_bytes_ = 16 << 20;
   Part part_;

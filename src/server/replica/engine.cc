@@ -163,6 +163,7 @@ class Engine::Loop final : private Replica::Driver {
     }
     wake_.notify_one();
     if (thread_.joinable()) thread_.join();
+    ports_.applier->give_up_long_work();
     // Applying calls the member's observers, which use what the member destroys next.
     apply_stage_.finish();
     pipeline_.drain();
