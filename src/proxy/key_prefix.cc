@@ -40,8 +40,8 @@ void add_key_prefix(const std::string& prefix, Message& request) {
     const bool is_end = field->name() == "range_end";
     if (!is_end && !holds_key(field)) return;
     const std::string key = message.GetReflection()->GetString(message, field);
-    const bool writes = message.GetDescriptor() == etcdserverpb::PutRequest::descriptor() ||
-                        message.GetDescriptor() == etcdserverpb::DeleteRangeRequest::descriptor();
+    const std::string& type = message.GetDescriptor()->name();
+    const bool writes = type == "PutRequest" || type == "DeleteRangeRequest" || type == "UnlockRequest";
     // A write without a key must remain an error.
     if (key.empty() && (is_end || writes)) return;
     message.GetReflection()->SetString(

@@ -124,7 +124,7 @@ class Tunnel final : public Exchange::Listener, public std::enable_shared_from_t
 
   void connect(const Exchange::Head& head, const Ticket& ticket) {
     if (stop_.stop_requested()) return;
-    const auto exchange = upstream_->open(head, shared_from_this());
+    const auto exchange = upstream_->open(origin_of(*stream_->call()), head, shared_from_this());
     if (exchange->is_over()) return;
     exchange_ = exchange;
     ticket_ = ticket;

@@ -199,6 +199,24 @@ class ProxyLoad(ProxyCase):
             observer.request(1, head("/v3electionpb.Election/Observe", **GRPC), message(field(1, b"n" * size)))
             until(keeps_alive, what="a new stream")
 
+    def test_a_crowd_of_streams_does_not_share_the_connection_of_other_networks(self):
+        member = self.member()
+        member.call("/v3/lease/grant", {"ID": 7, "TTL": 5000})
+        self.proxy(member)
+
+        def links():
+            with open("/proc/net/tcp", encoding="ascii") as sockets:
+                return sum(line.split()[2:4] == [f"0100007F:{member.client:04X}", "01"] for line in sockets)
+
+        idle = self.enterContext(contextlib.closing(Connection(self.port, source="127.66.0.1")))
+        idle.send(many_calls("/etcdserverpb.Lease/LeaseKeepAlive", None, 100))
+        until(lambda: self.count(member, "grpc_server_started_total", "LeaseKeepAlive") == 100, what="the idle streams")
+        with JsonStream(self.port, "/v3/lease/keepalive") as stream:
+            stream.send({"ID": 7})
+            stream.result()
+            # For the health check, for the first streams of each network, and for the others.
+            until(lambda: links() == 3, seconds=30, what="three connections")
+
     def test_a_long_answer_needs_room_in_the_budget(self):
         member = self.member()
         member.put("/k", "x" * 1_000_000)

@@ -309,6 +309,9 @@ class Proxy(ProxyCase):
         self.leaves_a_member_without_quorum(lambda channel: channel.unary_unary("/etcdserverpb.KV/Put")(
             field(1, b"k"), timeout=60, metadata=[("hasleader", "true")]))
 
+    def test_and_calls_that_give_up_before_that_member_tells_them(self):
+        self.leaves_a_member_without_quorum(lambda channel: channel.unary_unary("/etcdserverpb.KV/Put")(field(1, b"k"), timeout=0.7))
+
     def test_health_checks_share_their_reads(self):
         member = self.member()
         self.proxy(member)
@@ -497,6 +500,7 @@ class Proxy(ProxyCase):
         for consistency in "lss":
             self.assertEqual(self.ctl("get", "", "--from-key", f"--consistency={consistency}"), "b\n2\n")
         self.assertIn("key is not provided", self.web()("/v3/kv/deleterange", {"range_end": b64("\0")})[1])
+        self.assertIn("key is not provided", self.web()("/v3/lock/unlock", {})[1])
         self.assertEqual(self.ctl("del", "", "--from-key", "--prev-kv"), "1\nb\n2\n")
         self.assertEqual((member.get("a"), member.get("ns0")), ("outside", "outside"))
         with open(os.path.join(self.directory, "watch"), "w") as file:

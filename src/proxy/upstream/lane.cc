@@ -71,6 +71,7 @@ void Lane::close_if_unused() {
 
 void Lane::start(const std::shared_ptr<Exchange>& exchange, std::function<void(size_t)> started,
                  std::function<void()> too_many) {
+  if (const auto& link = ways_[current_].link; link && link->take_no_leader()) move_on_from(current_);
   if (waiting_.empty() && is_in(current_, Link::State::kReady)) return begin({exchange, std::move(started)}, current_);
   std::erase_if(waiting_, [](const Waiting& one) { return one.exchange.expired(); });
   const bool is_first = waiting_.empty();

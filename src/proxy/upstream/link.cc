@@ -57,7 +57,8 @@ constexpr milliseconds kLookAtLookupEvery{5};
 constexpr milliseconds kConnectWithin{10'000};
 constexpr milliseconds kNextAddressAfter{1000};
 constexpr milliseconds kNewExchangeQuiet{500};
-constexpr milliseconds kStatusWithin{1500};
+constexpr milliseconds kAskForLeaderEvery{1000};
+constexpr milliseconds kProbeAnsweredWithin{1500};
 constexpr milliseconds kPongWithin{6000};
 constexpr size_t kChunkBytes = 64 << 10;  // of one read or write
 constexpr int kChunksInTurn = 4;          // then other links are served
@@ -132,13 +133,16 @@ Status status_of_reset(uint32_t error) {
   }
 }
 
-// Only the arrival of its answer matters.
+// A health check that asks for a leader. It needs no login. Any answer is a sign of life, also a refusal.
 struct Probe final : Exchange::Listener {
   void on_long_message(size_t) override { exchange.lock()->abort({}); }
   void on_message(std::string) override { exchange.lock()->read_on(); }
-  void on_end(const Status&, bool) override {}
+  void on_end(const Status& status, bool) override {
+    found_no_leader = status.text().starts_with("etcdserver: no leader");
+  }
 
   std::weak_ptr<Exchange> exchange;
+  bool found_no_leader = false;
 };
 
 class Dialler : public std::enable_shared_from_this<Dialler> {
@@ -177,6 +181,9 @@ class Dialler : public std::enable_shared_from_this<Dialler> {
   }
 
   std::unique_ptr<api::Socket> connected() {
+    // After a close, the kernel would go on sending. A call that was given up could then take effect minutes later.
+    error_code ignored;
+    socket_.set_option(asio::socket_base::linger(true, 0), ignored);
     if (!address_.tls) return api::make_plain_socket(std::move(socket_), address_.name);
     return api::make_dialled_tls_socket(std::move(socket_), address_.name, *address_.tls, address_.host);
   }
@@ -230,6 +237,7 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
 
   State state() const override { return state_; }
   const std::string& failure() const override { return failure_; }
+  bool take_no_leader() override { return probe_ && std::exchange(probe_->found_no_leader, false); }
   size_t exchanges_max() const override {
     if (!session_) return 1;
     return std::max(1U, nghttp2_session_get_remote_settings(session_.get(), NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS));
@@ -240,7 +248,10 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
 
   // nghttp2 has a queue too, but that keeps the heads of cancelled calls until their turn has come.
   void start(const std::shared_ptr<Exchange>& exchange) override {
-    if (queued_.empty() && may_submit()) return submit(exchange);
+    if (queued_.empty() && may_submit()) {
+      submit(exchange);
+      return ask_for_leader();
+    }
     std::erase_if(queued_, [](const auto& one) { return one.expired(); });
     queued_.push_back(exchange);
     if (streams_.size() < exchanges_max()) await_answer();
@@ -584,19 +595,29 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
     if (options_.quiet.count() == 0 || state_ == State::kClosed) return;
     const bool is_due =
         unanswered_since_ ? now - *unanswered_since_ > kNewExchangeQuiet : now - quiet_since_ > options_.quiet;
-    if (is_due && !asked_at_ && streams_.size() < exchanges_max()) ask_for_status(now);
-    if (asked_at_ && now - *asked_at_ > kStatusWithin && state_ == State::kReady) fall_silent();
+    if (is_due && !asked_at_ && streams_.size() < exchanges_max()) {
+      asked_at_ = now;
+      send_probe(now);
+    }
+    if (asked_at_ && now - *asked_at_ > kProbeAnsweredWithin && state_ == State::kReady) fall_silent();
   }
 
-  void ask_for_status(steady_clock::time_point now) {
-    asked_at_ = now;
-    if (const auto earlier = probe_.lock()) earlier->abort({});
-    const auto listener = std::make_shared<Probe>();
-    const auto probe = std::make_shared<Exchange>(Exchange::Head{.path = "/etcdserverpb.Maintenance/Status"}, listener);
-    probe_ = listener->exchange = probe;
-    probe->send(std::make_shared<const std::string>());
-    probe->close_output();
-    submit(probe);
+  void ask_for_leader() {
+    if (options_.quiet.count() == 0 || state_ != State::kReady || !may_submit()) return;
+    const auto now = steady_clock::now();
+    if (now - probed_at_ > kAskForLeaderEvery) send_probe(now);
+  }
+
+  void send_probe(steady_clock::time_point now) {
+    probed_at_ = now;
+    if (const auto earlier = probe_ ? probe_->exchange.lock() : nullptr) earlier->abort({});
+    probe_ = std::make_shared<Probe>();
+    const auto exchange = std::make_shared<Exchange>(
+        Exchange::Head{.path = "/grpc.health.v1.Health/Check", .metadata = {{"hasleader", "true"}}}, probe_);
+    probe_->exchange = exchange;
+    exchange->send(std::make_shared<const std::string>());
+    exchange->close_output();
+    submit(exchange);
   }
 
   // A write that was sent waits on: it can't be sent again, and may still be answered.
@@ -633,9 +654,11 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
   steady_clock::time_point quiet_since_ = steady_clock::now();
   // These three are empty again when something arrives.
   std::optional<steady_clock::time_point> unanswered_since_;  // when the first exchange began
-  std::optional<steady_clock::time_point> asked_at_;          // for the status
+  std::optional<steady_clock::time_point> asked_at_;          // for a sign of life
   std::optional<steady_clock::time_point> pinged_at_;
-  std::weak_ptr<Exchange> probe_;
+
+  std::shared_ptr<Probe> probe_;  // the last one
+  steady_clock::time_point probed_at_{};
 };
 
 Result<std::shared_ptr<tls::Context>> tls_context_of(const client::TlsOptions& options) {

@@ -1,8 +1,11 @@
 // One HTTP/2 connection to a member, which carries exchanges. nghttp2 makes and parses its frames.
 //
-// A member that is stopped or cut off looks healthy to TCP. So when nothing has come for a while, the link asks for the
-// member's status. Without an answer the member counts as silent, until something arrives. A link that does not answer
-// a ping either is closed.
+// A member that is stopped or cut off looks healthy to TCP. So when nothing has come for a while, the link sends a
+// health check. Without an answer the member counts as silent, until something arrives. A link that does not answer a
+// ping either is closed.
+//
+// A member without a leader still answers some calls, and others may give up before it says so. So a link that is in
+// use also sends that check once a second, and asks for a leader with it.
 //
 // Everything happens on the thread of the io_context.
 #pragma once
@@ -58,8 +61,8 @@ class Link {
  public:
   struct Options {
     size_t window_bytes = Exchange::kShortBytes;  // with which each exchange begins
-    // After this long without a sign of life the member is asked for its status, or sooner after a new exchange. 0:
-    // never.
+    // After this long without a sign of life the member is checked, or sooner after a new exchange. 0: never, nor
+    // is it asked for a leader.
     std::chrono::milliseconds quiet{0};
   };
   enum class State : uint8_t {
@@ -77,6 +80,8 @@ class Link {
 
   virtual State state() const = 0;
   virtual const std::string& failure() const = 0;  // why it is closed
+  // Whether the member has said that it has no leader, since this was last asked.
+  virtual bool take_no_leader() = 0;
   // How many exchanges the member serves at once. Further ones wait. At least 1.
   virtual size_t exchanges_max() const = 0;
   virtual size_t exchanges() const = 0;

@@ -10,13 +10,14 @@
 #include <optional>
 #include <set>
 #include <thread>
+#include <unordered_map>
 #include <utility>
 
 #include "accept/by_origin.h"
+#include "base/keyed_hash.h"
 #include "base/random.h"
 #include "base/system/thread.h"
 #include "client/connection/retry.h"
-#include "proxy/large_message.h"
 #include "proxy/upstream/lane.h"
 #include "server/call/errors.h"
 
@@ -28,9 +29,12 @@ using std::chrono::milliseconds;
 using std::chrono::steady_clock;
 
 // Each kind has lanes of its own, so that short answers wait neither for places nor behind long ones, and a backup
-// does not wait for watchers that fill their connection at the member.
-enum class Kind : uint8_t { kShort, kWaiting, kLong, kStream, kBackup };
-constexpr size_t kKinds = 5;
+// does not wait for watchers that fill their connection at the member. kCrowd is for the streams of a network beyond
+// its first few: a member that is short of memory closes whole connections, the fullest first.
+enum class Kind : uint8_t { kShort, kWaiting, kLong, kStream, kCrowd, kBackup };
+constexpr size_t kKinds = 6;
+constexpr size_t kFewStreams = 64;
+constexpr size_t kUnaskedBytesMax = 1 << 20;       // of an answer to a call without room_for_answer
 constexpr size_t kCallLanesMax = 128;              // of each kind. The front end limits the streams.
 constexpr size_t kAvoidedLanesMax = 16;            // of each kind
 constexpr std::chrono::seconds kSpareLaneTime{5};  // up to twice as long; the first lane of each kind stays
@@ -86,7 +90,7 @@ struct Cluster {
   // Null: there are too many calls.
   Lane* lane_for(Kind kind) {
     std::deque<Lane>& among = lanes[static_cast<size_t>(kind)];
-    const bool is_stream = kind == Kind::kStream || kind == Kind::kBackup;
+    const bool is_stream = kind == Kind::kStream || kind == Kind::kCrowd || kind == Kind::kBackup;
     const bool may_add = is_stream || among.size() < kCallLanesMax;
     Lane* least_avoided = nullptr;
     size_t avoided = 0;
@@ -117,7 +121,8 @@ struct Cluster {
   WideWindows for_streams;
   WideWindows for_backups;
   Random random{static_cast<uint64_t>(steady_clock::now().time_since_epoch().count())};
-  asio::io_context io{1};  // its handlers refer to all above
+  std::unordered_map<uint64_t, size_t, KeyedHash> streams_by_network{};  // of Kind::kStream
+  asio::io_context io{1};                                                // its handlers refer to all above
   std::array<std::deque<Lane>, kKinds> lanes{};
   std::set<std::shared_ptr<Work>> under_way{};
   asio::steady_timer sweeper{io};
@@ -205,7 +210,7 @@ class UnaryCall final : public Cluster::Work,
   void on_long_message(size_t bytes) override {
     const Status room = answer_                    ? Status(Code::kInternal, "the member has answered twice")
                         : request_.room_for_answer ? request_.room_for_answer(bytes)
-                        : bytes > kHugeAnswerBytes ? Status(Code::kInternal, "the member's answer is too long")
+                        : bytes > kUnaskedBytesMax ? Status(Code::kInternal, "the member's answer is too long")
                                                    : Status();
     room.ok() ? exchange_->read_on() : abort(room);
   }
@@ -288,11 +293,17 @@ class OpenStream final : public Cluster::Work,
                          public Exchange::Listener,
                          public std::enable_shared_from_this<OpenStream> {
  public:
-  OpenStream(Cluster& cluster, std::shared_ptr<Exchange::Listener> listener)
-      : cluster_(cluster), listener_(std::move(listener)) {}
+  OpenStream(Cluster& cluster, uint64_t network, std::shared_ptr<Exchange::Listener> listener)
+      : cluster_(cluster), network_(network), listener_(std::move(listener)) {}
 
   std::shared_ptr<Exchange> begin(Exchange::Head head) {
-    if (head.path == "/etcdserverpb.Maintenance/Snapshot") kind_ = Kind::kBackup;
+    if (head.path == "/etcdserverpb.Maintenance/Snapshot") {
+      kind_ = Kind::kBackup;
+    } else if (size_t& streams = cluster_.streams_by_network[network_]; streams < kFewStreams) {
+      ++streams;
+    } else {
+      kind_ = Kind::kCrowd;
+    }
     const auto exchange = std::make_shared<Exchange>(std::move(head), shared_from_this());
     exchange_ = exchange;
     cluster_.under_way.insert(shared_from_this());
@@ -333,6 +344,8 @@ class OpenStream final : public Cluster::Work,
   void on_sent(size_t requests, size_t bytes) override { listener_->on_sent(requests, bytes); }
   void on_end(const Status& status, bool was_ignored) override {
     cluster_.under_way.erase(shared_from_this());
+    if (kind_ == Kind::kStream && --cluster_.streams_by_network.at(network_) == 0)
+      cluster_.streams_by_network.erase(network_);
     windows().bytes_left += wide_bytes_;
     learn_from(status, *lane_, member_);
     // Its member has cut it off, perhaps because others waited behind it. They should not do so again when it resumes.
@@ -342,6 +355,7 @@ class OpenStream final : public Cluster::Work,
   }
 
   Cluster& cluster_;
+  const uint64_t network_;
   const std::shared_ptr<Exchange::Listener> listener_;
   std::weak_ptr<Exchange> exchange_;
   Kind kind_ = Kind::kStream;
@@ -391,8 +405,9 @@ class ThreadUpstream final : public Upstream {
     if (!is_posted) wanted->second(server::errors::stopped(), {});
   }
 
-  std::shared_ptr<Exchange> open(Exchange::Head head, std::shared_ptr<Exchange::Listener> listener) override {
-    return std::make_shared<OpenStream>(*cluster_, std::move(listener))->begin(std::move(head));
+  std::shared_ptr<Exchange> open(const Origin& caller, Exchange::Head head,
+                                 std::shared_ptr<Exchange::Listener> listener) override {
+    return std::make_shared<OpenStream>(*cluster_, caller.network, std::move(listener))->begin(std::move(head));
   }
 
   bool post(std::function<void()> task) override {

@@ -45,7 +45,8 @@ class Upstream {
   virtual void call(Request request, Answered answered) = 0;
 
   // Begins a stream. The caller must keep the exchange until its end. Only on the upstream's thread.
-  virtual std::shared_ptr<Exchange> open(Exchange::Head head, std::shared_ptr<Exchange::Listener> listener) = 0;
+  virtual std::shared_ptr<Exchange> open(const Origin& caller, Exchange::Head head,
+                                         std::shared_ptr<Exchange::Listener> listener) = 0;
 
   // Run the task on the upstream's thread. After stop() it is dropped, and post() returns false.
   virtual bool post(std::function<void()> task) = 0;
