@@ -332,6 +332,7 @@ void LocalMember::stop(int64_t grace_ms) {
   if (watch_parts_.hub) watch_parts_.hub->stop(errors::stopped());
   calls_.close(errors::stopped());
   if (worker_.joinable()) worker_.join();
+  clean_up_turns_.applied(UINT64_MAX);  // those that wait use the member, and learn now that it has stopped
   transfers_.close();
   transport_.reset();
   if (store_) {

@@ -128,7 +128,8 @@ class Member {
   virtual Status require_leader(const CallContext& call) const = 0;
   // For streams that ask for a leader (CallContext::has_leader): tells when there has been none for a while.
   virtual Leaderless& leaderless() = 0;
-  // For costly writes after a client has left, which it can't cancel any more. They go one at a time.
+  // For costly writes after a client has left, which it can't cancel any more. They go one at a time. A turn that
+  // is kept until index 0 ends within half a second.
   virtual CallTurns& clean_up_turns() = 0;
   // For people, while leader() is 0: which members are missing, and which is ahead.
   virtual std::string why_no_leader() const = 0;

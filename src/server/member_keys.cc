@@ -280,6 +280,7 @@ void LocalMember::look_after_turns() {
       end_call(number, errors::canceled());
     turns->applied(engine_->applied_index());
   }
+  clean_up_turns_.applied(engine_->applied_index());
   shared_pace_.ask_again();
 }
 

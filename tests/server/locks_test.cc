@@ -227,6 +227,30 @@ TEST_F(LocksTest, A_caller_whose_withdrawals_pile_up_gets_no_lock_with_a_long_na
   EXPECT_TRUE(eventually([&] { return lock(long_name, lease).get().status.ok(); }));
 }
 
+class CrowdedLocksTest : public LocksTest {
+ protected:
+  void adjust(MemberOptions* options) override { options->max_pending_calls = 1; }
+};
+
+TEST_F(CrowdedLocksTest, A_withdrawal_outlasts_a_time_in_which_writes_are_refused) {
+  const Claim gone = claim("l", grant(3600));
+  etcdserverpb::PutRequest put;
+  put.set_key("k");
+  // The answer to one put stops the thread that applies. So the next put keeps the only place.
+  std::promise<void> has_stopped, may_go_on;
+  member_->put(std::make_shared<OwnCall>(), std::make_unique<etcdserverpb::PutRequest>(put),
+               [&has_stopped, go_on = may_go_on.get_future()](const Status&, etcdserverpb::PutResponse&&) {
+                 has_stopped.set_value();
+                 go_on.wait();
+               });
+  has_stopped.get_future().wait();
+  auto waits = begin(*member_, &Member::put, put);
+  EXPECT_EQ(begin(*member_, &Member::put, put).get().status, errors::too_many_requests());
+  withdraw(*member_, std::make_shared<OwnCall>(), gone);
+  may_go_on.set_value();
+  EXPECT_TRUE(contend("l", 0));
+}
+
 TEST_F(LocksTest, A_repeated_call_learns_of_its_leases_end_after_a_compaction) {
   ASSERT_TRUE(lock("l", grant(3600)).get().status.ok());
   const int64_t lease = grant();

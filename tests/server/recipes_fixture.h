@@ -40,10 +40,14 @@ Begun<Response> begin(Service& service, void (Service::*method)(CallPtr, std::un
 class RecipeTest : public testing::Test {
  protected:
   void SetUp() override {
-    member_ = start(quick_options(directory_.path(), "m", "http://127.0.0.1:" + std::to_string(free_port())));
+    MemberOptions options = quick_options(directory_.path(), "m", "http://127.0.0.1:" + std::to_string(free_port()));
+    adjust(&options);
+    member_ = start(options);
     ASSERT_TRUE(member_);
     ASSERT_TRUE(eventually([&] { return member_->leader() != 0; }));
   }
+
+  virtual void adjust(MemberOptions*) {}
 
   int64_t grant(int64_t ttl_s = 60) {
     etcdserverpb::LeaseGrantRequest request;

@@ -6,6 +6,8 @@
 #include <utility>
 
 #include "base/clock.h"
+#include "base/log.h"
+#include "base/log_limit.h"
 #include "server/call/call_turns.h"
 #include "server/call/errors.h"
 
@@ -89,7 +91,7 @@ class Withdrawal : public std::enable_shared_from_this<Withdrawal> {
   // The search for an older key may read millions, while all other writes wait. And thousands of contenders may leave
   // together, or be refused together.
   void attempt() {
-    if (claim_.revision == claim_.written && failures_ == 0) return commit(nullptr);
+    if (claim_.revision == claim_.written && !std::exchange(has_tried_, true)) return commit(nullptr);
     CallTurns& turns = member_.clean_up_turns();
     const CallTurns::TurnPtr turn = turns.make(1);
     turns.line_up(*call_, turn, [self = shared_from_this(), turn]() mutable { self->commit(std::move(turn)); });
@@ -101,15 +103,27 @@ class Withdrawal : public std::enable_shared_from_this<Withdrawal> {
     call->connection = call_->connection;
     member_.txn(call, withdrawal_of(claim_),
                 [self = shared_from_this(), turn = std::move(turn)](const Status& status, TxnResponse&&) mutable {
+                  // That refusal comes at once. So all clean-ups pause, until the member next looks after its turns.
+                  if (turn && status == errors::too_many_requests()) CallTurns::of(*turn).keep_until(turn, 0);
                   turn.reset();
                   if (!status.ok()) self->retry(status);
                 });
   }
 
   void retry(const Status& status) {
-    if (status == errors::stopped() || ++failures_ == kWithdrawals) return;
+    if (status == errors::stopped()) return;
+    const bool is_overloaded = status == errors::too_many_requests();
+    if (!is_overloaded && ++failures_ == kWithdrawals) {
+      static LogLimit limit;
+      if (const auto suppressed = limit.next())
+        log_warning("failed to remove the key of a contender that has left; it stays until its lease ends",
+                    {{"lease", hex_id(static_cast<uint64_t>(claim_.lease))},
+                     {"error", status.text()},
+                     {"suppressed", *suppressed}});
+      return;
+    }
     // Any other refusal is about the contender, who may have lost its rights while it waited.
-    if (status.code() != Code::kUnavailable) was_refused_ = true;
+    if (!is_overloaded && status.code() != Code::kUnavailable) was_refused_ = true;
     hold_copies_of_key(kCopiesInLine);
     attempt();
   }
@@ -119,6 +133,7 @@ class Withdrawal : public std::enable_shared_from_this<Withdrawal> {
   Claim claim_;
   DrawnMemory memory_{call_->memory, call_->client};
   int failures_ = 0;
+  bool has_tried_ = false;
   bool was_refused_ = false;
 };
 

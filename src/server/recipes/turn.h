@@ -75,8 +75,9 @@ void put_claim(Member& member, CallPtr call, Claim claim, const std::string& val
                absl::AnyInvocable<void(Status, Claimed)> next);
 
 // Deletes the claim's key, for a contender that is gone with its `call`. It uses a call of the member's own, with the
-// contender's rights, and without them if they were revoked meanwhile. Without a quorum it tries for some minutes. The
-// key stays if another call may have been granted the lock by it:
+// contender's rights, and without them if they were revoked meanwhile. Without a quorum it tries for some minutes, and
+// while writes are refused as too many, for as long as that lasts. The key stays if another call may have been granted
+// the lock by it:
 // - a later call has written it, and so taken it over;
 // - an earlier call has created it, and it is the oldest key.
 void withdraw(Member& member, const CallPtr& call, const Claim& claim);
