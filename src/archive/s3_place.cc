@@ -115,7 +115,8 @@ class S3Place final : public Place {
     };
     std::ranges::sort(found, {}, order);
     // A backup that is listed twice must not count twice among those that are kept.
-    found.erase(std::ranges::unique(found, {}, order).begin(), found.end());
+    const auto same = [&order](const Stored& a, const Stored& b) { return order(a) == order(b); };
+    found.erase(std::unique(found.begin(), found.end(), same), found.end());
     return found;
   }
 

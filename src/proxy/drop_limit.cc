@@ -11,6 +11,9 @@ namespace {
 
 constexpr std::chrono::microseconds kDebtPerDrop{250};  // 4,000 a second keep some twenty lanes full
 constexpr std::chrono::seconds kFreeDebt{1};
+// Honest clients drop some calls too. They must not answer for the debt of others.
+constexpr std::chrono::milliseconds kOwnDebtPerDrop{100};
+constexpr std::chrono::seconds kFreeOwnDebt{5};
 constexpr std::chrono::seconds kDebtMax{15};  // as many drops as the lanes of one kind have places
 
 // An answer ends a turn sooner. These let 1,600 drops a second pass, so the debt falls while all callers are in line.
@@ -52,7 +55,8 @@ DropLimit::DropLimit() : line_(kTurnsOfDebtors) {}
 
 void DropLimit::admit(const CallContext& call, const std::stop_token& stop, std::function<void(Ticket)> then) {
   std::atomic<Time>& of_network = paid_at_by_network_[server::Caller(call).number() % paid_at_by_network_.size()];
-  if (of_network.load() <= std::chrono::steady_clock::now() + kFreeDebt)
+  const Time now = std::chrono::steady_clock::now();
+  if (paid_at_.load() <= now + kFreeDebt || of_network.load() <= now + kFreeOwnDebt)
     return then(std::make_shared<Admitted>(*this, of_network, stop, nullptr));
   wait_for_turn(line_, call, stop, [this, &of_network, stop, then = std::move(then)](Turn turn) {
     if (!turn) return then(nullptr);
@@ -64,11 +68,13 @@ void DropLimit::admit(const CallContext& call, const std::stop_token& stop, std:
 
 void DropLimit::count_drop(std::atomic<Time>& of_network) {
   const Time now = std::chrono::steady_clock::now();
-  Time before = paid_at_.load(), after;
-  do {
-    after = std::min(std::max(before, now) + kDebtPerDrop, now + kDebtMax);
-  } while (!paid_at_.compare_exchange_weak(before, after));
-  of_network = after;
+  const auto add = [now](std::atomic<Time>& paid_at, std::chrono::nanoseconds debt) {
+    Time before = paid_at.load();
+    while (!paid_at.compare_exchange_weak(before, std::min(std::max(before, now) + debt, now + kDebtMax))) {
+    }
+  };
+  add(paid_at_, kDebtPerDrop);
+  add(of_network, kOwnDebtPerDrop);
 }
 
 }  // namespace kv::proxy

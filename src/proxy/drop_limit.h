@@ -1,8 +1,9 @@
 // A call that is dropped before its answer costs its client nothing. At the proxy it keeps a place on a connection to a
 // member for seconds (upstream/lane.h). So a flood of them would take all files, and the upstream's whole thread.
 //
-// Drops make a debt, which is paid off at a fixed rate. While it is high, the networks that have added to it wait in a
-// line with few turns. Calls that are dropped there never reach the upstream. Other networks notice nothing.
+// Drops make a debt, which is paid off at a fixed rate. While it is high, the networks that drop more than ten calls a
+// second wait in a line with few turns. Calls that are dropped there never reach the upstream. Other networks notice
+// nothing.
 #pragma once
 
 #include <array>
@@ -36,7 +37,7 @@ class DropLimit {
   void count_drop(std::atomic<Time>& of_network);
 
   std::atomic<Time> paid_at_{};
-  std::array<std::atomic<Time>, 4096> paid_at_by_network_{};  // its last drop; by a salted hash
+  std::array<std::atomic<Time>, 4096> paid_at_by_network_{};  // their own debts; by a salted hash
   server::CallTurns line_;
   client::Loop timer_{"kvd-proxy-drops"};
 };

@@ -594,6 +594,15 @@ TEST(LoginLimit, One_address_of_IPv6_does_not_lock_its_neighbours_out) {
   EXPECT_TRUE(limit.may_try("alice", in_one_network(2), 0).ok());
 }
 
+TEST(LoginLimit, Mistakes_that_a_login_follows_do_not_add_up_for_the_network) {
+  LoginLimit limit;
+  for (uint64_t mistake = 0; mistake < 20; ++mistake) {
+    limit.failed("alice", in_one_network(1), mistake, 0);
+    limit.succeeded("alice", in_one_network(1));
+  }
+  EXPECT_TRUE(limit.may_try("alice", in_one_network(2), 0).ok());
+}
+
 TEST(LoginLimit, Many_addresses_of_a_network_lock_out_only_those_that_are_not_known) {
   LoginLimit limit;
   constexpr uint64_t kOldPassword = 1000;

@@ -58,6 +58,8 @@ constexpr milliseconds kConnectWithin{10'000};
 constexpr milliseconds kNextAddressAfter{1000};
 constexpr milliseconds kNewExchangeQuiet{500};
 constexpr milliseconds kAskForLeaderEvery{1000};
+// An election is no reason to leave: the next member may be the old leader.
+constexpr milliseconds kLongestElection{3000};
 constexpr milliseconds kProbeAnsweredWithin{1500};
 constexpr milliseconds kPongWithin{6000};
 constexpr size_t kChunkBytes = 64 << 10;  // of one read or write
@@ -237,7 +239,13 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
 
   State state() const override { return state_; }
   const std::string& failure() const override { return failure_; }
-  bool take_no_leader() override { return probe_ && std::exchange(probe_->found_no_leader, false); }
+  bool take_no_leader() override {
+    if (!no_leader_since_ || !probe_->found_no_leader || probed_at_ - *no_leader_since_ < kLongestElection)
+      return false;
+    no_leader_since_.reset();
+    probe_->found_no_leader = false;
+    return true;
+  }
   size_t exchanges_max() const override {
     if (!session_) return 1;
     return std::max(1U, nghttp2_session_get_remote_settings(session_.get(), NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS));
@@ -609,6 +617,8 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
   }
 
   void send_probe(steady_clock::time_point now) {
+    const bool found_no_leader = probe_ && probe_->found_no_leader;
+    no_leader_since_ = found_no_leader ? std::optional(no_leader_since_.value_or(probed_at_)) : std::nullopt;
     probed_at_ = now;
     if (const auto earlier = probe_ ? probe_->exchange.lock() : nullptr) earlier->abort({});
     probe_ = std::make_shared<Probe>();
@@ -659,6 +669,7 @@ class Http2Link final : public Link, public Exchange::Wire, public std::enable_s
 
   std::shared_ptr<Probe> probe_;  // the last one
   steady_clock::time_point probed_at_{};
+  std::optional<steady_clock::time_point> no_leader_since_;  // by all earlier probes since then
 };
 
 Result<std::shared_ptr<tls::Context>> tls_context_of(const client::TlsOptions& options) {

@@ -80,7 +80,7 @@ class Link {
 
   virtual State state() const = 0;
   virtual const std::string& failure() const = 0;  // why it is closed
-  // Whether the member has said that it has no leader, since this was last asked.
+  // Whether the member has had no leader for longer than an election takes. After true, that time begins anew.
   virtual bool take_no_leader() = 0;
   // How many exchanges the member serves at once. Further ones wait. At least 1.
   virtual size_t exchanges_max() const = 0;

@@ -258,8 +258,7 @@ Status Applier::apply_batch(const CommittedEntry** next, const CommittedEntry* e
   batch->members_changed = round.members.changed();
   batch->first = first;
   batch->last = part.index != 0 ? e + 1 : e;
-  const bool took_long = batch->takes_long;
-  const int64_t took_ms = timer_ != nullptr ? timer_->now_ms() - batch->began_ms : 0;
+  const int64_t ended_ms = timer_ != nullptr ? timer_->now_ms() : 0, took_ms = ended_ms - batch->began_ms;
 
   if (pipeline != nullptr && batch->suits_pipeline(*changes)) {
     const raft::Entry& last = (e - 1)->entry;
@@ -276,7 +275,11 @@ Status Applier::apply_batch(const CommittedEntry** next, const CommittedEntry* e
   part_ = part;
   *next = e;
   bound_replay(took_ms);
-  return took_long && gives_up_ ? errors::stopped() : Status();
+  return ended_ms > gives_up_ms_ ? errors::stopped() : Status();
+}
+
+void Applier::give_up_long_work() {
+  if (timer_ != nullptr) gives_up_ms_ = timer_->now_ms() + kLongestBatchMs;
 }
 
 // A busy member flushes by itself, when its memtables are full.
@@ -319,7 +322,7 @@ Status Applier::apply_commands(const raft::Entry& entry, Round& round, Batch& ba
     ++batch.commands;
     Message* response = round.response;
     if (with_values) batch.values.end(own, &status, &response);
-    constexpr size_t kQuickCommands = 16;  // a put is too short to read the clock for each
+    constexpr size_t kQuickCommands = 16;  // a put is too short to read the precise clock for each
     if (with_values || batch.commands % kQuickCommands == 0) batch.is_late = is_late();
     batch.takes_long = timer_ != nullptr && timer_->now_ms() - batch.began_ms > kLongestBatchMs;
     if (!own) continue;

@@ -152,9 +152,9 @@ class Applier {
   // The same without a pipeline, for a thread that has other duties. It stops between two commands when `time` is over,
   // and returns false. apply() with the same entries then does the rest. `entries` must not be empty.
   Result<bool> apply_briefly(const std::vector<CommittedEntry>& entries, std::chrono::nanoseconds time);
-  // The member stops. apply() then fails with Unavailable after a batch that has taken long, and leaves the rest to the
-  // next start. Any thread.
-  void give_up_long_work() { gives_up_ = true; }
+  // The member stops. A second from now on, apply() fails with Unavailable after a batch, and leaves the rest to the
+  // next start. It needs a timer. Any thread.
+  void give_up_long_work();
   // For a Pipeline. Any thread.
   Status commit(const Batch& batch);
   void answer(Batch& batch);
@@ -197,7 +197,7 @@ class Applier {
   std::function<void()> flush_soon_;
   int64_t period_took_ms_ = 0;  // for applying, since the state was at the next index
   uint64_t period_began_at_ = 0;
-  std::atomic<bool> gives_up_{false};
+  std::atomic<int64_t> gives_up_ms_{INT64_MAX};  // by the timer
   size_t max_answer_bytes_ = 128 << 20;
   size_t max_written_bytes_ = 16 << 20;
   Part part_;

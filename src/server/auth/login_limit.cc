@@ -107,12 +107,15 @@ LoginLimit::Pair& LoginLimit::count_failure(std::string name, uint64_t mark, int
   return pair;
 }
 
-// The network's count stays: the guesser may be a neighbour.
+// The network forgets only what this address has added: the guesser may be a neighbour.
 void LoginLimit::succeeded(std::string_view user, std::string_view peer) {
   const std::lock_guard lock(mutex_);
   const auto found = by_name_.find(name_at_address(user, peer));
   if (found == by_name_.end()) return;
   const auto pair = found->second;
+  const bool has_counted = pair->counts_for_network_until_ms != INT64_MIN;
+  if (Pair* const network = has_counted ? find(name_in_network(user, peer)) : nullptr)
+    network->failures = std::max(network->failures - 1, 0);
   by_name_.erase(found);
   pairs_.erase(pair);
 }

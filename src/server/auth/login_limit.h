@@ -4,7 +4,7 @@
 // addresses share the one thread that compares (server/auth/passwords.h).
 //
 // With IPv6, one client may have a whole network (base/system/network.h), but a network may also be a whole LAN. So it
-// has the same limit, for which each of its addresses counts once in half an hour. That limit spares addresses from
+// has the same limit, for which each of its addresses counts once at a time. That limit spares addresses from
 // which the user has logged in before.
 //
 // The same wrong password again is no new guess, and is not counted: it comes from a program whose password was
