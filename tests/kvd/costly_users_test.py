@@ -69,7 +69,7 @@ class Leases(WithUsers):
     def test_a_listing_asks_the_leader_once_for_all_ttls(self):
         def status(member):
             return member.call("/v3/maintenance/status", {}, timeout=60)
-        self.member = next(m for m in self.members if status(m)["leader"] != status(m)["header"]["member_id"])
+        self.member = next(m for m in self.members if status(m).get("leader") != status(m)["header"]["member_id"])
         url = f"http://127.0.0.1:{self.member.client}/v2/keys/d"
         for number in range(300):
             put = urllib.request.Request(f"{url}/{number}?ttl={(number + 1) * 1000}", method="PUT")

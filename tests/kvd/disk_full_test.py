@@ -585,7 +585,7 @@ class DiskFull(unittest.TestCase):
         for number in range(30000, 30030):
             self.put(members[number % 3], number)
         status = lambda: members[0].call("/v3/maintenance/status", {})
-        until(lambda: status()["leader"] not in ("0", short), what="another leader than the one without room")
+        until(lambda: status().get("leader", short) != short, what="another leader than the one without room")
         self.assertEqual(members[0].health(), {"health": "true", "reason": ""})
         until(lambda: members[2].health() == {"health": "false", "reason": "ALARM NOSPACE"}, what="its word about itself")
         self.assertTrue(all(m.running() for m in members))

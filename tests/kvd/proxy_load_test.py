@@ -125,6 +125,9 @@ class ProxyLoad(ProxyCase):
     def test_streams_that_are_not_read_hold_up_no_other_client(self):
         member = self.member("--unsafe-no-fsync")
         self.proxy(member, f"--memory-budget={4 << 30}")  # so that it closes no connection
+        first = self.channel()  # the first streams of a network have another connection than the later ones
+        for _ in range(64):
+            self.addCleanup(self.watch(first, b"quiet").cancel)
         other = self.watch(self.channel(), b"small")
         unread = self.stall(member, 150)
         began = time.monotonic()

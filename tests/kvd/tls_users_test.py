@@ -177,7 +177,7 @@ class CertificateUsers(TlsCase):
             os.waitid(os.P_PID, self.pid, os.WEXITED | os.WNOWAIT)
             with socket.create_server(("127.0.0.1", port)) as silent:
                 silent.settimeout(PATIENCE_S)
-                with silent.accept()[0] as connection:
+                with silent.accept()[0] as connection, contextlib.suppress(ConnectionResetError):
                     connection.settimeout(2 * PATIENCE_S)
                     while connection.recv(4096):
                         pass
