@@ -226,7 +226,7 @@ class Gateway {
   }
 
   // A client that has ended its output may still read, and a member that hangs never closes. Only a probe tells whether
-  // the client is gone. Its kernel refuses one a minute after it has closed.
+  // the client is gone. Its kernel refuses probes from a minute after the close.
   static awaitable<void> until_gone(tcp::socket& client) {
     constexpr int kProbeEverySeconds = 5;
     for (const int option : {TCP_KEEPIDLE, TCP_KEEPINTVL})
