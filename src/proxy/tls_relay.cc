@@ -16,7 +16,7 @@
 #include "base/log.h"
 #include "base/system/thread.h"
 #include "client/connection/address.h"
-#include "proxy/upstream/link.h"
+#include "proxy/upstream/dialler.h"
 
 namespace kv::proxy {
 namespace {

@@ -6,7 +6,8 @@ add_executable(kvd_fuzz
   connection.cc file_targets.cc http_targets.cc link_target.cc log_target.cc main.cc member_target.cc peer_targets.cc targets.cc
   text_targets.cc)
 # Not their libraries, whose other sources include gRPC's headers and take minutes to compile.
-target_sources(kvd_fuzz PRIVATE ${CMAKE_SOURCE_DIR}/src/proxy/upstream/exchange.cc ${CMAKE_SOURCE_DIR}/src/proxy/upstream/link.cc
+target_sources(kvd_fuzz PRIVATE ${CMAKE_SOURCE_DIR}/src/proxy/upstream/dialler.cc
+  ${CMAKE_SOURCE_DIR}/src/proxy/upstream/exchange.cc ${CMAKE_SOURCE_DIR}/src/proxy/upstream/link.cc
   ${CMAKE_SOURCE_DIR}/src/client/connection/address.cc)
 target_link_libraries(kvd_fuzz PRIVATE kvd_options kv_test_ports kv_test_service kv_api_json kv_api_rest kv_api_net kv_server kv_tls
   kv_api_dns kv_api_services kv_dns kv_embed kvd_nghttp2 kvd_settings OpenSSL::Crypto)

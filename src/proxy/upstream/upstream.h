@@ -18,7 +18,7 @@ namespace kv::proxy {
 // Any thread, except where it says otherwise.
 class Upstream {
  public:
-  // Connects to nothing yet. The windows of streams depend on `budget_bytes`. Errors as addresses_of() in link.h.
+  // Connects to nothing yet. The windows of streams depend on `budget_bytes`. Errors as addresses_of() in dialler.h.
   static Result<std::shared_ptr<Upstream>> create(const client::ClientOptions& options, size_t budget_bytes);
   virtual ~Upstream() = default;
 
