@@ -236,7 +236,10 @@ Result<bool> Batch::get(std::string_view key, int64_t at, Values values, Record*
 Status Batch::scan_rows(const KeyRange& range, int64_t at, bool reverse, Values values, Visitor visit,
                         AnswerRoom* room) {
   write_earlier();
-  HeadIterator head(*context_.database, nullptr, range, reverse, room, &context_.deleted_in_head);
+  // A tombstone matters only to a scan of the time before it.
+  const bool is_after_all_rows = at >= (pieces_ ? current_revision() : context_.revision);
+  HeadIterator head(*context_.database, nullptr, range, reverse, room,
+                    is_after_all_rows ? &context_.dead_in_head : &context_.deleted_in_head);
   BatchChanges::KeyIterator batch =
       reverse ? changes_.keys_before(range.unbounded ? nullptr : &range.end) : changes_.keys_from(range.begin);
   for (;;) {

@@ -48,7 +48,8 @@ struct ApplyContext {
   size_t piece_bytes = 0;  // as in StoreOptions
   int64_t revision = 1;    // of the last batch, also if it is only queued
   int64_t compact_revision = -1;
-  DeletedRanges deleted_in_head{};
+  DeletedRanges deleted_in_head{};           // for scans of the past
+  DeletedRanges dead_in_head{is_tombstone};  // for those of the present
   DeletedRanges deleted_directories{};
 };
 

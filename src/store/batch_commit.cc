@@ -76,6 +76,7 @@ void Batch::write_changes(const std::vector<uint32_t>& newest, rocksdb::WriteBat
     }
     batch->Put(database.head(), slice(change.key), slice(change.encoded));
     context_.deleted_in_head.added(change.key);
+    if (!change.record.tombstone) context_.dead_in_head.added(change.key);
   }
   if (!short_record.empty()) database.raise_format(batch);
   leases_.write_keys(database, batch, [this](std::string_view key) -> std::optional<int64_t> {
@@ -209,6 +210,7 @@ Batch::~Batch() {
   KV_CHECK(status.ok(), "state: rolling back a batch: " + status.to_string());
   leases_.rolled_back();
   context_.deleted_in_head = context_.deleted_directories = {};
+  context_.dead_in_head.clear();
   context_.recent->clear(context_.revision);
   context_.read_cache->clear();
   context_.published->resume();

@@ -239,6 +239,38 @@ TEST(Deleted_rows, Of_compacted_keys_are_passed_once_by_writes) {
   EXPECT_EQ(remove(), 1);
 }
 
+TEST(Deleted_rows, So_are_tombstones_which_a_read_of_the_past_still_needs) {
+  TempStore s(roomy());
+  for (int i = 0; i < kDeleted; ++i) s.put("m" + number(i), "");
+  const int64_t before = s->revision().value();
+  const auto steps_of_deletion = [&s] {
+    traces_seen([&s] { s.del("m", "n"); });
+    return rocksdb::get_perf_context()->next_on_memtable_count;
+  };
+  s.del("m", "n");
+  EXPECT_GE(steps_of_deletion(), static_cast<uint64_t>(kDeleted)) << "nothing was counted";
+  EXPECT_LE(steps_of_deletion(), kFew);
+
+  const auto keys_in_a_write = [&s](int64_t revision, etcdserverpb::RangeRequest::SortOrder order) {
+    etcdserverpb::TxnRequest txn;
+    txn.add_success()->mutable_request_put()->set_key("z");
+    etcdserverpb::RangeRequest& range = *txn.add_success()->mutable_request_range();
+    range.set_key("m");
+    range.set_range_end("n");
+    range.set_revision(revision);
+    range.set_sort_order(order);
+    return s.txn(txn).value().responses(1).response_range().kvs_size();
+  };
+  for (const auto order : {etcdserverpb::RangeRequest::ASCEND, etcdserverpb::RangeRequest::DESCEND}) {
+    for (const int i : {0, kDeleted / 2, kDeleted - 1}) s.put("m" + number(i), "");
+    EXPECT_EQ(keys_in_a_write(0, order), 3);
+    EXPECT_EQ(keys_in_a_write(before, order), kDeleted);
+    s.del("m", "n");
+    EXPECT_EQ(keys_in_a_write(s->revision().value() - 1, order), 3);
+    EXPECT_EQ(keys_in_a_write(0, order), 0);
+  }
+}
+
 // Compacted rows lie directly before the first change that a watcher or a hash reads.
 TEST(Deleted_rows, Of_compacted_history_cost_nothing_to_who_reads_what_came_later) {
   TempStore s(roomy());

@@ -67,11 +67,22 @@ RowRange RowScan::take_part() {
   return part;
 }
 
+bool RowScan::pass_dead_rows() {
+  constexpr size_t kBytesOfAStep = 256;
+  while (valid() && deleted_->is_dead_ != nullptr && deleted_->is_dead_(value())) {
+    dead_steps_ += 1 + key().size() / kBytesOfAStep;
+    reverse_ ? rows_->previous() : rows_->next();
+  }
+  return valid();
+}
+
 // Jumps over known ranges, and remembers the way to the row if it was long.
 void RowScan::find_row(uint64_t skipped_before) {
   uint64_t jumps = 0;
-  for (; !valid() && !rows_->has_failed() && rest_; ++jumps) open(take_part());
-  const uint64_t steps = RowIterator::skipped_on_this_thread() - skipped_before + jumps * kStepsOfAJump;
+  const uint64_t dead_before = dead_steps_;
+  for (; !pass_dead_rows() && !rows_->has_failed() && rest_; ++jumps) open(take_part());
+  const uint64_t steps =
+      RowIterator::skipped_on_this_thread() - skipped_before + (dead_steps_ - dead_before) + jumps * kStepsOfAJump;
   if (steps < kStepsWorthARange || rows_->has_failed()) return;
   RowRange empty = unseen_;
   if (valid() && reverse_) empty.begin.assign(key()).push_back('\0');

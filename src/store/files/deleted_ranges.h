@@ -18,10 +18,16 @@
 
 namespace kv::store {
 
-// For one column family, and for the one thread that adds rows to it. It changes what a scan costs, never what it
-// finds.
+// For one column family, and for the one thread that adds rows to it. What it remembers changes what a scan costs,
+// never what it finds.
 class DeletedRanges {
  public:
+  using IsDead = bool (*)(std::string_view value);
+  DeletedRanges() = default;
+  // Rows for which `is_dead` holds count as deleted too. Scans never show them, and added() need not hear of them.
+  explicit DeletedRanges(IsDead is_dead) : is_dead_(is_dead) {}
+  void clear() { *this = DeletedRanges(is_dead_); }
+
   // Calls `visit` with the key of each row in `range`, in order, until it returns false.
   Status scan(const Database& database, rocksdb::ColumnFamilyHandle* family, const RowRange& range,
               absl::FunctionRef<bool(std::string_view row)> visit);
@@ -44,6 +50,7 @@ class DeletedRanges {
   Ranges::iterator forget(Ranges::iterator range);
   void forget_the_cheaper_half();
 
+  IsDead is_dead_ = nullptr;
   Ranges ranges_;  // without rows, disjoint; by their ends, which are exclusive
   size_t bytes_ = 0;
 };
@@ -61,10 +68,14 @@ class RowScan {
   std::string_view key() const { return rows_->key(); }
   std::string_view value() const { return rows_->value(); }
   Status status(std::string_view what) const { return rows_->status(what); }
+  // Over dead rows so far. A long row counts as several.
+  uint64_t dead_steps() const { return dead_steps_; }
 
  private:
   void open(RowRange part);
   RowRange take_part();
+  // False: the part has no further row.
+  bool pass_dead_rows();
   void find_row(uint64_t skipped_before);
 
   const Database& database_;
@@ -75,6 +86,7 @@ class RowScan {
   std::optional<RowIterator> rows_;  // of the part up to the next known range
   std::optional<RowRange> rest_;     // behind that range
   RowRange unseen_;                  // behind the row that was shown last
+  uint64_t dead_steps_ = 0;
 };
 
 }  // namespace kv::store

@@ -13,6 +13,11 @@ Status damaged_head(std::string_view key) {
   return {Code::kDataLoss, "state: head record of key \"" + std::string(key) + "\" is damaged"};
 }
 
+bool is_tombstone(std::string_view row_of_head) {
+  Record record;
+  return decode_record(row_of_head, &record) && record.tombstone;
+}
+
 HeadIterator::HeadIterator(const Database& database, const rocksdb::Snapshot* snapshot, const KeyRange& range,
                            bool reverse, AnswerRoom* room, DeletedRanges* deleted)
     : rows_(database, database.head(),
@@ -30,7 +35,7 @@ void HeadIterator::next() {
 void HeadIterator::count_skipped() {
   if (room_ == nullptr) return;
   constexpr size_t kBytesPerRow = 256;  // a look at this many takes as long as the step
-  const uint64_t before = std::exchange(skipped_, RowIterator::skipped_on_this_thread());
+  const uint64_t before = std::exchange(skipped_, RowIterator::skipped_on_this_thread() + rows_.dead_steps());
   if (skipped_ != before) room_->look((skipped_ - before) * kBytesPerRow);
 }
 

@@ -159,7 +159,10 @@ class CommittedView final : public View {
   std::optional<HistoryCursor> history_;
 };
 
-// Iterates over `head` within a range, in either direction, tombstones included.
+// False also for a damaged one.
+bool is_tombstone(std::string_view row_of_head);
+
+// Iterates over `head` within a range, in either direction. It shows tombstones, unless `deleted` takes them for dead.
 class HeadIterator {
  public:
   // Rows that a compaction has deleted are not shown, but stepping over them counts as looks in `room`, unless it is
