@@ -174,7 +174,8 @@ Status LocalMember::open() {
         prove(std::move(call), std::move(user), std::move(password), std::move(done));
       },
       [this](std::string_view user, std::string_view peer) {
-        return login_limit_of(*store_->auth(), user).may_try(user, peer, now_ms());
+        return login_limit_of(*store_->auth(), user)
+            .may_try(user, peer, now_ms(), known_logins_.contains_address(user, peer));
       });
   if (!authorizer.ok()) return authorizer.status();
   authorizer_ = *std::move(authorizer);

@@ -69,6 +69,14 @@ class TrustedProxies(OneMember):
         proxy = self.in_front_of(self.member.client, "grpc-proxy", "--trusted-proxies=127.0.0.0/24")
         self.expect_own_limits(self.in_front_of(proxy, "gateway", "--proxy-protocol"), self.read_with_basic)
 
+    def test_guesses_from_a_network_of_ipv6_leave_basic_to_a_known_address(self):
+        def read(host, password):
+            return self.read_with_basic(self.member.client, "127.0.0.1", password, **{"X-Forwarded-For": f"2001:db8::{host}"})
+
+        self.assertEqual(read(1, "password"), 200)
+        self.assertTrue(any(read(host, f"guess{host}") == 429 for host in range(2, 200)))
+        self.assertEqual(read(1, "password"), 200)
+
     def test_other_hosts_are_not_believed(self):
         self.expect_own_limits(self.member.client, self.log_in)
         with socket.create_connection(("127.0.0.1", self.member.client), 60, (STRANGER, 0)) as client:
