@@ -134,8 +134,8 @@ class Member {
   // For people, while leader() is 0: which members are missing, and which is ahead.
   virtual std::string why_no_leader() const = 0;
   virtual std::string cluster_version() const = 0;
-  // Ok when it could answer a linearizable read now, for which it asks a quorum. With `serializable`: when it has read
-  // from its own state, whether or not there is a leader.
+  // Ok when it answers linearizable reads, for which it asks a quorum. The first Ok means that it has caught up. With
+  // `serializable`: when it has read from its own state, whether or not there is a leader.
   virtual void check_health(bool serializable, std::function<void(Status)> done) = 0;
   // The cluster's alarms as this member knows them, but only those that restrict this member or the cluster.
   virtual std::vector<etcdserverpb::AlarmMember> alarms() const = 0;

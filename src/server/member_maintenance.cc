@@ -53,7 +53,7 @@ void LocalMember::check_health(bool serializable, std::function<void(Status)> do
 
 void LocalMember::read_for_health(const SharedReads::Done& done) {
   Engine::ReadReady ready = [done](const Status& status) { done(status); };
-  if (const Status refused = engine_->read(ready); !refused.ok()) done(refused);
+  if (const Status refused = engine_->probe(ready); !refused.ok()) done(refused);
 }
 
 std::string LocalMember::why_no_leader() const {

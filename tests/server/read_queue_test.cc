@@ -32,6 +32,50 @@ TEST_F(ReadQueueTest, Reads_wait_until_the_state_reaches_their_index) {
   EXPECT_EQ(queue_.size(), 0u);
 }
 
+class ProbeQueueTest : public ReadQueueTest {
+ protected:
+  static constexpr int64_t kMaxLagMs = 7000;
+
+  void catch_up_to(uint64_t index) {
+    queue_.answered(queue_.add(reads(1), INT64_MAX), Index(index));
+    queue_.serve(applied_ = Index(index));
+  }
+  // Whether a probe passes that is confirmed at `index`; 0: it is not confirmed.
+  bool passes(uint64_t index, uint64_t commit, int64_t now_ms) {
+    ends_.clear();
+    auto both = reads(2);
+    both[0].is_probe = true;
+    queue_.answered(queue_.add(std::move(both), INT64_MAX), Index(index));
+    queue_.serve_probes(applied_, Index(commit), now_ms, kMaxLagMs);
+    EXPECT_LE(ends_.size(), 1U) << "a read of data must wait";
+    const bool passed = !ends_.empty() && ends_[0].ok();
+    queue_.end(Status());
+    return passed;
+  }
+
+  Index applied_;
+};
+
+TEST_F(ProbeQueueTest, A_probe_passes_slow_writes_until_reads_would_time_out) {
+  catch_up_to(5);
+  EXPECT_TRUE(passes(9, 9, 0));
+  EXPECT_TRUE(passes(9, 9, kMaxLagMs - 1));
+  EXPECT_FALSE(passes(9, 9, kMaxLagMs));
+  applied_ = Index(9);
+  EXPECT_FALSE(passes(20, 20, kMaxLagMs + 1)) << "no read was served since";
+  catch_up_to(20);
+  EXPECT_TRUE(passes(30, 30, kMaxLagMs + 2));
+}
+
+TEST_F(ProbeQueueTest, But_not_without_a_quorum_or_at_a_member_that_catches_up) {
+  EXPECT_FALSE(passes(5, 5, 0)) << "it has just started";
+  catch_up_to(5);
+  EXPECT_FALSE(passes(0, 9, 0));
+  EXPECT_FALSE(passes(10, 9, 0));
+  queue_.fell_behind();
+  EXPECT_FALSE(passes(9, 9, 0));
+}
+
 TEST_F(ReadQueueTest, A_cancelled_read_ends_at_once_and_the_others_wait_on) {
   OwnCall call;
   auto both = reads(2);

@@ -108,7 +108,7 @@ class Engine::Loop final : private Replica::Driver {
     return report([&](Arrivals& a) { a.proposals.push_back({std::move(command), call, give_up_ms, order}); });
   }
 
-  Status read(ReadReady& ready, const std::optional<Caller>& caller) {
+  Status read(ReadReady& ready, const std::optional<Caller>& caller, bool is_probe = false) {
     {
       const std::lock_guard lock(mutex_);
       if (closed_) return errors::stopped();
@@ -125,7 +125,7 @@ class Engine::Loop final : private Replica::Driver {
           next(std::move(status));
         };
       }
-      arrivals_.reads.emplace_back(std::move(ready), caller ? caller->call() : nullptr);
+      arrivals_.reads.emplace_back(std::move(ready), caller ? caller->call() : nullptr).is_probe = is_probe;
       if (!sleeping_) return {};
     }
     waker_.wake();
@@ -519,6 +519,7 @@ bool Engine::propose(std::string command, uint64_t call, int64_t give_up_ms, Ord
   return loop_->propose(std::move(command), call, give_up_ms, order);
 }
 Status Engine::read(ReadReady& ready, const std::optional<Caller>& caller) { return loop_->read(ready, caller); }
+Status Engine::probe(ReadReady& ready) { return loop_->read(ready, std::nullopt, /*is_probe=*/true); }
 void Engine::read_for(CallContext& call, ReadReady next) {
   if (leads_alone() && call.may_go_on()) return next(Status());
   auto shared = std::make_shared<ReadReady>(std::move(next));

@@ -98,6 +98,8 @@ class Engine {
   // The same for a client's call. `next` keeps the call alive, gets errors too, and runs on the call's own thread: at
   // once, if this is that thread and no other member need be asked. A call that is cancelled meanwhile gets Canceled.
   void read_for(CallContext& call, ReadReady next);
+  // Like read(), for a health check. It is no barrier: see ReadQueue::serve_probes().
+  Status probe(ReadReady& ready);
   // Whether this member leads and is the only one. Then no other can have committed anything, or have shown it to a
   // client. What is applied here is everything, and a read need not ask. Another member must first be added, and by the
   // time that is in this member's log this is false.

@@ -22,6 +22,15 @@ const ReadMetrics& metrics() {
   return made;
 }
 
+// The others keep their order.
+void move_if(std::vector<ReadQueue::Read>& from, std::vector<ReadQueue::Read>& into, const auto& is_wanted) {
+  std::erase_if(from, [&](ReadQueue::Read& read) {
+    if (!is_wanted(read)) return false;
+    into.push_back(std::move(read));
+    return true;
+  });
+}
+
 }  // namespace
 
 uint64_t ReadQueue::add(std::vector<Read>&& reads, int64_t expires_ms) {
@@ -53,8 +62,24 @@ void ReadQueue::serve(raft::Index applied) {
   const Waker::Burst burst;
   while (!confirmed_.empty() && confirmed_.begin()->first <= applied) {
     auto node = confirmed_.extract(confirmed_.begin());
+    keeps_up_ = true;
     finish(std::move(node.mapped()), Status());
   }
+}
+
+void ReadQueue::serve_probes(raft::Index applied, raft::Index commit, int64_t now_ms, int64_t max_lag_ms) {
+  if (applied >= awaited_) {
+    awaited_ = commit;
+    awaited_since_ms_ = now_ms;
+  }
+  if (now_ms - awaited_since_ms_ >= max_lag_ms) fell_behind();
+  if (!keeps_up_) return;
+  Group probes;
+  for (auto it = confirmed_.begin(); it != confirmed_.end() && it->first <= commit;) {
+    move_if(it->second.reads, probes.reads, [](const Read& read) { return read.is_probe; });
+    it = it->second.reads.empty() ? confirmed_.erase(it) : std::next(it);
+  }
+  finish(std::move(probes), Status());
 }
 
 void ReadQueue::expire(int64_t now_ms) {
@@ -63,7 +88,7 @@ void ReadQueue::expire(int64_t now_ms) {
   Group cancelled;
   const auto take = [&](Group& group, const Status& status) {
     if (group.expires_ms > now_ms) {
-      take_cancelled(group, cancelled.reads);
+      move_if(group.reads, cancelled.reads, [](const Read& read) { return read.call && read.call->cancelled(); });
       return group.reads.empty();
     }
     expired.emplace_back(std::move(group), status);
@@ -80,15 +105,6 @@ void ReadQueue::expire(int64_t now_ms) {
   metrics().slow.add(expired.size());
   for (auto& [group, status] : expired) finish(std::move(group), status);
   finish(std::move(cancelled), errors::canceled());
-}
-
-// The others keep their order.
-void ReadQueue::take_cancelled(Group& group, std::vector<Read>& into) {
-  std::erase_if(group.reads, [&into](Read& read) {
-    if (read.call == nullptr || !read.call->cancelled()) return false;
-    into.push_back(std::move(read));
-    return true;
-  });
 }
 
 void ReadQueue::end(const Status& status) {

@@ -30,6 +30,7 @@ class ReadQueue {
         : ready(std::move(its_ready)), call(its_call) {}
     Ready ready;
     const CallContext* call;
+    bool is_probe = false;  // of a health check, which reads no data: see serve_probes()
   };
 
   // Adds reads that arrived together. Returns the id to ask the core about.
@@ -42,6 +43,12 @@ class ReadQueue {
 
   // The state has reached `applied`: ends all reads whose index is reached, with ok.
   void serve(raft::Index applied);
+  // A health check asks whether reads are answered, and must not itself wait behind slow writes. So this ends confirmed
+  // probes with ok before their index is applied, if the member has all entries up to it and keeps up. That means: it
+  // has served a read since fell_behind(), and its state lags its log by less than `max_lag_ms`. Call it at each tick.
+  void serve_probes(raft::Index applied, raft::Index commit, int64_t now_ms, int64_t max_lag_ms);
+  // The member may have missed entries. Probes wait like other reads, until one of those has been served.
+  void fell_behind() { keeps_up_ = false; }
   // Ends all expired reads with "etcdserver: request timed out", in the form that says at which step. Ends those of
   // cancelled calls too, because no connection counts their memory any more.
   void expire(int64_t now_ms);
@@ -55,13 +62,15 @@ class ReadQueue {
     std::vector<Read> reads;
     int64_t expires_ms = 0;
   };
-  static void take_cancelled(Group& group, std::vector<Read>& into);
   void finish(Group&& group, const Status& status);
 
   uint64_t last_id_ = 0;
   std::unordered_map<uint64_t, std::vector<Group>> asked_;
   std::multimap<raft::Index, Group> confirmed_;
   std::vector<Group> refused_;
+  bool keeps_up_ = false;
+  raft::Index awaited_;  // the commit index at awaited_since_ms_
+  int64_t awaited_since_ms_ = 0;
   std::atomic<size_t> size_{0};
 };
 

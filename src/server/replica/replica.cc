@@ -49,6 +49,10 @@ void Replica::tick() {
   if (takes_part_) core_.tick();
   step_down_if_disk_hangs();
   ask_again();
+  const bool was_paused =
+      now_ms_ - std::exchange(ticked_ms_, now_ms_) > options_.tick_ms * options_.core.election_ticks;
+  if (failed_ || !core_.leader() || was_paused) reads_.fell_behind();
+  reads_.serve_probes(applied_, core_.commit(), now_ms_, options_.request_timeout_ms);
   reads_.expire(now_ms_);
   calls_.expire(now_ms_);
   proposals_.expire(now_ms_);

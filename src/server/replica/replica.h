@@ -176,6 +176,7 @@ class Replica {
   bool takes_part_;
   bool failed_ = false;
   int64_t now_ms_ = 0;
+  int64_t ticked_ms_ = 0;
   ReplicaView view_;
   bool several_voters_ = false;
   bool only_member_ = false;  // there is no other member
