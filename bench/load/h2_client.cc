@@ -128,8 +128,9 @@ const std::string& H2Client::header_block(const std::string& path) {
 
 void H2Client::call(uint32_t slot, const std::string& path, std::string_view message) {
   const auto size = static_cast<int64_t>(message.size() + 5);
-  if (size > stream_window_) fail("a message of " + std::to_string(size) + " bytes is beyond the server's window");
-  if (!waiting_.empty() || size > send_window_) {
+  if (size > widest_stream_window_)
+    fail("a message of " + std::to_string(size) + " bytes is beyond the server's window");
+  if (!waiting_.empty() || size > std::min(send_window_, stream_window_)) {
     waiting_.push_back({slot, &path, std::string(message)});
     return;
   }
@@ -184,7 +185,8 @@ void H2Client::append_message(uint32_t stream, std::string_view message, bool la
 }
 
 void H2Client::send_waiting() {
-  while (!waiting_.empty() && static_cast<int64_t>(waiting_.front().message.size() + 5) <= send_window_) {
+  while (!waiting_.empty() &&
+         static_cast<int64_t>(waiting_.front().message.size() + 5) <= std::min(send_window_, stream_window_)) {
     const Waiting next = std::move(waiting_.front());
     waiting_.pop_front();
     send_now(next.slot, *next.path, next.message);
@@ -308,6 +310,8 @@ void H2Client::handle_settings(const uint8_t* payload, size_t length) {
   }
   settings_seen_ = true;
   append_frame_header(out_, 0, kSettings, kAck, 0);
+  widest_stream_window_ = std::max(widest_stream_window_, stream_window_);
+  send_waiting();
 }
 
 uint32_t H2Client::handle_data(const uint8_t* frame, size_t length) {

@@ -135,7 +135,8 @@ class H2Client {
   std::string block_;
 
   int64_t send_window_ = 65535;
-  int64_t stream_window_ = 65535;
+  int64_t stream_window_ = 65535;  // kvd narrows it while many long requests are under way
+  int64_t widest_stream_window_ = 65535;
   uint32_t max_streams_ = UINT32_MAX;
   size_t max_frame_ = 16384;
   uint64_t unacknowledged_ = 0;  // bytes received since the connection's window was last opened
