@@ -8,6 +8,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/log_limit.h"
+#include "base/system/memory_brake.h"
 #include "hole_guard.h"
 
 #ifdef KVD_JEMALLOC
@@ -15,9 +16,6 @@
 #include <jemalloc/jemalloc.h>
 #include <unistd.h>
 
-#include <condition_variable>
-#include <fstream>
-#include <mutex>
 #include <stop_token>
 #include <string>
 
@@ -31,13 +29,6 @@ namespace {
 
 // Clients can add 10 MiB between two looks, however small the limit is.
 constexpr size_t kLeastTrimMarginBytes = 28 << 20;
-
-// 0 if it can't be read.
-size_t resident_bytes() {
-  size_t all_pages = 0, resident_pages = 0;
-  std::ifstream("/proc/self/statm") >> all_pages >> resident_pages;
-  return resident_pages * static_cast<size_t>(::sysconf(_SC_PAGESIZE));
-}
 
 // 0 if it can't be read.
 size_t statistic(const char* name) {
@@ -106,15 +97,12 @@ std::jthread trim_heap_near(size_t limit_bytes, std::function<void(MemoryUse)> m
     kv::name_this_thread("kvd-trim");
     const std::string purge_all = "arena." + std::to_string(MALLCTL_ARENAS_ALL) + ".purge";
     FreedPages freed_pages(near_bytes);
-    std::mutex mutex;
-    std::unique_lock lock(mutex);
-    std::condition_variable_any stopped;
     while (!stop.stop_requested()) {
-      const size_t resident = resident_bytes();
+      const size_t resident = kv::resident_bytes();
       freed_pages.adapt_to(resident);
       if (measured) measured(measure(resident));
       if (resident > near_bytes) (void)mallctl(purge_all.c_str(), nullptr, nullptr, nullptr, 0);
-      stopped.wait_for(lock, stop, time_to_fill(near_bytes - std::min(resident, near_bytes)), [] { return false; });
+      kv::MemoryBrake::global().sleep(stop, time_to_fill(near_bytes - std::min(resident, near_bytes)));
     }
   });
 }
@@ -133,6 +121,10 @@ namespace {
 // Clients take that much between two looks, however small the budget is.
 constexpr size_t kLeastMarginBytes = 20 << 20;
 
+size_t margin(size_t limit_bytes) { return std::max(limit_bytes / 16, kLeastMarginBytes); }
+// What is above it must hold the work that has begun.
+size_t brake_mark(size_t limit_bytes) { return limit_bytes - margin(limit_bytes) / 4 * 3; }
+
 // Sets the limits of a member by what the process takes.
 class MemoryKeeper {
  public:
@@ -142,7 +134,7 @@ class MemoryKeeper {
       : serving_(serving),
         limit_(limit_bytes),
         reserve_(std::min(serving.doors().handshake_reserve_bytes(), limit_bytes / 2)),
-        usable_(limit_bytes - std::max(limit_bytes / 16, kLeastMarginBytes) - reserve_),
+        usable_(limit_bytes - margin(limit_bytes) - reserve_),
         holes_(limit_bytes) {}
 
   void operator()(MemoryUse use) {
@@ -155,17 +147,34 @@ class MemoryKeeper {
     // It must be seen twice: an account forgets its memory a moment before that is freed.
     const size_t rest = highest_lately(std::min(seen, std::exchange(seen_before_, seen)), now_ms);
     const size_t lent = serving_.lent_bytes();
+    if (use.bytes > brake_mark(limit_)) {
+      pressed_until_ms_ = now_ms + kTightMs;
+    } else {
+      below_mark_ms_ = now_ms;
+    }
     // The rest leaves the clients less than they keep anyway (MemoryBudget::fit_into()). So it must shrink itself.
     if (rest + limit_ / 4 > usable_ + reserve_ + std::min(lent / 2, limit_ / 8))
       sparing_until_ms_ = now_ms + kSparingMs;
-    serving_.member().spare_memory(now_ms < sparing_until_ms_);
+    serving_.member().spare_memory(now_ms < std::max(sparing_until_ms_, pressed_until_ms_));
     // A lower limit refuses and closes honest clients too. So it applies only while the process needs it.
     if (use.bytes > usable_ + std::min(handshakes, reserve_)) tight_until_ms_ = now_ms + kTightMs;
+    if (now_ms < pressed_until_ms_) return press(use, rest, now_ms);
     if (now_ms >= tight_until_ms_) return server.fit_memory_into(SIZE_MAX, 0);
     server.fit_memory_into(usable_ - std::min(usable_, rest), lent);
   }
 
  private:
+  // The clients get only what the rest leaves, even if that is less than half of their part.
+  // Small connections go only if the large ones have not made room in time.
+  void press(MemoryUse use, size_t rest, int64_t now_ms) {
+    const bool is_urgent = use.bytes > limit_ - margin(limit_) / 3;
+    const int64_t patience_ms = is_urgent ? 50 : 500;
+    const size_t left = std::max(usable_ - std::min(usable_, rest), limit_ / 16);
+    serving_.doors().squeeze_memory({.bytes = left - left / 8,
+                                     .stretch_bytes = margin(limit_),
+                                     .closes_small = now_ms - below_mark_ms_ > patience_ms});
+  }
+
   // A long answer draws the memory for its encoding before it takes it. The rest then seems smaller than it is.
   size_t highest_lately(size_t rest, int64_t now_ms) {
     constexpr int64_t kPeriodMs = 500;
@@ -185,9 +194,9 @@ class MemoryKeeper {
     if (!limit) return false;
     static kv::LogLimit log_limit;
     if (log_limit.next())
-      kv::log_warning("fragmented memory exceeds the budget: the clients that hold the most must give way",
+      kv::log_warning("fragmented memory fills the budget: the clients that hold the most must give way",
                       {{"process_bytes", use.bytes}, {"fragmented_bytes", use.hole_bytes}});
-    server.squeeze_memory(*limit);
+    server.squeeze_memory({.bytes = *limit, .closes_small = *limit < limit_ / 4});
     return true;
   }
 
@@ -200,13 +209,17 @@ class MemoryKeeper {
   size_t this_period_ = 0, last_period_ = 0;  // see highest_lately()
   int64_t period_ends_ms_ = 0;
   int64_t tight_until_ms_ = 0;
+  int64_t pressed_until_ms_ = 0;
+  int64_t below_mark_ms_ = 0;  // when it last was
   int64_t sparing_until_ms_ = 0;
 };
 
 }  // namespace
 
 std::jthread keep_memory_below(size_t limit_bytes, kv::embed::ServingMember& serving) {
-  return trim_heap_near(limit_bytes, MemoryKeeper(limit_bytes, serving));
+  std::jthread keeper = trim_heap_near(limit_bytes, MemoryKeeper(limit_bytes, serving));
+  if (keeper.joinable()) kv::MemoryBrake::global().set_mark(brake_mark(limit_bytes));
+  return keeper;
 }
 
 }  // namespace kvd

@@ -1,7 +1,7 @@
 // Clients can keep far more memory resident than they are charged for. They fill the allocator's pages, and then free
 // all but one small piece of each. No account sees these holes, and nothing tells whose they are.
 //
-// So when holes have taken the process well above its budget, what clients may hold is halved again and again. The
+// So when holes have taken the process close to its budget, what clients may hold is halved again and again. The
 // hosts that hold most give way (api/net/relief.h), until the pages are free. If that does not help, the holes are not
 // the clients', and they are left alone until these grow.
 #pragma once
@@ -31,7 +31,7 @@ class HoleGuard {
     constexpr size_t kLeastPart = 256;
     accepted_holes_ = std::min(accepted_holes_, look.holes);
     const bool is_bad =
-        look.process > budget_ + budget_ / 8 && look.holes > std::max(budget_ / 2, accepted_holes_ + budget_ / 8);
+        look.process > budget_ - budget_ / 8 && look.holes > std::max(budget_ / 2, accepted_holes_ + budget_ / 8);
     if (!is_bad) return limit_ = std::nullopt;
     if (now_ms < next_step_ms_) return limit_;
     next_step_ms_ = now_ms + kStepMs;

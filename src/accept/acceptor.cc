@@ -20,7 +20,7 @@ namespace {
 
 using boost::system::error_code;
 
-constexpr int kBacklog = 1024;
+constexpr int kBacklog = 4096;   // Linux's usual limit; a client that finds the queue full waits a second
 constexpr uint32_t kFlood = 64;  // more connections than this wait in the system's queue or here: there is a flood
 // A flood of new connections must not slow down the existing ones.
 constexpr int kAcceptedAtOnce = 64;

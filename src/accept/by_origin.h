@@ -191,6 +191,15 @@ class ByOrigin {
     return most != nullptr ? most->front() : next();
   }
 
+  // The same without a search, for thousands of networks: an item of the newcomer's network if that has `many`, or else
+  // of the network that came first.
+  const T& oldest_or_own(const Origin& newcomer, size_t many) {
+    Network* const own = networks_.find(newcomer.network);
+    if (own == nullptr || own->size() < many) return next();
+    const Items* const of_host = own->hosts.find(newcomer.host);
+    return (of_host != nullptr ? *of_host : own->hosts.first()->part).front();
+  }
+
   size_t size_of(uint64_t network) {
     const Network* const found = networks_.find(network);
     return found == nullptr ? 0 : found->size();

@@ -12,6 +12,7 @@
 #include <cstdlib>
 #include <memory>
 #include <mutex>
+#include <numeric>
 #include <set>
 #include <utility>
 
@@ -24,7 +25,15 @@ struct ClientRecord {
   std::atomic<bool> new_login{false};    // one has begun since the connection was last asked
   std::atomic<size_t> drawn_bytes{0};    // see DrawnMemory
   std::atomic<size_t> passing_bytes{0};  // the same for Use::kPassing
+  std::atomic<bool> probes{false};       // the last bytes were a health check, and nothing else was open
   std::atomic<bool> hoards{false};       // its host or its network does, see MemoryBudget::used_for()
+};
+
+// See MemoryBudget::squeeze().
+struct Squeeze {
+  size_t bytes;
+  size_t stretch_bytes = 0;  // how far a long answer may raise the limit
+  bool closes_small = true;  // connections that hold little give way too
 };
 
 // All methods: any thread.
@@ -79,11 +88,11 @@ class MemoryBudget {
     top_.store(std::max(fitted, remaining), std::memory_order_relaxed);
     is_squeezed_.store(false, std::memory_order_relaxed);
   }
-  // The last resort: sets the limit until the next fit_into(), however low it is, and also for long answers.
-  void squeeze(size_t bytes) {
-    limit_.store(std::min(bytes, max_bytes_), std::memory_order_relaxed);
-    top_.store(std::min(bytes, max_bytes_), std::memory_order_relaxed);
-    is_squeezed_.store(bytes < max_bytes_ / 2, std::memory_order_relaxed);
+  // The last resort: sets the limit until the next fit_into(), however low it is.
+  void squeeze(const Squeeze& to) {
+    limit_.store(std::min(to.bytes, max_bytes_), std::memory_order_relaxed);
+    top_.store(std::min(to.bytes + to.stretch_bytes, max_bytes_), std::memory_order_relaxed);
+    is_squeezed_.store(to.closes_small, std::memory_order_relaxed);
   }
   bool is_squeezed() const { return is_squeezed_.load(std::memory_order_relaxed); }
   // How often DrawnMemory has found no room.
@@ -227,6 +236,18 @@ class DrawnMemory {
     const size_t withheld_max = answer_bytes > budget_->max_bytes_ / 4 ? budget_->max_bytes_ / 2 : 0;
     const size_t wanted = std::min(answer_bytes, std::max(budget_->max_extra_bytes_, withheld_max));
     if (wanted != stretch_) budget_->replace_stretch(std::exchange(stretch_, wanted), wanted);
+  }
+
+  // Whether a long answer of `bytes` should wait for other long answers, because it would take the last eighth of the
+  // budget. Call stretch() first. Never with a budget that long answers may not exceed: there few fit at all.
+  bool crowds_out(size_t bytes) const {
+    if (budget_ == nullptr || budget_->max_extra_bytes_ == 0) return false;
+    const size_t limit = budget_->limit(), used = budget_->used_for(client_.get());
+    const size_t of_others = used - std::min(used, held_);
+    const size_t peak = bytes + bytes / 2;  // its encoding counts twice until the message is freed
+    if (bytes <= limit / 16 || of_others <= limit / 2 || of_others + peak <= budget_->max() - limit / 8) return false;
+    const std::lock_guard lock(budget_->mutex_);
+    return std::reduce(budget_->stretches_.begin(), budget_->stretches_.end()) > stretch_ + limit / 16;
   }
 
  private:

@@ -138,6 +138,18 @@ TEST_F(AnswerRoomTest, A_short_answer_does_not_wait_for_the_end_of_a_long_one) {
   EXPECT_LT(of_the_long_one, 16 * kMiB);
 }
 
+TEST_F(AnswerRoomTest, A_short_response_may_follow_one_that_is_longer_than_the_limit) {
+  start();
+  RawHttp2 client(port(), setting(4, 0));
+  client.send_headers(1, grpc_fields(kStream), kEndHeaders);
+  for (const size_t bytes : {size_t{4 * kMiB}, size_t{10}}) {
+    stream(0)->stream->write(stream_response(bytes));
+    settle(client);
+  }
+  client.send_ping();
+  EXPECT_TRUE(client.next_of(kPing).has_value());
+}
+
 TEST_F(AnswerRoomTest, Writers_of_all_streams_wait_when_they_have_queued_too_much_together) {
   start();
   RawHttp2 client(port(), setting(4, 0));

@@ -289,6 +289,7 @@ TEST_F(Http2AbuseTest, Pings_too_often_are_told_so_as_grpc_clients_understand_it
 }
 
 TEST_F(Http2AbuseTest, A_ping_after_each_answer_is_no_abuse) {
+  options_.max_control_frames_per_second = 5;
   start();
   RawHttp2 client(port());
   for (uint32_t id = 1; id < 100; id += 2) {
@@ -405,6 +406,28 @@ TEST_F(Http2AbuseTest, Requests_that_never_end_are_refused_when_they_hold_too_mu
   EXPECT_GE(refused, 200 - kFit - 1);
   EXPECT_LT(refused, 200U) << "those that fit are kept";
   expect_others_are_served();
+}
+
+TEST_F(Http2AbuseTest, A_long_request_waits_for_another_but_not_for_ever) {
+  options_.max_queued_bytes = 1 << 20;
+  start();
+  RawHttp2 client(port());
+  for (const uint32_t id : {1, 3}) {
+    client.send_headers(id, grpc_fields(kUnaryCall), kEndHeaders);
+    client.send_data(id, simple_request(0, 500'000).substr(0, 1000));
+  }
+  client.send_headers(5, grpc_fields(kUnaryCall), kEndHeaders);
+  client.send_data(5, simple_request(0, 6000).substr(0, 1000));
+  bool is_narrow = false, medium_one_has_passed = false;
+  while (const auto frame = client.next(60'000)) {
+    is_narrow |= frame->type == kSettings && frame->payload == setting(4, 4 << 10);
+    medium_one_has_passed |= frame->type == kWindowUpdate && frame->stream == 5;
+    if (frame->type != kWindowUpdate || frame->stream != 3) continue;
+    EXPECT_TRUE(medium_one_has_passed);
+    EXPECT_TRUE(is_narrow);
+    return;
+  }
+  FAIL() << "the second got no window";
 }
 
 TEST_F(Http2AbuseTest, More_streams_than_allowed_are_refused_to_those_who_could_not_know) {

@@ -2,6 +2,8 @@
 
 #include <gtest/gtest.h>
 
+#include "api/net/wire/read_pace.h"
+
 #include "api/net/wire/stream_room.h"
 
 namespace kv::api {
@@ -24,6 +26,30 @@ TEST(MemoryBudget, The_more_is_used_the_less_one_connection_may_have) {
     EXPECT_EQ(one.held(), 0);
   }
   EXPECT_EQ(budget.used(), 0u) << "a connection that goes gives everything back";
+}
+
+TEST(MemoryBudget, A_long_answer_yields_to_other_answers_but_not_to_idle_watches) {
+  MemoryBudget budget(256 * kMiB, 1024 * kMiB);
+  DrawnMemory other(&budget), answer(&budget);
+  other.force(170 * kMiB);
+  answer.stretch(170 * kMiB);
+  EXPECT_FALSE(answer.crowds_out(170 * kMiB));
+  other.stretch(170 * kMiB);
+  EXPECT_TRUE(answer.crowds_out(170 * kMiB));
+  other.force(100 * kMiB);
+  EXPECT_FALSE(answer.crowds_out(170 * kMiB)) << "there is room for both";
+}
+
+TEST(ReadPace, A_slow_reader_is_steady_and_one_that_trickles_after_a_quick_start_is_not) {
+  api::ReadPace slow, trickler;
+  EXPECT_FALSE(slow.is_steady(0));
+  trickler.add(30 * kMiB, 32 * kMiB, 0);
+  for (int64_t now_ms = 1000; now_ms <= 10'000; now_ms += 1000) {
+    slow.add(kMiB, 32 * kMiB, now_ms);
+    trickler.add(17 << 10, 32 * kMiB, now_ms);
+    EXPECT_TRUE(slow.is_steady(now_ms + 999));
+    EXPECT_EQ(trickler.is_steady(now_ms), now_ms <= 2000);
+  }
 }
 
 TEST(MemoryBudget, Shrinks_to_what_the_process_leaves_but_by_half_at_most) {
@@ -58,7 +84,7 @@ TEST(MemoryBudget, What_is_lent_counts_only_while_the_process_needs_it) {
   EXPECT_EQ(budget.max(), 16 * kMiB);
   budget.fit_into(63 * kMiB, 1000 * kMiB);
   EXPECT_EQ(budget.max(), 56 * kMiB);
-  budget.squeeze(kMiB);
+  budget.squeeze({kMiB});
   EXPECT_EQ(budget.max(), kMiB) << "an answer does not lift that";
 }
 

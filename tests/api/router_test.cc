@@ -2,6 +2,8 @@
 
 #include <gtest/gtest.h>
 
+#include "api/net/wire/probe.h"
+
 namespace kv::api {
 namespace {
 
@@ -59,6 +61,17 @@ TEST(Router, Targets_are_split_into_path_and_query) {
   EXPECT_EQ(split_target("/a://b"), Parts("/a://b", ""));
   EXPECT_EQ(split_target("//v3/kv/range?a"), Parts("/v3/kv/range", "a"));
   EXPECT_EQ(split_target("http://host//a//b"), Parts("/a//b", ""));
+}
+
+TEST(Probe, Only_one_whole_health_check_passes_the_line) {
+  const std::string rest = " HTTP/1.1\r\nHost: h\r\n";
+  for (const char* start : {"GET /health", "HEAD /livez", "GET /readyz/non_learner", "GET /health?exclude=NOSPACE"})
+    EXPECT_TRUE(api::is_probe(start + rest + "\r\n")) << start;
+  for (const char* start : {"GET /metrics", "GET /healthy", "POST /health", "GET /v2/keys/health", "GET /"})
+    EXPECT_FALSE(api::is_probe(start + rest + "\r\n")) << start;
+  for (const char* end : {"", "\r\nG", "\r\nGET /metrics HTTP/1.0\r\n\r\n", "\nGET /metrics HTTP/1.0\r\n\r\n",
+                          "Content-Length: 9\r\n\r\n", "TRANSFER-ENCODING: chunked\r\n\r\n"})
+    EXPECT_FALSE(api::is_probe("GET /health" + rest + end)) << end;
 }
 
 }  // namespace

@@ -5,11 +5,13 @@ usage: budget_test.py KVD
 
 KVD_TEST_LONG=1 runs all kinds of requests.
 """
+import collections
 import concurrent.futures
 import contextlib
 import itertools
 import json
 import math
+import multiprocessing
 import os
 import resource
 import select
@@ -96,9 +98,12 @@ class Crowd(OneMember):
         client.connect(("127.0.0.1", port or self.member.client))
         return client
 
-    def crowd_sends(self, requests):
+    def put_large_values(self):
         for key, value in ("/big", LARGE), ("/mid", LARGE[:200_000]), ("/escapes", "\1" * 650_000):
             self.member.put(key, value, timeout=60)
+
+    def crowd_sends(self, requests):
+        self.put_large_values()
         for first in range(0, CLIENTS, 200):
             for client in [self.connect(number) for number in range(first, first + 200)]:
                 with contextlib.suppress(ConnectionError):
@@ -109,8 +114,7 @@ class Crowd(OneMember):
     def expect_the_budget(self):
         self.assertTrue(self.member.running())
         print(self.id().rpartition(".")[2], self.peak_mib(), "MiB")
-        # The process is measured every 10 ms, and on a loaded machine less often.
-        self.assertLess(self.peak_mib(), BUDGET_MIB * 5 // 4)
+        self.assertLessEqual(self.peak_mib(), BUDGET_MIB)
 
     def version(self):
         with contextlib.suppress(ConnectionError), socket.create_connection(("127.0.0.1", self.member.client), 120) as client:
@@ -319,8 +323,7 @@ class Holes(Crowd):
         with contextlib.suppress(ConnectionError, struct.error):
             for size, thread in itertools.product(self.SIZES, range(self.THREADS)):
                 self.leave_holes(connections[thread::self.THREADS], size)
-        until(lambda: self.memory_mib("VmRSS") < BUDGET_MIB * 5 // 4, what="the pages are free")
-        self.assertLess(self.peak_mib(), BUDGET_MIB * 3 // 2)
+        self.expect_the_budget()
 
     def test_kept_blocks_hold_no_pages_after_their_client_has_left(self):
         before = self.memory_mib("VmRSS")
@@ -383,6 +386,50 @@ class Mixed(Crowd):
         with concurrent.futures.ThreadPoolExecutor(16) as pool:
             list(pool.map(ask, range(4, 200)))
         self.expect_the_budget()
+
+
+class Siege(Crowd):
+    """The crowd keeps coming, faster than it is served."""
+
+    SECONDS = 120 if LONG else 15
+
+    def flags(self, directory):
+        return ["--io-threads=2"]
+
+    def attack(self, kinds, first_network):
+        kept = collections.deque()
+        for number, requests in enumerate(itertools.cycle(kinds)):
+            with contextlib.suppress(OSError):
+                kept.append(client := self.connect(first_network + number % (2 * CLIENTS)))
+                client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+                client.sendall(requests)
+            if len(kept) > 2 * CLIENTS:
+                kept.popleft().close()
+
+    def begin(self, kinds):
+        self.put_large_values()
+        for first_network in 0, 2 * CLIENTS:
+            attacker = multiprocessing.get_context("fork").Process(target=self.attack, args=(kinds, first_network), daemon=True)
+            attacker.start()
+            self.addCleanup(attacker.kill)
+            self.addCleanup(lambda attacker=attacker: self.assertTrue(attacker.is_alive()))
+
+    def probe(self, path):
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.member.client}{path}", timeout=120) as answer:
+            answer.read()
+
+    def test_all_kinds_at_once_keep_the_budget(self):
+        self.begin([*IN_EVERY_RUN.values(), *IN_LONG_RUNS.values(), *watches_of_history("0", 1).values()])
+        time.sleep(self.SECONDS)
+        self.expect_the_budget()
+
+    def test_probes_pass_a_line_of_thousands(self):
+        self.begin([IN_LONG_RUNS["metrics"]])
+        until(lambda: len(os.listdir(self.proc / "fd")) > CLIENTS, what="the line")
+        before = self.cpu_seconds()  # unlike the clock, this does not depend on the machine's load
+        for path in ["/livez", "/readyz", "/health?exclude=NOSPACE"] * 4:
+            self.probe(path)
+        self.assertLess(self.cpu_seconds() - before, 30)
 
 
 class IdleCrowd(Crowd):

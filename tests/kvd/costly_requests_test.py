@@ -98,6 +98,28 @@ class CostlyRequests(OneMember):
                 return int(self.member.put("last", "", timeout=60)["header"]["revision"])
         self.assertLess(until(revision, seconds=300) - before, 50)
 
+    def test_a_health_check_does_not_wait_for_such_a_write(self):
+        self.put_short_keys(30_000)
+        finds_no_key = field(2, field(1, field(1, b"k") + field(2, b"l") + b"\x50" + varint(10**9)))
+
+        def index(name):
+            return int(self.member.call("/v3/maintenance/status", {}, timeout=60)[name])
+
+        def passes():
+            until(lambda: index("raftAppliedIndex") == index("raftIndex") and self.member.serves())
+            before = index("raftIndex")
+            self.send_unread("/etcdserverpb.KV/Txn", [field(2, field(2, field(1, b"w"))) + finds_no_key * 200])
+            until(lambda: index("raftIndex") > before)
+            return self.member.serves() and index("raftAppliedIndex") == before
+        self.assertTrue(any(passes() for _ in range(10)))
+
+    def test_a_stream_takes_thousands_of_compressed_messages(self):
+        watch = message(gzip.compress(field(1, field(1, b"k"))), compressed=True)
+        connection = self.enterContext(contextlib.closing(Connection(self.member.client)))
+        connection.request(1, head("/etcdserverpb.Watch/Watch", **GRPC, grpc_encoding="gzip"), watch * 6000, end=False)
+        until(lambda: self.metric("\netcd_debugging_mvcc_watcher_total") == 6000 or self.refused_watch_streams())
+        self.assertEqual(self.refused_watch_streams(), 0)
+
     def test_a_piece_of_a_range_stream_has_a_limited_number_of_keys(self):
         self.put_short_keys(50_000)
         request = json.dumps({"key": b64("k"), "range_end": b64("l")}).encode()

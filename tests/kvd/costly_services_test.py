@@ -268,7 +268,9 @@ class CostlyServices(OneMember):
 
         while watch() and "memory for clients" not in self.member.log():
             hoard()
-        until(lambda: "the host with the most watches" in self.member.log(), 60, "a closed connection")
+        # Within 20 MiB of its budget the process lowers the limit, and another rule may come first.
+        until(lambda: "closing a connection of the host " + ("" if self.peak_mib() >= BUDGET_MIB - 22 else "with the most watches")
+              in self.member.log(), 60, "a closed connection")
         until(watch, what="room for another watch")
 
     def test_so_do_streams_that_never_finish_a_short_message(self):

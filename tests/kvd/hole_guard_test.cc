@@ -19,7 +19,7 @@ class HoleGuardTest : public testing::Test {
 };
 
 TEST_F(HoleGuardTest, Holes_within_the_budget_and_an_excess_without_holes_limit_no_client) {
-  EXPECT_EQ(limit(140, 80, 20), 0);
+  EXPECT_EQ(limit(110, 80, 20), 0);
   EXPECT_EQ(limit(300, 30, 20), 0);
 }
 

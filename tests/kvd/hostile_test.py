@@ -204,7 +204,7 @@ class Hostile(unittest.TestCase):
         self.assertTrue(member.running(), member.log()[-2000:])
         most = peak_bytes(member.process.pid)
         print(f"{calls} rounds of honest calls, the slowest in {slowest:.2f} s; {most // MIB} MiB at most")
-        self.assertLess(most, BUDGET + BUDGET // 8)  # the process may pass its budget between two measurements
+        self.assertLess(most, BUDGET)
         # The attackers' memory is released, and long answers are available again.
         def has_all():
             try:

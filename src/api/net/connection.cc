@@ -8,6 +8,7 @@
 #include "api/net/http1_session.h"
 #include "api/net/http2_session.h"
 #include "api/net/relief.h"
+#include "api/net/wire/probe.h"
 #include "base/free_memory.h"
 
 namespace kv::api {
@@ -16,6 +17,7 @@ namespace {
 constexpr std::string_view kPreface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 // The first read. A few kilobytes can hold a hundred requests, so only what costs little is read in larger pieces.
 constexpr size_t kFirstReadBytes = 4 << 10;
+constexpr size_t kManyUnheard = 16;  // of one network
 constexpr int64_t kLingerMs = 1000;
 constexpr size_t kLingerBytes = 4 << 20;
 constexpr size_t kKeepBytes = 16 << 10;                // capacity that an idle connection may keep
@@ -34,8 +36,8 @@ void Connection::start(std::shared_ptr<ServerCore> core, IoThread& thread, std::
   const auto made = std::make_shared<Connection>(std::move(core), thread, std::move(socket), origin);
   thread.adopt(made);
   thread.timers().set(*made, thread.now_ms() + made->core_->options.header_timeout_ms);
-  if (made->secure()) made->queue_up();
-  made->wait_readable();
+  made->queue_up();
+  if (!thread.has_line() || !made->read_probe()) made->wait_readable();
 }
 
 Connection::Connection(std::shared_ptr<ServerCore> core, IoThread& thread, std::unique_ptr<Socket> socket,
@@ -52,7 +54,14 @@ Connection::Connection(std::shared_ptr<ServerCore> core, IoThread& thread, std::
   set_hoards(core_->holdings.hoards(origin));
 }
 
+// No account counts a connection before it has a session, so their number is limited.
 void Connection::queue_up() {
+  if (!secure()) {
+    auto& unheard = thread_.unheard();
+    if (unheard.size() >= core_->max_unheard) unheard.oldest_or_own(origin_, kManyUnheard)->abandon();
+    unheard_ = unheard.add(origin_, this);
+    return;
+  }
   thread_.cut_handshakes_to(core_->handshake_places() - 1, origin_);
   ++core_->handshakes;
   came_from_known_host_ = core_->known_hosts.contains(origin_);
@@ -60,6 +69,7 @@ void Connection::queue_up() {
 }
 
 void Connection::leave_queue() {
+  if (unheard_) thread_.unheard().remove(*std::exchange(unheard_, std::nullopt));
   if (!handshaking_) return;
   thread_.handshaking(came_from_known_host_).remove(*handshaking_);
   handshaking_.reset();
@@ -80,8 +90,25 @@ void Connection::wait_readable() {
     // A step of a TLS handshake costs as much as hundreds of small requests, so networks take turns.
     if (self->handshaking_) return self->thread_.line_up_handshake(*self, self->came_from_known_host_);
     // So they do when many connections have had work for this turn already.
-    self->thread_.turn_is_spent() ? self->thread_.line_up(*self) : self->read_some();
+    if (!self->thread_.turn_is_spent()) return self->read_some();
+    if (!self->read_probe()) self->thread_.line_up(*self);
   });
+}
+
+bool Connection::is_between_requests() const {
+  if (is_http2_ || blocked_ || !unread_.empty()) return false;
+  return state_ == State::kSniffing ? sniffed_.empty() : state_ == State::kTalking && session_->idle();
+}
+
+bool Connection::read_probe() {
+  if (!is_between_requests()) return false;
+  char* const bytes = thread_.read_buffer();
+  const size_t size = socket_->peek(bytes, kMaxProbeBytes);
+  if (!is_probe({bytes, size})) return false;
+  receive_in_time({bytes, socket_->read(bytes, size).bytes});
+  count_memory();
+  wait_readable();
+  return true;
 }
 
 void Connection::resume_reading() { wait_readable(); }
@@ -127,6 +154,7 @@ void Connection::on_end_of_input() {
 // Cheap bytes make the reads long, and costly ones may follow them.
 void Connection::receive_in_time(std::string_view bytes) {
   if (bytes.empty()) return;
+  if (!is_http2_) client_->probes.store(is_probe(bytes) && is_between_requests(), std::memory_order_relaxed);
   if (bytes.size() <= kFirstReadBytes) return receive(bytes);
   const auto end = std::chrono::steady_clock::now() + kLongestRead;
   do {

@@ -26,7 +26,7 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   ~Connection() override;
 
   void end_of_turn() override {
-    if (!in_line()) write_some();
+    if (!in_line() || is_probing()) write_some();
   }
   void go_on() override;
   void abandon() override { close(); }
@@ -57,6 +57,10 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
     return held == 0 ? 0 : held - std::min(held, session_->passing_bytes());
   }
   bool has_user() const override { return client_->user_seen.load(std::memory_order_relaxed); }
+  bool is_probing() const override {
+    return client_->probes.load(std::memory_order_relaxed) && state_ == State::kTalking && !blocked_ &&
+           !session_->idle();
+  }
   bool take_new_login() { return client_->new_login.exchange(false, std::memory_order_relaxed); }
   bool logs_in() const { return client_->logins.load(std::memory_order_relaxed) > 0; }
   void set_hoards(bool hoards) { client_->hoards.store(hoards, std::memory_order_relaxed); }
@@ -89,6 +93,10 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   void on_timer() override;
 
   void wait_readable();
+  // Whether the next bytes may begin a request of HTTP/1, and no other is under way.
+  bool is_between_requests() const;
+  // Reads a health check out of turn. False: there is none, and nothing was read.
+  bool read_probe();
   void read_some();
   void write_some();
   void on_end_of_input();
@@ -124,6 +132,7 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   bool came_from_known_host_ = false;
   bool made_host_known_ = false;
   std::optional<ByOrigin<TurnMember*>::Place> handshaking_;  // our place among those
+  std::optional<ByOrigin<TurnMember*>::Place> unheard_;      // likewise
   std::optional<std::string> certificate_user_;
   std::string sniffed_;
   std::string unread_;    // what was read from the socket, and had no time left

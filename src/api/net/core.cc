@@ -29,6 +29,12 @@ size_t handshakes_per_thread(const ServerOptions& options, size_t budget_bytes) 
   return std::min(options.max_handshakes, std::max(each, kLeastPerThread));
 }
 
+// Each takes about 3 KiB.
+size_t unheard_per_thread(const ServerOptions& options, size_t budget_bytes) {
+  constexpr size_t kBudgetForEach = 16 << 10, kLeast = 4096;
+  return std::max(budget_bytes / kBudgetForEach, kLeast) / static_cast<size_t>(std::max(options.io_threads, 1)) + 1;
+}
+
 }  // namespace
 
 ServerCore::ServerCore(ServerOptions o, const CallTable& table, std::vector<Route> r)
@@ -39,7 +45,8 @@ ServerCore::ServerCore(ServerOptions o, const CallTable& table, std::vector<Rout
       memory(options.memory_budget_bytes > 0 ? options.memory_budget_bytes : machine_memory() / 4,
              options.long_answers_exceed_budget ? machine_memory() / 4 : 0),
       max_handshakes(handshakes_per_thread(options, memory.max())),
-      reserved_handshakes(std::clamp<size_t>(max_handshakes / kReservedPart, 1, kLeastHandshakes)) {
+      reserved_handshakes(std::clamp<size_t>(max_handshakes / kReservedPart, 1, kLeastHandshakes)),
+      max_unheard(unheard_per_thread(options, memory.max())) {
   for (const auto& row : table.rows()) methods.emplace(row->path, method_of(*row, options.slow_unary_ms));
 }
 

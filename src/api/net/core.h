@@ -66,6 +66,7 @@ struct ServerCore {
       std::make_shared<LeftBehind>(memory.max(), MemoryBudget::kSmallRequestBytes + options.handler_bytes);
   const size_t max_handshakes;       // the option, or less if the memory budget is small
   const size_t reserved_handshakes;  // of them, those whose memory no client gets
+  const size_t max_unheard;          // for each I/O thread, see IoThread::unheard()
   ParseThread parser;
 
  private:

@@ -96,10 +96,6 @@ size_t GrpcStreamCall::read_messages(std::string_view bytes) {
       fail({Code::kResourceExhausted, "grpc: a compressed message of a stream is too long"});
       break;
     }
-    if (frame.compressed && !session()->allow_costly()) {
-      fail({Code::kResourceExhausted, "grpc: too many compressed messages"});
-      break;
-    }
     Result<MessagePtr> message = parse(frame, kMaxInflatedBytes, kMaxStreamFields);
     if (!message.ok()) {
       fail(message.status());

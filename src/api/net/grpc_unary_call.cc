@@ -38,7 +38,7 @@ void GrpcUnaryCall::on_start() {
 
 void GrpcUnaryCall::on_data(std::string_view bytes) {
   if (answered_) return;
-  session()->consumed(*this, bytes.size());
+  const size_t received = bytes.size();
   // The message so far is not counted yet, and the refusal may never be read.
   const auto refuse_input = [this](const Status& status) {
     request_.reset();
@@ -68,6 +68,10 @@ void GrpcUnaryCall::on_data(std::string_view bytes) {
     } else {
       unread_ = {frame.compressed, reader_.take(frame)};
     }
+  }
+  if (!request_ends()) {
+    session()->expect_upload(*this, reader_.expected());
+    session()->consumed(*this, received);
   }
   if (const size_t held = reader_.buffered() + unread_bytes() + parsed_bytes_; held != held_request_bytes_) {
     const ptrdiff_t change = static_cast<ptrdiff_t>(held) - static_cast<ptrdiff_t>(held_request_bytes_);

@@ -19,6 +19,7 @@
 #include "api/net/io/timer_wheel.h"
 #include "api/net/relief.h"
 #include "api/net/router.h"
+#include "api/net/wire/read_pace.h"
 #include "base/log.h"
 #include "base/log_limit.h"
 
@@ -171,6 +172,8 @@ class Http1Session final : public Session, private Timer {
   static constexpr size_t kCopiedBytesMax = 1 << 20;
   size_t output_bytes() const { return std::min(output_.capacity(), output_.size() + kCopiedBytesMax); }
   size_t unsent_bytes() const { return output_.size() - sent_ + waiting_bytes_ + (head_ ? head_->body.size() : 0); }
+  // Whether the client reads a whole answer steadily, and no other waits for the memory.
+  bool is_being_read() const;
   void count_memory();
 
   const std::shared_ptr<ServerCore> core_;
@@ -209,6 +212,7 @@ class Http1Session final : public Session, private Timer {
   bool whole_ = false;
   std::list<std::string> pieces_;  // a deque keeps memory for its greatest length
   size_t waiting_bytes_ = 0;       // of pieces_
+  size_t longest_piece_ = 0;       // since there was none
   ptrdiff_t held_body_ = 0;        // that the handler keeps
   bool all_taken_ = false;         // nothing comes after `pieces_`
   bool broken_off_ = false;
@@ -216,6 +220,7 @@ class Http1Session final : public Session, private Timer {
 
   std::string output_;
   size_t sent_ = 0;
+  ReadPace pace_;
   int64_t opened_ms_ = 0;      // when the request began
   int64_t began_ms_ = 0;       // the same, and later when its answer began, or the piece of it that is being sent
   size_t exchange_bytes_ = 0;  // of output_ that the exchange still counts
@@ -474,7 +479,7 @@ void Http1Session::on_timer() {
 // ---- Output
 
 void Http1Session::output_ready() {
-  const bool ignored = waiting_bytes_ > core_->options.max_queued_bytes;
+  const bool ignored = waiting_bytes_ > core_->options.max_queued_bytes + longest_piece_;
   const size_t more = take_output();
   host_.want_write();
   // However long a piece is: a handler that writes another one on top of this much does not wait for the client.
@@ -496,6 +501,7 @@ bool Http1Session::hold_body(ptrdiff_t bytes) {
 
 size_t Http1Session::take_output() {
   if (unsent_bytes() == 0) began_ms_ = host_.thread().now_ms();
+  if (pieces_.empty()) longest_piece_ = 0;
   auto taken = exchange_->take();
   if (taken.head) {
     head_ = std::move(taken.head);
@@ -504,6 +510,7 @@ size_t Http1Session::take_output() {
   size_t bytes = 0;
   for (std::string& piece : taken.pieces) {
     bytes += piece.size();
+    longest_piece_ = std::max(longest_piece_, piece.size());
     pieces_.push_back(std::move(piece));
   }
   waiting_bytes_ += bytes;
@@ -621,6 +628,7 @@ size_t Http1Session::produce(char* into, size_t room) {
     std::memcpy(into + made, output_.data() + sent_, n);
     made += n;
     sent_ += n;
+    if (n > 0) pace_.add(n, output_.size(), host_.thread().now_ms());
     if (sent_ < output_.size()) break;
     sent_ = 0;
     output_.clear();
@@ -641,17 +649,22 @@ void Http1Session::count_memory() {
   memory_.add(kConnectionBytes + static_cast<ptrdiff_t>(now) + held_body_ - memory_.held());
 }
 
+bool Http1Session::is_being_read() const {
+  const int64_t now_ms = host_.thread().now_ms();
+  return head_written_ && whole_ && pace_.is_steady(now_ms) && now_ms >= core_->holdings.wanted_until_ms;
+}
+
 size_t Http1Session::passing_bytes() const {
   if (!exchange_) return 0;
   const int64_t now_ms = host_.thread().now_ms();
   const size_t request = static_cast<size_t>(held_body_) + (body_seen_ ? 0 : input_.size());
   const size_t answer = unsent_bytes();
   return (is_stale_request(request, body_seen_, opened_ms_, now_ms) ? 0 : request) +
-         (answer == 0 || is_stale(answer, began_ms_, now_ms) ? 0 : sending_bytes());
+         (answer == 0 || (is_stale(answer, began_ms_, now_ms) && !is_being_read()) ? 0 : sending_bytes());
 }
 
 size_t Http1Session::overdue_bytes() const {
-  if (!exchange_) return 0;
+  if (!exchange_ || is_being_read()) return 0;
   const size_t unsent = unsent_bytes();
   // The answer waits for its turn on this thread, and its client is not to blame.
   if (unsent > 0 && !host_.was_blocked_since(began_ms_)) return 0;

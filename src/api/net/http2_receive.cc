@@ -210,13 +210,16 @@ int NgHttp2Session::on_frame(const nghttp2_frame& frame) {
       break;
     case NGHTTP2_PING:
       if ((frame.hd.flags & NGHTTP2_FLAG_ACK) == 0) {
-        control = true;
+        control = !sent_since_ping_;  // see on_ping()
         on_ping();
       } else if (answers_drain_ping(frame)) {
         finish_drain();
       }
       break;
     case NGHTTP2_SETTINGS:
+      control = (frame.hd.flags & NGHTTP2_FLAG_ACK) == 0;  // nghttp2 accepts only those that we have asked for
+      if (!control && --unacknowledged_settings_ == 0) widen_when_calm();
+      break;
     case NGHTTP2_PRIORITY: control = true; break;
     default: break;
   }
@@ -228,6 +231,7 @@ void NgHttp2Session::on_request_end(int32_t id) {
   Http2Stream* const stream = find(id);
   if (stream == nullptr) return;
   stream->ending_ = true;
+  if (stream->upload_waits_) admit_upload(*stream);
   if (stream->promised_ >= 0 && stream->received_ != stream->promised_) return malformed(id);
   stream->on_end();
 }
@@ -321,7 +325,7 @@ void NgHttp2Session::open_stream(int32_t id, bool ended) {
 
 // A few bytes can name a long head, and a refused stream counts towards no other limit.
 bool NgHttp2Session::allow_refusal() {
-  if (!allow_costly()) die(NGHTTP2_ENHANCE_YOUR_CALM, "too_many_refused_requests");
+  if (!control_frames_.allow(thread().now_ms())) die(NGHTTP2_ENHANCE_YOUR_CALM, "too_many_refused_requests");
   return !dying_;
 }
 

@@ -19,9 +19,8 @@
 namespace kv::api {
 namespace {
 
-constexpr uint32_t kStreamWindowBytes = 1 << 20;
 constexpr uint64_t kUnlimited = 1 << 30;
-constexpr int32_t kConnectionWindowBytes = 16 << 20;
+constexpr size_t kLeastConnectionWindowBytes = 4 << 20, kMostConnectionWindowBytes = 16 << 20;
 constexpr ptrdiff_t kTurnsFromBytes = 64 << 10;  // longer answers are sent in turns with others
 constexpr size_t kMaxFields = 64;                // of a response's head or trailers
 constexpr int kWorkAtOnce = 16;                  // reads that have waited for room
@@ -149,7 +148,9 @@ NgHttp2Session::NgHttp2Session(std::shared_ptr<ServerCore> core, SessionHost& ho
       nghttp2_settings_entry{NGHTTP2_SETTINGS_NO_RFC7540_PRIORITIES, 1},
   };
   nghttp2_submit_settings(session_, NGHTTP2_FLAG_NONE, settings.data(), settings.size());
-  nghttp2_session_set_local_window_size(session_, NGHTTP2_FLAG_NONE, 0, kConnectionWindowBytes);
+  // What a client sends before it hears from us must fit into its share.
+  const size_t window = std::clamp(core_->memory.max() / 16, kLeastConnectionWindowBytes, kMostConnectionWindowBytes);
+  nghttp2_session_set_local_window_size(session_, NGHTTP2_FLAG_NONE, 0, static_cast<int32_t>(window));
   constexpr size_t kUsualTableBytes = 4 << 10;  // HPACK's, of an ordinary client
   usual_library_bytes_ = library_bytes_ + kUsualTableBytes;
   memory_.add(kConnectionBytes);
@@ -165,6 +166,7 @@ void NgHttp2Session::disconnected() {
   drain_timer_.cancel();
   stall_timer_.cancel();
   starving_timer_.cancel();
+  upload_timer_.cancel();
   dying_ = true;
   const auto dropped = std::exchange(waiting_, {});
   while (streams_ != nullptr) end_stream(*streams_);
@@ -201,6 +203,7 @@ void NgHttp2Session::end_stream(Http2Stream& stream) {
   held_requests_ -= stream.held_request_;
   held_heads_ -= stream.head_bytes_;
   memory_.add(-stream.held_request_ - kStreamBytes);
+  if (stream.upload_bytes_ != 0) end_upload(stream);
   stream.session_ = nullptr;
   const std::shared_ptr<void> owner = stream.on_closed();
   if (stream.works_waiting_ > 0) drop_waiting(&stream);
@@ -272,12 +275,6 @@ void NgHttp2Session::reset(Http2Stream& stream) {
   host_.want_write();
 }
 
-void NgHttp2Session::consumed(Http2Stream& stream, size_t bytes) {
-  if (stream.ending_) return;  // nothing more will arrive
-  nghttp2_session_consume_stream(session_, stream.id_, bytes);
-  host_.want_write();
-}
-
 void NgHttp2Session::add_answer(Http2Stream& stream, ptrdiff_t bytes, ptrdiff_t shared_bytes) {
   stream.held_answer_ += bytes;
   stream.held_shared_ += shared_bytes;
@@ -295,13 +292,16 @@ void NgHttp2Session::hold_pieces(Http2Stream& stream, ptrdiff_t bytes, ptrdiff_t
   if (stream.held_answer_ == 0) {
     stream.moved_ms_ = stream.began_ms_ = thread().now_ms();
     stream.progress_.begin(stream.moved_ms_);
+    stream.longest_write_ = 0;
     if (!stall_timer_.is_set()) thread().timers().set(stall_timer_, stream.moved_ms_ + core_->options.stall_timeout_ms);
   }
   if (stream.in_pieces_ && stream.proxied_client_ != 0 && !starving_timer_.is_set())
     thread().timers().set(starving_timer_, thread().now_ms() + kStarvingCheckMs);
   // The writer checks the limit at the time of its write, and others may use up the budget in the meantime.
-  const bool ignored =
-      stream.in_pieces_ && stream.held_answer_ > static_cast<ptrdiff_t>(core_->options.max_queued_bytes);
+  const bool ignored = stream.in_pieces_ && stream.held_answer_ - stream.longest_write_ >
+                                                static_cast<ptrdiff_t>(core_->options.max_queued_bytes);
+  // One response may be longer than the limit, and short ones may follow it at once.
+  stream.longest_write_ = std::max(stream.longest_write_, bytes);
   if (!stream.in_pieces_ && bytes > max_held() && largest_ == nullptr) largest_ = &stream;
   if (stream.held_answer_ + bytes > kTurnsFromBytes && !std::exchange(stream.takes_turns_, true)) {
     // Otherwise the others would wait until all of it has been sent.
@@ -423,6 +423,12 @@ size_t NgHttp2Session::sending_bytes() const {
   return static_cast<size_t>(most);
 }
 
+bool NgHttp2Session::is_being_read(const Http2Stream& stream) const {
+  const int64_t now_ms = host_.thread().now_ms();
+  return !stream.in_pieces_ && stream.held_answer_ > 0 && stream.pace_.is_steady(now_ms) &&
+         now_ms >= core_->holdings.wanted_until_ms;
+}
+
 size_t NgHttp2Session::passing_bytes() const {
   const int64_t now_ms = host_.thread().now_ms();
   size_t passing = 0;
@@ -430,13 +436,13 @@ size_t NgHttp2Session::passing_bytes() const {
     const auto request = static_cast<size_t>(stream->held_request_ - stream->head_bytes_);
     const auto answer = static_cast<size_t>(stream->held_answer_);
     if (!is_stale_request(request, stream->ending_, stream->opened_ms_, now_ms)) passing += request;
-    if (!is_stale(answer, stream->began_ms_, now_ms)) passing += answer;
+    if (!is_stale(answer, stream->began_ms_, now_ms) || is_being_read(*stream)) passing += answer;
   }
   return passing;
 }
 
 size_t NgHttp2Session::overdue_bytes(const Http2Stream& stream) const {
-  if (stream.cut_off_) return 0;
+  if (stream.cut_off_ || is_being_read(stream)) return 0;
   // An answer in pieces has no end: its client only has to read what there is.
   const int64_t since_ms = stream.in_pieces_ ? stream.moved_ms_ : stream.began_ms_;
   const auto bytes = static_cast<size_t>(stream.held_answer_ > 0 ? stream.held_answer_
@@ -498,6 +504,7 @@ ssize_t NgHttp2Session::on_read(int32_t, Http2Stream& stream, char* into, size_t
   const auto [made, next] = stream.produce(into, room);
   if (made > 0) {
     stream.moved_ms_ = thread().now_ms();
+    stream.pace_.add(made, static_cast<size_t>(stream.held_answer_), stream.moved_ms_);
     stream.progress_.add(made, stream.moved_ms_);
     progress_.add(made, stream.moved_ms_);
   }

@@ -14,6 +14,7 @@
 #include <vector>
 
 #include "api/net/core.h"
+#include "api/net/wire/read_pace.h"
 #include "api/net/wire/session.h"
 #include "api/net/wire/stream_room.h"
 
@@ -120,6 +121,8 @@ class Http2Stream {
   ptrdiff_t held_shared_ = 0;  // a part of it
   int64_t moved_ms_ = 0;       // when the client last read some of it, or it began to wait
   Progress progress_;
+  ReadPace pace_;
+  ptrdiff_t longest_write_ = 0;  // since nothing waited
   int64_t opened_ms_ = 0;
   int64_t began_ms_ = 0;  // when the request began, and later its answer
   bool in_pieces_ = false;
@@ -136,6 +139,13 @@ class Http2Stream {
   bool deferred_ = false;     // produce() said kWait
   bool cut_off_ = false;      // its end is being sent
   size_t works_waiting_ = 0;  // that when_room() has kept
+
+  // See http2_uploads.cc.
+  size_t upload_bytes_ = 0;    // 0: it is no long request
+  size_t withheld_bytes_ = 0;  // of its window, while it waits
+  bool upload_waits_ = false;
+  bool upload_stalled_ = false;  // it no longer counts as admitted
+  bool is_widened_ = false;
 };
 
 // The part of a session that streams use. On the I/O thread, for a stream that is open.
@@ -160,8 +170,9 @@ class Http2Session : public Session {
   // `bytes` of on_data() take no more memory here: the client may send as many again on this stream. (The session
   // itself manages the connection's window.)
   virtual void consumed(Http2Stream& stream, size_t bytes) = 0;
-  // False: the client has recently sent too much that costs more work than its size suggests.
-  virtual bool allow_costly() = 0;
+  // The request will have this many bytes. If many long ones are under way, its client is made to wait with the rest.
+  // Call it before consumed(). Further calls are ignored.
+  virtual void expect_upload(Http2Stream& stream, size_t bytes) = 0;
   // Memory of this stream that waits for the client: answers to be read, requests to be completed. Each sum has
   // max_queued_bytes as its limit. What the stream still holds when it closes is released automatically. hold_answer()
   // accepts every answer, however long: the next answers wait instead, see may_answer(). It closes the connection only

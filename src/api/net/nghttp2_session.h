@@ -1,5 +1,5 @@
-// The session's class, which only the two files that implement it include: http2_session.cc (its life, and what it
-// sends) and http2_receive.cc (what clients send).
+// The session's class, which only the files that implement it include: http2_session.cc (its life, and what it
+// sends), http2_receive.cc (what clients send) and http2_uploads.cc (when they may).
 #pragma once
 
 #include <nghttp2/nghttp2.h>
@@ -7,6 +7,7 @@
 #include <array>
 #include <cstdint>
 #include <deque>
+#include <map>
 #include <memory>
 #include <span>
 #include <string>
@@ -32,6 +33,7 @@ class NgHttp2Session final : public Http2Session {
   // Measured, with the call that a stream carries and without its head's fields.
   static constexpr ptrdiff_t kConnectionBytes = 16 << 10;
   static constexpr ptrdiff_t kStreamBytes = 4 << 10;
+  static constexpr uint32_t kStreamWindowBytes = 1 << 20;
   // Frames that are made but not sent yet. They include refusals, which count towards no stream.
   static constexpr size_t kMaxQueuedFrames = 4096;
   static constexpr int64_t kStarvingCheckMs = 1000;
@@ -52,7 +54,6 @@ class NgHttp2Session final : public Http2Session {
   size_t standing_bytes() const override {
     return static_cast<size_t>(held_heads_) + open_streams_ * static_cast<size_t>(kStreamBytes);
   }
-  bool allow_costly() override { return control_frames_.allow(host_.thread().now_ms()); }
   size_t passing_bytes() const override;
   size_t sending_bytes() const override;
   size_t overdue_bytes() const override;
@@ -76,6 +77,7 @@ class NgHttp2Session final : public Http2Session {
   void resume(Http2Stream& stream) override;
   void reset(Http2Stream& stream) override;
   void consumed(Http2Stream& stream, size_t bytes) override;
+  void expect_upload(Http2Stream& stream, size_t bytes) override;
   void hold_pieces(Http2Stream& stream, ptrdiff_t bytes, ptrdiff_t shared_bytes) override;
   SharedPieces& shared_pieces() override { return core_->shared_pieces; }
   bool hold_request(Http2Stream& stream, ptrdiff_t bytes) override;
@@ -130,9 +132,28 @@ class NgHttp2Session final : public Http2Session {
   // Sends GOAWAY with `why`, and ends the session.
   void die(uint32_t error, std::string_view why);
 
+  struct UploadLine {
+    size_t part;                                // of max_held() that may be admitted
+    std::map<int32_t, Http2Stream*> waiting{};  // by id
+    size_t admitted_bytes = 0;                  // of the others, until their streams end
+    Progress progress{};                        // of those
+  };
+  UploadLine& line_of(const Http2Stream& stream);
+  size_t allowance(const UploadLine& line) const { return static_cast<size_t>(max_held()) / line.part; }
+  void forget_stalled(UploadLine& line);
+  void admit_uploads();
+  void admit_upload(Http2Stream& stream);
+  void end_upload(Http2Stream& stream);
+  void widen(Http2Stream& stream);
+  void widen_when_calm();
+  void set_initial_window(uint32_t bytes);
+
   bool has_room(Work kind) const { return held_answers_ < max_held() * (kind == Work::kRead ? 1 : 2); }
   bool crowded() const { return nghttp2_session_get_outbound_queue_size(session_) > kMaxQueuedFrames; }
   void add_answer(Http2Stream& stream, ptrdiff_t bytes, ptrdiff_t shared_bytes);
+  // Whether its client reads a whole answer at a pace that takes about a minute at most, and no other waits for the
+  // memory.
+  bool is_being_read(const Http2Stream& stream) const;
   size_t overdue_bytes(const Http2Stream& stream) const;
   Http2Stream* find_overdue() const;
   // Ends the stream because its client does not send or read what it should.
@@ -181,6 +202,11 @@ class NgHttp2Session final : public Http2Session {
   size_t library_bytes_ = 0;         // that nghttp2 has allocated
   size_t usual_library_bytes_ = 0;   // its part of kConnectionBytes; much of that is never touched
   ptrdiff_t own_bytes_ = 0;          // as count_own_memory() last counted
+
+  std::array<UploadLine, 2> uploads_{{{.part = 8}, {.part = 4}}};  // medium and large requests
+  bool is_narrow_ = false;                                         // the initial window
+  int unacknowledged_settings_ = 1;
+  SessionTimer upload_timer_{*this, &NgHttp2Session::admit_uploads};
 
   FrameScanner scanner_;
   uint64_t timed_head_ = 0;  // the head that header_timer_ is set for

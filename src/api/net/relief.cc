@@ -60,7 +60,8 @@ void Relief::start() {
     const MemoryBudget& memory = core_.memory;
     const size_t used = memory.used();
     least_used_ = std::min(least_used_, used);
-    if (used > memory.ceiling() && used > least_used_ + memory.max() / kGrowthPart) on_timer();
+    const bool others_wait = thread_.is_braked() && thread_.now_ms() >= looked_ms_ + kEveryMsWhenBraked;
+    if (used > memory.ceiling() && (others_wait || used > least_used_ + memory.max() / kGrowthPart)) on_timer();
   });
 }
 
@@ -68,6 +69,7 @@ void Relief::on_timer() {
   pool_begin_anew();
   look();
   least_used_ = core_.memory.used();
+  looked_ms_ = thread_.now_ms();
 }
 
 void Relief::look() {
@@ -82,6 +84,7 @@ void Relief::look() {
   const bool tight = memory.share(most) < most;
   const uint64_t refusals = memory.refusals();
   const bool refused = std::exchange(refusals_, refusals) != refusals;
+  if (refused || had_room_ms_ < thread_.now_ms()) core_.holdings.wanted_until_ms = thread_.now_ms() + 2 * kEveryMs;
   if (!memory.is_short() && !refused) memory.set_hoarded(0);
   if (!std::exchange(was_tight_, tight) && !tight && !refused) return;
   thread_.for_each_member([](TurnMember& member) { static_cast<Connection&>(member).room_may_have_grown(); });
@@ -119,6 +122,7 @@ std::vector<Holding> Relief::own_holdings() const {
   thread_.for_each_member([&](TurnMember& member) {
     auto& connection = static_cast<Connection&>(member);
     const size_t held = connection.held_bytes();
+    if (held == 0) return;
     // Small ones go by their age. By size, a login or a probe would go before any idle connection.
     constexpr size_t kBytesPerMs = 8;
     const size_t by_age = 1 + kBytesPerMs * static_cast<size_t>(thread_.now_ms() - connection.opened_ms());
@@ -127,7 +131,7 @@ std::vector<Holding> Relief::own_holdings() const {
     own.push_back({.thread = &thread_,
                    .connection = &member,
                    .origin = member.origin(),
-                   .opened_ms = connection.opened_ms(),
+                   .opened_ms = connection.is_probing() ? INT64_MAX : connection.opened_ms(),
                    .held = held,
                    .slow_making = connection.slow_making_bytes(),
                    .of_stranger = connection.has_user() ? 0 : held,
@@ -170,8 +174,18 @@ void Relief::take_back(bool refused, size_t unseen_bytes) {
   close_heaviest("a connection of the host with the most open requests", memory.max() / 2, &Holding::standing);
   close_largest(unseen_bytes);
   if (memory.used() > memory.ceiling() + freed_)
-    close_heaviest("a connection of the host that holds the most", memory.max(), &Holding::held);
+    close_heaviest("a connection of the host that holds the most", room_for_connections(), &Holding::held);
   close_lasting();
+}
+
+// Answers in the making count in the budget, but for no connection. Usually they are gone in a moment. A long one must
+// not get its own connection closed.
+size_t Relief::room_for_connections() const {
+  const size_t max = core_.memory.max(), used = core_.memory.used();
+  if (!thread_.is_braked() || core_.memory.extra() > 0) return max;
+  size_t held = freed_;
+  for (const Holding& one : all_) held += one.held;
+  return max - std::min(used - std::min(used, held), max / 2);
 }
 
 void Relief::mark_newest() {

@@ -11,7 +11,8 @@
 //    afterwards they give way at once, so that they can't fill it again.
 //
 // The newest small connections are left alone, as far as they hold little, for each network and together. Among
-// thousands of idle ones from as many networks, a probe with its one request would be the heaviest.
+// thousands of idle ones from as many networks, a probe with its one request would be the heaviest. A health check
+// counts as new for as long as it waits.
 //
 // Meanwhile the hosts that hold little may use what the hoarders hold (io/hoarders.h). The fourth step then makes room.
 //
@@ -58,6 +59,7 @@ class Relief final : private Timer {
  private:
   static constexpr int64_t kEveryMs = 250;
   static constexpr int64_t kEveryMsWhenHalfUsed = 50;  // clients can take a megabyte in three milliseconds
+  static constexpr int64_t kEveryMsWhenBraked = 10;
   // A connection that holds less than this part of the memory is left alone, unless it is overdue.
   static constexpr size_t kMostOfAll = 128;
 
@@ -90,6 +92,7 @@ class Relief final : private Timer {
   void take_back(bool refused, size_t unseen_bytes);
   void close_largest(size_t unseen_bytes);
   void close_lasting();
+  size_t room_for_connections() const;
   // Closes connections until all together weigh no more than `most_bytes`: each time the heaviest of the heaviest host
   // of the heaviest network. False: none had to go. With `rank`, that counts as the weight for the order.
   bool close_heaviest(std::string_view which, size_t most_bytes, size_t Holding::*weight,
@@ -103,6 +106,7 @@ class Relief final : private Timer {
   int64_t had_room_ms_ = 0;  // when the budget was last not full
   uint64_t refusals_ = 0;    // of the budget, as last seen
   size_t least_used_ = 0;    // of the budget, since the last look
+  int64_t looked_ms_ = 0;
   bool was_tight_ = false;
   RecentOrigins logins_{kRememberedHosts};  // seen while memory was half used, since the last minute without any
   int64_t last_login_ms_ = 0;

@@ -65,7 +65,10 @@ class NetServer final : public Server {
     core_->is_tight = bytes != SIZE_MAX;
     core_->memory.fit_into(bytes, lent_bytes);
   }
-  void squeeze_memory(size_t bytes) override { core_->memory.squeeze(bytes); }
+  void squeeze_memory(const Squeeze& to) override {
+    core_->is_tight = true;
+    core_->memory.squeeze(to);
+  }
   size_t handshake_bytes() const override { return core_->handshakes * ServerCore::kHandshakeBytes; }
   size_t handshake_reserve_bytes() const override {
     return core_->options.tls ? threads_.size() * core_->reserved_handshakes * ServerCore::kHandshakeBytes : 0;

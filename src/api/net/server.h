@@ -13,6 +13,7 @@
 #include "accept/trusted_proxies.h"
 #include "api/call_table.h"
 #include "api/net/wire/http.h"
+#include "base/memory_budget.h"
 #include "base/status.h"
 
 namespace kv::tls {
@@ -94,7 +95,7 @@ class Server {
   // See MemoryBudget::fit_into(). Unless `bytes` is SIZE_MAX, handshakes are cut to their reserve too.
   virtual void fit_memory_into(size_t bytes, size_t lent_bytes) = 0;
   // See MemoryBudget::squeeze(). All five: any thread.
-  virtual void squeeze_memory(size_t bytes) = 0;
+  virtual void squeeze_memory(const Squeeze& to) = 0;
 };
 
 // Adds grpc.health.v1.Health and server reflection (v1alpha and v1) for all rows of the table.

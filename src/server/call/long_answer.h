@@ -24,9 +24,12 @@ void make_long_answer(LongReads& threads, CallPtr call, Attempt attempt, Done<Re
   // When memory is short, an answer beyond a connection's share waits this long before it takes what is left.
   constexpr int64_t kModestMs = 5000;
   const bool modest = Clock::system().monotonic_ms() < give_up_ms - kPatienceMs + kModestMs;
+  // One that would leave no room for writes waits longer.
+  constexpr int64_t kYieldsMs = 10'000;
+  const bool may_yield = Clock::system().monotonic_ms() < give_up_ms - kPatienceMs + kYieldsMs;
   CallPtr same = call;
   auto serve = [&threads, call = std::move(call), attempt = std::move(attempt), done = std::move(done), give_up_ms,
-                modest](const Status& turn) mutable {
+                modest, may_yield](const Status& turn) mutable {
     if (!turn.ok() || call->cancelled()) return done(turn.ok() ? errors::canceled() : turn, {});
     bool drawn = true, hopeless = false;
     {
@@ -39,7 +42,8 @@ void make_long_answer(LongReads& threads, CallPtr call, Attempt attempt, Done<Re
       store::AnswerRoom room(store::kMaxAnswerBytes, [&] {
         const bool may_draw = 2 * room.used() <= most;
         if (may_draw) memory.stretch(2 * room.used());
-        drawn = may_draw && memory.resize(2 * room.used());
+        const bool yields = may_yield && memory.crowds_out(2 * room.used());
+        drawn = may_draw && !yields && memory.resize(2 * room.used());
         hopeless = !drawn && budget->never_fits(2 * room.used());
         call->answer_has_memory = drawn;
         return drawn && !call->cancelled();

@@ -19,6 +19,7 @@
 #include <vector>
 
 #include "base/keyed_hash.h"
+#include "base/system/memory_brake.h"
 #include "base/system/network.h"
 #include "base/system/thread.h"
 #include "server/call/errors.h"
@@ -134,7 +135,8 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
         if (!is_cancelled) let_others_go_first(taken);
         if (!is_cancelled && taken.read.needs_memory) last_read_ = Clock::now();
         lock.unlock();
-        taken.read.work(is_cancelled ? errors::canceled() : Status());
+        if (!is_cancelled) MemoryBrake::global().wait();
+        taken.read.work(taken.read.call->cancelled() ? errors::canceled() : Status());
       }
       lock.lock();
       running_.erase(running);

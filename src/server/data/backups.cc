@@ -14,6 +14,7 @@
 #include "base/log.h"
 #include "base/stopwatch.h"
 #include "base/system/files.h"
+#include "base/system/memory_brake.h"
 #include "server/call/errors.h"
 #include "server/data/backup_checkpoint.h"
 #include "server/data/data_directory.h"
@@ -110,6 +111,7 @@ void Backups::work() {
         end(stream);
         continue;
       }
+      MemoryBrake::global().wait();
       if (!stream->bytes) {
         if (Status status = begin(*stream); !status.ok()) {
           log_warning("backup failed", {{"error", status.text()}});

@@ -6,6 +6,7 @@
 
 #include "base/metrics.h"
 #include "base/stopwatch.h"
+#include "base/system/memory_brake.h"
 #include "base/system/thread.h"
 #include "store/change_source.h"
 
@@ -128,6 +129,7 @@ void WatchHubThread::run() {
     for (; done < waiting && serving.seconds() < serving_seconds; ++done) take_next()(hub_);
     if (waiting > 0) metrics.requests.observe(serving.seconds());
 
+    MemoryBrake::global().wait();
     const Stopwatch stepping;
     const int64_t now_ms = clock_.monotonic_ms();
     const bool progress_is_due = hub_.next_ms() <= now_ms;

@@ -73,6 +73,8 @@ class Holdings {
 
   // Until then hoarders give way at once.
   std::atomic<int64_t> strict_until_ms{0};
+  // Until then slow readers are not spared: the budget was full, or something has found no room.
+  std::atomic<int64_t> wanted_until_ms{0};
 
  private:
   mutable std::mutex mutex_;  // guards all below

@@ -7,6 +7,7 @@
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/system/memory_brake.h"
 #include "base/system/prefetch.h"
 #include "base/system/thread.h"
 
@@ -18,6 +19,10 @@ namespace {
 constexpr int kHandlersPerTurn = 64;
 constexpr int64_t kLongestBacklogMs = 2000;               // see line_up_the_ready()
 constexpr auto kLineTime = std::chrono::milliseconds(4);  // of each turn, for members with much to do
+// A crowd makes the turns long. A probe must then not wait for many of them, in the kernel's queue or in Asio's.
+constexpr size_t kHostsOfCrowd = 64;
+constexpr int64_t kLineUpCrowdMs = 8;  // of each turn
+constexpr int kCatchUpsBesideCrowd = 4;
 // A network keeps its turn for this long. Or its many cheap members would each wait for a whole slice of the others.
 constexpr auto kNetworkTime = std::chrono::microseconds(500);
 // A made-up certificate chain costs 30 ms. When the handshakes of a turn take longer than this, they rest for as long.
@@ -97,7 +102,7 @@ void IoThread::refresh_now() {
   turn_began_ms_ = std::min(turn_began_ms_, now_ms_);
 }
 
-bool IoThread::turn_is_spent() const { return now_ms_ - turn_began_ms_ > kLineTime.count(); }
+bool IoThread::turn_is_spent() const { return is_braked_ || now_ms_ - turn_began_ms_ > kLineTime.count(); }
 
 void IoThread::adopt(std::shared_ptr<TurnMember> member) {
   TurnMember* key = member.get();
@@ -270,6 +275,16 @@ void IoThread::serve(Line& line, bool& longest_waiting_is_next) {
   } while (!line.empty() && now < end);
 }
 
+void IoThread::serve_lines() {
+  // Other threads may keep the brake on.
+  is_braked_ = MemoryBrake::global().is_on() && now_ms_ - unbraked_ms_ < MemoryBrake::kLongestPause.count();
+  if (is_braked_) return;
+  unbraked_ms_ = now_ms_;
+  serve(user_line_, longest_waiting_user_is_next_);
+  serve(line_, longest_waiting_is_next_);
+  serve_handshakes();
+}
+
 void IoThread::run_inbox() {
   {
     const std::lock_guard lock(mutex_);
@@ -277,7 +292,7 @@ void IoThread::run_inbox() {
     if (inbox_.empty()) return;
     taken_.swap(inbox_);
   }
-  begin_slice(kLineTime);
+  begin_slice(is_braked_ ? std::chrono::milliseconds(0) : kLineTime);
   constexpr size_t kAhead = 2;
   for (size_t i = 0; i < taken_.size(); ++i) {
     if (i + kAhead < taken_.size()) prefetch(taken_[i + kAhead].uses);
@@ -292,13 +307,14 @@ void IoThread::end_turn() {
   for (const auto& member : writing_) {
     member->dirty_ = false;
     // Thousands may be woken together, by their deadlines for example, and each may use a whole slice.
-    std::chrono::steady_clock::now() < end ? member->end_of_turn() : line_up(*member);
+    std::chrono::steady_clock::now() < end || member->is_probing() ? member->end_of_turn() : line_up(*member);
   }
   writing_.clear();
 }
 
 void IoThread::arm_timer() {
-  const int64_t next = std::min(timers_.next_ms(), has_handshakes() ? handshakes_due_ms_ : TimerWheel::kNever);
+  const int64_t lines_due_ms = is_braked_ ? now_ms_ + 1 : has_handshakes() ? handshakes_due_ms_ : TimerWheel::kNever;
+  const int64_t next = std::min(timers_.next_ms(), lines_due_ms);
   if (next >= armed_ms_) return;  // the armed timer fires first, and arms the next
   armed_ms_ = next;
   timer_.expires_at(std::chrono::steady_clock::time_point(std::chrono::milliseconds(next)));
@@ -310,10 +326,9 @@ void IoThread::arm_timer() {
 // Asio hands out ready sockets in the order of their arrival. Behind thousands of one host's, another's would wait for
 // hundreds of turns, and each turn is long while there is a line. In the line, networks take turns. This is a
 // last resort, because a client that shares its host with the crowd waits longer in the line than with Asio.
-void IoThread::line_up_the_ready() {
+void IoThread::line_up_the_ready(int64_t until_ms) {
   turn_began_ms_ = now_ms_ - kLongestRestMs;  // the turn is spent, so the handlers only line up
-  for (size_t left = members_.size(); left > 0 && context_.poll_one() != 0;) --left;
-  refresh_now();
+  for (size_t left = members_.size(); left > 0 && now_ms_ < until_ms && context_.poll_one() != 0; --left) refresh_now();
 }
 
 void IoThread::run() {
@@ -331,21 +346,21 @@ void IoThread::run() {
       while (handlers < kHandlersPerTurn && context_.poll_one() != 0) ++handlers;
       refresh_now();
       if (handlers < kHandlersPerTurn || !has_line()) kept_up_ms = now_ms_;
-      if (now_ms_ - kept_up_ms > kLongestBacklogMs) {
-        line_up_the_ready();
+      const bool has_crowd = line_.hosts() + user_line_.hosts() >= kHostsOfCrowd;
+      if (now_ms_ - kept_up_ms > kLongestBacklogMs || (has_crowd && handlers == kHandlersPerTurn)) {
+        line_up_the_ready(has_crowd ? now_ms_ + kLineUpCrowdMs : TimerWheel::kNever);
         kept_up_ms = now_ms_;
       }
-      if (handlers == kHandlersPerTurn && when_behind_) when_behind_();
+      const int catch_ups = has_crowd ? kCatchUpsBesideCrowd : handlers == kHandlersPerTurn ? 1 : 0;
+      for (int i = 0; i < catch_ups && when_behind_; ++i) when_behind_();
       run_inbox();
       timers_.fire(now_ms_);
-      serve(user_line_, longest_waiting_user_is_next_);
-      serve(line_, longest_waiting_is_next_);
-      serve_handshakes();
+      serve_lines();
       serve_leftovers();
       if (in_each_turn_) in_each_turn_();
     }
     end_turn();
-    if (!dirty_.empty() || has_line() || !leftovers_.empty()) asio::post(context_, [] {});
+    if (!dirty_.empty() || (has_line() && !is_braked_) || !leftovers_.empty()) asio::post(context_, [] {});
     released_.clear();
     arm_timer();
   }

@@ -42,6 +42,8 @@ class TurnMember : public std::enable_shared_from_this<TurnMember> {
   virtual std::optional<int64_t> idle_since_ms() const { return std::nullopt; }
   // Whether a call on it has proved a user. On the thread.
   virtual bool has_user() const { return false; }
+  // Whether all that it has to do is a health check (wire/probe.h). That writes without a turn. On the thread.
+  virtual bool is_probing() const { return false; }
   // Where it comes from. Never changes.
   virtual const Origin& origin() const = 0;
 
@@ -103,7 +105,7 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   void mark_dirty(TurnMember& member);
   // `work` runs in every turn from now on, before the members write.
   void in_each_turn(Work work) { in_each_turn_ = std::move(work); }
-  // The same for the turns in which more sockets were ready than it has served.
+  // The same for the turns in which more sockets were ready than it has served. Beside a crowd it runs several times.
   void when_behind(Work work) { when_behind_ = std::move(work); }
   // Work for one member is done in slices of time, which end when the work itself finds that they are over. A slice
   // begins when a member reads or writes, and for the whole inbox.
@@ -112,6 +114,9 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   // Whether the others have waited long enough for this turn to end, as of the last refresh_now(). Further work belongs
   // in the line.
   bool turn_is_spent() const;
+  bool has_line() const { return !line_.empty() || !user_line_.empty(); }
+  // Whether the lines stand still, because the process must not grow (base/system/memory_brake.h).
+  bool is_braked() const { return is_braked_; }
   // For a member that has more to do than the others should wait for. Members in this line go on when the others have
   // been served, for a few milliseconds in each turn, and their networks take turns. So a member that has little to do
   // never waits for long, however many others have much. Users have a line of their own, because a stranger may have
@@ -137,6 +142,8 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   ByOrigin<TurnMember*>& handshaking(bool of_known_hosts) { return handshaking_[of_known_hosts]; }
   // Abandons the oldest of those hosts that have the most, since honest clients are quick.
   void cut_handshakes_to(size_t most, const Origin& newcomer = {});
+  // Connections without TLS that have no session yet. They add and remove themselves.
+  ByOrigin<TurnMember*>& unheard() { return unheard_; }
 
   // Scratch memory that connections share: its content is lost when the function that uses it returns.
   char* read_buffer() { return read_buffer_.get(); }
@@ -153,13 +160,13 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   using Line = TurnMember::Line;
   static void join(Line& line, TurnMember& member);
   static void give_turn(const std::shared_ptr<TurnMember>& member);  // that was taken from its line
-  bool has_line() const { return !line_.empty() || !user_line_.empty(); }
+  void serve_lines();
   void serve(Line& line, bool& longest_waiting_is_next);
   bool has_handshakes() const { return !handshake_lines_[0].empty() || !handshake_lines_[1].empty(); }
   void serve_handshakes();
   void count_hosts_in_handshake();
   void serve_leftovers();
-  void line_up_the_ready();
+  void line_up_the_ready(int64_t until_ms);
   void end_turn();
   void arm_timer();
 
@@ -184,6 +191,7 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   std::unordered_map<TurnMember*, Member> members_;
   ByOrigin<TurnMember*> by_origin_;  // the same members
   std::array<ByOrigin<TurnMember*>, 2> handshaking_;
+  ByOrigin<TurnMember*> unheard_;
   Line line_;
   Line user_line_;
   bool longest_waiting_is_next_ = false;
@@ -201,6 +209,8 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   std::unique_ptr<char[]> read_buffer_;
   std::unique_ptr<char[]> write_buffer_;
   std::chrono::steady_clock::time_point slice_end_;
+  bool is_braked_ = false;
+  int64_t unbraked_ms_ = 0;  // when the lines were last served
   bool stopping_ = false;
 
   std::atomic<size_t> load_{0};

@@ -3,6 +3,7 @@
 #include <chrono>
 #include <utility>
 
+#include "base/system/memory_brake.h"
 #include "base/system/thread.h"
 
 namespace kv::api {
@@ -75,6 +76,7 @@ void ParseThread::take_turn(const Caller& caller, std::unique_lock<std::mutex>& 
   do {
     Work work = std::move(line.work.extract(line.work.begin()).mapped());
     lock.unlock();
+    MemoryBrake::global().wait();
     std::exchange(work, nullptr)();
     lock.lock();
     if (stopped_) return;

@@ -77,11 +77,13 @@ class PlainSocket : public Socket {
 
   const std::string& peer() const override { return peer_; }
 
-  // The next byte, which stays to be read.
-  Transfer look_at(char* byte) {
+  size_t peek(char* into, size_t room) override { return secure() ? 0 : look_at(into, room).bytes; }
+
+  // The next bytes on the wire, which stay to be read.
+  Transfer look_at(char* into, size_t room) {
     while (true) {
-      const ssize_t n = ::recv(socket_.native_handle(), byte, 1, MSG_PEEK);
-      if (n > 0) return {.bytes = 1};
+      const ssize_t n = ::recv(socket_.native_handle(), into, room, MSG_PEEK);
+      if (n > 0) return {.bytes = static_cast<size_t>(n)};
       if (n == 0) return {.state = Transfer::State::kClosed};
       if (errno != EINTR) return failed();
     }
@@ -203,7 +205,7 @@ class EitherSocket final : public Socket {
   Transfer read(char* into, size_t room) override {
     if (!decided_) {
       auto& plain = static_cast<PlainSocket&>(*socket_);
-      const Transfer first = plain.look_at(into);
+      const Transfer first = plain.look_at(into, 1);
       if (first.bytes == 0) return first;
       decided_ = true;
       constexpr char kHandshake = 22;  // the type of a TLS client's first record; no HTTP request begins so
@@ -213,6 +215,7 @@ class EitherSocket final : public Socket {
   }
 
   Transfer write(const char* data, size_t size) override { return socket_->write(data, size); }
+  size_t peek(char* into, size_t room) override { return socket_->peek(into, room); }
   void wait_readable(Ready ready) override { socket_->wait_readable(std::move(ready)); }
   void wait_writable(Ready ready) override { socket_->wait_writable(std::move(ready)); }
   bool peer_has_closed() override { return socket_->peer_has_closed(); }

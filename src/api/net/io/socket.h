@@ -32,6 +32,8 @@ class Socket {
 
   virtual Transfer read(char* into, size_t room) = 0;
   virtual Transfer write(const char* data, size_t size) = 0;
+  // Copies bytes that have arrived, and leaves them to be read. Returns how many; always 0 with TLS.
+  virtual size_t peek(char* /*into*/, size_t /*room*/) { return 0; }
 
   // Call `ready` once, on the socket's I/O thread, when a read (a write) can make progress or would fail. At most one
   // wait of each kind at a time. One call may still happen after close().

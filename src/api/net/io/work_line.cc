@@ -41,7 +41,8 @@ void WorkLine::post(IoThread::Work work) {
 
 void WorkLine::run_or_keep(IoThread::Work work) {
   std::shared_ptr<Backlog> backlog = backlog_.lock();
-  if (!backlog && thread_->has_time()) return work();
+  const bool is_of_probe = client_ && client_->probes.load(std::memory_order_relaxed);
+  if (!backlog && (is_of_probe || thread_->has_time())) return work();
   if (!backlog) backlog_ = backlog = std::make_shared<Backlog>(*this);
   backlog->add(std::move(work));
 }

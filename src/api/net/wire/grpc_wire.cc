@@ -227,6 +227,10 @@ Result<bool> FrameReader::next(std::string_view& bytes, Frame& frame) {
   return true;
 }
 
+size_t FrameReader::expected() const {
+  return buffered() < kFrameHeaderBytes ? 0 : kFrameHeaderBytes + length_of(buffer_.data());
+}
+
 std::string FrameReader::take(const Frame& frame) {
   if (!delivered_) return std::string(frame.payload);
   delivered_ = false;

@@ -78,6 +78,8 @@ class FrameReader {
 
   // Bytes of a message that is not complete yet.
   size_t buffered() const { return delivered_ ? 0 : buffer_.size(); }
+  // The bytes that it will have, with its header. 0 until that has arrived.
+  size_t expected() const;
 
  private:
   Status check_header(const char* header) const;

@@ -1,0 +1,125 @@
+// Long requests of one connection take turns, by flow control.
+//
+// gRPC's clients interleave the messages of their calls. Of a hundred concurrent puts of a megabyte, all would be half
+// received when the connection's memory is used up, and nearly all would be refused. So only some are admitted, and the
+// others wait at their client.
+//
+// A small window for every stream would cost each long request a round trip. So the initial window is narrowed only
+// while requests wait (RFC 9113, 6.9.2). That shrinks the windows of open streams too, so each one that does not wait
+// is widened again. A client that ignores all this meets the limit of hold_request().
+#include <algorithm>
+#include <utility>
+
+#include "api/net/nghttp2_session.h"
+
+namespace kv::api {
+namespace {
+
+constexpr uint32_t kNarrowWindowBytes = 4 << 10;
+// Requests up to this size have a line of their own, so they don't wait for megabytes.
+constexpr size_t kMediumUploadBytes = 64 << 10;
+// The admitted requests may never end, or wait for a lock. After this time without progress they no longer count.
+constexpr int64_t kUploadStallMs = 5000;
+
+}  // namespace
+
+NgHttp2Session::UploadLine& NgHttp2Session::line_of(const Http2Stream& stream) {
+  return uploads_[stream.upload_bytes_ > kMediumUploadBytes];
+}
+
+void NgHttp2Session::expect_upload(Http2Stream& stream, size_t bytes) {
+  if (bytes <= kNarrowWindowBytes || stream.upload_bytes_ != 0) return;
+  stream.upload_bytes_ = bytes;
+  UploadLine& line = line_of(stream);
+  if (line.admitted_bytes == 0) line.progress.begin(thread().now_ms());
+  if (line.waiting.empty() && line.admitted_bytes < allowance(line)) {
+    line.admitted_bytes += bytes;
+    return;
+  }
+  stream.upload_waits_ = true;
+  line.waiting.emplace(stream.id_, &stream);
+  admit_uploads();
+  if (std::exchange(is_narrow_, true)) return;
+  // One that has sent only its head may turn out to be long.
+  for (Http2Stream* other = streams_; other != nullptr; other = other->next_)
+    if (other->received_ > 0) widen(*other);
+  set_initial_window(kNarrowWindowBytes);
+}
+
+void NgHttp2Session::admit_uploads() {
+  if (dying_) return;
+  int64_t next_ms = TimerWheel::kNever;
+  for (UploadLine& line : uploads_) {
+    if (line.waiting.empty()) continue;
+    if (thread().now_ms() >= line.progress.since_ms() + kUploadStallMs) forget_stalled(line);
+    while (!line.waiting.empty() && line.admitted_bytes < allowance(line)) admit_upload(*line.waiting.begin()->second);
+    if (!line.waiting.empty()) next_ms = std::min(next_ms, line.progress.since_ms() + kUploadStallMs);
+  }
+  if (next_ms != TimerWheel::kNever) thread().timers().set(upload_timer_, next_ms);
+}
+
+void NgHttp2Session::forget_stalled(UploadLine& line) {
+  for (Http2Stream* stream = streams_; stream != nullptr; stream = stream->next_)
+    if (stream->upload_bytes_ != 0 && !stream->upload_waits_ && &line_of(*stream) == &line)
+      stream->upload_stalled_ = true;
+  line.admitted_bytes = 0;
+  line.progress.begin(thread().now_ms());
+}
+
+void NgHttp2Session::admit_upload(Http2Stream& stream) {
+  UploadLine& line = line_of(stream);
+  line.waiting.erase(stream.id_);
+  line.admitted_bytes += stream.upload_bytes_;
+  stream.upload_waits_ = false;
+  stream.began_ms_ = thread().now_ms();
+  consumed(stream, std::exchange(stream.withheld_bytes_, 0));
+}
+
+void NgHttp2Session::end_upload(Http2Stream& stream) {
+  UploadLine& line = line_of(stream);
+  if (stream.upload_waits_) {
+    line.waiting.erase(stream.id_);
+  } else if (!stream.upload_stalled_) {
+    line.admitted_bytes -= stream.upload_bytes_;
+    line.progress.begin(thread().now_ms());
+  }
+  admit_uploads();
+  widen_when_calm();
+}
+
+void NgHttp2Session::widen_when_calm() {
+  if (!is_narrow_ || dying_) return;
+  for (const UploadLine& line : uploads_)
+    if (!line.waiting.empty() || line.admitted_bytes > allowance(line) / 2) return;
+  // nghttp2 keeps each SETTINGS until it is acknowledged.
+  if (unacknowledged_settings_ > 0) return;
+  is_narrow_ = false;
+  set_initial_window(kStreamWindowBytes);
+}
+
+void NgHttp2Session::consumed(Http2Stream& stream, size_t bytes) {
+  if (stream.ending_) return;  // nothing more will arrive
+  if (stream.upload_waits_) {
+    stream.withheld_bytes_ += bytes;
+    return;
+  }
+  if (stream.upload_bytes_ != 0 && !stream.upload_stalled_) line_of(stream).progress.add(bytes, thread().now_ms());
+  if (is_narrow_) widen(stream);
+  nghttp2_session_consume_stream(session_, stream.id_, bytes);
+  host_.want_write();
+}
+
+void NgHttp2Session::widen(Http2Stream& stream) {
+  if (stream.ending_ || stream.upload_waits_ || std::exchange(stream.is_widened_, true)) return;
+  const int32_t now = nghttp2_session_get_stream_effective_local_window_size(session_, stream.id_);
+  nghttp2_session_set_local_window_size(session_, NGHTTP2_FLAG_NONE, stream.id_, now + int32_t{kStreamWindowBytes});
+}
+
+void NgHttp2Session::set_initial_window(uint32_t bytes) {
+  const nghttp2_settings_entry window{NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, bytes};
+  nghttp2_submit_settings(session_, NGHTTP2_FLAG_NONE, &window, 1);
+  ++unacknowledged_settings_;
+  host_.want_write();
+}
+
+}  // namespace kv::api
