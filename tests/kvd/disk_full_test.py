@@ -161,7 +161,8 @@ class DiskFull(unittest.TestCase):
         self.assertEqual(member.alarms()[0]["alarm"], "NOSPACE")
         self.assertEqual(member.health(), {"health": "false", "reason": "ALARM NOSPACE"})
         self.assertEqual(member.health("?exclude=NOSPACE"), {"health": "true", "reason": ""})
-        until(lambda: "the disk is nearly full" in member.log())
+        # A merge may end, and the alarm with it, before the member looks.
+        until(lambda: self.write_until_refused(member) and "the disk is nearly full" in member.log())
         free = os.statvfs(disk)
         self.assertGreater(free.f_bavail * free.f_frsize, 0)
         self.nothing_is_lost(member)
