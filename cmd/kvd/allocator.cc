@@ -124,6 +124,7 @@ constexpr size_t kLeastMarginBytes = 20 << 20;
 size_t margin(size_t limit_bytes) { return std::max(limit_bytes / 16, kLeastMarginBytes); }
 // What is above it must hold the work that has begun.
 size_t brake_mark(size_t limit_bytes) { return limit_bytes - margin(limit_bytes) / 4 * 3; }
+size_t last_mark(size_t limit_bytes) { return limit_bytes - margin(limit_bytes) / 5 * 2; }
 
 // Sets the limits of a member by what the process takes.
 class MemoryKeeper {
@@ -167,7 +168,7 @@ class MemoryKeeper {
   // The clients get only what the rest leaves, even if that is less than half of their part.
   // Small connections go only if the large ones have not made room in time.
   void press(MemoryUse use, size_t rest, int64_t now_ms) {
-    const bool is_urgent = use.bytes > limit_ - margin(limit_) / 3;
+    const bool is_urgent = use.bytes > last_mark(limit_);
     const int64_t patience_ms = is_urgent ? 50 : 500;
     const size_t left = std::max(usable_ - std::min(usable_, rest), limit_ / 16);
     serving_.doors().squeeze_memory({.bytes = left - left / 8,
@@ -218,7 +219,7 @@ class MemoryKeeper {
 
 std::jthread keep_memory_below(size_t limit_bytes, kv::embed::ServingMember& serving) {
   std::jthread keeper = trim_heap_near(limit_bytes, MemoryKeeper(limit_bytes, serving));
-  if (keeper.joinable()) kv::MemoryBrake::global().set_mark(brake_mark(limit_bytes));
+  if (keeper.joinable()) kv::MemoryBrake::global().set_marks(brake_mark(limit_bytes), last_mark(limit_bytes));
   return keeper;
 }
 

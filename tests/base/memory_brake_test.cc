@@ -7,7 +7,7 @@ namespace {
 
 class MemoryBrakeTest : public testing::Test {
  protected:
-  MemoryBrakeTest() { brake_.set_mark(100 << 20); }
+  MemoryBrakeTest() { brake_.set_marks(100 << 20); }
 
   bool is_on_at(size_t mib, std::chrono::milliseconds later = std::chrono::milliseconds(10)) {
     resident_ = mib << 20;
@@ -45,7 +45,7 @@ TEST_F(MemoryBrakeTest, A_pause_wakes_the_thread_that_lowers_the_limits) {
 TEST(MemoryBrake, A_wait_ends_although_the_process_keeps_growing) {
   MemoryBrake brake([bytes = size_t{0}]() mutable { return bytes += MemoryBrake::kStepBytes; });
   EXPECT_FALSE(brake.is_on()) << "it has no mark";
-  brake.set_mark(1);
+  brake.set_marks(1);
   brake.wait();
   EXPECT_TRUE(brake.is_on());
 }

@@ -12,6 +12,7 @@
 #include <chrono>
 #include <condition_variable>
 #include <cstddef>
+#include <cstdint>
 #include <functional>
 #include <mutex>
 #include <stop_token>
@@ -31,12 +32,18 @@ class MemoryBrake {
   // `measure` returns the resident bytes. Several threads may call it at once.
   explicit MemoryBrake(std::function<size_t()> measure);
 
-  // 0: the brake is never on, and asking costs one atomic load.
-  void set_mark(size_t bytes) { mark_.store(bytes, std::memory_order_relaxed); }
+  // Pauses begin above `bytes`. With 0 the brake is never on, and asking costs one atomic load. `last_bytes` is higher:
+  // see is_past_last_mark().
+  void set_marks(size_t bytes, size_t last_bytes = SIZE_MAX) {
+    last_mark_ = last_bytes;
+    mark_ = bytes;
+  }
 
   // Whether work for clients must pause.
   bool is_on() { return mark_.load(std::memory_order_relaxed) != 0 && is_on(std::chrono::steady_clock::now()); }
   bool is_on(Time now);
+  // For work that grows by many megabytes and can't pause meanwhile: it must give up.
+  bool is_past_last_mark() { return (is_on() || paused_at_ != 0) && measure_() > last_mark_; }
   // Blocks while it is on, but for kLongestPause at most. Hold no lock that an I/O thread may need.
   void wait();
   // For the thread that lowers the limits. It returns early if a pause has begun since its last return.
@@ -45,6 +52,7 @@ class MemoryBrake {
  private:
   const std::function<size_t()> measure_;
   std::atomic<size_t> mark_{0};
+  std::atomic<size_t> last_mark_{SIZE_MAX};
   std::atomic<Time> safe_until_{};    // no measurement is needed before
   std::atomic<size_t> paused_at_{0};  // from which growth is measured; 0 below the mark
   std::atomic<Time> pause_ends_{};

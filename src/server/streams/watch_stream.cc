@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "base/keyed_hash.h"
+#include "base/system/memory_brake.h"
 #include "base/system/network.h"
 #include "server/call/author.h"
 #include "server/call/errors.h"
@@ -246,7 +247,7 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
       return {Code::kResourceExhausted, "watch: the events of one revision exceed --memory-budget: ask for fragments"};
     DrawnMemory memory(budget, call_->client, DrawnMemory::Use::kPassing);
     memory.stretch(bytes);
-    if (memory.resize(bytes)) return {};
+    if (memory.resize(bytes) && !MemoryBrake::global().is_past_last_mark()) return {};
     // Clients resume their watches after this code.
     return {Code::kUnavailable, "watch: too much memory is held for clients to send a large revision now"};
   }
