@@ -266,11 +266,16 @@ class CostlyServices(OneMember):
                 stream.send({"create_request": {"key": b64("k" * 4096)}})  # a short one passes a full budget
                 return "canceled" not in stream.result()
 
-        while watch() and "memory for clients" not in self.member.log():
-            hoard()
-        # Within 20 MiB of its budget the process lowers the limit, and another rule may come first.
-        until(lambda: "closing a connection of the host " + ("" if self.peak_mib() >= BUDGET_MIB - 22 else "with the most watches")
-              in self.member.log(), 60, "a closed connection")
+        for _ in range(6):
+            while watch() and "memory for clients" not in self.member.log():
+                hoard()
+            until(lambda: "memory for clients" in self.member.log(), 60, "a closed connection")
+            if "the host that holds the most" not in self.member.log():
+                break
+            # The process came near its budget, and another rule made room first. So begin with a new member.
+            self.doCleanups()
+            self.setUp()
+        until(lambda: "the host with the most watches" in self.member.log(), 60, "a closed connection")
         until(watch, what="room for another watch")
 
     def test_so_do_streams_that_never_finish_a_short_message(self):
