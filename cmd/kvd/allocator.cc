@@ -211,7 +211,7 @@ class MemoryKeeper {
   int64_t period_ends_ms_ = 0;
   int64_t tight_until_ms_ = 0;
   int64_t pressed_until_ms_ = 0;
-  int64_t below_mark_ms_ = 0;  // when it last was
+  int64_t below_mark_ms_ = 0;  // when the process was last below brake_mark()
   int64_t sparing_until_ms_ = 0;
 };
 

@@ -95,7 +95,7 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   void wait_readable();
   // Whether the next bytes may begin a request of HTTP/1, and no other is under way.
   bool is_between_requests() const;
-  // Reads a health check out of turn. False: there is none, and nothing was read.
+  // Reads a health check out of turn. Returns false, and reads nothing, if no health check has arrived.
   bool read_probe();
   void read_some();
   void write_some();

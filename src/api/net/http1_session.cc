@@ -212,7 +212,7 @@ class Http1Session final : public Session, private Timer {
   bool whole_ = false;
   std::list<std::string> pieces_;  // a deque keeps memory for its greatest length
   size_t waiting_bytes_ = 0;       // of pieces_
-  size_t longest_piece_ = 0;       // since there was none
+  size_t longest_piece_ = 0;       // since pieces_ was last empty
   ptrdiff_t held_body_ = 0;        // that the handler keeps
   bool all_taken_ = false;         // nothing comes after `pieces_`
   bool broken_off_ = false;

@@ -122,7 +122,7 @@ class Http2Stream {
   int64_t moved_ms_ = 0;       // when the client last read some of it, or it began to wait
   Progress progress_;
   ReadPace pace_;
-  ptrdiff_t longest_write_ = 0;  // since nothing waited
+  ptrdiff_t longest_write_ = 0;  // since the queue was last empty
   int64_t opened_ms_ = 0;
   int64_t began_ms_ = 0;  // when the request began, and later its answer
   bool in_pieces_ = false;
@@ -141,7 +141,7 @@ class Http2Stream {
   size_t works_waiting_ = 0;  // that when_room() has kept
 
   // See http2_uploads.cc.
-  size_t upload_bytes_ = 0;    // 0: it is no long request
+  size_t upload_bytes_ = 0;    // 0: not a long request
   size_t withheld_bytes_ = 0;  // of its window, while it waits
   bool upload_waits_ = false;
   bool upload_stalled_ = false;  // it no longer counts as admitted

@@ -1,11 +1,11 @@
 // Stops the process from growing while memory is taken back from its clients.
 //
 // Taking it back needs several threads: one lowers the limits, and each I/O thread closes its own connections. Any of
-// them may have to wait for a core, while other threads make a megabyte of answers in each millisecond. So the threads
+// them may have to wait for a core, while other threads go on making answers. So the threads
 // that make answers measure the process themselves, and pause when it has grown above a mark.
 //
 // Only growth causes a pause, and each pause is short. A process that stays above the mark, for reasons that no client
-// can be closed for, runs at its usual speed.
+// can be closed for, goes on working.
 #pragma once
 
 #include <atomic>
@@ -62,7 +62,7 @@ class MemoryBrake {
   bool has_news_ = false;
 };
 
-// Of this process; 0 if it can't be read. It takes about a microsecond, and keeps one file open.
+// Of this process; 0 if it can't be read. It keeps one file open.
 size_t resident_bytes();
 
 }  // namespace kv
