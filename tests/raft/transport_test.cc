@@ -4,6 +4,7 @@
 
 #include <thread>
 
+#include <atomic>
 #include "base/random.h"
 #include "raft/random_message.h"
 #include "raft/transport_fixture.h"
@@ -321,6 +322,22 @@ TEST(Transport, A_member_not_known_yet_is_heard_and_answered_where_its_hello_say
   ASSERT_TRUE(b->wait_received(1));
   b.reset();
   EXPECT_TRUE(eventually([&] { return a->stats().empty(); })) << "what was known by a hello only is forgotten";
+}
+
+TEST(Transport, A_member_that_is_listed_just_as_its_stream_ends_is_dialled) {
+  Member before(2), after(2);
+  std::atomic<Transport*> lists_it = nullptr;
+  const auto on_broken = [&](NodeId peer) {
+    if (Transport* const transport = lists_it.exchange(nullptr)) transport->add_peer({peer, {after.url()}});
+  };
+  const auto own = Transport::start(
+      Member::options(1), [](std::vector<Message>&&) {}, [](NodeId) {}, {}, {.received = {}, .broken = on_broken});
+  ASSERT_TRUE(own.ok());
+  before->add_peer({NodeId(1), {"http://127.0.0.1:" + std::to_string((*own)->bound_ports().at(0))}});
+  ASSERT_TRUE(before.wait_connected(NodeId(1)));
+  lists_it = own->get();
+  before.stop();
+  EXPECT_TRUE(eventually([&] { return !after->stats().empty(); }));
 }
 
 TEST(Transport, Bad_options_are_refused_in_words) {

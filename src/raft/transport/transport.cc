@@ -144,7 +144,8 @@ class AsioTransport final : public Transport, public Inbound::Host {
                   {{"name", peer.name}, {"peer", hex_id(peer.id.value())}, {"error", place.status().text()}});
       }
     }
-    asio::post(io_, [this, link = find_or_make(peer.id), name = peer.name, addresses = std::move(addresses)]() mutable {
+    asio::post(io_, [this, link = find_or_make(peer.id, /*is_listed=*/true), name = peer.name,
+                     addresses = std::move(addresses)]() mutable {
       if (stopped_) return;
       removed_.erase(link->id());
       const bool was_learned = std::exchange(link->learned, false);
@@ -243,10 +244,11 @@ class AsioTransport final : public Transport, public Inbound::Host {
   std::vector<uint16_t> bound_ports() const override { return bound_ports_; }
 
  private:
-  std::shared_ptr<PeerLink> find_or_make(NodeId id) {
+  std::shared_ptr<PeerLink> find_or_make(NodeId id, bool is_listed = false) {
     const std::lock_guard lock(mutex_);
     auto& link = links_[id];
     if (!link) link = std::make_shared<PeerLink>(context_, id);
+    link->is_listed = link->is_listed || is_listed;
     return link;
   }
 
@@ -511,7 +513,7 @@ class AsioTransport final : public Transport, public Inbound::Host {
       if (link == links_.end()) return;
       link->second->has_other_history = false;
       if (why != "closed") link->second->add_failed_receive();
-      if (!link->second->learned) return;
+      if (!link->second->learned || link->second->is_listed) return;
       forgotten = std::move(link->second);
       links_.erase(link);
     }

@@ -77,6 +77,8 @@ class PeerLink : public std::enable_shared_from_this<PeerLink> {
 
   // The peer is known only from its own hello, and is forgotten when its stream to us ends.
   bool learned = false;
+  // add_peer() has named it, so it is kept even before `learned` is cleared. Guarded by the transport's mutex.
+  bool is_listed = false;
   std::string name;  // as in PeerAddress
   // Its stream to us has a conflict (Inbound::conflict), so it ignores ours too. Any thread may read it.
   std::atomic<bool> has_other_history{false};
