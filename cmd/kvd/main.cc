@@ -263,6 +263,8 @@ int run(kvd::Config config, char* const* argv) {
   // once. Only a full disk may have space again later. A removed member ends as well: it has sent its answers, and no
   // other member needs it.
   const auto end = [argv](const kv::Status& status) {
+    // The reason must be the last line, although other threads still log. So the lock is never released.
+    flockfile(stderr);
     std::fprintf(stderr, "kvd: stopped: %s\n", last_words(status).c_str());
     if (status.code() == kv::Code::kResourceExhausted) kvd::begin_anew(argv);
     std::_Exit(exit_code(status));
