@@ -5,20 +5,20 @@
 #include <boost/beast/http/parser.hpp>
 #include <boost/beast/http/status.hpp>
 #include <boost/optional.hpp>
-#include <cctype>
 #include <cstdio>
 #include <cstring>
-#include <ctime>
 #include <list>
 #include <optional>
 #include <string>
 #include <utility>
 
+#include <absl/strings/ascii.h>
 #include "api/net/http_exchange.h"
 #include "api/net/io/io_thread.h"
 #include "api/net/io/timer_wheel.h"
 #include "api/net/relief.h"
 #include "api/net/router.h"
+#include "api/net/wire/http1.h"
 #include "api/net/wire/read_pace.h"
 #include "base/log.h"
 #include "base/log_limit.h"
@@ -37,55 +37,7 @@ constexpr size_t kPipelinedBytes = 64 << 10;   // that are read ahead while a re
 constexpr size_t kIdleBufferBytes = 16 << 10;  // capacity that an empty buffer may keep
 constexpr std::string_view kEmptyChunkedBody = "0\r\n\r\n";
 
-std::string lower(std::string_view text) {
-  std::string out(text);
-  std::transform(out.begin(), out.end(), out.begin(), [](unsigned char c) { return std::tolower(c); });
-  return out;
-}
-
-// RFC 9110, 5.6.7.
-std::string http_date() {
-  const std::time_t now = std::time(nullptr);
-  std::tm parts{};
-  gmtime_r(&now, &parts);
-  char text[40];
-  const size_t size = std::strftime(text, sizeof text, "%a, %d %b %Y %H:%M:%S GMT", &parts);
-  return {text, size};
-}
-
-// Beast's parser puts the received part of the body into a string, and we take it from there piece by piece.
-struct PieceBody {
-  using value_type = std::string;
-  struct reader {
-    template <bool kIsRequest, typename Fields>
-    reader(http::header<kIsRequest, Fields>&, value_type& body) : body_(body) {}
-    void init(const boost::optional<uint64_t>&, error_code& error) { error = {}; }
-    template <typename Buffers>
-    size_t put(const Buffers& buffers, error_code& error) {
-      error = {};
-      size_t size = 0;
-      for (auto at = boost::asio::buffer_sequence_begin(buffers); at != boost::asio::buffer_sequence_end(buffers);
-           ++at) {
-        const boost::asio::const_buffer buffer(*at);
-        body_.append(static_cast<const char*>(buffer.data()), buffer.size());
-        size += buffer.size();
-      }
-      return size;
-    }
-    void finish(error_code& error) { error = {}; }
-
-   private:
-    value_type& body_;
-  };
-};
-
-// Beast treats a request whose last transfer coding is not `chunked` as one without a body, and decodes
-// no other coding.
-template <typename Message>
-bool is_chunked(const Message& message) {
-  return message.version() >= 11 && message.count(http::field::transfer_encoding) == 1 &&
-         lower(std::string_view(message[http::field::transfer_encoding])) == "chunked";
-}
+std::string lower(std::string_view text) { return absl::AsciiStrToLower({text.data(), text.size()}); }
 
 class Http1Session;
 
