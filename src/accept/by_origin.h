@@ -120,6 +120,15 @@ class ByOrigin {
   // The oldest item of the host whose turn it is. This and take_next(): call only when there is one.
   const T& next() { return *place_of_next().item; }
   T take_next() { return take_in_turn(place_of_next()); }
+  // The same among the networks for whose number `may_go` returns true. The others lose their turn.
+  template <typename Predicate>
+  std::optional<T> take_next_if(Predicate may_go) {
+    for (size_t left = networks_.size(); left > 0; --left) {
+      if (may_go(networks_.first()->number)) return take_next();
+      networks_.move_to_end(networks_.first());
+    }
+    return std::nullopt;
+  }
   // The same for the host that has waited longest for a turn, whatever its network. It looks at every network.
   T take_of_longest_waiting_host() {
     Place next = place_of_next();

@@ -2,8 +2,17 @@
 #pragma once
 
 #include <chrono>
+#include <ctime>
 
 namespace kv {
+
+// The CPU time that the calling thread has used. Unlike the clock, it does not depend on the machine's load. It costs a
+// system call.
+inline std::chrono::nanoseconds thread_cpu_time() {
+  timespec time{};
+  ::clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time);
+  return std::chrono::seconds(time.tv_sec) + std::chrono::nanoseconds(time.tv_nsec);
+}
 
 class Stopwatch {
  public:

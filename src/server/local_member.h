@@ -371,12 +371,16 @@ class LocalMember final : public Member, public MembershipObserver {
   // `through_leader`: the leader may be asked to ask the others.
   void ask_others_to_catch_up(bool through_leader, const std::function<void(bool)>& then);
   void answer_when_caught_up(raft::NodeId asker, bool for_quorum, PeerCalls::Reply reply);
+  // kLongWriteParts if it may take long. Otherwise the parts of a transaction, or 0.
+  static size_t weight_by_parts(const kvdpb::Command& command);
   // The turn that a command needs, or null. `most_copied`: the bytes of stored values that it may copy. `completion`
   // keeps the turn until the command is applied.
   CallTurns::TurnPtr make_turn(const CallContext& call, const kvdpb::Command& command, size_t most_copied,
                                Completion& completion);
   void submit_in_turn(const CallTurns::TurnPtr& turn, size_t most_bytes, const CallContext& call, std::string command,
                       uint64_t number);
+  // Narrows the windows of the user whose command was slow.
+  void charge(const kvdpb::Command& command, WriteWindow::Duration time);
   // Ends the turns that are over, and the waiting writes whose clients have left.
   void look_after_turns();
 
@@ -536,6 +540,7 @@ class LocalMember final : public Member, public MembershipObserver {
   SharedPace shared_pace_{kMaxLongWrites * kLongWriteParts,
                           [this](auto then) { ask_others_to_catch_up(/*through_leader=*/true, then); }};
   CallTurns clean_up_turns_{1};
+  int64_t looked_after_turns_ms_ = now_ms();  // the worker's
   PendingCalls calls_;
   PeerCalls peer_calls_;
   SharedReads health_reads_{[this](const SharedReads::Done& done) { read_for_health(done); }};

@@ -214,6 +214,7 @@ Status LocalMember::open() {
   applier_ = std::make_unique<Applier>(*store_, calls_, id_, cluster_id_, term_, &leases_, &authorizer_->tokens(),
                                        &alarms_, this);
   applier_->time_by(&slow_calls_);
+  applier_->charge_by([this](const kvdpb::Command& command, auto time) { charge(command, time); });
   applier_->flush_by([this] { flush_soon(); });
   applier_->limit_writes(std::min(options_.max_bytes_under_way, MemberOptions().max_bytes_under_way));
   raft::Transport::Options transport_options;

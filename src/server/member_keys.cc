@@ -16,6 +16,8 @@
 namespace kv::server {
 namespace {
 
+using Window = CallTurns::Window;
+
 // A read in the past may take many steps, also of a single key.
 bool may_take_many_steps(const RangeRequest& request) { return request.revision() > 0; }
 
@@ -213,8 +215,14 @@ void LocalMember::end_call(uint64_t number, const Status& why) {
     if (taken) taken(why, nullptr);
 }
 
+size_t LocalMember::weight_by_parts(const kvdpb::Command& command) {
+  const size_t parts = command.has_txn() ? store::count_parts(command.txn()) : 0;
+  return parts >= kLongWriteParts || command_may_take_long(command.SerializeAsString()) ? kLongWriteParts : parts;
+}
+
 CallTurns::TurnPtr LocalMember::make_turn(const CallContext& call, const kvdpb::Command& command, size_t most_copied,
                                           Completion& completion) {
+  const auto lacks_root = [&] { return store_->auth_enabled() && !store_->auth()->permit_root(call.identity).ok(); };
   size_t weight = most_copied;
   if (most_copied == 0) {
     // A migration's changes must keep their order. What the member does for a client's connection takes a turn.
@@ -222,22 +230,23 @@ CallTurns::TurnPtr LocalMember::make_turn(const CallContext& call, const kvdpb::
     if (command.has_put()) {
       // The check of its rights looks at the keys on that lease, and may have to step over deleted ones.
       constexpr size_t kLeaseCheckParts = 4;
-      if (command.put().lease() == 0 || !store_->auth_enabled() || store_->auth()->permit_root(call.identity).ok())
-        return nullptr;
+      if (command.put().lease() == 0 || !lacks_root()) return nullptr;
       weight = kLeaseCheckParts;
     } else {
-      if (command.has_txn()) weight = std::min(store::count_parts(command.txn()), kLongWriteParts);
-      if (weight < kLongWriteParts && command_may_take_long(command.SerializeAsString())) weight = kLongWriteParts;
+      weight = weight_by_parts(command);
     }
     if (weight == 0) return nullptr;
   }
+  Window window = Window::kNone;
+  if (!call.identity.nobody() && lacks_root())
+    window = weight < kLongWriteParts ? Window::kShortWrites : Window::kLongWrites;
   const auto count = [this](const store::KeyRange& range) { return store_->rough_count(range); };
   const size_t reads = command.has_txn() ? read_weight(command.txn(), count, kMaxHeavyReads) : 0;
   const bool is_heavy = reads > kMaxLightReads;
   // All copies are in one line, because the check of the disk allows for one from each member.
   if (is_heavy) weight = most_copied > 0 ? store::kMaxCopiedBytes : reads;
   CallTurns& turns = most_copied > 0 ? copy_turns_ : is_heavy ? heavy_turns_ : long_turns_;
-  CallTurns::TurnPtr turn = turns.make(weight);
+  CallTurns::TurnPtr turn = turns.make(weight, window);
   completion = [this, &turns, turn, weight, complete = std::move(completion)](
                    Status status, google::protobuf::Message* response) mutable {
     if (status.code() == Code::kUnavailable) turns.keep_until(turn, engine_->commit_index());
@@ -274,11 +283,20 @@ void LocalMember::submit_in_turn(const CallTurns::TurnPtr& turn, size_t most_byt
       number);
 }
 
+void LocalMember::charge(const kvdpb::Command& command, WriteWindow::Duration time) {
+  if (weight_by_parts(command) < kLongWriteParts) return long_turns_.charge(command.user(), Window::kShortWrites, time);
+  for (CallTurns* const turns : {&copy_turns_, &long_turns_, &heavy_turns_})
+    turns->charge(command.user(), Window::kLongWrites, time);
+}
+
 void LocalMember::look_after_turns() {
+  const int64_t now = now_ms();
+  const std::chrono::milliseconds passed(now - std::exchange(looked_after_turns_ms_, now));
   for (CallTurns* const turns : {&copy_turns_, &long_turns_, &heavy_turns_}) {
     for (const uint64_t number : turns->take_unwanted([this](uint64_t call) { return calls_.wanted(call); }))
       end_call(number, errors::canceled());
     turns->applied(engine_->applied_index());
+    turns->pass(passed);
   }
   clean_up_turns_.applied(engine_->applied_index());
   shared_pace_.ask_again();

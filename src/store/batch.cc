@@ -3,17 +3,14 @@
 #include <algorithm>
 #include <ctime>
 
+#include "base/stopwatch.h"
 #include "store/files/errors.h"
 #include "store/mvcc/range.h"
 
 namespace kv::store {
 namespace {
 
-double cpu_seconds_of_this_thread() {
-  timespec time{};
-  ::clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time);
-  return static_cast<double>(time.tv_sec) + static_cast<double>(time.tv_nsec) / 1e9;
-}
+double cpu_seconds_of_this_thread() { return std::chrono::duration<double>(thread_cpu_time()).count(); }
 
 void tell_deleted(std::string_view key, const Record& record, AnswerRoom& room,
                   etcdserverpb::DeleteRangeResponse* response) {

@@ -7,6 +7,7 @@ import base64
 import contextlib
 import gzip
 import http.client
+import itertools
 import json
 import re
 import subprocess
@@ -55,6 +56,31 @@ class Watches(WithUsers):
         for _ in range(200):  # 40 MB of 64 MiB
             stream.send({"create_request": {"key": b64("k" * 100_000)}})
             self.assertNotIn("canceled", stream.result())
+
+
+class SlowWrites(WithUsers):
+    def flags(self, directory):
+        return ["--memory-budget=1GiB", "--election-timeout=50000"]
+
+    def test_another_user_waits_for_only_a_few_of_them(self):
+        root, guest = self.log_in()
+        self.give_guest_the_keys_of_k(root)
+        for number in range(40):
+            self.call_as(guest, "/v3/kv/put", {"key": b64(f"k{number}"), "value": b64("v" * 1_000_000)})
+        # It has few keys, so it seems light. But it sorts 40 MB of values, eight times.
+        first_key_by_value = field(2, field(1, field(1, b"k") + field(2, b"l") + b"\x18\1\x28\1\x30\4\x40\1"))
+        txn = message(first_key_by_value * 8 + field(2, field(2, field(1, b"k"))))
+        connection = self.enterContext(contextlib.closing(Connection(self.member.client, window=0)))
+        for number in range(200):
+            connection.request(2 * number + 1, head("/etcdserverpb.KV/Txn", **GRPC, token=guest), txn)
+        revisions = [41]
+
+        def half_are_applied():
+            revisions.append(int(self.call_as(root, "/v3/kv/put", {"key": b64("other")})["header"]["revision"]))
+            return revisions[-1] - revisions[0] - len(revisions) >= 100
+
+        until(half_are_applied)
+        self.assertLess(max(later - earlier for earlier, later in itertools.pairwise(revisions)), 100)  # about 9
 
 
 class Leases(WithUsers):

@@ -9,6 +9,7 @@
 #include <deque>
 
 #include "base/log.h"
+#include "base/stopwatch.h"
 #include "base/system/urgent_work.h"
 #include "base/system/waker.h"
 #include "kvdpb/command.pb.h"
@@ -108,6 +109,35 @@ class ValueAnswers {
   std::deque<Arena> arenas_;
 };
 
+// Finds the slow commands of a batch, without a system call for each quick one. One thread.
+class CommandTimer {
+ public:
+  void begin() {
+    began_ = Clock::now();
+    if (began_ - marked_ < kSlow / 4) return;
+    marked_ = began_;
+    mark_ = thread_cpu_time();
+  }
+  // The CPU time since begin(), or a little more. nullopt: it was quick.
+  std::optional<std::chrono::microseconds> end() const {
+    if (Clock::now() - began_ < kSlow) return std::nullopt;
+    const auto time = std::chrono::floor<std::chrono::microseconds>(thread_cpu_time() - mark_);
+    return time < kSlow ? std::nullopt : std::optional(time);
+  }
+
+ private:
+  using Clock = std::chrono::steady_clock;
+  static constexpr std::chrono::microseconds kSlow{1000};
+
+  Clock::time_point began_;
+  Clock::time_point marked_;
+  std::chrono::nanoseconds mark_{};
+};
+
+bool is_plain_put(const Command& command) {
+  return command.has_put() && command.put().lease() == 0 && !command.put().ignore_value();
+}
+
 }  // namespace
 
 // Front ends accept messages nested as deeply as protobuf parses by default (100). Here they are nested in two more, so
@@ -146,6 +176,7 @@ struct Applier::Batch {
   const size_t max_written_bytes;
   Arena arena;
   ValueAnswers values;
+  CommandTimer command_timer;
   size_t commands = 0;
   std::vector<uint64_t> calls;                         // of this member
   std::vector<Answer> answers;                         // one for each
@@ -318,7 +349,10 @@ Status Applier::apply_commands(const raft::Entry& entry, Round& round, Batch& ba
     const bool own = command.origin() == member_id_;
     round.arena = with_values ? &batch.values.begin(own ? calls_.answer_room_bytes(command.call()) : 0) : &batch.arena;
     round.batch.sign(command.author().empty() ? command.user() : command.author(), command.time_ms());
+    const bool is_timed = !command.user().empty() && charge_ && !is_plain_put(command);
+    if (is_timed) batch.command_timer.begin();
     Status status = apply_command(*row, command, round);
+    if (const auto time = is_timed ? batch.command_timer.end() : std::nullopt) charge_(command, *time);
     ++batch.commands;
     Message* response = round.response;
     if (with_values) batch.values.end(own, &status, &response);

@@ -125,12 +125,16 @@ class Applier {
           const std::atomic<uint64_t>& term, LeaseObserver* leases = nullptr, TokenObserver* tokens = nullptr,
           Alarms* alarms = nullptr, MembershipObserver* members = nullptr);
 
-  // Call time_by(), flush_by() and the two limits before the first apply(). `timer` may be null. With one, a batch ends
-  // after about a second.
+  // Call time_by(), flush_by(), charge_by() and the two limits before the first apply(). `timer` may be null. With one,
+  // a batch ends after about a second.
   void time_by(ApplyTimer* timer) { timer_ = timer; }
   // After a crash, all entries since the last flush are applied again. Short ones can take long and write nothing. So
   // `flush_soon` is called when they have taken some seconds, on the thread that applies. It needs a timer.
   void flush_by(std::function<void()> flush_soon) { flush_soon_ = std::move(flush_soon); }
+  // `charge` is told of each command of a user that took a millisecond of CPU time or more, except plain puts. It is
+  // called before the command is answered, on the thread that applies.
+  using Charge = std::function<void(const kvdpb::Command&, std::chrono::microseconds)>;
+  void charge_by(Charge charge) { charge_ = std::move(charge); }
   // Limits the stored data in the answers to one batch, all together. A call whose answer does not fit is told only
   // that it has taken effect.
   void limit_answers(size_t max_bytes) { max_answer_bytes_ = max_bytes; }
@@ -195,6 +199,7 @@ class Applier {
   MembershipObserver* const members_;
   ApplyTimer* timer_ = nullptr;
   std::function<void()> flush_soon_;
+  Charge charge_;
   int64_t period_took_ms_ = 0;  // for applying, since the state was at the next index
   uint64_t period_began_at_ = 0;
   std::atomic<int64_t> gives_up_ms_{INT64_MAX};  // by the timer

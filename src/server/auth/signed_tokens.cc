@@ -6,17 +6,14 @@
 #include <ctime>
 
 #include "base/log.h"
+#include "base/stopwatch.h"
 #include "base/system/network.h"
 
 namespace kv::server {
 namespace {
 
 // Not the wall clock: a client must not pay for a busy machine.
-int64_t thread_time_us() {
-  timespec time{};
-  ::clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time);
-  return int64_t{time.tv_sec} * 1'000'000 + time.tv_nsec / 1000;
-}
+int64_t thread_time_us() { return thread_cpu_time() / std::chrono::microseconds(1); }
 
 }  // namespace
 

@@ -10,6 +10,8 @@
 // its parts, so the short ones weigh a little, too.
 //
 // Transactions that read very much (read_weight.h) have a line of their own, in which only a few go at once.
+//
+// In each line, a user without the root role has only as many under way as its window allows (write_window.h).
 #pragma once
 
 #include <absl/functional/any_invocable.h>
@@ -23,8 +25,11 @@
 #include <utility>
 #include <vector>
 
+#include <string>
+#include <unordered_map>
 #include "accept/by_origin.h"
 #include "server/call/call.h"
+#include "server/call/write_window.h"
 
 namespace kv::server {
 
@@ -42,7 +47,11 @@ class CallTurns {
   // The same with a room that never changes. A turn that need not wait then costs less.
   explicit CallTurns(size_t room) : room_([room](size_t) { return room; }), fixed_room_(room) {}
 
-  TurnPtr make(size_t weight);
+  // Which of its user's windows a turn must fit. There are two, so that slow deletions of ranges don't hold back the
+  // user's ordinary transactions.
+  enum class Window : uint8_t { kNone, kShortWrites, kLongWrites };
+
+  TurnPtr make(size_t weight, Window window = Window::kNone);
   static CallTurns& of(const Turn& turn);
   // Calls `begin` when the turn has come: now, or on a thread that ends another one. It may end turns itself. The
   // caller is the call's user, or its network if it has none. `number`: for take_unwanted(); 0 is never taken.
@@ -58,6 +67,10 @@ class CallTurns {
   void keep_until(TurnPtr turn, uint64_t index);
   void applied(uint64_t index);
 
+  // See WriteWindow::charge() and pass().
+  void charge(const std::string& user, Window window, WriteWindow::Duration time);
+  void pass(WriteWindow::Duration time);
+
  private:
   struct Waiting {
     std::weak_ptr<Turn> turn;
@@ -66,15 +79,21 @@ class CallTurns {
 
   static constexpr size_t kLeastSweep = 64;
 
-  void count_as_begun(Turn& turn);  // with the mutex held
+  // A caller has one lane for each window. Lanes take turns.
+  static uint64_t lane_of(uint64_t caller, Window window) { return caller + static_cast<uint64_t>(window); }
+  // These three: with the mutex held.
+  WriteWindow& window_of(uint64_t lane, Window window);
+  bool has_room(uint64_t lane) const;
+  void count_as_begun(Turn& turn);
   void begin_next();
 
   const std::function<size_t(size_t)> room_;
   const size_t max_turns_ = SIZE_MAX;
   const size_t fixed_room_ = 0;
-  std::mutex mutex_;               // guards all below, and the turns' fields
-  ByOrigin<Waiting> waiting_;      // a caller stands for a network there, and a connection for a host
-  size_t sweep_at_ = kLeastSweep;  // at this many, those that have ended are removed
+  std::mutex mutex_;                                   // guards all below, and the turns' fields
+  ByOrigin<Waiting> waiting_;                          // a lane stands for a network there, and a connection for a host
+  size_t sweep_at_ = kLeastSweep;                      // at this many, those that have ended are removed
+  std::unordered_map<uint64_t, WriteWindow> windows_;  // by lane
   size_t turns_under_way_ = 0;
   size_t under_way_ = 0;                            // their weight
   size_t ended_ = 0;                                // since room_ was last asked

@@ -13,9 +13,10 @@
 
 namespace kv::server {
 
+inline std::string caller_of_user(const std::string& name) { return "user " + name; }
 // The user, or the network of a caller who has not logged in.
 inline std::string caller_of(const CallContext& call) {
-  return call.identity.nobody() ? network_of(call.peer) : "user " + call.identity.user;
+  return call.identity.nobody() ? network_of(call.peer) : caller_of_user(call.identity.user);
 }
 
 // Who asks for a place. Callers are told apart by a salted hash, so two of them rarely share a count.
@@ -25,8 +26,9 @@ class Caller {
   explicit Caller(const CallContext& call) : call_(&call) {}
   // A client of another member, by the number() that it has there.
   static Caller elsewhere(uint64_t number) { return Caller(number); }
+  static Caller user(const std::string& name) { return Caller(keyed_hash(caller_of_user(name))); }
 
-  const CallContext* call() const { return call_; }  // null for one of another member
+  const CallContext* call() const { return call_; }  // null unless it was made from a call
   uint64_t number() const { return call_ != nullptr ? keyed_hash(caller_of(*call_)) : number_; }
 
  private:
