@@ -17,6 +17,7 @@ struct Origin {
   bool is_localhost() const;
   // A Unix socket, which only this machine can reach.
   bool is_unix() const { return *this == Origin(); }
+  bool is_local() const { return is_localhost() || is_unix(); }
 };
 
 // An IPv4 address has the same origin when it is written as an IPv6 address ("::ffff:192.0.2.1"). Of a Unix socket:

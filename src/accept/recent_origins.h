@@ -35,6 +35,12 @@ class RecentOrigins {
     return 0;
   }
   bool contains(const Origin& origin) const { return count(origin) > 0; }
+  // It may visit an origin twice.
+  template <typename Visit>
+  void for_each(Visit visit) const {
+    for (const auto* const generation : {&older_, &newer_})
+      for (const auto& [key, count] : *generation) visit(Origin{.network = key.first, .host = key.second});
+  }
   void clear() { *this = RecentOrigins(generation_); }
 
  private:

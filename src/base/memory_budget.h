@@ -97,6 +97,9 @@ class MemoryBudget {
   bool is_squeezed() const { return is_squeezed_.load(std::memory_order_relaxed); }
   // How often DrawnMemory has found no room.
   uint64_t refusals() const { return refusals_.load(std::memory_order_relaxed); }
+  // An answer has long waited for room in the process. Overdue requests must give way, although the budget has room.
+  void demand_room() { demands_.fetch_add(1, std::memory_order_relaxed); }
+  uint64_t demands() const { return demands_.load(std::memory_order_relaxed); }
   // Little is left, even after `freed_bytes` more are released.
   bool is_short(size_t freed_bytes = 0) const { return used() >= max() - limit() / 4 + freed_bytes; }
   bool is_short_for(const ClientRecord* client) const { return used_for(client) >= max() - limit() / 4; }
@@ -136,6 +139,7 @@ class MemoryBudget {
   std::atomic<size_t> hoarded_{0};
   std::atomic<size_t> used_{0};
   std::atomic<uint64_t> refusals_{0};
+  std::atomic<uint64_t> demands_{0};
 
   std::mutex mutex_;                 // guards all below, and changes of extra_
   std::multiset<size_t> stretches_;  // of the answers under way

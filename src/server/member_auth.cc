@@ -47,6 +47,7 @@ struct LocalMember::Login {
   std::string user;
   Secret password;
   Proved done;
+  std::shared_ptr<void> counted = count_waiting_login(call->client);
 };
 
 void LocalMember::authenticate(CallPtr call, std::unique_ptr<AuthenticateRequest> request,
@@ -97,10 +98,9 @@ void LocalMember::compare(std::shared_ptr<Login> login) {
   auto may_begin = [&limit, is_known, call = l.call, user = l.user] {
     return call->cancelled() ? errors::canceled() : limit.may_try(user, call->peer, now_ms(), is_known);
   };
-  const std::shared_ptr<void> waits = count_waiting_login(l.call->client);
   passwords_.compare(
       who, std::move(l.password), std::move(hash), std::move(may_begin),
-      [this, &limit, mark, waits, login = std::move(login), revision = state->revision()](Result<bool> fits) {
+      [this, &limit, mark, login = std::move(login), revision = state->revision()](Result<bool> fits) {
         if (!fits.ok()) return login->done(fits.status());
         const std::string& from = login->call->peer;
         if (!*fits) {

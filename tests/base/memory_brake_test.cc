@@ -50,5 +50,19 @@ TEST(MemoryBrake, A_wait_ends_although_the_process_keeps_growing) {
   EXPECT_TRUE(brake.is_on());
 }
 
+TEST(MemoryClaims, Count_together_until_they_end) {
+  MemoryBrake brake([] { return 100; });
+  MemoryBrake::Claim first(brake);
+  EXPECT_TRUE(first.resize(1000)) << "it has no marks yet";
+  brake.set_marks(110, 120);
+  EXPECT_TRUE(first.resize(15));
+  {
+    MemoryBrake::Claim second(brake);
+    EXPECT_TRUE(second.resize(5));
+    EXPECT_FALSE(second.resize(6));
+  }
+  EXPECT_TRUE(first.resize(20));
+}
+
 }  // namespace
 }  // namespace kv

@@ -120,7 +120,8 @@ class Crowd(OneMember):
         self.assertLessEqual(self.peak_mib(), self.MOST_MIB)
 
     def version(self):
-        with contextlib.suppress(ConnectionError), socket.create_connection(("127.0.0.1", self.member.client), 120) as client:
+        source = ("127.0.0.2", 0)  # 127.0.0.1 would pass the crowd
+        with contextlib.suppress(ConnectionError), socket.create_connection(("127.0.0.1", self.member.client), 120, source) as client:
             client.sendall(http1("/version", times=1))
             client.recv(1)
 
@@ -433,6 +434,25 @@ class Siege(Crowd):
         before = self.cpu_seconds()  # unlike the clock, this does not depend on the machine's load
         for path in ["/livez", "/readyz", "/health?exclude=NOSPACE"] * 4:
             self.probe(path)
+        self.assertLess(self.cpu_seconds() - before, 30)
+
+    def check_over_http2(self, source):
+        with contextlib.closing(Connection(self.member.client, source=source)) as prober:
+            prober.socket.settimeout(300)
+            for stream, block, body in (1, HealthCalls.CHECK, b""), (3, head(RANGE, **GRPC), field(1, b"health")):
+                prober.request(stream, block, message(body))
+            list(itertools.islice((kind for kind, _ in prober.frames() if kind == DATA), 2))
+
+    def test_so_do_those_over_http2_from_this_machine_and_from_regulars(self):
+        regular = "127.200.0.1"
+        for _ in range(60):  # a host counts after four seconds
+            self.check_over_http2(regular)
+            time.sleep(0.1)
+        self.begin([IN_LONG_RUNS["metrics"]])
+        until(lambda: len(os.listdir(self.proc / "fd")) > CLIENTS, what="the line")
+        before = self.cpu_seconds()
+        for source in [regular, "127.0.0.1"] * 6:
+            self.check_over_http2(source)
         self.assertLess(self.cpu_seconds() - before, 30)
 
 

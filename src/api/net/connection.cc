@@ -191,6 +191,7 @@ void Connection::start_session(bool http2, std::string_view first_bytes) {
   Timer::cancel();
   leave_queue();
   certificate_user_ = socket_->certificate_user();
+  core_->regulars.saw(origin_, thread_.now_ms());
   is_http2_ = http2;
   session_ = http2 ? make_http2_session(core_, *this) : make_http1_session(core_, *this);
   state_ = State::kTalking;

@@ -17,6 +17,7 @@
 #include "api/net/io/known_hosts.h"
 #include "api/net/io/left_behind.h"
 #include "api/net/io/parse_thread.h"
+#include "api/net/io/regulars.h"
 #include "api/net/io/shared_pieces.h"
 #include "api/net/server.h"
 #include "api/net/wire/access.h"
@@ -62,6 +63,7 @@ struct ServerCore {
   SharedPieces shared_pieces{memory};
   Holdings holdings;
   KnownHosts known_hosts;
+  Regulars regulars;
   const std::shared_ptr<LeftBehind> left_behind =
       std::make_shared<LeftBehind>(memory.max(), MemoryBudget::kSmallRequestBytes + options.handler_bytes);
   const size_t max_handshakes;       // the option, or less if the memory budget is small

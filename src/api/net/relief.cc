@@ -54,6 +54,7 @@ using HeldNetwork = HeldGroup<HeldHost>;
 }  // namespace
 
 void Relief::start() {
+  thread_.prefer(core_.regulars);
   on_timer();
   thread_.in_each_turn([this] {
     thread_.cut_handshakes_to(core_.handshake_places());
@@ -78,10 +79,13 @@ void Relief::look() {
   keep_room_for_answers();
   memory.relax(thread_.now_ms());
   core_.show_memory(memory.used());
+  core_.regulars.look(!thread_.has_crowd() && !memory.is_short(), thread_.now_ms());
   if (memory.used() < memory.max() - memory.max() / kFullPart) had_room_ms_ = thread_.now_ms();
   const size_t most = core_.options.max_queued_bytes;
   // While connections have less than their full share, one may have to wait until another releases memory.
   const bool tight = memory.share(most) < most;
+  if (const uint64_t demands = memory.demands(); std::exchange(demands_, demands) != demands)
+    end_overdue(/*is_demanded=*/true);
   const uint64_t refusals = memory.refusals();
   const bool refused = std::exchange(refusals_, refusals) != refusals;
   if (refused || had_room_ms_ < thread_.now_ms()) core_.holdings.wanted_until_ms = thread_.now_ms() + 2 * kEveryMs;
@@ -164,18 +168,24 @@ size_t Relief::login_rank(const Origin& origin) const {
 
 void Relief::take_back(bool refused, size_t unseen_bytes) {
   const MemoryBudget& memory = core_.memory;
-  mark_newest();
+  const size_t of_regulars = mark_exempt();
   if ((memory.is_short() || refused) && core_.gate != nullptr && core_.gate->closed())
-    close_heaviest("a connection of a client that has not logged in", memory.max() / kStrangersPart,
+    close_heaviest("a connection of a client that has not logged in", room_for_strangers() + of_regulars,
                    &Holding::of_stranger, &Holding::stranger_rank);
   if (!memory.is_short(freed_)) return;
-  end_overdue();
+  end_overdue(/*is_demanded=*/false);
   if (!memory.is_short(freed_)) return;
   close_heaviest("a connection of the host with the most open requests", memory.max() / 2, &Holding::standing);
   close_largest(unseen_bytes);
   if (memory.used() > memory.ceiling() + freed_)
     close_heaviest("a connection of the host that holds the most", room_for_connections(), &Holding::held);
   close_lasting();
+}
+
+// Near the budget the limit can drop very low for a moment. The logins that wait must outlast that.
+size_t Relief::room_for_strangers() const {
+  const size_t max = core_.memory.max();
+  return std::max(max / kStrangersPart, std::min(core_.options.memory_budget_bytes / kStrangersPart / 2, max / 2));
 }
 
 // Answers in the making count in the budget, but for no connection. Usually they are gone in a moment. A long one must
@@ -188,21 +198,25 @@ size_t Relief::room_for_connections() const {
   return max - std::min(used - std::min(used, held), max / 2);
 }
 
-void Relief::mark_newest() {
+size_t Relief::mark_exempt() {
   std::vector<Holding*> little;
   for (Holding& one : all_) {
-    one.is_newest = false;
+    one.is_exempt = false;
     if (one.held < kLittleBytes) little.push_back(&one);
   }
   std::ranges::stable_sort(little, std::greater<>(), &Holding::opened_ms);
-  size_t bytes = 0;
+  const size_t max = core_.memory.max();
+  size_t of_regulars = 0, of_newest = 0;
   std::unordered_map<uint64_t, size_t, KeyedHash> by_network;
   for (Holding* const one : little) {
     // Otherwise one host could take all places, and others would be closed for what it holds.
     if ((by_network[one->origin.network] += one->held) > kLittleBytes) continue;
-    bytes += one->held;
-    one->is_newest = bytes <= core_.memory.max() / kNewestPart;
+    const bool is_regular =
+        one->origin.is_local() || (of_regulars < max / kRegularsPart && core_.regulars.contains(one->origin));
+    (is_regular ? of_regulars : of_newest) += one->held;
+    one->is_exempt = is_regular || of_newest <= max / kNewestPart;
   }
+  return of_regulars;
 }
 
 void Relief::close_lasting() {
@@ -225,7 +239,7 @@ void Relief::keep_room_for_answers() {
   answers_.stretch(std::min(2 * largest, core_.memory.extra()));
 }
 
-void Relief::end_overdue() {
+void Relief::end_overdue(bool is_demanded) {
   std::vector<std::pair<size_t, Connection*>> overdue;
   thread_.for_each_member([&](TurnMember& member) {
     auto& connection = static_cast<Connection&>(member);
@@ -233,13 +247,14 @@ void Relief::end_overdue() {
   });
   std::sort(overdue.begin(), overdue.end(), std::greater<>());
   for (const auto& [bytes, connection] : overdue) {
-    if (!core_.memory.is_short(freed_)) break;
+    if (!is_demanded && !core_.memory.is_short(freed_)) break;
     static LogLimit limit;
     if (const auto suppressed = limit.next())
       log_warning("memory for clients is nearly used up: cancelling a large, long-running request",
                   {{"client", connection->peer()}, {"bytes", bytes}, {"suppressed", *suppressed}});
     freed_ += bytes - std::min(bytes, connection->overdue_shared_bytes());
     connection->end_overdue();
+    if (is_demanded) break;
   }
 }
 
@@ -270,7 +285,7 @@ bool Relief::close_heaviest(std::string_view which, size_t most_bytes, size_t Ho
   if (bytes <= most_bytes) return false;
   std::unordered_map<uint64_t, std::unordered_map<uint64_t, HeldHost, KeyedHash>, KeyedHash> by_origin;
   for (Holding& one : all_) {
-    if (one.*weight > 0 && !one.is_newest)
+    if (one.*weight > 0 && !one.is_exempt)
       by_origin[one.origin.network][one.origin.host].add({one.*(rank ? rank : weight), &one});
   }
   HeldGroup<HeldNetwork> all;

@@ -12,7 +12,7 @@
 //
 // The newest small connections are left alone, as far as they hold little, for each network and together. Among
 // thousands of idle ones from as many networks, a probe with its one request would be the heaviest. A health check
-// counts as new for as long as it waits.
+// counts as new for as long as it waits. The regulars (io/regulars.h) have such an allowance of their own.
 //
 // Meanwhile the hosts that hold little may use what the hoarders hold (io/hoarders.h). The fourth step then makes room.
 //
@@ -68,6 +68,7 @@ class Relief final : private Timer {
   static constexpr size_t kGrowthPart = 16;    // above its ceiling, growth by this part does not wait for the timer
   static constexpr size_t kFullPart = 16;      // it is full when less than this part is left
   static constexpr size_t kNewestPart = 16;    // the newest connections may keep this part
+  static constexpr size_t kRegularsPart = 8;   // and those of regulars this one
   static constexpr size_t kLittleBytes = 64 << 10;  // about twice what a TLS connection with a watch takes
   static constexpr int64_t kMaxFullMs = 5000;
   static constexpr int64_t kStrictMs = 60'000;
@@ -79,19 +80,22 @@ class Relief final : private Timer {
   void look();
   // A long answer has raised the limit while it was made. It needs that room until it has been sent.
   void keep_room_for_answers();
-  void end_overdue();
+  // As many as it takes. For a demand (MemoryBudget::demand_room()), those of the connection that has most.
+  void end_overdue(bool is_demanded);
   void count_logins();
   std::vector<Holding> own_holdings() const;
   // Of a small connection whose login waits. The highest is closed first.
   size_t login_rank(const Origin& origin) const;
   void report(std::vector<Holding> own);
   void mark_hoarders();
-  void mark_newest();
+  // The newest small connections, and those of regulars. Returns the bytes of the latter.
+  size_t mark_exempt();
   bool is_spared(const Holding& one) const;
   // `unseen_bytes`: taken since some thread has looked. Those who hold them may be the ones who must go first.
   void take_back(bool refused, size_t unseen_bytes);
   void close_largest(size_t unseen_bytes);
   void close_lasting();
+  size_t room_for_strangers() const;
   size_t room_for_connections() const;
   // Closes connections until all together weigh no more than `most_bytes`: each time the heaviest of the heaviest host
   // of the heaviest network. False: none had to go. With `rank`, that counts as the weight for the order.
@@ -105,6 +109,7 @@ class Relief final : private Timer {
   DrawnMemory answers_;      // holds nothing: their connections do
   int64_t had_room_ms_ = 0;  // when the budget was last not full
   uint64_t refusals_ = 0;    // of the budget, as last seen
+  uint64_t demands_ = 0;     // the same
   size_t least_used_ = 0;    // of the budget, since the last look
   int64_t looked_ms_ = 0;
   bool was_tight_ = false;

@@ -37,6 +37,11 @@ MemoryBrake::MemoryBrake(std::function<size_t()> measure) : measure_(std::move(m
   (void)memory_pauses();  // shown from the start
 }
 
+bool MemoryBrake::Claim::resize(size_t bytes) {
+  const size_t claimed = brake_.claimed_ += bytes - std::exchange(bytes_, bytes);  // modulo 2^64, also downwards
+  return brake_.mark_ == 0 || brake_.measure_() + claimed <= brake_.last_mark_;
+}
+
 bool MemoryBrake::is_on(Time now) {
   constexpr size_t kFastestBytesPerUs = 16 << 10;  // of growth
   const size_t mark = mark_.load(std::memory_order_relaxed);

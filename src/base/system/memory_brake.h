@@ -49,10 +49,27 @@ class MemoryBrake {
   // For the thread that lowers the limits. It returns early if a pause has begun since its last return.
   void sleep(const std::stop_token& stop, std::chrono::milliseconds time);
 
+  // Memory that some work will take in one step, where it can't pause. One thread at a time.
+  class Claim {
+   public:
+    explicit Claim(MemoryBrake& brake) : brake_(brake) {}
+    ~Claim() { brake_.claimed_ -= bytes_; }
+    Claim(const Claim&) = delete;
+    Claim& operator=(const Claim&) = delete;
+
+    // Claims `bytes` from now on, in any case. False: all claims together would take the process past the last mark.
+    [[nodiscard]] bool resize(size_t bytes);
+
+   private:
+    MemoryBrake& brake_;
+    size_t bytes_ = 0;
+  };
+
  private:
   const std::function<size_t()> measure_;
   std::atomic<size_t> mark_{0};
   std::atomic<size_t> last_mark_{SIZE_MAX};
+  std::atomic<size_t> claimed_{0};
   std::atomic<Time> safe_until_{};    // no measurement is needed before
   std::atomic<size_t> paused_at_{0};  // from which growth is measured; 0 below the mark
   std::atomic<Time> pause_ends_{};

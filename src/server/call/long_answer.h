@@ -5,12 +5,20 @@
 #include <utility>
 
 #include "base/clock.h"
+#include "base/system/memory_brake.h"
 #include "server/call/call.h"
 #include "server/call/errors.h"
 #include "server/call/long_reads.h"
 #include "store/mvcc/answer_room.h"
 
 namespace kv::server {
+
+// Whether the process has room to encode an answer of `bytes`. The limit for clients follows its size only with a
+// delay. Also true if others hold so little that waiting would not help.
+inline bool may_encode(size_t bytes, const MemoryBudget* budget, const DrawnMemory& own, MemoryBrake::Claim& encoding) {
+  constexpr size_t kShortBytes = 2 << 20;  // the margin above the brake's last mark is for these
+  return budget == nullptr || bytes <= kShortBytes || encoding.resize(bytes) || budget->used() < own.held() + bytes / 4;
+}
 
 // `attempt(room, done)` reads. It either calls `done` and returns true, or returns false because the room is full.
 // While other clients hold the memory that it needs, it is repeated for a minute. `threads` must outlive the call. Any
@@ -37,6 +45,7 @@ void make_long_answer(LongReads& threads, CallPtr call, Attempt attempt, Done<Re
       MemoryBudget* const budget = call->memory;
       const ClientRecord* const client = call->client.get();
       DrawnMemory memory(budget, call->client, DrawnMemory::Use::kPassing);
+      MemoryBrake::Claim encoding(MemoryBrake::global());
       const size_t most =
           modest && budget != nullptr && budget->is_short_for(client) ? budget->share(SIZE_MAX, client) : SIZE_MAX;
       store::AnswerRoom room(store::kMaxAnswerBytes, [&] {
@@ -44,6 +53,10 @@ void make_long_answer(LongReads& threads, CallPtr call, Attempt attempt, Done<Re
         if (may_draw) memory.stretch(2 * room.used());
         const bool yields = may_yield && memory.crowds_out(2 * room.used());
         drawn = may_draw && !yields && memory.resize(2 * room.used());
+        if (drawn && !may_encode(room.used(), budget, memory, encoding)) {
+          drawn = false;
+          if (!modest) budget->demand_room();
+        }
         hopeless = !drawn && budget->never_fits(2 * room.used());
         call->answer_has_memory = drawn;
         return drawn && !call->cancelled();

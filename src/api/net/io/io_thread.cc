@@ -214,7 +214,26 @@ void IoThread::give_turn(const std::shared_ptr<TurnMember>& member) {
   member->go_on();
 }
 
-void IoThread::line_up(TurnMember& member) { join(member.has_user() ? user_line_ : line_, member); }
+size_t IoThread::hosts_in_line() const {
+  size_t hosts = 0;
+  for (const Line& line : lines_) hosts += line.hosts();
+  return hosts;
+}
+
+bool IoThread::has_crowd() const { return hosts_in_line() >= kHostsOfCrowd; }
+
+IoThread::Lane IoThread::lane_of(const TurnMember& member) const {
+  const Lane usual = member.has_user() ? kUsers : kOthers;
+  const size_t hosts = lines_[usual].hosts();
+  if (hosts < kHostsOfCrowd) return usual;
+  if (member.origin().is_local()) return kLocal;
+  const bool is_shorter = lines_[kRegulars].hosts() < hosts;  // the crowd may consist of regulars
+  return is_shorter && regulars_ != nullptr && regulars_->contains(member.origin()) ? kRegulars : usual;
+}
+
+void IoThread::line_up(TurnMember& member) {
+  if (!member.in_line()) join(lines_[lane_of(member)], member);
+}
 
 void IoThread::line_up_handshake(TurnMember& member, bool of_known_host) {
   join(handshake_lines_[of_known_host], member);
@@ -280,8 +299,7 @@ void IoThread::serve_lines() {
   is_braked_ = MemoryBrake::global().is_on() && now_ms_ - unbraked_ms_ < MemoryBrake::kLongestPause.count();
   if (is_braked_) return;
   unbraked_ms_ = now_ms_;
-  serve(user_line_, longest_waiting_user_is_next_);
-  serve(line_, longest_waiting_is_next_);
+  for (size_t lane = 0; lane < kLanes; ++lane) serve(lines_[lane], longest_waiting_is_next_[lane]);
   serve_handshakes();
 }
 
@@ -346,7 +364,7 @@ void IoThread::run() {
       while (handlers < kHandlersPerTurn && context_.poll_one() != 0) ++handlers;
       refresh_now();
       if (handlers < kHandlersPerTurn || !has_line()) kept_up_ms = now_ms_;
-      const bool has_crowd = line_.hosts() + user_line_.hosts() >= kHostsOfCrowd;
+      const bool has_crowd = this->has_crowd();
       if (now_ms_ - kept_up_ms > kLongestBacklogMs || (has_crowd && handlers == kHandlersPerTurn)) {
         line_up_the_ready(has_crowd ? now_ms_ + kLineUpCrowdMs : TimerWheel::kNever);
         kept_up_ms = now_ms_;
@@ -379,8 +397,7 @@ void IoThread::run() {
   dropped.clear();
   leftovers_.clear();
   dirty_.clear();
-  line_ = {};
-  user_line_ = {};
+  lines_ = {};
   released_.clear();
   timer_.cancel();
   // The cancelled waits still hold their connections.

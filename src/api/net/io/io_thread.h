@@ -22,6 +22,7 @@
 #include <vector>
 
 #include "accept/by_origin.h"
+#include "api/net/io/regulars.h"
 #include "api/net/io/timer_wheel.h"
 #include "base/system/waker.h"
 
@@ -114,13 +115,17 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   // Whether the others have waited long enough for this turn to end, as of the last refresh_now(). Further work belongs
   // in the line.
   bool turn_is_spent() const;
-  bool has_line() const { return !line_.empty() || !user_line_.empty(); }
+  bool has_line() const { return hosts_in_line() > 0; }
+  // Whether so many hosts wait that a turn in the line is far off.
+  bool has_crowd() const;
+  // `regulars` must outlive the thread.
+  void prefer(const Regulars& regulars) { regulars_ = &regulars; }
   // Whether the lines stand still, because the process must not grow (base/system/memory_brake.h).
   bool is_braked() const { return is_braked_; }
   // For a member that has more to do than the others should wait for. Members in this line go on when the others have
   // been served, for a few milliseconds in each turn, and their networks take turns. So a member that has little to do
   // never waits for long, however many others have much. Users have a line of their own, because a stranger may have
-  // thousands of networks.
+  // thousands of networks. Beside a crowd, so have the regulars and the server's own machine.
   void line_up(TurnMember& member);
   // For the work of calls whose client has left. They have no connection to wait in line with, and thousands may be
   // woken together. The work runs now if the slice has time left, and otherwise for a millisecond in each turn.
@@ -161,6 +166,9 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   static void join(Line& line, TurnMember& member);
   static void give_turn(const std::shared_ptr<TurnMember>& member);  // that was taken from its line
   void serve_lines();
+  enum Lane : uint8_t { kLocal, kUsers, kRegulars, kOthers, kLanes };
+  Lane lane_of(const TurnMember& member) const;
+  size_t hosts_in_line() const;
   void serve(Line& line, bool& longest_waiting_is_next);
   bool has_handshakes() const { return !handshake_lines_[0].empty() || !handshake_lines_[1].empty(); }
   void serve_handshakes();
@@ -192,10 +200,9 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   ByOrigin<TurnMember*> by_origin_;  // the same members
   std::array<ByOrigin<TurnMember*>, 2> handshaking_;
   ByOrigin<TurnMember*> unheard_;
-  Line line_;
-  Line user_line_;
-  bool longest_waiting_is_next_ = false;
-  bool longest_waiting_user_is_next_ = false;
+  std::array<Line, kLanes> lines_;
+  std::array<bool, kLanes> longest_waiting_is_next_{};
+  const Regulars* regulars_ = nullptr;
   std::array<Line, 2> handshake_lines_;  // the second: of known hosts
   bool known_host_is_next_ = false;
   std::deque<Work> leftovers_;                         // of run_when_free()

@@ -22,7 +22,7 @@ class KnownHosts {
   }
   // The machine itself is always known, so that its health checks get through.
   bool contains(const Origin& origin) const {
-    if (origin.is_localhost() || origin.is_unix()) return true;
+    if (origin.is_local()) return true;
     const std::lock_guard lock(mutex_);
     return hosts_.contains(origin);
   }
