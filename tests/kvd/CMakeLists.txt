@@ -25,17 +25,18 @@ set_tests_properties(kvd_file_limit PROPERTIES TIMEOUT 600)
 add_test(NAME kvd_disk_full COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/disk_full_test.py
          $<TARGET_FILE:kvd>)
 set_tests_properties(kvd_disk_full PROPERTIES TIMEOUT 900)
+set(own_network ${PROJECT_SOURCE_DIR}/tests/harness/own-network)
 # A sanitizer's runtime must be loaded before the preloaded shim, and it uses extra memory.
 if(NOT KVD_SANITIZE)
-  add_test(NAME kvd_hostile COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/hostile_test.py $<TARGET_FILE:kvd>)
+  add_test(NAME kvd_hostile COMMAND ${own_network} ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/hostile_test.py $<TARGET_FILE:kvd>)
   set_tests_properties(kvd_hostile PROPERTIES TIMEOUT 1200 RUN_SERIAL ON)
   foreach(name costly_requests costly_services costly_users)
     add_test(NAME kvd_${name} COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/${name}_test.py $<TARGET_FILE:kvd>)
     set_tests_properties(kvd_${name} PROPERTIES TIMEOUT 1200)
   endforeach()
-  add_test(NAME kvd_crowds COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/crowds_test.py $<TARGET_FILE:kvd>)
+  add_test(NAME kvd_crowds COMMAND ${own_network} ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/crowds_test.py $<TARGET_FILE:kvd>)
   add_test(NAME kvd_chosen_keys COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/chosen_keys_test.py $<TARGET_FILE:kvd>)
-  add_test(NAME kvd_budget COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/budget_test.py $<TARGET_FILE:kvd>)
+  add_test(NAME kvd_budget COMMAND ${own_network} ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/budget_test.py $<TARGET_FILE:kvd>)
   set_tests_properties(kvd_chosen_keys kvd_budget PROPERTIES TIMEOUT 1200)
   add_test(NAME kvd_trusted_proxies COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/trusted_proxies_test.py $<TARGET_FILE:kvd>)
   add_test(NAME kvd_false_server COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/false_server_test.py $<TARGET_FILE:kvd>
@@ -99,7 +100,7 @@ add_test(NAME kvd_migrate COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_D
 set_tests_properties(kvd_migrate PROPERTIES TIMEOUT 900 FIXTURES_REQUIRED etcd_today)
 # Debian's python3-grpcio, as above.
 add_test(NAME kvd_proxy COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/proxy_test.py $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl>)
-add_test(NAME kvd_proxy_load COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/proxy_load_test.py $<TARGET_FILE:kvd>
+add_test(NAME kvd_proxy_load COMMAND ${own_network} /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/proxy_load_test.py $<TARGET_FILE:kvd>
          $<TARGET_FILE:kvctl>)
 add_test(NAME kvd_proxy_watch COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/proxy_watch_test.py $<TARGET_FILE:kvd>
          $<TARGET_FILE:kvctl>)

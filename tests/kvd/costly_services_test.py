@@ -7,6 +7,7 @@ import contextlib
 import gzip
 import itertools
 import json
+import re
 import socket
 import struct
 import time
@@ -260,46 +261,6 @@ class CostlyServices(OneMember):
                     until(lambda: "the host with the most watches" in self.member.log(), what="a closed connection")
         self.assertNotIn("client=127.0.0.2", self.member.log())
 
-    def expect_hoarders_to_give_way(self, hoard):
-        def watch():
-            with JsonStream(self.member.client) as stream:
-                stream.send({"create_request": {"key": b64("k" * 4096)}})  # a short one passes a full budget
-                return "canceled" not in stream.result()
-
-        for _ in range(6):
-            while watch() and "memory for clients" not in self.member.log():
-                hoard()
-            until(lambda: "memory for clients" in self.member.log(), 60, "a closed connection")
-            if "the host that holds the most" not in self.member.log():
-                break
-            # The process came near its budget, and another rule made room first. So begin with a new member.
-            self.doCleanups()
-            self.setUp()
-        until(lambda: "the host with the most watches" in self.member.log(), 60, "a closed connection")
-        until(watch, what="room for another watch")
-
-    def test_so_do_streams_that_never_finish_a_short_message(self):
-        unfinished = message(bytes(70_000))[:60_000]
-
-        def hoard():
-            connection = self.enterContext(contextlib.closing(Connection(self.member.client)))
-            for number in 1, 3, 5, 7:
-                connection.request(number, head("/etcdserverpb.Watch/Watch", **GRPC), unfinished, end=False)
-
-        self.expect_hoarders_to_give_way(hoard)
-
-    def test_so_do_the_buffers_of_connections_that_are_not_idle(self):
-        # The long head makes the buffer grow, and the last byte keeps it from shrinking.
-        requests = (f"GET /version HTTP/1.1\r\nHost: a\r\nx: {'a' * 63_000}\r\n\r\n"
-                    "GET /v2/keys/k?wait=true HTTP/1.1\r\nHost: a\r\n\r\nG").encode()
-
-        def hoard():
-            connection = self.enterContext(socket.create_connection(("127.0.0.1", self.member.client), timeout=60))
-            connection.sendall(requests)
-            connection.recv(1)
-
-        self.expect_hoarders_to_give_way(hoard)
-
     def test_steps_through_history_count_against_the_limit_of_a_transaction(self):
         for _ in range(10):
             self.member.put("k", LARGE, timeout=60)
@@ -309,7 +270,7 @@ class CostlyServices(OneMember):
         before = self.cpu_seconds()
         with self.assertRaises(Refused):
             self.member.call("/v3/kv/txn", txn, timeout=120)
-        until(self.member.serves)
+        until(self.member.has_applied_all)
         self.assertLess(self.cpu_seconds() - before, 15)
 
     def test_watches_that_wait_for_their_client_count_against_the_budget(self):
@@ -425,6 +386,57 @@ class CostlyServices(OneMember):
             connection.request(1, head("/etcdserverpb.Watch/Watch", **GRPC), message(watch), end=False)
         until(lambda: self.metric('"Unavailable",grpc_method="Watch"') >= 10, what="watches that are told to resume")
         self.expect_little_memory()
+
+
+class Hoarders(OneMember):
+    """They fill the clients' part of the budget. The process has room to spare, so only one rule can close them."""
+
+    RULE = "the host with the most watches"
+
+    def flags(self, directory):
+        return [f"--memory-budget={2 * BUDGET_MIB}MiB"]
+
+    def expect_hoarders_to_give_way(self, hoard):
+        def watch():
+            with JsonStream(self.member.client) as stream:
+                stream.send({"create_request": {"key": b64("k" * 4096)}})  # a short one passes a full budget
+                return "canceled" not in stream.result()
+
+        while watch() and "memory for clients" not in self.member.log():
+            hoard()
+        until(lambda: re.search(self.RULE, self.member.log()), 60, "a closed connection")
+        until(watch, what="room for another watch")
+
+    def test_streams_that_never_finish_a_short_message_give_way(self):
+        unfinished = message(bytes(70_000))[:60_000]
+
+        def hoard():
+            connection = self.enterContext(contextlib.closing(Connection(self.member.client)))
+            for number in 1, 3, 5, 7:
+                connection.request(number, head("/etcdserverpb.Watch/Watch", **GRPC), unfinished, end=False)
+
+        self.expect_hoarders_to_give_way(hoard)
+
+    def test_so_do_the_buffers_of_connections_that_are_not_idle(self):
+        # The long head makes the buffer grow, and the last byte keeps it from shrinking.
+        requests = (f"GET /version HTTP/1.1\r\nHost: a\r\nx: {'a' * 63_000}\r\n\r\n"
+                    "GET /v2/keys/k?wait=true HTTP/1.1\r\nHost: a\r\n\r\nG").encode()
+
+        def hoard():
+            connection = self.enterContext(socket.create_connection(("127.0.0.1", self.member.client), timeout=60))
+            connection.sendall(requests)
+            connection.recv(1)
+
+        self.expect_hoarders_to_give_way(hoard)
+
+
+class HoardersAtTheBudget(Hoarders):
+    """A few megabytes decide whether the process reaches its own limit first."""
+
+    RULE = "the host (with the most watches|that holds the most)"
+
+    def flags(self, directory):
+        return []
 
 
 if __name__ == "__main__":

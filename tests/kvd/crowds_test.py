@@ -344,12 +344,18 @@ class SlowLogins(OneMember):
         # Until its request has been read, a connection is a stranger like any other. So these come in a calm moment.
         while flood:
             flood.popitem()[1].close()
-        until(self.member.serves)
+        until(self.has_emptied_its_line)
         logins = [self.send_from(f"127.9.{host}.9", self.login_of(f"mistyped {host}")) for host in range(100)]
-        until(self.member.serves)
+        until(self.has_emptied_its_line)
         for _ in range(3):
             come_again()
         self.assertGreaterEqual(sum(map(is_answered, logins)), 90)
+
+    def has_emptied_its_line(self):
+        """A health check would pass that line. Each of these requests comes from a new network, and waits at its end."""
+        with contextlib.suppress(ConnectionError):
+            return all(self.send_from(f"127.8.{network}.1", b"GET /version HTTP/1.0\r\n\r\n").recv(1) for network in range(4))
+        return False
 
     @staticmethod
     def login_of(name, padding=1):
@@ -413,7 +419,7 @@ class SlowWrites(OneMember):
         until(applied, what="the first of them")
         burst.close()
         when_it_left = until(applied)
-        until(self.member.serves, 600)
+        until(self.member.has_applied_all, 600)
         self.member.put("after", "them", timeout=60)
         return when_it_left, applied()
 

@@ -98,6 +98,14 @@ class Member:
         health = self.health()
         return health is not None and health["health"] == "true"
 
+    def has_applied_all(self):
+        """A health check does not wait for slow writes, but a read does."""
+        try:
+            self.get("any")
+        except (Refused, Unreachable):
+            return False
+        return True
+
 
 def b64(text):
     return base64.b64encode(text.encode()).decode()

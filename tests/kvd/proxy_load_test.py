@@ -393,17 +393,21 @@ class ProxyLoad(ProxyCase):
             data = message(request)
             client.send(b"".join(frame(DATA, 0, 1, data[at:at + 16_000]) for at in range(0, len(data), 16_000)))
 
-        def expect_watchers(condition):
-            deadline = time.monotonic() + 120
+        def expect_watchers(condition, now_and_then=lambda: None):
+            began = helped = time.monotonic()
             while not condition(self.watchers(member)):  # until() pauses too long for a thousand such waits
-                self.assertLess(time.monotonic(), deadline)
+                self.assertLess(time.monotonic(), began + 120)
+                if time.monotonic() > helped + 10:
+                    now_and_then()
+                    helped = time.monotonic()
 
         for watches, value_bytes, end_bytes in (10, 470_000, 0), *[(12, 100_000, 250_000)] * 49:
             for number in range(1, watches + 1):
                 send(field(1, field(1, b"k") + field(2, b"l" * (end_bytes + number)) + bytes([0x38, number])))
                 expect_watchers(lambda count: count == number)
             member.put("k", "v" * value_bytes, timeout=60)
-            expect_watchers(lambda count: count < watches)
+            # A cancellation of the last round may have overtaken its event. Then one put is too little.
+            expect_watchers(lambda count: count < watches, lambda: member.put("k", "v" * 100_000, timeout=60))
             client.send(b"".join(frame(WINDOW_UPDATE, 0, stream, (1_201_000).to_bytes(4, "big")) for stream in (0, 1)))
             for watch in range(1, 13):
                 send(field(2, bytes([8, watch])))
