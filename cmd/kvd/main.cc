@@ -263,10 +263,11 @@ int run(kvd::Config config, char* const* argv) {
   // once. Only a full disk may have space again later. A removed member ends as well: it has sent its answers, and no
   // other member needs it.
   const auto end = [argv](const kv::Status& status) {
+    const bool restarts = status.code() == kv::Code::kResourceExhausted;
     // The reason must be the last line, although other threads still log. So the lock is never released.
-    flockfile(stderr);
+    if (!restarts) flockfile(stderr);
     std::fprintf(stderr, "kvd: stopped: %s\n", last_words(status).c_str());
-    if (status.code() == kv::Code::kResourceExhausted) kvd::begin_anew(argv);
+    if (restarts) kvd::begin_anew(argv);
     std::_Exit(exit_code(status));
   };
   std::jthread trimmer = kvd::trim_heap_near(config.memory_bytes);

@@ -238,7 +238,8 @@ CallTurns::TurnPtr LocalMember::make_turn(const CallContext& call, const kvdpb::
     if (weight == 0) return nullptr;
   }
   Window window = Window::kNone;
-  if (!call.identity.nobody() && lacks_root())
+  // The member's own clean-up after a contender has a turn that all users share (recipes/turn.cc).
+  if (!call.identity.nobody() && lacks_root() && dynamic_cast<const OwnCall*>(&call) == nullptr)
     window = weight < kLongWriteParts ? Window::kShortWrites : Window::kLongWrites;
   const auto count = [this](const store::KeyRange& range) { return store_->rough_count(range); };
   const size_t reads = command.has_txn() ? read_weight(command.txn(), count, kMaxHeavyReads) : 0;

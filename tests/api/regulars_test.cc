@@ -39,5 +39,13 @@ TEST_F(RegularHosts, Nor_do_those_that_come_soon_after_trouble) {
   EXPECT_TRUE(regulars_.contains(kLate));
 }
 
+TEST_F(RegularHosts, Thousands_cannot_be_introduced_at_once) {
+  for (uint64_t network = 0; network < 3000; ++network) regulars_.saw({network, 1}, now_ms_);
+  stay_calm(60'000);
+  size_t counted = 0;
+  for (uint64_t network = 0; network < 3000; ++network) counted += regulars_.contains({network, 1});
+  EXPECT_EQ(counted, Regulars::kNewInPeriod);
+}
+
 }  // namespace
 }  // namespace kv::api

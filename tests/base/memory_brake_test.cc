@@ -59,9 +59,12 @@ TEST(MemoryClaims, Count_together_until_they_end) {
   {
     MemoryBrake::Claim second(brake);
     EXPECT_TRUE(second.resize(5));
-    EXPECT_FALSE(second.resize(6));
+    EXPECT_FALSE(second.resize(6, /*has_waited=*/true));
   }
   EXPECT_TRUE(first.resize(20));
+  EXPECT_FALSE(first.resize(21));
+  EXPECT_TRUE(first.resize(30, /*has_waited=*/true));
+  EXPECT_FALSE(first.resize(31, /*has_waited=*/true));
 }
 
 }  // namespace

@@ -445,7 +445,7 @@ class Siege(Crowd):
 
     def test_so_do_those_over_http2_from_this_machine_and_from_regulars(self):
         regular = "127.200.0.1"
-        for _ in range(60):  # a host counts after four seconds
+        for _ in range(100):  # a host counts after four seconds
             self.check_over_http2(regular)
             time.sleep(0.1)
         self.begin([IN_LONG_RUNS["metrics"]])

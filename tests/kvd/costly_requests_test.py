@@ -113,6 +113,19 @@ class CostlyRequests(OneMember):
             return self.member.serves() and index("raftAppliedIndex") == before
         self.assertTrue(any(passes() for _ in range(10)))
 
+    def test_the_upload_of_a_proxys_client_does_not_wait_for_those_of_another(self):
+        proxy = self.enterContext(contextlib.closing(Connection(self.member.client)))
+        proxy.socket.settimeout(120)
+        for stream in range(1, 403, 2):
+            block = head("/etcdserverpb.KV/Put", **GRPC, x_forwarded_for="192.0.2.1" if stream < 401 else "192.0.2.2")
+            proxy.request(stream, block, message(bytes(60_000))[:100], end=False)
+        with proxy.socket.makefile("rb") as frames:
+            kind = stream = None
+            while kind != WINDOW_UPDATE or stream < 399:
+                size, kind, stream = struct.unpack(">3sBxI", frames.read(9))
+                frames.read(int.from_bytes(size, "big"))
+        self.assertEqual(stream, 401, "it gets its window before the other client's last upload")
+
     def test_a_stream_takes_thousands_of_compressed_messages(self):
         watch = message(gzip.compress(field(1, field(1, b"k"))), compressed=True)
         connection = self.enterContext(contextlib.closing(Connection(self.member.client)))

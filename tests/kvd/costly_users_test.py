@@ -7,7 +7,6 @@ import base64
 import contextlib
 import gzip
 import http.client
-import itertools
 import json
 import re
 import subprocess
@@ -73,14 +72,19 @@ class SlowWrites(WithUsers):
         connection = self.enterContext(contextlib.closing(Connection(self.member.client, window=0)))
         for number in range(200):
             connection.request(2 * number + 1, head("/etcdserverpb.KV/Txn", **GRPC, token=guest), txn)
-        revisions = [41]
+        connection.request(401, head("/etcdserverpb.KV/Put", **GRPC, token=root), message(field(1, b"other")))
+        found = until(lambda: self.call_as(root, "/v3/kv/range", {"key": b64("other"), "serializable": True}).get("kvs"))
+        self.assertLess(int(found[0]["mod_revision"]) - 42, 100)  # about 8
 
-        def half_are_applied():
-            revisions.append(int(self.call_as(root, "/v3/kv/put", {"key": b64("other")})["header"]["revision"]))
-            return revisions[-1] - revisions[0] - len(revisions) >= 100
+        def applied():
+            found = self.call_as(root, "/v3/kv/range", {"key": b64("k"), "serializable": True})
+            return int(found["header"]["revision"]) - 42
 
-        until(half_are_applied)
-        self.assertLess(max(later - earlier for earlier, later in itertools.pairwise(revisions)), 100)  # about 9
+        until(lambda: applied() >= 32, what="the window could have grown")
+        connection.close()  # drops those that are not in the log yet
+        before = applied()
+        after = int(self.call_as(root, "/v3/kv/put", {"key": b64("other")})["header"]["revision"]) - 43
+        self.assertLess(after - before, 50)
 
 
 class Leases(WithUsers):

@@ -352,7 +352,7 @@ class SlowLogins(OneMember):
         self.assertGreaterEqual(sum(map(is_answered, logins)), 90)
 
     def has_emptied_its_line(self):
-        """A health check would pass that line. Each of these requests comes from a new network, and waits at its end."""
+        """A health check would pass that line. Each of these requests waits at its end."""
         with contextlib.suppress(ConnectionError):
             return all(self.send_from(f"127.8.{network}.1", b"GET /version HTTP/1.0\r\n\r\n").recv(1) for network in range(4))
         return False

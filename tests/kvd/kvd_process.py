@@ -1,5 +1,6 @@
 """Members as processes, one or more, and the few calls of the JSON gateway that tests of bad disks need."""
 import base64
+import http.client
 import json
 import os
 import signal
@@ -72,7 +73,7 @@ class Member:
                 return json.load(answer)
         except urllib.error.HTTPError as error:
             raise Refused(json.load(error)["message"]) from None
-        except (OSError, ValueError, urllib.error.URLError) as error:
+        except (OSError, ValueError, http.client.IncompleteRead) as error:
             raise Unreachable(str(error)) from None
 
     def put(self, key, value, timeout=10):

@@ -39,7 +39,7 @@ TEST(WriteWindow, Writes_that_come_one_by_one_do_not) {
 }
 
 TEST(WriteWindow, Slow_writes_get_as_many_places_as_fit_the_target) {
-  for (const auto& [time, places] : {std::pair(2ms, 50), {30ms, 3}, {5000ms, 1}}) {
+  for (const auto& [time, places] : {std::pair(2ms, 50), {10ms, 10}, {5000ms, 8}}) {
     WriteWindow window(8);
     for (int i = 0; i < 5; ++i) fill_and_end(window, time);
     EXPECT_EQ(fill_and_end(window, time), places);
@@ -47,8 +47,8 @@ TEST(WriteWindow, Slow_writes_get_as_many_places_as_fit_the_target) {
 }
 
 TEST(WriteWindow, One_very_slow_write_is_soon_forgiven) {
-  WriteWindow window(1);
-  fill_and_end(window, 20s);
+  WriteWindow window(8);
+  window.charge(20s);
   for (int i = 0; i < 6; ++i) fill_and_end(window);
   EXPECT_GT(fill_and_end(window), 128);
 }
@@ -56,10 +56,10 @@ TEST(WriteWindow, One_very_slow_write_is_soon_forgiven) {
 TEST(WriteWindow, Neither_quick_writes_nor_a_short_rest_make_up_for_many_slow_ones) {
   WriteWindow window(128);
   fill_and_end(window, 70ms);
-  for (int i = 0; i < 100; ++i) ASSERT_EQ(fill_and_end(window), 1);
+  for (int i = 0; i < 100; ++i) ASSERT_EQ(fill_and_end(window), 8);
   window.pass(20s);
   EXPECT_FALSE(window.has_expired());
-  for (int i = 0; i < 100; ++i) ASSERT_LE(fill_and_end(window), 5);
+  for (int i = 0; i < 100; ++i) ASSERT_LE(fill_and_end(window), 12);
   window.pass(3min);
   EXPECT_TRUE(window.has_expired());
 }
@@ -80,17 +80,18 @@ TEST(WriteWindow, A_full_one_holds_back_neither_other_users_nor_other_kinds_of_w
   slow.identity.user = "slow";
   other.identity.user = "other";
   const auto line_up = [&](const OwnCall& call, CallTurns::Window window, const char* name) {
-    for (int i = 0; i < 5; ++i)
+    for (int i = 0; i < 8; ++i)
       turns.line_up(call, all.emplace_back(turns.make(1, window)), [&, name] { ++begun[name]; });
   };
   for (int i = 0; i < 10; ++i) turns.charge("slow", kLongWrites, 1s);
   line_up(slow, kLongWrites, "long");
+  line_up(slow, kLongWrites, "long");
   line_up(slow, kShortWrites, "short");
   line_up(other, kLongWrites, "other");
-  EXPECT_EQ(begun, (std::map<std::string, int>{{"long", 1}, {"short", 5}, {"other", 5}}));
-  EXPECT_EQ(turns.waiting_of(slow), 4);
+  EXPECT_EQ(begun, (std::map<std::string, int>{{"long", 8}, {"short", 8}, {"other", 8}}));
+  EXPECT_EQ(turns.waiting_of(slow), 8);
   all.pop_front();
-  EXPECT_EQ(begun["long"], 2);
+  EXPECT_EQ(begun["long"], 9);
 }
 
 }  // namespace

@@ -32,7 +32,10 @@ void NgHttp2Session::expect_upload(Http2Stream& stream, size_t bytes) {
   stream.upload_bytes_ = bytes;
   UploadLine& line = line_of(stream);
   if (line.admitted_bytes == 0) line.progress.begin(thread().now_ms());
-  if (line.waiting.empty() && line.admitted_bytes < allowance(line)) {
+  // The clients of a proxy share its connection. The first request of each does not wait for those of the others.
+  const bool is_first = stream.proxied_client_ != 0 && ++line.by_proxied_client[stream.proxied_client_] == 1;
+  const size_t room = is_first ? allowance(line) + allowance(line) / 4 : line.waiting.empty() ? allowance(line) : 0;
+  if (line.admitted_bytes < room) {
     line.admitted_bytes += bytes;
     return;
   }
@@ -77,6 +80,8 @@ void NgHttp2Session::admit_upload(Http2Stream& stream) {
 
 void NgHttp2Session::end_upload(Http2Stream& stream) {
   UploadLine& line = line_of(stream);
+  if (stream.proxied_client_ != 0 && --line.by_proxied_client[stream.proxied_client_] == 0)
+    line.by_proxied_client.erase(stream.proxied_client_);
   if (stream.upload_waits_) {
     line.waiting.erase(stream.id_);
   } else if (!stream.upload_stalled_) {

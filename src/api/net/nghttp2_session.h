@@ -133,10 +133,11 @@ class NgHttp2Session final : public Http2Session {
   void die(uint32_t error, std::string_view why);
 
   struct UploadLine {
-    size_t part;                                // of max_held() that may be admitted
-    std::map<int32_t, Http2Stream*> waiting{};  // by id
-    size_t admitted_bytes = 0;                  // of the others, until their streams end
-    Progress progress{};                        // of those
+    size_t part;                                   // of max_held() that may be admitted
+    std::map<int32_t, Http2Stream*> waiting{};     // by id
+    size_t admitted_bytes = 0;                     // of the others, until their streams end
+    Progress progress{};                           // of those
+    std::map<size_t, size_t> by_proxied_client{};  // how many wait or are admitted
   };
   UploadLine& line_of(const Http2Stream& stream);
   size_t allowance(const UploadLine& line) const { return static_cast<size_t>(max_held()) / line.part; }

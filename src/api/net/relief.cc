@@ -247,7 +247,8 @@ void Relief::end_overdue(bool is_demanded) {
   });
   std::sort(overdue.begin(), overdue.end(), std::greater<>());
   for (const auto& [bytes, connection] : overdue) {
-    if (!is_demanded && !core_.memory.is_short(freed_)) break;
+    constexpr size_t kHelpfulBytes = 1 << 20;
+    if (is_demanded ? bytes < kHelpfulBytes : !core_.memory.is_short(freed_)) break;
     static LogLimit limit;
     if (const auto suppressed = limit.next())
       log_warning("memory for clients is nearly used up: cancelling a large, long-running request",

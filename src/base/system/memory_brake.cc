@@ -37,9 +37,12 @@ MemoryBrake::MemoryBrake(std::function<size_t()> measure) : measure_(std::move(m
   (void)memory_pauses();  // shown from the start
 }
 
-bool MemoryBrake::Claim::resize(size_t bytes) {
+bool MemoryBrake::Claim::resize(size_t bytes, bool has_waited) {
   const size_t claimed = brake_.claimed_ += bytes - std::exchange(bytes_, bytes);  // modulo 2^64, also downwards
-  return brake_.mark_ == 0 || brake_.measure_() + claimed <= brake_.last_mark_;
+  const size_t mark = brake_.mark_, last_mark = brake_.last_mark_;
+  if (mark == 0) return true;
+  const size_t peak = brake_.measure_() + claimed;
+  return peak <= last_mark || (has_waited && claimed == bytes && peak - last_mark <= last_mark - mark);
 }
 
 bool MemoryBrake::is_on(Time now) {

@@ -58,7 +58,8 @@ class MemoryBrake {
     Claim& operator=(const Claim&) = delete;
 
     // Claims `bytes` from now on, in any case. False: all claims together would take the process past the last mark.
-    [[nodiscard]] bool resize(size_t bytes);
+    // One that `has_waited`, and is the only one, may pass it by the distance between the two marks.
+    [[nodiscard]] bool resize(size_t bytes, bool has_waited = false);
 
    private:
     MemoryBrake& brake_;

@@ -97,7 +97,7 @@ void CallTurns::pass(WriteWindow::Duration time) {
 }
 
 WriteWindow& CallTurns::window_of(uint64_t lane, Window window) {
-  constexpr size_t kFirstShortWrites = 64, kFirstLongWrites = 8;
+  constexpr size_t kFirstShortWrites = 64, kFirstLongWrites = WriteWindow::kLeastSize;
   return windows_.try_emplace(lane, window == Window::kLongWrites ? kFirstLongWrites : kFirstShortWrites).first->second;
 }
 

@@ -28,6 +28,7 @@
 #include <string>
 #include <unordered_map>
 #include "accept/by_origin.h"
+#include "base/keyed_hash.h"
 #include "server/call/call.h"
 #include "server/call/write_window.h"
 
@@ -90,10 +91,10 @@ class CallTurns {
   const std::function<size_t(size_t)> room_;
   const size_t max_turns_ = SIZE_MAX;
   const size_t fixed_room_ = 0;
-  std::mutex mutex_;                                   // guards all below, and the turns' fields
-  ByOrigin<Waiting> waiting_;                          // a lane stands for a network there, and a connection for a host
-  size_t sweep_at_ = kLeastSweep;                      // at this many, those that have ended are removed
-  std::unordered_map<uint64_t, WriteWindow> windows_;  // by lane
+  std::mutex mutex_;               // guards all below, and the turns' fields
+  ByOrigin<Waiting> waiting_;      // a lane stands for a network there, and a connection for a host
+  size_t sweep_at_ = kLeastSweep;  // at this many, those that have ended are removed
+  std::unordered_map<uint64_t, WriteWindow, KeyedHash> windows_;  // by lane
   size_t turns_under_way_ = 0;
   size_t under_way_ = 0;                            // their weight
   size_t ended_ = 0;                                // since room_ was last asked

@@ -15,9 +15,11 @@ namespace kv::server {
 
 // Whether the process has room to encode an answer of `bytes`. The limit for clients follows its size only with a
 // delay. Also true if others hold so little that waiting would not help.
-inline bool may_encode(size_t bytes, const MemoryBudget* budget, const DrawnMemory& own, MemoryBrake::Claim& encoding) {
+inline bool may_encode(size_t bytes, const MemoryBudget* budget, const DrawnMemory& own, MemoryBrake::Claim& encoding,
+                       bool has_waited) {
   constexpr size_t kShortBytes = 2 << 20;  // the margin above the brake's last mark is for these
-  return budget == nullptr || bytes <= kShortBytes || encoding.resize(bytes) || budget->used() < own.held() + bytes / 4;
+  return budget == nullptr || bytes <= kShortBytes || encoding.resize(bytes, has_waited) ||
+         budget->used() < own.held() + bytes / 4;
 }
 
 // `attempt(room, done)` reads. It either calls `done` and returns true, or returns false because the room is full.
@@ -53,7 +55,7 @@ void make_long_answer(LongReads& threads, CallPtr call, Attempt attempt, Done<Re
         if (may_draw) memory.stretch(2 * room.used());
         const bool yields = may_yield && memory.crowds_out(2 * room.used());
         drawn = may_draw && !yields && memory.resize(2 * room.used());
-        if (drawn && !may_encode(room.used(), budget, memory, encoding)) {
+        if (drawn && !may_encode(room.used(), budget, memory, encoding, /*has_waited=*/!modest)) {
           drawn = false;
           if (!modest) budget->demand_room();
         }

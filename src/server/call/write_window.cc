@@ -30,7 +30,7 @@ void WriteWindow::end() {
 }
 
 void WriteWindow::charge(Duration time) {
-  ceiling_ = std::clamp<size_t>(static_cast<size_t>(kTarget / time), 1, ceiling_);
+  ceiling_ = std::clamp<size_t>(static_cast<size_t>(kTarget / time), kLeastSize, ceiling_);
   size_ = std::min(size_, ceiling_);
   suspects_ = under_way_;
   debt_ = std::min(debt_ + std::min(time, kMaxDebtOfOne), kMaxDebt);

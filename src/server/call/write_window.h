@@ -19,6 +19,8 @@ class WriteWindow {
   using Duration = std::chrono::microseconds;
   // What the writes of a window should take together.
   static constexpr Duration kTarget = std::chrono::milliseconds(100);
+  // With fewer, a user's slow writes would make its own locks and leases time out.
+  static constexpr size_t kLeastSize = 8;
 
   explicit WriteWindow(size_t first_size) : size_(first_size) {}
 

@@ -1,5 +1,6 @@
 // The hosts that connected while the server was calm: its usual clients, load balancers and probes. They pass a crowd
-// that comes later, whatever their protocol. They get no rights by that.
+// that comes later, whatever their protocol. They get no rights by that, and no preference for their TLS handshakes
+// (see known_hosts.h).
 //
 // The first hosts of a flood find a calm server too. So a host counts only if the calm has lasted for a while after it
 // came. An attacker can still introduce its hosts slowly. The regulars then wait as they would without this list, and
@@ -23,6 +24,7 @@ class Regulars {
   static constexpr int64_t kPeriodMs = 2000;
   // After trouble, hosts are ignored for this long. A flood has calm moments.
   static constexpr int64_t kWaryMs = 10'000;
+  static constexpr size_t kNewInPeriod = 32;
   // At least this many are remembered, the latest ones.
   static constexpr size_t kRemembered = 3500;
 
@@ -41,7 +43,10 @@ class Regulars {
     }
     if (now_ms < period_ends_ms_) return;
     period_ends_ms_ = now_ms + kPeriodMs;
-    last_period_.for_each([this](const Origin& origin) { hosts_.add(origin); });
+    size_t newcomers = 0;
+    last_period_.for_each([&](const Origin& origin) {
+      if (hosts_.contains(origin) || ++newcomers <= kNewInPeriod) hosts_.add(origin);
+    });
     std::swap(last_period_, this_period_);
     this_period_.clear();
   }
