@@ -18,6 +18,7 @@ import tempfile
 import threading
 import time
 import unittest
+import urllib.request
 
 sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "harness"))
 from ports import free_port  # noqa: E402
@@ -468,6 +469,26 @@ class Members(unittest.TestCase):
         founder.start(f"m1={founder.peer_url}")
         self.assertEqual(1, founder.process.wait(timeout=60))
         self.assertIn("Is its disk mounted?", founder.said().splitlines()[-1])
+
+    def test_a_removal_outlasts_a_crash_of_all_members(self):
+        def syncs(member):
+            with urllib.request.urlopen(f"http://127.0.0.1:{member.client_port}/metrics", timeout=60) as page:
+                return next(int(line.split()[1]) for line in page if line.startswith(b"etcd_disk_wal_fsync_duration_seconds_count"))
+
+        self.start_three()
+        never_ran = self.add("m4")
+        self.kvctl("put", "k", "v")
+        self.eventually(lambda: all(m.serves() for m in self.members), "all have that")
+        its_id = self.id_of(never_ran)
+        before = {member: syncs(member) for member in self.members}
+        self.kvctl("member", "remove", its_id)
+        self.eventually(lambda: sum(syncs(m) >= before[m] + 2 for m in before) >= 2, "two sync the entry, and then its commit")
+        two = sorted(self.members, key=lambda m: before[m] - syncs(m))[:2]
+        for member in self.members:
+            member.end()
+        for member in two:
+            member.start("")
+        self.eventually(two[0].serves, "two are a majority")
 
     def test_a_founder_that_lost_its_disk_stops_for_a_learner_too(self):
         founder = self.member("m1")

@@ -178,9 +178,18 @@ void Replica::work_off_readys() {
     if (!ready.messages.empty()) driver_.send(std::move(ready.messages));
     for (const raft::ReadState& state : ready.reads) reads_.answered(state.id, state.index);
     if (!ready.reads.empty()) reads_.serve(applied_);
+    if (ready.hard_state) hard_state_ = ready.hard_state;
+    // Usually a lost commit index is learned again from the next leader. But after a lost removal, the election of that
+    // leader may need the vote of the removed member.
+    const bool changes_members =
+        std::ranges::count(ready.committed, raft::EntryType::kConfigChange, &raft::Entry::type) > 0;
+    if (changes_members && hard_state_) {
+      ready.hard_state = hard_state_;
+      ready.must_sync = true;
+    }
     // A leader with followers answers its clients first, because they do not wait for its own disk. A follower writes
     // first, because the leader waits for its disk.
-    const bool apply_first = core_.is_leader() && !ready.committed.empty() && several_voters_;
+    const bool apply_first = core_.is_leader() && !ready.committed.empty() && several_voters_ && !changes_members;
     if (apply_first) hand_to_apply(std::move(ready.committed));
     hand_to_log(ready);
     if (!apply_first) hand_to_apply(std::move(ready.committed));

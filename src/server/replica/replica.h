@@ -185,6 +185,7 @@ class Replica {
   // Since when the log has been busy with the oldest write that it was handed; 0: it has none.
   int64_t write_under_way_since_ms_ = 0;
   uint64_t last_write_ = 0;
+  std::optional<raft::HardState> hard_state_;  // the last that the core has handed out
 
   PacedProposals proposals_;
   bool propose_again_ = false;
