@@ -47,16 +47,19 @@ struct LocalMember::Login {
   std::string user;
   Secret password;
   Proved done;
-  std::shared_ptr<void> counted = count_waiting_login(call->client);
 };
 
 void LocalMember::authenticate(CallPtr call, std::unique_ptr<AuthenticateRequest> request,
                                Done<AuthenticateResponse> done) {
   Secret password(request->mutable_password());
   prove(call, std::move(*request->mutable_name()), std::move(password),
-        [this, call, done = std::move(done)](const Result<store::Identity>& proved) mutable {
+        [this, call, counted = count_waiting_login(call->client),
+         done = std::move(done)](const Result<store::Identity>& proved) mutable {
           if (proved.ok() && call->client) call->client->user_seen = true;
-          proved.ok() ? issue_token(call, *proved, std::move(done)) : done(proved.status(), {});
+          if (proved.ok()) return issue_token(call, *proved, std::move(done));
+          done(proved.status(), {});
+          // The refusal may have to wait for a busy I/O thread. The login counts until then.
+          if (!call->cancelled()) call->post([counted = std::move(counted)] {});
         });
 }
 

@@ -338,7 +338,7 @@ class SlowLogins(OneMember):
             return False
 
         began, rounds = time.monotonic(), 0
-        while rounds < 4 or time.monotonic() < began + 16:  # a host counts once in five seconds
+        while rounds < 12 or time.monotonic() < began + 21:  # a host counts once in five seconds
             come_again()
             rounds += 1
         # Until its request has been read, a connection is a stranger like any other. So these come in a calm moment.

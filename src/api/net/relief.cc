@@ -146,18 +146,21 @@ std::vector<Holding> Relief::own_holdings() const {
   return own;
 }
 
-// A host counts once in each period. Otherwise an honest one that tries again at once would overtake a flood.
 void Relief::count_logins() {
-  const int64_t now_ms = thread_.now_ms();
-  thread_.for_each_member([&](TurnMember& member) {
-    if (!static_cast<Connection&>(member).take_new_login()) return;
-    if (now_ms - std::exchange(last_login_ms_, now_ms) > kStrictMs) logins_.clear();
-    if (now_ms >= period_ends_ms_) {
-      logins_of_period_.clear();
-      period_ends_ms_ = now_ms + kLoginPeriodMs;
-    }
-    if (logins_of_period_.add(member.origin()) == 1) logins_.add(member.origin());
+  thread_.for_each_member([this](TurnMember& member) {
+    if (static_cast<Connection&>(member).take_new_login()) count_attempt(member.origin());
   });
+}
+
+// A host counts once in each period. Otherwise an honest one that tries again at once would overtake a flood.
+void Relief::count_attempt(const Origin& origin) {
+  const int64_t now_ms = thread_.now_ms();
+  if (now_ms - std::exchange(last_login_ms_, now_ms) > kStrictMs) logins_.clear();
+  if (now_ms >= period_ends_ms_) {
+    logins_of_period_.clear();
+    period_ends_ms_ = now_ms + kLoginPeriodMs;
+  }
+  if (logins_of_period_.add(origin) == 1) logins_.add(origin);
 }
 
 // Size says nothing: a flood's logins are smaller than honest ones. But its hosts come again and again.
@@ -322,6 +325,8 @@ void Relief::close(Holding& one, std::string_view which) {
   if (const auto suppressed = limit.next())
     log_warning(std::string("memory for clients is nearly used up: closing ").append(which),
                 {{"client", connection.peer()}, {"bytes", was.held}, {"suppressed", *suppressed}});
+  // On a busy thread, many of a flood's logins are closed before they begin. Their hosts must not pass for newcomers.
+  if (was.of_stranger > 0 && !connection.logs_in()) count_attempt(was.origin);
   connection.abandon();
 }
 

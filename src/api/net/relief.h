@@ -83,6 +83,7 @@ class Relief final : private Timer {
   // As many as it takes. For a demand (MemoryBudget::demand_room()), those of the connection that has most.
   void end_overdue(bool is_demanded);
   void count_logins();
+  void count_attempt(const Origin& origin);
   std::vector<Holding> own_holdings() const;
   // Of a small connection whose login waits. The highest is closed first.
   size_t login_rank(const Origin& origin) const;
