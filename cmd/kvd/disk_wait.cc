@@ -78,7 +78,11 @@ int wait_for_room(const kv::server::MemberOptions& member, const sigset_t& stop_
   }
 }
 
-void begin_anew(char* const* argv) {
+constexpr const char* kStartedVariable = "_KVD_HAS_STARTED";
+
+bool has_started_before() { return std::getenv(kStartedVariable) != nullptr; }
+
+void begin_anew(char* const* argv, bool has_started) {
   // The other threads still run. One of RocksDB's may use the file that could not be written, and an assertion there
   // would end the process. That thread waits here instead; the process is replaced with all its threads.
   struct sigaction stand_still {};
@@ -91,6 +95,7 @@ void begin_anew(char* const* argv) {
   if (close_range(3, ~0U, CLOSE_RANGE_CLOEXEC) != 0) {
     for (int fd = 3; fd < 1 << 16; ++fd) fcntl(fd, F_SETFD, FD_CLOEXEC);
   }
+  if (has_started) setenv(kStartedVariable, "1", 1);
   execv("/proc/self/exe", argv);
   std::perror("kvd: can't restart");
   std::_Exit(1);

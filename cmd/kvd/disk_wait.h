@@ -19,6 +19,9 @@ int wait_for_room(const kv::server::MemberOptions& member, const sigset_t& stop_
 
 // Replaces the process with the same program and the same arguments. Any thread; all others end. It waits a second
 // first, so that a disk that is full again at once causes no busy loop.
-[[noreturn]] void begin_anew(char* const* argv);
+// `has_started`: the member has run in this process image.
+[[noreturn]] void begin_anew(char* const* argv, bool has_started);
+// Whether the member has run in an earlier image of this process.
+bool has_started_before();
 
 }  // namespace kvd

@@ -229,6 +229,8 @@ int run(kvd::Config config, char* const* argv) {
   if (const kv::Status usable = kv::server::check_data_directory(config.member.data_dir); !usable.ok())
     return complain(usable);
 
+  // The operator has asked for it once. The cluster may have new members by now.
+  if (kvd::has_started_before()) config.member.force_new_cluster = false;
   if (config.member.force_new_cluster && !has_member_data(config.member.data_dir)) {
     kv::log_warning("--force-new-cluster has no effect: this member has no data",
                     {{"data_dir", config.member.data_dir}});
@@ -259,15 +261,16 @@ int run(kvd::Config config, char* const* argv) {
     return 0;
   }
 
+  std::atomic<bool> has_started = false;
   // A disk that failed, or damaged state: nothing that the process does from here on can be trusted, so it ends at
   // once. Only a full disk may have space again later. A removed member ends as well: it has sent its answers, and no
   // other member needs it.
-  const auto end = [argv](const kv::Status& status) {
+  const auto end = [argv, &has_started](const kv::Status& status) {
     const bool restarts = status.code() == kv::Code::kResourceExhausted;
     // The reason must be the last line, although other threads still log. So the lock is never released.
     if (!restarts) flockfile(stderr);
     std::fprintf(stderr, "kvd: stopped: %s\n", last_words(status).c_str());
-    if (restarts) kvd::begin_anew(argv);
+    if (restarts) kvd::begin_anew(argv, has_started);
     std::_Exit(exit_code(status));
   };
   std::jthread trimmer = kvd::trim_heap_near(config.memory_bytes);
@@ -282,6 +285,7 @@ int run(kvd::Config config, char* const* argv) {
   auto serving = kv::embed::ServingMember::start(config.member, config.server, end, extras);
   if (!serving.ok() && serving.status().code() == kv::Code::kResourceExhausted) end(serving.status());
   if (!serving.ok()) return complain(serving.status());
+  has_started = true;
   ports->clear();
   kv::server::Member& member = (*serving)->member();
   std::jthread keeper;

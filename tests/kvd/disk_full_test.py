@@ -271,6 +271,21 @@ class DiskFull(unittest.TestCase):
         self.put(member, 6000)
         self.assertEqual(member.end(15), 0)
 
+    def test_that_restart_does_not_force_a_new_cluster_again(self):
+        disk = self.small_disk(96)
+        member = self.run_member(Member(KVD, "m0", disk + "/data", self.directory + "/log", ["--min-free-bytes=0"]))
+        until(member.serves)
+        member.end(signal.SIGTERM)
+        member.flags.append("--force-new-cluster")
+        until(member.start().serves)
+        member.call("/v3/cluster/member/add", {"peerURLs": ["http://127.0.0.1:1"], "isLearner": True}, timeout=60)
+        filler = self.fill(disk)
+        self.assertFalse(all(self.can_put(member, number) for number in range(5000)))
+        until(lambda: "waiting for free space" in member.log())
+        os.remove(filler)
+        until(member.has_applied_all)
+        self.assertEqual(len(member.call("/v3/cluster/member/list", {}, timeout=60)["members"]), 2)
+
     def test_a_flush_of_the_state_that_meets_the_full_disk_does_the_same(self):
         disk = self.small_disk(400)
         member = self.run_member(Member(KVD, "m0", os.path.join(disk, "data"), self.directory + "/log",
