@@ -77,8 +77,8 @@ TEST(WriteWindow, A_full_one_holds_back_neither_other_users_nor_other_kinds_of_w
   std::map<std::string, int> begun;
   std::deque<CallTurns::TurnPtr> all;
   OwnCall slow, other;
-  slow.identity.user = "slow";
-  other.identity.user = "other";
+  slow.identity = {.user = "slow", .revision = 1};
+  other.identity = {.user = "other", .revision = 1};
   const auto line_up = [&](const OwnCall& call, CallTurns::Window window, const char* name) {
     for (int i = 0; i < 8; ++i)
       turns.line_up(call, all.emplace_back(turns.make(1, window)), [&, name] { ++begun[name]; });
