@@ -24,6 +24,8 @@ class Breaks : public testing::TestWithParam<Break> {
       const Finding finding = run_in_child(options, false);
       if (!finding.failed) continue;
       *how = finding.invariant;
+      // Its members apply so slowly that they can miss the deadline for that reason alone.
+      if (broken == Break::kDecideOnOldList && finding.invariant == "liveness") continue;
       // An assertion in the core is a good thing, but this is about the checkers.
       if (finding.invariant != "assertion") return seed;
     }

@@ -14,7 +14,12 @@ void ChangeChecker::answered(const Call& call, const Status& status) {
   if (made_.contains(call)) refused_and_made(call);
 }
 
+void ChangeChecker::not_found(raft::NodeId id) {
+  if (raft::is_member(latest_, id)) checker_->fail("listed member not found", "n" + to_string(id));
+}
+
 void ChangeChecker::committed(const Call& call, raft::Index index, const raft::Configuration& after) {
+  latest_ = after;
   if (!made_.insert(call).second) {
     checker_->fail("change of members made twice", "call " + std::to_string(call.second) + " of n" +
                                                        std::to_string(call.first) + ", at " + to_string(index) +

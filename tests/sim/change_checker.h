@@ -1,5 +1,5 @@
 // Checks that membership changes match what their operators were told: each is made once, no refused change is made,
-// and none costs the group its quorum.
+// none costs the group its quorum, and no listed member is reported as missing.
 #pragma once
 
 #include <cstdint>
@@ -23,6 +23,8 @@ class ChangeChecker {
   // The member that was asked, and the number of the call there.
   using Call = std::pair<uint64_t, uint64_t>;
   void answered(const Call& call, const Status& status);
+  // A call was told that this member does not exist, although it was in the list before that call began.
+  void not_found(raft::NodeId id);
   // Once for each entry that changes the configuration and was requested by a call.
   void committed(const Call& call, raft::Index index, const raft::Configuration& after);
 
@@ -39,6 +41,7 @@ class ChangeChecker {
   std::set<Call> made_;
   std::set<Call> refused_;
   std::map<uint64_t, raft::Index> added_;  // members, and the index of the first change after which they are there
+  raft::Configuration latest_;             // after the last committed change
 };
 
 }  // namespace kv::sim

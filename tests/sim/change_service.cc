@@ -104,9 +104,12 @@ void ChangeService::ask(kvdpb::MembershipRequest request, Answered answered) {
   const int64_t expires_ms = node_->now_ms() + kPatienceMs;
   const uint64_t self = node_->id().value();
   auto number = std::make_shared<uint64_t>(0);
-  server::Completion completion = [world = world_, self, number, answered = std::move(answered)](
+  const NodeId named(request.has_promote() ? request.promote().id() : request.remove().id());
+  const bool was_listed = raft::is_member(node_->state().applied().configuration, named);
+  server::Completion completion = [world = world_, self, number, named, was_listed, answered = std::move(answered)](
                                       const Status& status, google::protobuf::Message* response) {
     world->changes->answered({self, *number}, status);
+    if (was_listed && status.code() == Code::kNotFound) world->changes->not_found(named);
     const auto* made = static_cast<const kvdpb::MembershipResponse*>(response);
     answered(status, NodeId(made != nullptr ? made->member().id() : 0));
   };

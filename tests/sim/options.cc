@@ -201,6 +201,12 @@ SimOptions draw_options(const SimOptions& given) {
     options.nemesis.transfer_us = options.tick_us * 8;
     options.node.apply_us = {1, 20 * options.tick_us};
   }
+  if (options.broken == Break::kDecideOnOldList) {
+    // A new leader must be asked about a member whose addition it has not applied yet.
+    options.nemesis.member_us = options.tick_us * 2;
+    options.nemesis.transfer_us = options.tick_us * 4;
+    options.nemesis.crash_us = options.nemesis.partition_us = 0;
+  }
   // No member returns under an old id.
   if (options.nemesis.changes_by_rules && options.nemesis.member_us != 0) options.spares += 5;
   return options;
