@@ -116,7 +116,7 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   // in the line.
   bool turn_is_spent() const;
   bool has_line() const { return hosts_in_line() > 0; }
-  // Whether so many hosts wait that a turn in the line is far off.
+  // Whether dozens of hosts wait in the lines.
   bool has_crowd() const;
   // `regulars` must outlive the thread.
   void prefer(const Regulars& regulars) { regulars_ = &regulars; }
