@@ -421,13 +421,21 @@ class ProxyLoad(ProxyCase):
         def begun():
             return self.count(types.SimpleNamespace(client=self.port), "grpc_server_started_total", "LeaseKeepAlive")
 
-        def open_and_leave():
+        def all_begin():
             before = begun()
             with contextlib.closing(Connection(self.port)) as client:
+                client.socket.settimeout(60)
                 for number in range(200):
                     block = head("/etcdserverpb.Lease/LeaseKeepAlive", **GRPC, token="~" * 3900, tracestate=f"{number}" + "~" * 3900)
                     client.request(2 * number + 1, block, end=False)
-                until(lambda: begun() >= before + 200, what="the calls have begun")
+                client.send(frame(PING, 0, 0, bytes(8)))
+                next(kind for kind, _ in client.frames() if kind == PING)
+                return begun() >= before + 200
+
+        def open_and_leave():
+            # The proxy refuses calls while its upstream thread is late with dropping earlier ones. That must end before
+            # it gives the member up, after 16 s.
+            until(all_begin, seconds=10, what="the calls have begun")
 
         for _ in range(60):  # the proxy makes its connections
             open_and_leave()
