@@ -29,6 +29,13 @@ std::string der_of(const X509* certificate) {
   return bytes;
 }
 
+// As in Go, and so in etcd. OpenSSL also takes a key usage or a Netscape type instead of basicConstraints.
+bool is_ca(X509* certificate) {
+  constexpr int kByBasicConstraints = 1, kRootOfVersion1 = 3;
+  const int kind = X509_check_ca(certificate);
+  return kind == kByBasicConstraints || kind == kRootOfVersion1;
+}
+
 class Signatures {
  public:
   explicit Signatures(X509_STORE_CTX* chain) : chain_(chain) {}
@@ -70,7 +77,7 @@ class Signatures {
   // `issuer` is not made up.
   bool has_signed(X509* issuer, X509* certificate) {
     if (X509_NAME_cmp(X509_get_subject_name(issuer), X509_get_issuer_name(certificate)) != 0) return false;
-    if (X509_check_ca(issuer) == 0) {
+    if (!is_ca(issuer)) {
       error_ = X509_V_ERR_INVALID_CA;
       return false;
     }

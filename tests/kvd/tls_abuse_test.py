@@ -172,8 +172,8 @@ class TlsAbuse(TlsCase):
         self.assertLess(peak_mib() - before, 50)  # OpenSSL would take 95 on each port
 
     def test_a_chain_leads_through_cas_only(self):
-        def issue(name, issuer, is_ca):
-            Path(self.ca.path("ext")).write_text(f"basicConstraints=CA:{str(is_ca).upper()}\n")
+        def issue(name, issuer, extension):
+            Path(self.ca.path("ext")).write_text(extension + "\n")
             self.ca.openssl("req", "-new", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", f"/CN={name}",
                             "-keyout", f"{name}-key.pem", "-out", "csr")
             self.ca.openssl("x509", "-req", "-in", "csr", "-CA", f"{issuer}.pem", "-CAkey", f"{issuer}-key.pem", "-set_serial", "1",
@@ -186,7 +186,7 @@ class TlsAbuse(TlsCase):
             return self.curl(f"https://127.0.0.1:{port}/version", who=who).returncode == 0
 
         for name, issuer, is_ca in ("upper", "ca", True), ("lower", "upper", True), ("user", "lower", False), ("forged", "user", False):
-            issue(name, issuer, is_ca)
+            issue(name, issuer, f"basicConstraints=CA:{str(is_ca).upper()}")
         port = self.serve("--client-cert-auth", trusted_ca_file=self.ca.ca)
         self.assertTrue(gets_in(port, "user", "lower", "upper"))
         self.assertTrue(gets_in(port, "user", "ca", "upper", "forged", "lower"))
@@ -195,6 +195,13 @@ class TlsAbuse(TlsCase):
         # Any certificate of the file is trusted, also one that is no root.
         for trusted in "lower", "user":
             self.assertTrue(gets_in(self.serve("--client-cert-auth", trusted_ca_file=self.ca.path(f"{trusted}.pem")), "user"))
+        # But only basicConstraints lets it sign others.
+        for extension in "keyUsage=digitalSignature,keyCertSign", "nsCertType=client,sslCA":
+            issue("pinned", "ca", extension)
+            issue("forged", "pinned", "basicConstraints=CA:FALSE")
+            port = self.serve("--client-cert-auth", trusted_ca_file=self.ca.path("pinned.pem"))
+            self.assertTrue(gets_in(port, "pinned"), extension)
+            self.assertFalse(gets_in(port, "forged", "pinned"), extension)
 
     def test_key_exchanges_in_finite_fields_are_refused(self):
         # The system's settings may already leave them out.
