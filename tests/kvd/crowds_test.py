@@ -332,11 +332,6 @@ class SlowLogins(OneMember):
             with contextlib.ExitStack() as strangers:
                 self.flood_with_strangers(strangers.enter_context)
 
-        def is_answered(login):
-            with contextlib.suppress(ConnectionError):
-                return login.recv(100) != b""
-            return False
-
         began, rounds = time.monotonic(), 0
         while rounds < 12 or time.monotonic() < began + 21:  # a host counts once in five seconds
             come_again()
@@ -349,7 +344,24 @@ class SlowLogins(OneMember):
         until(self.has_emptied_its_line)
         for _ in range(3):
             come_again()
-        self.assertGreaterEqual(sum(map(is_answered, logins)), 90)
+        self.assertGreaterEqual(sum(map(self.is_answered, logins)), 90)
+
+    def test_those_that_wait_outlast_a_flood_that_never_repeats_a_host(self):
+        self.enable_authentication()
+        logins = [self.send_from(f"127.9.{host}.9", self.login_of(f"mistyped {host}")) for host in range(100)]
+        until(self.has_emptied_its_line)
+        for host in range(6000):
+            with contextlib.suppress(ConnectionError):
+                self.send_from(f"127.{10 + host // 250}.{host % 250}.1", self.login_of(f"made up {host}", padding=4000))
+        self.flood_with_strangers(self.enterContext)
+        until(lambda: "has not logged in" in self.member.log(), what="strangers are closed")
+        self.assertGreaterEqual(sum(map(self.is_answered, logins)), 90)
+
+    @staticmethod
+    def is_answered(login):
+        with contextlib.suppress(ConnectionError):
+            return login.recv(100) != b""
+        return False
 
     def has_emptied_its_line(self):
         """A health check would pass that line. Each of these requests waits at its end."""

@@ -94,19 +94,20 @@ class UnaryCall final : public CallContext, public std::enable_shared_from_this<
     body_ended_ = true;
     if (counted_) return;
     const Row& row = *call_.method.row;
-    if (row.gate == nullptr || !row.gate->closed()) return read_request();
+    // A login must not wait for a further turn: until it has begun, its connection is closed like any stranger's.
+    const Right right = row.right_for ? Right::kUser : row.right;
+    if (right == Right::kOpen || row.gate == nullptr || !row.gate->closed()) return read_request();
     // Nothing that a caller sends is parsed before the gate has admitted the caller.
-    row.gate->admit(shared_from_this(), row.right_for ? Right::kUser : row.right,
-                    [self = shared_from_this()](const Status& admitted) {
-                      log_denied(self->call_.method.row->path, *self, admitted);
-                      if (!admitted.ok()) {
-                        name_caller(*self);
-                        return self->answer(told(*self->call_.method.row, admitted));
-                      }
-                      self->post([self] {
-                        if (!self->cancelled()) self->read_request();
-                      });
-                    });
+    row.gate->admit(shared_from_this(), right, [self = shared_from_this()](const Status& admitted) {
+      log_denied(self->call_.method.row->path, *self, admitted);
+      if (!admitted.ok()) {
+        name_caller(*self);
+        return self->answer(told(*self->call_.method.row, admitted));
+      }
+      self->post([self] {
+        if (!self->cancelled()) self->read_request();
+      });
+    });
   }
 
   void read_request() {

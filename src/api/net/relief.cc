@@ -19,6 +19,7 @@ namespace {
 struct HeldConnection {
   size_t bytes;
   Holding* holding;
+  int64_t login_ms = holding->logs_in ? holding->opened_ms : INT64_MAX;
 
   Holding* take_heaviest() {
     bytes = 0;
@@ -26,15 +27,20 @@ struct HeldConnection {
   }
 };
 
-// Networks of hosts of connections: each level is a heap by weight.
+// Networks of hosts of connections: each level is a heap by weight. Of equal logins the newest goes first. If chance
+// decided, a lasting flood would hit each of them before its turn.
 template <typename Part>
 struct HeldGroup {
   size_t bytes = 0;
+  int64_t login_ms = 0;
   std::vector<Part> parts;
 
-  static bool lighter(const Part& a, const Part& b) { return a.bytes < b.bytes; }
+  static bool lighter(const Part& a, const Part& b) {
+    return std::pair(a.bytes, a.login_ms) < std::pair(b.bytes, b.login_ms);
+  }
   void add(Part part) {
     bytes += part.bytes;
+    login_ms = std::max(login_ms, part.login_ms);
     parts.push_back(std::move(part));
     std::ranges::push_heap(parts, lighter);
   }
@@ -141,7 +147,8 @@ std::vector<Holding> Relief::own_holdings() const {
                    .of_stranger = connection.has_user() ? 0 : held,
                    .stranger_rank = held >= kLittleBytes ? held : small_rank,
                    .standing = connection.standing_bytes(),
-                   .lasting = is_short ? connection.lasting_bytes() : 0});
+                   .lasting = is_short ? connection.lasting_bytes() : 0,
+                   .logs_in = connection.logs_in()});
   });
   return own;
 }

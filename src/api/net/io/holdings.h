@@ -31,6 +31,7 @@ struct Holding {
   size_t stranger_rank = 0;  // decides which stranger goes first
   size_t standing = 0;
   size_t lasting = 0;
+  bool logs_in = false;
   bool is_exempt = false;  // see Relief
 };
 
