@@ -490,6 +490,19 @@ class Members(unittest.TestCase):
             member.start("")
         self.eventually(two[0].serves, "two are a majority")
 
+    def test_the_last_write_of_an_idle_cluster_is_in_the_directory_of_each_member(self):
+        self.start_three()
+        revision = int(self.members[0].call("/v3/kv/put", {"key": b64("k")}, timeout=60)["header"]["revision"])
+
+        def revision_after_crash(member):
+            with tempfile.TemporaryDirectory() as copy:
+                subprocess.run(["cp", "-a", member.data, f"{copy}/data"], capture_output=True, check=False)
+                status = subprocess.run([KVCTL, "snapshot", "status", "-w", "json", f"{copy}/data"], capture_output=True, check=False)
+            return status.returncode == 0 and json.loads(status.stdout)["revision"]
+
+        for member in self.members:
+            self.eventually(lambda: revision_after_crash(member) == revision, f"{member.name} has stored its commit index")
+
     def test_a_founder_that_lost_its_disk_stops_for_a_learner_too(self):
         founder = self.member("m1")
         founder.start(f"m1={founder.peer_url}")

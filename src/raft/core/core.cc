@@ -158,7 +158,7 @@ void Core::State::hand_out_committed(Ready& ready) {
 
 bool Core::State::has_ready() const {
   if (!messages_.empty() || !messages_when_persisted_.empty() || !reads_.empty() || contradiction_ ||
-      log_.has_unwritten() || hard_ != hard_handed_out_ || soft_state() != soft_handed_out_ ||
+      log_.has_unwritten() || hard_ != hard_handed_out_ || wants_sync_ || soft_state() != soft_handed_out_ ||
       may_hand_out_committed() || (installing_ && !installing_->handed_out)) {
     return true;
   }
@@ -184,10 +184,10 @@ Ready Core::State::take_ready() {
   ready.number = ++ready_number_;
   if (const SoftState now = soft_state(); now != soft_handed_out_) ready.soft_state = soft_handed_out_ = now;
   ready.entries = log_.take_unwritten(ready.number);
-  if (hard_ != hard_handed_out_) {
+  if (hard_ != hard_handed_out_ || wants_sync_) {
     const bool promise = hard_.term != hard_handed_out_.term || hard_.vote != hard_handed_out_.vote;
     if (promise && hard_.vote == options_.id) self_votes_.push_back({ready.number, hard_.term});
-    ready.must_sync = promise;
+    ready.must_sync = std::exchange(wants_sync_, false) || promise;
     ready.hard_state = hard_handed_out_ = hard_;
   }
   ready.must_sync = ready.must_sync || !ready.entries.empty();
@@ -245,6 +245,7 @@ void Core::read_index(uint64_t id) { state_->read_index(id); }
 void Core::transfer_leadership(NodeId to) { state_->transfer_leadership(to); }
 void Core::campaign() { state_->campaign(); }
 void Core::step_down() { state_->step_down(); }
+void Core::sync_hard_state() { state_->sync_hard_state(); }
 void Core::persisted(uint64_t ready_number) { state_->persisted(ready_number); }
 void Core::applied(Index index) { state_->applied(index); }
 Configuration Core::apply_change(const ConfigChange& change) { return state_->apply_change(change); }

@@ -188,6 +188,8 @@ class Core {
   void campaign();
   // The member gives up leadership, if it has it, and does not stand for election for one election timeout.
   void step_down();
+  // The next Ready has the hard state and must be synced, even if nothing has changed.
+  void sync_hard_state();
 
   // ---- acknowledgements ----
   void persisted(uint64_t ready_number);  // that Ready and all before it are on disk

@@ -41,6 +41,7 @@ class Core::State {
   void transfer_leadership(NodeId to);
   void campaign();
   void step_down();
+  void sync_hard_state() { wants_sync_ = true; }
   void persisted(uint64_t ready_number);
   void applied(Index index);
   Configuration apply_change(const ConfigChange& change);
@@ -201,6 +202,7 @@ class Core::State {
   uint64_t ready_number_ = 0;
   SoftState soft_handed_out_;
   HardState hard_handed_out_;
+  bool wants_sync_ = false;
   struct SelfVote {
     uint64_t ready_number;
     Term term;

@@ -60,6 +60,7 @@ void Replica::tick() {
     if (call) call(errors::canceled(), nullptr);
   for (; !forwarded_.empty() && forwarded_.front().second <= now_ms_; forwarded_.pop_front())
     forwarded_bytes_ -= forwarded_.front().first->size();
+  sync_commit_when_idle();
   truncate_log();
   look_for_lost_entries();
 }
@@ -215,9 +216,22 @@ void Replica::hand_to_log(Ready& ready) {
       return reply != nullptr && reply->accepted;
     });
   }
+  if (write.sync) {
+    commit_unsynced_since_ms_.reset();
+  } else if (write.hard_state && !commit_unsynced_since_ms_) {
+    commit_unsynced_since_ms_ = now_ms_;
+  }
   if (write_under_way_since_ms_ == 0) write_under_way_since_ms_ = now_ms_;
   last_write_ = write.number;
   driver_.write(std::move(write));
+}
+
+// The commit index usually reaches the disk with the next entry, which may never come. Raft can do without it. But
+// after a crash, serializable reads and a backup of the directory go only as far. A lone member's whole log counts.
+void Replica::sync_commit_when_idle() {
+  constexpr int64_t kIdleMs = 1000;
+  if (only_member_ || fetched_ || !commit_unsynced_since_ms_) return;
+  if (now_ms_ - *commit_unsynced_since_ms_ >= kIdleMs) core_.sync_hard_state();
 }
 
 void Replica::written(Written&& done) {

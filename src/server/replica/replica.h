@@ -149,6 +149,7 @@ class Replica {
   // ---- what the core hands out ----
   void work_off_readys();
   void hand_to_log(raft::Ready& ready);
+  void sync_commit_when_idle();
   void hand_to_apply(std::vector<raft::Entry>&& entries);
   void note_new_term(const std::vector<CommittedEntry>& committed);
   void contradicted(const raft::Contradiction& found);
@@ -186,6 +187,7 @@ class Replica {
   int64_t write_under_way_since_ms_ = 0;
   uint64_t last_write_ = 0;
   std::optional<raft::HardState> hard_state_;  // the last that the core has handed out
+  std::optional<int64_t> commit_unsynced_since_ms_;
 
   PacedProposals proposals_;
   bool propose_again_ = false;
