@@ -9,6 +9,8 @@
 #include <cstdio>
 #include <memory>
 
+#include "base/utf8.h"
+
 namespace kv {
 namespace {
 
@@ -38,7 +40,7 @@ std::string_view level_name(LogLevel level) {
 
 void append_json_string(std::string& out, std::string_view text) {
   out += '"';
-  for (const char c : text) {
+  for (const char c : valid_utf8(text)) {
     switch (c) {
       case '"': out += "\\\""; break;
       case '\\': out += "\\\\"; break;

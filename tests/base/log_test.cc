@@ -75,6 +75,12 @@ TEST_F(Log, A_hostile_value_comes_back_whole_out_of_json) {
   EXPECT_EQ(nlohmann::json::parse(line)["key"].get<std::string>(), kHostile);
 }
 
+TEST_F(Log, A_value_that_is_cut_inside_a_character_leaves_json_valid) {
+  set_log_format(LogFormat::kJson);
+  const std::string line = captured([] { log_error("refused", {{"user", "€\xe2"}}); });
+  EXPECT_EQ(nlohmann::json::parse(line)["user"], "€\ufffd");
+}
+
 TEST_F(Log, Levels_below_the_chosen_one_are_silent) {
   set_log_level(LogLevel::kWarning);
   EXPECT_FALSE(log_enabled(LogLevel::kInfo));
