@@ -45,7 +45,7 @@ if(NOT KVD_SANITIZE)
   add_test(NAME kvd_slow_links COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/slow_links_test.py $<TARGET_FILE:kvd>)
   add_test(NAME kvd_second_history COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/second_history_test.py $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl>)
   set_tests_properties(kvd_crowds kvd_false_server kvd_large_commands kvd_second_history kvd_trusted_proxies PROPERTIES TIMEOUT 1200)
-  # On an overloaded machine a flood can still get honest logins closed: see "Known gaps" in docs/security.md.
+  # Its floods take both cores.
   set_tests_properties(kvd_crowds PROPERTIES RUN_SERIAL ON)
   # Its links are threads of the test, which need their share of the cores.
   set_tests_properties(kvd_slow_links PROPERTIES TIMEOUT 1200 RUN_SERIAL ON)

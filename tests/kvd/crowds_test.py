@@ -339,9 +339,9 @@ class SlowLogins(OneMember):
         # Until its request has been read, a connection is a stranger like any other. So these come in a calm moment.
         while flood:
             flood.popitem()[1].close()
-        until(self.has_emptied_its_line)
+        until(self.has_read_everything)
         logins = [self.send_from(f"127.9.{host}.9", self.login_of(f"mistyped {host}")) for host in range(100)]
-        until(self.has_emptied_its_line)
+        until(self.has_read_everything)
         for _ in range(3):
             come_again()
         self.assertGreaterEqual(sum(map(self.is_answered, logins)), 90)
@@ -349,7 +349,7 @@ class SlowLogins(OneMember):
     def test_those_that_wait_outlast_a_flood_that_never_repeats_a_host(self):
         self.enable_authentication()
         logins = [self.send_from(f"127.9.{host}.9", self.login_of(f"mistyped {host}")) for host in range(100)]
-        until(self.has_emptied_its_line)
+        until(self.has_read_everything)
         for host in range(6000):
             with contextlib.suppress(ConnectionError):
                 self.send_from(f"127.{10 + host // 250}.{host % 250}.1", self.login_of(f"made up {host}", padding=4000))
@@ -363,11 +363,12 @@ class SlowLogins(OneMember):
             return login.recv(100) != b""
         return False
 
-    def has_emptied_its_line(self):
-        """A health check would pass that line. Each of these requests waits at its end."""
-        with contextlib.suppress(ConnectionError):
-            return all(self.send_from(f"127.8.{network}.1", b"GET /version HTTP/1.0\r\n\r\n").recv(1) for network in range(4))
-        return False
+    def has_read_everything(self):
+        """The kernel knows. An answer to a further request proves nothing, because networks take turns."""
+        close_wait = "08"
+        with open("/proc/net/tcp", encoding="ascii") as table:
+            return not any(local == f"0100007F:{self.member.client:04X}" and (state == close_wait or not queues.endswith(":00000000"))
+                           for _, local, _, state, queues, *_ in map(str.split, table))
 
     @staticmethod
     def login_of(name, padding=1):

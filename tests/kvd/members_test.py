@@ -18,7 +18,6 @@ import tempfile
 import threading
 import time
 import unittest
-import urllib.request
 
 sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "harness"))
 from ports import free_port  # noqa: E402
@@ -471,19 +470,13 @@ class Members(unittest.TestCase):
         self.assertIn("Is its disk mounted?", founder.said().splitlines()[-1])
 
     def test_a_removal_outlasts_a_crash_of_all_members(self):
-        def syncs(member):
-            with urllib.request.urlopen(f"http://127.0.0.1:{member.client_port}/metrics", timeout=60) as page:
-                return next(int(line.split()[1]) for line in page if line.startswith(b"etcd_disk_wal_fsync_duration_seconds_count"))
-
-        self.start_three()
+        self.start_three("--pipeline-threads=1")  # one thread writes the log, and only then applies it
         never_ran = self.add("m4")
         self.kvctl("put", "k", "v")
         self.eventually(lambda: all(m.serves() for m in self.members), "all have that")
-        its_id = self.id_of(never_ran)
-        before = {member: syncs(member) for member in self.members}
-        self.kvctl("member", "remove", its_id)
-        self.eventually(lambda: sum(syncs(m) >= before[m] + 2 for m in before) >= 2, "two sync the entry, and then its commit")
-        two = sorted(self.members, key=lambda m: before[m] - syncs(m))[:2]
+        self.kvctl("member", "remove", self.id_of(never_ran))
+        two = self.members[:2]
+        self.eventually(lambda: all(len(m.call("/v3/cluster/member/list", {})["members"]) == 3 for m in two), "two have applied it")
         for member in self.members:
             member.end()
         for member in two:
