@@ -269,6 +269,13 @@ std::unique_ptr<WatchStream> LocalMember::watch(CallPtr call, std::shared_ptr<Wa
     sink->finish(std::move(refused));
     return nullptr;
   }
+  // Several I/O threads can open and drop streams faster than the hub closes them. Strangers are refused first.
+  constexpr size_t kMaxClosingForStrangers = 6000, kMaxClosingForUsers = 12'000;
+  const bool is_user = call->by_member || (call->client && call->client->user_seen);
+  if (watch_parts_.hub->closing_streams() > (is_user ? kMaxClosingForUsers : kMaxClosingForStrangers)) {
+    sink->finish({Code::kUnavailable, "etcdserver: too many watch streams are being closed"});  // clients try again
+    return nullptr;
+  }
   auto stream = std::make_unique<WatchStream>(watch_parts_, std::move(call), std::move(sink));
   if (needs_leader) stream->end_without(leaderless_);
   return stream;

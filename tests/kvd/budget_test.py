@@ -456,6 +456,24 @@ class Siege(Crowd):
         self.assertLess(self.cpu_seconds() - before, 30)
 
 
+class WatchersThatLeave(Crowd):
+    def flags(self, directory):
+        return ["--io-threads=8"]
+
+    def test_their_requests_do_not_pile_up_at_the_thread_of_watches(self):
+        progress_requests = http2(head("/etcdserverpb.Watch/Watch", **GRPC), message(field(3, b"")) * 70, 100, end=False)
+        kept = collections.deque()
+        for number in range(4000):
+            with contextlib.suppress(ConnectionError):
+                kept.append(client := self.connect(number))
+                client.sendall(progress_requests)
+            if len(kept) > 200:
+                kept.popleft().close()
+            if number % 20 == 0:
+                self.version()  # paces the crowd
+        self.expect_the_budget()
+
+
 class IdleCrowd(Crowd):
     def test_a_newcomer_is_not_taken_for_the_heaviest_of_them(self):
         def open_stream(client, number, padding):

@@ -97,7 +97,8 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
   void close(std::optional<Status> status) {
     closing_ = true;
     if (end_early(status)) return;
-    (void)post([self = shared_from_this(), status = std::move(status)](WatchHub& hub) {
+    auto counted = is_counted_as_closing_.exchange(true) ? nullptr : parts_.hub->count_closing();
+    (void)post([self = shared_from_this(), status = std::move(status), counted = std::move(counted)](WatchHub& hub) {
       if (self->stream_ == nullptr) return;
       if (status) self->sink_->finish(*status);
       hub.close(std::exchange(self->stream_, nullptr));
@@ -115,7 +116,7 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
 
   size_t waiting() const { return posted_.load() + held_.load(); }
 
-  bool is_full() const { return waiting() >= (short_of_memory_ ? 1 : kWaitingMax); }
+  bool is_full() const { return waiting() >= (short_of_memory_ || parts_.hub->is_crowded() ? 1 : kWaitingMax); }
 
   void when_waiting(size_t below, absl::AnyInvocable<void()> ready) {
     {
@@ -432,6 +433,7 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
   Phase phase_ = Phase::kWaiting;
   std::vector<HubWork> early_;
 
+  std::atomic<bool> is_counted_as_closing_{false};
   std::atomic<bool> closing_{false};          // requests that still wait are dropped
   std::atomic<bool> was_permitted_{false};    // a watch; set for a proxy's stream only
   std::atomic<bool> short_of_memory_{false};  // for the last request

@@ -13,6 +13,8 @@
 namespace kv::store {
 namespace {
 
+constexpr size_t kCrowdedWork = 8192;
+
 // etcd times the loop that serves one stream. Here one loop serves all.
 struct LoopMetrics {
   static Histogram& seconds(const std::string& name, const std::string& help) {
@@ -59,9 +61,15 @@ bool WatchHubThread::post(Work work, uint64_t connection) {
     const std::lock_guard lock(mutex_);
     if (stopped_) return false;
     work_.emplace(connection, std::move(work));
+    is_crowded_.store(work_.size() > kCrowdedWork, std::memory_order_relaxed);
   }
   wake();
   return true;
+}
+
+std::shared_ptr<void> WatchHubThread::count_closing() {
+  ++closing_streams_;
+  return {nullptr, [this](void*) { --closing_streams_; }};
 }
 
 WatchHubThread::Work WatchHubThread::take_next() {
@@ -69,6 +77,7 @@ WatchHubThread::Work WatchHubThread::take_next() {
   const auto after = work_.upper_bound(served_);
   auto next = work_.extract(after != work_.end() ? after : work_.begin());
   served_ = next.key();
+  is_crowded_.store(work_.size() > kCrowdedWork, std::memory_order_relaxed);
   return std::move(next.mapped());
 }
 
@@ -126,10 +135,15 @@ void WatchHubThread::run() {
     const double serving_seconds = std::max(kLeastServingSeconds, last_step_seconds);
     const Stopwatch serving;
     size_t done = 0;
-    for (; done < waiting && serving.seconds() < serving_seconds; ++done) take_next()(hub_);
+    // The requests that wait hold memory, which only this thread can free. So it spends a pause on them.
+    const auto may_serve = [&] {
+      const std::chrono::duration<double> spent(serving.seconds());
+      return spent.count() < serving_seconds || (spent < MemoryBrake::kLongestPause && MemoryBrake::global().is_on());
+    };
+    for (; done < waiting && may_serve(); ++done) take_next()(hub_);
     if (waiting > 0) metrics.requests.observe(serving.seconds());
 
-    MemoryBrake::global().wait();
+    if (done == waiting) MemoryBrake::global().wait();
     const Stopwatch stepping;
     const int64_t now_ms = clock_.monotonic_ms();
     const bool progress_is_due = hub_.next_ms() <= now_ms;

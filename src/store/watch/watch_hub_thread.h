@@ -8,6 +8,7 @@
 #include <condition_variable>
 #include <cstdint>
 #include <map>
+#include <memory>
 #include <mutex>
 #include <thread>
 
@@ -30,6 +31,13 @@ class WatchHubThread final : public CommitListener {
   // that posts for a client must limit how much a client may have waiting. False after stop(); `work` is then
   // destroyed. Any thread.
   bool post(Work work, uint64_t connection = 0);
+  // Thousands of pieces of work wait. Each stream should then post one at a time. Any thread.
+  bool is_crowded() const { return is_crowded_.load(std::memory_order_relaxed); }
+
+  // A stream whose client has left keeps its memory until this thread closes it, and no connection counts that.
+  // Such a stream counts in closing_streams() while the result lives, which must be part of posted work. Any thread.
+  std::shared_ptr<void> count_closing();
+  size_t closing_streams() const { return closing_streams_.load(std::memory_order_relaxed); }
 
   // Called after each commit, on the apply thread. Costs an atomic exchange when the hub is already
   // working or has no stream.
@@ -62,6 +70,8 @@ class WatchHubThread final : public CommitListener {
   WatchHub hub_;  // the thread's own
   std::atomic<int> state_{kIdle};
   std::atomic<bool> unwatched_{false};  // it sleeps and has no stream: commits need not wake it
+  std::atomic<bool> is_crowded_{false};
+  std::atomic<size_t> closing_streams_{0};
 
   std::mutex mutex_;  // guards all below
   std::condition_variable woken_;
