@@ -58,7 +58,11 @@ Connection::Connection(std::shared_ptr<ServerCore> core, IoThread& thread, std::
 void Connection::queue_up() {
   if (!secure()) {
     auto& unheard = thread_.unheard();
-    if (unheard.size() >= core_->max_unheard) unheard.oldest_or_own(origin_, kManyUnheard)->abandon();
+    if (unheard.size() >= core_->max_unheard) {
+      // A health check may have arrived while this thread was taking over a burst. Reading it frees its place too.
+      auto& oldest = static_cast<Connection&>(*unheard.oldest_or_own(origin_, kManyUnheard));
+      if (!oldest.read_probe()) oldest.abandon();
+    }
     unheard_ = unheard.add(origin_, this);
     return;
   }
