@@ -212,9 +212,9 @@ std::vector<kv::api::Route> ops_routes(Proxy& proxy) {
        [](const std::shared_ptr<kv::api::HttpRequest>&, Reply reply) {
          reply({.content_type = "text/plain; version=0.0.4; charset=utf-8", .body = kv::Metrics::global().render()});
        }},
-      {"GET", "/health", [&proxy](const std::shared_ptr<kv::api::HttpRequest>&, Reply reply) {
+      {"GET", "/health", [&proxy](const std::shared_ptr<kv::api::HttpRequest>& request, Reply reply) {
          auto shared = std::make_shared<Reply>(std::move(reply));
-         proxy.check_health([shared](const Status& status) {
+         proxy.check_health(kv::api::stop_on_cancel(*request), [shared](const Status& status) {
            const std::string body = status.ok() ? R"({"health":"true","reason":""})"
                                                 : R"({"health":"false","reason":"the cluster does not answer"})";
            (*shared)({.status = status.ok() ? 200 : 503, .content_type = "application/json", .body = body + "\n"});

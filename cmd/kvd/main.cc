@@ -311,7 +311,7 @@ int run(kvd::Config config, char* const* argv) {
   while (stop == 0) {
     if (*read == Read::kNotAsked && member.leader() != 0) {
       *read = Read::kUnderWay;
-      member.check_health(/*serializable=*/false,
+      member.check_health(/*serializable=*/false, /*stop=*/{},
                           [read](const kv::Status& status) { *read = status.ok() ? Read::kDone : Read::kNotAsked; });
     }
     if (!ready && *read == Read::kDone) {

@@ -143,7 +143,9 @@ class ClusterProxy final : public Proxy {
 
   const api::CallTable& table() const override { return table_; }
   void stop() override { watches_.stop(); }
-  void check_health(std::function<void(Status)> done) override { health_reads_.add(std::move(done)); }
+  void check_health(std::stop_token stop, std::function<void(Status)> done) override {
+    health_reads_.add(std::move(done), std::move(stop));
+  }
 
  private:
   void read_for_health(std::function<void(Status)> done) {

@@ -4,6 +4,7 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <stop_token>
 #include <string>
 
 #include "api/call_table.h"
@@ -30,8 +31,8 @@ class Proxy {
   static Result<std::unique_ptr<Proxy>> create(const Options& options);
   virtual ~Proxy() = default;
 
-  // `done` is called once, on any thread: whether the cluster answers a linearizable read.
-  virtual void check_health(std::function<void(Status)> done) = 0;
+  // `done` is called once, on any thread: whether the cluster answers a linearizable read. `stop`: the caller has left.
+  virtual void check_health(std::stop_token stop, std::function<void(Status)> done) = 0;
 
   // Lives as long as the proxy, which must outlive all calls.
   virtual const api::CallTable& table() const = 0;

@@ -169,7 +169,7 @@ class LocalMember final : public Member, public MembershipObserver {
     return call.has_leader && (leader() == 0 || is_stalled_) ? errors::no_leader() : Status();
   }
   std::string why_no_leader() const override;
-  void check_health(bool serializable, std::function<void(Status)> done) override;
+  void check_health(bool serializable, std::stop_token stop, std::function<void(Status)> done) override;
 
   bool was_removed(uint64_t id) const override { return removed_members(*store_).contains(id); }
   MemberStats stats() const override;

@@ -8,6 +8,7 @@
 
 #include <functional>
 #include <memory>
+#include <stop_token>
 #include <string>
 #include <vector>
 
@@ -135,8 +136,8 @@ class Member {
   virtual std::string why_no_leader() const = 0;
   virtual std::string cluster_version() const = 0;
   // Ok when it answers linearizable reads, for which it asks a quorum. The first Ok means that it has caught up. With
-  // `serializable`: when it has read from its own state, whether or not there is a leader.
-  virtual void check_health(bool serializable, std::function<void(Status)> done) = 0;
+  // `serializable`: when it has read from its own state, whether or not there is a leader. `stop`: the caller has left.
+  virtual void check_health(bool serializable, std::stop_token stop, std::function<void(Status)> done) = 0;
   // The cluster's alarms as this member knows them, but only those that restrict this member or the cluster.
   virtual std::vector<etcdserverpb::AlarmMember> alarms() const = 0;
   // Whether a table of its state is known to be damaged (guards/damage_check.h). It still serves what it can read.

@@ -38,7 +38,7 @@ MemberStats LocalMember::stats() const {
   return stats;
 }
 
-void LocalMember::check_health(bool serializable, std::function<void(Status)> done) {
+void LocalMember::check_health(bool serializable, std::stop_token stop, std::function<void(Status)> done) {
   if (serializable) {
     if (Status refused = check_readable(/*from_own_state=*/true); !refused.ok()) return done(std::move(refused));
     RangeRequest request;
@@ -48,7 +48,7 @@ void LocalMember::check_health(bool serializable, std::function<void(Status)> do
     return done(store_->range(request, &response));
   }
   if (leader() == 0) return done(errors::no_leader());
-  health_reads_.add(std::move(done));
+  health_reads_.add(std::move(done), std::move(stop));
 }
 
 void LocalMember::read_for_health(const SharedReads::Done& done) {

@@ -340,6 +340,25 @@ TEST(SharedReads, Those_who_find_no_place_share_a_read_that_begins_later) {
   EXPECT_EQ(under_way.size(), SharedReads::kMaxUnderWay + 2);
 }
 
+TEST(SharedReads, Cancelled_checks_do_not_pile_up_while_reads_hang) {
+  std::deque<SharedReads::Done> under_way;
+  SharedReads reads([&](SharedReads::Done done) { under_way.push_back(std::move(done)); });
+  for (size_t i = 0; i < SharedReads::kMaxUnderWay; ++i) reads.add([](const Status&) {});
+  std::optional<Status> of_patient;
+  reads.add([&](const Status& status) { of_patient = status; });
+  constexpr size_t kLeft = 1000;
+  size_t cancelled = 0;
+  for (size_t i = 0; i < kLeft; ++i) {
+    std::stop_source client;
+    reads.add([&](const Status& status) { cancelled += status == errors::canceled(); }, client.get_token());
+    client.request_stop();
+  }
+  EXPECT_GE(cancelled, kLeft - SharedReads::kSweepEvery);
+  under_way.front()(Status());
+  under_way.back()(Status());
+  EXPECT_EQ(of_patient, Status());
+}
+
 // Each heartbeat here begins a term and commits an entry.
 TEST_P(EngineTest, The_thread_that_delivers_a_heartbeat_leaves_the_disk_to_the_engine) {
   for (uint64_t i = 1; i <= 20; ++i) {

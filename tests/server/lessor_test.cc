@@ -58,6 +58,23 @@ TEST(Lessor, A_keep_alive_counts_the_time_anew) {
   EXPECT_EQ(expired(lessor.due(9001)), std::vector<int64_t>{7});
 }
 
+TEST(LeaseCalls, Without_a_leader_only_the_keep_alives_of_clients_that_stay_wait) {
+  LeaseCalls calls{LeaseCalls::Options()};
+  LeaseCalls::Work work;
+  const CallPtr stays = OwnCall::of_member(), leaves = OwnCall::of_member();
+  for (const CallPtr& call : {stays, leaves}) {
+    auto question = std::make_unique<LeaseCalls::Question>();
+    question->request.mutable_lease_keep_alive()->set_id(7);
+    question->expires_ms = 7000;
+    question->call = call;
+    calls.ask(std::move(question), 0, &work);
+  }
+  leaves->cancel();
+  while (calls.next_ms() < 500) calls.tick(calls.next_ms(), &work);
+  ASSERT_EQ(work.answer.size(), 1u);
+  EXPECT_EQ(work.answer[0].question->call, leaves);
+}
+
 // A leader whose rounds end only when the test says so. Lease 7 has a TTL of 2 s from time 0.
 class SlowRounds : public testing::Test {
  protected:

@@ -23,7 +23,7 @@ using server::Member;
 
 using Reply = absl::AnyInvocable<void(HttpResponse)>;
 // Calls `done` once, from any thread: with ok, or why the check failed.
-using Check = std::function<void(Member& member, std::function<void(Status)> done)>;
+using Check = std::function<void(Member& member, const std::stop_token& stop, std::function<void(Status)> done)>;
 struct NamedCheck {
   std::string name;
   Check run;
@@ -62,7 +62,7 @@ bool is_given(std::string_view query, std::string_view name) {
 
 // Uses the member's own view of the alarms. When a member is cut off, only the checks that ask a quorum may report it;
 // no other check may fail or wait because of it.
-void check_corruption(Member& member, const std::function<void(Status)>& done) {
+void check_corruption(Member& member, const std::stop_token&, const std::function<void(Status)>& done) {
   Status status = member.is_damaged() ? server::errors::damaged_state() : Status();
   for (const auto& alarm : member.alarms()) {
     if (alarm.alarm() == AlarmType::CORRUPT) status = {Code::kDataLoss, "alarm activated: CORRUPT"};
@@ -70,7 +70,7 @@ void check_corruption(Member& member, const std::function<void(Status)>& done) {
   done(std::move(status));
 }
 
-void check_non_learner(Member& member, std::function<void(Status)> done) {
+void check_non_learner(Member& member, const std::stop_token&, std::function<void(Status)> done) {
   member.status(std::make_shared<OwnCall>(), std::make_unique<etcdserverpb::StatusRequest>(),
                 [done = std::move(done)](Status status, etcdserverpb::StatusResponse&& response) {
                   if (response.islearner()) status = {Code::kUnavailable, "not supported for learner"};
@@ -80,10 +80,13 @@ void check_non_learner(Member& member, std::function<void(Status)> done) {
 
 NamedCheck read_check(bool serializable) {
   return {serializable ? "serializable_read" : kLinearizableRead,
-          [serializable](Member& member, std::function<void(Status)> done) {
-            member.check_health(serializable, std::move(done));
+          [serializable](Member& member, const std::stop_token& stop, std::function<void(Status)> done) {
+            member.check_health(serializable, stop, std::move(done));
           }};
 }
+
+// The client has left. That says nothing about health, so it counts in no metric.
+void reply_cancelled(Reply& reply) { reply({.status = 503}); }
 
 // ---- a run of checks ----
 
@@ -106,11 +109,13 @@ class CheckRun : public std::enable_shared_from_this<CheckRun> {
         checks_(std::move(checks)),
         verbose_(is_given(request.query, "verbose")),
         exchange_(request.exchange),
+        stop_(stop_on_cancel(request)),
         reply_(std::move(reply)) {}
 
   void next() {
     if (at_ == checks_.size()) return answer();
-    checks_[at_].run(member_, [self = shared_from_this()](const Status& status) {
+    checks_[at_].run(member_, stop_, [self = shared_from_this()](const Status& status) {
+      if (status == server::errors::canceled()) return reply_cancelled(self->reply_);
       const std::string& name = self->checks_[self->at_++].name;
       count(self->type_, name, status.ok());
       self->failed_ = self->failed_ || !status.ok();
@@ -143,6 +148,7 @@ class CheckRun : public std::enable_shared_from_this<CheckRun> {
   const Checks checks_;
   const bool verbose_;
   const std::shared_ptr<HttpExchange> exchange_;  // may be null
+  const std::stop_token stop_;
   Reply reply_;
   size_t at_ = 0;
   bool failed_ = false;
@@ -210,7 +216,8 @@ void health(Member& member, const HttpRequest& request, Reply reply) {
     return answer_health(reply, "STATE DAMAGED", "see \"Damaged member\" in docs/runbook.md");
   if (!serializable && member.leader() == 0) return answer_health(reply, "RAFT NO LEADER", member.why_no_leader());
   auto shared = std::make_shared<Reply>(std::move(reply));
-  member.check_health(serializable, [shared](const Status& read) {
+  member.check_health(serializable, stop_on_cancel(request), [shared](const Status& read) {
+    if (read == server::errors::canceled()) return reply_cancelled(*shared);
     answer_health(*shared, read.ok() ? "" : "RANGE ERROR:" + std::string(read.text()));
   });
 }

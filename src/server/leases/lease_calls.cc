@@ -15,6 +15,8 @@ namespace {
 constexpr int64_t kRetryMs = 50;
 // A question that waits for the log is checked again after this long in any case. The log wakes it sooner.
 constexpr int64_t kLogRetryMs = 1000;
+// Without a leader, all questions are checked together this often. One whose client has left must free its call.
+constexpr int64_t kSweepMs = 100;
 
 Counter& renewals() {
   static Counter& counter = Metrics::global().counter("etcd_debugging_lease_renewed_total", "Keep-alives that counted");
@@ -122,7 +124,10 @@ void LeaseCalls::ask(QuestionPtr question, int64_t now_ms, Work* work) {
     response.set_ask_again(true);
     return work->answer.push_back({std::move(question), errors::not_leader(), std::move(response)});
   }
-  if (!leader_) return wait(std::move(question), Lessor::kNever, errors::no_leader(), work);
+  if (!leader_) {
+    const int64_t retry_ms = question->call ? (now_ms / kSweepMs + 1) * kSweepMs : Lessor::kNever;
+    return wait(std::move(question), retry_ms, errors::no_leader(), work);
+  }
   work->ask.emplace_back(leader_, std::move(question));
 }
 

@@ -8,6 +8,7 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <stop_token>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -106,6 +107,13 @@ class HttpExchange {
   // Calls `due` once in `ms`, unless the exchange is over by then or this is called again. On the I/O thread.
   virtual void call_after(int64_t ms, absl::AnyInvocable<void()> due) = 0;
 };
+
+// A token that is stopped when the request is cancelled. It takes the exchange's on_cancel.
+inline std::stop_token stop_on_cancel(const HttpRequest& request) {
+  std::stop_source source;
+  if (request.exchange) request.exchange->on_cancel = [source]() mutable { source.request_stop(); };
+  return source.get_token();
+}
 
 // Both handlers are called on an I/O thread and must not block. This one gets the complete request, whose body is
 // bounded by max_request_bytes (413) and body_timeout_ms (408). `reply` is called exactly once, from any thread.
