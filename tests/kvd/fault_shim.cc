@@ -3,7 +3,7 @@
 // selects the calls: "sync" or "write". With "hang", syncs do not return until the file changes or is removed. With
 // "full", writes fail with ENOSPC, and no disk has free space. With "hang-state", only the syncs below "state" wait.
 // With "hang-reads", the reads of the threads that apply the log wait as the syncs do with "hang". With "hang-all",
-// the reads of the thread of watches and all syncs wait.
+// the reads of the thread of watches and all syncs wait. With "slow", each sync of the log takes 1.1 s.
 //
 // The wall clock is ahead by an hour for each byte of the file named by KVD_TEST_CLOCK.
 #include <dlfcn.h>
@@ -44,7 +44,7 @@ bool is_fault(int fd, const char* kind) {
     const ssize_t n = readlink(link, path, sizeof path - 1);
     if (n > 0) {
       path[n] = 0;
-      fault = std::strstr(path, "/state/") != nullptr ||
+      fault = (std::strstr(path, "/state/") != nullptr && std::strcmp(kind, "slow") != 0) ||
               (std::strstr(path, "/log/") != nullptr && std::strcmp(kind, "hang-state") != 0);
     }
   }
@@ -54,6 +54,7 @@ bool is_fault(int fd, const char* kind) {
 
 bool sync_fails(int fd) {
   while (is_fault(fd, "hang-state") || is_fault(fd, "hang") || is_fault(fd, "hang-all")) usleep(10'000);
+  if (is_fault(fd, "slow")) usleep(1'100'000);
   return is_fault(fd, "sync");
 }
 

@@ -18,6 +18,7 @@ import time
 import unittest
 import urllib.error
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 
 from json_stream import JsonStream
 from kvd_process import Member, Refused, Unreachable, cluster, until
@@ -153,6 +154,32 @@ class IoError(unittest.TestCase):
         self.assertTrue(members[leader].running())
         os.remove(self.trigger)
         until(lambda: all(m.serves() for m in members))
+
+    def slow_cluster(self):
+        """Each sync takes longer than the election timeout. Returns the members, the leader first."""
+        members = cluster(KVD, self.directory, 3, flags=["--pipeline-threads=3"])
+        for member in members:
+            self.addCleanup(member.start(self.shim).end)
+        until(lambda: all(m.serves() for m in members))
+        statuses = {m: m.call("/v3/maintenance/status", {}) for m in members}
+        self.fail_disk("slow")
+        return sorted(members, key=lambda m: statuses[m].get("leader") != statuses[m]["header"]["member_id"])
+
+    def test_a_leader_stays_when_all_disks_are_slow(self):
+        members = self.slow_cluster()
+        with ThreadPoolExecutor(3) as threads:  # the members' syncs get out of step
+            list(threads.map(lambda member: [member.put("k", "v", timeout=60) for _ in range(3)], members))
+        self.assertNotIn("giving up leadership", "".join(member.log() for member in members))
+
+    def test_members_with_slow_disks_elect_a_leader(self):
+        leader, *others = self.slow_cluster()
+        leader.end()
+
+        def writes():
+            with contextlib.suppress(Refused, Unreachable):
+                return others[0].put("k", "v")
+
+        until(writes, what="a write")
 
     def test_a_follower_whose_disk_hangs_sends_its_watchers_away(self):
         members = cluster(KVD, self.directory, 3,

@@ -244,7 +244,8 @@ void Scenario::run(const Words& words) {
   } else if (verb == "timeout") {
     const Role before = core.status().soft_state.role;
     const Term term = core.term();
-    for (uint32_t i = 0; i < 2 * node.options.election_ticks; ++i) {
+    // A pre-candidate that stands again shows no change. Without pre-votes, terms rise and the timeout grows.
+    for (uint32_t i = 0; i < (node.options.pre_vote ? 2 : 16) * node.options.election_ticks; ++i) {
       core.tick();
       if (core.status().soft_state.role != before || core.term() != term) break;
     }

@@ -51,6 +51,7 @@ class LogReader {
 struct CoreOptions {
   NodeId id;
   // A follower stands for election after a random number of ticks in [election_ticks, 2 * election_ticks).
+  // From the second term in a row without a leader, each term doubles that time, up to eight times as long.
   uint32_t election_ticks = 10;
   uint32_t heartbeat_ticks = 1;
   bool pre_vote = true;      // 9.6

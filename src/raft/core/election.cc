@@ -46,6 +46,7 @@ void Core::State::become_pre_candidate() {
 void Core::State::become_candidate(bool transfer) {
   leave_role();
   ++hard_.term;
+  ++leaderless_terms_;
   hard_.vote = options_.id;
   role_.emplace<Candidate>();  // its own vote counts once it is on disk, see persisted()
   reset_election_timer();
@@ -83,6 +84,7 @@ void Core::State::become_leader() {
   KV_CHECK(std::holds_alternative<Candidate>(role_), "only a candidate becomes leader");
   Leader& leader = role_.emplace<Leader>();
   election_elapsed_ = 0;
+  leaderless_terms_ = 0;
   for (const NodeId id : members(configuration_)) {
     if (id != options_.id) leader.peers.push_back(make_peer(id));
   }

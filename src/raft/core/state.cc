@@ -15,6 +15,8 @@ constexpr uint64_t kMaxNumber = uint64_t{1} << 62;
 constexpr uint32_t kSnapshotPatience = 10;
 // After this many election timeouts a read is refused, although the other members are heard.
 constexpr uint32_t kReadPatience = 10;
+// Of the election timeout, while elections fail.
+constexpr uint32_t kMaxDoublings = 3;
 
 // The largest accepted jump from a member's term to a received one: one election per millisecond for seven weeks.
 constexpr uint64_t kMaxLeap = 1ULL << 32;
@@ -109,6 +111,7 @@ void Core::State::become_follower(Term term, NodeId leader) {
   if (term > hard_.term) {
     hard_.term = term;
     hard_.vote = NodeId(0);
+    ++leaderless_terms_;
   }
   role_ = Follower{.leader = leader, .reads = {}};
   if (led) reset_election_timer();
@@ -118,6 +121,13 @@ void Core::State::reset_election_timer() {
   election_elapsed_ = 0;
   // 3.4: random, so that members rarely stand at the same time.
   election_timeout_ = options_.election_ticks + static_cast<uint32_t>(random_.below(options_.election_ticks));
+}
+
+// An election takes two syncs in a row, the candidate's and the voter's. On slow disks the next one would always begin
+// first. So the timeout doubles with each further term without a leader, as in PBFT (Castro and Liskov, 1999, 4.5.2).
+bool Core::State::is_election_due() const {
+  const uint32_t doublings = std::clamp(leaderless_terms_, 1U, kMaxDoublings + 1) - 1;
+  return election_elapsed_ >= uint64_t{election_timeout_} << doublings;
 }
 
 bool Core::State::heard_from_leader(NodeId from) {
@@ -133,6 +143,7 @@ bool Core::State::heard_from_leader(NodeId from) {
     return false;
   }
   election_elapsed_ = 0;
+  leaderless_terms_ = 0;
   return true;
 }
 
@@ -149,7 +160,7 @@ void Core::State::tick() {
     for (const uint64_t number : follower->reads.to_repeat(options_.election_ticks))
       send(follower->leader, ReadIndexRequest{.id = number});
   }
-  if (election_elapsed_ < election_timeout_) return;
+  if (!is_election_due()) return;
   if (may_stand()) {
     campaign();
     return;

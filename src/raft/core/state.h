@@ -78,6 +78,7 @@ class Core::State {
   // `leader` 0: not known. Does not touch the election timer: only a leader's message or a granted vote does (3.4).
   void become_follower(Term term, NodeId leader);
   void reset_election_timer();
+  bool is_election_due() const;
   // A message arrived that only the leader of our term sends. False: the sender can't be that leader; drop the message.
   bool heard_from_leader(NodeId from);
   bool plausible(const Message& message) const;
@@ -179,6 +180,7 @@ class Core::State {
 
   uint32_t election_elapsed_ = 0;  // on a leader: since the last check of the quorum
   uint32_t election_timeout_ = 0;
+  uint32_t leaderless_terms_ = 0;  // begun since this member last knew a leader
 
   Index applied_;
   Index handed_out_;  // committed entries up to here were given to the driver

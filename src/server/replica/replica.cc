@@ -19,6 +19,9 @@ namespace {
 // Beyond that it is dropped.
 constexpr size_t kMaxForwardedBytes = 64 << 20;
 
+// A leader gives up after a write of this many election timeouts, even if its followers have shown no better disks.
+constexpr int64_t kLongestWrite = 10;
+
 PacedProposals::Options pace_of(const ReplicaOptions& options) {
   return {.max_short_bytes = options.max_entry_bytes / 64,
           .min_window_bytes = options.min_bytes_under_way,
@@ -208,6 +211,7 @@ void Replica::hand_to_log(Ready& ready) {
     size_t bytes = 0;
     for (const raft::Entry& entry : write.entries) bytes += entry.bytes();
     truncation_.appended(write.entries.front().index, write.entries.back().index, bytes);
+    disk_race_.handed_over(write.entries.back().index, write.number, now_ms_);
   }
   // Without acknowledgements the leader soon stops sending. It asks again after each heartbeat.
   if (truncation_.is_backlogged(applied_, core_.commit())) {
@@ -240,6 +244,7 @@ void Replica::written(Written&& done) {
   if (done.begun_after) return log_begun(*done.begun_after);
   // The writes after this one began no earlier than now.
   write_under_way_since_ms_ = done.number == last_write_ ? 0 : now_ms_;
+  disk_race_.written(done.number);
   core_.persisted(done.number);
   if (!done.then_send.empty()) driver_.send(std::move(done.then_send));
 }
@@ -335,18 +340,21 @@ void Replica::show() {
   driver_.show(view_);
 }
 
-// Gives up leadership when a log write has been under way for an election timeout. The followers would commit without
-// this member, but it applies only what is on its own disk. So whatever only the leader can answer (keep-alives, for
-// example) would wait. Where the driver writes on this thread, the member falls silent by itself.
+// Gives up leadership when a log write has been under way for an election timeout, and the followers are much quicker.
+// They commit without this member, but it applies only what is on its own disk. So whatever only the leader can answer
+// (keep-alives, for example) would wait. Where the driver writes on this thread, the member falls silent by itself.
 void Replica::step_down_if_disk_hangs() {
-  if (!core_.is_leader() || !several_voters_ || write_under_way_since_ms_ == 0) return;
-  const int64_t waited_ms = now_ms_ - write_under_way_since_ms_;
+  disk_race_.committed(core_.commit(), now_ms_);
+  const int64_t waited_ms = write_under_way_since_ms_ == 0 ? 0 : now_ms_ - write_under_way_since_ms_;
   const int64_t election_ms = options_.tick_ms * options_.core.election_ticks;
-  if (waited_ms < election_ms) return;
+  const bool hangs =
+      waited_ms >= kLongestWrite * election_ms || (waited_ms >= election_ms && disk_race_.is_lost_after(waited_ms));
+  if (!core_.is_leader() || !several_voters_ || !hangs) return giving_up_since_ms_.reset();
+  if (!giving_up_since_ms_) giving_up_since_ms_ = now_ms_;
   // A transfer moves leadership at once. Stepping down moves it when the others have missed it for long enough.
   const raft::CoreStatus status = core_.status();
   const raft::NodeId to = status.successor([](raft::NodeId) { return false; });
-  const bool hand_over = to && waited_ms < 2 * election_ms;
+  const bool hand_over = to && now_ms_ - *giving_up_since_ms_ < election_ms;
   if (hand_over && status.transferee) return;
   log_warning("the disk does not respond: giving up leadership",
               {{"waited_ms", waited_ms}, {"to", hand_over ? hex_id(to.value()) : "the next election"}});

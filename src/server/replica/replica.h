@@ -26,6 +26,7 @@
 #include "raft/core/core.h"
 #include "server/apply/applier.h"
 #include "server/call/pending_calls.h"
+#include "server/replica/disk_race.h"
 #include "server/replica/log_truncation.h"
 #include "server/replica/log_write.h"
 #include "server/replica/paced_proposals.h"
@@ -186,6 +187,8 @@ class Replica {
   // Since when the log has been busy with the oldest write that it was handed; 0: it has none.
   int64_t write_under_way_since_ms_ = 0;
   uint64_t last_write_ = 0;
+  DiskRace disk_race_;
+  std::optional<int64_t> giving_up_since_ms_;  // its leadership, for a slow disk
   std::optional<raft::HardState> hard_state_;  // the last that the core has handed out
   std::optional<int64_t> commit_unsynced_since_ms_;
 
