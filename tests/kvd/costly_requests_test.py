@@ -236,8 +236,21 @@ class CostlyRequests(OneMember):
         self.member.put("k", LARGE, timeout=60)
         # The answers of the first requests fill the connection, so the others wait.
         body = gzip.compress(field(1, b"k") + field(2, b"z" * 1_000_000) + b"\x20\x02")
-        self.send_unread("/etcdserverpb.KV/Range", [body] * 900, compressed=True).wait_for_refusals(700)
+        self.send_unread("/etcdserverpb.KV/Range", [body] * 900, compressed=True)
+        until(lambda: self.metric('grpc_server_started_total.*grpc_method="Range"') >= 900, what="all calls")
         self.expect_little_memory()
+
+    def test_a_burst_of_compressed_requests_takes_turns(self):
+        body = message(gzip.compress(field(1, b"k") + field(2, b"z" * 100_000)), compressed=True)
+        connection = self.enterContext(contextlib.closing(Connection(self.member.client)))
+        connection.socket.settimeout(120)
+        threading.Thread(target=connection.discard_answers, daemon=True).start()
+        connection.send(frame(WINDOW_UPDATE, 0, 0, (1 << 20).to_bytes(4, "big")))
+        for stream in range(1, 2000, 2):
+            connection.request(stream, head("/etcdserverpb.KV/Put", grpc_encoding="gzip", **GRPC), body)
+        until(lambda: self.metric('grpc_server_handled_total.*grpc_method="Put"') == 1000, what="all answers")
+        self.assertEqual(self.metric("\netcd_mvcc_put_total"), 1000)
+        self.assertLess(self.peak_mib(), BUDGET_MIB)
 
     def test_transactions_of_many_parts_wait_as_bytes(self):
         self.member.put("k", LARGE, timeout=60)

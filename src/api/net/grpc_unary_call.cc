@@ -73,20 +73,15 @@ void GrpcUnaryCall::on_data(std::string_view bytes) {
     session()->expect_upload(*this, reader_.expected());
     session()->consumed(*this, received);
   }
-  if (const size_t held = reader_.buffered() + unread_bytes() + parsed_bytes_; held != held_request_bytes_) {
-    const ptrdiff_t change = static_cast<ptrdiff_t>(held) - static_cast<ptrdiff_t>(held_request_bytes_);
-    held_request_bytes_ = held;
-    if (!session()->hold_request(*this, change)) {
-      refuse(server::errors::connection_full());
-    }
-  }
+  (void)hold(reader_.buffered() + (unread_ ? unread_->payload.size() : 0) + parsed_bytes_);
 }
 
-// A compressed message counts with what it will take. It keeps that until it is answered, which may be long.
-size_t GrpcUnaryCall::unread_bytes() const {
-  if (!unread_) return 0;
-  const size_t inflated = unread_->compressed ? std::min(promised_by_gzip(unread_->payload), max_request_bytes()) : 0;
-  return std::max(unread_->payload.size(), inflated);
+bool GrpcUnaryCall::hold(size_t bytes) {
+  const ptrdiff_t change = static_cast<ptrdiff_t>(bytes) - static_cast<ptrdiff_t>(held_request_bytes_);
+  held_request_bytes_ = bytes;
+  if (change == 0 || session()->hold_request(*this, change)) return true;
+  refuse(server::errors::connection_full());
+  return false;
 }
 
 void GrpcUnaryCall::on_end() {
@@ -97,6 +92,17 @@ void GrpcUnaryCall::on_end() {
   if (!request_ && !unread_) {
     return refuse({Code::kInternal, "grpc: the request ended before its message was complete"});
   }
+  if (request_ || !unread_->compressed) return wait_for_room();
+  // It counts with what it will take, and keeps that until it is answered. Short ones don't wait behind long ones.
+  constexpr size_t kShortBytes = 4 << 10;
+  const size_t bytes = std::min(promised_by_gzip(unread_->payload), max_request_bytes());
+  auto go_on = [self = shared_from_this(), bytes] {
+    if (!self->answered_ && self->hold(std::max(bytes, self->held_request_bytes_))) self->wait_for_room();
+  };
+  bytes <= kShortBytes ? go_on() : session()->when_inflatable(*this, bytes, std::move(go_on));
+}
+
+void GrpcUnaryCall::wait_for_room() {
   if (session()->may_answer(work())) return request_ ? hand_over() : ask_gate();
   waits_for_room_ = true;
   session()->when_room(*this, work(), [self = shared_from_this()] {

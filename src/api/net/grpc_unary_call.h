@@ -37,12 +37,14 @@ class GrpcUnaryCall final : public CallContext, public GrpcCall, public std::ena
   // On the I/O thread: sends what finish() made, unless the call has been answered or has ended.
   void deliver();
   void refuse(const Status& status);
-  size_t unread_bytes() const;
+  // Sets what the request counts for its connection. False: that is too much, and the call was refused.
+  [[nodiscard]] bool hold(size_t bytes);
   Http2Session::Work work() const {
     return method_.row->reads_only ? Http2Session::Work::kRead : Http2Session::Work::kWrite;
   }
   // The steps of a complete request, until one of them refuses it. While authentication is on, nothing that a caller
   // sends is parsed before the gate has admitted the caller.
+  void wait_for_room();
   void ask_gate();
   void read_request();
   void read_apart(bool is_costly);

@@ -204,6 +204,7 @@ void NgHttp2Session::end_stream(Http2Stream& stream) {
   held_heads_ -= stream.head_bytes_;
   memory_.add(-stream.held_request_ - kStreamBytes);
   if (stream.upload_bytes_ != 0) end_upload(stream);
+  if (stream.inflated_bytes_ != 0) end_inflation(stream);
   stream.session_ = nullptr;
   const std::shared_ptr<void> owner = stream.on_closed();
   if (stream.works_waiting_ > 0) drop_waiting(&stream);
@@ -326,7 +327,7 @@ void NgHttp2Session::when_room(Http2Stream& stream, Work kind, absl::AnyInvocabl
 }
 
 bool NgHttp2Session::use_room() {
-  bool used = false;
+  bool used = admit_inflations();
   if (std::exchange(streams_may_go_on_, false)) {
     used = true;
     for (Http2Stream* stream = streams_; stream != nullptr;) {

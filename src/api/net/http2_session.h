@@ -143,6 +143,7 @@ class Http2Stream {
   // See http2_uploads.cc.
   size_t upload_bytes_ = 0;    // 0: not a long request
   size_t withheld_bytes_ = 0;  // of its window, while it waits
+  size_t inflated_bytes_ = 0;  // 0: it takes no turn to be inflated
   bool upload_waits_ = false;
   bool upload_stalled_ = false;  // it no longer counts as admitted
   bool is_widened_ = false;
@@ -173,6 +174,9 @@ class Http2Session : public Session {
   // The request will have this many bytes. If many long ones are under way, its client is made to wait with the rest.
   // Call it before consumed(). Further calls are ignored.
   virtual void expect_upload(Http2Stream& stream, size_t bytes) = 0;
+  // The request is complete, and will have this many bytes (not 0) when it is inflated. Runs `work` as soon as few
+  // enough such requests are under way, unless the stream ends first. Once for a stream.
+  virtual void when_inflatable(Http2Stream& stream, size_t bytes, absl::AnyInvocable<void()> work) = 0;
   // Memory of this stream that waits for the client: answers to be read, requests to be completed. Each sum has
   // max_queued_bytes as its limit. What the stream still holds when it closes is released automatically. hold_answer()
   // accepts every answer, however long: the next answers wait instead, see may_answer(). It closes the connection only

@@ -7,6 +7,8 @@
 // A small window for every stream would cost each long request a round trip. So the initial window is narrowed only
 // while requests wait (RFC 9113, 6.9.2). That shrinks the windows of open streams too, so each one that does not wait
 // is widened again. A client that ignores all this meets the limit of hold_request().
+//
+// A compressed request shows its real size only with its last bytes. So it takes a second turn, before it is inflated.
 #include <algorithm>
 #include <utility>
 
@@ -90,6 +92,29 @@ void NgHttp2Session::end_upload(Http2Stream& stream) {
   }
   admit_uploads();
   widen_when_calm();
+}
+
+void NgHttp2Session::when_inflatable(Http2Stream& stream, size_t bytes, absl::AnyInvocable<void()> work) {
+  stream.inflated_bytes_ = bytes;
+  inflations_.emplace(stream.id_, Waiting{&stream, std::move(work)});
+  admit_inflations();
+}
+
+bool NgHttp2Session::admit_inflations() {
+  bool admitted = false;
+  while (!dying_ && !inflations_.empty() && inflated_bytes_ <= static_cast<size_t>(max_held()) / 4) {
+    Waiting next = std::move(inflations_.extract(inflations_.begin()).mapped());
+    inflated_bytes_ += next.stream->inflated_bytes_;
+    next.work();
+    admitted = true;
+  }
+  return admitted;
+}
+
+// The next one is admitted by use_room(), outside the callbacks of nghttp2.
+void NgHttp2Session::end_inflation(Http2Stream& stream) {
+  if (inflations_.erase(stream.id_) == 0) inflated_bytes_ -= stream.inflated_bytes_;
+  if (!inflations_.empty() && !dying_) host_.want_write();
 }
 
 void NgHttp2Session::widen_when_calm() {

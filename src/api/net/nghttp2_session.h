@@ -78,6 +78,7 @@ class NgHttp2Session final : public Http2Session {
   void reset(Http2Stream& stream) override;
   void consumed(Http2Stream& stream, size_t bytes) override;
   void expect_upload(Http2Stream& stream, size_t bytes) override;
+  void when_inflatable(Http2Stream& stream, size_t bytes, absl::AnyInvocable<void()> work) override;
   void hold_pieces(Http2Stream& stream, ptrdiff_t bytes, ptrdiff_t shared_bytes) override;
   SharedPieces& shared_pieces() override { return core_->shared_pieces; }
   bool hold_request(Http2Stream& stream, ptrdiff_t bytes) override;
@@ -145,6 +146,8 @@ class NgHttp2Session final : public Http2Session {
   void admit_uploads();
   void admit_upload(Http2Stream& stream);
   void end_upload(Http2Stream& stream);
+  bool admit_inflations();  // false: none was admitted
+  void end_inflation(Http2Stream& stream);
   void widen(Http2Stream& stream);
   void widen_when_calm();
   void set_initial_window(uint32_t bytes);
@@ -208,6 +211,8 @@ class NgHttp2Session final : public Http2Session {
   bool is_narrow_ = false;                                         // the initial window
   int unacknowledged_settings_ = 1;
   SessionTimer upload_timer_{*this, &NgHttp2Session::admit_uploads};
+  std::map<int32_t, Waiting> inflations_;  // that wait, by id
+  size_t inflated_bytes_ = 0;              // of the others, until their streams end
 
   FrameScanner scanner_;
   uint64_t timed_head_ = 0;  // the head that header_timer_ is set for
