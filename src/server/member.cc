@@ -125,6 +125,8 @@ Status LocalMember::open() {
   store_options.path = options_.data_dir + "/state";
   store_options.write_buffer_bytes = options_.write_buffer_bytes;
   store_options.block_cache_bytes = options_.block_cache_bytes;
+  // Several copies of a piece are in memory, and would take a process with a small budget to its limit.
+  store_options.piece_bytes = std::clamp<size_t>(options_.write_buffer_bytes / 8, 256 << 10, store_options.piece_bytes);
   store_options.recent_bytes = options_.recent_bytes;
   store_options.head_cache_bytes = options_.head_cache_bytes;
   store_options.read_cache_bytes = options_.read_cache_bytes;

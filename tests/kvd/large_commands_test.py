@@ -57,6 +57,22 @@ class LargeDeletions(OneMember):
     def test_of_a_lease(self):
         self.delete("/v3/lease/revoke", {"ID": 7})
 
+    def test_the_end_of_a_lease_does_not_read_a_block_for_each_key(self):
+        def bytes_read():
+            threads = [t for t in self.proc.glob("task/*") if (t / "comm").read_text() in ("kvd-apply\n", "kvd-engine\n")]
+            return sum(int((t / "io").read_text().split()[1]) for t in threads)
+
+        keys = 12_800
+        self.member.call("/v3/lease/grant", {"TTL": 3600, "ID": 7}, timeout=60)
+        for first in range(0, keys, 128):  # with a common prefix, so hundreds share a block
+            puts = [{"request_put": {"key": b64(f"{n:08}".rjust(4000, "x")), "lease": 7}} for n in range(first, first + 128)]
+            self.member.call("/v3/kv/txn", {"success": puts}, timeout=60)
+        before = bytes_read()
+        with contextlib.suppress(Refused):
+            self.member.call("/v3/lease/revoke", {"ID": 7}, timeout=120)
+        until(self.keys_are_gone)
+        self.assertLess((bytes_read() - before) / keys, 75_000)  # a block has 128 KiB
+
     def test_of_directories_and_a_backup_of_them(self):
         paths = [f"/d/{n}".ljust(4000, "x") + "/a/b?dir=true" for n in range(10_000)]  # three directories each
         with ThreadPoolExecutor(8) as threads:

@@ -4,7 +4,9 @@
 #include <rocksdb/table.h>
 
 #include <algorithm>
+#include <cstring>
 #include <string>
+#include <string_view>
 #include <utility>
 
 namespace kv::store {
@@ -13,6 +15,18 @@ namespace {
 constexpr size_t kBlockPerSeparator = 32;  // the least ratio of their sizes
 constexpr size_t kLargestBlock = 2 << 20;  // a get reads a whole block
 constexpr size_t kKeyTrailerBytes = 8;     // RocksDB's sequence number and type
+
+// Of the shortest key between the two. RocksDB compares byte by byte, so it is shown only the part where they differ.
+size_t separator_bytes(std::string_view before, rocksdb::Slice after) {
+  constexpr size_t kStride = 128;
+  const size_t most = std::min(before.size(), after.size());
+  size_t same = 0;
+  while (same + kStride < most && std::memcmp(before.data() + same, after.data() + same, kStride) == 0) same += kStride;
+  std::string rest(before.substr(same));
+  after.remove_prefix(same);
+  rocksdb::BytewiseComparator()->FindShortestSeparator(&rest, after);
+  return same + rest.size();
+}
 
 class SeparatorPolicy final : public rocksdb::FlushBlockPolicy {
  public:
@@ -30,8 +44,7 @@ class SeparatorPolicy final : public rocksdb::FlushBlockPolicy {
     const bool has_long_value = !is_first && value.size() >= kValueWithOwnBlockBytes;
     bool ends = is_long || has_long_value || usual_->Update(key, value);
     if (ends && !previous_.empty()) {
-      rocksdb::BytewiseComparator()->FindShortestSeparator(&previous_, row);
-      const size_t least_bytes = std::min(previous_.size() * kBlockPerSeparator, kLargestBlock);
+      const size_t least_bytes = std::min(separator_bytes(previous_, row) * kBlockPerSeparator, kLargestBlock);
       ends = (is_long && least_bytes <= row.size()) || by_size(least_bytes, 0)->Update(key, value);
     }
     previous_.assign(row.data(), row.size() > short_key_bytes_ ? row.size() : 0);

@@ -11,6 +11,7 @@
 #include <sys/stat.h>
 
 #include <algorithm>
+#include <bit>
 #include <cerrno>
 #include <cstring>
 #include <filesystem>
@@ -78,6 +79,14 @@ rocksdb::DBOptions db_options(const StoreOptions& o) {
   db.paranoid_checks = true;
   db.avoid_flush_during_shutdown = !o.flush_on_close;
   return db;
+}
+
+// Each shard must hold several blocks of long keys (block_policy.h). Otherwise each get of such a key reads its block,
+// its filter and its index again.
+std::shared_ptr<rocksdb::Cache> block_cache(size_t bytes) {
+  constexpr size_t kLeastShardBytes = 1 << 20, kMostShards = 16;
+  const size_t shards = std::bit_floor(std::clamp<size_t>(bytes / kLeastShardBytes, 1, kMostShards));
+  return rocksdb::NewLRUCache(bytes, /*num_shard_bits=*/std::countr_zero(shards));
 }
 
 rocksdb::ColumnFamilyOptions family_options(const StoreOptions& o, const std::shared_ptr<rocksdb::Cache>& cache) {
@@ -252,7 +261,7 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
   KV_RETURN_IF_ERROR(check_not_orphaned(options.path));
 
   std::unique_ptr<Database> database(new Database());
-  const auto cache = rocksdb::NewLRUCache(options.block_cache_bytes, /*num_shard_bits=*/4);
+  const auto cache = block_cache(options.block_cache_bytes);
   const rocksdb::ColumnFamilyOptions plain = family_options(options, cache);
   // Most gets ask for a key's newest record: a filter over whole keys shows that a memtable lacks the key without a
   // search.
