@@ -10,13 +10,14 @@
 namespace kv::sim {
 namespace {
 
-constexpr uint64_t kSeeds = 150;
+// About one seed in 170 shows a decision on an old member list.
+uint64_t seeds_for(Break broken) { return broken == Break::kDecideOnOldList ? 1000 : 150; }
 
 class Breaks : public testing::TestWithParam<Break> {
  protected:
   // The seed that detects the bug, 0 when none does.
   static uint64_t noticed_by(Break broken, bool check_promises, std::string* how) {
-    for (uint64_t seed = 1; seed <= kSeeds; ++seed) {
+    for (uint64_t seed = 1; seed <= seeds_for(broken); ++seed) {
       SimOptions options;
       options.seed = seed;
       options.broken = broken;
@@ -38,7 +39,7 @@ TEST_P(Breaks, Are_noticed) {
     std::string how;
     const uint64_t seed = noticed_by(GetParam(), check_promises, &how);
     EXPECT_NE(seed, 0u) << name(GetParam()) << (check_promises ? "" : " (without checks of promises)")
-                        << " was not noticed in " << kSeeds << " seeds";
+                        << " was not noticed in " << seeds_for(GetParam()) << " seeds";
     std::printf("%.*s%s: seed %llu, %s\n", static_cast<int>(name(GetParam()).size()), name(GetParam()).data(),
                 check_promises ? "" : " (without checks of promises)", static_cast<unsigned long long>(seed),
                 how.c_str());
