@@ -82,6 +82,17 @@ TEST(Gzip, A_bomb_is_stopped_at_the_limit) {
   EXPECT_TRUE(gunzip(gzip("four"), 4).ok());
 }
 
+TEST(Gzip, Thousands_of_empty_blocks_are_refused) {
+  const auto with_empty_blocks = [](size_t count) {
+    constexpr size_t kHeaderBytes = 10;
+    std::string blocks;
+    for (size_t i = 0; i < count; ++i) blocks.append("\0\0\0\xff\xff", 5);
+    return gzip("four").insert(kHeaderBytes, blocks);
+  };
+  EXPECT_TRUE(gunzip(with_empty_blocks(100), 1 << 20).ok());
+  EXPECT_EQ(gunzip(with_empty_blocks(2000), 1 << 20).status().code(), Code::kInternal);
+}
+
 TEST(Gzip, What_is_cut_short_damaged_or_no_gzip_is_refused) {
   const std::string whole = gzip(std::string(1000, 'a'));
   for (size_t size = 0; size < whole.size(); ++size) {

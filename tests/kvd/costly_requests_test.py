@@ -252,6 +252,11 @@ class CostlyRequests(OneMember):
         self.assertEqual(self.metric("\netcd_mvcc_put_total"), 1000)
         self.assertLess(self.peak_mib(), BUDGET_MIB)
 
+    def test_compressed_calls_that_never_end_do_not_keep_their_turns(self):
+        body = gzip.compress(field(1, b"k") + field(2, b"z" * 1_000_000))
+        self.send_unread("/etcdserverpb.KV/Range", [body] * 6, compressed=True)
+        until(lambda: self.metric('grpc_server_handled_total.*grpc_method="Range"') >= 6, what="all answers")
+
     def test_transactions_of_many_parts_wait_as_bytes(self):
         self.member.put("k", LARGE, timeout=60)
         body = b""

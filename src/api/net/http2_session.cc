@@ -167,6 +167,7 @@ void NgHttp2Session::disconnected() {
   stall_timer_.cancel();
   starving_timer_.cancel();
   upload_timer_.cancel();
+  inflation_timer_.cancel();
   dying_ = true;
   const auto dropped = std::exchange(waiting_, {});
   while (streams_ != nullptr) end_stream(*streams_);
@@ -476,7 +477,7 @@ void NgHttp2Session::end_overdue() {
 
 void NgHttp2Session::room_may_have_grown() {
   streams_may_go_on_ |= stream_room_->may_go_on();
-  if (streams_may_go_on_ || !waiting_[0].empty() || !waiting_[1].empty()) host_.want_write();
+  if (streams_may_go_on_ || !waiting_[0].empty() || !waiting_[1].empty() || !inflations_.empty()) host_.want_write();
 }
 
 void NgHttp2Session::cut_off(Http2Stream& stream) {

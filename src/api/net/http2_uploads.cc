@@ -101,6 +101,7 @@ void NgHttp2Session::when_inflatable(Http2Stream& stream, size_t bytes, absl::An
 }
 
 bool NgHttp2Session::admit_inflations() {
+  if (dying_ || inflations_.empty()) return false;
   bool admitted = false;
   while (!dying_ && !inflations_.empty() && inflated_bytes_ <= static_cast<size_t>(max_held()) / 4) {
     Waiting next = std::move(inflations_.extract(inflations_.begin()).mapped());
@@ -108,7 +109,19 @@ bool NgHttp2Session::admit_inflations() {
     next.work();
     admitted = true;
   }
+  if (inflations_.empty()) {
+    inflation_timer_.cancel();
+  } else if (admitted || !inflation_timer_.is_set()) {
+    thread().timers().set(inflation_timer_, thread().now_ms() + kUploadStallMs);
+  }
   return admitted;
+}
+
+void NgHttp2Session::forget_stalled_inflations() {
+  for (Http2Stream* stream = streams_; stream != nullptr; stream = stream->next_)
+    if (!inflations_.contains(stream->id_)) stream->inflated_bytes_ = 0;
+  inflated_bytes_ = 0;
+  admit_inflations();
 }
 
 // The next one is admitted by use_room(), outside the callbacks of nghttp2.

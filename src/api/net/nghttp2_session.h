@@ -147,6 +147,7 @@ class NgHttp2Session final : public Http2Session {
   void admit_upload(Http2Stream& stream);
   void end_upload(Http2Stream& stream);
   bool admit_inflations();  // false: none was admitted
+  void forget_stalled_inflations();
   void end_inflation(Http2Stream& stream);
   void widen(Http2Stream& stream);
   void widen_when_calm();
@@ -213,6 +214,7 @@ class NgHttp2Session final : public Http2Session {
   SessionTimer upload_timer_{*this, &NgHttp2Session::admit_uploads};
   std::map<int32_t, Waiting> inflations_;  // that wait, by id
   size_t inflated_bytes_ = 0;              // of the others, until their streams end
+  SessionTimer inflation_timer_{*this, &NgHttp2Session::forget_stalled_inflations};
 
   FrameScanner scanner_;
   uint64_t timed_head_ = 0;  // the head that header_timer_ is set for

@@ -159,13 +159,19 @@ Result<std::string> gunzip(std::string_view bytes, size_t max_bytes) {
   // Memory is allocated as it is filled, so that a zip bomb costs no more than what it has unpacked so far.
   // It has waited in line with the size that it promises.
   const size_t most = std::min(max_bytes, promised_by_gzip(bytes));
-  while (result == Z_OK && out.size() <= most) {
+  // Empty blocks inflate to nothing, but slowly. Even with its least memory, zlib puts over a hundred bytes in a block.
+  size_t blocks_left = 256 + most / 64;
+  while (result == Z_OK && out.size() <= most && blocks_left > 0) {
     const size_t have = out.size();
     const size_t room = std::min(std::max<size_t>(have, 4096), most + 1 - have);
     out.resize(have + room);
     stream.next_out = reinterpret_cast<Bytef*>(out.data() + have);
     stream.avail_out = static_cast<uInt>(room);
-    result = inflate(&stream, Z_NO_FLUSH);
+    while (result == Z_OK && stream.avail_out > 0 && --blocks_left > 0) {
+      result = inflate(&stream, Z_BLOCK);
+      // The end of a block may need neither input nor output, which zlib reports as no progress.
+      if (result == Z_BUF_ERROR && stream.avail_in > 0) result = Z_OK;
+    }
     out.resize(have + room - stream.avail_out);
   }
   inflateEnd(&stream);
