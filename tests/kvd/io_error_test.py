@@ -19,6 +19,7 @@ import unittest
 import urllib.error
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 from json_stream import JsonStream
 from kvd_process import Member, Refused, Unreachable, cluster, until
@@ -155,9 +156,9 @@ class IoError(unittest.TestCase):
         os.remove(self.trigger)
         until(lambda: all(m.serves() for m in members))
 
-    def slow_cluster(self):
+    def slow_cluster(self, threads=3):
         """Each sync takes longer than the election timeout. Returns the members, the leader first."""
-        members = cluster(KVD, self.directory, 3, flags=["--pipeline-threads=3"])
+        members = cluster(KVD, self.directory, 3, flags=[f"--pipeline-threads={threads}"])
         for member in members:
             self.addCleanup(member.start(self.shim).end)
         until(lambda: all(m.serves() for m in members))
@@ -170,6 +171,19 @@ class IoError(unittest.TestCase):
         with ThreadPoolExecutor(3) as threads:  # the members' syncs get out of step
             list(threads.map(lambda member: [member.put("k", "v", timeout=60) for _ in range(3)], members))
         self.assertNotIn("giving up leadership", "".join(member.log() for member in members))
+
+    def test_a_slow_disk_gets_a_thread_of_its_own(self):
+        members = self.slow_cluster(threads=1)
+
+        def has_log_threads():
+            with contextlib.suppress(Refused):
+                members[0].put("k", "v", timeout=60)
+            return all("kvd-log\n" in map(Path.read_text, Path(f"/proc/{m.process.pid}/task").glob("*/comm")) for m in members)
+
+        until(has_log_threads)
+        os.remove(self.trigger)
+        members[0].put("k", "quick again", timeout=60)
+        self.assertEqual([member.get("k") for member in members], ["quick again"] * 3)
 
     def test_members_with_slow_disks_elect_a_leader(self):
         leader, *others = self.slow_cluster()

@@ -31,5 +31,15 @@ TEST(DiskRace, An_entry_counts_from_when_the_followers_got_it) {
   EXPECT_TRUE(race.is_lost_after(7000));
 }
 
+TEST(DiskRace, Quick_followers_win_also_with_an_entry_that_waited) {
+  DiskRace race;
+  race.handed_over(Index(5), 1, 0);
+  race.handed_over(Index(6), 2, 100);
+  race.committed(Index(6), 200);
+  race.written(1);
+  race.committed(Index(6), 3100);
+  EXPECT_TRUE(race.is_lost_after(1000));
+}
+
 }  // namespace
 }  // namespace kv::server

@@ -30,8 +30,9 @@ class DiskRace {
 
   // Call it regularly: the time of the others ends at the first call that sees the entry committed.
   void committed(raft::Index commit, int64_t now_ms) {
-    if (timed_ && !timed_->others_took_ms && commit >= timed_->index)
-      timed_->others_took_ms = now_ms - timed_->began_ms;
+    for (std::optional<Entry>* entry : {&timed_, &newest_})
+      if (*entry && !(*entry)->others_took_ms && commit >= (*entry)->index)
+        (*entry)->others_took_ms = now_ms - (*entry)->began_ms;
   }
 
   // Whether the others have committed an entry that this disk lacks, in less than half of `writing_ms`.

@@ -31,6 +31,9 @@ constexpr size_t kBacklogBytes = 2 << 20;
 // Commands that look short may add up, or meet large values. After this time, the apply thread does the rest.
 constexpr auto kLongestOwnApply = std::chrono::milliseconds(100);
 
+// A disk counts as slow for this long after a slow write.
+constexpr int64_t kSlowDiskMs = 60'000;
+
 bool takes_long(const std::vector<CommittedEntry>& entries) {
   size_t bytes = 0;
   for (const CommittedEntry& c : entries) bytes += c.entry.bytes();
@@ -183,6 +186,7 @@ class Engine::Loop final : private Replica::Driver {
     size_t message_bytes = 0;
     std::vector<absl::AnyInvocable<void(raft::Core&)>> work;
     std::vector<Replica::Written> written;
+    size_t writes_ended = 0;  // as they were pushed; one of `written` may stand for several
     std::vector<Applied> applied;
 
     bool empty() const {
@@ -277,6 +281,7 @@ class Engine::Loop final : private Replica::Driver {
   void take_in(Arrivals& arrived) {
     for (auto& work : std::exchange(left_to_engine_, {})) work();
     for (Replica::Written& done : arrived.written) tell_replica(std::move(done));
+    writes_elsewhere_ -= arrived.writes_ended;
     for (const Applied& done : arrived.applied) tell_replica(done);
     for (Message& message : arrived.messages) replica_.step(std::move(message));
     for (auto& work : arrived.work) work(replica_.core());
@@ -311,9 +316,15 @@ class Engine::Loop final : private Replica::Driver {
       held_.clear();
       last_unwritten_ = write.number;
     }
-    on_own_thread([this, write = std::move(write)]() mutable {
-      options_.pipeline_threads > 1 ? log_stage_.push(std::move(write)) : log_stage_.do_now(std::move(write));
-    });
+    on_own_thread([this, write = std::move(write)]() mutable { start_writing(std::move(write)); });
+  }
+
+  // On the engine's own thread, unless the disk has lately kept it from ticking for an election timeout.
+  void start_writing(LogWrite&& write) {
+    if (options_.pipeline_threads == 1 && writes_elsewhere_ == 0 && ports_.clock->monotonic_ms() >= slow_until_ms_)
+      return log_stage_.do_now(std::move(write));
+    ++writes_elsewhere_;
+    log_stage_.push(std::move(write));
   }
 
   // Such Readys would pile up while the disk hangs. So the end of the earlier write counts for them too, and only their
@@ -335,10 +346,13 @@ class Engine::Loop final : private Replica::Driver {
 
   // On the log thread, or the engine's when it has none.
   void write_log(std::vector<LogWrite>&& writes) {
-    for (LogWrite& write : join(std::move(writes))) {
+    const size_t count = writes.size();
+    std::vector<LogWrite> joined = join(std::move(writes));
+    for (LogWrite& write : joined) {
       Status status;
       std::optional<Index> begun_after;
-      engine_.writes_since_ms_.store(ports_.clock->monotonic_ms(), std::memory_order_relaxed);
+      const int64_t began_ms = ports_.clock->monotonic_ms();
+      engine_.writes_since_ms_.store(began_ms, std::memory_order_relaxed);
       if (write.begin_after) {
         status = ports_.log->truncate_prefix(*write.begin_after);
         begun_after = write.begin_after->index;
@@ -346,10 +360,16 @@ class Engine::Loop final : private Replica::Driver {
         status = ports_.log->write(write.hard_state, write.entries, write.sync);
       }
       engine_.writes_since_ms_.store(0, std::memory_order_relaxed);
+      if (const int64_t now_ms = ports_.clock->monotonic_ms();
+          now_ms - began_ms >= options_.tick_ms * options_.core.election_ticks)
+        slow_until_ms_ = now_ms + kSlowDiskMs;
       Replica::Written done{write.number, std::move(write.then_send), std::move(status), begun_after};
       const bool failed = !done.status.ok();
       if (!on_engine_thread()) {
-        (void)report([&](Arrivals& a) { a.written.push_back(std::move(done)); });
+        (void)report([&](Arrivals& a) {
+          a.written.push_back(std::move(done));
+          if (&write == &joined.back()) a.writes_ended += count;
+        });
       } else {
         set_time();  // it may have taken long
         tell_replica(std::move(done));
@@ -474,7 +494,8 @@ class Engine::Loop final : private Replica::Driver {
   const EngineOptions options_;
   const Ports ports_;
 
-  CallerShares read_shares_;  // outlives the reads
+  CallerShares read_shares_;                        // outlives the reads
+  std::atomic<int64_t> slow_until_ms_ = INT64_MIN;  // see start_writing()
 
   std::mutex mutex_;  // guards arrivals_, closed_, sleeping_, lent_
   std::condition_variable wake_;
@@ -489,6 +510,7 @@ class Engine::Loop final : private Replica::Driver {
   std::vector<absl::AnyInvocable<void()>> left_to_engine_;
   std::optional<uint64_t> last_unwritten_;  // the number of the newest write, until the replica knows that it is done
   uint64_t last_ready_ = 0;                 // that one, or a later one with nothing to write
+  size_t writes_elsewhere_ = 0;             // pushed to the log's own thread, and not known to be done
   std::vector<Message> held_;               // see hold()
   Index applied_elsewhere_;                 // the last entry that was handed to the apply stage's own thread
   std::unique_ptr<store::NextState> next_;  // fetched, and not served yet

@@ -21,6 +21,9 @@ constexpr size_t kMaxForwardedBytes = 64 << 20;
 
 // A leader gives up after a write of this many election timeouts, even if its followers have shown no better disks.
 constexpr int64_t kLongestWrite = 10;
+// A member that leads again so soon after it gave up waits for that limit. The disks take turns at being slow then, and
+// each new leader would renew all leases.
+constexpr int64_t kPatientMs = 10 * 60 * 1000;
 
 PacedProposals::Options pace_of(const ReplicaOptions& options) {
   return {.max_short_bytes = options.max_entry_bytes / 64,
@@ -347,8 +350,9 @@ void Replica::step_down_if_disk_hangs() {
   disk_race_.committed(core_.commit(), now_ms_);
   const int64_t waited_ms = write_under_way_since_ms_ == 0 ? 0 : now_ms_ - write_under_way_since_ms_;
   const int64_t election_ms = options_.tick_ms * options_.core.election_ticks;
-  const bool hangs =
-      waited_ms >= kLongestWrite * election_ms || (waited_ms >= election_ms && disk_race_.is_lost_after(waited_ms));
+  if (giving_up_since_ms_ && !core_.is_leader()) patient_until_ms_ = now_ms_ + kPatientMs;
+  const bool is_slowest = waited_ms >= election_ms && disk_race_.is_lost_after(waited_ms);
+  const bool hangs = waited_ms >= kLongestWrite * election_ms || (is_slowest && now_ms_ >= patient_until_ms_);
   if (!core_.is_leader() || !several_voters_ || !hangs) return giving_up_since_ms_.reset();
   if (!giving_up_since_ms_) giving_up_since_ms_ = now_ms_;
   // A transfer moves leadership at once. Stepping down moves it when the others have missed it for long enough.

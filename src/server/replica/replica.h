@@ -189,6 +189,7 @@ class Replica {
   uint64_t last_write_ = 0;
   DiskRace disk_race_;
   std::optional<int64_t> giving_up_since_ms_;  // its leadership, for a slow disk
+  int64_t patient_until_ms_ = INT64_MIN;
   std::optional<raft::HardState> hard_state_;  // the last that the core has handed out
   std::optional<int64_t> commit_unsynced_since_ms_;
 
