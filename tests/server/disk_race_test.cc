@@ -41,5 +41,15 @@ TEST(DiskRace, Quick_followers_win_also_with_an_entry_that_waited) {
   EXPECT_TRUE(race.is_lost_after(1000));
 }
 
+TEST(DiskRace, So_do_followers_that_are_quick_again_after_a_stall_of_all_disks) {
+  DiskRace race;
+  race.handed_over(Index(5), 1, 0);
+  race.committed(Index(5), 14'000);
+  EXPECT_FALSE(race.is_lost_after(14'000));
+  race.handed_over(Index(6), 2, 14'050);
+  race.committed(Index(6), 14'100);
+  EXPECT_TRUE(race.is_lost_after(14'100));
+}
+
 }  // namespace
 }  // namespace kv::server

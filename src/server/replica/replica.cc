@@ -214,6 +214,7 @@ void Replica::hand_to_log(Ready& ready) {
     size_t bytes = 0;
     for (const raft::Entry& entry : write.entries) bytes += entry.bytes();
     truncation_.appended(write.entries.front().index, write.entries.back().index, bytes);
+    bytes_behind_write_ += bytes;
     disk_race_.handed_over(write.entries.back().index, write.number, now_ms_);
   }
   // Without acknowledgements the leader soon stops sending. It asks again after each heartbeat.
@@ -247,6 +248,7 @@ void Replica::written(Written&& done) {
   if (done.begun_after) return log_begun(*done.begun_after);
   // The writes after this one began no earlier than now.
   write_under_way_since_ms_ = done.number == last_write_ ? 0 : now_ms_;
+  bytes_behind_write_ = 0;
   disk_race_.written(done.number);
   core_.persisted(done.number);
   if (!done.then_send.empty()) driver_.send(std::move(done.then_send));
@@ -352,7 +354,9 @@ void Replica::step_down_if_disk_hangs() {
   const int64_t election_ms = options_.tick_ms * options_.core.election_ticks;
   if (giving_up_since_ms_ && !core_.is_leader()) patient_until_ms_ = now_ms_ + kPatientMs;
   const bool is_slowest = waited_ms >= election_ms && disk_race_.is_lost_after(waited_ms);
-  const bool hangs = waited_ms >= kLongestWrite * election_ms || (is_slowest && now_ms_ >= patient_until_ms_);
+  // Entries stay in memory until they are written.
+  const bool is_patient = now_ms_ < patient_until_ms_ && bytes_behind_write_ <= options_.max_bytes_under_way;
+  const bool hangs = waited_ms >= kLongestWrite * election_ms || (is_slowest && !is_patient);
   if (!core_.is_leader() || !several_voters_ || !hangs) return giving_up_since_ms_.reset();
   if (!giving_up_since_ms_) giving_up_since_ms_ = now_ms_;
   // A transfer moves leadership at once. Stepping down moves it when the others have missed it for long enough.

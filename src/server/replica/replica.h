@@ -187,6 +187,7 @@ class Replica {
   // Since when the log has been busy with the oldest write that it was handed; 0: it has none.
   int64_t write_under_way_since_ms_ = 0;
   uint64_t last_write_ = 0;
+  size_t bytes_behind_write_ = 0;  // handed to the log since it last finished a write
   DiskRace disk_race_;
   std::optional<int64_t> giving_up_since_ms_;  // its leadership, for a slow disk
   int64_t patient_until_ms_ = INT64_MIN;
