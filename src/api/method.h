@@ -14,7 +14,7 @@
 namespace kv::api {
 
 // A call that answers one request with a stream keeps about this many copies of it, until the stream ends.
-inline constexpr size_t kCopiesOfOnlyRequest = 3;
+inline constexpr size_t kCopiesOfOnlyRequest = 5;
 
 constexpr size_t kCodes = 17;
 

@@ -195,10 +195,10 @@ TEST(IoThread, Members_that_are_woken_together_write_in_turns) {
 TEST(IoThread, Work_for_one_connection_takes_turns_and_keeps_its_order) {
   constexpr size_t kWorks = 50;
   const auto thread = std::make_shared<IoThread>("test", nullptr);
-  const auto line = std::make_shared<WorkLine>(*thread, Origin{1, 1}, nullptr);
+  const CallLine line(std::make_shared<WorkLine>(*thread, Origin{1, 1}, nullptr));
   size_t done = 0;  // on the thread
   for (size_t i = 0; i < kWorks; ++i) {
-    line->post([&, i] {
+    line.post([&, i] {
       std::this_thread::sleep_for(BusyMember::kWork);
       EXPECT_EQ(done++, i);
     });
@@ -206,7 +206,7 @@ TEST(IoThread, Work_for_one_connection_takes_turns_and_keeps_its_order) {
   std::promise<size_t> before_another, at_last;
   thread->post([&] {
     before_another.set_value(done);
-    line->post([&] { at_last.set_value(done); });
+    line.post([&] { at_last.set_value(done); });
   });
   thread->start();
   EXPECT_LE(before_another.get_future().get(), 2U);
@@ -248,12 +248,36 @@ TEST(IoThread, The_work_of_a_user_does_not_wait_for_the_networks_of_strangers) {
     std::this_thread::sleep_for(5 * BusyMember::kWork);  // uses up the time of the inbox
     thread->refresh_now();
   });
-  const auto line = std::make_shared<WorkLine>(*thread, Origin{kNetworks, 1}, user);
+  const CallLine line(std::make_shared<WorkLine>(*thread, Origin{kNetworks, 1}, user));
   std::promise<size_t> served_before;
-  for (int i = 0; i < 20; ++i) line->post([] {});
-  line->post([&] { served_before.set_value(served.size()); });
+  for (int i = 0; i < 20; ++i) line.post([] {});
+  line.post([&] { served_before.set_value(served.size()); });
   thread->start();
   EXPECT_LT(served_before.get_future().get(), kNetworks / 2);
+  thread->stop();
+}
+
+TEST(IoThread, The_work_of_a_closed_call_does_not_wait_for_a_crowd) {
+  constexpr size_t kNetworks = 100;
+  std::vector<uint64_t> served;  // on the thread
+  const auto thread = std::make_shared<IoThread>("test", nullptr);
+  thread->post([&] {
+    for (uint64_t network = 0; network < kNetworks; ++network)
+      thread->line_up(*std::make_shared<BusyMember>(*thread, Origin{network, 1}, served));
+    std::this_thread::sleep_for(5 * BusyMember::kWork);  // uses up the time of the inbox
+  });
+  const auto connection = std::make_shared<WorkLine>(*thread, Origin{kNetworks, 1}, nullptr);
+  const CallLine closed(connection), open(connection);
+  std::promise<size_t> first, second, of_open;
+  open.post([&] { of_open.set_value(served.size()); });
+  closed.post([&] { first.set_value(served.size()); });
+  thread->post([&] { closed.leave(); });
+  closed.post([&] { second.set_value(served.size()); });
+  thread->start();
+  const size_t before_first = first.get_future().get(), before_second = second.get_future().get();
+  EXPECT_LE(before_first, before_second);
+  EXPECT_LT(before_second, kNetworks / 2);
+  EXPECT_GT(of_open.get_future().get(), before_second);
   thread->stop();
 }
 

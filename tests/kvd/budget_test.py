@@ -8,6 +8,7 @@ KVD_TEST_LONG=1 runs all kinds of requests.
 import collections
 import concurrent.futures
 import contextlib
+import gzip
 import itertools
 import json
 import math
@@ -454,6 +455,29 @@ class Siege(Crowd):
         for source in [regular, "127.0.0.1"] * 6:
             self.check_over_http2(source)
         self.assertLess(self.cpu_seconds() - before, 30)
+
+
+class ObserversThatAreClosed(Crowd):
+    def flags(self, directory):
+        return ["--io-threads=4"]
+
+    def test_their_reads_do_not_wait_behind_the_crowd(self):
+        block = head("/v3electionpb.Election/Observe", grpc_encoding="gzip", **GRPC)
+        calls = http2(block, message(gzip.compress(field(1, b"n" * 65_000)), compressed=True), 8)
+        clients = [self.connect(number) for number in range(2200)]
+        for part in calls[:len(PREFACE)], calls[len(PREFACE):]:  # all are admitted, and then send at once
+            for client in clients:
+                with contextlib.suppress(ConnectionError):
+                    client.sendall(part)
+            self.version()
+
+        def is_calm():
+            before = self.cpu_seconds()
+            time.sleep(1)
+            return self.cpu_seconds() - before < 0.1
+
+        until(is_calm)
+        self.expect_the_budget()
 
 
 class WatchersThatLeave(Crowd):

@@ -13,13 +13,11 @@ namespace {
 
 class StreamContext final : public CallContext {
  public:
-  explicit StreamContext(std::shared_ptr<WorkLine> line) : line_(std::move(line)) {}
-  void post(absl::AnyInvocable<void()> work) override { line_->post(std::move(work)); }
+  explicit StreamContext(std::shared_ptr<WorkLine> of_connection) : line(std::move(of_connection)) {}
+  void post(absl::AnyInvocable<void()> work) override { line.post(std::move(work)); }
 
+  const CallLine line;
   std::shared_ptr<void> left_behind;
-
- private:
-  const std::shared_ptr<WorkLine> line_;
 };
 
 // Copying a short message is cheaper than keeping a reference to its shared bytes. Several are copied into one block.
@@ -102,7 +100,11 @@ size_t GrpcStreamCall::read_messages(std::string_view bytes) {
       break;
     }
     ++requests_;
-    if (method_.row->kind == Kind::kServerStream) kept_bytes_ = kCopiesOfOnlyRequest * (*message)->ByteSizeLong();
+    if (method_.row->kind == Kind::kServerStream) {
+      kept_bytes_ = kCopiesOfOnlyRequest * (*message)->ByteSizeLong();
+      account_for_input();  // before the handler makes its copies
+      if (over_.load(std::memory_order_relaxed)) break;
+    }
     if (on_request) on_request(*std::move(message));
   }
   reader_.release();
@@ -398,6 +400,7 @@ std::shared_ptr<void> GrpcStreamCall::on_closed() {
   count(*context_, Code::kCanceled);
   sending_.clear();
   let_go(!finished_by_handler);
+  static_cast<StreamContext&>(*context_).line.leave();
   on_request = nullptr;
   on_half_close = nullptr;
   return std::move(self_);

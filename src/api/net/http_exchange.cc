@@ -109,7 +109,7 @@ void OpenExchange::resume_reading() {
 }
 
 void OpenExchange::read_later() {
-  line_->post([self = shared_from_this()] {
+  line_.post([self = shared_from_this()] {
     if (!self->paused()) self->read_again();
   });
 }
@@ -258,6 +258,7 @@ void OpenExchange::close() {
     in_transit_.reset();
   }
   let_go(!ended_before);
+  line_.leave();
   if (const uint64_t ticket = parse_ticket_) core_->parser.drop(request_->connection, ticket);
   alarm_.cancel();
   alarm_.due = nullptr;

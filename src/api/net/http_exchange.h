@@ -32,7 +32,7 @@ class OpenExchange : public HttpExchange, public std::enable_shared_from_this<Op
   void break_off() override { end(true); }
   size_t queued_bytes() const override { return waiters_.queued(); }
   void on_drained(size_t below_bytes, absl::AnyInvocable<void()> ready) override;
-  void post(absl::AnyInvocable<void()> work) override { line_->post(std::move(work)); }
+  void post(absl::AnyInvocable<void()> work) override { line_.post(std::move(work)); }
   bool has_time() const override { return thread_->has_time(); }
   void read_apart(absl::AnyInvocable<void()> work) override;
   void call_after(int64_t ms, absl::AnyInvocable<void()> due) override;
@@ -81,7 +81,7 @@ class OpenExchange : public HttpExchange, public std::enable_shared_from_this<Op
 
   const std::shared_ptr<ServerCore> core_;
   const std::shared_ptr<IoThread> thread_;
-  const std::shared_ptr<WorkLine> line_;
+  const CallLine line_;
 
  private:
   struct Alarm final : Timer {

@@ -130,6 +130,7 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   // For the work of calls whose client has left. They have no connection to wait in line with, and thousands may be
   // woken together. The work runs now if the slice has time left, and otherwise for a millisecond in each turn.
   void run_when_free(Work work);
+  void leave_over(Work work) { leftovers_.push_back(std::move(work)); }  // the same, but never now
   // The same as line_up() for a step of a TLS handshake. These have a line of their own, which rests after long steps.
   // Every second step is for known hosts (known_hosts.h).
   void line_up_handshake(TurnMember& member, bool of_known_host);

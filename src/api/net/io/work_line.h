@@ -10,23 +10,37 @@
 
 namespace kv::api {
 
-class WorkLine : public std::enable_shared_from_this<WorkLine> {
+class WorkLine {
  public:
   // The work of a client that has proved a user waits in the users' line, like its connection. `client` may be null.
   WorkLine(IoThread& thread, const Origin& origin, std::shared_ptr<const ClientRecord> client)
       : thread_(thread.shared_from_this()), origin_(origin), client_(std::move(client)) {}
 
-  // Runs `work` on the thread, in the order of posting, also after the connection has closed. Any thread.
-  void post(IoThread::Work work);
-
  private:
+  friend class CallLine;
   class Backlog;
-  void run_or_keep(IoThread::Work work);
+  struct Call;
+  void run_or_keep(std::shared_ptr<Call> call, IoThread::Work work);
 
   const std::shared_ptr<IoThread> thread_;
   const Origin origin_;
   const std::shared_ptr<const ClientRecord> client_;
   std::weak_ptr<Backlog> backlog_;  // owned by the thread's line: its work may own this object
+};
+
+// One call's part of its connection's line.
+class CallLine {
+ public:
+  explicit CallLine(std::shared_ptr<WorkLine> line);
+
+  // Runs `work` on the thread, in the order of posting, also after the call has closed. Any thread.
+  void post(IoThread::Work work) const;
+  // The call has closed. Its work keeps memory that no connection counts any more, so it must not wait behind a crowd
+  // that takes more. It leaves the line (IoThread::run_when_free). On the thread; runs nothing at once.
+  void leave() const;
+
+ private:
+  const std::shared_ptr<WorkLine::Call> call_;
 };
 
 }  // namespace kv::api
