@@ -21,8 +21,8 @@ constexpr size_t kMaxForwardedBytes = 64 << 20;
 
 // A leader gives up after a write of this many election timeouts, even if its followers have shown no better disks.
 constexpr int64_t kLongestWrite = 10;
-// A member that leads again so soon after it gave up waits for that limit. The disks take turns at being slow then, and
-// each new leader would renew all leases.
+// A member that has given up waits twice as long the next time, until this much time has passed. The disks may take
+// turns at being slow, and each new leader renews all leases.
 constexpr int64_t kPatientMs = 10 * 60 * 1000;
 
 PacedProposals::Options pace_of(const ReplicaOptions& options) {
@@ -352,11 +352,14 @@ void Replica::step_down_if_disk_hangs() {
   disk_race_.committed(core_.commit(), now_ms_);
   const int64_t waited_ms = write_under_way_since_ms_ == 0 ? 0 : now_ms_ - write_under_way_since_ms_;
   const int64_t election_ms = options_.tick_ms * options_.core.election_ticks;
-  if (giving_up_since_ms_ && !core_.is_leader()) patient_until_ms_ = now_ms_ + kPatientMs;
-  const bool is_slowest = waited_ms >= election_ms && disk_race_.is_lost_after(waited_ms);
+  if (giving_up_since_ms_ && !core_.is_leader()) {
+    patience_ = std::min(2 * patience_, kLongestWrite);
+    patient_until_ms_ = now_ms_ + kPatientMs;
+  }
+  if (now_ms_ >= patient_until_ms_) patience_ = 1;
   // Entries stay in memory until they are written.
-  const bool is_patient = now_ms_ < patient_until_ms_ && bytes_behind_write_ <= options_.max_bytes_under_way;
-  const bool hangs = waited_ms >= kLongestWrite * election_ms || (is_slowest && !is_patient);
+  const int64_t patience = bytes_behind_write_ <= options_.max_bytes_under_way ? patience_ : 1;
+  const bool hangs = waited_ms >= (disk_race_.is_lost_after(waited_ms) ? patience : kLongestWrite) * election_ms;
   if (!core_.is_leader() || !several_voters_ || !hangs) return giving_up_since_ms_.reset();
   if (!giving_up_since_ms_) giving_up_since_ms_ = now_ms_;
   // A transfer moves leadership at once. Stepping down moves it when the others have missed it for long enough.
