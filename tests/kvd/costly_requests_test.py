@@ -236,8 +236,7 @@ class CostlyRequests(OneMember):
         self.member.put("k", LARGE, timeout=60)
         # The answers of the first requests fill the connection, so the others wait.
         body = gzip.compress(field(1, b"k") + field(2, b"z" * 1_000_000) + b"\x20\x02")
-        self.send_unread("/etcdserverpb.KV/Range", [body] * 900, compressed=True)
-        until(lambda: self.metric('grpc_server_started_total.*grpc_method="Range"') >= 900, what="all calls")
+        self.send_unread("/etcdserverpb.KV/Range", [body] * 900, compressed=True).wait_for_refusals(700)
         self.expect_little_memory()
 
     def test_a_burst_of_compressed_requests_takes_turns(self):
