@@ -120,6 +120,39 @@ TEST(LongKeysInBlocks, A_get_of_a_short_neighbour_reads_little) {
   EXPECT_LT(rocksdb::get_perf_context()->block_read_byte - before, 300'000u);
 }
 
+// Returns how many keys each table has after a merge. The keys share all but their last bytes.
+std::vector<uint64_t> keys_of_tables(int keys, size_t key_bytes) {
+  TempDir directory;
+  StoreOptions options;
+  options.path = directory.path() + "/state";
+  options.write_buffer_bytes = 128 << 20;  // one flush takes all
+  const auto database = Database::open(options).value();
+  for (int i = 0; i < keys; ++i) {
+    rocksdb::WriteBatch batch;
+    batch.Put(database->head(), std::string(key_bytes - 8, 'x') + std::to_string(10'000'000 + i), "");
+    EXPECT_TRUE(database->write(&batch).ok());
+  }
+  std::atomic<bool> cancel = false;
+  EXPECT_TRUE(database->defragment(cancel).ok());
+  rocksdb::TablePropertiesCollection tables;
+  EXPECT_TRUE(DatabaseInTests::rocksdb(*database).GetPropertiesOfAllTables(database->head(), &tables).ok());
+  std::vector<uint64_t> counts;
+  for (const auto& [path, table] : tables) {
+    if (table->num_entries > table->num_deletions) counts.push_back(table->num_entries);
+  }
+  return counts;
+}
+
+TEST(LongKeysInTables, Are_spread_so_that_a_merge_rewrites_few) {
+  EXPECT_LT(std::ranges::max(keys_of_tables(16'000, 4000)), 5000u);
+}
+
+TEST(LongKeysInTables, Are_not_spread_so_far_that_their_bounds_fill_the_memory) {
+  EXPECT_EQ(keys_of_tables(1000, 65'000).size(), 1u);
+}
+
+TEST(LongKeysInTables, Short_ones_stay_together) { EXPECT_EQ(keys_of_tables(200'000, 128).size(), 1u); }
+
 INSTANTIATE_TEST_SUITE_P(Shared, LongKeys, testing::Values(1, 2, 50, 3000));
 
 }  // namespace

@@ -33,6 +33,7 @@
 #include "store/files/room_watch.h"
 #include "store/files/row_iterator.h"
 #include "store/files/store_metrics.h"
+#include "store/files/table_cuts.h"
 #include "store/files/watched_files.h"
 
 namespace kv::store {
@@ -99,6 +100,7 @@ rocksdb::ColumnFamilyOptions family_options(const StoreOptions& o, const std::sh
   cf.compression = rocksdb::kLZ4Compression;
   cf.level_compaction_dynamic_level_bytes = true;
   cf.max_compaction_bytes = kMergeBytes;
+  cf.sst_partitioner_factory = tables_with_few_long_keys();
   // Files with many deletions are rewritten soon, so that scans don't have to step over the tombstones for long.
   cf.table_properties_collector_factories.push_back(rocksdb::NewCompactOnDeletionCollectorFactory(128, 64));
   rocksdb::BlockBasedTableOptions table;
