@@ -156,6 +156,31 @@ class IoError(unittest.TestCase):
         os.remove(self.trigger)
         until(lambda: all(m.serves() for m in members))
 
+    def test_a_leader_waits_twice_as_long_for_its_disk_after_each_hand_over(self):
+        members = cluster(KVD, self.directory, 3, flags=["--pipeline-threads=3"])
+        first, second, _ = members
+        for member in members:
+            self.addCleanup(member.start(self.shim if member is first else {}).end)
+
+        def is_replaced():
+            with contextlib.suppress(Refused, Unreachable):
+                second.put("k", "v", timeout=1)  # the hanging disk must have something to write
+            status = first.call("/v3/maintenance/status", {})
+            return status.get("leader") not in (None, status["header"]["member_id"])
+
+        def hand_over():
+            """Nothing if the first has lost an election meanwhile."""
+            until(lambda: all(m.serves() for m in members))
+            self.make_the_first_lead(members)
+            log_bytes = len(first.log())
+            self.fail_disk("hang")
+            until(is_replaced, what="another leader")
+            os.remove(self.trigger)
+            return re.search(r"giving up leadership waited_ms=(\d+)", first.log()[log_bytes:])
+
+        for least_ms in 1000, 2000, 4000:
+            self.assertGreaterEqual(int(until(hand_over)[1]), least_ms)
+
     def slow_cluster(self, threads=3):
         """Each sync takes longer than the election timeout. Returns the members, the leader first."""
         members = cluster(KVD, self.directory, 3, flags=[f"--pipeline-threads={threads}"])

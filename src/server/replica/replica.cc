@@ -352,7 +352,8 @@ void Replica::step_down_if_disk_hangs() {
   disk_race_.committed(core_.commit(), now_ms_);
   const int64_t waited_ms = write_under_way_since_ms_ == 0 ? 0 : now_ms_ - write_under_way_since_ms_;
   const int64_t election_ms = options_.tick_ms * options_.core.election_ticks;
-  if (giving_up_since_ms_ && !core_.is_leader()) {
+  if (giving_up_since_ms_ && (!core_.is_leader() || core_.term() != giving_up_term_)) {
+    giving_up_since_ms_.reset();
     patience_ = std::min(2 * patience_, kLongestWrite);
     patient_until_ms_ = now_ms_ + kPatientMs;
   }
@@ -362,6 +363,7 @@ void Replica::step_down_if_disk_hangs() {
   const bool hangs = waited_ms >= (disk_race_.is_lost_after(waited_ms) ? patience : kLongestWrite) * election_ms;
   if (!core_.is_leader() || !several_voters_ || !hangs) return giving_up_since_ms_.reset();
   if (!giving_up_since_ms_) giving_up_since_ms_ = now_ms_;
+  giving_up_term_ = core_.term();
   // A transfer moves leadership at once. Stepping down moves it when the others have missed it for long enough.
   const raft::CoreStatus status = core_.status();
   const raft::NodeId to = status.successor([](raft::NodeId) { return false; });

@@ -190,6 +190,7 @@ class Replica {
   size_t bytes_behind_write_ = 0;  // handed to the log since it last finished a write
   DiskRace disk_race_;
   std::optional<int64_t> giving_up_since_ms_;  // its leadership, for a slow disk
+  raft::Term giving_up_term_;                  // it may lead again by the next tick
   int64_t patience_ = 1;                       // with such a disk, in election timeouts
   int64_t patient_until_ms_ = INT64_MIN;
   std::optional<raft::HardState> hard_state_;  // the last that the core has handed out
