@@ -457,7 +457,7 @@ class WithoutQuorum(OneMember):
         frames = b"".join(frame(HEADERS, END_HEADERS, 2 * n + 1, one) + self.reset(2 * n + 1) for n, one in enumerate(blocks))
         for _ in range(12):
             self.send_and_leave(frames)
-        self.assertLess(self.peak_mib(), BUDGET_MIB * 5 // 4)
+        self.assertLessEqual(self.peak_mib(), BUDGET_MIB)
 
 
 class LongKeys(OneMember):

@@ -124,7 +124,7 @@ class ManyLeases(OneMember):
         request = urllib.request.Request(f"http://127.0.0.1:{self.member.client}/v3/kv/txn", json.dumps(never).encode(),
                                          {"Authorization": token})
         urllib.request.urlopen(request, timeout=60).close()
-        self.assertLess(self.peak_mib(), 2 * BUDGET_MIB)
+        self.assertLessEqual(self.peak_mib(), BUDGET_MIB)
 
     def grant_with_long_key(self, lease):
         self.member.call("/v3/lease/grant", {"TTL": 3600, "ID": lease}, timeout=60)

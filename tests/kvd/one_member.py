@@ -35,7 +35,8 @@ class OneMember(unittest.TestCase):
 
     def expect_little_memory(self):
         self.member.put("still", "serves", timeout=60)
-        self.assertLess(self.peak_mib(), 2 * BUDGET_MIB)
+        print(self.id().rpartition(".")[2], self.peak_mib(), "MiB")
+        self.assertLessEqual(self.peak_mib(), BUDGET_MIB)
 
     def peak_mib(self):
         return self.memory_mib("VmHWM")
