@@ -10,6 +10,8 @@ namespace kv::raft {
 
 bool Core::State::may_stand() const {
   if (installing_ || !is_voter(configuration_, options_.id)) return false;
+  // Pre-votes need no disk. A member whose disk hangs would win them again and again, and spoil the others' elections.
+  if (!self_votes_.empty()) return false;
   // Configurations take effect when they are applied, so a member's may lag behind the leader's, but by at most one
   // change: the entry of a change is sent only after a leader has applied the change before it, and with a commit index
   // that says so. So a member that stands only after it has applied what it knows to be committed asks voters of which

@@ -168,6 +168,7 @@ void Core::State::tick() {
   // For example a learner. It can't stand, but it can forget a leader that is gone. So does a candidate that has since
   // learned of a committed change that it has not applied.
   reset_election_timer();
+  if (role() == Role::kCandidate && !self_votes_.empty()) return;  // its requests still wait for the disk
   if (leader() || role() != Role::kFollower) become_follower(hard_.term, NodeId(0));
 }
 
