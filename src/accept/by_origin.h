@@ -1,6 +1,6 @@
 // Things of many connections, by where those come from. Networks take turns, and so do the hosts of each network. When
 // there are too many things, the busiest host of the busiest network gives one up: one network can't push all others
-// aside, nor one host its neighbours.
+// aside, nor one host its neighbours. Nor can one site of IPv6, which has 65,536 networks.
 #pragma once
 
 #include <algorithm>
@@ -52,9 +52,14 @@ class ByOrigin {
     void move_to_end(At at) { order_.splice(order_.end(), order_, at); }
     At first() { return order_.begin(); }
     At busiest() {
-      At most = order_.begin();
-      for (At at = order_.begin(); at != order_.end(); ++at)
-        if (at->part.size() > most->part.size()) most = at;
+      return busiest_if([](const Numbered&) { return true; });
+    }
+    // `counts` must be true for one at least.
+    template <typename Predicate>
+    At busiest_if(Predicate counts) {
+      At most = std::find_if(order_.begin(), order_.end(), counts);
+      for (At at = most; at != order_.end(); ++at)
+        if (at->part.size() > most->part.size() && counts(*at)) most = at;
       return most;
     }
     bool empty() const { return order_.empty(); }
@@ -241,12 +246,41 @@ class ByOrigin {
     return next;
   }
 
+  // The site that has most of the items, and more than two; 0: none. By the majority vote of Boyer and Moore.
+  uint64_t crowded_site() const {
+    uint64_t site = 0;
+    size_t lead = 0;
+    for (const auto& [number, network, since] : networks_) {
+      if (site_of(number) == site) {
+        lead += network.size();
+      } else if (network.size() > lead) {
+        site = site_of(number);
+        lead = network.size() - lead;
+      } else {
+        lead -= network.size();
+      }
+    }
+    if (site == 0) return 0;
+    size_t items = 0;
+    for (const auto& [number, network, since] : networks_) items += site_of(number) == site ? network.size() : 0;
+    return items > std::max<size_t>(size_ / 2 + 1, 2) ? site : 0;
+  }
+
   std::optional<Place> find_busier_than(const Origin& newcomer) {
+    constexpr size_t kLargePart = 8;    // a crowded site takes places only from networks that have this part of all
+    constexpr size_t kLocalPlaces = 2;  // this machine always gets them, for its health checks
     if (networks_.empty()) return std::nullopt;
+    const uint64_t crowd = crowded_site();
+    const bool is_of_crowd = site_of(newcomer.network) == crowd;
     Place place;
-    place.network = networks_.busiest();
+    place.network = networks_.busiest_if([&](const auto& one) {
+      return crowd == 0 || site_of(one.number) == crowd || (is_of_crowd && one.part.size() > size_ / kLargePart);
+    });
     Network* const own = networks_.find(newcomer.network);
-    const bool other_network = place.network->part.size() > size_with_one_more(own);
+    const bool goes_first =
+        (crowd != 0 && !is_of_crowd) || (newcomer.is_localhost() && size_with_one_more(own) <= kLocalPlaces);
+    const bool other_network =
+        &place.network->part != own && (goes_first || place.network->part.size() > size_with_one_more(own));
     if (!other_network && own == nullptr) return std::nullopt;
     if (!other_network) place.network = networks_.find_or_add(newcomer.network);
     auto& hosts = place.network->part.hosts;

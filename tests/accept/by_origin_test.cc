@@ -115,5 +115,31 @@ TEST(ByOrigin, Removed_things_leave_nothing_behind) {
   EXPECT_EQ(things.busier_than({9, 9}), nullptr);
 }
 
+TEST(ByOrigin, A_site_with_most_items_gives_way_though_each_has_its_own_network) {
+  const auto of_crowd = [](int network) { return origin_of_text("2001:db8:0:" + std::to_string(network) + "::1"); };
+  const Origin honest = origin_of_text("2001:db8:1:5::1");
+  ByOrigin<int> things;
+  for (int i = 0; i < 10; ++i) things.add(honest, -1);
+  for (int network = 0; network < 100; ++network) things.add(of_crowd(network), network);
+  EXPECT_EQ(things.take_from_busier_than(of_crowd(100)), std::nullopt) << "nor does it take the places of others";
+  EXPECT_EQ(things.take_from_busier_than(honest), 0);
+  EXPECT_EQ(things.take_from_busier_than(origin_of_text("192.0.2.1")), 1);
+  for (int i = 0; i < 30; ++i) things.add(honest, -1);
+  EXPECT_EQ(things.take_from_busier_than(of_crowd(100)), -1) << "the crowd may be the honest ones";
+}
+
+TEST(ByOrigin, This_machine_gets_a_few_places_from_any_crowd) {
+  const Origin local = origin_of_text("127.0.0.1");
+  ByOrigin<int> things;
+  for (int network = 0; network < 100; ++network)
+    things.add(origin_of_text("10.0." + std::to_string(network) + ".1"), network);
+  EXPECT_EQ(things.take_from_busier_than(origin_of_text("192.0.2.1")), std::nullopt);
+  for (int network = 0; network < 2; ++network) {
+    EXPECT_EQ(things.take_from_busier_than(local), network);
+    things.add(local, -1);
+  }
+  EXPECT_EQ(things.take_from_busier_than(local), std::nullopt);
+}
+
 }  // namespace
 }  // namespace kv
