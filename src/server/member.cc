@@ -130,6 +130,7 @@ Status LocalMember::open() {
   store_options.recent_bytes = options_.recent_bytes;
   store_options.head_cache_bytes = options_.head_cache_bytes;
   store_options.read_cache_bytes = options_.read_cache_bytes;
+  store_options.has_quota = options_.quota_bytes > 0;
   store_options.may_raise_format = [this] { return may_raise_format_.load(); };
   store_options.compaction_batch = options_.compaction_batch;
   store_options.compaction_pause_ms = options_.compaction_pause_ms;

@@ -60,7 +60,7 @@ Status Batch::write() {
   const size_t changes = changes_.size() + (pieces_ ? pieces_->changes : 0);
   if (pieces_) context_.published->resume();
   pieces_.reset();
-  listener_.committed(*sealed_, compact_revision_, changes, *counts_have_work);
+  listener_.committed(*sealed_, compact_revision_, changes + bytes_ / kBytesPerCountedChange, *counts_have_work);
   return {};
 }
 

@@ -172,7 +172,7 @@ Status check(const etcdserverpb::LeaseGrantRequest& request) {
 }
 
 Status check(const TxnRequest& request, size_t max_txn_ops) {
-  KV_RETURN_IF_ERROR(check_txn_ops(request, static_cast<int64_t>(max_txn_ops)));
+  KV_RETURN_IF_ERROR(check_txn_ops(request, static_cast<int64_t>(std::min<size_t>(max_txn_ops, INT64_MAX))));
   // etcd has no such limit. A megabyte of empty parts would take hundreds on every member.
   constexpr size_t kPartsPerOp = 256;
   if (count_parts(request) / kPartsPerOp > max_txn_ops) return too_many_ops();

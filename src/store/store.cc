@@ -217,6 +217,9 @@ class RocksStore final : public Store, public Batch::Listener {
       stats.bytes_on_disk += database.property(family, "rocksdb.total-sst-files-size");
       stats.bytes_in_use += database.property(family, "rocksdb.estimate-live-data-size");
     }
+    const uint64_t overcompressed = database.overcompressed_bytes();
+    stats.bytes_on_disk += overcompressed;
+    stats.bytes_in_use += overcompressed;
     stats.headroom_bytes = database.headroom_bytes();
     const uint64_t flushing = database.flushing_bytes();  // first: a flush may end meanwhile
     stats.bytes_in_memory = database.unflushed_bytes();

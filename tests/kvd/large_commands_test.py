@@ -6,6 +6,7 @@ usage: large_commands_test.py KVD
 import contextlib
 import http.client
 import json
+import signal
 import tempfile
 import unittest
 import urllib.error
@@ -266,6 +267,29 @@ class CopyingWrites(OneMember):
         self.member.put("k", "small", timeout=60)
         self.copy(30)
         self.assertEqual(self.writes(), 31)
+
+
+class Zeros(OneMember):
+    QUOTA = 32 << 20
+
+    def flags(self, directory):
+        return [f"--quota-backend-bytes={self.QUOTA}"]
+
+    def size(self):
+        return int(self.member.call("/v3/maintenance/status", {}, timeout=60)["dbSize"])
+
+    def test_count_with_a_32nd_of_their_size_until_they_are_compacted(self):
+        self.member.put("k", "\0" * (1 << 20), timeout=60)
+        with self.assertRaisesRegex(Refused, "database space exceeded"):
+            for _ in range(33 * (self.QUOTA >> 20)):
+                last = self.member.call("/v3/kv/put", {"key": b64("k"), "ignore_value": True}, timeout=60)
+        self.member.end(signal.SIGTERM)
+        until(self.member.start().has_applied_all)
+        revision = int(last["header"]["revision"])
+        self.assertGreater(self.size(), ((revision - 1) << 20) // 32)
+        self.member.call("/v3/kv/compaction", {"revision": revision, "physical": True}, timeout=60)
+        self.member.call("/v3/maintenance/defragment", {}, timeout=120)
+        self.assertLess(self.size(), 1 << 20)
 
 
 if __name__ == "__main__":

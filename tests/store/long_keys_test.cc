@@ -104,6 +104,14 @@ TEST(LongValuesInHistory, A_scan_holds_one_of_them_however_many_tables_it_reads)
   EXPECT_FALSE(rows.valid());
 }
 
+TEST(LongValuesInHistory, Bring_the_checkpoint_of_counts_forward_so_that_a_start_need_not_read_them) {
+  TempStore store;
+  for (int i = 0; i < 5; ++i) store.put("k", std::string(1 << 20, 'v'));
+  store.close();
+  std::string mark;
+  EXPECT_TRUE(Database::open_for_reading(store.path()).value()->get_meta(kMetaCounts, &mark).value());
+}
+
 TEST(LongKeysInBlocks, A_get_of_a_short_neighbour_reads_little) {
   TempDir directory;
   StoreOptions options;

@@ -192,10 +192,10 @@ class Database::GrowingTables final : public rocksdb::EventListener {
   Paths of_merges_;
 };
 
-// The bytes of the keys in the tables of head and lease, which hold the clients' keys.
-class Database::KeyBytes final : public rocksdb::EventListener {
+// What the tables hold before compression.
+class Database::RawBytes final : public rocksdb::EventListener {
  public:
-  // Call it once for each of these families, when the database is open.
+  // Call it once for each family that matters, when the database is open.
   void load(rocksdb::DB& db, rocksdb::ColumnFamilyHandle* family) {
     const std::lock_guard lock(mutex_);
     rocksdb::TablePropertiesCollection tables;
@@ -218,28 +218,44 @@ class Database::KeyBytes final : public rocksdb::EventListener {
 
   // Deleting a key writes it again to head and to history, and to lease if it has one.
   uint64_t of_deletions() const { return of_deletions_.load(); }
+  uint64_t overcompressed() const { return overcompressed_.load(); }
 
  private:
+  struct Table {
+    uint64_t of_deletions;
+    uint64_t overcompressed;
+  };
+
   // `table`: null if it is gone.
   void set(const std::string& path, const rocksdb::TableProperties* table) {
     const std::string name = std::filesystem::path(path).filename();
-    if (const auto old = of_tables_.extract(name)) of_deletions_ -= old.mapped();
+    if (const auto old = tables_.extract(name)) {
+      of_deletions_ -= old.mapped().of_deletions;
+      overcompressed_ -= old.mapped().overcompressed;
+    }
     if (table == nullptr) return;
     const uint64_t copies = table->column_family_name == "head" ? 2 : table->column_family_name == "lease" ? 1 : 0;
-    if (copies > 0) of_deletions_ += of_tables_[name] = copies * table->raw_key_size;
+    const uint64_t least_bytes = (table->raw_key_size + table->raw_value_size) / kMostCountedCompression;
+    const Table& added = tables_[name] = {.of_deletions = copies * table->raw_key_size,
+                                          .overcompressed = least_bytes - std::min(least_bytes, table->data_size)};
+    of_deletions_ += added.of_deletions;
+    overcompressed_ += added.overcompressed;
   }
 
-  std::mutex mutex_;  // guards of_tables_, and changes of its sum
-  std::map<std::string, uint64_t> of_tables_;
+  std::mutex mutex_;  // guards tables_, and changes of its sums
+  std::map<std::string, Table> tables_;
   std::atomic<uint64_t> of_deletions_{0};
+  std::atomic<uint64_t> overcompressed_{0};
 };
 
 uint64_t Database::flushing_bytes() const { return growing_tables_->flushing_bytes(); }
 
+uint64_t Database::overcompressed_bytes() const { return has_quota_ ? raw_bytes_->overcompressed() : 0; }
+
 uint64_t Database::headroom_bytes() const {
   uint64_t bytes = 0;
   for (auto* family : handles_) bytes += std::min(property(family, "rocksdb.live-sst-files-size"), kLargestMergeBytes);
-  return bytes - std::min(bytes, growing_tables_->merging_bytes()) + key_bytes_->of_deletions();
+  return bytes - std::min(bytes, growing_tables_->merging_bytes()) + raw_bytes_->of_deletions();
 }
 
 Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options) { return open(options, false); }
@@ -298,9 +314,9 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
   // Each shard of the cache keeps at least one table open.
   if (db_opts.max_open_files < 512) db_opts.table_cache_numshardbits = 1;
   database->growing_tables_ = std::make_shared<GrowingTables>();
-  database->key_bytes_ = std::make_shared<KeyBytes>();
+  database->raw_bytes_ = std::make_shared<RawBytes>();
   database->flush_gate_ = std::make_shared<FlushGate>();
-  db_opts.listeners = {database->growing_tables_, database->key_bytes_, database->flush_gate_};
+  db_opts.listeners = {database->growing_tables_, database->raw_bytes_, database->flush_gate_};
   std::shared_ptr<rocksdb::FileSystem> files = std::make_shared<BufferedScans>(rocksdb::FileSystem::Default());
   database->room_ = std::make_shared<RoomWatch>(options.path);
   const auto failed = [tell = options.disk_failed](Status status) {
@@ -331,8 +347,12 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
   }
 
   if (!for_reading) {
-    for (auto* family : {database->head(), database->lease()}) database->key_bytes_->load(*db, family);
+    for (auto* family : handles) {
+      if (options.has_quota || family == database->head() || family == database->lease())
+        database->raw_bytes_->load(*db, family);
+    }
   }
+  database->has_quota_ = options.has_quota;
   database->may_raise_format_ = options.may_raise_format;
   database->large_value_bytes_ = options.large_value_bytes;
   KV_RETURN_IF_ERROR(database->load_format(for_reading));

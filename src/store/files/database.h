@@ -110,6 +110,8 @@ class Database {
   uint64_t unflushed_bytes() const;
   // How much of that a running flush has already written to its tables.
   uint64_t flushing_bytes() const;
+  // What the tables count beyond their size on disk. See StoreOptions::has_quota.
+  uint64_t overcompressed_bytes() const;
   // See StoreStats.
   uint64_t headroom_bytes() const;
 
@@ -133,7 +135,7 @@ class Database {
   enum Family { kWaypoints, kHead, kHistory, kMeta, kLease, kFamilies };
 
   class GrowingTables;
-  class KeyBytes;
+  class RawBytes;
 
   Database() = default;
   static Result<std::unique_ptr<Database>> open(const StoreOptions& options, bool for_reading);
@@ -144,7 +146,7 @@ class Database {
   const std::unique_ptr<WaypointFilter> waypoint_filter_ = std::make_unique<WaypointFilter>();  // outlives db_
   std::unique_ptr<rocksdb::Env> env_;                                                           // outlives db_
   std::shared_ptr<GrowingTables> growing_tables_;
-  std::shared_ptr<KeyBytes> key_bytes_;
+  std::shared_ptr<RawBytes> raw_bytes_;
   std::shared_ptr<FlushGate> flush_gate_;
   std::shared_ptr<RoomWatch> room_;
   std::unique_ptr<rocksdb::DB> db_;
@@ -156,6 +158,7 @@ class Database {
   mutable std::atomic<bool> format_2_{false};
   size_t large_value_bytes_ = 0;
   bool flush_on_close_ = false;
+  bool has_quota_ = false;
   uint64_t flush_at_bytes_ = 0;
   mutable std::atomic<uint64_t> unflushed_{0};  // approximate bytes written since the last flush began
 };

@@ -21,6 +21,13 @@ inline constexpr int64_t kMaxLeaseTtlS = 9'000'000'000;
 // The limit for values that one command copies. Must be the same on all members, or their states would differ.
 inline constexpr size_t kMaxCopiedBytes = 128 << 20;
 
+// With a quota, compression counts only up to this ratio. A quota would otherwise admit 250 times its size in zeros,
+// and scans, deletions and backups take time by the raw size.
+inline constexpr uint64_t kMostCountedCompression = 32;
+
+// For StoreOptions::changes_per_checkpoint, so many bytes of keys and values count as one more change.
+inline constexpr size_t kBytesPerCountedChange = 4 << 10;
+
 struct Lease {
   int64_t id = 0;           // never 0
   int64_t ttl_s = 0;        // as granted
@@ -41,6 +48,8 @@ struct StoreOptions {
   // A batch that deletes or copies more than this is written in pieces of this size (rollback.h). A piece takes about
   // five times as much memory.
   size_t piece_bytes = 4 << 20;
+  // The sizes in StoreStats are compared with a quota. See kMostCountedCompression.
+  bool has_quota = false;
   // Whether a state of format 1 may become one of format 2, which earlier versions can't read (docs/formats.md). Called
   // for each batch, on any thread. Empty: it may.
   std::function<bool()> may_raise_format;

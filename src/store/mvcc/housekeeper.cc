@@ -319,13 +319,13 @@ Status Housekeeper::restore_counts(int64_t revision) {
   // Without a checkpoint, history is complete from the first change on.
   uint64_t replayed = 0;
   BlockCounts::Update update(parts_.counts);
-  KV_RETURN_IF_ERROR(scan_history(history_files(), nullptr, checkpoint_revision_, revision,
-                                  [&](const Change& change, std::string_view) {
-                                    ++replayed;
-                                    const int delta = count_delta(change.record);
-                                    if (delta != 0) update.add(change.key, delta);
-                                    return true;
-                                  }));
+  KV_RETURN_IF_ERROR(scan_history(
+      history_files(), nullptr, checkpoint_revision_, revision, [&](const Change& change, std::string_view) {
+        replayed += 1 + (change.key.size() + change.record.value.size()) / kBytesPerCountedChange;
+        const int delta = count_delta(change.record);
+        if (delta != 0) update.add(change.key, delta);
+        return true;
+      }));
   counts_have_work_ = update.finish(revision);
   changes_since_checkpoint_ = replayed;
   changes_per_checkpoint_ = parts_.changes_per_checkpoint;
