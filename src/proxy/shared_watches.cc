@@ -70,6 +70,7 @@ struct SharedWatches::Request {
     }
     refusal.ok() ? message.CopyFrom(sent)
                  : message.mutable_create_request()->set_watch_id(sent.create_request().watch_id());
+    message.DiscardUnknownFields();  // they take up to thirty times their bytes
   }
 
   etcdserverpb::WatchRequest message;

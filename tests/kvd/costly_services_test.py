@@ -57,14 +57,20 @@ class CostlyServices(OneMember):
             self.assertLess(time.monotonic(), deadline)
         self.assertGreater(len(lengths), 20)
 
-    def test_answers_of_writes_are_not_compressed_on_the_thread_of_raft(self):
+    def expect_a_plain_answer_of_a_large_value(self, method, request):
         self.member.put("k", LARGE, timeout=60)
         with contextlib.closing(Connection(self.member.client)) as connection:
             connection.socket.settimeout(120)
-            block = head("/etcdserverpb.KV/Put", grpc_encoding="gzip", **GRPC)
-            connection.request(1, block, message(field(1, b"k") + b"\x20\1"))  # prev_kv
+            connection.request(1, head("/etcdserverpb.KV/" + method, grpc_encoding="gzip", **GRPC), request)
             kind, payload = next((kind, payload) for kind, payload in connection.frames() if kind == DATA)
         self.assertEqual(payload[0], 0, "the flag of a compressed message")
+
+    def test_answers_of_writes_are_not_compressed_on_the_thread_of_raft(self):
+        self.expect_a_plain_answer_of_a_large_value("Put", message(field(1, b"k") + b"\x20\1"))  # prev_kv
+
+    def test_nor_are_long_answers_on_the_thread_that_parses(self):
+        serializable = gzip.compress(field(1, b"k") + b"\x38\1")
+        self.expect_a_plain_answer_of_a_large_value("Range", message(serializable, compressed=True))
 
     def test_failed_compares_of_v2_keep_no_values_when_they_are_replayed(self):
         self.member.put("/k", LARGE, timeout=60)

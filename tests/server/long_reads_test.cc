@@ -10,6 +10,7 @@
 #include <string>
 
 #include "members_fixture.h"
+#include "server/call/long_answer.h"
 
 namespace kv::server {
 namespace {
@@ -339,6 +340,30 @@ TEST_P(LongReadsMember, Only_long_answers_are_made_by_other_threads) {
             Read("kvd-reads", kKeys));
   EXPECT_EQ(read("k/1000", "k/1005", [](RangeRequest& r) { r.set_revision(3); }), Read("kvd-reads", 2));
   member->stop(0);
+}
+
+TEST_F(LongReadsTest, An_answer_that_found_no_room_is_read_again_only_when_it_can_get_further) {
+  MemoryBudget budget(8 << 20);
+  DrawnMemory of_others(&budget);
+  ASSERT_TRUE(of_others.resize(5 << 20));
+  const auto call = std::make_shared<InlineCall>();
+  call->memory = &budget;
+  std::atomic<int> attempts = 0;
+  const auto read_two_megabytes = [&](store::AnswerRoom* room, Done<RangeResponse>& answer) {
+    ++attempts;
+    if (!room->take(2'000'000) || !room->look(0)) return false;
+    answer(Status(), {});
+    return true;
+  };
+  Done<RangeResponse> answered = [this](const Status& status, RangeResponse&&) { note(status.text()); };
+  make_long_answer(reads_, call, read_two_megabytes, std::move(answered));
+  EXPECT_TRUE(eventually([&] { return budget.refusals() >= 3; }));
+  EXPECT_EQ(attempts, 1);
+  EXPECT_TRUE(of_others.resize(0));
+  ASSERT_TRUE(eventually([&] { return !done().empty(); }));
+  reads_.stop(errors::stopped());
+  EXPECT_EQ(done(), std::vector<std::string>{""});
+  EXPECT_EQ(attempts, 2);
 }
 
 }  // namespace

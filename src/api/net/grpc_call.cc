@@ -199,7 +199,7 @@ GrpcCall::GrpcCall(const Origin& origin)
 // A megabyte takes some 30 ms, and the other clients of this thread wait meanwhile.
 size_t GrpcCall::most_gzip_bytes() const {
   if (UrgentWork::on_this_thread()) return 0;
-  return thread_->is_current() ? 64 << 10 : 4 << 20;
+  return thread_->is_current() || ParseThread::is_current() ? 64 << 10 : 4 << 20;
 }
 
 Result<MessagePtr> GrpcCall::parse(const FrameReader::Frame& frame, size_t max_inflated, size_t max_fields,

@@ -67,8 +67,9 @@ void CorruptionCheck::stop() {
 }
 
 bool CorruptionCheck::sleep(int64_t ms) {
+  constexpr std::chrono::milliseconds kLongest = std::chrono::years(100);  // the clock overflows at 292
   std::unique_lock lock(mutex_);
-  return !changed_.wait_for(lock, std::chrono::milliseconds(ms), [this] { return stopping_; });
+  return !changed_.wait_for(lock, std::min(std::chrono::milliseconds(ms), kLongest), [this] { return stopping_; });
 }
 
 store::HashPace CorruptionCheck::pace() {

@@ -7,6 +7,11 @@
 #include "base/system/thread.h"
 
 namespace kv::api {
+namespace {
+
+thread_local bool is_parse_thread = false;
+
+}  // namespace
 
 Status room_to_parse(const MemoryBudget* budget, size_t parsed_bytes) {
   constexpr size_t kAlwaysBytes = 16 << 20;
@@ -16,6 +21,8 @@ Status room_to_parse(const MemoryBudget* budget, size_t parsed_bytes) {
 }
 
 ParseThread::~ParseThread() { stop(); }
+
+bool ParseThread::is_current() { return is_parse_thread; }
 
 uint64_t ParseThread::push(const Caller& caller, Work work) {
   const std::lock_guard lock(mutex_);
@@ -49,6 +56,7 @@ void ParseThread::drop(uint64_t connection, uint64_t ticket) {
 void ParseThread::run() {
   using std::chrono::steady_clock;
   name_this_thread("api-parse");
+  is_parse_thread = true;
   std::unique_lock lock(mutex_);
   // Of strangers and of users in turn. False: none waits.
   const auto serve = [&](Kind strangers, Kind users, bool& was_user) {

@@ -48,6 +48,9 @@ class ParseThread {
 
   ~ParseThread();
 
+  // Whether the calling thread is one of these.
+  static bool is_current();
+
   // Runs `work` when it is its connection's turn; the first call starts the thread. Returns a ticket for drop(), or 0
   // after stop(). Any thread. The queue is bounded by the bytes of requests that connections may hold, and by
   // LeftBehind.
