@@ -11,7 +11,7 @@ kvd_library(kv_server_offline
   PRIVATE_DEPS OpenSSL::Crypto nlohmann_json::nlohmann_json)
 
 # The proxy uses it too.
-kvd_library(kv_call_turns SOURCES call/call_turns.cc call/shared_pace.cc call/write_window.cc DEPS kv_accept kv_base kv_proto absl::any_invocable)
+kvd_library(kv_call_turns SOURCES call/call_turns.cc call/compared_values.cc call/shared_pace.cc call/write_window.cc DEPS kv_accept kv_base kv_proto absl::any_invocable)
 
 kvd_library(kv_server
   SOURCES auth/authorizer.cc guards/auto_compaction.cc data/backups.cc data/scheduled_backups.cc auth/basic_logins.cc cluster/bootstrap.cc guards/corruption_check.cc guards/damage_check.cc guards/defragmenter.cc members/downgrade.cc

@@ -272,6 +272,14 @@ class LocalMember final : public Member, public MembershipObserver {
   void tell_of_short_disk();
   void tell_of_room();
   bool others_are_a_quorum() const;
+  // Of those that are connected and have no alarm of their disk.
+  bool sound_voters_are_a_quorum(bool with_this_one) const;
+  std::set<uint64_t> connected_peers() const;
+  // As the leader. A member ends the alarms of its disk by itself, but with a full disk it may be gone, or apply
+  // nothing.
+  void end_disk_alarms_of_others();
+  void propose_disk_short(uint64_t member, bool raised);
+  void propose_disk_alarm(uint64_t member, bool raised);
   void yield_leadership();
   // The worker's check. A leader with a damaged table can't send a snapshot, so it hands over to a sound member.
   void look_after_damage();
@@ -352,9 +360,11 @@ class LocalMember final : public Member, public MembershipObserver {
   // member's rights may be stale, so a denial holds only after a read barrier. Applying checks the rights in any case.
   struct Denial {
     Status status;
-    std::shared_ptr<const store::AuthState> by;
+    std::shared_ptr<const store::AuthState> by;  // null: it depends on how many keys it compares
   };
   std::optional<Denial> find_denial(const CallContext& call, const kvdpb::Command& command) const;
+  // The same, and counts those keys. That may take long.
+  Status judge_again(const CallContext& call, const kvdpb::Command& command) const;
   // Calls `then` with an error, or with Ok and the command if it is permitted after all.
   void confirm_denial(CallPtr call, const kvdpb::Command& command, Denial denial,
                       absl::AnyInvocable<void(Status, kvdpb::Command*)> then);
@@ -608,10 +618,12 @@ class LocalMember final : public Member, public MembershipObserver {
     int64_t since_ms = 0;
   } awaited_;
   std::atomic<bool> raising_no_space_{false};
-  bool disk_is_short_ = false;             // as last reported; the worker's
-  std::atomic<bool> others_go_on_{false};  // others_are_a_quorum(), as of the worker's last look
-  int64_t freed_compact_revision_ = 0;     // the worker's
-  std::atomic<int> watcher_lists_{0};      // calls of list_watchers() that wait for the hub
+  bool disk_is_short_ = false;              // as last reported; the worker's
+  std::atomic<bool> others_go_on_{false};   // others_are_a_quorum(), as of the worker's last look
+  std::atomic<bool> knows_others_{false};   // they have had time to connect since the start
+  std::optional<int64_t> first_leader_ms_;  // when the worker first saw one
+  int64_t freed_compact_revision_ = 0;      // the worker's
+  std::atomic<int> watcher_lists_{0};       // calls of list_watchers() that wait for the hub
   WatchStream::Parts watch_parts_;
   Inbox<absl::AnyInvocable<void()>> heavy_work_{1024};
   std::unique_ptr<raft::LogStore> log_;

@@ -177,12 +177,9 @@ void LocalMember::raise_no_space(SpaceGuard::Verdict why, absl::AnyInvocable<voi
   // One at a time: the others are answered without waiting for it.
   if (raising_no_space_.exchange(true)) return then();
   if (why == SpaceGuard::Verdict::kDisk) {
-    if (leader() != 0 && space_.free_bytes() >= kAlarmBytes) {
-      kvdpb::Command command;
-      command.mutable_disk_alarm()->set_member(id_);
-      command.mutable_disk_alarm()->set_raised(true);
-      propose_own(std::move(command));
-    }
+    // A member that is behind may not know who the others are.
+    const bool can_judge = leader() != 0 && knows_others_ && store_->applied_term() == term_;
+    if (can_judge && space_.free_bytes() >= kAlarmBytes) propose_disk_alarm(id_, true);
     raising_no_space_ = false;
     return then();
   }
@@ -222,6 +219,10 @@ void LocalMember::look_after_space() {
     disk_is_short_ = false;
   }
   if (leader() == 0) return;
+  if (!first_leader_ms_) first_leader_ms_ = now_ms();
+  if (others_go_on_ || !has_other_voters_ || now_ms() - *first_leader_ms_ > 2 * options_.election_timeout_ms)
+    knows_others_ = true;
+  if (leader() == id_) end_disk_alarms_of_others();
   // A full quota raises its alarm with the next write that does not fit: so an alarm that was disarmed stays so.
   if (disk_is_short) {
     tell_of_short_disk();
@@ -236,50 +237,73 @@ void LocalMember::tell_of_short_disk() {
     if (!alarms_.raised(id_, NOSPACE)) raise_no_space(SpaceGuard::Verdict::kDisk, [] {});
     return;
   }
-  if (!alarms_.raised(id_, kDiskShort)) {
-    kvdpb::Command command;
-    command.mutable_alarm()->set_action(AlarmRequest::ACTIVATE);
-    command.mutable_alarm()->set_memberid(id_);
-    command.mutable_alarm()->set_alarm(kDiskShort);
-    propose_own(std::move(command));
-  }
+  if (!alarms_.raised(id_, kDiskShort)) propose_disk_short(id_, true);
   // The others were not a quorum when the alarm was raised, and are one now.
-  if (alarms_.raised_by_disk(id_)) {
-    kvdpb::Command command;
-    command.mutable_disk_alarm()->set_member(id_);
-    propose_own(std::move(command));
-  }
+  if (alarms_.raised_by_disk(id_)) propose_disk_alarm(id_, false);
   // Only once the others know. Otherwise members that get short together pass it around, and no alarm is committed.
   if (alarms_.raised(id_, kDiskShort)) yield_leadership();
 }
 
 void LocalMember::tell_of_room() {
-  if (alarms_.raised_by_disk(id_)) {
-    kvdpb::Command command;
-    command.mutable_disk_alarm()->set_member(id_);
-    propose_own(std::move(command));
-  }
-  if (alarms_.raised(id_, kDiskShort)) {
-    kvdpb::Command command;
-    command.mutable_alarm()->set_action(AlarmRequest::DEACTIVATE);
-    command.mutable_alarm()->set_memberid(id_);
-    command.mutable_alarm()->set_alarm(kDiskShort);
-    propose_own(std::move(command));
+  if (alarms_.raised_by_disk(id_)) propose_disk_alarm(id_, false);
+  if (alarms_.raised(id_, kDiskShort)) propose_disk_short(id_, false);
+}
+
+void LocalMember::end_disk_alarms_of_others() {
+  for (const etcdserverpb::AlarmMember& alarm : alarms_.list(NOSPACE)) {
+    const uint64_t id = alarm.memberid();
+    const bool stops_writes = alarms_.raised_by_disk(id), is_short = alarms_.raised(id, kDiskShort);
+    if (id == id_ || !(stops_writes || is_short)) continue;
+    const std::vector<etcdserverpb::Member> all = members(*store_);
+    if (std::ranges::count(all, id, &etcdserverpb::Member::id) == 0) {
+      if (stops_writes) propose_disk_alarm(id, false);
+      if (is_short) propose_disk_short(id, false);
+    } else if (stops_writes && sound_voters_are_a_quorum(/*with_this_one=*/!disk_is_short_)) {
+      if (!is_short) propose_disk_short(id, true);
+      propose_disk_alarm(id, false);
+    }
   }
 }
 
-bool LocalMember::others_are_a_quorum() const {
+void LocalMember::propose_disk_short(uint64_t member, bool raised) {
+  kvdpb::Command command;
+  command.mutable_alarm()->set_action(raised ? AlarmRequest::ACTIVATE : AlarmRequest::DEACTIVATE);
+  command.mutable_alarm()->set_memberid(member);
+  command.mutable_alarm()->set_alarm(kDiskShort);
+  propose_own(std::move(command));
+}
+
+void LocalMember::propose_disk_alarm(uint64_t member, bool raised) {
+  kvdpb::Command command;
+  command.mutable_disk_alarm()->set_member(member);
+  command.mutable_disk_alarm()->set_raised(raised);
+  propose_own(std::move(command));
+}
+
+std::set<uint64_t> LocalMember::connected_peers() const {
   std::set<uint64_t> connected;
   for (const raft::PeerStats& peer : transport_->stats())
     if (peer.connected) connected.insert(peer.id.value());
-  size_t voters = 0, well = 0;
+  return connected;
+}
+
+bool LocalMember::others_are_a_quorum() const {
+  const auto is_this_voter = [this](const etcdserverpb::Member& one) { return one.id() == id_ && !one.islearner(); };
+  // The list is empty while this member joins.
+  return std::ranges::none_of(members(*store_), is_this_voter) || sound_voters_are_a_quorum(/*with_this_one=*/false);
+}
+
+bool LocalMember::sound_voters_are_a_quorum(bool with_this_one) const {
+  const std::set<uint64_t> connected = connected_peers();
+  size_t voters = 0, sound = 0;
   for (const etcdserverpb::Member& member : members(*store_)) {
     if (member.islearner()) continue;
     ++voters;
     const uint64_t id = member.id();
-    well += id != id_ && connected.contains(id) && !alarms_.raised(id, kDiskShort) && !alarms_.raised_by_disk(id);
+    const bool counts = id == id_ ? with_this_one : connected.contains(id);
+    sound += counts && !alarms_.raised(id, kDiskShort) && !alarms_.raised_by_disk(id);
   }
-  return well >= voters / 2 + 1;
+  return sound >= voters / 2 + 1;
 }
 
 void LocalMember::free_space_after_compaction() {

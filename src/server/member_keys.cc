@@ -6,6 +6,7 @@
 #include "base/stopwatch.h"
 #include "server/apply/long_commands.h"
 #include "server/call/author.h"
+#include "server/call/compared_values.h"
 #include "server/call/long_answer.h"
 #include "server/call/read_weight.h"
 #include "server/local_member.h"
@@ -182,8 +183,25 @@ std::optional<LocalMember::Denial> LocalMember::find_denial(const CallContext& c
   if (call.by_member || !store_->auth_enabled()) return std::nullopt;
   auto state = store_->auth();
   Status status = permit_in_advance(command, *state, call.identity, options_.max_user_key_bytes);
-  if (status.ok()) return std::nullopt;
-  return Denial{std::move(status), std::move(state)};
+  if (!status.ok()) return Denial{std::move(status), std::move(state)};
+  if (command.has_txn() && may_compare_many_values(command.txn()) && !state->permit_root(call.identity).ok())
+    return Denial{errors::too_large(), nullptr};
+  return std::nullopt;
+}
+
+Status LocalMember::judge_again(const CallContext& call, const kvdpb::Command& command) const {
+  const auto denial = find_denial(call, command);
+  if (!denial || denial->by != nullptr) return denial ? denial->status : Status();
+  return check_compared_values(command.txn(), [&](const Compare& compare) -> Result<int64_t> {
+    if (call.cancelled()) return errors::canceled();
+    RangeRequest range;
+    range.set_key(compare.key());
+    range.set_range_end(compare.range_end());
+    range.set_count_only(true);
+    RangeResponse counted;
+    KV_RETURN_IF_ERROR(store_->range(range, &counted));
+    return counted.count();
+  });
 }
 
 void LocalMember::confirm_denial(CallPtr call, const kvdpb::Command& command, Denial denial,
@@ -200,8 +218,7 @@ void LocalMember::confirm_denial(CallPtr call, const kvdpb::Command& command, De
       if (!turn.ok() || call->cancelled()) return then(turn.ok() ? errors::canceled() : turn, nullptr);
       kvdpb::Command same;
       if (!same.ParseFromString(bytes)) return then(std::move(denial.status), nullptr);
-      const auto again = find_denial(*call, same);
-      then(again ? again->status : Status(), &same);
+      then(judge_again(*call, same), &same);
     });
   });
 }
@@ -241,8 +258,14 @@ CallTurns::TurnPtr LocalMember::make_turn(const CallContext& call, const kvdpb::
   // The member's own clean-up after a contender has a turn that all users share (recipes/turn.cc).
   if (!call.identity.nobody() && lacks_root() && dynamic_cast<const OwnCall*>(&call) == nullptr)
     window = weight < kLongWriteParts ? Window::kShortWrites : Window::kLongWrites;
-  const auto count = [this](const store::KeyRange& range) { return store_->rough_count(range); };
-  const size_t reads = command.has_txn() ? read_weight(command.txn(), count, kMaxHeavyReads) : 0;
+  const auto count = [&](const store::KeyRange& range) {
+    // Such a user may choose the worst case: each key has kilobytes beside it, and the count misses the range's ends.
+    constexpr size_t kWorstFactor = 8, kMissedKeys = 512;
+    const size_t keys = store_->rough_count(range);
+    return window == Window::kNone ? keys : kWorstFactor * (keys + kMissedKeys);
+  };
+  size_t reads = command.has_txn() ? read_weight(command.txn(), count, kMaxHeavyReads) : 0;
+  if (window != Window::kNone) reads += weight_of_compared_values(command.txn(), kMaxHeavyReads - reads);
   const bool is_heavy = reads > kMaxLightReads;
   // All copies are in one line, because the check of the disk allows for one from each member.
   if (is_heavy) weight = most_copied > 0 ? store::kMaxCopiedBytes : reads;
@@ -305,9 +328,7 @@ void LocalMember::look_after_turns() {
 
 void LocalMember::ask_others_to_catch_up(bool through_leader, const std::function<void(bool)>& then) {
   if (stopped_) return then(false);
-  std::set<uint64_t> connected;
-  for (const raft::PeerStats& peer : transport_->stats())
-    if (peer.connected) connected.insert(peer.id.value());
+  const std::set<uint64_t> connected = connected_peers();
   if (connected.empty()) return then(true);
   size_t voters = 0;
   std::vector<uint64_t> asked;

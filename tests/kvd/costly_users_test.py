@@ -7,6 +7,7 @@ import base64
 import contextlib
 import gzip
 import http.client
+import itertools
 import json
 import re
 import subprocess
@@ -15,7 +16,7 @@ import unittest
 import urllib.error
 import urllib.request
 
-from http2 import GRPC, Connection, field, head, message
+from http2 import DATA, END_HEADERS, END_STREAM, GRPC, HEADERS, Connection, field, frame, head, message
 from json_stream import JsonStream
 from kvd_process import b64, cluster, until
 from one_member import BUDGET_MIB, KVD, OneMember
@@ -58,6 +59,8 @@ class Watches(WithUsers):
 
 
 class SlowWrites(WithUsers):
+    MOD, VALUE = b"\2", b"\3"  # targets of a compare
+
     def flags(self, directory):
         return ["--memory-budget=1GiB", "--election-timeout=50000"]
 
@@ -85,6 +88,71 @@ class SlowWrites(WithUsers):
         before = applied()
         after = int(self.call_as(root, "/v3/kv/put", {"key": b64("other")})["header"]["revision"]) - 43
         self.assertLess(after - before, 50)
+
+    def compares_before_another_write(self, put, target=VALUE, keys=40, value_bytes=1_000_000):
+        """The guest widens its window with compares of an empty range, and then compares those keys a hundred times."""
+        root, guest = self.log_in()
+        self.give_guest_the_keys_of_k(root)
+        self.call_as(guest, "/v3/kv/put", {"key": b64("k")})
+        puts = [{"request_put": {"key": b64(f"ka{number}"), "value": b64("v" * value_bytes)}} for number in range(keys)]
+        for first in range(0, keys, together := min(128, 1_000_000 // value_bytes)):
+            self.call_as(guest, "/v3/kv/txn", {"success": puts[first:first + together]})
+        connection = self.enterContext(contextlib.closing(Connection(self.member.client, window=0)))
+        streams = itertools.count(1, 2)
+
+        def revision():
+            return int(self.call_as(root, "/v3/kv/range", {"key": b64("k"), "serializable": True})["header"]["revision"])
+
+        def compare(prefix, times):
+            all_differ = field(1, b"\x08\3\x10" + target + field(3, prefix) + field(7, b"x") + field(64, prefix + b"~"))
+            block = head("/etcdserverpb.KV/Txn", **GRPC, token=guest)
+            txn = message(all_differ + field(2, field(2, put)) + field(3, field(2, put)))
+            connection.send(b"".join(frame(HEADERS, END_HEADERS, stream, block) + frame(DATA, END_STREAM, stream, txn)
+                                     for stream in itertools.islice(streams, times)))
+
+        for _ in range(4):
+            first = revision() + 128
+            compare(b"kz", 128)
+            until(lambda: revision() == first, what="the quick ones")
+        compare(b"ka", 100)
+        connection.request(next(streams), head("/etcdserverpb.KV/Put", **GRPC, token=root), message(field(1, b"other")))
+        found = until(lambda: self.call_as(root, "/v3/kv/range", {"key": b64("other"), "serializable": True}).get("kvs"))
+        return int(found[0]["mod_revision"]) - 1 - first
+
+    def test_compares_of_many_values_go_one_at_a_time(self):
+        self.assertLess(self.compares_before_another_write(field(1, b"k")), 50)
+
+    def test_so_do_those_that_copy_a_value(self):
+        self.assertLess(self.compares_before_another_write(field(1, b"k") + b"\x28\1"), 50)
+
+    def test_few_compare_the_revisions_of_thousands_of_keys(self):
+        self.assertLess(self.compares_before_another_write(field(1, b"k"), self.MOD, keys=6000, value_bytes=3900), 50)
+
+    def test_only_root_compares_very_many_values_in_a_write(self):
+        root, guest = self.log_in()
+        self.give_guest_the_keys_of_k(root)
+        keys = [b64(f"k{number:03}") for number in range(513)]
+        for first in range(0, len(keys), 128):
+            self.call_as(guest, "/v3/kv/txn", {"success": [{"request_put": {"key": key}} for key in keys[first:first + 128]]})
+        put = {"request_put": {"key": keys[0]}}
+
+        def of(target, key, end=""):
+            return {"target": target, "key": key, "range_end": end}
+
+        def answer(token, compares, success=(put,)):
+            told = self.call_as(token, "/v3/kv/txn", {"compare": compares, "success": list(success)})
+            return told if isinstance(told, str) else "done"
+
+        refusal, end = "etcdserver: request is too large: only root may compare the values of more than 512 keys in a write", b64("l")
+        nested = [{"request_txn": {"compare": [of("VALUE", key) for key in keys[first:first + 57]]}} for first in range(0, 513, 57)]
+        self.assertEqual(answer(guest, [of("VALUE", keys[0], end)]), refusal)
+        self.assertEqual(answer(guest, [of("VALUE", keys[0], keys[1]), of("MOD", keys[0], end)]), refusal)
+        self.assertEqual(answer(guest, [], [put, *nested]), refusal)
+        self.assertEqual(answer(guest, [of("VALUE", b64("a"), end)]), "etcdserver: permission denied")
+        self.assertEqual(answer(guest, [of("VALUE", keys[1], end)]), "done")
+        self.assertEqual(answer(guest, [of("MOD", keys[0], end)]), "done")
+        self.assertEqual(answer(guest, [of("VALUE", keys[0], end)], success=[]), "done")
+        self.assertEqual(answer(root, [of("VALUE", keys[0], end)]), "done")
 
 
 class Leases(WithUsers):

@@ -610,6 +610,71 @@ class DiskFull(unittest.TestCase):
         for member in members:
             self.nothing_is_lost(member)
 
+    def three_of_which_the_last_is_nearly_full(self, megabytes=256, flags=()):
+        members = cluster(KVD, self.directory, 3, {2: os.path.join(self.small_disk(megabytes), "data")}, flags)
+        members[2].flags.append(f"--min-free-bytes={megabytes << 20}")  # half of it is enough to start
+        for member in members:
+            self.run_member(member)
+        until(lambda: all(m.has_applied_all() for m in members) and members[0].alarms(), what="the alarm")
+        return members
+
+    def test_the_alarm_of_a_member_that_is_gone_stops_no_writes(self):
+        first, second, short = members = self.three_of_which_the_last_is_nearly_full()
+        short_id = self.ids(members)["m2"]
+        second.end()
+        until(lambda: first.health() == {"health": "false", "reason": "ALARM NOSPACE"}, what="the stop of all writes")
+        short.end()
+        second.start()
+        until(lambda: self.can_put(first, 0), what="a write")
+        self.assertEqual([alarm["memberID"] for alarm in first.alarms()], [short_id])
+
+        def is_removed_with_its_alarm():
+            with contextlib.suppress(Refused):  # at first the others are not known to be healthy
+                first.call("/v3/cluster/member/remove", {"ID": short_id})
+            return not first.alarms()
+
+        until(is_removed_with_its_alarm)
+
+    def test_nor_does_that_of_one_that_has_no_room_to_catch_up(self):
+        *sound, short = self.three_of_which_the_last_is_nearly_full(32, ["--snapshot-count=100", "--snapshot-catchup-entries=50"])
+        short.end()
+        for number in range(40):
+            until(lambda: self.can_put(sound[0], number))
+            sound[0].put(f"big{number}", value_of(number, 1 << 20))
+        for number in range(500):
+            until(lambda: self.can_put(sound[0], number))
+        short.start()
+        until(lambda: "failed to fetch a snapshot" in short.log())
+        status = sound[0].call("/v3/maintenance/status", {})
+        leader, follower = sound if status["leader"] == status["header"]["member_id"] else reversed(sound)
+        follower.end()
+        time.sleep(2)  # in which the short one may raise the alarm that stops all writes
+        follower.start()
+        until(lambda: self.can_put(leader, 0), what="a write")
+
+    def test_the_restart_of_one_that_is_nearly_full_stops_no_writes(self):
+        first, _, short = self.three_of_which_the_last_is_nearly_full()
+        for number in range(20):
+            short.end()
+            short.start()
+            deadline = time.monotonic() + 120
+            while not self.can_put(short, number):  # without a pause, to meet the member's first moments
+                self.assertLess(time.monotonic(), deadline)
+        self.assertNotIn("disk is nearly full alarm=", first.log())
+
+    def test_nor_does_a_learner_that_has_no_room_for_the_state(self):
+        first = self.run_member(*cluster(KVD, self.directory, 1))
+        until(first.serves)
+        for number in range(40):
+            first.put(f"big{number}", value_of(number, 1 << 20))
+        learner = Member(KVD, "m1", os.path.join(self.small_disk(32), "data"), os.path.join(self.directory, "m1.log"))
+        url = f"http://127.0.0.1:{learner.peer}"
+        first.call("/v3/cluster/member/add", {"peerURLs": [url], "isLearner": True})
+        learner.flags = [f"{first.flags[0]},m1={url}", "--initial-cluster-state=existing", f"--min-free-bytes={32 << 20}"]
+        self.run_member(learner)
+        until(first.alarms, what="the alarm")
+        self.put(first, 0)
+
     def test_two_of_three_that_are_nearly_full_stop_all_writes(self):
         disks = {n: self.small_disk(96, f"disk{n}") for n in (1, 2)}
         members = cluster(KVD, self.directory, 3, {n: os.path.join(d, "data") for n, d in disks.items()})

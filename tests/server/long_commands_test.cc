@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include "kvdpb/command.pb.h"
+#include "server/call/compared_values.h"
 #include "server/call/read_weight.h"
 
 namespace kv::server {
@@ -112,6 +113,18 @@ TEST(ReadWeight, Grows_with_the_keys_that_the_heavier_branch_may_read) {
   EXPECT_EQ(weight(), 233U);
   txn.add_compare()->set_range_end("z");
   EXPECT_EQ(weight(), 300U);
+}
+
+TEST(ComparedValues, Weigh_as_large_ones_in_both_branches) {
+  etcdserverpb::TxnRequest txn;
+  auto* const compare = txn.add_success()->mutable_request_txn()->add_compare();
+  EXPECT_EQ(weight_of_compared_values(txn, 300), 0U);
+  compare->set_target(etcdserverpb::Compare::VALUE);
+  EXPECT_EQ(weight_of_compared_values(txn, 300), 32U);
+  *txn.add_failure() = txn.success(0);
+  EXPECT_EQ(weight_of_compared_values(txn, 300), 64U) << "a compare in a branch that is not taken may load its value";
+  compare->set_range_end("z");
+  EXPECT_EQ(weight_of_compared_values(txn, 300), 300U);
 }
 
 TEST(LongCommands, Damaged_bytes_are_left_to_the_applier) {

@@ -122,7 +122,7 @@ void Alarms::apply(const kvdpb::DiskAlarm& alarm, store::ApplyBatch& batch) {
                 {{"alarm", "NOSPACE"}, {"member", hex_id(alarm.member())}});
   } else if (by_disk) {
     batch.delete_record(alarm_record(key.first, key.second));
-    log_info("alarm cleared: a member's disk has enough free space again",
+    log_info("alarm cleared: a member's disk no longer stops writes",
              {{"alarm", "NOSPACE"}, {"member", hex_id(alarm.member())}});
     const std::lock_guard lock(mutex_);
     set_.erase(key);
