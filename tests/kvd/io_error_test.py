@@ -171,7 +171,8 @@ class IoError(unittest.TestCase):
         def hand_over():
             """Nothing if the first has lost an election meanwhile."""
             until(lambda: all(m.serves() for m in members))
-            self.make_the_first_lead(members)
+            if is_replaced():
+                self.make_the_first_lead(members)
             log_bytes = len(first.log())
             self.fail_disk("hang")
             until(is_replaced, what="another leader")
