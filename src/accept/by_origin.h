@@ -1,6 +1,6 @@
 // Things of many connections, by where those come from. Networks take turns, and so do the hosts of each network. When
 // there are too many things, the busiest host of the busiest network gives one up: one network can't push all others
-// aside, nor one host its neighbours. Nor can one site of IPv6, which has 65,536 networks.
+// aside, nor one host its neighbours. An IPv6 site (origin.h) that has most of the things gives way first.
 #pragma once
 
 #include <algorithm>
@@ -54,7 +54,7 @@ class ByOrigin {
     At busiest() {
       return busiest_if([](const Numbered&) { return true; });
     }
-    // `counts` must be true for one at least.
+    // `counts` must be true for at least one.
     template <typename Predicate>
     At busiest_if(Predicate counts) {
       At most = std::find_if(order_.begin(), order_.end(), counts);

@@ -20,7 +20,7 @@ struct Origin {
   bool is_local() const { return is_localhost() || is_unix(); }
 };
 
-// The IPv6 /48 of a network, which is what one customer gets. 0 for IPv4, where each network costs its owner something.
+// The site of a network: its IPv6 /48, which one customer gets with 65,536 networks. 0 for IPv4.
 inline uint64_t site_of(uint64_t network) { return network >> 32 == 0 ? 0 : network >> 16; }
 
 // An IPv4 address has the same origin when it is written as an IPv6 address ("::ffff:192.0.2.1"). Of a Unix socket:

@@ -256,16 +256,16 @@ CallTurns::TurnPtr LocalMember::make_turn(const CallContext& call, const kvdpb::
   }
   Window window = Window::kNone;
   // The member's own clean-up after a contender has a turn that all users share (recipes/turn.cc).
-  if (!call.identity.nobody() && lacks_root() && dynamic_cast<const OwnCall*>(&call) == nullptr)
-    window = weight < kLongWriteParts ? Window::kShortWrites : Window::kLongWrites;
+  const bool is_plain_user = !call.identity.nobody() && lacks_root() && dynamic_cast<const OwnCall*>(&call) == nullptr;
+  if (is_plain_user) window = weight < kLongWriteParts ? Window::kShortWrites : Window::kLongWrites;
   const auto count = [&](const store::KeyRange& range) {
-    // Such a user may choose the worst case: each key has kilobytes beside it, and the count misses the range's ends.
+    // A plain user may choose the worst case: each key has kilobytes beside it, and the count misses the range's ends.
     constexpr size_t kWorstFactor = 8, kMissedKeys = 512;
     const size_t keys = store_->rough_count(range);
-    return window == Window::kNone ? keys : kWorstFactor * (keys + kMissedKeys);
+    return is_plain_user ? kWorstFactor * (keys + kMissedKeys) : keys;
   };
   size_t reads = command.has_txn() ? read_weight(command.txn(), count, kMaxHeavyReads) : 0;
-  if (window != Window::kNone) reads += weight_of_compared_values(command.txn(), kMaxHeavyReads - reads);
+  if (is_plain_user && command.has_txn()) reads += weight_of_compared_values(command.txn(), kMaxHeavyReads - reads);
   const bool is_heavy = reads > kMaxLightReads;
   // All copies are in one line, because the check of the disk allows for one from each member.
   if (is_heavy) weight = most_copied > 0 ? store::kMaxCopiedBytes : reads;

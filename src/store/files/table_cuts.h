@@ -1,8 +1,8 @@
 // Decides where a merge ends a table of long keys, so that later merges stay short.
 //
 // RocksDB cuts tables by their size on disk. Long keys with a common prefix take almost none, but a merge compares and
-// copies each of them in full. Half a gigabyte of them fits into one table. Every merge that touches it would then
-// rewrite all of it, and deleting these keys would take quadratic time.
+// copies each of them in full. Half a gigabyte of them fits into one table. While these keys are deleted, every merge
+// would then rewrite all of them.
 #pragma once
 
 #include <rocksdb/sst_partitioner.h>

@@ -25,7 +25,7 @@ inline constexpr size_t kMaxCopiedBytes = 128 << 20;
 // and scans, deletions and backups take time by the raw size.
 inline constexpr uint64_t kMostCountedCompression = 32;
 
-// For StoreOptions::changes_per_checkpoint, so many bytes of keys and values count as one more change.
+// For StoreOptions::changes_per_checkpoint, this many bytes of keys and values count as one more change.
 inline constexpr size_t kBytesPerCountedChange = 4 << 10;
 
 struct Lease {
