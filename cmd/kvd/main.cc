@@ -16,11 +16,13 @@
 #include <vector>
 
 #include "allocator.h"
+#include "base/check.h"
 #include "base/log.h"
 #include "base/log_limit.h"
 #include "base/metrics.h"
 #include "base/system/file_limit.h"
 #include "base/url.h"
+#include "client/client.h"
 #include "discovery.h"
 #include "discovery_service.h"
 #include "disk_wait.h"
@@ -64,8 +66,10 @@ std::string last_words(const kv::Status& status) {
 }
 
 int complain(const kv::Status& status) {
+  kv::flush_log();
   std::istringstream lines(last_words(status));
-  for (std::string line; std::getline(lines, line);) std::fprintf(stderr, "kvd: %s\n", line.c_str());
+  for (std::string line; std::getline(lines, line) && kv::stderr_has_room();)
+    std::fprintf(stderr, "kvd: %s\n", line.c_str());
   return exit_code(status);
 }
 
@@ -267,9 +271,12 @@ int run(kvd::Config config, char* const* argv) {
   // other member needs it.
   const auto end = [argv, &has_started](const kv::Status& status) {
     const bool restarts = status.code() == kv::Code::kResourceExhausted;
-    // The reason must be the last line, although other threads still log. So the lock is never released.
-    if (!restarts) flockfile(stderr);
-    std::fprintf(stderr, "kvd: stopped: %s\n", last_words(status).c_str());
+    kv::flush_log();
+    if (kv::stderr_has_room()) {
+      // The reason must be the last line, although other threads still log. So the lock is never released.
+      if (!restarts) flockfile(stderr);
+      std::fprintf(stderr, "kvd: stopped: %s\n", last_words(status).c_str());
+    }
     if (restarts) kvd::begin_anew(argv, has_started);
     std::_Exit(exit_code(status));
   };
@@ -340,10 +347,14 @@ void log_for_protobuf(google::protobuf::LogLevel level, const char*, int, const 
     kv::log_warning("protobuf", {{"message", message}, {"suppressed", *suppressed}});
 }
 
-}  // namespace
+// So would gRPC, for each failed handshake of a proxy. Its lower levels are on only with GRPC_VERBOSITY.
+void log_for_grpc(kv::client::LogSeverity severity, std::string_view message) {
+  if (severity != kv::client::LogSeverity::kError) return kv::log_info("gRPC", {{"message", message}});
+  static kv::LogLimit limit;
+  if (const auto suppressed = limit.next()) kv::log_error("gRPC", {{"message", message}, {"suppressed", *suppressed}});
+}
 
-int main(int argc, char** argv) {
-  google::protobuf::SetLogHandler(log_for_protobuf);
+int run_command(int argc, char** argv) {
   // kvd is the entrypoint of its images. etcd's image has none, so commands written for it begin with a program.
   const std::string program = argc > 1 && argv[1][0] != '-' ? std::filesystem::path(argv[1]).filename() : "";
   if (program == "etcdctl" || program == "etcdutl" || program == "kvctl") {
@@ -366,4 +377,15 @@ int main(int argc, char** argv) {
   log_start(parsed->config);
   for (const std::string& warning : parsed->warnings) kv::log_warning(warning);
   return run(parsed->config, argv);
+}
+
+}  // namespace
+
+int main(int argc, char** argv) {
+  kv::start_log_thread();
+  google::protobuf::SetLogHandler(log_for_protobuf);
+  kv::client::set_grpc_log(log_for_grpc);
+  const int code = run_command(argc, argv);
+  if (!kv::flush_log()) std::_Exit(code);  // exit() would wait for the stuck output
+  return code;
 }

@@ -4,6 +4,8 @@
 #include <CLI/CLI.hpp>
 #include <cstdio>
 
+#include "base/check.h"
+#include "base/log.h"
 #include "base/status.h"
 
 namespace kvd {
@@ -13,7 +15,8 @@ namespace kvd {
 template <typename Serve>
 int run_start(CLI::App& app, const CLI::App& start, int argc, const char* const* argv, const Serve& serve) {
   const auto failed = [&app](const char* why) {
-    std::fprintf(stderr, "%s: %s\n", app.get_name().c_str(), why);
+    kv::flush_log();
+    if (kv::stderr_has_room()) std::fprintf(stderr, "%s: %s\n", app.get_name().c_str(), why);
     return 1;
   };
   try {

@@ -9,6 +9,8 @@
 #include <cstdio>
 #include <memory>
 
+#include "base/log_writer.h"
+#include "base/metrics.h"
 #include "base/utf8.h"
 
 namespace kv {
@@ -16,10 +18,12 @@ namespace {
 
 std::atomic<LogFormat> g_format{LogFormat::kText};
 std::atomic<LogLevel> g_level{LogLevel::kInfo};
+LogWriter* g_writer = nullptr;  // never destroyed: its thread may be stuck
 
+// Never destroyed, since the writer's thread may still use it.
 spdlog::logger& sink() {
-  static const auto logger = [] {
-    auto made = std::make_shared<spdlog::logger>("kvd", std::make_shared<spdlog::sinks::stderr_sink_mt>());
+  static auto* const logger = [] {
+    auto* made = new spdlog::logger("kvd", std::make_shared<spdlog::sinks::stderr_sink_mt>());
     made->set_pattern("%v");
     made->set_level(spdlog::level::trace);
     made->flush_on(spdlog::level::trace);
@@ -83,39 +87,7 @@ std::string timestamp() {
   return buffer;
 }
 
-}  // namespace
-
-Status set_log_files(const LogFiles& files) {
-  std::vector<spdlog::sink_ptr> sinks;
-  for (const std::string& output : files.outputs) {
-    if (output == "stderr") {
-      sinks.push_back(std::make_shared<spdlog::sinks::stderr_sink_mt>());
-    } else if (output == "stdout") {
-      sinks.push_back(std::make_shared<spdlog::sinks::stdout_sink_mt>());
-    } else {
-      try {
-        if (files.max_bytes == 0) {
-          sinks.push_back(std::make_shared<spdlog::sinks::basic_file_sink_mt>(output));
-        } else {
-          sinks.push_back(
-              std::make_shared<spdlog::sinks::rotating_file_sink_mt>(output, files.max_bytes, files.old_files));
-        }
-      } catch (const spdlog::spdlog_ex& e) {
-        return {Code::kInternal, "can't log to " + output + ": " + e.what()};
-      }
-    }
-    sinks.back()->set_pattern("%v");
-  }
-  if (!sinks.empty()) sink().sinks() = std::move(sinks);
-  return {};
-}
-
-void set_log_level(LogLevel level) { g_level.store(level, std::memory_order_relaxed); }
-void set_log_format(LogFormat format) { g_format.store(format, std::memory_order_relaxed); }
-bool log_enabled(LogLevel level) { return level >= g_level.load(std::memory_order_relaxed); }
-
-void log_write(LogLevel level, std::string_view message, LogFields fields) {
-  if (!log_enabled(level)) return;
+std::string format_line(LogLevel level, std::string_view message, LogFields fields) {
   std::string line;
   if (g_format.load(std::memory_order_relaxed) == LogFormat::kJson) {
     line += R"({"level":")";
@@ -146,7 +118,67 @@ void log_write(LogLevel level, std::string_view message, LogFields fields) {
       append_text_value(line, field.value);
     }
   }
+  return line;
+}
+
+void write_line(std::string_view line) {
   sink().log(spdlog::level::info, spdlog::string_view_t(line.data(), line.size()));
+}
+
+void write_gap(uint64_t lines) {
+  write_line(format_line(LogLevel::kWarning, "dropped log lines: the output was too slow", {{"lines", lines}}));
+}
+
+Counter& dropped_lines() {
+  static Counter& counter = Metrics::global().counter("kvd_log_dropped_lines_total",
+                                                      "Log lines that were dropped because the output was too slow.");
+  return counter;
+}
+
+}  // namespace
+
+void start_log_thread() {
+  dropped_lines();  // registers it
+  g_writer = new LogWriter({.write = write_line, .report_gap = write_gap});
+}
+
+bool flush_log() { return g_writer == nullptr || g_writer->flush(std::chrono::seconds(1)); }
+
+Status set_log_files(const LogFiles& files) {
+  std::vector<spdlog::sink_ptr> sinks;
+  for (const std::string& output : files.outputs) {
+    if (output == "stderr") {
+      sinks.push_back(std::make_shared<spdlog::sinks::stderr_sink_mt>());
+    } else if (output == "stdout") {
+      sinks.push_back(std::make_shared<spdlog::sinks::stdout_sink_mt>());
+    } else {
+      try {
+        if (files.max_bytes == 0) {
+          sinks.push_back(std::make_shared<spdlog::sinks::basic_file_sink_mt>(output));
+        } else {
+          sinks.push_back(
+              std::make_shared<spdlog::sinks::rotating_file_sink_mt>(output, files.max_bytes, files.old_files));
+        }
+      } catch (const spdlog::spdlog_ex& e) {
+        return {Code::kInternal, "can't log to " + output + ": " + e.what()};
+      }
+    }
+    sinks.back()->set_pattern("%v");
+  }
+  flush_log();
+  if (!sinks.empty()) sink().sinks() = std::move(sinks);
+  return {};
+}
+
+void set_log_level(LogLevel level) { g_level.store(level, std::memory_order_relaxed); }
+void set_log_format(LogFormat format) { g_format.store(format, std::memory_order_relaxed); }
+bool log_enabled(LogLevel level) { return level >= g_level.load(std::memory_order_relaxed); }
+
+void log_write(LogLevel level, std::string_view message, LogFields fields) {
+  if (!log_enabled(level)) return;
+  std::string line = format_line(level, message, fields);
+  if (g_writer == nullptr) return write_line(line);
+  if (!g_writer->add(std::move(line))) dropped_lines().add();
 }
 
 std::string hex_id(uint64_t id) {

@@ -48,6 +48,12 @@ struct LogFiles {
 // Must be called before another thread logs anything. Internal when a file can't be opened; then nothing has changed.
 Status set_log_files(const LogFiles& files);
 
+// From now on a separate thread writes the lines, so a stuck output stops no caller (log_writer.h). Call it once,
+// before another thread logs anything. Call flush_log() before the process ends.
+void start_log_thread();
+// Waits up to a second until all earlier lines are written. False: the output is stuck or slow.
+bool flush_log();
+
 void log_write(LogLevel level, std::string_view message, LogFields fields);
 
 inline void log_debug(std::string_view message, LogFields fields = {}) {

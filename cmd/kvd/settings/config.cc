@@ -510,6 +510,7 @@ class Settings {
     member_.log_cache_bytes = given_or(flags_.log_cache_bytes, plan.log_cache);
     member_.log_memtable_bytes = plan.log_memtable;
     member_.max_bytes_under_way = plan.under_way;
+    config_.audit.waiting_bytes_max = plan.audit;
     member_.recent_bytes = plan.recent;
     member_.head_cache_bytes = plan.head_cache;
     member_.read_cache_bytes = plan.read_cache;

@@ -16,7 +16,8 @@ struct MemoryPlan {
   static constexpr size_t kMemtables = 3;       // of the state and of the log, while the disk is slow
 
   // `budget` is at least kLeastMemoryBudget.
-  explicit constexpr MemoryPlan(size_t budget) : clients(budget / 2), under_way(budget / 32), key(budget / 1024) {
+  explicit constexpr MemoryPlan(size_t budget)
+      : clients(budget / 2), under_way(budget / 32), audit(budget / 32), key(budget / 1024) {
     const size_t storage = budget - clients - kProgram;
     const size_t part = storage / 27;
     // Larger memtables would only make a restart slower. Smaller ones would cut the log into too many files.
@@ -31,6 +32,7 @@ struct MemoryPlan {
 
   size_t clients;
   size_t under_way;  // of the clients' writes, between the members
+  size_t audit;      // lines that wait for a slow output
   size_t key;        // the longest: RocksDB keeps some 200 keys outside its caches, most as the bounds of tables
   size_t write_buffer = 0;
   size_t log_memtable = 0;

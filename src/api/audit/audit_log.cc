@@ -1,6 +1,7 @@
 #include "api/audit/audit_log.h"
 
 #include <fcntl.h>
+#include <poll.h>
 #include <sys/stat.h>
 #include <syslog.h>
 #include <unistd.h>
@@ -24,7 +25,6 @@
 namespace kv::api {
 namespace {
 
-constexpr size_t kMaxWaitingBytes = 32 << 20;
 constexpr size_t kMaxKeptBytes = 4 << 20;
 // A line names no further keys beyond this. One that does not fit into a datagram would never reach syslog.
 constexpr size_t kFullLineBytes = 16 << 10;
@@ -152,6 +152,7 @@ Status AuditLog::open_file() {
   if (file < 0 || ::fstat(file, &found) != 0) {
     return {Code::kInternal, "can't write the audit log " + options_.target + ": " + std::strerror(errno)};
   }
+  ::fcntl(file, F_SETFL, O_APPEND | O_NONBLOCK);  // it may be a pipe, such as /dev/stdout
   if (file_ >= 0) ::close(file_);
   file_ = file;
   device_ = found.st_dev;
@@ -213,7 +214,8 @@ void AuditLog::ended(const EndedCall& call) {
   }
 
   const std::lock_guard lock(mutex_);
-  if (waiting_.size() + rest.size() > kMaxWaitingBytes || (allowance && !allowance->take(rest.size(), call.ended_at))) {
+  if (waiting_.size() + rest.size() > options_.waiting_bytes_max ||
+      (allowance && !allowance->take(rest.size(), call.ended_at))) {
     ++missing_;
     dropped_.add();
     return;
@@ -268,7 +270,7 @@ void AuditLog::write_to_file(std::string_view lines, uint64_t count) {
   torn_ = false;
   while (!lines.empty()) {
     const ssize_t n = ::write(file_, lines.data(), lines.size());
-    if (n < 0 && errno == EINTR) continue;
+    if (n < 0 && (errno == EINTR || (errno == EAGAIN && wait_for_reader()))) continue;
     if (n <= 0) return lose(lines, std::strerror(errno));
     const std::string_view done = lines.substr(0, static_cast<size_t>(n));
     const uint64_t whole = done.size() == lines.size() ? count : count_lines(done);
@@ -277,6 +279,13 @@ void AuditLog::write_to_file(std::string_view lines, uint64_t count) {
     torn_ = !done.ends_with('\n');
     lines.remove_prefix(done.size());
   }
+}
+
+bool AuditLog::wait_for_reader() const {
+  if (std::chrono::steady_clock::now() > give_up_at_.load()) return false;
+  pollfd pipe{.fd = file_, .events = POLLOUT, .revents = 0};
+  ::poll(&pipe, 1, /*timeout=*/100);
+  return true;
 }
 
 void AuditLog::lose(std::string_view lines, const char* why) {

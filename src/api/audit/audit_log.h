@@ -30,6 +30,7 @@ class AuditLog final : public Activity::Watcher {
     AuditRules rules{};
     std::string member{};                     // the name in each line
     std::shared_ptr<SpareRoom> spare_room{};  // lines that don't fit there are dropped; may be null
+    size_t waiting_bytes_max = 16 << 20;      // further lines are dropped; as much again may be being written
   };
 
   // Internal when the file can't be opened.
@@ -59,6 +60,8 @@ class AuditLog final : public Activity::Watcher {
   void run();
   void write_to_syslog(std::string_view lines);
   void write_to_file(std::string_view lines, uint64_t count);
+  // Waits a moment for room in a full pipe. False: the process is ending, and has waited long enough.
+  bool wait_for_reader() const;
   void lose(std::string_view lines, const char* why);
   // Adds all before the quote that ends the time. `now` spares a reading of the wall clock within a millisecond.
   void begin_line(std::chrono::steady_clock::time_point now);
@@ -83,7 +86,7 @@ class AuditLog final : public Activity::Watcher {
   Allowance denied_strangers_;
   Allowance broken_requests_;
   bool stopping_ = false;
-  // A slow syslog must not hold up the end of the process. Read without the mutex.
+  // A slow syslog or pipe must not hold up the end of the process. Read without the mutex.
   std::atomic<std::chrono::steady_clock::time_point> give_up_at_{std::chrono::steady_clock::time_point::max()};
   std::string time_text_;
   std::chrono::steady_clock::time_point time_text_ends_;

@@ -1,0 +1,81 @@
+#!/usr/bin/env python3
+"""A member writes its log and its audit log to a pipe that is not read, as behind a stuck log driver.
+
+usage: stuck_output_test.py KVD
+"""
+import contextlib
+import os
+import signal
+import tempfile
+import unittest
+
+from kvd_process import Member, b64, until
+from one_member import BUDGET_MIB, KVD, OneMember
+
+
+class StuckOutput(OneMember):
+    def setUp(self):
+        directory = self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-stuck-"))
+        os.mkfifo(directory + "/pipe")
+        self.pipe = os.open(directory + "/pipe", os.O_RDWR | os.O_NONBLOCK)
+        self.addCleanup(os.close, self.pipe)
+        self.member = Member(KVD, "m", directory + "/m", directory + "/pipe", [f"--memory-budget={BUDGET_MIB}MiB"])
+        self.addCleanup(self.member.end)
+
+    def start(self, *flags):
+        self.member.flags += flags
+        until(self.member.start().serves, seconds=60, what="a healthy member")
+
+    def fill_pipe(self):
+        with contextlib.suppress(BlockingIOError):
+            while True:
+                os.write(self.pipe, b"\n")
+
+    def read_until(self, text):
+        lines = bytearray()
+
+        def has_arrived():
+            with contextlib.suppress(BlockingIOError):
+                lines.extend(os.read(self.pipe, 1 << 20))
+            return text in lines
+
+        until(has_arrived, what=repr(text))
+
+    def test_it_starts_serves_and_stops(self):
+        self.fill_pipe()
+        self.start()
+        self.member.put("k", "v", timeout=60)
+        self.assertEqual(self.member.end(signal.SIGTERM), 0)
+
+    def test_it_ends_after_an_error(self):
+        self.fill_pipe()
+        self.member.data_dir = "/dev/null/m"
+        self.assertEqual(self.member.start().process.wait(timeout=60), 1)
+
+    def test_dropped_lines_are_counted_and_reported(self):
+        def drops_lines():
+            for _ in range(500):
+                self.member.process.send_signal(signal.SIGUSR2)  # logs a line
+                self.member.get("k")
+            return self.metric("\nkvd_log_dropped_lines_total") > 0
+
+        self.fill_pipe()
+        self.start()
+        until(drops_lines)
+        self.read_until(b"dropped log lines")
+
+    def test_the_audit_log_takes_little_memory_and_does_not_prevent_a_stop(self):
+        self.start("--audit-log=/dev/stdout", "--audit-rules=all", "--log-outputs=/dev/null")
+        self.fill_pipe()
+        before = self.peak_mib()
+        reads = {"success": [{"request_range": {"key": b64(f"{n:0200}")}} for n in range(100)]}
+        while self.metric("\nkvd_audit_dropped_lines_total") == 0:
+            for _ in range(100):
+                self.member.call("/v3/kv/txn", reads, timeout=60)
+        with self.subTest("memory"):
+            self.assertLess(self.peak_mib() - before, 24)
+        self.assertEqual(self.member.end(signal.SIGTERM), 0)
+
+
+if __name__ == "__main__":
+    unittest.main()
