@@ -223,6 +223,7 @@ class Batch final : public ApplyBatch, private View, private TxnState {
     int64_t after = 0;  // the revision before the batch
     size_t changes = 0;
     uint32_t undo_rows = 0;
+    rocksdb::WriteBatch rows;  // of one piece at a time: fresh megabytes for each cost more than writing it
   };
 
   // View: the state with this batch's changes so far.

@@ -28,6 +28,7 @@ Status Batch::seal(uint64_t applied_index, uint64_t applied_term) {
   sealed_ = {applied_index, applied_term, revision_};
   KV_RETURN_IF_ERROR(failure_);
   const std::vector<uint32_t> newest = changes_.newest();
+  if (pieces_) pieces_->rows = rocksdb::WriteBatch();
   // Room for head and history, so that the bytes are not copied each time the buffer grows.
   if (writes_.Count() == 0) writes_ = rocksdb::WriteBatch(2 * unwritten_bytes_);
   write_changes(newest, &writes_);
@@ -175,12 +176,13 @@ Status Batch::write_piece_if_full() {
 Status Batch::write_piece() {
   const Database& database = *context_.database;
   earlier_.clear();  // the database has them, and what they know is about to be out of date
-  rocksdb::WriteBatch piece(2 * unwritten_bytes_);
   if (!pieces_) {
-    KV_RETURN_IF_ERROR(mark_unfinished(database, &piece));
-    pieces_ = Pieces{database.delay_checkpoints(), context_.revision};
+    rocksdb::WriteBatch rows(3 * unwritten_bytes_);  // for head, history and lease
+    KV_RETURN_IF_ERROR(mark_unfinished(database, &rows));
+    pieces_ = {.no_checkpoints = database.delay_checkpoints(), .after = context_.revision, .rows = std::move(rows)};
     context_.published->freeze(database);
   }
+  rocksdb::WriteBatch& piece = pieces_->rows;
   command_has_pieces_ = true;
   write_changes(changes_.newest(), &piece);
   if (!nodes_.changed().empty()) {
@@ -190,6 +192,7 @@ Status Batch::write_piece() {
     nodes_.forget_changes();
   }
   KV_RETURN_IF_ERROR(listener_.write(&piece, changes_));
+  piece.Clear();
   for (size_t i = 0; i < changes_.size(); ++i) context_.cache->erase(changes_.key_at(i));
   update_read_caches();
   pieces_->changes += changes_.size();
