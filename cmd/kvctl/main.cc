@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "base/system/file_limit.h"
 #include "kvctl/commands/commands.h"
 #include "kvctl/text/terminal_filter.h"
 
@@ -22,6 +23,7 @@ bool has_flag(const std::vector<std::string>& args, const std::string& flag) {
 }  // namespace
 
 int main(int argc, char** argv) {
+  if (!kv::reserve_standard_descriptors()) return 1;
   // gRPC's threads may still begin a handshake while the program exits.
   OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, nullptr);
   std::ios::sync_with_stdio(false);

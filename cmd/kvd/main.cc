@@ -382,6 +382,7 @@ int run_command(int argc, char** argv) {
 }  // namespace
 
 int main(int argc, char** argv) {
+  if (!kv::reserve_standard_descriptors()) return 1;
   kv::start_log_thread();
   google::protobuf::SetLogHandler(log_for_protobuf);
   kv::client::set_grpc_log(log_for_grpc);

@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """A member writes its log and its audit log to a pipe that is not read, as behind a stuck log driver.
+Or it has no output at all.
 
 usage: stuck_output_test.py KVD
 """
@@ -8,6 +9,7 @@ import os
 import signal
 import tempfile
 import unittest
+from pathlib import Path
 
 from kvd_process import Member, b64, until
 from one_member import BUDGET_MIB, KVD, OneMember
@@ -46,6 +48,13 @@ class StuckOutput(OneMember):
         self.start()
         self.member.put("k", "v", timeout=60)
         self.assertEqual(self.member.end(signal.SIGTERM), 0)
+
+    def test_no_file_or_socket_takes_the_place_of_a_closed_one(self):
+        self.member.program = script = Path(self.member.data_dir + ".sh")
+        script.write_text(f'#!/bin/sh\nexec "{KVD}" "$@" <&- >&- 2>&-\n')
+        script.chmod(0o700)
+        self.start()
+        self.assertEqual([os.readlink(f"/proc/{self.member.process.pid}/fd/{fd}") for fd in (1, 2)], ["/dev/null"] * 2)
 
     def test_it_ends_after_an_error(self):
         self.fill_pipe()

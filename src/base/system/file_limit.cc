@@ -1,6 +1,8 @@
 #include "base/system/file_limit.h"
 
+#include <fcntl.h>
 #include <sys/resource.h>
+#include <unistd.h>
 
 #include <algorithm>
 
@@ -12,6 +14,13 @@ constexpr size_t kUnlimited = 1 << 20;
 size_t shown(rlim_t limit) { return limit == RLIM_INFINITY ? kUnlimited : std::min<size_t>(limit, kUnlimited); }
 
 }  // namespace
+
+bool reserve_standard_descriptors() {
+  for (int fd = STDIN_FILENO; fd <= STDERR_FILENO; ++fd) {
+    if (::fcntl(fd, F_GETFD) < 0 && ::open("/dev/null", O_RDWR) != fd) return false;
+  }
+  return true;
+}
 
 size_t raise_file_limit() {
   rlimit limit{};

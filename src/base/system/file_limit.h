@@ -6,6 +6,11 @@
 
 namespace kv {
 
+// Opens /dev/null for each of the descriptors 0 to 2 that is closed, as Go programs do. Otherwise a file of the
+// database or a client's socket would get that number, and with it the program's output. Call it first in main().
+// False: /dev/null can't be opened.
+[[nodiscard]] bool reserve_standard_descriptors();
+
 // Raises the soft limit (1,024 in many shells and containers) to the hard one, as Go programs do by themselves, and
 // returns the limit then in force.
 size_t raise_file_limit();
