@@ -10,6 +10,7 @@ import gzip
 import json
 import os
 import resource
+import signal
 import socket
 import struct
 import tempfile
@@ -22,6 +23,8 @@ from http2 import (CONTINUATION, DATA, END_HEADERS, END_STREAM, GRPC, HEADERS, P
                    WINDOW_UPDATE, Connection, field, frame, head, hpack_int, indexed, literal, message, varint)
 from kvd_process import Refused, b64, cluster, until
 from one_member import BUDGET_MIB, KVD, LARGE, OneMember
+
+SO_TIMESTAMP = 29
 
 
 class CostlyRequests(OneMember):
@@ -470,6 +473,27 @@ class LongKeys(OneMember):
             asker.settimeout(30)
             asker.sendto(b"id\0\0\0\1\0\0\0\0\0\0\3web\3kvd\5local\0\0\1\0\1", ("127.0.0.1", self.dns))
             self.assertIn(socket.inet_aton("192.0.2.7"), asker.recv(512))
+
+
+class CostlyDnsQuestions(OneMember):
+    def test_another_host_does_not_wait_for_them(self):
+        self.member.put("/services/web/a", "192.0.2.7:80", timeout=60)
+        for number in range(50):
+            self.member.put(f"/services/bad/{number}", json.dumps({"host": "192.0.2.8", "a": [""] * 950}), timeout=60)
+        flooder, other = (self.enterContext(socket.socket(type=socket.SOCK_DGRAM)) for _ in range(2))
+        flooder.bind(("127.5.0.1", 0))
+        self.member.process.send_signal(signal.SIGSTOP)  # so all questions wait together
+        for asker, name in [(flooder, b"bad")] * 100 + [(other, b"web")]:
+            asker.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMP, 1)
+            asker.settimeout(60)
+            asker.sendto(b"id\0\0\0\1\0\0\0\0\0\0\3" + name + b"\3kvd\5local\0\0\1\0\1", ("127.0.0.1", self.dns))
+        self.member.process.send_signal(signal.SIGCONT)
+
+        def time_of_answer(asker):
+            _, [(_, _, stamp)], _, _ = asker.recvmsg(512, 64)
+            return struct.unpack("ll", stamp)
+
+        self.assertLess(time_of_answer(other), max(time_of_answer(flooder) for _ in range(50)))
 
 
 class DnsOnAllAddresses(OneMember):

@@ -5,7 +5,6 @@
 
 #include <algorithm>
 #include <array>
-#include <atomic>
 #include <boost/asio/io_context.hpp>
 #include <boost/asio/ip/tcp.hpp>
 #include <boost/asio/ip/udp.hpp>
@@ -41,7 +40,9 @@ constexpr size_t kMaxUdpBytes = 1232;   // larger ones are split on their way, o
 constexpr size_t kMaxTcpBytes = UINT16_MAX;
 constexpr size_t kMaxConnections = 64;
 constexpr size_t kMaxReadBytes = 8 << 20;  // that all questions together may hold
-constexpr int kMaxUnderWay = 16;           // questions with long reads; a client whose packet is dropped asks again
+constexpr size_t kMaxUnderWay = 16;        // questions with long reads; a client whose packet is dropped asks again
+constexpr size_t kSparePlaces = 4;         // of these, for hosts that have none
+constexpr size_t kMaxWaiting = 256;        // datagrams
 constexpr auto kAcceptPause = std::chrono::milliseconds(100);
 constexpr auto kPatience = std::chrono::seconds(10);
 
@@ -56,7 +57,7 @@ struct OpenQuestion {
   Reply reply;
   std::shared_ptr<MemoryBudget> memory;
   bool by_udp;
-  std::shared_ptr<void> place{};  // one of kMaxUnderWay; without one, only short reads are made
+  bool has_place = false;  // one of kMaxUnderWay; without one, only short reads are made
   Lookup lookup{*zones, query};
 
   void turn_away() const {
@@ -74,17 +75,17 @@ void pursue(const std::shared_ptr<OpenQuestion>& open) {
   call->memory = open->memory.get();
   call->connection = UINT64_MAX;
   // A cancelled call is still answered if its read is short, but it does not join the line.
-  if (!open->place) call->cancel();
+  if (!open->has_place) call->cancel();
   open->member.txn(call, std::make_unique<etcdserverpb::TxnRequest>(*std::move(request)),
                    [open](const Status& status, etcdserverpb::TxnResponse&& response) {
-                     if (!status.ok()) return open->place ? open->fail() : open->turn_away();
+                     if (!status.ok()) return open->has_place ? open->fail() : open->turn_away();
                      open->lookup.take(response);
                      response = {};  // the next read may be answered within this call
                      pursue(open);
                    });
 }
 
-// Finds the answers. Replies at once or later, from any thread.
+// Finds the answers, on the listeners' thread. Replies at once or later, from any thread.
 class Answers {
  public:
   Answers(server::Member& member, std::vector<Zone> zones)
@@ -92,7 +93,7 @@ class Answers {
         zones_(std::make_shared<const std::vector<Zone>>(std::move(zones))),
         queries_(Metrics::global().counter("kvd_dns_queries_total", "Questions that the DNS listener has answered.")) {}
 
-  void answer(std::string_view bytes, size_t max_bytes, bool by_udp, const Reply& reply) const {
+  void answer(std::string_view bytes, const Origin& asker, size_t max_bytes, bool by_udp, const Reply& reply) {
     const auto query = parse_query(bytes);
     if (!query) return;
     queries_.add();
@@ -102,23 +103,34 @@ class Answers {
     if (zone_of(*zones_, query->name) == nullptr) return refuse(Outcome::kRefused);
     const auto open =
         std::make_shared<OpenQuestion>(OpenQuestion{member_, zones_, *query, max_bytes, reply, memory_, by_udp});
-    // Wide searches take longest, and must leave room for others.
-    const bool wide = open->lookup.is_wide();
-    if (under_way_->load() < (wide ? kMaxUnderWay / 2 : kMaxUnderWay)) {
-      ++*under_way_;
-      open->place = std::shared_ptr<void>(under_way_.get(), [all = under_way_](void*) { --*all; });
-    } else if (wide) {
+    open->has_place = has_place_for(asker, open->lookup.is_wide());
+    if (open->has_place) {
+      places_.push_back({asker, open});
+    } else if (open->lookup.is_wide()) {
       return open->turn_away();
     }
     pursue(open);
   }
 
  private:
+  struct Place {
+    Origin asker;
+    std::weak_ptr<OpenQuestion> question;
+  };
+
+  // Wide searches take longest, and must leave room for others.
+  bool has_place_for(const Origin& asker, bool is_wide) {
+    std::erase_if(places_, [](const Place& place) { return place.question.expired(); });
+    const size_t shared = is_wide ? kMaxUnderWay / 2 : kMaxUnderWay - kSparePlaces;
+    const bool has_one = std::ranges::count(places_, asker, &Place::asker) > 0;
+    return places_.size() < (has_one ? shared : shared + kSparePlaces);
+  }
+
   server::Member& member_;
   const std::shared_ptr<const std::vector<Zone>> zones_;
   Counter& queries_;
   const std::shared_ptr<MemoryBudget> memory_ = std::make_shared<MemoryBudget>(kMaxReadBytes);
-  const std::shared_ptr<std::atomic<int>> under_way_ = std::make_shared<std::atomic<int>>(0);
+  std::vector<Place> places_;
 };
 
 // Whom a datagram came from, and which of this host's addresses it went to. The answer must come from that one, or the
@@ -146,15 +158,18 @@ struct ReturnPath {
     std::memset(CMSG_DATA(info) + interface, 0, sizeof(int));
   }
 
+  Origin origin() const { return origin_of(reinterpret_cast<const sockaddr&>(client)); }
+
   sockaddr_in6 client{};
   socklen_t client_bytes = sizeof client;
   alignas(cmsghdr) std::array<char, CMSG_SPACE(sizeof(in6_pktinfo))> own{};
   size_t own_bytes = own.size();
 };
 
+// A question may take milliseconds. So datagrams wait here, where their hosts take turns, and not in the socket.
 class UdpListener : public std::enable_shared_from_this<UdpListener> {
  public:
-  UdpListener(asio::io_context& context, const std::shared_ptr<const Answers>& answers)
+  UdpListener(asio::io_context& context, const std::shared_ptr<Answers>& answers)
       : socket_(context), answers_(answers) {}
 
   void listen(const udp::endpoint& address) {
@@ -163,6 +178,7 @@ class UdpListener : public std::enable_shared_from_this<UdpListener> {
     const bool is_v4 = address.address().is_v4();
     (void)::setsockopt(socket_.native_handle(), is_v4 ? IPPROTO_IP : IPPROTO_IPV6,
                        is_v4 ? IP_PKTINFO : IPV6_RECVPKTINFO, &on, sizeof on);
+    socket_.set_option(udp::socket::receive_buffer_size(1 << 20));  // for what arrives during one question
     socket_.bind(address);
     socket_.non_blocking(true);
   }
@@ -170,22 +186,40 @@ class UdpListener : public std::enable_shared_from_this<UdpListener> {
 
   void receive() {
     socket_.async_wait(udp::socket::wait_read, [self = shared_from_this()](error_code error) {
-      if (error == asio::error::operation_aborted) return;
-      self->answer_one();
-      self->receive();
+      if (error != asio::error::operation_aborted) self->serve();
     });
   }
 
  private:
-  void answer_one() {
+  struct Datagram {
+    std::string bytes;
+    ReturnPath path;
+  };
+
+  void serve() {
+    for (size_t taken = 0; taken < kMaxWaiting && take_in();) ++taken;
+    if (!waiting_.empty()) answer(waiting_.take_next());
+    if (waiting_.empty()) return receive();
+    asio::post(socket_.get_executor(), [self = shared_from_this()] { self->serve(); });
+  }
+
+  // False: the socket has no datagram.
+  bool take_in() {
     ReturnPath path;
     iovec data{buffer_.data(), buffer_.size()};
     msghdr header = path.header(&data);
     const ssize_t size = ::recvmsg(socket_.native_handle(), &header, 0);
-    if (size < 0) return;
+    if (size < 0) return false;
     path.take(header);
-    answers_->answer({buffer_.data(), static_cast<size_t>(size)}, kPlainUdpBytes, true,
-                     [self = shared_from_this(), path](std::string bytes) { self->send(std::move(bytes), path); });
+    if (waiting_.size() < kMaxWaiting || waiting_.take_from_busier_than(path.origin()))
+      waiting_.add(path.origin(), {std::string(buffer_.data(), static_cast<size_t>(size)), path});
+    return true;
+  }
+
+  void answer(const Datagram& question) {
+    answers_->answer(
+        question.bytes, question.path.origin(), kPlainUdpBytes, true,
+        [self = shared_from_this(), path = question.path](std::string bytes) { self->send(std::move(bytes), path); });
   }
 
   // Any thread. A full buffer loses the answer, and the client asks again.
@@ -198,15 +232,16 @@ class UdpListener : public std::enable_shared_from_this<UdpListener> {
   }
 
   udp::socket socket_;
-  const std::shared_ptr<const Answers> answers_;
+  const std::shared_ptr<Answers> answers_;
   std::array<char, 4096> buffer_{};
+  ByOrigin<Datagram> waiting_;
 };
 
 // One question after the other, each with its length in front.
 class TcpConnection : public std::enable_shared_from_this<TcpConnection> {
  public:
-  TcpConnection(tcp::socket socket, const std::shared_ptr<const Answers>& answers)
-      : socket_(std::move(socket)), timer_(socket_.get_executor()), answers_(answers) {}
+  TcpConnection(tcp::socket socket, const Origin& origin, const std::shared_ptr<Answers>& answers)
+      : socket_(std::move(socket)), origin_(origin), timer_(socket_.get_executor()), answers_(answers) {}
 
   void close() {
     error_code ignored;
@@ -226,7 +261,7 @@ class TcpConnection : public std::enable_shared_from_this<TcpConnection> {
       self->buffer_.resize(static_cast<size_t>(high << 8 | low));
       asio::async_read(self->socket_, asio::buffer(self->buffer_), [self](error_code failed, size_t) {
         if (failed) return self->end();
-        self->answers_->answer(self->buffer_, kMaxTcpBytes, false, [self](std::string bytes) {
+        self->answers_->answer(self->buffer_, self->origin_, kMaxTcpBytes, false, [self](std::string bytes) {
           asio::post(self->socket_.get_executor(),
                      [self, bytes = std::move(bytes)]() mutable { self->write(std::move(bytes)); });
         });
@@ -244,14 +279,15 @@ class TcpConnection : public std::enable_shared_from_this<TcpConnection> {
   void end() { timer_.cancel(); }
 
   tcp::socket socket_;
+  const Origin origin_;
   asio::steady_timer timer_;
-  const std::shared_ptr<const Answers> answers_;
+  const std::shared_ptr<Answers> answers_;
   std::string buffer_;
 };
 
 class TcpListener : public std::enable_shared_from_this<TcpListener> {
  public:
-  TcpListener(asio::io_context& context, const std::shared_ptr<const Answers>& answers)
+  TcpListener(asio::io_context& context, const std::shared_ptr<Answers>& answers)
       : acceptor_(context), pause_(context), answers_(answers) {}
 
   void listen(const tcp::endpoint& address) {
@@ -291,7 +327,7 @@ class TcpListener : public std::enable_shared_from_this<TcpListener> {
     const Origin origin = origin_of(*client.data());
     std::erase_if(admitted_, [](const Admitted& one) { return one.connection.expired(); });
     if (admitted_.size() >= kMaxConnections && !make_room_for(origin)) return;
-    const auto connection = std::make_shared<TcpConnection>(std::move(socket), answers_);
+    const auto connection = std::make_shared<TcpConnection>(std::move(socket), origin, answers_);
     admitted_.push_back({origin, connection});
     connection->read();
   }
@@ -311,7 +347,7 @@ class TcpListener : public std::enable_shared_from_this<TcpListener> {
 
   tcp::acceptor acceptor_;
   asio::steady_timer pause_;
-  const std::shared_ptr<const Answers> answers_;
+  const std::shared_ptr<Answers> answers_;
   std::vector<Admitted> admitted_;  // the oldest first
 };
 
@@ -319,7 +355,7 @@ class TcpListener : public std::enable_shared_from_this<TcpListener> {
 
 struct DnsServer::Parts {
   asio::io_context context{1};
-  std::shared_ptr<const Answers> answers;
+  std::shared_ptr<Answers> answers;
   uint16_t port = 0;
   std::thread thread;
 };
@@ -335,7 +371,7 @@ uint16_t DnsServer::port() const { return parts_->port; }
 
 Result<std::unique_ptr<DnsServer>> DnsServer::start(server::Member& member, const Options& options) {
   auto parts = std::make_unique<Parts>();
-  parts->answers = std::make_shared<const Answers>(member, options.zones);
+  parts->answers = std::make_shared<Answers>(member, options.zones);
   for (const std::string& text : options.listen) {
     const auto url = parse_url("http://" + text);
     if (!url.ok()) return invalid_argument("\"" + text + "\" is not ADDRESS:PORT");
