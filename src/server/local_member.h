@@ -275,9 +275,9 @@ class LocalMember final : public Member, public MembershipObserver {
   // Of those that are connected and have no alarm of their disk.
   bool sound_voters_are_a_quorum(bool with_this_one) const;
   std::set<uint64_t> connected_peers() const;
-  // As the leader. A member ends the alarms of its disk by itself, but with a full disk it may be gone, or apply
-  // nothing.
-  void end_disk_alarms_of_others();
+  // The leader decides whether the short disk of another member stops all writes. That member may be gone, apply
+  // nothing, or reach fewer members.
+  void judge_disk_alarms_of_others();
   void propose_disk_short(uint64_t member, bool raised);
   void propose_disk_alarm(uint64_t member, bool raised);
   void yield_leadership();

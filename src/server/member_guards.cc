@@ -179,7 +179,9 @@ void LocalMember::raise_no_space(SpaceGuard::Verdict why, absl::AnyInvocable<voi
   if (why == SpaceGuard::Verdict::kDisk) {
     // A member that is behind may not know who the others are.
     const bool can_judge = leader() != 0 && knows_others_ && store_->applied_term() == term_;
-    if (can_judge && space_.free_bytes() >= kAlarmBytes) propose_disk_alarm(id_, true);
+    // Once the leader knows of this disk, it decides alone. It may reach members that this one does not.
+    const bool is_left_to_leader = leader() != id_ && alarms_.raised(id_, kDiskShort);
+    if (can_judge && !is_left_to_leader && space_.free_bytes() >= kAlarmBytes) propose_disk_alarm(id_, true);
     raising_no_space_ = false;
     return then();
   }
@@ -222,7 +224,7 @@ void LocalMember::look_after_space() {
   if (!first_leader_ms_) first_leader_ms_ = now_ms();
   if (others_go_on_ || !has_other_voters_ || now_ms() - *first_leader_ms_ > 2 * options_.election_timeout_ms)
     knows_others_ = true;
-  if (leader() == id_) end_disk_alarms_of_others();
+  if (leader() == id_) judge_disk_alarms_of_others();
   // A full quota raises its alarm with the next write that does not fit: so an alarm that was disarmed stays so.
   if (disk_is_short) {
     tell_of_short_disk();
@@ -239,7 +241,7 @@ void LocalMember::tell_of_short_disk() {
   }
   if (!alarms_.raised(id_, kDiskShort)) propose_disk_short(id_, true);
   // The others were not a quorum when the alarm was raised, and are one now.
-  if (alarms_.raised_by_disk(id_)) propose_disk_alarm(id_, false);
+  if (leader() == id_ && alarms_.raised_by_disk(id_)) propose_disk_alarm(id_, false);
   // Only once the others know. Otherwise members that get short together pass it around, and no alarm is committed.
   if (alarms_.raised(id_, kDiskShort)) yield_leadership();
 }
@@ -249,7 +251,7 @@ void LocalMember::tell_of_room() {
   if (alarms_.raised(id_, kDiskShort)) propose_disk_short(id_, false);
 }
 
-void LocalMember::end_disk_alarms_of_others() {
+void LocalMember::judge_disk_alarms_of_others() {
   for (const etcdserverpb::AlarmMember& alarm : alarms_.list(NOSPACE)) {
     const uint64_t id = alarm.memberid();
     const bool stops_writes = alarms_.raised_by_disk(id), is_short = alarms_.raised(id, kDiskShort);
@@ -258,7 +260,9 @@ void LocalMember::end_disk_alarms_of_others() {
     if (std::ranges::count(all, id, &etcdserverpb::Member::id) == 0) {
       if (stops_writes) propose_disk_alarm(id, false);
       if (is_short) propose_disk_short(id, false);
-    } else if (stops_writes && sound_voters_are_a_quorum(/*with_this_one=*/!disk_is_short_)) {
+    } else if (!sound_voters_are_a_quorum(/*with_this_one=*/!disk_is_short_)) {
+      if (!stops_writes && knows_others_ && connected_peers().contains(id)) propose_disk_alarm(id, true);
+    } else if (stops_writes) {
       if (!is_short) propose_disk_short(id, true);
       propose_disk_alarm(id, false);
     }

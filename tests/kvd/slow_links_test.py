@@ -6,6 +6,7 @@ usage: slow_links_test.py KVD
 import base64
 import contextlib
 import os
+import shutil
 import socket
 import sys
 import tempfile
@@ -66,10 +67,10 @@ class GuardedPort(SlowPort):
         return near.close()
 
 
-class FiveMembers(unittest.TestCase):
-    def test_a_follower_that_hears_only_the_leader_goes_on_with_long_writes(self):
+class FollowerThatHearsOnlyTheLeader(unittest.TestCase):
+    def start_all_but_the_first(self, count):
         directory = self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-slow-"))
-        members = [Member(KVD, f"m{i}", f"{directory}/m{i}", f"{directory}/m{i}.log") for i in range(5)]
+        members = [Member(KVD, f"m{i}", f"{directory}/m{i}", f"{directory}/m{i}.log") for i in range(count)]
         ports = [self.enterContext(contextlib.closing(GuardedPort(member.peer))) for member in members]
         initial = ",".join(f"{member.name}=http://127.0.0.1:{port.port}" for member, port in zip(members, ports))
         for member, port in zip(members, ports):
@@ -80,6 +81,30 @@ class FiveMembers(unittest.TestCase):
             member.start()
         until(members[1].serves)
         ports[0].admitted = int(members[1].call("/v3/maintenance/status", {}, timeout=60)["leader"])
+        return members, ports
+
+    def test_its_short_disk_does_not_stop_the_others(self):
+        (short, *sound), ports = self.start_all_but_the_first(3)
+        until(short.start().serves)  # a first start needs answers from both
+        short.end()
+        for member, port in zip(sound, ports[1:]):
+            if int(member.call("/v3/maintenance/status", {}, timeout=60)["header"]["member_id"]) != ports[0].admitted:
+                port.admitted = ports[0].admitted
+        short.flags.append(f"--min-free-bytes={shutil.disk_usage(sound[0].data_dir).free * 3 // 2}")  # half of it lets it start
+        short.start()
+        until(sound[0].alarms, what="the alarm")
+
+        def takes_every_write():
+            with contextlib.suppress(Refused):
+                for _ in range(100):
+                    sound[0].put("k", "v", timeout=60)
+                    time.sleep(0.02)  # members look at their disks twice a second
+                return True
+
+        until(takes_every_write, seconds=60)
+
+    def test_it_goes_on_with_long_writes(self):
+        members, _ = self.start_all_but_the_first(5)
         until(members[0].start().serves)
         for _ in range(400):
             members[0].call("/v3/kv/deleterange", {"key": b64("a"), "range_end": b64("b")}, timeout=60)
