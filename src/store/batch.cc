@@ -211,12 +211,12 @@ Status Batch::load_value(std::string_view key, Values values, Record* record) {
   return record->value_in_history && values == Values::kNeeded ? history().load_value(key, record) : Status();
 }
 
-Result<bool> Batch::settle_in_batch(std::string_view key, Record* record, int64_t at, Values values) {
+Result<bool> Batch::settle_in_batch(std::string_view key, Record* record, int64_t at, Values values, AnswerRoom* room) {
   if (record->mod.main <= at) {
     KV_RETURN_IF_ERROR(load_value(key, values, record));
     return !record->tombstone;
   }
-  return settle(key, record, at, compact_revision_, history(), [this](Rev rev, Change* change) -> Result<bool> {
+  return settle(key, record, at, compact_revision_, history(), room, [this](Rev rev, Change* change) -> Result<bool> {
     const std::optional<Change> found = rev.main > context_.revision ? changes_.find(rev) : std::nullopt;
     if (!found) return history_->find(rev, change);
     *change = *found;
@@ -224,10 +224,10 @@ Result<bool> Batch::settle_in_batch(std::string_view key, Record* record, int64_
   });
 }
 
-Result<bool> Batch::get(std::string_view key, int64_t at, Values values, Record* record) {
+Result<bool> Batch::get_row(std::string_view key, int64_t at, Values values, Record* record, AnswerRoom* room) {
   const Result<bool> found = newest(key, values, record);
   if (!found.ok() || !*found) return found;
-  return settle_in_batch(key, record, at, values);
+  return settle_in_batch(key, record, at, values, room);
 }
 
 Status Batch::scan_rows(const KeyRange& range, int64_t at, bool reverse, Values values, Visitor visit,
@@ -260,7 +260,7 @@ Status Batch::scan_rows(const KeyRange& range, int64_t at, bool reverse, Values 
       KV_RETURN_IF_ERROR(head.record(&record));
     }
     const size_t head_bytes = record.value.size();
-    const Result<bool> there = settle_in_batch(key, &record, at, values);
+    const Result<bool> there = settle_in_batch(key, &record, at, values, room);
     if (!there.ok()) return there.status();
     if (room != nullptr && !room->look(key.size() + take_walked_bytes() + std::max(head_bytes, record.value.size())))
       return {};
@@ -439,7 +439,8 @@ Result<int64_t> Batch::delete_keys(KeyRange range, etcdserverpb::DeleteRangeResp
       if (prev_kvs != nullptr) tell_deleted(key, record, room_, prev_kvs);
       keys.append(key);
       found.push_back({keys.size(), record.mod, record.lease});
-      more = fills_piece(keys.size() + found.size() * kAroundChange);
+      const bool reads_unused_values = values == Values::kNeeded && room_.full();
+      more = reads_unused_values || fills_piece(keys.size() + found.size() * kAroundChange);
       return !more;
     }));
     changes_.reserve(found.size());

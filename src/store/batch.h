@@ -227,7 +227,9 @@ class Batch final : public ApplyBatch, private View, private TxnState {
   };
 
   // View: the state with this batch's changes so far.
-  Result<bool> get(std::string_view key, int64_t at, Values values, Record* record) override;
+  Result<bool> get(std::string_view key, int64_t at, Values values, Record* record) override {
+    return get_row(key, at, values, record, nullptr);
+  }
   Status scan(const KeyRange& range, int64_t at, bool reverse, Values values, Visitor visit) override {
     return scan_rows(range, at, reverse, values, visit, nullptr);
   }
@@ -238,7 +240,7 @@ class Batch final : public ApplyBatch, private View, private TxnState {
    public:
     explicit AnswerView(Batch& batch) : batch_(batch) {}
     Result<bool> get(std::string_view key, int64_t at, Values values, Record* record) override {
-      const Result<bool> found = batch_.get(key, at, values, record);
+      const Result<bool> found = batch_.get_row(key, at, values, record, &batch_.room_);
       batch_.room_.look(batch_.take_walked_bytes());
       return found;
     }
@@ -252,7 +254,8 @@ class Batch final : public ApplyBatch, private View, private TxnState {
    private:
     Batch& batch_;
   };
-  // Both end early when `room`, which may be null, is full.
+  // These three end early when `room`, which may be null, is full.
+  Result<bool> get_row(std::string_view key, int64_t at, Values values, Record* record, AnswerRoom* room);
   Status scan_rows(const KeyRange& range, int64_t at, bool reverse, Values values, Visitor visit, AnswerRoom* room);
   Result<int64_t> count_keys(const KeyRange& range, int64_t at, AnswerRoom* room);
 
@@ -278,7 +281,7 @@ class Batch final : public ApplyBatch, private View, private TxnState {
   HistoryCursor& history();
   // Fills in the value if it is needed and head lacks it.
   Status load_value(std::string_view key, Values values, Record* record);
-  Result<bool> settle_in_batch(std::string_view key, Record* record, int64_t at, Values values);
+  Result<bool> settle_in_batch(std::string_view key, Record* record, int64_t at, Values values, AnswerRoom* room);
   void change(std::string_view key, Record record, const Record* before);
   // Visits the keys of a range, without reading again what the current command has deleted.
   Status scan_undeleted(const KeyRange& range, Values values, Visitor visit);

@@ -58,21 +58,30 @@ class LargeDeletions(OneMember):
     def test_of_a_lease(self):
         self.delete("/v3/lease/revoke", {"ID": 7})
 
-    def test_the_end_of_a_lease_does_not_read_a_block_for_each_key(self):
-        def bytes_read():
-            threads = [t for t in self.proc.glob("task/*") if (t / "comm").read_text() in ("kvd-apply\n", "kvd-engine\n")]
-            return sum(int((t / "io").read_text().split()[1]) for t in threads)
+    def bytes_read(self):
+        threads = [t for t in self.proc.glob("task/*") if (t / "comm").read_text() in ("kvd-apply\n", "kvd-engine\n")]
+        return sum(int((t / "io").read_text().split()[1]) for t in threads)
 
+    def test_the_end_of_a_lease_does_not_read_a_block_for_each_key(self):
         keys = 12_800
         self.member.call("/v3/lease/grant", {"TTL": 3600, "ID": 7}, timeout=60)
         for first in range(0, keys, 128):  # with a common prefix, so hundreds share a block
             puts = [{"request_put": {"key": b64(f"{n:08}".rjust(4000, "x")), "lease": 7}} for n in range(first, first + 128)]
             self.member.call("/v3/kv/txn", {"success": puts}, timeout=60)
-        before = bytes_read()
+        before = self.bytes_read()
         with contextlib.suppress(Refused):
             self.member.call("/v3/lease/revoke", {"ID": 7}, timeout=120)
         until(self.keys_are_gone)
-        self.assertLess((bytes_read() - before) / keys, 75_000)  # a block has 128 KiB
+        self.assertLess((self.bytes_read() - before) / keys, 75_000)  # a block has 128 KiB
+
+    def test_previous_values_are_not_read_once_the_answer_is_too_large(self):
+        for number in range(200):
+            self.member.put(f"k{number}", LARGE, timeout=60)
+        before = self.bytes_read()
+        with self.assertRaises(Refused):
+            self.member.call("/v3/kv/deleterange", {**EVERYTHING, "prev_kv": True}, timeout=120)
+        until(self.keys_are_gone)
+        self.assertLess(self.bytes_read() - before, 120 * len(LARGE))
 
     def test_of_directories_and_a_backup_of_them(self):
         paths = [f"/d/{n}".ljust(4000, "x") + "/a/b?dir=true" for n in range(10_000)]  # three directories each
@@ -217,6 +226,26 @@ class DeletedRows(OneMember):
 
         self.member.call("/v3/lease/grant", {"TTL": 3600, "ID": 8}, timeout=60)
         self.assertLess(cost(7), 2 * cost(8) + 0.3)
+
+
+class LongBounds(OneMember):
+    def flags(self, directory):
+        return ["--max-txn-ops=10000"]
+
+    def put_keys(self, prefix, keys):
+        self.member.call("/v3/kv/txn", {"success": [{"request_put": {"key": b64(f"{prefix}{n:05}")}} for n in range(keys)]}, timeout=120)
+
+    def cost_of_puts_after_deleting(self, prefix, end):
+        self.put_keys(prefix, 300)
+        for _ in range(2):  # the second one remembers that the range is empty
+            self.member.call("/v3/kv/deleterange", {"key": b64(prefix), "range_end": b64(end)}, timeout=60)
+        before = self.cpu_seconds()
+        self.put_keys(prefix, 10_000)
+        return self.cpu_seconds() - before
+
+    def test_puts_do_not_pay_for_the_end_of_an_earlier_deletion(self):
+        usual = self.cost_of_puts_after_deleting("a", "b")
+        self.assertLess(self.cost_of_puts_after_deleting("c", "d" * 1_500_000), 2 * usual + 0.25)
 
 
 class DeepPaths(OneMember):

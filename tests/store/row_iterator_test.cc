@@ -49,6 +49,27 @@ TEST(RowRange, With_a_prefix_ends_behind_the_last_row_that_begins_so) {
   EXPECT_EQ(RowRange::with_prefix("").end, std::nullopt);
 }
 
+TEST(DeletedRanges, Bounds_that_are_too_long_to_remember_hide_no_row) {
+  TempDir directory;
+  StoreOptions options = roomy();
+  options.path = directory.path() + "/state";
+  const auto database = Database::open(options).value();
+  const std::string low(100'000, '0'), high(100'000, '9');
+  rocksdb::WriteBatch batch;
+  for (int i = 0; i < kDeleted; ++i) batch.Delete(database->lease(), number(i));
+  for (const std::string& row : {low, high}) batch.Put(database->lease(), row, "");
+  ASSERT_TRUE(database->write(&batch).ok());
+
+  DeletedRanges deleted;
+  int found = 0;
+  const auto scan = [&] {
+    EXPECT_TRUE(deleted.scan(*database, database->lease(), RowRange::all(), [&](auto) { return ++found > 0; }).ok());
+  };
+  scan();
+  EXPECT_LT(traces_seen(scan), 100u);
+  EXPECT_EQ(found, 4);
+}
+
 TEST(DeletedRanges, A_scan_finds_every_row_and_passes_a_long_run_of_deleted_ones_once) {
   TempDir directory;
   StoreOptions options = roomy();

@@ -130,6 +130,31 @@ TEST(Waypoints, A_state_without_them_gets_them_from_its_readers) {
   for (const std::string& row : laid) EXPECT_TRUE(good.contains(row));
 }
 
+// Returns the revision of the first version.
+int64_t write_versions_without_waypoints(TempStore& store) {
+  const int64_t first = store.put("k", "first");
+  for (int64_t last = first; last < 10'000;) last = store.put(has_waypoint({last + 1, 0}) ? "other" : "k", "later");
+  tidy(store);
+  return first;
+}
+
+TEST(Waypoints, A_writer_that_avoids_them_makes_only_the_first_read_long) {
+  TempStore store;
+  const int64_t at = write_versions_without_waypoints(store);
+  const uint64_t first = work_of_reading(store, at);
+  EXPECT_LT(work_of_reading(store, at), first / 10);
+  EXPECT_EQ(store.range(range_request("k", "", at))->kvs(0).value(), "first");
+}
+
+TEST(Waypoints, A_long_walk_ends_when_its_caller_has_left) {
+  TempStore store;
+  const int64_t at = write_versions_without_waypoints(store);
+  AnswerRoom room(SIZE_MAX, [] { return false; });
+  etcdserverpb::RangeResponse response;
+  ASSERT_TRUE(store->range(range_request("k", "", at), &response, &room).ok());
+  EXPECT_TRUE(room.full());
+}
+
 TEST(Waypoints, Wrong_ones_make_no_wrong_answer) {
   TempStore store;
   change_keys(store, 100);

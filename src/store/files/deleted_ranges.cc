@@ -11,6 +11,7 @@ namespace {
 constexpr uint64_t kStepsWorthARange = 256;
 constexpr uint64_t kStepsOfAJump = 64;  // a new iterator takes as long as so many
 constexpr size_t kBytesOfARange = 128;  // without its keys
+constexpr size_t kLongestBoundBytes = 80 << 10;  // scans copy bounds, and a request may have one of megabytes
 // A range that is remembered needs an end. Rows beyond this one are always stepped over.
 constexpr std::string_view kNearTheEnd = "\xff\xff\xff\xff\xff\xff\xff\xff";
 
@@ -100,14 +101,19 @@ Status DeletedRanges::scan(const Database& database, rocksdb::ColumnFamilyHandle
 void DeletedRanges::added(std::string_view row) {
   const auto around = ranges_.upper_bound(row);
   if (around == ranges_.end() || row < around->second.begin) return;
-  const auto [end, whole] = *around;
-  forget(around);
-  // Either part may have all the deleted rows.
-  remember(whole.begin, row, whole.steps);
-  remember(std::string(row) + '\0', end, whole.steps);
+  // Either part may have all the deleted rows. The old bounds are moved: they may be far longer than the row.
+  auto whole = ranges_.extract(around);
+  auto& [begin, steps] = whole.mapped();
+  bytes_ -= kBytesOfARange + begin.size() + whole.key().size();
+  insert(std::move(begin), std::string(row), steps);
+  insert(std::string(row) + '\0', std::move(whole.key()), steps);
 }
 
 void DeletedRanges::remember(std::string_view begin, std::string_view end, uint64_t steps) {
+  std::string rounded_up;
+  if (begin.size() > kLongestBoundBytes)
+    begin = rounded_up = RowRange::with_prefix(begin.substr(0, kLongestBoundBytes)).end.value_or(std::string(end));
+  end = end.substr(0, kLongestBoundBytes);
   if (end <= begin) return;
   std::string first(begin), last(end);
   for (auto other = ranges_.lower_bound(begin); other != ranges_.end() && other->second.begin <= end;
@@ -116,9 +122,14 @@ void DeletedRanges::remember(std::string_view begin, std::string_view end, uint6
     steps = std::max(steps, other->second.steps);
     last = std::max(last, other->first);
   }
+  insert(std::move(first), std::move(last), steps);
+}
+
+void DeletedRanges::insert(std::string begin, std::string end, uint64_t steps) {
+  if (end <= begin) return;
   if (bytes_ > kMaxBytes) forget_the_cheaper_half();
-  bytes_ += kBytesOfARange + first.size() + last.size();
-  ranges_.emplace(std::move(last), Range{std::move(first), steps});
+  bytes_ += kBytesOfARange + begin.size() + end.size();
+  ranges_.emplace(std::move(end), Range{std::move(begin), steps});
 }
 
 void DeletedRanges::forget_the_cheaper_half() {

@@ -47,6 +47,8 @@ class DeletedRanges {
   using Ranges = std::map<std::string, Range, std::less<>>;
 
   void remember(std::string_view begin, std::string_view end, uint64_t steps);
+  // The range must touch no other.
+  void insert(std::string begin, std::string end, uint64_t steps);
   Ranges::iterator forget(Ranges::iterator range);
   void forget_the_cheaper_half();
 

@@ -90,7 +90,7 @@ Result<bool> CommittedView::settle_committed(std::string_view key, Record* recor
     return snapshot() == nullptr ? commit_came_between() : loaded;
   }
   if (snapshot() == nullptr) return commit_came_between();
-  return settle(key, record, at, compact_revision_, *history_,
+  return settle(key, record, at, compact_revision_, *history_, room_,
                 [this](Rev rev, Change* change) { return history_->find(rev, change); });
 }
 

@@ -8,6 +8,7 @@
 #include <absl/functional/function_ref.h>
 #include <rocksdb/db.h>
 
+#include <algorithm>
 #include <array>
 #include <atomic>
 #include <memory>
@@ -49,22 +50,32 @@ class View {
  protected:
   // A read slightly in the past takes fewer steps than seeking a waypoint costs.
   static constexpr int kStepsBeforeWaypoint = 4;
+  static constexpr int kUsualSteps = 32;  // each further one counts as a look at once
+  // A client can avoid the revisions that get a waypoint. So a reader adds one after a gap of this size.
+  static constexpr size_t kLongestGapBytes = 16 << 20;
+  static constexpr size_t kBytesOfStep = 64 << 10;  // at least, for that purpose
 
   // Takes the newest record of a key back to its state at `at`. False when the key did not exist then.
   // `compact_revision`: a change below it that can't be found was a tombstone. `find` searches history, which may
-  // hold more than is committed.
+  // hold more than is committed. It gives up when `room`, which may be null, is full: the result means nothing then.
   template <typename Find>
   Result<bool> settle(std::string_view key, Record* record, int64_t at, int64_t compact_revision,
-                      HistoryCursor& history, Find find) {
+                      HistoryCursor& history, AnswerRoom* room, Find find) {
+    size_t gap_bytes = 0;
     for (int steps = 0; record->mod.main > at; ++steps) {
       walked_bytes_ += key.size() + record->value.size();
+      if (steps > kUsualSteps && room != nullptr && !room->look(take_walked_bytes())) return false;
       Change change;
       if (steps == kStepsBeforeWaypoint) {
         const Result<bool> found = history.find_after(key, at, record->mod, &change);
         if (!found.ok()) return found.status();
         if (*found) *record = change.record;
-      } else if (steps > kStepsBeforeWaypoint && has_waypoint(record->mod) && !record->prev.none()) {
-        history.missing_waypoint(key, record->mod);
+      } else if (steps > kStepsBeforeWaypoint && !record->prev.none()) {
+        gap_bytes += std::max(record->value.size(), kBytesOfStep);
+        if (has_waypoint(record->mod) || gap_bytes > kLongestGapBytes) {
+          history.missing_waypoint(key, record->mod);
+          gap_bytes = 0;
+        }
       }
       const Rev prev = record->prev;
       if (prev.none()) return false;
