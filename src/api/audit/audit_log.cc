@@ -29,6 +29,7 @@ constexpr size_t kMaxKeptBytes = 4 << 20;
 // A line names no further keys beyond this. One that does not fit into a datagram would never reach syslog.
 constexpr size_t kFullLineBytes = 16 << 10;
 constexpr auto kGather = std::chrono::milliseconds(50);
+constexpr size_t kGatheredBytes = 512 << 10;  // more than this is written at once
 
 std::string_view name_of(Deed deed) {
   switch (deed) {
@@ -213,15 +214,16 @@ void AuditLog::ended(const EndedCall& call) {
     if (call.deed == Deed::kLogin) allowance = &failed_logins_;
   }
 
+  // A flood of denied calls must not hide those that took effect.
+  const size_t room_bytes = options_.waiting_bytes_max / (is_denied(call) ? 2 : 1);
   const std::lock_guard lock(mutex_);
-  if (waiting_.size() + rest.size() > options_.waiting_bytes_max ||
-      (allowance && !allowance->take(rest.size(), call.ended_at))) {
+  if (waiting_.size() + rest.size() > room_bytes || (allowance && !allowance->take(rest.size(), call.ended_at))) {
     ++missing_;
     dropped_.add();
     return;
   }
   // The thread is woken once for all lines of the next moment.
-  if (waiting_.empty()) changed_.notify_one();
+  if (waiting_.empty() || waiting_.size() > kGatheredBytes) changed_.notify_one();
   if (missing_ > 0) {
     begin_line(call.ended_at);
     waiting_.append("\",\"missing_lines\":").append(std::to_string(std::exchange(missing_, 0))).append("}\n");
@@ -241,7 +243,7 @@ void AuditLog::run() {
   for (;;) {
     changed_.wait(lock, [this] { return stopping_ || !waiting_.empty(); });
     if (waiting_.empty()) return;
-    changed_.wait_for(lock, kGather, [this] { return stopping_; });
+    changed_.wait_for(lock, kGather, [this] { return stopping_ || waiting_.size() > kGatheredBytes; });
     lines.swap(waiting_);
     const uint64_t count = std::exchange(waiting_lines_, 0);
     lock.unlock();
