@@ -32,7 +32,7 @@ let shown = { view: null, end: new AbortController() };
 
 function show() {
   const [, name = 'keys', ...rest] = location.hash.match(/^#\/([a-z]+)\/?(.*)$/) ?? [];
-  const [title, view] = views[name] ?? views.keys;
+  const [title, view] = Object.hasOwn(views, name) ? views[name] : views.keys;
   for (const link of nav.children) {
     const current = link.hash === `#/${title ? name : 'keys'}/`;
     if (current) {
