@@ -55,7 +55,7 @@ void LocalMember::authenticate(CallPtr call, std::unique_ptr<AuthenticateRequest
   prove(call, std::move(*request->mutable_name()), std::move(password),
         [this, call, counted = count_waiting_login(call->client),
          done = std::move(done)](const Result<store::Identity>& proved) mutable {
-          if (proved.ok() && call->client) call->client->user_seen = true;
+          if (proved.ok() && call->client) call->client->note_user(keyed_hash(proved->user));
           if (proved.ok()) return issue_token(call, *proved, std::move(done));
           done(proved.status(), {});
           // The refusal may have to wait for a busy I/O thread. The login counts until then.

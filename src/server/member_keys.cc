@@ -265,7 +265,10 @@ CallTurns::TurnPtr LocalMember::make_turn(const CallContext& call, const kvdpb::
     return is_plain_user ? kWorstFactor * (keys + kMissedKeys) : keys;
   };
   size_t reads = command.has_txn() ? read_weight(command.txn(), count, kMaxHeavyReads) : 0;
-  if (is_plain_user && command.has_txn()) reads += weight_of_compared_values(command.txn(), kMaxHeavyReads - reads);
+  if (is_plain_user && command.has_txn()) {
+    reads += weight_of_compared_values(command.txn(), kMaxHeavyReads - reads);
+    reads = std::max(reads, hidden_weight(command.txn(), kMaxHeavyReads));
+  }
   const bool is_heavy = reads > kMaxLightReads;
   // All copies are in one line, because the check of the disk allows for one from each member.
   if (is_heavy) weight = most_copied > 0 ? store::kMaxCopiedBytes : reads;

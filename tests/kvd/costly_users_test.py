@@ -10,6 +10,7 @@ import http.client
 import itertools
 import json
 import re
+import select
 import subprocess
 import tempfile
 import unittest
@@ -56,6 +57,30 @@ class Watches(WithUsers):
         for _ in range(200):  # 40 MB of 64 MiB
             stream.send({"create_request": {"key": b64("k" * 100_000)}})
             self.assertNotIn("canceled", stream.result())
+
+    def test_a_user_with_many_addresses_gives_way_before_another(self):
+        def watch(token, streams, source):
+            connection = self.enterContext(contextlib.closing(Connection(self.member.client, source=source)))
+            connection.socket.settimeout(120)
+            closed.register(connection.socket, select.POLLRDHUP)
+            block, create = head("/etcdserverpb.Watch/Watch", **GRPC, token=token), message(field(1, field(1, b"k")))
+            with contextlib.suppress(ConnectionError):
+                connection.send(b"".join(frame(HEADERS, END_HEADERS, stream, block) + frame(DATA, 0, stream, create)
+                                         for stream in range(1, 2 * streams, 2)))
+            return connection.socket.fileno()
+
+        def crowd_grows_until_some_are_closed():
+            number = next(networks)
+            watch(guest, 100, f"127.{1 + number // 256}.{number % 256}.1")
+            return len(closed.poll(0)) > 10
+
+        root, guest = self.log_in()
+        self.give_guest_the_keys_of_k(root)
+        closed, networks = select.poll(), itertools.count()
+        other = watch(root, 200, "127.0.200.1")
+        until(lambda: self.metric("\netcd_debugging_mvcc_watcher_total") == 200, what="the watches")
+        until(crowd_grows_until_some_are_closed)
+        self.assertNotIn(other, dict(closed.poll(0)))
 
 
 class SlowWrites(WithUsers):
@@ -127,6 +152,9 @@ class SlowWrites(WithUsers):
 
     def test_few_compare_the_revisions_of_thousands_of_keys(self):
         self.assertLess(self.compares_before_another_write(field(1, b"k"), self.MOD, keys=6000, value_bytes=3900), 50)
+
+    def test_or_of_a_range_that_seems_short(self):
+        self.assertLess(self.compares_before_another_write(field(1, b"k"), self.MOD, keys=1000, value_bytes=3900), 50)
 
     def test_only_root_compares_very_many_values_in_a_write(self):
         root, guest = self.log_in()

@@ -88,6 +88,17 @@ TEST(LongCommands, A_read_of_the_past_can_take_many_steps) {
   EXPECT_TRUE(may_take_long(batch_of(command)));
 }
 
+TEST(ReadWeight, Each_part_and_any_compared_range_may_hide_a_cost) {
+  etcdserverpb::TxnRequest txn;
+  auto* const nested = txn.add_failure()->mutable_request_txn();
+  nested->add_compare()->set_key("k");
+  EXPECT_EQ(hidden_weight(txn, 400), 2U);
+  nested->mutable_compare(0)->set_range_end("l");
+  EXPECT_EQ(hidden_weight(txn, 400), 100U);
+  for (int lease = 1; lease <= 500; ++lease) nested->add_failure()->mutable_request_put()->set_lease(lease);
+  EXPECT_EQ(hidden_weight(txn, 400), 400U);
+}
+
 TEST(ReadWeight, Grows_with_the_keys_that_the_heavier_branch_may_read) {
   etcdserverpb::TxnRequest txn;
   const auto weight = [&txn] {

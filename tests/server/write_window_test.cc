@@ -39,7 +39,7 @@ TEST(WriteWindow, Writes_that_come_one_by_one_do_not) {
 }
 
 TEST(WriteWindow, Slow_writes_get_as_many_places_as_fit_the_target) {
-  for (const auto& [time, places] : {std::pair(2ms, 50), {10ms, 10}, {5000ms, 8}}) {
+  for (const auto& [time, places] : {std::pair(2ms, 50), {10ms, 10}, {100ms, 8}, {500ms, 2}, {5000ms, 1}}) {
     WriteWindow window(8);
     for (int i = 0; i < 5; ++i) fill_and_end(window, time);
     EXPECT_EQ(fill_and_end(window, time), places);
@@ -83,7 +83,7 @@ TEST(WriteWindow, A_full_one_holds_back_neither_other_users_nor_other_kinds_of_w
     for (int i = 0; i < 8; ++i)
       turns.line_up(call, all.emplace_back(turns.make(1, window)), [&, name] { ++begun[name]; });
   };
-  for (int i = 0; i < 10; ++i) turns.charge("slow", kLongWrites, 1s);
+  for (int i = 0; i < 20; ++i) turns.charge("slow", kLongWrites, 100ms);
   line_up(slow, kLongWrites, "long");
   line_up(slow, kLongWrites, "long");
   line_up(slow, kShortWrites, "short");

@@ -57,6 +57,7 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
     return held == 0 ? 0 : held - std::min(held, session_->passing_bytes());
   }
   bool has_user() const override { return client_->user_seen.load(std::memory_order_relaxed); }
+  uint64_t user() const { return client_->user.load(std::memory_order_relaxed); }
   bool is_probing() const override {
     return client_->probes.load(std::memory_order_relaxed) && state_ == State::kTalking && !blocked_ &&
            !session_->idle();

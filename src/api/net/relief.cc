@@ -57,6 +57,43 @@ struct HeldGroup {
 using HeldHost = HeldGroup<HeldConnection>;
 using HeldNetwork = HeldGroup<HeldHost>;
 
+constexpr uint64_t kAnyUser = 0;
+
+// The connections of `user` that have some weight and may be closed.
+HeldGroup<HeldNetwork> by_networks(std::vector<Holding>& connections, uint64_t user, size_t Holding::*weight,
+                                   size_t Holding::*rank) {
+  std::unordered_map<uint64_t, std::unordered_map<uint64_t, HeldHost, KeyedHash>, KeyedHash> by_origin;
+  for (Holding& one : connections) {
+    if (one.*weight > 0 && !one.is_exempt && (user == kAnyUser || one.user == user))
+      by_origin[one.origin.network][one.origin.host].add({one.*rank, &one});
+  }
+  HeldGroup<HeldNetwork> all;
+  for (auto& [number, hosts] : by_origin) {
+    HeldNetwork network;
+    for (auto& [address, host] : hosts) network.add(std::move(host));
+    all.add(std::move(network));
+  }
+  return all;
+}
+
+struct DominantUser {
+  uint64_t user = kAnyUser;
+  size_t excess_bytes = 0;  // beyond three times the weight of all others
+};
+
+// A simple majority would not do: a whole fleet may share one user, and must not give way to a single greedy host.
+DominantUser dominant_user(const std::vector<Holding>& connections, size_t Holding::*weight) {
+  std::unordered_map<uint64_t, size_t, KeyedHash> of_user;
+  size_t all = 0;
+  for (const Holding& one : connections) {
+    all += one.*weight;
+    if (one.user != kAnyUser) of_user[one.user] += one.*weight;
+  }
+  for (const auto& [user, bytes] : of_user)
+    if (const size_t allowed = 3 * (all - bytes); bytes > allowed) return {user, bytes - allowed};
+  return {};
+}
+
 }  // namespace
 
 void Relief::start() {
@@ -141,6 +178,7 @@ std::vector<Holding> Relief::own_holdings() const {
     own.push_back({.thread = &thread_,
                    .connection = &member,
                    .origin = member.origin(),
+                   .user = connection.user(),
                    .opened_ms = connection.is_probing() ? INT64_MAX : connection.opened_ms(),
                    .held = held,
                    .slow_making = connection.slow_making_bytes(),
@@ -285,6 +323,8 @@ void Relief::close_largest(size_t unseen_bytes) {
   std::vector<Holding*> large;
   for (Holding& one : all_)
     if (is_large(one) && one.origin.network == network && one.origin.host == host) large.push_back(&one);
+  if (const uint64_t user = dominant_user(all_, &Holding::held).user; user != kAnyUser)
+    std::erase_if(large, [user](const Holding* one) { return one->user != user; });
   std::ranges::stable_sort(large, std::greater<>(), &Holding::standing);
   for (Holding* const one : large)
     if (core_.memory.is_short(freed_ + unseen_bytes)) close(*one, "the connection that holds the most");
@@ -294,22 +334,18 @@ bool Relief::close_heaviest(std::string_view which, size_t most_bytes, size_t Ho
   size_t bytes = 0;
   for (const Holding& one : all_) bytes += one.*weight;
   if (bytes <= most_bytes) return false;
-  std::unordered_map<uint64_t, std::unordered_map<uint64_t, HeldHost, KeyedHash>, KeyedHash> by_origin;
-  for (Holding& one : all_) {
-    if (one.*weight > 0 && !one.is_exempt)
-      by_origin[one.origin.network][one.origin.host].add({one.*(rank ? rank : weight), &one});
-  }
-  HeldGroup<HeldNetwork> all;
-  for (auto& [number, hosts] : by_origin) {
-    HeldNetwork network;
-    for (auto& [address, host] : hosts) network.add(std::move(host));
-    all.add(std::move(network));
-  }
-  while (bytes > most_bytes && all.bytes > 0) {
-    Holding& heaviest = *all.take_heaviest();
-    bytes -= heaviest.*weight;
-    close(heaviest, which);
-  }
+  const auto close_down_to = [&](size_t goal_bytes, uint64_t user) {
+    if (bytes <= goal_bytes) return;
+    HeldGroup<HeldNetwork> all = by_networks(all_, user, weight, rank ? rank : weight);
+    while (bytes > goal_bytes && all.bytes > 0) {
+      Holding& heaviest = *all.take_heaviest();
+      bytes -= heaviest.*weight;
+      close(heaviest, which);
+    }
+  };
+  const DominantUser dominant = dominant_user(all_, weight);
+  close_down_to(std::max(most_bytes, bytes - dominant.excess_bytes), dominant.user);
+  close_down_to(most_bytes, kAnyUser);
   return true;
 }
 

@@ -10,6 +10,8 @@
 // 5. The hosts with the most watches, idle connections and stale data, if these keep it full for seconds. For a minute
 //    afterwards they give way at once, so that they can't fill it again.
 //
+// From the third step on, a user who has three quarters of all goes first, however many hosts it is spread over.
+//
 // The newest small connections are left alone, as far as they hold little, for each network and together. Among
 // thousands of idle ones from as many networks, a probe with its one request would be the heaviest. A health check
 // counts as new for as long as it waits. The regulars (io/regulars.h) have such an allowance of their own.

@@ -142,7 +142,7 @@ Result<store::Identity> Authorizer::who(const CallContext& call) const {
   // A certificate or an old token may name a user who does not exist.
   if (call.client && !call.client->user_seen.load(std::memory_order_relaxed) && identity.ok() && !identity->nobody() &&
       store_.auth()->permit_user(*identity).ok())
-    call.client->user_seen.store(true, std::memory_order_relaxed);
+    call.client->note_user(keyed_hash(identity->user));
   return identity;
 }
 

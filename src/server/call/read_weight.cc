@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <cstdint>
 
+#include "store/mvcc/txn.h"
+
 namespace kv::server {
 namespace {
 
@@ -39,7 +41,21 @@ size_t weight_of_branch(const RequestOps& ops, CountKeys count, size_t most) {
   return weight;
 }
 
+bool compares_a_range(const etcdserverpb::TxnRequest& txn) {
+  const auto is_of_range = [](const etcdserverpb::Compare& compare) { return !compare.range_end().empty(); };
+  const auto nests_one = [](const RequestOp& op) { return op.has_request_txn() && compares_a_range(op.request_txn()); };
+  return std::ranges::any_of(txn.compare(), is_of_range) || std::ranges::any_of(txn.success(), nests_one) ||
+         std::ranges::any_of(txn.failure(), nests_one);
+}
+
 }  // namespace
+
+// Of ranges only the compared ones count. The keys of a deleted range are gone afterwards, and answers have a limit of
+// time.
+size_t hidden_weight(const etcdserverpb::TxnRequest& txn, size_t most) {
+  constexpr size_t kRangeComparesAtOnce = 4;
+  return std::clamp(store::count_parts(txn), compares_a_range(txn) ? most / kRangeComparesAtOnce : 0, most);
+}
 
 size_t read_weight(const etcdserverpb::TxnRequest& txn, CountKeys count, size_t most) {
   size_t weight = 0;

@@ -30,7 +30,8 @@ void WriteWindow::end() {
 }
 
 void WriteWindow::charge(Duration time) {
-  ceiling_ = std::clamp<size_t>(static_cast<size_t>(kTarget / time), kLeastSize, ceiling_);
+  const size_t least = std::clamp<size_t>(static_cast<size_t>(kLongest / time), 1, kLeastSize);
+  ceiling_ = std::min(std::max(static_cast<size_t>(kTarget / time), least), ceiling_);
   size_ = std::min(size_, ceiling_);
   suspects_ = under_way_;
   debt_ = std::min(debt_ + std::min(time, kMaxDebtOfOne), kMaxDebt);

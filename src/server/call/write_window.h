@@ -21,6 +21,8 @@ class WriteWindow {
   static constexpr Duration kTarget = std::chrono::milliseconds(100);
   // With fewer, a user's slow writes would make its own locks and leases time out.
   static constexpr size_t kLeastSize = 8;
+  // But it gets fewer, down to one, if those would take longer than this. The writes of all others would time out.
+  static constexpr Duration kLongest = std::chrono::seconds(1);
 
   explicit WriteWindow(size_t first_size) : size_(first_size) {}
 

@@ -24,6 +24,7 @@ struct Holding {
   const IoThread* thread = nullptr;
   TurnMember* connection = nullptr;  // only for that thread, and only until it does something else
   Origin origin{};
+  uint64_t user = 0;  // as in ClientRecord
   int64_t opened_ms = 0;
   size_t held = 0;
   size_t slow_making = 0;    // can make a hoarder, but closes no connection: an honest read may be slow
