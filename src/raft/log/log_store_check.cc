@@ -11,7 +11,7 @@
 #include <optional>
 #include <vector>
 
-#include "base/rocksdb_log.h"
+#include "base/system/rocksdb_log.h"
 
 namespace kv::raft {
 

@@ -21,10 +21,10 @@
 
 #include "base/log.h"
 #include "base/log_limit.h"
-#include "base/rocksdb_log.h"
 #include "base/stopwatch.h"
 #include "base/system/file_limit.h"
 #include "base/system/files.h"
+#include "base/system/rocksdb_log.h"
 #include "store/files/block_policy.h"
 #include "store/files/buffered_scans.h"
 #include "store/files/errors.h"
