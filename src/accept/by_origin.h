@@ -268,17 +268,19 @@ class ByOrigin {
 
   std::optional<Place> find_busier_than(const Origin& newcomer) {
     constexpr size_t kLargePart = 8;    // a crowded site takes places only from networks that have this part of all
-    constexpr size_t kLocalPlaces = 2;  // this machine always gets them, for its health checks
+    // This machine gets and keeps that part, for its health checks beside its other clients.
+    const size_t local_places = std::max<size_t>(size_ / kLargePart, 2);
     if (networks_.empty()) return std::nullopt;
     const uint64_t crowd = crowded_site();
     const bool is_of_crowd = site_of(newcomer.network) == crowd;
     Place place;
     place.network = networks_.busiest_if([&](const auto& one) {
+      if (one.part.size() <= size_ / kLargePart && Origin{one.number, 1}.is_localhost()) return false;
       return crowd == 0 || site_of(one.number) == crowd || (is_of_crowd && one.part.size() > size_ / kLargePart);
     });
     Network* const own = networks_.find(newcomer.network);
     const bool goes_first =
-        (crowd != 0 && !is_of_crowd) || (newcomer.is_localhost() && size_with_one_more(own) <= kLocalPlaces);
+        (crowd != 0 && !is_of_crowd) || (newcomer.is_localhost() && size_with_one_more(own) <= local_places);
     const bool other_network =
         &place.network->part != own && (goes_first || place.network->part.size() > size_with_one_more(own));
     if (!other_network && own == nullptr) return std::nullopt;

@@ -128,17 +128,18 @@ TEST(ByOrigin, A_site_with_most_items_gives_way_though_each_has_its_own_network)
   EXPECT_EQ(things.take_from_busier_than(of_crowd(100)), -1) << "the crowd may be the honest ones";
 }
 
-TEST(ByOrigin, This_machine_gets_a_few_places_from_any_crowd) {
+TEST(ByOrigin, This_machine_gets_and_keeps_an_eighth_of_the_places_in_any_crowd) {
   const Origin local = origin_of_text("127.0.0.1");
   ByOrigin<int> things;
   for (int network = 0; network < 100; ++network)
     things.add(origin_of_text("10.0." + std::to_string(network) + ".1"), network);
   EXPECT_EQ(things.take_from_busier_than(origin_of_text("192.0.2.1")), std::nullopt);
-  for (int network = 0; network < 2; ++network) {
+  for (int network = 0; network < 12; ++network) {
     EXPECT_EQ(things.take_from_busier_than(local), network);
     things.add(local, -1);
   }
   EXPECT_EQ(things.take_from_busier_than(local), std::nullopt);
+  EXPECT_EQ(things.take_from_busier_than(origin_of_text("192.0.2.1")), std::nullopt);
 }
 
 }  // namespace
