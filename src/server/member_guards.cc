@@ -261,7 +261,10 @@ void LocalMember::judge_disk_alarms_of_others() {
       if (stops_writes) propose_disk_alarm(id, false);
       if (is_short) propose_disk_short(id, false);
     } else if (!sound_voters_are_a_quorum(/*with_this_one=*/!disk_is_short_)) {
-      if (!stops_writes && knows_others_ && connected_peers().contains(id)) propose_disk_alarm(id, true);
+      const bool is_voter = !std::ranges::find(all, id, &etcdserverpb::Member::id)->islearner();
+      const bool can_judge = knows_others_ && store_->applied_term() == term_ && connected_peers().contains(id);
+      const bool has_room = !disk_is_short_ || space_.free_bytes() >= kAlarmBytes;
+      if (is_voter && can_judge && has_room && !alarms_.raised(id, NOSPACE)) propose_disk_alarm(id, true);
     } else if (stops_writes) {
       if (!is_short) propose_disk_short(id, true);
       propose_disk_alarm(id, false);

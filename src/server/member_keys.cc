@@ -82,7 +82,8 @@ bool LocalMember::try_read(const CallContext& call, const Request& request, stor
     status = read_permitted(
         call, [&](const store::Rights& rights) { return rights.permit(request); },
         [&] { return read(*store_, request, &response, has_limit ? room : nullptr); });
-    if (limit.reached() || (status.ok() && room->full())) return false;
+    // A compare that has run out of room may choose the wrong branch, whose revision may be out of range.
+    if (limit.reached() || (room->full() && (status.ok() || status.code() == Code::kOutOfRange))) return false;
   }
   if (status.ok()) {
     slow_calls_.read(began_ms, request, response);

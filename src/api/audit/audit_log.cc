@@ -214,8 +214,10 @@ void AuditLog::ended(const EndedCall& call) {
     if (call.deed == Deed::kLogin) allowance = &failed_logins_;
   }
 
-  // A flood of denied calls must not hide those that took effect.
-  const size_t room_bytes = options_.waiting_bytes_max / (is_denied(call) ? 2 : 1);
+  // A flood of refused calls must not hide those that took effect.
+  const bool is_refused = is_denied(call) || call.code == Code::kNotFound || call.code == Code::kInvalidArgument ||
+                          call.code == Code::kOutOfRange;
+  const size_t room_bytes = options_.waiting_bytes_max / (is_refused ? 2 : 1);
   const std::lock_guard lock(mutex_);
   if (waiting_.size() + rest.size() > room_bytes || (allowance && !allowance->take(rest.size(), call.ended_at))) {
     ++missing_;

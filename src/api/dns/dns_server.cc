@@ -123,7 +123,7 @@ class Answers {
     std::erase_if(places_, [](const Place& place) { return place.question.expired(); });
     const size_t shared = is_wide ? kMaxUnderWay / 2 : kMaxUnderWay - kSparePlaces;
     const bool has_one = std::ranges::count(places_, asker, &Place::asker) > 0;
-    return places_.size() < (has_one ? shared : shared + kSparePlaces);
+    return places_.size() < (has_one ? shared : kMaxUnderWay);
   }
 
   server::Member& member_;

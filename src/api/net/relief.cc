@@ -81,7 +81,15 @@ struct DominantUser {
   size_t excess_bytes = 0;  // beyond three times the weight of all others
 };
 
-// A simple majority would not do: a whole fleet may share one user, and must not give way to a single greedy host.
+bool other_host_has_more(const std::vector<Holding>& connections, uint64_t user, size_t Holding::*weight,
+                         size_t bytes) {
+  std::unordered_map<std::pair<uint64_t, uint64_t>, size_t, KeyedHash> of_host;
+  for (const Holding& one : connections)
+    if (one.user != user && (of_host[{one.origin.network, one.origin.host}] += one.*weight) > bytes) return true;
+  return false;
+}
+
+// A whole fleet may share one user. It must not give way to a single greedy host: one that has an eighth of all.
 DominantUser dominant_user(const std::vector<Holding>& connections, size_t Holding::*weight) {
   std::unordered_map<uint64_t, size_t, KeyedHash> of_user;
   size_t all = 0;
@@ -89,8 +97,10 @@ DominantUser dominant_user(const std::vector<Holding>& connections, size_t Holdi
     all += one.*weight;
     if (one.user != kAnyUser) of_user[one.user] += one.*weight;
   }
-  for (const auto& [user, bytes] : of_user)
-    if (const size_t allowed = 3 * (all - bytes); bytes > allowed) return {user, bytes - allowed};
+  for (const auto& [user, bytes] : of_user) {
+    const size_t allowed = 3 * (all - bytes);
+    if (bytes > allowed && !other_host_has_more(connections, user, weight, all / 8)) return {user, bytes - allowed};
+  }
   return {};
 }
 

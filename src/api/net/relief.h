@@ -11,6 +11,7 @@
 //    afterwards they give way at once, so that they can't fill it again.
 //
 // From the third step on, a user who has three quarters of all goes first, however many hosts it is spread over.
+// That does not protect a host that has an eighth.
 //
 // The newest small connections are left alone, as far as they hold little, for each network and together. Among
 // thousands of idle ones from as many networks, a probe with its one request would be the heaviest. A health check
