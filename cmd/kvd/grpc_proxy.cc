@@ -56,6 +56,7 @@ struct ProxyFlags {
   std::string cors = "*";
   std::string host_whitelist = "*";
   std::string trusted_proxies;
+  std::string priority_clients;
   bool insecure_discovery = false;
   bool debug = false;
 
@@ -116,6 +117,8 @@ void declare_proxy(CLI::App& start, ProxyFlags& f) {
   add("--host-whitelist", f.host_whitelist, "host names to accept in plain HTTP requests, separated by commas; *: all");
   add("--trusted-proxies", f.trusted_proxies,
       "addresses or networks of proxies that may name their clients, by the PROXY protocol or X-Forwarded-For");
+  add("--priority-clients", f.priority_clients,
+      "addresses or networks of health checks and other clients that must get through a flood of connections");
   start.add_flag("--insecure-discovery", f.insecure_discovery,
                  "with TLS, also use SRV records that are plain or name another domain");
   start.add_flag("--debug", f.debug, "log more");
@@ -191,6 +194,9 @@ Result<kv::api::ServerOptions> server_options(const ProxyFlags& f) {
   auto proxies = kv::TrustedProxies::parse(comma_list(f.trusted_proxies));
   if (!proxies.ok()) return kv::invalid_argument("--trusted-proxies: " + proxies.status().text());
   options.trusted_proxies = *std::move(proxies);
+  auto priority = kv::AddressList::parse(comma_list(f.priority_clients));
+  if (!priority.ok()) return kv::invalid_argument("--priority-clients: " + priority.status().text());
+  options.priority_clients = *std::move(priority);
   options.max_concurrent_streams = f.max_concurrent_streams;
   const size_t files = kv::raise_file_limit();
   options.max_connections = std::min(options.max_connections, std::max<size_t>(1, files / 2));

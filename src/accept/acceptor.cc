@@ -57,7 +57,7 @@ bool is_abandoned(const StreamProtocol::endpoint& endpoint) {
 }
 
 Acceptor::Options within_max_files(Acceptor::Options options) {
-  const size_t lines = options.proxies.empty() ? 2 : 3;
+  const size_t lines = 2 + size_t{!options.proxies.empty()} + size_t{!options.priority_clients.empty()};
   options.max_waiting = std::max<size_t>(1, std::min(options.max_waiting, options.max_files / lines));
   return options;
 }
@@ -101,7 +101,8 @@ Acceptor::Acceptor(boost::asio::io_context& context, Options options, Admit admi
       admit_timer_(context),
       headers_(context, options_.max_waiting, options_.header_timeout,
                [this](Accepted accepted) { line_up(std::move(accepted)); }),
-      waiting_{WaitingLine(options_.max_waiting), WaitingLine(options_.max_waiting)} {}
+      waiting_{
+          {WaitingLine(options_.max_waiting), WaitingLine(options_.max_waiting), WaitingLine(options_.max_waiting)}} {}
 
 Acceptor::~Acceptor() = default;
 
@@ -132,7 +133,7 @@ void Acceptor::close() {
   accept_timer_.cancel();
   admit_timer_.cancel();
   headers_.close();
-  for (WaitingLine& line : waiting_) line = WaitingLine(options_.max_waiting);
+  for (WaitingLine& line : waiting_.all) line = WaitingLine(options_.max_waiting);
 }
 
 void Acceptor::wait() {
@@ -193,8 +194,13 @@ bool Acceptor::is_flooded() {
          info.tcpi_unacked > kFlood;
 }
 
+HostClass Acceptor::class_of(const Accepted& accepted) const {
+  if (options_.priority_clients.contains(accepted.client())) return HostClass::kPriority;
+  return options_.is_known && options_.is_known(accepted.origin()) ? HostClass::kKnown : HostClass::kUnknown;
+}
+
 void Acceptor::line_up(Accepted accepted) {
-  WaitingLine& line = waiting_[options_.is_preferred && options_.is_preferred(accepted.origin()) ? 1 : 0];
+  WaitingLine& line = waiting_[class_of(accepted)];
   if (!line.add(std::move(accepted), std::chrono::steady_clock::now())) {
     if (const auto suppressed = refused_log_.next())
       log_warning("too many connections are waiting, closing one from the network with the most",
@@ -205,16 +211,16 @@ void Acceptor::line_up(Accepted accepted) {
 
 WaitingLine* Acceptor::next_line() {
   if (options_.is_overdrawn && options_.is_overdrawn()) return nullptr;
-  for (size_t i = 0; i < waiting_.size(); ++i) {
-    turn_ = 1 - turn_;
-    if (!waiting_[turn_].empty() && handshakes_allow(turn_ == 1)) return &waiting_[turn_];
+  for (size_t i = 0; i < kHostClasses; ++i) {
+    turn_ = next_class(turn_);
+    if (!waiting_[turn_].empty() && handshakes_allow(turn_)) return &waiting_[turn_];
   }
   return nullptr;
 }
 
-bool Acceptor::handshakes_allow(bool preferred) {
-  auto& halted_since = halted_since_[preferred];
-  if (options_.hosts_in_handshake && options_.hosts_in_handshake(preferred) >= options_.many_hosts) {
+bool Acceptor::handshakes_allow(HostClass host_class) {
+  auto& halted_since = halted_since_[host_class];
+  if (options_.hosts_in_handshake && options_.hosts_in_handshake(host_class) >= options_.many_hosts) {
     const auto now = std::chrono::steady_clock::now();
     if (!halted_since) halted_since = now;
     if (now - *halted_since < options_.longest_halt) return false;

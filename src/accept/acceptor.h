@@ -4,7 +4,6 @@
 
 #include <absl/functional/any_invocable.h>
 
-#include <array>
 #include <boost/asio/basic_socket_acceptor.hpp>
 #include <boost/asio/generic/stream_protocol.hpp>
 #include <boost/asio/io_context.hpp>
@@ -19,7 +18,9 @@
 #include <utility>
 
 #include "accept/accepted.h"
+#include "accept/address_list.h"
 #include "accept/header_reader.h"
+#include "accept/host_class.h"
 #include "accept/trusted_proxies.h"
 #include "accept/waiting_line.h"
 #include "base/log_limit.h"
@@ -39,17 +40,17 @@ class Acceptor {
   struct Options {
     // Beyond this, the newest one of the busiest host is closed.
     size_t max_waiting = 1024;
-    // It has up to three lines of that length. They are shorter if they would take more descriptors than this.
+    // It has up to four lines of that length. They are shorter if they would take more descriptors than this.
     size_t max_files = SIZE_MAX;
     bool reuse_port = false;  // other processes may listen on the same port (SO_REUSEPORT)
     // Of the admissions that cost much.
     Pace pace;
-    // Every second turn is for these hosts, however many others wait. May be null.
-    std::function<bool(const Origin&)> is_preferred{};
-    // From how many hosts TLS handshakes wait for a thread: those of preferred hosts, or of the others. No
-    // connection of that kind is admitted while these are many. It would push out one that has begun, and under a flood
-    // none would ever end. May be null.
-    std::function<size_t(bool preferred)> hosts_in_handshake{};
+    // These two decide the class of a host (host_class.h). The first may be null.
+    std::function<bool(const Origin&)> is_known{};
+    AddressList priority_clients{};
+    // From how many hosts of a class TLS handshakes wait for a thread. No connection of that class is admitted while
+    // these are many. It would push out one that has begun, and under a flood none would ever end. May be null.
+    std::function<size_t(HostClass)> hosts_in_handshake{};
     size_t many_hosts = 16;
     // After this time one is admitted all the same, since that many hosts may have a long backlog each. It must be
     // longer than a few costly handshakes.
@@ -85,6 +86,7 @@ class Acceptor {
   void wait();
   // False: the process is short of descriptors or memory.
   bool accept_some();
+  HostClass class_of(const Accepted& accepted) const;
   void line_up(Accepted accepted);
   void admit_some();
   // Calls admit_some() later.
@@ -93,8 +95,8 @@ class Acceptor {
   bool is_flooded();
   // Null: no connection may be admitted now.
   WaitingLine* next_line();
-  bool handshakes_allow(bool preferred);
-  size_t waiting() const { return waiting_[0].size() + waiting_[1].size(); }
+  bool handshakes_allow(HostClass host_class);
+  size_t waiting() const { return waiting_.items(); }
 
   Options options_;
   Admit admit_;
@@ -102,9 +104,9 @@ class Acceptor {
   boost::asio::steady_timer accept_timer_;
   boost::asio::steady_timer admit_timer_;
   HeaderReader headers_;
-  std::array<WaitingLine, 2> waiting_;  // the second: of preferred hosts
-  size_t turn_ = 0;                     // whose it is, of these two
-  std::array<std::optional<WaitingLine::Time>, 2> halted_since_;
+  ByHostClass<WaitingLine> waiting_;
+  HostClass turn_ = HostClass::kUnknown;  // the last one
+  ByHostClass<std::optional<WaitingLine::Time>> halted_since_;
   bool resting_ = false;
   uint16_t port_ = 0;
   std::string socket_file_;  // while it listens on a Unix socket

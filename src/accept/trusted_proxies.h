@@ -9,6 +9,7 @@
 #include <utility>
 #include <vector>
 
+#include "accept/address_list.h"
 #include "accept/ip_address.h"
 #include "base/status.h"
 
@@ -20,11 +21,11 @@ class TrustedProxies {
   static constexpr std::string_view kHeader = "x-forwarded-for";
   using Headers = std::vector<std::pair<std::string, std::string>>;  // names in lower case
 
-  // Each entry is an address or a network: "192.0.2.1", "10.1.0.0/24", "2001:db8::/64".
+  // See AddressList::parse().
   static Result<TrustedProxies> parse(const std::vector<std::string>& entries);
 
-  bool empty() const { return networks_.empty(); }
-  bool contains(const IpAddress& address) const;
+  bool empty() const { return hosts_.empty(); }
+  bool contains(const IpAddress& address) const { return hosts_.contains(address); }
   // Who a proxy's client is, given the address that the proxy has named. The loopback address of another machine says
   // no more than the proxy's own, and must not pass for that of this machine.
   static IpAddress client_behind(const IpAddress& proxy, const std::optional<IpAddress>& named);
@@ -41,14 +42,9 @@ class TrustedProxies {
   }
 
  private:
-  struct Network {
-    IpAddress address;
-    size_t bits;
-  };
-
   std::optional<IpAddress> forwarded_client(const std::string& peer, const Headers& headers) const;
 
-  std::vector<Network> networks_;
+  AddressList hosts_;
 };
 
 }  // namespace kv

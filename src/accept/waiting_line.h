@@ -3,6 +3,7 @@
 // That is not enough against a crowd of many hosts, where the next turn is too far away. A crowd must come again and
 // again, and a client needs to get in only once. So while a crowd waits, every second turn is for the network that has
 // come least often. Among networks that have come about equally often, it is for the rarest host.
+// An IPv6 site (origin.h) need never repeat a network. So one that has sent a large part of the crowd goes last.
 #pragma once
 
 #include <algorithm>
@@ -10,7 +11,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <map>
-#include <utility>
+#include <tuple>
 
 #include "accept/accepted.h"
 #include "accept/by_origin.h"
@@ -40,15 +41,18 @@ class WaitingLine {
  private:
   static constexpr size_t kRarest = 8;
   static constexpr size_t kCountedOrigins = 28'000;
-  // The arrivals of a network, as a power of two, and those of its host.
-  using Arrivals = std::pair<int, uint64_t>;
+  // Whether its site floods; the arrivals of its network, as a power of two; those of its host.
+  using Arrivals = std::tuple<bool, int, uint64_t>;
 
+  Arrivals count(const Origin& origin);
   bool add_in_turn(Accepted accepted);
 
   size_t max_rarest_;
   size_t max_in_turns_;
   ByOrigin<Accepted> in_turns_;
   std::multimap<Arrivals, Accepted> rarest_;  // among equals the newest first
+  uint64_t of_all_ = 0;
+  RecentOrigins of_sites_{kCountedOrigins / 8};
   RecentOrigins of_networks_{kCountedOrigins};
   RecentOrigins of_hosts_{kCountedOrigins / 8};
   Time crowd_seen_;

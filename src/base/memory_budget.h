@@ -20,8 +20,8 @@ namespace kv {
 
 // What the calls of a connection tell it. When memory is short, it decides which connections give way.
 struct ClientRecord {
-  std::atomic<bool> user_seen{false};    // a call has proved a user
-  std::atomic<uint64_t> user{0};         // a keyed hash of the first such user's name; 0: none
+  bool has_priority = false;             // see --priority-clients; constant once the connection has calls
+  std::atomic<uint64_t> user{0};         // a keyed hash of the first user that a call has proved; 0: none
   std::atomic<uint32_t> logins{0};       // that wait for their password to be compared
   std::atomic<bool> new_login{false};    // one has begun since the connection was last asked
   std::atomic<size_t> drawn_bytes{0};    // see DrawnMemory
@@ -29,8 +29,10 @@ struct ClientRecord {
   std::atomic<bool> probes{false};       // the last bytes were a health check, and nothing else was open
   std::atomic<bool> hoards{false};       // its host or its network does, see MemoryBudget::used_for()
 
+  bool has_user() const { return user.load(std::memory_order_relaxed) != 0; }
   void note_user(uint64_t hash_of_name) {
-    if (!user_seen.exchange(true)) user = hash_of_name;
+    uint64_t none = 0;
+    user.compare_exchange_strong(none, hash_of_name | 1);
   }
 };
 

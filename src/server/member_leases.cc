@@ -271,7 +271,7 @@ std::unique_ptr<WatchStream> LocalMember::watch(CallPtr call, std::shared_ptr<Wa
   }
   // Several I/O threads can open and drop streams faster than the hub closes them. Strangers are refused first.
   constexpr size_t kMaxClosingForStrangers = 6000, kMaxClosingForUsers = 12'000;
-  const bool is_user = call->by_member || (call->client && call->client->user_seen);
+  const bool is_user = call->by_member || (call->client && call->client->has_user());
   if (watch_parts_.hub->closing_streams() > (is_user ? kMaxClosingForUsers : kMaxClosingForStrangers)) {
     sink->finish({Code::kUnavailable, "etcdserver: too many watch streams are being closed"});  // clients try again
     return nullptr;

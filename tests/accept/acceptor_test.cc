@@ -19,13 +19,14 @@ const std::string kProxy = "127.9.0.1";
 class AcceptorTest : public ::testing::Test {
  protected:
   // Each admission costs much, and none earns more than one at once.
-  void listen(size_t max_waiting, std::function<bool(const Origin&)> is_preferred = {}) {
+  void listen(size_t max_waiting, std::function<bool(const Origin&)> is_known = {}) {
     acceptor_.emplace(
         context_,
         Acceptor::Options{.max_waiting = max_waiting,
                           .pace = Pace(milliseconds(1), 1),
-                          .is_preferred = std::move(is_preferred),
-                          .hosts_in_handshake = [this](bool preferred) { return preferred ? 0 : hosts_in_handshake_; },
+                          .is_known = std::move(is_known),
+                          .hosts_in_handshake =
+                              [this](HostClass hosts) { return hosts == HostClass::kKnown ? 0 : hosts_in_handshake_; },
                           .longest_halt = longest_halt_,
                           .proxies = *TrustedProxies::parse({kProxy}),
                           .header_timeout = header_timeout_},

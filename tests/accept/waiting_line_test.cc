@@ -50,6 +50,19 @@ TEST_F(WaitingLineTest, A_network_that_comes_rarely_passes_a_crowd) {
   }
 }
 
+TEST_F(WaitingLineTest, It_also_passes_a_few_sites_that_never_repeat_a_network) {
+  for (uint32_t i = 1; i <= 2020; ++i) {
+    sockaddr_in6 address{};
+    address.sin6_family = AF_INET6;
+    address.sin6_addr.s6_addr32[0] = htonl(0x20010db8);
+    address.sin6_addr.s6_addr32[1] = htonl(i % 3 << 16 | i);
+    line_.add(Accepted(-1, reinterpret_cast<const sockaddr&>(address)), now_);
+    if (i % 10 == 0) taken_.insert(line_.take_next().origin().network);
+    if (i == 2000) come(kClient);
+  }
+  EXPECT_TRUE(was_taken(kClient));
+}
+
 TEST_F(WaitingLineTest, New_networks_get_only_every_second_turn) {
   flood(kCrowd);
   const uint64_t first_new = from_network(kClient).origin().network;

@@ -61,7 +61,7 @@ TEST(LeftBehind, Refuses_the_host_then_its_network_then_all_strangers) {
   constexpr size_t kBudget = 64 << 20, kLarge = 100'000;
   const auto left = std::make_shared<api::LeftBehind>(kBudget, 1000);
   const Origin guilty{.network = 1, .host = 5}, neighbour{.network = 1, .host = 6}, other{.network = 2, .host = 5};
-  const ClientRecord stranger, user{.user_seen = true};
+  const ClientRecord stranger, user{.user = 1};
   const auto refused = [&] {
     return std::array{left->refuses(guilty, stranger, kLarge), left->refuses(neighbour, stranger, kLarge),
                       left->refuses(other, stranger, kLarge), left->refuses(other, user, kLarge)};

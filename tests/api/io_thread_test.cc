@@ -2,6 +2,7 @@
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <chrono>
 #include <functional>
 #include <future>
@@ -52,11 +53,11 @@ TEST(IoThread, A_released_member_is_in_no_line_and_joins_none) {
       const auto member = std::make_shared<BusyMember>(*thread, Origin{1, 1}, served);
       thread->adopt(member);
       const long owners = member.use_count();
-      in_handshake ? thread->line_up_handshake(*member, /*of_known_host=*/false) : thread->line_up(*member);
+      in_handshake ? thread->line_up_handshake(*member, HostClass::kUnknown) : thread->line_up(*member);
       thread->release(member.get());
       thread->line_up(*member);
       EXPECT_EQ(member.use_count(), owners);
-      EXPECT_EQ(thread->hosts_in_handshake(/*of_known_hosts=*/false), 0U);
+      EXPECT_EQ(thread->hosts_in_handshake(HostClass::kUnknown), 0U);
     }
     checked.set_value();
   });
@@ -241,7 +242,7 @@ TEST(IoThread, The_work_of_a_user_does_not_wait_for_the_networks_of_strangers) {
   std::vector<uint64_t> served;  // on the thread
   const auto thread = std::make_shared<IoThread>("test", nullptr);
   const auto user = std::make_shared<ClientRecord>();
-  user->user_seen = true;
+  user->note_user(1);
   thread->post([&] {
     for (uint64_t network = 0; network < kNetworks; ++network)
       thread->line_up(*std::make_shared<BusyMember>(*thread, Origin{network, 1}, served));
@@ -281,6 +282,8 @@ TEST(IoThread, The_work_of_a_closed_call_does_not_wait_for_a_crowd) {
   thread->stop();
 }
 
+constexpr Origin kPriorityClient{99, 1};
+
 // Counts as a connection that is in use, or idle since then.
 class QuietMember final : public TurnMember {
  public:
@@ -296,6 +299,7 @@ class QuietMember final : public TurnMember {
   const Origin& origin() const override { return origin_; }
 
   bool has_user() const override { return logged_in; }
+  bool has_priority() const override { return origin_ == kPriorityClient; }
 
   bool gone = false;
   bool logged_in = false;
@@ -314,6 +318,7 @@ class MakePlace : public testing::Test {
     members_.push_back(member);
     return member;
   }
+  int64_t now_ms() const { return thread_->now_ms(); }
   ~MakePlace() override {
     for (const auto& member : members_) thread_->release(member.get());
   }
@@ -327,20 +332,20 @@ TEST_F(MakePlace, The_host_with_most_connections_gives_one_up_though_all_are_in_
   const auto idle = add({1, 1}, thread_->now_ms());
   const auto neighbour = add({1, 2}, 0);
   const auto other = add({2, 1}, 0);
-  EXPECT_TRUE(thread_->make_place({3, 1}, 0));
+  EXPECT_TRUE(thread_->make_place({{3, 1}, now_ms()}));
   EXPECT_TRUE(idle->gone);
-  EXPECT_TRUE(thread_->make_place({1, 3}, 0)) << "a host of the same network";
+  EXPECT_TRUE(thread_->make_place({{1, 3}, now_ms()})) << "a host of the same network";
   EXPECT_TRUE(members_[0]->gone);
-  EXPECT_FALSE(thread_->make_place({1, 1}, 0)) << "it would only replace its own, which are in use";
+  EXPECT_FALSE(thread_->make_place({{1, 1}, now_ms()})) << "it would only replace its own, which are in use";
   EXPECT_FALSE(neighbour->gone);
   EXPECT_FALSE(other->gone);
 }
 
 TEST_F(MakePlace, A_short_call_takes_the_place_of_no_other_while_one_is_free) {
   const auto probe = add({1, 1});
-  EXPECT_TRUE(thread_->make_place_for_short_call({2, 1}, /*places=*/2, 0));
+  EXPECT_TRUE(thread_->make_place({.newcomer = {2, 1}, .idle_before_ms = now_ms(), .short_call_places = 2}));
   EXPECT_FALSE(probe->gone);
-  EXPECT_TRUE(thread_->make_place_for_short_call({2, 1}, /*places=*/1, 0));
+  EXPECT_TRUE(thread_->make_place({.newcomer = {2, 1}, .idle_before_ms = now_ms(), .short_call_places = 1}));
   EXPECT_TRUE(probe->gone);
 }
 
@@ -348,18 +353,30 @@ TEST_F(MakePlace, A_crowd_of_strangers_gives_way_though_each_has_its_own_network
   for (int i = 0; i < 3; ++i) add({1, 1}, 0)->logged_in = true;
   for (uint64_t network = 2; network < 7; ++network) add({network, 1});
   for (size_t oldest : {3U, 4U}) {
-    EXPECT_TRUE(thread_->make_place({30, 1}, 0, /*users_first=*/true));
+    EXPECT_TRUE(thread_->make_place({.newcomer = {30, 1}, .idle_before_ms = now_ms(), .users_first = true}));
     EXPECT_TRUE(members_[oldest]->gone);
   }
-  EXPECT_TRUE(thread_->make_place({30, 1}, 0, /*users_first=*/true));
+  EXPECT_TRUE(thread_->make_place({.newcomer = {30, 1}, .idle_before_ms = now_ms(), .users_first = true}));
   EXPECT_FALSE(members_[5]->gone) << "they are no crowd any more";
 }
 
+TEST_F(MakePlace, Priority_clients_get_and_keep_three_quarters) {
+  for (uint64_t network = 1; network <= 40; ++network) add({network, 1});
+  while (thread_->make_place({kPriorityClient, now_ms()}, /*has_priority=*/true)) add(kPriorityClient);
+  const auto of_priority = [this] {
+    return std::ranges::count_if(members_, [](const auto& one) { return one->has_priority() && !one->gone; });
+  };
+  EXPECT_EQ(of_priority(), 31);
+  for (uint64_t network = 100; network < 200; ++network)
+    if (thread_->make_place({{network, 1}, now_ms()})) add({network, 1}, 0);
+  EXPECT_EQ(of_priority(), 30);
+}
+
 TEST_F(MakePlace, Among_equals_the_connection_goes_that_has_been_idle_for_longest) {
-  const int64_t now_ms = thread_->now_ms();
-  for (uint64_t network = 1; network <= 20; ++network) add({network, 1}, now_ms - static_cast<int64_t>(network) * 100);
-  EXPECT_FALSE(thread_->make_place({30, 1}, 5'000));
-  EXPECT_TRUE(thread_->make_place({30, 1}, 1'000));
+  for (uint64_t network = 1; network <= 20; ++network)
+    add({network, 1}, now_ms() - static_cast<int64_t>(network) * 100);
+  EXPECT_FALSE(thread_->make_place({{30, 1}, now_ms() - 5'000}));
+  EXPECT_TRUE(thread_->make_place({{30, 1}, now_ms() - 1'000}));
   EXPECT_TRUE(members_.back()->gone);
 }
 

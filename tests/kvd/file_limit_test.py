@@ -66,6 +66,32 @@ class FileLimit(unittest.TestCase):
         tables = [name for name in os.listdir(self.directory + "/data/state") if name.endswith(".sst")]
         self.assertTrue(tables, "files were opened meanwhile")
 
+    def test_priority_clients_get_and_keep_places_in_a_crowd_of_many_networks(self):
+        member = Member(self.limited(), "m0", self.directory + "/data", self.directory + "/log", ["--priority-clients=127.0.9.0/24"])
+        self.addCleanup(member.start().end)
+        until(member.serves)
+
+        def connect(source):
+            return self.enterContext(socket.create_connection(("127.0.0.1", member.client), 120, (source, 0)))
+
+        def crowd_comes(first):
+            for number in range(first, first + LIMIT):
+                with contextlib.suppress(ConnectionError):
+                    one = connect(f"127.{1 + number // 256}.{number % 256}.1")
+                    one.sendall(b"GET /v2/keys/k?wait=true HTTP/1.1\r\nHost: x\r\n\r\n")
+                    one.recv(1)
+
+        def check_health(connection):
+            connection.sendall(b"HEAD /livez HTTP/1.1\r\nHost: x\r\n\r\n")
+            self.assertIn(b"HTTP/1.1 ", connection.recv(4096))
+            return connection
+
+        crowd_comes(0)
+        kept = [check_health(connect("127.0.9.1")) for _ in range(40)]
+        crowd_comes(LIMIT)
+        for connection in kept:
+            check_health(connection)
+
     def test_backups_open_few_of_many_tables(self):
         member = Member(self.limited(1024), "m0", self.directory + "/data", self.directory + "/log",
                         ["--snapshot-count=2", "--snapshot-catchup-entries=1"])

@@ -281,6 +281,13 @@ class TlsAbuse(TlsCase):
         self.assertGreaterEqual(sum(self.gets_in_from(known, port) for _ in range(6)), 5)
         self.assertGreaterEqual(sum(self.gets_in_from(f"127.9.{n}.1", port) for n in range(6)), 5)
 
+    def test_priority_clients_pass_a_flood_that_never_repeats_a_network(self):
+        port = self.serve("--client-cert-auth", "--priority-clients=127.250.0.0/24", trusted_ca_file=self.ca.ca)
+        self.flood(port, [f"127.{1 + n // 256}.{n % 256}.1" for n in range(60_000)])
+        self.assertTrue(eventually(lambda: "too many connections are waiting" in self.said()))
+        for host in range(1, 11):
+            self.assertTrue(self.gets_in_from(f"127.250.0.{host}", port))
+
     def joins_in_a_flood_from_its_network(self, silent_hosts):
         self.alice = self.server  # the peer port answers only a member's certificate
         _, port = self.both_ports()

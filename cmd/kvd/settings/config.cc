@@ -236,6 +236,9 @@ class Settings {
     auto proxies = kv::TrustedProxies::parse(comma_list(flags_.trusted_proxies));
     problems_.check(proxies.ok(), "--trusted-proxies: " + proxies.status().text());
     if (proxies.ok()) server_.trusted_proxies = *std::move(proxies);
+    auto priority = kv::AddressList::parse(comma_list(flags_.priority_clients));
+    problems_.check(priority.ok(), "--priority-clients: " + priority.status().text());
+    if (priority.ok()) server_.priority_clients = *std::move(priority);
   }
 
   // An etcd without --data-dir has its data in NAME.etcd. kvd must not start empty beside it.

@@ -79,6 +79,8 @@ void declare(CLI::App& app, Flags& f) {
            "let other processes listen on the same ports, if they ask for it too (SO_REUSEPORT)");
   add("Member", "trusted-proxies", f.trusted_proxies,
       "addresses or networks of proxies that may name their clients, by the PROXY protocol or X-Forwarded-For");
+  add("Member", "priority-clients", f.priority_clients,
+      "addresses or networks of health checks and other clients that must get through a flood of connections");
   add("Member", "config-file", f.config_file,
       "YAML file with any of these settings; flags and KVD_ variables override it, and ETCD_ variables are ignored");
 

@@ -83,6 +83,7 @@ struct Flags {
   std::string wal_dir;
   bool socket_reuse_port = false;
   std::string trusted_proxies;
+  std::string priority_clients;
   std::string log_outputs = "default";
   bool log_rotation = false;
   std::string log_rotation_config;

@@ -32,8 +32,8 @@ uint64_t next_number() {
 }  // namespace
 
 void Connection::start(std::shared_ptr<ServerCore> core, IoThread& thread, std::unique_ptr<Socket> socket,
-                       const Origin& origin) {
-  const auto made = std::make_shared<Connection>(std::move(core), thread, std::move(socket), origin);
+                       const Origin& origin, bool has_priority) {
+  const auto made = std::make_shared<Connection>(std::move(core), thread, std::move(socket), origin, has_priority);
   thread.adopt(made);
   thread.timers().set(*made, thread.now_ms() + made->core_->options.header_timeout_ms);
   made->queue_up();
@@ -41,7 +41,7 @@ void Connection::start(std::shared_ptr<ServerCore> core, IoThread& thread, std::
 }
 
 Connection::Connection(std::shared_ptr<ServerCore> core, IoThread& thread, std::unique_ptr<Socket> socket,
-                       const Origin& origin)
+                       const Origin& origin, bool has_priority)
     : core_(std::move(core)),
       thread_(thread),
       number_(next_number()),
@@ -50,6 +50,7 @@ Connection::Connection(std::shared_ptr<ServerCore> core, IoThread& thread, std::
       memory_(core_->memory),
       opened_ms_(thread.now_ms()),
       last_moved_ms_(thread.now_ms()) {
+  client_->has_priority = has_priority;
   core_->connection_opened();
   set_hoards(core_->holdings.hoards(origin));
 }
@@ -57,7 +58,7 @@ Connection::Connection(std::shared_ptr<ServerCore> core, IoThread& thread, std::
 // No account counts a connection before it has a session, so their number is limited.
 void Connection::queue_up() {
   if (!secure()) {
-    auto& unheard = thread_.unheard();
+    auto& unheard = thread_.unheard(has_priority());
     if (unheard.size() >= core_->max_unheard) {
       // A health check may have arrived while this thread was taking over a burst. Reading it frees its place too.
       auto& oldest = static_cast<Connection&>(*unheard.oldest_or_own(origin_, kManyUnheard));
@@ -68,14 +69,15 @@ void Connection::queue_up() {
   }
   thread_.cut_handshakes_to(core_->handshake_places() - 1, origin_);
   ++core_->handshakes;
-  came_from_known_host_ = core_->known_hosts.contains(origin_);
-  handshaking_ = thread_.handshaking(came_from_known_host_).add(origin_, this);
+  if (core_->known_hosts.contains(origin_)) host_class_ = HostClass::kKnown;
+  if (has_priority()) host_class_ = HostClass::kPriority;
+  handshaking_ = thread_.handshaking(host_class_).add(origin_, this);
 }
 
 void Connection::leave_queue() {
-  if (unheard_) thread_.unheard().remove(*std::exchange(unheard_, std::nullopt));
+  if (unheard_) thread_.unheard(has_priority()).remove(*std::exchange(unheard_, std::nullopt));
   if (!handshaking_) return;
-  thread_.handshaking(came_from_known_host_).remove(*handshaking_);
+  thread_.handshaking(host_class_).remove(*handshaking_);
   handshaking_.reset();
   --core_->handshakes;
 }
@@ -92,7 +94,7 @@ void Connection::wait_readable() {
     self->reading_ = false;
     self->thread_.refresh_now();
     // A step of a TLS handshake costs as much as hundreds of small requests, so networks take turns.
-    if (self->handshaking_) return self->thread_.line_up_handshake(*self, self->came_from_known_host_);
+    if (self->handshaking_) return self->thread_.line_up_handshake(*self, self->host_class_);
     // So they do when many connections have had work for this turn already.
     if (!self->thread_.turn_is_spent()) return self->read_some();
     if (!self->read_probe()) self->thread_.line_up(*self);
@@ -144,7 +146,7 @@ void Connection::read_some() {
     // TLS records may hold no data.
     if (got.bytes == 0 && !got.more) break;
     if (!thread_.has_time())
-      return handshaking_ ? thread_.line_up_handshake(*this, came_from_known_host_) : thread_.line_up(*this);
+      return handshaking_ ? thread_.line_up_handshake(*this, host_class_) : thread_.line_up(*this);
     if (!got.more) break;
   }
   if (state_ != State::kTalking || session_->wants_read()) wait_readable();

@@ -20,9 +20,10 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
  public:
   // Adds itself to `thread`, on which this and everything else is called.
   static void start(std::shared_ptr<ServerCore> core, IoThread& thread, std::unique_ptr<Socket> socket,
-                    const Origin& origin);
+                    const Origin& origin, bool has_priority = false);
 
-  Connection(std::shared_ptr<ServerCore> core, IoThread& thread, std::unique_ptr<Socket> socket, const Origin& origin);
+  Connection(std::shared_ptr<ServerCore> core, IoThread& thread, std::unique_ptr<Socket> socket, const Origin& origin,
+             bool has_priority);
   ~Connection() override;
 
   void end_of_turn() override {
@@ -56,7 +57,8 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
     const size_t held = held_bytes();
     return held == 0 ? 0 : held - std::min(held, session_->passing_bytes());
   }
-  bool has_user() const override { return client_->user_seen.load(std::memory_order_relaxed); }
+  bool has_user() const override { return client_->has_user(); }
+  bool has_priority() const override { return client_->has_priority; }
   uint64_t user() const { return client_->user.load(std::memory_order_relaxed); }
   bool is_probing() const override {
     return client_->probes.load(std::memory_order_relaxed) && state_ == State::kTalking && !blocked_ &&
@@ -130,7 +132,7 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   bool input_ended_ = false;
   bool draining_ = false;
   bool given_up_ = false;
-  bool came_from_known_host_ = false;
+  HostClass host_class_ = HostClass::kUnknown;  // when its TLS handshake began
   bool made_host_known_ = false;
   std::optional<ByOrigin<TurnMember*>::Place> handshaking_;  // our place among those
   std::optional<ByOrigin<TurnMember*>::Place> unheard_;      // likewise

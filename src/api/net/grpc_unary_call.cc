@@ -142,7 +142,7 @@ void GrpcUnaryCall::read_request() {
 
 void GrpcUnaryCall::read_apart(bool is_costly) {
   const size_t max_fields = is_costly ? SIZE_MAX : ParseThread::kCostlyFields;
-  parse_ticket_ = parser_.push({connection, session()->origin(), client->user_seen, is_costly},
+  parse_ticket_ = parser_.push({connection, session()->origin(), client->has_user(), is_costly},
                                [self = shared_from_this(), max_fields] {
                                  if (!self->cancelled()) self->read_now(max_fields);
                                });

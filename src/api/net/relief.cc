@@ -196,7 +196,8 @@ std::vector<Holding> Relief::own_holdings() const {
                    .stranger_rank = held >= kLittleBytes ? held : small_rank,
                    .standing = connection.standing_bytes(),
                    .lasting = is_short ? connection.lasting_bytes() : 0,
-                   .logs_in = connection.logs_in()});
+                   .logs_in = connection.logs_in(),
+                   .has_priority = connection.has_priority()});
   });
   return own;
 }
@@ -226,9 +227,9 @@ size_t Relief::login_rank(const Origin& origin) const {
 
 void Relief::take_back(bool refused, size_t unseen_bytes) {
   const MemoryBudget& memory = core_.memory;
-  const size_t of_regulars = mark_exempt();
+  const size_t of_preferred = mark_exempt();
   if ((memory.is_short() || refused) && core_.gate != nullptr && core_.gate->closed())
-    close_heaviest("a connection of a client that has not logged in", room_for_strangers() + of_regulars,
+    close_heaviest("a connection of a client that has not logged in", room_for_strangers() + of_preferred,
                    &Holding::of_stranger, &Holding::stranger_rank);
   if (!memory.is_short(freed_)) return;
   end_overdue(/*is_demanded=*/false);
@@ -264,9 +265,14 @@ size_t Relief::mark_exempt() {
   }
   std::ranges::stable_sort(little, std::greater<>(), &Holding::opened_ms);
   const size_t max = core_.memory.max();
-  size_t of_regulars = 0, of_newest = 0;
+  size_t of_priority = 0, of_regulars = 0, of_newest = 0;
   std::unordered_map<uint64_t, size_t, KeyedHash> by_network;
   for (Holding* const one : little) {
+    if (one->has_priority && of_priority < max / kPriorityPart) {
+      of_priority += one->held;
+      one->is_exempt = true;
+      continue;
+    }
     // Otherwise one host could take all places, and others would be closed for what it holds.
     if ((by_network[one->origin.network] += one->held) > kLittleBytes) continue;
     const bool is_regular =
@@ -274,7 +280,7 @@ size_t Relief::mark_exempt() {
     (is_regular ? of_regulars : of_newest) += one->held;
     one->is_exempt = is_regular || of_newest <= max / kNewestPart;
   }
-  return of_regulars;
+  return of_priority + of_regulars;
 }
 
 void Relief::close_lasting() {

@@ -15,7 +15,8 @@
 //
 // The newest small connections are left alone, as far as they hold little, for each network and together. Among
 // thousands of idle ones from as many networks, a probe with its one request would be the heaviest. A health check
-// counts as new for as long as it waits. The regulars (io/regulars.h) have such an allowance of their own.
+// counts as new for as long as it waits. The regulars (io/regulars.h) have such an allowance of their own,
+// and so have priority clients.
 //
 // Meanwhile the hosts that hold little may use what the hoarders hold (io/hoarders.h). The fourth step then makes room.
 //
@@ -72,6 +73,7 @@ class Relief final : private Timer {
   static constexpr size_t kFullPart = 16;      // it is full when less than this part is left
   static constexpr size_t kNewestPart = 16;    // the newest connections may keep this part
   static constexpr size_t kRegularsPart = 8;   // and those of regulars this one
+  static constexpr size_t kPriorityPart = 4;   // and those of priority clients
   static constexpr size_t kLittleBytes = 64 << 10;  // about twice what a TLS connection with a watch takes
   static constexpr int64_t kMaxFullMs = 5000;
   static constexpr int64_t kStrictMs = 60'000;
@@ -92,7 +94,7 @@ class Relief final : private Timer {
   size_t login_rank(const Origin& origin) const;
   void report(std::vector<Holding> own);
   void mark_hoarders();
-  // The newest small connections, and those of regulars. Returns the bytes of the latter.
+  // The newest small connections, and those of regulars and priority clients. Returns the bytes of the latter two.
   size_t mark_exempt();
   bool is_spared(const Holding& one) const;
   // `unseen_bytes`: taken since some thread has looked. Those who hold them may be the ones who must go first.

@@ -36,12 +36,13 @@ constexpr size_t kMaxWaiting = 1024;
 constexpr size_t kMostArrivingBeyondLimit = 8;
 
 // Closes a connection so that one from `origin` can be accepted at the limit. False: no other has to give way.
-bool make_place(const ServerCore& core, IoThread& thread, const Origin& origin) {
-  const bool has_users = core.gate != nullptr && core.gate->closed();
+bool make_place(const ServerCore& core, IoThread& thread, const Origin& origin, bool has_priority) {
   const bool made =
-      core.options.short_calls_only
-          ? thread.make_place_for_short_call(origin, core.options.max_connections, core.options.least_idle_ms)
-          : thread.make_place(origin, core.options.least_idle_ms, /*users_first=*/has_users);
+      thread.make_place({.newcomer = origin,
+                         .idle_before_ms = thread.now_ms() - core.options.least_idle_ms,
+                         .users_first = core.gate != nullptr && core.gate->closed(),
+                         .short_call_places = core.options.short_calls_only ? core.options.max_connections : 0},
+                        has_priority);
   static LogLimit limit;
   if (const auto suppressed = limit.next())
     log_warning("too many client connections", {{"limit", core.options.max_connections},
@@ -118,11 +119,12 @@ bool NetServer::admit(Accepted accepted, bool plain, bool secure) {
     };
     // Decided here, where the earlier connections of a burst are counted.
     const bool full = core->connections.load(std::memory_order_relaxed) >= core->options.max_connections;
-    if (full && !make_place(*core, thread, origin)) return;
+    const bool has_priority = core->options.priority_clients.contains(client);
+    if (full && !make_place(*core, thread, origin, has_priority)) return;
     std::string peer = client ? client->name() : remote_name(socket);
     auto made = secure ? make_tls_socket(std::move(socket), std::move(peer), *core->options.tls, /*or_plain=*/plain)
                        : make_plain_socket(std::move(socket), std::move(peer));
-    Connection::start(core, thread, std::move(made), origin);
+    Connection::start(core, thread, std::move(made), origin, has_priority);
   });
   // Among the few connections of the port for health checks a place is quickly made. Pacing would only lose probes.
   return secure || (may_be_full && !core_->options.short_calls_only);
@@ -167,7 +169,8 @@ Status NetServer::listen(const ListenAddress& address, size_t max_files) {
       .max_files = max_files,
       .reuse_port = core_->options.reuse_port,
       .pace = Pace(std::chrono::nanoseconds(std::chrono::seconds(1)) / handshakes, static_cast<int>(at_once)),
-      .is_preferred = [this](const Origin& origin) { return core_->known_hosts.contains(origin); },
+      .is_known = [this](const Origin& origin) { return core_->known_hosts.contains(origin); },
+      .priority_clients = core_->options.priority_clients,
       .is_overdrawn =
           [this] {
             const size_t arriving = core_->arriving.load(std::memory_order_relaxed);
@@ -176,9 +179,9 @@ Status NetServer::listen(const ListenAddress& address, size_t max_files) {
       .proxies = core_->options.trusted_proxies,
       .header_timeout = std::chrono::milliseconds(core_->options.header_timeout_ms)};
   if (address.secure) {
-    options.hosts_in_handshake = [this](bool known) {
+    options.hosts_in_handshake = [this](HostClass host_class) {
       size_t most = 0;
-      for (const auto& thread : threads_) most = std::max(most, thread->hosts_in_handshake(known));
+      for (const auto& thread : threads_) most = std::max(most, thread->hosts_in_handshake(host_class));
       return most;
     };
   }

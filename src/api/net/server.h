@@ -28,6 +28,8 @@ struct ServerOptions {
   std::shared_ptr<tls::Context> tls;  // for https; its protocols should be kTlsProtocols
   bool reuse_port = false;            // other processes may listen on these ports as well (SO_REUSEPORT)
   TrustedProxies trusted_proxies;
+  // Their connections wait in lines of their own, and other hosts can't push them out. They get no rights by that.
+  AddressList priority_clients;
   int io_threads = 1;
 
   size_t max_request_bytes = 2 << 20;  // one message or body; larger: RESOURCE_EXHAUSTED / 413

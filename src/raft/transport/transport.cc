@@ -107,8 +107,9 @@ class AsioTransport final : public Transport, public Inbound::Host {
           .max_files = files_for_waiting() / options_.listen_urls.size(),
           .reuse_port = options_.reuse_port,
           .pace = Pace(kHandshakeInterval, kHandshakesAtOnce),
-          .is_preferred = [this](const Origin& origin) { return is_members(origin); },
-          .hosts_in_handshake = [this](bool members) { return strangers_.hosts_in_line(members); },
+          .is_known = [this](const Origin& origin) { return is_members(origin); },
+          .hosts_in_handshake =
+              [this](HostClass hosts) { return strangers_.hosts_in_line(hosts == HostClass::kKnown); },
           .many_hosts = kManyHostsInHandshake,
           .longest_halt = kLongestHalt};
       Acceptor& acceptor = acceptors_.emplace_back(

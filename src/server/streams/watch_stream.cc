@@ -337,7 +337,7 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
   // The caller's rights are not checked yet, so one that may be a stranger gets little once half of the budget is used.
   bool may_wait_with(size_t bytes) const {
     const MemoryBudget* const budget = call_->memory;
-    if (was_permitted_ || (call_->client && call_->client->user_seen)) return true;
+    if (was_permitted_ || (call_->client && call_->client->has_user())) return true;
     if (budget == nullptr || budget->used() + bytes <= budget->max() / 2) return true;
     return (call_->client ? call_->client->drawn_bytes.load() : 0) + bytes <= MemoryBudget::kLeastShare;
   }

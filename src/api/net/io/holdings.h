@@ -33,6 +33,7 @@ struct Holding {
   size_t standing = 0;
   size_t lasting = 0;
   bool logs_in = false;
+  bool has_priority = false;
   bool is_exempt = false;  // see Relief
 };
 

@@ -28,26 +28,7 @@ constexpr auto kNetworkTime = std::chrono::microseconds(500);
 // A made-up certificate chain costs 30 ms. When the handshakes of a turn take longer than this, they rest for as long.
 constexpr int64_t kLongHandshakesMs = 12;
 constexpr int64_t kLongestRestMs = 1000;  // the process may have been paused
-// When a busy host must give up a connection: how many of them are asked whether they are idle.
-constexpr size_t kMostLookedAt = 64;
-constexpr size_t kManyOfAll = 16;  // more than this part of all members is many
-
-// Finds the member that has been idle for the longest time, if that began at `latest_ms` or before.
-class Idlest {
- public:
-  explicit Idlest(int64_t latest_ms) : since_ms_(latest_ms) {}
-  void look(TurnMember* member) {
-    const std::optional<int64_t> since_ms = member->idle_since_ms();
-    if (!since_ms || *since_ms > since_ms_) return;
-    since_ms_ = *since_ms;
-    found_ = member;
-  }
-  TurnMember* found() const { return found_; }
-
- private:
-  int64_t since_ms_;
-  TurnMember* found_ = nullptr;
-};
+constexpr size_t kPriorityPlacesForEachOther = 3;
 }  // namespace
 
 thread_local IoThread* IoThread::current_ = nullptr;
@@ -105,97 +86,45 @@ void IoThread::refresh_now() {
 bool IoThread::turn_is_spent() const { return is_braked_ || now_ms_ - turn_began_ms_ > kLineTime.count(); }
 
 void IoThread::adopt(std::shared_ptr<TurnMember> member) {
-  TurnMember* key = member.get();
-  const auto place = by_origin_.add(key->origin(), key);
-  members_.emplace(key, Member{std::move(member), place, adopted_++});
+  Places& places = places_of(*member);
+  places.add(std::move(member));
   add_load(1);
 }
 
 void IoThread::release(TurnMember* member) {
-  const auto found = members_.find(member);
-  if (found == members_.end()) return;
-  by_origin_.remove(found->second.place);
+  std::shared_ptr<TurnMember> removed = places_of(*member).remove(member);
+  if (!removed) return;
   member->released_ = true;
   if (Line* const line = std::exchange(member->line_, nullptr)) {
     line->remove(member->place_);
     count_hosts_in_handshake();
   }
-  released_.push_back(std::move(found->second.member));
-  members_.erase(found);
+  released_.push_back(std::move(removed));
   add_load(-1);
 }
 
 void IoThread::for_each_member(const std::function<void(TurnMember&)>& visit) {
   std::vector<std::shared_ptr<TurnMember>> all;
-  all.reserve(members_.size());
-  for (const auto& [key, kept] : members_) all.push_back(kept.member);
+  all.reserve(members());
+  places_.append_to(all);
+  priority_places_.append_to(all);
   for (const auto& member : all) visit(*member);
 }
 
-bool IoThread::make_place(const Origin& newcomer, int64_t least_idle_ms, bool users_first) {
-  TurnMember* goes = find_dispensable(newcomer, least_idle_ms);
-  if (users_first && (goes == nullptr || goes->has_user())) {
-    if (TurnMember* const stranger = oldest_of_a_crowd_of_strangers()) goes = stranger;
-  }
+// Each kind of client can claim its part of the places, and may use what the other kind leaves.
+bool IoThread::make_place(const Places::Wanted& wanted, bool has_priority) {
+  // The server counts closed connections until the end of this turn. If those are a flood's, a probe is the oldest.
+  if (members() < wanted.short_call_places) return true;
+  const bool priority_gives_way = priority_places_.size() > kPriorityPlacesForEachOther * places_.size();
+  Places& from = priority_gives_way ? priority_places_ : places_;
+  TurnMember* const goes = priority_gives_way == has_priority ? from.choose(wanted) : from.choose_any(wanted);
   if (goes != nullptr) goes->abandon();
   return goes != nullptr;
 }
 
-bool IoThread::make_place_for_short_call(const Origin& newcomer, size_t places, int64_t least_idle_ms) {
-  constexpr size_t kFew = 4;
-  // The server counts closed connections until the end of this turn. If those are a flood's, a probe is the oldest.
-  if (members_.size() < places) return true;
-  const auto *busier = by_origin_.busier_than(newcomer), *own = by_origin_.of(newcomer);
-  if ((busier != nullptr && by_origin_.size_of(busier->front()->origin().network) > kFew) ||
-      (own != nullptr && own->size() >= kFew))
-    return make_place(newcomer, least_idle_ms);
-  const bool from_own_network = by_origin_.size_of(newcomer.network) >= kFew;
-  const Member* oldest = nullptr;
-  for (const auto& [member, kept] : members_) {
-    if (from_own_network && member->origin().network != newcomer.network) continue;
-    if (oldest == nullptr || kept.number < oldest->number) oldest = &kept;
-  }
-  if (oldest != nullptr) oldest->member->abandon();
-  return oldest != nullptr;
-}
-
 void IoThread::cut_handshakes_to(size_t most, const Origin& newcomer) {
-  auto& others = handshaking(/*of_known_hosts=*/false);
-  auto& known = handshaking(/*of_known_hosts=*/true);
-  while (known.size() + others.size() > most)
-    (known.size() > others.size() ? known : others).first_to_go(newcomer)->abandon();
-}
-
-TurnMember* IoThread::oldest_of_a_crowd_of_strangers() const {
-  const Member* oldest = nullptr;
-  size_t strangers = 0;
-  for (const auto& [member, kept] : members_) {
-    if (member->has_user()) continue;
-    ++strangers;
-    if (oldest == nullptr || kept.number < oldest->number) oldest = &kept;
-  }
-  return strangers > members_.size() / 2 ? oldest->member.get() : nullptr;
-}
-
-TurnMember* IoThread::find_dispensable(const Origin& newcomer, int64_t least_idle_ms) {
-  if (const auto* busier = by_origin_.busier_than(newcomer)) {
-    Idlest idlest(now_ms_);
-    size_t looked_at = 0;
-    for (TurnMember* member : *busier) {
-      if (++looked_at > kMostLookedAt) break;
-      idlest.look(member);
-    }
-    return idlest.found() != nullptr ? idlest.found() : busier->front();
-  }
-  Idlest idlest(now_ms_ - least_idle_ms);
-  const auto* own = by_origin_.of(newcomer);
-  // Who has many already replaces only its own.
-  if (own != nullptr && own->size() > members_.size() / kManyOfAll) {
-    for (TurnMember* member : *own) idlest.look(member);
-  } else {
-    for (const auto& [member, kept] : members_) idlest.look(member);
-  }
-  return idlest.found();
+  while (handshaking_.items() > most)
+    std::ranges::max_element(handshaking_.all, {}, &ByOrigin<TurnMember*>::size)->first_to_go(newcomer)->abandon();
 }
 
 void IoThread::mark_dirty(TurnMember& member) {
@@ -223,6 +152,7 @@ size_t IoThread::hosts_in_line() const {
 bool IoThread::has_crowd() const { return hosts_in_line() >= kHostsOfCrowd; }
 
 IoThread::Lane IoThread::lane_of(const TurnMember& member) const {
+  if (member.has_priority()) return kPriority;
   const Lane usual = member.has_user() ? kUsers : kOthers;
   const size_t hosts = lines_[usual].hosts();
   if (hosts < kHostsOfCrowd) return usual;
@@ -235,14 +165,14 @@ void IoThread::line_up(TurnMember& member) {
   if (!member.in_line()) join(lines_[lane_of(member)], member);
 }
 
-void IoThread::line_up_handshake(TurnMember& member, bool of_known_host) {
-  join(handshake_lines_[of_known_host], member);
+void IoThread::line_up_handshake(TurnMember& member, HostClass host_class) {
+  join(handshake_lines_[host_class], member);
   count_hosts_in_handshake();
 }
 
 void IoThread::count_hosts_in_handshake() {
-  for (const bool known : {false, true})
-    hosts_in_handshake_[known].store(handshake_lines_[known].hosts(), std::memory_order_relaxed);
+  for (size_t i = 0; i < kHostClasses; ++i)
+    hosts_in_handshake_.all[i].store(handshake_lines_.all[i].hosts(), std::memory_order_relaxed);
 }
 
 void IoThread::run_when_free(Work work) {
@@ -265,9 +195,9 @@ void IoThread::serve_handshakes() {
   const int64_t began_ms = now_ms_;
   const auto end = std::chrono::steady_clock::now() + kLineTime;
   do {
-    known_host_is_next_ = !known_host_is_next_;
-    const bool known = handshake_lines_[0].empty() || (known_host_is_next_ && !handshake_lines_[1].empty());
-    give_turn(handshake_lines_[known].take_next());
+    do handshake_turn_ = next_class(handshake_turn_);
+    while (handshake_lines_[handshake_turn_].empty());
+    give_turn(handshake_lines_[handshake_turn_].take_next());
   } while (has_handshakes() && std::chrono::steady_clock::now() < end);
   count_hosts_in_handshake();
   refresh_now();
@@ -346,7 +276,7 @@ void IoThread::arm_timer() {
 // last resort, because a client that shares its host with the crowd waits longer in the line than with Asio.
 void IoThread::line_up_the_ready(int64_t until_ms) {
   turn_began_ms_ = now_ms_ - kLongestRestMs;  // the turn is spent, so the handlers only line up
-  for (size_t left = members_.size(); left > 0 && now_ms_ < until_ms && context_.poll_one() != 0; --left) refresh_now();
+  for (size_t left = members(); left > 0 && now_ms_ < until_ms && context_.poll_one() != 0; --left) refresh_now();
 }
 
 void IoThread::run() {
@@ -382,11 +312,10 @@ void IoThread::run() {
     released_.clear();
     arm_timer();
   }
-  while (!members_.empty()) {
-    const auto member = members_.begin()->second.member;
-    member->abandon();
-    release(member.get());
-  }
+  for_each_member([this](TurnMember& member) {
+    member.abandon();
+    release(&member);
+  });
   // A handler that was told of the end may have posted work that holds a call.
   std::vector<Posted> dropped;
   {

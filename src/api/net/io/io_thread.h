@@ -18,47 +18,17 @@
 #include <span>
 #include <string>
 #include <thread>
-#include <unordered_map>
 #include <vector>
 
 #include "accept/by_origin.h"
+#include "accept/host_class.h"
+#include "api/net/io/places.h"
 #include "api/net/io/regulars.h"
 #include "api/net/io/timer_wheel.h"
+#include "api/net/io/turn_member.h"
 #include "base/system/waker.h"
 
 namespace kv::api {
-
-// What lives on an I/O thread and is told when a turn ends.
-class TurnMember : public std::enable_shared_from_this<TurnMember> {
- public:
-  virtual ~TurnMember() = default;
-  // Called at the end of a turn in which mark_dirty() was called: write. On the thread. When the turn has no time left,
-  // the member is lined up instead.
-  virtual void end_of_turn() = 0;
-  // Called once after line_up(): write, and do some more. On the thread.
-  virtual void go_on() = 0;
-  // The thread stops, or another connection needs this one's place: close without sending anything. On the thread.
-  virtual void abandon() = 0;
-  // Since when it has been idle, by IoThread::now_ms(); nullopt while it is in use. On the thread.
-  virtual std::optional<int64_t> idle_since_ms() const { return std::nullopt; }
-  // Whether a call on it has proved a user. On the thread.
-  virtual bool has_user() const { return false; }
-  // Whether all that it has to do is a health check (wire/probe.h). That writes without a turn. On the thread.
-  virtual bool is_probing() const { return false; }
-  // Where it comes from. Never changes.
-  virtual const Origin& origin() const = 0;
-
- protected:
-  bool in_line() const { return line_ != nullptr; }
-
- private:
-  friend class IoThread;
-  using Line = ByOrigin<std::shared_ptr<TurnMember>>;
-  bool dirty_ = false;
-  bool released_ = false;
-  Line* line_ = nullptr;  // in which it waits, at place_
-  Line::Place place_;
-};
 
 class IoThread : public std::enable_shared_from_this<IoThread> {
  public:
@@ -84,8 +54,8 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   void add_load(ptrdiff_t connections) { load_.fetch_add(static_cast<size_t>(connections), std::memory_order_relaxed); }
 
   // From how many hosts TLS handshakes wait for their next step. Any thread.
-  size_t hosts_in_handshake(bool of_known_hosts) const {
-    return hosts_in_handshake_[of_known_hosts].load(std::memory_order_relaxed);
+  size_t hosts_in_handshake(HostClass host_class) const {
+    return hosts_in_handshake_[host_class].load(std::memory_order_relaxed);
   }
 
   // All below: on this thread, or before start().
@@ -101,6 +71,7 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   // its next turn may be minutes away, and its memory no longer counts.
   void adopt(std::shared_ptr<TurnMember> member);
   void release(TurnMember* member);
+  size_t members() const { return places_.size() + priority_places_.size(); }
   // Calls `visit` for each member; it may release what it is given.
   void for_each_member(const std::function<void(TurnMember&)>& visit);
   void mark_dirty(TurnMember& member);
@@ -125,31 +96,24 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   // For a member that has more to do than the others should wait for. Members in this line go on when the others have
   // been served, for a few milliseconds in each turn, and their networks take turns. So a member that has little to do
   // never waits for long, however many others have much. Users have a line of their own, because a stranger may have
-  // thousands of networks. Beside a crowd, so have the regulars and the server's own machine.
+  // thousands of networks. So have priority clients and, beside a crowd, the regulars and the server's own machine.
   void line_up(TurnMember& member);
   // For the work of calls whose client has left. They have no connection to wait in line with, and thousands may be
   // woken together. The work runs now if the slice has time left, and otherwise for a millisecond in each turn.
   void run_when_free(Work work);
   void leave_over(Work work) { leftovers_.push_back(std::move(work)); }  // the same, but never now
   // The same as line_up() for a step of a TLS handshake. These have a line of their own, which rests after long steps.
-  // Every second step is for known hosts (known_hosts.h).
-  void line_up_handshake(TurnMember& member, bool of_known_host);
-  // Abandons a member so that another one from `newcomer` can take its place. False: no member has to give way.
-  // Another host that has more members than the newcomer's loses one in any case, if possible an idle one. Otherwise
-  // the member goes that has been idle for the longest time, and for `least_idle_ms` at least.
-  // With `users_first`: while most members have no user, the oldest of those goes instead of a user's, or of none.
-  bool make_place(const Origin& newcomer, int64_t least_idle_ms, bool users_first = false);
-  // The same for a port of short calls, where no connection needs to stay. The oldest member goes, so a host can send
-  // a few probes at once. Only those that have more than a few give up their own. The port has `places`, all on
-  // this thread.
-  bool make_place_for_short_call(const Origin& newcomer, size_t places, int64_t least_idle_ms);
+  // The classes of hosts take turns.
+  void line_up_handshake(TurnMember& member, HostClass host_class);
+  // Abandons a member so that a new one can take its place. False: no member has to give way. Priority clients get and
+  // keep up to three quarters of the places.
+  bool make_place(const Places::Wanted& wanted, bool has_priority = false);
   // Connections on this thread that have not sent anything inside TLS yet. They add and remove themselves.
-  // Those of known hosts (known_hosts.h) are kept apart.
-  ByOrigin<TurnMember*>& handshaking(bool of_known_hosts) { return handshaking_[of_known_hosts]; }
+  ByOrigin<TurnMember*>& handshaking(HostClass host_class) { return handshaking_[host_class]; }
   // Abandons the oldest of those hosts that have the most, since honest clients are quick.
   void cut_handshakes_to(size_t most, const Origin& newcomer = {});
   // Connections without TLS that have no session yet. They add and remove themselves.
-  ByOrigin<TurnMember*>& unheard() { return unheard_; }
+  ByOrigin<TurnMember*>& unheard(bool have_priority) { return unheard_[have_priority]; }
 
   // Scratch memory that connections share: its content is lost when the function that uses it returns.
   char* read_buffer() { return read_buffer_.get(); }
@@ -161,17 +125,18 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
     Work work;
     std::span<const std::byte> uses;
   };
+  Places& places_of(const TurnMember& member) { return member.has_priority() ? priority_places_ : places_; }
   void run_inbox();
   void wake_for_inbox();
   using Line = TurnMember::Line;
   static void join(Line& line, TurnMember& member);
   static void give_turn(const std::shared_ptr<TurnMember>& member);  // that was taken from its line
   void serve_lines();
-  enum Lane : uint8_t { kLocal, kUsers, kRegulars, kOthers, kLanes };
+  enum Lane : uint8_t { kPriority, kLocal, kUsers, kRegulars, kOthers, kLanes };
   Lane lane_of(const TurnMember& member) const;
   size_t hosts_in_line() const;
   void serve(Line& line, bool& longest_waiting_is_next);
-  bool has_handshakes() const { return !handshake_lines_[0].empty() || !handshake_lines_[1].empty(); }
+  bool has_handshakes() const { return handshake_lines_.items() > 0; }
   void serve_handshakes();
   void count_hosts_in_handshake();
   void serve_leftovers();
@@ -189,23 +154,15 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   int64_t armed_ms_ = TimerWheel::kNever;
   int64_t now_ms_;
   int64_t turn_began_ms_ = TimerWheel::kNever;  // until the turn's first refresh_now()
-  struct Member {
-    std::shared_ptr<TurnMember> member;
-    ByOrigin<TurnMember*>::Place place;
-    uint64_t number;  // in the order of adoption
-  };
-  TurnMember* find_dispensable(const Origin& newcomer, int64_t least_idle_ms);
-  TurnMember* oldest_of_a_crowd_of_strangers() const;
-  uint64_t adopted_ = 0;
-  std::unordered_map<TurnMember*, Member> members_;
-  ByOrigin<TurnMember*> by_origin_;  // the same members
-  std::array<ByOrigin<TurnMember*>, 2> handshaking_;
-  ByOrigin<TurnMember*> unheard_;
+  Places places_;
+  Places priority_places_;
+  ByHostClass<ByOrigin<TurnMember*>> handshaking_;
+  std::array<ByOrigin<TurnMember*>, 2> unheard_;
   std::array<Line, kLanes> lines_;
   std::array<bool, kLanes> longest_waiting_is_next_{};
   const Regulars* regulars_ = nullptr;
-  std::array<Line, 2> handshake_lines_;  // the second: of known hosts
-  bool known_host_is_next_ = false;
+  ByHostClass<Line> handshake_lines_;
+  HostClass handshake_turn_ = HostClass::kUnknown;     // the last one
   std::deque<Work> leftovers_;                         // of run_when_free()
   int64_t handshakes_due_ms_ = 0;                      // the end of their rest
   std::vector<std::shared_ptr<TurnMember>> released_;  // until the turn ends: their functions may be on the stack
@@ -222,7 +179,7 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   bool stopping_ = false;
 
   std::atomic<size_t> load_{0};
-  std::array<std::atomic<size_t>, 2> hosts_in_handshake_{};
+  ByHostClass<std::atomic<size_t>> hosts_in_handshake_{};
   std::mutex mutex_;           // guards the three below
   std::vector<Posted> inbox_;  // its bound is the number of open calls, which the sessions limit
   bool woken_ = false;         // a wake-up is posted, or the thread is about to look

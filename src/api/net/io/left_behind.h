@@ -38,7 +38,7 @@ class LeftBehind : public std::enable_shared_from_this<LeftBehind> {
     const bool small = request_bytes <= small_bytes_;
     const size_t all = all_bytes_;
     if (all <= budget_bytes_ / (small ? 2 : 8)) return false;
-    if (all > budget_bytes_ && !small && !client.user_seen) return true;
+    if (all > budget_bytes_ && !small && !client.has_user()) return true;
     const size_t much = small ? budget_bytes_ / 8 : MemoryBudget::kLeastShare;
     const Host host(origin.network, origin.host);
     const std::lock_guard lock(mutex_);

@@ -46,7 +46,8 @@ class WorkLine::Backlog final : public TurnMember {
   void end_of_turn() override {}
   void abandon() override {}
   const Origin& origin() const override { return origin_; }
-  bool has_user() const override { return client_ && client_->user_seen.load(std::memory_order_relaxed); }
+  bool has_priority() const override { return client_ && client_->has_priority; }
+  bool has_user() const override { return client_ && client_->has_user(); }
 
  private:
   IoThread& thread_;

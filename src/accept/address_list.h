@@ -1,0 +1,33 @@
+// Addresses and networks that an operator has named in a flag.
+#pragma once
+
+#include <cstddef>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "accept/ip_address.h"
+#include "base/status.h"
+
+namespace kv {
+
+// Does not change, so any thread may use it.
+class AddressList {
+ public:
+  // Each entry is an address or a network: "192.0.2.1", "10.1.0.0/24", "2001:db8::/64".
+  static Result<AddressList> parse(const std::vector<std::string>& entries);
+
+  bool empty() const { return networks_.empty(); }
+  // Looks at each entry. A Unix socket has no address, and is in no list.
+  bool contains(const std::optional<IpAddress>& address) const;
+
+ private:
+  struct Network {
+    IpAddress address;
+    size_t bits;
+  };
+
+  std::vector<Network> networks_;
+};
+
+}  // namespace kv
