@@ -476,24 +476,48 @@ class LongKeys(OneMember):
 
 
 class CostlyDnsQuestions(OneMember):
-    def test_another_host_does_not_wait_for_them(self):
+    COSTLY, CHEAP = (b"id\0\0\0\1\0\0\0\0\0\0\3" + name + b"\3kvd\5local\0\0\1\0\1" for name in (b"bad", b"web"))
+
+    def setUp(self):
+        super().setUp()
         self.member.put("/services/web/a", "192.0.2.7:80", timeout=60)
         for number in range(50):
             self.member.put(f"/services/bad/{number}", json.dumps({"host": "192.0.2.8", "a": [""] * 950}), timeout=60)
-        flooder, other = (self.enterContext(socket.socket(type=socket.SOCK_DGRAM)) for _ in range(2))
-        flooder.bind(("127.5.0.1", 0))
+
+    def connect(self, kind, source):
+        asker = self.enterContext(socket.socket(type=kind))
+        asker.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMP, 1)
+        asker.settimeout(60)
+        asker.bind((source, 0))
+        asker.connect(("127.0.0.1", self.dns))
+        return asker
+
+    @staticmethod
+    def time_of_answer(asker):
+        _, [(_, _, stamp)], _, _ = asker.recvmsg(4096, 64)
+        return struct.unpack("ll", stamp)
+
+    def expect_another_host_to_pass(self, flooders, question):
+        other = self.connect(socket.SOCK_DGRAM, "127.0.0.1")
         self.member.process.send_signal(signal.SIGSTOP)  # so all questions wait together
-        for asker, name in [(flooder, b"bad")] * 100 + [(other, b"web")]:
-            asker.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMP, 1)
-            asker.settimeout(60)
-            asker.sendto(b"id\0\0\0\1\0\0\0\0\0\0\3" + name + b"\3kvd\5local\0\0\1\0\1", ("127.0.0.1", self.dns))
+        for flooder in flooders:
+            flooder.send(question)
+        for _ in flooders:
+            other.send(self.CHEAP)
         self.member.process.send_signal(signal.SIGCONT)
+        costly = sorted(map(self.time_of_answer, flooders))
+        self.assertLess(max(self.time_of_answer(other) for _ in flooders), costly[len(costly) // 2])
 
-        def time_of_answer(asker):
-            _, [(_, _, stamp)], _, _ = asker.recvmsg(512, 64)
-            return struct.unpack("ll", stamp)
+    def test_another_host_does_not_wait_for_them(self):
+        self.expect_another_host_to_pass([self.connect(socket.SOCK_DGRAM, "127.5.0.1")] * 60, self.COSTLY)
 
-        self.assertLess(time_of_answer(other), max(time_of_answer(flooder) for _ in range(50)))
+    def test_nor_if_they_come_by_tcp(self):
+        question = struct.pack(">H", len(self.COSTLY)) + self.COSTLY
+        flooders = [self.connect(socket.SOCK_STREAM, "127.5.0.1") for _ in range(60)]
+        for flooder in flooders:  # so each has been accepted
+            flooder.send(question)
+            flooder.recv(4096)
+        self.expect_another_host_to_pass(flooders, question)
 
 
 class DnsOnAllAddresses(OneMember):

@@ -15,12 +15,14 @@
 #include <chrono>
 #include <cstring>
 #include <functional>
+#include <optional>
 #include <thread>
 #include <utility>
 #include <vector>
 
 #include "accept/by_origin.h"
 #include "api/dns/lookup.h"
+#include "base/keyed_hash.h"
 #include "base/log.h"
 #include "base/memory_budget.h"
 #include "base/metrics.h"
@@ -42,7 +44,7 @@ constexpr size_t kMaxConnections = 64;
 constexpr size_t kMaxReadBytes = 8 << 20;  // that all questions together may hold
 constexpr size_t kMaxUnderWay = 16;        // questions with long reads; a client whose packet is dropped asks again
 constexpr size_t kSparePlaces = 4;         // of these, for hosts that have none
-constexpr size_t kMaxWaiting = 256;        // datagrams
+constexpr size_t kMaxWaiting = 256;        // questions
 constexpr auto kAcceptPause = std::chrono::milliseconds(100);
 constexpr auto kPatience = std::chrono::seconds(10);
 
@@ -56,6 +58,7 @@ struct OpenQuestion {
   size_t max_bytes;
   Reply reply;
   std::shared_ptr<MemoryBudget> memory;
+  Origin asker;
   bool by_udp;
   bool has_place = false;  // one of kMaxUnderWay; without one, only short reads are made
   Lookup lookup{*zones, query};
@@ -70,10 +73,10 @@ struct OpenQuestion {
 void pursue(const std::shared_ptr<OpenQuestion>& open) {
   auto request = open->lookup.next();
   if (!request) return open->reply(encode(open->query, open->lookup.answer(), open->max_bytes));
-  // All questions stand in one line for long reads, as those of one client.
+  // For long reads, all questions count as one caller that has a connection for each host.
   const auto call = OwnCall::of_member();
   call->memory = open->memory.get();
-  call->connection = UINT64_MAX;
+  call->connection = keyed_hash(open->asker.network, open->asker.host) | uint64_t{1} << 63;
   // A cancelled call is still answered if its read is short, but it does not join the line.
   if (!open->has_place) call->cancel();
   open->member.txn(call, std::make_unique<etcdserverpb::TxnRequest>(*std::move(request)),
@@ -85,24 +88,65 @@ void pursue(const std::shared_ptr<OpenQuestion>& open) {
                    });
 }
 
-// Finds the answers, on the listeners' thread. Replies at once or later, from any thread.
+// Finds the answers, on the listeners' thread. A question may take milliseconds. So those of all listeners wait here,
+// where their hosts take turns, and not in the sockets.
 class Answers {
  public:
-  Answers(server::Member& member, std::vector<Zone> zones)
-      : member_(member),
+  Answers(asio::io_context& context, server::Member& member, std::vector<Zone> zones)
+      : context_(context),
+        member_(member),
         zones_(std::make_shared<const std::vector<Zone>>(std::move(zones))),
         queries_(Metrics::global().counter("kvd_dns_queries_total", "Questions that the DNS listener has answered.")) {}
 
-  void answer(std::string_view bytes, const Origin& asker, size_t max_bytes, bool by_udp, const Reply& reply) {
-    const auto query = parse_query(bytes);
+  // Replies later, from any thread. Drops `reply` if the bytes are no question, or too many of its host wait.
+  void ask(std::string_view bytes, const Origin& asker, bool by_udp, Reply reply) {
+    if (waiting_.size() >= kMaxWaiting && !waiting_.take_from_busier_than(asker)) return;
+    auto query = parse_query(bytes);
     if (!query) return;
+    if (waiting_.empty()) give_turn_soon();
+    waiting_.add(asker, {*std::move(query), asker, by_udp, std::move(reply)});
+  }
+
+ private:
+  struct Question {
+    Query query;
+    Origin asker;
+    bool by_udp;
+    Reply reply;
+  };
+  struct Place {
+    Origin asker;
+    std::weak_ptr<OpenQuestion> question;
+  };
+
+  void give_turn_soon() {
+    asio::post(context_, [this] { give_turn(); });
+  }
+
+  // A turn lasts as long as the slowest of the recent questions. So hosts get equal time, not equally many answers.
+  void give_turn() {
+    constexpr std::chrono::milliseconds kLongestTurn{20};
+    turn_ -= turn_ / 16;
+    auto now = std::chrono::steady_clock::now();
+    const auto end = now + turn_;
+    for (std::optional next = waiting_.take_next(); next; next = waiting_.take_more_of(next->asker)) {
+      answer(*next);
+      const auto began = std::exchange(now, std::chrono::steady_clock::now());
+      turn_ = std::clamp<std::chrono::nanoseconds>(now - began, turn_, kLongestTurn);
+      if (now >= end) break;
+    }
+    if (!waiting_.empty()) give_turn_soon();
+  }
+
+  void answer(const Question& question) {
+    const auto& [query, asker, by_udp, reply] = question;
     queries_.add();
-    if (by_udp && query->edns_bytes) max_bytes = std::clamp<size_t>(*query->edns_bytes, kPlainUdpBytes, kMaxUdpBytes);
-    const auto refuse = [&](Outcome outcome) { reply(encode(*query, {.outcome = outcome}, max_bytes)); };
-    if (query->problem != Outcome::kOk) return refuse(query->problem);
-    if (zone_of(*zones_, query->name) == nullptr) return refuse(Outcome::kRefused);
+    const size_t max_bytes =
+        by_udp ? std::clamp<size_t>(query.edns_bytes.value_or(0), kPlainUdpBytes, kMaxUdpBytes) : kMaxTcpBytes;
+    if (query.problem != Outcome::kOk) return reply(encode(query, {.outcome = query.problem}, max_bytes));
+    if (zone_of(*zones_, query.name) == nullptr) return reply(encode(query, {.outcome = Outcome::kRefused}, max_bytes));
     const auto open =
-        std::make_shared<OpenQuestion>(OpenQuestion{member_, zones_, *query, max_bytes, reply, memory_, by_udp});
+        std::make_shared<OpenQuestion>(OpenQuestion{member_, zones_, query, max_bytes, reply, memory_, asker, by_udp});
     open->has_place = has_place_for(asker, open->lookup.is_wide());
     if (open->has_place) {
       places_.push_back({asker, open});
@@ -112,25 +156,27 @@ class Answers {
     pursue(open);
   }
 
- private:
-  struct Place {
-    Origin asker;
-    std::weak_ptr<OpenQuestion> question;
-  };
-
   // Wide searches take longest, and must leave room for others.
   bool has_place_for(const Origin& asker, bool is_wide) {
     std::erase_if(places_, [](const Place& place) { return place.question.expired(); });
     const size_t shared = is_wide ? kMaxUnderWay / 2 : kMaxUnderWay - kSparePlaces;
-    const bool has_one = std::ranges::count(places_, asker, &Place::asker) > 0;
-    return places_.size() < (has_one ? shared : kMaxUnderWay);
+    size_t of_host = 0, of_network = 0;
+    for (const Place& place : places_) {
+      of_host += place.asker == asker;
+      of_network += place.asker.network == asker.network;
+    }
+    if (of_host >= kMaxUnderWay / 2 || of_network >= kMaxUnderWay - kSparePlaces) return false;
+    return places_.size() < (of_host > 0 ? shared : kMaxUnderWay);
   }
 
+  asio::io_context& context_;
   server::Member& member_;
   const std::shared_ptr<const std::vector<Zone>> zones_;
   Counter& queries_;
   const std::shared_ptr<MemoryBudget> memory_ = std::make_shared<MemoryBudget>(kMaxReadBytes);
   std::vector<Place> places_;
+  ByOrigin<Question> waiting_;  // give_turn() is posted while there are any
+  std::chrono::nanoseconds turn_{0};
 };
 
 // Whom a datagram came from, and which of this host's addresses it went to. The answer must come from that one, or the
@@ -166,11 +212,9 @@ struct ReturnPath {
   size_t own_bytes = own.size();
 };
 
-// A question may take milliseconds. So datagrams wait here, where their hosts take turns, and not in the socket.
 class UdpListener : public std::enable_shared_from_this<UdpListener> {
  public:
-  UdpListener(asio::io_context& context, const std::shared_ptr<Answers>& answers)
-      : socket_(context), answers_(answers) {}
+  UdpListener(asio::io_context& context, Answers& answers) : socket_(context), answers_(answers) {}
 
   void listen(const udp::endpoint& address) {
     socket_.open(address.protocol());
@@ -191,16 +235,9 @@ class UdpListener : public std::enable_shared_from_this<UdpListener> {
   }
 
  private:
-  struct Datagram {
-    std::string bytes;
-    ReturnPath path;
-  };
-
   void serve() {
     for (size_t taken = 0; taken < kMaxWaiting && take_in();) ++taken;
-    if (!waiting_.empty()) answer(waiting_.take_next());
-    if (waiting_.empty()) return receive();
-    asio::post(socket_.get_executor(), [self = shared_from_this()] { self->serve(); });
+    receive();
   }
 
   // False: the socket has no datagram.
@@ -211,15 +248,9 @@ class UdpListener : public std::enable_shared_from_this<UdpListener> {
     const ssize_t size = ::recvmsg(socket_.native_handle(), &header, 0);
     if (size < 0) return false;
     path.take(header);
-    if (waiting_.size() < kMaxWaiting || waiting_.take_from_busier_than(path.origin()))
-      waiting_.add(path.origin(), {std::string(buffer_.data(), static_cast<size_t>(size)), path});
+    answers_.ask({buffer_.data(), static_cast<size_t>(size)}, path.origin(), /*by_udp=*/true,
+                 [self = shared_from_this(), path](std::string bytes) { self->send(std::move(bytes), path); });
     return true;
-  }
-
-  void answer(const Datagram& question) {
-    answers_->answer(
-        question.bytes, question.path.origin(), kPlainUdpBytes, true,
-        [self = shared_from_this(), path = question.path](std::string bytes) { self->send(std::move(bytes), path); });
   }
 
   // Any thread. A full buffer loses the answer, and the client asks again.
@@ -232,15 +263,14 @@ class UdpListener : public std::enable_shared_from_this<UdpListener> {
   }
 
   udp::socket socket_;
-  const std::shared_ptr<Answers> answers_;
+  Answers& answers_;
   std::array<char, 4096> buffer_{};
-  ByOrigin<Datagram> waiting_;
 };
 
 // One question after the other, each with its length in front.
 class TcpConnection : public std::enable_shared_from_this<TcpConnection> {
  public:
-  TcpConnection(tcp::socket socket, const Origin& origin, const std::shared_ptr<Answers>& answers)
+  TcpConnection(tcp::socket socket, const Origin& origin, Answers& answers)
       : socket_(std::move(socket)), origin_(origin), timer_(socket_.get_executor()), answers_(answers) {}
 
   void close() {
@@ -261,10 +291,11 @@ class TcpConnection : public std::enable_shared_from_this<TcpConnection> {
       self->buffer_.resize(static_cast<size_t>(high << 8 | low));
       asio::async_read(self->socket_, asio::buffer(self->buffer_), [self](error_code failed, size_t) {
         if (failed) return self->end();
-        self->answers_->answer(self->buffer_, self->origin_, kMaxTcpBytes, false, [self](std::string bytes) {
-          asio::post(self->socket_.get_executor(),
-                     [self, bytes = std::move(bytes)]() mutable { self->write(std::move(bytes)); });
-        });
+        self->answers_.ask(std::exchange(self->buffer_, {}), self->origin_, /*by_udp=*/false,
+                           [self](std::string bytes) {
+                             asio::post(self->socket_.get_executor(),
+                                        [self, bytes = std::move(bytes)]() mutable { self->write(std::move(bytes)); });
+                           });
       });
     });
   }
@@ -281,14 +312,13 @@ class TcpConnection : public std::enable_shared_from_this<TcpConnection> {
   tcp::socket socket_;
   const Origin origin_;
   asio::steady_timer timer_;
-  const std::shared_ptr<Answers> answers_;
+  Answers& answers_;
   std::string buffer_;
 };
 
 class TcpListener : public std::enable_shared_from_this<TcpListener> {
  public:
-  TcpListener(asio::io_context& context, const std::shared_ptr<Answers>& answers)
-      : acceptor_(context), pause_(context), answers_(answers) {}
+  TcpListener(asio::io_context& context, Answers& answers) : acceptor_(context), pause_(context), answers_(answers) {}
 
   void listen(const tcp::endpoint& address) {
     acceptor_.open(address.protocol());
@@ -347,7 +377,7 @@ class TcpListener : public std::enable_shared_from_this<TcpListener> {
 
   tcp::acceptor acceptor_;
   asio::steady_timer pause_;
-  const std::shared_ptr<Answers> answers_;
+  Answers& answers_;
   std::vector<Admitted> admitted_;  // the oldest first
 };
 
@@ -355,7 +385,7 @@ class TcpListener : public std::enable_shared_from_this<TcpListener> {
 
 struct DnsServer::Parts {
   asio::io_context context{1};
-  std::shared_ptr<Answers> answers;
+  std::optional<Answers> answers;
   uint16_t port = 0;
   std::thread thread;
 };
@@ -371,15 +401,15 @@ uint16_t DnsServer::port() const { return parts_->port; }
 
 Result<std::unique_ptr<DnsServer>> DnsServer::start(server::Member& member, const Options& options) {
   auto parts = std::make_unique<Parts>();
-  parts->answers = std::make_shared<Answers>(member, options.zones);
+  parts->answers.emplace(parts->context, member, options.zones);
   for (const std::string& text : options.listen) {
     const auto url = parse_url("http://" + text);
     if (!url.ok()) return invalid_argument("\"" + text + "\" is not ADDRESS:PORT");
     try {
       const auto address = asio::ip::make_address(url->host);
-      const auto udp_listener = std::make_shared<UdpListener>(parts->context, parts->answers);
+      const auto udp_listener = std::make_shared<UdpListener>(parts->context, *parts->answers);
       udp_listener->listen({address, url->port});
-      const auto tcp_listener = std::make_shared<TcpListener>(parts->context, parts->answers);
+      const auto tcp_listener = std::make_shared<TcpListener>(parts->context, *parts->answers);
       tcp_listener->listen({address, udp_listener->port()});
       if (parts->port == 0) parts->port = udp_listener->port();
       udp_listener->receive();
