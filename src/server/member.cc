@@ -219,7 +219,9 @@ Status LocalMember::open() {
   applier_->time_by(&slow_calls_);
   applier_->charge_by([this](const kvdpb::Command& command, auto time) { charge(command, time); });
   applier_->flush_by([this] { flush_soon(); });
-  applier_->limit_writes(std::min(options_.max_bytes_under_way, MemberOptions().max_bytes_under_way));
+  // The applier can't pause for memory. A batch has each value in its history, its rows, a memtable and its answers.
+  constexpr size_t kCopiesInBatch = 4;
+  applier_->limit_writes(std::min(options_.max_bytes_under_way / kCopiesInBatch, MemberOptions().max_bytes_under_way));
   raft::Transport::Options transport_options;
   transport_options.cluster_id = cluster_id_;
   transport_options.id = raft::NodeId(id_);

@@ -240,6 +240,17 @@ class Budget(Crowd):
         until(self.has_little_to_do, seconds=120, what="the end of the work")
         self.expect_the_budget()
 
+    def test_unread_refreshes_of_a_value_of_escapes(self):
+        self.member.put("/big", "\1" * 1_400_000, timeout=60)
+        for number in range(12):  # fills the buffers of the store
+            self.member.put(f"/{number}", LARGE, timeout=60)
+        refreshes = b"PUT /v2/keys/big?refresh=true&ttl=600 HTTP/1.1\r\nHost: x\r\n\r\n" * 20
+        for number in range(100):
+            with contextlib.suppress(ConnectionError):
+                self.connect(number).sendall(refreshes)
+        until(self.has_little_to_do, seconds=120, what="the end of the work")
+        self.expect_the_budget()
+
     def test_sorted_range_streams_draw_their_one_piece(self):
         for number in range(11):
             self.member.put(f"/s{number}", LARGE, timeout=60)

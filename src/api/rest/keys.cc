@@ -13,6 +13,7 @@
 #include "api/rest/wait.h"
 #include "server/call/call.h"
 #include "server/call/errors.h"
+#include "server/call/long_answer.h"
 
 namespace kv::api {
 namespace {
@@ -78,7 +79,11 @@ class KeysCall : public std::enable_shared_from_this<KeysCall> {
     const size_t bytes = counted_bytes(response);
     DrawnMemory memory(bytes > MemoryBudget::kLeastShare ? budget_ : nullptr, client_, DrawnMemory::Use::kPassing);
     if (bytes > MemoryBudget::kLeastShare) memory.stretch(bytes + 2 * response.SpaceUsedLong());  // with the listing
-    if (!memory.resize(bytes)) {
+    // A listing has waited for room in the process already. A file needs as much again, for the writes that copy it
+    // while its JSON is made.
+    MemoryBrake::Claim encoding(MemoryBrake::global());
+    const size_t claimed = response.node().nodes().empty() ? 2 * bytes : 0;
+    if (!memory.resize(bytes) || !server::may_encode(claimed, budget_, memory, encoding, /*has_waited=*/false)) {
       return fail(response.action() == "get" ? server::errors::no_memory_for_answer()
                                              : server::errors::answer_too_large(response.header().revision()));
     }

@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cstdio>
 #include <thread>
 #include <utility>
@@ -67,6 +68,11 @@ bool MemoryBrake::is_on(Time now) {
   has_news_ = true;
   news_.notify_all();
   return true;
+}
+
+size_t MemoryBrake::unclaimed_bytes() const {
+  const size_t mark = mark_;
+  return mark == 0 ? SIZE_MAX : mark - std::min(mark, measure_() + claimed_);
 }
 
 void MemoryBrake::wait() {

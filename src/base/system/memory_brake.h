@@ -44,6 +44,8 @@ class MemoryBrake {
   bool is_on(Time now);
   // For work that grows by many megabytes and can't pause meanwhile: it must give up.
   bool is_past_last_mark() { return (is_on() || paused_at_ != 0) && measure_() > last_mark_; }
+  // What is left below the mark once all claims are taken. It costs a system call if there is a mark.
+  size_t unclaimed_bytes() const;
   // Blocks while it is on, but for kLongestPause at most. Hold no lock that an I/O thread may need.
   void wait();
   // For the thread that lowers the limits. It returns early if a pause has begun since its last return.

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/metrics.h"
+#include "base/system/memory_brake.h"
 #include "server/call/call.h"
 #include "server/call/caller_shares.h"
 #include "server/call/errors.h"
@@ -89,7 +90,10 @@ size_t PendingCalls::answer_room_bytes(uint64_t number) const {
   if (client == nullptr || client->memory == nullptr) return SIZE_MAX;
   const MemoryBudget& memory = *client->memory;
   const ClientRecord* const record = client->client.get();
-  return memory.used_for(record) > memory.max() ? kOverdrawnBytes : memory.share(SIZE_MAX, record);
+  if (memory.used_for(record) > memory.max()) return kOverdrawnBytes;
+  // The budget lends what hoarders hold, and what a long answer needs. The applier can't pause until that is back.
+  const size_t in_process = memory.used() > memory.max() / 2 ? MemoryBrake::global().unclaimed_bytes() / 2 : SIZE_MAX;
+  return memory.share(std::max(in_process, MemoryBudget::kLeastShare), record);
 }
 
 void PendingCalls::leader_lost() {
