@@ -93,10 +93,12 @@ std::chrono::milliseconds time_to_fill(size_t bytes) {
 
 std::jthread trim_heap_near(size_t limit_bytes, std::function<void(MemoryUse)> measured) {
   const size_t near_bytes = limit_bytes - std::max(limit_bytes / 8, std::min(kLeastTrimMarginBytes, limit_bytes / 4));
-  return std::jthread([near_bytes, measured = std::move(measured)](const std::stop_token& stop) {
+  // Purging gets its chance first: the page faults make a large deletion three times as slow.
+  const size_t eager_bytes = near_bytes + (limit_bytes - near_bytes) / 4;
+  return std::jthread([near_bytes, eager_bytes, measured = std::move(measured)](const std::stop_token& stop) {
     kv::name_this_thread("kvd-trim");
     const std::string purge_all = "arena." + std::to_string(MALLCTL_ARENAS_ALL) + ".purge";
-    FreedPages freed_pages(near_bytes);
+    FreedPages freed_pages(eager_bytes);
     while (!stop.stop_requested()) {
       const size_t resident = kv::resident_bytes();
       freed_pages.adapt_to(resident);
