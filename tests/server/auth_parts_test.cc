@@ -472,6 +472,26 @@ TEST(Passwords, The_users_of_one_network_take_turns_and_none_fills_the_line) {
   }
 }
 
+TEST(Passwords, Many_addresses_give_neither_a_known_user_nor_a_block_more_turns) {
+  const std::string hash = bcrypt_hash("secret", 4).value();
+  const struct {
+    std::string before, after;
+    bool known;
+  } floods[] = {{"10.", ".0.1", true}, {"10.0.0.", "", false}, {"2001:db8:0:", "::/64", false}};
+  for (const auto& [before, after, known] : floods) {
+    Answers answers;
+    Passwords passwords(4);
+    {
+      const Busy busy(passwords);
+      for (int i = 1; i < 100; ++i)
+        ask(passwords, {.network = before + std::to_string(i) + after, .user = "eve", .known = known}, hash,
+            answers.as("eve"));
+      ask(passwords, {.network = "192.0.2.1", .user = "alice", .known = known}, hash, answers.as("alice"));
+    }
+    EXPECT_EQ(answers.wait_for(2)[1], "alice fits") << before;
+  }
+}
+
 TEST(Passwords, Made_up_names_take_no_ones_turn_and_are_refused_after_the_time_of_a_comparison) {
   Passwords passwords(8);  // some 15 ms
   const std::string hash = bcrypt_hash("secret", 8).value();

@@ -12,6 +12,7 @@
 #include <optional>
 #include <utility>
 
+#include "accept/ip_address.h"
 #include "base/keyed_hash.h"
 #include "base/log.h"
 #include "base/log_limit.h"
@@ -39,6 +40,20 @@ int cost_of(std::string_view hash) {
   int cost = 0;
   if (hash.size() > kSaltAt) std::from_chars(&hash[kCostAt], &hash[kSaltAt], cost);
   return cost;
+}
+
+// The addresses that one party easily has: an IPv4 /24 or an IPv6 /48.
+uint64_t block_of(std::string_view network) {
+  const auto address = IpAddress::of_host(network.substr(0, network.find('/')));
+  if (!address) return keyed_hash(network);
+  const uint64_t number = address->origin().network;
+  return address->is_ipv4() ? keyed_hash(number, 4) : keyed_hash(site_of(number), 6);
+}
+
+// The first part is what an attacker has few of: passwords in the line of known users, and blocks in the other.
+Origin turn_of(const Passwords::Login& login) {
+  if (login.known) return {keyed_hash(login.user), keyed_hash(login.network)};
+  return {block_of(login.network), keyed_hash(login.network, login.user)};
 }
 
 }  // namespace
@@ -114,7 +129,7 @@ void Passwords::compare(const Login& login, Secret password, std::string hash, a
                   {{"user", login.user}, {"cost", cost}});
     hash.clear();
   }
-  const Origin origin{keyed_hash(login.network), keyed_hash(login.user)};
+  const Origin origin = turn_of(login);
   Comparison comparison{std::move(password), std::move(hash), std::move(may_begin), std::move(done), login.has_left};
   std::optional<Status> refusal;
   std::optional<Comparison> displaced;

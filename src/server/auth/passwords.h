@@ -2,9 +2,9 @@
 // on a thread of their own, one at a time. Front ends and the engine go on, and no client can try passwords faster than
 // this thread compares them, from however many addresses.
 //
-// A flood of guesses can't keep others from logging in either. Callers' networks take turns, and so do the users that
-// log in from one network, and new passwords and comparisons. Every second comparison is for users who have logged in
-// from there before, however many others wait. An unknown user costs nothing but the time until the answer.
+// Logins take turns, so that a flood delays mostly itself. Every second comparison is for users who have logged in from
+// their address before. These take turns by user, and all others by block of addresses. New passwords alternate with
+// comparisons. An unknown user costs nothing but the time until the answer.
 #pragma once
 
 #include <absl/functional/any_invocable.h>
@@ -91,7 +91,7 @@ class Passwords {
     Compared done;
     std::function<bool()> has_left;
   };
-  using Line = ByOrigin<Comparison>;  // the hosts in it are users
+  using Line = ByOrigin<Comparison>;  // see turn_of()
 
   // The following are called with the mutex held. Those that take `lock` release it while they work.
   static bool queue(Line& line, const Origin& origin, Comparison& comparison, std::optional<Comparison>* displaced);
