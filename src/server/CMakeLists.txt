@@ -24,6 +24,6 @@ kvd_library(kv_server
           apply/log_search.cc auth/catch_up.cc
           auth/signed_tokens.cc
   DEPS kv_server_core kv_server_offline kv_call_turns kv_accept kv_base kv_proto kv_raft_core kv_raft_log kv_raft_transport kv_store kv_archive absl::any_invocable
-  PRIVATE_DEPS OpenSSL::Crypto crypt nlohmann_json::nlohmann_json absl::strings)
+  PRIVATE_DEPS OpenSSL::Crypto crypt nlohmann_json::nlohmann_json absl::strings absl::time)
 # As in src/archive: the linker keeps only one of the two copies of Beast's parser of answers.
 set_source_files_properties(cluster/peer_http.cc PROPERTIES COMPILE_DEFINITIONS BOOST_DISABLE_ASSERTS)

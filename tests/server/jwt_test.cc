@@ -75,7 +75,7 @@ TEST_F(JwtTest, Every_algorithm_signs_what_it_checks_and_checks_nothing_else) {
   std::vector<std::unique_ptr<Jwt>> all_jwts;
   std::vector<std::string> tokens;
   for (const auto& [algorithm, key] : all()) {
-    all_jwts.push_back(make(options(algorithm, key) + ",ttl=1m"));
+    all_jwts.push_back(make(options(algorithm, key) + ",ttl=0.5m30000ms"));
     ASSERT_TRUE(all_jwts.back());
     tokens.push_back(all_jwts.back()->sign({"alice", 7}, kNow).value());
   }

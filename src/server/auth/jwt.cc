@@ -1,5 +1,6 @@
 #include "server/auth/jwt.h"
 
+#include <absl/time/time.h>
 #include <openssl/bn.h>
 #include <openssl/ec.h>
 #include <openssl/ecdsa.h>
@@ -9,7 +10,6 @@
 #include <openssl/rsa.h>
 
 #include <array>
-#include <charconv>
 #include <fstream>
 #include <map>
 #include <nlohmann/json.hpp>
@@ -141,25 +141,10 @@ bool is_of(const EVP_PKEY* key, const Algorithm& algorithm) {
 
 // "300s", "5m", "1h30m", as Go writes durations, in whole seconds; 0 when it is not valid.
 int64_t parse_ttl_s(std::string_view text) {
-  int64_t total = 0;
-  while (!text.empty()) {
-    int64_t number = 0;
-    const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
-    if (error != std::errc() || number < 0 || number > 1'000'000'000) return 0;
-    text.remove_prefix(static_cast<size_t>(end - text.data()));
-    if (text.empty()) return 0;
-    const char unit = text[0];
-    text.remove_prefix(1);
-    if (unit == 's')
-      total += number;
-    else if (unit == 'm' && !text.starts_with('s'))
-      total += number * 60;
-    else if (unit == 'h')
-      total += number * 3600;
-    else
-      return 0;
-  }
-  return total;
+  constexpr absl::Duration kLongest = absl::Hours(2'562'047);  // of Go
+  absl::Duration ttl;
+  const bool is_valid = absl::ParseDuration(std::string(text), &ttl) && ttl > absl::ZeroDuration() && ttl <= kLongest;
+  return is_valid ? absl::ToInt64Seconds(ttl) : 0;
 }
 
 bool set_padding(const Algorithm& algorithm, EVP_PKEY_CTX* context) {
