@@ -1,5 +1,7 @@
 #include "proxy/callers.h"
 
+#include <absl/strings/ascii.h>
+
 #include <algorithm>
 #include <array>
 #include <chrono>
@@ -50,7 +52,8 @@ Result<client::Metadata> metadata_of(const CallContext& call) {
   return metadata;
 }
 
-client::Metadata with_token(client::Metadata metadata, const std::string& token) {
+client::Metadata with_token(client::Metadata metadata, std::string token) {
+  absl::StripAsciiWhitespace(&token);  // HTTP/2 allows none around a value
   if (!token.empty() && client::can_be_sent("token", token)) metadata.emplace_back("token", token);
   return metadata;
 }

@@ -148,7 +148,9 @@ AuditLog::~AuditLog() {
 }
 
 Status AuditLog::open_file() {
-  const int file = ::open(options_.target.c_str(), O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0600);
+  // Only the start waits for the reader of a named pipe. Later that would keep the member from stopping.
+  const int file =
+      ::open(options_.target.c_str(), O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC | (file_ >= 0 ? O_NONBLOCK : 0), 0600);
   struct stat found {};
   if (file < 0 || ::fstat(file, &found) != 0) {
     return {Code::kInternal, "can't write the audit log " + options_.target + ": " + std::strerror(errno)};
@@ -208,10 +210,12 @@ void AuditLog::ended(const EndedCall& call) {
   const std::string_view rest = line.text();
 
   Allowance* allowance = nullptr;
-  if (call.code != Code::kOk && (!call.described() || call.call.identity.nobody())) {
+  if (call.code != Code::kOk && (!call.described() || call.call.identity.user.empty())) {
     if (!call.described() || call.subject().refused) allowance = &broken_requests_;
     if (is_denied(call)) allowance = &denied_strangers_;
     if (call.deed == Deed::kLogin) allowance = &failed_logins_;
+  } else if (call.code != Code::kOk && call.subject().refused) {
+    allowance = &refused_names_;  // a certificate or a token may name a user who does not exist
   }
 
   // A flood of refused calls must not hide those that took effect.

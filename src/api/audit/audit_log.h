@@ -83,6 +83,7 @@ class AuditLog final : public Activity::Watcher {
   uint64_t waiting_lines_ = 0;
   uint64_t missing_ = 0;  // lines that were dropped and not told of yet
   Allowance failed_logins_;
+  Allowance refused_names_;
   Allowance denied_strangers_;
   Allowance broken_requests_;
   bool stopping_ = false;

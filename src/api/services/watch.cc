@@ -39,7 +39,9 @@ class Responses final : public WatchStream::Responses {
     call->identity = who;
     CallReport report(&activity_, kWatchPath, Deed::kRead, call);
     // A stranger's keys are not worth a line, as with a call that the gate refuses.
-    const bool stranger = who.nobody() && !status.ok() && status.code() != Code::kResourceExhausted;
+    const auto& client = stream_->call()->client;
+    const bool is_user = !who.user.empty() && (!client || client->has_user());
+    const bool stranger = !is_user && !status.ok() && status.code() != Code::kResourceExhausted;
     report.describe(stranger ? CallSubject{.refused = true} : CallSubject{.key = key, .range_end = range_end});
     report.end(status.code());
   }

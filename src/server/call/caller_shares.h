@@ -16,7 +16,7 @@ namespace kv::server {
 inline std::string caller_of_user(const std::string& name) { return "user " + name; }
 // The user, or the network of a caller who has not logged in.
 inline std::string caller_of(const CallContext& call) {
-  return call.identity.nobody() ? network_of(call.peer) : caller_of_user(call.identity.user);
+  return call.identity.user.empty() ? network_of(call.peer) : caller_of_user(call.identity.user);
 }
 
 // Who asks for a place. Callers are told apart by a salted hash, so two of them rarely share a count.

@@ -231,7 +231,9 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
 
   bool interleaves() const override { return interleaves_; }
   bool takes_partial_progress() const override { return takes_partial_progress_; }
-  uint64_t caller() const override { return keyed_hash(who_.nobody() ? network_of(call_->peer) : "user " + who_.user); }
+  uint64_t caller() const override {
+    return keyed_hash(who_.user.empty() ? network_of(call_->peer) : "user " + who_.user);
+  }
   size_t queued_bytes() const override { return sink_->queued_bytes(); }
   Status room_for(size_t bytes, size_t events) override {
     MemoryBudget* const budget = call_->memory;
