@@ -151,6 +151,23 @@ TEST(AuditLog, Nor_can_they_with_requests_that_end_before_they_are_judged) {
   std::filesystem::remove(path);
 }
 
+TEST(AuditLog, Nor_with_a_certificate_that_names_no_user) {
+  const std::string path = testing::TempDir() + "kvd_audit_names_" + std::to_string(::getpid());
+  for (const char* name : {"", "no user"}) {
+    {
+      const auto log = AuditLog::open({.target = path, .rules = AuditRules::parse("denied").value()}).value();
+      OwnCall call;
+      call.identity = {name, 1};
+      name_caller(call);
+      const std::string method(1000, 'm');
+      for (int i = 0; i < 20'000; ++i)
+        log->ended({.method = method, .deed = Deed::kRead, .call = call, .code = Code::kPermissionDenied});
+    }
+    EXPECT_LT(std::filesystem::file_size(path), 5u << 20) << name;
+    std::filesystem::remove(path);
+  }
+}
+
 TEST(AuditLog, A_line_fits_into_a_datagram_whatever_its_keys_are) {
   const std::string path = testing::TempDir() + "kvd_audit_" + std::to_string(::getpid());
   const std::string key(2000, '\1');

@@ -42,6 +42,16 @@ TEST_F(MemoryBrakeTest, A_pause_wakes_the_thread_that_lowers_the_limits) {
   brake_.sleep({}, std::chrono::hours(1));
 }
 
+TEST(MemoryBrake, What_is_claimed_is_not_left_for_others) {
+  MemoryBrake brake([] { return 70; });
+  EXPECT_EQ(brake.unclaimed_bytes(), SIZE_MAX);
+  brake.set_marks(100, 120);
+  EXPECT_EQ(brake.unclaimed_bytes(), 30u);
+  MemoryBrake::Claim claim(brake);
+  EXPECT_TRUE(claim.resize(40));
+  EXPECT_EQ(brake.unclaimed_bytes(), 0u);
+}
+
 TEST(MemoryBrake, A_wait_ends_although_the_process_keeps_growing) {
   MemoryBrake brake([bytes = size_t{0}]() mutable { return bytes += MemoryBrake::kStepBytes; });
   EXPECT_FALSE(brake.is_on()) << "it has no mark";

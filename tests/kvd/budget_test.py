@@ -248,7 +248,7 @@ class Budget(Crowd):
         for number in range(100):
             with contextlib.suppress(ConnectionError):
                 self.connect(number).sendall(refreshes)
-        until(self.has_little_to_do, seconds=120, what="the end of the work")
+        until(lambda: self.metric("\netcd_mvcc_put_total") > 100 or self.has_little_to_do(), what="the first refreshes")
         self.expect_the_budget()
 
     def test_sorted_range_streams_draw_their_one_piece(self):
