@@ -13,6 +13,7 @@
 
 #include <sys/stat.h>
 #include <sys/un.h>
+#include "accept/steering.h"
 #include "base/log.h"
 
 namespace kv {
@@ -62,6 +63,24 @@ Acceptor::Options within_max_files(Acceptor::Options options) {
   return options;
 }
 
+error_code last_error() { return {errno, boost::system::system_category()}; }
+
+bool share_port(int socket) {
+  const int on = 1;
+  return ::setsockopt(socket, SOL_SOCKET, SO_REUSEPORT, &on, sizeof on) == 0;
+}
+
+error_code open_and_bind(boost::asio::basic_socket_acceptor<StreamProtocol>& socket,
+                         const StreamProtocol::endpoint& endpoint, bool reuse_port) {
+  error_code error;
+  if (socket.open(endpoint.protocol(), error)) return error;
+  if (socket.non_blocking(true, error)) return error;
+  if (socket.set_option(boost::asio::socket_base::reuse_address(true), error)) return error;
+  if (reuse_port && !share_port(socket.native_handle())) return last_error();
+  if (is_certain_ipv6(endpoint) && socket.set_option(boost::asio::ip::v6_only(true), error)) return error;
+  return socket.bind(endpoint, error);
+}
+
 bool is_shortage(int error) { return error == EMFILE || error == ENFILE || error == ENOBUFS || error == ENOMEM; }
 
 }  // namespace
@@ -96,8 +115,8 @@ std::string remote_name(StreamProtocol::socket& socket) {
 Acceptor::Acceptor(boost::asio::io_context& context, Options options, Admit admit)
     : options_(within_max_files(std::move(options))),
       admit_(std::move(admit)),
-      acceptor_(context),
-      accept_timer_(context),
+      listener_(context),
+      priority_listener_(context),
       admit_timer_(context),
       headers_(context, options_.max_waiting, options_.header_timeout,
                [this](Accepted accepted) { line_up(std::move(accepted)); }),
@@ -107,59 +126,75 @@ Acceptor::Acceptor(boost::asio::io_context& context, Options options, Admit admi
 Acceptor::~Acceptor() = default;
 
 error_code Acceptor::listen(const StreamProtocol::endpoint& endpoint) {
-  error_code error;
-  if (acceptor_.open(endpoint.protocol(), error)) return error;
-  if (acceptor_.set_option(boost::asio::socket_base::reuse_address(true), error)) return error;
   const std::string file = file_of(endpoint);
   if (!file.empty() && is_abandoned(endpoint)) ::unlink(file.c_str());
-  const int on = 1;
-  if (options_.reuse_port && file.empty() &&
-      ::setsockopt(acceptor_.native_handle(), SOL_SOCKET, SO_REUSEPORT, &on, sizeof on) != 0)
-    return error_code(errno, boost::system::system_category());
-  if (is_certain_ipv6(endpoint) && acceptor_.set_option(boost::asio::ip::v6_only(true), error)) return error;
-  if (acceptor_.bind(endpoint, error)) return error;
+  error_code error = open_and_bind(listener_.socket, endpoint, options_.reuse_port && file.empty());
+  if (error) return error;
   socket_file_ = file;
-  if (acceptor_.listen(kBacklog, error)) return error;
-  if (acceptor_.non_blocking(true, error)) return error;
-  port_ = port_of(acceptor_.local_endpoint(error));
+  // Shared only after the bind, which must fail if another process has the port.
+  const bool steers = !options_.priority_clients.empty() && file.empty() && !options_.reuse_port &&
+                      share_port(listener_.socket.native_handle());
+  if (listener_.socket.listen(kBacklog, error)) return error;
+  port_ = port_of(listener_.socket.local_endpoint(error));
+  if (error_code failed = steers ? listen_for_priority_clients() : error_code()) {
+    log_warning("priority clients share the system's queue of connections with all others",
+                {{"port", port_}, {"error", failed.message()}});
+    priority_listener_.socket.close(failed);
+  }
   return error;
+}
+
+error_code Acceptor::listen_for_priority_clients() {
+  if (!steer_to_second_socket(listener_.socket.native_handle(), options_.priority_clients)) return last_error();
+  error_code error;
+  const StreamProtocol::endpoint same = listener_.socket.local_endpoint(error);
+  if (!error) error = open_and_bind(priority_listener_.socket, same, /*reuse_port=*/true);
+  return error ? error : priority_listener_.socket.listen(kBacklog, error);
+}
+
+void Acceptor::start() {
+  wait(listener_);
+  wait(priority_listener_);
 }
 
 void Acceptor::close() {
   error_code ignored;
   // Once: by the next time, another process may listen there.
   if (!socket_file_.empty()) ::unlink(std::exchange(socket_file_, {}).c_str());
-  acceptor_.close(ignored);
-  accept_timer_.cancel();
+  for (Listener* const listener : {&listener_, &priority_listener_}) {
+    listener->socket.close(ignored);
+    listener->pause.cancel();
+  }
   admit_timer_.cancel();
   headers_.close();
   for (WaitingLine& line : waiting_.all) line = WaitingLine(options_.max_waiting);
 }
 
-void Acceptor::wait() {
-  if (!acceptor_.is_open()) return;
-  acceptor_.async_wait(boost::asio::socket_base::wait_read, [this](const error_code& error) {
-    if (error == boost::asio::error::operation_aborted || !acceptor_.is_open()) return;
-    if (accept_some()) return wait();
-    accept_timer_.expires_after(kAcceptPause);
-    accept_timer_.async_wait([this](const error_code& cancelled) {
-      if (!cancelled) wait();
+void Acceptor::wait(Listener& listener) {
+  if (!listener.socket.is_open()) return;
+  listener.socket.async_wait(boost::asio::socket_base::wait_read, [this, &listener](const error_code& error) {
+    if (error == boost::asio::error::operation_aborted || !listener.socket.is_open()) return;
+    if (accept_some(listener)) return wait(listener);
+    listener.pause.expires_after(kAcceptPause);
+    listener.pause.async_wait([this, &listener](const error_code& cancelled) {
+      if (!cancelled) wait(listener);
     });
   });
 }
 
 void Acceptor::catch_up() {
-  if (!acceptor_.is_open()) return;
+  if (!listener_.socket.is_open()) return;
   if (resting_ && std::chrono::steady_clock::now() >= admit_timer_.expiry()) end_rest();
-  (void)accept_some();
+  if (priority_listener_.socket.is_open()) (void)accept_some(priority_listener_);
+  (void)accept_some(listener_);
 }
 
-bool Acceptor::accept_some() {
+bool Acceptor::accept_some(Listener& listener) {
   for (int accepted = 0, given_up = 0; accepted < kAcceptedAtOnce && given_up < kGivenUpAtOnce;) {
     sockaddr_storage address{};
     socklen_t size = sizeof address;
     auto* const from = reinterpret_cast<sockaddr*>(&address);
-    const int socket = ::accept4(acceptor_.native_handle(), from, &size, SOCK_NONBLOCK | SOCK_CLOEXEC);
+    const int socket = ::accept4(listener.socket.native_handle(), from, &size, SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (socket >= 0) {
       Accepted next(socket, *from);
       // Clients that send a request and disconnect at once, over and over, fill the queue with requests whose answers
@@ -190,7 +225,7 @@ bool Acceptor::is_flooded() {
   tcp_info info{};
   socklen_t size = sizeof info;
   // Of a socket that listens, this is the length of its queue.
-  return ::getsockopt(acceptor_.native_handle(), IPPROTO_TCP, TCP_INFO, &info, &size) == 0 &&
+  return ::getsockopt(listener_.socket.native_handle(), IPPROTO_TCP, TCP_INFO, &info, &size) == 0 &&
          info.tcpi_unacked > kFlood;
 }
 

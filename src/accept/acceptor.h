@@ -75,7 +75,7 @@ class Acceptor {
   boost::system::error_code listen(const StreamProtocol::endpoint& endpoint);
   // 0 for a Unix socket.
   uint16_t port() const { return port_; }
-  void start() { wait(); }
+  void start();
   // Does what is due without waiting for the context's turn. Call it while thousands of other handlers are ready, or
   // the system's queue overflows, and drops the connections of all hosts alike.
   void catch_up();
@@ -83,9 +83,17 @@ class Acceptor {
   void close();
 
  private:
-  void wait();
+  struct Listener {
+    explicit Listener(boost::asio::io_context& context) : socket(context), pause(context) {}
+
+    boost::asio::basic_socket_acceptor<StreamProtocol> socket;
+    boost::asio::steady_timer pause;
+  };
+
+  boost::system::error_code listen_for_priority_clients();
+  void wait(Listener& listener);
   // False: the process is short of descriptors or memory.
-  bool accept_some();
+  bool accept_some(Listener& listener);
   HostClass class_of(const Accepted& accepted) const;
   void line_up(Accepted accepted);
   void admit_some();
@@ -100,8 +108,8 @@ class Acceptor {
 
   Options options_;
   Admit admit_;
-  boost::asio::basic_socket_acceptor<StreamProtocol> acceptor_;
-  boost::asio::steady_timer accept_timer_;
+  Listener listener_;
+  Listener priority_listener_;  // see steering.h; open only if that is needed and possible
   boost::asio::steady_timer admit_timer_;
   HeaderReader headers_;
   ByHostClass<WaitingLine> waiting_;

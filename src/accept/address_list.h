@@ -14,19 +14,20 @@ namespace kv {
 // Does not change, so any thread may use it.
 class AddressList {
  public:
+  struct Network {
+    IpAddress address;
+    size_t bits;  // of the prefix; IPv4 counts as mapped to IPv6
+  };
+
   // Each entry is an address or a network: "192.0.2.1", "10.1.0.0/24", "2001:db8::/64".
   static Result<AddressList> parse(const std::vector<std::string>& entries);
 
+  const std::vector<Network>& networks() const { return networks_; }
   bool empty() const { return networks_.empty(); }
   // Looks at each entry. A Unix socket has no address, and is in no list.
   bool contains(const std::optional<IpAddress>& address) const;
 
  private:
-  struct Network {
-    IpAddress address;
-    size_t bits;
-  };
-
   std::vector<Network> networks_;
 };
 

@@ -25,6 +25,7 @@ class AcceptorTest : public ::testing::Test {
         Acceptor::Options{.max_waiting = max_waiting,
                           .pace = Pace(milliseconds(1), 1),
                           .is_known = std::move(is_known),
+                          .priority_clients = *AddressList::parse(priority_clients_),
                           .hosts_in_handshake =
                               [this](HostClass hosts) { return hosts == HostClass::kKnown ? 0 : hosts_in_handshake_; },
                           .longest_halt = longest_halt_,
@@ -73,6 +74,7 @@ class AcceptorTest : public ::testing::Test {
     return origin_of(*own.data());
   }
 
+  std::vector<std::string> priority_clients_;
   size_t hosts_in_handshake_ = 0;
   milliseconds longest_halt_ = std::chrono::minutes(10);
   milliseconds header_timeout_ = std::chrono::minutes(10);
@@ -86,6 +88,23 @@ class AcceptorTest : public ::testing::Test {
 // At least 64 are accepted in each round of the event loop, and at most two are admitted.
 constexpr int kFlood = 480;
 constexpr size_t kFewAhead = 2 * (kFlood / 64 + 1) + 4;
+
+TEST_F(AcceptorTest, A_port_with_priority_clients_is_not_shared_with_a_second_server) {
+  priority_clients_ = {"127.7.0.1"};
+  listen(16);
+  Acceptor second(context_,
+                  {.pace = Pace(milliseconds(1), 1), .priority_clients = *AddressList::parse(priority_clients_)},
+                  [](Accepted) { return false; });
+  EXPECT_EQ(second.listen(tcp::endpoint(asio::ip::make_address("127.0.0.1"), acceptor_->port())),
+            asio::error::address_in_use);
+}
+
+TEST_F(AcceptorTest, A_list_that_is_too_long_for_the_kernel_still_lets_clients_in) {
+  priority_clients_.assign(10'000, "127.7.0.1");
+  listen(16);
+  connect("127.7.0.1");
+  EXPECT_EQ(ahead_of_last(), 0U);
+}
 
 TEST_F(AcceptorTest, Catching_up_admits_connections_although_the_context_never_runs) {
   listen(64);

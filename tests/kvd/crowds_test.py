@@ -473,6 +473,25 @@ class ManyWatches(OneMember):
         self.assertLess(self.hub_seconds_for_a_large_revision(b""), 2)
 
 
+class PriorityClients(OneMember):
+    def flags(self, directory):
+        return ["--priority-clients=2001:db8::/33,127.0.9.16/28,127.7.7.7"]
+
+    def test_they_connect_while_the_queue_of_the_kernel_is_full(self):
+        def connect(source, seconds):
+            return socket.create_connection(("127.0.0.1", self.member.client), seconds, (source, 0))
+
+        self.member.process.send_signal(signal.SIGSTOP)
+        with self.assertRaises(TimeoutError):
+            for neighbour in ["127.0.9.15", "127.0.9.32", "127.7.7.6"] * 2000:
+                connect(neighbour, 1).close()
+        probes = [self.enterContext(connect(source, 60)) for source in ("127.0.9.16", "127.0.9.31", "127.7.7.7")]
+        self.member.process.send_signal(signal.SIGCONT)
+        for probe in probes:
+            probe.sendall(b"GET /livez HTTP/1.1\r\nHost: x\r\n\r\n")
+            self.assertIn(b" 200 ", probe.recv(100))
+
+
 class PortForMetrics(OneMember):
     def flags(self, directory):
         self.port = free_port()

@@ -293,7 +293,11 @@ void NgHttp2Session::open_stream(int32_t id, bool ended) {
       static_cast<ptrdiff_t>(head_bytes_) * (grpc ? kCopiesOfGrpcHead : HttpRequest::kCopiesOfHead) +
       static_cast<ptrdiff_t>(core_->options.handler_bytes);
   const Origin from = core_->options.trusted_proxies.origin_of(peer(), head_.headers).value_or(origin());
-  if (held_requests_ + head_bytes + static_cast<ptrdiff_t>(open_streams_) * kStreamBytes > max_held() ||
+  // Closing connections makes no room then: their calls would only join the pile, and new ones take their place.
+  constexpr size_t kFewStreams = 8;
+  const bool adds_to_pile = open_streams_ >= kFewStreams && core_->is_tight && core_->left_behind->is_piling_up() &&
+                            !host_.client()->has_priority;
+  if (adds_to_pile || held_requests_ + head_bytes + static_cast<ptrdiff_t>(open_streams_) * kStreamBytes > max_held() ||
       core_->left_behind->refuses(from, *host_.client(), static_cast<size_t>(head_bytes))) {
     // A few bytes can name a long head, again and again (HPACK's table).
     return grpc ? refuse_grpc(id, server::errors::connection_full())

@@ -32,6 +32,8 @@ class LeftBehind : public std::enable_shared_from_this<LeftBehind> {
     return {nullptr, [self = shared_from_this(), origin, bytes](void*) { self->change(origin, -bytes); }};
   }
 
+  bool is_piling_up() const { return all_bytes_ > budget_bytes_ / 8; }
+
   // Hosts are judged from an eighth of the budget on, whole networks from half of it, and beyond it all strangers.
   // A small request is refused only for what its own host has left: very much, or anything when the budget is passed.
   bool refuses(const Origin& origin, const ClientRecord& client, size_t request_bytes) const {
