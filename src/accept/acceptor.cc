@@ -174,8 +174,9 @@ void Acceptor::wait(Listener& listener) {
   if (!listener.socket.is_open()) return;
   listener.socket.async_wait(boost::asio::socket_base::wait_read, [this, &listener](const error_code& error) {
     if (error == boost::asio::error::operation_aborted || !listener.socket.is_open()) return;
-    if (accept_some(listener)) return wait(listener);
-    listener.pause.expires_after(kAcceptPause);
+    const auto pause = accept_some(listener);
+    if (pause.count() == 0) return wait(listener);
+    listener.pause.expires_after(pause);
     listener.pause.async_wait([this, &listener](const error_code& cancelled) {
       if (!cancelled) wait(listener);
     });
@@ -189,8 +190,11 @@ void Acceptor::catch_up() {
   (void)accept_some(listener_);
 }
 
-bool Acceptor::accept_some(Listener& listener) {
+std::chrono::milliseconds Acceptor::accept_some(Listener& listener) {
   for (int accepted = 0, given_up = 0; accepted < kAcceptedAtOnce && given_up < kGivenUpAtOnce;) {
+    // A full line would close them, and their own queue is safe from floods.
+    if (&listener == &priority_listener_ && waiting_[HostClass::kPriority].size() > options_.max_waiting / 2)
+      return kAdmissionPause;
     sockaddr_storage address{};
     socklen_t size = sizeof address;
     auto* const from = reinterpret_cast<sockaddr*>(&address);
@@ -213,11 +217,11 @@ bool Acceptor::accept_some(Listener& listener) {
       if (const auto suppressed = failed_log_.next())
         log_warning("can't accept connections, retrying",
                     {{"port", port_}, {"error", std::strerror(why)}, {"suppressed", *suppressed}});
-      return false;
+      return kAcceptPause;
     }
     ++accepted;  // or lost before we could: errors of the connection are reported here
   }
-  return true;
+  return {};
 }
 
 bool Acceptor::is_flooded() {

@@ -92,8 +92,8 @@ class Acceptor {
 
   boost::system::error_code listen_for_priority_clients();
   void wait(Listener& listener);
-  // False: the process is short of descriptors or memory.
-  bool accept_some(Listener& listener);
+  // Returns how long to pause: the process may be short of descriptors or memory, or the line may have no room.
+  std::chrono::milliseconds accept_some(Listener& listener);
   HostClass class_of(const Accepted& accepted) const;
   void line_up(Accepted accepted);
   void admit_some();

@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include <algorithm>
+#include <boost/asio/post.hpp>
 #include <chrono>
 #include <functional>
 #include <future>
@@ -309,6 +310,25 @@ class QuietMember final : public TurnMember {
   const Origin origin_;
   const std::optional<int64_t> idle_since_ms_;
 };
+
+TEST(IoThread, Priority_clients_do_not_wait_for_a_backlog_of_Asio) {
+  struct Probe final : BusyMember {
+    using BusyMember::BusyMember;
+    bool has_priority() const override { return true; }
+    void look_for_input() override { ++looks; }
+    int looks = 0;
+  };
+  std::vector<uint64_t> served;
+  const auto thread = std::make_shared<IoThread>("test", nullptr);
+  const auto probe = std::make_shared<Probe>(*thread, kPriorityClient, served);
+  thread->adopt(probe);
+  std::promise<int> looks;
+  for (int i = 0; i < 1000; ++i) boost::asio::post(thread->context(), [] {});
+  boost::asio::post(thread->context(), [&] { looks.set_value(probe->looks); });
+  thread->start();
+  EXPECT_GT(looks.get_future().get(), 10);
+  thread->stop();
+}
 
 class MakePlace : public testing::Test {
  protected:

@@ -90,15 +90,23 @@ void Connection::wait_readable() {
   if (!unread_.empty()) return thread_.line_up(*this);
   if (reading_) return;
   reading_ = true;
-  socket_->wait_readable([self = std::static_pointer_cast<Connection>(shared_from_this())] {
-    self->reading_ = false;
-    self->thread_.refresh_now();
-    // A step of a TLS handshake costs as much as hundreds of small requests, so networks take turns.
-    if (self->handshaking_) return self->thread_.line_up_handshake(*self, self->host_class_);
-    // So they do when many connections have had work for this turn already.
-    if (!self->thread_.turn_is_spent()) return self->read_some();
-    if (!self->read_probe()) self->thread_.line_up(*self);
+  socket_->wait_readable([self = std::static_pointer_cast<Connection>(shared_from_this()), wait = ++read_wait_] {
+    if (self->reading_ && wait == self->read_wait_) self->on_readable();  // unless look_for_input() was first
   });
+}
+
+void Connection::look_for_input() {
+  if (reading_ && state_ != State::kClosed && socket_->has_input()) on_readable();
+}
+
+void Connection::on_readable() {
+  reading_ = false;
+  thread_.refresh_now();
+  // A step of a TLS handshake costs as much as hundreds of small requests, so networks take turns.
+  if (handshaking_) return thread_.line_up_handshake(*this, host_class_);
+  // So they do when many connections have had work for this turn already.
+  if (!thread_.turn_is_spent()) return read_some();
+  if (!read_probe()) thread_.line_up(*this);
 }
 
 bool Connection::is_between_requests() const {

@@ -30,6 +30,7 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
     if (!in_line() || is_probing()) write_some();
   }
   void go_on() override;
+  void look_for_input() override;
   void abandon() override { close(); }
   int64_t opened_ms() const { return opened_ms_; }
   const Origin& origin() const override { return origin_; }
@@ -96,6 +97,7 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   void on_timer() override;
 
   void wait_readable();
+  void on_readable();
   // Whether the next bytes may begin a request of HTTP/1, and no other is under way.
   bool is_between_requests() const;
   // Reads a health check out of turn. Returns false, and reads nothing, if no health check has arrived.
@@ -125,6 +127,7 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   std::unique_ptr<Session> session_;
   State state_ = State::kSniffing;
   bool reading_ = false;  // a wait for readable is pending
+  uint32_t read_wait_ = 0;  // the number of the last such wait; earlier ones are ignored
   bool blocked_ = false;  // a wait for writable is pending
   int64_t unblocked_ms_ = -1;
   bool is_http2_ = false;

@@ -261,7 +261,7 @@ size_t Relief::mark_exempt() {
   std::vector<Holding*> little;
   for (Holding& one : all_) {
     one.is_exempt = false;
-    if (one.held < kLittleBytes) little.push_back(&one);
+    if (one.held < (one.has_priority ? kScrapeBytes : kLittleBytes)) little.push_back(&one);
   }
   std::ranges::stable_sort(little, std::greater<>(), &Holding::opened_ms);
   const size_t max = core_.memory.max();

@@ -75,6 +75,7 @@ class Relief final : private Timer {
   static constexpr size_t kRegularsPart = 8;   // and those of regulars this one
   static constexpr size_t kPriorityPart = 4;   // and those of priority clients
   static constexpr size_t kLittleBytes = 64 << 10;  // about twice what a TLS connection with a watch takes
+  static constexpr size_t kScrapeBytes = 512 << 10;  // the same for a page of metrics
   static constexpr int64_t kMaxFullMs = 5000;
   static constexpr int64_t kStrictMs = 60'000;
 

@@ -279,6 +279,18 @@ void IoThread::line_up_the_ready(int64_t until_ms) {
   for (size_t left = members(); left > 0 && now_ms_ < until_ms && context_.poll_one() != 0; --left) refresh_now();
 }
 
+// They must not wait for their place in Asio's order at all. Each look is a system call, so a turn has only some.
+void IoThread::look_at_priority_clients() {
+  constexpr int kLooksPerTurn = 128;
+  if (to_look_at_.empty()) {
+    std::vector<std::shared_ptr<TurnMember>> all;
+    priority_places_.append_to(all);
+    to_look_at_.assign(all.begin(), all.end());
+  }
+  for (int i = 0; i < kLooksPerTurn && !to_look_at_.empty(); ++i, to_look_at_.pop_back())
+    if (const auto member = to_look_at_.back().lock()) member->look_for_input();
+}
+
 void IoThread::run() {
   name_this_thread(name_);
   current_ = this;
@@ -302,6 +314,7 @@ void IoThread::run() {
       const int catch_ups = has_crowd ? kCatchUpsBesideCrowd : handlers == kHandlersPerTurn ? 1 : 0;
       for (int i = 0; i < catch_ups && when_behind_; ++i) when_behind_();
       run_inbox();
+      if (handlers == kHandlersPerTurn) look_at_priority_clients();
       timers_.fire(now_ms_);
       serve_lines();
       serve_leftovers();

@@ -141,6 +141,7 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   void count_hosts_in_handshake();
   void serve_leftovers();
   void line_up_the_ready(int64_t until_ms);
+  void look_at_priority_clients();
   void end_turn();
   void arm_timer();
 
@@ -156,6 +157,7 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   int64_t turn_began_ms_ = TimerWheel::kNever;  // until the turn's first refresh_now()
   Places places_;
   Places priority_places_;
+  std::vector<std::weak_ptr<TurnMember>> to_look_at_;  // of those, the rest of this round
   ByHostClass<ByOrigin<TurnMember*>> handshaking_;
   std::array<ByOrigin<TurnMember*>, 2> unheard_;
   std::array<Line, kLanes> lines_;

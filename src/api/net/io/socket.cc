@@ -60,10 +60,8 @@ class PlainSocket : public Socket {
     });
   }
 
-  bool peer_has_closed() override {
-    pollfd asked{.fd = socket_.native_handle(), .events = POLLRDHUP, .revents = 0};
-    return ::poll(&asked, 1, 0) == 1 && (asked.revents & POLLRDHUP) != 0;
-  }
+  bool peer_has_closed() override { return has_event(POLLRDHUP); }
+  bool has_input() override { return has_event(POLLIN); }
 
   void shutdown_write() override {
     error_code ignored;
@@ -94,6 +92,10 @@ class PlainSocket : public Socket {
   StreamSocket& asio_socket() { return socket_; }
 
  private:
+  bool has_event(int16_t event) {
+    pollfd asked{.fd = socket_.native_handle(), .events = event, .revents = 0};
+    return ::poll(&asked, 1, 0) == 1 && (asked.revents & event) != 0;
+  }
   static Transfer failed() {
     const bool block = errno == EAGAIN || errno == EWOULDBLOCK;
     return {.state = block ? Transfer::State::kWouldBlock : Transfer::State::kFailed};
@@ -219,6 +221,7 @@ class EitherSocket final : public Socket {
   void wait_readable(Ready ready) override { socket_->wait_readable(std::move(ready)); }
   void wait_writable(Ready ready) override { socket_->wait_writable(std::move(ready)); }
   bool peer_has_closed() override { return socket_->peer_has_closed(); }
+  bool has_input() override { return socket_->has_input(); }
   void shutdown_write() override { socket_->shutdown_write(); }
   void close() override { socket_->close(); }
   const std::string& peer() const override { return socket_->peer(); }

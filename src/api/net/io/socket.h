@@ -35,14 +35,17 @@ class Socket {
   // Copies bytes that have arrived, and leaves them to be read. Returns how many; always 0 with TLS.
   virtual size_t peek(char* /*into*/, size_t /*room*/) { return 0; }
 
-  // Call `ready` once, on the socket's I/O thread, when a read (a write) can make progress or would fail. At most one
-  // wait of each kind at a time. One call may still happen after close().
+  // Call `ready` once, on the socket's I/O thread, when a read (a write) can make progress or would fail. A further
+  // wait does not replace an earlier one. One call may still happen after close().
   using Ready = absl::AnyInvocable<void()>;
   virtual void wait_readable(Ready ready) = 0;
   virtual void wait_writable(Ready ready) = 0;
 
   // Whether the peer has ended its output, also if some of that is still unread. It costs a system call.
   virtual bool peer_has_closed() { return false; }
+
+  // Whether a read would find something, by the same system call.
+  virtual bool has_input() { return false; }
 
   // Ends the output: the peer reads an end of file. What the peer sends can still be read.
   virtual void shutdown_write() = 0;
