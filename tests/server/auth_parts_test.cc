@@ -488,8 +488,22 @@ TEST(Passwords, Many_addresses_give_neither_a_known_user_nor_a_block_more_turns)
             answers.as("eve"));
       ask(passwords, {.network = "192.0.2.1", .user = "alice", .known = known}, hash, answers.as("alice"));
     }
-    EXPECT_EQ(answers.wait_for(2)[1], "alice fits") << before;
+    const auto given = answers.wait_for(4);
+    EXPECT_EQ(std::count(given.begin(), given.begin() + 4, "alice fits"), 1) << before;
   }
+}
+
+TEST(Passwords, A_fleet_in_one_block_gets_half_of_the_turns_beside_many_blocks) {
+  const std::string hash = bcrypt_hash("secret", 4).value();
+  Answers answers;
+  Passwords passwords(4);
+  {
+    const Busy busy(passwords);
+    for (int i = 1; i < 60; ++i) ask(passwords, "10.1." + std::to_string(i) + ".1", hash, answers.as("flood"));
+    for (int i = 1; i < 30; ++i) ask(passwords, "10.0.0." + std::to_string(i), hash, answers.as("fleet"));
+  }
+  const auto given = answers.wait_for(40);
+  EXPECT_EQ(std::count(given.begin(), given.begin() + 40, "fleet fits"), 20);
 }
 
 TEST(Passwords, Made_up_names_take_no_ones_turn_and_are_refused_after_the_time_of_a_comparison) {

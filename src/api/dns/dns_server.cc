@@ -165,7 +165,7 @@ class Answers {
       of_host += place.asker == asker;
       of_network += place.asker.network == asker.network;
     }
-    if (of_host >= kMaxUnderWay / 2 || of_network >= kMaxUnderWay - kSparePlaces) return false;
+    if (of_network >= kMaxUnderWay - kSparePlaces / 2) return false;
     return places_.size() < (of_host > 0 ? shared : kMaxUnderWay);
   }
 

@@ -42,18 +42,12 @@ int cost_of(std::string_view hash) {
   return cost;
 }
 
-// The addresses that one party easily has: an IPv4 /24 or an IPv6 /48.
+// The addresses that one party easily has: an IPv4 /24 or an IPv6 /48. 0: it is no address.
 uint64_t block_of(std::string_view network) {
   const auto address = IpAddress::of_host(network.substr(0, network.find('/')));
-  if (!address) return keyed_hash(network);
+  if (!address) return 0;
   const uint64_t number = address->origin().network;
   return address->is_ipv4() ? keyed_hash(number, 4) : keyed_hash(site_of(number), 6);
-}
-
-// The first part is what an attacker has few of: passwords in the line of known users, and blocks in the other.
-Origin turn_of(const Passwords::Login& login) {
-  if (login.known) return {keyed_hash(login.user), keyed_hash(login.network)};
-  return {block_of(login.network), keyed_hash(login.network, login.user)};
 }
 
 }  // namespace
@@ -129,19 +123,22 @@ void Passwords::compare(const Login& login, Secret password, std::string hash, a
                   {{"user", login.user}, {"cost", cost}});
     hash.clear();
   }
-  const Origin origin = turn_of(login);
+  const Source source{keyed_hash(login.network), block_of(login.network)};
+  const uint64_t user = keyed_hash(login.user);
   Comparison comparison{std::move(password), std::move(hash), std::move(may_begin), std::move(done), login.has_left};
   std::optional<Status> refusal;
   std::optional<Comparison> displaced;
   {
     const std::lock_guard lock(mutex_);
+    const Kind kind = login.known ? kKnown : kind_of_stranger(source);
+    const Origin origin = kind == kKnown ? Origin{user, source.network} : Origin{source.number_in(kind), user};
     if (stopped_) {
       refusal = errors::stopped();
     } else if (comparison.hash.empty() && unmeasured_.size() >= kMaxPretended) {
       refusal = errors::too_many_requests();
     } else if (comparison.hash.empty()) {
-      pretend(origin.network, {std::move(comparison.may_begin), std::move(comparison.done), login.has_left});
-    } else if (!queue(lines_[login.known ? 1 : 0], origin, comparison, &displaced)) {
+      pretend(source, {std::move(comparison.may_begin), std::move(comparison.done), login.has_left});
+    } else if (!queue(lines_[kind], origin, comparison, &displaced)) {
       refusal = errors::too_many_requests();
     }
   }
@@ -161,18 +158,26 @@ bool Passwords::queue(Line& line, const Origin& origin, Comparison& comparison, 
   return true;
 }
 
+Passwords::Kind Passwords::kind_of_stranger(const Source& source) {
+  Line& first = lines_[kFirstOfBlock];
+  const bool is_first = source.block != 0 && first.size() < kMaxComparisons && first.size_of(source.block) == 0;
+  return is_first ? kFirstOfBlock : kOthers;
+}
+
 // How many comparisons come before the next one of a user that has not tried from this network.
-size_t Passwords::ahead_of_stranger(uint64_t network) {
-  const size_t ahead = lines_[0].ahead_of_new_host(network);
-  return ahead + std::min(lines_[1].size(), ahead + 1);
+size_t Passwords::ahead_of_stranger(const Source& source) {
+  const Kind kind = kind_of_stranger(source);
+  size_t ahead = lines_[kind].ahead_of_new_host(source.number_in(kind));
+  ahead += std::min(lines_[kind == kOthers ? kFirstOfBlock : kOthers].size(), ahead + 1);
+  return ahead + std::min(lines_[kKnown].size(), ahead + 1);
 }
 
 // An unknown user is refused after the time that a comparison would take.
-void Passwords::pretend(uint64_t network, Refusal refusal) {
+void Passwords::pretend(const Source& source, Refusal refusal) {
   if (took_.count() == 0) {
-    unmeasured_.emplace_back(network, std::move(refusal));
+    unmeasured_.emplace_back(source, std::move(refusal));
   } else {
-    const auto waits = took_ * static_cast<int64_t>(1 + ahead_of_stranger(network));
+    const auto waits = took_ * static_cast<int64_t>(1 + ahead_of_stranger(source));
     pretended_.emplace(std::chrono::steady_clock::now() + waits, std::move(refusal));
   }
 }
@@ -188,7 +193,7 @@ void Passwords::measure(std::unique_lock<std::mutex>& lock) {
     lock.lock();
     took_ = took;
   }
-  for (auto& [network, refusal] : std::exchange(unmeasured_, {})) pretend(network, std::move(refusal));
+  for (auto& [source, refusal] : std::exchange(unmeasured_, {})) pretend(source, std::move(refusal));
 }
 
 bool Passwords::tell_pretended(std::unique_lock<std::mutex>& lock) {
@@ -238,9 +243,16 @@ bool Passwords::hash_one(std::unique_lock<std::mutex>& lock) {
   return true;
 }
 
+Passwords::Line& Passwords::next_line() {
+  Line &known = lines_[kKnown], &first = lines_[kFirstOfBlock], &others = lines_[kOthers];
+  known_is_next_ = !known_is_next_;
+  if ((known_is_next_ && !known.empty()) || (first.empty() && others.empty())) return known;
+  first_is_next_ = !first_is_next_;
+  return (first_is_next_ && !first.empty()) || others.empty() ? first : others;
+}
+
 bool Passwords::compare_one(std::unique_lock<std::mutex>& lock) {
-  turn_ = 1 - turn_;
-  Line& line = lines_[lines_[turn_].empty() ? 1 - turn_ : turn_];
+  Line& line = next_line();
   if (line.empty()) return false;
   Comparison next = line.take_next();
   lock.unlock();
@@ -282,7 +294,7 @@ void Passwords::run() {
   for (Hash& hash : hashes_) hash.done(errors::stopped());
   for (Line& line : lines_)
     while (!line.empty()) line.take_next().done(errors::stopped());
-  for (auto& [network, refusal] : unmeasured_) refusal.done(errors::stopped());
+  for (auto& [source, refusal] : unmeasured_) refusal.done(errors::stopped());
   for (auto& [time, refusal] : pretended_) refusal.done(errors::stopped());
 }
 

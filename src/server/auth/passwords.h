@@ -3,7 +3,8 @@
 // this thread compares them, from however many addresses.
 //
 // Logins take turns, so that a flood delays mostly itself. Every second comparison is for users who have logged in from
-// their address before. These take turns by user, and all others by block of addresses. New passwords alternate with
+// their address before. These take turns by user, and the others by address. An attacker may have a whole block of
+// addresses, and so may an honest fleet. So one login of each block waits in a third line. New passwords alternate with
 // comparisons. An unknown user costs nothing but the time until the answer.
 #pragma once
 
@@ -91,12 +92,21 @@ class Passwords {
     Compared done;
     std::function<bool()> has_left;
   };
-  using Line = ByOrigin<Comparison>;  // see turn_of()
+  using Line = ByOrigin<Comparison>;
+  enum Kind : uint8_t { kKnown, kFirstOfBlock, kOthers, kKinds };
+  // Of a login, as keyed hashes.
+  struct Source {
+    uint64_t network;
+    uint64_t block;  // 0: none
+    uint64_t number_in(Kind line) const { return line == kFirstOfBlock ? block : network; }
+  };
 
   // The following are called with the mutex held. Those that take `lock` release it while they work.
   static bool queue(Line& line, const Origin& origin, Comparison& comparison, std::optional<Comparison>* displaced);
-  size_t ahead_of_stranger(uint64_t network);
-  void pretend(uint64_t network, Refusal refusal);
+  Line& next_line();
+  Kind kind_of_stranger(const Source& source);
+  size_t ahead_of_stranger(const Source& source);
+  void pretend(const Source& source, Refusal refusal);
   void measure(std::unique_lock<std::mutex>& lock);
   bool tell_pretended(std::unique_lock<std::mutex>& lock);
   void drop_those_that_left(std::unique_lock<std::mutex>& lock);
@@ -111,11 +121,12 @@ class Passwords {
   std::condition_variable work_;
   bool stopped_ = false;
   std::deque<Hash> hashes_;
-  std::array<Line, 2> lines_;                             // comparisons: of strangers, of known users
-  size_t turn_ = 0;                                       // whose it is, of these two
+  std::array<Line, kKinds> lines_;
+  bool known_is_next_ = false;
+  bool first_is_next_ = false;
   std::multimap<Time, Refusal> pretended_;                // by when they are answered
   std::chrono::steady_clock::duration took_{0};           // of a recent comparison; 0: not known yet
-  std::vector<std::pair<uint64_t, Refusal>> unmeasured_;  // unknown users, with their networks, until it is known
+  std::vector<std::pair<Source, Refusal>> unmeasured_;    // unknown users, with their networks, until it is known
 
   Time next_sweep_{};
 
