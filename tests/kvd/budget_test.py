@@ -509,6 +509,21 @@ class WatchersThatLeave(Crowd):
         self.expect_the_budget()
 
 
+class WritesOfClosedConnections(Crowd):
+    def flags(self, directory):
+        return ["--io-threads=8"]
+
+    def test_they_do_not_pile_up_while_they_wait_for_their_turn(self):
+        self.member.put("/big", LARGE, timeout=60)
+        copies = http2(head("/v3/kv/put"), json.dumps({"key": b64("/big"), "ignore_value": True}).encode(), 100)
+        for number in range(6000):
+            with contextlib.suppress(ConnectionError):
+                self.connect(number).sendall(copies)
+            if number % 50 == 0:
+                self.version()  # paces the crowd
+        self.expect_the_budget()
+
+
 class IdleCrowd(Crowd):
     def test_a_newcomer_is_not_taken_for_the_heaviest_of_them(self):
         def open_stream(client, number, padding):
