@@ -393,6 +393,8 @@ class LocalMember final : public Member, public MembershipObserver {
   void charge(const kvdpb::Command& command, WriteWindow::Duration time);
   // Ends the turns that are over, and the waiting writes whose clients have left.
   void look_after_turns();
+  // How many bytes the writes under way may copy. `copied_bytes`: as for SpaceGuard.
+  size_t room_for_copies(size_t copied_bytes);
 
   // `permitted`: confirm_denial() has said so.
   template <typename Response>
@@ -540,8 +542,7 @@ class LocalMember final : public Member, public MembershipObserver {
   static constexpr size_t kMaxLongWrites = 128;
   static constexpr size_t kLongWriteParts = 32;  // what one weighs, in parts of a short transaction
   // These outlive the calls, which hold their turns.
-  CallTurns copy_turns_{[this](size_t copied) { return stopped_ ? 0 : space_.room_for_copies(copied); },
-                        kMaxLongWrites};
+  CallTurns copy_turns_{[this](size_t copied) { return room_for_copies(copied); }, kMaxLongWrites};
   CallTurns long_turns_{kMaxLongWrites * kLongWriteParts};
   // See read_weight.h. Turns are taken by count, so light transactions would starve in one line with heavy ones.
   static constexpr size_t kMaxLightReads = 160;

@@ -317,6 +317,13 @@ void LocalMember::charge(const kvdpb::Command& command, WriteWindow::Duration ti
     turns->charge(command.user(), Window::kLongWrites, time);
 }
 
+size_t LocalMember::room_for_copies(size_t copied_bytes) {
+  // With a small budget copies are applied slowly, and all other writes wait behind them.
+  constexpr size_t kCopiedPerSentByte = 8;
+  return stopped_ ? 0
+                  : std::min(space_.room_for_copies(copied_bytes), kCopiedPerSentByte * options_.max_bytes_under_way);
+}
+
 void LocalMember::look_after_turns() {
   const int64_t now = now_ms();
   const std::chrono::milliseconds passed(now - std::exchange(looked_after_turns_ms_, now));

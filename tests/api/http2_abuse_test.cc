@@ -57,6 +57,15 @@ TEST_F(Http2AbuseTest, A_call_that_is_cancelled_before_it_is_sent_ends_no_other)
   EXPECT_EQ(client.call(5, kEmptyCall, grpc_frame("")).grpc_status(), 0);
 }
 
+TEST(LeftBehind, What_others_have_left_refuses_no_health_check_and_no_priority_client) {
+  const auto left = std::make_shared<api::LeftBehind>(1 << 20, 1000);
+  const auto of_others = left->add({1, 1}, 2 << 20), own = left->add({2, 1}, 10);
+  EXPECT_TRUE(left->refuses({2, 1}, ClientRecord{}, 10));
+  EXPECT_FALSE(left->refuses({2, 1}, ClientRecord{.has_priority = true}, 10));
+  EXPECT_FALSE(left->refuses({2, 1}, ClientRecord{.probes = true}, 10));
+  EXPECT_TRUE(left->refuses({1, 1}, ClientRecord{.probes = true}, 10));
+}
+
 TEST(LeftBehind, Refuses_the_host_then_its_network_then_all_strangers) {
   constexpr size_t kBudget = 64 << 20, kLarge = 100'000;
   const auto left = std::make_shared<api::LeftBehind>(kBudget, 1000);

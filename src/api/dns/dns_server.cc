@@ -40,6 +40,7 @@ using boost::system::error_code;
 constexpr size_t kPlainUdpBytes = 512;  // that a client without EDNS can take
 constexpr size_t kMaxUdpBytes = 1232;   // larger ones are split on their way, or lost
 constexpr size_t kMaxTcpBytes = UINT16_MAX;
+constexpr size_t kMaxQuestionBytes = 4096;  // they are parsed before their turn
 constexpr size_t kMaxConnections = 64;
 constexpr size_t kMaxReadBytes = 8 << 20;  // that all questions together may hold
 constexpr size_t kMaxUnderWay = 16;        // questions with long reads; a client whose packet is dropped asks again
@@ -264,7 +265,7 @@ class UdpListener : public std::enable_shared_from_this<UdpListener> {
 
   udp::socket socket_;
   Answers& answers_;
-  std::array<char, 4096> buffer_{};
+  std::array<char, kMaxQuestionBytes> buffer_{};
 };
 
 // One question after the other, each with its length in front.
@@ -288,7 +289,9 @@ class TcpConnection : public std::enable_shared_from_this<TcpConnection> {
     asio::async_read(socket_, asio::buffer(buffer_), [self = shared_from_this()](error_code error, size_t) {
       if (error) return self->end();
       const auto high = static_cast<uint8_t>(self->buffer_[0]), low = static_cast<uint8_t>(self->buffer_[1]);
-      self->buffer_.resize(static_cast<size_t>(high << 8 | low));
+      const auto size = static_cast<size_t>(high << 8 | low);
+      if (size > kMaxQuestionBytes) return self->end();
+      self->buffer_.resize(size);
       asio::async_read(self->socket_, asio::buffer(self->buffer_), [self](error_code failed, size_t) {
         if (failed) return self->end();
         self->answers_.ask(std::exchange(self->buffer_, {}), self->origin_, /*by_udp=*/false,

@@ -17,7 +17,7 @@ namespace asio = boost::asio;
 namespace {
 // Handlers that may run before the answers of a turn are written.
 constexpr int kHandlersPerTurn = 64;
-constexpr int64_t kLongestBacklogMs = 2000;               // see line_up_the_ready()
+constexpr int64_t kLongestBacklogMs = 250;                // see line_up_the_ready()
 constexpr auto kLineTime = std::chrono::milliseconds(4);  // of each turn, for members with much to do
 // A crowd makes the turns long. A probe must then not wait for many of them, in the kernel's queue or in Asio's.
 constexpr size_t kHostsOfCrowd = 64;

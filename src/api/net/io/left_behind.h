@@ -36,6 +36,7 @@ class LeftBehind : public std::enable_shared_from_this<LeftBehind> {
 
   // Hosts are judged from an eighth of the budget on, whole networks from half of it, and beyond it all strangers.
   // A small request is refused only for what its own host has left: very much, or anything when the budget is passed.
+  // The latter spares health checks and priority clients, since others may have caused it.
   bool refuses(const Origin& origin, const ClientRecord& client, size_t request_bytes) const {
     const bool small = request_bytes <= small_bytes_;
     const size_t all = all_bytes_;
@@ -44,7 +45,8 @@ class LeftBehind : public std::enable_shared_from_this<LeftBehind> {
     const size_t much = small ? budget_bytes_ / 8 : MemoryBudget::kLeastShare;
     const Host host(origin.network, origin.host);
     const std::lock_guard lock(mutex_);
-    if (all > budget_bytes_ && by_host_.contains(host)) return true;
+    const bool is_spared = small && (client.has_priority || client.probes.load(std::memory_order_relaxed));
+    if (all > budget_bytes_ && !is_spared && by_host_.contains(host)) return true;
     const auto has_much = [much](const auto& tally, auto who) { return tally.contains(who) && tally.at(who) > much; };
     return has_much(by_host_, host) || (!small && all > budget_bytes_ / 2 && has_much(by_network_, origin.network));
   }
