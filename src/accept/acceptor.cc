@@ -81,6 +81,13 @@ error_code open_and_bind(boost::asio::basic_socket_acceptor<StreamProtocol>& soc
   return socket.bind(endpoint, error);
 }
 
+bool has_long_queue(int socket) {
+  tcp_info info{};
+  socklen_t size = sizeof info;
+  // Of a socket that listens, this is the length of its queue.
+  return ::getsockopt(socket, IPPROTO_TCP, TCP_INFO, &info, &size) == 0 && info.tcpi_unacked > kFlood;
+}
+
 bool is_shortage(int error) { return error == EMFILE || error == ENFILE || error == ENOBUFS || error == ENOMEM; }
 
 }  // namespace
@@ -137,7 +144,7 @@ error_code Acceptor::listen(const StreamProtocol::endpoint& endpoint) {
   if (listener_.socket.listen(kBacklog, error)) return error;
   port_ = port_of(listener_.socket.local_endpoint(error));
   if (error_code failed = steers ? listen_for_priority_clients() : error_code()) {
-    log_warning("priority clients share the system's queue of connections with all others",
+    log_warning("priority clients share the system's queue of connections with all others: is their list too long?",
                 {{"port", port_}, {"error", failed.message()}});
     priority_listener_.socket.close(failed);
   }
@@ -192,8 +199,9 @@ void Acceptor::catch_up() {
 
 std::chrono::milliseconds Acceptor::accept_some(Listener& listener) {
   for (int accepted = 0, given_up = 0; accepted < kAcceptedAtOnce && given_up < kGivenUpAtOnce;) {
-    // A full line would close them, and their own queue is safe from floods.
-    if (&listener == &priority_listener_ && waiting_[HostClass::kPriority].size() > options_.max_waiting / 2)
+    // A full line would close a part of their burst. But many must not wait in a queue where hosts take no turns.
+    if (&listener == &priority_listener_ && waiting_[HostClass::kPriority].size() > options_.max_waiting / 2 &&
+        !has_long_queue(listener.socket.native_handle()))
       return kAdmissionPause;
     sockaddr_storage address{};
     socklen_t size = sizeof address;
@@ -224,14 +232,7 @@ std::chrono::milliseconds Acceptor::accept_some(Listener& listener) {
   return {};
 }
 
-bool Acceptor::is_flooded() {
-  if (waiting() > kFlood) return true;
-  tcp_info info{};
-  socklen_t size = sizeof info;
-  // Of a socket that listens, this is the length of its queue.
-  return ::getsockopt(listener_.socket.native_handle(), IPPROTO_TCP, TCP_INFO, &info, &size) == 0 &&
-         info.tcpi_unacked > kFlood;
-}
+bool Acceptor::is_flooded() { return waiting() > kFlood || has_long_queue(listener_.socket.native_handle()); }
 
 HostClass Acceptor::class_of(const Accepted& accepted) const {
   if (options_.priority_clients.contains(accepted.client())) return HostClass::kPriority;

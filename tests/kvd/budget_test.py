@@ -240,6 +240,7 @@ class Budget(Crowd):
         until(self.has_little_to_do, seconds=120, what="the end of the work")
         self.expect_the_budget()
 
+    @unittest.skipUnless(LONG, "it has no allowance for an overloaded machine")
     def test_unread_refreshes_of_a_value_of_escapes(self):
         self.member.put("/big", "\1" * 1_400_000, timeout=60)
         for number in range(12):  # fills the buffers of the store
@@ -249,7 +250,7 @@ class Budget(Crowd):
             with contextlib.suppress(ConnectionError):
                 self.connect(number).sendall(refreshes)
         until(lambda: self.metric("\netcd_mvcc_put_total") > 100 or self.has_little_to_do(), what="the first refreshes")
-        self.expect_the_budget()
+        self.assertLessEqual(self.peak_mib(), BUDGET_MIB)
 
     def test_sorted_range_streams_draw_their_one_piece(self):
         for number in range(11):

@@ -295,8 +295,9 @@ void NgHttp2Session::open_stream(int32_t id, bool ended) {
   const Origin from = core_->options.trusted_proxies.origin_of(peer(), head_.headers).value_or(origin());
   // Closing connections makes no room then: their calls would only join the pile, and new ones take their place.
   constexpr size_t kFewStreams = 8;
-  const bool adds_to_pile = open_streams_ >= kFewStreams && core_->is_tight && core_->left_behind->is_piling_up() &&
-                            !host_.client()->has_priority;
+  const bool has_pile = core_->is_tight && core_->left_behind->is_piling_up() && !host_.client()->has_priority;
+  streams_before_pile_ = has_pile ? std::min(streams_before_pile_, open_streams_) : open_streams_;
+  const bool adds_to_pile = open_streams_ >= streams_before_pile_ + kFewStreams;
   if (adds_to_pile || held_requests_ + head_bytes + static_cast<ptrdiff_t>(open_streams_) * kStreamBytes > max_held() ||
       core_->left_behind->refuses(from, *host_.client(), static_cast<size_t>(head_bytes))) {
     // A few bytes can name a long head, again and again (HPACK's table).

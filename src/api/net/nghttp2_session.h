@@ -186,6 +186,7 @@ class NgHttp2Session final : public Http2Session {
 
   Http2Stream* streams_ = nullptr;  // all that are open
   size_t open_streams_ = 0;
+  size_t streams_before_pile_ = 0;  // see LeftBehind::is_piling_up()
   MemoryAccount memory_;        // of all below, and of the fixed cost of a connection and its streams
   ptrdiff_t held_shared_ = 0;   // not in memory_, see hold_pieces()
   ptrdiff_t held_answers_ = 0;  // whole ones, except `largest_`

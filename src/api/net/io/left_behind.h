@@ -36,7 +36,7 @@ class LeftBehind : public std::enable_shared_from_this<LeftBehind> {
 
   // Hosts are judged from an eighth of the budget on, whole networks from half of it, and beyond it all strangers.
   // A small request is refused only for what its own host has left: very much, or anything when the budget is passed.
-  // The latter spares health checks and priority clients, since others may have caused it.
+  // The latter spares health checks of HTTP/1 and priority clients, since others may have caused it.
   bool refuses(const Origin& origin, const ClientRecord& client, size_t request_bytes) const {
     const bool small = request_bytes <= small_bytes_;
     const size_t all = all_bytes_;
