@@ -249,7 +249,7 @@ class Budget(Crowd):
         for number in range(100):
             with contextlib.suppress(ConnectionError):
                 self.connect(number).sendall(refreshes)
-        until(lambda: self.metric("\netcd_mvcc_put_total") > 100 or self.has_little_to_do(), what="the first refreshes")
+        until(self.has_little_to_do, seconds=300, what="the end of the work")
         self.assertLessEqual(self.peak_mib(), BUDGET_MIB)
 
     def test_sorted_range_streams_draw_their_one_piece(self):
