@@ -150,7 +150,7 @@ def watch_plays():
     history = [["w/", "--prefix"], ["w/", "--prefix", "--prev-kv"], ["w/a", "w/e"], ["w/", "--prefix", "--hex"]]
     plays = []
     for f in FORMATS[:4]:
-        end = {"json": "RU5E"}.get(f, "END")
+        end = {"json": "RU5E", "fields": '"END"\n"Lease" : 0\n'}.get(f, "END")
         older = {"json": "watch json"}.get(f)
         for args in history:
             if "--hex" in args:
@@ -162,9 +162,10 @@ def watch_plays():
             ("out", "END")]
     # Changes before the watch exists would be missed, so it starts at a known revision.
     plays += [watch(["live", "--rev", "1"], [("run", "put", "live", "first"), *live]),
-              watch(["live", "--rev=1", "--prev-kv"], [("out", "END"), ("run", "del", "live"), ("out", "DELETE")])]
+              watch(["live", "--rev=1", "--prev-kv"], [("out", "END"), ("run", "del", "live"),
+                                                       ("out", "DELETE\nlive\nEND\nlive\n\n")])]
     show = "env | grep ^ETCD_WATCH | sort; echo"
-    plays += [watch(["w/", "--prefix", "--rev", "1", "--", "sh", "-c", show], [("out", 'VALUE="END"')]),
+    plays += [watch(["w/", "--prefix", "--rev", "1", "--", "sh", "-c", show], [("out", 'VALUE="END"\n\n')]),
               watch(["--rev", "1", "w/a", "w/d", "--", "echo", "changed"], [("out", "changed\n")] * 5),
               watch(["--rev", "1", "--", "echo", "changed"], [("out", "changed\n")] * 2, env={"ETCDCTL_WATCH_KEY": "w/a"}),
               watch(["--rev", "1"], [("out", "END")], env={"ETCDCTL_WATCH_KEY": "w/", "ETCDCTL_WATCH_RANGE_END": "w0"}),
