@@ -99,7 +99,7 @@ class Answers {
         zones_(std::make_shared<const std::vector<Zone>>(std::move(zones))),
         queries_(Metrics::global().counter("kvd_dns_queries_total", "Questions that the DNS listener has answered.")) {}
 
-  // Replies later, from any thread. Drops `reply` if the bytes are no question, or too many of its host wait.
+  // Replies later, from any thread. Drops `reply` if the bytes are not valid, or its host has too many waiting.
   void ask(std::string_view bytes, const Origin& asker, bool by_udp, Reply reply) {
     if (waiting_.size() >= kMaxWaiting && !waiting_.take_from_busier_than(asker)) return;
     auto query = parse_query(bytes);

@@ -90,7 +90,10 @@ void Connection::wait_readable() {
   if (!unread_.empty()) return thread_.line_up(*this);
   if (reading_) return;
   reading_ = true;
-  socket_->wait_readable([self = std::static_pointer_cast<Connection>(shared_from_this()), wait = ++read_wait_] {
+  auto self = std::static_pointer_cast<Connection>(shared_from_this());
+  // A callback with a number needs an allocation. Only priority clients get look_for_input(), and so need one.
+  if (!has_priority()) return socket_->wait_readable([self = std::move(self)] { self->on_readable(); });
+  socket_->wait_readable([self = std::move(self), wait = ++read_wait_] {
     if (self->reading_ && wait == self->read_wait_) self->on_readable();  // unless look_for_input() was first
   });
 }

@@ -293,7 +293,7 @@ void NgHttp2Session::open_stream(int32_t id, bool ended) {
       static_cast<ptrdiff_t>(head_bytes_) * (grpc ? kCopiesOfGrpcHead : HttpRequest::kCopiesOfHead) +
       static_cast<ptrdiff_t>(core_->options.handler_bytes);
   const Origin from = core_->options.trusted_proxies.origin_of(peer(), head_.headers).value_or(origin());
-  // Closing connections makes no room then: their calls would only join the pile, and new ones take their place.
+  // While calls of closed connections pile up, closing more of them frees nothing. So fewer calls may begin.
   constexpr size_t kFewStreams = 8;
   const bool has_pile = core_->is_tight && core_->left_behind->is_piling_up() && !host_.client()->has_priority;
   streams_before_pile_ = has_pile ? std::min(streams_before_pile_, open_streams_) : open_streams_;

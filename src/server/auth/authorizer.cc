@@ -140,7 +140,7 @@ Status Authorizer::judge(CallContext& call, Right right) const {
 Result<store::Identity> Authorizer::who(const CallContext& call) const {
   auto identity = identify(call);
   // A certificate or an old token may name a user who does not exist.
-  if (call.client && !call.client->has_user() && identity.ok() && !identity->nobody() &&
+  if (call.client && !call.client->has_user() && identity.ok() && !identity->user.empty() &&
       store_.auth()->permit_user(*identity).ok())
     call.client->note_user(keyed_hash(identity->user));
   return identity;

@@ -42,7 +42,7 @@ int cost_of(std::string_view hash) {
   return cost;
 }
 
-// The addresses that one party easily has: an IPv4 /24 or an IPv6 /48. 0: it is no address.
+// The addresses that one party easily has: an IPv4 /24 or an IPv6 /48. 0: not an IP address.
 uint64_t block_of(std::string_view network) {
   const auto address = IpAddress::of_host(network.substr(0, network.find('/')));
   if (!address) return 0;

@@ -28,7 +28,7 @@ constexpr auto kNetworkTime = std::chrono::microseconds(500);
 // A made-up certificate chain costs 30 ms. When the handshakes of a turn take longer than this, they rest for as long.
 constexpr int64_t kLongHandshakesMs = 12;
 constexpr int64_t kLongestRestMs = 1000;  // the process may have been paused
-constexpr size_t kPriorityPlacesForEachOther = 3;
+constexpr size_t kPriorityPlacesPerOrdinary = 3;
 }  // namespace
 
 thread_local IoThread* IoThread::current_ = nullptr;
@@ -115,7 +115,7 @@ void IoThread::for_each_member(const std::function<void(TurnMember&)>& visit) {
 bool IoThread::make_place(const Places::Wanted& wanted, bool has_priority) {
   // The server counts closed connections until the end of this turn. If those are a flood's, a probe is the oldest.
   if (members() < wanted.short_call_places) return true;
-  const bool priority_gives_way = priority_places_.size() > kPriorityPlacesForEachOther * places_.size();
+  const bool priority_gives_way = priority_places_.size() > kPriorityPlacesPerOrdinary * places_.size();
   Places& from = priority_gives_way ? priority_places_ : places_;
   TurnMember* const goes = priority_gives_way == has_priority ? from.choose(wanted) : from.choose_any(wanted);
   if (goes != nullptr) goes->abandon();

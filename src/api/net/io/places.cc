@@ -97,7 +97,7 @@ TurnMember* Places::find_dispensable(const Wanted& wanted) {
   }
   Idlest idlest(wanted.idle_before_ms);
   const auto* own = by_origin_.of(wanted.newcomer);
-  // Who has many already replaces only its own.
+  // A host that has many replaces only its own.
   if (own != nullptr && own->size() > members_.size() / kManyOfAll) {
     for (TurnMember* member : *own) idlest.look(member);
   } else {
