@@ -26,6 +26,7 @@ constexpr uint32_t kFlood = 64;  // more connections than this wait in the syste
 // A flood of new connections must not slow down the existing ones.
 constexpr int kAcceptedAtOnce = 64;
 constexpr int kGivenUpAtOnce = 256;
+constexpr auto kNoPause = std::chrono::milliseconds(0);
 constexpr auto kAdmissionPause = std::chrono::milliseconds(2);
 constexpr auto kAcceptPause = std::chrono::milliseconds(100);  // when there are no file descriptors left
 
@@ -81,12 +82,16 @@ error_code open_and_bind(boost::asio::basic_socket_acceptor<StreamProtocol>& soc
   return socket.bind(endpoint, error);
 }
 
-bool has_long_queue(int socket) {
+// That of a Unix socket seems empty.
+ListenQueue queue_of(int listener) {
   tcp_info info{};
   socklen_t size = sizeof info;
-  // Of a socket that listens, this is the length of its queue.
-  return ::getsockopt(socket, IPPROTO_TCP, TCP_INFO, &info, &size) == 0 && info.tcpi_unacked > kFlood;
+  if (::getsockopt(listener, IPPROTO_TCP, TCP_INFO, &info, &size) != 0) return {};
+  // These fields have that meaning for a socket that listens.
+  return {.length = info.tcpi_unacked, .room = info.tcpi_sacked};
 }
+
+bool has_long_queue(int listener) { return queue_of(listener).length > kFlood; }
 
 bool is_shortage(int error) { return error == EMFILE || error == ENFILE || error == ENOBUFS || error == ENOMEM; }
 
@@ -198,6 +203,16 @@ void Acceptor::catch_up() {
 }
 
 std::chrono::milliseconds Acceptor::accept_some(Listener& listener) {
+  listener.shedder.begin_round(std::chrono::steady_clock::now());
+  std::optional<std::chrono::milliseconds> pause = accept_batch(listener);
+  while (!pause &&
+         listener.shedder.goes_on(queue_of(listener.socket.native_handle()), std::chrono::steady_clock::now()))
+    pause = accept_batch(listener);
+  if (pause) listener.shedder.interrupt();
+  return pause.value_or(kNoPause);
+}
+
+std::optional<std::chrono::milliseconds> Acceptor::accept_batch(Listener& listener) {
   for (int accepted = 0, given_up = 0; accepted < kAcceptedAtOnce && given_up < kGivenUpAtOnce;) {
     // A full line would close a part of their burst. But many must not wait in a queue where hosts take no turns.
     if (&listener == &priority_listener_ && waiting_[HostClass::kPriority].size() > options_.max_waiting / 2 &&
@@ -209,6 +224,11 @@ std::chrono::milliseconds Acceptor::accept_some(Listener& listener) {
     const int socket = ::accept4(listener.socket.native_handle(), from, &size, SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (socket >= 0) {
       Accepted next(socket, *from);
+      const bool is_proxy = next.client() && options_.proxies.contains(*next.client());
+      if (!is_proxy && sheds(listener, next)) {
+        ++given_up;
+        continue;
+      }
       // Clients that send a request and disconnect at once, over and over, fill the queue with requests whose answers
       // have no reader. A client that only ends its sending side early, as `nc -N` does, is dropped during a flood,
       // too.
@@ -216,10 +236,9 @@ std::chrono::milliseconds Acceptor::accept_some(Listener& listener) {
         ++given_up;
         continue;
       }
-      const bool is_proxy = next.client() && options_.proxies.contains(*next.client());
       is_proxy ? headers_.read(std::move(next)) : line_up(std::move(next));
     } else if (errno == EAGAIN || errno == EWOULDBLOCK) {
-      break;
+      return kNoPause;
     } else if (is_shortage(errno)) {
       const int why = errno;
       if (const auto suppressed = failed_log_.next())
@@ -229,7 +248,17 @@ std::chrono::milliseconds Acceptor::accept_some(Listener& listener) {
     }
     ++accepted;  // or lost before we could: errors of the connection are reported here
   }
-  return {};
+  return std::nullopt;
+}
+
+bool Acceptor::sheds(Listener& listener, const Accepted& accepted) {
+  if (!listener.shedder.is_surplus(accepted.origin()) || options_.priority_clients.contains(accepted.client()))
+    return false;
+  if (const auto suppressed = shed_log_.next())
+    log_warning(
+        "the system's queue of connections overflows, closing new ones of the busiest hosts",
+        {{"port", port_}, {"remote", accepted.client() ? accepted.client()->name() : ""}, {"suppressed", *suppressed}});
+  return true;
 }
 
 bool Acceptor::is_flooded() { return waiting() > kFlood || has_long_queue(listener_.socket.native_handle()); }

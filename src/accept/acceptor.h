@@ -21,6 +21,7 @@
 #include "accept/address_list.h"
 #include "accept/header_reader.h"
 #include "accept/host_class.h"
+#include "accept/shedder.h"
 #include "accept/trusted_proxies.h"
 #include "accept/waiting_line.h"
 #include "base/log_limit.h"
@@ -88,12 +89,16 @@ class Acceptor {
 
     boost::asio::basic_socket_acceptor<StreamProtocol> socket;
     boost::asio::steady_timer pause;
+    Shedder shedder;
   };
 
   boost::system::error_code listen_for_priority_clients();
   void wait(Listener& listener);
   // Returns how long to pause: the process may be short of descriptors or memory, or the line may have no room.
   std::chrono::milliseconds accept_some(Listener& listener);
+  // The same for a few connections. nullopt: more may wait.
+  std::optional<std::chrono::milliseconds> accept_batch(Listener& listener);
+  bool sheds(Listener& listener, const Accepted& accepted);
   HostClass class_of(const Accepted& accepted) const;
   void line_up(Accepted accepted);
   void admit_some();
@@ -120,6 +125,7 @@ class Acceptor {
   std::string socket_file_;  // while it listens on a Unix socket
   LogLimit failed_log_;
   LogLimit refused_log_;
+  LogLimit shed_log_;
 };
 
 }  // namespace kv

@@ -2,9 +2,12 @@
 #include "accept/acceptor.h"
 
 #include <gtest/gtest.h>
+#include <sys/resource.h>
 
 #include <algorithm>
+#include <fstream>
 #include <string>
+#include <thread>
 #include <vector>
 
 namespace kv {
@@ -33,7 +36,7 @@ class AcceptorTest : public ::testing::Test {
                           .header_timeout = header_timeout_},
         [this](Accepted accepted) {
           admitted_.push_back(accepted.origin());
-          return true;
+          return are_costly_;
         });
     ASSERT_FALSE(acceptor_->listen(tcp::endpoint(asio::ip::make_address("127.0.0.1"), 0)));
     acceptor_->start();
@@ -75,6 +78,7 @@ class AcceptorTest : public ::testing::Test {
   }
 
   std::vector<std::string> priority_clients_;
+  bool are_costly_ = true;
   size_t hosts_in_handshake_ = 0;
   milliseconds longest_halt_ = std::chrono::minutes(10);
   milliseconds header_timeout_ = std::chrono::minutes(10);
@@ -123,6 +127,24 @@ TEST_F(AcceptorTest, Catching_up_admits_connections_although_the_context_never_r
   EXPECT_EQ(admitted_.size(), 5);
   connect("127.0.2.1");
   EXPECT_EQ(ahead_of_last(), 5) << "and it still waits for further ones";
+}
+
+TEST_F(AcceptorTest, A_host_that_keeps_the_queue_of_the_system_full_loses_its_connections) {
+  constexpr int kQueue = 4096;
+  int allowed = 0;
+  std::ifstream("/proc/sys/net/core/somaxconn") >> allowed;
+  rlimit files{};
+  ::getrlimit(RLIMIT_NOFILE, &files);
+  files.rlim_cur = files.rlim_max;
+  if (allowed < kQueue || files.rlim_max < 2 * kQueue || ::setrlimit(RLIMIT_NOFILE, &files) != 0)
+    GTEST_SKIP() << "the system's limits are too low";
+  are_costly_ = false;
+  listen(1024);
+  connect("127.0.2.1", kQueue - 1);
+  connect("127.0.2.2");
+  acceptor_->catch_up();
+  std::this_thread::sleep_for(Shedder::kStanding);
+  EXPECT_LT(ahead_of_last(), kQueue - 200);
 }
 
 TEST_F(AcceptorTest, A_network_that_floods_delays_only_itself) {
