@@ -157,7 +157,10 @@ class LocalMember final : public Member, public MembershipObserver {
   uint64_t cluster_id() const override { return cluster_id_; }
   int64_t election_timeout_ms() const override { return options_.election_timeout_ms; }
   uint64_t applied_index() const override { return store_->applied_index(); }
-  void spare_memory(bool on) override { long_reads_.spare_memory(on); }
+  void spare_memory(bool on) override {
+    spares_memory_ = on;
+    long_reads_.spare_memory(on);
+  }
   size_t lent_bytes() const override { return store_->lease_count() * kLeaseMemoryBytes + backups_.memory_bytes(); }
   bool trusts_own_state() const override { return catch_up_.is_done_at(store_->applied_index()); }
   Leaderless& leaderless() override { return leaderless_; }
@@ -393,6 +396,8 @@ class LocalMember final : public Member, public MembershipObserver {
   void charge(const kvdpb::Command& command, WriteWindow::Duration time);
   // Ends the turns that are over, and the waiting writes whose clients have left.
   void look_after_turns();
+  // Ends the waiting writes whose callers have left. Any thread.
+  void drop_unwanted_turns();
   // How many bytes the writes under way may copy. `copied_bytes`: as for SpaceGuard.
   size_t room_for_copies(size_t copied_bytes);
 
@@ -552,6 +557,8 @@ class LocalMember final : public Member, public MembershipObserver {
                           [this](auto then) { ask_others_to_catch_up(/*through_leader=*/true, then); }};
   CallTurns clean_up_turns_{1};
   int64_t looked_after_turns_ms_ = now_ms();  // the worker's
+  std::atomic<bool> spares_memory_{false};
+  std::atomic<size_t> calls_since_drop_{0};  // see submit_in_turn()
   PendingCalls calls_;
   PeerCalls peer_calls_;
   SharedReads health_reads_{[this](const SharedReads::Done& done) { read_for_health(done); }};

@@ -205,7 +205,7 @@ void LocalMember::look_after_space() {
   // The disk still counts as short when a smaller write would fit than the one that raised the alarm.
   const bool alarm_stands = alarms_.raised_by_disk(id_) || alarms_.raised(id_, kDiskShort);
   const bool disk_is_short = room == SpaceGuard::Verdict::kDisk || (alarm_stands && !space_.disk_is_well());
-  if (disk_is_short) store_->release_replaced_states();
+  long_reads_.spare_disk(disk_is_short);
   if (disk_is_short && !disk_is_short_) {
     log_warning("the disk is nearly full", {{"data_dir", options_.data_dir},
                                             {"disk_of", space_.is_of_log_disk() ? "wal-dir" : "data-dir"},

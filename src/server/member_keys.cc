@@ -137,7 +137,8 @@ void LocalMember::range_stream(CallPtr call, std::unique_ptr<RangeRequest> reque
                             long_reads_.add(reader, [step = std::move(step)](const Status& turn) mutable {
                               if (turn.ok()) step();
                             });
-                          }},
+                          },
+                      .holds_disk = [this](const Stopwatch& reading) { return long_reads_.holds_disk(reading); }},
                      std::move(sink));
   };
   if (at_once) return serve(Status());
@@ -297,6 +298,13 @@ void LocalMember::submit_in_turn(const CallTurns::TurnPtr& turn, size_t most_byt
   if (calls_.size() > most_waiting &&
       copy_turns_.waiting_of(call) + long_turns_.waiting_of(call) + heavy_turns_.waiting_of(call) >= most_waiting)
     return end_call(number, errors::too_many_requests());
+  // Connections are closed to free memory, but their calls stay until they are dropped. So that must keep pace with
+  // new calls. Each of these pays for a look at a fixed number of waiting ones.
+  constexpr size_t kLooksPerCall = 16;
+  if (spares_memory_ && ++calls_since_drop_ > calls_.size() / kLooksPerCall) {
+    calls_since_drop_ = 0;
+    drop_unwanted_turns();
+  }
   CallTurns::of(*turn).line_up(
       call, turn,
       [this, most_bytes, command = std::move(command), number, deadline_ms = call.deadline_ms]() mutable {
@@ -324,12 +332,18 @@ size_t LocalMember::room_for_copies(size_t copied_bytes) {
                   : std::min(space_.room_for_copies(copied_bytes), kCopiedPerSentByte * options_.max_bytes_under_way);
 }
 
-void LocalMember::look_after_turns() {
-  const int64_t now = now_ms();
-  const std::chrono::milliseconds passed(now - std::exchange(looked_after_turns_ms_, now));
+void LocalMember::drop_unwanted_turns() {
   for (CallTurns* const turns : {&copy_turns_, &long_turns_, &heavy_turns_}) {
     for (const uint64_t number : turns->take_unwanted([this](uint64_t call) { return calls_.wanted(call); }))
       end_call(number, errors::canceled());
+  }
+}
+
+void LocalMember::look_after_turns() {
+  const int64_t now = now_ms();
+  const std::chrono::milliseconds passed(now - std::exchange(looked_after_turns_ms_, now));
+  drop_unwanted_turns();
+  for (CallTurns* const turns : {&copy_turns_, &long_turns_, &heavy_turns_}) {
     turns->applied(engine_->applied_index());
     turns->pass(passed);
   }

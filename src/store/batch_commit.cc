@@ -8,6 +8,8 @@ namespace {
 // A batch with more changes than this adds no deleted keys to the head cache: they would evict what others need,
 // and are rarely written again.
 constexpr size_t kMaxDeletedInCache = 4096;
+// Until its end is flushed, a crash makes the next start undo and repeat a batch. That takes its disk space twice more.
+constexpr size_t kPiecesOfFlushedBatch = 4;
 
 }  // namespace
 
@@ -60,9 +62,10 @@ Status Batch::write() {
   if (!counts_have_work.ok()) return counts_have_work.status();
   const size_t changes = changes_.size() + (pieces_ ? pieces_->changes : 0);
   if (pieces_) context_.published->resume();
+  const bool was_very_large = pieces_ && bytes_ >= kPiecesOfFlushedBatch * context_.piece_bytes;
   pieces_.reset();
   listener_.committed(*sealed_, compact_revision_, changes + bytes_ / kBytesPerCountedChange, *counts_have_work);
-  return {};
+  return was_very_large ? context_.database->begin_flush() : Status();
 }
 
 void Batch::write_changes(const std::vector<uint32_t>& newest, rocksdb::WriteBatch* batch) {

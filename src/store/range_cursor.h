@@ -1,15 +1,18 @@
-// A Range in pieces, all of them from one view.
+// A Range in pieces, all of them of one revision.
 #pragma once
 
+#include <functional>
 #include <memory>
 
-#include "store/mvcc/view.h"
+#include "store/generation.h"
 #include "store/store.h"
 
 namespace kv::store {
 
-// `request` has passed check_stream(). The view has a snapshot.
-Result<std::unique_ptr<RangeCursor>> make_range_cursor(std::unique_ptr<CommittedView> view,
-                                                       const etcdserverpb::RangeRequest& request);
+// Returns the state that the store serves now.
+using CurrentState = std::function<std::shared_ptr<const Generation>()>;
+
+// `request` has passed check_stream().
+Result<std::unique_ptr<RangeCursor>> make_range_cursor(CurrentState state, const etcdserverpb::RangeRequest& request);
 
 }  // namespace kv::store

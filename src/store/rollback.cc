@@ -106,6 +106,17 @@ Status roll_back_records(const Database& database) {
   return rows.status("state: reading meta");
 }
 
+// The log will repeat the command, and the disk's headroom is for one attempt. So the rows of the first one must go.
+Status make_room_for_repetition(const Database& database) {
+  KV_RETURN_IF_ERROR(database.flush());
+  if (database.free_bytes() >= database.headroom_bytes()) return {};
+  log_info("state: defragmenting, to make room for the interrupted command");
+  std::atomic<bool> cancel = false;
+  // The command may fit all the same.
+  if (const Status status = database.defragment(cancel); !status.ok()) log_warning(status.text());
+  return {};
+}
+
 }  // namespace
 
 Status mark_unfinished(const Database& database, rocksdb::WriteBatch* piece) {
@@ -140,6 +151,7 @@ Status roll_back_batch(const Database& database) {
   log_info("state: rolling back a large command that was interrupted", {{"revision", applied->revision}});
   KV_RETURN_IF_ERROR(roll_back_keys(database, applied->revision));
   KV_RETURN_IF_ERROR(roll_back_records(database));
+  KV_RETURN_IF_ERROR(make_room_for_repetition(database));
   applied->unfinished = false;
   rocksdb::WriteBatch batch;
   batch.Put(database.meta(), slice(kMetaApplied), encode_applied(*applied));

@@ -5,7 +5,6 @@
 #include <chrono>
 #include <memory>
 #include <mutex>
-#include <set>
 #include <utility>
 
 #include "store/auth/auth_changes.h"
@@ -64,60 +63,6 @@ class OpenedState final : public NextState {
   const StateInfo& info() const override { return generation->info; }
 
   std::unique_ptr<Generation> generation;
-};
-
-// Keeps the state that a cursor reads.
-class PinnedCursor final : public RangeCursor {
- public:
-  // Those of one store.
-  struct All {
-    std::mutex mutex;  // guards `open`
-    std::set<PinnedCursor*> open;
-  };
-
-  PinnedCursor(All& all, std::shared_ptr<const Generation> generation, std::unique_ptr<RangeCursor> cursor)
-      : all_(all), of_(generation.get()), generation_(std::move(generation)), cursor_(std::move(cursor)) {
-    const std::lock_guard lock(all_.mutex);
-    all_.open.insert(this);
-  }
-  ~PinnedCursor() override {
-    const std::lock_guard lock(all_.mutex);
-    all_.open.erase(this);
-  }
-
-  Status next(int64_t max_keys, size_t max_bytes, etcdserverpb::RangeResponse* piece) override {
-    std::unique_lock lock(mutex_);
-    if (cursor_ == nullptr) return state_replaced_error();
-    const Status status = cursor_->next(max_keys, max_bytes, piece);
-    done_ = cursor_->done();
-    lock.unlock();
-    if (ended_) end();
-    return status;
-  }
-  bool done() const override { return done_; }
-  void ask_for_memory(std::function<bool(size_t)> has_memory) override {
-    const std::lock_guard lock(mutex_);
-    if (cursor_) cursor_->ask_for_memory(std::move(has_memory));
-  }
-
-  bool reads(const Generation& generation) const { return of_ == &generation; }
-  // Releases the state, so that a slow reader can't keep its files on the disk. Any thread; does not wait for a read.
-  void end() {
-    ended_ = true;
-    if (const std::unique_lock lock(mutex_, std::try_to_lock); lock.owns_lock()) {
-      cursor_.reset();
-      generation_.reset();
-    }
-  }
-
- private:
-  All& all_;
-  const Generation* const of_;  // only compared
-  std::atomic<bool> ended_{false};
-  bool done_ = false;
-  std::mutex mutex_;  // guards the next two
-  std::shared_ptr<const Generation> generation_;
-  std::unique_ptr<RangeCursor> cursor_;
 };
 
 // What the rules of /v2/keys read, at one point in time.
@@ -256,10 +201,7 @@ class RocksStore final : public Store, public Batch::Listener {
 
   Result<std::unique_ptr<RangeCursor>> open_range(const etcdserverpb::RangeRequest& request) const override {
     store_metrics().ranges.add();
-    auto now = current_.get();
-    auto cursor = make_range_cursor(std::unique_ptr<CommittedView>(new CommittedView(now->view(true))), request);
-    if (!cursor.ok()) return cursor.status();
-    return std::unique_ptr<RangeCursor>(std::make_unique<PinnedCursor>(cursors_, std::move(now), *std::move(cursor)));
+    return make_range_cursor([this] { return current_.get(); }, request);
   }
 
   Status txn(const etcdserverpb::TxnRequest& request, etcdserverpb::TxnResponse* response,
@@ -376,13 +318,6 @@ class RocksStore final : public Store, public Batch::Listener {
     return std::unique_ptr<NextState>(std::make_unique<OpenedState>(*std::move(generation)));
   }
 
-  void release_replaced_states() const override {
-    const std::lock_guard lock(cursors_.mutex);
-    const auto now = current_.get();  // under the lock, so that no cursor is of a newer one
-    for (PinnedCursor* cursor : cursors_.open)
-      if (!cursor->reads(*now)) cursor->end();
-  }
-
   void install(std::unique_ptr<NextState> next) override {
     auto* opened = dynamic_cast<OpenedState*>(next.get());
     KV_CHECK(opened != nullptr && opened->info().applied_index >= applied_index(), "a state never goes back");
@@ -445,7 +380,6 @@ class RocksStore final : public Store, public Batch::Listener {
   const StoreOptions options_;
   GenerationReaper reaper_;
   CurrentGeneration current_;
-  mutable PinnedCursor::All cursors_;
   AuthTable auth_;
   NodeActions node_actions_;
   mutable NodeCounts node_counts_;

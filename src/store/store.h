@@ -165,9 +165,9 @@ class NextState {
   virtual const StateInfo& info() const = 0;
 };
 
-// A Range that is answered in pieces, all from the state as it was when the cursor was opened, which is kept as long as
-// the cursor lives: however much is written or compacted meanwhile, the pieces together are that one Range. Only
-// Store::release_replaced_states() ends it early. One thread at a time; must not outlive the store.
+// A Range that is answered in pieces, all of one revision: however much is written meanwhile, the pieces together are
+// that one Range. It keeps nothing of the state between two pieces, or slow readers could fill the disk. So next()
+// fails once that revision is compacted, as in etcd. One thread at a time; must not outlive the store.
 class RangeCursor {
  public:
   virtual ~RangeCursor() = default;
@@ -175,9 +175,9 @@ class RangeCursor {
   // last piece has header.revision, `more` and `count`; then the cursor is done().
   virtual Status next(int64_t max_keys, size_t max_bytes, etcdserverpb::RangeResponse* piece) = 0;
   virtual bool done() const = 0;
-  // A sorted Range is one long piece. `has_memory` is then asked now and then, with the size so far. After false,
-  // next() fails with ResourceExhausted.
-  virtual void ask_for_memory(std::function<bool(size_t bytes)> has_memory) = 0;
+  // next() calls `may_go_on` now and then, and fails if it returns false. It is told the bytes of a sorted piece so
+  // far, which `max_bytes` does not limit, and otherwise 0.
+  virtual void ask_while_reading(std::function<bool(size_t bytes)> may_go_on) = 0;
 };
 
 class Store : public LeaseHoldings {
@@ -299,12 +299,10 @@ class Store : public LeaseHoldings {
   virtual Result<std::unique_ptr<NextState>> open_next(const std::string& path) const = 0;
 
   // From now on this store serves `next` and applies to it, in the directory where it was opened. `next` must not be
-  // behind. Active readers, cursors and checkpoints keep the old state; when the last one is done, it is closed and its
+  // behind. Active readers and checkpoints keep the old state; when the last one is done, it is closed and its
   // directory removed. The changes continue without a gap: what history no longer has is below compact_revision().
   // Quick. Called on the apply thread, with no batch begun or queued.
   virtual void install(std::unique_ptr<NextState> next) = 0;
-  // Ends the cursors on states that install() has replaced, with Unavailable, so that those leave the disk. Any thread.
-  virtual void release_replaced_states() const = 0;
 };
 
 }  // namespace kv::store

@@ -85,12 +85,13 @@ class RangeStreamTest : public testing::Test {
 TEST_F(RangeStreamTest, The_pieces_are_one_range_while_others_write_and_compact) {
   fill(600, 1000);
   std::atomic<bool> stop{false};
+  std::atomic<int64_t> last_read{1};
   std::thread writer([&] {
     for (int i = 0; !stop; ++i) {
-      const int64_t revision = put("k" + std::to_string(100000 + i * 7 % 700), "new" + std::to_string(i));
+      put("k" + std::to_string(100000 + i * 7 % 700), "new" + std::to_string(i));
       if (i % 50 != 49) continue;
       CompactionRequest request;
-      request.set_revision(revision - 20);
+      request.set_revision(last_read);
       CompactionResponse response;
       stub_->Compact(context().get(), request, &response);
     }
@@ -109,10 +110,10 @@ TEST_F(RangeStreamTest, The_pieces_are_one_range_while_others_write_and_compact)
     request.set_revision(joined.header().revision());
     RangeResponse whole;
     const grpc::Status status = stub_->Range(context().get(), request, &whole);
-    if (status.error_code() == grpc::StatusCode::OUT_OF_RANGE) continue;  // compacted since
     ASSERT_TRUE(status.ok()) << status.error_message();
     whole.mutable_header()->set_revision(joined.header().revision());
     EXPECT_TRUE(google::protobuf::util::MessageDifferencer::Equals(joined, whole)) << round;
+    last_read = request.revision();
   }
   stop = true;
   writer.join();

@@ -19,15 +19,18 @@ import tempfile
 import threading
 import time
 import unittest
+import urllib.error
 import urllib.request
 from concurrent import futures
 from pathlib import Path
 
+from http2 import DATA, GRPC, Connection, field, head, message
 from kvd_process import Member, Refused, Unreachable, b64, cluster, until
 
 KVD = os.path.abspath(sys.argv.pop(1))
 SHIM = os.environ.get("KVD_TEST_SHIM")
 NO_SPACE = "etcdserver: mvcc: database space exceeded"
+SMALL_MEMTABLES = ["--memory-budget=128MiB"]
 NO_SPACE_SEEN = "the disk is nearly full"
 
 
@@ -38,6 +41,19 @@ def value_of(number, size=16 << 10):
         state = (state * 6364136223846793005 + 1442695040888963407) % (1 << 64)
         parts.append(f"{state >> 32:08x}")
     return "".join(parts)[:size]
+
+
+def random_text(size):
+    return base64.b64encode(os.urandom(size)).decode()
+
+
+def put_all(member, pairs):
+    member.call("/v3/kv/txn", {"success": [{"request_put": {"key": key, "value": value}} for key, value in pairs]}, timeout=60)
+
+
+def compact(member, physical):
+    revision = member.call("/v3/kv/range", {"key": "AA=="}, timeout=60)["header"]["revision"]
+    member.call("/v3/kv/compaction", {"revision": revision, "physical": physical}, timeout=120)
 
 
 def metric(member, pattern):
@@ -182,23 +198,19 @@ class DiskFull(unittest.TestCase):
         until(member.serves)
         self.nothing_is_lost(member)
 
-    def fill_with_scattered_keys(self, key_bytes, value_bytes):
+    def fill_with_scattered_keys(self, key_bytes, value_bytes, **options):
         """Each merge rewrites all of them."""
-        disk = self.small_disk(160)
-        member = self.run_member(Member(KVD, "m0", os.path.join(disk, "data"), self.directory + "/log"))
+        return self.fill_by(lambda member: put_all(member, [(random_text(key_bytes), random_text(value_bytes)) for _ in range(100)]), **options)
+
+    def fill_by(self, write, megabytes=160, flags=()):
+        disk = self.small_disk(megabytes)
+        member = self.run_member(Member(KVD, "m0", os.path.join(disk, "data"), self.directory + "/log", flags))
         until(member.serves)
-
-        def random_text(size):
-            return base64.b64encode(os.urandom(size)).decode()
-
-        def write():
-            puts = [{"request_put": {"key": random_text(key_bytes), "value": random_text(value_bytes)}} for _ in range(100)]
-            return member.call("/v3/kv/txn", {"success": puts}, timeout=60)
 
         def is_full():
             with self.assertRaisesRegex(Refused, NO_SPACE):
                 while True:
-                    write()
+                    write(member)
             return NO_SPACE_SEEN in member.log()
 
         until(is_full)
@@ -218,6 +230,81 @@ class DiskFull(unittest.TestCase):
         member.call("/v3/kv/compaction", {"revision": deleted["header"]["revision"], "physical": True}, timeout=120)
         self.expect_room_for_a_merge_of_everything(member)
         until(lambda: self.can_put(member, 1), what="a write")
+
+    def test_and_for_deleting_them_again_after_a_crash(self):
+        member = self.fill_with_scattered_keys(4000, 0, megabytes=384)
+        headroom = metric(member, "kvd_disk_headroom_bytes")
+        everything = {"key": "AA==", "range_end": "AA=="}
+        member.call("/v3/kv/deleterange", everything, timeout=120)
+        until(lambda: metric(member, "kvd_disk_headroom_bytes") > 1.3 * headroom, what="a flush of its first pieces")
+        member.end()
+        member.start()
+        until(member.has_applied_all)
+        compact(member, physical=True)
+        self.assertNotIn("kvs", member.call("/v3/kv/range", everything, timeout=120))
+        self.expect_room_for_a_merge_of_everything(member)
+
+    def test_and_for_deleting_directories(self):
+        def v2(member, method, path):
+            try:
+                urllib.request.urlopen(urllib.request.Request(f"http://127.0.0.1:{member.client}/v2/keys{path}", method=method), timeout=120).close()
+            except urllib.error.HTTPError as error:
+                raise Refused(error.read().decode()) from None
+
+        member = self.fill_by(lambda member: v2(member, "PUT", f"/d/{os.urandom(2000).hex()}?dir=true"), 240, SMALL_MEMTABLES)
+        v2(member, "DELETE", "/d?recursive=true")
+        self.expect_room_for_a_merge_of_everything(member)
+        until(lambda: self.can_put(member, 1), what="a write")
+
+    def fill_between_heartbeats(self, *flags):
+        """The values are compressed together. A compaction must write them again."""
+        value = random_text(3900)
+
+        def write(member):
+            put_all(member, [pair for i in range(64) for pair in ((random_text(9), value), (b64(str(i)), ""))])
+
+        return self.fill_by(write, 400, [*SMALL_MEMTABLES, *flags])
+
+    def test_and_for_compacting_values_that_were_compressed_together(self):
+        member = self.fill_between_heartbeats()
+        before = shutil.disk_usage(member.data_dir).used
+        compact(member, physical=True)
+        until(lambda: shutil.disk_usage(member.data_dir).used < 1.5 * before, what="the end of the merges")
+        self.assertNotIn("kvd: stopped", member.log())
+
+    def test_a_compaction_that_does_not_fit_waits_for_room(self):
+        member = self.fill_between_heartbeats("--keep-data-format")  # which needs a record for each survivor
+        compact(member, physical=False)
+        until(lambda: "the compaction waits" in member.log(), what="a pause")
+        self.resize(Path(member.data_dir).parent, 2000)
+        until(lambda: metric(member, "etcd_debugging_mvcc_db_compaction_last"), what="the end of the compaction")
+        self.assertNotIn("kvd: stopped", member.log())
+
+    def test_a_long_read_ends_when_the_disk_gets_short(self):
+        """It keeps the files of its moment."""
+        disk = self.small_disk(400)
+        member = self.run_member(Member(KVD, "m0", disk + "/data", self.directory + "/log", ["--max-txn-ops=20000"]))
+        until(member.serves)
+        for _ in range(5):
+            put_all(member, [(b64(str(number)), "") for number in range(20_000)])
+        Path(disk, "filler").write_bytes(bytes(shutil.disk_usage(disk).free - (30 << 20)))
+        until(lambda: NO_SPACE_SEEN in member.log())
+        finds_nothing = {"request_range": {"key": "AA==", "range_end": "AA==", "revision": 1}}
+        with self.assertRaisesRegex(Refused, "the read takes too long"):
+            member.call("/v3/kv/txn", {"success": [finds_nothing] * 10_000}, timeout=60)
+
+    def test_unread_range_streams_keep_no_old_values_on_the_disk(self):
+        member = self.run_member(Member(KVD, "m0", self.directory + "/data", self.directory + "/log"))
+        until(member.serves)
+        for _ in range(8):
+            for first in range(0, 2000, 100):
+                put_all(member, [(b64(str(first + i)), b64("v" * 3900)) for i in range(100)])
+            reader = self.enterContext(contextlib.closing(Connection(member.client)))
+            reader.socket.settimeout(120)
+            reader.request(1, head("/etcdserverpb.KV/RangeStream", **GRPC), message(field(1, b"\0") + field(2, b"\0")))
+            next(kind for kind, _ in reader.frames() if kind == DATA)
+        member.call("/v3/maintenance/defragment", {}, timeout=120)
+        self.assertLess(sum(table.stat().st_size for table in Path(member.data_dir).glob("state/*.sst")), 32 << 20)
 
     def test_another_program_takes_the_last_byte_of_the_disk(self):
         disk = self.small_disk(96)

@@ -71,7 +71,7 @@ class FakeCursor final : public store::RangeCursor {
     return {};
   }
   bool done() const override { return left_ == 0; }
-  void ask_for_memory(std::function<bool(size_t)>) override {}
+  void ask_while_reading(std::function<bool(size_t)>) override {}
 
  private:
   bool* const alive_;

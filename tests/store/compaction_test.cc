@@ -109,6 +109,25 @@ TEST(Compaction, Splits_a_record_only_where_it_removes_a_change) {
   for (int i = 0; i < 200; ++i) EXPECT_EQ(s.get("k" + std::to_string(i), compacted), i == 100 ? "new" : "old") << i;
 }
 
+TEST(Compaction, Keeps_the_survivors_of_a_record_together_when_the_disk_is_short) {
+  StoreOptions options = TempStore::small();
+  options.least_free_bytes = UINT64_MAX / 2;
+  TempStore s(options), split;
+  int64_t compacted = 0;
+  for (TempStore* one : {&s, &split}) {
+    put_together(*one);
+    for (const int step : {6, 2}) {
+      for (int i = 0; i < 200; i += step) one->del("k" + std::to_string(i));
+      compacted = compact_all(*one);
+    }
+  }
+  EXPECT_EQ(contents(s).history_records, 2u) << "the batch, and the mark";
+  EXPECT_EQ(contents(s).history, contents(split).history);
+  EXPECT_EQ(s->hash_kv(0)->hash, split->hash_kv(0)->hash);
+  s.del("k", "l");
+  for (int i = 1; i < 200; i += 2) EXPECT_EQ(s.get("k" + std::to_string(i), compacted), "old") << i;
+}
+
 TEST(Compaction, A_large_value_is_stored_once_and_outlives_it) {
   TempStore s;
   const std::string large(1 << 20, 'x');

@@ -80,14 +80,13 @@ TEST_F(Install, What_is_applied_afterwards_is_in_the_directory_of_the_new_state)
   EXPECT_EQ((*reopened)->applied_index(), index + 1);
 }
 
-TEST_F(Install, A_cursor_reads_on_in_the_state_that_it_was_opened_in) {
+TEST_F(Install, A_cursor_reads_on_in_the_new_state_and_does_not_keep_the_old_one) {
   auto cursor = behind->open_range(range_request("key", "kez")).value();
   etcdserverpb::RangeResponse piece;
   ASSERT_TRUE(cursor->next(2, 1 << 20, &piece).ok());
   const std::string old_path = behind.path();
   ahead.put("key0", "late");
   behind->install(next());
-  EXPECT_TRUE(fs::exists(old_path)) << "somebody still reads it";
   int keys = piece.kvs_size();
   while (!cursor->done()) {
     ASSERT_TRUE(cursor->next(2, 1 << 20, &piece).ok());
@@ -96,25 +95,9 @@ TEST_F(Install, A_cursor_reads_on_in_the_state_that_it_was_opened_in) {
   }
   EXPECT_EQ(keys, 7);
   EXPECT_EQ(piece.header().revision(), 21);
-  cursor.reset();
-  const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(30);
-  while (fs::exists(old_path) && std::chrono::steady_clock::now() < deadline) std::this_thread::yield();
-  EXPECT_FALSE(fs::exists(old_path)) << "nobody reads it any more";
-}
-
-TEST_F(Install, A_cursor_that_is_not_read_lets_go_of_a_replaced_state_when_asked) {
-  const auto old = behind->open_range(range_request("key", "kez")).value();
-  const std::string old_path = behind.path();
-  ahead.put("key0", "late");
-  behind->install(next());
-  const auto fresh = behind->open_range(range_request("key", "kez")).value();
-  behind->release_replaced_states();
   const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(30);
   while (fs::exists(old_path) && std::chrono::steady_clock::now() < deadline) std::this_thread::yield();
   EXPECT_FALSE(fs::exists(old_path));
-  etcdserverpb::RangeResponse piece;
-  EXPECT_EQ(old->next(2, 1 << 20, &piece).code(), Code::kUnavailable);
-  EXPECT_TRUE(fresh->next(2, 1 << 20, &piece).ok());
 }
 
 TEST_F(Install, Readers_on_other_threads_see_one_state_or_the_other) {

@@ -26,6 +26,7 @@ class ModelTest : public testing::TestWithParam<uint64_t> {
   static StoreOptions options() {
     StoreOptions o = TempStore::small();
     if (GetParam() % 2 == 0) o.piece_bytes = 40 * GetParam();
+    if (GetParam() % 3 == 0) o.least_free_bytes = UINT64_MAX / 2;  // compacted records then have gaps
     return o;
   }
 

@@ -42,7 +42,7 @@ TEST(RangeCursorTest, The_pieces_together_are_the_range_of_that_moment) {
     RangeResponse joined;
     while (true) {
       write(static_cast<int>(random.below(6)));
-      const int64_t to = store->revision().value();
+      const int64_t to = request.revision() > 0 ? request.revision() : whole.header().revision();
       if (random.below(10) == 0 && to > store->stats().compact_revision) {
         ASSERT_TRUE(store.compact(to).ok());
         ASSERT_TRUE(store.wait_compacted(to).ok());
@@ -67,6 +67,26 @@ TEST(RangeCursorTest, The_pieces_together_are_the_range_of_that_moment) {
         << "\nwhole: " << whole.ShortDebugString();
   }
   EXPECT_GT(pieces_of_all, 600) << "the ranges were cut";
+}
+
+TEST(RangeCursorTest, A_compaction_of_its_revision_ends_it) {
+  TempStore store;
+  for (const char* key : {"a", "b"}) store.put(key, "old");
+  const auto cursor = *store->open_range(range_request(kZero, kZero));
+  RangeResponse piece;
+  ASSERT_TRUE(cursor->next(1, 100, &piece).ok());
+  store.del("b");
+  ASSERT_TRUE(store.compact(store->revision().value()).ok());
+  EXPECT_EQ(cursor->next(1, 100, &piece).text(), "etcdserver: mvcc: required revision has been compacted");
+}
+
+TEST(RangeCursorTest, A_piece_that_finds_nothing_can_be_stopped) {
+  TempStore store;
+  for (int i = 0; i < 3000; ++i) store.put(std::to_string(i), "");
+  const auto cursor = *store->open_range(range_request(kZero, kZero, /*revision=*/1));
+  cursor->ask_while_reading([](size_t) { return false; });
+  RangeResponse piece;
+  EXPECT_EQ(cursor->next(1, 100, &piece).code(), Code::kCanceled);
 }
 
 TEST(RangeCursorTest, A_piece_ends_once_it_has_its_bytes) {

@@ -45,6 +45,10 @@ inline Status no_memory_for_answer() {
   return {Code::kResourceExhausted,
           "etcdserver: too much memory is held for clients to make this answer: ask for fewer keys at a time"};
 }
+inline Status read_holds_disk() {
+  return {Code::kResourceExhausted,
+          "etcdserver: the read takes too long while this member's disk is nearly full; ask for fewer keys at a time"};
+}
 inline Status connection_full() {
   return {Code::kResourceExhausted, "grpc: too many unfinished requests on this connection"};
 }

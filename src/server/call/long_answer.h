@@ -50,8 +50,9 @@ void make_long_answer(LongReads& threads, CallPtr call, Attempt attempt, Done<Re
   auto serve = [&threads, call = std::move(call), attempt = std::move(attempt), done = std::move(done), tries, modest,
                 may_yield](const Status& turn) mutable {
     if (!turn.ok() || call->cancelled()) return done(turn.ok() ? errors::canceled() : turn, {});
-    bool drawn = true, hopeless = false;
+    bool drawn = true, hopeless = false, holds_disk = false;
     {
+      const Stopwatch reading;
       // Memory for the message, and for the bytes that it is encoded to.
       MemoryBudget* const budget = call->memory;
       const ClientRecord* const client = call->client.get();
@@ -76,12 +77,14 @@ void make_long_answer(LongReads& threads, CallPtr call, Attempt attempt, Done<Re
       size_t reserved = tries.least_bytes;
       store::AnswerRoom room(store::kMaxAnswerBytes, [&] {
         if (room.used() == 0) reserved = 0;  // see AnswerRoom::give_back()
-        return draw(std::max(room.used(), reserved));
+        holds_disk = threads.holds_disk(reading);
+        return !holds_disk && draw(std::max(room.used(), reserved));
       });
       if ((reserved == 0 || draw(reserved)) && attempt(&room, done)) return;
       call->answer_has_memory = false;
     }
     if (call->cancelled()) return done(errors::canceled(), {});
+    if (holds_disk) return done(errors::read_holds_disk(), {});
     if (drawn) return done(store::answer_too_large_error(), {});
     // Other calls hold the memory that it needs, and free it sooner or later.
     if (hopeless || Clock::system().monotonic_ms() >= tries.give_up_ms) return done(errors::no_memory_for_answer(), {});

@@ -11,6 +11,7 @@
 
 #include <absl/functional/any_invocable.h>
 
+#include <atomic>
 #include <cstddef>
 #include <memory>
 #include <string>
@@ -18,6 +19,7 @@
 #include <vector>
 
 #include "base/status.h"
+#include "base/stopwatch.h"
 #include "server/call/call.h"
 
 namespace kv::server {
@@ -44,17 +46,23 @@ class LongReads {
   // they would hold up all others. No account counts what a read takes inside RocksDB: a block of each sorted run, and
   // a block may be a large value. Any thread.
   void spare_memory(bool on);
+  // A running read keeps replaced rows and files on this member's disk, where no quota counts them. So while that disk
+  // is short, a read that has run for some seconds must end with errors::read_holds_disk(). Any thread.
+  void spare_disk(bool on) { spares_disk_ = on; }
+  bool holds_disk(const Stopwatch& reading) const { return spares_disk_ && reading.seconds() > kSecondsOnShortDisk; }
   // Ends waiting reads with `why`, and returns when none is running. Must not be called on one of these threads.
   void stop(const Status& why);
 
  private:
   class Lines;
+  static constexpr double kSecondsOnShortDisk = 5;
 
   void start_threads();
 
   const size_t usual_threads_;
   const size_t spare_threads_;
   const std::shared_ptr<Lines> lines_;  // shared with the reads, which clients may release late
+  std::atomic<bool> spares_disk_{false};
   // Guarded by the lines' mutex.
   std::vector<std::thread> threads_;
   bool ended_ = false;

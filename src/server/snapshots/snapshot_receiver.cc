@@ -111,7 +111,6 @@ Result<FetchedState> SnapshotReceiver::work_off(const Offer& offer) {
   const int64_t began_ms = ports_.clock->monotonic_ms();
   SnapshotTransfer transfer(snapshots_received_from(offer.from));
   const Stopwatch saving;
-  ports_.store->release_replaced_states();  // or slow readers could keep one more after each snapshot
   IncomingSnapshot incoming(paths_, ports_.hook);
   // The state is not in place yet: whatever goes wrong, the leader may offer again.
   const auto again = [](const Status& why) { return Status(Code::kUnavailable, why.text()); };

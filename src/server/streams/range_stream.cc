@@ -1,6 +1,7 @@
 #include "server/streams/range_stream.h"
 
 #include <algorithm>
+#include <optional>
 #include <utility>
 
 #include "server/call/errors.h"
@@ -26,16 +27,20 @@ class RangeStream : public std::enable_shared_from_this<RangeStream> {
         piece_memory_(call_->memory, call_->client, DrawnMemory::Use::kPassing) {}
 
   void begin() {
-    cursor_->ask_for_memory([this](size_t bytes) { return draw_for_piece(bytes); });
+    cursor_->ask_while_reading([this](size_t bytes) {
+      if (refusal_.ok()) refusal_ = may_go_on(bytes);
+      return refusal_.ok();
+    });
     options_.run ? post_step() : step();
   }
 
   void step() {
     if (call_->cancelled()) return end();
+    reading_.emplace();
     RangeStreamResponse response;
     auto* const piece = response.mutable_range_response();
     if (Status bad = cursor_->next(keys_, options_.piece_bytes, piece); !bad.ok()) {
-      sink_->finish(lacks_memory_ ? errors::no_memory_for_answer() : std::move(bad));
+      sink_->finish(refusal_.ok() ? bad : refusal_);
       return end();
     }
     if (piece->has_header()) options_.fill(piece->mutable_header());
@@ -65,12 +70,17 @@ class RangeStream : public std::enable_shared_from_this<RangeStream> {
   }
 
  private:
+  Status may_go_on(size_t piece_bytes) {
+    if (call_->cancelled()) return errors::canceled();
+    if (options_.holds_disk && options_.holds_disk(*reading_)) return errors::read_holds_disk();
+    return piece_bytes == 0 || draw_for_piece(piece_bytes) ? Status() : errors::no_memory_for_answer();
+  }
+
   // For the message and its encoding. JSON is longer, and is copied as it grows.
   bool draw_for_piece(size_t bytes) {
     const size_t all_bytes = bytes == 0 ? 0 : bytes * (sink_->sends_encoded() ? 2 : 4);
     piece_memory_.stretch(all_bytes);
-    lacks_memory_ = !piece_memory_.resize(all_bytes);
-    return !lacks_memory_;
+    return piece_memory_.resize(all_bytes);
   }
 
   void end() {
@@ -86,7 +96,8 @@ class RangeStream : public std::enable_shared_from_this<RangeStream> {
   std::shared_ptr<Sink<RangeStreamResponse>> sink_;
   DrawnMemory memory_;
   DrawnMemory piece_memory_;  // of a sorted piece
-  bool lacks_memory_ = false;
+  std::optional<Stopwatch> reading_;  // of the current piece
+  Status refusal_;                    // why the cursor was told to stop
   int64_t keys_ = kFirstKeys;
 };
 

@@ -4,6 +4,7 @@
 #include <functional>
 #include <memory>
 
+#include "base/stopwatch.h"
 #include "etcdserverpb/rpc.pb.h"
 #include "server/call/call.h"
 #include "store/store.h"
@@ -16,10 +17,12 @@ struct RangeStreamOptions {
   std::function<void(etcdserverpb::ResponseHeader*)> fill;
   // Runs a step of `call`'s stream when it is due. Empty: on the call's own thread.
   std::function<void(const CallPtr& call, absl::AnyInvocable<void()> step)> run = {};
+  // See LongReads::holds_disk(). May be empty.
+  std::function<bool(const Stopwatch&)> holds_disk{};
 };
 
-// Sends one piece at a time, until the cursor is done, the client is gone, or reading fails. Ends `sink`. The cursor,
-// and the state that it pins, is released as soon as the stream ends for any reason.
+// Sends one piece at a time, until the cursor is done, the client is gone, or reading fails. Ends `sink`. The cursor
+// is released as soon as the stream ends for any reason.
 void run_range_stream(CallPtr call, std::unique_ptr<store::RangeCursor> cursor, RangeStreamOptions options,
                       std::shared_ptr<Sink<etcdserverpb::RangeStreamResponse>> sink);
 

@@ -1,5 +1,6 @@
 #include "store/files/database.h"
 
+#include <absl/cleanup/cleanup.h>
 #include <rocksdb/cache.h>
 #include <rocksdb/filter_policy.h>
 #include <rocksdb/listener.h>
@@ -17,6 +18,7 @@
 #include <filesystem>
 #include <map>
 #include <mutex>
+#include <thread>
 #include <vector>
 
 #include "base/log.h"
@@ -34,6 +36,7 @@
 #include "store/files/row_iterator.h"
 #include "store/files/store_metrics.h"
 #include "store/files/table_cuts.h"
+#include "store/files/table_sizes.h"
 #include "store/files/watched_files.h"
 
 namespace kv::store {
@@ -192,70 +195,46 @@ class Database::GrowingTables final : public rocksdb::EventListener {
   Paths of_merges_;
 };
 
-// What the tables hold before compression.
-class Database::RawBytes final : public rocksdb::EventListener {
- public:
-  // Call it once for each family that matters, when the database is open.
-  void load(rocksdb::DB& db, rocksdb::ColumnFamilyHandle* family) {
-    const std::lock_guard lock(mutex_);
-    rocksdb::TablePropertiesCollection tables;
-    db.GetPropertiesOfAllTables(family, &tables).PermitUncheckedError();  // damage is reported by reads
-    for (const auto& [path, table] : tables) set(path, table.get());
-  }
-  void OnFlushCompleted(rocksdb::DB*, const rocksdb::FlushJobInfo& flush) override {
-    const std::lock_guard lock(mutex_);
-    set(flush.file_path, &flush.table_properties);
-  }
-  void OnCompactionCompleted(rocksdb::DB*, const rocksdb::CompactionJobInfo& merge) override {
-    if (!merge.status.ok()) return;
-    const std::lock_guard lock(mutex_);
-    for (const std::string& path : merge.input_files) set(path, nullptr);
-    for (const std::string& path : merge.output_files) {
-      if (const auto table = merge.table_properties.find(path); table != merge.table_properties.end())
-        set(path, table->second.get());
-    }
-  }
-
-  // Deleting a key writes it again to head and to history, and to lease if it has one.
-  uint64_t of_deletions() const { return of_deletions_.load(); }
-  uint64_t overcompressed() const { return overcompressed_.load(); }
-
- private:
-  struct Table {
-    uint64_t of_deletions;
-    uint64_t overcompressed;
-  };
-
-  // `table`: null if it is gone.
-  void set(const std::string& path, const rocksdb::TableProperties* table) {
-    const std::string name = std::filesystem::path(path).filename();
-    if (const auto old = tables_.extract(name)) {
-      of_deletions_ -= old.mapped().of_deletions;
-      overcompressed_ -= old.mapped().overcompressed;
-    }
-    if (table == nullptr) return;
-    const uint64_t copies = table->column_family_name == "head" ? 2 : table->column_family_name == "lease" ? 1 : 0;
-    const uint64_t least_bytes = (table->raw_key_size + table->raw_value_size) / kMostCountedCompression;
-    const Table& added = tables_[name] = {.of_deletions = copies * table->raw_key_size,
-                                          .overcompressed = least_bytes - std::min(least_bytes, table->data_size)};
-    of_deletions_ += added.of_deletions;
-    overcompressed_ += added.overcompressed;
-  }
-
-  std::mutex mutex_;  // guards tables_, and changes of its sums
-  std::map<std::string, Table> tables_;
-  std::atomic<uint64_t> of_deletions_{0};
-  std::atomic<uint64_t> overcompressed_{0};
-};
-
 uint64_t Database::flushing_bytes() const { return growing_tables_->flushing_bytes(); }
 
-uint64_t Database::overcompressed_bytes() const { return has_quota_ ? raw_bytes_->overcompressed() : 0; }
+uint64_t Database::overcompressed_bytes() const { return has_quota_ ? table_sizes_->overcompressed() : 0; }
+
+uint64_t Database::merge_bytes(rocksdb::ColumnFamilyHandle* family) const {
+  return std::min(property(family, "rocksdb.live-sst-files-size"), kLargestMergeBytes);
+}
 
 uint64_t Database::headroom_bytes() const {
-  uint64_t bytes = 0;
-  for (auto* family : handles_) bytes += std::min(property(family, "rocksdb.live-sst-files-size"), kLargestMergeBytes);
-  return bytes - std::min(bytes, growing_tables_->merging_bytes()) + raw_bytes_->of_deletions();
+  uint64_t merges = 0;
+  for (auto* family : handles_) merges += merge_bytes(family);
+  merges -= std::min(merges, growing_tables_->merging_bytes());
+  const TableSizes::Growth growth = table_sizes_->growth();
+  // The rows of deleted directories are all in one family, so one merge may take them all.
+  const uint64_t larger_merge = std::min(growth.by_deleting_directories, kLargestMergeBytes);
+  return merges + larger_merge + growth.by_deleting_keys + growth.by_deleting_directories;
+}
+
+uint64_t Database::live_bytes() const {
+  uint64_t bytes = unflushed_bytes();
+  for (auto* family : handles_) bytes += property(family, "rocksdb.live-sst-files-size");
+  return bytes;
+}
+
+uint64_t Database::free_bytes() const {
+  const uint64_t on_disk = room_->free_bytes();
+  return on_disk - std::min(on_disk, unflushed_bytes());
+}
+
+bool Database::has_ample_room() const {
+  constexpr uint64_t kMargin = 4;  // so that no alarm is raised
+  return free_bytes() / kMargin >= headroom_bytes() + least_free_bytes_;
+}
+
+bool Database::has_room_to_compact(uint64_t grown_bytes) const {
+  const uint64_t free = std::max(free_bytes(), least_free_bytes_) - least_free_bytes_;
+  if (std::ranges::all_of(handles_, [&](auto* family) { return merge_bytes(family) <= free; })) return true;
+  // It must be able to try, because it may be the only way to get room.
+  constexpr uint64_t kLeastBytes = 256 << 10;
+  return grown_bytes <= std::max(free / 2, kLeastBytes);
 }
 
 Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options) { return open(options, false); }
@@ -314,9 +293,9 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
   // Each shard of the cache keeps at least one table open.
   if (db_opts.max_open_files < 512) db_opts.table_cache_numshardbits = 1;
   database->growing_tables_ = std::make_shared<GrowingTables>();
-  database->raw_bytes_ = std::make_shared<RawBytes>();
+  database->table_sizes_ = std::make_shared<TableSizes>();
   database->flush_gate_ = std::make_shared<FlushGate>();
-  db_opts.listeners = {database->growing_tables_, database->raw_bytes_, database->flush_gate_};
+  db_opts.listeners = {database->growing_tables_, database->table_sizes_, database->flush_gate_};
   std::shared_ptr<rocksdb::FileSystem> files = std::make_shared<BufferedScans>(rocksdb::FileSystem::Default());
   database->room_ = std::make_shared<RoomWatch>(options.path);
   const auto failed = [tell = options.disk_failed](Status status) {
@@ -347,11 +326,9 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
   }
 
   if (!for_reading) {
-    for (auto* family : handles) {
-      if (options.has_quota || family == database->head() || family == database->lease())
-        database->raw_bytes_->load(*db, family);
-    }
+    for (auto* family : handles) database->table_sizes_->load(*db, family);
   }
+  database->least_free_bytes_ = options.least_free_bytes;
   database->has_quota_ = options.has_quota;
   database->may_raise_format_ = options.may_raise_format;
   database->large_value_bytes_ = options.large_value_bytes;
@@ -430,6 +407,10 @@ Status Database::write(rocksdb::WriteBatch* batch) const {
 Status Database::flush_when_full(const rocksdb::WriteBatch& batch) const {
   const uint64_t bytes = batch.GetDataSize() + batch.Count() * kLeastEntryBytes;
   if (unflushed_.fetch_add(bytes, std::memory_order_relaxed) + bytes < flush_at_bytes_) return {};
+  return begin_flush();
+}
+
+Status Database::begin_flush() const {
   rocksdb::FlushOptions options;
   options.wait = false;
   options.allow_write_stall = true;
@@ -576,6 +557,12 @@ uint64_t Database::property(rocksdb::ColumnFamilyHandle* family, const std::stri
 }
 
 Status Database::defragment(std::atomic<bool>& cancel) const {
+  // One at a time: a compaction that waits for room begins one, too.
+  while (is_defragmenting_.exchange(true)) {
+    if (cancel) return {Code::kCanceled, "state: the defragmentation was stopped"};
+    std::this_thread::sleep_for(std::chrono::milliseconds(10));
+  }
+  const absl::Cleanup next_one = [this] { is_defragmenting_ = false; };
   room_->begin(&cancel);
   const Status rewritten = rewrite_tables(cancel);
   const bool ran_short = room_->end();

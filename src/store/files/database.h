@@ -26,6 +26,7 @@ namespace kv::store {
 
 class FlushGate;
 class RoomWatch;
+class TableSizes;
 
 class Database {
  public:
@@ -90,6 +91,8 @@ class Database {
   // calls of RocksDB begin can tear a batch (flush_gate.h), and an assertion in Debian's build ends the process if they
   // coincide with one of other families.
   Status flush() const;
+  // The same without waiting for the disk. It may be put off until the memtables are full.
+  Status begin_flush() const;
 
   // Creates a separate database at `path`, which must not exist, with everything that was written before the call.
   Status checkpoint(const std::string& path) const;
@@ -114,6 +117,14 @@ class Database {
   uint64_t overcompressed_bytes() const;
   // See StoreStats.
   uint64_t headroom_bytes() const;
+  // What the current tables and the memtables take.
+  uint64_t live_bytes() const;
+  // What is left of the disk once the memtables are written.
+  uint64_t free_bytes() const;
+  // Whether that is far more than the headroom.
+  bool has_ample_room() const;
+  // Whether a compaction that has added this much may write more. It writes rows before merges remove the old ones.
+  bool has_room_to_compact(uint64_t grown_bytes) const;
 
   // See Store::defragment().
   Status defragment(std::atomic<bool>& cancel) const;
@@ -125,6 +136,8 @@ class Database {
   // A read that fails tells only its client, so it is also logged and counted.
   static void report_damage(const rocksdb::Status& read);
   Status flush(const rocksdb::FlushOptions& options) const;
+  // The most that one merge of the family writes.
+  uint64_t merge_bytes(rocksdb::ColumnFamilyHandle* family) const;
   // Begins a flush when the memtables are full.
   Status flush_when_full(const rocksdb::WriteBatch& batch) const;
 
@@ -135,7 +148,6 @@ class Database {
   enum Family { kWaypoints, kHead, kHistory, kMeta, kLease, kFamilies };
 
   class GrowingTables;
-  class RawBytes;
 
   Database() = default;
   static Result<std::unique_ptr<Database>> open(const StoreOptions& options, bool for_reading);
@@ -146,7 +158,7 @@ class Database {
   const std::unique_ptr<WaypointFilter> waypoint_filter_ = std::make_unique<WaypointFilter>();  // outlives db_
   std::unique_ptr<rocksdb::Env> env_;                                                           // outlives db_
   std::shared_ptr<GrowingTables> growing_tables_;
-  std::shared_ptr<RawBytes> raw_bytes_;
+  std::shared_ptr<TableSizes> table_sizes_;
   std::shared_ptr<FlushGate> flush_gate_;
   std::shared_ptr<RoomWatch> room_;
   std::unique_ptr<rocksdb::DB> db_;
@@ -158,6 +170,8 @@ class Database {
   mutable std::atomic<bool> format_2_{false};
   size_t large_value_bytes_ = 0;
   bool flush_on_close_ = false;
+  mutable std::atomic<bool> is_defragmenting_{false};
+  uint64_t least_free_bytes_ = 0;
   bool has_quota_ = false;
   uint64_t flush_at_bytes_ = 0;
   mutable std::atomic<uint64_t> unflushed_{0};  // approximate bytes written since the last flush began

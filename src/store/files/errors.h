@@ -15,9 +15,6 @@ inline Status compacted_error() {
 inline Status future_revision_error() {
   return {Code::kOutOfRange, "etcdserver: mvcc: required revision is a future revision"};
 }
-inline Status state_replaced_error() {
-  return {Code::kUnavailable, "etcdserver: this member has installed a snapshot of the leader's state meanwhile"};
-}
 inline Status key_not_found_error() { return {Code::kInvalidArgument, "etcdserver: key not found"}; }
 // For a command that copies stored values again and again.
 inline Status writes_too_much_error() {

@@ -24,10 +24,10 @@ class RoomWatch {
   bool end();
   // A table is about to grow.
   void before_write(size_t bytes);
-
- private:
+  // UINT64_MAX if the file system does not tell.
   uint64_t free_bytes() const;
 
+ private:
   const std::string path_;
   std::mutex mutex_;  // guards all below
   std::atomic<bool>* cancel_ = nullptr;

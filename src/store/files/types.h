@@ -50,6 +50,8 @@ struct StoreOptions {
   size_t piece_bytes = 4 << 20;
   // The sizes in StoreStats are compared with a quota. See kMostCountedCompression.
   bool has_quota = false;
+  // A compaction waits rather than grow into this much of the disk.
+  uint64_t least_free_bytes = 0;
   // Whether a state of format 1 may become one of format 2, which earlier versions can't read (docs/formats.md). Called
   // for each batch, on any thread. Empty: it may.
   std::function<bool()> may_raise_format;

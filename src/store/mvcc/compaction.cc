@@ -1,6 +1,7 @@
 #include "store/mvcc/compaction.h"
 
 #include <algorithm>
+#include <optional>
 #include <utility>
 
 #include "base/metrics.h"
@@ -41,8 +42,8 @@ struct Compaction::Window {
 // Collects operations on history and writes them in small batches, each of complete records.
 class Compaction::Writer {
  public:
-  Writer(const Database& database, const Limits& limits, const Hooks& hooks)
-      : database_(database), limits_(limits), hooks_(hooks), authors_(database) {}
+  Writer(const Database& database, const Limits& limits, const Hooks& hooks, uint64_t& written_bytes)
+      : database_(database), limits_(limits), hooks_(hooks), written_bytes_(written_bytes), authors_(database) {}
 
   rocksdb::WriteBatch& batch() { return batch_; }
   AuthorKeeper& authors() { return authors_; }
@@ -55,18 +56,26 @@ class Compaction::Writer {
     return true;
   }
 
-  // Replaces a record by its runs of survivors. Its changes from the window's end on become one more record.
+  // Replaces a record by its survivors. Its changes from the window's end on become one more record.
   void split(const HistoryReader& record, const Window& window) {
-    const auto is_dead = [&](size_t i) { return window.has_dead(record.rev(i), record.rev(i)); };
     const size_t count = record.lower_bound(window.end);
-    if (is_dead(0)) batch_.Delete(database_.history(), history_key(record.rev(0)));
-    for (size_t begin = 0, end = 0; begin < count; begin = end) {
-      end = begin + 1;
-      if (is_dead(begin)) continue;
-      while (end < count && !is_dead(end) && keep_together(record.rev(begin), record.rev(end))) ++end;
-      put(record, begin, end);
+    HistoryBuilder part;
+    bool after_gap = false;
+    for (size_t i = 0; i < record.count(); ++i) {
+      const Rev rev = record.rev(i);
+      if (i < count && window.has_dead(rev, rev)) {
+        if (i == 0) batch_.Delete(database_.history(), history_key(rev));
+        after_gap = true;
+        continue;
+      }
+      if (part.count() > 0 && i <= count) {
+        const bool joins = i < count && (!after_gap || bridges_gaps()) && keep_together(part.first(), rev);
+        if (!joins) put(std::exchange(part, HistoryBuilder()));
+      }
+      after_gap = false;
+      part.add_encoded(rev, record.change_bytes(i));
     }
-    if (count < record.count()) put(record, count, record.count());
+    if (part.count() > 0) put(std::move(part));
   }
 
   // False when told to stop.
@@ -80,22 +89,27 @@ class Compaction::Writer {
   Result<bool> write() {
     if (batch_.Count() == 0) return true;
     KV_RETURN_IF_ERROR(database_.write_in_background(&batch_, hooks_.give_way));
+    written_bytes_ += batch_.GetDataSize();
     batch_.Clear();
+    bridges_gaps_.reset();
     return hooks_.pause();
   }
 
  private:
-  void put(const HistoryReader& record, size_t begin, size_t end) {
-    HistoryBuilder part;
-    for (size_t i = begin; i < end; ++i) part.add_encoded(record.rev(i), record.change_bytes(i));
-    put_history_record(database_, record.rev(begin), part.finish(), &batch_);
+  void put(HistoryBuilder part) { put_history_record(database_, part.first(), part.finish(), &batch_); }
+
+  bool bridges_gaps() {
+    if (!bridges_gaps_) bridges_gaps_ = !database_.has_ample_room();
+    return *bridges_gaps_;
   }
 
   const Database& database_;
   const Limits& limits_;
   const Hooks hooks_;
+  uint64_t& written_bytes_;
   AuthorKeeper authors_;
   rocksdb::WriteBatch batch_;
+  std::optional<bool> bridges_gaps_;  // decided once for each write
   bool format_raised_ = false;
 };
 
@@ -136,6 +150,7 @@ Status Compaction::remove_tombstones(std::vector<Tombstone>* tombstones) {
       if (guard_.watched_.contains(t.key)) batch.Delete(database_.head(), t.key);
     }
     if (batch.Count() > 0) status = database_.write(&batch);
+    written_bytes_ += batch.GetDataSize();
   }
   guard_.watched_.clear();
   tombstones->clear();
@@ -230,7 +245,8 @@ Result<bool> Compaction::remove_within(const Window& window, Writer& writer) {
 Result<bool> Compaction::run(int64_t revision, Hooks hooks) {
   static Counter& removed =
       Metrics::global().counter("etcd_debugging_mvcc_db_compaction_keys_total", "Total number of db keys compacted.");
-  Writer writer(database_, limits, hooks);
+  written_bytes_ = 0;
+  Writer writer(database_, limits, hooks, written_bytes_);
   const Rev target{revision, 0};
   const auto stops = [](const Result<bool>& step) { return !step.ok() || !*step; };
 

@@ -9,6 +9,9 @@
 // lose a change are written: each run of survivors becomes a record. So the writes are at most two for each removed
 // change, and a large value, which has a record of its own, is never written again.
 //
+// The runs may take sixteen times the space of their record, which was compressed as a whole. So without ample room on
+// the disk, the survivors of a record stay in one. Later compactions then write more.
+//
 // A state that must keep format 1 gets a record for each survivor instead.
 #pragma once
 
@@ -61,6 +64,8 @@ class Compaction {
   Status load();
   // History below this revision is compacted.
   Rev done() const { return done_; }
+  // By the current run, before compression.
+  uint64_t written_bytes() const { return written_bytes_; }
 
   // Compacts up to `revision`, which is durable in meta as the compact revision. False when `pause` stopped it. It may
   // be run again after a stop, an error or a crash, and continues where it stopped.
@@ -94,6 +99,7 @@ class Compaction {
   const Database& database_;
   HeadGuard& guard_;
   Rev done_;
+  uint64_t written_bytes_ = 0;
 };
 
 }  // namespace kv::store

@@ -1,6 +1,6 @@
 // History: every change since the compact revision, by revision. One record holds the changes of one batch (a
-// large batch takes several). A large value has a record of its own. Below the compact revision, a record holds changes
-// that followed each other and have all survived.
+// large batch takes several). A large value has a record of its own. Below the compact revision, a record holds only
+// survivors, all from one such record.
 //
 // The newest records are also in a ring in memory, which serves reads slightly in the past and watchers that keep up.
 #pragma once

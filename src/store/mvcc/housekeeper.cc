@@ -25,6 +25,7 @@ using namespace std::chrono_literals;
 
 constexpr size_t kCheckpointBytesPerWrite = 64 << 10;
 constexpr auto kPauseMax = 5ms;
+constexpr auto kLongestCutting = 200ms;
 
 KeyRange key_range(const BlockCounts::Range& range) {
   static const std::string zero("\0", 1);
@@ -57,6 +58,7 @@ Status Housekeeper::start(int64_t revision, int64_t compact_revision) {
 
 std::vector<Housekeeper::Waiter> Housekeeper::stop() {
   stop_.store(true);
+  cancel_merge_ = true;
   {
     const std::lock_guard lock(mutex_);
     stopped_ = true;
@@ -142,6 +144,7 @@ void Housekeeper::run() {
       // The compaction removes history that the counts would need to catch up from an older checkpoint.
       const Status s = checkpoint_revision_ < target ? write_checkpoint() : Status();
       last_write_ = std::chrono::steady_clock::now();
+      bytes_before_compaction_ = parts_.database.live_bytes();
       const auto pause = [this] { return pause_compaction(); };
       const auto below = [this](int64_t revision) { passed(revision); };
       const auto wait = [this](std::chrono::milliseconds time) { give_way(time); };
@@ -177,12 +180,45 @@ void Housekeeper::compacted(int64_t target, const Result<bool>& result) {
   for (auto& done : ready) done(result.status());
 }
 
-bool Housekeeper::pause_compaction() {
-  if (!counts_failed_ && counts_have_work_.load()) {
-    const Status s = cut_blocks();
-    counts_failed_ = !s.ok();
-    if (!s.ok()) give_up("counts", s);
+void Housekeeper::look_after_counts() {
+  if (counts_failed_ || !counts_have_work_.load() || std::chrono::steady_clock::now() < next_cut_) return;
+  const Status s = cut_blocks();
+  counts_failed_ = !s.ok();
+  if (!s.ok()) give_up("counts", s);
+}
+
+// RocksDB begins no further merge while nothing is written.
+void Housekeeper::merge_replaced_rows() {
+  cancel_merge_ = false;
+  if (stop_.load()) return;
+  if (const Status merged = parts_.database.defragment(cancel_merge_); !merged.ok() && !stopping())
+    log_warning(merged.text());
+}
+
+// A member whose own files fill its disk can't start again.
+void Housekeeper::wait_for_room() {
+  if (last_write_ < next_look_at_room_) return;
+  next_look_at_room_ = last_write_ + 10ms;
+  const Database& database = parts_.database;
+  // Merges may have freed space meanwhile, and clients may have taken some.
+  const auto grown_bytes = [&] {
+    const uint64_t live = database.live_bytes();
+    return std::min(live - std::min(live, bytes_before_compaction_), compaction_.written_bytes());
+  };
+  for (int looks = 0; !stopping() && !database.has_room_to_compact(grown_bytes()); ++looks) {
+    constexpr int kLooksBeforeWarning = 20;  // a merge may be about to free space
+    if (looks == kLooksBeforeWarning) {
+      log_warning("state: the compaction waits for free disk space", {{"free_bytes", database.free_bytes()}});
+      merge_replaced_rows();
+    }
+    give_way(50ms);
+    look_after_counts();
   }
+}
+
+bool Housekeeper::pause_compaction() {
+  look_after_counts();
+  wait_for_room();
   // Unless told otherwise, it works at most half of the time: answers to clients go first.
   const auto worked = std::chrono::steady_clock::now() - last_write_;
   const auto pause = parts_.compaction_pause_ms < 0 ? std::min<std::chrono::steady_clock::duration>(worked, kPauseMax)
@@ -201,6 +237,8 @@ void Housekeeper::give_way(std::chrono::milliseconds time) {
 // ---- counts ----
 
 Status Housekeeper::cut_blocks() {
+  // A client can make blocks grow faster than they are cut. A compaction must still get half of the time.
+  const auto began = std::chrono::steady_clock::now();
   counts_have_work_.store(false);
   parts_.counts.merge_undersized();
   while (const std::optional<BlockCounts::Range> range = parts_.counts.take_oversized()) {
@@ -243,6 +281,12 @@ Status Housekeeper::cut_blocks() {
     const int64_t now = parts_.counts.revision();
     KV_RETURN_IF_ERROR(difference(revision, now, &pieces));
     KV_RETURN_IF_ERROR(parts_.counts.split(range->begin, std::move(pieces), now, difference));
+    const auto took = std::chrono::steady_clock::now() - began;
+    next_cut_ = began + 2 * took;
+    if (took > kLongestCutting) {
+      counts_have_work_.store(true);
+      break;
+    }
   }
   return {};
 }

@@ -63,7 +63,11 @@ class Housekeeper {
   bool checkpoint_is_due() const;
   // The compaction runs on this thread, so done() does not change meanwhile.
   HistoryFiles history_files() const { return {parts_.database, nullptr, compaction_.done().main}; }
+  // These four: between two steps of a compaction.
   bool pause_compaction();
+  void look_after_counts();
+  void wait_for_room();
+  void merge_replaced_rows();
   // Waits for this long, or until the thread must stop.
   void give_way(std::chrono::milliseconds time);
   // History below is compacted.
@@ -79,8 +83,12 @@ class Housekeeper {
   int64_t checkpoint_revision_ = 0;  // ... and of which revision it is
   bool counts_failed_ = false;       // the thread's own
   std::chrono::steady_clock::time_point last_write_;
+  std::chrono::steady_clock::time_point next_look_at_room_;
+  std::chrono::steady_clock::time_point next_cut_;  // of blocks, during a compaction
+  uint64_t bytes_before_compaction_ = 0;            // Database::live_bytes()
 
   std::atomic<bool> stop_{false};
+  std::atomic<bool> cancel_merge_{false};  // by stop(), or for lack of space
   std::atomic<bool> counts_have_work_{false};
   std::atomic<uint64_t> changes_since_checkpoint_{0};
   std::atomic<uint64_t> changes_per_checkpoint_{0};

@@ -140,12 +140,6 @@ class CommittedView final : public View {
   // deleted, or did not exist yet. Both end early when the room is full, and their results must then not be used.
   void count_looks(AnswerRoom* room) { room_ = room; }
 
-  // Keeps only the snapshot, for a view that will wait. An iterator would keep the memtables of this moment in memory.
-  void rest() {
-    history_.reset();
-    value_.Reset();
-  }
-
   Result<bool> get(std::string_view key, int64_t at, Values values, Record* record) override;
   Status scan(const KeyRange& range, int64_t at, bool reverse, Values values, Visitor visit) override;
   Result<int64_t> count(const KeyRange& range, int64_t at) override;
