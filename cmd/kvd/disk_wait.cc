@@ -41,8 +41,8 @@ std::optional<Shortage> find_shortage(const kv::server::MemberOptions& member) {
   for (const std::string& directory : {member.data_dir, log}) {
     const auto room = room_for(directory);
     if (!room || room->total_bytes == 0) continue;
-    const uint64_t reserve = directory != log
-                                 ? kv::server::state_reserve_bytes(room->total_bytes, member.min_free_bytes)
+    const uint64_t reserve = directory != log && member.min_free_bytes >= 0
+                                 ? static_cast<uint64_t>(member.min_free_bytes)
                                  : kv::server::log_reserve_bytes(room->total_bytes, member.min_free_bytes);
     const uint64_t needed = std::max(kLeastBytes, reserve / 2);
     if (room->free_bytes < needed) return Shortage{directory, room->free_bytes, needed};

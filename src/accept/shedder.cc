@@ -1,20 +1,26 @@
 #include "accept/shedder.h"
 
 #include <algorithm>
+#include <utility>
 
 namespace kv {
 
 void Shedder::begin_round(Time now) {
-  constexpr size_t kCountedHosts = 4096;
   round_began_ = now;
-  hosts_.reset();
-  if (now < flood_until_) hosts_.emplace(kCountedHosts);
+  if (now < flood_until_) {
+    hosts_.emplace(kCountedHosts);
+  } else if (std::exchange(hosts_, std::nullopt)) {
+    flooders_.clear();
+  }
 }
 
 bool Shedder::is_surplus(const Origin& origin) {
   const uint64_t count = hosts_ ? hosts_->add(origin) : 0;
-  if (count > kFloodOfHost) flood_until_ = round_began_ + kStanding;
-  return count > kHostShare;
+  if (count > kFloodOfHost) {
+    flood_until_ = round_began_ + kStanding;
+    flooders_.add(origin);
+  }
+  return count > kHostShare && flooders_.contains(origin);
 }
 
 bool Shedder::goes_on(ListenQueue queue, Time now) {

@@ -1,8 +1,8 @@
 // Keeps room in the system's queue of connections. A full queue drops the connections of all hosts alike, and their
 // next attempt is a second later. So a flood must leave the queue as fast as it arrives.
 //
-// The acceptor then empties the queue in rounds. Each host gets a few connections in a round, and its others are closed
-// unread. As in CoDel (RFC 8289), only a standing queue starts that: a burst is served whole.
+// The acceptor then empties the queue in rounds. A host that floods gets a few connections in each, and its others are
+// closed unread. As in CoDel (RFC 8289), only a standing queue starts that: a burst is served whole.
 //
 // A socket filter could keep the flood out instead, but newer kernels allow that only with CAP_NET_ADMIN.
 #pragma once
@@ -43,6 +43,8 @@ class Shedder {
   void interrupt() { half_full_since_.reset(); }
 
  private:
+  static constexpr size_t kCountedHosts = 4096;
+
   bool is_flood(ListenQueue queue, Time now);
 
   std::optional<Time> half_full_since_;
@@ -50,6 +52,7 @@ class Shedder {
   Time round_began_;
   Time next_long_round_;
   std::optional<RecentOrigins> hosts_;  // of this round, during a flood
+  RecentOrigins flooders_{kCountedHosts};  // have passed kFloodOfHost in some round of this flood
 };
 
 }  // namespace kv

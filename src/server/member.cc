@@ -131,9 +131,9 @@ Status LocalMember::open() {
   store_options.head_cache_bytes = options_.head_cache_bytes;
   store_options.read_cache_bytes = options_.read_cache_bytes;
   store_options.has_quota = options_.quota_bytes > 0;
-  // A member needs half of its reserve to start.
-  if (const auto disk = disk_room(options_.data_dir))
-    store_options.least_free_bytes = state_reserve_bytes(disk->total_bytes, options_.min_free_bytes) / 2;
+  // A member needs half of its reserve to start. But a large reserve must not hold up the compaction that restores it.
+  if (const auto disk = disk_room(options_.data_dir); disk && options_.min_free_bytes != 0)
+    store_options.least_free_bytes = default_reserve_bytes(disk->total_bytes) / 2;
   store_options.may_raise_format = [this] { return may_raise_format_.load(); };
   store_options.compaction_batch = options_.compaction_batch;
   store_options.compaction_pause_ms = options_.compaction_pause_ms;

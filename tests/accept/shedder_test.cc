@@ -17,6 +17,7 @@ class ShedderTest : public ::testing::Test {
     ASSERT_FALSE(after(0, 4000));
     ASSERT_FALSE(after(1000, 4000));
     ASSERT_TRUE(after(0, 4000));
+    ASSERT_EQ(kept_of_hundred(1), Shedder::kFloodOfHost);
   }
   uint64_t kept_of_hundred(uint64_t host) {
     uint64_t kept = 0;
@@ -42,13 +43,12 @@ TEST_F(ShedderTest, Bursts_and_a_queue_with_room_lose_nothing) {
   EXPECT_EQ(kept_of_hundred(1), 100);
 }
 
-TEST_F(ShedderTest, Each_host_has_its_share_of_a_round) {
+TEST_F(ShedderTest, Only_a_host_that_has_flooded_is_cut_to_a_small_share) {
   begin_flood();
-  EXPECT_EQ(kept_of_hundred(1), Shedder::kHostShare);
-  EXPECT_EQ(kept_of_hundred(2), Shedder::kHostShare);
   EXPECT_FALSE(after(1, 500));
   EXPECT_FALSE(after(1, 500));
   EXPECT_EQ(kept_of_hundred(1), Shedder::kHostShare);
+  EXPECT_EQ(kept_of_hundred(2), Shedder::kFloodOfHost);
 }
 
 TEST_F(ShedderTest, Open_connections_get_time_between_rounds) {

@@ -280,6 +280,17 @@ class DiskFull(unittest.TestCase):
         until(lambda: metric(member, "etcd_debugging_mvcc_db_compaction_last"), what="the end of the compaction")
         self.assertNotIn("kvd: stopped", member.log())
 
+    def test_one_that_removes_most_of_history_does_not_wait(self):
+        disk = self.small_disk(400)
+        member = self.run_member(Member(KVD, "m0", disk + "/data", self.directory + "/log", SMALL_MEMTABLES))
+        until(member.serves)
+        for _ in range(200):
+            put_all(member, [(b64(str(i)) if i % 10 else random_text(9), random_text(3000)) for i in range(100)])
+        member.call("/v3/maintenance/defragment", {}, timeout=120)
+        Path(disk, "filler").write_bytes(bytes(shutil.disk_usage(disk).free - (22 << 20)))
+        compact(member, physical=True)
+        self.assertNotIn("the compaction waits", member.log())
+
     def test_a_long_read_ends_when_the_disk_gets_short(self):
         """It keeps the files of its moment."""
         disk = self.small_disk(400)

@@ -37,10 +37,6 @@ std::optional<DiskRoom> disk_room(const std::string& path) {
 
 uint64_t default_reserve_bytes(uint64_t disk_bytes) { return std::min(kReserveBytes, disk_bytes / 20); }
 
-uint64_t state_reserve_bytes(uint64_t disk_bytes, int64_t min_free_bytes) {
-  return min_free_bytes >= 0 ? static_cast<uint64_t>(min_free_bytes) : default_reserve_bytes(disk_bytes);
-}
-
 uint64_t log_reserve_bytes(uint64_t disk_bytes, int64_t min_free_bytes) {
   // A negative one becomes huge.
   return std::min(default_reserve_bytes(disk_bytes), static_cast<uint64_t>(min_free_bytes));
@@ -74,7 +70,8 @@ void SpaceGuard::measure_disks(const StateSize& state) {
   // A file system that can't say how full it is can't be guarded.
   const auto room = ports_.disk();
   if (!room || room->total_bytes == 0) return;
-  const uint64_t reserve = state_reserve_bytes(room->total_bytes, options_.min_free_bytes);
+  const uint64_t reserve = options_.min_free_bytes > 0 ? static_cast<uint64_t>(options_.min_free_bytes)
+                                                       : default_reserve_bytes(room->total_bytes);
   // The log counts here in any case, since two file systems may share their space.
   const Disk of_state(*room, reserve, state.in_memory, state.headroom);
   Disk of_log = of_state;

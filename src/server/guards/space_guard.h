@@ -34,8 +34,6 @@ std::optional<DiskRoom> disk_room(const std::string& path);
 
 // What is kept free by default: 256 MiB, but at most a twentieth of a small disk.
 uint64_t default_reserve_bytes(uint64_t disk_bytes);
-// What is kept free on the state's disk. `min_free_bytes`: as in SpaceGuard::Options.
-uint64_t state_reserve_bytes(uint64_t disk_bytes, int64_t min_free_bytes);
 // What is kept free on the log's disk. `min_free_bytes` is meant for the state's disk, which may be far larger.
 uint64_t log_reserve_bytes(uint64_t disk_bytes, int64_t min_free_bytes);
 // The log has about six files of a memtable's size beside its entries. So on a small disk that is less than `wanted`.

@@ -411,6 +411,7 @@ Status Database::flush_when_full(const rocksdb::WriteBatch& batch) const {
 }
 
 Status Database::begin_flush() const {
+  unflushed_.store(flush_at_bytes_, std::memory_order_relaxed);  // if it is put off, the next write asks again
   rocksdb::FlushOptions options;
   options.wait = false;
   options.allow_write_stall = true;

@@ -91,7 +91,7 @@ class Database {
   // calls of RocksDB begin can tear a batch (flush_gate.h), and an assertion in Debian's build ends the process if they
   // coincide with one of other families.
   Status flush() const;
-  // The same without waiting for the disk. It may be put off until the memtables are full.
+  // The same without waiting for the disk. It may be put off until the next write.
   Status begin_flush() const;
 
   // Creates a separate database at `path`, which must not exist, with everything that was written before the call.

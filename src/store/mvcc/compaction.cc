@@ -27,6 +27,7 @@ struct Compaction::Window {
   struct Row {
     Rev first;
     Rev last;
+    size_t bytes;
   };
   std::vector<Row> rows;     // the history records; the last may reach beyond `end`
   std::vector<Rev> changes;  // ascending
@@ -42,8 +43,8 @@ struct Compaction::Window {
 // Collects operations on history and writes them in small batches, each of complete records.
 class Compaction::Writer {
  public:
-  Writer(const Database& database, const Limits& limits, const Hooks& hooks, uint64_t& written_bytes)
-      : database_(database), limits_(limits), hooks_(hooks), written_bytes_(written_bytes), authors_(database) {}
+  Writer(const Database& database, const Limits& limits, const Hooks& hooks, int64_t& excess_bytes)
+      : database_(database), limits_(limits), hooks_(hooks), excess_bytes_(excess_bytes), authors_(database) {}
 
   rocksdb::WriteBatch& batch() { return batch_; }
   AuthorKeeper& authors() { return authors_; }
@@ -56,6 +57,11 @@ class Compaction::Writer {
     return true;
   }
 
+  void remove(Rev first, size_t bytes) {
+    batch_.Delete(database_.history(), history_key(first));
+    removed_bytes_ += bytes;
+  }
+
   // Replaces a record by its survivors. Its changes from the window's end on become one more record.
   void split(const HistoryReader& record, const Window& window) {
     const size_t count = record.lower_bound(window.end);
@@ -65,6 +71,7 @@ class Compaction::Writer {
       const Rev rev = record.rev(i);
       if (i < count && window.has_dead(rev, rev)) {
         if (i == 0) batch_.Delete(database_.history(), history_key(rev));
+        removed_bytes_ += record.change_bytes(i).size();
         after_gap = true;
         continue;
       }
@@ -89,7 +96,8 @@ class Compaction::Writer {
   Result<bool> write() {
     if (batch_.Count() == 0) return true;
     KV_RETURN_IF_ERROR(database_.write_in_background(&batch_, hooks_.give_way));
-    written_bytes_ += batch_.GetDataSize();
+    excess_bytes_ +=
+        static_cast<int64_t>(batch_.GetDataSize()) - static_cast<int64_t>(std::exchange(removed_bytes_, 0));
     batch_.Clear();
     bridges_gaps_.reset();
     return hooks_.pause();
@@ -106,9 +114,10 @@ class Compaction::Writer {
   const Database& database_;
   const Limits& limits_;
   const Hooks hooks_;
-  uint64_t& written_bytes_;
+  int64_t& excess_bytes_;
   AuthorKeeper authors_;
   rocksdb::WriteBatch batch_;
+  size_t removed_bytes_ = 0;          // by `batch_`
   std::optional<bool> bridges_gaps_;  // decided once for each write
   bool format_raised_ = false;
 };
@@ -150,7 +159,6 @@ Status Compaction::remove_tombstones(std::vector<Tombstone>* tombstones) {
       if (guard_.watched_.contains(t.key)) batch.Delete(database_.head(), t.key);
     }
     if (batch.Count() > 0) status = database_.write(&batch);
-    written_bytes_ += batch.GetDataSize();
   }
   guard_.watched_.clear();
   tombstones->clear();
@@ -167,7 +175,7 @@ Result<bool> Compaction::read_window(Rev from, Rev until, const Hooks& hooks, Wi
     Rev first;
     HistoryReader record;
     if (!decode_history_key(rows.key(), &first) || !record.open(first, rows.value())) return damaged_history(first);
-    window->rows.push_back({first, record.rev(record.count() - 1)});
+    window->rows.push_back({first, record.rev(record.count() - 1), rows.value().size()});
     bytes_read += rows.value().size();
     for (size_t i = 0; i < record.count() && record.rev(i) < until; ++i) {
       Change change;
@@ -221,13 +229,13 @@ Result<bool> Compaction::remove_below(const Window& window, Writer& writer) {
 Result<bool> Compaction::remove_within(const Window& window, Writer& writer) {
   rocksdb::PinnableSlice bytes;
   auto change = window.changes.begin();
-  for (const auto& [first, last] : window.rows) {
+  for (const auto& [first, last, row_bytes] : window.rows) {
     for (; change != window.changes.end() && *change <= last; ++change) {
       if (!window.has_dead(*change, *change)) KV_RETURN_IF_ERROR(writer.authors().keep(*change, &writer.batch()));
     }
     const bool has_dead = window.has_dead(first, last);
     if (has_dead && first == last) {
-      writer.batch().Delete(database_.history(), history_key(first));
+      writer.remove(first, row_bytes);
     } else if (has_dead || last >= window.end || !writer.keep_together(first, last)) {
       KV_RETURN_IF_ERROR(
           from_rocksdb(database_.get(database_.history(), history_key(first), &bytes), "state: compacting history"));
@@ -245,8 +253,8 @@ Result<bool> Compaction::remove_within(const Window& window, Writer& writer) {
 Result<bool> Compaction::run(int64_t revision, Hooks hooks) {
   static Counter& removed =
       Metrics::global().counter("etcd_debugging_mvcc_db_compaction_keys_total", "Total number of db keys compacted.");
-  written_bytes_ = 0;
-  Writer writer(database_, limits, hooks, written_bytes_);
+  excess_bytes_ = 0;
+  Writer writer(database_, limits, hooks, excess_bytes_);
   const Rev target{revision, 0};
   const auto stops = [](const Result<bool>& step) { return !step.ok() || !*step; };
 

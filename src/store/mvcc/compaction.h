@@ -17,6 +17,7 @@
 
 #include <absl/functional/function_ref.h>
 
+#include <algorithm>
 #include <mutex>
 #include <set>
 #include <string>
@@ -64,8 +65,9 @@ class Compaction {
   Status load();
   // History below this revision is compacted.
   Rev done() const { return done_; }
-  // By the current run, before compression.
-  uint64_t written_bytes() const { return written_bytes_; }
+  // How much more the current run has written again than it has removed, before compression. It changes only with
+  // writes to history, and no iterator is open during the pause after those.
+  uint64_t excess_bytes() const { return static_cast<uint64_t>(std::max<int64_t>(excess_bytes_, 0)); }
 
   // Compacts up to `revision`, which is durable in meta as the compact revision. False when `pause` stopped it. It may
   // be run again after a stop, an error or a crash, and continues where it stopped.
@@ -99,7 +101,7 @@ class Compaction {
   const Database& database_;
   HeadGuard& guard_;
   Rev done_;
-  uint64_t written_bytes_ = 0;
+  int64_t excess_bytes_ = 0;
 };
 
 }  // namespace kv::store

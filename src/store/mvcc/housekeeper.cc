@@ -197,17 +197,20 @@ void Housekeeper::merge_replaced_rows() {
 
 // A member whose own files fill its disk can't start again.
 void Housekeeper::wait_for_room() {
-  if (last_write_ < next_look_at_room_) return;
+  // One that removes more than it writes is the way to get room.
+  const uint64_t excess = compaction_.excess_bytes();
+  if (excess <= std::exchange(last_excess_bytes_, excess) || last_write_ < next_look_at_room_) return;
   next_look_at_room_ = last_write_ + 10ms;
   const Database& database = parts_.database;
   // Merges may have freed space meanwhile, and clients may have taken some.
   const auto grown_bytes = [&] {
     const uint64_t live = database.live_bytes();
-    return std::min(live - std::min(live, bytes_before_compaction_), compaction_.written_bytes());
+    return std::min(live - std::min(live, bytes_before_compaction_), excess);
   };
-  for (int looks = 0; !stopping() && !database.has_room_to_compact(grown_bytes()); ++looks) {
-    constexpr int kLooksBeforeWarning = 20;  // a merge may be about to free space
-    if (looks == kLooksBeforeWarning) {
+  int64_t next_merge = 20;  // in looks; a running merge may be about to free space
+  for (int64_t looks = 0; !stopping() && !database.has_room_to_compact(grown_bytes()); ++looks) {
+    if (looks == next_merge) {
+      next_merge *= 4;
       log_warning("state: the compaction waits for free disk space", {{"free_bytes", database.free_bytes()}});
       merge_replaced_rows();
     }

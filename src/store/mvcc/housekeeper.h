@@ -85,6 +85,7 @@ class Housekeeper {
   std::chrono::steady_clock::time_point last_write_;
   std::chrono::steady_clock::time_point next_look_at_room_;
   std::chrono::steady_clock::time_point next_cut_;  // of blocks, during a compaction
+  uint64_t last_excess_bytes_ = 0;                  // Compaction::excess_bytes()
   uint64_t bytes_before_compaction_ = 0;            // Database::live_bytes()
 
   std::atomic<bool> stop_{false};
