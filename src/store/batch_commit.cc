@@ -9,7 +9,8 @@ namespace {
 // and are rarely written again.
 constexpr size_t kMaxDeletedInCache = 4096;
 // Until its end is flushed, a crash makes the next start undo and repeat a batch. That takes its disk space twice more.
-constexpr size_t kPiecesOfFlushedBatch = 4;
+// So one of this size is flushed at once.
+constexpr size_t kFlushedBatchBytes = 16 << 20;
 
 }  // namespace
 
@@ -62,7 +63,7 @@ Status Batch::write() {
   if (!counts_have_work.ok()) return counts_have_work.status();
   const size_t changes = changes_.size() + (pieces_ ? pieces_->changes : 0);
   if (pieces_) context_.published->resume();
-  const bool was_very_large = pieces_ && bytes_ >= kPiecesOfFlushedBatch * context_.piece_bytes;
+  const bool was_very_large = pieces_ && bytes_ >= kFlushedBatchBytes;
   pieces_.reset();
   listener_.committed(*sealed_, compact_revision_, changes + bytes_ / kBytesPerCountedChange, *counts_have_work);
   return was_very_large ? context_.database->begin_flush() : Status();

@@ -274,9 +274,13 @@ class DiskFull(unittest.TestCase):
 
     def test_a_compaction_that_does_not_fit_waits_for_room(self):
         member = self.fill_between_heartbeats("--keep-data-format")  # which needs a record for each survivor
+        disk = Path(member.data_dir).parent
+        self.resize(disk, 2000)
+        member.call("/v3/maintenance/defragment", {}, timeout=120)  # so that no merge of head is due
+        self.resize(disk, 400)
         compact(member, physical=False)
         until(lambda: "the compaction waits" in member.log(), what="a pause")
-        self.resize(Path(member.data_dir).parent, 2000)
+        self.resize(disk, 2000)
         until(lambda: metric(member, "etcd_debugging_mvcc_db_compaction_last"), what="the end of the compaction")
         self.assertNotIn("kvd: stopped", member.log())
 

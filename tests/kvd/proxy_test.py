@@ -251,6 +251,7 @@ class Proxy(ProxyCase):
         keys = {"key": b64("taken/"), "range_end": b64("taken0"), "count_only": True}
         until(lambda: member.call("/v3/kv/range", keys, timeout=60).get("count") == "10", what="all contenders are in the queue")
         lock(field(1, b"free") + b"\x10\x0b", timeout=120)
+        until(lambda: any(one.done() for one in contenders), what="the answer to the holder")
         self.assertEqual(sum(one.cancel() for one in contenders), 9)
 
     def test_short_deadlines_do_not_keep_the_proxy_at_a_member_that_never_answers(self):

@@ -191,8 +191,11 @@ void Housekeeper::look_after_counts() {
 void Housekeeper::merge_replaced_rows() {
   cancel_merge_ = false;
   if (stop_.load()) return;
-  if (const Status merged = parts_.database.defragment(cancel_merge_); !merged.ok() && !stopping())
-    log_warning(merged.text());
+  const Database& database = parts_.database;
+  // The flushes of a defragmentation can start a merge of head, which can't be stopped.
+  const bool head_fits = database.property(database.head(), "rocksdb.live-sst-files-size") < database.free_bytes();
+  const Status merged = head_fits ? database.defragment(cancel_merge_) : database.flush();
+  if (!merged.ok() && !stopping()) log_warning(merged.text());
 }
 
 // A member whose own files fill its disk can't start again.
