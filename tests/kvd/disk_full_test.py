@@ -318,8 +318,13 @@ class DiskFull(unittest.TestCase):
             reader.socket.settimeout(120)
             reader.request(1, head("/etcdserverpb.KV/RangeStream", **GRPC), message(field(1, b"\0") + field(2, b"\0")))
             next(kind for kind, _ in reader.frames() if kind == DATA)
-        member.call("/v3/maintenance/defragment", {}, timeout=120)
-        self.assertLess(sum(table.stat().st_size for table in Path(member.data_dir).glob("state/*.sst")), 32 << 20)
+
+        def is_small():
+            """The last reader may still be making a piece, which keeps files."""
+            member.call("/v3/maintenance/defragment", {}, timeout=120)
+            return int(member.call("/v3/maintenance/status", {}, timeout=120)["dbSize"]) < 32 << 20
+
+        until(is_small, seconds=40, what="a small state")  # the member closes such readers after a minute
 
     def test_another_program_takes_the_last_byte_of_the_disk(self):
         disk = self.small_disk(96)
