@@ -326,7 +326,10 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
   }
 
   if (!for_reading) {
-    for (auto* family : handles) database->table_sizes_->load(*db, family);
+    for (auto* family : handles) {
+      // History has most of the tables, and only a quota needs their sizes.
+      if (options.has_quota || family != database->history()) database->table_sizes_->load(*db, family);
+    }
   }
   database->least_free_bytes_ = options.least_free_bytes;
   database->has_quota_ = options.has_quota;

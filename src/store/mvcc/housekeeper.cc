@@ -200,7 +200,7 @@ void Housekeeper::merge_replaced_rows() {
 
 // A member whose own files fill its disk can't start again.
 void Housekeeper::wait_for_room() {
-  // One that removes more than it writes is the way to get room.
+  // A compaction that removes more than it writes is the way to get room.
   const uint64_t excess = compaction_.excess_bytes();
   if (excess <= std::exchange(last_excess_bytes_, excess) || last_write_ < next_look_at_room_) return;
   next_look_at_room_ = last_write_ + 10ms;
