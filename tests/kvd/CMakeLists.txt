@@ -22,9 +22,10 @@ add_test(NAME kvd_file_limit COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURC
 set_tests_properties(kvd_file_limit PROPERTIES TIMEOUT 600)
 
 # Bad disks: full ones, and ones that fail.
-add_test(NAME kvd_disk_full COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/disk_full_test.py
-         $<TARGET_FILE:kvd>)
-set_tests_properties(kvd_disk_full PROPERTIES TIMEOUT 900)
+foreach(name disk_cluster disk_full disk_headroom)
+  add_test(NAME kvd_${name} COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/${name}_test.py $<TARGET_FILE:kvd>)
+  set_tests_properties(kvd_${name} PROPERTIES TIMEOUT 900)
+endforeach()
 set(own_network ${PROJECT_SOURCE_DIR}/tests/harness/own-network)
 # A sanitizer's runtime must be loaded before the preloaded shim, and it uses extra memory.
 if(NOT KVD_SANITIZE)
@@ -54,7 +55,7 @@ if(NOT KVD_SANITIZE)
   add_test(NAME kvd_io_error COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/io_error_test.py
            $<TARGET_FILE:kvd> $<TARGET_FILE:kvd_fault_shim>)
   set_tests_properties(kvd_io_error PROPERTIES TIMEOUT 300)
-  set_tests_properties(kvd_disk_full PROPERTIES ENVIRONMENT KVD_TEST_SHIM=$<TARGET_FILE:kvd_fault_shim>)
+  set_tests_properties(kvd_disk_cluster PROPERTIES ENVIRONMENT KVD_TEST_SHIM=$<TARGET_FILE:kvd_fault_shim>)
 endif()
 
 add_test(NAME kvd_scheduled_backups COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/scheduled_backups_test.py

@@ -1,0 +1,170 @@
+#!/usr/bin/env python3
+"""A member's own work does not fill its disk: merges, deletions, compactions and long reads.
+
+usage: disk_headroom_test.py KVD
+"""
+import contextlib
+import os
+import shutil
+import signal
+import unittest
+import urllib.error
+import urllib.request
+from pathlib import Path
+
+from disk_case import KVD, NO_SPACE, NO_SPACE_SEEN, SMALL_MEMTABLES, DiskCase, compact, metric, put_all, random_text
+from http2 import DATA, GRPC, Connection, field, head, message
+from kvd_process import Member, Refused, b64, until
+
+
+class Headroom(DiskCase):
+    def test_a_defragmentation_that_does_not_fit_leaves_the_member_running(self):
+        disk = self.small_disk(256)
+        member = self.run_member(Member(KVD, "m0", os.path.join(disk, "data"), self.directory + "/log"))
+        until(member.serves)
+        for number in range(40):
+            self.acknowledged[f"k{number}"] = os.urandom(300_000).hex()
+            member.put(f"k{number}", self.acknowledged[f"k{number}"], timeout=60)
+        member.call("/v3/maintenance/defragment", {}, timeout=120)
+        member.end(signal.SIGTERM)
+        until(member.start().serves)
+        self.resize(disk, (shutil.disk_usage(disk).used >> 20) + 12)
+        with self.assertRaisesRegex(Refused, "needs more free space"):
+            member.call("/v3/maintenance/defragment", {}, timeout=120)
+        self.assertGreater(shutil.disk_usage(disk).free, 6 << 20, "the unfinished table is deleted")
+        self.nothing_is_lost(member)
+        self.resize(disk, 256)
+        member.call("/v3/maintenance/defragment", {}, timeout=120)
+        self.assertNotIn("kvd: stopped", member.log())
+
+    def fill_with_scattered_keys(self, key_bytes, value_bytes, **options):
+        """Each merge rewrites all of them."""
+        return self.fill_by(lambda member: put_all(member, [(random_text(key_bytes), random_text(value_bytes)) for _ in range(100)]), **options)
+
+    def fill_by(self, write, megabytes=160, flags=()):
+        disk = self.small_disk(megabytes)
+        member = self.run_member(Member(KVD, "m0", os.path.join(disk, "data"), self.directory + "/log", flags))
+        until(member.serves)
+
+        def is_full():
+            with self.assertRaisesRegex(Refused, NO_SPACE):
+                while True:
+                    write(member)
+            return NO_SPACE_SEEN in member.log()
+
+        until(is_full)
+        self.assertGreater(shutil.disk_usage(disk).used, 32 << 20)
+        return member
+
+    def expect_room_for_a_merge_of_everything(self, member):
+        member.call("/v3/maintenance/defragment", {}, timeout=120)
+        self.assertNotIn("kvd: stopped", member.log())
+
+    def test_a_disk_that_clients_have_filled_has_room_for_merges(self):
+        self.expect_room_for_a_merge_of_everything(self.fill_with_scattered_keys(16, 2000))
+
+    def test_and_for_deleting_long_keys(self):
+        member = self.fill_with_scattered_keys(4000, 0)
+        deleted = member.call("/v3/kv/deleterange", {"key": "AA==", "range_end": "AA=="}, timeout=120)
+        member.call("/v3/kv/compaction", {"revision": deleted["header"]["revision"], "physical": True}, timeout=120)
+        self.expect_room_for_a_merge_of_everything(member)
+        until(lambda: self.can_put(member, 1), what="a write")
+
+    def test_and_for_deleting_them_again_after_a_crash(self):
+        member = self.fill_with_scattered_keys(4000, 0, megabytes=384)
+        headroom = metric(member, "kvd_disk_headroom_bytes")
+        everything = {"key": "AA==", "range_end": "AA=="}
+        member.call("/v3/kv/deleterange", everything, timeout=120)
+        until(lambda: metric(member, "kvd_disk_headroom_bytes") > 1.3 * headroom, what="a flush of its first pieces")
+        member.end()
+        member.start()
+        until(member.has_applied_all)
+        compact(member, physical=True)
+        self.assertNotIn("kvs", member.call("/v3/kv/range", everything, timeout=120))
+        self.expect_room_for_a_merge_of_everything(member)
+
+    def test_and_for_deleting_directories(self):
+        def v2(member, method, path):
+            try:
+                urllib.request.urlopen(urllib.request.Request(f"http://127.0.0.1:{member.client}/v2/keys{path}", method=method), timeout=120).close()
+            except urllib.error.HTTPError as error:
+                raise Refused(error.read().decode()) from None
+
+        member = self.fill_by(lambda member: v2(member, "PUT", f"/d/{os.urandom(2000).hex()}?dir=true"), 240, SMALL_MEMTABLES)
+        v2(member, "DELETE", "/d?recursive=true")
+        self.expect_room_for_a_merge_of_everything(member)
+        until(lambda: self.can_put(member, 1), what="a write")
+
+    def fill_between_heartbeats(self, *flags):
+        """The values are compressed together. A compaction must write them again."""
+        value = random_text(3900)
+
+        def write(member):
+            put_all(member, [pair for i in range(64) for pair in ((random_text(9), value), (b64(str(i)), ""))])
+
+        return self.fill_by(write, 400, [*SMALL_MEMTABLES, *flags])
+
+    def test_and_for_compacting_values_that_were_compressed_together(self):
+        member = self.fill_between_heartbeats()
+        before = shutil.disk_usage(member.data_dir).used
+        compact(member, physical=True)
+        until(lambda: shutil.disk_usage(member.data_dir).used < 1.5 * before, what="the end of the merges")
+        self.assertNotIn("kvd: stopped", member.log())
+
+    def test_a_compaction_that_does_not_fit_waits_for_room(self):
+        member = self.fill_between_heartbeats("--keep-data-format")  # which needs a record for each survivor
+        disk = Path(member.data_dir).parent
+        self.resize(disk, 2000)
+        member.call("/v3/maintenance/defragment", {}, timeout=120)  # so that no merge of head is due
+        self.resize(disk, 400)
+        compact(member, physical=False)
+        until(lambda: "the compaction waits" in member.log(), what="a pause")
+        self.resize(disk, 2000)
+        until(lambda: metric(member, "etcd_debugging_mvcc_db_compaction_last"), what="the end of the compaction")
+        self.assertNotIn("kvd: stopped", member.log())
+
+    def test_one_that_removes_most_of_history_does_not_wait(self):
+        disk = self.small_disk(400)
+        member = self.run_member(Member(KVD, "m0", disk + "/data", self.directory + "/log", SMALL_MEMTABLES))
+        until(member.serves)
+        for _ in range(200):
+            put_all(member, [(b64(str(i)) if i % 10 else random_text(9), random_text(3000)) for i in range(100)])
+        member.call("/v3/maintenance/defragment", {}, timeout=120)
+        Path(disk, "filler").write_bytes(bytes(shutil.disk_usage(disk).free - (22 << 20)))
+        compact(member, physical=True)
+        self.assertNotIn("the compaction waits", member.log())
+
+    def test_a_long_read_ends_when_the_disk_gets_short(self):
+        """It keeps the files of its moment."""
+        disk = self.small_disk(400)
+        member = self.run_member(Member(KVD, "m0", disk + "/data", self.directory + "/log", ["--max-txn-ops=20000"]))
+        until(member.serves)
+        for _ in range(5):
+            put_all(member, [(b64(str(number)), "") for number in range(20_000)])
+        Path(disk, "filler").write_bytes(bytes(shutil.disk_usage(disk).free - (30 << 20)))
+        until(lambda: NO_SPACE_SEEN in member.log())
+        finds_nothing = {"request_range": {"key": "AA==", "range_end": "AA==", "revision": 1}}
+        with self.assertRaisesRegex(Refused, "the read takes too long"):
+            member.call("/v3/kv/txn", {"success": [finds_nothing] * 10_000}, timeout=60)
+
+    def test_unread_range_streams_keep_no_old_values_on_the_disk(self):
+        member = self.run_member(Member(KVD, "m0", self.directory + "/data", self.directory + "/log"))
+        until(member.serves)
+        for _ in range(8):
+            for first in range(0, 2000, 100):
+                put_all(member, [(b64(str(first + i)), b64("v" * 3900)) for i in range(100)])
+            reader = self.enterContext(contextlib.closing(Connection(member.client)))
+            reader.socket.settimeout(120)
+            reader.request(1, head("/etcdserverpb.KV/RangeStream", **GRPC), message(field(1, b"\0") + field(2, b"\0")))
+            next(kind for kind, _ in reader.frames() if kind == DATA)
+
+        def is_small():
+            """The last reader may still be making a piece, which keeps files."""
+            member.call("/v3/maintenance/defragment", {}, timeout=120)
+            return int(member.call("/v3/maintenance/status", {}, timeout=120)["dbSize"]) < 32 << 20
+
+        until(is_small, seconds=40, what="a small state")  # the member closes such readers after a minute
+
+
+if __name__ == "__main__":
+    unittest.main()
