@@ -214,8 +214,12 @@ class Crowds(OneMember):
         self.member.end(signal.SIGTERM)
         until(self.member.start().serves)
         token = self.enable_authentication()
-        while self.metric("\nkvd_client_memory_bytes") < (BUDGET_MIB << 20) / 2 * 0.55:
-            self.open_watch_streams(1, "a", "b" * 4000, copies=14)
+        while (held := self.metric("\nkvd_client_memory_bytes")) < (BUDGET_MIB << 20) / 2 * 0.55:
+            for _ in range(40):
+                self.open_watch_streams(1, "a", "b" * 4000, copies=14)
+            # The metric is up to a quarter of a second old. This loop could make memory short in that time.
+            until(lambda: self.metric("\nkvd_client_memory_bytes") > held + 30 * 56_000, what="they count")
+        self.assertNotIn("a client that has not logged in", self.member.log())
         watch = message(field(1, field(1, b"/big/") + field(2, b"/big0") + since_then))
         self.connect().request(1, head("/etcdserverpb.Watch/Watch", token=token, **GRPC), watch, end=False)
         until(lambda: "a client that has not logged in" in self.member.log(), seconds=60, what="strangers are closed")
@@ -245,13 +249,7 @@ class Crowds(OneMember):
         for _ in range(200):
             self.open_watch_streams(8, "a", "b" * 4000, copies=14)
         until(lambda: "a client that has not logged in" in member.log(), seconds=60, what="strangers are closed")
-
-        def watchers():
-            # This request is a stranger's too, and may be closed while its answer waits.
-            with contextlib.suppress(OSError, http.client.HTTPException):
-                return [self.metric("\netcd_debugging_mvcc_watcher_total")]
-
-        self.assertEqual(until(watchers, what="the metrics"), [600])
+        self.assertEqual(self.metric("\netcd_debugging_mvcc_watcher_total"), 600)
 
     def test_freed_memory_is_returned_at_once_near_the_budget(self):
         self.member.end()

@@ -1,11 +1,11 @@
 """A test case with one member that has a small memory budget. Takes the path of kvd from the command line."""
 import contextlib
+import http.client
 import os
 import re
 import sys
 import tempfile
 import unittest
-import urllib.request
 from pathlib import Path
 
 from http2 import GRPC, Connection, head, message
@@ -55,8 +55,16 @@ class OneMember(unittest.TestCase):
 
     def metric(self, pattern):
         """The sum of the series that match."""
-        with urllib.request.urlopen(f"http://127.0.0.1:{self.member.client}/metrics", timeout=60) as page:
-            return sum(map(float, re.findall(pattern + r".* (\S+)\n", page.read().decode())))
+
+        def page():
+            # While memory is short, this request may be closed like any other of its host.
+            with contextlib.suppress(ConnectionResetError, BrokenPipeError, http.client.IncompleteRead):
+                with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.member.client, 60)) as connection:
+                    connection.request("GET", "/metrics")
+                    answer = connection.getresponse()
+                    return answer.status == 200 and answer.read().decode()
+
+        return sum(map(float, re.findall(pattern + r".* (\S+)\n", until(page, what="the metrics"))))
 
     def send_unread(self, path, bodies, compressed=False):
         """Makes a call for each body, all on one connection, and reads no answer."""
