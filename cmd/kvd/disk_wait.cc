@@ -19,6 +19,8 @@ namespace kvd {
 namespace {
 
 constexpr uint64_t kLeastBytes = 1 << 20;
+constexpr const char* kStartedVariable = "_KVD_HAS_STARTED";
+constexpr const char* kRestartedVariable = "_KVD_HAS_RESTARTED";
 
 // The free space for the directory or, if it doesn't exist yet, for the nearest one above it.
 std::optional<kv::server::DiskRoom> room_for(const std::string& directory) {
@@ -50,6 +52,16 @@ std::optional<Shortage> find_shortage(const kv::server::MemberOptions& member) {
   return std::nullopt;
 }
 
+bool remove_tables(const std::string& data_dir) {
+  const kv::Result<bool> removed = kv::server::remove_unused_tables(data_dir);
+  if (!removed.ok()) {
+    kv::log_warning("can't remove unfinished tables", {{"error", removed.status().text()}});
+    return false;
+  }
+  if (*removed) kv::log_warning("the disk is full: removed unfinished tables", {{"data_dir", data_dir}});
+  return *removed;
+}
+
 }  // namespace
 
 int wait_for_room(const kv::server::MemberOptions& member, const sigset_t& stop_signals) {
@@ -57,6 +69,8 @@ int wait_for_room(const kv::server::MemberOptions& member, const sigset_t& stop_
   // A signal may have arrived while the process began anew.
   const timespec at_once{};
   if (const int signal = sigtimedwait(&stop_signals, nullptr, &at_once); signal > 0) return signal;
+  // A flush that has just failed would probably fail again in the space of its own tables.
+  int seconds_until_tables = std::getenv(kRestartedVariable) != nullptr ? 60 : 0;
   for (bool told = false;;) {
     const auto shortage = find_shortage(member);
     if (!shortage) {
@@ -67,6 +81,7 @@ int wait_for_room(const kv::server::MemberOptions& member, const sigset_t& stop_
       kv::log_warning("the disk is full: removed unfinished snapshots and backups", {{"data_dir", data_dir}});
       continue;
     }
+    if (seconds_until_tables-- == 0 && remove_tables(data_dir)) continue;
     if (!std::exchange(told, true)) {
       kv::log_error("the disk is full: waiting for free space before starting",
                     {{"directory", shortage->directory},
@@ -77,8 +92,6 @@ int wait_for_room(const kv::server::MemberOptions& member, const sigset_t& stop_
     if (const int signal = sigtimedwait(&stop_signals, nullptr, &second); signal > 0) return signal;
   }
 }
-
-constexpr const char* kStartedVariable = "_KVD_HAS_STARTED";
 
 bool has_started_before() { return std::getenv(kStartedVariable) != nullptr; }
 
@@ -95,6 +108,7 @@ void begin_anew(char* const* argv, bool has_started) {
   if (close_range(3, ~0U, CLOSE_RANGE_CLOEXEC) != 0) {
     for (int fd = 3; fd < 1 << 16; ++fd) fcntl(fd, F_SETFD, FD_CLOEXEC);
   }
+  setenv(kRestartedVariable, "1", 1);
   if (has_started) setenv(kStartedVariable, "1", 1);
   execv("/proc/self/exe", argv);
   std::perror("kvd: can't restart");

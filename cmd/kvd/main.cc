@@ -332,6 +332,7 @@ int run(kvd::Config config, char* const* argv) {
     if (watchdog_ms > 0) kvd::tell_service_manager("WATCHDOG=1");
     stop = wait_for_stop(config, signals, !ready ? 10 : watchdog_ms > 0 ? watchdog_ms : -1);
   }
+  kill(getpid(), stop);  // it stays pending, in case a full disk makes the process begin anew meanwhile
   kvd::tell_service_manager("STOPPING=1");
   kv::log_info("stopping", {{"signal", stop == SIGTERM ? "SIGTERM" : "SIGINT"}});
   (*serving)->stop(kDrainMs, kHandOverMs);

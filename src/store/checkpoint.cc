@@ -7,6 +7,7 @@
 #include <cstring>
 #include <filesystem>
 #include <memory>
+#include <set>
 #include <utility>
 
 #include "base/system/files.h"
@@ -62,6 +63,20 @@ Result<StateInfo> Store::inspect(const std::string& path) {
   const Result<std::unique_ptr<Database>> database = Database::open_for_reading(path);
   if (!database.ok()) return database.status();
   return read_state_info(**database);
+}
+
+Result<std::vector<std::string>> Store::unused_tables(const std::string& path) {
+  const Result<std::unique_ptr<Database>> database = Database::open_for_reading(path);
+  if (!database.ok()) return database.status();
+  std::set<std::string> used;
+  for (const std::string& table : (*database)->table_paths()) used.insert(std::filesystem::path(table).filename());
+  std::vector<std::string> names, unused;
+  KV_RETURN_IF_ERROR(list_directory(path, &names));
+  for (const std::string& name : names) {
+    const bool is_table = name.ends_with(".sst") && name.find_first_not_of("0123456789") == name.size() - 4;
+    if (is_table && !used.contains(name)) unused.push_back(path + "/" + name);
+  }
+  return unused;
 }
 
 }  // namespace kv::store

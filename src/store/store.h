@@ -267,8 +267,7 @@ class Store : public LeaseHoldings {
   // Rewrites all tables, so that the space of what was deleted, overwritten or compacted is free at once, not after
   // some later compaction. Takes long (all live data is read and written once) and needs as much free disk as the
   // largest level meanwhile; reading and applying continue. Stops soon after `cancel` becomes true: Canceled, and what
-  // was done by then is kept. FailedPrecondition: it has set `cancel` itself, before the disk was full. One call at a
-  // time.
+  // was done by then is kept. FailedPrecondition: some tables were left as they are, for lack of disk space.
   virtual Status defragment(std::atomic<bool>& cancel) = 0;
 
   // The table files that the state uses now. A merge may replace and delete any of them at any time.
@@ -291,6 +290,9 @@ class Store : public LeaseHoldings {
   // What the state in the directory `path` holds. It must not be open for writing. Writes nothing. DataLoss when files
   // are missing or have the wrong size; their contents are checked when they are read. NotFound: no such directory.
   static Result<StateInfo> inspect(const std::string& path);
+  // The tables in that directory which the state does not use: an interrupted flush or merge has left them, and open()
+  // would delete them. Otherwise as inspect().
+  static Result<std::vector<std::string>> unused_tables(const std::string& path);
 
   // ---- replacing the state ----
 

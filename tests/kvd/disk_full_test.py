@@ -285,18 +285,46 @@ class DiskFull(DiskCase):
         member = self.run_member(Member(KVD, "m0", str(data), self.directory + "/log"))
         until(member.serves)
         self.put(member, 0)
+        member.call("/v3/maintenance/defragment", {}, timeout=120)  # so that the state has tables
         operators = [data / "snapshots/monday.db", data / "backup/monday.db", data / "backup/20260105/kvd.db"]
         for file in operators:
             file.parent.mkdir(exist_ok=True)
             file.write_text("precious")
-        for leftover in "snapshots/incoming/state", "snapshots/outgoing-0000000000000001", "backup/1":
+        for leftover in "snapshots/incoming/state", "snapshots/outgoing-0000000000000001", "backup/1", "state":
             member.end()
-            (data / leftover).mkdir(parents=True)
-            self.fill(data / leftover, "000009.sst")
+            (data / leftover).mkdir(parents=True, exist_ok=True)
+            self.fill(data / leftover, "009999.sst")
             member.start()
             until(member.serves, what=f"a start in spite of {leftover}")
         self.assertEqual([file.read_text() for file in operators], ["precious"] * 3)
         self.nothing_is_lost(member)
+
+    def test_it_keeps_the_tables_that_a_damaged_manifest_has_lost(self):
+        disk = self.small_disk(96)
+        flags = ["--snapshot-count=20", "--snapshot-catchup-entries=10"]
+        member = self.run_member(Member(KVD, "m0", disk + "/data", self.directory + "/log", flags))
+        until(member.serves)
+        manifest, = Path(disk, "data/state").glob("MANIFEST-*")
+        member.call("/v3/maintenance/defragment", {}, timeout=120)
+        old = {path: path.read_bytes() for path in [manifest, *manifest.parent.glob("*.sst")]}
+        flushes = set()
+
+        def log_was_cut():
+            """Each cut follows a flush."""
+            member.put("k", "v", timeout=60)
+            flushes.add(manifest.stat().st_size)
+            return len(flushes) > 20
+
+        until(log_was_cut)
+        member.end(signal.SIGTERM)
+        for path, content in old.items():
+            path.write_bytes(content)
+        tables = set(manifest.parent.glob("*.sst"))
+        self.fill(disk)
+        member.start()
+        until(lambda: "waiting for free space" in member.log())
+        self.assertIn("the state is damaged", member.log())
+        self.assertEqual(set(manifest.parent.glob("*.sst")), tables)
 
     def test_but_it_leaves_the_files_of_a_member_that_runs(self):
         data = Path(self.small_disk(96)) / "data"
@@ -306,6 +334,16 @@ class DiskFull(DiskCase):
         second = self.run_member(Member(KVD, "m0", str(data), self.directory + "/second-log"))
         until(lambda: "waiting for free space" in second.log())
         self.assertTrue(os.path.exists(filler))
+
+    def test_a_signal_just_before_the_restart_is_not_lost(self):
+        disk = self.small_disk(96)
+        member = self.run_member(Member(KVD, "m0", disk + "/data", self.directory + "/log", ["--min-free-bytes=0"]))
+        until(member.serves)
+        self.fill(disk)
+        with futures.ThreadPoolExecutor(1) as writer:
+            writer.submit(all, (self.can_put(member, number) for number in range(5000)))
+            until(lambda: "kvd: stopped" in member.log())
+            self.assertEqual(member.end(signal.SIGTERM), 0)
 
     def test_waiting_for_room_ends_by_a_signal(self):
         disk = self.small_disk(16)

@@ -114,13 +114,19 @@ class Headroom(DiskCase):
     def test_a_compaction_that_does_not_fit_waits_for_room(self):
         member = self.fill_between_heartbeats("--keep-data-format")  # which needs a record for each survivor
         disk = Path(member.data_dir).parent
-        self.resize(disk, 2000)
-        member.call("/v3/maintenance/defragment", {}, timeout=120)  # so that no merge of head is due
-        self.resize(disk, 400)
         compact(member, physical=False)
         until(lambda: "the compaction waits" in member.log(), what="a pause")
+
+        def has_ended():
+            return metric(member, "etcd_debugging_mvcc_db_compaction_last")
+
+        for _ in range(2):  # each start lets it take a part of the rest
+            member.end()
+            pauses = member.log().count("the compaction waits")
+            until(member.start().has_applied_all)
+            until(lambda: member.log().count("the compaction waits") > pauses or has_ended(), what="the next pause")
         self.resize(disk, 2000)
-        until(lambda: metric(member, "etcd_debugging_mvcc_db_compaction_last"), what="the end of the compaction")
+        until(has_ended)
         self.assertNotIn("kvd: stopped", member.log())
 
     def test_one_that_removes_most_of_history_does_not_wait(self):
@@ -133,6 +139,22 @@ class Headroom(DiskCase):
         Path(disk, "filler").write_bytes(bytes(shutil.disk_usage(disk).free - (22 << 20)))
         compact(member, physical=True)
         self.assertNotIn("the compaction waits", member.log())
+
+    def test_a_defragmentation_makes_room_for_the_keys_by_dropping_history(self):
+        disk = self.small_disk(400)
+        member = self.run_member(Member(KVD, "m0", disk + "/data", self.directory + "/log", SMALL_MEMTABLES))
+        until(member.serves)
+        value = random_text(3000)
+        for _ in range(130):
+            put_all(member, [(random_text(9), value) for _ in range(100)])
+        for _ in range(60):
+            put_all(member, [(b64("k"), random_text(1_000_000))])
+        member.call("/v3/maintenance/defragment", {}, timeout=120)
+        member.end(signal.SIGTERM)
+        until(member.start().serves)
+        compact(member, physical=True)
+        Path(disk, "filler").write_bytes(bytes(shutil.disk_usage(disk).free - (25 << 20)))
+        self.expect_room_for_a_merge_of_everything(member)
 
     def test_a_long_read_ends_when_the_disk_gets_short(self):
         """It keeps the files of its moment."""
@@ -164,6 +186,75 @@ class Headroom(DiskCase):
             return int(member.call("/v3/maintenance/status", {}, timeout=120)["dbSize"]) < 32 << 20
 
         until(is_small, seconds=40, what="a small state")  # the member closes such readers after a minute
+
+
+class WithoutHeadroom(DiskCase):
+    """Another program has taken it, and a merge of all keys is due."""
+
+    def setUp(self):
+        super().setUp()
+        disk = self.small_disk(400)
+        self.member = member = self.run_member(Member(KVD, "m0", disk + "/data", self.directory + "/log", SMALL_MEMTABLES))
+        until(member.serves)
+        value = random_text(3000)
+        for first in range(0, 20_000, 100):
+            put_all(member, [(b64(f"{number:05}"), value) for number in range(first, first + 100)])
+        self.defragment()
+        member.end(signal.SIGTERM)
+        until(member.start().serves)
+        self.filler = Path(disk, "filler")
+        self.filler.write_bytes(bytes(shutil.disk_usage(disk).free - (30 << 20)))
+        for number in range(9):  # each stop writes a table that spans all keys
+            self.delete(f"0000{number}", "")
+            self.delete(f"1999{number}", "")
+            self.assertEqual(member.end(signal.SIGTERM), 0)
+            until(member.start().has_applied_all)
+        until(lambda: metric(member, "kvd_store_abandoned_merges_total"), what="an attempt to merge")
+
+    def tearDown(self):
+        self.assertNotIn("kvd: stopped", self.member.log())
+        self.assertNotIn("failed to change", self.member.log())
+
+    def defragment(self):
+        self.member.call("/v3/maintenance/defragment", {}, timeout=120)
+
+    def delete(self, key, end):
+        def is_done():
+            with contextlib.suppress(Refused):  # a merge is trying just now
+                return self.member.call("/v3/kv/deleterange", {"key": b64(key), "range_end": b64(end)}, timeout=120)
+
+        until(is_done)
+
+    def hash_of_keys(self):
+        return hash(tuple(str(self.member.call("/v3/kv/range", {"key": b64(f"{n:02}"), "range_end": b64(f"{n:02}z")}, timeout=120)["kvs"])
+                          for n in range(20)))
+
+    def add_tables(self):
+        """At least five."""
+        with self.assertRaisesRegex(Refused, "needs more free space"):
+            self.defragment()
+
+    def tables(self):
+        return len(list(Path(self.member.data_dir, "state").glob("*.sst")))
+
+    def test_the_member_goes_on_and_merges_when_there_is_room(self):
+        before = self.hash_of_keys()
+        until(lambda: self.add_tables() or self.tables() > 60, seconds=300, what="more tables than RocksDB would allow")
+        self.member.end()
+        until(self.member.start().has_applied_all)
+        self.add_tables()
+        self.assertEqual(self.hash_of_keys(), before)
+        self.filler.unlink()
+        until(lambda: self.tables() < 30, what="the merge")
+        self.assertEqual(self.hash_of_keys(), before)
+        until(lambda: self.can_put(self.member, 0), what="a write")
+        self.assertEqual(self.member.end(signal.SIGTERM), 0)
+
+    def test_deleting_keys_is_a_way_out(self):
+        self.delete("01", "2")
+        compact(self.member, physical=True)
+        self.defragment()
+        until(lambda: self.can_put(self.member, 0), what="a write")
 
 
 if __name__ == "__main__":

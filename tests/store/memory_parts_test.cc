@@ -6,7 +6,7 @@
 
 #include "base/random.h"
 #include "store/files/encoding.h"
-#include "store/files/entry_tree.h"
+#include "store/memtable/entry_tree.h"
 #include "store/mvcc/head_cache.h"
 
 namespace kv::store {

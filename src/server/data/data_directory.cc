@@ -16,7 +16,9 @@
 #include "base/system/access.h"
 #include "base/system/files.h"
 #include "server/data/etcd_data.h"
+#include "server/data/known_commit.h"
 #include "server/snapshots/snapshot_files.h"
+#include "store/store.h"
 
 namespace kv::server {
 namespace {
@@ -133,6 +135,38 @@ Status check_log_is_not_shared(const std::string& data_dir) {
               "/log a symbolic link to that. If it replaces the original, delete the link " + owner + "/log"};
 }
 
+using Paths = Result<std::vector<std::string>>;
+
+Paths unfinished_copies(const std::string& data_dir) {
+  std::vector<std::string> paths = backup_checkpoints(backup_directory(data_dir));
+  const SnapshotPaths snapshots(data_dir);
+  std::ranges::move(snapshots.all_outgoing(), std::back_inserter(paths));
+  if (exists(snapshots.incoming())) paths.push_back(snapshots.incoming());
+  return paths;
+}
+
+Paths unused_tables(const std::string& data_dir) {
+  raft::LogStore::Options options;
+  options.path = data_dir + "/log";
+  options.read_only = true;
+  const auto log = raft::LogStore::open(options);
+  if (!log.ok()) return log.status();
+  const std::string state = current_state(data_dir);
+  KV_RETURN_IF_ERROR(check_log_continues_state(**log, state));
+  return store::Store::unused_tables(state);
+}
+
+Result<bool> remove_unless_in_use(const std::string& data_dir, Paths (*find)(const std::string&)) {
+  const int lock = ::open((data_dir + "/log/kvd.lock").c_str(), O_RDWR | O_CLOEXEC);
+  if (lock < 0) return false;
+  const absl::Cleanup unlock = [lock] { ::close(lock); };
+  if (::lockf(lock, F_TLOCK, 0) != 0) return false;
+  const Paths paths = find(data_dir);
+  if (!paths.ok()) return paths.status();
+  for (const std::string& path : *paths) KV_RETURN_IF_ERROR(remove_durably(path));
+  return !paths->empty();
+}
+
 }  // namespace
 
 // Any of these is created before a member knows its identity (docs/formats.md, "The data directory").
@@ -212,18 +246,9 @@ void claim_log(const std::string& data_dir) {
     log_warning("can't record which data directory the raft log belongs to", {{"error", written.text()}});
 }
 
-Result<bool> remove_leftovers(const std::string& data_dir) {
-  const int lock = ::open((data_dir + "/log/kvd.lock").c_str(), O_RDWR | O_CLOEXEC);
-  if (lock < 0) return false;
-  const absl::Cleanup unlock = [lock] { ::close(lock); };
-  if (::lockf(lock, F_TLOCK, 0) != 0) return false;
-  std::vector<std::string> paths = backup_checkpoints(backup_directory(data_dir));
-  const SnapshotPaths snapshots(data_dir);
-  std::ranges::move(snapshots.all_outgoing(), std::back_inserter(paths));
-  if (exists(snapshots.incoming())) paths.push_back(snapshots.incoming());
-  for (const std::string& path : paths) KV_RETURN_IF_ERROR(remove_durably(path));
-  return !paths.empty();
-}
+Result<bool> remove_leftovers(const std::string& data_dir) { return remove_unless_in_use(data_dir, unfinished_copies); }
+
+Result<bool> remove_unused_tables(const std::string& data_dir) { return remove_unless_in_use(data_dir, unused_tables); }
 
 std::vector<std::string> backup_checkpoints(const std::string& directory) {
   std::vector<std::string> names, paths;

@@ -34,6 +34,9 @@ bool has_log(const std::string& data_dir);
 // snapshot that it was fetching. Returns whether it found any. Does nothing while another process uses the directory.
 // Call it before this process opens the log.
 Result<bool> remove_leftovers(const std::string& data_dir);
+// The same for the tables of an interrupted flush or merge. It reads the log, and removes nothing from a state that is
+// too short for it.
+Result<bool> remove_unused_tables(const std::string& data_dir);
 
 // Where the copies for backups are made.
 inline std::string backup_directory(const std::string& data_dir) { return data_dir + "/backup"; }

@@ -31,13 +31,14 @@
 #include "store/files/buffered_scans.h"
 #include "store/files/errors.h"
 #include "store/files/flush_gate.h"
-#include "store/files/memtable.h"
-#include "store/files/room_watch.h"
+#include "store/files/merge_guard.h"
+#include "store/files/merge_pauses.h"
 #include "store/files/row_iterator.h"
 #include "store/files/store_metrics.h"
 #include "store/files/table_cuts.h"
 #include "store/files/table_sizes.h"
 #include "store/files/watched_files.h"
+#include "store/memtable/memtable.h"
 
 namespace kv::store {
 namespace {
@@ -102,6 +103,7 @@ rocksdb::ColumnFamilyOptions family_options(const StoreOptions& o, const std::sh
   cf.arena_block_size = std::clamp<size_t>(o.write_buffer_bytes / 64, 4 << 10, 1 << 20);
   cf.compression = rocksdb::kLZ4Compression;
   cf.level_compaction_dynamic_level_bytes = true;
+  cf.level0_stop_writes_trigger = MergePauses::kAnyNumberOfTables;
   cf.max_compaction_bytes = kMergeBytes;
   cf.sst_partitioner_factory = tables_with_few_long_keys();
   // Files with many deletions are rewritten soon, so that scans don't have to step over the tombstones for long.
@@ -220,7 +222,7 @@ uint64_t Database::live_bytes() const {
 }
 
 uint64_t Database::free_bytes() const {
-  const uint64_t on_disk = room_->free_bytes();
+  const uint64_t on_disk = free_disk_bytes(path());
   return on_disk - std::min(on_disk, unflushed_bytes());
 }
 
@@ -295,15 +297,15 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
   database->growing_tables_ = std::make_shared<GrowingTables>();
   database->table_sizes_ = std::make_shared<TableSizes>();
   database->flush_gate_ = std::make_shared<FlushGate>();
-  db_opts.listeners = {database->growing_tables_, database->table_sizes_, database->flush_gate_};
-  std::shared_ptr<rocksdb::FileSystem> files = std::make_shared<BufferedScans>(rocksdb::FileSystem::Default());
-  database->room_ = std::make_shared<RoomWatch>(options.path);
+  database->merge_pauses_ = std::make_shared<MergePauses>();
+  const auto merge_guard = std::make_shared<MergeGuard>(options.path);
+  db_opts.listeners = {database->growing_tables_, database->table_sizes_, database->flush_gate_,
+                       database->merge_pauses_, merge_guard};
+  const auto files = merge_guard->wrap(std::make_shared<BufferedScans>(rocksdb::FileSystem::Default()));
   const auto failed = [tell = options.disk_failed](Status status) {
     if (tell) tell(std::move(status));
   };
-  files = watch_files(std::move(files), options.path, "state: writing", failed,
-                      [room = database->room_](size_t bytes) { room->before_write(bytes); });
-  database->env_ = rocksdb::NewCompositeEnv(files);
+  database->env_ = rocksdb::NewCompositeEnv(watch_files(files, options.path, "state: writing", failed));
   db_opts.env = database->env_.get();
   const rocksdb::Status s = for_reading ? rocksdb::DB::OpenForReadOnly(db_opts, options.path, families, &handles, &db)
                                         : rocksdb::DB::Open(db_opts, options.path, families, &handles, &db);
@@ -326,6 +328,7 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
   }
 
   if (!for_reading) {
+    database->merge_pauses_->start(*db, handles);
     for (auto* family : handles) {
       // History has most of the tables, and only a quota needs their sizes.
       if (options.has_quota || family != database->history()) database->table_sizes_->load(*db, family);
@@ -384,6 +387,7 @@ Database::~Database() {
   if (flush_on_close_) {
     if (const Status flushed = flush(); !flushed.ok()) log_error("state: failed to close", {{"error", flushed.text()}});
   }
+  merge_pauses_->stop();
   for (auto* handle : handles_) {
     if (handle != nullptr) db_->DestroyColumnFamilyHandle(handle);
   }
@@ -567,19 +571,33 @@ Status Database::defragment(std::atomic<bool>& cancel) const {
     std::this_thread::sleep_for(std::chrono::milliseconds(10));
   }
   const absl::Cleanup next_one = [this] { is_defragmenting_ = false; };
-  room_->begin(&cancel);
   const Status rewritten = rewrite_tables(cancel);
-  const bool ran_short = room_->end();
   // This also deletes the unfinished tables of one that was stopped.
   const Status purged = wait_for_purge();
-  if (ran_short && rewritten.code() == Code::kCanceled) {
-    return {Code::kFailedPrecondition,
-            "state: the defragmentation was stopped before it filled the disk: it needs more free space"};
-  }
   return rewritten.ok() ? purged : rewritten;
 }
 
 Status Database::rewrite_tables(std::atomic<bool>& cancel) const {
+  std::vector<rocksdb::ColumnFamilyHandle*> without_room;
+  Status refusal;
+  uint64_t bytes_then = 0;
+  // The small families first: they finish at once, and by then the state's flush is done.
+  for (auto* family : {meta(), lease(), waypoints(), head(), history()}) {
+    const Status rewritten = rewrite_family(family, cancel);
+    if (rewritten.ok()) continue;
+    if (rewritten.code() != Code::kFailedPrecondition) return rewritten;
+    if (without_room.empty()) bytes_then = live_bytes();
+    without_room.push_back(family);
+    refusal = rewritten;
+  }
+  // The later ones may have made room.
+  if (live_bytes() >= bytes_then) return refusal;
+  KV_RETURN_IF_ERROR(wait_for_purge());
+  for (auto* family : without_room) KV_RETURN_IF_ERROR(rewrite_family(family, cancel));
+  return {};
+}
+
+Status Database::rewrite_family(rocksdb::ColumnFamilyHandle* family, std::atomic<bool>& cancel) const {
   rocksdb::CompactRangeOptions options;
   // RocksDB's own compactions, which keep writes from stalling, continue beside it, and it takes one thread.
   options.exclusive_manual_compaction = false;
@@ -588,22 +606,22 @@ Status Database::rewrite_tables(std::atomic<bool>& cancel) const {
   options.bottommost_level_compaction = rocksdb::BottommostLevelCompaction::kForceOptimized;
   options.canceled = &cancel;
   options.allow_write_stall = true;  // other flushes wait for its own
-  // The small families first: they finish at once, and by then the state's flush is done.
-  for (auto* family : {meta(), lease(), waypoints(), head(), history()}) {
-    KV_RETURN_IF_ERROR(flush());  // waits until one more does not stall writes
-    rocksdb::WriteBatch in_each_family;
-    for (auto* one : handles_) in_each_family.Delete(one, "");  // no row has that name
-    rocksdb::WriteOptions without_wal;
-    without_wal.disableWAL = true;
-    flush_gate_->close();
-    rocksdb::Status s = db_->Write(without_wal, &in_each_family);
-    flush_gate_->open_at_own_flush();
-    if (s.ok()) s = db_->CompactRange(options, family, nullptr, nullptr);
-    flush_gate_->open();
-    if (s.IsIncomplete() || cancel.load()) return {Code::kCanceled, "state: the defragmentation was stopped"};
-    if (!s.ok()) return from_rocksdb(s, "state: defragmenting");
+  KV_RETURN_IF_ERROR(flush());       // waits until one more does not stall writes
+  rocksdb::WriteBatch in_each_family;
+  for (auto* one : handles_) in_each_family.Delete(one, "");  // no row has that name
+  rocksdb::WriteOptions without_wal;
+  without_wal.disableWAL = true;
+  flush_gate_->close();
+  rocksdb::Status s = db_->Write(without_wal, &in_each_family);
+  flush_gate_->open_at_own_flush();
+  if (s.ok()) s = db_->CompactRange(options, family, nullptr, nullptr);
+  flush_gate_->open();
+  if (s.IsIncomplete() || cancel.load()) return {Code::kCanceled, "state: the defragmentation was stopped"};
+  if (is_abandoned_merge(s)) {
+    return {Code::kFailedPrecondition,
+            "state: the defragmentation was stopped before it filled the disk: it needs more free space"};
   }
-  return {};
+  return from_rocksdb(s, "state: defragmenting");
 }
 
 Status Database::wait_for_purge() const {

@@ -25,7 +25,7 @@
 namespace kv::store {
 
 class FlushGate;
-class RoomWatch;
+class MergePauses;
 class TableSizes;
 
 class Database {
@@ -142,6 +142,7 @@ class Database {
   Status flush_when_full(const rocksdb::WriteBatch& batch) const;
 
   Status rewrite_tables(std::atomic<bool>& cancel) const;
+  Status rewrite_family(rocksdb::ColumnFamilyHandle* family, std::atomic<bool>& cancel) const;
   // Returns when the files that finished compactions replaced are gone from the disk.
   Status wait_for_purge() const;
 
@@ -160,7 +161,7 @@ class Database {
   std::shared_ptr<GrowingTables> growing_tables_;
   std::shared_ptr<TableSizes> table_sizes_;
   std::shared_ptr<FlushGate> flush_gate_;
-  std::shared_ptr<RoomWatch> room_;
+  std::shared_ptr<MergePauses> merge_pauses_;
   std::unique_ptr<rocksdb::DB> db_;
   rocksdb::ColumnFamilyHandle* handles_[kFamilies] = {};
   uint64_t empty_memtable_bytes_[kFamilies] = {};

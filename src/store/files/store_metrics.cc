@@ -16,6 +16,8 @@ StoreMetrics make_metrics() {
       .ranges = metrics.counter("etcd_mvcc_range_total", "Total number of ranges seen by this member."),
       .txns = metrics.counter("etcd_mvcc_txn_total", "Total number of txns seen by this member."),
       .failed_reads = metrics.counter("kvd_store_failed_reads_total", "Reads of tables that met damage or an error."),
+      .abandoned_merges =
+          metrics.counter("kvd_store_abandoned_merges_total", "Merges of tables that did not fit on the disk."),
       .commit_seconds = metrics.histogram("etcd_disk_backend_commit_duration_seconds",
                                           "The latency distributions of commit called by backend.",
                                           Histogram::exponential(0.001, 2, 14)),

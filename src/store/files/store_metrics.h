@@ -14,6 +14,7 @@ struct StoreMetrics {
   Counter& ranges;
   Counter& txns;
   Counter& failed_reads;           // of tables: damage, or an error of the disk
+  Counter& abandoned_merges;       // for lack of disk space
   Histogram& commit_seconds;       // handing one batch to RocksDB
   Histogram& compaction_write_ms;  // the same for a compaction; commits wait meanwhile
   Gauge& open_snapshots;

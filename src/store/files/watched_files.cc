@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "store/files/errors.h"
+#include "store/files/merge_guard.h"
 
 namespace kv::store {
 namespace {
@@ -18,12 +19,12 @@ using rocksdb::Slice;
 struct Watcher {
   std::string what;
   std::function<void(Status)> failed;
-  std::function<void(size_t)> grows;
 };
 
 // Passes a status on, and reports it when it is a failure.
 IOStatus tell(IOStatus status, const Watcher& watcher) {
-  if (!status.ok() && !status.IsNotSupported()) watcher.failed(from_rocksdb(status, watcher.what));
+  if (!status.ok() && !status.IsNotSupported() && !is_abandoned_merge(status))
+    watcher.failed(from_rocksdb(status, watcher.what));
   return status;
 }
 
@@ -33,12 +34,10 @@ class WatchedFile final : public rocksdb::FSWritableFileOwnerWrapper {
       : FSWritableFileOwnerWrapper(std::move(file)), watcher_(watcher) {}
 
   IOStatus Append(const Slice& data, const IOOptions& options, IODebugContext* debug) override {
-    if (watcher_.grows) watcher_.grows(data.size());
     return tell(target()->Append(data, options, debug), watcher_);
   }
   IOStatus Append(const Slice& data, const IOOptions& options, const rocksdb::DataVerificationInfo& info,
                   IODebugContext* debug) override {
-    if (watcher_.grows) watcher_.grows(data.size());
     return tell(target()->Append(data, options, info, debug), watcher_);
   }
   IOStatus PositionedAppend(const Slice& data, uint64_t offset, const IOOptions& options,
@@ -105,10 +104,9 @@ class WatchedFileSystem final : public rocksdb::FileSystemWrapper {
 }  // namespace
 
 std::shared_ptr<rocksdb::FileSystem> watch_files(std::shared_ptr<rocksdb::FileSystem> base, std::string directory,
-                                                 std::string what, std::function<void(Status)> failed,
-                                                 std::function<void(size_t)> grows) {
+                                                 std::string what, std::function<void(Status)> failed) {
   return std::make_shared<WatchedFileSystem>(std::move(base), std::move(directory),
-                                             Watcher{std::move(what), std::move(failed), std::move(grows)});
+                                             Watcher{std::move(what), std::move(failed)});
 }
 
 }  // namespace kv::store

@@ -17,10 +17,8 @@ namespace kv::store {
 
 // Tables and manifests below `directory`. Write-ahead logs are left out: the caller that writes to those is told of a
 // failure by the write itself. `failed` is called on the thread that wrote, at each failure, with a text that begins
-// with `what`; it may never return. `grows`, if given, is called before bytes are appended. A table is always a new
-// file: no link is followed.
+// with `what`; it may never return. A table is always a new file: no link is followed.
 std::shared_ptr<rocksdb::FileSystem> watch_files(std::shared_ptr<rocksdb::FileSystem> base, std::string directory,
-                                                 std::string what, std::function<void(Status)> failed,
-                                                 std::function<void(size_t bytes)> grows = {});
+                                                 std::string what, std::function<void(Status)> failed);
 
 }  // namespace kv::store

@@ -58,7 +58,6 @@ Status Housekeeper::start(int64_t revision, int64_t compact_revision) {
 
 std::vector<Housekeeper::Waiter> Housekeeper::stop() {
   stop_.store(true);
-  cancel_merge_ = true;
   {
     const std::lock_guard lock(mutex_);
     stopped_ = true;
@@ -189,12 +188,7 @@ void Housekeeper::look_after_counts() {
 
 // RocksDB begins no further merge while nothing is written.
 void Housekeeper::merge_replaced_rows() {
-  cancel_merge_ = false;
-  if (stop_.load()) return;
-  const Database& database = parts_.database;
-  // The flushes of a defragmentation can start a merge of head, which can't be stopped.
-  const bool head_fits = database.property(database.head(), "rocksdb.live-sst-files-size") < database.free_bytes();
-  const Status merged = head_fits ? database.defragment(cancel_merge_) : database.flush();
+  const Status merged = parts_.database.defragment(stop_);
   if (!merged.ok() && !stopping()) log_warning(merged.text());
 }
 

@@ -89,7 +89,6 @@ class Housekeeper {
   uint64_t bytes_before_compaction_ = 0;            // Database::live_bytes()
 
   std::atomic<bool> stop_{false};
-  std::atomic<bool> cancel_merge_{false};  // by stop(), or for lack of space
   std::atomic<bool> counts_have_work_{false};
   std::atomic<uint64_t> changes_since_checkpoint_{0};
   std::atomic<uint64_t> changes_per_checkpoint_{0};

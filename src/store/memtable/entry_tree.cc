@@ -1,4 +1,4 @@
-#include "store/files/entry_tree.h"
+#include "store/memtable/entry_tree.h"
 
 #include <endian.h>
 

@@ -1,4 +1,4 @@
-#include "store/files/memtable.h"
+#include "store/memtable/memtable.h"
 
 #include <rocksdb/version.h>
 
@@ -6,7 +6,7 @@
 #include <atomic>
 #include <mutex>
 
-#include "store/files/entry_tree.h"
+#include "store/memtable/entry_tree.h"
 
 namespace kv::store {
 namespace {
