@@ -273,6 +273,8 @@ class FileContext final : public Context {
 
     SSL_CTX* const accepting = made->accepting.get();
     SSL_CTX_set_max_cert_list(accepting, kMaxClientChainBytes);
+    // A user's name may have a dot. It must not count as a host for the name constraints of a CA.
+    X509_VERIFY_PARAM_set_hostflags(SSL_CTX_get0_param(accepting), X509_CHECK_FLAG_NEVER_CHECK_SUBJECT);
     if (asks_for_certificate()) {
       SSL_CTX_set_verify(accepting, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, verify_certificate);
       for (const X509Ptr& ca : trusted) SSL_CTX_add_client_CA(accepting, ca.get());
@@ -318,6 +320,7 @@ class FileContext final : public Context {
     }
     X509_STORE* const store = SSL_CTX_get_cert_store(context);
     for (const X509Ptr& ca : trusted) X509_STORE_add_cert(store, ca.get());
+    X509_STORE_set_check_issued(store, is_issued_by);
     // Every certificate in the file is trusted, even if it is not a root, as in Go.
     X509_STORE_set_flags(store, X509_V_FLAG_PARTIAL_CHAIN | X509_V_FLAG_TRUSTED_FIRST);
     return {};

@@ -1,10 +1,13 @@
 #include "tls/signed_chain.h"
 
 #include <openssl/err.h>
+#include <openssl/x509v3.h>
 
 #include <algorithm>
+#include <map>
 #include <memory>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "tls/handle.h"
@@ -52,6 +55,18 @@ class Signatures {
     return kept;
   }
 
+  // `issuer` is not made up.
+  bool has_signed(X509* issuer, X509* certificate) {
+    if (X509_NAME_cmp(X509_get_subject_name(issuer), X509_get_issuer_name(certificate)) != 0) return false;
+    if (!is_ca(issuer)) {
+      error_ = X509_V_ERR_INVALID_CA;
+      return false;
+    }
+    const auto [check, is_new] = checks_.try_emplace({issuer, certificate}, false);
+    if (is_new) check->second = checks_.size() <= kMaxChecks && X509_verify(certificate, X509_get0_pubkey(issuer)) == 1;
+    return check->second;
+  }
+
   // Why `own` was not kept, in OpenSSL's terms.
   int error_of(const X509* own) const {
     if (X509_NAME_cmp(X509_get_subject_name(own), X509_get_issuer_name(own)) == 0)
@@ -61,7 +76,7 @@ class Signatures {
 
  private:
   // A real chain needs one or two for each certificate. One takes up to 2 ms.
-  static constexpr int kMaxChecks = 20;
+  static constexpr size_t kMaxChecks = 20;
   using Found = std::unique_ptr<STACK_OF(X509), Free<free_certificates>>;
 
   bool is_trusted(const X509* certificate) const {
@@ -74,22 +89,28 @@ class Signatures {
     return std::ranges::any_of(items_of(named.get()), [&](X509* one) { return has_signed(one, certificate); });
   }
 
-  // `issuer` is not made up.
-  bool has_signed(X509* issuer, X509* certificate) {
-    if (X509_NAME_cmp(X509_get_subject_name(issuer), X509_get_issuer_name(certificate)) != 0) return false;
-    if (!is_ca(issuer)) {
-      error_ = X509_V_ERR_INVALID_CA;
-      return false;
-    }
-    return ++checks_ <= kMaxChecks && X509_verify(certificate, X509_get0_pubkey(issuer)) == 1;
-  }
-
   X509_STORE_CTX* const chain_;
-  int checks_ = 0;
+  std::map<std::pair<X509*, X509*>, bool> checks_;  // the store and the connection keep these alive
   int error_ = X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY;
 };
 
+int signatures_index() {
+  static const int index = X509_STORE_CTX_get_ex_new_index(0, nullptr, nullptr, nullptr, nullptr);
+  return index;
+}
+
 }  // namespace
+
+int is_issued_by(X509_STORE_CTX* chain, X509* certificate, X509* issuer) {
+  if (X509_cmp(certificate, issuer) == 0) return X509_self_signed(certificate, /*verify_signature=*/0) == 1;
+  auto* const known = static_cast<Signatures*>(X509_STORE_CTX_get_ex_data(chain, signatures_index()));
+  // OpenSSL completes our own chain, in each handshake.
+  if (known == nullptr) return X509_check_issued(issuer, certificate) == X509_V_OK;
+  ERR_set_mark();
+  const bool has_signed = known->has_signed(issuer, certificate);
+  ERR_pop_to_mark();
+  return has_signed;
+}
 
 int verify_signed_chain(X509_STORE_CTX* chain, void*) {
   X509* const own = X509_STORE_CTX_get0_cert(chain);
@@ -105,7 +126,9 @@ int verify_signed_chain(X509_STORE_CTX* chain, void*) {
   const std::unique_ptr<STACK_OF(X509), Free<free_list>> list(sk_X509_new_null());
   for (X509* const one : kept) sk_X509_push(list.get(), one);
   X509_STORE_CTX_set0_untrusted(chain, list.get());
+  X509_STORE_CTX_set_ex_data(chain, signatures_index(), &signatures);
   const int verified = X509_verify_cert(chain);
+  X509_STORE_CTX_set_ex_data(chain, signatures_index(), nullptr);
   X509_STORE_CTX_set0_untrusted(chain, presented);
   return verified;
 }

@@ -14,7 +14,7 @@ def run(*command, **kwargs):
 class Authority:
     """A CA in its own directory."""
 
-    def __init__(self, directory, name):
+    def __init__(self, directory, name, *options):
         self.directory = os.path.join(directory, name)
         os.mkdir(self.directory)
         self.ca = self.path("ca.pem")
@@ -28,7 +28,7 @@ class Authority:
             f.write("1000\n")
         self.openssl("req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "30",
                      "-subj", f"/CN={name}", "-addext", "keyUsage=critical,keyCertSign,cRLSign",
-                     "-addext", "basicConstraints=critical,CA:TRUE", "-keyout", "ca-key.pem", "-out", "ca.pem")
+                     "-addext", "basicConstraints=critical,CA:TRUE", "-keyout", "ca-key.pem", "-out", "ca.pem", *options)
 
     def path(self, name):
         return os.path.join(self.directory, name)
@@ -36,10 +36,12 @@ class Authority:
     def openssl(self, *arguments):
         return run("openssl", *arguments, cwd=self.directory)
 
-    def issue(self, name, cn="", hosts=("localhost", "127.0.0.1"), expired=False, curve="P-256"):
+    def issue(self, name, cn="", hosts=("localhost", "127.0.0.1"), expired=False, curve="P-256", key_ids=True):
         """Writes NAME.pem and NAME-key.pem, each replaced by rename; returns their paths."""
         with open(self.path(f"{name}.ext"), "w") as f:
             f.write("keyUsage=critical,digitalSignature\nextendedKeyUsage=serverAuth,clientAuth\n")
+            if not key_ids:
+                f.write("authorityKeyIdentifier=none\nsubjectKeyIdentifier=none\n")
             if hosts:
                 names = ("IP:" + h if h[0].isdigit() or ":" in h else "DNS:" + h for h in hosts)
                 f.write("subjectAltName=" + ",".join(names) + "\n")

@@ -10,9 +10,13 @@ import socket
 import ssl
 import stat
 import subprocess
+import tempfile
 import time
 import unittest
+from pathlib import Path
 
+from certificates import Authority
+from http2 import ACK, PREFACE, SETTINGS, frame
 from kvd_process import Member, Refused, Unreachable, cluster, until
 from tls_case import KVD, KVCTL, PATIENCE_S, TlsCase, eventually, free_ports
 
@@ -36,6 +40,37 @@ class Tls(TlsCase):
             top = self.etcdctl(port, "top", "--once", "--interval", "100ms", who=who, tool=KVCTL)  # reads /metrics itself
             self.assertIn("leader", top.stdout, top)
             self.assertNotIn("can't be read", top.stdout, top)
+
+    def is_accepted(self, port, who):
+        return "etcdserver" in self.curl(f"https://127.0.0.1:{port}/version", who=who).stdout
+
+    def test_two_trusted_cas_may_have_one_name(self):
+        old, new, false = (Authority(tempfile.mkdtemp(dir=self.directory), "same") for _ in range(3))
+        both = Path(self.directory, "both.pem")
+        both.write_text(Path(old.ca).read_text() + Path(new.ca).read_text())
+        port = self.serve("--client-cert-auth", trusted_ca_file=both)
+        clients = [ca.issue("alice", cn="alice", key_ids=False) for ca in (old, new, false)]
+        self.assertEqual([self.is_accepted(port, who) for who in clients], [True, True, False])
+
+    def test_name_constraints_apply_to_hosts_and_not_to_users(self):
+        ca = Authority(self.directory, "narrow", "-addext", "nameConstraints=critical,permitted;DNS:corp.example")
+        port = self.serve("--client-cert-auth", trusted_ca_file=ca.ca)
+        self.assertTrue(self.is_accepted(port, ca.issue("user", cn="john.doe", hosts=())))
+        self.assertFalse(self.is_accepted(port, ca.issue("host", cn="host", hosts=("other.example",))))
+
+    def test_an_idle_client_may_ping_as_with_etcd(self):
+        context = ssl.create_default_context(cafile=self.ca.ca)
+        context.set_alpn_protocols(["h2"])
+        raw = socket.create_connection(("127.0.0.1", self.serve()), timeout=60)
+        client = self.enterContext(context.wrap_socket(raw, server_hostname="localhost"))
+        client.sendall(PREFACE + frame(SETTINGS, 0, 0))
+        ping, received = 6, b""
+        for number in range(10):
+            client.sendall(frame(ping, 0, 0, b"%08d" % number))
+            while frame(ping, ACK, 0, b"%08d" % number) not in received:
+                more = client.recv(1000)
+                self.assertTrue(more, received)
+                received += more
 
     def test_etcdctl_without_a_good_certificate_is_refused(self):
         port = self.serve_known()

@@ -266,6 +266,8 @@ void NgHttp2Session::on_ping() {
     ping_strikes_ = 0;
     return;
   }
+  // etcd has this rule only without TLS, so clients rely on its absence. The limit on control frames remains.
+  if (host_.secure()) return;
   if (since_ms >= (open_streams_ > 0 ? core_->options.keepalive_min_time_ms : kLonelyPingMs)) return;
   if (++ping_strikes_ > kMaxPingStrikes) die(NGHTTP2_ENHANCE_YOUR_CALM, "too_many_pings");
 }
