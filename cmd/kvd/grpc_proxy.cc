@@ -213,19 +213,21 @@ Result<kv::api::ServerOptions> server_options(const ProxyFlags& f) {
 
 std::vector<kv::api::Route> ops_routes(Proxy& proxy) {
   using Reply = absl::AnyInvocable<void(kv::api::HttpResponse)>;
-  return {
-      {"GET", "/metrics",
-       [](const std::shared_ptr<kv::api::HttpRequest>&, Reply reply) {
-         reply({.content_type = "text/plain; version=0.0.4; charset=utf-8", .body = kv::Metrics::global().render()});
-       }},
-      {"GET", "/health", [&proxy](const std::shared_ptr<kv::api::HttpRequest>& request, Reply reply) {
-         auto shared = std::make_shared<Reply>(std::move(reply));
-         proxy.check_health(kv::api::stop_on_cancel(*request), [shared](const Status& status) {
-           const std::string body = status.ok() ? R"({"health":"true","reason":""})"
-                                                : R"({"health":"false","reason":"the cluster does not answer"})";
-           (*shared)({.status = status.ok() ? 200 : 503, .content_type = "application/json", .body = body + "\n"});
-         });
-       }}};
+  const auto metrics = [](const std::shared_ptr<kv::api::HttpRequest>&, Reply reply) {
+    reply({.content_type = "text/plain; version=0.0.4; charset=utf-8", .body = kv::Metrics::global().render()});
+  };
+  const auto health = [&proxy](const std::shared_ptr<kv::api::HttpRequest>& request, Reply reply) {
+    auto shared = std::make_shared<Reply>(std::move(reply));
+    proxy.check_health(kv::api::stop_on_cancel(*request), [shared](const Status& status) {
+      const std::string body = status.ok() ? R"({"health":"true","reason":""})"
+                                           : R"({"health":"false","reason":"the cluster does not answer"})";
+      (*shared)({.status = status.ok() ? 200 : 503, .content_type = "application/json", .body = body + "\n"});
+    });
+  };
+  return {{"GET", "/metrics", metrics},
+          {"GET", "/proxy/metrics", metrics},
+          {"GET", "/health", health},
+          {"GET", "/proxy/health", health}};
 }
 
 Status serve(const ProxyFlags& flags) {

@@ -259,6 +259,7 @@ class ClusterProxy final : public Proxy {
       // gRPC allows 11,000 years, but a clock in nanoseconds overflows after 292.
       constexpr int64_t kLongestTimeoutMs = std::chrono::milliseconds(std::chrono::years(100)).count();
       sent.timeout = std::chrono::milliseconds(std::clamp(left_ms, kLeastTimeoutMs, kLongestTimeoutMs));
+      sent.outlasts_outage = true;
     }
     const auto pending = std::make_shared<Pending>(*call);
     call->on_cancel([pending] { pending->stop.request_stop(); });

@@ -145,14 +145,29 @@ void SharedWatches::create(const std::shared_ptr<Caller>& caller, const std::sha
     created(*caller, watch, waiting->refusal, {});
     return read_next_request(caller->stream);
   }
-  ask_(caller->stream->call(), request, caller->stop.get_token(),
-       [this, caller, watch, waiting](const Status& status, const ResponseHeader& header) {
-         loop_.post([this, caller, watch, waiting, status, header] {
-           (void)waiting->memory.resize(0);
-           if (caller->over) return;
-           created(*caller, watch, status, header);
-           read_next_request(caller->stream);
-         });
+  ask_cluster(caller, watch, waiting);
+}
+
+void SharedWatches::ask_cluster(const std::shared_ptr<Caller>& caller, const std::shared_ptr<Watch>& watch,
+                                const std::shared_ptr<Request>& waiting) {
+  if (caller->over) return;
+  const auto answered = [this, caller, watch, waiting](const Status& status, const ResponseHeader& header) {
+    if (caller->over) return;
+    if (caller->stream->call()->has_leader && status.text().starts_with(server::errors::no_leader().text()))
+      return refuse(caller, server::errors::no_leader());
+    // Clients don't repeat a watch that was cancelled. So it waits for the end of an outage.
+    if (status.code() == Code::kUnavailable || status.code() == Code::kDeadlineExceeded) {
+      loop_.post_at(std::chrono::steady_clock::now() + kProbePause,
+                    [this, caller, watch, waiting] { ask_cluster(caller, watch, waiting); });
+      return;
+    }
+    (void)waiting->memory.resize(0);
+    created(*caller, watch, status, header);
+    read_next_request(caller->stream);
+  };
+  ask_(caller->stream->call(), watch->wanted, caller->stop.get_token(),
+       [this, answered](const Status& status, const ResponseHeader& header) {
+         loop_.post([answered, status, header] { answered(status, header); });
        });
 }
 

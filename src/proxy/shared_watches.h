@@ -92,6 +92,8 @@ class SharedWatches {
   // All below on the loop's thread.
   void take(const std::shared_ptr<Caller>& caller, const std::shared_ptr<Request>& request);
   void create(const std::shared_ptr<Caller>& caller, const std::shared_ptr<Request>& waiting);
+  void ask_cluster(const std::shared_ptr<Caller>& caller, const std::shared_ptr<Watch>& watch,
+                   const std::shared_ptr<Request>& waiting);
   // False: there is no room for a further watch of this caller.
   bool draw(Caller& caller, size_t bytes);
   void created(Caller& caller, const std::shared_ptr<Watch>& watch, Status status,

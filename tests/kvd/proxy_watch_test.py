@@ -355,5 +355,23 @@ class JoinedWatches(ProxyCase):
         self.assertTrue(any("events" in answer for answer in answers), answers)
 
 
+class Outages(ProxyCase):
+    def test_a_new_watch_and_a_put_wait_for_the_member(self):
+        member = self.member()
+        self.proxy(member)
+        member.end()
+        stream = self.stream()
+        stream.send({"create_request": {"key": b64("k"), "start_revision": 1}})
+        channel = self.enterContext(grpc.insecure_channel(self.at))
+        put = channel.unary_unary("/etcdserverpb.KV/Put").future(field(1, b"k"), timeout=120)
+        for _ in range(2):  # each lasts as long as an attempt of those two
+            self.assertIn("can't be reached", self.web()("/v3/kv/range", {"key": b64("k")})[1])
+        member.start()
+        self.assertNotIn("canceled", stream.result())
+        put.result()
+        self.assertEqual(stream.result()["events"][0]["kv"]["key"], b64("k"))
+        self.assertIn("true", self.page("/proxy/health"))
+
+
 if __name__ == "__main__":
     unittest.main()

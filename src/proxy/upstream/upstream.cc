@@ -37,6 +37,7 @@ constexpr size_t kFewStreams = 64;
 constexpr size_t kUnaskedBytesMax = 1 << 20;       // of an answer to a call without room_for_answer
 constexpr size_t kCallLanesMax = 128;              // of each kind. The front end limits the streams.
 constexpr size_t kAvoidedLanesMax = 16;            // of each kind
+constexpr std::chrono::seconds kLongestOutage{60};
 constexpr std::chrono::seconds kSpareLaneTime{5};  // up to twice as long; the first lane of each kind stays
 
 // Whether a call may wait until its member serves a further one on that connection. The others may never end.
@@ -176,7 +177,6 @@ class UnaryCall final : public Cluster::Work,
   }
 
   void attempt() {
-    ++attempts_;
     member_.reset();
     answer_.reset();
     const auto exchange = exchange_ = std::make_shared<Exchange>(
@@ -225,8 +225,10 @@ class UnaryCall final : public Cluster::Work,
     if (is_aborted_) return;
     exchange_.reset();
     if (status.ok()) return finish(answer_ ? status : Status(Code::kInternal, "the member has sent no answer"), false);
+    if (!member_ && may_wait_for_a_member()) return attempt_after({});
     // A member's answer to an earlier attempt says more than the failure to find one for this.
     if (!member_) return finish(last_.text().starts_with("etcdserver: ") ? last_ : status, false);
+    ++attempts_;
     learn_from(status, *lane_, member_);
     if (status.code() == Code::kDeadlineExceeded) return run_out_of_time();
     last_ = explained(status, was_ignored);
@@ -234,10 +236,19 @@ class UnaryCall final : public Cluster::Work,
     const bool may_repeat = was_ignored || client::may_retry(status, repeat, cluster_.members.size());
     if (may_repeat) lane_->move_on_from(*member_);
     if (!may_repeat || attempts_ == client::kAttemptsMax) return finish(last_, counts_as_reset(status));
-    pause_.emplace(cluster_.io, client::retry_pause(attempts_, cluster_.members.size(), cluster_.random))
-        .async_wait([weak = weak_from_this()](const boost::system::error_code&) {
-          if (const auto self = weak.lock(); self && self->answered_) self->attempt();
-        });
+    attempt_after(client::retry_pause(attempts_, cluster_.members.size(), cluster_.random));
+  }
+
+  // The last wait ends before the deadline, so that the caller learns why it has failed.
+  bool may_wait_for_a_member() const {
+    return request_.outlasts_outage && time_left() > cluster_.dial_timeout * 5 / 4 &&
+           steady_clock::now() - began_ < kLongestOutage;
+  }
+
+  void attempt_after(steady_clock::duration pause) {
+    pause_.emplace(cluster_.io, pause).async_wait([weak = weak_from_this()](const boost::system::error_code&) {
+      if (const auto self = weak.lock(); self && self->answered_) self->attempt();
+    });
   }
 
   Status explained(const Status& status, bool was_ignored) const {
@@ -280,7 +291,7 @@ class UnaryCall final : public Cluster::Work,
   std::optional<asio::steady_timer> deadline_;
   std::optional<asio::steady_timer> pause_;
   bool is_aborted_ = false;
-  size_t attempts_ = 0;
+  size_t attempts_ = 0;  // that have failed at a member
   Status last_;  // the error of the last attempt that reached a member
 
   std::shared_ptr<Exchange> exchange_;  // of this attempt, as the next two

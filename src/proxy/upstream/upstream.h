@@ -33,6 +33,7 @@ class Upstream {
     Origin caller{};                       // see post_in_turn()
     std::chrono::milliseconds timeout{0};  // 0: none
     std::stop_token stop{};
+    bool outlasts_outage = false;  // while no member can be reached, it waits for most of `timeout`
     bool reads_only = false;   // may be sent again
     bool waits = false;        // perhaps for long: such calls have lanes of their own
     bool may_be_long = false;  // its answer may have any size: such calls have their own, too
