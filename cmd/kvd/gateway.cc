@@ -97,7 +97,8 @@ std::string plain_get(const std::string& head) {
     std::erase(line, '\r');
     std::string name = line.substr(0, line.find(':'));
     for (char& c : name) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
-    if (out.empty() || name == "host" || name == "authorization" || name == "accept" || name == "origin")
+    if (out.empty() || name == "host" || name == "authorization" || name == "accept" || name == "origin" ||
+        name == "last-event-id")
       out += line + "\r\n";
   }
   return out + "Connection: close\r\n\r\n";

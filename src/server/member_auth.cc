@@ -184,7 +184,7 @@ void LocalMember::user_add(CallPtr call, std::unique_ptr<AuthUserAddRequest> req
   if (request->name().empty()) return done(store::user_empty_error(), {});
   // Scripts make users that have only a certificate by giving an empty password. With etcd, anyone could then log in
   // with that; here no one can.
-  if (password.bytes().empty() && options_.auth_min_password_bytes <= 1)
+  if (password.bytes().empty() && options_.auth_min_password_bytes <= 1 && call->at_revision == 0)
     request->mutable_options()->set_no_password(true);
   if (request->options().no_password()) {
     return propose(call, &kvdpb::Command::set_allocated_auth_user_add, std::move(request), std::move(done));

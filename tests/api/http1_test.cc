@@ -65,6 +65,13 @@ TEST_F(Http1Test, Bodies_come_whole_or_in_chunks) {
             "POST /echo/? hello, world");
 }
 
+TEST_F(Http1Test, A_line_feed_in_an_extension_of_a_chunk_is_400) {
+  start();
+  EXPECT_EQ(status(ask(std::string("POST /echo/ HTTP/1.1\r\nTransfer-Encoding: chunked\r\n") + kClose +
+                       "1;x=\"\n\"\r\na\r\n0\r\n\r\n")),
+            400);
+}
+
 TEST_F(Http1Test, A_request_may_come_byte_by_byte) {
   start();
   RawPeer peer(port());

@@ -29,13 +29,14 @@ std::string unguessable_text() {
 Range range_of(const EtcdUsers::Permission& permission) { return {permission.key, permission.range_end}; }
 
 // etcd may have several permissions for one range, which add up, and some that allow nothing: those of the empty
-// key, or of a range without keys.
+// key, of a range without keys, or of an unknown type.
 Rights rights_in(const EtcdUsers::Role& role) {
   Rights rights;
   for (const EtcdUsers::Permission& permission : role.permissions) {
     const Range range = range_of(permission);
     const auto& [key, end] = range;
     if (key.empty() || (!end.empty() && end != client::unbounded() && end <= key)) continue;
+    if (permission.kind < 0 || permission.kind > static_cast<int>(Permission::Kind::kReadWrite)) continue;
     const auto kind = static_cast<Permission::Kind>(permission.kind);
     if (auto& known = rights.try_emplace(range, kind).first->second; known != kind)
       known = Permission::Kind::kReadWrite;

@@ -37,6 +37,11 @@ constexpr size_t kPipelinedBytes = 64 << 10;   // that are read ahead while a re
 constexpr size_t kIdleBufferBytes = 16 << 10;  // capacity that an empty buffer may keep
 constexpr std::string_view kEmptyChunkedBody = "0\r\n\r\n";
 
+// Beast allows a line feed within quotes. A proxy may take it for the end of the line, and so see other requests.
+auto check_chunk_extensions = [](uint64_t, boost::beast::string_view extensions, error_code& error) {
+  if (extensions.find('\n') != extensions.npos) error = http::error::bad_chunk_extension;
+};
+
 std::string lower(std::string_view text) { return absl::AsciiStrToLower({text.data(), text.size()}); }
 
 class Http1Session;
@@ -237,6 +242,7 @@ void Http1Session::parse() {
       parser_.emplace();
       parser_->header_limit(UINT32_MAX);  // see next_piece_bytes()
       parser_->body_limit(boost::none);   // the handler sets it
+      parser_->on_chunk_header(check_chunk_extensions);
       head_seen_ = chunks_begun_ = body_seen_ = false;
       line_ = lines_ = looked_ = 0;
       host_.thread().timers().set(*this, host_.thread().now_ms() + core_->options.header_timeout_ms);
