@@ -140,6 +140,35 @@ class Headroom(DiskCase):
         compact(member, physical=True)
         self.assertNotIn("the compaction waits", member.log())
 
+    def test_it_does_wait_before_its_survivors_fill_the_disk(self):
+        disk = self.small_disk(400)
+        member = self.run_member(Member(KVD, "m0", disk + "/data", self.directory + "/log", SMALL_MEMTABLES))
+        until(member.serves)
+        for _ in range(280):
+            put_all(member, [(b64(str(i)) if i % 5 < 3 else random_text(9), random_text(3000)) for i in range(100)])
+        member.call("/v3/maintenance/defragment", {}, timeout=120)
+        member.end(signal.SIGTERM)
+        until(member.start().serves)
+        Path(disk, "filler").write_bytes(bytes(shutil.disk_usage(disk).free - (25 << 20)))
+        compact(member, physical=False)
+        until(lambda: "the compaction waits" in member.log() or "kvd: stopped" in member.log())
+        Path(disk, "filler").unlink()
+        self.assertNotIn("kvd: stopped", member.log())
+        until(lambda: metric(member, "etcd_debugging_mvcc_db_compaction_last"), what="the end of the compaction")
+
+    def test_long_keys_do_not_pile_up_in_the_manifest(self):
+        disk = self.small_disk(400)
+        member = self.run_member(Member(KVD, "m0", disk + "/data", self.directory + "/log"))
+        until(member.serves)
+        key = "k" * 130_000
+        for number in range(30):
+            member.put(key, str(number), timeout=60)
+            member.call("/v3/maintenance/defragment", {}, timeout=120)
+        member.end()
+        self.assertLess(max(path.stat().st_size for path in Path(disk, "data/state").glob("MANIFEST-*")), 4 << 20)
+        until(member.start().serves)
+        self.assertEqual(member.get(key), "29")
+
     def test_a_defragmentation_makes_room_for_the_keys_by_dropping_history(self):
         disk = self.small_disk(400)
         member = self.run_member(Member(KVD, "m0", disk + "/data", self.directory + "/log", SMALL_MEMTABLES))

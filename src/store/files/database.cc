@@ -57,6 +57,13 @@ constexpr uint64_t kLargestMergeBytes = 768 << 20;
 constexpr int64_t kFirstFormat = 1;
 constexpr int64_t kNewestFormat = 2;
 
+// The MANIFEST gets the first and the last key of each new table, and each checkpoint copies it. RocksDB would begin a
+// new one only at 1 GiB. A limit below the size of the list of live tables would make each flush write that list.
+uint64_t largest_manifest_bytes(const std::string& path) {
+  std::error_code ignored;
+  return std::clamp<uint64_t>(std::filesystem::space(path, ignored).capacity / 200, 1 << 20, 64 << 20);
+}
+
 rocksdb::DBOptions db_options(const StoreOptions& o) {
   rocksdb::DBOptions db;
   db.create_if_missing = o.create_if_missing;
@@ -78,6 +85,7 @@ rocksdb::DBOptions db_options(const StoreOptions& o) {
   db.max_open_files = static_cast<int>(std::min<size_t>(1000, files_kept_from_clients() / 2));
   // A file must take no more disk space than it has data: the free space is monitored and must not seem to fluctuate.
   db.allow_fallocate = false;
+  db.max_manifest_file_size = largest_manifest_bytes(o.path);
   db.info_log = std::make_shared<RocksDbLog>("state");
   db.stats_dump_period_sec = 0;
   db.stats_persist_period_sec = 0;
@@ -277,6 +285,8 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
   history.memtable_insert_with_hint_prefix_extractor.reset(rocksdb::NewFixedPrefixTransform(1));
   // No scan passes its tombstones. Pushing them down early would rewrite the values that survive around them.
   history.table_properties_collector_factories.clear();
+  // A table overlaps few others, so small merges cost no more. A defragmentation then needs room for only a few tables.
+  history.max_compaction_bytes = history.target_file_size_base;
   rocksdb::ColumnFamilyOptions waypoints = plain;
   waypoints.memtable_factory = head.memtable_factory;
   waypoints.level0_file_num_compaction_trigger = head.level0_file_num_compaction_trigger;

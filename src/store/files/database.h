@@ -123,6 +123,8 @@ class Database {
   uint64_t free_bytes() const;
   // Whether that is far more than the headroom.
   bool has_ample_room() const;
+  // Whether it is little more than StoreOptions::least_free_bytes.
+  bool is_nearly_full() const { return free_bytes() < least_free_bytes_ + least_free_bytes_ / 4; }
   // Whether a compaction that has added this much may write more. It writes rows before merges remove the old ones.
   bool has_room_to_compact(uint64_t grown_bytes) const;
 

@@ -143,7 +143,7 @@ void Housekeeper::run() {
       // The compaction removes history that the counts would need to catch up from an older checkpoint.
       const Status s = checkpoint_revision_ < target ? write_checkpoint() : Status();
       last_write_ = std::chrono::steady_clock::now();
-      bytes_before_compaction_ = parts_.database.live_bytes();
+      bytes_before_compaction_ = bytes_after_merge_ = parts_.database.live_bytes();
       const auto pause = [this] { return pause_compaction(); };
       const auto below = [this](int64_t revision) { passed(revision); };
       const auto wait = [this](std::chrono::milliseconds time) { give_way(time); };
@@ -190,22 +190,28 @@ void Housekeeper::look_after_counts() {
 void Housekeeper::merge_replaced_rows() {
   const Status merged = parts_.database.defragment(stop_);
   if (!merged.ok() && !stopping()) log_warning(merged.text());
+  bytes_after_merge_ = parts_.database.live_bytes();
 }
 
 // A member whose own files fill its disk can't start again.
 void Housekeeper::wait_for_room() {
-  // A compaction that removes more than it writes is the way to get room.
-  const uint64_t excess = compaction_.excess_bytes();
-  if (excess <= std::exchange(last_excess_bytes_, excess) || last_write_ < next_look_at_room_) return;
-  next_look_at_room_ = last_write_ + 10ms;
+  if (last_write_ < next_look_at_room_) return;
+  next_look_at_room_ = last_write_ + 5ms;
   const Database& database = parts_.database;
+  const uint64_t excess = compaction_.excess_bytes();
+  const bool frees_space = excess <= std::exchange(last_excess_bytes_, excess);
   // Merges may have freed space meanwhile, and clients may have taken some.
-  const auto grown_bytes = [&] {
-    const uint64_t live = database.live_bytes();
-    return std::min(live - std::min(live, bytes_before_compaction_), excess);
+  const auto grown_since = [&](uint64_t bytes) { return std::max(database.live_bytes(), bytes) - bytes; };
+  // One that removes more than it writes is the way to get room. It needs merges while those still fit. If they don't,
+  // it goes on as far as it can, since each removed row makes them smaller.
+  if (frees_space && !database.has_room_to_compact(grown_since(bytes_after_merge_))) merge_replaced_rows();
+  const auto must_wait = [&] {
+    const uint64_t grown = grown_since(bytes_before_compaction_);
+    if (database.is_nearly_full()) return !database.has_room_to_compact(grown);
+    return !frees_space && !database.has_room_to_compact(std::min(grown, excess));
   };
   int64_t next_merge = 20;  // in looks; a running merge may be about to free space
-  for (int64_t looks = 0; !stopping() && !database.has_room_to_compact(grown_bytes()); ++looks) {
+  for (int64_t looks = 0; !stopping() && must_wait(); ++looks) {
     if (looks == next_merge) {
       next_merge *= 4;
       log_warning("state: the compaction waits for free disk space", {{"free_bytes", database.free_bytes()}});

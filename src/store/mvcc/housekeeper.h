@@ -87,6 +87,7 @@ class Housekeeper {
   std::chrono::steady_clock::time_point next_cut_;  // of blocks, during a compaction
   uint64_t last_excess_bytes_ = 0;                  // Compaction::excess_bytes()
   uint64_t bytes_before_compaction_ = 0;            // Database::live_bytes()
+  uint64_t bytes_after_merge_ = 0;                  // the same, after its last merge_replaced_rows()
 
   std::atomic<bool> stop_{false};
   std::atomic<bool> counts_have_work_{false};
