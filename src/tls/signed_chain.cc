@@ -103,9 +103,10 @@ int signatures_index() {
 
 int is_issued_by(X509_STORE_CTX* chain, X509* certificate, X509* issuer) {
   if (X509_cmp(certificate, issuer) == 0) return X509_self_signed(certificate, /*verify_signature=*/0) == 1;
+  if (X509_check_issued(issuer, certificate) != X509_V_OK) return 0;
   auto* const known = static_cast<Signatures*>(X509_STORE_CTX_get_ex_data(chain, signatures_index()));
   // OpenSSL completes our own chain, in each handshake.
-  if (known == nullptr) return X509_check_issued(issuer, certificate) == X509_V_OK;
+  if (known == nullptr) return 1;
   ERR_set_mark();
   const bool has_signed = known->has_signed(issuer, certificate);
   ERR_pop_to_mark();

@@ -13,8 +13,8 @@ namespace kv::tls {
 // trusted or signed by such a CA. Fails if its own certificate is not among them.
 int verify_signed_chain(X509_STORE_CTX* chain, void*);
 
-// For X509_STORE_set_check_issued(). Judges by the signature, as Go does. OpenSSL would choose by name and key id, and
-// try no second CA. But a rotation may leave two CAs with one name, and a renewal may change the id.
+// For X509_STORE_set_check_issued(). Also asks for the signature. OpenSSL would choose by name and key id alone, and
+// try no second CA. But a rotation may leave two CAs with one name, and certificates may lack the ids.
 int is_issued_by(X509_STORE_CTX* chain, X509* certificate, X509* issuer);
 
 }  // namespace kv::tls
