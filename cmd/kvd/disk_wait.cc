@@ -19,6 +19,7 @@ namespace kvd {
 namespace {
 
 constexpr uint64_t kLeastBytes = 1 << 20;
+constexpr int kSecondsBetweenRemovals = 60;  // of unfinished tables
 constexpr const char* kStartedVariable = "_KVD_HAS_STARTED";
 constexpr const char* kRestartedVariable = "_KVD_HAS_RESTARTED";
 
@@ -69,8 +70,8 @@ int wait_for_room(const kv::server::MemberOptions& member, const sigset_t& stop_
   // A signal may have arrived while the process began anew.
   const timespec at_once{};
   if (const int signal = sigtimedwait(&stop_signals, nullptr, &at_once); signal > 0) return signal;
-  // A flush that has just failed would probably fail again in the space of its own tables.
-  int seconds_until_tables = std::getenv(kRestartedVariable) != nullptr ? 60 : 0;
+  // A flush that has just failed would probably fail again in the space of its own tables. So those go later.
+  int seconds = std::getenv(kRestartedVariable) != nullptr ? 1 : 0;
   for (bool told = false;;) {
     const auto shortage = find_shortage(member);
     if (!shortage) {
@@ -81,7 +82,7 @@ int wait_for_room(const kv::server::MemberOptions& member, const sigset_t& stop_
       kv::log_warning("the disk is full: removed unfinished snapshots and backups", {{"data_dir", data_dir}});
       continue;
     }
-    if (seconds_until_tables-- == 0 && remove_tables(data_dir)) continue;
+    if (seconds++ % kSecondsBetweenRemovals == 0 && remove_tables(data_dir)) continue;
     if (!std::exchange(told, true)) {
       kv::log_error("the disk is full: waiting for free space before starting",
                     {{"directory", shortage->directory},

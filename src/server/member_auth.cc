@@ -30,6 +30,16 @@ Status password_too_short(size_t bytes) {
 }
 Status password_with_zero() { return {Code::kInvalidArgument, "etcdserver: password has a zero byte"}; }
 
+// etcd's Go client logs in before it resumes a stream. If that fails with one of etcd's own texts, it closes its
+// watches for good. It tries again only after Unavailable with another text.
+Status for_another_attempt(const CallContext& call, const Status& failure) {
+  const bool is_passing = failure.code() == Code::kUnavailable || failure == errors::too_many_requests();
+  if (!is_passing || (call.has_leader && failure == errors::no_leader())) return failure;
+  const bool is_go_client =
+      std::ranges::any_of(call.metadata, [](const auto& one) { return one.first == "client-api-version"; });
+  return is_go_client ? Status(Code::kUnavailable, failure.text() + ": log in again") : failure;
+}
+
 }  // namespace
 
 Status LocalMember::check_password(const std::string& password) const {
@@ -67,7 +77,7 @@ void LocalMember::prove(CallPtr call, std::string user, Secret password, Proved 
   CallContext& context = *call;
   auto login = std::make_shared<Login>(Login{std::move(call), std::move(user), std::move(password), std::move(done)});
   engine_->read_for(context, [this, login = std::move(login)](const Status& ready) mutable {
-    ready.ok() ? compare(std::move(login)) : login->done(ready);
+    ready.ok() ? compare(std::move(login)) : login->done(for_another_attempt(*login->call, ready));
   });
 }
 
@@ -104,7 +114,7 @@ void LocalMember::compare(std::shared_ptr<Login> login) {
   passwords_.compare(
       who, std::move(l.password), std::move(hash), std::move(may_begin),
       [this, &limit, mark, login = std::move(login), revision = state->revision()](Result<bool> fits) {
-        if (!fits.ok()) return login->done(fits.status());
+        if (!fits.ok()) return login->done(for_another_attempt(*login->call, fits.status()));
         const std::string& from = login->call->peer;
         if (!*fits) {
           limit.failed(login->user, from, mark, now_ms());
@@ -141,11 +151,11 @@ void LocalMember::issue_token(const CallPtr& call, const store::Identity& identi
   command.mutable_auth_token()->set_user(identity.user);
   command.mutable_auth_token()->set_prefix(SimpleTokens::random_prefix());
   propose<AuthenticateResponse>(
-      call, command, [done = std::move(done)](Status status, AuthenticateResponse&& response) mutable {
+      call, command, [call, done = std::move(done)](Status status, AuthenticateResponse&& response) mutable {
         // The password was changed, or the user deleted, since it was compared.
         if (status == store::old_auth_revision_error() || status == store::permission_denied_error())
           status = store::auth_failed_error();
-        done(std::move(status), std::move(response));
+        done(for_another_attempt(*call, status), std::move(response));
       });
 }
 

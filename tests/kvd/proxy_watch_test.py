@@ -16,8 +16,8 @@ import grpc
 
 from http2 import DATA, END_HEADERS, END_STREAM, GRPC, HEADERS, WINDOW_UPDATE, Connection, field, frame, head, message, varint
 from json_stream import JsonStream
-from kvd_process import b64, free_port, until
-from proxy_case import ProxyCase, peak_mib
+from kvd_process import b64, cluster, free_port, until
+from proxy_case import KVD, ProxyCase, peak_mib
 
 
 class JoinedWatches(ProxyCase):
@@ -371,6 +371,19 @@ class Outages(ProxyCase):
         put.result()
         self.assertEqual(stream.result()["events"][0]["kv"]["key"], b64("k"))
         self.assertIn("true", self.page("/proxy/health"))
+
+    def test_a_login_without_a_quorum_gets_an_error_that_gos_watches_survive(self):
+        members = cluster(KVD, self.directory, 2)
+        for member in members:
+            self.addCleanup(member.start().end)
+        until(members[0].serves)
+        members[1].end()
+        channel = self.enterContext(grpc.insecure_channel(f"127.0.0.1:{members[0].client}"))
+        login = channel.unary_unary("/etcdserverpb.Auth/Authenticate")
+        of_go, other = [login.future(b"", timeout=120, metadata=sent) for sent in ([("client-api-version", "3.7")], [])]
+        self.assertEqual(of_go.code(), grpc.StatusCode.UNAVAILABLE)
+        self.assertRegex(of_go.details(), "^etcdserver: .*: log in again$")
+        self.assertNotIn("log in again", other.details())
 
 
 if __name__ == "__main__":

@@ -112,6 +112,7 @@ rocksdb::ColumnFamilyOptions family_options(const StoreOptions& o, const std::sh
   cf.compression = rocksdb::kLZ4Compression;
   cf.level_compaction_dynamic_level_bytes = true;
   cf.level0_stop_writes_trigger = MergePauses::kAnyNumberOfTables;
+  cf.hard_pending_compaction_bytes_limit = 0;  // none, for the same reason
   cf.max_compaction_bytes = kMergeBytes;
   cf.sst_partitioner_factory = tables_with_few_long_keys();
   // Files with many deletions are rewritten soon, so that scans don't have to step over the tombstones for long.

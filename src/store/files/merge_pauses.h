@@ -1,6 +1,6 @@
 // Pauses the merges of a column family after one was abandoned (merge_guard.h). RocksDB would repeat it every second.
 //
-// Writes don't wait for the merges of such a family, because deletions are the way to get room. Its new tables pile up
+// Commands don't wait for such a family's merges, because deletions are the way to get room. Its new tables pile up
 // instead, and make reads slower. The merges resume when half as much space again is free. They also try again after
 // ten seconds, and then ever more rarely, down to every five minutes: their input may have died meanwhile.
 #pragma once
