@@ -154,7 +154,7 @@ void SharedWatches::ask_cluster(const std::shared_ptr<Caller>& caller, const std
   const auto answered = [this, caller, watch, waiting](const Status& status, const ResponseHeader& header) {
     if (caller->over) return;
     if (caller->stream->call()->has_leader && status.text().starts_with(server::errors::no_leader().text()))
-      return refuse(caller, server::errors::no_leader());
+      return refuse(caller, status);
     // Clients don't repeat a watch that was cancelled. So it waits for the end of an outage.
     if (status.code() == Code::kUnavailable || status.code() == Code::kDeadlineExceeded) {
       loop_.post_at(std::chrono::steady_clock::now() + kProbePause,

@@ -169,7 +169,10 @@ class LocalMember final : public Member, public MembershipObserver {
   std::string cluster_version() const override { return store_->record(kClusterVersionRecord).value_or("not_decided"); }
 
   Status require_leader(const CallContext& call) const override {
-    return call.has_leader && (leader() == 0 || is_stalled_) ? errors::no_leader() : Status();
+    if (!call.has_leader) return {};
+    const bool is_starting = !has_had_leader_;  // read first: the leader may become known meanwhile
+    if (leader() != 0 && !is_stalled_) return {};
+    return is_starting && call.is_of_go_client() ? errors::no_leader_yet() : errors::no_leader();
   }
   std::string why_no_leader() const override;
   void check_health(bool serializable, std::stop_token stop, std::function<void(Status)> done) override;
@@ -570,6 +573,7 @@ class LocalMember final : public Member, public MembershipObserver {
   std::atomic<size_t> member_count_{1};
   std::atomic<bool> has_other_voters_{false};
   std::atomic<bool> ignores_a_peer_{false};  // that has another history; as the watchdog last saw
+  std::atomic<bool> has_had_leader_{false};  // since the start
   std::atomic<bool> is_stalled_{false};      // see look_for_stall()
   std::atomic<bool> is_cut_off_{false};      // it is stalled, and gets no answers from a leader either
   int64_t reached_leader_ms_ = now_ms();     // the watchdog's own, as the next two

@@ -526,6 +526,7 @@ void LocalMember::on_soft_state(raft::SoftState soft, raft::Term term) {
   stats_.leader_is(soft.leader.value(), Clock::system().wall_ms(), now_ms());
   leaderless_.leader_known(static_cast<bool>(soft.leader), now_ms());
   if (soft.leader) {
+    has_had_leader_ = true;
     // A change of role under the same leader does not count.
     if (const uint64_t last = std::exchange(last_leader_, soft.leader.value()); last != soft.leader.value()) {
       changes.add();

@@ -30,14 +30,11 @@ Status password_too_short(size_t bytes) {
 }
 Status password_with_zero() { return {Code::kInvalidArgument, "etcdserver: password has a zero byte"}; }
 
-// etcd's Go client logs in before it resumes a stream. If that fails with one of etcd's own texts, it closes its
-// watches for good. It tries again only after Unavailable with another text.
+// etcd's Go client logs in before it resumes a stream. A passing failure must not close its watches.
 Status for_another_attempt(const CallContext& call, const Status& failure) {
   const bool is_passing = failure.code() == Code::kUnavailable || failure == errors::too_many_requests();
   if (!is_passing || (call.has_leader && failure == errors::no_leader())) return failure;
-  const bool is_go_client =
-      std::ranges::any_of(call.metadata, [](const auto& one) { return one.first == "client-api-version"; });
-  return is_go_client ? Status(Code::kUnavailable, failure.text() + ": log in again") : failure;
+  return call.is_of_go_client() ? Status(Code::kUnavailable, failure.text() + ": log in again") : failure;
 }
 
 }  // namespace

@@ -385,6 +385,26 @@ class Outages(ProxyCase):
         self.assertRegex(of_go.details(), "^etcdserver: .*: log in again$")
         self.assertNotIn("log in again", other.details())
 
+    def test_so_does_a_watch_that_needs_a_leader_at_a_member_that_starts(self):
+        first, second = cluster(KVD, self.directory, 2)
+        self.addCleanup(first.start().end)
+        until(first.health)
+        self.proxy(first, check_health=False)
+
+        def refusal(port):
+            with grpc.insecure_channel(f"127.0.0.1:{port}") as channel:
+                metadata = [("client-api-version", "3.7"), ("hasleader", "true")]
+                watch = channel.stream_stream("/etcdserverpb.Watch/Watch")(iter([field(1, field(1, b"k"))]), timeout=120, metadata=metadata)
+                with self.assertRaises(grpc.RpcError) as refused:
+                    list(watch)
+                return refused.exception.details()
+
+        self.assertEqual([refusal(first.client), refusal(self.port)], ["etcdserver: no leader yet"] * 2)
+        self.addCleanup(second.start().end)
+        until(first.serves)
+        second.end()
+        self.assertEqual([refusal(first.client), refusal(self.port)], ["etcdserver: no leader"] * 2)
+
 
 if __name__ == "__main__":
     unittest.main()

@@ -4,6 +4,7 @@
 
 #include <absl/functional/any_invocable.h>
 
+#include <algorithm>
 #include <atomic>
 #include <cstdint>
 #include <functional>
@@ -106,6 +107,12 @@ class CallContext {
   // before the end.
   std::vector<std::pair<std::string, std::string>> response_headers;
   std::vector<std::pair<std::string, std::string>> response_trailers;
+
+  // etcd's Go client closes its watches for good after an error with one of etcd's own texts. It tries again after
+  // Unavailable with any other text.
+  bool is_of_go_client() const {
+    return std::ranges::any_of(metadata, [](const auto& one) { return one.first == "client-api-version"; });
+  }
 
   // True once the client has disconnected or cancelled, or the deadline has passed. Any thread.
   bool cancelled() const { return cancelled_.load(); }
