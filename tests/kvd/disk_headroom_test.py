@@ -230,15 +230,12 @@ class WithoutHeadroom(DiskCase):
             put_all(member, [(b64(f"{number:05}"), value) for number in range(first, first + 100)])
         self.defragment()
         member.end(signal.SIGTERM)
+        self.table_of_keys = max(self.tables(), key=os.path.getsize)
         until(member.start().serves)
         self.filler = Path(disk, "filler")
         self.filler.write_bytes(bytes(shutil.disk_usage(disk).free - (30 << 20)))
-        for number in range(9):  # each stop writes a table that spans all keys
-            self.delete(f"0000{number}", "")
-            self.delete(f"1999{number}", "")
-            self.assertEqual(member.end(signal.SIGTERM), 0)
-            until(member.start().has_applied_all)
-        until(lambda: metric(member, "kvd_store_abandoned_merges_total"), what="an attempt to merge")
+        self.numbers = iter(range(999))
+        until(lambda: self.add_table() or metric(member, "kvd_store_abandoned_merges_total"), what="an attempt to merge")
 
     def tearDown(self):
         self.assertNotIn("kvd: stopped", self.member.log())
@@ -255,26 +252,31 @@ class WithoutHeadroom(DiskCase):
         until(is_done)
 
     def hash_of_keys(self):
+        """Of those that add_table() leaves."""
         return hash(tuple(str(self.member.call("/v3/kv/range", {"key": b64(f"{n:02}"), "range_end": b64(f"{n:02}z")}, timeout=120)["kvs"])
-                          for n in range(20)))
+                          for n in range(1, 19)))
 
-    def add_tables(self):
-        """At least five."""
-        with self.assertRaisesRegex(Refused, "needs more free space"):
-            self.defragment()
+    def add_table(self):
+        """It spans nearly all keys. A backup begins with a flush."""
+        number = next(self.numbers)
+        self.delete(f"{number:05}", "")
+        self.delete(f"{19_999 - number}", "")
+        with contextlib.suppress(urllib.error.HTTPError):  # the last ones may not have ended yet
+            with urllib.request.urlopen(f"http://127.0.0.1:{self.member.client}/v3/maintenance/snapshot", b"{}", 120) as backup:
+                backup.read(1)
 
     def tables(self):
-        return len(list(Path(self.member.data_dir, "state").glob("*.sst")))
+        return list(Path(self.member.data_dir, "state").glob("*.sst"))
 
     def test_the_member_goes_on_and_merges_when_there_is_room(self):
         before = self.hash_of_keys()
-        until(lambda: self.add_tables() or self.tables() > 60, seconds=300, what="more tables than RocksDB would allow")
+        until(lambda: self.add_table() or len(self.tables()) > 120, seconds=300, what="more tables than RocksDB would allow")  # history has half
         self.member.end()
         until(self.member.start().has_applied_all)
-        self.add_tables()
-        self.assertEqual(self.hash_of_keys(), before)
+        self.add_table()
+        self.assertTrue(self.table_of_keys.exists())
         self.filler.unlink()
-        until(lambda: self.tables() < 30, what="the merge")
+        until(lambda: self.add_table() or not self.table_of_keys.exists(), what="the merge")
         self.assertEqual(self.hash_of_keys(), before)
         until(lambda: self.can_put(self.member, 0), what="a write")
         self.assertEqual(self.member.end(signal.SIGTERM), 0)
