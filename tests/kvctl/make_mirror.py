@@ -186,6 +186,24 @@ def shows_lag_and_how_to_go_on_after_a_failure(bench, source, kvd):
     assert done.returncode == 1 and f"To go on where this ended, give --rev {first}." in done.stderr, done
 
 
+def waits_for_a_destination_that_is_down(bench, source, kvd):
+    destination = bench.server(kvd, "restarted")
+    server = bench.running[-1]
+    bench.ok(source, "put", "/outage/before", "v")
+    mirror = bench.start([bench.kvctl, "--endpoints", source, "make-mirror", "--prefix=/outage/", destination], "mirror")
+    bench.wait_for("the first copy", lambda: len(bench.keys(destination)) == 1)
+    bench.end(server)
+    bench.ok(source, "put", "/outage/meanwhile", "v")
+    with contextlib.suppress(subprocess.TimeoutExpired):
+        mirror.wait(6)  # longer than both of its timeouts
+    server = bench.start(server.args, "restarted")
+    bench.wait_for("the change", lambda: "meanwhile" in bench.run(destination, "get", "/outage/meanwhile").stdout)
+    bench.end(server)
+    bench.ok(source, "put", "/outage/interrupted", "v")
+    bench.end(mirror)
+    assert f"give --rev {bench.revision(source)}." in (bench.folder / "mirror.log").read_text()
+
+
 def is_up_to_date_only_with_everything(bench, source, destination):
     """etcd sends 1,000 revisions at a time, each time with its newest revision in the header."""
     first = bench.revision(source) + 1
@@ -227,9 +245,10 @@ def main():
             changes_prefixes_and_splits(bench, one, two)
             shows_progress(bench, one, two)
             shows_lag_and_how_to_go_on_after_a_failure(bench, one, args.kvd)
+            waits_for_a_destination_that_is_down(bench, one, args.kvd)
             keeps_to_the_limits(bench, one, bench.server(args.kvd, "strict", "--max-txn-ops=10"))
             refuses(bench, one)
-            passed += 6
+            passed += 7
             if etcd := shutil.which("etcd"):
                 old, three = bench.server(etcd, "etcd"), bench.server(args.kvd, "three")
                 mirrors_everything_and_goes_on(bench, old, three)

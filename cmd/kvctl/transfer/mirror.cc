@@ -18,6 +18,18 @@ constexpr int64_t kPageKeys = 1000;
 constexpr size_t kCopyBytes = 512 << 10;  // of one transaction; etcd takes 1.5 MiB by default
 constexpr auto kAskProgress = std::chrono::seconds(1);
 
+// As in etcdctl, a call waits for as long as its cluster is down. But a write that was sent is never repeated: the
+// first one could still take effect after later ones.
+client::CallOptions patiently(const MirrorOptions& options) {
+  return {.timeout = std::chrono::milliseconds::max(), .stop = options.stop, .wait_for_ready = true};
+}
+
+// A wrong address must be noticed at once. The user may lack the right to this read.
+Status check_reachable(Client& cluster, const MirrorOptions& options) {
+  const Status read = cluster.get("x", {.count_only = true}, options.call).status();
+  return read.code() == Code::kUnavailable || read.code() == Code::kDeadlineExceeded ? read : Status();
+}
+
 std::string first_key(const MirrorOptions& options) {
   return options.prefix.empty() ? std::string(1, '\0') : options.prefix;
 }
@@ -41,10 +53,10 @@ Status put_together(Client& destination, std::span<const client::KeyValue> kvs, 
     const auto there = mirrored_key(options, kv.key);
     if (!there.ok()) return there.status();
     // The largest value that a put may have is too large for a transaction.
-    if (kvs.size() == 1) return destination.put(*there, kv.value, {}, options.call).status();
+    if (kvs.size() == 1) return destination.put(*there, kv.value, {}, patiently(options)).status();
     ops.push_back(client::put_op(*there, kv.value));
   }
-  return destination.commit(client::Txn().then(std::move(ops)), options.call).status();
+  return destination.commit(client::Txn().then(std::move(ops)), patiently(options)).status();
 }
 
 Status copy_page(Client& destination, std::span<const client::KeyValue> kvs, MirrorOptions options,
@@ -70,7 +82,7 @@ Result<int64_t> copy_all(Client& source, Client& destination, const MirrorOption
   client::GetOptions page{.range_end = range_end(options), .limit = kPageKeys};
   std::string key = first_key(options);
   while (true) {
-    const auto read = source.get(key, page, options.call);
+    const auto read = source.get(key, page, patiently(options));
     if (read.status().code() == Code::kResourceExhausted && page.limit > 1) {  // the values are too large for so many
       page.limit = std::max<int64_t>(page.limit / 8, 1);
       continue;
@@ -112,7 +124,7 @@ Status copy_events(Client& destination, const MirrorOptions& options, const std:
     }
     const bool one_put = ops.size() == 1 && events[begin].type != client::EventType::kDelete;
     KV_RETURN_IF_ERROR(one_put ? put_together(destination, {&events[begin].kv, 1}, options)
-                               : destination.commit(client::Txn().then(std::move(ops)), options.call).status());
+                               : destination.commit(client::Txn().then(std::move(ops)), patiently(options)).status());
     progress.copied.fetch_add(static_cast<int64_t>(end - begin), std::memory_order_relaxed);
     begin = end;
     if (end < events.size() && events[end].kv.mod_revision == revision) continue;
@@ -152,6 +164,11 @@ bool reports_progress_in_order(const std::string& version) {
 
 Status mirror(Client& source, Client& destination, const MirrorOptions& options, MirrorProgress& progress) {
   int64_t start = options.revision;
+  if (start > 1) {
+    progress.revision = start - 1;
+    progress.next = start;
+  }
+  for (Client* const cluster : {&source, &destination}) KV_RETURN_IF_ERROR(check_reachable(*cluster, options));
   if (start <= 1) {
     const auto copied_at = copy_all(source, destination, options, progress);
     if (!copied_at.ok()) return copied_at.status();

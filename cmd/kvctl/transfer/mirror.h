@@ -16,7 +16,7 @@ struct MirrorOptions {
   int64_t revision = 0;       // begin with the changes of this revision; 0 or 1: with a copy of all current keys
   int64_t max_txn_ops = 128;  // at the destination, in one transaction; at least 1
 
-  client::CallOptions call{};
+  client::CallOptions call{};  // for the first contact with each cluster; later calls wait while one is down
   std::stop_token stop{};
 };
 

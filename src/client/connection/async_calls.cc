@@ -40,6 +40,7 @@ struct AsyncCalls::Call {
   std::shared_ptr<void> slot;
   Calls::Begun begun;
   SteadyTime deadline;
+  bool wait_for_ready;
   Calls::History history;
   size_t attempts = 0;
   SteadyTime waits_until{};  // for an endpoint
@@ -68,6 +69,7 @@ void AsyncCalls::submit(const char* method, Repeat usual, const CallOptions& opt
                                           .slot = std::move(slot),
                                           .begun = *std::move(begun),
                                           .deadline = calls_->deadline_of(options),
+                                          .wait_for_ready = options.wait_for_ready,
                                           .history = {.repeat = repeat_of(options.retry, usual)}});
   const bool open = loop_.post(task([this, call, stop = options.stop] {
     all_.insert(call);
@@ -129,7 +131,13 @@ void AsyncCalls::look() {
     for (const auto& call : given_up) begin(call, *avoided);
   } else if (!given_up.empty()) {
     const Status unreachable = connecting_->unreachable();
-    for (const auto& call : given_up) finish(call, Calls::unreachable(call->history, unreachable));
+    for (const auto& call : given_up) {
+      if (call->wait_for_ready && now < call->deadline) {
+        attempt(call);
+      } else {
+        finish(call, Calls::unreachable(call->history, unreachable));
+      }
+    }
   }
   if (waiting_.empty()) return connecting_.reset();
   loop_.post_at(now + Connecting::kLook, task([this] {
@@ -217,6 +225,7 @@ void AsyncCalls::go_on(const Result<std::string>& token, Endpoint& endpoint) {
 
 void* AsyncCalls::open(const std::shared_ptr<Exchange>& exchange, UnderWay::Kind kind, std::shared_ptr<void> owner,
                        std::function<void()> then) {
+  calls_->ask_if_ready(exchange->endpoint, exchange->context);
   exchange->entry.emplace(calls_->under_way(), exchange->endpoint, exchange->context, kind);
   exchange->owner = std::move(owner);
   exchange->self = exchange;

@@ -23,7 +23,8 @@ Status explained(Status status, const Endpoint& endpoint, Repeat repeat) {
   const bool too_late = status.code() == Code::kDeadlineExceeded;
   if (!too_late && status.code() != Code::kUnavailable) return status;
   std::string text = too_late ? out_of_time(endpoint).text() : endpoint.name + ": " + status.text();
-  if (repeat == Repeat::kUnsafe) text += "; the request may or may not have been carried out";
+  if (repeat == Repeat::kUnsafe && !is_from_starting_member(status))
+    text += "; the request may or may not have been carried out";
   return Status(status.code(), std::move(text));
 }
 
@@ -126,9 +127,14 @@ Result<Calls::Begun> Calls::begin(const char* method, const CallOptions& call) c
   return begun;
 }
 
+void Calls::ask_if_ready(const Endpoint& endpoint, grpc::ClientContext& context) const {
+  if (endpoints_.size() > 1 && endpoint.avoided_until.load() <= steady_clock::now())
+    context.AddMetadata("if-ready", "true");
+}
+
 // Whatever was too slow there, the next call begins elsewhere: that endpoint may be stopped or cut off.
 void Calls::leave_if_slow(const Status& status, Endpoint& endpoint) {
-  if (status.code() != Code::kDeadlineExceeded) return;
+  if (status.code() != Code::kDeadlineExceeded && !is_from_starting_member(status)) return;
   endpoint.avoid();
   endpoints_.move_on_from(&endpoint);
 }
@@ -189,6 +195,8 @@ Status Calls::attempt_all(const char* method, Repeat repeat, const CallOptions& 
     if (!pause_before(n, deadline)) break;
     if (repeat == Repeat::kUnsafe) endpoints_.notice_closed_connections();
     auto endpoint = choose(only, deadline, call.stop);
+    while (!endpoint.ok() && call.wait_for_ready && steady_clock::now() < deadline && cancelled(call.stop).ok())
+      endpoint = choose(only, deadline, call.stop);
     if (!endpoint.ok()) {
       history.last = unreachable(history, endpoint.status());
       break;
@@ -213,6 +221,7 @@ Status Calls::attempt_all(const char* method, Repeat repeat, const CallOptions& 
 Status Calls::send(const char* method, Endpoint& endpoint, grpc::ClientContext& context, UnderWay::Kind kind,
                    const std::stop_token& stop, const Attempt& attempt) {
   const SteadyTime begin = steady_clock::now();
+  if (kind != UnderWay::Kind::kPinned) ask_if_ready(endpoint, context);
   const UnderWay::Entry request(under_way_, endpoint, context, kind);
   const std::stop_callback cancel(stop, [&] { context.TryCancel(); });
   Status status = outcome(attempt(endpoint, context), endpoint, request);

@@ -66,6 +66,10 @@ class Calls {
   // The pause before attempt number `attempt`.
   std::chrono::microseconds pause(size_t attempt);
 
+  // A member that is starting may never reach its cluster. This asks it to refuse the call, unless it is the last
+  // resort.
+  void ask_if_ready(const Endpoint& endpoint, grpc::ClientContext& context) const;
+
   // Steps of a call that doesn't wait: see EndpointSet.
   Endpoint* ready() const { return endpoints_.ready(); }
   Connecting connecting() const { return endpoints_.connecting(); }

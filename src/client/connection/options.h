@@ -135,6 +135,8 @@ struct CallOptions {
   std::stop_token stop{};
   Retry retry = Retry::kIfSafe;
   Metadata metadata{};
+  // Waits for a connected endpoint for as long as the call has time, and not only for ClientOptions::dial_timeout.
+  bool wait_for_ready = false;
 };
 
 }  // namespace kv::client

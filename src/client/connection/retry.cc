@@ -21,7 +21,7 @@ bool never_started(const Status& status) {
 }
 
 bool may_retry(const Status& status, Repeat repeat, size_t endpoints) {
-  if (never_started(status)) return true;
+  if (never_started(status) || is_from_starting_member(status)) return true;
   // A learner refuses what only voters serve, before it does anything.
   if (endpoints > 1 && status.text() == "etcdserver: rpc not supported for learner") return true;
   // A call that was cancelled on this side does not get here: Canceled means that a server shut down during the call.

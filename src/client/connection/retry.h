@@ -35,6 +35,11 @@ inline constexpr size_t kAttemptsMax = 100;
 // True when the call was never sent: gRPC found no connection to send it on.
 bool never_started(const Status& status);
 
+// True when a member has refused the metadata `if-ready`, before it did anything.
+inline bool is_from_starting_member(const Status& status) {
+  return status.code() == Code::kUnavailable && status.text() == "kvd: the member is starting";
+}
+
 // Whether a call that ended with `status` may be sent again, with `endpoints` to choose from.
 bool may_retry(const Status& status, Repeat repeat, size_t endpoints);
 
