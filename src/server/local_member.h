@@ -30,6 +30,7 @@
 #include "server/call/errors.h"
 #include "server/call/long_reads.h"
 #include "server/call/peer_calls.h"
+#include "server/call/read_threads.h"
 #include "server/call/shared_pace.h"
 #include "server/call/shared_reads.h"
 #include "server/call/transfers.h"
@@ -163,6 +164,7 @@ class LocalMember final : public Member, public MembershipObserver {
   }
   size_t lent_bytes() const override { return store_->lease_count() * kLeaseMemoryBytes + backups_.memory_bytes(); }
   bool trusts_own_state() const override { return catch_up_.is_done_at(store_->applied_index()); }
+  bool is_ready() const override { return is_ready_; }
   Leaderless& leaderless() override { return leaderless_; }
   CallTurns& clean_up_turns() override { return clean_up_turns_; }
   uint64_t leader() const override { return engine_->soft_state().leader.value(); }
@@ -314,7 +316,7 @@ class LocalMember final : public Member, public MembershipObserver {
   // Whether a serializable read needs no read barrier. The member's own calls need no rights.
   bool may_read_at_once(const CallContext& call) const { return call.by_member || trusts_own_state(); }
   bool is_open_to_all() const { return trusts_own_state() && !store_->auth_enabled(); }
-  // Asks for the read barrier that catch_up_ waits for, if it does. Any thread.
+  // Asks for the read barrier that makes this member ready, unless it is. Any thread.
   void catch_up();
   void read_for_health(const SharedReads::Done& done);
 
@@ -322,19 +324,21 @@ class LocalMember final : public Member, public MembershipObserver {
 
   void fill(ResponseHeader* header) const;
 
-  // Answers a range or a read-only transaction: at once when that is short, else by long_reads_, from the beginning.
+  // Answers a range or a read-only transaction: at once when that is short and in memory, else by read_threads_.
   template <typename Request, typename Response>
   void serve_read(CallPtr call, std::unique_ptr<Request> request, Done<Response> done);
-  // False when the answer does not fit; `done` is not called then. `briefly`: or when it passes many deleted rows.
+  // An attempt, as in ReadThreads::go_on().
   template <typename Request, typename Response>
-  bool try_read(const CallContext& call, const Request& request, store::AnswerRoom* room, bool briefly,
-                Done<Response>& done);
+  std::optional<Effort> try_read(const CallContext& call, const Request& request, store::AnswerRoom* room,
+                                 Effort effort, Done<Response>& done);
 
   // The same for /v2/keys, with the remaining time of the leases in the answer.
   void read_node(CallPtr call, std::unique_ptr<kvdpb::NodeRequest> request, Done<kvdpb::NodeResponse> done);
+  void write_node(CallPtr call, std::unique_ptr<kvdpb::NodeRequest> request, Effort effort,
+                  Done<kvdpb::NodeResponse> done);
   void serve_node(CallPtr call, std::unique_ptr<kvdpb::NodeRequest> request, Done<kvdpb::NodeResponse> done);
-  bool try_node(const CallPtr& call, MemoryBudget* budget, const kvdpb::NodeRequest& request, store::AnswerRoom* room,
-                bool briefly, Done<kvdpb::NodeResponse>& done);
+  std::optional<Effort> try_node(const CallPtr& call, MemoryBudget* budget, const kvdpb::NodeRequest& request,
+                                 store::AnswerRoom* room, Effort effort, Done<kvdpb::NodeResponse>& done);
   void add_ttls(CallPtr call, MemoryBudget* budget, kvdpb::NodeResponse&& response, Done<kvdpb::NodeResponse> done);
   // Gets the remaining seconds by lease. One that is not known now, for want of a leader for example, is left out.
   using TtlsDone = std::function<void(const std::map<int64_t, int64_t>&)>;
@@ -346,10 +350,9 @@ class LocalMember final : public Member, public MembershipObserver {
   // A transaction that only reads ranges needs no log entry.
   void read_txn(CallPtr call, std::unique_ptr<TxnRequest> request, Done<TxnResponse> done);
 
-  // Calls `then` with the status of `check`, which reads the keys of a lease: at once, or on a thread for long reads if
-  // the lease has had many keys.
+  // Calls `then` with the status of `check`, which reads the keys of a lease: at once, or on one of read_threads_.
   void check_lease(const CallPtr& call, const store::Identity& who, std::function<Status()> check,
-                   absl::AnyInvocable<void(Status)> then);
+                   absl::AnyInvocable<void(Status)> then, Effort effort = Effort::kMemory);
   void keep_alive_after_barrier(CallPtr call, int64_t id, Done<LeaseKeepAliveResponse> done);
   // `checked_at`: the revision of the rights that permit it, unless they are known to be new enough.
   void keep_alive(CallPtr call, int64_t id, std::optional<uint64_t> checked_at, Done<LeaseKeepAliveResponse> done);
@@ -573,6 +576,7 @@ class LocalMember final : public Member, public MembershipObserver {
   std::atomic<size_t> member_count_{1};
   std::atomic<bool> has_other_voters_{false};
   std::atomic<bool> ignores_a_peer_{false};  // that has another history; as the watchdog last saw
+  std::atomic<bool> is_ready_{false};
   std::atomic<bool> has_had_leader_{false};  // since the start
   std::atomic<bool> is_stalled_{false};      // see look_for_stall()
   std::atomic<bool> is_cut_off_{false};      // it is stalled, and gets no answers from a leader either
@@ -617,6 +621,7 @@ class LocalMember final : public Member, public MembershipObserver {
   KnownLogins known_logins_;
   Passwords passwords_;
   LongReads long_reads_;
+  ReadThreads read_threads_{long_reads_};
   Alarms alarms_;
   SlowCalls slow_calls_;
   CorruptionCheck corruption_;

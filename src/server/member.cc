@@ -330,7 +330,7 @@ void LocalMember::stop(int64_t grace_ms) {
   scheduled_backups_.stop();
   backups_.stop();
   passwords_.stop();
-  long_reads_.stop(errors::stopped());
+  read_threads_.stop(errors::stopped());
   if (engine_) engine_->stop();
   leases_.stop();
   if (changes_) changes_->stop();
@@ -377,10 +377,11 @@ void LocalMember::begin_when_proven(kvdpb::Bootstrap bootstrap) {
 }
 
 void LocalMember::catch_up() {
-  if (trusts_own_state()) return;
+  if (is_ready_) return;
   Engine::ReadReady ready = [this](const Status& status) {
     if (!status.ok()) return;  // the worker asks again
     catch_up_.confirmed();
+    is_ready_ = true;
     (void)heavy_work_.push([this] { catch_up_.record(); });
   };
   (void)engine_->read(ready);

@@ -125,6 +125,8 @@ class Member {
   // False while its state is missing, or may be from before `auth enable` (server/auth/catch_up.h). Until then the
   // state judges a caller only after a linearizable read.
   virtual bool trusts_own_state() const = 0;
+  // Whether it has caught up with a leader since its start. It stays true.
+  virtual bool is_ready() const = 0;
   // Unavailable "etcdserver: no leader" if the call asks for a leader, and the member has none or has stalled.
   virtual Status require_leader(const CallContext& call) const = 0;
   // For streams that ask for a leader (CallContext::has_leader): tells when there has been none for a while.

@@ -11,7 +11,7 @@
 #include "server/call/read_weight.h"
 #include "server/local_member.h"
 #include "server/streams/range_stream.h"
-#include "store/files/skip_limit.h"
+#include "store/files/read_limit.h"
 #include "store/mvcc/txn.h"
 
 namespace kv::server {
@@ -50,7 +50,7 @@ Status read(const store::Store& state, const RangeRequest& request, RangeRespons
   static Histogram* const seconds[] = {series("false"), series("true")};
   const Stopwatch reading;
   Status status = state.range(request, response, room);
-  seconds[status.ok()]->observe(reading.seconds());
+  if (!store::ReadLimit::has_missed()) seconds[status.ok()]->observe(reading.seconds());
   return status;
 }
 Status read(const store::Store& state, const TxnRequest& request, TxnResponse* response, store::AnswerRoom* room) {
@@ -62,28 +62,34 @@ Status read(const store::Store& state, const TxnRequest& request, TxnResponse* r
 template <typename Request, typename Response>
 void LocalMember::serve_read(CallPtr call, std::unique_ptr<Request> request, Done<Response> done) {
   auto brief = store::AnswerRoom::brief();
-  if (!may_take_many_steps(*request) && try_read(*call, *request, &brief, /*briefly=*/true, done)) return;
+  const std::optional<Effort> needed =
+      may_take_many_steps(*request) ? Effort::kAny : try_read(*call, *request, &brief, Effort::kMemory, done);
+  if (!needed) return;
   if (call->cancelled()) return done(errors::canceled(), {});  // DNS relies on this when it has no place to wait
-  auto attempt = [this, call, request = std::move(request)](store::AnswerRoom* room, Done<Response>& answer) {
-    return try_read(*call, *request, room, /*briefly=*/false, answer);
+  auto attempt = [this, call, request = std::move(request)](Effort effort, store::AnswerRoom* room,
+                                                            Done<Response>& answer) {
+    return try_read(*call, *request, room, effort, answer);
   };
-  make_long_answer(long_reads_, std::move(call), std::move(attempt), std::move(done));
+  read_threads_.go_on(*needed, std::move(call), std::move(attempt), std::move(done));
 }
 
 template <typename Request, typename Response>
-bool LocalMember::try_read(const CallContext& call, const Request& request, store::AnswerRoom* room, bool briefly,
-                           Done<Response>& done) {
+std::optional<Effort> LocalMember::try_read(const CallContext& call, const Request& request, store::AnswerRoom* room,
+                                            Effort effort, Done<Response>& done) {
   const int64_t began_ms = slow_calls_.now_ms();
   Response response;
   Status status;
   {
-    const bool has_limit = !is_single(request) || (briefly && large_values_wait(call));
-    const store::SkipLimit limit(briefly);
+    // The budget sees the answer of a read from the disk only when the front end has it.
+    const bool has_limit =
+        !is_single(request) || effort == Effort::kDisk || (effort == Effort::kMemory && large_values_wait(call));
+    const store::ReadLimit limit(effort);
     status = read_permitted(
         call, [&](const store::Rights& rights) { return rights.permit(request); },
         [&] { return read(*store_, request, &response, has_limit ? room : nullptr); });
+    if (limit.needed()) return limit.needed();
     // A compare that has run out of room may choose the wrong branch, whose revision may be out of range.
-    if (limit.reached() || (room->full() && (status.ok() || status.code() == Code::kOutOfRange))) return false;
+    if (room->full() && (status.ok() || status.code() == Code::kOutOfRange)) return Effort::kAny;
   }
   if (status.ok()) {
     slow_calls_.read(began_ms, request, response);
@@ -92,7 +98,7 @@ bool LocalMember::try_read(const CallContext& call, const Request& request, stor
     response.Clear();
   }
   done(std::move(status), std::move(response));
-  return true;
+  return std::nullopt;
 }
 
 void LocalMember::range(CallPtr call, std::unique_ptr<RangeRequest> request, Done<RangeResponse> done) {
@@ -456,7 +462,7 @@ void LocalMember::read_txn(CallPtr call, std::unique_ptr<TxnRequest> request, Do
     if (request) return serve_read(std::move(call), std::move(request), std::move(done));
     auto attempt = [this, call, bytes = std::move(bytes)](store::AnswerRoom* room, Done<TxnResponse>& answer) {
       TxnRequest same;
-      if (same.ParseFromString(bytes)) return try_read(*call, same, room, /*briefly=*/false, answer);
+      if (same.ParseFromString(bytes)) return !try_read(*call, same, room, Effort::kAny, answer);
       answer(errors::too_large(), {});  // JSON can be nested more deeply than protobuf parses
       return true;
     };

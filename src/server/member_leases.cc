@@ -5,7 +5,7 @@
 
 #include "server/call/long_answer.h"
 #include "server/local_member.h"
-#include "store/files/skip_limit.h"
+#include "store/files/read_limit.h"
 
 namespace kv::server {
 namespace {
@@ -124,16 +124,14 @@ void LocalMember::keep_alive_after_barrier(CallPtr call, int64_t id, Done<LeaseK
 }
 
 void LocalMember::check_lease(const CallPtr& call, const store::Identity& who, std::function<Status()> check,
-                              absl::AnyInvocable<void(Status)> then) {
-  std::optional<Status> verdict;
-  {
-    const store::SkipLimit limit;
-    if (Status status = check(); !limit.reached()) verdict = std::move(status);
-  }
-  if (verdict) return then(*std::move(verdict));
-  long_reads_.add_for(who.user, call, [check = std::move(check), then = std::move(then)](const Status& turn) mutable {
-    then(turn.ok() ? check() : turn);
-  });
+                              absl::AnyInvocable<void(Status)> then, Effort effort) {
+  auto [verdict, needed] = store::read_with(effort, check);
+  if (!needed) return then(std::move(verdict));
+  auto again = [this, call, who, check = std::move(check), then = std::move(then),
+                more = *needed](const Status& turn) mutable {
+    turn.ok() ? check_lease(call, who, std::move(check), std::move(then), more) : then(turn);
+  };
+  read_threads_.with(*needed).add_for(who.user, call, std::move(again));
 }
 
 void LocalMember::keep_alive(CallPtr call, int64_t id, std::optional<uint64_t> checked_at,
@@ -179,28 +177,28 @@ void LocalMember::time_to_live(CallPtr call, int64_t id, Done<LeaseTimeToLiveRes
 void LocalMember::complete_time_to_live(CallPtr call, bool with_keys, LeaseTimeToLiveResponse of_leader,
                                         Done<LeaseTimeToLiveResponse> done) {
   auto attempt = [this, call, with_keys, of_leader = std::move(of_leader)](
-                     store::AnswerRoom* room, Done<LeaseTimeToLiveResponse>& answer, bool briefly = false) {
+                     Effort effort, store::AnswerRoom* room,
+                     Done<LeaseTimeToLiveResponse>& answer) -> std::optional<Effort> {
     LeaseTimeToLiveResponse response = of_leader;
-    Status status;
-    {
-      const store::SkipLimit limit(briefly);
-      status = with_keys ? add_lease_keys(*call, room, &response) : Status();
-      if (limit.reached() || (status.ok() && room->full())) return false;
-    }
     const auto may_read = [&](const store::Rights& rights) {
       return rights.permit_to_read_directory_on(response.id());
     };
-    if (status.ok()) status = read_permitted(*call, may_read, [] { return Status(); });
+    const auto [status, needed] = store::read_with(effort, [&]() -> Status {
+      if (with_keys) KV_RETURN_IF_ERROR(add_lease_keys(*call, room, &response));
+      return read_permitted(*call, may_read, [] { return Status(); });
+    });
+    if (needed) return needed;
+    if (status.ok() && room->full()) return Effort::kAny;
     answer(status, status.ok() ? std::move(response) : LeaseTimeToLiveResponse());
-    return true;
+    return std::nullopt;
   };
   CallContext& context = *call;
   engine_->read_for(context, [this, call = std::move(call), attempt = std::move(attempt),
                               done = std::move(done)](const Status& ready) mutable {
     if (!ready.ok()) return done(ready, {});
     auto brief = store::AnswerRoom::brief();
-    if (attempt(&brief, done, /*briefly=*/true)) return;
-    make_long_answer(long_reads_, std::move(call), std::move(attempt), std::move(done));
+    if (const std::optional<Effort> needed = attempt(Effort::kMemory, &brief, done))
+      read_threads_.go_on(*needed, std::move(call), std::move(attempt), std::move(done));
   });
 }
 

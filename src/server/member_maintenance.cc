@@ -45,7 +45,9 @@ void LocalMember::check_health(bool serializable, std::stop_token stop, std::fun
     request.set_key(std::string(1, '\0'));
     request.set_keys_only(true);
     RangeResponse response;
-    return done(store_->range(request, &response));
+    // A slow disk is not a reason to restart a member. etcd's check does not reach the disk either.
+    const auto [status, needed] = store::read_with(Effort::kMemory, [&] { return store_->range(request, &response); });
+    return done(needed ? Status() : status);
   }
   if (leader() == 0) return done(errors::no_leader());
   health_reads_.add(std::move(done), std::move(stop));

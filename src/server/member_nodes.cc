@@ -7,7 +7,7 @@
 #include "base/clock.h"
 #include "server/call/long_answer.h"
 #include "server/local_member.h"
-#include "store/files/skip_limit.h"
+#include "store/files/read_limit.h"
 #include "store/nodes/node_tree.h"
 
 namespace kv::server {
@@ -88,13 +88,27 @@ void LocalMember::node(CallPtr call, std::unique_ptr<NodeRequest> request, Done<
                       std::to_string(store::kMaxParentBytes) + " bytes together");
     return done(Status(), std::move(refusal));
   }
+  write_node(std::move(call), std::move(request), Effort::kMemory, std::move(done));
+}
+
+void LocalMember::write_node(CallPtr call, std::unique_ptr<NodeRequest> request, Effort effort,
+                             Done<NodeResponse> done) {
   std::unique_ptr<LeaseShares::Grant> grant;
   // Decided here, because members could decide differently.
   if (request->has_ttl_s()) {
     request->set_ttl_s(std::clamp<int64_t>(request->ttl_s(), 1, store::kMaxLeaseTtlS));
     request->set_expires_at_ms(Clock::system().wall_ms() + request->ttl_s() * 1000);
     while (request->lease() == 0) request->set_lease(static_cast<int64_t>(random_number() >> 1));
-    if (!has_room_for_lease(*call, request.get(), &grant)) return done(errors::too_many_leases(), {});
+    const auto [has_room, needed] =
+        store::read_with(effort, [&] { return has_room_for_lease(*call, request.get(), &grant); });
+    if (needed) {
+      auto again = [this, call, request = std::move(request), more = *needed,
+                    done = std::move(done)](const Status& turn) mutable {
+        turn.ok() ? write_node(std::move(call), std::move(request), more, std::move(done)) : done(turn, {});
+      };
+      return read_threads_.with(*needed).add_for(call->identity.user, call, std::move(again));
+    }
+    if (!has_room) return done(errors::too_many_leases(), {});
   }
   // Members of all versions need more rights for a write with a TTL (store/auth/auth_rights.cc), and grant none without
   // a lease.
@@ -129,16 +143,17 @@ void LocalMember::read_node(CallPtr call, std::unique_ptr<NodeRequest> request, 
 void LocalMember::serve_node(CallPtr call, std::unique_ptr<NodeRequest> request, Done<NodeResponse> done) {
   if (call->cancelled()) return done(errors::canceled(), {});
   auto brief = store::AnswerRoom::brief();
-  if (try_node(call, call->memory, *request, &brief, /*briefly=*/true, done)) return;
-  auto attempt = [this, call, budget = call->memory, request = std::move(request)](store::AnswerRoom* room,
-                                                                                   Done<NodeResponse>& answer) {
-    return try_node(call, budget, *request, room, /*briefly=*/false, answer);
+  const std::optional<Effort> needed = try_node(call, call->memory, *request, &brief, Effort::kMemory, done);
+  if (!needed) return;
+  auto attempt = [this, call, budget = call->memory, request = std::move(request)](
+                     Effort effort, store::AnswerRoom* room, Done<NodeResponse>& answer) {
+    return try_node(call, budget, *request, room, effort, answer);
   };
-  make_long_answer(long_reads_, std::move(call), std::move(attempt), std::move(done));
+  read_threads_.go_on(*needed, std::move(call), std::move(attempt), std::move(done));
 }
 
-bool LocalMember::try_node(const CallPtr& call, MemoryBudget* budget, const NodeRequest& request,
-                           store::AnswerRoom* room, bool briefly, Done<NodeResponse>& done) {
+std::optional<Effort> LocalMember::try_node(const CallPtr& call, MemoryBudget* budget, const NodeRequest& request,
+                                            store::AnswerRoom* room, Effort effort, Done<NodeResponse>& done) {
   NodeResponse response;
   // A key and a directory need different permissions, and which one it is is known only once it has been read.
   const auto permitted = [&](const store::Rights& rights) {
@@ -148,25 +163,25 @@ bool LocalMember::try_node(const CallPtr& call, MemoryBudget* budget, const Node
   };
   Status status;
   {
-    const store::SkipLimit limit(briefly);
+    const store::ReadLimit limit(effort);
     status = read_permitted(*call, permitted, [&] {
       KV_RETURN_IF_ERROR(store_->node(request, &response, room));
       if (!store_->auth_enabled()) return Status();
       const auto state = store_->auth();
       return permitted(rights_of(*state, call->identity));
     });
-    if (limit.reached()) return false;
+    if (limit.needed()) return limit.needed();
   }
   if (!status.ok()) {
     done(std::move(status), {});
-    return true;
+    return std::nullopt;
   }
-  if (room->full()) return false;
+  if (room->full()) return Effort::kAny;
   room->give_back();  // add_ttls() and the front end draw what they keep
   fill(response.mutable_header());
   response.set_raft_index(static_cast<int64_t>(store_->applied_index()));
   add_ttls(call, budget, std::move(response), std::move(done));
-  return true;
+  return std::nullopt;
 }
 
 void LocalMember::add_ttls(CallPtr call, MemoryBudget* budget, NodeResponse&& response, Done<NodeResponse> done) {

@@ -622,10 +622,12 @@ std::vector<Lease> Batch::grant_anew() {
 
 void Batch::put_record(std::string_view name, std::string_view value) {
   writes_.Put(context_.database->meta(), slice(std::string(kMetaRecordPrefix).append(name)), slice(value));
+  if (RecordTable::keeps(name)) changed_records_.emplace_back(name, value);
 }
 
 void Batch::delete_record(std::string_view name) {
   writes_.Delete(context_.database->meta(), slice(std::string(kMetaRecordPrefix).append(name)));
+  if (RecordTable::keeps(name)) changed_records_.emplace_back(name, std::nullopt);
 }
 
 }  // namespace kv::store

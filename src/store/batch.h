@@ -28,6 +28,7 @@
 #include "store/nodes/node_actions.h"
 #include "store/nodes/node_counts.h"
 #include "store/nodes/node_records.h"
+#include "store/record_table.h"
 #include "store/store.h"
 
 namespace kv::store {
@@ -40,6 +41,7 @@ struct ApplyContext {
   HeadCache* cache = nullptr;
   ReadCache* read_cache = nullptr;
   LeaseTable* leases = nullptr;
+  RecordTable* records = nullptr;
   AuthTable* auth = nullptr;
   CommitQueue* queue = nullptr;
   NodeActions* node_actions = nullptr;
@@ -324,6 +326,7 @@ class Batch final : public ApplyBatch, private View, private TxnState {
   Author author_;  // of the current command
   AuthorRow authors_;
   rocksdb::WriteBatch writes_;
+  RecordTable::Changes changed_records_;
   int64_t revision_;  // of the last command that changed something
   int64_t compact_revision_;
   uint32_t next_sub_ = 0;       // of the current command

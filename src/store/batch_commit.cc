@@ -56,6 +56,7 @@ Status Batch::write() {
   KV_RETURN_IF_ERROR(listener_.write(&writes_, changes_));
   counted_.publish();
   leases_.publish();
+  context_.records->change(changed_records_);
   // The caches are updated before the counts, and the counts before the revision: a reader that sees one finds the
   // earlier ones at least as new.
   update_read_caches();

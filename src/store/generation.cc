@@ -23,6 +23,7 @@ Generation::Generation(const StoreOptions& options, const std::string& where, st
   context.cache = &cache;
   context.read_cache = &read_cache;
   context.leases = &leases;
+  context.records = &records;
   context.published = &published;
   context.piece_bytes = options.piece_bytes;
   context.revision = info.revision;

@@ -50,6 +50,7 @@ struct Generation {
   HeadCache cache;  // the apply thread's: encoded records without values
   mutable ReadCache read_cache;
   LeaseTable leases;
+  RecordTable records{info.records};
   HeadGuard guard;
   Published published;
   ApplyContext context;     // used by the apply thread

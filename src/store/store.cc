@@ -278,19 +278,9 @@ class RocksStore final : public Store, public Batch::Listener {
   bool auth_enabled() const override { return auth_.enabled(); }
   std::shared_ptr<const AuthState> auth() const override { return auth_.state(); }
 
-  std::optional<std::string> record(std::string_view name) const override {
-    std::string value;
-    const Result<bool> found = current_.get()->database->get_meta(std::string(kMetaRecordPrefix).append(name), &value);
-    // An unreadable record must not be taken for a missing one: a new member list would overwrite the existing one.
-    KV_CHECK(found.ok(), "state: record " + std::string(name) + ": " + found.status().to_string());
-    if (!*found) return std::nullopt;
-    return value;
-  }
-
-  std::vector<std::pair<std::string, std::string>> records(std::string_view prefix) const override {
-    auto records = current_.get()->database->records(prefix);
-    KV_CHECK(records.ok(), "state: records " + std::string(prefix) + ": " + records.status().to_string());
-    return std::move(*records);
+  std::optional<std::string> record(std::string_view name) const override { return current_.get()->records.find(name); }
+  RecordTable::Records records(std::string_view prefix) const override {
+    return current_.get()->records.with_prefix(prefix);
   }
 
   const ChangeSource& changes() const override { return changes_; }

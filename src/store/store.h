@@ -247,7 +247,7 @@ class Store : public LeaseHoldings {
   // Users and roles. A caller that reads data and then asks here gets rights at least as new as the data.
   virtual std::shared_ptr<const AuthState> auth() const = 0;
 
-  // Aborts when a record can't be read: an unreadable record must not be taken for a missing one.
+  // Those of ApplyBatch::put_record(). They are in memory, so this never waits for the disk.
   virtual std::optional<std::string> record(std::string_view name) const = 0;
   // All records whose names start with `prefix`, by name.
   virtual std::vector<std::pair<std::string, std::string>> records(std::string_view prefix) const = 0;

@@ -4,6 +4,8 @@
 // "full", writes fail with ENOSPC, and no disk has free space. With "hang-state", only the syncs below "state" wait.
 // With "hang-reads", the reads of the threads that apply the log wait as the syncs do with "hang". With "hang-all",
 // the reads of the thread of watches and all syncs wait. With "slow", each sync of the log takes 1.1 s.
+// With "cold", the kernel has cached nothing, and all reads wait. Their threads are listed in that file's name plus
+// ".read".
 //
 // The wall clock is ahead by an hour for each byte of the file named by KVD_TEST_CLOCK.
 #include <dlfcn.h>
@@ -12,6 +14,7 @@
 #include <sys/statvfs.h>
 #include <sys/syscall.h>
 #include <sys/types.h>
+#include <sys/uio.h>
 #include <unistd.h>
 
 #include <cerrno>
@@ -19,6 +22,8 @@
 #include <cstdlib>
 #include <cstring>
 #include <ctime>
+#include <fstream>
+#include <string>
 
 namespace {
 
@@ -87,7 +92,17 @@ ssize_t pread(int fd, void* data, size_t size, off_t at) {
   const bool applies = std::strcmp(thread, "kvd-apply") == 0 || std::strcmp(thread, "kvd-engine") == 0;
   while (applies && is_fault(fd, "hang-reads")) usleep(10'000);
   while (std::strcmp(thread, "kvd-watch") == 0 && is_fault(fd, "hang-all")) usleep(10'000);
+  if (is_fault(fd, "cold"))
+    std::ofstream(std::string(std::getenv("KVD_TEST_FAULT")) + ".read", std::ios::app) << thread << '\n';
+  while (is_fault(fd, "cold")) usleep(10'000);
   return next<ssize_t(int, void*, size_t, off_t)>("pread")(fd, data, size, at);
+}
+// It never fails for RWF_NOWAIT itself, so tests need no file system that has it.
+ssize_t preadv2(int fd, const iovec* buffers, int count, off_t at, int flags) {
+  if ((flags & RWF_NOWAIT) == 0) return pread(fd, buffers->iov_base, buffers->iov_len, at);
+  if (!is_fault(fd, "cold")) return preadv(fd, buffers, count, at);
+  errno = EAGAIN;
+  return -1;
 }
 ssize_t pwrite(int fd, const void* data, size_t size, off_t at) {
   return write_fails(fd) ? -1 : next<ssize_t(int, const void*, size_t, off_t)>("pwrite")(fd, data, size, at);

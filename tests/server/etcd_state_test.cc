@@ -14,6 +14,7 @@
 #include "server/data/etcd_snapshot.h"
 #include "server/data/etcd_trial.h"
 #include "server/members/membership.h"
+#include "store/auth/auth_changes.h"
 #include "store/backup/bolt_encoder.h"
 
 namespace kv::server {
@@ -100,7 +101,10 @@ class EtcdState : public testing::Test {
   // Leases and users, and the number that the next grant gets.
   static std::string summary(store::Store& store) {
     std::string text;
-    for (const auto& [name, value] : store.records("auth/")) text += name + "=" + value + "\n";
+    const auto auth = store.auth();
+    text += store::auth_state_record(store.auth_enabled(), auth->revision()).second;
+    for (const auto& [name, user] : auth->users()) text += name + "=" + store::encode_auth_user(*user) + "\n";
+    for (const auto& [name, role] : auth->roles()) text += name + "=" + store::encode_auth_role(*role) + "\n";
     const auto batch = store.begin();
     etcdserverpb::LeaseGrantRequest next;
     etcdserverpb::LeaseGrantResponse response;

@@ -5,9 +5,9 @@
 
 #include "base/random.h"
 #include "database_in_tests.h"
-#include "store/files/buffered_scans.h"
 #include "store/files/database.h"
 #include "store/files/row_iterator.h"
+#include "store/files/table_files.h"
 #include "store/files/watched_files.h"
 #include "store/nodes/node_records.h"
 #include "temp_store.h"
@@ -215,7 +215,7 @@ TEST_F(DamageTest, A_read_that_ends_inside_a_table_is_an_error) {
   const fs::path table = files(".sst").at(0);
   const size_t size = fs::file_size(table);
   std::unique_ptr<rocksdb::FSRandomAccessFile> file;
-  ASSERT_TRUE(BufferedScans(rocksdb::FileSystem::Default()).NewRandomAccessFile(table, {}, &file, nullptr).ok());
+  ASSERT_TRUE(TableFiles().NewRandomAccessFile(table, {}, &file, nullptr).ok());
   std::string scratch(2 * size, '\0');
   rocksdb::Slice got;
   EXPECT_TRUE(file->Read(0, scratch.size(), {}, &got, scratch.data(), nullptr).ok());

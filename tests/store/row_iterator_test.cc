@@ -223,7 +223,6 @@ TEST(Deleted_rows, Of_directories_cost_nothing_where_others_are_written_and_list
               kFew)
         << path;
   }
-  EXPECT_LE(traces_seen([&] { EXPECT_TRUE(s->records("a").empty()); }), kFew);
 
   // Writes at their own place pass them once, and still find what is created there.
   const auto remove = [&s] {

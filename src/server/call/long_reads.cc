@@ -28,7 +28,8 @@ namespace kv::server {
 
 class LongReads::Lines : public std::enable_shared_from_this<Lines> {
  public:
-  explicit Lines(size_t at_once) : at_once_(at_once), most_of_one_(std::max<size_t>(at_once - 1, 1)) {}
+  Lines(size_t at_once, size_t of_connection)
+      : at_once_(at_once), of_connection_(of_connection), most_of_one_(std::max<size_t>(at_once - 1, 1)) {}
 
   // The head of a connection's line. When it is released, with its read done or not, the next read follows.
   class Head {
@@ -86,7 +87,7 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
       return read.work(stopped_);
     }
     // A proxy carries the calls of many users on one connection.
-    const auto of_user = keyed_hash(read.call->connection, read.user);
+    const auto of_user = keyed_hash(read.call->connection, read.user) + added_++ % of_connection_;
     const uint64_t line = read.call->connection != 0 ? of_user : next_own_line_--;
     const auto [waiting, first] = lines_.try_emplace(line);
     std::deque<Read>& others = waiting->second;
@@ -206,9 +207,12 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
   }
 
   void let_others_go_first(const Ready& taken) {
-    std::stable_partition(ready_.begin(), ready_.end(), [&](const Ready& r) { return r.host != taken.host; });
-    if (taken.caller != taken.host)
-      std::stable_partition(ready_.begin(), ready_.end(), [&](const Ready& r) { return r.caller != taken.caller; });
+    // Thousands may wait, and looking at them costs far less than moving them.
+    const auto prefer = [this](const auto& is_other) {
+      if (!std::ranges::is_partitioned(ready_, is_other)) std::stable_partition(ready_.begin(), ready_.end(), is_other);
+    };
+    prefer([&](const Ready& r) { return r.host != taken.host; });
+    if (taken.caller != taken.host) prefer([&](const Ready& r) { return r.caller != taken.caller; });
   }
 
   // A closed front end drops its work, and the Head within lets the next read follow at once. However many there are,
@@ -244,6 +248,7 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
   }
 
   const size_t at_once_;
+  const size_t of_connection_;
   const size_t most_of_one_;
   std::atomic<bool> spares_memory_{false};
   std::mutex mutex_;  // guards all below
@@ -257,11 +262,14 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
   Clock::time_point last_sweep_;        // see end_cancelled()
   // By connection and user, while one of its reads is ready, runs, or waits for room: the reads behind that one.
   std::unordered_map<uint64_t, std::deque<Read>> lines_;
+  uint64_t added_ = 0;
   uint64_t next_own_line_ = UINT64_MAX;  // calls without a connection have lines of their own, counted down from here
 };
 
-LongReads::LongReads(size_t threads, size_t spare_threads)
-    : usual_threads_(threads), spare_threads_(spare_threads), lines_(std::make_shared<Lines>(threads)) {}
+LongReads::LongReads(size_t threads, size_t spare_threads, size_t lines_per_connection)
+    : usual_threads_(threads),
+      spare_threads_(spare_threads),
+      lines_(std::make_shared<Lines>(threads, lines_per_connection)) {}
 
 LongReads::~LongReads() { stop({Code::kUnavailable, "stopped"}); }
 

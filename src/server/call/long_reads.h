@@ -28,8 +28,9 @@ class LongReads {
  public:
   using Work = absl::AnyInvocable<void(const Status&)>;
 
-  // Spare threads are started only when they are needed.
-  explicit LongReads(size_t threads, size_t spare_threads = 0);
+  // Spare threads are started only when they are needed. With several lines, as many reads of a connection are under
+  // way, in any order.
+  explicit LongReads(size_t threads, size_t spare_threads = 0, size_t lines_per_connection = 1);
   ~LongReads();
   LongReads(const LongReads&) = delete;
   LongReads& operator=(const LongReads&) = delete;
@@ -38,7 +39,8 @@ class LongReads {
   // Canceled out of turn when its call is cancelled, and must then do nothing that takes long. Drops it instead when
   // its client disconnects while it waits. The first call starts the threads. Any thread. `delay_ms`: the minimum wait.
   void add(CallPtr call, Work work, int64_t delay_ms = 0);
-  // The same for a check on the call of a stream, which has no identity. It does not wait for memory.
+  // The same for a short read, which does not wait for memory. The call of a stream has no identity, so `user` names
+  // it.
   void add_for(std::string user, CallPtr call, Work work);
   // The same for the last step of a read, which frees its memory. It goes before the other reads of its connection.
   void add_first(CallPtr call, Work work);

@@ -28,14 +28,15 @@
 #include "base/system/files.h"
 #include "base/system/rocksdb_log.h"
 #include "store/files/block_policy.h"
-#include "store/files/buffered_scans.h"
 #include "store/files/errors.h"
 #include "store/files/flush_gate.h"
 #include "store/files/merge_guard.h"
 #include "store/files/merge_pauses.h"
+#include "store/files/read_limit.h"
 #include "store/files/row_iterator.h"
 #include "store/files/store_metrics.h"
 #include "store/files/table_cuts.h"
+#include "store/files/table_files.h"
 #include "store/files/table_sizes.h"
 #include "store/files/watched_files.h"
 #include "store/memtable/memtable.h"
@@ -312,7 +313,7 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
   const auto merge_guard = std::make_shared<MergeGuard>(options.path);
   db_opts.listeners = {database->growing_tables_, database->table_sizes_, database->flush_gate_,
                        database->merge_pauses_, merge_guard};
-  const auto files = merge_guard->wrap(std::make_shared<BufferedScans>(rocksdb::FileSystem::Default()));
+  const auto files = merge_guard->wrap(std::make_shared<TableFiles>());
   const auto failed = [tell = options.disk_failed](Status status) {
     if (tell) tell(std::move(status));
   };
@@ -464,7 +465,9 @@ rocksdb::Status Database::get(rocksdb::ColumnFamilyHandle* family, std::string_v
   rocksdb::ReadOptions options;
   options.snapshot = snapshot;
   value->Reset();
+  if (ReadLimit::has_missed()) return not_in_memory();
   rocksdb::Status got = db_->Get(options, family, slice(row), value);
+  if (ReadLimit::has_missed()) return not_in_memory();
   report_damage(got);
   return got;
 }

@@ -6,7 +6,8 @@
 
 #include "store/files/database.h"
 #include "store/files/errors.h"
-#include "store/files/skip_limit.h"
+#include "store/files/read_limit.h"
+#include "store/files/table_files.h"
 
 namespace kv::store {
 
@@ -24,7 +25,7 @@ RowRange RowRange::with_prefix(std::string_view prefix) {
 }
 
 RowIterator::RowIterator(const Database& database, rocksdb::ColumnFamilyHandle* family, RowRange range, Options options)
-    : limit_(SkipLimit::current_),
+    : limit_(ReadLimit::current_),
       range_(std::move(range)),
       begin_(range_.begin),
       end_(range_.end ? *range_.end : std::string_view()) {
@@ -39,6 +40,7 @@ RowIterator::RowIterator(const Database& database, rocksdb::ColumnFamilyHandle* 
   if (!range_.begin.empty()) read.iterate_lower_bound = &begin_;
   if (range_.end) read.iterate_upper_bound = &end_;
   iterator_.reset(database.db_->NewIterator(read, family));
+  moved();
 }
 
 void RowIterator::first() {
@@ -72,8 +74,9 @@ bool RowIterator::can_seek() const {
 }
 
 void RowIterator::moved() {
-  if (limit_ != nullptr && iterator_ && !iterator_->Valid() && iterator_->status().IsIncomplete())
-    limit_->reached_ = true;
+  if (limit_ == nullptr || !iterator_) return;
+  if (limit_->has_missed_) return iterator_.reset(rocksdb::NewErrorIterator(not_in_memory()));
+  if (!iterator_->Valid() && iterator_->status().IsIncomplete()) limit_->has_passed_many_rows_ = true;
 }
 
 uint64_t RowIterator::skipped_on_this_thread() {

@@ -17,7 +17,7 @@
 namespace kv::store {
 
 class Database;
-class SkipLimit;
+class ReadLimit;
 
 // The rows of one column family that an iterator may see: begin <= row < end.
 struct RowRange {
@@ -68,7 +68,7 @@ class RowIterator {
   bool can_seek() const;
   void moved();
 
-  SkipLimit* const limit_;
+  ReadLimit* const limit_;
   const RowRange range_;
   const rocksdb::Slice begin_, end_;             // of range_'s bytes; RocksDB reads them while it iterates
   std::unique_ptr<rocksdb::Iterator> iterator_;  // null: no row can be in the range

@@ -1,15 +1,15 @@
-#include "store/files/skip_limit.h"
+#include "store/files/read_limit.h"
 
 #include "store/files/row_iterator.h"
 
 namespace kv::store {
 
-uint64_t SkipLimit::rows_for_new_iterator() {
+uint64_t ReadLimit::rows_for_new_iterator() {
   if (!first_iterator_) first_iterator_ = Mark{Clock::now(), RowIterator::skipped_on_this_thread()};
   return first_iterator_->time < few_rows_until_ ? kFewRows : kMaxRows;
 }
 
-void SkipLimit::learn_from_cost() const {
+void ReadLimit::learn_from_cost() const {
   constexpr auto kSlow = std::chrono::milliseconds(1);
   if (RowIterator::skipped_on_this_thread() - first_iterator_->skipped <= kFewRows) return;
   const Clock::time_point now = Clock::now();

@@ -1,0 +1,56 @@
+// Where a read goes on that its caller's thread can't finish at once.
+//
+// A read is first tried with Effort::kMemory. If it is short, but needs the disk, it is repeated on a thread that only
+// serves such reads. So it waits neither behind lists nor for their memory. All others are long reads.
+#pragma once
+
+#include <optional>
+#include <utility>
+
+#include "server/call/long_answer.h"
+#include "server/call/long_reads.h"
+#include "store/files/read_limit.h"
+
+namespace kv::server {
+
+using store::Effort;
+
+// Any thread. It must outlive its calls.
+class ReadThreads {
+ public:
+  explicit ReadThreads(LongReads& long_reads) : long_reads_(long_reads) {}
+
+  // `attempt(effort, room, done)` reads. It either calls `done` and returns nullopt, or returns the effort that it
+  // needs. That is kAny if the room is full. `needed`: what the attempt with kMemory has returned.
+  template <typename Attempt, typename Response>
+  void go_on(Effort needed, CallPtr call, Attempt attempt, Done<Response> done) {
+    if (needed == Effort::kAny) {
+      auto whole = [attempt = std::move(attempt)](store::AnswerRoom* room, Done<Response>& answer) {
+        return !attempt(Effort::kAny, room, answer);
+      };
+      return make_long_answer(long_reads_, std::move(call), std::move(whole), std::move(done));
+    }
+    disk_reads_.add_for(call->identity.user, call,
+                        [this, call, attempt = std::move(attempt), done = std::move(done)](const Status& turn) mutable {
+                          if (!turn.ok()) return done(turn, {});
+                          auto brief = store::AnswerRoom::brief();
+                          if (attempt(Effort::kDisk, &brief, done))
+                            go_on(Effort::kAny, std::move(call), std::move(attempt), std::move(done));
+                        });
+  }
+
+  // For a check, which makes no answer.
+  LongReads& with(Effort effort) { return effort == Effort::kAny ? long_reads_ : disk_reads_; }
+
+  // As LongReads::stop(), for both kinds.
+  void stop(const Status& why) {
+    disk_reads_.stop(why);
+    long_reads_.stop(why);
+  }
+
+ private:
+  LongReads& long_reads_;
+  LongReads disk_reads_{/*threads=*/4, /*spare_threads=*/4, /*lines_per_connection=*/8};
+};
+
+}  // namespace kv::server

@@ -1,0 +1,31 @@
+// How RocksDB reads the tables of a state.
+//
+// Under a ReadLimit that forbids the disk, a read gets only what is in the kernel's cache (RWF_NOWAIT), and no table is
+// opened. Some file systems can't tell what is cached. There the read waits.
+//
+// The files don't offer to prefetch. With that offer, RocksDB makes one system call for each block of 4 KiB. Without
+// it, its iterators read growing pieces of up to 256 KiB. A list of 2 KB objects then costs a fifth less CPU.
+#pragma once
+
+#include <rocksdb/file_system.h>
+
+#include <memory>
+#include <string>
+
+namespace kv::store {
+
+class TableFiles final : public rocksdb::FileSystemWrapper {
+ public:
+  TableFiles() : FileSystemWrapper(rocksdb::FileSystem::Default()) {}
+
+  const char* Name() const override { return "kvd.TableFiles"; }
+
+  rocksdb::IOStatus NewRandomAccessFile(const std::string& name, const rocksdb::FileOptions& options,
+                                        std::unique_ptr<rocksdb::FSRandomAccessFile>* file,
+                                        rocksdb::IODebugContext* debug) override;
+};
+
+// The error of such a read. RocksDB expects this code of any read, because its own deadlines have it.
+inline rocksdb::IOStatus not_in_memory() { return rocksdb::IOStatus::TimedOut("the read would wait for the disk"); }
+
+}  // namespace kv::store
