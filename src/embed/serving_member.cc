@@ -41,7 +41,9 @@ Result<std::unique_ptr<ServingMember>> ServingMember::start(const server::Member
     routes.push_back(std::move(route));
   for (auto& route : api::rest_cluster_routes(serving->table_, *serving->member_)) routes.push_back(std::move(route));
   for (auto& route : api::console_routes(extras.console)) routes.push_back(std::move(route));
-  auto listening = api::Server::listen(doors, serving->table_, std::move(routes));
+  api::ServerOptions for_clients = doors;
+  for_clients.is_ready = [own = serving->member_.get()] { return own->is_ready(); };
+  auto listening = api::Server::listen(for_clients, serving->table_, std::move(routes));
   if (!listening.ok()) return listening.status();
   serving->doors_ = *std::move(listening);
   serving->doors_->start();

@@ -54,7 +54,9 @@ if(NOT KVD_SANITIZE)
   target_link_libraries(kvd_fault_shim PRIVATE ${CMAKE_DL_LIBS})
   add_test(NAME kvd_io_error COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/io_error_test.py
            $<TARGET_FILE:kvd> $<TARGET_FILE:kvd_fault_shim>)
-  set_tests_properties(kvd_io_error PROPERTIES TIMEOUT 300)
+  add_test(NAME kvd_cold_reads COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/cold_reads_test.py
+           $<TARGET_FILE:kvd> $<TARGET_FILE:kvd_fault_shim>)
+  set_tests_properties(kvd_cold_reads kvd_io_error PROPERTIES TIMEOUT 300)
   set_tests_properties(kvd_disk_cluster PROPERTIES ENVIRONMENT KVD_TEST_SHIM=$<TARGET_FILE:kvd_fault_shim>)
 endif()
 
@@ -66,7 +68,9 @@ set_tests_properties(kvd_point_in_time kvd_scheduled_backups PROPERTIES TIMEOUT 
 
 add_test(NAME kvd_members
   COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/members_test.py $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl>)
-set_tests_properties(kvd_members PROPERTIES TIMEOUT 300)
+add_test(NAME kvd_starting_member
+  COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/starting_member_test.py $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl>)
+set_tests_properties(kvd_members kvd_starting_member PROPERTIES TIMEOUT 300)
 if(KVD_BUILD_BENCH)
   add_test(NAME kvd_pipeline
     COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/pipeline_test.py $<TARGET_FILE:kvd> $<TARGET_FILE:kvd_load>)

@@ -27,6 +27,34 @@ from one_member import BUDGET_MIB, KVD, LARGE, OneMember
 SO_TIMESTAMP = 29
 
 
+class SharedConnection(OneMember):
+    def test_a_flow_of_short_answers_does_not_starve_a_long_one(self):
+        self.member.put("short", "s" * 30_000)
+        self.member.put("long", "#" * 200_000)
+        connection = self.enterContext(contextlib.closing(Connection(self.member.client, window=1 << 30)))
+        connection.socket.settimeout(120)
+        streams = iter(range(1, 1 << 30, 2))
+
+        def get(key):
+            serializable = b"\x38\x01"
+            connection.request(next(streams), head("/etcdserverpb.KV/Range", **GRPC), message(field(1, key) + serializable))
+
+        for key in [b"short"] * 16 + [b"long"]:
+            get(key)
+        # The connection's window is the bottleneck. Each short answer that begins is replaced.
+        of_long = of_all = 0
+        for kind, payload in connection.frames():
+            if kind != DATA or not payload:
+                continue
+            of_long, of_all = of_long + payload.count(b"#"), of_all + len(payload)
+            self.assertLess(of_all, 20_000_000)
+            if of_long >= 200_000:
+                break
+            if b"short" in payload:
+                get(b"short")
+            connection.send(frame(WINDOW_UPDATE, 0, 0, struct.pack(">I", len(payload))))
+
+
 class CostlyRequests(OneMember):
     def flags(self, directory):
         return ["--max-txn-ops=512"]  # for nested transactions of 64,000 parts

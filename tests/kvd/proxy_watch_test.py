@@ -389,7 +389,6 @@ class Outages(ProxyCase):
         first, second = cluster(KVD, self.directory, 2)
         self.addCleanup(first.start().end)
         until(first.health)
-        self.proxy(first, check_health=False)
 
         def refusal(port):
             with grpc.insecure_channel(f"127.0.0.1:{port}") as channel:
@@ -399,9 +398,10 @@ class Outages(ProxyCase):
                     list(watch)
                 return refused.exception.details()
 
-        self.assertEqual([refusal(first.client), refusal(self.port)], ["etcdserver: no leader yet"] * 2)
+        self.assertEqual(refusal(first.client), "etcdserver: no leader yet")
         self.addCleanup(second.start().end)
         until(first.serves)
+        self.proxy(first)
         second.end()
         self.assertEqual([refusal(first.client), refusal(self.port)], ["etcdserver: no leader"] * 2)
 

@@ -96,6 +96,8 @@ Status fill_context(CallContext& context, RequestHead& head, Http2Session& sessi
       authorization = value;
     } else if (key == "hasleader") {
       context.has_leader = value == "true";
+    } else if (key == "if-ready") {
+      if (value == "true" && !core.options.is_ready()) return {Code::kUnavailable, "kvd: the member is starting"};
     } else if (key == "at-revision") {
       const auto [end, wrong] = std::from_chars(value.data(), value.data() + value.size(), context.at_revision);
       if (wrong != std::errc() || end != value.data() + value.size() || context.at_revision < -1)

@@ -28,6 +28,13 @@ size_t proxied_client_of(const RequestHead& head) {
   return host.empty() ? 0 : keyed_hash(host, token) | 1;
 }
 
+// kvctl uses gRPC's library for C. It must reach a member without a quorum, for a diagnosis or a backup.
+bool is_of_grpc_core(const nghttp2_settings& settings) {
+  constexpr int32_t kAllowTrueBinaryMetadata = 0xfe03;  // gRFC G1
+  return std::ranges::count(std::span(settings.iv, settings.niv), kAllowTrueBinaryMetadata,
+                            &nghttp2_settings_entry::settings_id) > 0;
+}
+
 }  // namespace
 
 void RequestHead::clear() {
@@ -66,6 +73,7 @@ void NgHttp2Session::receive(std::string_view bytes) {
 // then ignores what a client sends on them. A client that opens one again is broken or hostile (RFC 9113, 5.1); one
 // that sends trailers because it could not yet know that we had reset the stream is neither.
 int NgHttp2Session::on_begin_frame(const nghttp2_frame_hd& head) {
+  if (head.stream_id != 0) readiness_timer_.cancel();
   switch (head.type) {
     case NGHTTP2_DATA: data_bytes_left_ = head.length; break;
     case NGHTTP2_HEADERS:
@@ -218,6 +226,7 @@ int NgHttp2Session::on_frame(const nghttp2_frame& frame) {
       break;
     case NGHTTP2_SETTINGS:
       control = (frame.hd.flags & NGHTTP2_FLAG_ACK) == 0;  // nghttp2 accepts only those that we have asked for
+      if (is_of_grpc_core(frame.settings)) readiness_timer_.cancel();
       if (!control && --unacknowledged_settings_ == 0) widen_when_calm();
       break;
     case NGHTTP2_PRIORITY: control = true; break;

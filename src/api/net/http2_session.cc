@@ -154,14 +154,27 @@ NgHttp2Session::NgHttp2Session(std::shared_ptr<ServerCore> core, SessionHost& ho
   constexpr size_t kUsualTableBytes = 4 << 10;  // HPACK's, of an ordinary client
   usual_library_bytes_ = library_bytes_ + kUsualTableBytes;
   memory_.add(kConnectionBytes);
-  host_.want_write();
+  check_readiness();
   check_liveness();
+}
+
+void NgHttp2Session::check_readiness() {
+  if (core_->options.is_ready()) return host_.want_write();
+  // Most starts are quick. During a long one, thousands of connections may wait.
+  constexpr int64_t kSoonMs = 8, kLatestMs = 250;
+  const int64_t now_ms = thread().now_ms();
+  thread().timers().set(readiness_timer_, now_ms + std::clamp((now_ms - last_stream_ms_) / 4, kSoonMs, kLatestMs));
+}
+
+bool NgHttp2Session::keeps_silent() const {
+  return readiness_timer_.is_set() && !dying_ && !draining_ && nghttp2_session_want_read(session_) != 0;
 }
 
 NgHttp2Session::~NgHttp2Session() { nghttp2_session_del(session_); }
 
 void NgHttp2Session::disconnected() {
   liveness_timer_.cancel();
+  readiness_timer_.cancel();
   header_timer_.cancel();
   drain_timer_.cancel();
   stall_timer_.cancel();
@@ -305,11 +318,7 @@ void NgHttp2Session::hold_pieces(Http2Stream& stream, ptrdiff_t bytes, ptrdiff_t
   // One response may be longer than the limit, and short ones may follow it at once.
   stream.longest_write_ = std::max(stream.longest_write_, bytes);
   if (!stream.in_pieces_ && bytes > max_held() && largest_ == nullptr) largest_ = &stream;
-  if (stream.held_answer_ + bytes > kTurnsFromBytes && !std::exchange(stream.takes_turns_, true)) {
-    // Otherwise the others would wait until all of it has been sent.
-    const nghttp2_extpri in_turns{.urgency = NGHTTP2_EXTPRI_DEFAULT_URGENCY, .inc = 1};
-    nghttp2_session_change_extpri_stream_priority(session_, stream.id_, &in_turns, /*ignore_client_signal=*/1);
-  }
+  stream.takes_turns_ |= stream.in_pieces_ || stream.held_answer_ + bytes > kTurnsFromBytes;
   add_answer(stream, bytes, shared_bytes);
   if (!ignored || dying_) return;
   static LogLimit limit;
@@ -503,7 +512,9 @@ bool NgHttp2Session::hold_request(Http2Stream& stream, ptrdiff_t bytes) {
 }
 
 ssize_t NgHttp2Session::on_read(int32_t, Http2Stream& stream, char* into, size_t room, uint32_t* flags) {
+  if (stream.takes_turns_ && rounds_.pauses(stream.id_, stream.share_)) return NGHTTP2_ERR_DEFERRED;
   const auto [made, next] = stream.produce(into, room);
+  rounds_.count(stream.id_, stream.share_, made);
   if (made > 0) {
     stream.moved_ms_ = thread().now_ms();
     stream.pace_.add(made, static_cast<size_t>(stream.held_answer_), stream.moved_ms_);
@@ -542,6 +553,7 @@ int NgHttp2Session::on_frame_sent(const nghttp2_frame& frame) {
 }
 
 size_t NgHttp2Session::produce(char* into, size_t room) {
+  if (keeps_silent()) return 0;
   const MemoryAccount::Burst burst(memory_);
   was_crowded_ |= crowded();  // answers may have made it so since the last receive()
   (void)use_room();
@@ -553,11 +565,21 @@ size_t NgHttp2Session::produce(char* into, size_t room) {
   return made;
 }
 
+ssize_t NgHttp2Session::make_frame() {
+  if (!rounds_.is_over()) {
+    const ssize_t size = nghttp2_session_mem_send(session_, &frame_);
+    // Without a window, others may still be waiting for their turn.
+    if (size != 0 || !rounds_.has_paused() || nghttp2_session_get_remote_window_size(session_) <= 0) return size;
+  }
+  for (const int32_t id : rounds_.begin_next(last_opened_)) nghttp2_session_resume_data(session_, id);
+  return nghttp2_session_mem_send(session_, &frame_);
+}
+
 size_t NgHttp2Session::take_frames(char* into, size_t room) {
   size_t made = 0;
   while (made < room) {
     if (frame_bytes_ == 0) {
-      const ssize_t size = nghttp2_session_mem_send(session_, &frame_);
+      const ssize_t size = make_frame();
       if (size <= 0) {
         if (size < 0) dying_ = true;
         break;

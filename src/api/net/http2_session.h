@@ -15,6 +15,7 @@
 
 #include "api/net/core.h"
 #include "api/net/wire/read_pace.h"
+#include "api/net/wire/send_rounds.h"
 #include "api/net/wire/session.h"
 #include "api/net/wire/stream_room.h"
 
@@ -127,6 +128,7 @@ class Http2Stream {
   int64_t began_ms_ = 0;  // when the request began, and later its answer
   bool in_pieces_ = false;
   bool takes_turns_ = false;
+  SendRounds::Share share_;
   ptrdiff_t held_request_ = 0;
   Origin origin_;                      // of its client, which a trusted proxy may name
   size_t proxied_client_ = 0;          // a hash of the client that a proxy names, and of its token; 0: no proxy

@@ -166,6 +166,7 @@ class NgHttp2Session final : public Http2Session {
   void drop_waiting(const Http2Stream* stream);
   // Resumes work that waited for room; false when there was none that has room now.
   bool use_room();
+  ssize_t make_frame();  // as nghttp2_session_mem_send(), into frame_
   size_t take_frames(char* into, size_t room);
   // Ends streams, or the connection, if the client has hardly read anything of what waits for stall_timeout_ms. The
   // connection itself handles a client that does not read its socket.
@@ -175,6 +176,10 @@ class NgHttp2Session final : public Http2Session {
   // the proxy knows neither what waits here nor the limit. A client that can hold up only itself is left alone.
   void check_starving();
   bool has_several_clients() const;
+  // A gRPC client does not use a connection before it has the server's SETTINGS. So those wait until the server is
+  // ready, unless the client sends a request anyway or the connection ends.
+  bool keeps_silent() const;
+  void check_readiness();
   void check_liveness();  // keep-alive pings and the idle timeout
   void on_slow_headers();
   void finish_drain();
@@ -233,6 +238,7 @@ class NgHttp2Session final : public Http2Session {
   const uint8_t* frame_ = nullptr;  // from nghttp2, and not yet copied out
   size_t frame_bytes_ = 0;
 
+  SendRounds rounds_;
   RateLimit resets_;
   RateLimit control_frames_;
   int64_t last_ping_ms_;
@@ -247,6 +253,7 @@ class NgHttp2Session final : public Http2Session {
   SessionTimer drain_timer_{*this, &NgHttp2Session::finish_drain};
   SessionTimer stall_timer_{*this, &NgHttp2Session::check_stalls};
   SessionTimer starving_timer_{*this, &NgHttp2Session::check_starving};
+  SessionTimer readiness_timer_{*this, &NgHttp2Session::check_readiness};  // see keeps_silent()
   uint64_t seen_openings_ = 0;  // of stream_room_
   int starving_checks_ = 0;     // in a row
   bool draining_ = false;

@@ -31,6 +31,9 @@ struct ServerOptions {
   // Their connections wait in lines of their own, and other hosts can't push them out. They get no rights by that.
   AddressList priority_clients;
   int io_threads = 1;
+  // Until this returns true, clients of gRPC are kept at their other endpoints (docs/design.md, "A member that
+  // starts"). Called on the I/O threads.
+  std::function<bool()> is_ready = [] { return true; };
 
   size_t max_request_bytes = 2 << 20;  // one message or body; larger: RESOURCE_EXHAUSTED / 413
   size_t max_response_bytes = 2147483647;

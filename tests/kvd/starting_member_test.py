@@ -1,0 +1,69 @@
+#!/usr/bin/env python3
+"""A member that has not reached its cluster keeps clients at the other members.
+
+usage: starting_member_test.py KVD KVCTL
+"""
+import contextlib
+import os
+import select
+import socket
+import subprocess
+import sys
+import tempfile
+import unittest
+
+from http2 import DATA, PREFACE, SETTINGS, Connection, frame, head
+from kvd_process import Member, cluster, until
+
+KVCTL = os.path.abspath(sys.argv.pop(2))
+KVD = os.path.abspath(sys.argv.pop(1))
+
+
+class StartingMember(unittest.TestCase):
+    def setUp(self):
+        self.directory = self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-starting-"))
+        self.starting, self.missing = cluster(KVD, self.directory, 2)
+        self.addCleanup(self.starting.start().end)
+        until(self.starting.health)
+
+    def kvctl(self, members, *arguments):
+        endpoints = ",".join(f"127.0.0.1:{member.client}" for member in members)
+        done = subprocess.run([KVCTL, f"--endpoints={endpoints}", "--dial-timeout=60s", "--command-timeout=120s", *arguments],
+                              capture_output=True, text=True)
+        self.assertEqual(done.returncode, 0, done.stderr)
+        return done.stdout
+
+    def connect_like_go(self):
+        connection = self.enterContext(socket.create_connection(("127.0.0.1", self.starting.client), 120))
+        connection.sendall(PREFACE + frame(SETTINGS, 0, 0))
+        return connection
+
+    def test_gos_client_is_connected_once_the_member_is_ready(self):
+        connection = self.connect_like_go()
+        self.assertEqual(select.select([connection], [], [], 1)[0], [])
+        self.addCleanup(self.missing.start().end)
+        self.assertEqual(connection.recv(100)[3], SETTINGS)
+        # As in etcd, losing the quorum later changes nothing.
+        self.missing.end()
+        self.assertEqual(self.connect_like_go().recv(100)[3], SETTINGS)
+
+    def test_a_request_is_answered_meanwhile(self):
+        connection = self.enterContext(contextlib.closing(Connection(self.starting.client)))
+        connection.socket.settimeout(120)
+        connection.request(1, head("/version", "GET"))
+        self.assertIn(b"etcdserver", next(payload for kind, payload in connection.frames() if kind == DATA))
+
+    def test_kvctl_writes_at_another_endpoint(self):
+        other = Member(KVD, "other", self.directory + "/other", self.directory + "/other.log").start()
+        self.addCleanup(other.end)
+        until(other.serves)
+        for _ in range(10):
+            self.kvctl([self.starting, other], "put", "k", "v")
+        self.assertEqual(other.call("/v3/kv/range", {"key": "aw=="})["kvs"][0]["version"], "10")
+
+    def test_kvctl_takes_it_as_the_last_resort(self):
+        self.assertIn("m1", self.kvctl([self.starting, self.missing], "member", "list", "--consistency=s"))
+
+
+if __name__ == "__main__":
+    unittest.main()
