@@ -37,6 +37,7 @@
 #include "base/log.h"
 #include "base/system/dns_service.h"
 #include "base/system/file_limit.h"
+#include "base/system/tcp_keepalive.h"
 #include "base/url.h"
 #include "kvd/settings/durations.h"
 #include "kvd/settings/lists.h"
@@ -188,14 +189,14 @@ class Gateway {
     tcp::socket& client = connection->client;
     tcp::socket& member = connection->member;
     error_code ignored;
-    client.set_option(asio::socket_base::keep_alive(true), ignored);
+    kv::keep_tcp_alive(client.native_handle());
     (void)::setsockopt(client.native_handle(), IPPROTO_TCP, TCP_USER_TIMEOUT, &kUnreadMs, sizeof kUnreadMs);
     if (only_get_) {
       co_await serve_one_get(*connection);
     } else if (co_await dial_any(*connection)) {
       client.set_option(tcp::no_delay(true), ignored);
       member.set_option(tcp::no_delay(true), ignored);
-      member.set_option(asio::socket_base::keep_alive(true), ignored);
+      kv::keep_tcp_alive(member.native_handle());
       if (!names_clients_ || name_client(client, member))
         co_await (pass_requests(*connection) && pass_answers(*connection));
     }

@@ -9,6 +9,7 @@ import contextlib
 import gzip
 import json
 import os
+import re
 import resource
 import signal
 import socket
@@ -27,7 +28,18 @@ from one_member import BUDGET_MIB, KVD, LARGE, OneMember
 SO_TIMESTAMP = 29
 
 
-class SharedConnection(OneMember):
+class Connections(OneMember):
+    def test_tcp_probes_a_quiet_one_before_a_firewall_forgets_it(self):
+        stream = self.stream()
+        stream.send({"create_request": {"key": b64("k")}})
+        stream.result()
+
+        def timers():
+            # An established socket of the member, whose timer of kind 2 runs.
+            return re.findall(rf":{self.member.client:04X} \S+:\S+ 01 \S+ 02:(\S+)", (self.proc / "net/tcp").read_text())
+
+        self.assertLessEqual(int(until(timers)[0], 16) / os.sysconf("SC_CLK_TCK"), 30)
+
     def test_a_flow_of_short_answers_does_not_starve_a_long_one(self):
         self.member.put("short", "s" * 30_000)
         self.member.put("long", "#" * 200_000)

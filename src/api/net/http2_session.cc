@@ -21,7 +21,6 @@ namespace {
 
 constexpr uint64_t kUnlimited = 1 << 30;
 constexpr size_t kLeastConnectionWindowBytes = 4 << 20, kMostConnectionWindowBytes = 16 << 20;
-constexpr ptrdiff_t kTurnsFromBytes = 64 << 10;  // longer answers are sent in turns with others
 constexpr size_t kMaxFields = 64;                // of a response's head or trailers
 constexpr int kWorkAtOnce = 16;                  // reads that have waited for room
 constexpr int64_t kDrainNoticeMs = 1000;  // the first GOAWAY is followed by the second after a round trip, or this
@@ -318,7 +317,8 @@ void NgHttp2Session::hold_pieces(Http2Stream& stream, ptrdiff_t bytes, ptrdiff_t
   // One response may be longer than the limit, and short ones may follow it at once.
   stream.longest_write_ = std::max(stream.longest_write_, bytes);
   if (!stream.in_pieces_ && bytes > max_held() && largest_ == nullptr) largest_ = &stream;
-  stream.takes_turns_ |= stream.in_pieces_ || stream.held_answer_ + bytes > kTurnsFromBytes;
+  if (!stream.in_pieces_ && std::cmp_greater(stream.held_answer_ + bytes, SendRounds::kShortBytes))
+    stream.share_.most_bytes = SendRounds::kFrameBytes;
   add_answer(stream, bytes, shared_bytes);
   if (!ignored || dying_) return;
   static LogLimit limit;
@@ -512,9 +512,9 @@ bool NgHttp2Session::hold_request(Http2Stream& stream, ptrdiff_t bytes) {
 }
 
 ssize_t NgHttp2Session::on_read(int32_t, Http2Stream& stream, char* into, size_t room, uint32_t* flags) {
-  if (stream.takes_turns_ && rounds_.pauses(stream.id_, stream.share_)) return NGHTTP2_ERR_DEFERRED;
+  if (rounds_.pauses(stream.id_, stream.share_)) return NGHTTP2_ERR_DEFERRED;
   const auto [made, next] = stream.produce(into, room);
-  rounds_.count(stream.id_, stream.share_, made);
+  rounds_.count(stream.id_, stream.share_, made, last_opened_);
   if (made > 0) {
     stream.moved_ms_ = thread().now_ms();
     stream.pace_.add(made, static_cast<size_t>(stream.held_answer_), stream.moved_ms_);
@@ -571,7 +571,7 @@ ssize_t NgHttp2Session::make_frame() {
     // Without a window, others may still be waiting for their turn.
     if (size != 0 || !rounds_.has_paused() || nghttp2_session_get_remote_window_size(session_) <= 0) return size;
   }
-  for (const int32_t id : rounds_.begin_next(last_opened_)) nghttp2_session_resume_data(session_, id);
+  for (const int32_t id : rounds_.begin_next()) nghttp2_session_resume_data(session_, id);
   return nghttp2_session_mem_send(session_, &frame_);
 }
 

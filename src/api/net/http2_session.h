@@ -127,7 +127,6 @@ class Http2Stream {
   int64_t opened_ms_ = 0;
   int64_t began_ms_ = 0;  // when the request began, and later its answer
   bool in_pieces_ = false;
-  bool takes_turns_ = false;
   SendRounds::Share share_;
   ptrdiff_t held_request_ = 0;
   Origin origin_;                      // of its client, which a trusted proxy may name

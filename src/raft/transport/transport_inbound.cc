@@ -6,6 +6,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/system/tcp_keepalive.h"
 
 namespace kv::raft {
 namespace asio = boost::asio;
@@ -29,7 +30,7 @@ Inbound::Inbound(Host& host, StreamProtocol::socket socket, const Origin& origin
   error_code ignored;
   address_ = remote_name(socket_.lowest_layer());
   socket_.lowest_layer().set_option(asio::ip::tcp::no_delay(true), ignored);
-  socket_.lowest_layer().set_option(asio::socket_base::keep_alive(true), ignored);
+  keep_tcp_alive(socket_.lowest_layer().native_handle());
   if (tls != nullptr) socket_.accept_tls(*tls);
 }
 

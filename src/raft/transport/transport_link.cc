@@ -14,6 +14,7 @@
 #include "base/log.h"
 #include "base/log_limit.h"
 #include "base/metrics.h"
+#include "base/system/tcp_keepalive.h"
 
 namespace kv::raft {
 namespace asio = boost::asio;
@@ -181,7 +182,7 @@ void PeerLink::connect(const HostPort& place, const NameLookup::Endpoints& endpo
 void PeerLink::say_hello() {
   error_code ignored;
   socket_.lowest_layer().set_option(tcp::no_delay(true), ignored);
-  socket_.lowest_layer().set_option(asio::socket_base::keep_alive(true), ignored);
+  keep_tcp_alive(socket_.lowest_layer().native_handle());
   Hello hello;
   hello.cluster_id = context_.options.cluster_id;
   hello.sender = context_.options.id;

@@ -10,6 +10,7 @@
 #include <cstring>
 #include <utility>
 
+#include "base/system/tcp_keepalive.h"
 #include "tls/context.h"
 #include "tls/refusals.h"
 #include "tls/stream.h"
@@ -27,8 +28,7 @@ class PlainSocket : public Socket {
     error_code ignored;
     socket_.non_blocking(true, ignored);
     socket_.set_option(asio::ip::tcp::no_delay(true), ignored);
-    // Detects clients whose machine has disappeared, on connections that send nothing.
-    socket_.set_option(asio::socket_base::keep_alive(true), ignored);
+    keep_tcp_alive(socket_.native_handle());
   }
 
   Transfer read(char* into, size_t room) override {
