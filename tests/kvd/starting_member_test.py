@@ -6,6 +6,7 @@ usage: starting_member_test.py KVD KVCTL
 import contextlib
 import os
 import select
+import signal
 import socket
 import subprocess
 import sys
@@ -60,6 +61,24 @@ class StartingMember(unittest.TestCase):
         for _ in range(10):
             self.kvctl([self.starting, other], "put", "k", "v")
         self.assertEqual(other.call("/v3/kv/range", {"key": "aw=="})["kvs"][0]["version"], "10")
+
+    def test_a_mirror_waits_until_it_has_its_quorum_again(self):
+        source = Member(KVD, "source", self.directory + "/source", self.directory + "/source.log")
+        for member in source, self.missing:
+            self.addCleanup(member.start().end)
+        until(lambda: source.serves() and self.starting.serves())
+        source.put("before", "v")
+        mirror = self.enterContext(subprocess.Popen([KVCTL, f"--endpoints=127.0.0.1:{source.client}", "--dial-timeout=60s",
+                                                     "make-mirror", f"127.0.0.1:{self.starting.client}"]))
+        self.addCleanup(mirror.kill)
+        until(lambda: self.starting.get("before"))
+        self.starting.end(signal.SIGTERM)
+        self.missing.end()
+        self.starting.start()
+        source.put("meanwhile", "v")
+        self.assertRaises(subprocess.TimeoutExpired, mirror.wait, 9)  # longer than the request timeout
+        self.missing.start()
+        until(lambda: self.starting.get("meanwhile", serializable=True))
 
     def test_kvctl_takes_it_as_the_last_resort(self):
         self.assertIn("m1", self.kvctl([self.starting, self.missing], "member", "list", "--consistency=s"))

@@ -183,7 +183,8 @@ void AsyncCalls::ended(const CallPtr& call) {
 
 void AsyncCalls::again(const CallPtr& call) {
   const SteadyTime next = steady_clock::now() + calls_->pause(call->attempts);
-  if (call->attempts == kAttemptsMax || next >= call->deadline) return finish(call, call->history.last);
+  if ((call->attempts == kAttemptsMax && !call->wait_for_ready) || next >= call->deadline)
+    return finish(call, call->history.last);
   loop_.post_at(next, task([this, call] { attempt(call); }));
 }
 

@@ -124,6 +124,7 @@ Result<Calls::Begun> Calls::begin(const char* method, const CallOptions& call) c
     return status;
   }
   begun.metadata = std::move(start.metadata);
+  if (call.wait_for_ready) begun.metadata.emplace_back("if-ready", "true");
   return begun;
 }
 
@@ -190,7 +191,7 @@ Status Calls::attempt_all(const char* method, Repeat repeat, const CallOptions& 
                     : repeat == Repeat::kSafe ? UnderWay::Kind::kRead
                                               : UnderWay::Kind::kWrite;
   History history{.repeat = repeat};
-  for (size_t n = 0; n < kAttemptsMax; ++n) {
+  for (size_t n = 0; n < kAttemptsMax || call.wait_for_ready; ++n) {
     KV_RETURN_IF_ERROR(cancelled(call.stop));
     if (!pause_before(n, deadline)) break;
     if (repeat == Repeat::kUnsafe) endpoints_.notice_closed_connections();

@@ -136,6 +136,7 @@ struct CallOptions {
   Retry retry = Retry::kIfSafe;
   Metadata metadata{};
   // Waits for a connected endpoint for as long as the call has time, and not only for ClientOptions::dial_timeout.
+  // It also waits until a member of kvd that is starting has reached its cluster.
   bool wait_for_ready = false;
 };
 

@@ -29,7 +29,7 @@ inline Repeat repeat_of(Retry wanted, Repeat usual) {
 // What every call and stream answers once the client is closed.
 inline Status client_closed() { return Status(Code::kCanceled, "the client is closed"); }
 
-// How many times one call is sent at most, however much time it has.
+// How many times one call is sent at most, however much time it has. CallOptions::wait_for_ready lifts that.
 inline constexpr size_t kAttemptsMax = 100;
 
 // True when the call was never sent: gRPC found no connection to send it on.
