@@ -164,6 +164,7 @@ class LocalMember final : public Member, public MembershipObserver {
   }
   size_t lent_bytes() const override { return store_->lease_count() * kLeaseMemoryBytes + backups_.memory_bytes(); }
   bool trusts_own_state() const override { return catch_up_.is_done_at(store_->applied_index()); }
+  int64_t revision() const override { return store_->revision().value(); }
   bool is_ready() const override { return is_ready_; }
   Leaderless& leaderless() override { return leaderless_; }
   CallTurns& clean_up_turns() override { return clean_up_turns_; }

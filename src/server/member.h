@@ -122,6 +122,7 @@ class Member {
   virtual int64_t election_timeout_ms() const = 0;
   virtual uint64_t leader() const = 0;         // 0: none known
   virtual uint64_t applied_index() const = 0;  // of the last entry of the log that it has applied
+  virtual int64_t revision() const = 0;        // of its own state, which may be behind
   // False while its state is missing, or may be from before `auth enable` (server/auth/catch_up.h). Until then the
   // state judges a caller only after a linearizable read.
   virtual bool trusts_own_state() const = 0;

@@ -9,13 +9,14 @@ import json
 import os
 import re
 import signal
+import socket
 import sys
 import tempfile
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from kvd_process import Member, b64, until
+from kvd_process import Member, b64, free_port, until
 
 SHIM = os.path.abspath(sys.argv.pop(2))
 KVD = os.path.abspath(sys.argv.pop(1))
@@ -32,7 +33,9 @@ class ColdReads(unittest.TestCase):
         directory = Path(self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-cold-")))
         self.fault, self.readers = directory / "fault", directory / "fault.read"
         self.pool = self.enterContext(ThreadPoolExecutor(1))
-        self.member = Member(KVD, "m", directory / "m", directory / "log", ["--io-threads=1", "--bcrypt-cost=4"]).start()
+        self.dns = free_port()
+        flags = ["--io-threads=1", "--bcrypt-cost=4", f"--listen-dns=127.0.0.1:{self.dns}"]
+        self.member = Member(KVD, "m", directory / "m", directory / "log", flags).start()
         self.addCleanup(self.member.end)
         self.token = ""
         until(self.member.serves)
@@ -85,6 +88,19 @@ class ColdReads(unittest.TestCase):
                                      ("/v2/keys" + key(500), None, VALUE)]:
             self.restart()
             self.assertIn(expected, self.waits_alone(path, body))
+
+    def test_a_burst_of_dns_questions_waits(self):
+        self.member.put("/services/web/a", '{"host": "192.0.2.7"}')
+        self.restart()
+        self.fault.write_text("cold")
+        resolver = self.enterContext(socket.socket(type=socket.SOCK_DGRAM))
+        resolver.settimeout(60)
+        for _ in range(50):
+            resolver.sendto(b"id\0\0\0\1\0\0\0\0\0\0\3web\3kvd\5local\0\0\1\0\1", ("127.0.0.1", self.dns))
+        until(lambda: "kvd_dns_queries_total 50\n" in self.ask("/metrics") and self.readers.exists())
+        self.fault.unlink()
+        for _ in range(50):
+            self.assertIn(socket.inet_aton("192.0.2.7"), resolver.recv(1000))
 
     def test_the_check_of_the_rights_to_a_lease(self):
         for name in "root", "app":

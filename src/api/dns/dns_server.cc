@@ -46,6 +46,7 @@ constexpr size_t kMaxReadBytes = 8 << 20;  // that all questions together may ho
 constexpr size_t kMaxUnderWay = 16;        // questions with long reads; a client whose packet is dropped asks again
 constexpr size_t kSparePlaces = 4;         // of these, for hosts that have none
 constexpr size_t kMaxWaiting = 256;        // questions
+constexpr size_t kMaxWaitingForDisk = 256;  // further questions, whose reads are short; a network gets half
 constexpr auto kAcceptPause = std::chrono::milliseconds(100);
 constexpr auto kPatience = std::chrono::seconds(10);
 
@@ -62,6 +63,7 @@ struct OpenQuestion {
   Origin asker;
   bool by_udp;
   bool has_place = false;  // one of kMaxUnderWay; without one, only short reads are made
+  bool may_wait = false;   // it has that, or one of kMaxWaitingForDisk
   Lookup lookup{*zones, query};
 
   void turn_away() const {
@@ -78,8 +80,9 @@ void pursue(const std::shared_ptr<OpenQuestion>& open) {
   const auto call = OwnCall::of_member();
   call->memory = open->memory.get();
   call->connection = keyed_hash(open->asker.network, open->asker.host) | uint64_t{1} << 63;
-  // A cancelled call is still answered if its read is short, but it does not join the line.
-  if (!open->has_place) call->cancel();
+  call->only_short = !open->has_place;
+  // A cancelled call is still answered if its read is short and in memory, but it joins no line.
+  if (!open->may_wait) call->cancel();
   open->member.txn(call, std::make_unique<etcdserverpb::TxnRequest>(*std::move(request)),
                    [open](const Status& status, etcdserverpb::TxnResponse&& response) {
                      if (!status.ok()) return open->has_place ? open->fail() : open->turn_away();
@@ -154,7 +157,16 @@ class Answers {
     } else if (open->lookup.is_wide()) {
       return open->turn_away();
     }
+    open->may_wait = open->has_place || may_wait_for_disk(asker);
+    if (open->may_wait && !open->has_place) waiting_for_disk_.push_back({asker, open});
     pursue(open);
+  }
+
+  bool may_wait_for_disk(const Origin& asker) {
+    std::erase_if(waiting_for_disk_, [](const Place& place) { return place.question.expired(); });
+    const auto of_network =
+        std::ranges::count(waiting_for_disk_, asker.network, [](const Place& one) { return one.asker.network; });
+    return waiting_for_disk_.size() + static_cast<size_t>(of_network) < kMaxWaitingForDisk;
   }
 
   // Wide searches take longest, and must leave room for others.
@@ -176,6 +188,7 @@ class Answers {
   Counter& queries_;
   const std::shared_ptr<MemoryBudget> memory_ = std::make_shared<MemoryBudget>(kMaxReadBytes);
   std::vector<Place> places_;
+  std::vector<Place> waiting_for_disk_;
   ByOrigin<Question> waiting_;  // give_turn() is posted while there are any
   std::chrono::nanoseconds turn_{0};
 };

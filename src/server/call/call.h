@@ -99,6 +99,7 @@ class CallContext {
   std::atomic<bool> described{false};
   bool by_member = false;   // the member is the caller; only OwnCall::of_member() sets it
   bool has_leader = false;  // metadata `hasleader: true`: fail when there is no leader
+  bool only_short = false;  // a read that turns out to be long ends as cancelled
   int64_t at_revision = 0;  // metadata `at-revision`: as in kvdpb::Command
   std::vector<std::pair<std::string, std::string>> metadata;  // as received, keys in lower case, -bin decoded
 

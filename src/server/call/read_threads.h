@@ -25,6 +25,7 @@ class ReadThreads {
   template <typename Attempt, typename Response>
   void go_on(Effort needed, CallPtr call, Attempt attempt, Done<Response> done) {
     if (needed == Effort::kAny) {
+      if (call->only_short) return done(errors::canceled(), {});
       auto whole = [attempt = std::move(attempt)](store::AnswerRoom* room, Done<Response>& answer) {
         return !attempt(Effort::kAny, room, answer);
       };

@@ -45,6 +45,12 @@ std::unique_ptr<TxnRequest> if_written_at(const std::string& key, int64_t revisi
   return txn;
 }
 
+std::unique_ptr<TxnRequest> if_not_written_after(const std::string& key, int64_t revision) {
+  auto txn = if_written_at(key, revision + 1);
+  txn->mutable_compare(0)->set_result(Compare::LESS);
+  return txn;
+}
+
 mvccpb::KeyValue first_of(const RangeResponse& found) {
   return found.kvs_size() > 0 ? found.kvs(0) : mvccpb::KeyValue();
 }
@@ -235,18 +241,15 @@ void release(Member& member, const CallPtr& call, const std::string& key, std::o
   // Time for two round trips. Clients wait longer before they try another member.
   const int64_t retry_ms = std::max<int64_t>(250, member.election_timeout_ms() / 4);
   const int64_t came_ms = call->gate_wait ? call->gate_wait->since_ms : Clock::system().monotonic_ms();
-  Release first{.key = key, .created = created, .retry_until_ms = came_ms + retry_ms};
-  peek(member, key,
-       [&member, call, first = std::move(first), done = std::move(done)](const mvccpb::KeyValue& stored) mutable {
-         // A key that is newer than the call is left to the second attempt.
-         first.written =
-             call->gate_wait && stored.mod_revision() > call->gate_wait->revision ? 0 : stored.mod_revision();
-         attempt_release(member, call, std::move(first), std::move(done));
-       });
+  // A key that is newer than the call is left to the second attempt.
+  const int64_t revision = call->gate_wait ? call->gate_wait->revision : member.revision();
+  attempt_release(member, call,
+                  {.key = key, .created = created, .written = revision, .retry_until_ms = came_ms + retry_ms},
+                  std::move(done));
 }
 
 void attempt_release(Member& member, const CallPtr& call, Release release, Done<ResponseHeader> done) {
-  auto txn = if_written_at(release.key, release.written);
+  auto txn = if_not_written_after(release.key, release.written);
   if (release.created) *txn->add_compare() = created_at(release.key, *release.created);
   txn->add_success()->mutable_request_delete_range()->set_key(release.key);
   *txn->add_failure()->mutable_request_range() = key_alone(release.key);

@@ -98,7 +98,7 @@ void release(Member& member, const CallPtr& call, const std::string& key, std::o
 struct Release {
   std::string key;
   std::optional<int64_t> created{};
-  int64_t written = 0;         // the revision at which the key is believed to have been last written
+  int64_t written = 0;         // the key is deleted unless it was written after this revision
   int64_t retry_until_ms = 0;  // on the monotonic clock
 };
 void attempt_release(Member& member, const CallPtr& call, Release release, Done<etcdserverpb::ResponseHeader> done);
