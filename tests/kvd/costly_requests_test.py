@@ -20,7 +20,7 @@ import unittest
 import urllib.error
 import urllib.request
 
-from http2 import (CONTINUATION, DATA, END_HEADERS, END_STREAM, GRPC, HEADERS, PING, PREFACE, RST_STREAM, SETTINGS,
+from http2 import (ACK, CONTINUATION, DATA, END_HEADERS, END_STREAM, GRPC, HEADERS, PING, PREFACE, RST_STREAM, SETTINGS,
                    WINDOW_UPDATE, Connection, field, frame, head, hpack_int, indexed, literal, message, varint)
 from kvd_process import Refused, b64, cluster, until
 from one_member import BUDGET_MIB, KVD, LARGE, OneMember
@@ -39,6 +39,23 @@ class Connections(OneMember):
             return re.findall(rf":{self.member.client:04X} \S+:\S+ 01 \S+ 02:(\S+)", (self.proc / "net/tcp").read_text())
 
         self.assertLessEqual(int(until(timers)[0], 16) / os.sysconf("SC_CLK_TCK"), 30)
+
+    def test_uploads_take_no_turns_when_one_that_waits_blocks_the_others(self):
+        """Like HAProxy, this client sends nothing before the last of its requests has a window."""
+        connection = self.enterContext(contextlib.closing(Connection(self.member.client)))
+        connection.socket.settimeout(120)
+        streams = range(1, 200, 2)  # by turns alone, they would not all be admitted before they time out
+        for stream in streams:
+            connection.request(stream, head("/etcdserverpb.KV/Put", **GRPC), message(bytes(1_400_000))[:100], end=False)
+        with connection.socket.makefile("rb") as frames:
+            while True:
+                size, kind, stream = struct.unpack(">3sBxI", frames.read(9))
+                payload = frames.read(int.from_bytes(size, "big"))
+                self.assertNotIn(kind, (HEADERS, RST_STREAM))
+                if kind == PING:
+                    connection.send(frame(PING, ACK, 0, payload))
+                if (kind, stream) == (WINDOW_UPDATE, streams[-1]):
+                    break
 
     def test_a_flow_of_short_answers_does_not_starve_a_long_one(self):
         self.member.put("short", "s" * 30_000)

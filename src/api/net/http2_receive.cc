@@ -222,6 +222,8 @@ int NgHttp2Session::on_frame(const nghttp2_frame& frame) {
         on_ping();
       } else if (answers_drain_ping(frame)) {
         finish_drain();
+      } else {
+        on_upload_pong(view(frame.ping.opaque_data, sizeof frame.ping.opaque_data));
       }
       break;
     case NGHTTP2_SETTINGS:

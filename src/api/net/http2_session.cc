@@ -179,6 +179,7 @@ void NgHttp2Session::disconnected() {
   stall_timer_.cancel();
   starving_timer_.cancel();
   upload_timer_.cancel();
+  upload_probe_timer_.cancel();
   inflation_timer_.cancel();
   dying_ = true;
   const auto dropped = std::exchange(waiting_, {});
@@ -508,7 +509,10 @@ bool NgHttp2Session::hold_request(Http2Stream& stream, ptrdiff_t bytes) {
   // A complete request is soon done, so it is refused only when very many wait. The others have some room for their
   // heads: sixteen callers with the largest messages at the same moment fill the limit to the byte.
   constexpr ptrdiff_t kHeads = 64 << 10;
-  return bytes <= 0 || held_requests_ <= (stream.request_ends() ? 2 * max_held() : max_held() + kHeads);
+  if (bytes <= 0) return true;
+  // Requests that can't take turns arrive all at once (http2_uploads.cc).
+  const ptrdiff_t shares = upload_probe_.is_blocked ? 3 : 1;
+  return held_requests_ <= (stream.request_ends() ? (shares + 1) * max_held() : shares * max_held() + kHeads);
 }
 
 ssize_t NgHttp2Session::on_read(int32_t, Http2Stream& stream, char* into, size_t room, uint32_t* flags) {

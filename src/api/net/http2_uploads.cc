@@ -8,6 +8,9 @@
 // while requests wait (RFC 9113, 6.9.2). That shrinks the windows of open streams too, so each one that does not wait
 // is widened again. A client that ignores all this meets the limit of hold_request().
 //
+// A proxy such as HAProxy passes its client's frames on in order. There a request that waits blocks the admitted ones.
+// Such a peer answers pings, but sends nothing although it has a window. Its requests take no turns from then on.
+//
 // A compressed request shows its real size only with its last bytes. So it takes a second turn, before it is inflated.
 #include <algorithm>
 #include <utility>
@@ -22,6 +25,8 @@ constexpr uint32_t kNarrowWindowBytes = 4 << 10;
 constexpr size_t kMediumUploadBytes = 64 << 10;
 // The admitted requests may never end, or wait for a lock. After this time without progress they no longer count.
 constexpr int64_t kUploadStallMs = 5000;
+constexpr int64_t kUploadProbeMs = 100;
+constexpr std::string_view kUploadPing = "blocked?";  // 8 bytes
 
 }  // namespace
 
@@ -30,7 +35,7 @@ NgHttp2Session::UploadLine& NgHttp2Session::line_of(const Http2Stream& stream) {
 }
 
 void NgHttp2Session::expect_upload(Http2Stream& stream, size_t bytes) {
-  if (bytes <= kNarrowWindowBytes || stream.upload_bytes_ != 0) return;
+  if (bytes <= kNarrowWindowBytes || stream.upload_bytes_ != 0 || upload_probe_.is_blocked) return;
   stream.upload_bytes_ = bytes;
   UploadLine& line = line_of(stream);
   if (line.admitted_bytes == 0) line.progress.begin(thread().now_ms());
@@ -61,6 +66,34 @@ void NgHttp2Session::admit_uploads() {
     if (!line.waiting.empty()) next_ms = std::min(next_ms, line.progress.since_ms() + kUploadStallMs);
   }
   if (next_ms != TimerWheel::kNever) thread().timers().set(upload_timer_, next_ms);
+  if (next_ms != TimerWheel::kNever && !upload_probe_timer_.is_set())
+    thread().timers().set(upload_probe_timer_, thread().now_ms() + kUploadProbeMs);
+}
+
+void NgHttp2Session::probe_uploads() {
+  if (dying_ || (uploads_[0].waiting.empty() && uploads_[1].waiting.empty())) return;
+  thread().timers().set(upload_probe_timer_, thread().now_ms() + kUploadProbeMs);
+  if (upload_probe_.awaits_pong) return;
+  if (std::exchange(upload_probe_.has_moved, false)) {
+    upload_probe_.pongs = 0;
+    return;
+  }
+  for (const Http2Stream* stream = streams_; stream != nullptr; stream = stream->next_) {
+    if (stream->upload_bytes_ == 0 || stream->upload_waits_ || stream->ending_) continue;
+    upload_probe_.awaits_pong = true;
+    nghttp2_submit_ping(session_, NGHTTP2_FLAG_NONE, bytes_of(kUploadPing));
+    return host_.want_write();
+  }
+}
+
+void NgHttp2Session::on_upload_pong(std::string_view payload) {
+  if (payload != kUploadPing || !std::exchange(upload_probe_.awaits_pong, false)) return;
+  // One answer may have overtaken the data of a client that was only slow.
+  constexpr int kPongs = 3;
+  if (upload_probe_.has_moved || ++upload_probe_.pongs < kPongs) return;
+  upload_probe_.is_blocked = true;
+  for (UploadLine& line : uploads_)
+    while (!line.waiting.empty()) admit_upload(*line.waiting.begin()->second);
 }
 
 void NgHttp2Session::forget_stalled(UploadLine& line) {
@@ -147,6 +180,7 @@ void NgHttp2Session::consumed(Http2Stream& stream, size_t bytes) {
     return;
   }
   if (stream.upload_bytes_ != 0 && !stream.upload_stalled_) line_of(stream).progress.add(bytes, thread().now_ms());
+  upload_probe_.has_moved |= stream.upload_bytes_ != 0;
   if (is_narrow_) widen(stream);
   nghttp2_session_consume_stream(session_, stream.id_, bytes);
   host_.want_write();

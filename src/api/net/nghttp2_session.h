@@ -140,6 +140,14 @@ class NgHttp2Session final : public Http2Session {
     Progress progress{};                           // of those
     std::map<size_t, size_t> by_proxied_client{};  // how many wait or are admitted
   };
+  struct UploadProbe {
+    bool has_moved = false;  // an admitted request, since the last look
+    bool awaits_pong = false;
+    int pongs = 0;            // since one has moved
+    bool is_blocked = false;  // waiting requests have blocked the admitted ones
+  };
+  void probe_uploads();
+  void on_upload_pong(std::string_view payload);
   UploadLine& line_of(const Http2Stream& stream);
   size_t allowance(const UploadLine& line) const { return static_cast<size_t>(max_held()) / line.part; }
   void forget_stalled(UploadLine& line);
@@ -217,6 +225,8 @@ class NgHttp2Session final : public Http2Session {
   std::array<UploadLine, 2> uploads_{{{.part = 8}, {.part = 4}}};  // medium and large requests
   bool is_narrow_ = false;                                         // the initial window
   int unacknowledged_settings_ = 1;
+  UploadProbe upload_probe_;
+  SessionTimer upload_probe_timer_{*this, &NgHttp2Session::probe_uploads};
   SessionTimer upload_timer_{*this, &NgHttp2Session::admit_uploads};
   std::map<int32_t, Waiting> inflations_;  // that wait, by id
   size_t inflated_bytes_ = 0;              // of the others, until their streams end
