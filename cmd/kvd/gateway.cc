@@ -71,6 +71,7 @@ struct Member {
   steady_clock::time_point down_until{};    // not dialled before, unless all are down
   bool is_gateway = false;                  // this process: never dialled again
   tcp::resolver::results_type addresses{};  // as last resolved
+  tcp::endpoint last_reached{};
   steady_clock::time_point resolve_at{};
   bool was_looked_up = false;
 };
@@ -337,11 +338,21 @@ class Gateway {
       member.was_looked_up = true;
       if (unknown != asio::error::host_not_found_try_again) member.addresses = found;
     }
-    if (member.addresses.empty()) co_return asio::error::host_not_found;
-    if (!connection.place) co_return asio::error::operation_aborted;
-    asio::steady_timer timer(socket.get_executor(), kDialTimeout);
-    const auto first = co_await (asio::async_connect(socket, member.addresses, kAwait) || timer.async_wait(kAwait));
-    co_return first.index() == 0 ? std::get<0>(std::get<0>(first)) : error_code(asio::error::timed_out);
+    // Each address gets its own time, since one may drop packets.
+    std::vector<tcp::endpoint> addresses(member.addresses.begin(), member.addresses.end());
+    std::ranges::stable_partition(addresses, [&](const tcp::endpoint& one) { return one == member.last_reached; });
+    error_code error = asio::error::host_not_found;
+    for (const tcp::endpoint& address : addresses) {
+      if (!connection.place) co_return asio::error::operation_aborted;
+      socket.close(error);
+      asio::steady_timer timer(socket.get_executor(), kDialTimeout);
+      const auto first = co_await (socket.async_connect(address, kAwait) || timer.async_wait(kAwait));
+      error = first.index() == 0 ? std::get<0>(std::get<0>(first)) : error_code(asio::error::timed_out);
+      if (error) continue;
+      member.last_reached = address;
+      break;
+    }
+    co_return error;
   }
 
   // ::ffff:10.0.0.1 is 10.0.0.1.

@@ -78,8 +78,22 @@ error_code open_and_bind(boost::asio::basic_socket_acceptor<StreamProtocol>& soc
   if (socket.non_blocking(true, error)) return error;
   if (socket.set_option(boost::asio::socket_base::reuse_address(true), error)) return error;
   if (reuse_port && !share_port(socket.native_handle())) return last_error();
-  if (is_certain_ipv6(endpoint) && socket.set_option(boost::asio::ip::v6_only(true), error)) return error;
+  const bool is_ipv6 = address_of(endpoint).sa_family == AF_INET6;
+  if (is_ipv6 && socket.set_option(boost::asio::ip::v6_only(is_certain_ipv6(endpoint)), error)) return error;
   return socket.bind(endpoint, error);
+}
+
+// As in Go, 0.0.0.0 stands for the addresses of IPv6 too, if the system has it. Setups of etcd rely on that.
+error_code bind_like_go(boost::asio::basic_socket_acceptor<StreamProtocol>& socket,
+                        const StreamProtocol::endpoint& endpoint, bool reuse_port) {
+  using boost::asio::ip::tcp;
+  const sockaddr& address = address_of(endpoint);
+  if (address.sa_family == AF_INET && reinterpret_cast<const sockaddr_in&>(address).sin_addr.s_addr == INADDR_ANY) {
+    error_code error = open_and_bind(socket, tcp::endpoint(tcp::v6(), port_of(endpoint)), reuse_port);
+    if (!error) return {};
+    socket.close(error);
+  }
+  return open_and_bind(socket, endpoint, reuse_port);
 }
 
 // That of a Unix socket seems empty.
@@ -140,7 +154,7 @@ Acceptor::~Acceptor() = default;
 error_code Acceptor::listen(const StreamProtocol::endpoint& endpoint) {
   const std::string file = file_of(endpoint);
   if (!file.empty() && is_abandoned(endpoint)) ::unlink(file.c_str());
-  error_code error = open_and_bind(listener_.socket, endpoint, options_.reuse_port && file.empty());
+  error_code error = bind_like_go(listener_.socket, endpoint, options_.reuse_port && file.empty());
   if (error) return error;
   socket_file_ = file;
   // Shared only after the bind, which must fail if another process has the port.

@@ -42,10 +42,10 @@ class Steps {
 
   asio::io_context& context() { return context_; }
   template <typename Start>
-  error_code run(Tcp& stream, Start start) {
+  error_code run(Tcp& stream, Start start, Clock::time_point latest = Clock::time_point::max()) {
     if (behind_ >= patience_) return beast::error::timeout;
     const auto begun = Clock::now();
-    stream.expires_at(std::min(begun + patience_ - behind_, deadline_));
+    stream.expires_at(std::min({begun + patience_ - behind_, deadline_, latest}));
     error_code result;
     bool done = false;
     start([&](const error_code& error, auto&&...) {
@@ -98,7 +98,7 @@ class Exchange {
     if (error) return failed(error);
     if (!server_.secure()) {
       Tcp stream(steps_.context());
-      error = steps_.run(stream, [&](auto done) { stream.async_connect(addresses, std::move(done)); });
+      error = connect(stream, addresses);
       return error ? failed(error) : talk(stream, stream);
     }
     asio::ssl::context tls(asio::ssl::context::tls_client);
@@ -108,7 +108,7 @@ class Exchange {
     if (!expect_host(stream.native_handle(), server_.host)) return failed(asio::error::host_not_found);
     SSL_set_tlsext_host_name(stream.native_handle(), server_.host.c_str());
     Tcp& lowest = beast::get_lowest_layer(stream);
-    error = steps_.run(lowest, [&](auto done) { lowest.async_connect(addresses, std::move(done)); });
+    error = connect(lowest, addresses);
     if (!error) {
       error = steps_.run(lowest,
                          [&](auto done) { stream.async_handshake(asio::ssl::stream_base::client, std::move(done)); });
@@ -117,6 +117,20 @@ class Exchange {
   }
 
  private:
+  // An address that drops packets must leave time for the others.
+  error_code connect(Tcp& stream, const asio::ip::tcp::resolver::results_type& addresses) {
+    constexpr std::chrono::seconds kEach{2};
+    error_code error = asio::error::host_not_found;
+    for (auto next = addresses.begin(); next != addresses.end() && error && error != asio::error::operation_aborted;) {
+      const asio::ip::tcp::endpoint address = *next++;
+      stream.close();
+      error = steps_.run(
+          stream, [&](auto done) { stream.async_connect(address, std::move(done)); },
+          next == addresses.end() ? Clock::time_point::max() : Clock::now() + kEach);
+    }
+    return error;
+  }
+
   Status failed(const error_code& error) const {
     return {Code::kUnavailable, server_.scheme + "://" + server_.authority() + ": " + error.message()};
   }

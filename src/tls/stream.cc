@@ -303,7 +303,8 @@ class SslStream final : public Stream {
   }
 
   // The host that we dial, for which the server's certificate must be valid.
-  void expect(const std::string& host) {
+  void expect(std::string host) {
+    if (host.ends_with('.')) host.pop_back();  // certificates don't name the root
     SSL_set_connect_state(ssl_.get());
     X509_VERIFY_PARAM* const wanted = SSL_get0_param(ssl_.get());
     if (X509_VERIFY_PARAM_set1_ip_asc(wanted, host.c_str()) == 1) return;

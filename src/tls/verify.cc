@@ -69,7 +69,8 @@ std::string common_name(const X509* certificate) {
   return name.size() <= kMaxCommonNameBytes && name.find('\0') == std::string::npos ? name : std::string();
 }
 
-bool is_for_host(X509* certificate, const std::string& host) {
+bool is_for_host(X509* certificate, const std::string& name) {
+  const std::string host = name.size() > 1 && name.ends_with('.') ? name.substr(0, name.size() - 1) : name;
   if (X509_check_ip_asc(certificate, host.c_str(), 0) == 1) return true;
   constexpr unsigned kFlags = X509_CHECK_FLAG_NEVER_CHECK_SUBJECT | X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS;
   return X509_check_host(certificate, host.data(), host.size(), kFlags, nullptr) == 1 ||

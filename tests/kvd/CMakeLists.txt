@@ -94,6 +94,8 @@ set_tests_properties(kvd_from_etcd_page PROPERTIES SKIP_RETURN_CODE 77 TIMEOUT 6
 add_test(NAME kvd_dns_discovery
   COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/dns_discovery_test.py $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl>)
 set_tests_properties(kvd_dns_discovery PROPERTIES SKIP_RETURN_CODE 77 TIMEOUT 120)
+add_test(NAME kvd_addresses COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/addresses_test.py $<TARGET_FILE:kvd>)
+set_tests_properties(kvd_addresses PROPERTIES SKIP_RETURN_CODE 77 TIMEOUT 600)
 add_test(NAME kvd_v2_discovery
   COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/v2_discovery_test.py $<TARGET_FILE:kvd>)
 set_tests_properties(kvd_v2_discovery PROPERTIES TIMEOUT 300)

@@ -56,7 +56,7 @@ std::vector<SrvRecord> look_up_srv(const std::string& name) {
   if (res_ninit(&state) != 0) return {};
   std::vector<unsigned char> answer(kMaxAnswerBytes);
   const int length =
-      res_nquery(&state, name.c_str(), ns_c_in, ns_t_srv, answer.data(), static_cast<int>(answer.size()));
+      res_nsearch(&state, name.c_str(), ns_c_in, ns_t_srv, answer.data(), static_cast<int>(answer.size()));
   res_nclose(&state);
   if (length <= 0) return {};
   const size_t bytes = std::min(static_cast<size_t>(length), answer.size());

@@ -132,6 +132,7 @@ PeerStats PeerLink::stats() const {
 
 void PeerLink::set_addresses(std::vector<HostPort> addresses) {
   addresses_ = std::move(addresses);
+  if (timeouts_.size() > addresses_.size()) timeouts_.clear();  // some are of URLs that are gone
   next_address_ = 0;
   if (state_ == State::kIdle && !addresses_.empty()) dial();
 }
@@ -154,10 +155,7 @@ void PeerLink::dial() {
   const HostPort place = addresses_[next_address_++ % addresses_.size()];
   address_ = place.socket_file.empty() ? place.host + ":" + std::to_string(place.port) : place.socket_file;
   if (learned && context_.lookup.under_way() >= kMaxLookups) return fail("too many name lookups are under way");
-  timer_.expires_after(std::chrono::milliseconds(context_.options.hello_timeout_ms));
-  timer_.async_wait([self = shared_from_this(), generation](const error_code& error) {
-    if (!error && generation == self->generation_) self->fail("no answer in time");
-  });
+  // The resolver has its own timeouts. It takes five seconds for each name server that is down.
   context_.lookup.start(place, [self = shared_from_this(), generation, place](const NameLookup::Endpoints& found) {
     if (generation != self->generation_) return;
     if (found.empty()) return self->fail("unknown host " + place.host);
@@ -165,10 +163,18 @@ void PeerLink::dial() {
   });
 }
 
-void PeerLink::connect(const HostPort& place, const NameLookup::Endpoints& endpoints) {
+void PeerLink::connect(const HostPort& place, NameLookup::Endpoints endpoints) {
   if (place.secure && !context_.options.tls) return fail("its URL is https, and this member has no peer certificate");
   // A new member listens only after it has asked the others for the member list.
   if (!learned) remember(endpoints, context_.dialled[id_]);
+  // An address that drops packets takes all the time of an attempt. So the next attempt at this URL begins behind it.
+  std::ranges::rotate(endpoints, endpoints.begin() + static_cast<ptrdiff_t>(timeouts_[address_] % endpoints.size()));
+  timer_.expires_after(std::chrono::milliseconds(context_.options.hello_timeout_ms));
+  timer_.async_wait([self = shared_from_this(), generation = generation_](const error_code& error) {
+    if (error || generation != self->generation_ || self->state_ != State::kConnecting) return;
+    ++self->timeouts_[self->address_];
+    self->fail("no answer in time");
+  });
   asio::async_connect(socket_.lowest_layer(), endpoints,
                       [self = shared_from_this(), generation = generation_, place](const error_code& error,
                                                                                    const StreamProtocol::endpoint&) {

@@ -88,7 +88,7 @@ class PeerLink : public std::enable_shared_from_this<PeerLink> {
   enum class State : uint8_t { kIdle, kConnecting, kConnected, kWaiting, kClosed };
 
   void dial();
-  void connect(const HostPort& place, const NameLookup::Endpoints& endpoints);
+  void connect(const HostPort& place, NameLookup::Endpoints endpoints);
   void say_hello();
   void read_reply(size_t have);
   void established(uint16_t protocol);
@@ -115,6 +115,7 @@ class PeerLink : public std::enable_shared_from_this<PeerLink> {
   unsigned failures_ = 0;    // since the last established stream
   std::string last_failure_;
   PeerSocket socket_;
+  std::map<std::string, size_t> timeouts_;  // of attempts, by address_
   boost::asio::steady_timer timer_;  // the attempt's deadline, or the wait for the next
   std::string hello_;
   char read_buffer_[256];

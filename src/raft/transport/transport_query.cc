@@ -1,6 +1,5 @@
 #include "raft/transport/transport_query.h"
 
-#include <boost/asio/connect.hpp>
 #include <boost/asio/io_context.hpp>
 #include <boost/asio/steady_timer.hpp>
 #include <chrono>
@@ -30,10 +29,13 @@ class Query {
     });
   }
 
-  Result<std::string> run(const NameLookup::Endpoints& endpoints) {
-    asio::async_connect(socket_.lowest_layer(), endpoints, [this](const error_code& error, const auto&) {
+  bool has_connected() const { return has_connected_; }
+
+  Result<std::string> run(const StreamProtocol::endpoint& endpoint) {
+    socket_.lowest_layer().async_connect(endpoint, [this](const error_code& error) {
       if (over_) return;
       if (error) return end(Status(Code::kUnavailable, error.message()));
+      has_connected_ = true;
       if (tls_ != nullptr) socket_.dial_tls(*tls_, place_.host);
       ask();
     });
@@ -77,6 +79,7 @@ class Query {
   asio::io_context io_{1};
   PeerSocket socket_;
   asio::steady_timer timer_;
+  bool has_connected_ = false;
   std::string response_;
   std::optional<Result<std::string>> over_;
 };
@@ -94,7 +97,12 @@ Result<std::string> ask_peer(const std::string& url, std::string_view path, cons
   const std::string host = (v6 ? "[" + place->host + "]" : place->host) + ":" + std::to_string(place->port);
   std::string request = "GET ";
   request.append(path).append(" HTTP/1.1\r\nHost: ").append(host).append("\r\nConnection: close\r\n\r\n");
-  return Query(*place, std::move(request), place->secure ? tls.get() : nullptr, timeout_ms).run(endpoints);
+  // Each address gets its own time, since one may drop packets.
+  for (auto endpoint = endpoints.begin();;) {
+    Query query(*place, request, place->secure ? tls.get() : nullptr, timeout_ms);
+    Result<std::string> answer = query.run(*endpoint);
+    if (query.has_connected() || ++endpoint == endpoints.end()) return answer;
+  }
 }
 
 }  // namespace kv::raft
