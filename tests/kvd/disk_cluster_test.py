@@ -86,6 +86,21 @@ class Clusters(DiskCase):
         self.write_while_one_of_three_can_not_apply(leads=True)
 
     @unittest.skipUnless(SHIM, "needs fault_shim.so")
+    def test_nor_does_a_member_whose_flush_is_late(self):
+        trigger = Path(self.directory, "fault")
+        member = self.run_member(Member(KVD, "m0", self.small_disk(128) + "/data", self.directory + "/log",
+                                        env={"LD_PRELOAD": SHIM, "KVD_TEST_FAULT": str(trigger)}))
+        until(member.serves)
+        trigger.write_text("hang-state")
+        with self.assertRaisesRegex(Refused, "timed out"):
+            for _ in range(200):
+                member.call("/v3/kv/deleterange", {"key": base64.b64encode(os.urandom(1_000_000)).decode()}, timeout=60)
+        self.assertGreater(shutil.disk_usage(member.data_dir).free, 64 << 20)
+        trigger.unlink()
+        until(lambda: self.can_put(member, 0), what="a write")
+        self.assertNotIn("kvd: stopped", member.log())
+
+    @unittest.skipUnless(SHIM, "needs fault_shim.so")
     def test_such_a_leader_hands_over(self):
         others, slow, _, trigger = self.one_of_three_can_not_apply(leads=True)
         self.addCleanup(trigger.unlink)

@@ -40,10 +40,17 @@ TEST(LogTruncation, Leaves_a_short_log_alone) {
 
 TEST(LogTruncation, Only_committed_entries_that_are_not_applied_are_a_backlog) {
   const LogTruncation log = log_of(200, kMiB);
-  EXPECT_TRUE(log.is_backlogged(Index(100), Index(170)));
-  EXPECT_FALSE(log.is_backlogged(Index(100), Index(160)));
-  EXPECT_FALSE(log.is_backlogged(Index(0), Index(0)));
-  EXPECT_FALSE(log.is_backlogged(Index(200), Index(0)));
+  EXPECT_TRUE(log.is_backlogged(Index(100), Index(100), Index(170)));
+  EXPECT_FALSE(log.is_backlogged(Index(100), Index(100), Index(160)));
+  EXPECT_FALSE(log.is_backlogged(Index(0), Index(0), Index(0)));
+  EXPECT_FALSE(log.is_backlogged(Index(200), Index(200), Index(0)));
+}
+
+TEST(LogTruncation, A_backlog_of_applied_entries_asks_for_the_flush_that_ends_it) {
+  const LogTruncation log = log_of(200, kMiB);
+  EXPECT_TRUE(log.is_backlogged(Index(10), Index(200), Index(200)));
+  EXPECT_TRUE(log.wants_flush(place(200, 10)));
+  EXPECT_FALSE(log.is_backlogged(Index(130), Index(200), Index(200)));
 }
 
 TEST(LogTruncation, Keeps_the_catch_up_entries_behind_what_is_applied) {

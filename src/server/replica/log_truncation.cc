@@ -81,15 +81,17 @@ std::optional<Index> LogTruncation::cut(const Place& place) const {
   return index;
 }
 
-bool LogTruncation::is_backlogged(Index applied, Index commit) const {
+bool LogTruncation::is_backlogged(Index durable, Index applied, Index commit) const {
   // The other half is for what the leader has sent already.
   const uint64_t most = std::max(options_.held_bytes / 2, options_.max_bytes);
-  return bytes_after(applied) > bytes_after(commit) + most;
+  const uint64_t uncommitted = bytes_after(commit);
+  // A flush is asked for only at `max_bytes`.
+  return bytes_after(applied) > uncommitted + most || bytes_after(durable) > uncommitted + most + options_.max_bytes;
 }
 
 bool LogTruncation::wants_flush(const Place& place) const {
   if (!due(place.first, place.applied)) return false;
-  return place.durable < wanted(place.applied);
+  return place.durable < wanted(place.applied) || is_backlogged(place.durable, place.applied, place.applied);
 }
 
 }  // namespace kv::server

@@ -59,9 +59,9 @@ class LogTruncation {
   // True when the log can't be cut as it should because too little of the state is on disk.
   bool wants_flush(const Place& place) const;
 
-  // True when so much of the log waits to be applied that this member must not ask for more: none of that can be cut.
-  // Applying alone ends that, since only committed entries count.
-  bool is_backlogged(raft::Index applied, raft::Index commit) const;
+  // True when so much of the log waits to be applied or flushed that this member must not ask for more: none of that
+  // can be cut. Applying and flushing alone end that, since only committed entries count.
+  bool is_backlogged(raft::Index durable, raft::Index applied, raft::Index commit) const;
 
   // The size of the entries after `index`; up to a megabyte too much.
   uint64_t bytes_after(raft::Index index) const;

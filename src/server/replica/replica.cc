@@ -126,7 +126,7 @@ void Replica::advance() {
 void Replica::propose_what_waits() {
   forget_forwarded_of_another_term();
   // Followers answer their clients from their own states, so nothing else slows them down for a leader's slow one.
-  if (!core_.leader() || (core_.is_leader() && truncation_.is_backlogged(applied_, core_.commit()))) {
+  if (!core_.leader() || (core_.is_leader() && truncation_.is_backlogged(durable_, applied_, core_.commit()))) {
     held_back_ = true;
     return;
   }
@@ -218,7 +218,7 @@ void Replica::hand_to_log(Ready& ready) {
     disk_race_.handed_over(write.entries.back().index, write.number, now_ms_);
   }
   // Without acknowledgements the leader soon stops sending. It asks again after each heartbeat.
-  if (truncation_.is_backlogged(applied_, core_.commit())) {
+  if (truncation_.is_backlogged(durable_, applied_, core_.commit())) {
     std::erase_if(write.then_send, [](const Message& message) {
       const auto* const reply = std::get_if<raft::AppendReply>(&message.body);
       return reply != nullptr && reply->accepted;
@@ -434,7 +434,8 @@ void Replica::installed(Index index) {
 void Replica::truncate_log() {
   const Index first = log_.first_index();
   if (failed_ || truncating_ || fetched_ || !truncation_.due(first, applied_)) return;
-  const LogTruncation::Place place{first, applied_, driver_.durable_index(), needed_after()};
+  durable_ = driver_.durable_index();
+  const LogTruncation::Place place{first, applied_, durable_, needed_after()};
   if (truncation_.wants_flush(place)) driver_.flush_state();
   const std::optional<Index> index = truncation_.cut(place);
   if (!index) return;

@@ -175,6 +175,7 @@ class Replica {
 
   raft::Core core_;
   raft::Index applied_;
+  raft::Index durable_;  // kept up to date only while the log is due for a cut
   bool takes_part_;
   bool failed_ = false;
   int64_t now_ms_ = 0;
