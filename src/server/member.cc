@@ -260,6 +260,8 @@ Status LocalMember::open() {
                 /*proven=*/false);
   };
   transport_options.on_greeted = [this](raft::NodeId by, bool same) { stop_if_founded_again(by, same); };
+  transport_options.on_receiving = [this](raft::NodeId from) { engine_->receiving(from); };
+  transport_options.receiving_interval_ms = options_.heartbeat_interval_ms;
   make_engine(*configuration, !must_ask);
   start_leases();
   start_snapshots();

@@ -67,6 +67,20 @@ class GuardedPort(SlowPort):
         return near.close()
 
 
+class ForgetfulPort(SlowPort):
+    """Swallows the bytes of the connections that are older than its last restart."""
+    restarts = 0
+
+    def copy(self, source, sink):
+        restarts = self.restarts
+        with contextlib.suppress(OSError):
+            while data := source.recv(32 << 10):
+                if restarts == self.restarts:
+                    sink.sendall(data)
+            if restarts == self.restarts:
+                sink.shutdown(socket.SHUT_RDWR)
+
+
 class FollowerThatHearsOnlyTheLeader(unittest.TestCase):
     def start_all_but_the_first(self, count):
         directory = self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-slow-"))
@@ -126,20 +140,53 @@ class Snapshots(unittest.TestCase):
         until(lambda: "snapshot fetched" in new.log(), what="the snapshot")
 
 
-class SaturatedLinks(unittest.TestCase):
+class ThreeMembers(unittest.TestCase):
+    def start(self, port_class=SlowPort, flags=()):
+        directory = self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-slow-"))
+        self.members = [Member(KVD, f"m{i}", f"{directory}/m{i}", f"{directory}/m{i}.log") for i in range(3)]
+        self.ports = [self.enterContext(contextlib.closing(port_class(member.peer))) for member in self.members]
+        urls = [f"http://127.0.0.1:{port.port}" for port in self.ports]
+        initial = ",".join(f"{member.name}={url}" for member, url in zip(self.members, urls))
+        for member, url in zip(self.members, urls):
+            member.flags = [f"--initial-cluster={initial}", f"--initial-advertise-peer-urls={url}", *flags]
+            self.addCleanup(member.start().end)
+        for member in self.members:
+            until(member.serves)
+
+    def leader(self):
+        for member in self.members:
+            status = member.call("/v3/maintenance/status", {}, timeout=60)
+            if status.get("leader") == status["header"]["member_id"]:
+                return member, status["raftTerm"]
+        return None
+
+
+class PoorLinks(ThreeMembers):
+    def test_a_put_that_travels_for_seconds_causes_no_election(self):
+        self.start(flags=["--unsafe-no-fsync", "--election-timeout=1500"])
+        for port in self.ports:
+            port.bytes_per_second = 300_000
+        leader, term = until(self.leader)
+        with contextlib.suppress(Refused):  # it may time out on a busy machine
+            leader.put("large", os.urandom(700_000).hex(), timeout=60)
+        for member in self.members:
+            until(lambda: member.get("large", serializable=True), 60, "the value")
+        self.assertEqual(self.leader(), (leader, term))
+
+    def test_members_leave_a_relay_that_swallows_their_bytes(self):
+        self.start(ForgetfulPort, ["--unsafe-no-fsync"])
+        for port in self.ports:
+            port.restarts += 1
+        for member in self.members:
+            until(member.serves, 60)
+
+
+class SaturatedLinks(ThreeMembers):
     """The writers keep 45 MB waiting. That is 22 s of a link, and a write times out after 7 s."""
     WRITERS = 90
 
     def setUp(self):
-        directory = self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-slow-"))
-        self.members = [Member(KVD, f"m{i}", f"{directory}/m{i}", f"{directory}/m{i}.log") for i in range(3)]
-        urls = [f"http://127.0.0.1:{self.enterContext(contextlib.closing(SlowPort(m.peer))).port}" for m in self.members]
-        initial = ",".join(f"{member.name}={url}" for member, url in zip(self.members, urls))
-        for member, url in zip(self.members, urls):
-            member.flags = [f"--initial-cluster={initial}", f"--initial-advertise-peer-urls={url}"]
-            self.addCleanup(member.start().end)
-        for member in self.members:
-            until(member.serves)
+        self.start()
         self.outcomes = []
 
     def flood(self):

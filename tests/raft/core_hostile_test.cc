@@ -162,7 +162,7 @@ class Victim {
   }
 
   void input() {
-    switch (random_.below(9)) {
+    switch (random_.below(10)) {
       case 0: (void)core_->propose(std::make_shared<const std::string>(random_.below(40), 'y')); break;
       case 1: core_->read_index(++reads_); break;
       case 2: core_->transfer_leadership(node()); break;
@@ -178,6 +178,7 @@ class Victim {
       case 8:
         if (random_.one_in(5)) restart();
         break;
+      case 9: core_->receiving(node()); break;
     }
   }
 

@@ -317,6 +317,22 @@ TEST(TransportStrangers, A_silent_member_is_closed_after_the_idle_timeout_and_a_
   EXPECT_EQ(second.greet(NodeId(5), member.id(), 2)->welcome, Welcome::kAccepted);
 }
 
+TEST(TransportStrangers, A_slow_frame_is_reported_and_its_bytes_count_once) {
+  std::atomic<int> reports = 0;
+  auto options = Member::options(1);
+  options.receiving_interval_ms = 1;
+  options.on_receiving = [&](NodeId from) { reports += from == NodeId(5); };
+  Member member(options);
+  Stranger slow(member.port());
+  ASSERT_EQ(slow.greet(NodeId(5), member.id())->welcome, Welcome::kAccepted);
+  const std::string frame = payload_frame(std::string(100'000, 'p'), 0);
+  size_t sent = 0;
+  ASSERT_TRUE(eventually([&] { return slow.say(frame.substr(sent++, 1)) && reports >= 3; }));
+  slow.say(frame.substr(sent));
+  ASSERT_TRUE(eventually([&] { return member.stats_of(NodeId(5)).received_bytes >= frame.size(); }));
+  EXPECT_EQ(member.stats_of(NodeId(5)).received_bytes, frame.size());
+}
+
 // A server that is not kvd, and one that lies: the dialling side checks too.
 class FalseServer {
  public:

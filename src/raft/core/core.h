@@ -213,6 +213,9 @@ class Core {
   // stands for election soon instead of waiting for the election timeout. Only with pre-vote: if just this follower has
   // lost the leader, the others still hear from it and refuse, so the leader is not disturbed (9.6).
   void stream_lost(NodeId peer);
+  // More bytes of a long message from `peer` have arrived. Heartbeats, or their answers, wait behind that message. So
+  // this counts as a sign of life between a leader and its follower. It only delays elections, and confirms no read.
+  void receiving(NodeId peer);
 
   // ---- outputs ----
   bool has_ready() const;

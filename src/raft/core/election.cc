@@ -104,6 +104,18 @@ void Core::State::stream_lost(NodeId peer) {
   election_timeout_ = 1 + static_cast<uint32_t>(random_.below(1 + options_.election_ticks / 4));
 }
 
+void Core::State::receiving(NodeId peer) {
+  if (Leader* leader = as_leader()) {
+    if (Peer* follower = leader->peer(peer)) follower->answered();
+    return;
+  }
+  if (!peer || peer != leader()) return;
+  election_elapsed_ = 0;
+  // The leader needs a sign of life too, and all logs agree up to index 0. A HeartbeatReply would make it send its
+  // probe again, which may be that long message.
+  if (!lacks_base()) send(peer, AppendReply{.accepted = true, .index = Index(0), .hint_index = {}, .hint_term = {}});
+}
+
 // ---- voting ---------------------------------------------------------------------------------------------------
 
 bool Core::State::must_ignore(NodeId candidate, bool pre_vote) const {

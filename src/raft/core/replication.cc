@@ -110,7 +110,7 @@ void Core::State::on(const Message& message, const AppendReply& reply) {
   if (!peer) return;
   peer->answered();
   if (reply.accepted) {
-    peer->refused_at_match = 0;
+    if (reply.index) peer->refused_at_match = 0;  // 0: see receiving()
     if (reply.index <= log_.last()) follower_reached(*leader, *peer, reply.index);
     return;
   }

@@ -50,6 +50,7 @@ class Core::State {
   void log_compacted(const SnapshotMeta& meta);
   void unreachable(NodeId peer);
   void stream_lost(NodeId peer);
+  void receiving(NodeId peer);
   bool has_ready() const;
   Ready take_ready();
   CoreStatus status() const;

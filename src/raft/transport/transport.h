@@ -116,6 +116,10 @@ class Transport {
     // Another member of this cluster has said hello, perhaps to an id that is not ours. Or one of another cluster has,
     // to our id. On the transport's thread.
     std::function<void(NodeId by, bool is_of_this_cluster)> on_greeted;
+    // A frame from that peer takes long, and more of it has arrived. Called on the transport's thread, at most once in
+    // each interval. The calls end when the frame is older than `idle_timeout_ms`: such a link is as good as broken.
+    std::function<void(NodeId from)> on_receiving;
+    int64_t receiving_interval_ms = 100;
   };
 
   // Called on the transport's thread, in batches: everything that one read returned. Must not block for long.

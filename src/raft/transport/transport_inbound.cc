@@ -157,7 +157,8 @@ void Inbound::answer_hello(const Hello& hello) {
 }
 
 void Inbound::on_frames() {
-  const uint64_t bytes = end_ - begin_;
+  const uint64_t bytes = end_ - begin_ - counted_;
+  if (counted_ == 0) frame_began_ms_ = reported_ms_ = last_read_ms_;
   const size_t limit = host_.inbound_options().max_frame_bytes;
   std::string_view trouble;
   size_t wanted = 0;
@@ -173,6 +174,7 @@ void Inbound::on_frames() {
     if (!trouble.empty()) break;
     ++frames_read_;
     begin_ += frame.size;
+    frame_began_ms_ = last_read_ms_;
     if (frame.kind == FrameKind::kPing) {
       const auto value = read_small_body(frame.body);
       if (!value) {
@@ -210,13 +212,23 @@ void Inbound::on_frames() {
       trouble = "unexpected type of frame";
     }
   }
+  counted_ = end_ - begin_;
   // What arrived complete before the error is valid.
   if (bytes > 0) host_.deliver(*this, std::exchange(messages_, {}), bytes);
   if (closed_) return;
   if (!trouble.empty()) return fail(trouble);
+  if (counted_ > 0) report_receiving();
   if (pong_due_ && !writing_) write_pong();
   if (!make_room(wanted)) return fail("messages of unknown members use too much memory");
   read();
+}
+
+void Inbound::report_receiving() {
+  const Transport::Options& options = host_.inbound_options();
+  if (!options.on_receiving || conflict || last_read_ms_ - frame_began_ms_ > options.idle_timeout_ms) return;
+  if (last_read_ms_ - reported_ms_ < options.receiving_interval_ms) return;
+  reported_ms_ = last_read_ms_;
+  options.on_receiving(peer_);
 }
 
 // Makes room in the buffer for a frame of that size (or for as much of it as may arrive next), and for a large read.

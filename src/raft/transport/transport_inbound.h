@@ -74,6 +74,7 @@ class Inbound : public std::enable_shared_from_this<Inbound> {
   void on_hello_bytes();
   void on_http_bytes();
   void on_frames();
+  void report_receiving();
   bool make_room(size_t frame_bytes);
   void answer_hello(const Hello& hello);
   void write_pong();
@@ -84,6 +85,8 @@ class Inbound : public std::enable_shared_from_this<Inbound> {
   const Origin origin_;
   const int64_t accepted_ms_;
   int64_t last_read_ms_;
+  int64_t frame_began_ms_ = 0;  // of the frame that has not ended yet
+  int64_t reported_ms_ = 0;     // when Options::on_receiving was last called, or the buffer was last empty
   bool closed_ = false;
   bool open_ = false;
   bool refused_ = false;
@@ -97,6 +100,7 @@ class Inbound : public std::enable_shared_from_this<Inbound> {
   size_t capacity_ = 0;
   size_t begin_ = 0;
   size_t end_ = 0;
+  size_t counted_ = 0;  // how many of them Host::deliver() has been told of
 
   std::vector<Message> messages_;  // of the current read
   uint64_t frames_read_ = 0;

@@ -168,13 +168,9 @@ void PeerLink::connect(const HostPort& place, NameLookup::Endpoints endpoints) {
   // A new member listens only after it has asked the others for the member list.
   if (!learned) remember(endpoints, context_.dialled[id_]);
   // An address that drops packets takes all the time of an attempt. So the next attempt at this URL begins behind it.
-  std::ranges::rotate(endpoints, endpoints.begin() + static_cast<ptrdiff_t>(timeouts_[address_] % endpoints.size()));
-  timer_.expires_after(std::chrono::milliseconds(context_.options.hello_timeout_ms));
-  timer_.async_wait([self = shared_from_this(), generation = generation_](const error_code& error) {
-    if (error || generation != self->generation_ || self->state_ != State::kConnecting) return;
-    ++self->timeouts_[self->address_];
-    self->fail("no answer in time");
-  });
+  const auto first = static_cast<ptrdiff_t>(timeouts_[address_] % endpoints.size());
+  std::rotate(endpoints.begin(), endpoints.begin() + first, endpoints.end());
+  set_deadline();
   asio::async_connect(socket_.lowest_layer(), endpoints,
                       [self = shared_from_this(), generation = generation_, place](const error_code& error,
                                                                                    const StreamProtocol::endpoint&) {
@@ -185,7 +181,17 @@ void PeerLink::connect(const HostPort& place, NameLookup::Endpoints endpoints) {
                       });
 }
 
+void PeerLink::set_deadline() {
+  timer_.expires_after(std::chrono::milliseconds(context_.options.hello_timeout_ms));
+  timer_.async_wait([self = shared_from_this(), generation = generation_](const error_code& error) {
+    if (error || generation != self->generation_ || self->state_ != State::kConnecting) return;
+    ++self->timeouts_[self->address_];
+    self->fail("no answer in time");
+  });
+}
+
 void PeerLink::say_hello() {
+  set_deadline();  // again, since TLS and the hello take two more round trips
   error_code ignored;
   socket_.lowest_layer().set_option(tcp::no_delay(true), ignored);
   keep_tcp_alive(socket_.lowest_layer().native_handle());
@@ -338,6 +344,7 @@ void PeerLink::reset_stream() {
   socket_.close();
   writing_ = incarnations_due_ = ping_due_ = awaiting_pong_ = false;
   frames_sent_ = frames_read_ = 0;
+  ping_position_ = sent_bytes_.load(std::memory_order_relaxed);
   read_size_ = 0;
   pieces_.clear();
   gather_.clear();
@@ -413,7 +420,10 @@ void PeerLink::write() {
   if (ping_due_) {
     ping_due_ = false;
     awaiting_pong_ = true;
+    ping_sent_ms_ = now_ms();
     gather_.append(small_frame(FrameKind::kPing, now_ns(), frames_sent_++));
+    const uint64_t position = sent_bytes_.load(std::memory_order_relaxed) + gather_.size();
+    bytes_before_ping_ = position - std::exchange(ping_position_, position);
   }
   pieces_.clear();
   piece_ = 0;
@@ -476,13 +486,23 @@ void PeerLink::make_ping_due() {
   last_ping_ms_ = last_progress_ms_ = now_ms();
 }
 
+// The ping may wait behind the bytes before it, in the buffers of a slow link.
+int64_t PeerLink::pong_timeout_ms() const {
+  constexpr uint64_t kSlowestBytesPerMs = 16;
+  constexpr uint64_t kLongestDelayMs = 300'000;
+  return context_.options.idle_timeout_ms +
+         static_cast<int64_t>(std::min(bytes_before_ping_ / kSlowestBytesPerMs, kLongestDelayMs));
+}
+
 void PeerLink::tick(int64_t now) {
   if (state_ != State::kConnected) return;
   const int64_t idle = context_.options.idle_timeout_ms;
   silent_.store((ping_due_ || awaiting_pong_) && now - last_ping_ms_ >= kSilentMs, std::memory_order_relaxed);
   if (ping_due_ || awaiting_pong_) {
     // A long queue delays the ping; as long as the peer accepts bytes, it is alive.
-    if (now - last_progress_ms_ >= idle) fail("it neither read data nor answered a ping in time");
+    if (now - last_progress_ms_ >= idle) return fail("it neither read data nor answered a ping in time");
+    // But a relay may accept bytes and pass none on.
+    if (awaiting_pong_ && now - ping_sent_ms_ >= pong_timeout_ms()) fail("it did not answer a ping in time");
   } else if (now - last_ping_ms_ >= std::min<int64_t>(1000, idle / 4)) {
     make_ping_due();
     flush();

@@ -89,10 +89,12 @@ class PeerLink : public std::enable_shared_from_this<PeerLink> {
 
   void dial();
   void connect(const HostPort& place, NameLookup::Endpoints endpoints);
+  void set_deadline();
   void say_hello();
   void read_reply(size_t have);
   void established(uint16_t protocol);
   void make_ping_due();
+  int64_t pong_timeout_ms() const;
   void read_pongs();
   void on_pong_bytes();
   void observe_round_trip(double seconds);
@@ -131,6 +133,9 @@ class PeerLink : public std::enable_shared_from_this<PeerLink> {
   Histogram* round_trips_ = nullptr;  // created with the first ping's answer
   int64_t last_ping_ms_ = 0;          // when the last ping became due
   int64_t last_progress_ms_ = 0;      // when the peer last accepted or sent a byte
+  int64_t ping_sent_ms_ = 0;          // when the write with the last ping began
+  uint64_t ping_position_ = 0;        // what sent_bytes_ is once the last ping is written
+  uint64_t bytes_before_ping_ = 0;    // between it and the one before
   Gather gather_;                     // what is being written
   size_t gather_bytes_ = 0;           // its share of queued_bytes_
   size_t gather_payload_bytes_ = 0;   // ... and of payload_bytes_

@@ -564,6 +564,10 @@ void Engine::unreachable(raft::NodeId peer) {
 void Engine::stream_lost(raft::NodeId peer) {
   loop_->run([peer](raft::Core& core) { core.stream_lost(peer); });
 }
+
+void Engine::receiving(raft::NodeId peer) {
+  loop_->run([peer](raft::Core& core) { core.receiving(peer); });
+}
 void Engine::snapshot_fetched(Result<FetchedState> state) {
   loop_->run(
       [loop = loop_.get(), state = std::move(state)](raft::Core&) mutable { loop->on_fetched(std::move(state)); });

@@ -109,6 +109,7 @@ class Engine {
   void take_part();
   void unreachable(raft::NodeId peer);
   void stream_lost(raft::NodeId peer);
+  void receiving(raft::NodeId peer);
   // The answer to fetch_snapshot. Unavailable: the leader may offer again; any other error: this member can't go on.
   void snapshot_fetched(Result<FetchedState> state);
   // Runs `work` on the engine's thread. Not called when the engine stops first.
