@@ -30,7 +30,7 @@
 #include "proxy/tunnel.h"
 #include "proxy/upstream/upstream.h"
 #include "server/call/errors.h"
-#include "server/call/shared_reads.h"
+#include "server/reads/shared_reads.h"
 #include "v3electionpb/v3election.pb.h"
 #include "v3lockpb/v3lock.pb.h"
 

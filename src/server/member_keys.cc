@@ -7,9 +7,9 @@
 #include "server/apply/long_commands.h"
 #include "server/call/author.h"
 #include "server/call/compared_values.h"
-#include "server/call/long_answer.h"
 #include "server/call/read_weight.h"
 #include "server/local_member.h"
+#include "server/reads/long_answer.h"
 #include "server/streams/range_stream.h"
 #include "store/files/read_limit.h"
 #include "store/mvcc/txn.h"
@@ -41,6 +41,12 @@ bool large_values_wait(const CallContext& call) { return call.memory != nullptr 
 bool is_single(const RangeRequest& request) { return request.range_end().empty(); }
 bool is_single(const TxnRequest&) { return false; }
 
+bool returns_few_keys(const RangeRequest& request) {
+  constexpr int64_t kFewKeys = 4;
+  return is_single(request) || request.count_only() || (request.limit() > 0 && request.limit() <= kFewKeys);
+}
+bool returns_few_keys(const TxnRequest&) { return false; }
+
 Status read(const store::Store& state, const RangeRequest& request, RangeResponse* response, store::AnswerRoom* room) {
   static const auto series = [](const char* success) {
     return &Metrics::global().histogram("etcd_server_range_duration_seconds",
@@ -66,6 +72,7 @@ void LocalMember::serve_read(CallPtr call, std::unique_ptr<Request> request, Don
       may_take_many_steps(*request) ? Effort::kAny : try_read(*call, *request, &brief, Effort::kMemory, done);
   if (!needed) return;
   if (call->cancelled()) return done(errors::canceled(), {});  // DNS relies on this when it has no place to wait
+  call->returns_few_keys = returns_few_keys(*request);
   auto attempt = [this, call, request = std::move(request)](Effort effort, store::AnswerRoom* room,
                                                             Done<Response>& answer) {
     return try_read(*call, *request, room, effort, answer);

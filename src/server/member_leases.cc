@@ -3,8 +3,8 @@
 
 #include <algorithm>
 
-#include "server/call/long_answer.h"
 #include "server/local_member.h"
+#include "server/reads/long_answer.h"
 #include "store/files/read_limit.h"
 
 namespace kv::server {

@@ -5,8 +5,8 @@
 #include <set>
 
 #include "base/clock.h"
-#include "server/call/long_answer.h"
 #include "server/local_member.h"
+#include "server/reads/long_answer.h"
 #include "store/files/read_limit.h"
 #include "store/nodes/node_tree.h"
 

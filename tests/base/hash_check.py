@@ -15,7 +15,7 @@ OWN_KEYS = {
     "api/net/io/parse_thread.cc": {"dropped"},
     "api/net/io/parse_thread.h": {"waiting_"},
     "proxy/callers.h": {"logins_"},
-    "server/call/long_reads.cc": {"lines", "lines_"},
+    "server/reads/long_reads.cc": {"lines", "lines_"},
     "server/call/peer_calls.cc": {"unsent", "waits"},
     "server/call/peer_calls.h": {"calls_", "status_waits_"},
     "server/call/pending_calls.cc": {"left"},

@@ -84,6 +84,63 @@ class Connections(OneMember):
             connection.send(frame(WINDOW_UPDATE, 0, 0, struct.pack(">I", len(payload))))
 
 
+class BehindUnreadLists(OneMember):
+    """A client's short calls share their connection with lists that its slow link has not taken yet."""
+
+    def ask_for_lists(self, **fields):
+        self.connection = self.enterContext(contextlib.closing(Connection(self.member.client, window=0)))
+        self.connection.socket.settimeout(60)
+        for stream in range(1, 100, 2):
+            self.connection.request(stream, head("/etcdserverpb.KV/Range", **GRPC, **fields), message(field(1, b"l") + field(2, b"m")))
+        made = []
+
+        def no_more_are_made():
+            made.append(self.metric('"OK",grpc_method="Range"'))
+            return made[-1] > 2 and made.count(made[-1]) > 20
+
+        until(no_more_are_made)
+        self.assertLess(made[-1], 50)
+
+    def answer(self, block, body):
+        self.connection.request(101, block, message(body))
+        self.connection.send(frame(WINDOW_UPDATE, 0, 101, struct.pack(">I", 1000)))
+        for kind, payload in self.connection.frames():
+            self.assertNotEqual(kind, RST_STREAM)
+            if kind == DATA:
+                return payload
+
+    def test_a_get_passes(self):
+        self.member.put("large", LARGE)
+        self.member.put("short", "its value")
+        self.ask_for_lists()
+        self.assertIn(b"its value", self.answer(head("/etcdserverpb.KV/Range", **GRPC), field(1, b"short")))
+
+    def test_so_does_a_get_in_the_past(self):
+        self.member.put("short", "its value")
+        self.member.put("large", LARGE)
+        self.ask_for_lists()
+        revision_2 = b"\x20\x02"
+        self.assertIn(b"its value", self.answer(head("/etcdserverpb.KV/Range", **GRPC), field(1, b"short") + revision_2))
+
+    def test_a_keep_alive_passes_whose_rights_take_long_to_check(self):
+        call = self.member.call
+        self.member.put("large", LARGE)
+        call("/v3/lease/grant", {"ID": 7, "TTL": 600})
+        for batch in range(40):
+            call("/v3/kv/txn", {"success": [{"request_put": {"key": b64(f"k{batch}-{n}"), "lease": 7}} for n in range(100)]}, 60)
+        for name in ("root", "app"):
+            call("/v3/auth/user/add", {"name": name, "password": name}, 60)
+            call("/v3/auth/role/add", {"name": name})
+            call("/v3/auth/user/grant", {"user": name, "role": name})
+        call("/v3/auth/role/grant", {"name": "app", "perm": {"permType": "READWRITE", "key": b64("k"), "range_end": b64("m")}})
+        call("/v3/kv/deleterange", {"key": b64("k"), "range_end": b64("l")}, 60)
+        call("/v3/auth/enable", {})
+        token = call("/v3/auth/authenticate", {"name": "app", "password": "app"}, 60)["token"]
+        self.ask_for_lists(token=token)
+        answer = self.answer(head("/etcdserverpb.Lease/LeaseKeepAlive", **GRPC, token=token), b"\x08\x07")
+        self.assertTrue(answer.endswith(b"\x18" + varint(600)), answer)
+
+
 class CostlyRequests(OneMember):
     def flags(self, directory):
         return ["--max-txn-ops=512"]  # for nested transactions of 64,000 parts

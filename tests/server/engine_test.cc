@@ -12,7 +12,7 @@
 
 #include "fixture.h"
 #include "kvdpb/command.pb.h"
-#include "server/call/shared_reads.h"
+#include "server/reads/shared_reads.h"
 
 namespace kv::server {
 namespace {

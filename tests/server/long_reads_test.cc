@@ -1,4 +1,4 @@
-#include "server/call/long_reads.h"
+#include "server/reads/long_reads.h"
 
 #include <gtest/gtest.h>
 #include <pthread.h>
@@ -10,7 +10,7 @@
 #include <string>
 
 #include "members_fixture.h"
-#include "server/call/long_answer.h"
+#include "server/reads/long_answer.h"
 
 namespace kv::server {
 namespace {
@@ -151,6 +151,22 @@ TEST_F(LongReadsTest, So_does_a_user_with_many_addresses) {
   all_there.set_value();
   ASSERT_TRUE(eventually([&] { return done().size() == 4; }));
   EXPECT_EQ(done(), (std::vector<std::string>{"1", "4", "2", "3"}));
+}
+
+// A look at all of them for each turn would take many minutes.
+TEST_F(LongReadsTest, A_turn_does_not_cost_more_when_very_many_wait) {
+  constexpr size_t kReads = 60'000;
+  std::promise<void> all_there;
+  std::atomic<size_t> served = 0;
+  LongReads reads(1);
+  reads.add(std::make_shared<Client>(0), [there = all_there.get_future()](const Status&) { there.wait(); });
+  for (uint64_t connection = 1; connection <= kReads; ++connection) {
+    const auto client = std::make_shared<Client>(connection);
+    client->peer = "192.0.2." + std::to_string(connection % 200) + ":1";
+    reads.add(client, [&](const Status&) { ++served; });
+  }
+  all_there.set_value();
+  EXPECT_TRUE(eventually([&] { return served == kReads; }));
 }
 
 TEST_F(LongReadsTest, One_user_leaves_a_thread_to_the_others) {

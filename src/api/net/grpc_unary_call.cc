@@ -170,13 +170,23 @@ void GrpcUnaryCall::post(absl::AnyInvocable<void()> work) {
   thread().post(
       [self = shared_from_this(), work = std::move(work)]() mutable {
         if (self->session() == nullptr) return self->thread().run_when_free(std::move(work));
-        self->session()->when_room(*self, Http2Session::Work::kRead, std::move(work));
+        using Work = Http2Session::Work;
+        self->session()->when_room(*self, self->is_long_read() ? Work::kLongRead : Work::kRead, std::move(work));
       },
       memory_of(*this));
 }
 
 bool GrpcUnaryCall::may_go_on() const {
   return thread().is_current() && session() != nullptr && session()->may_answer(Http2Session::Work::kRead);
+}
+
+void GrpcUnaryCall::begin_long_read(absl::AnyInvocable<void()> work) {
+  auto begin = [self = shared_from_this(), work = std::move(work)]() mutable {
+    if (self->session() == nullptr || self->answered_) return work();  // it finds the call cancelled
+    self->set_long_read();
+    self->session()->when_room(*self, Http2Session::Work::kLongRead, std::move(work));
+  };
+  thread().is_current() ? begin() : thread().post(std::move(begin));
 }
 
 void GrpcUnaryCall::hand_over() {

@@ -20,6 +20,7 @@ class GrpcUnaryCall final : public CallContext, public GrpcCall, public std::ena
   // Posted work usually makes the answer to a read: it is held back while too much already waits for this client.
   void post(absl::AnyInvocable<void()> work) override;
   bool may_go_on() const override;
+  void begin_long_read(absl::AnyInvocable<void()> work) override;
 
   void on_start() override;
   void on_data(std::string_view bytes) override;

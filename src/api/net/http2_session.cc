@@ -299,6 +299,7 @@ void NgHttp2Session::add_answer(Http2Stream& stream, ptrdiff_t bytes, ptrdiff_t 
     streams_may_go_on_ |= stream_room_->add(bytes);
   } else if (&stream != largest_) {
     held_answers_ += bytes;
+    if (stream.is_long_read_) held_long_reads_ += bytes;
   }
 }
 
@@ -330,6 +331,13 @@ void NgHttp2Session::hold_pieces(Http2Stream& stream, ptrdiff_t bytes, ptrdiff_t
   host_.give_up();
 }
 
+bool NgHttp2Session::has_room(Work kind) const {
+  const ptrdiff_t shares = kind == Work::kWrite ? 2 : 1, share = max_held();
+  if (held_answers_ < shares * share) return true;
+  const ptrdiff_t reserve = std::min<ptrdiff_t>(share, MemoryBudget::kLeastShare);
+  return kind != Work::kLongRead && held_answers_ - held_long_reads_ < shares * reserve;
+}
+
 void NgHttp2Session::when_room(Http2Stream& stream, Work kind, absl::AnyInvocable<void()> work) {
   if (may_answer(kind)) return work();
   ++stream.works_waiting_;
@@ -347,7 +355,7 @@ bool NgHttp2Session::use_room() {
       stream = next;
     }
   }
-  for (const Work kind : {Work::kWrite, Work::kRead}) {
+  for (const Work kind : {Work::kWrite, Work::kLongRead, Work::kRead}) {
     auto& waiting = waiting_[static_cast<size_t>(kind)];
     for (int done = 0; done < kWorkAtOnce && !waiting.empty() && may_answer(kind); ++done) {
       auto work = std::move(waiting.front().work);
@@ -487,7 +495,8 @@ void NgHttp2Session::end_overdue() {
 
 void NgHttp2Session::room_may_have_grown() {
   streams_may_go_on_ |= stream_room_->may_go_on();
-  if (streams_may_go_on_ || !waiting_[0].empty() || !waiting_[1].empty() || !inflations_.empty()) host_.want_write();
+  const bool work_waits = std::ranges::any_of(waiting_, [](const auto& waiting) { return !waiting.empty(); });
+  if (streams_may_go_on_ || work_waits || !inflations_.empty()) host_.want_write();
 }
 
 void NgHttp2Session::cut_off(Http2Stream& stream) {

@@ -109,6 +109,9 @@ class Http2Stream {
   Http2Session* session() const { return session_; }  // null once closed
   // The answer is written in pieces, and its writer respects a StreamRoom. Must be called before hold_answer().
   void answer_in_pieces() { in_pieces_ = true; }
+  // Its answer is made only as Work::kLongRead. Call it before any of that answer is held.
+  void set_long_read() { is_long_read_ = true; }
+  bool is_long_read() const { return is_long_read_; }
   // Nothing follows the bytes that on_data() is being given.
   bool request_ends() const { return ending_; }
 
@@ -127,6 +130,7 @@ class Http2Stream {
   int64_t opened_ms_ = 0;
   int64_t began_ms_ = 0;  // when the request began, and later its answer
   bool in_pieces_ = false;
+  bool is_long_read_ = false;
   SendRounds::Share share_;
   ptrdiff_t held_request_ = 0;
   Origin origin_;                      // of its client, which a trusted proxy may name
@@ -193,8 +197,8 @@ class Http2Session : public Session {
   // Whether a whole answer may be made now. Not if too much already waits for the client, and no read if the other
   // clients have waited for this one long enough: a few kilobytes can hold a hundred requests, and each may read and
   // compress much more. when_room() runs `work` as soon as it may, unless the stream ends first. Writes are held back
-  // later than reads, because their answers are usually small.
-  enum class Work : uint8_t { kRead, kWrite };
+  // later than reads, because their answers are usually small. The answers of long reads leave some room for both.
+  enum class Work : uint8_t { kRead, kWrite, kLongRead };
   virtual bool may_answer(Work kind) const = 0;
   virtual void when_room(Http2Stream& stream, Work kind, absl::AnyInvocable<void()> work) = 0;
   // For streams that answer in pieces.

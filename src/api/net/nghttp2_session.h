@@ -161,7 +161,7 @@ class NgHttp2Session final : public Http2Session {
   void widen_when_calm();
   void set_initial_window(uint32_t bytes);
 
-  bool has_room(Work kind) const { return held_answers_ < max_held() * (kind == Work::kRead ? 1 : 2); }
+  bool has_room(Work kind) const;
   bool crowded() const { return nghttp2_session_get_outbound_queue_size(session_) > kMaxQueuedFrames; }
   void add_answer(Http2Stream& stream, ptrdiff_t bytes, ptrdiff_t shared_bytes);
   // Whether its client reads a whole answer at a pace that takes about a minute at most, and no other waits for the
@@ -203,6 +203,7 @@ class NgHttp2Session final : public Http2Session {
   MemoryAccount memory_;        // of all below, and of the fixed cost of a connection and its streams
   ptrdiff_t held_shared_ = 0;   // not in memory_, see hold_pieces()
   ptrdiff_t held_answers_ = 0;  // whole ones, except `largest_`
+  ptrdiff_t held_long_reads_ = 0;  // their part of it
   // A whole answer that is longer than the limit by itself: it is being sent, and others need not wait for its end.
   const Http2Stream* largest_ = nullptr;
   const std::shared_ptr<StreamRoom> stream_room_;
@@ -213,7 +214,7 @@ class NgHttp2Session final : public Http2Session {
     Http2Stream* stream;
     absl::AnyInvocable<void()> work;
   };
-  std::array<std::deque<Waiting>, 2> waiting_;  // by Work; of streams that are open
+  std::array<std::deque<Waiting>, 3> waiting_;  // by Work; of streams that are open
   Progress progress_;                           // of all streams together
   ptrdiff_t held_requests_ = 0;
   ptrdiff_t held_heads_ = 0;         // a part of it

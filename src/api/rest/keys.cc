@@ -13,7 +13,7 @@
 #include "api/rest/wait.h"
 #include "server/call/call.h"
 #include "server/call/errors.h"
-#include "server/call/long_answer.h"
+#include "server/reads/long_answer.h"
 
 namespace kv::api {
 namespace {

@@ -67,6 +67,9 @@ class CallContext {
   virtual void post(absl::AnyInvocable<void()> work) = 0;
   // Whether this is that thread, and posted work would run at once. Then it need not be posted.
   virtual bool may_go_on() const { return false; }
+  // The read has turned out to be long. Runs `work` when the client has room for such an answer, or drops it if the
+  // call ends first. Any thread.
+  virtual void begin_long_read(absl::AnyInvocable<void()> work) { work(); }
 
   int64_t deadline_ms = kNoDeadline;  // on Clock::monotonic_ms
   std::string peer;                   // "192.0.2.1:51234"
@@ -100,6 +103,8 @@ class CallContext {
   bool by_member = false;   // the member is the caller; only OwnCall::of_member() sets it
   bool has_leader = false;  // metadata `hasleader: true`: fail when there is no leader
   bool only_short = false;  // a read that turns out to be long ends as cancelled
+  // Such a read does not wait behind the lists of its connection. A recipe makes several reads with one call.
+  std::atomic<bool> returns_few_keys{false};
   int64_t at_revision = 0;  // metadata `at-revision`: as in kvdpb::Command
   std::vector<std::pair<std::string, std::string>> metadata;  // as received, keys in lower case, -bin decoded
 

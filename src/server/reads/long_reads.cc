@@ -1,4 +1,4 @@
-#include "server/call/long_reads.h"
+#include "server/reads/long_reads.h"
 
 #include <sys/resource.h>
 #include <unistd.h>
@@ -12,6 +12,7 @@
 #include <iterator>
 #include <list>
 #include <mutex>
+#include <optional>
 #include <set>
 #include <string>
 #include <unordered_map>
@@ -23,6 +24,7 @@
 #include "base/system/network.h"
 #include "base/system/thread.h"
 #include "server/call/errors.h"
+#include "server/reads/round_robin.h"
 
 namespace kv::server {
 
@@ -87,12 +89,13 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
       return read.work(stopped_);
     }
     // A proxy carries the calls of many users on one connection.
-    const auto of_user = keyed_hash(read.call->connection, read.user) + added_++ % of_connection_;
+    const auto of_user = keyed_hash(read.call->connection, read.user, uint64_t{read.call->returns_few_keys.load()}) +
+                         added_++ % of_connection_;
     const uint64_t line = read.call->connection != 0 ? of_user : next_own_line_--;
     const auto [waiting, first] = lines_.try_emplace(line);
     std::deque<Read>& others = waiting->second;
     if (first) {
-      ready_.push_back({Head(shared_from_this(), line), std::move(read)});
+      line_up({Head(shared_from_this(), line), std::move(read)});
     } else {
       others.insert(goes_first ? others.begin() : others.end(), std::move(read));
     }
@@ -105,7 +108,7 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
       lock.unlock();
       return next.read.work(stopped_);
     }
-    ready_.push_back(std::move(next));
+    line_up(std::move(next));
     changed_.notify_one();
   }
 
@@ -117,12 +120,8 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
       if (end_cancelled(lock)) continue;
       // While all places are held by reads that last, a caller who has none gets a spare thread.
       const size_t most = running_.size() < at_once_ ? most_of_one_ : Clock::now() - last_start_ > kHeldUp ? 1 : 0;
-      // A cancelled read only frees its memory, so it does not wait for its caller's other reads.
-      const auto next = most == 0 ? ready_.end() : std::ranges::find_if(ready_, [&](const Ready& ready) {
-        if (ready.read.call->cancelled()) return true;
-        return running_.count(ready.caller) < most && !must_spare(ready) && ready.may_run(last_read_);
-      });
-      if (next == ready_.end()) {
+      std::optional<Ready> next = most == 0 ? std::nullopt : take_next(most);
+      if (!next) {
         lines_.empty() ? changed_.wait(lock) : (void)changed_.wait_for(lock, kLook);
         continue;
       }
@@ -131,9 +130,7 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
       const auto begun = begun_.insert(begun_.end(), {next->caller, Clock::now(), next->read.needs_memory});
       {
         Ready taken = std::move(*next);
-        ready_.erase(next);
         const bool is_cancelled = taken.read.call->cancelled();
-        if (!is_cancelled) let_others_go_first(taken);
         if (!is_cancelled && taken.read.needs_memory) last_read_ = Clock::now();
         lock.unlock();
         if (!is_cancelled) MemoryBrake::global().wait();
@@ -146,12 +143,12 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
   }
 
   void stop(const Status& why) {
-    std::deque<Ready> ready;
+    std::list<Ready> ready;
     std::unordered_map<uint64_t, std::deque<Read>> lines;
     {
       const std::lock_guard lock(mutex_);
       if (stopped_.ok()) stopped_ = why;
-      ready.swap(ready_);
+      ready = take_all([](const Ready&) { return true; });
       lines.swap(lines_);
     }
     changed_.notify_all();
@@ -166,6 +163,7 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
   size_t running() const { return running_.size(); }  // with the mutex held
 
  private:
+  using Hosts = RoundRobin<std::list<Ready>>;
   struct Begun {
     std::string caller;
     Clock::time_point at;
@@ -185,12 +183,10 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
     return false;
   }
 
-  // Those behind the head of their line: they hold memory for which no connection answers any more. True: it has
-  // released the lock.
+  // Out of turn: they hold memory for which no connection answers any more. True: it has released the lock.
   bool end_cancelled(std::unique_lock<std::mutex>& lock) {
     constexpr auto kEvery = std::chrono::milliseconds(100);
     if (Clock::now() - last_sweep_ < kEvery) return false;
-    last_sweep_ = Clock::now();
     std::vector<Read> cancelled;
     for (auto& [line, waiting] : lines_) {
       const auto is_wanted = [](const Read& read) { return !read.call->cancelled(); };
@@ -199,20 +195,47 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
       std::move(rest, waiting.end(), std::back_inserter(cancelled));
       waiting.erase(rest, waiting.end());
     }
-    if (cancelled.empty()) return false;
+    std::list<Ready> heads = take_all([](const Ready& ready) { return ready.read.call->cancelled(); });
+    last_sweep_ = Clock::now();
+    if (cancelled.empty() && heads.empty()) return false;
     lock.unlock();
     for (Read& read : std::exchange(cancelled, {})) read.work(errors::canceled());
+    for (; !heads.empty(); heads.pop_front()) heads.front().read.work(errors::canceled());
     lock.lock();
     return true;
   }
 
-  void let_others_go_first(const Ready& taken) {
-    // Thousands may wait, and looking at them costs far less than moving them.
-    const auto prefer = [this](const auto& is_other) {
-      if (!std::ranges::is_partitioned(ready_, is_other)) std::stable_partition(ready_.begin(), ready_.end(), is_other);
+  void line_up(Ready ready) {
+    std::list<Ready>& reads = ready_[ready.caller][ready.host];
+    reads.push_back(std::move(ready));
+  }
+
+  // The read whose turn it is, of a caller that has fewer than `most` running.
+  std::optional<Ready> take_next(size_t most) {
+    const auto of_host = [this](const std::string&, std::list<Ready>& reads) {
+      const auto due = std::ranges::find_if(reads, [this](const Ready& ready) {
+        return ready.read.call->cancelled() || (!must_spare(ready) && ready.may_run(last_read_));
+      });
+      std::optional<Ready> taken;
+      if (due == reads.end()) return taken;
+      taken.emplace(std::move(*due));
+      reads.erase(due);
+      return taken;
     };
-    prefer([&](const Ready& r) { return r.host != taken.host; });
-    if (taken.caller != taken.host) prefer([&](const Ready& r) { return r.caller != taken.caller; });
+    return ready_.take_next([&](const std::string& caller, Hosts& hosts) {
+      return running_.count(caller) < most ? hosts.take_next(of_host) : std::nullopt;
+    });
+  }
+
+  template <typename Matches>
+  std::list<Ready> take_all(Matches matches) {
+    std::list<Ready> taken;
+    const auto of_host = [&](std::list<Ready>& reads) {
+      for (auto next = reads.begin(); next != reads.end();)
+        if (const auto one = next++; matches(*one)) taken.splice(taken.end(), reads, one);
+    };
+    ready_.for_each([&](Hosts& hosts) { hosts.for_each(of_host); });
+    return taken;
   }
 
   // A closed front end drops its work, and the Head within lets the next read follow at once. However many there are,
@@ -253,8 +276,8 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
   std::atomic<bool> spares_memory_{false};
   std::mutex mutex_;  // guards all below
   std::condition_variable changed_;
-  Status stopped_;  // Ok while running; final once it is an error
-  std::deque<Ready> ready_;
+  Status stopped_;                      // Ok while running; final once it is an error
+  RoundRobin<Hosts> ready_;             // by caller
   std::multiset<std::string> running_;  // callers
   std::list<Begun> begun_;              // the same reads
   Clock::time_point last_start_;        // of a read that needed no spare thread

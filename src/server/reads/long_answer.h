@@ -9,7 +9,7 @@
 #include "base/system/memory_brake.h"
 #include "server/call/call.h"
 #include "server/call/errors.h"
-#include "server/call/long_reads.h"
+#include "server/reads/long_reads.h"
 #include "store/mvcc/answer_room.h"
 
 namespace kv::server {

@@ -7,8 +7,8 @@
 #include <optional>
 #include <utility>
 
-#include "server/call/long_answer.h"
-#include "server/call/long_reads.h"
+#include "server/reads/long_answer.h"
+#include "server/reads/long_reads.h"
 #include "store/files/read_limit.h"
 
 namespace kv::server {
@@ -29,7 +29,10 @@ class ReadThreads {
       auto whole = [attempt = std::move(attempt)](store::AnswerRoom* room, Done<Response>& answer) {
         return !attempt(Effort::kAny, room, answer);
       };
-      return make_long_answer(long_reads_, std::move(call), std::move(whole), std::move(done));
+      auto begin = [this, call, whole = std::move(whole), done = std::move(done)]() mutable {
+        make_long_answer(long_reads_, std::move(call), std::move(whole), std::move(done));
+      };
+      return call->returns_few_keys ? begin() : call->begin_long_read(std::move(begin));
     }
     disk_reads_.add_for(call->identity.user, call,
                         [this, call, attempt = std::move(attempt), done = std::move(done)](const Status& turn) mutable {
@@ -40,17 +43,19 @@ class ReadThreads {
                         });
   }
 
-  // For a check, which makes no answer.
-  LongReads& with(Effort effort) { return effort == Effort::kAny ? long_reads_ : disk_reads_; }
+  // For a check, which makes no answer. It never waits behind lists: a lease may depend on it.
+  LongReads& with(Effort effort) { return effort == Effort::kAny ? long_checks_ : disk_reads_; }
 
-  // As LongReads::stop(), for both kinds.
+  // As LongReads::stop(), for all kinds.
   void stop(const Status& why) {
     disk_reads_.stop(why);
+    long_checks_.stop(why);
     long_reads_.stop(why);
   }
 
  private:
   LongReads& long_reads_;
+  LongReads long_checks_{/*threads=*/2, /*spare_threads=*/4};
   LongReads disk_reads_{/*threads=*/4, /*spare_threads=*/4, /*lines_per_connection=*/8};
 };
 

@@ -3,7 +3,7 @@
 //
 // The reads of a user on one connection run one after the other, each when its client has room for the answer. So
 // however many are requested, memory holds at most one long answer per thread, and one waiting for each client. Users
-// and hosts take turns, and so do the connections of one host.
+// and hosts take turns, and so do the connections of one host. Reads that return few keys have a second line.
 //
 // A read can't be interrupted. So when those of a few callers hold all threads, each other caller gets a spare one.
 // While the memory for clients is short, the next read waits some seconds for other calls to free theirs.
