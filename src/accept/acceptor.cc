@@ -90,7 +90,7 @@ error_code bind_like_go(boost::asio::basic_socket_acceptor<StreamProtocol>& sock
   const sockaddr& address = address_of(endpoint);
   if (address.sa_family == AF_INET && reinterpret_cast<const sockaddr_in&>(address).sin_addr.s_addr == INADDR_ANY) {
     error_code error = open_and_bind(socket, tcp::endpoint(tcp::v6(), port_of(endpoint)), reuse_port);
-    if (!error) return {};
+    if (!error || error == boost::asio::error::address_in_use) return error;
     socket.close(error);
   }
   return open_and_bind(socket, endpoint, reuse_port);

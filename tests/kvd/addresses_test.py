@@ -79,6 +79,15 @@ class Addresses(unittest.TestCase):
         for port in member.client, member.peer:
             socket.create_connection(("::1", port), 120).close()
 
+    def test_it_fails_if_another_program_has_its_port_for_ipv6(self):
+        self.need_ipv6()
+        member = self.members[0]
+        self.enterContext(socket.create_server(("::1", member.client), family=socket.AF_INET6))
+        member.flags = [f"--listen-client-urls=http://0.0.0.0:{member.client}", f"--advertise-client-urls=http://[::1]:{member.client}"]
+        self.addCleanup(member.start().end)
+        self.assertEqual(member.process.wait(60), 1)
+        self.assertIn("in use", member.log())
+
 
 if __name__ == "__main__":
     if "KVD_IN_NAMESPACE" not in os.environ:
