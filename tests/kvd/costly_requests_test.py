@@ -57,6 +57,26 @@ class Connections(OneMember):
                 if (kind, stream) == (WINDOW_UPDATE, streams[-1]):
                     break
 
+    def test_a_get_waits_only_for_a_short_round_of_many_busy_watches(self):
+        connection = self.enterContext(contextlib.closing(Connection(self.member.client, window=0)))
+        connection.socket.settimeout(120)
+        self.member.put("short", "its value")
+        for stream in range(1, 400, 2):
+            connection.request(stream, head("/etcdserverpb.Watch/Watch", **GRPC), message(field(1, field(1, b"k"))), end=False)
+        sent = 'grpc_server_msg_sent_total{grpc_method="Watch"'
+        until(lambda: self.metric(sent) >= 200)
+        self.member.put("k", "v" * 70_000)
+        until(lambda: self.metric(sent) >= 400)
+        connection.request(401, head("/etcdserverpb.KV/Range", **GRPC), message(field(1, b"short")))
+        until(lambda: self.metric('"OK",grpc_method="Range"'))
+        connection.send(frame(SETTINGS, 0, 0, struct.pack(">HI", 4, 1 << 20)) + frame(WINDOW_UPDATE, 0, 0, struct.pack(">I", 1 << 30)))
+        before = 0
+        for _, payload in connection.frames():
+            if b"its value" in payload:
+                break
+            before += len(payload)
+        self.assertLess(before, 6_000_000)
+
     def test_a_flow_of_short_answers_does_not_starve_a_long_one(self):
         self.member.put("short", "s" * 30_000)
         self.member.put("long", "#" * 200_000)

@@ -526,7 +526,7 @@ bool NgHttp2Session::hold_request(Http2Stream& stream, ptrdiff_t bytes) {
 
 ssize_t NgHttp2Session::on_read(int32_t, Http2Stream& stream, char* into, size_t room, uint32_t* flags) {
   if (rounds_.pauses(stream.id_, stream.share_)) return NGHTTP2_ERR_DEFERRED;
-  const auto [made, next] = stream.produce(into, room);
+  const auto [made, next] = stream.produce(into, std::min(room, rounds_.longest_share()));
   rounds_.count(stream.id_, stream.share_, made, last_opened_);
   if (made > 0) {
     stream.moved_ms_ = thread().now_ms();

@@ -6,6 +6,7 @@
 // can be sent.
 #pragma once
 
+#include <algorithm>
 #include <cstddef>
 #include <cstdint>
 #include <utility>
@@ -28,9 +29,15 @@ class SendRounds {
     uint32_t most_bytes = kShortBytes;
   };
 
+  // What a stream may send in this round at most. A keep-alive may wait for a whole round, so the shares shrink when
+  // many streams have a backlog.
+  size_t longest_share() const {
+    constexpr size_t kRoundBytes = 1 << 20, kLeastBytes = 4 << 10;
+    return std::max(kRoundBytes / (1 + std::max(paused_.size(), paused_before_)), kLeastBytes);
+  }
   // True: the stream must send nothing until begin_next() names it.
   bool pauses(int32_t stream, const Share& share) {
-    if (share.round != round_ || share.bytes < share.most_bytes) return false;
+    if (share.round != round_ || share.bytes < std::min<size_t>(share.most_bytes, longest_share())) return false;
     paused_.push_back(stream);
     return true;
   }
@@ -47,6 +54,7 @@ class SendRounds {
   // Returns the streams that go on. They may have been closed meanwhile.
   std::vector<int32_t> begin_next() {
     ++round_;
+    paused_before_ = paused_.size();
     has_new_streams_ = is_over_ = false;
     return std::exchange(paused_, {});
   }
@@ -57,6 +65,7 @@ class SendRounds {
   bool has_new_streams_ = false;
   bool is_over_ = false;
   std::vector<int32_t> paused_;
+  size_t paused_before_ = 0;  // in the last round
 };
 
 }  // namespace kv::api
