@@ -48,6 +48,8 @@ LogFiles::LogFiles(std::shared_ptr<rocksdb::FileSystem> b, const std::string& pa
   table.checksum = rocksdb::kXXH3;
   options.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
   options.max_background_jobs = 2;
+  // All databases of a process share their threads. With one, the log's writes would stall behind a flush of the state.
+  options.env->IncBackgroundThreadsIfNeeded(2, rocksdb::Env::HIGH);
   // Tables are synced in small steps: one large sync at their end would delay the syncs of the write-ahead log.
   options.bytes_per_sync = 1 << 20;
   options.stats_dump_period_sec = 0;
