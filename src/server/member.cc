@@ -406,7 +406,9 @@ void LocalMember::make_engine(const raft::Configuration& configuration, bool tak
   engine.pipeline_threads = pipeline_threads(options_);
   engine.request_timeout_ms = request_timeout_ms();
   engine.max_bytes_under_way = options_.max_bytes_under_way;
-  engine.core.max_inflight_bytes = 4 * options_.max_bytes_under_way;
+  // It must fit into the transport's queue. After a dropped message, all of it would be sent again.
+  engine.core.max_inflight_bytes =
+      std::min(4 * options_.max_bytes_under_way, raft::Transport::Options().max_queued_bytes / 4 * 3);
   // Writes that time out leave the window, but stay in the log.
   engine.core.max_uncommitted_bytes = 8 * options_.max_bytes_under_way;
   engine.core.max_cached_bytes = options_.log_cache_bytes;

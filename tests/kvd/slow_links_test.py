@@ -27,6 +27,7 @@ class SlowPort:
     def __init__(self, target, bytes_per_second=BYTES_PER_SECOND):
         self.target, self.bytes_per_second, self.port = target, bytes_per_second, free_port()
         self.listener = socket.create_server(("127.0.0.1", self.port))
+        self.listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 128 << 10)  # or it would grow to many seconds
         threading.Thread(target=self.accept, daemon=True).start()
 
     def accept(self):
@@ -172,6 +173,17 @@ class PoorLinks(ThreeMembers):
         for member in self.members:
             until(lambda: member.get("large", serializable=True), 60, "the value")
         self.assertEqual(self.leader(), (leader, term))
+
+    def test_keep_alives_pass_the_backlog_of_a_follower(self):
+        self.start(flags=["--unsafe-no-fsync", "--election-timeout=3000"])
+        leader, _ = until(self.leader)
+        slow = next(member for member in self.members if member is not leader)
+        slow.call("/v3/lease/grant", {"TTL": 600, "ID": 7}, timeout=60)
+        for member, port in zip(self.members, self.ports):
+            port.bytes_per_second = 500_000 if member is slow else 10**9
+        for _ in range(60):
+            leader.put("large", VALUE, timeout=60)
+        self.assertEqual(slow.call("/v3/lease/keepalive", {"ID": 7}, timeout=60)["result"]["TTL"], "600")
 
     def test_members_leave_a_relay_that_swallows_their_bytes(self):
         self.start(ForgetfulPort, ["--unsafe-no-fsync"])

@@ -8,6 +8,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <chrono>
 #include <condition_variable>
 #include <functional>
@@ -152,6 +153,14 @@ class Member {
 
 inline Message heartbeat(NodeId from, NodeId to, uint64_t round) {
   return {from, to, Term(1), Heartbeat{Index(0), round}};
+}
+
+// For comparing orders: heartbeats and their answers may pass the other messages, but not each other.
+inline std::vector<Message> heartbeats_first(std::vector<Message> messages) {
+  std::stable_partition(messages.begin(), messages.end(), [](const Message& message) {
+    return std::holds_alternative<Heartbeat>(message.body) || std::holds_alternative<HeartbeatReply>(message.body);
+  });
+  return messages;
 }
 
 inline Message append_of(NodeId from, NodeId to, Index previous, size_t payload) {

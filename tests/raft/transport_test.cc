@@ -29,7 +29,7 @@ TEST(Transport, Messages_arrive_whole_and_in_order) {
     a->send({sent.begin() + static_cast<ptrdiff_t>(i), sent.begin() + static_cast<ptrdiff_t>(i) + 10});
   }
   ASSERT_TRUE(b.wait_received(sent.size()));
-  EXPECT_EQ(b.received(), sent);
+  EXPECT_EQ(heartbeats_first(b.received()), heartbeats_first(sent));
   EXPECT_EQ(a.stats_of(b.id()).dropped_messages, 0u);
   EXPECT_LT(b.batches(), sent.size()) << "messages that came together are delivered together";
 }
@@ -218,6 +218,24 @@ TEST(Transport, A_peer_that_stops_reading_is_given_up_after_the_idle_timeout) {
   EXPECT_TRUE(eventually([&] { return a.unreachable_calls() >= 1; }));
   b.release();
   EXPECT_TRUE(a.wait_connected(b.id()));
+}
+
+TEST(Transport, A_heartbeat_passes_a_backlog_of_entries_which_keep_their_order) {
+  constexpr size_t kAppends = 60;  // more than the kernel's buffers take
+  Member a(1), b(2);
+  a.knows(b);
+  ASSERT_TRUE(a.wait_connected(b.id()));
+  std::vector<Message> sent;
+  for (uint64_t i = 0; i < kAppends; ++i) sent.push_back(append_of(a.id(), b.id(), Index(i), 1 << 20));
+  b.hold();
+  a->send(sent);
+  a->send({heartbeat(a.id(), b.id(), 1)});
+  b.release();
+  ASSERT_TRUE(b.wait_received(kAppends + 1));
+  std::vector<Message> received = b.received();
+  EXPECT_TRUE(received.back() == sent.back());
+  std::erase(received, heartbeat(a.id(), b.id(), 1));
+  EXPECT_TRUE(received == sent);
 }
 
 TEST(Transport, Tries_every_address_of_a_peer) {

@@ -99,7 +99,7 @@ TEST_F(TransportTls, Messages_of_all_sizes_arrive_in_order) {
     one->send({sent.back()});
   }
   ASSERT_TRUE(two.wait_received(sent.size()));
-  EXPECT_EQ(two.received(), sent);
+  EXPECT_EQ(heartbeats_first(two.received()), heartbeats_first(sent));
   two->send({heartbeat(two.id(), one.id(), 7)});
   EXPECT_TRUE(one.wait_received(1));
   EXPECT_TRUE(eventually([&] { return one.stats_of(two.id()).round_trip_seconds > 0; }));

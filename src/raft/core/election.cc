@@ -111,8 +111,7 @@ void Core::State::receiving(NodeId peer) {
   }
   if (!peer || peer != leader()) return;
   election_elapsed_ = 0;
-  // The leader needs a sign of life too, and all logs agree up to index 0. A HeartbeatReply would make it send its
-  // probe again, which may be that long message.
+  // The leader needs a sign of life too, and all logs agree up to index 0.
   if (!lacks_base()) send(peer, AppendReply{.accepted = true, .index = Index(0), .hint_index = {}, .hint_term = {}});
 }
 

@@ -37,6 +37,8 @@ bool Progress::may_send() const {
 void Progress::sent_entries(Index last, size_t bytes) {
   KV_CHECK(may_send() && last >= next_, "nothing may be sent now");
   if (state_ == ProgressState::kProbe) {
+    constexpr size_t kShortBytes = 4 << 10;  // repeating these costs less than a further round trip
+    probe_was_long_ = bytes > kShortBytes;
     paused_ = true;  // `next` stays: where the logs agree is still a guess
     return;
   }
@@ -95,6 +97,7 @@ bool Progress::rejected(Index rejected, Index hint) {
       // A follower that refuses what follows its last acknowledged entry has lost entries. The same request again would
       // get the same answer, so it waits for the next sign of life.
       paused_ = next_ == rejected + 1;
+      probe_was_long_ = false;
       return true;
     case ProgressState::kSnapshot: return false;
   }
@@ -135,7 +138,7 @@ void Progress::tick(uint32_t limit) {
 void Progress::probe() {
   state_ = ProgressState::kProbe;
   next_ = match_ + 1;
-  paused_ = false;
+  paused_ = probe_was_long_ = false;
   inflight_.clear();
 }
 

@@ -61,6 +61,9 @@ class Progress {
 
   // Whether an AppendRequest may be sent now. An empty one is never blocked by a full window, see may_send_empty().
   bool may_send() const;
+  // The unanswered probe was long, and may still be on its way. It is repeated without entries, or a slow link would
+  // get a copy for each heartbeat.
+  bool repeats_long_probe() const { return state_ == ProgressState::kProbe && probe_was_long_; }
   // Replicating with no request in flight, so no answer will trigger the next one, which carries the commit index.
   bool idle() const { return state_ == ProgressState::kReplicate && inflight_.empty(); }
 
@@ -97,6 +100,7 @@ class Progress {
   Index match_;
   Index next_;
   bool paused_ = false;  // in kProbe: a request is unanswered
+  bool probe_was_long_ = false;  // in kProbe: see repeats_long_probe()
   Index snapshot_;
   uint32_t snapshot_ticks_ = 0;
   Index match_when_heard_;

@@ -54,7 +54,8 @@ void Core::State::send_appends(Peer& peer) {
     const Index previous = progress.next() - 1;
     const std::optional<Term> previous_term = log_.term(previous);
     std::optional<std::vector<Entry>> entries;
-    if (previous_term) entries = log_.entries(previous + 1, log_.last() + 1, options_.max_append_bytes);
+    const Index end = progress.repeats_long_probe() ? previous + 1 : log_.last() + 1;
+    if (previous_term) entries = log_.entries(previous + 1, end, options_.max_append_bytes);
     if (!entries) {
       offer_snapshot(peer);
       return;

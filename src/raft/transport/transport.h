@@ -4,8 +4,9 @@
 // Raft needs no delivery guarantee, so the transport gives none: a message to a peer that is away, or whose queue is
 // full, is dropped and counted, and the core is told (on_unreachable). What it does guarantee: what arrives is complete
 // (length limit, checksum), comes from a member of this cluster that speaks our protocol version (hello; by certificate
-// as well, with TLS), and is in the order in which it was sent per stream. Invalid bytes from a stranger close its
-// connection and have no other effect. Frame format: docs/formats.md.
+// as well, with TLS), and is in the order in which it was sent per stream. Only payloads, heartbeats and their answers
+// pass a backlog. Invalid bytes from a stranger close its connection and have no other effect.
+// Frame format: docs/formats.md.
 #pragma once
 
 #include <cstdint>

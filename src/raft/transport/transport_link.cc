@@ -8,6 +8,8 @@
 #include <boost/asio/buffer.hpp>
 #include <boost/asio/connect.hpp>
 #include <chrono>
+#include <iterator>
+#include <numeric>
 #include <span>
 
 #include "base/clock.h"
@@ -29,6 +31,9 @@ constexpr unsigned kUnacknowledgedMs = 10'000;
 constexpr size_t kOptimisticQueueBytes = 1 << 20;
 // Copying more than this into the kernel takes the sender longer than waking another thread.
 constexpr size_t kMaxBytesAtOnce = 32 << 10;
+// One write takes no further entries beyond this, and the kernel keeps as much unsent. The rest of a backlog stays in
+// the queue, where heartbeats and the answers to keep-alives can pass it.
+constexpr unsigned kBatchBytes = 256 << 10;
 
 // Each name lookup has a thread, which may outlive its link. Beyond this many, learned peers wait.
 constexpr size_t kMaxLookups = 64;
@@ -39,6 +44,19 @@ uint64_t now_ns() {
   return static_cast<uint64_t>(
       std::chrono::duration_cast<std::chrono::nanoseconds>(std::chrono::steady_clock::now().time_since_epoch())
           .count());
+}
+
+bool is_heartbeat(const Message& message) {
+  return std::holds_alternative<Heartbeat>(message.body) || std::holds_alternative<HeartbeatReply>(message.body);
+}
+
+// Moves the heartbeats of a backlog to `batch`, and then its oldest messages. Returns the bytes of those that are left.
+size_t take_part_of(std::vector<Message>& backlog, std::vector<Message>& batch) {
+  auto end = std::stable_partition(backlog.begin(), backlog.end(), is_heartbeat);
+  for (size_t bytes = 0; end != backlog.end() && bytes < kBatchBytes; ++end) bytes += message_bytes(*end);
+  std::move(backlog.begin(), end, std::back_inserter(batch));
+  backlog.erase(backlog.begin(), end);
+  return std::transform_reduce(backlog.begin(), backlog.end(), size_t{0}, std::plus<>(), message_bytes);
 }
 
 // Puts the hosts of `endpoints` first in `origins`, which keeps only the latest.
@@ -249,9 +267,11 @@ void PeerLink::established(uint16_t protocol) {
   timer_.cancel();
   silent_.store(false, std::memory_order_relaxed);
   // The kernel goes on taking heartbeats for a machine that has vanished, and would retransmit them for 15 minutes.
-  // Unix sockets have no such option.
+  // Unix sockets have no such options.
   (void)::setsockopt(socket_.lowest_layer().native_handle(), IPPROTO_TCP, TCP_USER_TIMEOUT, &kUnacknowledgedMs,
                      sizeof kUnacknowledgedMs);
+  (void)::setsockopt(socket_.lowest_layer().native_handle(), IPPROTO_TCP, TCP_NOTSENT_LOWAT, &kBatchBytes,
+                     sizeof kBatchBytes);
   if (may_log()) {
     log_info("connected to a peer",
              {{"name", name}, {"peer", hex_id(id_.value())}, {"address", remote_name(socket_.lowest_layer())}});
@@ -382,7 +402,7 @@ void PeerLink::tell_incarnations() {
   flush();
 }
 
-// Encodes everything in the queue and starts to write it.
+// Encodes the next batch and starts to write it.
 void PeerLink::write() {
   batch_.clear();
   gather_.clear();
@@ -390,16 +410,21 @@ void PeerLink::write() {
     const std::lock_guard lock(mutex_);
     idle_socket_ = -1;
     if (!unsent_.empty()) gather_.append(std::exchange(unsent_, {}));
-    batch_.swap(waiting_);
     payload_batch_.swap(waiting_payloads_);
-    // All of queued_bytes_ is now in the batch: nothing was being written.
-    gather_bytes_ = queued_bytes_;
+    gather_bytes_ = queued_bytes_;  // nothing was being written
+    if (queued_bytes_ <= kBatchBytes) {
+      batch_.swap(waiting_);
+    } else {
+      gather_bytes_ -= take_part_of(waiting_, batch_);
+    }
     gather_payload_bytes_ = payload_bytes_;
   }
   if (std::exchange(incarnations_due_, false)) {
     const ToldIncarnations told{.known = context_.incarnations, .may_keep = context_.is_settled && !learned};
     gather_.append(incarnations_frame(told, frames_sent_++));
   }
+  for (const std::string& payload : payload_batch_) gather_.append(payload_frame(payload, frames_sent_++));
+  payload_batch_.clear();
   for (const Message& message : batch_) {
     const Gather::Mark start = gather_.mark();
     const size_t body = append_message_frame(message, frames_sent_, gather_);
@@ -415,8 +440,6 @@ void PeerLink::write() {
     }
   }
   batch_.clear();
-  for (const std::string& payload : payload_batch_) gather_.append(payload_frame(payload, frames_sent_++));
-  payload_batch_.clear();
   if (ping_due_) {
     ping_due_ = false;
     awaiting_pong_ = true;
