@@ -143,6 +143,11 @@ def lone_member(host):
     must(f"its exposure is {exposure}", exposure <= 2)
     say(f"it serves, as the user {user}; exposure {exposure}")
 
+    say("a long read passes the filter of system calls")
+    must("a read in the past fails", host.sh("kvctl get a --rev 2 --print-value-only") == "1")
+    nice_values = host.sh(f"cut -d ' ' -f 2,19 /proc/{host.property('MainPID')}/task/*/stat 2>/dev/null || true")
+    must("its thread has not lowered its priority", "(kvd-reads) 5" in nice_values)
+
     say("restart; killed; stopped")
     host.sh("systemctl restart kvd")
     host.has("a", "1")
