@@ -304,7 +304,8 @@ class SslStream final : public Stream {
 
   // The host that we dial, for which the server's certificate must be valid.
   void expect(std::string host) {
-    if (host.ends_with('.')) host.pop_back();  // certificates don't name the root
+    // Certificates don't name the root. But OpenSSL would not check an empty name at all.
+    if (host.size() > 1 && host.ends_with('.')) host.pop_back();
     SSL_set_connect_state(ssl_.get());
     X509_VERIFY_PARAM* const wanted = SSL_get0_param(ssl_.get());
     if (X509_VERIFY_PARAM_set1_ip_asc(wanted, host.c_str()) == 1) return;

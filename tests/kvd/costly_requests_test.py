@@ -142,6 +142,13 @@ class BehindUnreadLists(OneMember):
         revision_2 = b"\x20\x02"
         self.assertIn(b"its value", self.answer(head("/etcdserverpb.KV/Range", **GRPC), field(1, b"short") + revision_2))
 
+    def test_so_does_a_count(self):
+        self.member.put("large", LARGE)
+        self.ask_for_lists()
+        count_at_revision_2 = field(1, b"l") + field(2, b"m") + b"\x20\x02\x48\x01"
+        answer = self.answer(head("/etcdserverpb.KV/Range", **GRPC), count_at_revision_2)
+        self.assertTrue(answer.endswith(b"\x20\x01"), answer)
+
     def test_a_keep_alive_passes_whose_rights_take_long_to_check(self):
         call = self.member.call
         self.member.put("large", LARGE)

@@ -220,6 +220,18 @@ TEST(Transport, A_peer_that_stops_reading_is_given_up_after_the_idle_timeout) {
   EXPECT_TRUE(a.wait_connected(b.id()));
 }
 
+TEST(Transport, Without_a_backlog_heartbeats_keep_their_place) {
+  Member a(1), b(2);
+  a.knows(b);
+  ASSERT_TRUE(a.wait_connected(b.id()));
+  std::vector<Message> sent;
+  for (uint64_t i = 0; i < 200; ++i)
+    sent.push_back(i % 2 == 0 ? append_of(a.id(), b.id(), Index(i), 1000) : heartbeat(a.id(), b.id(), i));
+  a->send(sent);
+  ASSERT_TRUE(b.wait_received(sent.size()));
+  EXPECT_EQ(b.received(), sent);
+}
+
 TEST(Transport, A_heartbeat_passes_a_backlog_of_entries_which_keep_their_order) {
   constexpr size_t kAppends = 60;  // more than the kernel's buffers take
   Member a(1), b(2);
