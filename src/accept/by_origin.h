@@ -9,12 +9,11 @@
 #include <iterator>
 #include <list>
 #include <optional>
-#include <unordered_map>
 #include <utility>
 #include <vector>
 
 #include "accept/origin.h"
-#include "base/keyed_hash.h"
+#include "accept/round_robin.h"
 
 namespace kv {
 
@@ -25,66 +24,23 @@ class ByOrigin {
   using Items = std::list<T>;  // of one host, the oldest first
 
  private:
-  // Networks, or the hosts of one: found by their number, and kept in the order of their turns.
-  template <typename Part>
-  class Parts {
-   public:
-    struct Numbered {
-      uint64_t number;
-      Part part;
-      uint64_t since = 0;  // of a host: when it came or last had a turn, as counted by events_
-    };
-    using At = typename std::list<Numbered>::iterator;
-
-    At find_or_add(uint64_t number) {
-      const auto [found, added] = index_.try_emplace(number);
-      if (added) found->second = order_.insert(order_.end(), Numbered{number, Part()});
-      return found->second;
-    }
-    Part* find(uint64_t number) {
-      const auto found = index_.find(number);
-      return found == index_.end() ? nullptr : &found->second->part;
-    }
-    void remove(At at) {
-      index_.erase(at->number);
-      order_.erase(at);
-    }
-    void move_to_end(At at) { order_.splice(order_.end(), order_, at); }
-    At first() { return order_.begin(); }
-    At busiest() {
-      return busiest_if([](const Numbered&) { return true; });
-    }
-    // `counts` must be true for at least one.
-    template <typename Predicate>
-    At busiest_if(Predicate counts) {
-      At most = std::find_if(order_.begin(), order_.end(), counts);
-      for (At at = most; at != order_.end(); ++at)
-        if (at->part.size() > most->part.size() && counts(*at)) most = at;
-      return most;
-    }
-    bool empty() const { return order_.empty(); }
-    size_t size() const { return order_.size(); }
-    typename std::list<Numbered>::const_iterator begin() const { return order_.begin(); }
-    typename std::list<Numbered>::const_iterator end() const { return order_.end(); }
-
-   private:
-    std::list<Numbered> order_;
-    std::unordered_map<uint64_t, At, KeyedHash> index_;  // with IPv6, a client chooses its numbers
+  struct Host : Items {
+    uint64_t since = 0;  // when it came or last had a turn, as counted by events_
   };
-
+  using Hosts = RoundRobin<uint64_t, Host>;
   struct Network {
-    Parts<Items> hosts;
+    Hosts hosts;
     size_t items = 0;
     size_t size() const { return items; }
   };
-  using Networks = Parts<Network>;
+  using Networks = RoundRobin<uint64_t, Network>;
 
  public:
   // Valid until the item is removed.
   class Place {
     friend class ByOrigin;
     typename Networks::At network;
-    typename Parts<Items>::At host;
+    typename Hosts::At host;
     typename Items::iterator item;
   };
 
@@ -99,21 +55,21 @@ class ByOrigin {
   Place add(const Origin& origin, T item) {
     Place place;
     place.network = networks_.find_or_add(origin.network);
-    place.host = place.network->part.hosts.find_or_add(origin.host);
-    Items& items = place.host->part;
+    place.host = place.network->line.hosts.find_or_add(origin.host);
+    Items& items = place.host->line;
     hosts_ += items.empty();
-    if (items.empty()) place.host->since = ++events_;
+    if (items.empty()) place.host->line.since = ++events_;
     place.item = items.insert(items.end(), std::move(item));
-    ++place.network->part.items;
+    ++place.network->line.items;
     ++size_;
     return place;
   }
 
   T remove(const Place& place) {
     T item = std::move(*place.item);
-    Network& network = place.network->part;
-    place.host->part.erase(place.item);
-    if (place.host->part.empty()) {
+    Network& network = place.network->line;
+    place.host->line.erase(place.item);
+    if (place.host->line.empty()) {
       network.hosts.remove(place.host);
       --hosts_;
     }
@@ -129,21 +85,21 @@ class ByOrigin {
   template <typename Predicate>
   std::optional<T> take_next_if(Predicate may_go) {
     for (size_t left = networks_.size(); left > 0; --left) {
-      if (may_go(networks_.first()->number)) return take_next();
-      networks_.move_to_end(networks_.first());
+      if (may_go(networks_.begin()->name)) return take_next();
+      networks_.move_to_end(networks_.begin());
     }
     return std::nullopt;
   }
   // The same for the host that has waited longest for a turn, whatever its network. It looks at every network.
   T take_of_longest_waiting_host() {
     Place next = place_of_next();
-    for (auto network = networks_.first(); network != networks_.end(); ++network) {
-      const auto host = network->part.hosts.first();
-      if (host->since >= next.host->since) continue;
+    for (auto network = networks_.begin(); network != networks_.end(); ++network) {
+      const auto host = network->line.hosts.begin();
+      if (host->line.since >= next.host->line.since) continue;
       next.network = network;
       next.host = host;
     }
-    next.item = next.host->part.begin();
+    next.item = next.host->line.begin();
     return take_in_turn(next);
   }
 
@@ -152,9 +108,9 @@ class ByOrigin {
     if (networks_.find(origin.network) == nullptr) return std::nullopt;
     Place next;
     next.network = networks_.find_or_add(origin.network);
-    auto& hosts = next.network->part.hosts;
-    next.host = hosts.find(origin.host) != nullptr ? hosts.find_or_add(origin.host) : hosts.first();
-    next.item = next.host->part.begin();
+    auto& hosts = next.network->line.hosts;
+    next.host = hosts.find(origin.host) != nullptr ? hosts.find_or_add(origin.host) : hosts.begin();
+    next.item = next.host->line.begin();
     return take_in_turn(next);
   }
 
@@ -163,10 +119,10 @@ class ByOrigin {
   void remove_if(Predicate goes) {
     std::vector<Place> places;
     Place place;
-    for (place.network = networks_.first(); place.network != networks_.end(); ++place.network) {
-      auto& hosts = place.network->part.hosts;
-      for (place.host = hosts.first(); place.host != hosts.end(); ++place.host) {
-        for (place.item = place.host->part.begin(); place.item != place.host->part.end(); ++place.item)
+    for (place.network = networks_.begin(); place.network != networks_.end(); ++place.network) {
+      auto& hosts = place.network->line.hosts;
+      for (place.host = hosts.begin(); place.host != hosts.end(); ++place.host) {
+        for (place.item = place.host->line.begin(); place.item != place.host->line.end(); ++place.item)
           if (goes(*place.item)) places.push_back(place);
       }
     }
@@ -179,7 +135,7 @@ class ByOrigin {
     const size_t turns = own == nullptr ? 0 : own->hosts.size();
     size_t ahead = turns;
     for (const auto& other : networks_)
-      if (&other.part != own) ahead += std::min(other.part.items, turns + 1);
+      if (&other.line != own) ahead += std::min(other.line.items, turns + 1);
     return ahead;
   }
 
@@ -187,13 +143,13 @@ class ByOrigin {
   // other has more.
   const Items* busier_than(const Origin& newcomer) {
     const auto found = find_busier_than(newcomer);
-    return found ? &found->host->part : nullptr;
+    return found ? &found->host->line : nullptr;
   }
   // Removes the newest item of that host.
   std::optional<T> take_from_busier_than(const Origin& newcomer) {
     std::optional<Place> found = find_busier_than(newcomer);
     if (!found) return std::nullopt;
-    found->item = std::prev(found->host->part.end());
+    found->item = std::prev(found->host->line.end());
     return remove(*found);
   }
 
@@ -210,8 +166,8 @@ class ByOrigin {
   const T& oldest_or_own(const Origin& newcomer, size_t many) {
     Network* const own = networks_.find(newcomer.network);
     if (own == nullptr || own->size() < many) return next();
-    const Items* const of_host = own->hosts.find(newcomer.host);
-    return (of_host != nullptr ? *of_host : own->hosts.first()->part).front();
+    const Host* const of_host = own->hosts.find(newcomer.host);
+    return (of_host != nullptr ? *of_host : own->hosts.begin()->line).front();
   }
 
   size_t size_of(uint64_t network) {
@@ -231,18 +187,27 @@ class ByOrigin {
     return 1 + (part == nullptr ? 0 : part->size());
   }
 
+  // Of networks or hosts. `counts` must be true for at least one.
+  template <typename Parts, typename Predicate>
+  static typename Parts::At busiest_if(Parts& parts, Predicate counts) {
+    auto most = std::find_if(parts.begin(), parts.end(), counts);
+    for (auto at = most; at != parts.end(); ++at)
+      if (at->line.size() > most->line.size() && counts(*at)) most = at;
+    return most;
+  }
+
   T take_in_turn(const Place& place) {
     networks_.move_to_end(place.network);
-    place.network->part.hosts.move_to_end(place.host);
-    place.host->since = ++events_;
+    place.network->line.hosts.move_to_end(place.host);
+    place.host->line.since = ++events_;
     return remove(place);
   }
 
   Place place_of_next() {
     Place next;
-    next.network = networks_.first();
-    next.host = next.network->part.hosts.first();
-    next.item = next.host->part.begin();
+    next.network = networks_.begin();
+    next.host = next.network->line.hosts.begin();
+    next.item = next.host->line.begin();
     return next;
   }
 
@@ -250,7 +215,7 @@ class ByOrigin {
   uint64_t crowded_site() const {
     uint64_t site = 0;
     size_t lead = 0;
-    for (const auto& [number, network, since] : networks_) {
+    for (const auto& [number, network] : networks_) {
       if (site_of(number) == site) {
         lead += network.size();
       } else if (network.size() > lead) {
@@ -262,7 +227,7 @@ class ByOrigin {
     }
     if (site == 0) return 0;
     size_t items = 0;
-    for (const auto& [number, network, since] : networks_) items += site_of(number) == site ? network.size() : 0;
+    for (const auto& [number, network] : networks_) items += site_of(number) == site ? network.size() : 0;
     return items > std::max<size_t>(size_ / 2 + 1, 2) ? site : 0;
   }
 
@@ -274,20 +239,20 @@ class ByOrigin {
     const uint64_t crowd = crowded_site();
     const bool is_of_crowd = site_of(newcomer.network) == crowd;
     Place place;
-    place.network = networks_.busiest_if([&](const auto& one) {
-      if (one.part.size() <= size_ / kLargePart && Origin{one.number, 1}.is_localhost()) return false;
-      return crowd == 0 || site_of(one.number) == crowd || (is_of_crowd && one.part.size() > size_ / kLargePart);
+    place.network = busiest_if(networks_, [&](const auto& one) {
+      if (one.line.size() <= size_ / kLargePart && Origin{one.name, 1}.is_localhost()) return false;
+      return crowd == 0 || site_of(one.name) == crowd || (is_of_crowd && one.line.size() > size_ / kLargePart);
     });
     Network* const own = networks_.find(newcomer.network);
     const bool goes_first =
         (crowd != 0 && !is_of_crowd) || (newcomer.is_localhost() && size_with_one_more(own) <= local_places);
     const bool other_network =
-        &place.network->part != own && (goes_first || place.network->part.size() > size_with_one_more(own));
+        &place.network->line != own && (goes_first || place.network->line.size() > size_with_one_more(own));
     if (!other_network && own == nullptr) return std::nullopt;
     if (!other_network) place.network = networks_.find_or_add(newcomer.network);
-    auto& hosts = place.network->part.hosts;
-    place.host = hosts.busiest();
-    if (!other_network && place.host->part.size() <= size_with_one_more(hosts.find(newcomer.host))) return std::nullopt;
+    auto& hosts = place.network->line.hosts;
+    place.host = busiest_if(hosts, [](const auto&) { return true; });
+    if (!other_network && place.host->line.size() <= size_with_one_more(hosts.find(newcomer.host))) return std::nullopt;
     return place;
   }
 

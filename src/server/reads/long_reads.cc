@@ -19,12 +19,12 @@
 #include <utility>
 #include <vector>
 
+#include "accept/round_robin.h"
 #include "base/keyed_hash.h"
 #include "base/system/memory_brake.h"
 #include "base/system/network.h"
 #include "base/system/thread.h"
 #include "server/call/errors.h"
-#include "server/reads/round_robin.h"
 
 namespace kv::server {
 
@@ -163,7 +163,7 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
   size_t running() const { return running_.size(); }  // with the mutex held
 
  private:
-  using Hosts = RoundRobin<std::list<Ready>>;
+  using Hosts = RoundRobin<std::string, std::list<Ready>>;
   struct Begun {
     std::string caller;
     Clock::time_point at;
@@ -277,7 +277,7 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
   std::mutex mutex_;  // guards all below
   std::condition_variable changed_;
   Status stopped_;                      // Ok while running; final once it is an error
-  RoundRobin<Hosts> ready_;             // by caller
+  RoundRobin<std::string, Hosts> ready_;  // by caller
   std::multiset<std::string> running_;  // callers
   std::list<Begun> begun_;              // the same reads
   Clock::time_point last_start_;        // of a read that needed no spare thread
