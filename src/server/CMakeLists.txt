@@ -20,7 +20,7 @@ kvd_library(kv_server
           member_auth.cc member_cluster.cc member_guards.cc member_keys.cc member_leases.cc member_maintenance.cc
           member_metrics.cc member_nodes.cc member_stats.cc
           recipes/own_watch.cc auth/passwords.cc streams/range_stream.cc auth/simple_tokens.cc apply/slow_calls.cc
-          snapshots/snapshot_metrics.cc snapshots/snapshot_receiver.cc snapshots/snapshot_sender.cc guards/space_guard.cc call/transfers.cc recipes/turn.cc cluster/unused_flags.cc streams/watch_stream.cc data/log_archiver.cc members/quorum_report.cc
+          snapshots/piece_window.cc snapshots/snapshot_metrics.cc snapshots/snapshot_receiver.cc snapshots/snapshot_sender.cc guards/space_guard.cc call/transfers.cc recipes/turn.cc cluster/unused_flags.cc streams/watch_stream.cc data/log_archiver.cc members/quorum_report.cc
           apply/log_search.cc auth/catch_up.cc
           auth/signed_tokens.cc
   DEPS kv_server_core kv_server_offline kv_call_turns kv_accept kv_base kv_proto kv_raft_core kv_raft_log kv_raft_transport kv_store kv_archive absl::any_invocable

@@ -355,8 +355,10 @@ class LocalMember final : public Member, public MembershipObserver {
   void check_lease(const CallPtr& call, const store::Identity& who, std::function<Status()> check,
                    absl::AnyInvocable<void(Status)> then, Effort effort = Effort::kMemory);
   void keep_alive_after_barrier(CallPtr call, int64_t id, Done<LeaseKeepAliveResponse> done);
-  // `checked_at`: the revision of the rights that permit it, unless they are known to be new enough.
-  void keep_alive(CallPtr call, int64_t id, std::optional<uint64_t> checked_at, Done<LeaseKeepAliveResponse> done);
+  // `check`: the rights that permit it, unless they are known to be new enough.
+  void keep_alive(CallPtr call, int64_t id, std::optional<kvdpb::RightsCheck> check, Done<LeaseKeepAliveResponse> done);
+  // Adds this leader's verdict to the answer for a follower's keep-alive. That follower may lag for longer than a TTL.
+  PeerCalls::Reply with_rights_check(const kvdpb::PeerRequest& request, PeerCalls::Reply reply);
   // Asks the leader, and checks no rights. The answer has no keys.
   void time_to_live(CallPtr call, int64_t id, Done<LeaseTimeToLiveResponse> done);
   // Adds the keys to what the leader has answered, and checks the caller's rights.

@@ -491,6 +491,7 @@ PeerCalls::Ports LocalMember::peer_call_ports() {
       *response.mutable_status() = own_status();
       return reply(std::move(response));
     }
+    if (request.has_rights_check()) reply = with_rights_check(request, std::move(reply));
     leases_.serve(std::move(request), expires_ms, std::move(reply));
   };
   ports.clock = &Clock::system();
@@ -500,8 +501,10 @@ PeerCalls::Ports LocalMember::peer_call_ports() {
 void LocalMember::start_snapshots() {
   snapshot_sender_ =
       std::make_unique<SnapshotSender>(snapshot_paths_, *store_, Clock::system(), SnapshotSender::Options());
-  snapshot_receiver_ = std::make_unique<SnapshotReceiver>(
-      snapshot_paths_, SnapshotReceiver::Options{.min_free_bytes = options_.min_free_bytes});
+  SnapshotReceiver::Options receiver{.min_free_bytes = options_.min_free_bytes};
+  receiver.window.most_bytes = static_cast<uint32_t>(
+      std::clamp<size_t>(options_.max_bytes_under_way / 2, receiver.window.piece_bytes, receiver.window.most_bytes));
+  snapshot_receiver_ = std::make_unique<SnapshotReceiver>(snapshot_paths_, receiver);
   SnapshotReceiver::Ports ports;
   ports.peers = &peer_calls_;
   ports.store = store_.get();

@@ -83,13 +83,17 @@ void LocalMember::lease_keep_alive(CallPtr call, std::unique_ptr<LeaseKeepAliveR
   const auto who = authorizer_->who(*call);
   if (!who.ok() || !trusts_own_state()) return keep_alive_after_barrier(std::move(call), id, std::move(done));
   // A read barrier waits for all writes before it, and another user can make those slow. The lease must not expire
-  // meanwhile. So this member's own rights are asked, and the leader's answer tells whether they are the newest.
+  // meanwhile. So this member's own rights are asked, and the leader asks its own if they are newer.
   const std::shared_ptr<const store::AuthState> auth = store_->auth();
+  kvdpb::RightsCheck check;
+  check.set_user(who->user);
+  check.set_auth_revision(who->revision);
+  check.set_checked_at(auth->revision());
   check_lease(
       call, *who, [this, auth, who = *who, id] { return rights_of(*auth, who).permit_to_write_lease(id); },
-      [this, call, id, revision = auth->revision(), done = std::move(done)](const Status& status) mutable {
+      [this, call, id, check = std::move(check), done = std::move(done)](const Status& status) mutable {
         if (!status.ok()) return keep_alive_after_barrier(std::move(call), id, std::move(done));
-        keep_alive(std::move(call), id, revision, std::move(done));
+        keep_alive(std::move(call), id, std::move(check), std::move(done));
       });
 }
 
@@ -134,7 +138,7 @@ void LocalMember::check_lease(const CallPtr& call, const store::Identity& who, s
   read_threads_.with(*needed).add_for(who.user, call, std::move(again));
 }
 
-void LocalMember::keep_alive(CallPtr call, int64_t id, std::optional<uint64_t> checked_at,
+void LocalMember::keep_alive(CallPtr call, int64_t id, std::optional<kvdpb::RightsCheck> check,
                              Done<LeaseKeepAliveResponse> done) {
   // As in etcd, the header shows the state before the lease was found alive. So a lease that is revoked in one revision
   // is never reported as kept alive in a later one.
@@ -142,15 +146,33 @@ void LocalMember::keep_alive(CallPtr call, int64_t id, std::optional<uint64_t> c
   fill(&header);
   kvdpb::PeerRequest question;
   question.mutable_lease_keep_alive()->set_id(id);
+  const std::optional<uint64_t> checked_at = check ? std::optional(check->checked_at()) : std::nullopt;
+  if (check) *question.mutable_rights_check() = *std::move(check);
   ask_leader(call, std::move(question),
              [this, call, id, checked_at, header, done = std::move(done)](Status status,
                                                                           kvdpb::PeerResponse&& answer) mutable {
                if (alarms_.closed_by_migration()) return done(errors::moved(), {});
-               if (status.ok() && checked_at && *checked_at != answer.auth_revision())
+               if (status.ok() && checked_at && *checked_at != answer.auth_revision() && !answer.is_permitted())
                  return keep_alive_after_barrier(std::move(call), id, std::move(done));
                *answer.mutable_lease_keep_alive()->mutable_header() = header;
                done(std::move(status), std::move(*answer.mutable_lease_keep_alive()));
              });
+}
+
+PeerCalls::Reply LocalMember::with_rights_check(const kvdpb::PeerRequest& request, PeerCalls::Reply reply) {
+  return [this, id = request.lease_keep_alive().id(), check = request.rights_check(),
+          reply = std::move(reply)](kvdpb::PeerResponse&& response) mutable {
+    // Only a renewal has a revision. It follows a quorum round, so these rights are at least as new as the request.
+    if (response.auth_revision() == 0 || response.auth_revision() == check.checked_at())
+      return reply(std::move(response));
+    const store::Identity who{check.user(), check.auth_revision()};
+    auto may_write = [this, who, id] { return rights_of(*store_->auth(), who).permit_to_write_lease(id); };
+    check_lease(OwnCall::of_member(), who, std::move(may_write),
+                [response = std::move(response), reply = std::move(reply)](const Status& status) mutable {
+                  response.set_is_permitted(status.ok());
+                  reply(std::move(response));
+                });
+  };
 }
 
 void LocalMember::lease_time_to_live(CallPtr call, std::unique_ptr<LeaseTimeToLiveRequest> request,

@@ -66,8 +66,10 @@ class Member:
             self.process.send_signal(number)
         return self.process.wait(timeout=20) if self.process else None
 
-    def call(self, path, body, timeout=10):
+    def call(self, path, body, timeout=10, token=None):
         request = urllib.request.Request(f"http://127.0.0.1:{self.client}{path}", json.dumps(body).encode())
+        if token:
+            request.add_header("Authorization", token)
         try:
             with urllib.request.urlopen(request, timeout=timeout) as answer:
                 return json.load(answer)

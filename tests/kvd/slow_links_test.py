@@ -185,6 +185,32 @@ class PoorLinks(ThreeMembers):
             leader.put("large", VALUE, timeout=60)
         self.assertEqual(slow.call("/v3/lease/keepalive", {"ID": 7}, timeout=60)["result"]["TTL"], "600")
 
+    def test_the_leader_judges_keep_alives_while_a_follower_lacks_a_change_of_rights(self):
+        self.start(flags=["--unsafe-no-fsync", "--election-timeout=3000", "--bcrypt-cost=4"])
+        leader, _ = until(self.leader)
+        slow = next(member for member in self.members if member is not leader)
+        leader.call("/v3/lease/grant", {"TTL": 600, "ID": 7}, 60)
+        leader.call("/v3/kv/put", {"key": b64("leased"), "lease": 7}, 60)
+        users = ("root", "demoted", "with a new password")
+        for user in users:
+            leader.call("/v3/auth/user/add", {"name": user, "password": "secret"}, 60)
+            leader.call("/v3/auth/user/grant", {"user": user, "role": "root"}, 60)
+        leader.call("/v3/auth/enable", {}, 60)
+        root, *others = (slow.call("/v3/auth/authenticate", {"name": user, "password": "secret"}, 60)["token"] for user in users)
+
+        def ttl_for(token):
+            with contextlib.suppress(Refused, Unreachable, KeyError):
+                return slow.call("/v3/lease/keepalive", {"ID": 7}, 60 if token == root else 4, token)["result"]["TTL"]
+
+        until(lambda: all(map(ttl_for, others)))
+        for member, port in zip(self.members, self.ports):
+            port.bytes_per_second = 500_000 if member is slow else 10**9
+        for _ in range(300):
+            leader.call("/v3/kv/put", {"key": b64("large"), "value": b64(VALUE[:100_000])}, 60, root)
+        leader.call("/v3/auth/user/revoke", {"name": users[1], "role": "root"}, 60, root)
+        leader.call("/v3/auth/user/changepw", {"name": users[2], "password": "other"}, 60, root)
+        self.assertEqual([ttl_for(token) for token in (root, *others)], ["600", None, None])
+
     def test_members_leave_a_relay_that_swallows_their_bytes(self):
         self.start(ForgetfulPort, ["--unsafe-no-fsync"])
         for port in self.ports:

@@ -21,7 +21,7 @@ if(KVD_SANITIZE MATCHES "thread")
   target_sources(member_child PRIVATE ${CMAKE_SOURCE_DIR}/tests/tsan_suppressions.cc)
 endif()
 kvd_test(snapshot_test
-  SOURCES log_truncation_test.cc snapshot_files_test.cc snapshot_member_test.cc
+  SOURCES log_truncation_test.cc piece_window_test.cc snapshot_files_test.cc snapshot_member_test.cc
   DEPS kv_server
   TIMEOUT 300)
 target_compile_definitions(snapshot_test PRIVATE KVD_MEMBER_CHILD="$<TARGET_FILE:member_child>")

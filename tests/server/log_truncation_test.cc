@@ -94,6 +94,12 @@ TEST(LogTruncation, A_follower_that_is_a_little_behind_keeps_its_entries) {
   EXPECT_EQ(log.cut(place(400, 400, Index(380))), Index(350)) << "it holds nothing that would go anyway";
 }
 
+TEST(LogTruncation, A_fetch_of_ten_minutes_from_a_busy_leader_keeps_its_entries) {
+  constexpr uint64_t kEntries = 600 * 8000;
+  const LogTruncation log({}, Index(1), Index(kEntries), kEntries * 200);
+  EXPECT_EQ(log.cut(place(kEntries, kEntries, Index(10'000))), Index(10'000));
+}
+
 TEST(LogTruncation, A_follower_that_is_far_behind_is_cut_off) {
   const LogTruncation by_entries = log_of(1500, 100);
   EXPECT_EQ(by_entries.cut(place(1500, 1500, Index(7))), Index(500));

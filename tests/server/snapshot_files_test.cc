@@ -476,6 +476,19 @@ TEST_F(SnapshotFiles, Two_members_share_a_copy_and_the_last_to_close_it_removes_
   EXPECT_EQ(sender_->needed_after(), raft::Index(kSnapshotIndex)) << "they still have to open what they have";
 }
 
+TEST_F(SnapshotFiles, The_log_is_held_while_a_member_checks_a_large_copy) {
+  sender_options_.hold_after_close_ms = 0;
+  sender_options_.checked_bytes_per_second = 1;
+  sender_.reset();
+  make_sender();
+  kvdpb::PeerRequest close;
+  close.mutable_snapshot_close()->set_id(open().snapshot_manifest().id());
+  (void)ask(close);
+  sender_->expire();
+  (void)ask(close);  // waits for that
+  EXPECT_EQ(sender_->needed_after(), raft::Index(kSnapshotIndex));
+}
+
 TEST_F(SnapshotFiles, A_copy_that_is_too_old_is_not_given) {
   const auto first = open().snapshot_manifest();
   apply_up_to(*sender_store_, kSnapshotIndex + 10);

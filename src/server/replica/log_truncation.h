@@ -30,8 +30,9 @@ class LogTruncation {
     // ... or when it has more than `max_bytes`. Then at most `catchup_bytes` are kept.
     uint64_t max_bytes = 256 << 20;
     uint64_t catchup_bytes = 128 << 20;
-    // The most that is held back for followers, in all.
-    uint64_t held_entries = 200'000;
+    // The most that is held back for followers, in all. A member whose fetch outlasts that needs the next snapshot, and
+    // may never catch up. A busy leader appends some thousand entries a second. A start reads all of them.
+    uint64_t held_entries = 5'000'000;
     uint64_t held_bytes = 1 << 30;
   };
 

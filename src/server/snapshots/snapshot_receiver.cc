@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <chrono>
+#include <deque>
 #include <filesystem>
 #include <utility>
 
@@ -29,31 +30,6 @@ Status check_room(const std::string& directory, uint64_t bytes, int64_t min_free
                                         ", and " + std::to_string(space.available) + " are free"};
 }
 
-// Chooses the size of the next piece. The quickest answer since the last piece of the least size stands for the link's
-// delay.
-class PieceSize {
- public:
-  explicit PieceSize(const SnapshotReceiver::Options& options) : options_(options) {}
-
-  uint32_t bytes() const { return bytes_; }
-  void arrived(size_t bytes, int64_t took_ms) {
-    quickest_ms_ = bytes_ == options_.least_piece_bytes ? took_ms : std::min(quickest_ms_, took_ms);
-    const int64_t transfer_ms = took_ms - quickest_ms_;
-    if (transfer_ms > 4 * options_.piece_ms) {
-      bytes_ = options_.least_piece_bytes;
-    } else if (transfer_ms > options_.piece_ms) {
-      bytes_ = std::max(bytes_ / 2, options_.least_piece_bytes);
-    } else if (transfer_ms < options_.piece_ms / 2 && bytes == bytes_) {
-      bytes_ = std::min(bytes_ * 2, options_.most_piece_bytes);
-    }
-  }
-
- private:
-  const SnapshotReceiver::Options& options_;
-  uint32_t bytes_ = options_.least_piece_bytes;
-  int64_t quickest_ms_ = INT64_MAX;
-};
-
 }  // namespace
 
 void SnapshotReceiver::start(Ports ports) {
@@ -77,11 +53,6 @@ void SnapshotReceiver::stop() {
   }
   changed_.notify_all();
   if (thread_.joinable()) thread_.join();
-}
-
-bool SnapshotReceiver::stopped() const {
-  const std::lock_guard lock(mutex_);
-  return stopped_;
 }
 
 bool SnapshotReceiver::pause(int64_t ms) {
@@ -136,8 +107,6 @@ Result<FetchedState> SnapshotReceiver::work_off(const Offer& offer) {
 }
 
 Status SnapshotReceiver::receive(const Offer& offer, IncomingSnapshot& incoming) {
-  static Counter& received = Metrics::global().counter("kvd_snapshot_received_bytes_total",
-                                                       "Bytes of snapshots that were fetched from other members");
   kvdpb::PeerRequest open;
   open.mutable_snapshot_open()->set_min_index(offer.meta.index.value());
   open.mutable_snapshot_open()->set_have(incoming.begun());
@@ -148,87 +117,103 @@ Status SnapshotReceiver::receive(const Offer& offer, IncomingSnapshot& incoming)
   if (manifest.index() < offer.meta.index.value()) return {Code::kUnavailable, "the snapshot is older than offered"};
   const bool goes_on = manifest.id() == incoming.begun();
   KV_RETURN_IF_ERROR(incoming.begin(manifest));
-  kvdpb::PeerRequest close;
-  close.mutable_snapshot_close()->set_id(manifest.id());
-  const auto give_up_without_room = [&]() -> Status {
-    const Status room = check_room(paths_.data_dir(), incoming.bytes_missing(), options_.min_free_bytes);
-    if (room.ok()) return {};
-    // The next copy may be smaller, and this member needs the room meanwhile.
-    (void)ask(offer.from, close, options_.answer_ms);
-    KV_RETURN_IF_ERROR(incoming.drop());
-    (void)pause(4 * options_.after_failure_ms);  // each copy costs the sender a flush
-    return room;
-  };
-  KV_RETURN_IF_ERROR(give_up_without_room());
+  KV_RETURN_IF_ERROR(give_up_without_room(offer.from, manifest.id(), incoming));
   log_info("fetching a snapshot", {{"peer", hex_id(offer.from.value())},
                                    {"index", manifest.index()},
                                    {"missing_bytes", incoming.bytes_missing()},
                                    {"resumed", goes_on}});
+  KV_RETURN_IF_ERROR(receive_pieces(offer.from, manifest, incoming));
+  close(offer.from, manifest.id());
+  return {};
+}
 
+Status SnapshotReceiver::receive_pieces(raft::NodeId from, const kvdpb::SnapshotManifest& manifest,
+                                        IncomingSnapshot& incoming) {
+  static Counter& received = Metrics::global().counter("kvd_snapshot_received_bytes_total",
+                                                       "Bytes of snapshots that were fetched from other members");
+  PieceWindow window(manifest, options_.window);
+  std::deque<std::future<Answer>> answers;
   int damaged = 0;
-  PieceSize size(options_);
+  int64_t progress_ms = ports_.clock->monotonic_ms();
   while (const auto wanted = incoming.next()) {
-    kvdpb::PeerRequest question;
-    auto* read = question.mutable_snapshot_read();
-    read->set_id(manifest.id());
-    read->set_name(wanted->name);
-    read->set_offset(wanted->offset);
-    read->set_max_bytes(size.bytes());
-    const int64_t asked_ms = ports_.clock->monotonic_ms();
-    const auto answer = ask(offer.from, question, options_.answer_ms);
-    if (!answer.ok()) return answer.status();
-    if (answer->code() != 0) return {static_cast<Code>(answer->code()), answer->text()};
-    size.arrived(answer->snapshot_piece().data().size(), ports_.clock->monotonic_ms() - asked_ms);
-    const Status added = incoming.add(answer->snapshot_piece());
+    if (!window.expects(wanted->name, wanted->offset)) {  // a piece was lost or refused, or the fetch is resumed
+      window.restart_at(wanted->name, wanted->offset);
+      answers.clear();
+    }
+    while (auto read = window.ask(ports_.clock->monotonic_ms())) {
+      kvdpb::PeerRequest request;
+      *request.mutable_snapshot_read() = *std::move(read);
+      answers.push_back(call(from, request, options_.answer_ms));
+    }
+    const auto [response, arrived_ms] = answers.front().get();
+    answers.pop_front();
+    window.arrived(arrived_ms);
+    if (!response.ok()) {
+      KV_RETURN_IF_ERROR(
+          wait_to_repeat(from, response.status(), progress_ms + options_.answer_ms + options_.give_up_ms));
+      continue;
+    }
+    if (response->code() != 0) return {static_cast<Code>(response->code()), response->text()};
+    const Status added = incoming.add(response->snapshot_piece());
+    progress_ms = ports_.clock->monotonic_ms();
     if (!added.ok()) {
       log_warning("refused a piece of a snapshot", {{"error", added.text()}});
       if (added.code() != Code::kDataLoss || ++damaged > kMaxDamaged) return added;
       continue;
     }
-    received.add(answer->snapshot_piece().data().size());
-    if (incoming.next()) KV_RETURN_IF_ERROR(give_up_without_room());
+    received.add(response->snapshot_piece().data().size());
+    if (incoming.next()) KV_RETURN_IF_ERROR(give_up_without_room(from, manifest.id(), incoming));
   }
-  (void)ask(offer.from, close, options_.answer_ms);
   return {};
 }
 
-Result<kvdpb::PeerResponse> SnapshotReceiver::ask(raft::NodeId from, kvdpb::PeerRequest request, int64_t answer_ms) {
-  struct Answer {
-    std::mutex mutex;
-    std::condition_variable come;
-    std::optional<Result<kvdpb::PeerResponse>> result;
-  };
+Status SnapshotReceiver::give_up_without_room(raft::NodeId from, uint64_t id, IncomingSnapshot& incoming) {
+  const Status room = check_room(paths_.data_dir(), incoming.bytes_missing(), options_.min_free_bytes);
+  if (room.ok()) return {};
+  // The next copy may be smaller, and this member needs the room meanwhile.
+  close(from, id);
+  KV_RETURN_IF_ERROR(incoming.drop());
+  (void)pause(4 * options_.after_failure_ms);  // each copy costs the sender a flush
+  return room;
+}
+
+void SnapshotReceiver::close(raft::NodeId from, uint64_t id) {
+  kvdpb::PeerRequest request;
+  request.mutable_snapshot_close()->set_id(id);
+  (void)ask(from, request, options_.answer_ms);
+}
+
+std::future<SnapshotReceiver::Answer> SnapshotReceiver::call(raft::NodeId from, const kvdpb::PeerRequest& request,
+                                                             int64_t answer_ms) {
+  using Response = Result<kvdpb::PeerResponse>;
+  std::promise<Answer> promise;
+  std::future<Answer> answer = promise.get_future();
+  ports_.peers->call(
+      from, request, ports_.clock->monotonic_ms() + answer_ms,
+      [clock = ports_.clock, promise = std::move(promise)](const Status& status,
+                                                           kvdpb::PeerResponse&& response) mutable {
+        promise.set_value({status.ok() ? Response(std::move(response)) : Response(status), clock->monotonic_ms()});
+      });
+  return answer;
+}
+
+Result<kvdpb::PeerResponse> SnapshotReceiver::ask(raft::NodeId from, const kvdpb::PeerRequest& request,
+                                                  int64_t answer_ms) {
   const int64_t give_up_ms = ports_.clock->monotonic_ms() + answer_ms + options_.give_up_ms;
-  while (!stopped()) {
-    const auto answer = std::make_shared<Answer>();
-    ports_.peers->call(from, request, ports_.clock->monotonic_ms() + answer_ms,
-                       [answer](Status status, kvdpb::PeerResponse&& response) {
-                         {
-                           const std::lock_guard lock(answer->mutex);
-                           if (status.ok()) {
-                             answer->result.emplace(std::move(response));
-                           } else {
-                             answer->result.emplace(std::move(status));
-                           }
-                         }
-                         answer->come.notify_one();
-                       });
-    {
-      // The call ends with its answer, its timeout, a broken stream, or when this member stops.
-      std::unique_lock lock(answer->mutex);
-      answer->come.wait(lock, [&] { return answer->result.has_value(); });
-      if (answer->result->ok()) return std::move(*answer->result);
-    }
-    if (const raft::NodeId leader = ports_.leader(); leader && leader != from) {
-      return Status(Code::kUnavailable, "member " + hex_id(from.value()) + " can't be reached, and " +
-                                            hex_id(leader.value()) + " is the leader now");
-    }
-    if (ports_.clock->monotonic_ms() >= give_up_ms) return answer->result->status();
-    if (!pause(options_.retry_ms)) break;
-    // The link may have become too slow for the piece.
-    if (request.has_snapshot_read()) request.mutable_snapshot_read()->set_max_bytes(options_.least_piece_bytes);
+  while (true) {
+    Answer answer = call(from, request, answer_ms).get();
+    if (answer.response.ok()) return std::move(answer.response);
+    KV_RETURN_IF_ERROR(wait_to_repeat(from, answer.response.status(), give_up_ms));
   }
-  return Status(Code::kUnavailable, "this member is stopping");
+}
+
+Status SnapshotReceiver::wait_to_repeat(raft::NodeId from, const Status& failure, int64_t give_up_ms) {
+  if (const raft::NodeId leader = ports_.leader(); leader && leader != from) {
+    return {Code::kUnavailable, "member " + hex_id(from.value()) + " can't be reached, and " + hex_id(leader.value()) +
+                                    " is the leader now"};
+  }
+  if (ports_.clock->monotonic_ms() >= give_up_ms) return failure;
+  return pause(options_.retry_ms) ? Status() : Status(Code::kUnavailable, "this member is stopping");
 }
 
 }  // namespace kv::server

@@ -2,14 +2,14 @@
 // beside the state that is being served. Runs on a thread of its own, one snapshot at a time, so slow work never
 // blocks the engine.
 //
-// It asks for a piece, writes it, and asks for the next. Pieces grow to a megabyte if they arrive quickly. So the
-// stream between the two members stays free for raft's messages, also on a slow link. A request without an answer is
-// repeated. A broken stream, or a restart of this member, costs only the piece that was under way
+// It asks for as many pieces as the link carries (piece_window.h), and writes them in order. A request without an
+// answer is repeated. A broken stream, or a restart of this member, costs only the pieces that were under way
 // (incoming_snapshot.h). A sender that no longer has the copy is asked for another.
 #pragma once
 
 #include <condition_variable>
 #include <functional>
+#include <future>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -20,6 +20,7 @@
 #include "raft/types.h"
 #include "server/call/peer_calls.h"
 #include "server/snapshots/incoming_snapshot.h"
+#include "server/snapshots/piece_window.h"
 #include "server/snapshots/snapshot_files.h"
 #include "store/store.h"
 
@@ -46,9 +47,7 @@ class SnapshotReceiver {
     SnapshotStepHook hook;
   };
   struct Options {
-    uint32_t least_piece_bytes = 16 << 10;
-    uint32_t most_piece_bytes = 1 << 20;
-    int64_t piece_ms = 250;    // what a piece should take, beside the time for the shortest
+    PieceWindow::Options window{};
     int64_t answer_ms = 5000;  // for an answer; a copy is made first, which may take longer
     int64_t open_ms = 60'000;
     int64_t retry_ms = 200;
@@ -73,15 +72,25 @@ class SnapshotReceiver {
     raft::SnapshotMeta meta;
     raft::NodeId from;
   };
+  struct Answer {
+    Result<kvdpb::PeerResponse> response;
+    int64_t arrived_ms;
+  };
 
   void run();
   Result<FetchedState> work_off(const Offer& offer);
   Status receive(const Offer& offer, IncomingSnapshot& incoming);
-  // Asks until there is an answer, and returns it, or Unavailable. An unreachable member is asked again only while
-  // there is no other leader: a new leader offers a snapshot of its own, and may need this member for its quorum.
-  Result<kvdpb::PeerResponse> ask(raft::NodeId from, kvdpb::PeerRequest request, int64_t answer_ms);
+  Status receive_pieces(raft::NodeId from, const kvdpb::SnapshotManifest& manifest, IncomingSnapshot& incoming);
+  Status give_up_without_room(raft::NodeId from, uint64_t id, IncomingSnapshot& incoming);
+  void close(raft::NodeId from, uint64_t id);
+  // The call ends with its answer, its timeout, a broken stream, or when this member stops.
+  std::future<Answer> call(raft::NodeId from, const kvdpb::PeerRequest& request, int64_t answer_ms);
+  // Calls until there is an answer, and returns it, or Unavailable.
+  Result<kvdpb::PeerResponse> ask(raft::NodeId from, const kvdpb::PeerRequest& request, int64_t answer_ms);
+  // Ok when a failed call should be repeated now. An unreachable member is asked again only while there is no other
+  // leader: a new leader offers a snapshot of its own, and may need this member for its quorum.
+  Status wait_to_repeat(raft::NodeId from, const Status& failure, int64_t give_up_ms);
   bool pause(int64_t ms);  // false: stopped
-  bool stopped() const;
 
   const SnapshotPaths paths_;
   const Options options_;

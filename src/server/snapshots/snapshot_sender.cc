@@ -222,7 +222,11 @@ void SnapshotSender::close(raft::NodeId from, uint64_t id) {
     user->second->complete();
     found->second.users.erase(user);
   }
-  hold(raft::Index(found->second.manifest.index()), clock_.monotonic_ms() + options_.hold_after_close_ms);
+  const kvdpb::SnapshotManifest& manifest = found->second.manifest;
+  uint64_t bytes = 0;
+  for (const kvdpb::SnapshotFile& file : manifest.files()) bytes += file.size();
+  const auto check_ms = static_cast<int64_t>(bytes * 1000 / options_.checked_bytes_per_second);
+  hold(raft::Index(manifest.index()), clock_.monotonic_ms() + options_.hold_after_close_ms + check_ms);
   if (found->second.users.empty()) remove(id);
 }
 

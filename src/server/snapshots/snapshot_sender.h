@@ -1,5 +1,5 @@
 // Gives other members copies of this member's state, piece by piece, on request. All reading and copying runs on a
-// thread of its own, one request at a time, so memory holds at most one piece per requesting member.
+// thread of its own, one request at a time, so memory holds at most one window per requesting member.
 //
 // Several members may fetch the same copy. One that has not been requested for a while is removed, and so are all at a
 // start. The files are hard links, so a copy costs disk space only where the state has changed since.
@@ -32,8 +32,10 @@ class SnapshotSender {
     int64_t idle_ms = 60'000;  // a copy is kept for this long after the last request for it
     // For this long after fetching everything, while a member opens its copy, the log still holds what comes next.
     int64_t hold_after_close_ms = 30'000;
+    // It checks all files again, so a large copy gets more time: as much as a disk of this speed needs.
+    uint64_t checked_bytes_per_second = 20 << 20;
     size_t max_copies = 3;
-    size_t max_questions = 64;  // that wait
+    size_t max_questions = 256;  // that wait
     size_t max_piece_bytes = 1 << 20;
   };
 
