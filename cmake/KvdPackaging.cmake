@@ -43,5 +43,7 @@ work without a change.
 This package holds the daemon, kvd, and its command line client, kvctl.")
 # The libraries that the programs are linked with, as dpkg-shlibdeps finds them.
 set(CPACK_DEBIAN_PACKAGE_SHLIBDEPS ON)
+# For backups to S3, and for the service's user.
+set(CPACK_DEBIAN_PACKAGE_DEPENDS "ca-certificates, passwd")
 set(CPACK_PROJECT_CONFIG_FILE ${CMAKE_SOURCE_DIR}/cmake/KvdPackagingNeeds.cmake)
 include(CPack)

@@ -27,13 +27,13 @@ FROM ${BASE}
 COPY --from=package /kvd.deb /tmp/kvd.deb
 # A user of its own, with a fixed number so that volumes keep their owner from image to image. The programs are run once:
 # the build fails if the package lacks a dependency.
-RUN apt-get -qq update && \
+RUN useradd --system --uid 2379 --user-group --home-dir /var/lib/kvd --shell /usr/sbin/nologin kvd && \
+    apt-get -qq update && \
     DEBIAN_FRONTEND=noninteractive apt-get -qq install -y --no-install-recommends /tmp/kvd.deb && \
     kvd --version && kvctl version && \
     ln -s /usr/bin/kvd /usr/local/bin/etcd && \
     ln -s /usr/bin/kvctl /usr/local/bin/etcdctl && ln -s /usr/bin/kvctl /usr/local/bin/etcdutl && \
     rm -rf /tmp/kvd.deb /var/lib/apt/lists/* /var/cache/apt/archives/*.deb && \
-    useradd --system --uid 2379 --user-group --home-dir /var/lib/kvd --shell /usr/sbin/nologin kvd && \
     install -d -o kvd -g kvd -m 0700 /var/lib/kvd
 USER kvd
 WORKDIR /var/lib/kvd
@@ -46,8 +46,9 @@ ENV KVD_DEFAULT_DATA_DIR=/var/lib/kvd \
     KVD_DEFAULT_ADVERTISE_CLIENT_URLS=http://localhost:2379
 EXPOSE 2379 2380
 
-# Healthy: a majority confirms a read. kvctl asks 127.0.0.1:2379 unless KVCTL_ENDPOINTS says otherwise.
+# Healthy: a majority confirms a read, or the member asks for a login. kvctl asks 127.0.0.1:2379 without TLS, unless
+# KVCTL_ENDPOINTS and the like say otherwise.
 HEALTHCHECK --interval=10s --timeout=5s --start-period=30s --retries=3 \
-  CMD ["kvctl", "endpoint", "health", "--command-timeout=4s"]
+  CMD said=$(kvctl endpoint health --command-timeout=4s 2>&1) || { echo "$said"; echo "$said" | grep -q 'user name is empty'; }
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["kvd"]

@@ -133,12 +133,12 @@ class MemoryKeeper {
  public:
   // The process grows between two looks. Handshakes count as a fixed amount, or strangers could take the memory of
   // users.
-  MemoryKeeper(size_t limit_bytes, kv::embed::ServingMember& serving)
+  MemoryKeeper(size_t limit_bytes, size_t budget_bytes, kv::embed::ServingMember& serving)
       : serving_(serving),
         limit_(limit_bytes),
         reserve_(std::min(serving.doors().handshake_reserve_bytes(), limit_bytes / 2)),
         usable_(limit_bytes - margin(limit_bytes) - reserve_),
-        holes_(limit_bytes) {}
+        holes_(std::min(limit_bytes, 4 * budget_bytes)) {}  // they must not take a whole machine
 
   void operator()(MemoryUse use) {
     constexpr int64_t kTightMs = 2000, kSparingMs = 10'000;
@@ -219,8 +219,9 @@ class MemoryKeeper {
 
 }  // namespace
 
-std::jthread keep_memory_below(size_t limit_bytes, kv::embed::ServingMember& serving) {
-  std::jthread keeper = trim_heap_near(limit_bytes, MemoryKeeper(limit_bytes, serving));
+std::jthread keep_memory_below(size_t limit_bytes, size_t budget_bytes, kv::embed::ServingMember& serving) {
+  std::jthread keeper =
+      trim_heap_near(std::min(limit_bytes, budget_bytes), MemoryKeeper(limit_bytes, budget_bytes, serving));
   if (keeper.joinable()) kv::MemoryBrake::global().set_marks(brake_mark(limit_bytes), last_mark(limit_bytes));
   return keeper;
 }

@@ -23,7 +23,9 @@ struct MemoryUse {
 
 // The same. And for two seconds after the process was nearly at the limit, the clients of `serving` get only what the
 // rest of the process leaves of it. The rest includes all that no account has counted. Holes can lower their limit
-// further (hole_guard.h). `serving` must outlive the thread.
-[[nodiscard]] std::jthread keep_memory_below(size_t limit_bytes, kv::embed::ServingMember& serving);
+// further (hole_guard.h). `serving` must outlive the thread. Freed pages are already returned near `budget_bytes`, if
+// that is lower.
+[[nodiscard]] std::jthread keep_memory_below(size_t limit_bytes, size_t budget_bytes,
+                                             kv::embed::ServingMember& serving);
 
 }  // namespace kvd

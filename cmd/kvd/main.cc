@@ -229,8 +229,11 @@ int run(kvd::Config config, char* const* argv) {
   if (is_proxy(config)) return run_as_proxy(config, signals);
   auto ports = reserve_ports(config);
   if (!ports.ok()) return complain(ports.status());
+  config.member.log_files = config.log_files.outputs;
+  if (!config.audit.target.empty()) config.member.log_files.push_back(config.audit.target);
   // Checked before anything is created in it, including certificates.
-  if (const kv::Status usable = kv::server::check_data_directory(config.member.data_dir); !usable.ok())
+  if (const kv::Status usable = kv::server::check_data_directory(config.member.data_dir, config.member.log_files);
+      !usable.ok())
     return complain(usable);
 
   // The operator has asked for it once. The cluster may have new members by now.
@@ -295,11 +298,8 @@ int run(kvd::Config config, char* const* argv) {
   has_started = true;
   ports->clear();
   kv::server::Member& member = (*serving)->member();
-  std::jthread keeper;
-  if (!config.server.long_answers_exceed_budget) {
-    trimmer = {};
-    keeper = kvd::keep_memory_below(config.memory_bytes, **serving);
-  }
+  trimmer = {};
+  const std::jthread keeper = kvd::keep_memory_below(config.memory_limit_bytes, config.memory_bytes, **serving);
 
   for (const kvd::FeatureGate& feature : config.features) {
     kv::Metrics::global()

@@ -15,6 +15,8 @@
 #include <stdexcept>
 #include <utility>
 
+#include "tls/system_cas.h"
+
 namespace kv::archive {
 namespace {
 
@@ -102,7 +104,7 @@ class Exchange {
       return error ? failed(error) : talk(stream, stream);
     }
     asio::ssl::context tls(asio::ssl::context::tls_client);
-    tls.set_default_verify_paths(error);
+    if (!kv::tls::trust_system_cas(tls.native_handle())) return failed(asio::error::no_memory);
     tls.set_verify_mode(asio::ssl::verify_peer);
     Tls stream(steps_.context(), tls);
     if (!expect_host(stream.native_handle(), server_.host)) return failed(asio::error::host_not_found);

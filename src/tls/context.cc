@@ -18,6 +18,7 @@
 #include "tls/handle.h"
 #include "tls/signed_chain.h"
 #include "tls/stream_factory.h"
+#include "tls/system_cas.h"
 #include "tls/verify.h"
 
 namespace kv::tls {
@@ -289,7 +290,7 @@ class FileContext final : public Context {
     const auto* const offered = reinterpret_cast<const unsigned char*>(alpn_.data());
     if (options_.dials_only && SSL_CTX_set_alpn_protos(dialling, offered, static_cast<unsigned>(alpn_.size())) != 0)
       return Status(Code::kInternal, "OpenSSL: " + openssl_error());
-    if (trusted.empty() && SSL_CTX_set_default_verify_paths(dialling) != 1) {
+    if (trusted.empty() && !trust_system_cas(dialling)) {
       return Status(Code::kInternal, "the system's root certificates: " + openssl_error());
     }
     return std::shared_ptr<const Material>(std::move(made));

@@ -42,6 +42,11 @@ def main():
     assert pod["nodeSelector"] == {"disk": "ssd"} and pod["tolerations"] == [{"key": "db", "operator": "Exists"}]
     assert changed["volumeClaimTemplates"][0]["spec"]["storageClassName"] == "fast"
 
+    variable, volume, mount = {"name": "A", "value": "b"}, {"name": "v", "emptyDir": {}}, {"name": "v", "mountPath": "/v"}
+    pod = render(extraEnv=[variable], extraVolumes=[volume], extraVolumeMounts=[mount])["StatefulSet", "kvd"]["spec"]["template"]["spec"]
+    container, = pod["containers"]
+    assert (container["env"][-1], pod["volumes"][-1], container["volumeMounts"][-1]) == (variable, volume, mount)
+
 
 if not GO or not os.environ.get("KVD_TEST_LONG"):
     print("SKIPPED: only the long form compiles Helm's template functions, and it needs Go")

@@ -62,7 +62,7 @@ def check_prometheus(deploy):
 
 def check_service(deploy):
     unit = (deploy / "kvd.service").read_text()
-    for line in ["DynamicUser=yes", "ProtectSystem=strict", "NoNewPrivileges=yes", "StateDirectory=kvd",
+    for line in ["User=kvd", "ProtectSystem=strict", "NoNewPrivileges=yes", "StateDirectory=kvd",
                  "Restart=on-failure", "LimitNOFILE=65536"]:
         assert f"\n{line}\n" in unit, line
     if not shutil.which("systemd-analyze"):

@@ -2,6 +2,7 @@
 """The container image without a base (scripts/image): its digests, and its programs in a root of their own, where they
 find nothing but what the image has. Exits with 77, "skipped", where changing the root is not allowed."""
 import argparse
+import contextlib
 import hashlib
 import io
 import json
@@ -36,6 +37,55 @@ def read_image(path):
     return config["config"], files
 
 
+@contextlib.contextmanager
+def serving(into, env, *flags):
+    """Runs a member inside the image, and gives a function that runs kvctl there."""
+    daemon = subprocess.Popen([*into, "kvd", "/usr/local/bin/etcd", *flags], env=env, stderr=subprocess.DEVNULL)
+    try:
+        wait_for("the member", 60, lambda: run([*into, "kvctl", "put", "ready", "yes"], env=env) == "OK\n")
+        yield lambda *words: run([*into, "kvd", "etcdctl", *words], env=env)
+    finally:
+        daemon.terminate()
+        assert daemon.wait(timeout=30) == 0
+
+
+def check_volumes_of_etcd(into, env, root):
+    mounts = pathlib.Path(root, "proc/self/mounts")
+    mounts.parent.mkdir(parents=True)
+    for volume, flags, data_dir in (("/var/lib/etcd", ["--name=m1"], "/var/lib/etcd/m1.etcd"),
+                                    ("/var/lib/etcd", ["--data-dir=data"], "/var/lib/etcd/data"),
+                                    ("/default.etcd", [], "/default.etcd")):
+        os.mkdir(root + volume)
+        mounts.write_text(f"overlay / overlay rw 0 0\n/dev/sdb {volume} ext4 rw 0 0\n")
+        run([*into, "etcdutl", "snapshot", "restore", "/tmp/backup.db", *flags], env=env)
+        with serving(into, env, *flags) as kvctl:
+            assert kvctl("get", "a") == "a\nb\n"
+        assert os.path.isdir(root + data_dir + "/log") and not os.listdir(root + "/var/lib/kvd"), flags
+        shutil.rmtree(root + volume)
+    os.makedirs(root + "/var/lib/etcd/certificates")  # its parent is no volume
+    run([*into, "etcdutl", "snapshot", "restore", "/tmp/backup.db"], env=env)
+    assert os.path.isdir(root + "/var/lib/kvd/log")
+    os.makedirs(root + "/var/lib/etcd/default.etcd")
+    with serving(into, env) as kvctl:
+        assert kvctl("get", "a") == "a\nb\n", "a member has left its own data"
+
+
+def check_cas(into, env, root):
+    """A member's https port stands for S3. Its answer is wrong, but comes only after the handshake."""
+    bundle = pathlib.Path(root, "etc/ssl/certs/ca-certificates.crt")
+    assert bundle.read_text().count("BEGIN CERTIFICATE") > 50
+    url = f"https://127.0.0.1:{free_port()}"
+    s3 = env | {"AWS_ENDPOINT_URL": url, "AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "b"}
+
+    def error():
+        return subprocess.run([*into, "kvctl", "snapshot", "list", "s3://bucket"], env=s3, capture_output=True, text=True).stderr
+
+    with serving(into, env, "--auto-tls", f"--listen-client-urls={env['KVCTL_ENDPOINTS']},{url}"):
+        assert "certificate verify failed" in error(), error()
+        bundle.write_text(bundle.read_text() + pathlib.Path(root, "var/lib/kvd/fixtures/client/cert.pem").read_text())
+        assert "404" in error(), error()
+
+
 def main():
     parser = argparse.ArgumentParser()
     for name in ("source", "kvd", "kvctl"):
@@ -56,30 +106,26 @@ def main():
         files.extractall(root)
 
         # By their paths: the variables below are for the inside.
-        into = [shutil.which("chroot")]
-        if os.geteuid() != 0:
-            into = [shutil.which("unshare"), "--map-root-user", *into]
-        if subprocess.run([*into, "/", "true"], capture_output=True).returncode != 0:
+        into = [shutil.which("unshare"), *(["--map-root-user"] if os.geteuid() != 0 else [])]
+        if subprocess.run([*into, "--root=/", "true"], capture_output=True).returncode != 0:
             print("SKIPPED: the root can't be changed here")
             return 77
-        into.append(root)
+        into += [f"--root={root}", f"--wd={config['WorkingDir']}"]
         env = dict(entry.split("=", 1) for entry in config["Env"])
         client, peer = (f"http://127.0.0.1:{free_port()}" for _ in range(2))
         # etcd's variables override the image's defaults, and a command may begin with the program.
         env |= {"ETCD_LISTEN_CLIENT_URLS": client, "ETCD_ADVERTISE_CLIENT_URLS": client, "ETCD_LISTEN_PEER_URLS": peer,
                 "ETCD_DATA_DIR": "/tmp/data", "KVCTL_ENDPOINTS": client}
-        daemon = subprocess.Popen([*into, *config["Entrypoint"], "/usr/local/bin/etcd"], env=env, stderr=subprocess.DEVNULL)
-        try:
-            wait_for("a put", 30, lambda: run([*into, "/usr/local/bin/kvctl", "put", "a", "b"], env=env) == "OK\n")
+        assert config["Entrypoint"] == ["kvd"]
+        os.mkdir(root + "/tmp/data")
+        with serving(into, env, "--audit-log=/tmp/data/audit.log") as kvctl:
+            kvctl("put", "a", "b")
             assert run([*into, "/usr/local/bin/etcdctl", "get", "a"], env=env) == "a\nb\n"
             assert os.path.isdir(root + "/tmp/data/log") and not os.listdir(root + "/var/lib/kvd")
-            run([*into, *config["Entrypoint"], "etcdctl", "snapshot", "save", "/tmp/backup.db"], env=env)
-            del env["ETCD_DATA_DIR"]
-            run([*into, "etcdutl", "snapshot", "restore", "/tmp/backup.db"], env=env)
-            assert os.path.isdir(root + "/var/lib/kvd/log")
-        finally:
-            daemon.terminate()
-            assert daemon.wait(timeout=30) == 0
+            kvctl("snapshot", "save", "/tmp/backup.db")
+        del env["ETCD_DATA_DIR"]
+        check_volumes_of_etcd(into, env, root)
+        check_cas(into, env, root)
     print("1 passed, 0 failed")
     return 0
 

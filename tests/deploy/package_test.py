@@ -24,7 +24,9 @@ SKIPPED = 77
 ALLOWED = ["--cap-add=SYS_ADMIN", "--cap-add=NET_ADMIN", "--security-opt=seccomp=unconfined",
            "--security-opt=apparmor=unconfined", "--cgroupns=host", "-v", "/sys/fs/cgroup:/sys/fs/cgroup:rw",
            "--tmpfs=/run:exec", "--tmpfs=/run/lock", "--tmpfs=/tmp"]
-DATA = "/var/lib/private/kvd"
+DATA = "/var/lib/kvd"
+DROP_INS = "/etc/systemd/system/kvd.service.d"
+RESTORE = "systemd-run -qP -p EnvironmentFile=-/etc/kvd/kvd.env -E KVD_DEFAULT_DATA_DIR=/var/lib/kvd kvctl snapshot restore /root/kvd.db"
 LINK = "/etc/systemd/system/multi-user.target.wants/kvd.service"
 
 
@@ -151,16 +153,18 @@ def lone_member(host):
     say("restart; killed; stopped")
     host.sh("systemctl restart kvd")
     host.has("a", "1")
-    before = host.property("MainPID")
-    host.sh(f"kill -9 {before}")
-    wait_for("another process", 30, lambda: host.property("MainPID") not in (before, "0"))
-    host.has("a", "1")
-    must("it did not come back by itself", host.property("NRestarts") == "1")
+    for name in "KILL", "HUP":
+        before = host.property("MainPID")
+        host.sh(f"kill -{name} {before}")
+        wait_for("another process", 30, lambda: host.property("MainPID") not in (before, "0"))
+        host.has("a", "1")
+    must("it did not come back by itself", host.property("NRestarts") == "2")
     host.sh("systemctl stop kvd")
     must("it did not end well", host.property("Result") == "success" and host.property("ExecMainStatus") == "0")
 
     say("settings in /etc/kvd/kvd.env, upgrade")
-    host.sh("install -d /etc/kvd; echo KVD_NAME=named > /etc/kvd/kvd.env; rm -r " + DATA + "; systemctl start kvd")
+    host.sh("install -d /etc/kvd; echo KVD_NAME=named > /etc/kvd/kvd.env; rm -r " + DATA)
+    host.sh("systemctl reset-failed kvd; systemctl start kvd")  # systemd allows five starts in ten seconds
     host.put("a", "2")
     must("kvd.env is not read", ", named, " in host.sh("kvctl member list"))
     before = host.property("MainPID")
@@ -178,7 +182,7 @@ def lone_member(host):
     host.put("a", "3")
     host.sh("systemctl stop kvd")
     host.sh("mkdir /var/lib/kvd-before && mv /var/lib/kvd/* /var/lib/kvd-before/")
-    host.sh("set -a; . /etc/kvd/kvd.env; set +a; kvctl snapshot restore /root/kvd.db --data-dir /var/lib/kvd")
+    host.sh(RESTORE)
     host.sh("systemctl start kvd")
     host.has("a", "2")
     host.put("after", "1")
@@ -198,6 +202,36 @@ def lone_member(host):
                    "/etc/kvd/kvd.env 2>/dev/null || true").split()
     must(f"a purge leaves {left}", sorted(left) == ["/etc/kvd/kvd.env", f"{DATA}/log", f"{DATA}/state"])
     must("units have failed", "0 loaded units" in host.sh("systemctl --failed"))
+
+
+def own_disks(host):
+    say("a disk for the data; the raft log, backups and an audit log elsewhere")
+    host.wait_for_systemd()
+    host.sh("install -d -o kvd -g kvd -m 0700 /var/backups/kvd /srv/wal")
+    host.sh(f"mkdir -p /etc/kvd {DROP_INS}; printf '[Service]\\nReadWritePaths=/var/backups/kvd /srv/wal\\n' > {DROP_INS}/paths.conf")
+    host.sh("printf '%s\\n' KVD_WAL_DIR=/srv/wal KVD_BACKUP_TO=/var/backups/kvd 'KVD_BACKUP_SCHEDULE=every 1h' "
+            f"KVD_AUDIT_LOG=/var/log/kvd/audit.log KVD_LOG_OUTPUTS=stderr,{DATA}/kvd.log > /etc/kvd/kvd.env")
+    host.sh("systemctl daemon-reload && systemctl restart kvd")
+    host.put("a", "1")
+    wait_for("a backup and an audit line", 60, lambda: host.sh("test -s /var/log/kvd/audit.log; ls /var/backups/kvd"))
+    host.sh(f"kvctl snapshot save /root/kvd.db; systemctl stop kvd; rm -r {DATA}/* /srv/wal/*; {RESTORE}; systemctl start kvd")
+    host.has("a", "1")
+    must("the restore has moved the raft log", host.sh(f"readlink -f {DATA}/log").startswith("/srv/wal/"))
+
+
+def earlier_unit(host):
+    say("an upgrade from a unit with DynamicUser")
+    host.wait_for_systemd()
+    host.sh("userdel kvd; sed -i 's/^User=kvd/DynamicUser=yes/; /^LogsDirectory/d' /lib/systemd/system/kvd.service")
+    host.sh("systemctl daemon-reload && systemctl start kvd")
+    host.put("a", "1")
+    host.apt("/root/later.deb")
+    host.has("a", "1")
+    must("its data was moved", host.sh(f"readlink -f {DATA}") == "/var/lib/private/kvd")
+    host.sh("systemctl stop kvd; useradd --system --user-group --home-dir /var/lib/kvd --shell /usr/sbin/nologin kvd")
+    host.sh(f"rm {DROP_INS}/00-dynamic-user.conf; systemctl daemon-reload && systemctl start kvd")
+    host.has("a", "1")
+    must("its data was not moved", host.sh(f"readlink -f {DATA}") == DATA)
 
 
 def three_hosts(world, image):
@@ -266,6 +300,8 @@ def main():
             run(["docker", "commit", host.name, installed])
             world.images.append(installed)
             lone_member(host)
+            own_disks(world.host("disks", installed, "-v", DATA))
+            earlier_unit(world.host("earlier", installed))
             three_hosts(world, installed)
         except Skipped as why:
             print(f"package: skipped: {why}")

@@ -21,11 +21,14 @@ class OneMember(unittest.TestCase):
     def flags(self, directory):
         return []
 
+    def program(self, directory):
+        return KVD
+
     def setUp(self):
         directory = self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-costly-"))
         self.dns, self.client_port = free_port(), free_port()
         flags = [f"--memory-budget={BUDGET_MIB}MiB", f"--listen-dns=127.0.0.1:{self.dns}", *self.flags(directory)]
-        self.member = Member(KVD, "m", directory + "/m", directory + "/log", flags, client=self.client_port).start()
+        self.member = Member(self.program(directory), "m", directory + "/m", directory + "/log", flags, client=self.client_port).start()
         self.addCleanup(self.member.end)
         until(self.member.serves)
         self.proc = Path(f"/proc/{self.member.process.pid}")

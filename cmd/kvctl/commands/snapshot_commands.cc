@@ -22,6 +22,7 @@
 #include "kvctl/transfer/snapshot_file.h"
 #include "server/data/backup_checkpoint.h"
 #include "server/data/cold_state.h"
+#include "server/data/data_directory.h"
 #include "server/data/etcd_snapshot.h"
 #include "server/data/restore.h"
 #include "server/member.h"
@@ -277,13 +278,14 @@ Result<RestoreFlags> completed(RestoreFlags flags, const Flags& given, bool* nam
       return take_from_environment("KVD_", flag, value) ||
              (flags.config_file.empty() ? take_from_environment("ETCD_", flag, value)
                                         : take_from_file(file, flag, value)) ||
-             take_from_environment("KVD_DEFAULT_", flag, value);
+             (flag != "data-dir" && take_from_environment("KVD_DEFAULT_", flag, value));
     };
     const auto take = [&](const std::string& flag, std::string* value) {
       return given.changed(flag) || take_setting(flag, value);
     };
     *named = take("name", &flags.name);
     take("data-dir", &flags.data_dir);
+    flags.data_dir = server::locate_data_directory(flags.data_dir, flags.name);
     // The member's own directory for the log does not belong to another data directory.
     if (!given.changed("data-dir")) take("wal-dir", &flags.wal_dir);
     take("initial-cluster", &flags.initial_cluster);

@@ -19,6 +19,7 @@
 #include <utility>
 
 #include "client/connection/address.h"
+#include "tls/system_cas.h"
 
 namespace kv::kvctl {
 namespace {
@@ -78,9 +79,9 @@ class Connection {
     SSL_CTX_set_min_proto_version(context_.get(), TLS1_2_VERSION);
     if (!tls.insecure_skip_verify) {
       SSL_CTX_set_verify(context_.get(), SSL_VERIFY_PEER, nullptr);
-      const int loaded = tls.ca_file.empty() ? SSL_CTX_set_default_verify_paths(context_.get())
-                                             : SSL_CTX_load_verify_file(context_.get(), tls.ca_file.c_str());
-      if (loaded != 1) return tls_error();
+      const bool loaded = tls.ca_file.empty() ? kv::tls::trust_system_cas(context_.get())
+                                              : SSL_CTX_load_verify_file(context_.get(), tls.ca_file.c_str()) == 1;
+      if (!loaded) return tls_error();
     }
     if (!tls.cert_file.empty() &&
         (SSL_CTX_use_certificate_chain_file(context_.get(), tls.cert_file.c_str()) != 1 ||

@@ -13,6 +13,7 @@
 #include <thread>
 
 #include "archive/place.h"
+#include "base/system/machine_memory.h"
 #include "kvd/settings/command_line.h"
 #include "kvd/settings/config_file.h"
 #include "kvd/settings/durations.h"
@@ -24,6 +25,7 @@
 #include "kvd/settings/manual.h"
 #include "kvd/settings/memory_plan.h"
 #include "kvd/settings/problems.h"
+#include "server/data/data_directory.h"
 #include "server/member.h"
 #include "server/members/identity.h"
 #include "tls/cipher_suites.h"
@@ -274,7 +276,8 @@ class Settings {
 
   void take_cluster() {
     member_.name = flags_.name;
-    member_.data_dir = !flags_.data_dir.empty() ? flags_.data_dir : default_data_dir();
+    member_.data_dir = kv::server::locate_data_directory(flags_.data_dir, given("--name") ? flags_.name : "default");
+    if (member_.data_dir.empty()) member_.data_dir = default_data_dir();
     problems_.check(!member_.name.empty(), "--name must not be empty");
     member_.log_dir = flags_.wal_dir;
     config_.discovery_srv = flags_.discovery_srv;
@@ -490,7 +493,9 @@ class Settings {
 
   void take_memory() {
     const auto given_or = [](uint64_t given, size_t otherwise) { return given != 0 ? given : otherwise; };
-    const size_t budget = given_or(flags_.memory_budget, kDefaultMemoryBudget);
+    const size_t machine = kv::machine_memory();
+    const size_t budget =
+        given_or(flags_.memory_budget, std::clamp(machine / 4 * 3, kLeastMemoryBudget, kDefaultMemoryBudget));
     problems_.check(budget >= kLeastMemoryBudget, "--memory-budget must be 0 or at least 128MiB");
     constexpr size_t kLargestBudget = size_t{1} << 40;
     problems_.check(budget <= kLargestBudget, "--memory-budget must be at most 1TiB");
@@ -521,6 +526,14 @@ class Settings {
     config_.memory_bytes = budget + MemoryPlan::kMemtables * beyond(member_.write_buffer_bytes, plan.write_buffer) +
                            beyond(member_.block_cache_bytes, plan.block_cache) +
                            beyond(member_.log_cache_bytes, plan.log_cache);
+    // The kernel charges a container for its sockets and files too.
+    const size_t safe_bytes = std::max(machine - machine / 8, kLeastMemoryBudget);
+    config_.memory_limit_bytes = flags_.memory_budget != 0 ? config_.memory_bytes : safe_bytes;
+    if (config_.memory_bytes > machine) {
+      warnings_.push_back("the memory budget is " + std::to_string(config_.memory_bytes >> 20) +
+                          " MiB, but this machine or container has only " + std::to_string(machine >> 20) +
+                          " MiB: clients can get kvd killed");
+    }
   }
 
   const CLI::App& app_;
@@ -566,6 +579,7 @@ Result<Parsed> parse(int argc, const char* const* argv) {
   std::vector<std::string> except;
   if (flags.client_tls.client_cert_auth || !flags.client_tls.trusted_ca_file.empty())
     except = {"listen-client-urls", "advertise-client-urls"};
+  except.emplace_back("data-dir");  // see locate_data_directory()
   const bool has_file = !flags.config_file.empty();
   read_defaults(app, except, &problems);
   problems.check(has_file || flags.config_file.empty(),

@@ -276,7 +276,7 @@ void declare(CLI::App& app, Flags& f) {
   add("Tuning", "io-threads", f.io_threads,
       "threads that serve client connections; 0: one for every two cores, 1 to 8");
   add("Tuning", "memory-budget", f.memory_budget,
-      "bytes of memory for caches, buffers and clients together; 0: 512 MiB, plus the largest answer under way");
+      "bytes of memory for caches, buffers and clients together; 0: up to 512 MiB, plus the largest answer under way");
   add_bool("Tuning", "keep-data-format", f.keep_data_format,
            "write only what kvd 0.1 can read, so that an upgrade can be undone; slower with large values");
   add_bool("Tuning", "unsafe-no-fsync", f.unsafe_no_fsync,

@@ -1,6 +1,7 @@
 #include "kvd/settings/tls_setup.h"
 
 #include <algorithm>
+#include <cstdlib>
 
 #include "base/log.h"
 #include "kvd/settings/lists.h"
@@ -60,6 +61,17 @@ std::vector<std::string> hosts_of(const std::vector<std::string>& urls) {
     if (std::find(hosts.begin(), hosts.end(), url->host) == hosts.end()) hosts.push_back(url->host);
   }
   return hosts;
+}
+
+void warn_of_copied_files(const kv::tls::Options& options) {
+  const char* const copies = std::getenv("CREDENTIALS_DIRECTORY");
+  if (copies == nullptr || *copies == '\0') return;
+  for (const std::string& file : {options.cert_file, options.key_file, options.client_cert_file,
+                                  options.client_key_file, options.trusted_ca_file, options.crl_file}) {
+    if (file.starts_with(copies))
+      kv::log_warning("systemd copies this file only at the start: a renewal or revocation needs a restart",
+                      {{"file", file}});
+  }
 }
 
 }  // namespace
@@ -133,6 +145,7 @@ Result<std::shared_ptr<kv::tls::Context>> make_tls(const TlsSetup& setup, const 
                                                    const std::string& data_dir) {
   if (!setup.on) return std::shared_ptr<kv::tls::Context>();
   kv::tls::Options options = setup.options;
+  warn_of_copied_files(options);
   if (setup.automatic) {
     auto files = kv::tls::self_signed_files(data_dir + "/fixtures/" + name, setup.hosts, setup.years);
     if (!files.ok()) return files.status();

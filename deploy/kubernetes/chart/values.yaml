@@ -9,6 +9,10 @@ autoCompactionRetention: 1h
 
 # More flags, such as --quota-backend-bytes=8589934592 (docs/configuration.md).
 extraFlags: []
+# More variables and volumes, as in a pod. Backups to S3 need AWS_ACCESS_KEY_ID, for example.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
 
 # Secrets of type kubernetes.io/tls that also have ca.crt. The client's must be valid for RELEASE.NAMESPACE.svc, and both for
 # *.RELEASE-members. Empty: without TLS.

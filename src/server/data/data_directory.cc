@@ -7,7 +7,9 @@
 #include <algorithm>
 #include <array>
 #include <climits>
+#include <cstdlib>
 #include <filesystem>
+#include <fstream>
 #include <iterator>
 #include <string_view>
 #include <vector>
@@ -53,6 +55,13 @@ bool is_ours(const std::string& data_dir, const std::string& name) {
 bool has_data_of_etcd(const std::string& data_dir) {
   return exists(data_dir + "/member/snap") || exists(data_dir + "/member/wal") ||
          (exists(data_dir + "/snap") && exists(data_dir + "/wal"));
+}
+
+bool is_mount_point(const std::string& path) {
+  std::ifstream mounts("/proc/self/mounts");  // DEVICE PATH TYPE ...
+  for (std::string device, place, rest; std::getline(mounts >> device >> place, rest);)
+    if (place == path) return true;
+  return false;
 }
 
 std::string told(const std::vector<std::string>& names) {
@@ -258,7 +267,25 @@ std::vector<std::string> backup_checkpoints(const std::string& directory) {
   return paths;
 }
 
-Status check_data_directory(const std::string& data_dir) {
+std::string locate_data_directory(const std::string& given, const std::string& member_name) {
+  const char* const preset = std::getenv("KVD_DEFAULT_DATA_DIR");
+  if (preset == nullptr || *preset == '\0' || given.starts_with('/')) return given;
+  const std::string own = given.empty() ? preset : given;
+  // A member that has lost its log, or an unfinished restore, must be refused where it is.
+  if (exists(own + "/log") || exists(current_state(own)) || exists(own + "/restoring") || has_data_of_etcd(own))
+    return own;
+  const std::string of_etcd = given.empty() ? member_name + ".etcd" : given;
+  std::error_code ignored;
+  if (given.empty() && fs::exists(of_etcd, ignored)) return of_etcd;
+  // Our images work in their data directory. On other machines, /var/lib/etcd may belong to an unrelated etcd.
+  const std::string volume = "/var/lib/etcd/", in_root = "/" + of_etcd;
+  if (!fs::equivalent(".", preset, ignored) && !fs::equivalent(".", volume, ignored)) return own;
+  if (exists(volume + of_etcd)) return volume + of_etcd;
+  if (has_data_of_etcd(in_root) || has_log(in_root) || (given.empty() && exists(in_root))) return in_root;
+  return is_mount_point("/var/lib/etcd") ? volume + of_etcd : own;
+}
+
+Status check_data_directory(const std::string& data_dir, const std::vector<std::string>& log_files) {
   KV_RETURN_IF_ERROR(check_rights(data_dir));
   if (!exists(data_dir)) return {};
   if (exists(data_dir + "/restoring")) {
@@ -291,6 +318,11 @@ Status check_data_directory(const std::string& data_dir) {
   std::vector<std::string> names;
   KV_RETURN_IF_ERROR(list_directory(data_dir, &names));
   std::erase_if(names, [&](const std::string& name) { return is_of_volume(name) || is_ours(data_dir, name); });
+  for (const fs::path file : log_files) {
+    if (!fs::equivalent(fs::absolute(file, ignored).parent_path(), data_dir, ignored)) continue;
+    const std::string newest = file.filename();
+    std::erase_if(names, [&](const std::string& name) { return name == newest || name.starts_with(newest + "."); });
+  }
   if (names.empty()) return {};
   return {Code::kInvalidArgument,
           data_dir + " contains other files, but no data of kvd: " + told(names) +

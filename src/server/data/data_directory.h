@@ -48,6 +48,14 @@ std::vector<std::string> backup_checkpoints(const std::string& directory);
 // (lost+found, names that begin with a dot) do not count. Also ok for etcd's data, which is taken over at the
 // start (server/data/etcd_data.h). InvalidArgument: it has other files, which the text names, an unfinished
 // restore, or the log of another data directory. Changes nothing.
-Status check_data_directory(const std::string& data_dir);
+// `log_files` are the paths that this process logs to. They may be in the directory.
+Status check_data_directory(const std::string& data_dir, const std::vector<std::string>& log_files = {});
+
+// The data directory for the setting `given`, which may be empty. It falls back to KVD_DEFAULT_DATA_DIR, or else to "".
+//
+// etcd's default is NAME.etcd in the working directory, and its images work in /var/lib/etcd or in /. A volume that was
+// meant for those is used, unless kvd has data in its own place. Otherwise the member would start empty, without users,
+// and lose its writes with the container.
+std::string locate_data_directory(const std::string& given, const std::string& member_name);
 
 }  // namespace kv::server

@@ -114,6 +114,9 @@ spec:
         env:
         - name: POD_NAME
           valueFrom: {fieldRef: {fieldPath: metadata.name}}
+        {{- with .Values.extraEnv }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
         ports:
         - {name: client, containerPort: 2379}
         - {name: peer, containerPort: 2380}
@@ -147,6 +150,9 @@ spec:
         {{- if .Values.peerTlsSecret }}
         - {name: peer-tls, mountPath: /etc/kvd/peer, readOnly: true}
         {{- end }}
+        {{- with .Values.extraVolumeMounts }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       volumes:
       - name: tmp
         emptyDir: {}
@@ -157,6 +163,9 @@ spec:
       {{- if .Values.peerTlsSecret }}
       - name: peer-tls
         secret: {secretName: {{ .Values.peerTlsSecret }}}
+      {{- end }}
+      {{- with .Values.extraVolumes }}
+      {{- toYaml . | nindent 6 }}
       {{- end }}
   volumeClaimTemplates:
   - metadata:
