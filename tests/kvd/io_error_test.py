@@ -314,7 +314,8 @@ class IoError(unittest.TestCase):
         history = self.enterContext(JsonStream(stalled.client, token=root))
         history.send({"create_request": {"key": "aw==", "start_revision": 2}})
         self.assertTrue(history.result()["created"])
-        until(lambda: post(other, "auth/role/add", {"name": os.urandom(4).hex()}, root).status == 200, what="a change of roles")
+        # After any other change, the leader would permit her keep-alive.
+        until(lambda: post(other, "auth/user/changepw", {"name": "alice", "password": "new"}, root).status == 200, what="a new password")
         self.assertIn(b"no leader", stream.readline())
         self.assertIn(b"no leader", post(stalled, "lease/keepalive", {"ID": 7}, alice).readline())
 
