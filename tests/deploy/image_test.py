@@ -54,6 +54,7 @@ def check_volumes_of_etcd(into, env, root):
     mounts.parent.mkdir(parents=True)
     for volume, flags, data_dir in (("/var/lib/etcd", ["--name=m1"], "/var/lib/etcd/m1.etcd"),
                                     ("/var/lib/etcd", ["--data-dir=data"], "/var/lib/etcd/data"),
+                                    ("/etcd-data", ["--data-dir=etcd-data/m1"], "/etcd-data/m1"),
                                     ("/default.etcd", [], "/default.etcd")):
         os.mkdir(root + volume)
         mounts.write_text(f"overlay / overlay rw 0 0\n/dev/sdb {volume} ext4 rw 0 0\n")
@@ -61,8 +62,11 @@ def check_volumes_of_etcd(into, env, root):
         with serving(into, env, *flags) as kvctl:
             assert kvctl("get", "a") == "a\nb\n"
         assert os.path.isdir(root + data_dir + "/log") and not os.listdir(root + "/var/lib/kvd"), flags
+        split = subprocess.run([*into, "kvd", *flags, "--wal-dir=wal"], env=env, capture_output=True, text=True, timeout=60)
+        assert "--wal-dir must be an absolute path" in split.stderr, split.stderr
         shutil.rmtree(root + volume)
     os.makedirs(root + "/var/lib/etcd/certificates")  # its parent is no volume
+    mounts.write_text("/dev/sdb /var/lib/etcd/certificates ext4 rw 0 0\n")
     run([*into, "etcdutl", "snapshot", "restore", "/tmp/backup.db"], env=env)
     assert os.path.isdir(root + "/var/lib/kvd/log")
     os.makedirs(root + "/var/lib/etcd/default.etcd")

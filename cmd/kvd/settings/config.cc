@@ -278,6 +278,11 @@ class Settings {
     member_.name = flags_.name;
     member_.data_dir = kv::server::locate_data_directory(flags_.data_dir, given("--name") ? flags_.name : "default");
     if (member_.data_dir.empty()) member_.data_dir = default_data_dir();
+    const bool is_in_volume_of_etcd = member_.data_dir.starts_with('/') && member_.data_dir != flags_.data_dir &&
+                                      (!flags_.data_dir.empty() || member_.data_dir.ends_with(".etcd"));
+    problems_.check(!is_in_volume_of_etcd || flags_.wal_dir.empty() || flags_.wal_dir.starts_with('/'),
+                    "--wal-dir must be an absolute path: the data is in " + member_.data_dir +
+                        ", and the log would be lost with the container");
     problems_.check(!member_.name.empty(), "--name must not be empty");
     member_.log_dir = flags_.wal_dir;
     config_.discovery_srv = flags_.discovery_srv;

@@ -57,10 +57,11 @@ bool has_data_of_etcd(const std::string& data_dir) {
          (exists(data_dir + "/snap") && exists(data_dir + "/wal"));
 }
 
-bool is_mount_point(const std::string& path) {
+// `path` need not exist. The root file system is no volume.
+bool is_on_volume(const std::string& path) {
   std::ifstream mounts("/proc/self/mounts");  // DEVICE PATH TYPE ...
   for (std::string device, place, rest; std::getline(mounts >> device >> place, rest);)
-    if (place == path) return true;
+    if (fs::path(path + "/").lexically_normal().native().starts_with(place + "/")) return true;
   return false;
 }
 
@@ -282,7 +283,8 @@ std::string locate_data_directory(const std::string& given, const std::string& m
   if (!fs::equivalent(".", preset, ignored) && !fs::equivalent(".", volume, ignored)) return own;
   if (exists(volume + of_etcd)) return volume + of_etcd;
   if (has_data_of_etcd(in_root) || has_log(in_root) || (given.empty() && exists(in_root))) return in_root;
-  return is_mount_point("/var/lib/etcd") ? volume + of_etcd : own;
+  if (exists(volume) && is_on_volume(volume + of_etcd)) return volume + of_etcd;
+  return is_on_volume(in_root) ? in_root : own;
 }
 
 Status check_data_directory(const std::string& data_dir, const std::vector<std::string>& log_files) {
