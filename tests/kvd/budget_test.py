@@ -386,6 +386,11 @@ class HolesInAContainer(Holes):
         script.chmod(0o700)
         return script
 
+    def test_keys_are_limited_too(self):
+        self.member.put("k" * 100_000, "v", timeout=60)
+        with self.assertRaisesRegex(Refused, "key"):
+            self.member.put("k" * 200_000, "v", timeout=60)
+
 
 class Mixed(Crowd):
     """Leases, backups and the port for metrics take memory that no connection of the clients' port counts."""

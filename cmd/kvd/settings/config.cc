@@ -513,6 +513,9 @@ class Settings {
     // A client that etcd would answer must not be refused because of a limit that no operator has chosen.
     server_.long_answers_exceed_budget = flags_.memory_budget == 0;
     if (flags_.memory_budget != 0) member_.max_key_bytes = plan.key;
+    // But in a small container, the longest keys would get the member killed at each start.
+    if (flags_.memory_budget == 0 && machine < 4 * kDefaultMemoryBudget)
+      member_.max_key_bytes = MemoryPlan(std::max(machine, kLeastMemoryBudget)).key;
     constexpr size_t kBudgetPerSpareThread = 32 << 20;  // a parsed transaction takes up to 10 MB there
     member_.spare_read_threads = std::min(member_.spare_read_threads, budget / kBudgetPerSpareThread);
     member_.watch_copies_bytes = std::min(member_.watch_copies_bytes, budget / 16);
