@@ -40,7 +40,7 @@ class RoundRobin {
     return found->second;
   }
   Line& operator[](const Name& name) { return find_or_add(name)->line; }
-  // Null: there is none.
+  // Returns null if no line has this name.
   Line* find(const Name& name) {
     const auto found = by_name_.find(name);
     return found == by_name_.end() ? nullptr : &found->second->line;

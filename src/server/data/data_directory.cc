@@ -57,7 +57,7 @@ bool has_data_of_etcd(const std::string& data_dir) {
          (exists(data_dir + "/snap") && exists(data_dir + "/wal"));
 }
 
-// `path` need not exist. The root file system is no volume.
+// `path` need not exist. The root file system does not count as a volume.
 bool is_on_volume(const std::string& path) {
   std::ifstream mounts("/proc/self/mounts");  // DEVICE PATH TYPE ...
   for (std::string device, place, rest; std::getline(mounts >> device >> place, rest);)
