@@ -1,6 +1,6 @@
 add_subdirectory(settings)
 add_executable(kvd main.cc allocator.cc discovery.cc discovery_service.cc disk_wait.cc gateway.cc grpc_proxy.cc service_manager.cc trace_export.cc
-  v2_discovery.cc v2_proxy.cc proxy_certificate.cc)
+  socket_limits.cc v2_discovery.cc v2_proxy.cc proxy_certificate.cc)
 target_link_libraries(kvd PRIVATE kvd_options kvd_settings kv_dns kv_embed kv_api_ui kv_api_net kv_server kv_tls
   kv_accept kv_api_json kv_archive kv_proxy CLI11::CLI11 gRPC::grpc++ nlohmann_json::nlohmann_json)
 # Sanitizers bring an allocator of their own.

@@ -37,12 +37,14 @@
 #include "base/log.h"
 #include "base/system/dns_service.h"
 #include "base/system/file_limit.h"
+#include "base/system/socket_buffers.h"
 #include "base/system/tcp_keepalive.h"
 #include "base/url.h"
 #include "kvd/settings/durations.h"
 #include "kvd/settings/lists.h"
 #include "kvd/subcommand.h"
 #include "service_manager.h"
+#include "socket_limits.h"
 
 namespace kvd {
 namespace {
@@ -106,6 +108,12 @@ std::string plain_get(const std::string& head) {
   return out + "Connection: close\r\n\r\n";
 }
 
+// A connection has two files.
+size_t connections_within_files() {
+  const size_t files = kv::raise_file_limit();
+  return (std::max(files - kv::files_for_closed(), 2 * kFilesKept) - kFilesKept) / 2;
+}
+
 // Everything runs on the thread of `io`.
 class Gateway {
  public:
@@ -114,7 +122,7 @@ class Gateway {
         retry_delay_(setup.retry_delay_ms),
         only_get_(setup.only_get),
         names_clients_(setup.names_clients),
-        most_(std::min(setup.max_connections, (std::max(kv::raise_file_limit(), 2 * kFilesKept) - kFilesKept) / 2)) {}
+        most_(std::min({setup.max_connections, connections_within_files(), connections_within_memory()})) {}
 
   void set_members(const std::vector<Member>& members) { members_ = std::make_shared<std::vector<Member>>(members); }
 
@@ -152,9 +160,12 @@ class Gateway {
   struct Connection {
     explicit Connection(asio::io_context& io)
         : client(io), member(io), client_ended(io, steady_clock::time_point::max()) {}
+    ~Connection() { close(); }
 
     // Ends whatever waits for the two sockets.
     void close() {
+      client_ticket.end();
+      member_ticket.drop();
       error_code ignored;
       client.close(ignored);
       member.close(ignored);
@@ -162,6 +173,9 @@ class Gateway {
 
     tcp::socket client;
     tcp::socket member;
+    kv::IpAddress client_address{};
+    kv::SocketGuard::Ticket client_ticket{};
+    kv::SocketGuard::Ticket member_ticket{};  // what the member sends waits there while the client does not read
     asio::steady_timer client_ended;  // is due when the client has sent everything
     bool member_ended = false;
     std::optional<kv::ByOrigin<Connection*>::Place> place{};  // empty: it has given way
@@ -181,7 +195,8 @@ class Gateway {
     auto connection = std::make_unique<Connection>(io_);
     error_code error;
     if (connection->client.assign(protocol, accepted.socket(), error)) return;
-    (void)std::move(accepted).release();
+    connection->client_address = *accepted.client();
+    connection->client_ticket = std::move(accepted).release();
     connection->place = places_.add(origin, connection.get());
     asio::co_spawn(io_, serve(std::move(connection)), asio::detached);
   }
@@ -191,7 +206,7 @@ class Gateway {
     tcp::socket& member = connection->member;
     error_code ignored;
     kv::keep_tcp_alive(client.native_handle());
-    (void)::setsockopt(client.native_handle(), IPPROTO_TCP, TCP_USER_TIMEOUT, &kUnreadMs, sizeof kUnreadMs);
+    kv::limit_stall(client.native_handle(), kUnreadMs);
     if (only_get_) {
       co_await serve_one_get(*connection);
     } else if (co_await dial_any(*connection)) {
@@ -216,7 +231,7 @@ class Gateway {
   }
 
   awaitable<void> pass_requests(Connection& connection) {
-    const bool has_ended = co_await copy(connection.client, connection.member);
+    const bool has_ended = co_await copy(connection.client, connection.member, connection.member_ticket);
     if (has_ended && (connection.member_ended || may_close_first())) {
       error_code ignored;
       connection.member.shutdown(tcp::socket::shutdown_send, ignored);
@@ -250,7 +265,7 @@ class Gateway {
 
   // Once the member has closed, a silent client must not keep its two files for ever.
   static awaitable<void> pass_answers(Connection& connection) {
-    connection.member_ended = co_await copy(connection.member, connection.client);
+    connection.member_ended = co_await copy(connection.member, connection.client, connection.client_ticket);
     error_code ignored;
     connection.client.shutdown(tcp::socket::shutdown_send, ignored);
     asio::steady_timer& client_ended = connection.client_ended;
@@ -285,7 +300,7 @@ class Gateway {
     const bool connected = co_await dial_any(connection);
     if (!connected) co_return;
     co_await asio::async_write(member, asio::buffer(request), kAwait);
-    co_await (copy(member, client) || discard(client));
+    co_await (copy(member, client, connection.client_ticket) || discard(client));
   }
 
   // Until `from` ends.
@@ -315,6 +330,7 @@ class Gateway {
           member.down_until = {};
           error_code ignored;
           socket.set_option(asio::socket_base::linger(true, 0), ignored);  // close() resets, see may_close_first()
+          connection.member_ticket = {kv::SocketGuard::global(), socket.native_handle(), connection.client_address};
           co_return true;
         }
         const std::string why = error ? error.message() : "this is the gateway itself";
@@ -375,13 +391,14 @@ class Gateway {
   }
 
   // Until `from` ends. False: one of the two has failed.
-  static awaitable<bool> copy(tcp::socket& from, tcp::socket& to) {
+  static awaitable<bool> copy(tcp::socket& from, tcp::socket& to, const kv::SocketGuard::Ticket& of_to) {
     std::array<char, kPieceBytes> piece;
     while (true) {
       const auto [read_error, size] = co_await from.async_read_some(asio::buffer(piece), kAwait);
       if (read_error) co_return read_error == asio::error::eof;
       const auto [write_error, written] = co_await asio::async_write(to, asio::buffer(piece, size), kAwait);
       if (write_error) co_return false;
+      of_to.wrote(written);
     }
   }
 
@@ -393,7 +410,7 @@ class Gateway {
   const std::chrono::milliseconds retry_delay_;
   const bool only_get_;
   const bool names_clients_;
-  const size_t most_;  // places; a connection has two files
+  const size_t most_;  // places
   std::vector<tcp::endpoint> own_;
   size_t next_ = 0;
   kv::ByOrigin<Connection*> places_;
@@ -464,6 +481,7 @@ Status serve(const GatewayFlags& flags) {
 Status run_gateway_during(const GatewaySetup& setup, const std::function<void(const SetEndpoints&)>& work) {
   asio::io_context io;
   Gateway gateway(io, setup);
+  const std::jthread socket_guard = guard_sockets(/*budget_bytes=*/0);
   std::string addresses;
   for (const std::string& address : setup.listen) {
     KV_RETURN_IF_ERROR(gateway.listen_at(address));

@@ -26,6 +26,7 @@
 #include "proxy/proxy_table.h"
 #include "proxy_certificate.h"
 #include "service_manager.h"
+#include "socket_limits.h"
 #include "tls/files.h"
 
 namespace kvd {
@@ -199,7 +200,8 @@ Result<kv::api::ServerOptions> server_options(const ProxyFlags& f) {
   options.priority_clients = *std::move(priority);
   options.max_concurrent_streams = f.max_concurrent_streams;
   const size_t files = kv::raise_file_limit();
-  options.max_connections = std::min(options.max_connections, std::max<size_t>(1, files / 2));
+  options.max_connections =
+      std::min({options.max_connections, std::max<size_t>(1, files / 2), connections_within_memory()});
   for (const auto& [flag, text, out] :
        {std::tuple{"grpc-keepalive-min-time", &f.keepalive_min_time, &options.keepalive_min_time_ms},
         std::tuple{"grpc-keepalive-interval", &f.keepalive_interval, &options.keepalive_interval_ms},
@@ -248,6 +250,7 @@ Status serve(const ProxyFlags& flags) {
   const std::jthread trimmer = flags.memory_budget != 0 ? trim_heap_near(flags.memory_budget) : std::jthread();
   const auto options = server_options(flags);
   if (!options.ok()) return options.status();
+  const std::jthread socket_guard = guard_sockets(flags.memory_budget);
   auto cluster = proxy_options(flags);
   if (!cluster.ok()) return cluster.status();
   std::unique_ptr<ProxyCertificate> certificate;

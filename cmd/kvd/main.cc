@@ -34,6 +34,7 @@
 #include "server/data/data_directory.h"
 #include "server/data/etcd_data.h"
 #include "service_manager.h"
+#include "socket_limits.h"
 #include "trace_export.h"
 #include "v2_discovery.h"
 #include "v2_proxy.h"
@@ -207,14 +208,15 @@ kv::Status find_first_members(kvd::Config& config, const sigset_t& stops) {
   return kvd::discover_members(config.discovery_srv, config.discovery_srv_name, &config.member);
 }
 
-// Connections must not use up the files that the member needs.
-void leave_files_to_the_member(kvd::Config& config) {
+// Connections must not use up the files or the memory that the member needs.
+void leave_room_to_the_member(kvd::Config& config) {
   constexpr size_t kMetricsPortFiles = 64 + 3 * 16, kDnsPortFiles = 64 + 2, kLeastConnections = 16;
   const size_t files = kv::raise_file_limit();
-  const size_t taken = kv::files_kept_from_clients() + 2 * kv::files_for_waiting() +
+  const size_t taken = kv::files_kept_from_clients() + 2 * kv::files_for_waiting() + kv::files_for_closed() +
                        kMetricsPortFiles * config.listen_metrics_urls.size() + kDnsPortFiles * config.dns.listen.size();
   config.server.max_connections =
-      std::min(config.server.max_connections, std::max(files, taken + kLeastConnections) - taken);
+      std::min({config.server.max_connections, std::max(files, taken + kLeastConnections) - taken,
+                kvd::connections_within_memory()});
 }
 
 int run(kvd::Config config, char* const* argv) {
@@ -253,7 +255,8 @@ int run(kvd::Config config, char* const* argv) {
     return run_as_proxy(config, signals);
   }
 
-  leave_files_to_the_member(config);
+  leave_room_to_the_member(config);
+  const std::jthread socket_guard = kvd::guard_sockets(config.has_memory_budget ? config.memory_bytes : 0);
 
   auto client_tls = kvd::make_tls(config.client_tls, "client", config.member.data_dir);
   if (!client_tls.ok()) return complain(client_tls.status());

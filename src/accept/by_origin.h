@@ -155,11 +155,8 @@ class ByOrigin {
 
   // What gives way to a new thing from `newcomer` when one must: the oldest item of the host that has most. Call only
   // when there is an item.
-  const T& first_to_go(const Origin& newcomer) {
-    const Items* most = busier_than(newcomer);
-    if (most == nullptr) most = of(newcomer);
-    return most != nullptr ? most->front() : next();
-  }
+  const T& first_to_go(const Origin& newcomer) { return *place_of_first_to_go(newcomer).item; }
+  T take_first_to_go(const Origin& newcomer) { return remove(place_of_first_to_go(newcomer)); }
 
   // The same without a search, for thousands of networks: an item of the newcomer's network if that has `many`, or else
   // of the network that came first.
@@ -209,6 +206,18 @@ class ByOrigin {
     next.host = next.network->line.hosts.begin();
     next.item = next.host->line.begin();
     return next;
+  }
+
+  Place place_of_first_to_go(const Origin& newcomer) {
+    Place place = place_of_next();
+    if (const std::optional<Place> busier = find_busier_than(newcomer)) {
+      place = *busier;
+    } else if (of(newcomer) != nullptr) {
+      place.network = networks_.find_or_add(newcomer.network);
+      place.host = place.network->line.hosts.find_or_add(newcomer.host);
+    }
+    place.item = place.host->line.begin();
+    return place;
   }
 
   // The site that has most of the items, and more than two; 0: none. By the majority vote of Boyer and Moore.

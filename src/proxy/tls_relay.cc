@@ -171,7 +171,7 @@ class ThreadRelay final : public TlsRelay {
   void accept(Entrance& entrance) {
     entrance.acceptor.async_accept([this, &entrance](const error_code& error, Local::socket socket) {
       if (error) return accept_later(entrance);  // for want of files, probably
-      if (is_of_this_process(socket)) relay(entrance, api::make_plain_socket(std::move(socket), {}));
+      if (is_of_this_process(socket)) relay(entrance, api::make_plain_socket({std::move(socket)}, {}));
       accept(entrance);
     });
   }

@@ -14,12 +14,10 @@ import json
 import math
 import multiprocessing
 import os
-import pathlib
 import resource
 import select
 import socket
 import struct
-import subprocess
 import threading
 import time
 import unittest
@@ -29,7 +27,7 @@ from certificates import Authority
 from http2 import (ACK, CONTINUATION, DATA, END_HEADERS, END_STREAM, GRPC, HEADERS, PREFACE, RST_STREAM, SETTINGS, WINDOW_UPDATE,
                    Connection, field, frame, head, indexed, literal, message, varint)
 from kvd_process import Refused, Unreachable, b64, free_port, until
-from one_member import BUDGET_MIB, KVD, LARGE, OneMember
+from one_member import BUDGET_MIB, LARGE, OneMember
 
 LONG = bool(os.environ.get("KVD_TEST_LONG"))
 CLIENTS = 3000
@@ -378,13 +376,7 @@ class HolesInAContainer(Holes):
         return [*super().flags(directory), "--memory-budget=0"]
 
     def program(self, directory):
-        limit = f"mount -t tmpfs none /sys/fs/cgroup && echo {self.MOST_MIB << 20} > /sys/fs/cgroup/memory.max"
-        if subprocess.run(["unshare", "--mount", "sh", "-c", limit], capture_output=True).returncode != 0:
-            self.skipTest("a mount namespace is not allowed here")
-        script = pathlib.Path(directory, "kvd")
-        script.write_text(f"""#!/bin/sh\nexec unshare --mount sh -c '{limit} && exec "$@"' sh '{KVD}' "$@"\n""")
-        script.chmod(0o700)
-        return script
+        return self.in_container(directory, self.MOST_MIB)
 
     def test_keys_are_limited_too(self):
         self.member.put("k" * 100_000, "v", timeout=60)

@@ -3,6 +3,7 @@ import contextlib
 import http.client
 import os
 import re
+import subprocess
 import sys
 import tempfile
 import unittest
@@ -23,6 +24,16 @@ class OneMember(unittest.TestCase):
 
     def program(self, directory):
         return KVD
+
+    def in_container(self, directory, limit_mib):
+        """A program that runs kvd where it sees that limit of a cgroup. Nothing enforces it."""
+        limit = f"mount -t tmpfs none /sys/fs/cgroup && echo {limit_mib << 20} > /sys/fs/cgroup/memory.max"
+        if subprocess.run(["unshare", "--mount", "sh", "-c", limit], capture_output=True).returncode != 0:
+            self.skipTest("a mount namespace is not allowed here")
+        script = Path(directory, "kvd")
+        script.write_text(f"""#!/bin/sh\nexec unshare --mount sh -c '{limit} && exec "$@"' sh '{KVD}' "$@"\n""")
+        script.chmod(0o700)
+        return script
 
     def setUp(self):
         directory = self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-costly-"))

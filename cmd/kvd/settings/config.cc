@@ -536,6 +536,7 @@ class Settings {
                            beyond(member_.log_cache_bytes, plan.log_cache);
     // The kernel charges a container for its sockets and files too.
     const size_t safe_bytes = std::max(machine - machine / 8, kLeastMemoryBudget);
+    config_.has_memory_budget = flags_.memory_budget != 0;
     config_.memory_limit_bytes = flags_.memory_budget != 0 ? config_.memory_bytes : safe_bytes;
     if (config_.memory_bytes > machine) {
       warnings_.push_back("the memory budget is " + std::to_string(config_.memory_bytes >> 20) +

@@ -46,6 +46,7 @@ struct Config {
   kv::api::ServerOptions server;
   size_t memory_bytes = 0;  // --memory-budget, plus what the flags of single caches ask for beyond their shares
   size_t memory_limit_bytes = 0;  // the same if that flag is given, or else most of the machine or container
+  bool has_memory_budget = false;
   // kvd makes the TLS contexts in `member` and `server` from these when it starts, which may create files.
   TlsSetup client_tls;
   TlsSetup peer_tls;

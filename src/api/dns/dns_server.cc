@@ -21,6 +21,7 @@
 #include <vector>
 
 #include "accept/by_origin.h"
+#include "accept/socket_guard.h"
 #include "api/dns/lookup.h"
 #include "base/keyed_hash.h"
 #include "base/log.h"
@@ -284,10 +285,15 @@ class UdpListener : public std::enable_shared_from_this<UdpListener> {
 // One question after the other, each with its length in front.
 class TcpConnection : public std::enable_shared_from_this<TcpConnection> {
  public:
-  TcpConnection(tcp::socket socket, const Origin& origin, Answers& answers)
-      : socket_(std::move(socket)), origin_(origin), timer_(socket_.get_executor()), answers_(answers) {}
+  TcpConnection(tcp::socket socket, const IpAddress& client, Answers& answers)
+      : socket_(std::move(socket)),
+        ticket_(SocketGuard::global(), socket_.native_handle(), client),
+        origin_(client.origin()),
+        timer_(socket_.get_executor()),
+        answers_(answers) {}
 
   void close() {
+    ticket_.end();
     error_code ignored;
     socket_.close(ignored);
   }
@@ -320,12 +326,14 @@ class TcpConnection : public std::enable_shared_from_this<TcpConnection> {
   void write(std::string bytes) {
     buffer_ = {static_cast<char>(bytes.size() >> 8), static_cast<char>(bytes.size())};
     buffer_ += bytes;
+    ticket_.wrote(buffer_.size());
     asio::async_write(socket_, asio::buffer(buffer_),
                       [self = shared_from_this()](error_code error, size_t) { error ? self->end() : self->read(); });
   }
   void end() { timer_.cancel(); }
 
   tcp::socket socket_;
+  SocketGuard::Ticket ticket_;  // ends before the socket
   const Origin origin_;
   asio::steady_timer timer_;
   Answers& answers_;
@@ -373,7 +381,8 @@ class TcpListener : public std::enable_shared_from_this<TcpListener> {
     const Origin origin = origin_of(*client.data());
     std::erase_if(admitted_, [](const Admitted& one) { return one.connection.expired(); });
     if (admitted_.size() >= kMaxConnections && !make_room_for(origin)) return;
-    const auto connection = std::make_shared<TcpConnection>(std::move(socket), origin, answers_);
+    const auto connection =
+        std::make_shared<TcpConnection>(std::move(socket), *IpAddress::of(*client.data()), answers_);
     admitted_.push_back({origin, connection});
     connection->read();
   }

@@ -51,6 +51,7 @@ Connection::Connection(std::shared_ptr<ServerCore> core, IoThread& thread, std::
       opened_ms_(thread.now_ms()),
       last_moved_ms_(thread.now_ms()) {
   client_->has_priority = has_priority;
+  if (has_priority) socket_->set_standing(SocketGuard::Standing::kPriority);
   core_->connection_opened();
   set_hoards(core_->holdings.hoards(origin));
 }
@@ -265,6 +266,7 @@ void Connection::write_some() {
   if (!made_host_known_ && (has_user() || certificate_user_)) {
     made_host_known_ = true;
     core_->known_hosts.add(origin_);
+    if (!has_priority()) socket_->set_standing(SocketGuard::Standing::kUser);
   }
   if (!unsent_.empty()) {
     unsent_.erase(0, write(unsent_.data(), unsent_.size()));

@@ -7,6 +7,7 @@
 #include <utility>
 #include <vector>
 
+#include "accept/heaviest_first.h"
 #include "api/net/connection.h"
 #include "api/net/io/block_pool.h"
 #include "base/keyed_hash.h"
@@ -16,64 +17,18 @@
 namespace kv::api {
 namespace {
 
-struct HeldConnection {
-  size_t bytes;
-  Holding* holding;
-  int64_t login_ms = holding->logs_in ? holding->opened_ms : INT64_MAX;
-
-  Holding* take_heaviest() {
-    bytes = 0;
-    return holding;
-  }
-};
-
-// Networks of hosts of connections: each level is a heap by weight. Of equal logins the newest goes first. If chance
-// decided, a lasting flood would hit each of them before its turn.
-template <typename Part>
-struct HeldGroup {
-  size_t bytes = 0;
-  int64_t login_ms = 0;
-  std::vector<Part> parts;
-
-  static bool lighter(const Part& a, const Part& b) {
-    return std::pair(a.bytes, a.login_ms) < std::pair(b.bytes, b.login_ms);
-  }
-  void add(Part part) {
-    bytes += part.bytes;
-    login_ms = std::max(login_ms, part.login_ms);
-    parts.push_back(std::move(part));
-    std::ranges::push_heap(parts, lighter);
-  }
-  // Call it only while `bytes` is above 0.
-  Holding* take_heaviest() {
-    std::ranges::pop_heap(parts, lighter);
-    bytes -= parts.back().bytes;
-    Holding* const heaviest = parts.back().take_heaviest();
-    bytes += parts.back().bytes;
-    std::ranges::push_heap(parts, lighter);
-    return heaviest;
-  }
-};
-using HeldHost = HeldGroup<HeldConnection>;
-using HeldNetwork = HeldGroup<HeldHost>;
-
 constexpr uint64_t kAnyUser = 0;
 
-// The connections of `user` that have some weight and may be closed.
-HeldGroup<HeldNetwork> by_networks(std::vector<Holding>& connections, uint64_t user, size_t Holding::*weight,
-                                   size_t Holding::*rank) {
-  std::unordered_map<uint64_t, std::unordered_map<uint64_t, HeldHost, KeyedHash>, KeyedHash> by_origin;
+// The connections of `user` that have some weight and may be closed. Of equal logins the newest goes first. If chance
+// decided, a lasting flood would hit each of them before its turn.
+HeaviestFirst<Holding> closing_order(std::vector<Holding>& connections, uint64_t user, size_t Holding::*weight,
+                                     size_t Holding::*rank) {
+  std::vector<HeaviestFirst<Holding>::Item> items;
   for (Holding& one : connections) {
     if (one.*weight > 0 && !one.is_exempt && (user == kAnyUser || one.user == user))
-      by_origin[one.origin.network][one.origin.host].add({one.*rank, &one});
+      items.push_back({&one, one.origin, one.*rank, one.logs_in ? one.opened_ms : INT64_MAX});
   }
-  HeldGroup<HeldNetwork> all;
-  for (auto& [number, hosts] : by_origin) {
-    HeldNetwork network;
-    for (auto& [address, host] : hosts) network.add(std::move(host));
-    all.add(std::move(network));
-  }
-  return all;
+  return HeaviestFirst<Holding>(items);
 }
 
 struct DominantUser {
@@ -352,11 +307,12 @@ bool Relief::close_heaviest(std::string_view which, size_t most_bytes, size_t Ho
   if (bytes <= most_bytes) return false;
   const auto close_down_to = [&](size_t goal_bytes, uint64_t user) {
     if (bytes <= goal_bytes) return;
-    HeldGroup<HeldNetwork> all = by_networks(all_, user, weight, rank ? rank : weight);
-    while (bytes > goal_bytes && all.bytes > 0) {
-      Holding& heaviest = *all.take_heaviest();
-      bytes -= heaviest.*weight;
-      close(heaviest, which);
+    HeaviestFirst<Holding> order = closing_order(all_, user, weight, rank ? rank : weight);
+    while (bytes > goal_bytes) {
+      Holding* const heaviest = order.take();
+      if (heaviest == nullptr) break;
+      bytes -= heaviest->*weight;
+      close(*heaviest, which);
     }
   };
   const DominantUser dominant = dominant_user(all_, weight);

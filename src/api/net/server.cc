@@ -108,11 +108,11 @@ bool NetServer::admit(Accepted accepted, bool plain, bool secure) {
   IoThread& thread = least_loaded();
   const Origin origin = accepted.origin();
   const std::optional<IpAddress> client = accepted.client();
-  StreamSocket socket = std::move(accepted).move_to(thread.context());
-  if (!socket.is_open()) return false;
+  GuardedSocket guarded = std::move(accepted).move_to(thread.context());
+  if (!guarded.socket.is_open()) return false;
   const bool may_be_full = connections() + core_->arriving++ >= core_->options.max_connections;
   thread.add_load(1);
-  thread.post([core = core_, &thread, socket = std::move(socket), origin, client, plain, secure]() mutable {
+  thread.post([core = core_, &thread, guarded = std::move(guarded), origin, client, plain, secure]() mutable {
     const absl::Cleanup arrived = [&] {
       thread.add_load(-1);
       --core->arriving;
@@ -121,9 +121,9 @@ bool NetServer::admit(Accepted accepted, bool plain, bool secure) {
     const bool full = core->connections.load(std::memory_order_relaxed) >= core->options.max_connections;
     const bool has_priority = core->options.priority_clients.contains(client);
     if (full && !make_place(*core, thread, origin, has_priority)) return;
-    std::string peer = client ? client->name() : remote_name(socket);
-    auto made = secure ? make_tls_socket(std::move(socket), std::move(peer), *core->options.tls, /*or_plain=*/plain)
-                       : make_plain_socket(std::move(socket), std::move(peer));
+    std::string peer = client ? client->name() : remote_name(guarded.socket);
+    auto made = secure ? make_tls_socket(std::move(guarded), std::move(peer), *core->options.tls, /*or_plain=*/plain)
+                       : make_plain_socket(std::move(guarded), std::move(peer));
     Connection::start(core, thread, std::move(made), origin, has_priority);
   });
   // Among the few connections of the port for health checks a place is quickly made. Pacing would only lose probes.

@@ -40,4 +40,6 @@ size_t files_kept_from_clients() { return std::min<size_t>(file_limit() / 3, 204
 
 size_t files_for_waiting() { return file_limit() / 16; }
 
+size_t files_for_closed() { return std::min<size_t>(file_limit() / 64, 4096); }
+
 }  // namespace kv

@@ -24,4 +24,8 @@ size_t files_kept_from_clients();
 // as many on all peer ports. A sixteenth of the limit.
 size_t files_for_waiting();
 
+// How many may be taken by closed connections whose output still waits (accept/socket_guard.h): a 64th of the limit, at
+// most 4,096.
+size_t files_for_closed();
+
 }  // namespace kv

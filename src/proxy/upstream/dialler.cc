@@ -86,7 +86,7 @@ class Dialler : public std::enable_shared_from_this<Dialler> {
     // After a close, the kernel would go on sending. A call that was given up could then take effect minutes later.
     error_code ignored;
     socket_.set_option(asio::socket_base::linger(true, 0), ignored);
-    if (!address_.tls) return api::make_plain_socket(std::move(socket_), address_.name);
+    if (!address_.tls) return api::make_plain_socket({std::move(socket_)}, address_.name);
     return api::make_dialled_tls_socket(std::move(socket_), address_.name, *address_.tls, address_.host);
   }
 

@@ -283,10 +283,10 @@ class AsioTransport final : public Transport, public Inbound::Host {
   // See Acceptor::Admit.
   bool take_in(Accepted accepted, bool secure) {
     const Origin origin = accepted.origin();
-    StreamProtocol::socket socket = std::move(accepted).move_to(io_);
-    if (!socket.is_open()) return false;
+    GuardedSocket guarded = std::move(accepted).move_to(io_);
+    if (!guarded.socket.is_open()) return false;
     strangers_.add(
-        std::make_shared<Inbound>(*this, std::move(socket), origin, now_ms(), secure ? options_.tls.get() : nullptr));
+        std::make_shared<Inbound>(*this, std::move(guarded), origin, now_ms(), secure ? options_.tls.get() : nullptr));
     return secure;
   }
 

@@ -25,8 +25,13 @@ constexpr std::string_view kHttpForbidden =
 
 }  // namespace
 
-Inbound::Inbound(Host& host, StreamProtocol::socket socket, const Origin& origin, int64_t now_ms, tls::Context* tls)
-    : host_(host), socket_(std::move(socket)), origin_(origin), accepted_ms_(now_ms), last_read_ms_(now_ms) {
+Inbound::Inbound(Host& host, GuardedSocket guarded, const Origin& origin, int64_t now_ms, tls::Context* tls)
+    : host_(host),
+      socket_(std::move(guarded.socket)),
+      ticket_(std::move(guarded.ticket)),
+      origin_(origin),
+      accepted_ms_(now_ms),
+      last_read_ms_(now_ms) {
   error_code ignored;
   address_ = remote_name(socket_.lowest_layer());
   socket_.lowest_layer().set_option(asio::ip::tcp::no_delay(true), ignored);
@@ -51,6 +56,7 @@ void Inbound::handshake_step() {
 
 void Inbound::close() {
   closed_ = true;
+  ticket_.end();
   socket_.close();
 }
 
@@ -123,6 +129,7 @@ void Inbound::answer_hello(const Hello& hello) {
   if (reply.welcome == Welcome::kAccepted) {
     reply.protocol = protocol_ = newest;
     open_ = true;
+    ticket_.drop();
     last_read_ms_ = Clock::system().monotonic_ms();
   } else {
     refused_ = true;

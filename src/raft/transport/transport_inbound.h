@@ -44,7 +44,7 @@ class Inbound : public std::enable_shared_from_this<Inbound> {
   };
 
   // Uses TLS when `tls` is not null.
-  Inbound(Host& host, StreamProtocol::socket socket, const Origin& origin, int64_t now_ms, tls::Context* tls);
+  Inbound(Host& host, GuardedSocket guarded, const Origin& origin, int64_t now_ms, tls::Context* tls);
 
   void start();
   void handshake_step();
@@ -81,6 +81,7 @@ class Inbound : public std::enable_shared_from_this<Inbound> {
 
   Host& host_;
   PeerSocket socket_;
+  SocketGuard::Ticket ticket_;  // while it is a stranger: clients must not get a member's stream reset
   std::string address_;
   const Origin origin_;
   const int64_t accepted_ms_;

@@ -16,6 +16,7 @@
 #include "base/log.h"
 #include "base/log_limit.h"
 #include "base/metrics.h"
+#include "base/system/socket_buffers.h"
 #include "base/system/tcp_keepalive.h"
 
 namespace kv::raft {
@@ -268,10 +269,8 @@ void PeerLink::established(uint16_t protocol) {
   silent_.store(false, std::memory_order_relaxed);
   // The kernel goes on taking heartbeats for a machine that has vanished, and would retransmit them for 15 minutes.
   // Unix sockets have no such options.
-  (void)::setsockopt(socket_.lowest_layer().native_handle(), IPPROTO_TCP, TCP_USER_TIMEOUT, &kUnacknowledgedMs,
-                     sizeof kUnacknowledgedMs);
-  (void)::setsockopt(socket_.lowest_layer().native_handle(), IPPROTO_TCP, TCP_NOTSENT_LOWAT, &kBatchBytes,
-                     sizeof kBatchBytes);
+  limit_stall(socket_.lowest_layer().native_handle(), kUnacknowledgedMs);
+  limit_unsent(socket_.lowest_layer().native_handle(), kBatchBytes);
   if (may_log()) {
     log_info("connected to a peer",
              {{"name", name}, {"peer", hex_id(id_.value())}, {"address", remote_name(socket_.lowest_layer())}});

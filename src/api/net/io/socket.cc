@@ -23,7 +23,8 @@ using boost::system::error_code;
 
 class PlainSocket : public Socket {
  public:
-  PlainSocket(StreamSocket socket, std::string peer) : socket_(std::move(socket)), peer_(std::move(peer)) {
+  PlainSocket(GuardedSocket guarded, std::string peer)
+      : socket_(std::move(guarded.socket)), ticket_(std::move(guarded.ticket)), peer_(std::move(peer)) {
     // These fail if the client has already disconnected; the first read will report it.
     error_code ignored;
     socket_.non_blocking(true, ignored);
@@ -43,7 +44,7 @@ class PlainSocket : public Socket {
   Transfer write(const char* data, size_t size) override {
     while (true) {
       const ssize_t n = ::send(socket_.native_handle(), data, size, MSG_NOSIGNAL);
-      if (n >= 0) return {.bytes = static_cast<size_t>(n)};
+      if (n >= 0) return written(static_cast<size_t>(n));
       if (errno != EINTR) return failed();
     }
   }
@@ -69,9 +70,12 @@ class PlainSocket : public Socket {
   }
 
   void close() override {
+    ticket_.end();
     error_code ignored;
     socket_.close(ignored);
   }
+
+  void set_standing(SocketGuard::Standing standing) override { ticket_.set_standing(standing); }
 
   const std::string& peer() const override { return peer_; }
 
@@ -86,10 +90,14 @@ class PlainSocket : public Socket {
       if (errno != EINTR) return failed();
     }
   }
-  StreamSocket release() { return std::move(socket_); }
+  GuardedSocket release() { return {std::move(socket_), std::move(ticket_)}; }
 
  protected:
   StreamSocket& asio_socket() { return socket_; }
+  Transfer written(size_t bytes) const {
+    ticket_.wrote(bytes);
+    return {.bytes = bytes};
+  }
 
  private:
   bool has_event(int16_t event) {
@@ -102,15 +110,16 @@ class PlainSocket : public Socket {
   }
 
   StreamSocket socket_;
+  SocketGuard::Ticket ticket_;  // ends before the socket
   const std::string peer_;
 };
 
 class TlsSocket final : public PlainSocket {
  public:
-  TlsSocket(StreamSocket socket, std::string peer, tls::Context& context)
+  TlsSocket(GuardedSocket socket, std::string peer, tls::Context& context)
       : PlainSocket(std::move(socket), std::move(peer)), stream_(context.accept(asio_socket().native_handle())) {}
   TlsSocket(StreamSocket socket, std::string peer, tls::Context& context, const std::string& dialled_host)
-      : PlainSocket(std::move(socket), std::move(peer)),
+      : PlainSocket({std::move(socket)}, std::move(peer)),
         stream_(context.dial(asio_socket().native_handle(), dialled_host)),
         dialled_(true) {}
 
@@ -146,7 +155,7 @@ class TlsSocket final : public PlainSocket {
     write_waits_for_bytes_ = false;
     const tls::Outcome outcome = stream_->write(data, size);
     switch (outcome.state) {
-      case tls::Outcome::State::kOk: return {.bytes = outcome.bytes};
+      case tls::Outcome::State::kOk: return written(outcome.bytes);
       case tls::Outcome::State::kWantRead: write_waits_for_bytes_ = true; [[fallthrough]];
       case tls::Outcome::State::kWantWrite: return {.state = Transfer::State::kWouldBlock};
       case tls::Outcome::State::kClosed:
@@ -201,7 +210,7 @@ class TlsSocket final : public PlainSocket {
 // Of a port that serves both http:// and https://. Plain until the first byte has arrived.
 class EitherSocket final : public Socket {
  public:
-  EitherSocket(StreamSocket socket, std::string peer, tls::Context& context)
+  EitherSocket(GuardedSocket socket, std::string peer, tls::Context& context)
       : context_(context), socket_(std::make_unique<PlainSocket>(std::move(socket), std::move(peer))) {}
 
   Transfer read(char* into, size_t room) override {
@@ -224,6 +233,7 @@ class EitherSocket final : public Socket {
   bool has_input() override { return socket_->has_input(); }
   void shutdown_write() override { socket_->shutdown_write(); }
   void close() override { socket_->close(); }
+  void set_standing(SocketGuard::Standing standing) override { socket_->set_standing(standing); }
   const std::string& peer() const override { return socket_->peer(); }
   bool secure() const override { return !decided_ || socket_->secure(); }
   size_t held_bytes() const override { return socket_->held_bytes(); }
@@ -238,7 +248,7 @@ class EitherSocket final : public Socket {
 
 }  // namespace
 
-std::unique_ptr<Socket> make_tls_socket(StreamSocket socket, std::string peer, tls::Context& context, bool or_plain) {
+std::unique_ptr<Socket> make_tls_socket(GuardedSocket socket, std::string peer, tls::Context& context, bool or_plain) {
   if (or_plain) return std::make_unique<EitherSocket>(std::move(socket), std::move(peer), context);
   return std::make_unique<TlsSocket>(std::move(socket), std::move(peer), context);
 }
@@ -248,7 +258,7 @@ std::unique_ptr<Socket> make_dialled_tls_socket(StreamSocket socket, std::string
   return std::make_unique<TlsSocket>(std::move(socket), std::move(peer), context, host);
 }
 
-std::unique_ptr<Socket> make_plain_socket(StreamSocket socket, std::string peer) {
+std::unique_ptr<Socket> make_plain_socket(GuardedSocket socket, std::string peer) {
   return std::make_unique<PlainSocket>(std::move(socket), std::move(peer));
 }
 

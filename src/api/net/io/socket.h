@@ -4,13 +4,14 @@
 
 #include <absl/functional/any_invocable.h>
 
-#include <boost/asio/generic/stream_protocol.hpp>
 #include <cstddef>
 #include <cstdint>
 #include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
+
+#include "accept/accepted.h"
 
 namespace kv::tls {
 class Context;
@@ -50,6 +51,8 @@ class Socket {
   // Ends the output: the peer reads an end of file. What the peer sends can still be read.
   virtual void shutdown_write() = 0;
   virtual void close() = 0;
+  // Decides how soon it is reset when the kernel's buffers are full.
+  virtual void set_standing(SocketGuard::Standing /*standing*/) {}
 
   // "192.0.2.1:51234", "[2001:db8::1]:51234"; of a Unix socket "unix:" and the client's process id
   virtual const std::string& peer() const = 0;
@@ -66,11 +69,11 @@ class Socket {
   virtual std::string failure() const { return {}; }
 };
 
-using StreamSocket = boost::asio::generic::stream_protocol::socket;
-std::unique_ptr<Socket> make_plain_socket(StreamSocket socket, std::string peer);
+using StreamSocket = StreamProtocol::socket;
+std::unique_ptr<Socket> make_plain_socket(GuardedSocket socket, std::string peer);
 // A client that speaks plain HTTP/1.x gets a 400 that says so; any other client that speaks no TLS is disconnected.
 // Both are logged. With `or_plain` a client may speak either: its first byte tells, and secure() is true until then.
-std::unique_ptr<Socket> make_tls_socket(StreamSocket socket, std::string peer, tls::Context& context, bool or_plain);
+std::unique_ptr<Socket> make_tls_socket(GuardedSocket socket, std::string peer, tls::Context& context, bool or_plain);
 // To a server that was dialled as `host`. The first read or write starts the handshake.
 std::unique_ptr<Socket> make_dialled_tls_socket(StreamSocket socket, std::string peer, tls::Context& context,
                                                 const std::string& host);

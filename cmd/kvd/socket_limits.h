@@ -1,0 +1,16 @@
+// How much of the memory of its machine or container a process of kvd lets the kernel take for sockets.
+#pragma once
+
+#include <cstddef>
+#include <thread>
+
+namespace kvd {
+
+// Runs the process's SocketGuard until the returned thread is destroyed. `budget_bytes` is --memory-budget; 0: not
+// given. It takes up to files_for_closed() descriptors, so raise their limit first.
+[[nodiscard]] std::jthread guard_sockets(size_t budget_bytes);
+
+// Even idle sockets take the kernel's memory. This many take a sixteenth of the machine or container.
+size_t connections_within_memory();
+
+}  // namespace kvd

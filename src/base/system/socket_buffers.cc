@@ -1,0 +1,73 @@
+#include "base/system/socket_buffers.h"
+
+#include <fcntl.h>
+#include <linux/sock_diag.h>
+#include <linux/sockios.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <sys/ioctl.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <array>
+#include <cstdio>
+#include <cstring>
+
+namespace kv {
+namespace {
+
+std::array<uint32_t, SK_MEMINFO_VARS> memory_of(int socket) {
+  std::array<uint32_t, SK_MEMINFO_VARS> info{};
+  socklen_t size = sizeof info;
+  (void)::getsockopt(socket, SOL_SOCKET, SO_MEMINFO, info.data(), &size);
+  return info;
+}
+
+}  // namespace
+
+size_t buffered_bytes(int socket) {
+  const auto info = memory_of(socket);
+  const auto reserved = static_cast<int32_t>(info[SK_MEMINFO_FWD_ALLOC]);  // it can be negative for a moment
+  return size_t{info[SK_MEMINFO_RMEM_ALLOC]} + info[SK_MEMINFO_WMEM_QUEUED] + info[SK_MEMINFO_BACKLOG] +
+         static_cast<size_t>(std::max(reserved, 0));
+}
+
+bool would_keep_output(int socket) {
+  if (memory_of(socket)[SK_MEMINFO_WMEM_QUEUED] == 0) return false;
+  int unread = 0;
+  return ::ioctl(socket, SIOCINQ, &unread) == 0 && unread == 0;
+}
+
+int64_t quiet_ms(int socket) {
+  tcp_info info{};
+  socklen_t size = sizeof info;
+  (void)::getsockopt(socket, IPPROTO_TCP, TCP_INFO, &info, &size);
+  return std::min(info.tcpi_last_data_sent, info.tcpi_last_data_recv);
+}
+
+void limit_unsent(int socket, unsigned bytes) {
+  (void)::setsockopt(socket, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &bytes, sizeof bytes);
+}
+
+void limit_stall(int socket, unsigned ms) { (void)::setsockopt(socket, IPPROTO_TCP, TCP_USER_TIMEOUT, &ms, sizeof ms); }
+
+// See connect(2): this address dissolves the association.
+void reset_connection(int socket) {
+  const sockaddr none{.sa_family = AF_UNSPEC, .sa_data = {}};
+  (void)::connect(socket, &none, sizeof none);
+}
+
+std::optional<MachineTcp> machine_tcp() {
+  static const int file = ::open("/proc/self/net/sockstat", O_RDONLY | O_CLOEXEC);
+  char text[512] = {};
+  const char* const line = ::pread(file, text, sizeof text - 1, 0) > 0 ? std::strstr(text, "TCP:") : nullptr;
+  size_t orphans = 0, pages = 0;
+  if (line == nullptr || std::sscanf(line, "TCP: inuse %*u orphan %zu tw %*u alloc %*u mem %zu", &orphans, &pages) != 2)
+    return std::nullopt;
+  // Each core reports its pages only in steps (net.core.mem_pcpu_rsv).
+  static const size_t unreported_bytes = static_cast<size_t>(::sysconf(_SC_NPROCESSORS_CONF)) << 20;
+  return MachineTcp{pages * static_cast<size_t>(::sysconf(_SC_PAGESIZE)) + unreported_bytes, orphans};
+}
+
+}  // namespace kv

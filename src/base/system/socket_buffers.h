@@ -1,0 +1,37 @@
+// What Linux keeps for TCP sockets, and how to take it back. Any thread.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <optional>
+
+namespace kv {
+
+// The memory of its queues in both directions; 0 if that can't be read.
+size_t buffered_bytes(int socket);
+
+// Whether the kernel would keep data after close(), until the peer has read it. Unread input prevents that, since
+// close() then resets the connection.
+bool would_keep_output(int socket);
+
+// For how long no data has been sent or received.
+int64_t quiet_ms(int socket);
+
+// The socket takes no more output while `bytes` of it wait to be sent. 0: the system's default. The data in flight is
+// not limited, so a distant reader is as fast as before.
+void limit_unsent(int socket, unsigned bytes);
+
+// The kernel ends the connection when the peer has taken no output for this long.
+void limit_stall(int socket, unsigned ms);
+
+// Resets the connection and frees its queues. The descriptor stays open, and its owner sees an error at its next use.
+void reset_connection(int socket);
+
+struct MachineTcp {
+  size_t buffered_bytes;  // at most, of all processes and network namespaces
+  size_t orphans;         // closed sockets that still wait for their peer
+};
+// nullopt if it can't be read. It keeps one file open.
+std::optional<MachineTcp> machine_tcp();
+
+}  // namespace kv
