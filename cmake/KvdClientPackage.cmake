@@ -9,8 +9,8 @@ include(CMakePackageConfigHelpers)
 add_library(kv_client_base OBJECT ${CMAKE_SOURCE_DIR}/src/base/status.cc ${CMAKE_SOURCE_DIR}/src/base/system/thread.cc)
 target_link_libraries(kv_client_base PRIVATE kvd_options)
 set(client_objects
-  $<TARGET_OBJECTS:kv_client> $<TARGET_OBJECTS:kv_client_base> $<TARGET_OBJECTS:kv_client_proto>)
-set(client_deps gRPC::grpc++ protobuf::libprotobuf Threads::Threads)
+  $<TARGET_OBJECTS:kv_client> $<TARGET_OBJECTS:kv_client_base> $<TARGET_OBJECTS:kv_client_proto> $<TARGET_OBJECTS:kv_tls_check>)
+set(client_deps gRPC::grpc++ protobuf::libprotobuf OpenSSL::SSL OpenSSL::Crypto Threads::Threads)
 
 add_library(kv_client_archive STATIC ${client_objects})
 set_target_properties(kv_client_archive PROPERTIES

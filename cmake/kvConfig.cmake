@@ -1,6 +1,6 @@
 # find_package(kv COMPONENTS ...) with one or more of
 #   c        kv::kv, the client for C: needs no other package
-#   client   kv::client, the client for C++: needs the development packages of gRPC and protobuf
+#   client   kv::client, the client for C++: needs the development packages of gRPC, protobuf and OpenSSL
 #   server   kv::server, an embedded member, where it is installed; includes the client
 # Without components: c, and client if its packages are there.
 include(CMakeFindDependencyMacro)
@@ -16,11 +16,12 @@ if(NOT kv_FIND_COMPONENTS OR "client" IN_LIST kv_FIND_COMPONENTS OR "server" IN_
   find_package(Threads ${kv_quietly})
   find_package(Protobuf ${kv_quietly})
   find_package(gRPC CONFIG ${kv_quietly})
-  if(Threads_FOUND AND Protobuf_FOUND AND gRPC_FOUND)
+  find_package(OpenSSL ${kv_quietly})
+  if(Threads_FOUND AND Protobuf_FOUND AND gRPC_FOUND AND OpenSSL_FOUND)
     include(${CMAKE_CURRENT_LIST_DIR}/kvClientTargets.cmake)
     set(kv_client_FOUND TRUE)
   else()
-    set(kv_client_needs "kv::client needs the development packages of gRPC and protobuf (Debian: libgrpc++-dev, libprotobuf-dev)")
+    set(kv_client_needs "kv::client needs the development packages of gRPC, protobuf and OpenSSL (Debian: libgrpc++-dev, libprotobuf-dev, libssl-dev)")
     if(NOT kv_FIND_QUIETLY)
       message(STATUS "${kv_client_needs}")
     endif()
@@ -31,7 +32,6 @@ if("server" IN_LIST kv_FIND_COMPONENTS AND kv_client_FOUND AND EXISTS ${CMAKE_CU
   find_dependency(RocksDB CONFIG)
   find_dependency(absl CONFIG)
   find_dependency(spdlog)
-  find_dependency(OpenSSL)
   find_dependency(ZLIB)
   find_dependency(PkgConfig)
   if(NOT TARGET PkgConfig::nghttp2)

@@ -8,6 +8,6 @@ kvd_library(kv_client
     connection/login.cc connection/loop.cc connection/poller.cc connection/retry.cc connection/under_way.cc
     model/txn.cc model/types.cc
   DEPS kv_base
-  PRIVATE_DEPS kv_client_proto gRPC::grpc++ absl::strings nlohmann_json::nlohmann_json)
+  PRIVATE_DEPS kv_client_proto kv_tls_check gRPC::grpc++ absl::strings nlohmann_json::nlohmann_json)
 add_library(kv::client ALIAS kv_client)
 include(KvdClientPackage)

@@ -319,11 +319,7 @@ class FileContext final : public Context {
         return invalid_argument("cipher suites: " + openssl_error());
       SSL_CTX_set_options(context, SSL_OP_CIPHER_SERVER_PREFERENCE);
     }
-    X509_STORE* const store = SSL_CTX_get_cert_store(context);
-    for (const X509Ptr& ca : trusted) X509_STORE_add_cert(store, ca.get());
-    X509_STORE_set_check_issued(store, is_issued_by);
-    // Every certificate in the file is trusted, even if it is not a root, as in Go.
-    X509_STORE_set_flags(store, X509_V_FLAG_PARTIAL_CHAIN | X509_V_FLAG_TRUSTED_FIRST);
+    trust(SSL_CTX_get_cert_store(context), trusted);
     return {};
   }
 

@@ -16,9 +16,7 @@ Status bad(const std::string& path, const std::string& why) {
   return {Code::kInvalidArgument, "TLS file \"" + path + "\": " + why};
 }
 
-BioPtr memory_of(const std::string& text) {
-  return BioPtr(BIO_new_mem_buf(text.data(), static_cast<int>(text.size())));
-}
+BioPtr memory_of(std::string_view text) { return BioPtr(BIO_new_mem_buf(text.data(), static_cast<int>(text.size()))); }
 
 // PEM's readers end with "no start line" when there is no further object.
 bool is_end_of_pem() {
@@ -65,15 +63,21 @@ Result<std::string> read_small_file(const std::string& path) {
   return text;
 }
 
-Result<std::vector<X509Ptr>> read_certificates(const std::string& path) {
-  const auto text = read_small_file(path);
-  if (!text.ok()) return text.status();
-  const BioPtr bio = memory_of(*text);
+Result<std::vector<X509Ptr>> parse_certificates(std::string_view pem) {
+  const BioPtr bio = memory_of(pem.empty() ? "" : pem);  // OpenSSL refuses a null pointer
   ERR_clear_error();
   std::vector<X509Ptr> all;
   while (X509* const one = PEM_read_bio_X509(bio.get(), nullptr, no_passphrase, nullptr)) all.emplace_back(one);
-  if (!is_end_of_pem()) return bad(path, openssl_error());
-  if (all.empty()) return bad(path, "contains no certificate in PEM");
+  if (!is_end_of_pem()) return invalid_argument(openssl_error());
+  if (all.empty()) return invalid_argument("contains no certificate in PEM");
+  return all;
+}
+
+Result<std::vector<X509Ptr>> read_certificates(const std::string& path) {
+  const auto text = read_small_file(path);
+  if (!text.ok()) return text.status();
+  auto all = parse_certificates(*text);
+  if (!all.ok()) return bad(path, all.status().text());
   return all;
 }
 

@@ -32,6 +32,7 @@ Result<std::string> read_small_file(const std::string& path);
 
 // The certificates of a PEM file, in their order; at least one.
 Result<std::vector<X509Ptr>> read_certificates(const std::string& path);
+Result<std::vector<X509Ptr>> parse_certificates(std::string_view pem);
 // The revocation lists of a file, in PEM or DER; at least one.
 Result<std::vector<CrlPtr>> read_revocation_lists(const std::string& path);
 // A key that no passphrase protects.

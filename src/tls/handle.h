@@ -20,8 +20,10 @@ struct Free {
 };
 
 inline void free_general_names(GENERAL_NAMES* names) { GENERAL_NAMES_free(names); }
+inline void free_list(STACK_OF(X509) * list) { sk_X509_free(list); }
 
 using BioPtr = std::unique_ptr<BIO, Free<BIO_free>>;
+using BorrowedList = std::unique_ptr<STACK_OF(X509), Free<free_list>>;  // does not own its certificates
 using CrlPtr = std::unique_ptr<X509_CRL, Free<X509_CRL_free>>;
 using KeyPtr = std::unique_ptr<EVP_PKEY, Free<EVP_PKEY_free>>;
 using SslPtr = std::unique_ptr<SSL, Free<SSL_free>>;

@@ -16,7 +16,6 @@ namespace kv::tls {
 namespace {
 
 void free_certificates(STACK_OF(X509) * list) { sk_X509_pop_free(list, X509_free); }
-void free_list(STACK_OF(X509) * list) { sk_X509_free(list); }
 
 std::vector<X509*> items_of(const STACK_OF(X509) * list) {
   std::vector<X509*> items;
@@ -99,8 +98,8 @@ int signatures_index() {
   return index;
 }
 
-}  // namespace
-
+// Also asks for the signature. OpenSSL would choose by name and key id alone, and try no second CA. But a rotation may
+// leave two CAs with one name, and certificates may lack the ids.
 int is_issued_by(X509_STORE_CTX* chain, X509* certificate, X509* issuer) {
   if (X509_cmp(certificate, issuer) == 0) return X509_self_signed(certificate, /*verify_signature=*/0) == 1;
   if (X509_check_issued(issuer, certificate) != X509_V_OK) return 0;
@@ -111,6 +110,14 @@ int is_issued_by(X509_STORE_CTX* chain, X509* certificate, X509* issuer) {
   const bool has_signed = known->has_signed(issuer, certificate);
   ERR_pop_to_mark();
   return has_signed;
+}
+
+}  // namespace
+
+void trust(X509_STORE* store, const std::vector<X509Ptr>& cas) {
+  for (const X509Ptr& ca : cas) X509_STORE_add_cert(store, ca.get());
+  X509_STORE_set_check_issued(store, is_issued_by);
+  X509_STORE_set_flags(store, X509_V_FLAG_PARTIAL_CHAIN | X509_V_FLAG_TRUSTED_FIRST);
 }
 
 int verify_signed_chain(X509_STORE_CTX* chain, void*) {
@@ -124,7 +131,7 @@ int verify_signed_chain(X509_STORE_CTX* chain, void*) {
     X509_STORE_CTX_set_error(chain, signatures.error_of(own));
     return 0;
   }
-  const std::unique_ptr<STACK_OF(X509), Free<free_list>> list(sk_X509_new_null());
+  const BorrowedList list(sk_X509_new_null());
   for (X509* const one : kept) sk_X509_push(list.get(), one);
   X509_STORE_CTX_set0_untrusted(chain, list.get());
   X509_STORE_CTX_set_ex_data(chain, signatures_index(), &signatures);

@@ -7,14 +7,18 @@
 
 #include <openssl/x509_vfy.h>
 
+#include <vector>
+
+#include "tls/handle.h"
+
 namespace kv::tls {
 
 // For SSL_CTX_set_cert_verify_callback(). Runs X509_verify_cert() with those of the other side's certificates that are
 // trusted or signed by such a CA. Fails if its own certificate is not among them.
 int verify_signed_chain(X509_STORE_CTX* chain, void*);
 
-// For X509_STORE_set_check_issued(). Also asks for the signature. OpenSSL would choose by name and key id alone, and
-// try no second CA. But a rotation may leave two CAs with one name, and certificates may lack the ids.
-int is_issued_by(X509_STORE_CTX* chain, X509* certificate, X509* issuer);
+// Prepares a store for that. As in Go, each of `cas` is trusted even if it is not a root, and several may have one
+// name.
+void trust(X509_STORE* store, const std::vector<X509Ptr>& cas);
 
 }  // namespace kv::tls

@@ -36,10 +36,11 @@ class Authority:
     def openssl(self, *arguments):
         return run("openssl", *arguments, cwd=self.directory)
 
-    def issue(self, name, cn="", hosts=("localhost", "127.0.0.1"), expired=False, curve="P-256", key_ids=True):
+    def issue(self, name, cn="", hosts=("localhost", "127.0.0.1"), expired=False, curve="P-256", key_ids=True,
+              usages="serverAuth,clientAuth"):
         """Writes NAME.pem and NAME-key.pem, each replaced by rename; returns their paths."""
         with open(self.path(f"{name}.ext"), "w") as f:
-            f.write("keyUsage=critical,digitalSignature\nextendedKeyUsage=serverAuth,clientAuth\n")
+            f.write(f"keyUsage=critical,digitalSignature\nextendedKeyUsage={usages}\n")
             if not key_ids:
                 f.write("authorityKeyIdentifier=none\nsubjectKeyIdentifier=none\n")
             if hosts:

@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """TLS as a user sees it: stock etcdctl and curl, certificates that change, and clients that must be refused."""
+import concurrent.futures
 import contextlib
 import os
 import re
@@ -51,6 +52,47 @@ class Tls(TlsCase):
         port = self.serve("--client-cert-auth", trusted_ca_file=both)
         clients = [ca.issue("alice", cn="alice", key_ids=False) for ca in (old, new, false)]
         self.assertEqual([self.is_accepted(port, who) for who in clients], [True, True, False])
+
+    def test_kvctl_finds_the_second_of_two_cas_with_one_name(self):
+        old, new, false = (Authority(tempfile.mkdtemp(dir=self.directory), "same") for _ in range(3))
+        both = Path(self.directory, "both.pem")
+        both.write_text(Path(old.ca).read_text() + Path(new.ca).read_text())
+        for ca in old, new, false:
+            certificate, key = ca.issue("server", key_ids=False)
+            port = self.start(cert_file=certificate, key_file=key)
+            put = self.etcdctl(port, "put", "a", "1", ca=both, tool=KVCTL)
+            if ca is false:
+                self.assertIn("certificate verify failed", put.stderr)
+                continue
+            self.assertEqual(put.stdout, "OK\n", put.stderr)
+            top = self.etcdctl(port, "top", "--once", "--interval", "100ms", ca=both, tool=KVCTL)  # reads /metrics itself
+            self.assertIn("leader", top.stdout, top)
+            self.assertNotIn("can't be read", top.stdout, top)
+
+    def test_kvctl_judges_a_server_as_etcdctl_does(self):
+        def chain(issuer, issued):
+            Path(issued[0]).write_text(Path(issued[0]).read_text() + Path(issuer).read_text())
+            return issued
+
+        middle, rogue = Authority(self.directory, "middle"), Authority(self.directory, "alice")
+        middle.openssl("req", "-x509", "-key", "ca-key.pem", "-subj", "/CN=middle", "-CA", self.ca.ca, "-CAkey", self.ca.path("ca-key.pem"),
+                       "-out", "ca.pem")
+        for source, name in zip(self.alice, ("ca.pem", "ca-key.pem")):
+            shutil.copy(source, rogue.path(name))
+        pool, runs = self.enterContext(concurrent.futures.ThreadPoolExecutor(14)), []
+        for what, files, trusted, is_good in (
+                ("an intermediate CA", chain(middle.ca, middle.issue("whole")), self.ca.ca, True),
+                ("only that is trusted", middle.issue("alone"), middle.ca, True),
+                ("it is missing", middle.issue("alone"), self.ca.ca, False),
+                ("the server shows its own root", chain(self.other.ca, self.other.issue("rooted")), self.ca.ca, False),
+                ("a user has signed", chain(rogue.ca, rogue.issue("forged")), self.ca.ca, False),
+                ("a user's certificate", self.ca.issue("user", cn="user", usages="clientAuth"), self.ca.ca, False),
+                ("only a CN", self.ca.issue("common", cn="localhost", hosts=()), self.ca.ca, False)):
+            port = self.start(cert_file=files[0], key_file=files[1])
+            for tool in KVCTL, "etcdctl":  # at once, because each fails only after its timeout
+                runs.append((what, is_good, pool.submit(self.etcdctl, port, "put", "a", "1", ca=trusted, host="localhost", tool=tool)))
+        for what, is_good, run in runs:
+            self.assertEqual(run.result().returncode == 0, is_good, (what, run.result()))
 
     def test_name_constraints_apply_to_hosts_and_not_to_users(self):
         ca = Authority(self.directory, "narrow", "-addext", "nameConstraints=critical,permitted;DNS:corp.example")

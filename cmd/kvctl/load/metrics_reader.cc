@@ -19,6 +19,8 @@
 #include <utility>
 
 #include "client/connection/address.h"
+#include "tls/files.h"
+#include "tls/signed_chain.h"
 #include "tls/system_cas.h"
 
 namespace kv::kvctl {
@@ -73,15 +75,22 @@ class Connection {
     return unavailable(std::strerror(error));
   }
 
+  Status trust(const std::string& ca_file) {
+    if (ca_file.empty()) return kv::tls::trust_system_cas(context_.get()) ? Status() : tls_error();
+    const auto cas = kv::tls::read_certificates(ca_file);
+    if (!cas.ok()) return cas.status();
+    kv::tls::trust(SSL_CTX_get_cert_store(context_.get()), *cas);
+    SSL_CTX_set_cert_verify_callback(context_.get(), kv::tls::verify_signed_chain, nullptr);
+    return {};
+  }
+
   Status secure(const std::string& host, const client::TlsOptions& tls) {
     context_.reset(SSL_CTX_new(TLS_client_method()));
     if (context_ == nullptr) return tls_error();
     SSL_CTX_set_min_proto_version(context_.get(), TLS1_2_VERSION);
     if (!tls.insecure_skip_verify) {
       SSL_CTX_set_verify(context_.get(), SSL_VERIFY_PEER, nullptr);
-      const bool loaded = tls.ca_file.empty() ? kv::tls::trust_system_cas(context_.get())
-                                              : SSL_CTX_load_verify_file(context_.get(), tls.ca_file.c_str()) == 1;
-      if (!loaded) return tls_error();
+      KV_RETURN_IF_ERROR(trust(tls.ca_file));
     }
     if (!tls.cert_file.empty() &&
         (SSL_CTX_use_certificate_chain_file(context_.get(), tls.cert_file.c_str()) != 1 ||

@@ -2,12 +2,13 @@
 
 #include <grpcpp/security/tls_certificate_verifier.h>
 #include <grpcpp/security/tls_credentials_options.h>
-#include <strings.h>
 
 #include <fstream>
 #include <functional>
 #include <string_view>
 #include <utility>
+
+#include "tls/server_check.h"
 
 namespace kv::client {
 namespace {
@@ -22,34 +23,36 @@ Status check_readable(const std::string& path, std::string_view what) {
   return Status(Code::kInvalidArgument, "can't read the " + std::string(what) + " from \"" + path + "\"");
 }
 
-// "m1.lan": a name in a domain of one label. gRPC accepts no wildcard for it; Go accepts "*.lan", and many private
-// networks have such certificates.
-bool has_short_domain(std::string_view host) {
-  const size_t dot = host.find('.');
-  const bool is_name = host.find_first_not_of("0123456789.") != host.npos && host.find(':') == host.npos;
-  return is_name && dot != host.npos && dot > 0 && dot + 1 < host.size() && host.find('.', dot + 1) == host.npos;
+// "host", "host:port", "[address]:port" or an address of IPv6, which may have a zone.
+std::string host_in(std::string_view target) {
+  if (target.starts_with('[')) {
+    target = target.substr(1, target.find(']') - 1);
+  } else if (const size_t colon = target.find(':'); colon == target.rfind(':')) {
+    target = target.substr(0, colon);
+  }
+  return std::string(target.substr(0, target.find('%')));
 }
 
-class ShortDomainVerifier final : public grpc::experimental::ExternalCertificateVerifier {
+// Judges a server as etcd's clients do. gRPC's own rules differ: it tries only one of two CAs with one name, accepts no
+// "*.lan", and takes a CN for a host name.
+class ServerVerifier final : public grpc::experimental::ExternalCertificateVerifier {
  public:
-  explicit ShortDomainVerifier(std::string host) : host_(std::move(host)) {}
+  // Without a `ca_file`, gRPC has checked the chain against the system's CAs.
+  explicit ServerVerifier(std::string ca_file) : ca_file_(std::move(ca_file)) {}
 
   bool Verify(grpc::experimental::TlsCustomVerificationCheckRequest* request, std::function<void(grpc::Status)>,
               grpc::Status* status) override {
-    const std::string wildcard = "*" + host_.substr(host_.find('.'));
-    *status = grpc::Status(grpc::StatusCode::UNAUTHENTICATED, "Hostname Verification Check failed.");
-    for (const grpc::string_ref& name : request->dns_names()) {
-      const std::string text(name.data(), name.size());
-      if (::strcasecmp(text.c_str(), host_.c_str()) == 0 || ::strcasecmp(text.c_str(), wildcard.c_str()) == 0) {
-        *status = grpc::Status::OK;
-      }
-    }
-    return true;
+    const auto view = [](grpc::string_ref text) { return std::string_view(text.data(), text.size()); };
+    const std::string_view chain = view(request->peer_cert_full_chain());
+    Status verdict = ca_file_.empty() ? Status() : tls::check_server_chain(chain, ca_file_);
+    if (verdict.ok()) verdict = tls::check_server_host(chain, host_in(view(request->target_name())));
+    *status = verdict.ok() ? grpc::Status::OK : grpc::Status(grpc::StatusCode::UNAUTHENTICATED, verdict.text());
+    return true;  // the answer is there
   }
   void Cancel(grpc::experimental::TlsCustomVerificationCheckRequest*) override {}
 
  private:
-  const std::string host_;
+  const std::string ca_file_;
 };
 
 }  // namespace
@@ -68,23 +71,22 @@ Result<Certificates> read_certificates(const TlsOptions& tls) {
                                                                                            tls.ca_file, kLookAtFilesS));
 }
 
-std::shared_ptr<grpc::ChannelCredentials> tls_credentials(const TlsOptions& tls, const Certificates& certificates,
-                                                          const std::string& host) {
+std::shared_ptr<grpc::ChannelCredentials> tls_credentials(const TlsOptions& tls, const Certificates& certificates) {
   using grpc::experimental::ExternalCertificateVerifier;
   grpc::experimental::TlsChannelCredentialsOptions options;
   if (certificates != nullptr) options.set_certificate_provider(certificates);
   if (!tls.cert_file.empty()) options.watch_identity_key_cert_pairs();
+  options.set_check_call_host(false);
   if (tls.insecure_skip_verify) {
     options.set_verify_server_certs(false);
-    options.set_check_call_host(false);
     options.set_certificate_verifier(std::make_shared<grpc::experimental::NoOpCertificateVerifier>());
     return grpc::experimental::TlsCredentials(options);
   }
-  if (!tls.ca_file.empty()) options.watch_root_certs();
-  if (has_short_domain(host)) {
-    options.set_check_call_host(false);
-    options.set_certificate_verifier(ExternalCertificateVerifier::Create<ShortDomainVerifier>(host));
+  if (!tls.ca_file.empty()) {
+    options.watch_root_certs();              // or gRPC would load the system's CAs
+    options.set_verify_server_certs(false);  // ServerVerifier does
   }
+  options.set_certificate_verifier(ExternalCertificateVerifier::Create<ServerVerifier>(tls.ca_file));
   return grpc::experimental::TlsCredentials(options);
 }
 

@@ -17,8 +17,7 @@ using Certificates = std::shared_ptr<grpc::experimental::CertificateProviderInte
 // The certificates that the options name; null if they name none. Fails if a file can't be read.
 Result<Certificates> read_certificates(const TlsOptions& tls);
 
-// For a connection to `host`, the name that the server's certificate must have.
-std::shared_ptr<grpc::ChannelCredentials> tls_credentials(const TlsOptions& tls, const Certificates& certificates,
-                                                          const std::string& host);
+// The server's certificate must be valid for the channel's target, or for the name that overrides it.
+std::shared_ptr<grpc::ChannelCredentials> tls_credentials(const TlsOptions& tls, const Certificates& certificates);
 
 }  // namespace kv::client

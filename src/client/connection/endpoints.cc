@@ -108,10 +108,7 @@ Result<std::unique_ptr<Endpoint>> Dialer::dial(std::string_view name) const {
   if (!address.ok()) return address.status();
 
   const bool tls = uses_tls(*address, options_.tls);
-  const std::string host = options_.tls.server_name.empty() ? address->target.substr(0, address->target.rfind(':'))
-                                                            : options_.tls.server_name;
-  const auto credentials =
-      tls ? tls_credentials(options_.tls, certificates_, host) : grpc::InsecureChannelCredentials();
+  const auto credentials = tls ? tls_credentials(options_.tls, certificates_) : grpc::InsecureChannelCredentials();
   grpc::ChannelArguments args = channel_arguments(options_);
   if (!address->authority.empty()) args.SetString(GRPC_ARG_DEFAULT_AUTHORITY, address->authority);
   if (tls && !options_.tls.server_name.empty()) args.SetSslTargetNameOverride(options_.tls.server_name);
