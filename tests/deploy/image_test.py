@@ -65,6 +65,11 @@ def check_volumes_of_etcd(into, env, root):
         split = subprocess.run([*into, "kvd", *flags, "--wal-dir=wal"], env=env, capture_output=True, text=True, timeout=60)
         assert "--wal-dir must be an absolute path" in split.stderr, split.stderr
         shutil.rmtree(root + volume)
+    os.makedirs(root + "/work/lost+found")
+    mounts.write_text("/dev/sdb /work ext4 rw 0 0\n")
+    for _ in range(2):  # as with `docker run --workdir`
+        with serving([*into, "--wd=/work"], env):
+            assert os.path.isdir(root + "/work/default.etcd/log") and not os.listdir(root + "/var/lib/kvd")
     os.makedirs(root + "/var/lib/etcd/certificates")  # its parent is not a volume
     mounts.write_text("/dev/sdb /var/lib/etcd/certificates ext4 rw 0 0\n")
     run([*into, "etcdutl", "snapshot", "restore", "/tmp/backup.db"], env=env)

@@ -65,6 +65,14 @@ bool is_on_volume(const std::string& path) {
   return false;
 }
 
+// As with `docker run --workdir`. A volume with other files may be meant for certificates or backups.
+bool works_in_empty_volume() {
+  std::error_code ignored;
+  std::vector<std::string> names;
+  return is_on_volume(fs::current_path(ignored)) && ::access(".", W_OK) == 0 && list_directory(".", &names).ok() &&
+         std::ranges::all_of(names, is_of_volume);
+}
+
 std::string told(const std::vector<std::string>& names) {
   std::string out;
   for (size_t i = 0; i < std::min(names.size(), kNamesTold); ++i) out += (i == 0 ? "" : ", ") + names[i];
@@ -280,7 +288,8 @@ std::string locate_data_directory(const std::string& given, const std::string& m
   if (given.empty() && fs::exists(of_etcd, ignored)) return of_etcd;
   // Our images work in their data directory. On other machines, /var/lib/etcd may belong to an unrelated etcd.
   const std::string volume = "/var/lib/etcd/", in_root = "/" + of_etcd;
-  if (!fs::equivalent(".", preset, ignored) && !fs::equivalent(".", volume, ignored)) return own;
+  if (!fs::equivalent(".", preset, ignored) && !fs::equivalent(".", volume, ignored))
+    return works_in_empty_volume() ? of_etcd : own;
   if (exists(volume + of_etcd)) return volume + of_etcd;
   if (has_data_of_etcd(in_root) || has_log(in_root) || (given.empty() && exists(in_root))) return in_root;
   if (exists(volume) && is_on_volume(volume + of_etcd)) return volume + of_etcd;

@@ -54,8 +54,8 @@ Status check_data_directory(const std::string& data_dir, const std::vector<std::
 // The data directory for the setting `given`, which may be empty. It falls back to KVD_DEFAULT_DATA_DIR, or else to "".
 //
 // etcd's default is NAME.etcd in the working directory, and its images work in /var/lib/etcd or in /. A volume that was
-// meant for those is used, unless kvd has data in its own place. Otherwise the member would start empty, without users,
-// and lose its writes with the container.
+// meant for those is used, unless kvd has data in its own place. So is an empty one that is the working directory.
+// Otherwise the member would start empty, without users, and lose its writes with the container.
 std::string locate_data_directory(const std::string& given, const std::string& member_name);
 
 }  // namespace kv::server
