@@ -34,6 +34,7 @@
 #include "accept/acceptor.h"
 #include "accept/by_origin.h"
 #include "accept/proxy_header.h"
+#include "base/free_memory.h"
 #include "base/log.h"
 #include "base/system/dns_service.h"
 #include "base/system/file_limit.h"
@@ -122,7 +123,7 @@ class Gateway {
         retry_delay_(setup.retry_delay_ms),
         only_get_(setup.only_get),
         names_clients_(setup.names_clients),
-        most_(std::min({setup.max_connections, connections_within_files(), connections_within_memory()})) {}
+        most_(std::min(setup.max_connections, connections_within_files())) {}
 
   void set_members(const std::vector<Member>& members) { members_ = std::make_shared<std::vector<Member>>(members); }
 
@@ -272,8 +273,20 @@ class Gateway {
     if (connection.member_ended) {
       client_ended.expires_at(std::min(client_ended.expiry(), steady_clock::now() + kLinger));
       co_await client_ended.async_wait(kAwait);
+      co_await until_sent(connection.client);
     }
     connection.close();
+  }
+
+  // A slow reader keeps its place, since SocketGuard has only a few for closed sockets. kUnreadMs ends one that stalls.
+  static awaitable<void> until_sent(tcp::socket& client) {
+    constexpr std::chrono::milliseconds kLongestPause{1000};
+    asio::steady_timer timer(client.get_executor());
+    for (std::chrono::milliseconds pause{10}; kv::would_keep_output(client.native_handle());
+         pause = std::min(2 * pause, kLongestPause)) {
+      timer.expires_after(pause);
+      co_await timer.async_wait(kAwait);
+    }
   }
 
   awaitable<void> serve_one_get(Connection& connection) {
@@ -288,7 +301,8 @@ class Gateway {
               timer.async_wait(kAwait));
     const size_t size = head.find(kEndOfHead);
     if (size == std::string::npos) co_return;
-    const std::string request = plain_get(head.substr(0, size));
+    std::string request = plain_get(head.substr(0, size));
+    kv::free_memory(head);  // a wait lasts long
     if (request.empty()) {
       co_await asio::async_write(client, asio::buffer(kRefusal), kAwait);
       // Closing with an unread body would reset the connection, and the client might lose the answer.
@@ -300,12 +314,16 @@ class Gateway {
     const bool connected = co_await dial_any(connection);
     if (!connected) co_return;
     co_await asio::async_write(member, asio::buffer(request), kAwait);
+    kv::free_memory(request);
     co_await (copy(member, client, connection.client_ticket) || discard(client));
+    error_code ignored;
+    client.shutdown(tcp::socket::shutdown_send, ignored);
+    co_await (until_sent(client) || discard(client));
   }
 
   // Until `from` ends.
   static awaitable<void> discard(tcp::socket& from) {
-    std::array<char, kPieceBytes> piece;
+    static std::array<char, kPieceBytes> piece;  // nothing reads it
     while (true) {
       const auto [error, size] = co_await from.async_read_some(asio::buffer(piece), kAwait);
       if (error) co_return;
@@ -421,7 +439,7 @@ struct GatewayFlags {
   std::string endpoints = "127.0.0.1:2379";
   std::string listen_addr = "127.0.0.1:23790";
   std::string retry_delay = "1m0s";
-  size_t max_connections = kGatewayConnections;
+  size_t max_connections = default_gateway_connections();
   std::string discovery_srv;
   std::string discovery_srv_name;
   std::string trusted_ca_file;
@@ -477,6 +495,11 @@ Status serve(const GatewayFlags& flags) {
 }
 
 }  // namespace
+
+size_t default_gateway_connections() {
+  constexpr size_t kMost = 15'000;                          // a member takes 16,384
+  return std::min(kMost, connections_within_memory() / 2);  // each has two sockets, and takes up to 60 KiB
+}
 
 Status run_gateway_during(const GatewaySetup& setup, const std::function<void(const SetEndpoints&)>& work) {
   asio::io_context io;

@@ -12,7 +12,8 @@
 
 namespace kvd {
 
-constexpr size_t kGatewayConnections = 15'000;  // a member takes 16,384
+// 15,000, or one for each 128 KiB of the machine or container.
+size_t default_gateway_connections();
 
 // Addresses are "host:port", or URLs.
 struct GatewaySetup {
@@ -22,7 +23,7 @@ struct GatewaySetup {
   bool names_clients = false;  // by the PROXY protocol; members must list the gateway in --trusted-proxies
   // Otherwise a member sees one host, so only the gateway can share connections fairly. It must be full before a member
   // is.
-  size_t max_connections = kGatewayConnections;
+  size_t max_connections = default_gateway_connections();
 };
 
 // Names the members that new connections go to. Clients wait until the first call.

@@ -6,25 +6,25 @@
 #include "base/system/file_limit.h"
 #include "base/system/machine_memory.h"
 #include "base/system/memory_brake.h"
+#include "base/system/socket_buffers.h"
 #include "kvd/settings/memory_plan.h"
 
 namespace kvd {
 
-using kv::SocketGuard;
-
 std::jthread guard_sockets(size_t budget_bytes) {
   const size_t machine = kv::machine_memory();
-  // By default, Linux slows down all TCP of the machine at a sixteenth of its memory.
-  const size_t most = budget_bytes != 0 ? std::max(budget_bytes, kLeastMemoryBudget) / 2
-                                        : std::max(kDefaultMemoryBudget / 2, machine / 20);
-  // They get what the process leaves, except for what can arrive between two looks.
+  // By default, Linux refuses more memory to all TCP of the host at about a tenth of it. That would hit the peers too.
+  const size_t most =
+      std::min(kv::host_memory() / 12, budget_bytes != 0 ? std::max(budget_bytes, kLeastMemoryBudget) : SIZE_MAX);
+  // They get most of what the process leaves. The rest is for the growth of both between two looks.
   const auto allowance = [machine, most](size_t sockets) {
-    const size_t taken = kv::resident_bytes() + sockets * SocketGuard::kEmptySocketBytes + machine / 16;
-    return std::min(most, std::max(machine - std::min(machine, taken), machine / 32));
+    const size_t taken = kv::resident_bytes() + sockets * kv::kEmptySocketBytes + machine / 16;
+    const size_t left = machine - std::min(machine, taken);
+    return std::min(most, std::max(left - left / 4, machine / 32));
   };
-  return SocketGuard::global().run({.allowance = allowance, .max_closed = kv::files_for_closed()});
+  return kv::SocketGuard::global().run({.allowance = allowance, .max_closed = kv::files_for_closed()});
 }
 
-size_t connections_within_memory() { return kv::machine_memory() / 16 / SocketGuard::kEmptySocketBytes; }
+size_t connections_within_memory() { return kv::machine_memory() / 16 / kv::kEmptySocketBytes; }
 
 }  // namespace kvd

@@ -17,11 +17,10 @@
 namespace kv {
 namespace {
 
-constexpr size_t kThrottledPart = 4;  // of the allowance
 constexpr unsigned kThrottledUnsentBytes = 32 << 10;
 constexpr int64_t kThrottledMs = 10'000;
 constexpr size_t kPacketBytes = 1 << 10;  // what the kernel adds to a write
-constexpr size_t kOrphanBytes = 2 * SocketGuard::kEmptySocketBytes;
+constexpr size_t kOrphansPart = 16;       // of the allowance; they can't be reset later
 constexpr unsigned kClosedStallMs = 60'000;
 
 Counter& socket_resets() {
@@ -31,13 +30,9 @@ Counter& socket_resets() {
   return counter;
 }
 
-size_t weight_of(size_t bytes, SocketGuard::Standing standing, int64_t quiet_ms) {
-  constexpr int64_t kStillMs = 250;
-  constexpr size_t kFactor = 8;
-  if (quiet_ms > kStillMs) bytes *= kFactor;
-  if (standing != SocketGuard::Standing::kPriority) bytes *= kFactor;
-  if (standing == SocketGuard::Standing::kStranger) bytes *= kFactor;
-  return bytes;
+void reset_for_room(int socket) {
+  reset_connection(socket);
+  socket_resets().add();
 }
 
 // About the least time in which the network can deliver `bytes`.
@@ -56,7 +51,7 @@ SocketGuard::Ticket::Ticket(SocketGuard& guard, int socket, const IpAddress& cli
   socket_ = socket;
   guard.add(socket, client);
   // It has been receiving while it waited to be accepted.
-  guard.expect(kOrphanBytes + buffered_bytes(socket));
+  guard.expect(kEmptySocketBytes + buffered_bytes(socket));
 }
 
 SocketGuard::Ticket& SocketGuard::Ticket::operator=(Ticket&& other) noexcept {
@@ -85,8 +80,8 @@ void SocketGuard::Ticket::end() {
   if (guard == nullptr) return;
   const Socket was = guard->remove(socket_);
   if (would_keep_output(socket_)) return guard->keep_closed(socket_, was.client);
-  // Even an empty socket stays for a minute, if its peer does not acknowledge the end.
-  if (guard->has_many_orphans_) reset_connection(socket_);
+  guard->expect(kOrphanBytes * kOrphansPart / 2);  // a wave of closes must be noticed
+  guard->let_go(socket_);
 }
 
 void SocketGuard::Ticket::drop() {
@@ -99,7 +94,8 @@ void SocketGuard::Ticket::drop() {
 void SocketGuard::add(int socket, const IpAddress& client) {
   Shard& shard = shard_of(socket);
   const std::lock_guard lock(shard.mutex);
-  shard.sockets.insert_or_assign(socket, Socket{.client = client, .number = ++last_number_});
+  shard.sockets.insert_or_assign(
+      socket, Socket{.client = client, .number = ++last_number_, .still_since_ms = Clock::system().monotonic_ms()});
   ++sockets_;
   if (throttles_) limit_unsent(socket, kThrottledUnsentBytes);
 }
@@ -115,19 +111,41 @@ template <typename Visit>
 void SocketGuard::for_each_socket(Visit visit) {
   for (Shard& shard : shards_) {
     const std::lock_guard lock(shard.mutex);
-    for (const auto& [descriptor, socket] : shard.sockets) visit(descriptor, socket);
+    for (auto& [descriptor, socket] : shard.sockets) visit(descriptor, socket);
   }
 }
 
-template <typename Use>
-void SocketGuard::with_socket(const Holder& holder, Use use) {
+void SocketGuard::reset(const Holder& holder) {
   Shard& shard = shard_of(holder.descriptor);
   const std::lock_guard lock(shard.mutex);
   const auto found = shard.sockets.find(holder.descriptor);
-  if (found != shard.sockets.end() && found->second.number == holder.socket.number) use(holder.descriptor);
+  if (found != shard.sockets.end() && found->second.number == holder.socket.number) reset_for_room(holder.descriptor);
 }
 
 // ---- Looks
+
+size_t SocketGuard::Socket::measure(int descriptor, int64_t now_ms) {
+  constexpr uint64_t kStepBytes = 32 << 10;  // a few bytes now and then are no progress
+  const size_t bytes = buffered_bytes(descriptor);
+  if (bytes < kStepBytes / 4) {
+    still_since_ms = now_ms;
+  } else if (const uint64_t moved = kv::moved_bytes(descriptor); moved >= moved_bytes + kStepBytes) {
+    moved_bytes = moved;
+    still_since_ms = now_ms;
+  }
+  return bytes;
+}
+
+// Time counts most. Otherwise a large answer on its way would go before thousands of small hoarders.
+size_t SocketGuard::Socket::weight(size_t bytes, int64_t now_ms) const {
+  constexpr int64_t kTickMs = 100, kLongestMs = 3000;
+  constexpr size_t kFactor = 8;
+  const auto ticks = static_cast<size_t>(1 + std::clamp<int64_t>(now_ms - still_since_ms, 0, kLongestMs) / kTickMs);
+  const size_t of_standing = standing == Standing::kPriority ? 1
+                             : standing == Standing::kUser   ? kFactor
+                                                             : kFactor * kFactor;
+  return bytes * ticks * ticks * of_standing;
+}
 
 SocketGuard& SocketGuard::global() {
   static auto* const guard = new SocketGuard;  // tickets may end while the process exits
@@ -163,18 +181,20 @@ void SocketGuard::expect(size_t bytes) {
 size_t SocketGuard::look() {
   const size_t allowance = options_.allowance(sockets_);
   const std::optional<MachineTcp> machine = machine_tcp();
-  has_many_orphans_ = machine && machine->orphans * kOrphanBytes > allowance / 2;
+  has_many_orphans_ = machine && machine->closed_bytes > allowance / kOrphansPart;
   // A system call for each socket is needed only if the whole machine holds much.
+  const size_t throttle_bytes = allowance - allowance / 4;
   size_t bytes = machine ? machine->buffered_bytes : SIZE_MAX;
   std::vector<Holder> holders;
-  if (bytes > allowance / kThrottledPart) {
+  if (bytes > throttle_bytes) {
     bytes = 0;
-    for_each_socket([&](int descriptor, const Socket& socket) {
-      if (const size_t own = buffered_bytes(descriptor); own > 0)
+    const int64_t now_ms = Clock::system().monotonic_ms();
+    for_each_socket([&](int descriptor, Socket& socket) {
+      if (const size_t own = socket.measure(descriptor, now_ms); own > 0)
         bytes += holders.emplace_back(Holder{descriptor, socket, own}).bytes;
     });
   }
-  throttle(bytes > allowance / kThrottledPart);
+  throttle(bytes > throttle_bytes);
   if (bytes > allowance) bytes = reset_heaviest(holders, bytes, allowance);
   const size_t left = allowance - std::min(allowance, bytes);
   credit_bytes_ = static_cast<int64_t>(std::max(left / 4, allowance / 16));
@@ -193,19 +213,14 @@ void SocketGuard::throttle(bool is_needed) {
 size_t SocketGuard::reset_heaviest(std::vector<Holder>& holders, size_t bytes, size_t allowance) {
   std::vector<HeaviestFirst<Holder>::Item> items;
   items.reserve(holders.size());
-  for (Holder& one : holders) {
-    with_socket(one, [&](int descriptor) {
-      items.push_back(
-          {&one, one.socket.client.origin(), weight_of(one.bytes, one.socket.standing, quiet_ms(descriptor))});
-    });
-  }
+  const int64_t now_ms = Clock::system().monotonic_ms();
+  for (Holder& one : holders) items.push_back({&one, one.socket.client.origin(), one.socket.weight(one.bytes, now_ms)});
   HeaviestFirst<Holder> order(items);
   while (bytes > allowance - allowance / 8) {
     const Holder* const heaviest = order.take();
     if (heaviest == nullptr) break;
     bytes -= heaviest->bytes;
-    with_socket(*heaviest, reset_connection);
-    socket_resets().add();
+    reset(*heaviest);
     static LogLimit limit;
     if (const auto suppressed = limit.next())
       log_warning("the kernel's buffers of sockets are full: resetting a connection of the host that holds the most",
@@ -223,11 +238,11 @@ void SocketGuard::keep_closed(int socket, const IpAddress& client) {
   const std::lock_guard lock(closed_mutex_);
   if (!closed_.empty() && closed_.size() >= options_.max_closed) {
     const int goes = closed_.take_first_to_go(client.origin());
-    if (would_keep_output(goes)) reset_connection(goes);
+    if (would_keep_output(goes)) reset_for_room(goes);
     close_kept(goes);
   }
   const int kept = options_.max_closed > 0 ? ::fcntl(socket, F_DUPFD_CLOEXEC, 0) : -1;
-  if (kept < 0) return reset_connection(socket);
+  if (kept < 0) return reset_for_room(socket);
   // As after close(): the peer gets the end of the output, and a reset if it sends more.
   (void)::shutdown(kept, SHUT_RDWR);
   limit_stall(kept, kClosedStallMs);
@@ -236,8 +251,14 @@ void SocketGuard::keep_closed(int socket, const IpAddress& client) {
   has_closed_.notify_one();
 }
 
+// Even without output, a closed socket stays for a minute if its peer does not acknowledge the end.
+void SocketGuard::let_go(int socket) const {
+  if (has_many_orphans_ || has_buffered_input(socket)) reset_connection(socket);
+}
+
 void SocketGuard::close_kept(int socket) {
   remove(socket);
+  let_go(socket);
   ::close(socket);
 }
 

@@ -3,8 +3,8 @@
 //
 // The guard measures all sockets that have a ticket, and does nothing while they hold little. Otherwise:
 //
-// 1. Above a quarter of their allowance, sockets take only a little unsent output. The rest stays in the process, where
-//    its owner counts it, or is not made yet.
+// 1. Above three quarters of their allowance, sockets take only a little unsent output. The rest stays in the process,
+//    where its owner counts it, or is not made yet.
 // 2. Above the allowance, connections are reset in the order of HeaviestFirst. Those that stand still weigh more, and
 //    those of users and priority clients less.
 //
@@ -35,9 +35,6 @@ namespace kv {
 // Any thread.
 class SocketGuard {
  public:
-  // What the kernel takes for a socket without any data, about.
-  static constexpr size_t kEmptySocketBytes = 4 << 10;
-
   struct Options {
     // The bytes that the sockets may buffer now, given their number. Called at each look, from any thread.
     std::function<size_t(size_t sockets)> allowance;
@@ -85,7 +82,13 @@ class SocketGuard {
   struct Socket {
     IpAddress client;
     uint64_t number;  // descriptors are reused
+    int64_t still_since_ms;    // when a look last saw it empty, or saw that it had moved on
+    uint64_t moved_bytes = 0;  // by then
     Standing standing = Standing::kStranger;
+
+    // Returns what it holds.
+    size_t measure(int descriptor, int64_t now_ms);
+    size_t weight(size_t bytes, int64_t now_ms) const;
   };
   // A look locks one at a time, so it hardly delays connections that come and go.
   struct Shard {
@@ -104,8 +107,7 @@ class SocketGuard {
   template <typename Visit>
   void for_each_socket(Visit visit);
   // Unless it has been closed meanwhile.
-  template <typename Use>
-  void with_socket(const Holder& holder, Use use);
+  void reset(const Holder& holder);
 
   // The sockets may have grown by `bytes`.
   void expect(size_t bytes);
@@ -116,6 +118,7 @@ class SocketGuard {
   size_t reset_heaviest(std::vector<Holder>& holders, size_t bytes, size_t allowance);
 
   void keep_closed(int socket, const IpAddress& client);
+  void let_go(int socket) const;  // that is about to be closed
   void close_kept(int socket);
   void pause(const std::stop_token& stop, std::chrono::milliseconds time);
 

@@ -2,9 +2,13 @@
 #include "accept/socket_guard.h"
 
 #include <gtest/gtest.h>
+#include <linux/filter.h>
 
+#include <algorithm>
 #include <boost/asio/ip/tcp.hpp>
 #include <boost/asio/read.hpp>
+#include <cstdio>
+#include <fstream>
 #include <list>
 #include <string>
 
@@ -53,7 +57,7 @@ class SocketGuardTest : public ::testing::Test {
 
   Link& connect(const std::string& client) {
     Link& link = links_.emplace_back(Link{tcp::socket(context_, tcp::v4()), tcp::socket(context_)});
-    link.client.set_option(tcp::socket::receive_buffer_size(32 << 10));
+    link.client.set_option(tcp::socket::receive_buffer_size(64 << 10));
     link.client.connect(listener_.local_endpoint());
     listener_.accept(link.server);
     link.server.non_blocking(true);
@@ -100,7 +104,8 @@ class SocketGuardTest : public ::testing::Test {
 TEST_F(SocketGuardTest, Sockets_take_little_unsent_output_while_they_hold_much) {
   Link& early = connect("10.0.1.1");
   const size_t usual = filled("10.0.2.1").written;
-  allow(3 * usual);
+  allow(held_bytes() * 13 / 10);
+  allow(kPlenty);  // the limit stays for some seconds
   early.fill();
   EXPECT_LT(early.written, usual / 2);
   EXPECT_LT(filled("10.0.3.1").written, usual / 2);
@@ -131,8 +136,8 @@ TEST_F(SocketGuardTest, Strangers_give_way_before_users_and_those_before_priorit
   Link& stranger = connect("10.0.3.1");
   priority.ticket.set_standing(SocketGuard::Standing::kPriority);
   user.ticket.set_standing(SocketGuard::Standing::kUser);
-  stranger.fill(200 << 10);
-  user.fill(270 << 10);
+  stranger.fill(350 << 10);
+  user.fill(420 << 10);
   priority.fill();
   allow(held_bytes() - (32 << 10));
   EXPECT_TRUE(comes_true([&] { return stranger.is_reset(); }));
@@ -140,6 +145,23 @@ TEST_F(SocketGuardTest, Strangers_give_way_before_users_and_those_before_priorit
   allow(held_bytes() - (32 << 10));
   EXPECT_TRUE(comes_true([&] { return user.is_reset(); }));
   EXPECT_FALSE(priority.is_reset());
+}
+
+TEST_F(SocketGuardTest, A_large_answer_on_its_way_outlasts_small_ones_that_only_trickle) {
+  for (int i = 0; i < 10; ++i) filled("10.0." + std::to_string(i) + ".1", 250 << 10);
+  allow(held_bytes() * 5 / 4);
+  // Time must pass here: it is what the guard judges by.
+  for (int round = 0; round < 15; ++round) {
+    for (Link& link : links_) link.client.write_some(boost::asio::buffer("x", 1));
+    std::this_thread::sleep_for(std::chrono::milliseconds(200));
+  }
+  allow(kPlenty);
+  Link& honest = connect("10.1.0.1");
+  limit_unsent(honest.server.native_handle(), 0);
+  honest.fill();
+  allow(held_bytes() - (32 << 10));
+  EXPECT_TRUE(comes_true([&] { return std::ranges::any_of(links_, &Link::is_reset); }));
+  EXPECT_FALSE(honest.is_reset());
 }
 
 TEST_F(SocketGuardTest, Unread_input_counts_and_is_freed) {
@@ -162,7 +184,7 @@ TEST_F(SocketGuardTest, A_closed_socket_delivers_its_output_and_is_then_let_go) 
 TEST_F(SocketGuardTest, A_closed_socket_still_counts) {
   Link& link = filled("10.0.1.1");
   link.close();
-  allow(link.written / 2);
+  allow(link.written / 4);
   EXPECT_TRUE(comes_true([&] { return link.is_reset(); }));
 }
 
@@ -175,6 +197,26 @@ TEST_F(SocketGuardTest, Of_too_many_closed_sockets_the_host_with_most_loses_its_
   EXPECT_TRUE(comes_true([&] { return oldest.is_reset(); }));
   EXPECT_EQ(links_.back().read_all(), links_.back().written);
   EXPECT_EQ(modest.read_all(), modest.written);
+}
+
+TEST_F(SocketGuardTest, Closed_sockets_whose_peers_are_deaf_do_not_pile_up) {
+  allow(4 << 20);
+  sock_filter drop_all{BPF_RET | BPF_K, 0, 0, 0};
+  const sock_fprog firewall{1, &drop_all};
+  for (int i = 0; i < 300; ++i) {
+    Link& link = connect("10.0.1.1");
+    ASSERT_EQ(::setsockopt(link.client.native_handle(), SOL_SOCKET, SO_ATTACH_FILTER, &firewall, sizeof firewall), 0);
+    link.close();
+  }
+  size_t orphans = 0;
+  std::ifstream sockets("/proc/net/tcp");
+  for (std::string line; std::getline(sockets, line);) {
+    constexpr unsigned kFinWait1 = 4;
+    unsigned port = 0, state = 0;
+    std::sscanf(line.c_str(), "%*u: %*x:%x %*x:%*x %x", &port, &state);
+    orphans += port == listener_.local_endpoint().port() && state == kFinWait1;
+  }
+  EXPECT_LT(orphans, 100);
 }
 
 TEST_F(SocketGuardTest, A_socket_without_its_ticket_is_left_alone) {

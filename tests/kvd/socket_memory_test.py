@@ -6,15 +6,18 @@ usage: socket_memory_test.py KVD
 import contextlib
 import json
 import os
+import pathlib
 import resource
 import socket
+import struct
 import subprocess
 import unittest
 
 from kvd_process import b64, free_port, until
-from one_member import BUDGET_MIB, LARGE, OneMember
+from one_member import BUDGET_MIB, KVD, LARGE, OneMember
 
 CONTAINER_MIB = 256
+FEW_FILES = 1024
 METRICS = b"GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n"
 BIG = json.dumps({"key": b64("/big")}).encode()
 LAST_ANSWER = b"POST /v3/kv/range HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%s" % (len(BIG), BIG)
@@ -30,9 +33,14 @@ def queued_mib(port, towards=None):
     return sum(queued.values()) >> 20
 
 
+def value_in(client):
+    with client.makefile("rb") as answer:
+        return json.loads(answer.read().partition(b"\r\n\r\n")[2])["kvs"][0]["value"]
+
+
 class SocketCase(OneMember):
     # The list of sockets is no snapshot, and kvd needs a moment to notice what has arrived.
-    MOST_MIB = BUDGET_MIB // 2 * 3 // 2
+    MOST_MIB = BUDGET_MIB * 5 // 4
 
     @classmethod
     def setUpClass(cls):
@@ -103,11 +111,54 @@ class Member(SocketCase):
         files = len(os.listdir(self.proc / "fd"))
         client = self.connect(0, self.member.client)
         client.sendall(LAST_ANSWER)
-        client.recv(1, socket.MSG_PEEK)
+        until(lambda: queued_mib(self.member.client) > 0, what="the answer")
+        client.shutdown(socket.SHUT_WR)
         until(lambda: self.metric("\nkvd_client_connections") == 1, what="the close")
-        with client.makefile("rb") as answer:
-            self.assertEqual(json.loads(answer.read().partition(b"\r\n\r\n")[2])["kvs"][0]["value"], b64(LARGE))
+        self.assertEqual(value_in(client), b64(LARGE))
         until(lambda: len(os.listdir(self.proc / "fd")) <= files, what="the end of its socket")
+
+    def test_a_closed_socket_keeps_no_input_that_is_out_of_order(self):
+        try:
+            raw = self.enterContext(socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_TCP))
+        except PermissionError:
+            self.skipTest("a raw socket is not allowed here")
+        client = self.enterContext(socket.create_connection(("127.0.0.1", self.member.peer), 60))
+        ports = client.getsockname()[1], self.member.peer
+        raw.settimeout(60)
+        while True:  # until the member's SYN and ACK, which has both sequence numbers
+            packet = raw.recv(100)[20:]
+            if struct.unpack(">HH", packet[:4]) == ports[::-1]:
+                break
+        of_member, of_client = struct.unpack(">II", packet[4:12])
+        head = struct.pack(">HHIIBBHHH", *ports, (of_client + 1000) % 2**32, (of_member + 1) % 2**32, 5 << 4, 0x10, 1000, 0, 0)
+        data = bytes(20_000)
+        summed = socket.inet_aton("127.0.0.1") * 2 + struct.pack(">HH", socket.IPPROTO_TCP, len(head + data)) + head
+        checksum = -sum(struct.unpack(">16H", summed)) % 0xFFFF
+        raw.sendto(head[:16] + struct.pack(">H", checksum) + head[18:] + data, ("127.0.0.1", 0))
+        client.sendall(b"x" * 40)  # no hello, so the member closes
+        self.assertRaises(ConnectionResetError, client.recv, 1)
+
+
+class WithFewFiles(SocketCase):
+    def program(self, directory):
+        script = pathlib.Path(directory, "kvd")
+        script.write_text(f"#!/bin/sh\nulimit -n {FEW_FILES} && exec '{KVD}' \"$@\"\n")
+        script.chmod(0o700)
+        return script
+
+    def test_slow_readers_of_last_answers_are_not_cut_off_by_their_number(self):
+        self.member.put("/big", LARGE[:100_000], timeout=60)
+        readers = [self.connect(number, self.member.client) for number in range(FEW_FILES // 16)]
+        for client in readers:
+            client.sendall(LAST_ANSWER)
+            client.recv(1, socket.MSG_PEEK)
+        # Its close shows that the time to linger is over for those before it.
+        last = self.connect(0, self.member.client)
+        last.sendall(METRICS.replace(b"metrics", b"version").replace(b"x\r", b"x\r\nConnection: close\r"))
+        last.recv(1000)
+        until(lambda: self.metric("\nkvd_client_connections") <= len(readers) + 1, what="the close")
+        for client in readers:
+            self.assertEqual(value_in(client), b64(LARGE[:100_000]))
 
 
 class InAContainer(SocketCase):

@@ -285,10 +285,10 @@ class UdpListener : public std::enable_shared_from_this<UdpListener> {
 // One question after the other, each with its length in front.
 class TcpConnection : public std::enable_shared_from_this<TcpConnection> {
  public:
-  TcpConnection(tcp::socket socket, const IpAddress& client, Answers& answers)
+  TcpConnection(tcp::socket socket, SocketGuard::Ticket ticket, const Origin& origin, Answers& answers)
       : socket_(std::move(socket)),
-        ticket_(SocketGuard::global(), socket_.native_handle(), client),
-        origin_(client.origin()),
+        ticket_(std::move(ticket)),
+        origin_(origin),
         timer_(socket_.get_executor()),
         answers_(answers) {}
 
@@ -378,11 +378,12 @@ class TcpListener : public std::enable_shared_from_this<TcpListener> {
     error_code error;
     const tcp::endpoint client = socket.remote_endpoint(error);
     if (error) return;
+    // Also for one that is refused: the kernel may keep it after the close.
+    SocketGuard::Ticket ticket(SocketGuard::global(), socket.native_handle(), *IpAddress::of(*client.data()));
     const Origin origin = origin_of(*client.data());
     std::erase_if(admitted_, [](const Admitted& one) { return one.connection.expired(); });
     if (admitted_.size() >= kMaxConnections && !make_room_for(origin)) return;
-    const auto connection =
-        std::make_shared<TcpConnection>(std::move(socket), *IpAddress::of(*client.data()), answers_);
+    const auto connection = std::make_shared<TcpConnection>(std::move(socket), std::move(ticket), origin, answers_);
     admitted_.push_back({origin, connection});
     connection->read();
   }

@@ -19,6 +19,7 @@ constexpr std::string_view kPreface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 constexpr size_t kFirstReadBytes = 4 << 10;
 constexpr size_t kManyUnheard = 16;  // of one network
 constexpr int64_t kLingerMs = 1000;
+constexpr ptrdiff_t kWithoutSessionBytes = 4 << 10;
 constexpr size_t kLingerBytes = 4 << 20;
 constexpr size_t kKeepBytes = 16 << 10;                // capacity that an idle connection may keep
 constexpr auto kSlice = std::chrono::milliseconds(1);  // for reading, or writing, before it is the others' turn
@@ -326,6 +327,8 @@ void Connection::linger() {
   if (input_ended_) return close();
   session_->disconnected();
   state_ = State::kLingering;
+  lingers_since_ms_ = thread_.now_ms();
+  memory_.add(kWithoutSessionBytes);
   free_session_soon();
   socket_->shutdown_write();
   thread_.timers().set(*this, thread_.now_ms() + kLingerMs);
@@ -335,7 +338,11 @@ void Connection::linger() {
 void Connection::on_timer() {
   // Its first request has arrived, and it is the server that is late.
   const bool waits_for_turn = state_ == State::kSniffing && !handshaking_ && in_line();
-  waits_for_turn ? thread_.timers().set(*this, thread_.now_ms() + kLingerMs) : close();
+  // A slow reader keeps its place, since SocketGuard has only a few for closed sockets. Relief does not see it.
+  const bool is_being_read = state_ == State::kLingering && !draining_ && !core_->memory.is_short() &&
+                             thread_.now_ms() - lingers_since_ms_ < core_->options.stall_timeout_ms &&
+                             socket_->has_output();
+  waits_for_turn || is_being_read ? thread_.timers().set(*this, thread_.now_ms() + kLingerMs) : close();
 }
 
 void Connection::close() {

@@ -145,6 +145,7 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   std::string unsent_;    // what the socket did not accept
   MemoryAccount memory_;  // of these two, and of the socket
   size_t lingered_bytes_ = 0;
+  int64_t lingers_since_ms_ = 0;
   const int64_t opened_ms_;
   int64_t last_moved_ms_;                             // when a byte was last received or sent
   int64_t making_since_ms_ = 0, making_seen_ms_ = 0;  // see slow_making_bytes()

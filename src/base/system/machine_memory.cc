@@ -42,10 +42,13 @@ size_t least_limit(const std::string& root, std::string group, const std::string
 
 }  // namespace
 
-size_t machine_memory() {
+size_t host_memory() {
   const long pages = ::sysconf(_SC_PHYS_PAGES), page = ::sysconf(_SC_PAGESIZE);
-  const size_t all = pages > 0 && page > 0 ? static_cast<size_t>(pages) * static_cast<size_t>(page) : SIZE_MAX;
-  return std::min({all, least_limit("/sys/fs/cgroup", own_group(""), "memory.max"),
+  return pages > 0 && page > 0 ? static_cast<size_t>(pages) * static_cast<size_t>(page) : SIZE_MAX;
+}
+
+size_t machine_memory() {
+  return std::min({host_memory(), least_limit("/sys/fs/cgroup", own_group(""), "memory.max"),
                    least_limit("/sys/fs/cgroup/memory", own_group("memory"), "memory.limit_in_bytes")});
 }
 

@@ -8,4 +8,7 @@ namespace kv {
 // The machine's memory, or the container's part of it (the smallest limit of the cgroups above this process).
 size_t machine_memory();
 
+// The whole machine's, even in a container.
+size_t host_memory();
+
 }  // namespace kv

@@ -3,8 +3,8 @@
 #include <fcntl.h>
 #include <linux/sock_diag.h>
 #include <linux/sockios.h>
+#include <linux/tcp.h>
 #include <netinet/in.h>
-#include <netinet/tcp.h>
 #include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -16,6 +16,8 @@
 
 namespace kv {
 namespace {
+
+constexpr size_t kTimeWaitBytes = 300;  // measured
 
 std::array<uint32_t, SK_MEMINFO_VARS> memory_of(int socket) {
   std::array<uint32_t, SK_MEMINFO_VARS> info{};
@@ -39,11 +41,13 @@ bool would_keep_output(int socket) {
   return ::ioctl(socket, SIOCINQ, &unread) == 0 && unread == 0;
 }
 
-int64_t quiet_ms(int socket) {
+bool has_buffered_input(int socket) { return memory_of(socket)[SK_MEMINFO_RMEM_ALLOC] > 0; }
+
+uint64_t moved_bytes(int socket) {
   tcp_info info{};
   socklen_t size = sizeof info;
   (void)::getsockopt(socket, IPPROTO_TCP, TCP_INFO, &info, &size);
-  return std::min(info.tcpi_last_data_sent, info.tcpi_last_data_recv);
+  return info.tcpi_bytes_acked + info.tcpi_bytes_received;
 }
 
 void limit_unsent(int socket, unsigned bytes) {
@@ -62,12 +66,14 @@ std::optional<MachineTcp> machine_tcp() {
   static const int file = ::open("/proc/self/net/sockstat", O_RDONLY | O_CLOEXEC);
   char text[512] = {};
   const char* const line = ::pread(file, text, sizeof text - 1, 0) > 0 ? std::strstr(text, "TCP:") : nullptr;
-  size_t orphans = 0, pages = 0;
-  if (line == nullptr || std::sscanf(line, "TCP: inuse %*u orphan %zu tw %*u alloc %*u mem %zu", &orphans, &pages) != 2)
+  size_t orphans = 0, time_waits = 0, pages = 0;
+  if (line == nullptr ||
+      std::sscanf(line, "TCP: inuse %*u orphan %zu tw %zu alloc %*u mem %zu", &orphans, &time_waits, &pages) != 3)
     return std::nullopt;
   // Each core reports its pages only in steps (net.core.mem_pcpu_rsv).
   static const size_t unreported_bytes = static_cast<size_t>(::sysconf(_SC_NPROCESSORS_CONF)) << 20;
-  return MachineTcp{pages * static_cast<size_t>(::sysconf(_SC_PAGESIZE)) + unreported_bytes, orphans};
+  return MachineTcp{pages * static_cast<size_t>(::sysconf(_SC_PAGESIZE)) + unreported_bytes,
+                    orphans * kOrphanBytes + time_waits * kTimeWaitBytes};
 }
 
 }  // namespace kv

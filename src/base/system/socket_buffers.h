@@ -7,6 +7,11 @@
 
 namespace kv {
 
+// What the kernel takes for a socket without any data, about.
+inline constexpr size_t kEmptySocketBytes = 4 << 10;
+// The same for a closed one whose end is not acknowledged yet.
+inline constexpr size_t kOrphanBytes = 8 << 10;
+
 // The memory of its queues in both directions; 0 if that can't be read.
 size_t buffered_bytes(int socket);
 
@@ -14,8 +19,11 @@ size_t buffered_bytes(int socket);
 // close() then resets the connection.
 bool would_keep_output(int socket);
 
-// For how long no data has been sent or received.
-int64_t quiet_ms(int socket);
+// Whether input waits. The part behind a gap in the sequence numbers can't be read, and close() does not free it.
+bool has_buffered_input(int socket);
+
+// All that the peer has acknowledged, and all that has arrived in order.
+uint64_t moved_bytes(int socket);
 
 // The socket takes no more output while `bytes` of it wait to be sent. 0: the system's default. The data in flight is
 // not limited, so a distant reader is as fast as before.
@@ -29,7 +37,7 @@ void reset_connection(int socket);
 
 struct MachineTcp {
   size_t buffered_bytes;  // at most, of all processes and network namespaces
-  size_t orphans;         // closed sockets that still wait for their peer
+  size_t closed_bytes;    // about, of sockets that were closed: they wait for their peer, or are in TIME_WAIT
 };
 // nullopt if it can't be read. It keeps one file open.
 std::optional<MachineTcp> machine_tcp();

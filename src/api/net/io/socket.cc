@@ -10,6 +10,7 @@
 #include <cstring>
 #include <utility>
 
+#include "base/system/socket_buffers.h"
 #include "base/system/tcp_keepalive.h"
 #include "tls/context.h"
 #include "tls/refusals.h"
@@ -63,6 +64,7 @@ class PlainSocket : public Socket {
 
   bool peer_has_closed() override { return has_event(POLLRDHUP); }
   bool has_input() override { return has_event(POLLIN); }
+  bool has_output() override { return would_keep_output(socket_.native_handle()); }
 
   void shutdown_write() override {
     error_code ignored;
@@ -231,6 +233,7 @@ class EitherSocket final : public Socket {
   void wait_writable(Ready ready) override { socket_->wait_writable(std::move(ready)); }
   bool peer_has_closed() override { return socket_->peer_has_closed(); }
   bool has_input() override { return socket_->has_input(); }
+  bool has_output() override { return socket_->has_output(); }
   void shutdown_write() override { socket_->shutdown_write(); }
   void close() override { socket_->close(); }
   void set_standing(SocketGuard::Standing standing) override { socket_->set_standing(standing); }

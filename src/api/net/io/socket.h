@@ -48,6 +48,9 @@ class Socket {
   // Whether a read would find something, by the same system call.
   virtual bool has_input() { return false; }
 
+  // Whether the kernel has output that the peer has not taken yet. It costs a system call.
+  virtual bool has_output() { return false; }
+
   // Ends the output: the peer reads an end of file. What the peer sends can still be read.
   virtual void shutdown_write() = 0;
   virtual void close() = 0;
