@@ -67,7 +67,7 @@ Result<std::vector<X509Ptr>> parse_certificates(std::string_view pem) {
   const BioPtr bio = memory_of(pem.empty() ? "" : pem);  // OpenSSL refuses a null pointer
   ERR_clear_error();
   std::vector<X509Ptr> all;
-  while (X509* const one = PEM_read_bio_X509(bio.get(), nullptr, no_passphrase, nullptr)) all.emplace_back(one);
+  while (X509* const one = PEM_read_bio_X509_AUX(bio.get(), nullptr, no_passphrase, nullptr)) all.emplace_back(one);
   if (!is_end_of_pem()) return invalid_argument(openssl_error());
   if (all.empty()) return invalid_argument("contains no certificate in PEM");
   return all;

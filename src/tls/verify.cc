@@ -28,11 +28,11 @@ bool is_allowed(const Rules& rules, X509* certificate) {
                      [certificate](const std::string& host) { return is_for_host(certificate, host); });
 }
 
-// OpenSSL accepts a wildcard only above two more labels. Go, and so etcd, accepts "*.lan" for "m1.lan" as well, and
-// many private networks have such a domain.
+// OpenSSL accepts a wildcard only above two more labels, and for no name with an underscore. Go, and so etcd, accepts
+// "*.lan" for "m_1.lan" as well, and many private networks have such names.
 bool has_wildcard_for(const X509* certificate, std::string_view host) {
   const size_t dot = host.find('.');
-  if (dot == 0 || dot == host.npos || host.find('.', dot + 1) != host.npos) return false;
+  if (dot == 0 || dot == host.npos) return false;
   const std::string wanted = "*" + std::string(host.substr(dot));
   const GeneralNamesPtr names(
       static_cast<GENERAL_NAMES*>(X509_get_ext_d2i(certificate, NID_subject_alt_name, nullptr, nullptr)));
@@ -71,7 +71,9 @@ std::string common_name(const X509* certificate) {
 
 bool is_for_host(X509* certificate, const std::string& name) {
   const std::string host = name.size() > 1 && name.ends_with('.') ? name.substr(0, name.size() - 1) : name;
-  if (X509_check_ip_asc(certificate, host.c_str(), 0) == 1) return true;
+  constexpr int kNoAddress = -2;
+  if (const int as_address = X509_check_ip_asc(certificate, host.c_str(), 0); as_address != kNoAddress)
+    return as_address == 1;
   constexpr unsigned kFlags = X509_CHECK_FLAG_NEVER_CHECK_SUBJECT | X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS;
   return X509_check_host(certificate, host.data(), host.size(), kFlags, nullptr) == 1 ||
          has_wildcard_for(certificate, host);

@@ -141,6 +141,12 @@ class Tls(TlsCase):
         for tool in ("etcdctl", KVCTL):
             self.assertNotEqual(self.etcdctl(old, "put", "a", "1", tool=tool).returncode, 0, tool)
 
+    def test_kvctl_takes_its_files_from_pipes(self):
+        line = 'exec "$0" --endpoints=127.0.0.1:$1 --cacert <(cat "$2") --cert <(cat "$3") --key <(cat "$4") endpoint health --cluster'
+        done = subprocess.run(["bash", "-c", line, KVCTL, str(self.serve_known()), self.ca.ca, *self.alice],
+                              capture_output=True, text=True, timeout=60)
+        self.assertIn("is healthy", done.stdout, done)
+
     def test_kvctl_works_over_tls(self):
         port = self.serve_known()
         for scheme in ("https://", ""):
@@ -161,10 +167,10 @@ class Tls(TlsCase):
         inside = ["unshare", "--map-root-user", "--mount"]
         if subprocess.run([*inside, "true"], capture_output=True).returncode != 0:
             self.skipTest("namespaces are not allowed here")
-        files = self.ca.issue("wildcard", hosts=("*.lan", "127.0.0.1"))
+        files = self.ca.issue("wildcard", hosts=("*.lan", "*.my_net.test", "127.0.0.1"))
         port = self.start(cert_file=files[0], key_file=files[1])
         with open(self.ca.path("hosts"), "w") as hosts:
-            hosts.write("127.0.0.1 m1.lan m1.other\n")
+            hosts.write("127.0.0.1 m1.lan m1.other m_1.my_net.test\n")
 
         def status(host):
             return subprocess.run([*inside, "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', hosts.name, KVCTL,
@@ -173,6 +179,7 @@ class Tls(TlsCase):
 
         # The last column comes by HTTP.
         self.assertTrue(eventually(lambda: ", kvd " in status("m1.lan").stdout))
+        self.assertEqual(0, status("m_1.my_net.test").returncode)
         self.assertNotEqual(0, status("m1.other").returncode)
 
     def test_curl_speaks_http1_and_http2_and_the_gateway(self):

@@ -1,6 +1,12 @@
 #include "kvctl/session/client_options.h"
 
+#include <sys/mman.h>
+
 #include <algorithm>
+#include <filesystem>
+#include <fstream>
+#include <map>
+#include <mutex>
 #include <utility>
 
 #include "kvctl/session/password_prompt.h"
@@ -9,11 +15,26 @@
 
 namespace kv::kvctl {
 
+std::string rereadable(const std::string& path) {
+  static std::mutex mutex;
+  static std::map<std::string, std::string> copies;
+  std::error_code ignored;
+  if (!std::filesystem::is_fifo(path, ignored)) return path;
+  const std::lock_guard lock(mutex);
+  std::string& copy = copies[path];
+  if (!copy.empty()) return copy;
+  const int file = ::memfd_create("pem", MFD_CLOEXEC);  // open until the process ends
+  if (file < 0) return path;
+  copy = "/proc/self/fd/" + std::to_string(file);
+  std::ofstream(copy) << std::ifstream(path).rdbuf();
+  return copy;
+}
+
 client::TlsOptions tls_options(const Globals& globals) {
   client::TlsOptions tls;
-  tls.ca_file = globals.cacert;
-  tls.cert_file = globals.cert;
-  tls.key_file = globals.key;
+  tls.ca_file = rereadable(globals.cacert);
+  tls.cert_file = rereadable(globals.cert);
+  tls.key_file = rereadable(globals.key);
   tls.always = !globals.insecure_transport;
   tls.insecure_skip_verify = globals.insecure_skip_tls_verify;
   return tls;

@@ -17,4 +17,8 @@ std::variant<ClientOptions, Exit> client_options(const Context& context, std::ve
 // The part of them that is about TLS.
 client::TlsOptions tls_options(const Globals& globals);
 
+// Each connection reads the files of TLS again. For a pipe, as in `--cacert <(command)`, this returns the path of a
+// copy in memory. Any thread.
+std::string rereadable(const std::string& path);
+
 }  // namespace kv::kvctl

@@ -3,6 +3,7 @@
 #include <grpcpp/security/tls_certificate_verifier.h>
 #include <grpcpp/security/tls_credentials_options.h>
 
+#include <filesystem>
 #include <fstream>
 #include <functional>
 #include <string_view>
@@ -18,6 +19,8 @@ namespace {
 constexpr unsigned kLookAtFilesS = 1;
 
 Status check_readable(const std::string& path, std::string_view what) {
+  if (std::error_code ignored; std::filesystem::is_fifo(path, ignored))
+    return Status(Code::kInvalidArgument, "the " + std::string(what) + " can't come from a pipe: \"" + path + "\"");
   std::ifstream in(path, std::ios::binary);
   if (in.is_open() && in.peek() != std::ifstream::traits_type::eof()) return {};
   return Status(Code::kInvalidArgument, "can't read the " + std::string(what) + " from \"" + path + "\"");

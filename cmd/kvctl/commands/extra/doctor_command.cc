@@ -9,6 +9,7 @@
 #include "kvctl/cluster/findings.h"
 #include "kvctl/cluster/sampler.h"
 #include "kvctl/commands/commands.h"
+#include "kvctl/session/client_options.h"
 #include "kvctl/text/go_format.h"
 #include "kvctl/text/json_text.h"
 
@@ -87,9 +88,9 @@ Exit run_doctor(const Context& context, const Arguments& arguments) {
   if (const auto* exit = std::get_if<Exit>(&sampler)) return *exit;
   const ClusterSample sample = std::get<0>(sampler)->take();
   std::optional<std::time_t> own_end;
-  if (!context.globals.cert.empty()) own_end = certificate_end(context.globals.cert);
+  if (!context.globals.cert.empty()) own_end = certificate_end(rereadable(context.globals.cert));
   std::vector<Finding> findings =
-      findings_of(sample, std::time(nullptr), own_end, last_certificate_end(context.globals.cacert));
+      findings_of(sample, std::time(nullptr), own_end, last_certificate_end(rereadable(context.globals.cacert)));
   // Without a majority no user can log in, so members that run may seem to be down.
   if (const std::string why = answering(sample) == 0 ? why_no_leader(context.globals).value_or("") : ""; !why.empty()) {
     std::erase_if(findings, [](const Finding& finding) { return finding.what == "unreachable"; });

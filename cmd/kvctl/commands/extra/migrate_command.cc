@@ -171,9 +171,9 @@ Exit run_migrate(const Context& context, const MigrateFlags& flags, const Argume
   if (!from.ok()) return bad_args(from.status().text());
   options.endpoints = flags.to;
   options.send_bytes_max = std::numeric_limits<int32_t>::max();  // one revision may delete very many keys
-  take_if_given(flags.cacert, options.tls.ca_file);
-  take_if_given(flags.cert, options.tls.cert_file);
-  take_if_given(flags.key, options.tls.key_file);
+  take_if_given(rereadable(flags.cacert), options.tls.ca_file);
+  take_if_given(rereadable(flags.cert), options.tls.cert_file);
+  take_if_given(rereadable(flags.key), options.tls.key_file);
   auto to = side_of(options);
   if (!to.ok()) return bad_args(to.status().text());
 
