@@ -73,6 +73,8 @@ struct ProxyFlags {
   bool unused_switch = false;
   std::string name_space;
   std::string leasing_prefix;
+
+  size_t budget_bytes() const { return memory_budget != 0 ? memory_budget : kv::machine_memory() / 2; }
 };
 
 void declare_proxy(CLI::App& start, ProxyFlags& f) {
@@ -111,8 +113,7 @@ void declare_proxy(CLI::App& start, ProxyFlags& f) {
   add("--grpc-keepalive-interval", f.keepalive_interval, "ping connections that have been idle for this long");
   add("--grpc-keepalive-timeout", f.keepalive_timeout, "close a connection if a ping is not answered for this long");
   add("--memory-budget", f.memory_budget,
-      "bytes of memory for the process; half is for clients and their watches. 0: a quarter of the machine's for "
-      "those");
+      "bytes of memory for the process; half is for clients and their watches. 0: half of the machine or container");
   start.get_option("--memory-budget")->transform(in_bytes);
   add("--cors", f.cors, "origins whose web pages may read answers and write, separated by commas; *: all");
   add("--host-whitelist", f.host_whitelist, "host names to accept in plain HTTP requests, separated by commas; *: all");
@@ -168,7 +169,7 @@ Result<Proxy::Options> proxy_options(const ProxyFlags& f) {
   cluster.send_bytes_max = std::numeric_limits<int32_t>::max();
   options.advertise_client_url = f.advertise_client_url;
   options.key_prefix = f.name_space;
-  if (f.memory_budget != 0) options.cache_bytes = std::min<size_t>(options.cache_bytes, f.memory_budget / 16);
+  options.cache_bytes = std::min<size_t>(options.cache_bytes, f.budget_bytes() / 16);
   options.budget_bytes = f.memory_budget != 0 ? f.memory_budget : kv::machine_memory() / 4;
   options.resolver_prefix = f.resolver_prefix;
   options.resolver_ttl_s = f.resolver_ttl;
@@ -188,7 +189,7 @@ Result<kv::api::ServerOptions> server_options(const ProxyFlags& f) {
   if (!tls.ok()) return tls.status();
   options.tls = *std::move(tls);
   options.max_request_bytes = f.max_send_bytes + 512 * 1024;
-  options.memory_budget_bytes = (f.memory_budget + 1) / 2;  // the rest: the program, the links and the cache
+  options.memory_budget_bytes = (f.budget_bytes() + 1) / 2;  // the rest: the program, the links and the cache
   options.handler_bytes = 18 << 10;                         // a stream to the member, with its window
   options.cors = comma_list(f.cors);
   options.host_whitelist = comma_list(f.host_whitelist);
@@ -247,7 +248,7 @@ Status serve(const ProxyFlags& flags) {
   std::signal(SIGPIPE, SIG_IGN);
   if (flags.debug) kv::set_log_level(kv::LogLevel::kDebug);
 
-  const std::jthread trimmer = flags.memory_budget != 0 ? trim_heap_near(flags.memory_budget) : std::jthread();
+  const std::jthread trimmer = trim_heap_near(flags.budget_bytes());
   const auto options = server_options(flags);
   if (!options.ok()) return options.status();
   const std::jthread socket_guard = guard_sockets(flags.memory_budget);

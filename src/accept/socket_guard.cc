@@ -253,7 +253,10 @@ void SocketGuard::keep_closed(int socket, const IpAddress& client) {
 
 // Even without output, a closed socket stays for a minute if its peer does not acknowledge the end.
 void SocketGuard::let_go(int socket) const {
-  if (has_many_orphans_ || has_buffered_input(socket)) reset_connection(socket);
+  if (has_buffered_input(socket)) return reset_connection(socket);
+  if (!has_many_orphans_) return;
+  (void)::shutdown(socket, SHUT_WR);  // a client that reads to the end then sees no error
+  reset_connection(socket);
 }
 
 void SocketGuard::close_kept(int socket) {

@@ -217,6 +217,10 @@ TEST_F(SocketGuardTest, Closed_sockets_whose_peers_are_deaf_do_not_pile_up) {
     orphans += port == listener_.local_endpoint().port() && state == kFinWait1;
   }
   EXPECT_LT(orphans, 100);
+  Link& honest = filled("10.0.2.1", 1);
+  ASSERT_TRUE(comes_true([&] { return !would_keep_output(honest.server.native_handle()); }));
+  honest.close();
+  EXPECT_EQ(honest.read_all(), honest.written);
 }
 
 TEST_F(SocketGuardTest, A_socket_without_its_ticket_is_left_alone) {

@@ -7,13 +7,14 @@ import contextlib
 import json
 import os
 import pathlib
+import re
 import resource
 import socket
 import struct
 import subprocess
 import unittest
 
-from kvd_process import b64, free_port, until
+from kvd_process import Member, b64, free_port, until
 from one_member import BUDGET_MIB, KVD, LARGE, OneMember
 
 CONTAINER_MIB = 256
@@ -89,7 +90,7 @@ class SocketCase(OneMember):
         return self.metric("\nkvd_socket_memory_resets_total")
 
 
-class Member(SocketCase):
+class AtAMember(SocketCase):
     def flags(self, directory):
         self.metrics_port = free_port()
         return [f"--listen-metrics-urls=http://127.0.0.1:{self.metrics_port}"]
@@ -182,7 +183,8 @@ class InAContainer(SocketCase):
     def start(self, command, *flags):
         port = free_port()
         words = [self.member.program, command, "start", f"--endpoints=127.0.0.1:{self.member.client}", f"--listen-addr=127.0.0.1:{port}"]
-        self.addCleanup(self.enterContext(subprocess.Popen([*words, *flags], stderr=subprocess.DEVNULL)).kill)
+        self.proxy = self.enterContext(subprocess.Popen([*words, *flags], stderr=subprocess.DEVNULL))
+        self.addCleanup(self.proxy.kill)
 
         def listens():
             with socket.socket() as probe:
@@ -200,6 +202,19 @@ class InAContainer(SocketCase):
         self.member.put("/big", LARGE, timeout=60)
         port = self.start("grpc-proxy", f"--memory-budget={BUDGET_MIB}MiB")
         self.assertLessEqual(self.flood(port, 400, self.ask_and_read_nothing(LAST_ANSWER)), self.MOST_MIB)
+
+    def test_its_cache_fits_the_container_too(self):
+        self.member.put("/big", LARGE[:100_000], timeout=60)
+        proxy = Member(None, "proxy", None, None, client=self.start("grpc-proxy"))
+        until(proxy.serves)
+
+        def own_mib():
+            return int(re.search(r"RssAnon:\s*(\d+)", pathlib.Path(f"/proc/{self.proxy.pid}/status").read_text())[1]) >> 10
+
+        before = own_mib()
+        for limit in range(1, 700):
+            proxy.call("/v3/kv/range", {"key": b64("/big"), "serializable": True, "limit": limit}, timeout=60)
+        until(lambda: own_mib() - before < CONTAINER_MIB // 8, seconds=30, what="a small cache")
 
 
 if __name__ == "__main__":

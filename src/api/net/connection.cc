@@ -250,10 +250,10 @@ void Connection::on_writable() {
 
 void Connection::count_memory() {
   // Handshakes have a limit of their own: ServerCore::max_handshakes.
-  if (state_ != State::kTalking) return;
-  memory_.add(
-      static_cast<ptrdiff_t>(unread_.size() + (unsent_.empty() ? 0 : unsent_.capacity()) + socket_->held_bytes()) -
-      memory_.held());
+  if (state_ != State::kTalking && state_ != State::kLingering) return;
+  const size_t buffers = unread_.size() + (unsent_.empty() ? 0 : unsent_.capacity()) + socket_->held_bytes();
+  memory_.add(static_cast<ptrdiff_t>(buffers) + (state_ == State::kLingering ? kWithoutSessionBytes : 0) -
+              memory_.held());
 }
 
 void Connection::give_up() {
@@ -328,7 +328,7 @@ void Connection::linger() {
   session_->disconnected();
   state_ = State::kLingering;
   lingers_since_ms_ = thread_.now_ms();
-  memory_.add(kWithoutSessionBytes);
+  count_memory();
   free_session_soon();
   socket_->shutdown_write();
   thread_.timers().set(*this, thread_.now_ms() + kLingerMs);
