@@ -17,8 +17,9 @@ std::jthread guard_sockets(size_t budget_bytes) {
   const size_t most =
       std::min(kv::host_memory() / 12, budget_bytes != 0 ? std::max(budget_bytes, kLeastMemoryBudget) : SIZE_MAX);
   // They get most of what the process leaves. The rest is for the growth of both between two looks.
-  const auto allowance = [machine, most](size_t sockets) {
-    const size_t taken = kv::resident_bytes() + sockets * kv::kEmptySocketBytes + machine / 16;
+  const auto allowance = [machine, most, is_limited = machine < kv::host_memory()](size_t sockets) {
+    const size_t taken =
+        kv::resident_bytes() + (is_limited ? kv::tmpfs_bytes() : 0) + sockets * kv::kEmptySocketBytes + machine / 16;
     const size_t left = machine - std::min(machine, taken);
     return std::min(most, std::max(left - left / 4, machine / 32));
   };

@@ -127,7 +127,8 @@ void SocketGuard::reset(const Holder& holder) {
 size_t SocketGuard::Socket::measure(int descriptor, int64_t now_ms) {
   constexpr uint64_t kStepBytes = 32 << 10;  // a few bytes now and then are no progress
   const size_t bytes = buffered_bytes(descriptor);
-  if (bytes < kStepBytes / 4) {
+  // Older kernels keep a page in reserve for an empty socket.
+  if (bytes == 0 || (bytes < kStepBytes && !has_buffered_input(descriptor) && !would_keep_output(descriptor))) {
     still_since_ms = now_ms;
   } else if (const uint64_t moved = kv::moved_bytes(descriptor); moved >= moved_bytes + kStepBytes) {
     moved_bytes = moved;

@@ -180,6 +180,12 @@ class InAContainer(SocketCase):
         until(fits, seconds=20, what="the sockets fit")
         self.assertGreater(self.resets(), 0)
 
+    def test_files_on_a_tmpfs_leave_them_less(self):
+        (self.proc / "root/sys/fs/cgroup/memory.stat").write_text(f"anon 0\nshmem {CONTAINER_MIB * 3 // 4 << 20}\n")
+        self.member.put("/big", LARGE, timeout=60)
+        self.flood(self.member.client, 100, self.ask_and_read_nothing(LAST_ANSWER))
+        self.assertLess(queued_mib(self.member.client), CONTAINER_MIB // 10)
+
     def start(self, command, *flags):
         port = free_port()
         words = [self.member.program, command, "start", f"--endpoints=127.0.0.1:{self.member.client}", f"--listen-addr=127.0.0.1:{port}"]

@@ -47,6 +47,16 @@ size_t host_memory() {
   return pages > 0 && page > 0 ? static_cast<size_t>(pages) * static_cast<size_t>(page) : SIZE_MAX;
 }
 
+size_t tmpfs_bytes() {
+  static const auto* const group = new std::string(own_group(""));  // threads may ask while the process exits
+  std::ifstream file("/sys/fs/cgroup" + *group + "/memory.stat");
+  if (!file.is_open()) file.open("/sys/fs/cgroup/memory.stat");  // a container may see only its own group
+  size_t bytes = 0;
+  for (std::string name; file >> name >> bytes;)
+    if (name == "shmem") return bytes;
+  return 0;
+}
+
 size_t machine_memory() {
   return std::min({host_memory(), least_limit("/sys/fs/cgroup", own_group(""), "memory.max"),
                    least_limit("/sys/fs/cgroup/memory", own_group("memory"), "memory.limit_in_bytes")});

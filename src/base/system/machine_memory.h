@@ -11,4 +11,7 @@ size_t machine_memory();
 // The whole machine's, even in a container.
 size_t host_memory();
 
+// What files on a tmpfs take of this process's cgroup. The kernel can't drop those. 0 without cgroup v2.
+size_t tmpfs_bytes();
+
 }  // namespace kv
