@@ -29,6 +29,7 @@
 
 #include "accept/by_origin.h"
 #include "accept/ip_address.h"
+#include "base/keyed_hash.h"
 
 namespace kv {
 
@@ -93,7 +94,7 @@ class SocketGuard {
   // A look locks one at a time, so it hardly delays connections that come and go.
   struct Shard {
     std::mutex mutex;  // guards `sockets`, and keeps their descriptors open
-    absl::flat_hash_map<int, Socket> sockets;
+    absl::flat_hash_map<int, Socket, KeyedHash> sockets;
   };
   struct Holder {
     int descriptor;

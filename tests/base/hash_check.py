@@ -9,7 +9,6 @@ import sys
 
 # No client chooses the keys of these: they are the server's own numbers and paths, or keyed hashes already.
 OWN_KEYS = {
-    "accept/socket_guard.h": {"sockets"},
     "api/call_table.h": {"by_path_"},
     "api/json/gateway.cc": {"by_path_"},
     "api/net/core.h": {"methods"},
