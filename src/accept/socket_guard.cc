@@ -127,11 +127,17 @@ void SocketGuard::reset(const Holder& holder) {
 size_t SocketGuard::Socket::measure(int descriptor, int64_t now_ms) {
   constexpr uint64_t kStepBytes = 32 << 10;  // a few bytes now and then are no progress
   const size_t bytes = buffered_bytes(descriptor);
+  const bool has_little_output = bytes == 0 || (bytes < kStepBytes && !has_buffered_input(descriptor));
   // Older kernels keep a page in reserve for an empty socket.
-  if (bytes == 0 || (bytes < kStepBytes && !has_buffered_input(descriptor) && !would_keep_output(descriptor))) {
+  if (bytes == 0 || (has_little_output && !would_keep_output(descriptor))) {
     still_since_ms = now_ms;
-  } else if (const uint64_t moved = kv::moved_bytes(descriptor); moved >= moved_bytes + kStepBytes) {
-    moved_bytes = moved;
+    return bytes;
+  }
+  // A distant watcher of short events always has some under way. It moves if it has taken all that it had before.
+  const Traffic traffic = traffic_of(descriptor);
+  if (traffic.both() >= moved_bytes + kStepBytes || (has_little_output && traffic.acknowledged >= written_bytes)) {
+    moved_bytes = traffic.both();
+    written_bytes = traffic.acknowledged + output_bytes(descriptor);
     still_since_ms = now_ms;
   }
   return bytes;

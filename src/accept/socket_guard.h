@@ -85,6 +85,7 @@ class SocketGuard {
     uint64_t number;  // descriptors are reused
     int64_t still_since_ms;    // when a look last saw it empty, or saw that it had moved on
     uint64_t moved_bytes = 0;  // by then
+    uint64_t written_bytes = 0;  // the same
     Standing standing = Standing::kStranger;
 
     // Returns what it holds.

@@ -3,6 +3,7 @@
 
 #include <gtest/gtest.h>
 #include <linux/filter.h>
+#include <netinet/tcp.h>
 
 #include <algorithm>
 #include <boost/asio/ip/tcp.hpp>
@@ -161,6 +162,26 @@ TEST_F(SocketGuardTest, A_large_answer_on_its_way_outlasts_small_ones_that_only_
   honest.fill();
   allow(held_bytes() - (32 << 10));
   EXPECT_TRUE(comes_true([&] { return std::ranges::any_of(links_, &Link::is_reset); }));
+  EXPECT_FALSE(honest.is_reset());
+}
+
+TEST_F(SocketGuardTest, A_reader_of_short_events_is_not_still_although_some_are_always_under_way) {
+  Link& honest = connect("10.1.0.1");
+  allow(2 << 20);
+  // The cork stands for a long round trip: it holds each event back until the next one.
+  const auto next_event = [&] {
+    for (const int cork : {0, 1})
+      ::setsockopt(honest.server.native_handle(), IPPROTO_TCP, TCP_CORK, &cork, sizeof cork);
+    honest.server.write_some(boost::asio::buffer(std::string(400, 'x')));
+  };
+  for (int round = 0; round < 60; ++round) {
+    next_event();
+    std::this_thread::sleep_for(std::chrono::milliseconds(50));
+  }
+  next_event();
+  Link& hoarder = filled("10.0.1.1");
+  allow(held_bytes() - (32 << 10));
+  EXPECT_TRUE(comes_true([&] { return hoarder.is_reset(); }));
   EXPECT_FALSE(honest.is_reset());
 }
 

@@ -43,11 +43,17 @@ bool would_keep_output(int socket) {
 
 bool has_buffered_input(int socket) { return memory_of(socket)[SK_MEMINFO_RMEM_ALLOC] > 0; }
 
-uint64_t moved_bytes(int socket) {
+Traffic traffic_of(int socket) {
   tcp_info info{};
   socklen_t size = sizeof info;
   (void)::getsockopt(socket, IPPROTO_TCP, TCP_INFO, &info, &size);
-  return info.tcpi_bytes_acked + info.tcpi_bytes_received;
+  return {info.tcpi_bytes_acked, info.tcpi_bytes_received};
+}
+
+size_t output_bytes(int socket) {
+  int bytes = 0;
+  (void)::ioctl(socket, SIOCOUTQ, &bytes);
+  return static_cast<size_t>(bytes);
 }
 
 void limit_unsent(int socket, unsigned bytes) {

@@ -22,8 +22,17 @@ bool would_keep_output(int socket);
 // Whether input waits. The part behind a gap in the sequence numbers can't be read, and close() does not free it.
 bool has_buffered_input(int socket);
 
-// All that the peer has acknowledged, and all that has arrived in order.
-uint64_t moved_bytes(int socket);
+// Bytes since the connection began.
+struct Traffic {
+  uint64_t acknowledged = 0;  // by the peer
+  uint64_t received = 0;      // in order
+
+  uint64_t both() const { return acknowledged + received; }
+};
+Traffic traffic_of(int socket);
+
+// The output that the peer has yet to acknowledge, without what the kernel adds to it.
+size_t output_bytes(int socket);
 
 // The socket takes no more output while `bytes` of it wait to be sent. 0: the system's default. The data in flight is
 // not limited, so a distant reader is as fast as before.
