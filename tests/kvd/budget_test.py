@@ -21,6 +21,7 @@ import struct
 import threading
 import time
 import unittest
+import urllib.error
 import urllib.request
 
 from certificates import Authority
@@ -183,6 +184,29 @@ class Budget(Crowd):
         self.assertEqual(keys, [f"/{number:03}" for number in range(50)])
         self.expect_the_budget()
 
+    def test_a_wait_of_v2_for_one_answer_gets_past_such_a_revision(self):
+        def wait(path, index):
+            """As a client of /v2 does, which asks again after an empty answer."""
+            def ask():
+                url = f"http://127.0.0.1:{self.member.client}/v2/keys{path}?wait=true&recursive=true&waitIndex={index}"
+                try:
+                    return urllib.request.urlopen(url, timeout=120).read()
+                except urllib.error.HTTPError as error:
+                    return error.read()
+
+            return json.loads(until(ask, seconds=120, what="an answer"))
+
+        oldest = int(self.member.put("/app-b/~last", "")["header"]["revision"])
+        for number in range(30):
+            self.member.put(f"/app-b/{number}", LARGE, timeout=60)
+        removal = urllib.request.Request(f"http://127.0.0.1:{self.member.client}/v2/keys/app-b?recursive=true", method="DELETE")
+        revision = json.load(urllib.request.urlopen(removal, timeout=60))["node"]["modifiedIndex"]
+        self.member.put("/app/conf", "new")
+        self.assertEqual(wait("/app", revision)["node"]["value"], "new")
+        self.assertEqual(wait("/app-b", revision)["node"], {"key": "/app-b", "dir": True, "createdIndex": oldest, "modifiedIndex": revision})
+        self.assertEqual(wait("/", self.delete_at_once([LARGE] * 30))["errorCode"], 401)
+        self.expect_the_budget()
+
     def test_a_stream_of_v2_says_so_when_the_rest_of_its_revision_is_compacted(self):
         revision = self.delete_at_once(["\1" * 500_000] * 20)
         url = f"http://127.0.0.1:{self.member.client}/v2/keys/?wait=true&recursive=true&stream=true&waitIndex={revision}"
@@ -192,14 +216,20 @@ class Budget(Crowd):
             self.member.call("/v3/kv/compaction", {"revision": revision + 1, "physical": True}, timeout=60)
             self.assertEqual(json.loads(lines.readlines()[-1]).get("errorCode"), 401)
 
-    def test_a_stream_of_v2_keeps_nothing_while_it_reads_fragments_of_hidden_keys(self):
+    def crowd_reads_fragments_of_hidden_keys(self, stream):
         for key in "/a", *(f"/b/_{number}" for number in range(20)):
             self.member.put(key, LARGE, timeout=60)
         revision = self.delete_at_once([])
-        path = f"/v2/keys/?wait=true&recursive=true&stream=true&waitIndex={revision}"
+        path = f"/v2/keys/?wait=true&recursive=true&stream={stream}&waitIndex={revision}"
         self.connect(0).sendall(http2(head(path, "GET"), b"", 200))
         until(self.has_little_to_do, seconds=120, what="the end of the work")
         self.expect_the_budget()
+
+    def test_a_stream_of_v2_keeps_nothing_while_it_reads_fragments_of_hidden_keys(self):
+        self.crowd_reads_fragments_of_hidden_keys(stream="true")
+
+    def test_what_a_wait_for_one_answer_keeps_meanwhile_counts(self):
+        self.crowd_reads_fragments_of_hidden_keys(stream="false")
 
     def test_the_reads_of_v2_waits_end_with_their_clients(self):
         self.member.put("/big", "\1" * 1_400_000, timeout=60)

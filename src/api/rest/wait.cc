@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <charconv>
 #include <mutex>
+#include <optional>
 #include <span>
 #include <string>
 #include <utility>
@@ -45,6 +46,19 @@ void set_expiry(int64_t expires_at_ms, int64_t now_ms, kvdpb::Node* node) {
   node->set_expires_at_ms(expires_at_ms);
   node->set_ttl_s(std::max<int64_t>((expires_at_ms - now_ms + 999) / 1000, 0));
 }
+
+// What a wait for one answer has learnt of a revision. A large one arrives in fragments, which are not kept.
+struct RevisionSeen {
+  int64_t revision;
+  store::NodeAction action;
+  int keys = 0;                    // that concern the wait
+  kvdpb::NodeResponse first{};     // of those
+  bool removes_directory = false;  // that of the action, and it concerns the wait
+  bool deletes_below = false;      // the wait's path
+  // When the oldest of the keys was created that it has changed below the action's path, and below the wait's.
+  int64_t oldest_of_action = revision;
+  int64_t oldest_of_wait = revision;
+};
 
 class Wait : public std::enable_shared_from_this<Wait> {
  public:
@@ -178,7 +192,7 @@ class Wait : public std::enable_shared_from_this<Wait> {
     if (request_.node.recursive() || may_be_directory_) request.set_range_end(store::below_end(path));
     request.set_start_revision(revision);
     request.set_prev_kv(true);
-    request.set_fragment(request_.stream);  // a large revision then goes at the client's pace
+    request.set_fragment(true);  // a revision may be larger than the budget
     auto watch = server::OwnWatch::start(
         member_, call_, std::move(request),
         [weak = weak_from_this(), wanted = true](const Status& status, const WatchResponse* response) mutable {
@@ -192,7 +206,7 @@ class Wait : public std::enable_shared_from_this<Wait> {
     if (!over_) watch_.swap(watch);
   }
 
-  // This and the two below return whether more events of this watch are wanted.
+  // This and the functions that it calls return whether more events of this watch are wanted.
   bool on_response(const Status& status, const WatchResponse* response) {
     if (!status.ok() || response == nullptr || response->canceled()) {
       if (unfinished_revision_ != 0 && !events_) {
@@ -209,13 +223,15 @@ class Wait : public std::enable_shared_from_this<Wait> {
       while (count < rest.size() && rest[count]->kv().mod_revision() == revision) ++count;
       const Events events = rest.first(count);
       rest = rest.subspan(count);
+      if (seen_ && seen_->revision != revision && !answer()) return false;
       const store::NodeAction action = member_.node_action(revision);
       if (action.action == store::kRefreshAction) continue;
       const bool is_whole = !rest.empty() || !response->fragment();
-      if (!(request_.stream ? stream(events, revision, action, is_whole) : answer(events, revision, action)))
+      if (!(request_.stream ? stream(events, revision, action, is_whole) : note(events, revision, action)))
         return false;
     }
-    return response->fragment() || finish_revision();
+    if (request_.stream) return response->fragment() || finish_revision();
+    return !seen_ || (response->fragment() ? keep_seen() : answer());
   }
 
   // A browser resumes after the last id that it got. So only a revision's last event has the revision as its id.
@@ -239,34 +255,58 @@ class Wait : public std::enable_shared_from_this<Wait> {
     return revision == 0 || !events_ || exchange_->write("id: " + std::to_string(revision) + "\n\n");
   }
 
-  // Ends a wait for one answer, if the events of this revision matter to it.
-  bool answer(Events events, int64_t revision, const store::NodeAction& action) {
-    bool directory = false, emptied = false;
-    const mvccpb::Event* first = nullptr;
-    int keys = 0;
+  // Adds events of one revision to seen_.
+  bool note(Events events, int64_t revision, const store::NodeAction& action) {
+    if (!seen_) seen_ = {.revision = revision, .action = action};
+    RevisionSeen& seen = *seen_;
+    const std::string& path = request_.node.path();
+    const std::string below_action = store::below_begin(seen.action.path), below_wait = store::below_begin(path);
     for (const mvccpb::Event* event : events) {
       const std::string& key = event->kv().key();
-      if (removes_directory(*event, action)) {
-        directory = directory || concerns_removed(key, action.path);
+      const int64_t created = event->has_prev_kv() ? event->prev_kv().create_revision() : revision;
+      if (key.starts_with(below_action)) seen.oldest_of_action = std::min(seen.oldest_of_action, created);
+      if (key.starts_with(below_wait)) seen.oldest_of_wait = std::min(seen.oldest_of_wait, created);
+      if (removes_directory(*event, seen.action)) {
+        seen.removes_directory = seen.removes_directory || concerns_removed(key, seen.action.path);
       } else if (concerns(key)) {
-        if (keys++ == 0) first = event;
-      } else if (may_be_directory_ && key != action.path && event->type() == mvccpb::Event::DELETE) {
-        emptied = emptied || is_below(key, request_.node.path());
+        if (seen.keys++ == 0) seen.first = change_of(*event, seen.action);
+      } else if (may_be_directory_ && key != seen.action.path && event->type() == mvccpb::Event::DELETE) {
+        seen.deletes_below = seen.deletes_below || key.starts_with(below_wait);
       }
     }
-    if (!directory && keys == 0) {
-      if (!emptied || request_.node.path() == "/") return true;
+    // The rest can't change this answer, which must come before the head is sent.
+    return has_index_ && seen.keys + seen.removes_directory > 1 ? answer() : true;
+  }
+
+  // Until the next fragment. Its first change may have megabytes.
+  bool keep_seen() {
+    if (seen_memory_.resize(seen_->first.ByteSizeLong())) return true;
+    seen_.reset();
+    if (!answer_instead(node_failure(server::errors::no_memory_for_answer(), member_.cluster_id())))
+      exchange_->break_off();
+    stop_watching();
+    return false;
+  }
+
+  // Ends a wait for one answer, if the revision that it has seen matters to it.
+  bool answer() {
+    RevisionSeen seen = *std::exchange(seen_, std::nullopt);
+    (void)seen_memory_.resize(0);
+    const int64_t revision = seen.revision;
+    if (!seen.removes_directory && seen.keys == 0) {
+      if (!seen.deletes_below || request_.node.path() == "/") return true;
       if (++removal_checks_ > kMaxRemovalChecks) {
         ask_to_read_again();
         return false;
       }
-      kvdpb::NodeResponse removal =
-          removal_of(request_.node.path(), events, {.action = action_of(true, action), .path = {}});
+      kvdpb::NodeResponse removal = removal_of({.action = action_of(true, seen.action), .path = request_.node.path()},
+                                               revision, seen.oldest_of_wait);
       exchange_->post([self = shared_from_this(), removal = std::move(removal)] { self->check_removal(removal); });
       return false;
     }
-    kvdpb::NodeResponse told = directory ? removal_of(action.path, events, action) : change_of(*first, action);
-    if (keys + directory > 1) {
+    kvdpb::NodeResponse told =
+        seen.removes_directory ? removal_of(seen.action, revision, seen.oldest_of_action) : std::move(seen.first);
+    if (seen.keys + seen.removes_directory > 1) {
       // One answer can't report them all, and a client's next wait begins after the index that it is told.
       if (has_index_) {
         ask_to_read_again();
@@ -343,18 +383,12 @@ class Wait : public std::enable_shared_from_this<Wait> {
 
   // The removal of a directory is one event, as in etcd: the next wait begins at the next index, so a client that got
   // the first of its keys would never learn of the others.
-  static kvdpb::NodeResponse removal_of(const std::string& directory, Events events, const store::NodeAction& action) {
-    const int64_t revision = events.front()->kv().mod_revision();
+  static kvdpb::NodeResponse removal_of(const store::NodeAction& action, int64_t revision, int64_t created) {
     kvdpb::NodeResponse told;
     told.set_action(action.action);
     kvdpb::Node& node = *told.mutable_node();
-    node.set_key(directory);
+    node.set_key(action.path);
     node.set_dir(true);
-    int64_t created = revision;  // when its oldest key was
-    for (const mvccpb::Event* event : events) {
-      if (event->has_prev_kv() && is_below(event->kv().key(), directory))
-        created = std::min(created, event->prev_kv().create_revision());
-    }
     node.set_created_index(created);
     *told.mutable_prev_node() = node;
     told.mutable_prev_node()->set_modified_index(created);
@@ -452,6 +486,8 @@ class Wait : public std::enable_shared_from_this<Wait> {
   uint64_t raft_term_ = 0;
   int removal_checks_ = 0;
   int64_t unfinished_revision_ = 0;  // a stream has sent events of it, but not its id
+  std::optional<RevisionSeen> seen_;
+  DrawnMemory seen_memory_{call_->memory, call_->client};
   std::once_flag head_once_;         // guards the next
   bool has_head_ = false;
   std::mutex mutex_;  // guards both below
