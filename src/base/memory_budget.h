@@ -49,6 +49,9 @@ class MemoryBudget {
   // What every connection may hold, however little is left. Enough for health checks, keep-alives and small calls.
   static constexpr size_t kLeastShare = 256 << 10;
 
+  // See backlog_share().
+  static constexpr size_t kLeastBacklog = 16 << 10;
+
   // A request up to this size costs about as much as its call does anyway.
   static constexpr size_t kSmallRequestBytes = 8 << 10;
 
@@ -116,6 +119,14 @@ class MemoryBudget {
     const size_t used = used_for(client);
     const size_t left = std::max(max(), used) - used;
     return std::min(most, std::max(left / 4, kLeastShare));
+  }
+  // How far a writer should run ahead of its client, if it can as well make the bytes later. Such writers take about
+  // half of the budget together, and only kLeastBacklog each beyond it. So a crowd of slow readers does not make it
+  // short.
+  size_t backlog_share() const {
+    constexpr size_t kPart = 16;
+    const size_t half = limit() / 2;
+    return std::max((half - std::min(half, used())) / kPart, kLeastBacklog);
   }
 
  private:

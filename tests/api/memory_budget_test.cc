@@ -2,8 +2,8 @@
 
 #include <gtest/gtest.h>
 
+#include "api/net/io/shared_pieces.h"
 #include "api/net/wire/read_pace.h"
-
 #include "api/net/wire/stream_room.h"
 
 namespace kv::api {
@@ -103,6 +103,22 @@ TEST(MemoryBudget, A_burst_hides_only_small_changes_and_only_until_its_end) {
   EXPECT_EQ(budget.used(), 100'100u);
   account.add(-100);
   EXPECT_EQ(budget.used(), 100'000u);
+}
+
+TEST(SharedPieces, Tails_of_one_chunk_count_as_the_longest_until_the_last_is_sent) {
+  MemoryBudget budget(64 << 20);
+  SharedPieces pieces(budget);
+  const auto chunk = std::make_shared<std::string>(100'000, 'x');
+  const std::string_view all = *chunk;
+  auto shorter = pieces.count(chunk, all.substr(20'000));
+  auto longest = pieces.count(chunk, all);
+  auto shortest = pieces.count(chunk, all.substr(30'000));
+  EXPECT_EQ(budget.used(), SharedPieces::counted_bytes(all));
+  longest = shorter = nullptr;
+  EXPECT_EQ(budget.used(), SharedPieces::counted_bytes(all));
+  shortest = nullptr;
+  EXPECT_EQ(budget.used(), 0U);
+  EXPECT_EQ(chunk.use_count(), 1);
 }
 
 TEST(StreamRoom, Whoever_was_refused_is_told_when_there_is_room_again) {

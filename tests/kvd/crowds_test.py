@@ -10,6 +10,7 @@ import gzip
 import http.client
 import itertools
 import json
+import re
 import select
 import signal
 import socket
@@ -19,7 +20,8 @@ import unittest
 import urllib.error
 import urllib.request
 
-from http2 import GRPC, PREFACE, SETTINGS, Connection, field, frame, head, indexed, literal, many_calls, message, varint
+from http2 import (DATA, GOAWAY, GRPC, PREFACE, RST_STREAM, SETTINGS, WINDOW_UPDATE, Connection, field, frame, head, indexed, literal, many_calls,
+                   message, varint)
 from kvd_process import Refused, Unreachable, b64, free_port, until
 from one_member import BUDGET_MIB, LARGE, OneMember
 
@@ -173,6 +175,28 @@ class Crowds(OneMember):
         until(lambda: self.metric("\netcd_debugging_mvcc_events_total") == 600, what="the events")
         self.assertNotIn("nearly used up", self.member.log())
 
+    def test_slow_watchers_fall_behind_and_are_not_cancelled(self):
+        watchers, revisions = 300, 600
+        for number in range(revisions):
+            self.member.put("k", f"<{number}>".ljust(2000), timeout=60)
+        connections = [self.connect() for _ in range(watchers)]
+        for number, connection in enumerate(connections):
+            from_its_own_revision = field(1, b"k") + b"\x18" + varint(2 + number)
+            before = self.metric("\netcd_debugging_mvcc_events_total") if number % 10 == 0 else None
+            connection.request(1, head("/etcdserverpb.Watch/Watch", **GRPC), message(field(1, from_its_own_revision)), end=False)
+            if before is not None:
+                until(lambda: self.metric("\netcd_debugging_mvcc_events_total") > before, what="its first events")
+        for number, connection in enumerate(connections):
+            connection.send(b"".join(frame(WINDOW_UPDATE, 0, stream, (2**30).to_bytes(4, "big")) for stream in (0, 1)))
+            received = bytearray()
+            for kind, payload in connection.frames():
+                self.assertNotEqual(kind, RST_STREAM)
+                received += payload if kind == DATA else b""
+                if b"<%d>" % (revisions - 1) in received[-20_000:]:
+                    break
+            self.assertEqual(list(map(int, re.findall(rb"<(\d+)> ", received))), list(range(number, revisions)))
+        self.assertNotIn("nearly used up", self.member.log())
+
     def test_a_write_of_v2_has_no_deadline_that_would_leave_it_waiting(self):
         put = urllib.request.Request(f"http://127.0.0.1:{self.member.client}/v2/keys/k", b"value=" + b"v" * 17_000, method="PUT",
                                      headers={"Grpc-Timeout": "0n"})
@@ -223,6 +247,25 @@ class Crowds(OneMember):
         watch = message(field(1, field(1, b"/big/") + field(2, b"/big0") + since_then))
         self.connect().request(1, head("/etcdserverpb.Watch/Watch", token=token, **GRPC), watch, end=False)
         until(lambda: "a client that has not logged in" in self.member.log(), seconds=60, what="strangers are closed")
+
+    def test_clients_that_give_way_are_told_why(self):
+        self.enable_authentication()
+        why = b"memory for clients is used up"
+        uploader = self.enterContext(socket.create_connection(("127.0.0.1", self.member.client), 120))
+        uploader.sendall(b"POST /v3/auth/authenticate HTTP/1.1\r\nHost: a\r\nX: %s\r\nContent-Length: 9\r\n\r\n" % (b"x" * 60_000))
+        watcher = self.open_watch_streams(4, "a", "b" * 4000, copies=14)
+
+        def is_answered():
+            for _ in range(40):  # each of them holds less
+                self.open_watch_streams(1, "a", "b" * 4000, copies=10)
+            return select.select([uploader], [], [], 0)[0]
+
+        until(is_answered, what="the uploader's turn")
+        answer = http.client.HTTPResponse(uploader)
+        answer.begin()
+        self.assertEqual(answer.status, 503)
+        self.assertIn(why, answer.read())
+        self.assertIn(why, next(payload for kind, payload in watcher.frames() if kind == GOAWAY))
 
     def test_of_small_strangers_the_oldest_give_way_and_not_one_with_a_request(self):
         self.enable_authentication()

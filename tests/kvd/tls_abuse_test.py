@@ -126,6 +126,28 @@ class TlsAbuse(TlsCase):
             for _ in range(128):
                 connection.sendall(bytes(1 << 20))
 
+    def test_a_connection_that_lingers_keeps_no_state_of_tls(self):
+        port = self.serve()
+        context = ssl.create_default_context(cafile=self.ca.ca)
+        clients = []
+        for _ in range(100):
+            plain = socket.socket()
+            plain.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1024)
+            plain.settimeout(PATIENCE_S)
+            plain.connect(("127.0.0.1", port))
+            clients.append(self.enterContext(context.wrap_socket(plain, server_hostname="127.0.0.1")))
+            clients[-1].sendall(b"GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
+
+        def takes_little():
+            page = self.curl(f"https://127.0.0.1:{port}/metrics").stdout
+            connections, held = (float(re.search(rf"\nkvd_client_{name} (.*)", page)[1]) for name in ("connections", "memory_bytes"))
+            return connections > len(clients) and 0 < held < len(clients) * (8 << 10)
+
+        self.assertTrue(eventually(takes_little))
+        with clients[-1].makefile("rb") as answer:
+            head, _, body = answer.read().partition(b"\r\n\r\n")
+        self.assertIn(b"content-length: %d\r\n" % len(body), head.lower() + b"\r\n")
+
     def test_a_long_chain_is_refused_before_it_is_decoded(self):
         self.refuses_on_both_ports(flight(*[made_up_certificate(self.public_key())] * 120), "excessive message size")
 

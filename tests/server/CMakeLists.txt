@@ -3,7 +3,7 @@ kvd_test(server_auth_test
   DEPS kv_server OpenSSL::Crypto
   TIMEOUT 300)
 kvd_test(server_test
-  SOURCES applier_test.cc auto_compaction_test.cc compaction_member_test.cc config_test.cc locks_test.cc long_commands_test.cc long_reads_test.cc elections_test.cc disk_race_test.cc engine_test.cc identity_test.cc lease_member_test.cc lease_safety_test.cc lease_shares_test.cc lessor_test.cc member_stats_test.cc member_test.cc paced_proposals_test.cc peer_calls_test.cc pending_calls_test.cc proposal_queue_test.cc range_stream_test.cc read_queue_test.cc stages_test.cc transfers_test.cc watch_promises_test.cc watch_test.cc
+  SOURCES applier_test.cc auto_compaction_test.cc compaction_member_test.cc config_test.cc locks_test.cc long_commands_test.cc long_reads_test.cc elections_test.cc disk_race_test.cc engine_test.cc identity_test.cc lease_member_test.cc lease_safety_test.cc lease_shares_test.cc lessor_test.cc member_stats_test.cc member_test.cc paced_proposals_test.cc peer_calls_test.cc pending_calls_test.cc proposal_queue_test.cc range_stream_test.cc read_queue_test.cc stages_test.cc transfers_test.cc watch_promises_test.cc watch_test.cc watch_window_test.cc
   DEPS kvd_settings kv_server kv_tls RocksDB::rocksdb-shared)
 
 # The data directory: what may be in it; backups, restores, defragmentation.

@@ -69,6 +69,7 @@ class WatchClient final : public WatchSink {
   void failed(const Status& status) override { add({.kind = Kind::kFailed, .reason = status.text()}); }
   void held(size_t requests) override { held_requests = requests; }
   size_t queued_bytes() const override { return queued; }
+  size_t queue_limit() const override { return limit; }
   bool is_closing() const override { return closing; }
   bool converts() const override { return is_costly; }
   bool interleaves() const override { return joins_by_watch; }
@@ -95,6 +96,7 @@ class WatchClient final : public WatchSink {
   std::deque<WatchReply> replies;
   size_t queued = 0;
   size_t most_queued = 0;
+  size_t limit = SIZE_MAX;
   size_t drain_below = 0;
   size_t held_requests = 0;
   uint64_t caller_number = 0;

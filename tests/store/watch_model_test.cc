@@ -22,6 +22,8 @@ struct Watched {
   WatchSpec spec;
   int64_t next = 0;  // everything before it was seen
   std::vector<mvccpb::Event> parts;
+  // No progress is told before it. A watch that begins at the next revision has seen everything, and need not wait.
+  int64_t least_progress = 0;
 };
 
 class Client {
@@ -58,7 +60,8 @@ class Client {
     }
     ASSERT_FALSE(watches.contains(reply.watch_id));
     ASSERT_GE(reply.revision, last_revision) << "a stream's revision went back";
-    watches[reply.watch_id] = {spec, spec.start_revision > 0 ? spec.start_revision : reply.revision + 1, {}};
+    const int64_t start = spec.start_revision > 0 ? spec.start_revision : reply.revision + 1;
+    watches[reply.watch_id] = {spec, start, {}, start == reply.revision + 1 ? reply.revision : start};
   }
 
   void on_canceled(const WatchReply& reply) {
@@ -104,12 +107,12 @@ class Client {
     last_revision = reply.revision;
     if (reply.watch_id != -1) {
       ASSERT_TRUE(watches.contains(reply.watch_id));
-      ASSERT_LE(watches[reply.watch_id].spec.start_revision, reply.revision);
+      ASSERT_LE(watches[reply.watch_id].least_progress, reply.revision);
       return expect(watches[reply.watch_id], reply.revision, {});
     }
     for (auto& [id, watched] : watches) {
       if (std::ranges::count(reply.behind, id) > 0) continue;
-      ASSERT_LE(watched.spec.start_revision, reply.revision) << "a watch of the future was told of the past";
+      ASSERT_LE(watched.least_progress, reply.revision) << "a watch of the future was told of the past";
       expect(watched, reply.revision, {});
     }
   }
@@ -275,7 +278,10 @@ TEST_P(WatchModelTest, Everybody_gets_what_the_model_says) {
         hub.cancel(client->stream, id);
         break;
       }
-      case 9: hub.request_progress(client->stream); break;
+      case 9:
+        hub.request_progress(client->stream);
+        if (GetParam() % 3 == 0) client->sink->limit = 1 + random().below(2000);
+        break;
       case 10:
         if (random().one_in(10)) {
           hub.close(client->stream);

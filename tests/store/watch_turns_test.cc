@@ -39,6 +39,32 @@ TEST_F(WatchHubTest, A_slow_stream_falls_behind_alone_and_within_its_bound) {
   EXPECT_EQ(hub().counts().unsynced, 0U);
 }
 
+TEST_F(WatchHubTest, A_stream_with_a_short_queue_gets_small_chunks_and_rides_in_no_large_one) {
+  for (int i = 0; i < 200; ++i) store_.put("a", std::string(500, 'v'));
+  Open quick = open(), slow = open();
+  slow.sink->limit = 4'000;
+  hub().create(quick.stream, {.key = "a", .start_revision = 2});
+  hub().create(slow.stream, {.key = "a", .start_revision = 2});
+  EXPECT_EQ(told(quick).size(), 2U);
+  int64_t next = 2;
+  for (; !slow.sink->replies.empty(); settle())
+    for (const auto& e : slow.sink->take(hub(), slow.stream).events) ASSERT_EQ(e.kv().mod_revision(), next++);
+  EXPECT_EQ(next, 202);
+  EXPECT_LE(slow.sink->most_queued, 2 * slow.sink->limit);
+}
+
+TEST_F(WatchHubTest, Streams_with_short_queues_still_share_a_large_revision) {
+  store_.put("a", "small");
+  store_.put("a", std::string(50'000, 'v'));
+  Open one = open(), other = open();
+  for (Open* const o : {&one, &other}) {
+    o->sink->limit = 4'000;
+    hub().create(o->stream, {.key = "a", .start_revision = 2});
+  }
+  (void)hub().step(now_ms_);
+  for (const Open* const o : {&one, &other}) EXPECT_EQ(o->sink->replies.back().events.size(), 2U);
+}
+
 TEST_F(WatchHubTest, A_caller_with_many_watchers_that_are_behind_gets_one_turn_like_any_other) {
   std::vector<Open> all;
   for (uint64_t i = 0; i <= 100; ++i) {

@@ -276,8 +276,10 @@ void Connection::write_some() {
     count_memory();
   }
   thread_.begin_slice(kSlice);
+  // What the socket does not take must be kept. So while memory is scarce, it first gets little.
+  size_t room = std::min(core_->memory.backlog_share(), IoThread::kWriteBytes);
   do {
-    const size_t made = session_->produce(thread_.write_buffer(), IoThread::kWriteBytes);
+    const size_t made = session_->produce(thread_.write_buffer(), room);
     if (made == 0) {
       if (session_->finished()) linger();
       return;
@@ -289,6 +291,7 @@ void Connection::write_some() {
       unsent_since_ms_ = thread_.now_ms();
       return;
     }
+    room = std::min(room + taken / 2, IoThread::kWriteBytes);
   } while (thread_.has_time());
   thread_.line_up(*this);
 }
@@ -313,6 +316,12 @@ void Connection::end_overdue() {
   if (given_up_) close();  // its turn may be far off, and the caller counts its memory as freed
 }
 
+void Connection::say_why(std::string_view why) {
+  if (state_ != State::kTalking || blocked_ || !unsent_.empty()) return;
+  if (const std::string words = session_->last_words(why); !words.empty())
+    (void)socket_->write(words.data(), words.size());
+}
+
 void Connection::drain() {
   draining_ = true;
   if (state_ == State::kSniffing) return close();
@@ -328,9 +337,9 @@ void Connection::linger() {
   session_->disconnected();
   state_ = State::kLingering;
   lingers_since_ms_ = thread_.now_ms();
+  socket_->shutdown_write();
   count_memory();
   free_session_soon();
-  socket_->shutdown_write();
   thread_.timers().set(*this, thread_.now_ms() + kLingerMs);
   wait_readable();
 }
@@ -338,7 +347,7 @@ void Connection::linger() {
 void Connection::on_timer() {
   // Its first request has arrived, and it is the server that is late.
   const bool waits_for_turn = state_ == State::kSniffing && !handshaking_ && in_line();
-  // A slow reader keeps its place, since SocketGuard has only a few for closed sockets. Relief does not see it.
+  // A slow reader keeps its place, since SocketGuard has only a few for closed sockets.
   const bool is_being_read = state_ == State::kLingering && !draining_ && !core_->memory.is_short() &&
                              thread_.now_ms() - lingers_since_ms_ < core_->options.stall_timeout_ms &&
                              socket_->has_output();

@@ -32,6 +32,8 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   void go_on() override;
   void look_for_input() override;
   void abandon() override { close(); }
+  // Tells the client why abandon() follows, if the socket takes that at once. See Session::last_words().
+  void say_why(std::string_view why);
   int64_t opened_ms() const { return opened_ms_; }
   const Origin& origin() const override { return origin_; }
   std::optional<int64_t> idle_since_ms() const override {
@@ -47,8 +49,8 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   size_t standing_bytes() const { return state_ == State::kTalking ? session_->standing_bytes() : 0; }
   size_t sending_bytes() const { return state_ == State::kTalking ? session_->sending_bytes() : 0; }
   size_t held_bytes() const {
-    if (state_ != State::kTalking) return 0;
-    return session_->held_bytes() + static_cast<size_t>(memory_.held()) + client_->drawn_bytes.load();
+    const auto own = static_cast<size_t>(memory_.held());
+    return state_ == State::kTalking ? own + session_->held_bytes() + client_->drawn_bytes.load() : own;
   }
   // Beside that: the answers and events that have been in the making for seconds, since a client can make that take
   // long. Call it several times a second while it matters.
@@ -56,7 +58,7 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   // The part of held_bytes() that the client can keep for as long as it likes: all that is not known to pass.
   size_t lasting_bytes() const {
     const size_t held = held_bytes();
-    return held == 0 ? 0 : held - std::min(held, session_->passing_bytes());
+    return state_ == State::kTalking ? held - std::min(held, session_->passing_bytes()) : held;
   }
   bool has_user() const override { return client_->has_user(); }
   bool has_priority() const override { return client_->has_priority; }

@@ -84,6 +84,7 @@ class Http1Session final : public Session, private Timer {
   size_t passing_bytes() const override;
   size_t overdue_bytes() const override;
   void end_overdue() override { host_.give_up(); }
+  std::string last_words(std::string_view why) const override;
   void end_calls() override;
   void disconnected() override;
 
@@ -631,6 +632,12 @@ size_t Http1Session::overdue_bytes() const {
 }
 
 // ---- The end
+
+std::string Http1Session::last_words(std::string_view why) const {
+  if (!exchange_ || head_written_ || sent_ < output_.size()) return {};
+  return "HTTP/1.1 503 Service Unavailable\r\ncontent-type: text/plain; charset=utf-8\r\ncontent-length: " +
+         std::to_string(why.size() + 1) + "\r\nconnection: close\r\n\r\n" + std::string(why) + "\n";
+}
 
 void Http1Session::drain() {
   draining_ = true;

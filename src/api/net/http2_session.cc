@@ -627,6 +627,22 @@ void NgHttp2Session::die(uint32_t error, std::string_view why) {
   host_.want_write();
 }
 
+// Made by hand, since nghttp2 would first send the frames that wait.
+std::string NgHttp2Session::last_words(std::string_view why) const {
+  if (frame_bytes_ > 0 || dying_) return {};
+  std::string frame;
+  const auto put = [&frame](size_t value, int bytes) {
+    while (bytes-- > 0) frame += static_cast<char>(value >> (8 * bytes));
+  };
+  put(8 + why.size(), 3);
+  put(NGHTTP2_GOAWAY, 1);
+  put(NGHTTP2_FLAG_NONE, 1);
+  put(/*stream*/ 0, 4);
+  put(static_cast<size_t>(last_served_), 4);
+  put(NGHTTP2_ENHANCE_YOUR_CALM, 4);
+  return frame.append(why);
+}
+
 void NgHttp2Session::drain() {
   if (draining_ || dying_) return;
   draining_ = true;

@@ -59,6 +59,7 @@ class NgHttp2Session final : public Http2Session {
   size_t overdue_bytes() const override;
   size_t overdue_shared_bytes() const override;
   void end_overdue() override;
+  std::string last_words(std::string_view why) const override;
   void room_may_have_grown() override;
   void drain() override;
   void end_calls() override;

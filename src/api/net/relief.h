@@ -21,6 +21,7 @@
 // Meanwhile the hosts that hold little may use what the hoarders hold (io/hoarders.h). The fourth step then makes room.
 //
 // Each I/O thread makes the same choice among the connections of all threads, and closes those that are its own.
+// It tells their clients why, where it can.
 #pragma once
 
 #include <cstddef>
@@ -31,6 +32,7 @@
 #include "accept/recent_origins.h"
 #include "api/net/core.h"
 #include "api/net/io/io_thread.h"
+#include "api/net/io/rate_limit.h"
 #include "api/net/io/timer_wheel.h"
 
 namespace kv::api {
@@ -124,6 +126,8 @@ class Relief final : private Timer {
   int64_t last_login_ms_ = 0;
   RecentOrigins logins_of_period_{kRememberedHosts};
   int64_t period_ends_ms_ = 0;
+  // Each leaves a closed socket with output for a round trip, and SocketGuard has few places for those.
+  RateLimit explanations_{100};
   // During take_back():
   std::vector<Holding> all_;
   size_t freed_ = 0;  // what will be released soon, also by other threads

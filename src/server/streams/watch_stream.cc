@@ -12,6 +12,7 @@
 #include "base/system/network.h"
 #include "server/call/author.h"
 #include "server/call/errors.h"
+#include "server/streams/watch_window.h"
 
 namespace kv::server {
 
@@ -235,6 +236,7 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
     return keyed_hash(who_.user.empty() ? network_of(call_->peer) : "user " + who_.user);
   }
   size_t queued_bytes() const override { return sink_->queued_bytes(); }
+  size_t queue_limit() const override { return window_.bytes(); }
   Status room_for(size_t bytes, size_t events) override {
     MemoryBudget* const budget = call_->memory;
     if (budget == nullptr) return {};
@@ -265,9 +267,10 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
   std::string address() const override { return call_->peer; }
 
   void call_when_drained(size_t below_bytes) override {
-    sink_->on_drained(below_bytes, [self = shared_from_this()] {
+    sink_->on_drained(below_bytes, [self = shared_from_this(), since_ms = Clock::system().monotonic_ms()] {
       (void)self->parts_.hub->post(
-          [self](WatchHub& hub) {
+          [self, wait_ms = Clock::system().monotonic_ms() - since_ms](WatchHub& hub) {
+            self->window_.drained(wait_ms);
             if (self->stream_ != nullptr) hub.drained(self->stream_);
           },
           self->call_->connection);
@@ -425,6 +428,7 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
   const std::shared_ptr<Responses> sink_;
   WatchHub::Stream* stream_ = nullptr;
   DrawnMemory memory_;  // for the watches
+  WatchWindow window_{call_->memory};
   // A proxy's stream may grow back to this. So it needs to end only one watch to make room for another.
   size_t refused_at_bytes_ = 0;
   store::Identity who_;  // as last proved by the caller

@@ -191,6 +191,15 @@ bool WatchHub::has_time(const Watcher& watcher, const WatchSlice& slice) const {
   return converted_bytes_ == 0 || converted_bytes_ + bytes <= options_.converted_max;
 }
 
+bool WatchHub::fits_queue(const Watcher& rider, const WatchSlice& slice) const {
+  const size_t limit = rider.stream->sink->queue_limit();
+  if (&rider == turn_of_ || slice.bytes().size() <= limit) return true;
+  const auto events = std::span(slice.all->events).subspan(slice.first, slice.size());
+  const auto last = std::ranges::lower_bound(events, Rev{events.back().rev.main, 0}, {}, &WatchEvents::Event::rev);
+  return WatchSlice{slice.all, slice.first, slice.first + static_cast<size_t>(last - events.begin())}.bytes().size() <=
+         limit;
+}
+
 bool WatchHub::take_response(const Watcher& watcher) {
   constexpr size_t kFew = 16;  // when many callers have taken their part
   const size_t most = responses_ < 2 * options_.responses_max ? options_.responses_max / 4 : kFew;
@@ -339,6 +348,7 @@ Status WatchHub::read_chunk(const std::vector<Watcher*>& riders, Chunk* chunk) {
   const Watcher& leader = *riders.front();
   const bool in_parts = leader.group->spec.fragment;
   const bool converts = leader.stream->sink->converts();
+  const size_t wanted_bytes = leader.stream->sink->queue_limit() / 2;
   std::vector<Group*> groups;
   for (Watcher* const rider : riders) {
     Group& group = *rider->group;
@@ -368,8 +378,9 @@ Status WatchHub::read_chunk(const std::vector<Watcher*>& riders, Chunk* chunk) {
   const Status read = source_.read(from, cursor_, [&](const Change& change) {
     const auto& own = leader.group->pending;
     const bool has_many = converts && own && own->events.size() >= options_.converted_events_max;
-    const bool enough =
-        pending_bytes_ - guest_bytes_ >= options_.chunk_bytes || changes >= options_.chunk_changes || has_many;
+    const bool fills_queue = own && own->bytes.size() >= wanted_bytes;
+    const bool enough = pending_bytes_ - guest_bytes_ >= options_.chunk_bytes || changes >= options_.chunk_changes ||
+                        has_many || fills_queue;
     const bool border = change.record.mod.main != revision;
     const bool may_end = border || (in_parts && (has_many || (own && own->bytes.size() >= options_.chunk_bytes)));
     if (leader_is_late_ || (enough && changes > 0 && may_end)) {
@@ -409,7 +420,7 @@ void WatchHub::hand_out(Watcher& rider, const Chunk& chunk) {
   }
   const bool ends_parts = rider.mid_revision && !chunk.mid_revision;
   if (!slice.empty() || ends_parts) {
-    if (!has_time(rider, slice)) return;  // its own turn will come
+    if (!has_time(rider, slice) || !fits_queue(rider, slice)) return;  // its own turn will come
     // Fragments are copies too, unless another rider has the same ones.
     const bool may_copy = slice.needs_copy() || (!slice.empty() && rider.group->spec.fragment);
     if (&rider != turn_of_ && may_copy) {

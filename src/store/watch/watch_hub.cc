@@ -81,9 +81,12 @@ std::vector<WatchHub::Listed> WatchHub::list(size_t limit) const {
 bool WatchHub::blocked(Stream& stream, const Watcher* watcher) {
   if (stream.is_held_for(watcher)) return true;
   if (stream.full || stream.sink->is_closing()) return true;
-  if (stream.sink->queued_bytes() < options_.stream_bytes_max) return false;
+  const size_t queued = stream.sink->queued_bytes();
+  if (queued == 0) return false;
+  const size_t limit = std::min(options_.stream_bytes_max, stream.sink->queue_limit());
+  if (queued < limit) return false;
   stream.full = true;
-  stream.sink->call_when_drained(std::max<size_t>(1, options_.stream_bytes_max / 2));
+  stream.sink->call_when_drained(std::max<size_t>(1, limit / 2));
   return true;
 }
 

@@ -18,7 +18,8 @@
 // remaining ones read it from history, one after the other. A stream has at most stream_bytes_max and one more response
 // queued, and some answers to requests; a response is as large as a chunk or, if that is larger, as a single revision
 // (with `fragment`: as a chunk). The sink is asked before such a large revision is encoded for it. What a stream can't
-// take is not kept: it is read again when the stream has drained.
+// take is not kept: it is read again when the stream has drained. A sink may ask for a shorter queue and smaller
+// chunks.
 //
 // Time: some sinks convert each event, to JSON for example, which takes a hundred times as long as passing it on.
 // Beyond converted_max in one step, their watchers become unsynced and take turns, so that they don't delay all others.
@@ -103,6 +104,8 @@ class WatchSink {
   virtual void held(size_t requests) = 0;
   // Bytes that wait to be sent.
   virtual size_t queued_bytes() const = 0;
+  // Lowers stream_bytes_max for now, and with it the size of the chunks that are read for this stream.
+  virtual size_t queue_limit() const { return SIZE_MAX; }
   // Whether a response of this size may be made now. It is above stream_bytes_max, or has very many events to convert.
   // An error ends the stream.
   virtual Status room_for(size_t /*bytes*/, size_t /*events*/) { return {}; }
@@ -280,6 +283,8 @@ class WatchHub {
   void send(Watcher& watcher, int64_t revision, const WatchSlice& slice, bool more);
   // Whether this step has time to send the slice to that watcher.
   bool has_time(const Watcher& watcher, const WatchSlice& slice) const;
+  // Whether the slice fits that rider's queue. Only its last revision may pass the limit, as in the rider's own turn.
+  bool fits_queue(const Watcher& rider, const WatchSlice& slice) const;
   // Counts a response of new events. False: its caller has had enough in this step.
   bool take_response(const Watcher& watcher);
   // Whether the sink must be asked for room before it gets such a response.

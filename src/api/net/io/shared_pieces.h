@@ -27,29 +27,38 @@ class SharedPieces {
   explicit SharedPieces(MemoryBudget& budget) : memory_(budget) {}
 
   // Returns a new owner for `piece`, which must not outlive this object. The piece counts for as long as it has such an
-  // owner, and their use_count() tells how many share it.
+  // owner, and their use_count() tells how many share it. Pieces with the same end count as the longest of them:
+  // watchers that begin at different revisions get such tails of one chunk.
   std::shared_ptr<const void> count(std::shared_ptr<const void> owner, std::string_view piece) {
     const std::lock_guard lock(mutex_);
-    std::weak_ptr<const void>& known = owners_[{piece.data(), piece.size()}];
-    if (auto same = known.lock()) return same;
-    memory_.add(static_cast<ptrdiff_t>(counted_bytes(piece)));
-    const std::shared_ptr<const void> counted(piece.data(),
-                                              [this, piece, owner = std::move(owner)](const void*) { release(piece); });
-    known = counted;
+    const char* const end = piece.data() + piece.size();
+    Known& known = known_[end];
+    if (const size_t bytes = counted_bytes(piece); bytes > known.bytes)
+      memory_.add(static_cast<ptrdiff_t>(bytes - std::exchange(known.bytes, bytes)));
+    if (auto same = known.owner.lock()) return same;
+    const std::shared_ptr<const void> counted(end,
+                                              [this, end, owner = std::move(owner)](const void*) { release(end); });
+    known.owner = counted;
     return counted;
   }
 
  private:
-  void release(std::string_view piece) {
+  struct Known {
+    std::weak_ptr<const void> owner;
+    size_t bytes = 0;  // that are counted
+  };
+
+  void release(const char* end) {
     const std::lock_guard lock(mutex_);
-    memory_.add(-static_cast<ptrdiff_t>(counted_bytes(piece)));
-    // Another thread may have counted it anew.
-    const auto found = owners_.find({piece.data(), piece.size()});
-    if (found != owners_.end() && found->second.expired()) owners_.erase(found);
+    // Another thread may have given it a new owner, and may even have released that.
+    const auto found = known_.find(end);
+    if (found == known_.end() || !found->second.owner.expired()) return;
+    memory_.add(-static_cast<ptrdiff_t>(found->second.bytes));
+    known_.erase(found);
   }
 
   std::mutex mutex_;  // guards all below
-  absl::flat_hash_map<std::pair<const void*, size_t>, std::weak_ptr<const void>> owners_;
+  absl::flat_hash_map<const void*, Known> known_;  // by the end of the piece
   MemoryAccount memory_;
 };
 

@@ -126,7 +126,7 @@ class TlsSocket final : public PlainSocket {
         dialled_(true) {}
 
   Transfer read(char* into, size_t room) override {
-    if (told_off_) return read_to_the_end(into, room);
+    if (!stream_) return read_to_the_end(into, room);
     read_waits_for_room_ = false;
     const tls::Outcome outcome = stream_->read(into, room);
     switch (outcome.state) {
@@ -147,13 +147,12 @@ class TlsSocket final : public PlainSocket {
       (void)PlainSocket::write(kNoTls.data(), kNoTls.size());
     }
     // Read all that the client sends: otherwise a reset would overtake this text, or the alert with the reason.
-    PlainSocket::shutdown_write();
-    told_off_ = true;
+    shutdown_write();
     return read_to_the_end(into, room);
   }
 
   Transfer write(const char* data, size_t size) override {
-    if (told_off_) return {.state = Transfer::State::kFailed};
+    if (!stream_) return {.state = Transfer::State::kFailed};
     write_waits_for_bytes_ = false;
     const tls::Outcome outcome = stream_->write(data, size);
     switch (outcome.state) {
@@ -168,7 +167,7 @@ class TlsSocket final : public PlainSocket {
 
   void wait_readable(Ready ready) override {
     // A wait for the socket would not report data that the stream has already read from it.
-    if (!told_off_ && stream_->has_pending()) return asio::post(asio_socket().get_executor(), std::move(ready));
+    if (stream_ && stream_->has_pending()) return asio::post(asio_socket().get_executor(), std::move(ready));
     if (read_waits_for_room_) return PlainSocket::wait_writable(std::move(ready));
     PlainSocket::wait_readable(std::move(ready));
   }
@@ -178,16 +177,18 @@ class TlsSocket final : public PlainSocket {
     PlainSocket::wait_writable(std::move(ready));
   }
 
+  // The connection may linger for a minute. Its client must not grow the state of TLS meanwhile.
   void shutdown_write() override {
-    stream_->end_write();
+    if (const auto stream = std::exchange(stream_, nullptr)) stream->end_write();
     PlainSocket::shutdown_write();
+    read_waits_for_room_ = false;
   }
 
   bool secure() const override { return true; }
-  size_t held_bytes() const override { return stream_->held_bytes(); }
-  std::string_view protocol() const override { return stream_->protocol(); }
-  std::optional<std::string> certificate_user() const override { return stream_->user(); }
-  std::string failure() const override { return stream_->failure(); }
+  size_t held_bytes() const override { return stream_ ? stream_->held_bytes() : 0; }
+  std::string_view protocol() const override { return stream_ ? stream_->protocol() : std::string_view(); }
+  std::optional<std::string> certificate_user() const override { return stream_ ? stream_->user() : std::nullopt; }
+  std::string failure() const override { return stream_ ? stream_->failure() : std::string(); }
 
  private:
   // Reads until the client ends, has sent too much, or the connection times out, and discards everything.
@@ -201,10 +202,9 @@ class TlsSocket final : public PlainSocket {
 
   static constexpr size_t kMaxDiscardedBytes = 4 << 20;
 
-  const std::unique_ptr<tls::Stream> stream_;
+  std::unique_ptr<tls::Stream> stream_;  // null after shutdown_write()
   const bool dialled_ = false;
   size_t discarded_bytes_ = 0;
-  bool told_off_ = false;
   bool read_waits_for_room_ = false;
   bool write_waits_for_bytes_ = false;
 };

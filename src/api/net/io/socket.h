@@ -51,7 +51,7 @@ class Socket {
   // Whether the kernel has output that the peer has not taken yet. It costs a system call.
   virtual bool has_output() { return false; }
 
-  // Ends the output: the peer reads an end of file. What the peer sends can still be read.
+  // Ends the output: the peer reads an end of file. Reads then report the peer's end, but may discard its bytes.
   virtual void shutdown_write() = 0;
   virtual void close() = 0;
   // Decides how soon it is reset when the kernel's buffers are full.

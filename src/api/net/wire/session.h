@@ -72,6 +72,9 @@ class Session {
   virtual size_t overdue_shared_bytes() const { return 0; }
   // Ends that request.
   virtual void end_overdue() = 0;
+  // Bytes that tell the client `why` its connection ends, if they follow all that was produced. They leave open whether
+  // its requests take effect. Empty if the protocol has no place for them now.
+  virtual std::string last_words(std::string_view why) const = 0;
   // Other connections may have released memory: work that waits for it may continue.
   virtual void room_may_have_grown() {}
   // Take no new request, end those in flight, then be finished().
