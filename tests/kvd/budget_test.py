@@ -207,6 +207,14 @@ class Budget(Crowd):
         self.assertEqual(wait("/", self.delete_at_once([LARGE] * 30))["errorCode"], 401)
         self.expect_the_budget()
 
+    def test_it_keeps_no_change_while_the_rest_of_its_revision_can_not_matter(self):
+        for number in range(30):
+            self.member.put(f"/{number}", LARGE, timeout=60)
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.member.client}/v2/keys/?wait=true&recursive=true", timeout=120) as wait:
+            revision = self.delete_at_once([])
+            self.assertEqual(json.load(wait)["node"]["modifiedIndex"], revision - 1)
+        self.assertLess(until(lambda: self.metric("\netcd_debugging_mvcc_events_total"), what="the count"), 15)
+
     def test_a_stream_of_v2_says_so_when_the_rest_of_its_revision_is_compacted(self):
         revision = self.delete_at_once(["\1" * 500_000] * 20)
         url = f"http://127.0.0.1:{self.member.client}/v2/keys/?wait=true&recursive=true&stream=true&waitIndex={revision}"

@@ -204,6 +204,23 @@ TEST_F(LoneWatch, A_connection_gets_a_few_when_others_have_filled_the_budget) {
   EXPECT_TRUE(eventually([&] { return budget.used() == of_others.held(); }));
 }
 
+TEST_F(LoneWatch, A_reader_that_never_fills_its_queue_gets_long_chunks_although_memory_is_scarce) {
+  constexpr int kRevisions = 200;
+  for (int i = 0; i < kRevisions; ++i) ASSERT_TRUE(put(member(), "k", std::string(10'000, 'v')).status.ok());
+  MemoryBudget& budget = budget_.emplace(64 << 20);
+  DrawnMemory of_others(&budget);
+  of_others.force(budget.max() / 2);
+  const auto call = std::make_shared<InlineCall>();
+  call->memory = &budget;
+  Watching w(member(), call);
+  w.stream->request(create("k", "", 2));
+  EXPECT_TRUE(w.inbox->next()->created());
+  std::vector<int> sizes;
+  for (int events = 0; events < kRevisions; events += sizes.back()) sizes.push_back(w.inbox->next()->events_size());
+  EXPECT_EQ(sizes.front(), 1);
+  EXPECT_GT(std::ranges::max(sizes), 10);
+}
+
 TEST_F(LoneWatch, Ends_with_the_member) {
   Watching w(member());
   w.stream->request(create("a"));

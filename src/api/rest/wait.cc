@@ -274,8 +274,10 @@ class Wait : public std::enable_shared_from_this<Wait> {
         seen.deletes_below = seen.deletes_below || key.starts_with(below_wait);
       }
     }
-    // The rest can't change this answer, which must come before the head is sent.
-    return has_index_ && seen.keys + seen.removes_directory > 1 ? answer() : true;
+    // The rest of the revision can't change the answer then. Waiting would cost memory, and the head may be sent
+    // meanwhile.
+    const bool is_settled = seen.keys + seen.removes_directory > 1 && (has_index_ || seen.action.path.empty());
+    return is_settled ? answer() : true;
   }
 
   // Until the next fragment. Its first change may have megabytes.

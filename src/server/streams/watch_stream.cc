@@ -237,6 +237,7 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
   }
   size_t queued_bytes() const override { return sink_->queued_bytes(); }
   size_t queue_limit() const override { return window_.bytes(); }
+  void kept_up() override { window_.drained(/*wait_ms=*/0); }
   Status room_for(size_t bytes, size_t events) override {
     MemoryBudget* const budget = call_->memory;
     if (budget == nullptr) return {};

@@ -24,7 +24,7 @@ class WatchWindow {
 
   size_t bytes() const { return budget_ ? std::max(budget_->backlog_share(), earned_bytes_) : SIZE_MAX; }
 
-  // The queue was full, and half of it has been sent within `wait_ms`.
+  // The window has held events back, and half of it has been sent within `wait_ms`.
   void drained(int64_t wait_ms) {
     // The socket's buffer takes the first bytes at once on any link, so doubling would be too generous.
     const size_t earned = wait_ms <= kQuickMs ? earned_bytes_ + earned_bytes_ / 4 : earned_bytes_ / 2;

@@ -261,6 +261,7 @@ void WatchHub::catch_up() {
     cancel_compacted(leader);
     return take_up(stream);
   }
+  if (std::exchange(stream.was_cut_short, false) && stream.sink->queued_bytes() == 0) stream.sink->kept_up();
   std::vector<Watcher*> riders = riders_of(leader);
   Chunk chunk;
   turn_of_ = &leader;
@@ -390,6 +391,7 @@ Status WatchHub::read_chunk(const std::vector<Watcher*>& riders, Chunk* chunk) {
       chunk->end = is_cut ? change.record.mod : begin;
       chunk->mid_revision = is_cut && in_parts;
       chunk->is_paused = is_cut && !in_parts;
+      leader.stream->was_cut_short = fills_queue;
       return false;
     }
     revision = change.record.mod.main;

@@ -86,6 +86,7 @@ bool WatchHub::blocked(Stream& stream, const Watcher* watcher) {
   const size_t limit = std::min(options_.stream_bytes_max, stream.sink->queue_limit());
   if (queued < limit) return false;
   stream.full = true;
+  stream.was_cut_short = false;
   stream.sink->call_when_drained(std::max<size_t>(1, limit / 2));
   return true;
 }

@@ -106,6 +106,8 @@ class WatchSink {
   virtual size_t queued_bytes() const = 0;
   // Lowers stream_bytes_max for now, and with it the size of the chunks that are read for this stream.
   virtual size_t queue_limit() const { return SIZE_MAX; }
+  // That limit has cut a chunk short, and the chunk was sent before the stream's next turn.
+  virtual void kept_up() {}
   // Whether a response of this size may be made now. It is above stream_bytes_max, or has very many events to convert.
   // An error ends the stream.
   virtual Status room_for(size_t /*bytes*/, size_t /*events*/) { return {}; }

@@ -61,6 +61,7 @@ class WatchHub::Stream {
   std::deque<std::function<void()>> held;  // requests made while it could not take the answer
   bool full = false;                       // more is queued than allowed; drained() will be called
   size_t extra_answers = 0;                // to requests, since then
+  bool was_cut_short = false;              // its last chunk, by its queue's limit, and it has not been full since
   // Was sent a part of a revision: most clients join the parts only when they arrive one after the other.
   Watcher* exclusive = nullptr;
   // Whether `watcher` must wait for the last of those parts. Null: the answer to a request.
