@@ -14,6 +14,7 @@ import re
 import select
 import signal
 import socket
+import struct
 import threading
 import time
 import unittest
@@ -265,7 +266,9 @@ class Crowds(OneMember):
         answer.begin()
         self.assertEqual(answer.status, 503)
         self.assertIn(why, answer.read())
-        self.assertIn(why, next(payload for kind, payload in watcher.frames() if kind == GOAWAY))
+        goaway = next(payload for kind, payload in watcher.frames() if kind == GOAWAY)
+        self.assertIn(why, goaway)
+        self.assertEqual(struct.unpack_from(">II", goaway), (2**31 - 1, 0), "clients must resume watches, but repeat no write")
 
     def test_of_small_strangers_the_oldest_give_way_and_not_one_with_a_request(self):
         self.enable_authentication()

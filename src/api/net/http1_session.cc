@@ -635,8 +635,12 @@ size_t Http1Session::overdue_bytes() const {
 
 std::string Http1Session::last_words(std::string_view why) const {
   if (!exchange_ || head_written_ || sent_ < output_.size()) return {};
+  const std::string_view method = exchange_->request().method;
+  // It may be a write that takes effect, and `curl --retry` would repeat it after this status.
+  if (body_seen_ && method != "GET" && method != "HEAD") return {};
+  const std::string body = std::string(why) + "\n";
   return "HTTP/1.1 503 Service Unavailable\r\ncontent-type: text/plain; charset=utf-8\r\ncontent-length: " +
-         std::to_string(why.size() + 1) + "\r\nconnection: close\r\n\r\n" + std::string(why) + "\n";
+         std::to_string(body.size()) + "\r\nconnection: close\r\n\r\n" + (method == "HEAD" ? "" : body);
 }
 
 void Http1Session::drain() {

@@ -598,6 +598,7 @@ size_t NgHttp2Session::take_frames(char* into, size_t room) {
         break;
       }
       frame_bytes_ = static_cast<size_t>(size);
+      has_made_frame_ = true;
     }
     const size_t n = std::min(frame_bytes_, room - made);
     std::memcpy(into + made, frame_, n);
@@ -629,7 +630,7 @@ void NgHttp2Session::die(uint32_t error, std::string_view why) {
 
 // Made by hand, since nghttp2 would first send the frames that wait.
 std::string NgHttp2Session::last_words(std::string_view why) const {
-  if (frame_bytes_ > 0 || dying_) return {};
+  if (!has_made_frame_ || frame_bytes_ > 0 || dying_) return {};
   std::string frame;
   const auto put = [&frame](size_t value, int bytes) {
     while (bytes-- > 0) frame += static_cast<char>(value >> (8 * bytes));
@@ -639,7 +640,7 @@ std::string NgHttp2Session::last_words(std::string_view why) const {
   put(NGHTTP2_FLAG_NONE, 1);
   put(/*stream*/ 0, 4);
   put(static_cast<size_t>(last_served_), 4);
-  put(NGHTTP2_ENHANCE_YOUR_CALM, 4);
+  put(NGHTTP2_NO_ERROR, 4);  // Java's gRPC makes ENHANCE_YOUR_CALM a status after which watches are not resumed
   return frame.append(why);
 }
 

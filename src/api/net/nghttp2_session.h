@@ -249,6 +249,7 @@ class NgHttp2Session final : public Http2Session {
   size_t data_bytes_left_ = 0;      // of the DATA frame that is arriving, with its padding
   const uint8_t* frame_ = nullptr;  // from nghttp2, and not yet copied out
   size_t frame_bytes_ = 0;
+  bool has_made_frame_ = false;  // the first must be SETTINGS
 
   SendRounds rounds_;
   RateLimit resets_;
