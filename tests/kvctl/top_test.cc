@@ -57,6 +57,12 @@ TEST(Top, Shows_who_leads_who_lags_and_who_is_away) {
       "e3: gone\n");
 }
 
+TEST(Top, Passes_on_no_control_character_of_a_members_name_or_URL) {
+  ClusterSample now = sample_at(3);
+  now.known[0].name = now.members[2].endpoint = "\x1b]0;title\a";
+  EXPECT_EQ(top_text(nullptr, now, Terminal{}).find('\x1b'), std::string::npos);
+}
+
 TEST(Top, Keeps_watches_and_clients_in_80_columns) {
   const std::string text = top_text(nullptr, sample_at(3), Terminal{.is_terminal = true, .columns = 80});
   EXPECT_NE(text.find("WATCHES  CLIENTS"), std::string::npos) << text;

@@ -54,7 +54,7 @@ if(NOT KVD_SANITIZE)
   add_library(kvd_fault_shim MODULE fault_shim.cc)
   target_link_libraries(kvd_fault_shim PRIVATE ${CMAKE_DL_LIBS})
   add_test(NAME kvd_io_error COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/io_error_test.py
-           $<TARGET_FILE:kvd> $<TARGET_FILE:kvd_fault_shim>)
+           $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl> $<TARGET_FILE:kvd_fault_shim>)
   add_test(NAME kvd_cold_reads COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/cold_reads_test.py
            $<TARGET_FILE:kvd> $<TARGET_FILE:kvd_fault_shim>)
   set_tests_properties(kvd_cold_reads kvd_io_error PROPERTIES TIMEOUT 300)

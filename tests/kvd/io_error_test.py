@@ -2,7 +2,7 @@
 """A disk that fails: the member stops immediately and says why, and no acknowledged write is lost. Also a clock
 that jumps.
 
-usage: io_error_test.py KVD SHIM
+usage: io_error_test.py KVD KVCTL SHIM
 SHIM is fault_shim.so, which makes the disk fail while a file exists. The member itself has no switch for it.
 """
 import contextlib
@@ -11,6 +11,7 @@ import os
 import re
 import shutil
 import signal
+import subprocess
 import sys
 import tempfile
 import threading
@@ -24,7 +25,8 @@ from pathlib import Path
 from json_stream import JsonStream
 from kvd_process import Member, Refused, Unreachable, cluster, until
 
-SHIM = os.path.abspath(sys.argv.pop(2))
+SHIM = os.path.abspath(sys.argv.pop(3))
+KVCTL = os.path.abspath(sys.argv.pop(2))
 KVD = os.path.abspath(sys.argv.pop(1))
 
 
@@ -60,6 +62,19 @@ class IoError(unittest.TestCase):
             thread.start()
         until(lambda: len(self.acknowledged) > 100)
         return threads
+
+    def test_an_export_replaces_the_older_one_only_when_it_is_on_the_disk(self):
+        member = Member(KVD, "m0", self.directory + "/data", self.directory + "/log")
+        self.addCleanup(member.end)
+        until(member.start().serves)
+        export = Path(self.directory, "state", "keys.json")
+        export.parent.mkdir()
+        export.write_text("older")
+        self.fail_disk("sync")
+        done = subprocess.run([KVCTL, f"--endpoints=127.0.0.1:{member.client}", "--command-timeout=60s", "export", "-o", export],
+                              env=self.shim, capture_output=True, text=True, timeout=120)
+        self.assertIn("could not be written", done.stderr)
+        self.assertEqual({file.name: file.read_text() for file in export.parent.iterdir()}, {"keys.json": "older"})
 
     def check(self, kind):
         member = Member(KVD, "m0", self.directory + "/data", self.directory + "/log", env=self.shim)

@@ -362,7 +362,7 @@ std::string top_text(const ClusterSample* before, const ClusterSample& now, cons
                                                                                  : Style::kNone;
                          }});
   if (!notes.empty()) out << '\n';
-  for (const auto& [endpoint, text] : notes) out << endpoint << ": " << printable(text) << '\n';
+  for (const auto& [endpoint, text] : notes) out << printable(endpoint) << ": " << printable(text) << '\n';
   if (!now.busy.empty()) {
     Rows busy{{"busiest prefixes", "writes/s"}, {}};
     for (const BusyPrefix& prefix : now.busy) busy.rows.push_back({prefix.name, per_s(prefix.writes_per_s)});

@@ -13,6 +13,7 @@
 #include <ostream>
 #include <utility>
 
+#include "base/system/files.h"
 #include "kvctl/commands/commands.h"
 #include "kvctl/session/key_pages.h"
 #include "kvctl/session/signals.h"
@@ -69,7 +70,8 @@ struct ExportFlags {
   int64_t rev = 0;
 };
 
-// A file that appears under its name only when it is complete. Only its owner may read it: values may be secrets.
+// A file that appears under its name only when it is complete and on the disk. Only its owner may read it: values may
+// be secrets.
 class OutputFile {
  public:
   ~OutputFile() {
@@ -86,7 +88,8 @@ class OutputFile {
     return true;
   }
   bool finish() {
-    if (buffer_->close() == nullptr || !stream || std::rename(part_.c_str(), path_.c_str()) != 0) return false;
+    if (!stream.flush() || ::fsync(buffer_->fd()) != 0 || buffer_->close() == nullptr) return false;
+    if (!rename_durably(part_, path_).ok()) return false;
     part_.clear();
     return true;
   }
