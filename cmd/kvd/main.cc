@@ -231,10 +231,11 @@ int run(kvd::Config config, char* const* argv) {
   if (is_proxy(config)) return run_as_proxy(config, signals);
   auto ports = reserve_ports(config);
   if (!ports.ok()) return complain(ports.status());
-  config.member.log_files = config.log_files.outputs;
-  if (!config.audit.target.empty()) config.member.log_files.push_back(config.audit.target);
+  config.member.own_paths = config.log_files.outputs;
+  for (const std::string& path : {config.audit.target, config.member.log_dir, config.member.backups.to})
+    if (!path.empty()) config.member.own_paths.push_back(path);
   // Checked before anything is created in it, including certificates.
-  if (const kv::Status usable = kv::server::check_data_directory(config.member.data_dir, config.member.log_files);
+  if (const kv::Status usable = kv::server::check_data_directory(config.member.data_dir, config.member.own_paths);
       !usable.ok())
     return complain(usable);
 

@@ -85,14 +85,15 @@ Status LocalMember::open() {
   if (!is_utf8(options_.name)) return {Code::kInvalidArgument, "--name is not UTF-8"};
   if (!std::ranges::all_of(options_.advertise_client_urls, is_utf8))
     return {Code::kInvalidArgument, "--advertise-client-urls is not UTF-8"};
-  KV_RETURN_IF_ERROR(check_data_directory(options_.data_dir, options_.log_files));
+  KV_RETURN_IF_ERROR(check_data_directory(options_.data_dir, options_.own_paths));
   if (others_may_write(options_.data_dir))
     log_warning("other users can delete this member's data: set the mode of its directory to 0700",
                 {{"data_dir", options_.data_dir}});
   KV_RETURN_IF_ERROR(make_private_directory(options_.data_dir));
   const bool takes_over = is_etcd_data(options_.data_dir);
   if (takes_over) KV_RETURN_IF_ERROR(take_over_etcd_data(options_.data_dir, options_.log_dir));
-  if (!options_.log_dir.empty()) KV_RETURN_IF_ERROR(place_log(options_.data_dir, options_.log_dir));
+  KV_RETURN_IF_ERROR(place_log(options_.data_dir, options_.log_dir));
+  warn_of_etcd_directory(options_.data_dir, options_.log_dir);
   KV_RETURN_IF_ERROR(resume_after_takeover(options_.data_dir));
   // Asked again, because a read error looks like "no". With a new log, etcd's data would be ignored for good.
   if (may_be_etcd_data(options_.data_dir))

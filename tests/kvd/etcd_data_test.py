@@ -576,6 +576,21 @@ class EtcdData(unittest.TestCase):
         self.assertEqual(ctl(cluster.endpoints, "get", "a", "--print-value-only", user=None).stdout, "1\n")
         self.assertTrue(os.path.exists(os.path.join(wal, "log", "kvd.lock")), "kvd's log is there as well")
 
+    def test_etcds_directory_can_be_removed_although_the_wal_dir_is_in_it(self):
+        cluster = self.cluster(1)
+        of_etcd = os.path.join(cluster.data("m0"), "member")
+        flags = [f"--wal-dir={of_etcd}/wal"]
+        for key, program in enumerate((list(ETCDS.values())[-1], KVD)):
+            cluster.start(program, flags=flags)
+            cluster.serves()
+            ctl(cluster.endpoints, "put", str(key), "v", user=None)
+            cluster.stop()
+        shutil.rmtree(of_etcd)
+        cluster.start(KVD, flags=flags)
+        cluster.serves()
+        self.assertEqual(ctl(cluster.endpoints, "get", "0", "2", "--print-value-only", user=None).stdout, "v\nv\n")
+        self.assertIn("--wal-dir is not used", cluster.log("m0"))
+
     def test_damage_is_told_and_nothing_is_changed(self):
         program = list(ETCDS.values())[-1]
         cluster = self.cluster(1)

@@ -57,6 +57,35 @@ TEST_F(DataDirectoryTest, The_log_can_be_elsewhere) {
   EXPECT_THAT(place_log(path_, other).text(), AllOf(HasSubstr(disk), HasSubstr(other)));
 }
 
+TEST_F(DataDirectoryTest, Its_place_may_be_spelled_in_another_way) {
+  ASSERT_TRUE(place_log(path_, directory_.path() + "/disk").ok());
+  EXPECT_TRUE(place_log(path_, directory_.path() + "/./disk/").ok());
+}
+
+TEST_F(DataDirectoryTest, No_link_leads_to_the_data_directory_itself_or_through_that_of_etcd) {
+  const std::string disk = directory_.path() + "/disk", alias = directory_.path() + "/alias";
+  for (const std::string& made : {disk, path_ + "/member/wal"}) fs::create_directories(made);
+  fs::create_symlink(disk, path_ + "/member/linked");
+  fs::create_symlink(path_ + "/member/wal", alias);
+  for (const std::string& log_dir : {path_, path_ + "/", path_ + "/member/wal/", path_ + "/member/linked", alias}) {
+    ASSERT_TRUE(place_log(path_, log_dir).ok()) << log_dir;
+    ASSERT_FALSE(fs::is_symlink(path_ + "/log")) << log_dir;
+  }
+  ASSERT_TRUE(place_log(path_, path_ + "/members").ok());
+  EXPECT_TRUE(fs::is_symlink(path_ + "/log"));
+}
+
+TEST_F(DataDirectoryTest, Directories_that_its_flags_name_may_be_there_already) {
+  fs::create_directories(path_ + "/disks/wal");
+  EXPECT_TRUE(check_data_directory(path_, {path_ + "/disks/wal/"}).ok());
+  EXPECT_FALSE(check_data_directory(path_, {path_, path_ + "/disk", ""}).ok());
+}
+
+TEST_F(DataDirectoryTest, So_may_all_that_a_power_cut_can_leave_of_a_first_start) {
+  file("log/SYNCED.new");
+  EXPECT_TRUE(check().ok());
+}
+
 TEST_F(DataDirectoryTest, A_log_that_is_there_stays_where_it_is) {
   file("log/kvd.lock");
   ASSERT_TRUE(place_log(path_, directory_.path() + "/disk").ok());

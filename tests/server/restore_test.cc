@@ -207,6 +207,19 @@ TEST_F(RestoreTest, A_raised_revision_tells_old_watches_and_reads_that_they_are_
   EXPECT_EQ(put(*member, "k1", "v").response.header().revision(), old_revision + 1'000'001);
 }
 
+TEST_F(RestoreTest, Takes_a_directory_for_the_log_within_the_data_directory_but_not_etcds) {
+  ASSERT_TRUE(save(*member_, backup()).ok());
+  RestoreOptions o = restored("n1", {{"n1", {url()}}});
+  o.log_dir = o.data_dir + "/wal";
+  fs::create_directories(o.log_dir);
+  EXPECT_EQ(restore(o).status(), Status());
+  EXPECT_TRUE(fs::exists(o.log_dir + "/log/CURRENT"));
+  fs::remove_all(o.data_dir);
+  o.log_dir = o.data_dir + "/member/wal";
+  EXPECT_EQ(restore(o).status(), Status());
+  EXPECT_FALSE(fs::exists(o.data_dir + "/member"));
+}
+
 TEST_F(RestoreTest, Writes_nothing_when_the_backup_is_damaged) {
   ASSERT_TRUE(save(*member_, backup()).ok());
   {

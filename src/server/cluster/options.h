@@ -28,7 +28,7 @@ struct MemberOptions {
   std::string name = "default";
   std::string data_dir = "kvd.data";
   std::string log_dir;  // the raft log goes below it, see place_log(); empty: into data_dir
-  std::vector<std::string> log_files;  // of the process and for audits; a new data_dir may contain them
+  std::vector<std::string> own_paths;  // of logs and backups; a new data_dir may contain them
 
   std::vector<std::string> listen_peer_urls = {"http://localhost:2380"};
   std::vector<std::string> initial_advertise_peer_urls = {"http://localhost:2380"};

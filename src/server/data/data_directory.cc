@@ -41,13 +41,21 @@ bool is_empty_directory(const std::string& path) {
   return fs::is_directory(path, error) && fs::is_empty(path, error) && !error;
 }
 
+// Absolute, without a trailing slash, and with its links resolved as far as it exists.
+fs::path resolved(const fs::path& path) {
+  std::error_code error;
+  const fs::path absolute = fs::absolute(path, error), real = fs::weakly_canonical(absolute, error);
+  return ((error ? absolute.lexically_normal() : real) / "").parent_path();
+}
+
 // Left by a start of kvd that ended before it made a log: certificates of --auto-tls, an empty directory. A state
 // without a log is damage, which the start itself finds and explains.
 bool is_ours(const std::string& data_dir, const std::string& name) {
   const std::string path = data_dir + "/" + name;
   if (name == "fixtures" || name == "NEW") return true;
   if (name == "snapshots") return exists(current_state(data_dir) + "/CURRENT");
-  if (name == "log") return is_empty_directory(path);
+  if (std::vector<std::string> files; name == "log")
+    return list_directory(path, &files).ok() && (files.empty() || files == std::vector<std::string>{"SYNCED.new"});
   return name.starts_with("state") && exists(path + "/CURRENT");
 }
 
@@ -220,7 +228,24 @@ Status check_rights(const std::string& data_dir) {
                                            : "")};
 }
 
+bool lies_within(const std::string& path, const std::string& directory) {
+  if (path.empty()) return false;
+  const fs::path wanted = resolved(directory);
+  std::error_code ignored;
+  // A link may lead into the directory, or out of it.
+  for (fs::path at : {resolved(path), fs::absolute(path, ignored).lexically_normal()}) {
+    for (; at.has_relative_path(); at = at.parent_path())
+      if (resolved(at) == wanted) return true;
+  }
+  return false;
+}
+
+bool uses_log_dir(const std::string& data_dir, const std::string& log_dir) {
+  return !log_dir.empty() && resolved(log_dir) != resolved(data_dir) && !lies_within(log_dir, etcd_directory(data_dir));
+}
+
 Status place_log(const std::string& data_dir, const std::string& log_dir) {
+  if (!uses_log_dir(data_dir, log_dir)) return {};
   std::error_code error;
   const fs::path link = data_dir + "/log", target = fs::absolute(log_dir, error) / "log";
   const auto failed = [&] { return Status(Code::kInvalidArgument, "--wal-dir " + log_dir + ": " + error.message()); };
@@ -230,7 +255,7 @@ Status place_log(const std::string& data_dir, const std::string& log_dir) {
   if (there.type() == fs::file_type::symlink) {
     const fs::path now = fs::read_symlink(link, error);
     if (error) return failed();
-    if (now != target)
+    if (resolved(link.parent_path() / now) != resolved(target))
       return {Code::kInvalidArgument, "the raft log is in " + now.string() + ", but --wal-dir is " + target.string() +
                                           ": move the directory, and make " + link.string() + " a symbolic link to it"};
   } else if (there.type() != fs::file_type::not_found && !is_empty_directory(link)) {
@@ -253,6 +278,20 @@ Status place_log(const std::string& data_dir, const std::string& log_dir) {
   }
   // A log on another disk must not outlast a power cut without its link: it would seem to be another member's.
   return sync_path(data_dir);
+}
+
+void warn_of_etcd_directory(const std::string& data_dir, const std::string& log_dir) {
+  const std::string of_etcd = etcd_directory(data_dir), log = data_dir + "/log";
+  std::error_code no_link;
+  if (const fs::path target = fs::read_symlink(log, no_link); !no_link && lies_within(data_dir / target, of_etcd)) {
+    log_warning(
+        "the raft log is within etcd's directory, and is lost if that is removed. Stop kvd, and move the log to the "
+        "place of its link",
+        {{"log", target.string()}, {"link", log}});
+  } else if (lies_within(log_dir, of_etcd)) {
+    log_warning("--wal-dir is not used: it is within etcd's directory, which is removed after a takeover",
+                {{"log", log}, {"wal_dir", log_dir}});
+  }
 }
 
 void claim_log(const std::string& data_dir) {
@@ -296,7 +335,7 @@ std::string locate_data_directory(const std::string& given, const std::string& m
   return is_on_volume(in_root) ? in_root : own;
 }
 
-Status check_data_directory(const std::string& data_dir, const std::vector<std::string>& log_files) {
+Status check_data_directory(const std::string& data_dir, const std::vector<std::string>& own_paths) {
   KV_RETURN_IF_ERROR(check_rights(data_dir));
   if (!exists(data_dir)) return {};
   if (exists(data_dir + "/restoring")) {
@@ -329,10 +368,12 @@ Status check_data_directory(const std::string& data_dir, const std::vector<std::
   std::vector<std::string> names;
   KV_RETURN_IF_ERROR(list_directory(data_dir, &names));
   std::erase_if(names, [&](const std::string& name) { return is_of_volume(name) || is_ours(data_dir, name); });
-  for (const fs::path file : log_files) {
+  for (const fs::path file : own_paths) {
+    std::erase_if(names, [&](const std::string& name) { return lies_within(file, data_dir + "/" + name); });
+    // Older files of a log have a suffix.
     if (!fs::equivalent(fs::absolute(file, ignored).parent_path(), data_dir, ignored)) continue;
     const std::string newest = file.filename();
-    std::erase_if(names, [&](const std::string& name) { return name == newest || name.starts_with(newest + "."); });
+    std::erase_if(names, [&](const std::string& name) { return name.starts_with(newest + "."); });
   }
   if (names.empty()) return {};
   return {Code::kInvalidArgument,

@@ -20,9 +20,23 @@ bool others_may_write(const std::string& data_dir);
 // Whether file systems, snapshots, quotas and file servers create that name in the root of a volume.
 bool is_of_volume(std::string_view name);
 
+// Whether `path` is `directory`, or is reached through it, also by links. Neither needs to exist.
+bool lies_within(const std::string& path, const std::string& directory);
+
+// etcd's part of a data directory. Operators remove it after a takeover, so kvd keeps nothing there.
+inline std::string etcd_directory(const std::string& data_dir) { return data_dir + "/member"; }
+
+// Whether a new log goes below `log_dir`. Not if that is empty, is the data directory, or lies within etcd's.
+bool uses_log_dir(const std::string& data_dir, const std::string& log_dir);
+
 // Keeps the raft log below `log_dir`, for example on a disk of its own: DATA_DIR/log becomes a link to LOG_DIR/log. A
 // log that is already in the data directory stays there, with a warning. Creates both directories if necessary.
+// Does nothing unless uses_log_dir().
 Status place_log(const std::string& data_dir, const std::string& log_dir);
+
+// Warns if an older kvd has put the log within etcd's directory, or else if `log_dir` is not used because it lies
+// there.
+void warn_of_etcd_directory(const std::string& data_dir, const std::string& log_dir);
 
 // Records in a log outside of `data_dir` that it belongs there. Call it while the log is locked. A failure is logged.
 void claim_log(const std::string& data_dir);
@@ -48,8 +62,8 @@ std::vector<std::string> backup_checkpoints(const std::string& directory);
 // (lost+found, names that begin with a dot) do not count. Also ok for etcd's data, which is taken over at the
 // start (server/data/etcd_data.h). InvalidArgument: it has other files, which the text names, an unfinished
 // restore, or the log of another data directory. Changes nothing.
-// `log_files` are the paths that this process logs to. They may be in the directory.
-Status check_data_directory(const std::string& data_dir, const std::vector<std::string>& log_files = {});
+// `own_paths` are further files and directories that this process writes to. They may be in the directory.
+Status check_data_directory(const std::string& data_dir, const std::vector<std::string>& own_paths = {});
 
 // The data directory for the setting `given`, which may be empty. It falls back to KVD_DEFAULT_DATA_DIR, or else to "".
 //

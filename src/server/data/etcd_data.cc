@@ -280,7 +280,7 @@ Status take_over_etcd_data(const std::string& data_dir, const std::string& wal_d
                                            std::to_string((2 * bytes + kBesideBytes) >> 20) + " MiB"};
   }
   log_info("converting etcd's data", {{"data_dir", data_dir}, {"bytes", bytes}});
-  const std::string log_home = wal_dir.empty() ? data_dir : wal_dir;
+  const std::string log_home = uses_log_dir(data_dir, wal_dir) ? wal_dir : data_dir;
   if (is_there(log_home + "/log/CURRENT"))
     return {Code::kInvalidArgument,
             log_home + "/log is the raft log of another member: choose another directory for --wal-dir"};
@@ -305,11 +305,11 @@ Status take_over_etcd_data(const std::string& data_dir, const std::string& wal_d
     return made;
   }
   KV_RETURN_IF_ERROR(rename_durably(places.state, data_dir + "/state"));
-  if (!wal_dir.empty()) KV_RETURN_IF_ERROR(place_log(data_dir, wal_dir));
+  KV_RETURN_IF_ERROR(place_log(data_dir, wal_dir));
   // The log comes last: a directory with a log is complete.
   KV_RETURN_IF_ERROR(rename_durably(places.log, log_home + "/log"));
   KV_RETURN_IF_ERROR(clear());
-  log_info("converted etcd's data; the original files are unchanged", {{"directory", data_dir + "/member"}});
+  log_info("converted etcd's data; the original files are unchanged", {{"directory", etcd_directory(data_dir)}});
   return {};
 }
 
@@ -324,7 +324,7 @@ Status resume_after_takeover(const std::string& data_dir) {
     log_warning(
         "etcd's data is ignored, because kvd has its own in this directory. To convert etcd's, move log, state "
         "and any state-* away",
-        {{"directory", data_dir + "/member"}});
+        {{"directory", etcd_directory(data_dir)}});
     return {};
   }
   // A crash may have left it. Should the log ever be missing, it would cause a second takeover, of outdated data.

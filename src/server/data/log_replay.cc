@@ -157,6 +157,7 @@ Result<LogPosition> LogReplay::apply_to(const std::string& state) const {
   if (!opened.ok()) return opened.status();
   Replayer replayer(*this, **opened);
   if (const Status status = replayer.run(); !status.ok()) {
+    if (status.code() == Code::kResourceExhausted) return status;  // the later revisions are sound, so don't drop them
     return Status(status.code(), status.text() + ". Everything up to there is restored by --to-revision " +
                                      std::to_string((*opened)->revision().value()));
   }

@@ -118,6 +118,7 @@ class Workplace {
     const bool again = std::find(names.begin(), names.end(), "restoring") != names.end();
     for (const std::string& name : names) {
       if (is_of_volume(name) || (again && (name == "restoring" || name == "state" || name == "log"))) continue;
+      if (is_for_log(name)) continue;
       return give_up(
           {Code::kFailedPrecondition, "data-dir \"" + target_ + "\" not empty or could not be read: it has " + name});
     }
@@ -170,6 +171,13 @@ class Workplace {
   }
 
  private:
+  // Whether --wal-dir is in that directory, such as a disk that is mounted there. `log` and `state` would be replaced.
+  bool is_for_log(const std::string& name) const {
+    const std::string path = name_ + "/" + name;
+    std::error_code ignored;
+    return name != "log" && name != "state" && fs::is_directory(fs::symlink_status(path, ignored)) &&
+           lies_within(log_dir_, path);
+  }
   Status give_up(Status why) const {
     remove_made();
     return why;
@@ -291,7 +299,7 @@ Status check(const RestoreOptions& options) {
   if (options.follow && options.bump_revision > 0)
     return {Code::kInvalidArgument, "--follow keeps the revisions, so it can't be combined with --bump-revision"};
   if (options.data_dir.empty()) return {Code::kInvalidArgument, "--data-dir is empty"};
-  if (options.log_dir.empty() || !has_log(options.log_dir)) return {};
+  if (!uses_log_dir(options.data_dir, options.log_dir) || !has_log(options.log_dir)) return {};
   std::error_code ignored;
   const bool was_interrupted = fs::exists(options.data_dir + "/restoring", ignored);
   return {Code::kFailedPrecondition,
@@ -372,7 +380,7 @@ Result<Restored> restore_in(Workplace& place, const RestoreOptions& options) {
 
 Result<Restored> restore(const RestoreOptions& options) {
   KV_RETURN_IF_ERROR(check(options));
-  Workplace place(options.data_dir, options.log_dir);
+  Workplace place(options.data_dir, uses_log_dir(options.data_dir, options.log_dir) ? options.log_dir : "");
   auto restored = restore_in(place, options);
   if (!restored.ok()) return place.with_names(restored.status());
   return restored;
