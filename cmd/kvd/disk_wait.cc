@@ -40,7 +40,10 @@ struct Shortage {
 std::optional<Shortage> find_shortage(const kv::server::MemberOptions& member) {
   std::error_code ignored;
   const std::string link = member.data_dir + "/log";
-  const std::string log = member.log_dir.empty() || std::filesystem::exists(link, ignored) ? link : member.log_dir;
+  const std::string log =
+      !kv::server::uses_log_dir(member.data_dir, member.log_dir) || std::filesystem::exists(link, ignored)
+          ? link
+          : member.log_dir;
   for (const std::string& directory : {member.data_dir, log}) {
     const auto room = room_for(directory);
     if (!room || room->total_bytes == 0) continue;

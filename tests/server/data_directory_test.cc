@@ -81,7 +81,13 @@ TEST_F(DataDirectoryTest, Directories_that_its_flags_name_may_be_there_already) 
   EXPECT_FALSE(check_data_directory(path_, {path_, path_ + "/disk", ""}).ok());
 }
 
-TEST_F(DataDirectoryTest, So_may_all_that_a_power_cut_can_leave_of_a_first_start) {
+TEST_F(DataDirectoryTest, But_not_with_files_which_may_be_the_data_that_was_meant) {
+  file("etcd/member/snap/db");
+  fs::create_directories(path_ + "/etcd/wal");
+  EXPECT_FALSE(check_data_directory(path_, {path_ + "/etcd/wal"}).ok());
+}
+
+TEST_F(DataDirectoryTest, What_a_power_cut_leaves_of_a_first_start_is_taken) {
   file("log/SYNCED.new");
   EXPECT_TRUE(check().ok());
 }

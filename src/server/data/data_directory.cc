@@ -41,6 +41,15 @@ bool is_empty_directory(const std::string& path) {
   return fs::is_directory(path, error) && fs::is_empty(path, error) && !error;
 }
 
+bool has_no_files(const std::string& directory) {
+  std::vector<std::string> names;
+  return list_directory(directory, &names).ok() && std::ranges::all_of(names, [&](const std::string& name) {
+           const std::string path = directory + "/" + name;
+           std::error_code ignored;
+           return is_of_volume(name) || (!fs::is_symlink(path, ignored) && has_no_files(path));
+         });
+}
+
 // Absolute, without a trailing slash, and with its links resolved as far as it exists.
 fs::path resolved(const fs::path& path) {
   std::error_code error;
@@ -240,6 +249,10 @@ bool lies_within(const std::string& path, const std::string& directory) {
   return false;
 }
 
+bool is_prepared_for(const std::string& directory, const std::string& path) {
+  return lies_within(path, directory) && has_no_files(directory);
+}
+
 bool uses_log_dir(const std::string& data_dir, const std::string& log_dir) {
   return !log_dir.empty() && resolved(log_dir) != resolved(data_dir) && !lies_within(log_dir, etcd_directory(data_dir));
 }
@@ -369,11 +382,10 @@ Status check_data_directory(const std::string& data_dir, const std::vector<std::
   KV_RETURN_IF_ERROR(list_directory(data_dir, &names));
   std::erase_if(names, [&](const std::string& name) { return is_of_volume(name) || is_ours(data_dir, name); });
   for (const fs::path file : own_paths) {
-    std::erase_if(names, [&](const std::string& name) { return lies_within(file, data_dir + "/" + name); });
-    // Older files of a log have a suffix.
+    std::erase_if(names, [&](const std::string& name) { return is_prepared_for(data_dir + "/" + name, file); });
     if (!fs::equivalent(fs::absolute(file, ignored).parent_path(), data_dir, ignored)) continue;
     const std::string newest = file.filename();
-    std::erase_if(names, [&](const std::string& name) { return name.starts_with(newest + "."); });
+    std::erase_if(names, [&](const std::string& name) { return name == newest || name.starts_with(newest + "."); });
   }
   if (names.empty()) return {};
   return {Code::kInvalidArgument,

@@ -23,6 +23,9 @@ bool is_of_volume(std::string_view name);
 // Whether `path` is `directory`, or is reached through it, also by links. Neither needs to exist.
 bool lies_within(const std::string& path, const std::string& directory);
 
+// Whether `path` lies within `directory`, and that has no files yet, at any depth. Those of a new volume do not count.
+bool is_prepared_for(const std::string& directory, const std::string& path);
+
 // etcd's part of a data directory. Operators remove it after a takeover, so kvd keeps nothing there.
 inline std::string etcd_directory(const std::string& data_dir) { return data_dir + "/member"; }
 
@@ -62,7 +65,8 @@ std::vector<std::string> backup_checkpoints(const std::string& directory);
 // (lost+found, names that begin with a dot) do not count. Also ok for etcd's data, which is taken over at the
 // start (server/data/etcd_data.h). InvalidArgument: it has other files, which the text names, an unfinished
 // restore, or the log of another data directory. Changes nothing.
-// `own_paths` are further files and directories that this process writes to. They may be in the directory.
+// `own_paths` are further files and directories that this process writes to. They may be in the directory, also
+// below others if those have no files.
 Status check_data_directory(const std::string& data_dir, const std::vector<std::string>& own_paths = {});
 
 // The data directory for the setting `given`, which may be empty. It falls back to KVD_DEFAULT_DATA_DIR, or else to "".

@@ -281,9 +281,9 @@ Status take_over_etcd_data(const std::string& data_dir, const std::string& wal_d
   }
   log_info("converting etcd's data", {{"data_dir", data_dir}, {"bytes", bytes}});
   const std::string log_home = uses_log_dir(data_dir, wal_dir) ? wal_dir : data_dir;
-  if (is_there(log_home + "/log/CURRENT"))
+  if (!wal_dir.empty() && is_there(wal_dir + "/log/CURRENT"))
     return {Code::kInvalidArgument,
-            log_home + "/log is the raft log of another member: choose another directory for --wal-dir"};
+            wal_dir + "/log is the raft log of another member: choose another directory for --wal-dir"};
   const std::vector<std::string> temporary = {data_dir + "/converting", log_home + "/converting"};
   const auto clear = [&]() -> Status {
     for (const std::string& path : temporary) KV_RETURN_IF_ERROR(remove_durably(path));
@@ -306,6 +306,9 @@ Status take_over_etcd_data(const std::string& data_dir, const std::string& wal_d
   }
   KV_RETURN_IF_ERROR(rename_durably(places.state, data_dir + "/state"));
   KV_RETURN_IF_ERROR(place_log(data_dir, wal_dir));
+  // An older kvd may have made the link, but no log.
+  if (log_home == data_dir && !wal_dir.empty() && fs::is_symlink(data_dir + "/log", error))
+    KV_RETURN_IF_ERROR(remove_durably(data_dir + "/log"));
   // The log comes last: a directory with a log is complete.
   KV_RETURN_IF_ERROR(rename_durably(places.log, log_home + "/log"));
   KV_RETURN_IF_ERROR(clear());

@@ -118,7 +118,7 @@ class Workplace {
     const bool again = std::find(names.begin(), names.end(), "restoring") != names.end();
     for (const std::string& name : names) {
       if (is_of_volume(name) || (again && (name == "restoring" || name == "state" || name == "log"))) continue;
-      if (is_for_log(name)) continue;
+      if (is_for_log(name, again)) continue;
       return give_up(
           {Code::kFailedPrecondition, "data-dir \"" + target_ + "\" not empty or could not be read: it has " + name});
     }
@@ -172,11 +172,11 @@ class Workplace {
 
  private:
   // Whether --wal-dir is in that directory, such as a disk that is mounted there. `log` and `state` would be replaced.
-  bool is_for_log(const std::string& name) const {
+  bool is_for_log(const std::string& name, bool was_interrupted) const {
     const std::string path = name_ + "/" + name;
     std::error_code ignored;
-    return name != "log" && name != "state" && fs::is_directory(fs::symlink_status(path, ignored)) &&
-           lies_within(log_dir_, path);
+    if (name == "log" || name == "state" || fs::is_symlink(path, ignored)) return false;
+    return was_interrupted ? lies_within(log_dir_, path) : is_prepared_for(path, log_dir_);
   }
   Status give_up(Status why) const {
     remove_made();

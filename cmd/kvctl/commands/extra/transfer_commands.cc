@@ -89,7 +89,9 @@ class OutputFile {
   }
   bool finish() {
     if (!stream.flush() || ::fsync(buffer_->fd()) != 0 || buffer_->close() == nullptr) return false;
-    if (!rename_durably(part_, path_).ok()) return false;
+    if (std::rename(part_.c_str(), path_.c_str()) != 0) return false;
+    // Its directory may not be readable. A crash then leaves the older file.
+    (void)sync_path(std::filesystem::path(path_).replace_filename("."));
     part_.clear();
     return true;
   }
