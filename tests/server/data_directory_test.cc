@@ -84,7 +84,7 @@ TEST_F(DataDirectoryTest, Directories_that_its_flags_name_may_be_there_already) 
 TEST_F(DataDirectoryTest, But_not_with_files_which_may_be_the_data_that_was_meant) {
   file("etcd/member/snap/db");
   fs::create_directories(path_ + "/etcd/wal");
-  EXPECT_FALSE(check_data_directory(path_, {path_ + "/etcd/wal"}).ok());
+  for (const char* own : {"/etcd/wal", "/etcd"}) EXPECT_FALSE(check_data_directory(path_, {path_ + own}).ok()) << own;
 }
 
 TEST_F(DataDirectoryTest, What_a_power_cut_leaves_of_a_first_start_is_taken) {

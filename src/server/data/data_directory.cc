@@ -383,6 +383,7 @@ Status check_data_directory(const std::string& data_dir, const std::vector<std::
   std::erase_if(names, [&](const std::string& name) { return is_of_volume(name) || is_ours(data_dir, name); });
   for (const fs::path file : own_paths) {
     std::erase_if(names, [&](const std::string& name) { return is_prepared_for(data_dir + "/" + name, file); });
+    if (fs::is_directory(file, ignored)) continue;
     if (!fs::equivalent(fs::absolute(file, ignored).parent_path(), data_dir, ignored)) continue;
     const std::string newest = file.filename();
     std::erase_if(names, [&](const std::string& name) { return name == newest || name.starts_with(newest + "."); });
