@@ -127,6 +127,18 @@ class FromEtcd(unittest.TestCase):
         self.assertEqual(before[1], json.loads(self.type(status + " -w json"))[0]["Status"]["header"]["revision"])
         self.assertRegex(self.type(self.take("endpoint hashkv")), r"2379, \d+")
 
+        # A log that an older kvd has put into etcd's directory.
+        self.stop(kvd)
+        self.type("cd /var/lib/etcd && mv log member/wal && ln -s /var/lib/etcd/member/wal/log log")
+        kvd = self.start("kvd " + unit)
+        self.read(here, "before")
+        self.assertIn("the raft log is within etcd's directory", (self.place / "log").read_text(errors="replace"))
+        self.stop(kvd)
+        self.type(self.take("readlink log"))
+        self.type("rm -r /var/lib/etcd/member")
+        kvd = self.start("kvd " + unit)
+        self.assertEqual(before, self.read(here, "before"))
+
         # Keys of v2, which only an old etcd has.
         old = self.start(f"{OLD_ETCD} --enable-v2 {alone('m1', '10.0.2.1')}", "old")
         put = "curl -sf -X PUT http://10.0.2.1:2379/v2/keys/a%20b/c --data-urlencode 'value=1 & 2'"

@@ -295,8 +295,8 @@ Status place_log(const std::string& data_dir, const std::string& log_dir) {
 
 void warn_of_etcd_directory(const std::string& data_dir, const std::string& log_dir) {
   const std::string of_etcd = etcd_directory(data_dir), log = data_dir + "/log";
-  std::error_code no_link;
-  if (const fs::path target = fs::read_symlink(log, no_link); !no_link && lies_within(data_dir / target, of_etcd)) {
+  std::error_code error;
+  if (const fs::path target = fs::read_symlink(log, error); !error && lies_within(data_dir / target, of_etcd)) {
     log_warning(
         "the raft log is within etcd's directory, and is lost if that is removed. Stop kvd, and move the log to the "
         "place of its link",
