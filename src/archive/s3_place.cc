@@ -219,7 +219,7 @@ class S3Place final : public Place {
                       .body = body};
     WebRequest web{.method = method, .target = s3_target(request), .headers = {}, .body = body};
     web.headers = sign_s3(request, credentials_, region_, std::time(nullptr));
-    if (offset > 0) web.headers["range"] = "bytes=" + std::to_string(offset) + "-";
+    web.from_byte = offset;
     // While S3 joins the parts of an upload, it sends a blank now and then. That may take minutes.
     if (method == "POST" && query.contains("uploadId")) {
       web.deadline = std::chrono::steady_clock::now() + kJoinTime;
@@ -230,7 +230,6 @@ class S3Place final : public Place {
     auto answer = ask_web(server_, web, take, kPatience, last ? nullptr : &cancelled_);
     if (!answer.ok()) return answer;
     if (answer->status / 100 != 2) return error_in(*answer);
-    if (offset > 0 && answer->status != 206) return Status(Code::kInternal, place() + ": no part of a file is served");
     return answer;
   }
 

@@ -144,6 +144,7 @@ class Exchange {
     message.set(http::field::host, host_header(server_));
     message.set(http::field::connection, "close");
     for (const auto& [name, value] : request_.headers) message.set(name, value);
+    if (request_.from_byte > 0) message.set(http::field::range, "bytes=" + std::to_string(request_.from_byte) + "-");
     message.body() = {request_.body.data(), request_.body.size()};
     message.prepare_payload();
     // In pieces, because a time limit is for one step.
@@ -184,6 +185,7 @@ class Exchange {
     }
     if (!request_.wants_body) return answer;
     const bool taken = take_ != nullptr && (answer.status == 200 || answer.status == 206);
+    uint64_t unwanted = taken && answer.status == 200 ? request_.from_byte : 0;
     std::string piece(kPieceBytes, '\0');
     while (!parser.is_done()) {
       parser.get().body().data = piece.data();
@@ -194,7 +196,9 @@ class Exchange {
       const std::string_view got(piece.data(), piece.size() - parser.get().body().size);
       steps_.count_progress(got.size());
       if (taken) {
-        KV_RETURN_IF_ERROR((*take_)(got));
+        const size_t skipped = std::min<uint64_t>(unwanted, got.size());
+        unwanted -= skipped;
+        KV_RETURN_IF_ERROR((*take_)(got.substr(skipped)));
       } else if ((answer.body += got).size() > kMaxKeptBodyBytes) {
         return too_long();
       }

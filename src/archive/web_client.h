@@ -19,6 +19,8 @@ struct WebRequest {
   std::string target{};
   std::map<std::string, std::string> headers{};  // besides Host and Content-Length
   std::string_view body{};
+  // Asks for the answer's body from here on. If the server ignores that (RFC 9110, 14.2), the beginning is skipped.
+  uint64_t from_byte = 0;
   bool wants_body = true;  // false: the exchange ends with the answer's headers
   std::chrono::steady_clock::time_point deadline = std::chrono::steady_clock::time_point::max();  // for all of it
   // The exchange fails when the bodies have fallen behind this rate by the caller's patience. 0: any rate will do.

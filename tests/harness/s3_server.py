@@ -79,8 +79,11 @@ class Handler(BaseHTTPRequestHandler):
         if name not in store.objects:
             return self.error(404, "NoSuchKey")
         data, begin = store.objects[name], 0
-        if "Range" in self.headers:
+        if "Range" in self.headers and not store.ignores_ranges:
             begin = int(self.headers["Range"].removeprefix("bytes=").removesuffix("-"))
+        if store.cuts and "Range" not in self.headers:
+            self.close_connection = True
+            return self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % len(data) + data[:len(data) // 2])
         return self.answer(206 if begin else 200, data[begin:])
 
     def list(self, store, bucket, asked):
@@ -124,6 +127,8 @@ class S3Server:
         self.objects, self.parts, self.requests = {}, {}, []
         self.failures = 0  # so many requests are refused for now
         self.page = 2      # keys in an answer
+        self.cuts = False  # the first download of a file breaks off
+        self.ignores_ranges = False
         self.spoil = lambda data: data
         self.http = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
         self.http.store = self

@@ -96,6 +96,17 @@ class ScheduledBackups(BackupCase):
         refused = self.kvctl("snapshot", "list", "s3://bucket", **{**env, "AWS_SECRET_ACCESS_KEY": "wrong"})
         self.assertIn("SignatureDoesNotMatch", refused.stderr)
 
+    def test_a_download_goes_on_whether_or_not_the_bucket_serves_ranges(self):
+        for ignores_ranges in (False, True):
+            s3 = S3Server()
+            self.addCleanup(s3.stop)
+            s3.cuts, s3.ignores_ranges, env = True, ignores_ranges, s3.environment()
+            member = self.start(f"m{ignores_ranges}", "--backup-schedule=every 1s keep 100", "--backup-to=s3://bucket", env=env)
+            member.put("k", "v")
+            until(lambda: s3.objects and self.restored("s3://bucket", "k", **env) == "v")
+            self.assertEqual(metric(member, 'kvd_backups_total{result="failed"}'), 0)
+            member.end()
+
     def test_the_certificate_of_a_bucket_must_name_its_host(self):
         authority = Authority(self.directory, "ca")
         for dialled, hosts, is_accepted in (("localhost", ["localhost"], True), ("127.0.0.1", ["127.0.0.1"], True),
