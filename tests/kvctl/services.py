@@ -223,6 +223,14 @@ def template_of_the_docs(kvctl, member, folder):
             keeper.terminate()
 
 
+def has_ipv6():
+    try:
+        socket.socket(socket.AF_INET6).close()
+        return True
+    except OSError:
+        return False
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--kvctl", required=True)
@@ -231,7 +239,7 @@ def main():
     with tempfile.TemporaryDirectory(prefix="kvctl_services.") as folder:
         dns = free_port()
         member = Member(options.kvd, "m1", os.path.join(folder, "m1"), os.path.join(folder, "m1.log"),
-                        flags=["--unsafe-no-fsync", f"--listen-dns=127.0.0.1:{dns}"])
+                        flags=["--unsafe-no-fsync", f"--listen-dns=127.0.0.1:{dns}" + (f",[::]:{dns}" if has_ipv6() else "")])
         member.start()
         try:
             until(member.serves)

@@ -8,6 +8,7 @@
 #include <boost/asio/io_context.hpp>
 #include <boost/asio/ip/tcp.hpp>
 #include <boost/asio/ip/udp.hpp>
+#include <boost/asio/ip/v6_only.hpp>
 #include <boost/asio/post.hpp>
 #include <boost/asio/read.hpp>
 #include <boost/asio/steady_timer.hpp>
@@ -227,12 +228,21 @@ struct ReturnPath {
   size_t own_bytes = own.size();
 };
 
+// [::] takes the addresses of IPv4 too, unless one of them is listed with the same port.
+bool has_ipv4_on(uint16_t port, const std::vector<std::string>& addresses) {
+  return std::ranges::any_of(addresses, [port](const std::string& text) {
+    const auto url = parse_url("http://" + text);
+    return url.ok() && url->port == port && url->host.find(':') == std::string::npos;
+  });
+}
+
 class UdpListener : public std::enable_shared_from_this<UdpListener> {
  public:
   UdpListener(asio::io_context& context, Answers& answers) : socket_(context), answers_(answers) {}
 
-  void listen(const udp::endpoint& address) {
+  void listen(const udp::endpoint& address, bool v6_only) {
     socket_.open(address.protocol());
+    if (v6_only) socket_.set_option(asio::ip::v6_only(true));
     const int on = 1;
     const bool is_v4 = address.address().is_v4();
     (void)::setsockopt(socket_.native_handle(), is_v4 ? IPPROTO_IP : IPPROTO_IPV6,
@@ -344,8 +354,9 @@ class TcpListener : public std::enable_shared_from_this<TcpListener> {
  public:
   TcpListener(asio::io_context& context, Answers& answers) : acceptor_(context), pause_(context), answers_(answers) {}
 
-  void listen(const tcp::endpoint& address) {
+  void listen(const tcp::endpoint& address, bool v6_only) {
     acceptor_.open(address.protocol());
+    if (v6_only) acceptor_.set_option(asio::ip::v6_only(true));
     acceptor_.set_option(tcp::acceptor::reuse_address(true));
     acceptor_.bind(address);
     acceptor_.listen();
@@ -433,10 +444,11 @@ Result<std::unique_ptr<DnsServer>> DnsServer::start(server::Member& member, cons
     if (!url.ok()) return invalid_argument("\"" + text + "\" is not ADDRESS:PORT");
     try {
       const auto address = asio::ip::make_address(url->host);
+      const bool v6_only = address.is_v6() && address.is_unspecified() && has_ipv4_on(url->port, options.listen);
       const auto udp_listener = std::make_shared<UdpListener>(parts->context, *parts->answers);
-      udp_listener->listen({address, url->port});
+      udp_listener->listen({address, url->port}, v6_only);
       const auto tcp_listener = std::make_shared<TcpListener>(parts->context, *parts->answers);
-      tcp_listener->listen({address, udp_listener->port()});
+      tcp_listener->listen({address, udp_listener->port()}, v6_only);
       if (parts->port == 0) parts->port = udp_listener->port();
       udp_listener->receive();
       tcp_listener->accept();
