@@ -199,6 +199,7 @@ Status LocalMember::open() {
   store::WatchHubOptions watch_options;
   watch_options.chunk_bytes = options_.watch_chunk_bytes;
   watch_options.copies_max = options_.watch_copies_bytes;
+  watch_options.large_bytes_max = options_.watch_large_bytes;
   watch_options.progress_interval_ms = options_.watch_progress_interval_ms;
   watch_options.lookup_time_max = std::chrono::milliseconds(50);
   watch_options.seed = random_number();

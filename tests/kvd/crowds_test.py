@@ -198,6 +198,34 @@ class Crowds(OneMember):
             self.assertEqual(list(map(int, re.findall(rb"<(\d+)> ", received))), list(range(number, revisions)))
         self.assertNotIn("nearly used up", self.member.log())
 
+    def test_slow_watchers_of_different_large_revisions_take_turns(self):
+        connections = [self.connect() for _ in range(150)]
+        for number in range(len(connections)):
+            self.member.put(f"k{number}", LARGE[:500_000] + "<end>", timeout=60)
+        for number, connection in enumerate(connections):
+            from_the_start = field(1, b"k%d" % number) + b"\x18\2"
+            connection.request(1, head("/etcdserverpb.Watch/Watch", **GRPC), message(field(1, from_the_start)), end=False)
+        until(lambda: self.metric("\netcd_debugging_mvcc_watch_stream_total") == len(connections) or
+              "nearly used up" in self.member.log(), what="the watches")
+        # Short events don't wait for them.
+        later = self.connect()
+        self.member.put("small", "<end>", timeout=60)
+        later.request(1, head("/etcdserverpb.Watch/Watch", **GRPC), message(field(1, field(1, b"small") + b"\x18\2")), end=False)
+
+        def read(connection):
+            connection.send(b"".join(frame(WINDOW_UPDATE, 0, stream, (2**30).to_bytes(4, "big")) for stream in (0, 1)))
+            received = b""
+            for kind, payload in connection.frames():
+                self.assertNotEqual(kind, RST_STREAM)
+                received = received[-10:] + (payload if kind == DATA else b"")
+                if b"<end>" in received:
+                    return
+
+        read(later)
+        with concurrent.futures.ThreadPoolExecutor(len(connections)) as readers:
+            list(readers.map(read, connections))
+        self.assertNotIn("nearly used up", self.member.log())
+
     def test_a_write_of_v2_has_no_deadline_that_would_leave_it_waiting(self):
         put = urllib.request.Request(f"http://127.0.0.1:{self.member.client}/v2/keys/k", b"value=" + b"v" * 17_000, method="PUT",
                                      headers={"Grpc-Timeout": "0n"})

@@ -3,7 +3,7 @@ target_link_libraries(store_test_support PUBLIC kvd_options kv_store)
 
 kvd_test(store_tests
   SOURCES auth_test.cc authors_test.cc check_test.cc checkpoint_test.cc compaction_test.cc compares_test.cc counts_test.cc damage_test.cc encoding_test.cc hash_test.cc install_test.cc key_set_test.cc lease_test.cc model_test.cc range_cursor_test.cc
-          pieces_test.cc readers_test.cc row_iterator_test.cc store_test.cc watch_hub_test.cc watch_model_test.cc watch_turns_test.cc waypoints_test.cc interval_tree_test.cc
+          pieces_test.cc readers_test.cc row_iterator_test.cc store_test.cc large_responses_test.cc watch_hub_test.cc watch_model_test.cc watch_turns_test.cc waypoints_test.cc interval_tree_test.cc
   DEPS store_test_support RocksDB::rocksdb-shared
   TIMEOUT 300)
 

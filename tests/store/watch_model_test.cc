@@ -253,6 +253,8 @@ TEST_P(WatchModelTest, Everybody_gets_what_the_model_says) {
   options.copies_max = random().below(2) == 0 ? random().below(3000) : 16 << 20;
   options.lookup_time_max = std::chrono::nanoseconds(GetParam() % 2);  // 1: one lookup a step
   options.progress_interval_ms = 200;
+  options.large_bytes_min = 0;
+  options.large_bytes_max = 1000;
   options.seed = GetParam();
   std::atomic<uint64_t> rights{0};
   WatchHub hub(store_->changes(), &rights, options);

@@ -519,6 +519,7 @@ class Settings {
     constexpr size_t kBudgetPerSpareThread = 32 << 20;  // a parsed transaction takes up to 10 MB there
     member_.spare_read_threads = std::min(member_.spare_read_threads, budget / kBudgetPerSpareThread);
     member_.watch_copies_bytes = std::min(member_.watch_copies_bytes, budget / 16);
+    member_.watch_large_bytes = plan.clients / 8;
     constexpr size_t kBudgetPerBackup = 64 << 20;
     member_.max_backups = std::min(member_.max_backups, budget / kBudgetPerBackup);
     member_.write_buffer_bytes = given_or(flags_.write_buffer_bytes, plan.write_buffer);

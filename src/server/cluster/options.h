@@ -74,6 +74,7 @@ struct MemberOptions {
   int64_t watch_progress_interval_ms = 600'000;
   size_t watch_chunk_bytes = 1 << 20;  // see WatchHubOptions
   size_t watch_copies_bytes = 16 << 20;
+  size_t watch_large_bytes = 32 << 20;
   // How many calls may wait for their proposal, and their bytes. Beyond either: "etcdserver: too many requests".
   size_t max_pending_calls = 1 << 16;
   size_t max_pending_bytes = 256 << 20;

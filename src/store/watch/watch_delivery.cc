@@ -178,6 +178,7 @@ void WatchHub::drop_pending() {
   for (Group* const group : touched_) {
     group->pending = nullptr;
     group->overflowed = false;
+    group->was_admitted = false;
   }
   touched_.clear();
   pending_bytes_ = 0;
@@ -198,6 +199,34 @@ bool WatchHub::fits_queue(const Watcher& rider, const WatchSlice& slice) const {
   const auto last = std::ranges::lower_bound(events, Rev{events.back().rev.main, 0}, {}, &WatchEvents::Event::rev);
   return WatchSlice{slice.all, slice.first, slice.first + static_cast<size_t>(last - events.begin())}.bytes().size() <=
          limit;
+}
+
+bool WatchHub::needs_admission(const Watcher& rider, const WatchSlice& slice) const {
+  const WatchSink& sink = *rider.stream->sink;
+  if (slice.empty()) return false;
+  if (rider.needs_room) return true;  // its limit may have grown, but the invitation must be used
+  if (slice.bytes().size() <= std::max(options_.large_bytes_min, sink.queue_limit())) return false;
+  const bool shares_memory = rider.group->was_admitted && !slice.needs_copy() && !sink.converts();
+  // But it shares the link too, and so delays the responses that others wait for.
+  return !shares_memory || large_responses_.has_line(rider.caller);
+}
+
+bool WatchHub::admit(Watcher& rider, const WatchSlice& slice) {
+  Stream& stream = *rider.stream;
+  if (large_responses_.admit(stream.number, rider.caller, slice.bytes().size(), now_ms_)) {
+    end_need_of_room(rider);
+    return true;
+  }
+  if (!std::exchange(rider.needs_room, true)) ++stream.in_need_of_room;
+  stream.waits_for_room = true;
+  return false;
+}
+
+void WatchHub::end_need_of_room(Watcher& watcher) {
+  Stream& stream = *watcher.stream;
+  if (!std::exchange(watcher.needs_room, false) || --stream.in_need_of_room > 0) return;
+  stream.waits_for_room = false;
+  large_responses_.withdraw(stream.number);
 }
 
 bool WatchHub::take_response(const Watcher& watcher) {
@@ -431,7 +460,8 @@ void WatchHub::hand_out(Watcher& rider, const Chunk& chunk) {
       if (slice.needs_copy()) copied_bytes_ += slice.bytes().size();
     }
     rider.needs_parts = chunk.mid_revision;
-    if (blocked(stream, &rider)) {
+    const bool asks = needs_admission(rider, slice);
+    if (blocked(stream, &rider) || (asks && !admit(rider, slice))) {
       detach(rider);
       return unsync(rider, rider.place);
     }
@@ -440,6 +470,8 @@ void WatchHub::hand_out(Watcher& rider, const Chunk& chunk) {
     const size_t copied_before = slice.all ? slice.all->copied_bytes() : 0;
     send(rider, caught_up ? cursor_ : more ? chunk.end.main : chunk.end.main - 1, slice, more);
     if (slice.all && !slice.needs_copy()) copied_bytes_ += slice.all->copied_bytes() - copied_before;
+    if (asks) rider.group->was_admitted = true;
+    if (asks && !is_full(stream)) large_responses_.forget(stream.number);  // its queue has room for it after all
   }
   detach(rider);
   paused_.erase(&rider);

@@ -36,6 +36,7 @@ void WatchHub::close(Stream* stream) {
   while (!stream->watchers.empty()) remove(*stream->watchers.begin()->second);
   if (stream->progress_asked) std::erase(progress_asked_, stream);
   std::erase(released_, stream);
+  large_responses_.forget(stream->number);
   progress_due_.erase(stream->progress_due);
   streams_.erase(stream->number);
 }
@@ -79,7 +80,10 @@ std::vector<WatchHub::Listed> WatchHub::list(size_t limit) const {
 }
 
 bool WatchHub::blocked(Stream& stream, const Watcher* watcher) {
-  if (stream.is_held_for(watcher)) return true;
+  return stream.is_held_for(watcher) || is_full(stream);
+}
+
+bool WatchHub::is_full(Stream& stream) {
   if (stream.full || stream.sink->is_closing()) return true;
   const size_t queued = stream.sink->queued_bytes();
   if (queued == 0) return false;
@@ -94,6 +98,7 @@ bool WatchHub::blocked(Stream& stream, const Watcher* watcher) {
 void WatchHub::drained(Stream* stream) {
   stream->full = false;
   stream->extra_answers = 0;
+  large_responses_.finish(stream->number);
   take_up(*stream);
 }
 
@@ -215,6 +220,7 @@ void WatchHub::check_rights() {
         own->sink->canceled(id, cursor_, 0, why);
         own->surprised = !own->sink->takes_partial_progress();
       };
+      end_need_of_room(watcher);  // its cancellation is short
       // The watcher gets nothing that it may no longer see, whether or not it can be told already.
       // One whose parts are unfinished is told at once: clients would drop the events of others until then.
       const bool later = stream->exclusive != &watcher && (!stream->held.empty() || blocked(*stream, &watcher));
@@ -275,7 +281,13 @@ void WatchHub::send_progress(int64_t now_ms) {
 }
 
 bool WatchHub::step(int64_t now_ms) {
+  now_ms_ = now_ms;
   deliver_new();
+  for (const uint64_t number : large_responses_.invite(now_ms)) {
+    Stream& stream = *streams_.at(number);
+    stream.waits_for_room = false;
+    released_.push_back(&stream);
+  }
   for (Stream* const stream : std::exchange(released_, {})) take_up(*stream);
   catch_up();
   send_progress(now_ms);
@@ -286,6 +298,7 @@ bool WatchHub::step(int64_t now_ms) {
 
 int64_t WatchHub::next_ms() const {
   int64_t next = progress_due_.empty() ? INT64_MAX : progress_due_.begin()->first;
+  next = std::min(next, large_responses_.next_ms());
   for (const Stream* const stream : progress_asked_) {
     if (stream->wants_telling) next = std::min(next, stream->next_telling_ms);
     next = std::min(next, stream->progress_pause_ends_ms.value_or(INT64_MAX));
@@ -388,6 +401,7 @@ void WatchHub::remove(Watcher& watcher) {
   Stream& stream = *watcher.stream;
   detach(watcher);
   paused_.erase(&watcher);
+  end_need_of_room(watcher);
   if (stream.exclusive == &watcher) stream.exclusive = nullptr;
   Group& group = *watcher.group;
   stream.memory_bytes -= memory_bytes(group.spec);

@@ -19,7 +19,7 @@
 // queued, and some answers to requests; a response is as large as a chunk or, if that is larger, as a single revision
 // (with `fragment`: as a chunk). The sink is asked before such a large revision is encoded for it. What a stream can't
 // take is not kept: it is read again when the stream has drained. A sink may ask for a shorter queue and smaller
-// chunks.
+// chunks. A response of history that passes such a queue may have to wait, see large_responses.h.
 //
 // Time: some sinks convert each event, to JSON for example, which takes a hundred times as long as passing it on.
 // Beyond converted_max in one step, their watchers become unsynced and take turns, so that they don't delay all others.
@@ -48,6 +48,7 @@
 #include "base/keyed_hash.h"
 #include "base/random.h"
 #include "base/status.h"
+#include "store/watch/large_responses.h"
 #include "store/watch/watch_event.h"
 #include "store/watch/watch_index.h"
 
@@ -141,6 +142,8 @@ struct WatchHubOptions {
   size_t chunk_changes = 64 << 10;        // read from history in one step
   size_t responses_max = 64 << 10;        // of new events in one step; beyond it a caller gets at most a quarter more
   size_t riders_max = 4096;               // watchers that share one step
+  size_t large_bytes_max = 32 << 20;      // under way in responses of history that pass their sink's queue_limit() ...
+  size_t large_bytes_min = 32 << 10;      // ... and this size
   // For finding the predecessors of changes (prev_kv) in one step. Each may be beside megabytes that must be
   // decompressed. 0: no limit, and the hub reads no clock.
   std::chrono::nanoseconds lookup_time_max{0};
@@ -251,6 +254,8 @@ class WatchHub {
   void tell_synced(Stream& stream, int64_t now_ms);
   // True when the stream can't take a response for `watcher` (null: of another kind) now; take_up() will be called.
   bool blocked(Stream& stream, const Watcher* watcher);
+  // The same for its queue alone.
+  bool is_full(Stream& stream);
   // The stream can take more: resumes what waits for that. May create and remove watchers.
   void take_up(Stream& stream);
   void fail(const std::vector<Stream*>& streams, const Status& status);
@@ -287,6 +292,10 @@ class WatchHub {
   bool has_time(const Watcher& watcher, const WatchSlice& slice) const;
   // Whether the slice fits that rider's queue. Only its last revision may pass the limit, as in the rider's own turn.
   bool fits_queue(const Watcher& rider, const WatchSlice& slice) const;
+  // Whether the slice may be sent only if large_responses_ admits it.
+  bool needs_admission(const Watcher& rider, const WatchSlice& slice) const;
+  bool admit(Watcher& rider, const WatchSlice& slice);  // false: the rider is held until its stream is invited
+  void end_need_of_room(Watcher& watcher);
   // Counts a response of new events. False: its caller has had enough in this step.
   bool take_response(const Watcher& watcher);
   // Whether the sink must be asked for room before it gets such a response.
@@ -300,11 +309,13 @@ class WatchHub {
   int64_t cursor_;
   uint64_t next_number_ = 1;
   uint64_t events_sent_ = 0;
+  int64_t now_ms_ = 0;  // of the current or last step
+  LargeResponses large_responses_{options_.large_bytes_max};
 
   std::map<uint64_t, std::unique_ptr<Stream>> streams_;
   std::multimap<int64_t, Stream*> progress_due_;
   std::vector<Stream*> progress_asked_;
-  std::vector<Stream*> released_;  // no longer held up by one watcher's parts of a revision; take_up() is due
+  std::vector<Stream*> released_;  // no longer held up, see Stream::is_held_for(); take_up() is due
   std::unordered_map<GroupKey, std::unique_ptr<Group>, KeyedHash> groups_;  // keeps the hashes, see WatchIndex
   size_t watchers_ = 0;
 

@@ -20,6 +20,7 @@ struct WatchHub::Group {
   // `pending` is incomplete: there is too much for one response, or for all groups together. The group's watchers read
   // it from history; those that are already reading there do so in a turn of their own.
   bool overflowed = false;
+  bool was_admitted = false;       // `pending` is under way as a large response
   bool riding = false;             // has a watcher in the chunk that is being read ...
   Rev riders_from;                 // ... and the first place of these
   bool of_leaders_caller = false;  // ... and whether one is of the caller whose turn it is
@@ -38,6 +39,7 @@ struct WatchHub::Watcher {
   bool active = false;        // was sent events since the last progress notification
   bool mid_revision = false;  // was sent a part of a revision's events
   bool needs_parts = false;   // its next events were found while another watcher of its stream was sent parts
+  bool needs_room = false;    // its next events are a large response, which was not admitted
   bool overflowed = false;    // its group did, and it has not moved on since; changes only while it is detached
   bool was_synced = false;
   State state = State::kDetached;
@@ -62,10 +64,13 @@ class WatchHub::Stream {
   bool full = false;                       // more is queued than allowed; drained() will be called
   size_t extra_answers = 0;                // to requests, since then
   bool was_cut_short = false;              // its last chunk, by its queue's limit, and it has not been full since
+  size_t in_need_of_room = 0;              // its watchers with needs_room
+  bool waits_for_room = false;             // in the line of LargeResponses
   // Was sent a part of a revision: most clients join the parts only when they arrive one after the other.
   Watcher* exclusive = nullptr;
-  // Whether `watcher` must wait for the last of those parts. Null: the answer to a request.
+  // Whether `watcher` must wait for room, or for the last of those parts. Null: the answer to a request.
   bool is_held_for(const Watcher* watcher) const {
+    if (waits_for_room && watcher != nullptr && watcher->needs_room) return true;
     if (exclusive == nullptr || exclusive == watcher) return false;
     return !sink->interleaves() || (watcher != nullptr && watcher->needs_parts);
   }

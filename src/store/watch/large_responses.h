@@ -1,0 +1,77 @@
+// Limits how many large responses of history one caller's streams have under way. The others wait in line.
+//
+// A revision can't be cut. If a thousand streams on one slow link each got a megabyte, they would all be ended for want
+// of memory before any was sent, and begin again. So a few are sent at a time, and the rest stay in history.
+//
+// No caller waits for another: each may always have one response under way. Streams that don't read hold up their own
+// caller for kCountedMs at a time. Every second place is for the stream that came last, so that it need not wait for
+// all of those. A stream that was quick does not wait at all.
+//
+// Deterministic, without a thread or a clock. Streams are known by their numbers, and each has one response at a time.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <list>
+#include <map>
+#include <set>
+#include <utility>
+#include <vector>
+
+namespace kv::store {
+
+class LargeResponses {
+ public:
+  // A response counts for this long at most. So the line moves by `bytes_max` in that time, however slow the link is.
+  static constexpr int64_t kCountedMs = 10'000;
+  // A stream that has sent a response within this time may send one of twice the size without waiting.
+  static constexpr int64_t kQuickMs = 100;
+
+  // The callers that have responses under way share `bytes_max` equally.
+  explicit LargeResponses(size_t bytes_max) : bytes_max_(bytes_max) {}
+
+  // True: the response may be sent now, and finish() or forget() must follow. False: the stream waits until invite()
+  // names it, and its next response is admitted then.
+  bool admit(uint64_t stream, uint64_t caller, size_t bytes, int64_t now_ms);
+  bool has_line(uint64_t caller) const;
+  // The stream has nothing under way any more. It may have had nothing.
+  void finish(uint64_t stream);
+  // The stream leaves the line, or gives its invitation back. A response that is under way stays.
+  void withdraw(uint64_t stream);
+  void forget(uint64_t stream);
+
+  // The streams whose wait is over. Call it soon after any of the three above, and at next_ms().
+  std::vector<uint64_t> invite(int64_t now_ms);
+  // INT64_MAX: never.
+  int64_t next_ms() const;
+
+ private:
+  struct Response {
+    enum class State : uint8_t { kNone, kWaiting, kInvited, kUnderWay };
+    State state = State::kNone;
+    uint64_t caller = 0;
+    size_t bytes = 0;
+    int64_t since_ms = 0;    // invited or under way
+    size_t quick_bytes = 0;  // of the last one, if that was quick
+    std::list<uint64_t>::iterator place;
+  };
+  struct Caller {
+    size_t counted_bytes = 0;
+    std::list<uint64_t> line;
+    bool newest_is_next = false;
+  };
+
+  bool has_room(const Caller& caller, size_t bytes) const;
+  void count(uint64_t stream, Response& response, int64_t now_ms);
+  void uncount(uint64_t stream, const Response& response);
+  void invite_line(Caller& caller, int64_t now_ms, std::vector<uint64_t>* invited);
+
+  const size_t bytes_max_;
+  std::map<uint64_t, Response> responses_;          // by stream
+  std::map<uint64_t, Caller> callers_;              // those that count or wait
+  std::set<std::pair<int64_t, uint64_t>> counted_;  // since_ms and stream
+  std::set<uint64_t> changed_;                      // callers whose line may move
+  std::vector<uint64_t> finished_;                  // streams that invite() must time
+};
+
+}  // namespace kv::store
