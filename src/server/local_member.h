@@ -186,6 +186,7 @@ class LocalMember final : public Member, public MembershipObserver {
 
   std::vector<etcdserverpb::AlarmMember> alarms() const override { return alarms_.of_concern(); }
   bool is_damaged() const override { return damage_.damaged(); }
+  bool has_lost_log() const override { return has_lost_log_; }
   std::vector<uint16_t> peer_ports() const override { return transport_->bound_ports(); }
 
  private:
@@ -292,6 +293,7 @@ class LocalMember final : public Member, public MembershipObserver {
   void yield_leadership();
   // The worker's check. A leader with a damaged table can't send a snapshot, so it hands over to a sound member.
   void look_after_damage();
+  void look_after_log_files();
   // The watchdog does the same for a leader that applies far later than another member: keep-alives, and soon all
   // writes, wait for it.
   void look_after_applying();
@@ -421,6 +423,9 @@ class LocalMember final : public Member, public MembershipObserver {
     if (bytes > options_.max_key_bytes && longest_key(command) > options_.max_key_bytes)
       return done(errors::key_too_long(options_.max_key_bytes), {});
     if (Status refused = alarms_.refuses(command); !refused.ok()) return done(std::move(refused), {});
+    // A login must work, or the data could not be saved.
+    if (has_lost_log_ && !has_other_voters_ && !call.by_member && !command.has_auth_token())
+      return done(errors::deleted_log(), {});
     if (auto denial = permitted ? std::nullopt : find_denial(call, command)) {
       return confirm_denial(client, command, *std::move(denial),
                             [this, client, done = std::move(done)](Status status, kvdpb::Command* same) mutable {
@@ -581,6 +586,7 @@ class LocalMember final : public Member, public MembershipObserver {
   std::atomic<bool> ignores_a_peer_{false};  // that has another history; as the watchdog last saw
   std::atomic<bool> is_ready_{false};
   std::atomic<bool> has_had_leader_{false};  // since the start
+  std::atomic<bool> has_lost_log_{false};
   std::atomic<bool> is_stalled_{false};      // see look_for_stall()
   std::atomic<bool> is_cut_off_{false};      // it is stalled, and gets no answers from a leader either
   int64_t reached_leader_ms_ = now_ms();     // the watchdog's own, as the next two

@@ -93,7 +93,7 @@ Status LocalMember::open() {
   const bool takes_over = is_etcd_data(options_.data_dir);
   if (takes_over) KV_RETURN_IF_ERROR(take_over_etcd_data(options_.data_dir, options_.log_dir));
   KV_RETURN_IF_ERROR(place_log(options_.data_dir, options_.log_dir));
-  warn_of_etcd_directory(options_.data_dir, options_.log_dir);
+  warn_of_log_dir(options_.data_dir, options_.log_dir);
   KV_RETURN_IF_ERROR(resume_after_takeover(options_.data_dir));
   // Asked again, because a read error looks like "no". With a new log, etcd's data would be ignored for good.
   if (may_be_etcd_data(options_.data_dir))
@@ -674,6 +674,7 @@ void LocalMember::work() {
     if (snapshot_sender_->needed_after()) snapshot_sender_->expire();
     look_after_space();
     look_after_damage();
+    look_after_log_files();
     look_after_quorum();
     look_at_clock();
     stats_.sample(transport_->stats(), now_ms());

@@ -145,6 +145,8 @@ class Member {
   virtual std::vector<etcdserverpb::AlarmMember> alarms() const = 0;
   // Whether a table of its state is known to be damaged (guards/damage_check.h). It still serves what it can read.
   virtual bool is_damaged() const = 0;
+  // Whether its raft log was deleted while it runs. It goes on, so that its data can be saved, but can't start again.
+  virtual bool has_lost_log() const = 0;
   virtual std::vector<uint16_t> peer_ports() const = 0;
   // Whether it was once a member of this cluster, and so can't be one again.
   virtual bool was_removed(uint64_t id) const = 0;

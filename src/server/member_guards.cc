@@ -84,6 +84,7 @@ StatusResponse LocalMember::own_status() const {
   if (leader() == 0) response.add_errors(errors::no_leader().text());
   if (alarms_.following()) response.add_errors(errors::following().text());
   if (is_damaged()) response.add_errors(errors::damaged_state().text());
+  if (has_lost_log_) response.add_errors(errors::deleted_log().text());
   if (ignores_a_peer_) response.add_errors(errors::two_histories().text());
   for (const AlarmMember& alarm : alarms_.list()) response.add_errors(alarm_text(alarm));
   return response;
@@ -370,6 +371,20 @@ void LocalMember::start_corruption_check() {
 
 void LocalMember::look_after_damage() {
   if (is_damaged()) hand_over_to_sound_member("this member's state is damaged", 0);
+}
+
+// The member does not stop: one mistake may have deleted the logs of all members, and then only they have the data.
+void LocalMember::look_after_log_files() {
+  if (has_lost_log_ || stopped_) return;
+  if (log_->was_deleted()) {
+    has_lost_log_ = true;
+    log_error(
+        "the raft log was deleted, so this member can't start again. Save its data before you stop it: see \"Deleted "
+        "log\" in docs/runbook.md",
+        {{"log", options_.data_dir + "/log"}, {"writes", has_other_voters_ ? "accepted" : "refused"}});
+  } else if (Status replaced = log_->replace_deleted_wals(); !replaced.ok()) {
+    failed_(std::move(replaced));
+  }
 }
 
 void LocalMember::look_after_applying() {

@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """What kvd does with its data directory: it starts there, or says in one line why not and changes nothing."""
+import glob
 import hashlib
 import os
 import re
@@ -10,6 +11,8 @@ import subprocess
 import sys
 import tempfile
 import unittest
+import urllib.error
+import urllib.request
 
 from kvd_process import Member, free_port, until
 
@@ -124,6 +127,69 @@ class DataDirectory(unittest.TestCase):
         member.flags = []
         until(member.start().serves, what="the member finds its log without the flag", seconds=60)
         self.assertEqual("v", member.get("k"))
+
+    def started_with_a_key(self, data_dir, *flags):
+        member = self.member(data_dir, *flags).start()
+        until(member.serves, what="the member serves", seconds=60)
+        member.put("k", "v", timeout=60)
+        return member
+
+    def test_a_wal_dir_within_the_members_own_files_is_not_used(self):
+        for number, place in enumerate(("restoring", "state/wal", "log", "converting", "snapshots/incoming")):
+            data_dir = os.path.join(self.directory, str(number))
+            member = self.started_with_a_key(data_dir, f"--wal-dir={data_dir}/{place}")
+            member.end()
+            self.assertIn("--wal-dir is not used", member.log())
+            self.assertFalse(os.path.islink(f"{data_dir}/log"))
+            until(member.start().serves, what="the member serves again", seconds=60)
+            self.assertEqual("v", member.get("k"))
+            member.end()
+            os.remove(member.log_path)
+
+    def test_a_member_whose_log_was_deleted_takes_no_writes_and_gives_its_data(self):
+        data_dir, backup, restored = (os.path.join(self.directory, name) for name in ("data", "backup", "restored"))
+        member = self.started_with_a_key(data_dir)
+        ctl = lambda *args: kvctl(f"--endpoints=127.0.0.1:{member.client}", "--user=root:password", *args)
+        member.call("/v3/auth/user/add", {"name": "root", "password": "password"}, timeout=60)
+        member.call("/v3/auth/user/grant", {"user": "root", "role": "root"}, timeout=60)
+        member.call("/v3/auth/enable", {}, timeout=60)
+        shutil.rmtree(f"{data_dir}/log")
+        until(lambda: "the raft log was deleted" in member.log(), what="the member notices", seconds=60)
+        self.assertIn("raft log was deleted", ctl("put", "k", "lost").stderr)
+        self.assertIn("Deleted log", ctl("doctor").stdout)
+        with self.assertRaises(urllib.error.HTTPError) as unhealthy:
+            urllib.request.urlopen(f"http://127.0.0.1:{member.client}/health", timeout=60)
+        self.assertIn(b"LOG DELETED", unhealthy.exception.read())
+        for liveness in ("livez", "health?serializable=true"):
+            urllib.request.urlopen(f"http://127.0.0.1:{member.client}/{liveness}", timeout=60).close()
+        ctl("snapshot", "save", backup).check_returncode()
+        member.end()
+        kvctl("snapshot", "restore", backup, f"--data-dir={restored}").check_returncode()
+        member = self.member(restored).start()
+        until(lambda: ctl("get", "k", "--print-value-only").stdout == "v\n", what="the key is there", seconds=60)
+
+    def test_so_does_one_whose_whole_directory_was_deleted(self):
+        data_dir = os.path.join(self.directory, "data")
+        member = self.started_with_a_key(data_dir)
+        shutil.rmtree(data_dir)
+        until(lambda: "the raft log was deleted" in member.log(), what="the member notices", seconds=60)
+        ctl = lambda *args: kvctl(f"--endpoints=127.0.0.1:{member.client}", *args)
+        self.assertIn("raft log was deleted", ctl("put", "k", "lost").stderr)
+        ctl("export", "", "-o", f"{self.directory}/keys.json").check_returncode()
+        with open(f"{self.directory}/keys.json") as exported:
+            self.assertIn('"v"', exported.read())
+
+    def test_write_ahead_logs_that_a_cleaner_has_deleted_are_written_again(self):
+        data_dir = os.path.join(self.directory, "data")
+        member = self.started_with_a_key(data_dir)
+        for value in ("first", "second"):
+            for path in glob.glob(f"{data_dir}/*/*.log"):
+                os.remove(path)
+            until(lambda: glob.glob(f"{data_dir}/log/*.log"), what="a new one", seconds=60)
+            member.put(value, "v", timeout=60)
+        member.end()
+        until(member.start().serves, what="the member serves again", seconds=60)
+        self.assertEqual(["v"] * 3, [member.get(key) for key in ("k", "first", "second")])
 
     def test_a_copy_of_a_data_directory_does_not_write_to_the_log_of_the_original(self):
         data_dir, wal, copy, moved = (os.path.join(self.directory, name) for name in ("data", "wal", "copy", "moved"))

@@ -117,6 +117,7 @@ class Examination {
       no_member_answers();
     } else {
       two_histories();
+      deleted_log();
       quorum();
       alarms();
       damage();
@@ -266,6 +267,13 @@ class Examination {
     if (ignoring.empty()) return;
     add(Urgency::kNow, "two-histories", "a peer with another history is ignored by " + listed(ignoring),
         "Members have begun again. Decide whose data is to stay: see \"Two histories\" in docs/runbook.md.");
+  }
+
+  void deleted_log() {
+    const Names without = that_report(server::errors::deleted_log());
+    if (without.empty()) return;
+    add(Urgency::kNow, "deleted-log", "the raft log of " + listed(without) + " was deleted",
+        "Such a member can't start again, so save the data first. See \"Deleted log\" in docs/runbook.md.");
   }
 
   void damage() {

@@ -64,6 +64,7 @@ bool is_given(std::string_view query, std::string_view name) {
 // no other check may fail or wait because of it.
 void check_corruption(Member& member, const std::stop_token&, const std::function<void(Status)>& done) {
   Status status = member.is_damaged() ? server::errors::damaged_state() : Status();
+  if (member.has_lost_log()) status = server::errors::deleted_log();
   for (const auto& alarm : member.alarms()) {
     if (alarm.alarm() == AlarmType::CORRUPT) status = {Code::kDataLoss, "alarm activated: CORRUPT"};
   }
@@ -214,6 +215,8 @@ void health(Member& member, const HttpRequest& request, Reply reply) {
   // Liveness probes ask with `serializable`, and a restart mends no table.
   if (!serializable && member.is_damaged() && !excluded.contains("CORRUPT"))
     return answer_health(reply, "STATE DAMAGED", "see \"Damaged member\" in docs/runbook.md");
+  if (!serializable && member.has_lost_log() && !excluded.contains("CORRUPT"))
+    return answer_health(reply, "LOG DELETED", "don't stop this member; see \"Deleted log\" in docs/runbook.md");
   if (!serializable && member.leader() == 0) return answer_health(reply, "RAFT NO LEADER", member.why_no_leader());
   auto shared = std::make_shared<Reply>(std::move(reply));
   member.check_health(serializable, stop_on_cancel(request), [shared](const Status& read) {

@@ -1,5 +1,6 @@
 #include "raft/log/log_store.h"
 
+#include <fcntl.h>
 #include <rocksdb/db.h>
 #include <rocksdb/write_batch.h>
 #include <sys/stat.h>
@@ -65,6 +66,11 @@ std::vector<std::string> wal_names(const std::string& path) {
   return found;
 }
 
+bool is_unlinked(int descriptor) {
+  struct stat file {};
+  return ::fstat(descriptor, &file) == 0 && file.st_nlink == 0;
+}
+
 // The log's status when the file SYNCED can't be used.
 Status mark_status(const std::string& path, const Status& status) {
   if (status.code() == Code::kNotFound) return damage(path, "the file SYNCED is missing");
@@ -90,6 +96,7 @@ struct LogStore::Rep {
   ~Rep() {
     reaper.reset();
     db.reset();
+    if (mark_descriptor >= 0) ::close(mark_descriptor);
     if (file_lock != nullptr) files.base->UnlockFile(file_lock, rocksdb::IOOptions(), nullptr).PermitUncheckedError();
   }
 
@@ -106,6 +113,7 @@ struct LogStore::Rep {
   LogFiles files;
   rocksdb::FileLock* file_lock = nullptr;
   std::unique_ptr<SyncedMark> synced;
+  int mark_descriptor = -1;  // of SYNCED, if its file system counts links
   std::unique_ptr<rocksdb::DB> db;
   uint64_t loaded_bytes = 0;
 
@@ -169,6 +177,8 @@ Status LogStore::Rep::open() {
   auto mark = SyncedMark::open(files.base, path, /*create=*/!exists);
   if (!mark.ok()) return mark_status(path, mark.status());
   synced = std::move(*mark);
+  mark_descriptor = ::open((path + "/SYNCED").c_str(), O_PATH | O_CLOEXEC);
+  if (is_unlinked(mark_descriptor)) ::close(std::exchange(mark_descriptor, -1));
   if (!exists && synced->value().batch > 0) return damage(path, "the file CURRENT is missing");
 
   uint64_t last_batch = 0;
@@ -550,6 +560,32 @@ Result<std::optional<std::string>> LogStore::get_meta(std::string_view name) con
   auto value = decode_meta(name, record);
   if (!value) return damage(rep_->options.path, "the record \"" + std::string(name) + "\" does not match its checksum");
   return value;
+}
+
+bool LogStore::was_deleted() const { return rep_->mark_descriptor >= 0 && is_unlinked(rep_->mark_descriptor); }
+
+Status LogStore::replace_deleted_wals() {
+  Rep& rep = *rep_;
+  const auto are_gone = [&] {
+    std::vector<std::string> names;
+    return list_directory(rep.options.path, &names).ok() && std::ranges::count(names, "CURRENT") > 0 &&
+           std::ranges::none_of(names, [](const std::string& name) { return name.ends_with(".log"); });
+  };
+  if (!are_gone()) return {};
+  const std::lock_guard turn(rep.writer);
+  if (!rep.failure.ok()) return rep.failure;
+  if (!are_gone()) return {};  // only the writer begins a new one, which a listing may miss
+  log_warning("a file of the raft log was deleted: writing it again. Don't delete *.log in a data directory",
+              {{"path", rep.options.path}});
+  // RocksDB begins a new file only if there is something to flush.
+  rep.batch.Clear();
+  LogHead next = rep.head;
+  KV_RETURN_IF_ERROR(rep.commit(rep.batch, next, /*sync=*/true));
+  {
+    const std::lock_guard lock(rep.mutex);
+    rep.head = next;
+  }
+  return log_status(rep.options.path, rep.db->Flush(rocksdb::FlushOptions()));
 }
 
 uint64_t LogStore::bytes_on_disk() const {

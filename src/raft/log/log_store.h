@@ -75,6 +75,13 @@ class LogStore final : public LogReader {
 
   uint64_t bytes_on_disk() const;
 
+  // Whether the log was deleted while it is open. Writes still succeed then, but it can't be opened again. A directory
+  // that was only renamed does not count. Any thread.
+  bool was_deleted() const;
+  // If the write-ahead logs were deleted, as by a script that removes old *.log files, writes their entries again
+  // from memory. May wait for the disk. Any thread.
+  Status replace_deleted_wals();
+
  private:
   struct Rep;
   explicit LogStore(std::unique_ptr<Rep> rep);

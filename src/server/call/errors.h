@@ -26,6 +26,7 @@ inline Status no_leader() { return {Code::kUnavailable, "etcdserver: no leader"}
 // etcd accepts no client before it has joined its cluster, so Go's client must not take this for the loss of a leader.
 inline Status no_leader_yet() { return {Code::kUnavailable, "etcdserver: no leader yet"}; }
 inline Status damaged_state() { return {Code::kDataLoss, "etcdserver: this member's state is damaged"}; }
+inline Status deleted_log() { return {Code::kDataLoss, "etcdserver: this member's raft log was deleted"}; }
 inline Status two_histories() { return {Code::kDataLoss, "etcdserver: a peer has another history"}; }
 inline Status no_state() { return {Code::kUnavailable, "etcdserver: this member has not received any data yet"}; }
 inline Status leader_changed() { return {Code::kUnavailable, "etcdserver: leader changed"}; }

@@ -253,8 +253,15 @@ bool is_prepared_for(const std::string& directory, const std::string& path) {
   return lies_within(path, directory) && has_no_files(directory);
 }
 
+bool is_within_own_files(const std::string& data_dir, const std::string& path) {
+  for (const char* const name : {"/log", "/state", "/snapshots/incoming", "/restoring", "/converting"})
+    if (lies_within(path, data_dir + name)) return true;
+  return lies_within(path, current_state(data_dir));
+}
+
 bool uses_log_dir(const std::string& data_dir, const std::string& log_dir) {
-  return !log_dir.empty() && resolved(log_dir) != resolved(data_dir) && !lies_within(log_dir, etcd_directory(data_dir));
+  return !log_dir.empty() && resolved(log_dir) != resolved(data_dir) &&
+         !lies_within(log_dir, etcd_directory(data_dir)) && !is_within_own_files(data_dir, log_dir);
 }
 
 Status place_log(const std::string& data_dir, const std::string& log_dir) {
@@ -293,7 +300,7 @@ Status place_log(const std::string& data_dir, const std::string& log_dir) {
   return sync_path(data_dir);
 }
 
-void warn_of_etcd_directory(const std::string& data_dir, const std::string& log_dir) {
+void warn_of_log_dir(const std::string& data_dir, const std::string& log_dir) {
   const std::string of_etcd = etcd_directory(data_dir), log = data_dir + "/log";
   std::error_code error;
   if (const fs::path target = fs::read_symlink(log, error); !error && lies_within(data_dir / target, of_etcd)) {
@@ -303,6 +310,9 @@ void warn_of_etcd_directory(const std::string& data_dir, const std::string& log_
         {{"log", target.string()}, {"link", log}});
   } else if (lies_within(log_dir, of_etcd)) {
     log_warning("--wal-dir is not used: it is within etcd's directory, which is removed after a takeover",
+                {{"log", log}, {"wal_dir", log_dir}});
+  } else if (is_within_own_files(data_dir, log_dir)) {
+    log_warning("--wal-dir is not used: it is within a directory that kvd replaces or removes",
                 {{"log", log}, {"wal_dir", log_dir}});
   }
 }

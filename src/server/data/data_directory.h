@@ -29,7 +29,11 @@ bool is_prepared_for(const std::string& directory, const std::string& path);
 // etcd's part of a data directory. Operators remove it after a takeover, so kvd keeps nothing there.
 inline std::string etcd_directory(const std::string& data_dir) { return data_dir + "/member"; }
 
-// Whether a new log goes below `log_dir`. Not if that is empty, is the data directory, or lies within etcd's.
+// Whether `path` lies within a part of the data directory that kvd replaces or removes, such as the state.
+bool is_within_own_files(const std::string& data_dir, const std::string& path);
+
+// Whether a new log goes below `log_dir`. Not if that is empty, is the data directory, or lies within etcd's directory
+// or kvd's own files.
 bool uses_log_dir(const std::string& data_dir, const std::string& log_dir);
 
 // Keeps the raft log below `log_dir`, for example on a disk of its own: DATA_DIR/log becomes a link to LOG_DIR/log. A
@@ -37,9 +41,9 @@ bool uses_log_dir(const std::string& data_dir, const std::string& log_dir);
 // Does nothing unless uses_log_dir().
 Status place_log(const std::string& data_dir, const std::string& log_dir);
 
-// Warns if an older kvd has put the log within etcd's directory, or else if `log_dir` is not used because it lies
-// there.
-void warn_of_etcd_directory(const std::string& data_dir, const std::string& log_dir);
+// Warns if an older kvd has put the log within etcd's directory, or else if `log_dir` is not used because of where
+// it lies.
+void warn_of_log_dir(const std::string& data_dir, const std::string& log_dir);
 
 // Records in a log outside of `data_dir` that it belongs there. Call it while the log is locked. A failure is logged.
 void claim_log(const std::string& data_dir);

@@ -279,6 +279,9 @@ Status take_over_etcd_data(const std::string& data_dir, const std::string& wal_d
                                            " MiB free, and converting etcd's data needs up to " +
                                            std::to_string((2 * bytes + kBesideBytes) >> 20) + " MiB"};
   }
+  if (is_within_own_files(data_dir, wal_dir))
+    return {Code::kInvalidArgument, "kvd needs the place of --wal-dir " + wal_dir +
+                                        " for its own files: move etcd's log elsewhere, and change the flag"};
   log_info("converting etcd's data", {{"data_dir", data_dir}, {"bytes", bytes}});
   const std::string log_home = uses_log_dir(data_dir, wal_dir) ? wal_dir : data_dir;
   if (!wal_dir.empty() && is_there(wal_dir + "/log/CURRENT"))
