@@ -403,9 +403,10 @@ class Gateway {
     // A connection to any address of 127/8 comes from 127.0.0.1.
     const bool on_this_machine =
         there.address().is_loopback() || there.address() == unmapped(socket.local_endpoint(error)).address();
-    return on_this_machine && std::ranges::any_of(own_, [&there](const tcp::endpoint& own) {
-             return there.port() == own.port() && (own.address().is_unspecified() || own.address() == there.address());
-           });
+    return std::ranges::any_of(own_, [&](const tcp::endpoint& own) {
+      return there.port() == own.port() &&
+             (own.address().is_unspecified() ? on_this_machine : own.address() == there.address());
+    });
   }
 
   // Until `from` ends. False: one of the two has failed.

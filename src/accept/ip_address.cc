@@ -45,16 +45,17 @@ std::optional<IpAddress> IpAddress::of_host(std::string_view text) {
 }
 
 std::optional<IpAddress> IpAddress::of_name(std::string_view text) {
-  if (auto address = of_host(text)) return address;
+  // Without a zone, as in "[fe80::1%eth0]".
+  const auto bare = [](std::string_view host) {
+    if (!host.starts_with('[') || !host.ends_with(']')) return host;
+    return host.substr(1, std::min(host.find('%'), host.size() - 1) - 1);
+  };
+  if (auto address = of_host(bare(text))) return address;
   const size_t colon = text.rfind(':');
   uint32_t port = 0;
   if (colon == std::string_view::npos || !absl::SimpleAtoi(std::string(text.substr(colon + 1)), &port))
     return std::nullopt;
-  std::string_view host = text.substr(0, colon);
-  // Without a zone, as in "[fe80::1%eth0]".
-  if (host.starts_with('[') && host.ends_with(']'))
-    host = host.substr(1, std::min(host.find('%'), host.size() - 1) - 1);
-  auto address = of_host(host);
+  auto address = of_host(bare(text.substr(0, colon)));
   if (!address || port > UINT16_MAX) return std::nullopt;
   address->port = static_cast<uint16_t>(port);
   return address;

@@ -12,7 +12,9 @@ namespace kv {
 
 struct Url {
   std::string scheme;  // "http" or "https"
-  std::string host;    // without the brackets of an IPv6 address
+  // An IPv6 address has no brackets, its shortest spelling, and its zone after a plain '%'. One that maps an address
+  // of IPv4 is that address.
+  std::string host;
   uint16_t port = 0;
 
   bool secure() const { return scheme == "https"; }

@@ -15,6 +15,8 @@ IpAddress address(std::string_view name) { return IpAddress::of_name(name).value
 const std::string kSignature = "\r\n\r\n\0\r\nQUIT\n"s;
 const std::string kAddresses = "\xc0\0\2\1\xc0\0\2\x09\xc8\x22\x09\x4b"s;  // 192.0.2.1:51234 to 192.0.2.9:2379
 
+TEST(IpAddressTest, Brackets_need_no_port) { EXPECT_EQ(address("[2001:db8::1]").name(), "[2001:db8::1]:0"); }
+
 TEST(ProxyHeaderTest, A_header_is_complete_with_its_last_byte_and_takes_no_more) {
   const std::vector<std::pair<std::string, std::string>> headers = {
       {"PROXY TCP4 192.0.2.1 192.0.2.9 51234 2379\r\n", "192.0.2.1:51234"},

@@ -366,6 +366,12 @@ class EtcdSetups(unittest.TestCase):
         with contextlib.suppress(ConnectionError):
             self.assertEqual(watcher.recv(100), b"", "the crowd's last connection got a place")
 
+    def test_an_address_may_be_spelled_in_several_ways(self):
+        mapped = lambda url: url.replace("127.0.0.1", "[::ffff:127.0.0.1]")
+        self.start(f"--data-dir={self.data}", f"--listen-client-urls={mapped(self.client)}", f"--advertise-client-urls={self.client}",
+                   f"--listen-peer-urls={mapped(self.peer)}", f"--initial-advertise-peer-urls={self.peer}",
+                   f"--initial-cluster=default={mapped(self.peer)}")
+
     def test_gateway_knows_itself_under_any_loopback_address(self):
         for listen in "127.0.1.1", "0.0.0.0", "[::ffff:127.0.1.1]":  # Debian gives the first to the host's name
             port = free_port()

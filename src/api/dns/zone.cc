@@ -82,7 +82,8 @@ void set_address(const std::string& text, Service* service) {
     service->host = url->host;
     service->port = url->port;
   } else {
-    service->host = text;
+    const bool has_brackets = text.starts_with('[') && text.ends_with(']');
+    service->host = has_brackets ? text.substr(1, text.size() - 2) : text;
   }
 }
 

@@ -18,6 +18,7 @@
 #include "base/metrics.h"
 #include "base/system/socket_buffers.h"
 #include "base/system/tcp_keepalive.h"
+#include "base/url.h"
 
 namespace kv::raft {
 namespace asio = boost::asio;
@@ -172,7 +173,7 @@ void PeerLink::dial() {
   state_ = State::kConnecting;
   const uint64_t generation = generation_;
   const HostPort place = addresses_[next_address_++ % addresses_.size()];
-  address_ = place.socket_file.empty() ? place.host + ":" + std::to_string(place.port) : place.socket_file;
+  address_ = place.socket_file.empty() ? Url{"", place.host, place.port}.authority() : place.socket_file;
   if (learned && context_.lookup.under_way() >= kMaxLookups) return fail("too many name lookups are under way");
   // The resolver has its own timeouts. It takes five seconds for each name server that is down.
   context_.lookup.start(place, [self = shared_from_this(), generation, place](const NameLookup::Endpoints& found) {

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "base/url.h"
 #include "base/utf8.h"
 #include "raft/core/quorum.h"
 #include "server/members/identity.h"
@@ -16,6 +17,14 @@ std::string joined(const std::vector<std::string>& urls) {
   return out;
 }
 
+// An IPv6 address has many spellings.
+std::vector<std::string> comparable(std::vector<std::string> urls) {
+  for (std::string& text : urls)
+    if (const auto url = parse_url(text); url.ok()) text = url->scheme + "://" + url->authority();
+  std::ranges::sort(urls);
+  return urls;
+}
+
 }  // namespace
 
 Result<kvdpb::Bootstrap> first_members(const MemberOptions& options) {
@@ -26,11 +35,8 @@ Result<kvdpb::Bootstrap> first_members(const MemberOptions& options) {
     return Status(Code::kInvalidArgument,
                   "--initial-cluster does not contain this member's --name \"" + options.name + "\"");
   }
-  auto listed = self->second;
-  auto advertised = options.initial_advertise_peer_urls;
-  std::sort(listed.begin(), listed.end());
-  std::sort(advertised.begin(), advertised.end());
-  if (listed != advertised) {
+  const std::vector<std::string>&listed = self->second, &advertised = options.initial_advertise_peer_urls;
+  if (comparable(listed) != comparable(advertised)) {
     return Status(Code::kInvalidArgument, "--initial-cluster gives \"" + options.name + "\" the peer URLs " +
                                               joined(listed) + ", but --initial-advertise-peer-urls says " +
                                               joined(advertised));

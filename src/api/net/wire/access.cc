@@ -14,6 +14,7 @@ bool has_basic_password(const HttpRequest& request) {
 
 // "example.com:2379" -> "example.com", "[::1]:2379" -> "::1"; without a port it stays as it is.
 std::string_view without_port(std::string_view host) {
+  if (host.starts_with('[') && host.ends_with(']')) return host.substr(1, host.size() - 2);
   const size_t colon = host.rfind(':');
   if (colon == std::string_view::npos) return host;
   const std::string_view name = host.substr(0, colon);
