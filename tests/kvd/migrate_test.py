@@ -27,6 +27,7 @@ LONG = bool(os.environ.get("KVD_TEST_LONG"))
 # Each etcd with the program that restores its backups.
 ETCDS = [pair for pair in (("etcd", "etcdctl"), (os.path.join(BUILT, "etcd"), os.path.join(BUILT, "etcdutl")))
          if shutil.which(pair[0])]
+CLOSED_BY_A_RUN = 0x6b766d67 << 32 | 1  # the member id of such an alarm
 
 
 def request_bodies(stream):
@@ -316,6 +317,32 @@ class Migrate(unittest.TestCase):
         self.assertIn("not a copy", self.log("migrate"))
         self.assertIn('differ at the key "a"', refused())
         self.ctl(source, "put", "a", "4")
+
+    def test_swapped_flags_change_nothing_in_kvd(self):
+        source, _ = self.start(KVD, "kvd")
+        self.ctl(source, "user", "add", "alice:secret")
+        _, ports = self.back_to(ETCDS[-1], source)
+        target, _ = self.start(ETCDS[-1][0], "etcd", ports)
+        self.ctl(source, "user", "delete", "alice")
+        self.assertIn("swapped", self.migrate(target, source, "--to-etcd", "--cut-over").stderr)
+        self.assertEqual(self.ctl(source, "user", "list").stdout, "")
+
+    def test_a_closed_source_does_not_prove_that_the_destination_has_taken_over(self):
+        source, _ = self.start(KVD, "kvd")
+        _, ports = self.back_to(ETCDS[-1], source)
+        etcd, _ = self.start(ETCDS[-1][0], "etcd", ports)
+        other, _ = self.start(KVD, "other")
+        self.ctl(source, "put", "a", "1")
+        self.call(source, "maintenance/alarm", action="ACTIVATE", alarm="CORRUPT", memberID=str(CLOSED_BY_A_RUN))
+        self.assertIn("add --to-etcd", " ".join(self.migrate(source, etcd, "--cut-over").stderr.split()))
+        self.assertIn("the closed source at 2", self.migrate(source, other, "--cut-over").stderr)
+
+    def test_the_destination_must_be_one_cluster(self):
+        source, _ = self.start(KVD, "source")
+        target, _, _ = self.follower(source)
+        other, _ = self.start(KVD, "other")
+        self.assertIn("different clusters", self.migrate(source, f"{target},{other}", "--cut-over").stderr)
+        self.ctl(source, "put", "a", "still open")
 
     def migrate(self, source, target, *flags):
         return subprocess.run([KVCTL, "migrate", "--from", source, "--to", target, *flags], capture_output=True, text=True,

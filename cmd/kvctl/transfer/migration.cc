@@ -145,6 +145,12 @@ Status compare_keys(Client& source, Client& copy, int64_t revision, const client
   }
 }
 
+Result<bool> is_kvd(Client& cluster, const client::CallOptions& call) {
+  const Status asked = cluster.changes(kFirstKey, {.limit = 1, .keys_only = true}, call).status();
+  if (asked.ok() || asked.code() == Code::kUnimplemented) return asked.ok();
+  return asked;
+}
+
 Migration::Migration(Side from, Side to, Options options, client::CallOptions call)
     : from_(std::move(from)),
       to_(std::move(to)),
@@ -184,14 +190,47 @@ Status Migration::compare(int64_t revision, int64_t* keys) {
                     " keys, and the source has " + std::to_string(there->count));
 }
 
+// A closed source alone proves nothing. A run may have been killed, and this one may have other flags.
+Status Migration::confirm_end() {
+  const Status not_following(Code::kFailedPrecondition, "the destination does not follow another cluster");
+  const auto closed = source_is_closed(call_);
+  if (!closed.ok() || !*closed) return closed.ok() ? not_following : closed.status();
+  if (!options_.to_etcd) {
+    const auto to_kvd = is_kvd(*to_.client, call_);
+    if (!to_kvd.ok() || !*to_kvd) return to_kvd.ok() ? not_following : to_kvd.status();
+  }
+  const auto there = from_.client->get("x", {.count_only = true}, call_);
+  if (!there.ok()) return there.status();
+  const auto here = to_.client->get("x", {.count_only = true}, call_);
+  if (!here.ok()) return here.status();
+  if (here->header.revision < there->header.revision) {
+    return not_a_copy("it is at revision " + std::to_string(here->header.revision) + ", and the closed source at " +
+                      std::to_string(there->header.revision));
+  }
+  int64_t keys = 0;
+  const Status compared = compare(there->header.revision, &keys);
+  return is_compacted(compared) ? Status() : compared;  // by the destination's clients, since then
+}
+
+// Members that were restored with a wrong --initial-cluster are a cluster each, and only one would get the changes.
+Status Migration::check_one_destination() {
+  std::optional<std::pair<std::string, uint64_t>> first;
+  for (const std::string& endpoint : to_.client->endpoints()) {
+    const auto status = to_.client->status(endpoint, call_);
+    if (!status.ok()) continue;
+    if (!first) first.emplace(endpoint, status->header.cluster_id);
+    if (status->header.cluster_id != first->second)
+      return {Code::kFailedPrecondition, "--to names different clusters: " + first->first + " and " + endpoint};
+  }
+  return {};
+}
+
 Result<Migration::Start> Migration::begin() {
   const auto follower = destination_->follows(call_);
   if (!follower.ok()) return follower.status();
   if (!*follower) {
-    const auto closed = source_is_closed(call_);
-    if (!closed.ok()) return closed.status();
-    if (*closed) return Start::kIsOver;
-    return Status(Code::kFailedPrecondition, "the destination does not follow another cluster");
+    KV_RETURN_IF_ERROR(confirm_end());
+    return Start::kIsOver;
   }
   if (!options_.to_etcd) KV_RETURN_IF_ERROR(find_position());  // etcd need not run yet
   return Start::kFollows;
@@ -577,6 +616,7 @@ void Migration::reopen_when_late(const std::stop_token& done) {
 }
 
 Result<Migration::CutOver> Migration::cut_over() {
+  KV_RETURN_IF_ERROR(check_one_destination());
   // Once more, because the source may have been restored to an earlier state since this run began.
   KV_RETURN_IF_ERROR(explain_compacted(compare_keys(*from_.client, *to_.client, revision(), call_)));
   for (const int64_t id : std::set(leases_)) KV_RETURN_IF_ERROR(match_ttl(id));

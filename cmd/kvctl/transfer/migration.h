@@ -48,6 +48,8 @@ class Migration {
   enum class Start : uint8_t { kFollows, kIsOver };
   // Checks that the destination follows. kIsOver: it has taken over already.
   Result<Start> begin();
+  // Ok if a destination that does not follow has taken over from this source.
+  Status confirm_end();
   // Repeats what has changed, for about a second or until there is nothing more.
   Status step();
 
@@ -66,6 +68,7 @@ class Migration {
   Result<CutOver> cut_over();
 
  private:
+  Status check_one_destination();
   Status find_position();
   Result<bool> get_ready();
   Status list_leases();

@@ -145,10 +145,10 @@ class RestoredEtcd final : public Destination {
       if (!status.ok()) continue;
       if (std::ranges::count(status->errors, server::errors::following().text()) > 0)
         return {Code::kFailedPrecondition, "the source itself follows another cluster: are --from and --to swapped?"};
-      // Their watches may report progress too early, which would look like revisions without events.
-      if (status->version.starts_with("3.4.") || status->version.starts_with("3.5."))
-        return {Code::kFailedPrecondition, "--to-etcd needs kvd as its source, not etcd " + status->version};
-      return {};
+      const auto from_kvd = is_kvd(source_, call_);
+      if (!from_kvd.ok() || *from_kvd) return from_kvd.status();
+      return {Code::kFailedPrecondition,
+              "--to-etcd needs kvd as its source, not etcd " + status->version + ": are --from and --to swapped?"};
     }
     return failure;
   }

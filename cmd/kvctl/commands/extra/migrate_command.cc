@@ -114,6 +114,7 @@ Exit follow(const Context& context, Migration& migration, const MigrateFlags& fl
     if (!status.ok()) {
       line.clear();
       if (status != server::errors::not_following()) return migrate_failed(status, flags);
+      if (const Status ended = migration.confirm_end(); !ended.ok()) return migrate_failed(ended, flags);
       context.out << kIsOver;
       return {};
     }
