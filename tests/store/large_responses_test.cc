@@ -10,12 +10,27 @@ namespace {
 
 using testing::ElementsAre;
 using testing::IsEmpty;
+using testing::Pair;
 
 constexpr uint64_t kCaller = 7, kOther = 8;
 constexpr int64_t kSlowMs = LargeResponses::kQuickMs + 1;
+constexpr int64_t kStallMs = LargeResponses::kQuickMs + LargeResponses::kStillMs;
+
+uint64_t moving(uint64_t) {
+  static uint64_t sent = 0;
+  return ++sent;
+}
+
+// Those that are invited next, and when.
+std::pair<std::vector<uint64_t>, int64_t> next_invited(LargeResponses& large) {
+  while (true) {
+    const int64_t now_ms = large.next_ms();
+    if (auto invited = large.invite(now_ms); !invited.empty() || now_ms == INT64_MAX) return {invited, now_ms};
+  }
+}
 
 TEST(LargeResponses, Wait_until_an_earlier_one_is_sent) {
-  LargeResponses large(200);
+  LargeResponses large(200, moving);
   EXPECT_TRUE(large.admit(1, kCaller, 100, 0));
   EXPECT_TRUE(large.admit(2, kCaller, 100, 0));
   EXPECT_FALSE(large.admit(3, kCaller, 100, 0));
@@ -27,23 +42,29 @@ TEST(LargeResponses, Wait_until_an_earlier_one_is_sent) {
 }
 
 TEST(LargeResponses, No_caller_waits_for_another_but_their_shares_shrink) {
-  LargeResponses large(200);
+  LargeResponses large(200, moving);
   EXPECT_TRUE(large.admit(1, kCaller, 1000, 0));
   EXPECT_TRUE(large.admit(2, kOther, 100, 0));
   EXPECT_FALSE(large.admit(3, kOther, 100, 0));
 }
 
 TEST(LargeResponses, Unread_ones_count_only_for_a_while_and_the_newest_gets_every_second_place) {
-  LargeResponses large(200);
+  LargeResponses large(200, [](uint64_t) { return 0; });
   for (uint64_t stream = 1; stream <= 9; ++stream) EXPECT_EQ(large.admit(stream, kCaller, 100, 0), stream <= 2);
-  EXPECT_EQ(large.next_ms(), LargeResponses::kCountedMs);
-  EXPECT_THAT(large.invite(large.next_ms()), ElementsAre(3, 9));
-  EXPECT_THAT(large.invite(large.next_ms()), ElementsAre(4, 8)) << "invitations that are not used end too";
+  EXPECT_THAT(next_invited(large), Pair(ElementsAre(3, 9), kStallMs));
+  EXPECT_THAT(next_invited(large), Pair(ElementsAre(4, 8), 2 * kStallMs)) << "invitations that are not used end too";
   EXPECT_TRUE(large.admit(3, kCaller, 100, large.next_ms())) << "but their streams need not wait again";
 }
 
+TEST(LargeResponses, One_that_trickles_counts_for_longer_but_not_for_ever) {
+  LargeResponses large(100, moving);
+  EXPECT_TRUE(large.admit(1, kCaller, 100, 0));
+  EXPECT_FALSE(large.admit(2, kCaller, 100, 0));
+  EXPECT_THAT(next_invited(large), Pair(ElementsAre(2), LargeResponses::kCountedMs + LargeResponses::kQuickMs));
+}
+
 TEST(LargeResponses, A_quick_stream_passes_until_it_is_slow) {
-  LargeResponses large(100);
+  LargeResponses large(100, moving);
   EXPECT_TRUE(large.admit(1, kCaller, 100, 0));
   large.finish(1);
   EXPECT_THAT(large.invite(1), IsEmpty());
@@ -55,7 +76,7 @@ TEST(LargeResponses, A_quick_stream_passes_until_it_is_slow) {
 }
 
 TEST(LargeResponses, Closed_streams_leave_nothing) {
-  LargeResponses large(100);
+  LargeResponses large(100, moving);
   for (uint64_t stream = 1; stream <= 3; ++stream) EXPECT_EQ(large.admit(stream, kCaller, 100, 0), stream == 1);
   large.forget(2);
   large.forget(1);
@@ -139,9 +160,14 @@ TEST_F(LargeHistory, The_hub_wakes_up_when_an_unread_one_no_longer_counts) {
   const Open first = watch_large("a");
   Open second = watch_large("b");
   EXPECT_EQ(told(second).size(), 1U);
-  now_ms_ = hub().next_ms();
-  EXPECT_EQ(now_ms_, LargeResponses::kCountedMs);
-  EXPECT_EQ(told(second).size(), 1U);
+  for (; second.sink->replies.empty(); settle()) ASSERT_LE(now_ms_ = hub().next_ms(), kStallMs);
+}
+
+TEST_F(LargeHistory, None_waits_while_memory_is_ample) {
+  const Open first = watch_large("a");
+  Open second = watch_large("b");
+  second.sink->is_roomy = true;
+  EXPECT_EQ(told(second).size(), 2U);
 }
 
 }  // namespace

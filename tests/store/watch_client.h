@@ -70,6 +70,7 @@ class WatchClient final : public WatchSink {
   void held(size_t requests) override { held_requests = requests; }
   size_t queued_bytes() const override { return queued; }
   size_t queue_limit() const override { return limit; }
+  bool has_ample_room(size_t) const override { return is_roomy; }
   bool is_closing() const override { return closing; }
   bool converts() const override { return is_costly; }
   bool interleaves() const override { return joins_by_watch; }
@@ -102,6 +103,7 @@ class WatchClient final : public WatchSink {
   uint64_t caller_number = 0;
   Status room;
   bool is_costly = false;
+  bool is_roomy = false;
   bool closing = false;
   bool joins_by_watch = false;
   std::string forbidden;  // keys with this prefix may not be watched

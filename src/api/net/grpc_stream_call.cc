@@ -315,6 +315,7 @@ std::pair<size_t, Http2Stream::Next> GrpcStreamCall::produce(char* into, size_t 
     freed_shared += first.shared_size();
     sending_.pop_front();
   }
+  context_->sent_bytes.fetch_add(made, std::memory_order_relaxed);
   if (freed > 0) {
     session()->hold_pieces(*this, -static_cast<ptrdiff_t>(freed), -static_cast<ptrdiff_t>(freed_shared));
     queued_bytes_.fetch_sub(freed);

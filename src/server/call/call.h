@@ -96,6 +96,8 @@ class CallContext {
   MemoryBudget* memory = nullptr;
   // The answer's memory is drawn already, so it must not be refused when it is sent, whatever others hold by then.
   std::atomic<bool> answer_has_memory{false};
+  // Of a gRPC stream's answers. It also grows within a long message, which counts as queued until its last byte.
+  std::atomic<uint64_t> sent_bytes{0};
   // Written before the call is worked on. Once `described` is set, neither this nor `identity` changes any more, and
   // any thread may read them.
   CallSubject subject;

@@ -238,6 +238,10 @@ class WatchStream::Connection final : public store::WatchSink, public std::enabl
   size_t queued_bytes() const override { return sink_->queued_bytes(); }
   size_t queue_limit() const override { return window_.bytes(); }
   void kept_up() override { window_.drained(/*wait_ms=*/0); }
+  bool has_ample_room(size_t bytes) const override {
+    return call_->memory == nullptr || call_->memory->used() + bytes <= call_->memory->max() / 2;
+  }
+  uint64_t send_progress() const override { return call_->sent_bytes.load(std::memory_order_relaxed) - queued_bytes(); }
   Status room_for(size_t bytes, size_t events) override {
     MemoryBudget* const budget = call_->memory;
     if (budget == nullptr) return {};

@@ -58,10 +58,7 @@ std::vector<uint64_t> LargeResponses::invite(int64_t now_ms) {
     Response& response = found->second;
     response.quick_bytes = now_ms - response.since_ms <= kQuickMs ? response.bytes : 0;
   }
-  while (!counted_.empty() && counted_.begin()->first + kCountedMs <= now_ms) {
-    const uint64_t stream = counted_.begin()->second;
-    uncount(stream, responses_.at(stream));
-  }
+  while (!counted_.empty() && counted_.begin()->first <= now_ms) look_at(counted_.begin()->second, now_ms);
   std::vector<uint64_t> invited;
   for (const uint64_t number : std::exchange(changed_, {})) {
     Caller& caller = callers_.at(number);
@@ -73,7 +70,17 @@ std::vector<uint64_t> LargeResponses::invite(int64_t now_ms) {
 
 int64_t LargeResponses::next_ms() const {
   if (!finished_.empty() || !changed_.empty()) return 0;
-  return counted_.empty() ? INT64_MAX : counted_.begin()->first + kCountedMs;
+  return counted_.empty() ? INT64_MAX : counted_.begin()->first;
+}
+
+void LargeResponses::look_at(uint64_t stream, int64_t now_ms) {
+  Response& response = responses_.at(stream);
+  const uint64_t progress = progress_of_(stream);
+  if (std::exchange(response.progress, progress) == progress || now_ms - response.since_ms >= kCountedMs)
+    return uncount(stream, response);
+  counted_.erase({response.look_ms, stream});
+  response.look_ms = now_ms + kStillMs;
+  counted_.emplace(response.look_ms, stream);
 }
 
 void LargeResponses::invite_line(Caller& caller, int64_t now_ms, std::vector<uint64_t>* invited) {
@@ -95,12 +102,15 @@ bool LargeResponses::has_room(const Caller& caller, size_t bytes) const {
 
 void LargeResponses::count(uint64_t stream, Response& response, int64_t now_ms) {
   response.since_ms = now_ms;
-  counted_.emplace(now_ms, stream);
+  // Buffers take the first bytes at once, whether or not the client reads.
+  response.look_ms = now_ms + kQuickMs;
+  response.progress.reset();
+  counted_.emplace(response.look_ms, stream);
   callers_.at(response.caller).counted_bytes += response.bytes;
 }
 
 void LargeResponses::uncount(uint64_t stream, const Response& response) {
-  if (counted_.erase({response.since_ms, stream}) == 0) return;
+  if (counted_.erase({response.look_ms, stream}) == 0) return;
   callers_.at(response.caller).counted_bytes -= response.bytes;
   changed_.insert(response.caller);
 }

@@ -4,16 +4,18 @@
 // of memory before any was sent, and begin again. So a few are sent at a time, and the rest stay in history.
 //
 // No caller waits for another: each may always have one response under way. Streams that don't read hold up their own
-// caller for kCountedMs at a time. Every second place is for the stream that came last, so that it need not wait for
-// all of those. A stream that was quick does not wait at all.
+// caller for about a second at a time. Every second place is for the stream that came last, so that it need not wait
+// for all of those. A stream that was quick does not wait at all.
 //
 // Deterministic, without a thread or a clock. Streams are known by their numbers, and each has one response at a time.
 #pragma once
 
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <list>
 #include <map>
+#include <optional>
 #include <set>
 #include <utility>
 #include <vector>
@@ -24,11 +26,15 @@ class LargeResponses {
  public:
   // A response counts for this long at most. So the line moves by `bytes_max` in that time, however slow the link is.
   static constexpr int64_t kCountedMs = 10'000;
+  // Nor does it count once its stream has not moved for this long.
+  static constexpr int64_t kStillMs = 1000;
   // A stream that has sent a response within this time may send one of twice the size without waiting.
   static constexpr int64_t kQuickMs = 100;
 
-  // The callers that have responses under way share `bytes_max` equally.
-  explicit LargeResponses(size_t bytes_max) : bytes_max_(bytes_max) {}
+  // The callers that have responses under way share `bytes_max` equally. `progress_of` gives a number that changes
+  // while a stream sends. It is not asked about a stream that was forgotten.
+  LargeResponses(size_t bytes_max, std::function<uint64_t(uint64_t stream)> progress_of)
+      : bytes_max_(bytes_max), progress_of_(std::move(progress_of)) {}
 
   // True: the response may be sent now, and finish() or forget() must follow. False: the stream waits until invite()
   // names it, and its next response is admitted then.
@@ -53,6 +59,8 @@ class LargeResponses {
     size_t bytes = 0;
     int64_t since_ms = 0;    // invited or under way
     size_t quick_bytes = 0;  // of the last one, if that was quick
+    int64_t look_ms = 0;     // while it counts: when it is looked at next
+    std::optional<uint64_t> progress;  // at the last look
     std::list<uint64_t>::iterator place;
   };
   struct Caller {
@@ -64,12 +72,14 @@ class LargeResponses {
   bool has_room(const Caller& caller, size_t bytes) const;
   void count(uint64_t stream, Response& response, int64_t now_ms);
   void uncount(uint64_t stream, const Response& response);
+  void look_at(uint64_t stream, int64_t now_ms);
   void invite_line(Caller& caller, int64_t now_ms, std::vector<uint64_t>* invited);
 
   const size_t bytes_max_;
+  const std::function<uint64_t(uint64_t)> progress_of_;
   std::map<uint64_t, Response> responses_;          // by stream
   std::map<uint64_t, Caller> callers_;              // those that count or wait
-  std::set<std::pair<int64_t, uint64_t>> counted_;  // since_ms and stream
+  std::set<std::pair<int64_t, uint64_t>> counted_;  // look_ms and stream
   std::set<uint64_t> changed_;                      // callers whose line may move
   std::vector<uint64_t> finished_;                  // streams that invite() must time
 };

@@ -205,7 +205,8 @@ bool WatchHub::needs_admission(const Watcher& rider, const WatchSlice& slice) co
   const WatchSink& sink = *rider.stream->sink;
   if (slice.empty()) return false;
   if (rider.needs_room) return true;  // its limit may have grown, but the invitation must be used
-  if (slice.bytes().size() <= std::max(options_.large_bytes_min, sink.queue_limit())) return false;
+  const size_t bytes = slice.bytes().size();
+  if (bytes <= std::max(options_.large_bytes_min, sink.queue_limit()) || sink.has_ample_room(bytes)) return false;
   const bool shares_memory = rider.group->was_admitted && !slice.needs_copy() && !sink.converts();
   // But it shares the link too, and so delays the responses that others wait for.
   return !shares_memory || large_responses_.has_line(rider.caller);

@@ -12,7 +12,13 @@
 namespace kv::store {
 
 WatchHub::WatchHub(const ChangeSource& source, const std::atomic<uint64_t>* rights, const WatchHubOptions& options)
-    : source_(source), rights_(rights), options_(options), random_(options.seed), cursor_(source.revision()) {
+    : source_(source),
+      rights_(rights),
+      options_(options),
+      random_(options.seed),
+      cursor_(source.revision()),
+      large_responses_(options.large_bytes_max,
+                       [this](uint64_t stream) { return streams_.at(stream)->sink->send_progress(); }) {
   if (rights_ != nullptr) rights_seen_ = rights_->load(std::memory_order_acquire);
 }
 

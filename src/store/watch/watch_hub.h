@@ -109,6 +109,10 @@ class WatchSink {
   virtual size_t queue_limit() const { return SIZE_MAX; }
   // That limit has cut a chunk short, and the chunk was sent before the stream's next turn.
   virtual void kept_up() {}
+  // Whether memory is so ample that a response of this size need not wait, although it passes that limit.
+  virtual bool has_ample_room(size_t /*bytes*/) const { return true; }
+  // Any number that changes while the stream sends.
+  virtual uint64_t send_progress() const { return queued_bytes(); }
   // Whether a response of this size may be made now. It is above stream_bytes_max, or has very many events to convert.
   // An error ends the stream.
   virtual Status room_for(size_t /*bytes*/, size_t /*events*/) { return {}; }
@@ -310,7 +314,7 @@ class WatchHub {
   uint64_t next_number_ = 1;
   uint64_t events_sent_ = 0;
   int64_t now_ms_ = 0;  // of the current or last step
-  LargeResponses large_responses_{options_.large_bytes_max};
+  LargeResponses large_responses_;
 
   std::map<uint64_t, std::unique_ptr<Stream>> streams_;
   std::multimap<int64_t, Stream*> progress_due_;
