@@ -86,6 +86,7 @@ Status LocalMember::open() {
   if (!std::ranges::all_of(options_.advertise_client_urls, is_utf8))
     return {Code::kInvalidArgument, "--advertise-client-urls is not UTF-8"};
   KV_RETURN_IF_ERROR(check_data_directory(options_.data_dir, options_.own_paths));
+  KV_RETURN_IF_ERROR(check_no_log_of_etcd(options_.data_dir, options_.log_dir));
   if (others_may_write(options_.data_dir))
     log_warning("other users can delete this member's data: set the mode of its directory to 0700",
                 {{"data_dir", options_.data_dir}});

@@ -375,16 +375,27 @@ void LocalMember::look_after_damage() {
 
 // The member does not stop: one mistake may have deleted the logs of all members, and then only they have the data.
 void LocalMember::look_after_log_files() {
-  if (has_lost_log_ || stopped_) return;
-  if (log_->was_deleted()) {
-    has_lost_log_ = true;
-    log_error(
-        "the raft log was deleted, so this member can't start again. Save its data before you stop it: see \"Deleted "
-        "log\" in docs/runbook.md",
-        {{"log", options_.data_dir + "/log"}, {"writes", has_other_voters_ ? "accepted" : "refused"}});
-  } else if (Status replaced = log_->replace_deleted_wals(); !replaced.ok()) {
-    failed_(std::move(replaced));
+  if (stopped_) return;
+  const std::string path = options_.data_dir + "/log";
+  bool is_lost = log_->was_deleted();
+  const bool misses_a_wal = !is_lost && log_->misses_a_wal();
+  // Not at first sight: the rest of the directory may be about to go too.
+  if (std::exchange(missed_a_wal_, misses_a_wal) && misses_a_wal) {
+    constexpr uint64_t kMemtables = 4;
+    const auto disk = disk_room(path);
+    is_lost = !disk || disk->free_bytes < kMemtables * log_memtable_bytes_;
+    if (Status replaced = is_lost ? Status() : log_->replace_wals(); !replaced.ok())
+      return failed_(std::move(replaced));
+    missed_a_wal_ = is_lost;
   }
+  if (has_lost_log_.exchange(is_lost) || !is_lost) return;
+  log_error(misses_a_wal
+                ? "a file of the raft log was deleted, and the disk is too full to write it again. Free space before "
+                  "you stop this member"
+                : "the raft log was deleted, so this member can't start again. Save its data before you stop it",
+            {{"log", path},
+             {"writes", has_other_voters_ ? "accepted" : "refused"},
+             {"see", "\"Deleted log\" in docs/runbook.md"}});
 }
 
 void LocalMember::look_after_applying() {

@@ -167,6 +167,7 @@ void LocalMember::defragment(CallPtr, std::unique_ptr<DefragmentRequest>, Done<D
 }
 
 Status LocalMember::defragment_state(std::atomic<bool>& cancel) {
+  if (has_lost_log_) return errors::deleted_log();  // the state may be gone too, and a failed write ends the process
   const MaintenanceMetrics& metrics = maintenance_metrics();
   const uint64_t bytes_before = store_->stats().bytes_on_disk;
   const int64_t since_ms = now_ms();

@@ -168,13 +168,16 @@ class DataDirectory(unittest.TestCase):
         member = self.member(restored).start()
         until(lambda: ctl("get", "k", "--print-value-only").stdout == "v\n", what="the key is there", seconds=60)
 
-    def test_so_does_one_whose_whole_directory_was_deleted(self):
+    def test_so_does_one_whose_state_was_deleted_too(self):
         data_dir = os.path.join(self.directory, "data")
         member = self.started_with_a_key(data_dir)
-        shutil.rmtree(data_dir)
+        for name in ("state", "log"):
+            shutil.rmtree(f"{data_dir}/{name}")
         until(lambda: "the raft log was deleted" in member.log(), what="the member notices", seconds=60)
         ctl = lambda *args: kvctl(f"--endpoints=127.0.0.1:{member.client}", *args)
         self.assertIn("raft log was deleted", ctl("put", "k", "lost").stderr)
+        self.assertIn("were deleted", ctl("snapshot", "save", f"{self.directory}/backup").stderr)
+        self.assertIn("was deleted", ctl("defrag").stderr)
         ctl("export", "", "-o", f"{self.directory}/keys.json").check_returncode()
         with open(f"{self.directory}/keys.json") as exported:
             self.assertIn('"v"', exported.read())
@@ -190,6 +193,32 @@ class DataDirectory(unittest.TestCase):
         member.end()
         until(member.start().serves, what="the member serves again", seconds=60)
         self.assertEqual(["v"] * 3, [member.get(key) for key in ("k", "first", "second")])
+
+    def test_so_is_an_older_one_alone_and_at_a_stop(self):
+        data_dir = os.path.join(self.directory, "data")
+        member = self.started_with_a_key(data_dir)
+        member.end()
+        until(member.start().serves, what="the member serves again", seconds=60)
+        os.remove(min(glob.glob(f"{data_dir}/log/*.log")))
+        member.end(signal.SIGTERM)
+        until(member.start().serves, what="the member serves a third time", seconds=60)
+        self.assertEqual("v", member.get("k"))
+
+    def test_a_new_member_does_not_begin_beside_a_log_of_etcd(self):
+        data_dir, wal = (os.path.join(self.directory, name) for name in ("data", "wal"))
+        os.mkdir(data_dir)
+        os.mkdir(wal)
+        open(f"{wal}/0000000000000000-0000000000000000.wal", "w").close()
+        self.assertIn("has a log of etcd", self.refused(data_dir, f"--wal-dir={wal}"))
+
+    def test_its_own_logs_may_be_in_a_subdirectory_but_no_other_data_under_a_similar_name(self):
+        data_dir = os.path.join(self.directory, "data")
+        os.makedirs(f"{data_dir}/logs")
+        self.started_with_a_key(data_dir, f"--log-outputs={data_dir}/logs/kvd.log", f"--audit-log={data_dir}/logs/audit.log").end()
+        above = os.path.join(self.directory, "above")
+        os.mkdir(above)
+        os.rename(data_dir, f"{above}/m1.etcd")
+        self.assertIn("m1.etcd", self.refused(above, f"--wal-dir={above}/m1"))
 
     def test_a_copy_of_a_data_directory_does_not_write_to_the_log_of_the_original(self):
         data_dir, wal, copy, moved = (os.path.join(self.directory, name) for name in ("data", "wal", "copy", "moved"))

@@ -62,6 +62,24 @@ class DiskFull(DiskCase):
         until(member.serves)
         self.nothing_is_lost(member)
 
+    def test_a_deleted_file_of_the_log_is_written_again_when_there_is_room(self):
+        disk = self.small_disk(96)
+        member = self.run_member(Member(KVD, "m0", os.path.join(disk, "data"), self.directory + "/log"))
+        until(member.serves)
+        for number in range(50):
+            self.put(member, number)
+        filler = self.fill(disk)
+        for path in Path(disk).glob("data/log/*.log"):
+            path.unlink()
+        until(lambda: "too full to write it again" in member.log())
+        os.remove(filler)
+        until(member.serves)
+        self.put(member, 50)
+        self.assertEqual(member.log().count("writing it again"), 1)
+        member.end()
+        until(member.start().serves)
+        self.nothing_is_lost(member)
+
     def test_another_program_takes_the_last_byte_of_the_disk(self):
         disk = self.small_disk(96)
         member = self.run_member(Member(KVD, "m0", os.path.join(disk, "data"), self.directory + "/log"))

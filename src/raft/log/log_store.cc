@@ -147,6 +147,7 @@ Result<std::unique_ptr<LogStore>> LogStore::open(const Options& options) {
 LogStore::LogStore(std::unique_ptr<Rep> rep) : rep_(std::move(rep)) {}
 
 LogStore::~LogStore() {
+  if (rep_->failure.ok() && misses_a_wal()) (void)replace_wals();
   // Writes one more batch: whatever is damaged from now on, even the last entry, is followed by a batch that proves
   // that it was acknowledged.
   if (rep_->failure.ok() && rep_->head.batch > 0) {
@@ -564,17 +565,15 @@ Result<std::optional<std::string>> LogStore::get_meta(std::string_view name) con
 
 bool LogStore::was_deleted() const { return rep_->mark_descriptor >= 0 && is_unlinked(rep_->mark_descriptor); }
 
-Status LogStore::replace_deleted_wals() {
+bool LogStore::misses_a_wal() const {
+  // All files seem to be gone if the directory was renamed.
+  return rep_->files.files->misses_a_file() && ::access((rep_->options.path + "/CURRENT").c_str(), F_OK) == 0;
+}
+
+Status LogStore::replace_wals() {
   Rep& rep = *rep_;
-  const auto are_gone = [&] {
-    std::vector<std::string> names;
-    return list_directory(rep.options.path, &names).ok() && std::ranges::count(names, "CURRENT") > 0 &&
-           std::ranges::none_of(names, [](const std::string& name) { return name.ends_with(".log"); });
-  };
-  if (!are_gone()) return {};
   const std::lock_guard turn(rep.writer);
   if (!rep.failure.ok()) return rep.failure;
-  if (!are_gone()) return {};  // only the writer begins a new one, which a listing may miss
   log_warning("a file of the raft log was deleted: writing it again. Don't delete *.log in a data directory",
               {{"path", rep.options.path}});
   // RocksDB begins a new file only if there is something to flush.

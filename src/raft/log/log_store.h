@@ -78,9 +78,11 @@ class LogStore final : public LogReader {
   // Whether the log was deleted while it is open. Writes still succeed then, but it can't be opened again. A directory
   // that was only renamed does not count. Any thread.
   bool was_deleted() const;
-  // If the write-ahead logs were deleted, as by a script that removes old *.log files, writes their entries again
-  // from memory. May wait for the disk. Any thread.
-  Status replace_deleted_wals();
+  // The same for one of its write-ahead logs alone, as after a script that removes old *.log files.
+  bool misses_a_wal() const;
+  // Mends that by writing their entries from memory into a table. The disk must have room for a few memtables, since an
+  // error is final. Waits for the disk. Any thread.
+  Status replace_wals();
 
  private:
   struct Rep;

@@ -494,6 +494,12 @@ std::string WalFileSystem::last_torn() const {
   return last_torn_;
 }
 
+bool WalFileSystem::misses_a_file() const {
+  const std::lock_guard lock(mutex_);
+  return std::ranges::any_of(
+      in_use_, [this](const auto& wal) { return target()->FileExists(wal.second, IOOptions(), nullptr).IsNotFound(); });
+}
+
 void WalFileSystem::note_torn(const std::string& name) {
   const std::lock_guard lock(mutex_);
   last_torn_ = std::max(last_torn_, name);
@@ -513,6 +519,8 @@ IOStatus WalFileSystem::NewSequentialFile(const std::string& name, const FileOpt
   uint64_t bytes = 0;
   if (IOStatus s = target()->GetFileSize(name, options.io_options, &bytes, debug); !s.ok()) return s;
   *file = std::make_unique<WalSequentialFile>(WalReader(std::move(opened), bytes, name, *wal), *this);
+  const std::lock_guard lock(mutex_);
+  in_use_.emplace(*wal, name);
   return IOStatus::OK();
 }
 
@@ -540,6 +548,7 @@ IOStatus WalFileSystem::NewWritableFile(const std::string& name, const FileOptio
                                             reused ? quarter : std::min(kFirstAskBytes, quarter));
   const std::lock_guard lock(mutex_);
   reusable_.insert(*wal);
+  in_use_.emplace(*wal, name);
   return IOStatus::OK();
 }
 
@@ -560,6 +569,7 @@ IOStatus WalFileSystem::DeleteFile(const std::string& name, const IOOptions& opt
   const auto wal = wal_number(name);
   if (!wal) return target()->DeleteFile(name, options, debug);
   const std::lock_guard lock(mutex_);
+  in_use_.erase(*wal);
   uint64_t size = 0;
   if (reusable_.erase(*wal) > 0 && spares_.size() < kMaxSpares &&
       target()->GetFileSize(name, options, &size, debug).ok() && size <= kMaxSpareBytes) {

@@ -18,6 +18,7 @@
 
 #include <atomic>
 #include <condition_variable>
+#include <map>
 #include <memory>
 #include <mutex>
 #include <set>
@@ -63,6 +64,9 @@ class WalFileSystem final : public rocksdb::FileSystemWrapper {
   // it is worth switching to the next file now.
   bool take_switch_hint();
 
+  // Whether a write-ahead log that RocksDB has read or written is gone, although it has not deleted it.
+  bool misses_a_file() const;
+
   // For the files.
   void note_torn(const std::string& name);
   void note_failure();
@@ -84,6 +88,7 @@ class WalFileSystem final : public rocksdb::FileSystemWrapper {
   mutable std::mutex mutex_;         // guards what follows
   std::vector<std::string> spares_;  // full paths
   std::set<uint64_t> reusable_;      // numbers of write-ahead logs
+  std::map<uint64_t, std::string> in_use_;  // the paths of write-ahead logs, by number
   std::string last_torn_;
   bool grows_ = false;   // the newest file has no blocks of its own yet
   bool wanted_ = false;  // the preparer must check whether a spare is missing

@@ -41,13 +41,31 @@ bool is_empty_directory(const std::string& path) {
   return fs::is_directory(path, error) && fs::is_empty(path, error) && !error;
 }
 
-bool has_no_files(const std::string& directory) {
+// Whether `path` is the log file `own`, or an older one of it.
+bool is_own_file(const fs::path& path, const fs::path& own) {
+  std::error_code ignored;
+  const std::string name = path.filename(), newest = own.filename();
+  return (name == newest || name.starts_with(newest + ".")) && !fs::is_directory(path, ignored) &&
+         !fs::is_directory(own, ignored) &&
+         fs::equivalent(fs::absolute(own, ignored).parent_path(), path.parent_path(), ignored);
+}
+
+bool has_no_files(const std::string& directory, const std::vector<std::string>& own_files) {
   std::vector<std::string> names;
   return list_directory(directory, &names).ok() && std::ranges::all_of(names, [&](const std::string& name) {
            const std::string path = directory + "/" + name;
            std::error_code ignored;
-           return is_of_volume(name) || (!fs::is_symlink(path, ignored) && has_no_files(path));
+           if (std::ranges::any_of(own_files, [&](const std::string& own) { return is_own_file(path, own); }))
+             return true;
+           return is_of_volume(name) || (!fs::is_symlink(path, ignored) && has_no_files(path, own_files));
          });
+}
+
+// Apart from the log.
+bool is_within_state(const std::string& data_dir, const std::string& path) {
+  for (const char* const name : {"/state", "/snapshots/incoming", "/restoring", "/converting"})
+    if (lies_within(path, data_dir + name)) return true;
+  return lies_within(path, current_state(data_dir));
 }
 
 // Absolute, without a trailing slash, and with its links resolved as far as it exists.
@@ -249,19 +267,28 @@ bool lies_within(const std::string& path, const std::string& directory) {
   return false;
 }
 
-bool is_prepared_for(const std::string& directory, const std::string& path) {
-  return lies_within(path, directory) && has_no_files(directory);
+bool is_prepared_for(const std::string& directory, const std::string& path, const std::vector<std::string>& own_files) {
+  return lies_within(path, directory) && has_no_files(directory, own_files);
 }
 
 bool is_within_own_files(const std::string& data_dir, const std::string& path) {
-  for (const char* const name : {"/log", "/state", "/snapshots/incoming", "/restoring", "/converting"})
-    if (lies_within(path, data_dir + name)) return true;
-  return lies_within(path, current_state(data_dir));
+  return lies_within(path, data_dir + "/log") || is_within_state(data_dir, path);
 }
 
 bool uses_log_dir(const std::string& data_dir, const std::string& log_dir) {
   return !log_dir.empty() && resolved(log_dir) != resolved(data_dir) &&
          !lies_within(log_dir, etcd_directory(data_dir)) && !is_within_own_files(data_dir, log_dir);
+}
+
+Status check_no_log_of_etcd(const std::string& data_dir, const std::string& log_dir) {
+  std::vector<std::string> names;
+  if (log_dir.empty() || has_log(data_dir) || may_be_etcd_data(data_dir) || !list_directory(log_dir, &names).ok())
+    return {};
+  if (std::ranges::none_of(names, [](const std::string& name) { return name.ends_with(".wal"); })) return {};
+  return {Code::kInvalidArgument,
+          "--wal-dir " + log_dir + " has a log of etcd, but --data-dir " + data_dir +
+              " has no data, and kvd would start with an empty key space. Is that disk mounted? "
+              "To begin a new member, move the files *.wal away"};
 }
 
 Status place_log(const std::string& data_dir, const std::string& log_dir) {
@@ -303,7 +330,13 @@ Status place_log(const std::string& data_dir, const std::string& log_dir) {
 void warn_of_log_dir(const std::string& data_dir, const std::string& log_dir) {
   const std::string of_etcd = etcd_directory(data_dir), log = data_dir + "/log";
   std::error_code error;
-  if (const fs::path target = fs::read_symlink(log, error); !error && lies_within(data_dir / target, of_etcd)) {
+  const fs::path target = fs::read_symlink(log, error);
+  if (!error && is_within_state(data_dir, data_dir / target)) {
+    log_warning(
+        "the raft log is within a directory that kvd replaces or removes. Stop kvd, and move the log to the place of "
+        "its link",
+        {{"log", target.string()}, {"link", log}});
+  } else if (!error && lies_within(data_dir / target, of_etcd)) {
     log_warning(
         "the raft log is within etcd's directory, and is lost if that is removed. Stop kvd, and move the log to the "
         "place of its link",
@@ -391,12 +424,11 @@ Status check_data_directory(const std::string& data_dir, const std::vector<std::
   std::vector<std::string> names;
   KV_RETURN_IF_ERROR(list_directory(data_dir, &names));
   std::erase_if(names, [&](const std::string& name) { return is_of_volume(name) || is_ours(data_dir, name); });
-  for (const fs::path file : own_paths) {
-    std::erase_if(names, [&](const std::string& name) { return is_prepared_for(data_dir + "/" + name, file); });
-    if (fs::is_directory(file, ignored)) continue;
-    if (!fs::equivalent(fs::absolute(file, ignored).parent_path(), data_dir, ignored)) continue;
-    const std::string newest = file.filename();
-    std::erase_if(names, [&](const std::string& name) { return name == newest || name.starts_with(newest + "."); });
+  for (const std::string& own : own_paths) {
+    std::erase_if(names, [&](const std::string& name) {
+      const std::string path = data_dir + "/" + name;
+      return is_own_file(path, own) || is_prepared_for(path, own, own_paths);
+    });
   }
   if (names.empty()) return {};
   return {Code::kInvalidArgument,

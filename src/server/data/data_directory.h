@@ -23,8 +23,10 @@ bool is_of_volume(std::string_view name);
 // Whether `path` is `directory`, or is reached through it, also by links. Neither needs to exist.
 bool lies_within(const std::string& path, const std::string& directory);
 
-// Whether `path` lies within `directory`, and that has no files yet, at any depth. Those of a new volume do not count.
-bool is_prepared_for(const std::string& directory, const std::string& path);
+// Whether `path` lies within `directory`, and that has no files yet, at any depth. Those of a new volume do not count,
+// nor `own_files` and their rotations.
+bool is_prepared_for(const std::string& directory, const std::string& path,
+                     const std::vector<std::string>& own_files = {});
 
 // etcd's part of a data directory. Operators remove it after a takeover, so kvd keeps nothing there.
 inline std::string etcd_directory(const std::string& data_dir) { return data_dir + "/member"; }
@@ -36,12 +38,15 @@ bool is_within_own_files(const std::string& data_dir, const std::string& path);
 // or kvd's own files.
 bool uses_log_dir(const std::string& data_dir, const std::string& log_dir);
 
+// InvalidArgument if a new member would begin beside a log of etcd in `log_dir`.
+Status check_no_log_of_etcd(const std::string& data_dir, const std::string& log_dir);
+
 // Keeps the raft log below `log_dir`, for example on a disk of its own: DATA_DIR/log becomes a link to LOG_DIR/log. A
 // log that is already in the data directory stays there, with a warning. Creates both directories if necessary.
 // Does nothing unless uses_log_dir().
 Status place_log(const std::string& data_dir, const std::string& log_dir);
 
-// Warns if an older kvd has put the log within etcd's directory, or else if `log_dir` is not used because of where
+// Warns if an older kvd has put the log where it may be removed, or else if `log_dir` is not used because of where
 // it lies.
 void warn_of_log_dir(const std::string& data_dir, const std::string& log_dir);
 
@@ -70,7 +75,7 @@ std::vector<std::string> backup_checkpoints(const std::string& directory);
 // start (server/data/etcd_data.h). InvalidArgument: it has other files, which the text names, an unfinished
 // restore, or the log of another data directory. Changes nothing.
 // `own_paths` are further files and directories that this process writes to. They may be in the directory, also
-// below others if those have no files.
+// below others if those have no other files.
 Status check_data_directory(const std::string& data_dir, const std::vector<std::string>& own_paths = {});
 
 // The data directory for the setting `given`, which may be empty. It falls back to KVD_DEFAULT_DATA_DIR, or else to "".

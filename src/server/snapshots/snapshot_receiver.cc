@@ -98,7 +98,9 @@ Result<FetchedState> SnapshotReceiver::work_off(const Offer& offer) {
   }
   snapshot_metrics().save_seconds.observe(saving.seconds());
   auto next = ports_.store->open_next(placed->path);
-  if (!next.ok()) return next.status();
+  // The state has its place now. So the member must not go on with the old one, as it does after Unavailable.
+  if (!next.ok())
+    return next.status().code() == Code::kUnavailable ? Status(Code::kInternal, next.status().text()) : next.status();
   transfer.complete();
   log_info("snapshot fetched", {{"peer", hex_id(offer.from.value())},
                                 {"index", placed->meta.index.value()},

@@ -323,11 +323,11 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
                                         : rocksdb::DB::Open(db_opts, options.path, families, &handles, &db);
   if (!s.ok()) {
     const std::string text = "state: " + options.path + ": " + s.ToString();
+    if (s.IsNoSpace()) return Status(Code::kResourceExhausted, text);
     if (s.ToString().find("LOCK") != std::string::npos || s.ToString().find("lock hold") != std::string::npos) {
       return Status(Code::kUnavailable, text + " (another process holds it)");
     }
     const bool damaged = s.IsCorruption() || s.IsPathNotFound() || s.IsNotFound() || s.IsInvalidArgument();
-    if (s.IsNoSpace()) return Status(Code::kResourceExhausted, text);
     return Status(damaged ? Code::kDataLoss : Code::kInternal, text);
   }
   database->db_.reset(db);
@@ -556,8 +556,11 @@ Status Database::checkpoint(const std::string& path) const {
   // meanwhile may or may not be in it; what was applied before the call is.
   const std::lock_guard lock(checkpoint_mutex_);
   if (const Result<Applied> now = applied(); now.ok() && now->unfinished) return unfinished_state_error(db_->GetName());
-  KV_RETURN_IF_ERROR(flush());
+  // A failed flush would end the process, which may have the last copy of the data.
   std::error_code error;
+  if (!std::filesystem::exists(db_->GetName() + "/CURRENT", error) && !error)
+    return {Code::kFailedPrecondition, "the state's files in " + db_->GetName() + " were deleted or moved"};
+  KV_RETURN_IF_ERROR(flush());
   const std::string full = std::filesystem::absolute(path, error);
   if (error) return {Code::kInternal, what + ": " + error.message()};
   constexpr uint64_t kNeverFlush = UINT64_MAX;  // RocksDB's own flush may tear a batch: see flush_gate.h
