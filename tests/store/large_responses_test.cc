@@ -60,7 +60,7 @@ TEST(LargeResponses, One_that_trickles_counts_for_longer_but_not_for_ever) {
   LargeResponses large(100, moving);
   EXPECT_TRUE(large.admit(1, kCaller, 100, 0));
   EXPECT_FALSE(large.admit(2, kCaller, 100, 0));
-  EXPECT_THAT(next_invited(large), Pair(ElementsAre(2), LargeResponses::kCountedMs + LargeResponses::kQuickMs));
+  EXPECT_THAT(next_invited(large), Pair(ElementsAre(2), LargeResponses::kCountedMs));
 }
 
 TEST(LargeResponses, A_quick_stream_passes_until_it_is_slow) {

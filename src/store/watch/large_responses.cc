@@ -1,5 +1,7 @@
 #include "store/watch/large_responses.h"
 
+#include <algorithm>
+
 namespace kv::store {
 
 bool LargeResponses::admit(uint64_t stream, uint64_t caller, size_t bytes, int64_t now_ms) {
@@ -79,7 +81,7 @@ void LargeResponses::look_at(uint64_t stream, int64_t now_ms) {
   if (std::exchange(response.progress, progress) == progress || now_ms - response.since_ms >= kCountedMs)
     return uncount(stream, response);
   counted_.erase({response.look_ms, stream});
-  response.look_ms = now_ms + kStillMs;
+  response.look_ms = std::min(now_ms + kStillMs, response.since_ms + kCountedMs);
   counted_.emplace(response.look_ms, stream);
 }
 

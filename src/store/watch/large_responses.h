@@ -4,7 +4,7 @@
 // of memory before any was sent, and begin again. So a few are sent at a time, and the rest stay in history.
 //
 // No caller waits for another: each may always have one response under way. Streams that don't read hold up their own
-// caller for about a second at a time. Every second place is for the stream that came last, so that it need not wait
+// caller for kStillMs at a time. Every second place is for the stream that came last, so that it need not wait
 // for all of those. A stream that was quick does not wait at all.
 //
 // Deterministic, without a thread or a clock. Streams are known by their numbers, and each has one response at a time.
@@ -26,8 +26,8 @@ class LargeResponses {
  public:
   // A response counts for this long at most. So the line moves by `bytes_max` in that time, however slow the link is.
   static constexpr int64_t kCountedMs = 10'000;
-  // Nor does it count once its stream has not moved for this long.
-  static constexpr int64_t kStillMs = 1000;
+  // Nor does it count once its stream has not moved for this long. Two seconds were too short on a congested link.
+  static constexpr int64_t kStillMs = 3000;
   // A stream that has sent a response within this time may send one of twice the size without waiting.
   static constexpr int64_t kQuickMs = 100;
 
