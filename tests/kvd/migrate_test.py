@@ -335,7 +335,18 @@ class Migrate(unittest.TestCase):
         self.ctl(source, "put", "a", "1")
         self.call(source, "maintenance/alarm", action="ACTIVATE", alarm="CORRUPT", memberID=str(CLOSED_BY_A_RUN))
         self.assertIn("add --to-etcd", " ".join(self.migrate(source, etcd, "--cut-over").stderr.split()))
+        self.assertIn("closed the destination too", self.migrate(source, source).stderr)
         self.assertIn("the closed source at 2", self.migrate(source, other, "--cut-over").stderr)
+
+    def test_a_following_run_ends_well_although_the_source_is_gone(self):
+        source, process = self.start(KVD, "source")
+        target, _, _ = self.follower(source)
+        following = self.run_in_background([KVCTL, "migrate", "--from", source, "--to", target], "migrate")
+        until(lambda: "up to date" in self.log("migrate"))
+        process.kill()
+        self.ctl(target, "migrate", "--to", target, "--without-source")
+        self.assertEqual(following.wait(timeout=120), 0, self.log("migrate"))
+        self.assertIn("not compared", self.log("migrate"))
 
     def test_the_destination_must_be_one_cluster(self):
         source, _ = self.start(KVD, "source")

@@ -52,7 +52,7 @@ std::unique_ptr<Destination> restored_etcd(Client& source, Client& destination, 
 // Reads all keys of both at `revision`. FailedPrecondition if they differ.
 Status compare_keys(Client& source, Client& copy, int64_t revision, const client::CallOptions& call);
 
-// kvd reports a version of etcd, so this tries a call that only kvd has.
+// kvd reports a version of etcd, so this tries a call that only kvd has. False also for a proxy of kvd.
 Result<bool> is_kvd(Client& cluster, const client::CallOptions& call);
 
 // The operation that has the effect of `event`.

@@ -190,15 +190,29 @@ Status Migration::compare(int64_t revision, int64_t* keys) {
                     " keys, and the source has " + std::to_string(there->count));
 }
 
+// etcd never follows, so it always seems to have taken over.
+Status Migration::check_it_was_for_kvd() {
+  const auto alarms = to_.client->alarm_list(call_);
+  if (!alarms.ok()) return alarms.status();
+  if (std::ranges::any_of(alarms->alarms, is_closed_by_migration))
+    return {Code::kFailedPrecondition, "a migration has closed the destination too: is --to right?"};
+  const auto to_kvd = is_kvd(*to_.client, call_);
+  if (!to_kvd.ok() || *to_kvd) return to_kvd.status();
+  return {Code::kFailedPrecondition,
+          "the source is closed, and the destination is etcd or a proxy: add --to-etcd, or give the endpoints of kvd's "
+          "members"};
+}
+
 // A closed source alone proves nothing. A run may have been killed, and this one may have other flags.
-Status Migration::confirm_end() {
-  const Status not_following(Code::kFailedPrecondition, "the destination does not follow another cluster");
+Status Migration::confirm_end(bool has_followed) {
   const auto closed = source_is_closed(call_);
-  if (!closed.ok() || !*closed) return closed.ok() ? not_following : closed.status();
-  if (!options_.to_etcd) {
-    const auto to_kvd = is_kvd(*to_.client, call_);
-    if (!to_kvd.ok() || !*to_kvd) return to_kvd.ok() ? not_following : to_kvd.status();
+  if (!closed.ok()) return closed.status();
+  if (!*closed) {
+    return {Code::kFailedPrecondition, has_followed
+                                           ? "the destination accepts writes now, but so does the source: stop that"
+                                           : "the destination does not follow another cluster"};
   }
+  if (!options_.to_etcd && !has_followed) KV_RETURN_IF_ERROR(check_it_was_for_kvd());
   const auto there = from_.client->get("x", {.count_only = true}, call_);
   if (!there.ok()) return there.status();
   const auto here = to_.client->get("x", {.count_only = true}, call_);
@@ -229,7 +243,7 @@ Result<Migration::Start> Migration::begin() {
   const auto follower = destination_->follows(call_);
   if (!follower.ok()) return follower.status();
   if (!*follower) {
-    KV_RETURN_IF_ERROR(confirm_end());
+    KV_RETURN_IF_ERROR(confirm_end(/*has_followed=*/false));
     return Start::kIsOver;
   }
   if (!options_.to_etcd) KV_RETURN_IF_ERROR(find_position());  // etcd need not run yet

@@ -48,8 +48,9 @@ class Migration {
   enum class Start : uint8_t { kFollows, kIsOver };
   // Checks that the destination follows. kIsOver: it has taken over already.
   Result<Start> begin();
-  // Ok if a destination that does not follow has taken over from this source.
-  Status confirm_end();
+  // Ok if a destination that does not follow has taken over from this source. `has_followed`: this run has seen it
+  // follow.
+  Status confirm_end(bool has_followed);
   // Repeats what has changed, for about a second or until there is nothing more.
   Status step();
 
@@ -68,6 +69,7 @@ class Migration {
   Result<CutOver> cut_over();
 
  private:
+  Status check_it_was_for_kvd();
   Status check_one_destination();
   Status find_position();
   Result<bool> get_ready();

@@ -148,7 +148,7 @@ class RestoredEtcd final : public Destination {
       const auto from_kvd = is_kvd(source_, call_);
       if (!from_kvd.ok() || *from_kvd) return from_kvd.status();
       return {Code::kFailedPrecondition,
-              "--to-etcd needs kvd as its source, not etcd " + status->version + ": are --from and --to swapped?"};
+              "--to-etcd needs the members of kvd as its source, not etcd or a proxy: are --from and --to swapped?"};
     }
     return failure;
   }

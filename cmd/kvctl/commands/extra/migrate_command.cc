@@ -13,6 +13,7 @@
 #include "kvctl/text/go_format.h"
 #include "kvctl/text/text.h"
 #include "kvctl/transfer/migration.h"
+#include "kvctl/transfer/repeater.h"
 #include "kvctl/transfer/snapshot_file.h"
 #include "server/call/errors.h"
 
@@ -114,8 +115,10 @@ Exit follow(const Context& context, Migration& migration, const MigrateFlags& fl
     if (!status.ok()) {
       line.clear();
       if (status != server::errors::not_following()) return migrate_failed(status, flags);
-      if (const Status ended = migration.confirm_end(); !ended.ok()) return migrate_failed(ended, flags);
-      context.out << kIsOver;
+      const Status ended = migration.confirm_end(/*has_followed=*/true);
+      if (!ended.ok() && !may_pass(ended)) return migrate_failed(ended, flags);
+      // The source is meant to be stopped after a cut-over.
+      context.out << kIsOver << (ended.ok() ? "" : "The clusters were not compared: " + ended.text() + "\n");
       return {};
     }
     if (!migration.waits().empty()) {
