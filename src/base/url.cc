@@ -15,7 +15,7 @@ bool has_control_character(std::string_view text) {
 }
 
 // The text between a URL's brackets, as Url::host describes it.
-std::string usual_spelling(std::string_view host) {
+std::string usual_spelling(std::string_view host, bool is_secure) {
   const size_t percent = std::min(host.find('%'), host.size());
   std::string zone(host.substr(percent));
   if (zone.starts_with("%25") && zone != "%25") zone.erase(1, 2);  // RFC 6874
@@ -23,7 +23,8 @@ std::string usual_spelling(std::string_view host) {
   if (::inet_pton(AF_INET6, std::string(host.substr(0, percent)).c_str(), &address) != 1) return std::string(host);
   char text[INET6_ADDRSTRLEN];
   constexpr size_t kIpv4At = 12;
-  if (IN6_IS_ADDR_V4MAPPED(&address)) return ::inet_ntop(AF_INET, &address.s6_addr[kIpv4At], text, sizeof text);
+  if (IN6_IS_ADDR_V4MAPPED(&address) && !is_secure)
+    return ::inet_ntop(AF_INET, &address.s6_addr[kIpv4At], text, sizeof text);
   return ::inet_ntop(AF_INET6, &address, text, sizeof text) + zone;
 }
 
@@ -62,7 +63,7 @@ Result<Url> parse_url(std::string_view text) {
   if (!rest.empty() && rest.front() == '[') {
     const size_t bracket = rest.find(']');
     if (bracket == std::string_view::npos) return invalid_argument("URL " + shown + " has a '[' without ']'");
-    url.host = usual_spelling(rest.substr(1, bracket - 1));
+    url.host = usual_spelling(rest.substr(1, bracket - 1), url.secure());
     colon = bracket + 1;
   } else {
     colon = rest.rfind(':');

@@ -13,7 +13,7 @@ namespace kv {
 struct Url {
   std::string scheme;  // "http" or "https"
   // An IPv6 address has no brackets, its shortest spelling, and its zone after a plain '%'. One that maps an address
-  // of IPv4 is that address.
+  // of IPv4 is that address, except with https: a certificate may name the mapped one.
   std::string host;
   uint16_t port = 0;
 

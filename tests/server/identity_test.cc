@@ -29,6 +29,7 @@ TEST(Url, Parts_are_read) {
   EXPECT_EQ(parse_url("http://[::1]:2379")->host, "::1");
   EXPECT_EQ(parse_url("http://[2001:0DB8:0::1]:2379")->host, "2001:db8::1");
   EXPECT_EQ(parse_url("http://[::ffff:10.0.0.1]:2379")->authority(), "10.0.0.1:2379");
+  EXPECT_EQ(parse_url("https://[::ffff:10.0.0.1]:2379")->host, "::ffff:10.0.0.1");
   for (const std::string zone : {"%eth0", "%25eth0"})
     EXPECT_EQ(parse_url("http://[fe80::1" + zone + "]:1")->host, "fe80::1%eth0");
   EXPECT_EQ(parse_url("http://[fe80::1%25]:1")->host, "fe80::1%25");
