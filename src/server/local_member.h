@@ -587,7 +587,7 @@ class LocalMember final : public Member, public MembershipObserver {
   std::atomic<bool> is_ready_{false};
   std::atomic<bool> has_had_leader_{false};  // since the start
   std::atomic<bool> has_lost_log_{false};
-  bool missed_a_wal_ = false;                // at the worker's last look
+  int64_t had_wals_ms_ = now_ms();           // when the worker last saw all write-ahead logs
   std::atomic<bool> is_stalled_{false};      // see look_for_stall()
   std::atomic<bool> is_cut_off_{false};      // it is stalled, and gets no answers from a leader either
   int64_t reached_leader_ms_ = now_ms();     // the watchdog's own, as the next two

@@ -377,16 +377,20 @@ void LocalMember::look_after_damage() {
 void LocalMember::look_after_log_files() {
   if (stopped_) return;
   const std::string path = options_.data_dir + "/log";
+  if (log_->was_replaced())
+    return failed_(
+        {Code::kFailedPrecondition, "another raft log has taken the place of " + path + " while this member ran"});
   bool is_lost = log_->was_deleted();
-  const bool misses_a_wal = !is_lost && log_->misses_a_wal();
+  const bool misses_a_wal = log_->misses_a_wal();
+  if (!misses_a_wal) had_wals_ms_ = now_ms();
   // Not at first sight: the rest of the directory may be about to go too.
-  if (std::exchange(missed_a_wal_, misses_a_wal) && misses_a_wal) {
+  constexpr int64_t kPatienceMs = 900;
+  if (misses_a_wal && now_ms() - had_wals_ms_ > kPatienceMs) {
     constexpr uint64_t kMemtables = 4;
     const auto disk = disk_room(path);
     is_lost = !disk || disk->free_bytes < kMemtables * log_memtable_bytes_;
     if (Status replaced = is_lost ? Status() : log_->replace_wals(); !replaced.ok())
       return failed_(std::move(replaced));
-    missed_a_wal_ = is_lost;
   }
   if (has_lost_log_.exchange(is_lost) || !is_lost) return;
   log_error(misses_a_wal

@@ -204,6 +204,23 @@ class DataDirectory(unittest.TestCase):
         until(member.start().serves, what="the member serves a third time", seconds=60)
         self.assertEqual("v", member.get("k"))
 
+    def test_a_member_stops_when_another_directory_takes_the_place_of_its_own(self):
+        data_dir, copy, aside = (os.path.join(self.directory, name) for name in ("data", "copy", "aside"))
+        member = self.started_with_a_key(data_dir)
+        member.end()
+        shutil.copytree(data_dir, copy)
+        until(member.start().serves, what="the member serves again", seconds=60)
+        member.process.send_signal(signal.SIGSTOP)  # so that it needs no new file between the two
+        os.rename(data_dir, aside)
+        os.rename(copy, data_dir)
+        member.process.send_signal(signal.SIGCONT)
+        self.assertNotEqual(0, member.process.wait(timeout=60))
+        for directory in (data_dir, aside):
+            member = self.member(directory).start()
+            until(member.serves, what=f"a member serves in {directory}", seconds=60)
+            self.assertEqual("v", member.get("k"))
+            member.end()
+
     def test_a_new_member_does_not_begin_beside_a_log_of_etcd(self):
         data_dir, wal = (os.path.join(self.directory, name) for name in ("data", "wal"))
         os.mkdir(data_dir)

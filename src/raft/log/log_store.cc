@@ -71,6 +71,14 @@ bool is_unlinked(int descriptor) {
   return ::fstat(descriptor, &file) == 0 && file.st_nlink == 0;
 }
 
+// False if either is missing.
+bool is_other_file(int descriptor, const std::string& path) {
+  struct stat own {};
+  struct stat there {};
+  return ::fstat(descriptor, &own) == 0 && ::stat(path.c_str(), &there) == 0 &&
+         (own.st_dev != there.st_dev || own.st_ino != there.st_ino);
+}
+
 // The log's status when the file SYNCED can't be used.
 Status mark_status(const std::string& path, const Status& status) {
   if (status.code() == Code::kNotFound) return damage(path, "the file SYNCED is missing");
@@ -113,7 +121,7 @@ struct LogStore::Rep {
   LogFiles files;
   rocksdb::FileLock* file_lock = nullptr;
   std::unique_ptr<SyncedMark> synced;
-  int mark_descriptor = -1;  // of SYNCED, if its file system counts links
+  int mark_descriptor = -1;  // of SYNCED, if its file system has links and inode numbers
   std::unique_ptr<rocksdb::DB> db;
   uint64_t loaded_bytes = 0;
 
@@ -179,7 +187,8 @@ Status LogStore::Rep::open() {
   if (!mark.ok()) return mark_status(path, mark.status());
   synced = std::move(*mark);
   mark_descriptor = ::open((path + "/SYNCED").c_str(), O_PATH | O_CLOEXEC);
-  if (is_unlinked(mark_descriptor)) ::close(std::exchange(mark_descriptor, -1));
+  if (is_unlinked(mark_descriptor) || is_other_file(mark_descriptor, path + "/SYNCED"))
+    ::close(std::exchange(mark_descriptor, -1));
   if (!exists && synced->value().batch > 0) return damage(path, "the file CURRENT is missing");
 
   uint64_t last_batch = 0;
@@ -565,9 +574,12 @@ Result<std::optional<std::string>> LogStore::get_meta(std::string_view name) con
 
 bool LogStore::was_deleted() const { return rep_->mark_descriptor >= 0 && is_unlinked(rep_->mark_descriptor); }
 
+bool LogStore::was_replaced() const { return is_other_file(rep_->mark_descriptor, rep_->options.path + "/SYNCED"); }
+
 bool LogStore::misses_a_wal() const {
   // All files seem to be gone if the directory was renamed.
-  return rep_->files.files->misses_a_file() && ::access((rep_->options.path + "/CURRENT").c_str(), F_OK) == 0;
+  return rep_->files.files->misses_a_file() && ::access((rep_->options.path + "/CURRENT").c_str(), F_OK) == 0 &&
+         !was_deleted() && !was_replaced();
 }
 
 Status LogStore::replace_wals() {

@@ -78,7 +78,9 @@ class LogStore final : public LogReader {
   // Whether the log was deleted while it is open. Writes still succeed then, but it can't be opened again. A directory
   // that was only renamed does not count. Any thread.
   bool was_deleted() const;
-  // The same for one of its write-ahead logs alone, as after a script that removes old *.log files.
+  // Whether another log is at its path now. New files would then go into that one, and damage both. Any thread.
+  bool was_replaced() const;
+  // Whether one of its write-ahead logs alone was deleted, as after a script that removes old *.log files.
   bool misses_a_wal() const;
   // Mends that by writing their entries from memory into a table. The disk must have room for a few memtables, since an
   // error is final. Waits for the disk. Any thread.
