@@ -306,6 +306,15 @@ TEST_F(GatewayTest, Bodies_and_messages_above_their_limits_are_refused) {
   EXPECT_EQ(post(kRange, "{\"key\":\"" + std::string(5000, 'A') + "\"}").status, 200);
 }
 
+TEST_F(GatewayTest, A_body_that_does_not_come_is_refused_in_json) {
+  options_.body_timeout_ms = 60;
+  serve();
+  const Answer answer = ask("POST /v3/kv/range HTTP/1.1\r\nHost: h\r\nContent-Length: 2\r\n\r\n");
+  EXPECT_EQ(answer.status, 408);
+  EXPECT_NE(answer.head.find("content-type: application/json\r\n"), std::string::npos) << answer.head;
+  EXPECT_EQ(answer.body, R"({"error":"the request took too long","code":14,"message":"the request took too long"})");
+}
+
 TEST_F(GatewayTest, A_server_stream_is_a_result_a_line_and_its_error_the_last_one) {
   serve();
   const Answer answer = post("/v3/maintenance/snapshot", "{}");

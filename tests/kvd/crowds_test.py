@@ -293,7 +293,7 @@ class Crowds(OneMember):
         answer = http.client.HTTPResponse(uploader)
         answer.begin()
         self.assertEqual(answer.status, 503)
-        self.assertIn(why, answer.read())
+        self.assertIn(why.decode(), json.load(answer)["message"])
         goaway = next(payload for kind, payload in watcher.frames() if kind == GOAWAY)
         self.assertIn(why, goaway)
         self.assertEqual(struct.unpack_from(">II", goaway), (2**31 - 1, 0), "clients must resume watches, but repeat no write")

@@ -71,12 +71,14 @@ class Member:
         if token:
             request.add_header("Authorization", token)
         try:
-            with urllib.request.urlopen(request, timeout=timeout) as answer:
-                return json.load(answer)
-        except urllib.error.HTTPError as error:
-            raise Refused(json.load(error)["message"]) from None
-        except (OSError, ValueError, http.client.IncompleteRead) as error:
+            try:
+                with urllib.request.urlopen(request, timeout=timeout) as answer:
+                    return json.load(answer)
+            except urllib.error.HTTPError as error:
+                refusal = error.read()  # the connection may end within it
+        except (OSError, ValueError, http.client.HTTPException) as error:
             raise Unreachable(str(error)) from None
+        raise Refused(json.loads(refusal)["message"])
 
     def put(self, key, value, timeout=10):
         return self.call("/v3/kv/put", {"key": b64(key), "value": b64(value)}, timeout)

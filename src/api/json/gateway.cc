@@ -18,6 +18,15 @@ namespace {
 constexpr std::string_view kOldPrefix = "/v3beta/";
 constexpr std::string_view kPrefix = "/v3/";
 
+HttpResponse json_refusal(int status, std::string_view text) {
+  const Code code = status == 400                    ? Code::kInvalidArgument
+                    : status == 413 || status == 429 ? Code::kResourceExhausted
+                                                     : Code::kUnavailable;
+  HttpResponse response = json_error({code, std::string(text)});
+  response.status = status;
+  return response;
+}
+
 class Gateway {
  public:
   Gateway(const CallTable& table, const GatewayOptions& options) : options_(options) {
@@ -70,8 +79,8 @@ class Gateway {
 std::vector<Route> gateway_routes(const CallTable& table, const GatewayOptions& options) {
   const auto gateway = std::make_shared<const Gateway>(table, options);
   const auto serve = [gateway](std::shared_ptr<HttpExchange> exchange) { gateway->serve(std::move(exchange)); };
-  return {Route{.method = "", .path = std::string(kPrefix) + "*", .stream = serve},
-          Route{.method = "", .path = std::string(kOldPrefix) + "*", .stream = serve}};
+  return {Route{.method = "", .path = std::string(kPrefix) + "*", .stream = serve, .format_refusal = json_refusal},
+          Route{.method = "", .path = std::string(kOldPrefix) + "*", .stream = serve, .format_refusal = json_refusal}};
 }
 
 }  // namespace kv::api

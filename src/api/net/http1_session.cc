@@ -117,7 +117,8 @@ class Http1Session final : public Session, private Timer {
   // How much of the input at `from` the parser gets next. 0: more is needed first, or the request was refused.
   size_t next_piece_bytes(size_t from);
   void on_head();
-  void refuse(HttpResponse response);
+  // Answers a request that can't be read any further. `head`: its head, while it has no exchange.
+  void refuse(int status, std::string_view text, const HttpRequest* head = nullptr);
   // Moves what the exchange has written into output_, as much as may be sent next. False: there is nothing.
   bool refill();
   // The bytes of the pieces that are new.
@@ -255,7 +256,7 @@ void Http1Session::parse() {
     parsed += taken;
     // A head is given whole, so it needs no more.
     if (error && (error != http::error::need_more || !head_seen_)) {
-      refuse(plain_error(400, "bad request: " + error.message()));
+      refuse(400, "bad request: " + error.message());
       break;
     }
     if (!head_seen_ && parser_->is_header_done()) on_head();
@@ -271,7 +272,7 @@ void Http1Session::parse() {
       exchange_->deliver_end();
     } else if (taken == 0) {
       // A line between the pieces of a body that does not end.
-      if (head_seen_ && input_.size() - parsed > kMaxLineBytes) refuse(plain_error(400, "a line is too long"));
+      if (head_seen_ && input_.size() - parsed > kMaxLineBytes) refuse(400, "a line is too long");
       break;
     }
   }
@@ -338,16 +339,16 @@ size_t Http1Session::next_piece_bytes(size_t from) {
   const std::string_view input = std::string_view(input_).substr(from);
   const std::optional<size_t> whole = find_end_of_head(input);
   if (lines_ > kMaxHeadLines) {
-    refuse(plain_error(431, "too many request headers"));
+    refuse(431, "too many request headers");
   } else if (whole.value_or(input.size()) > std::min(core_->options.max_header_bytes, kMaxHeadBytes)) {
-    refuse(plain_error(431, "request headers are too large"));
+    refuse(431, "request headers are too large");
   } else if (whole) {
     return *whole;
   } else if (first_look) {
     // A client of another protocol, such as TLS, would otherwise wait for the timeout.
     error_code error;
     Parser().put(boost::asio::buffer(input.data(), std::min(input.size(), kFirstLookBytes)), error);
-    if (error && error != http::error::need_more) refuse(plain_error(400, "bad request: " + error.message()));
+    if (error && error != http::error::need_more) refuse(400, "bad request: " + error.message());
   }
   return 0;
 }
@@ -357,11 +358,11 @@ void Http1Session::on_head() {
   opened_ms_ = began_ms_ = host_.thread().now_ms();
   const auto& message = parser_->get();
   if (message.version() >= 11 && message.count(http::field::host) != 1) {
-    return refuse(plain_error(400, "exactly one Host header is required"));
+    return refuse(400, "exactly one Host header is required");
   }
   if (message.count(http::field::transfer_encoding) > 0 && !is_chunked(message)) {
     // RFC 9112, 6.3: the end of such a body is not defined, and what follows it would be taken for the next request.
-    return refuse(plain_error(400, "unsupported transfer coding: only chunked is supported"));
+    return refuse(400, "unsupported transfer coding: only chunked is supported");
   }
   host_.thread().timers().set(*this, host_.thread().now_ms() + core_->options.body_timeout_ms);
 
@@ -379,7 +380,7 @@ void Http1Session::on_head() {
   head_bytes_ = head_bytes_ * HttpRequest::kCopiesOfHead + core_->options.handler_bytes;
   from_ = core_->options.trusted_proxies.origin_of(host_.peer(), request->headers).value_or(host_.origin());
   if (core_->left_behind->refuses(from_, *host_.client(), head_bytes_))
-    return refuse(plain_error(429, "etcdserver: too many requests"));
+    return refuse(429, "etcdserver: too many requests", request.get());
   request->peer = core_->options.trusted_proxies.client_of(host_.peer(), request->headers);
   request->origin = host_.origin();
   request->connection = host_.number();
@@ -398,16 +399,17 @@ void Http1Session::on_head() {
   }
 }
 
-// Answers a request that can't be read any further.
-void Http1Session::refuse(HttpResponse response) {
+void Http1Session::refuse(int status, std::string_view text, const HttpRequest* head) {
   Timer::cancel();
   deaf_ = true;
   host_.want_write();
   if (!exchange_) {
+    const HttpResponse response =
+        head != nullptr ? refusal_of(core_->routes, *head, status, text) : plain_error(status, text);
     write_head(response, true);
     output_ += response.body;
     closing_ = true;
-  } else if (!exchange_->refuse(std::move(response))) {
+  } else if (!exchange_->refuse(status, text)) {
     exchange_->break_off();
   }
 }
@@ -426,11 +428,11 @@ bool Http1Session::end_of_input() {
 
 void Http1Session::on_timer() {
   if (exchange_) {
-    if (!head_written_) refuse(plain_error(408, "the request took too long"));
+    if (!head_written_) refuse(408, "the request took too long");
     return;
   }
   // Either the headers did not arrive in time, or nothing did. In the second case the client waits for no answer.
-  if (parser_ || !input_.empty()) return refuse(plain_error(408, "the request took too long"));
+  if (parser_ || !input_.empty()) return refuse(408, "the request took too long");
   closing_ = true;
   host_.want_write();
 }
@@ -638,9 +640,10 @@ std::string Http1Session::last_words(std::string_view why) const {
   const std::string_view method = exchange_->request().method;
   // It may be a write that takes effect, and `curl --retry` would repeat it after this status.
   if (body_seen_ && method != "GET" && method != "HEAD") return {};
-  const std::string body = std::string(why) + "\n";
-  return "HTTP/1.1 503 Service Unavailable\r\ncontent-type: text/plain; charset=utf-8\r\ncontent-length: " +
-         std::to_string(body.size()) + "\r\nconnection: close\r\n\r\n" + (method == "HEAD" ? "" : body);
+  const HttpResponse words = exchange_->refusal(503, why);
+  return "HTTP/1.1 503 Service Unavailable\r\ncontent-type: " + words.content_type +
+         "\r\ncontent-length: " + std::to_string(words.body.size()) + "\r\nconnection: close\r\n\r\n" +
+         (method == "HEAD" ? "" : words.body);
 }
 
 void Http1Session::drain() {
@@ -652,7 +655,7 @@ void Http1Session::drain() {
 
 void Http1Session::end_calls() {
   if (!exchange_ || exchange_->ended()) return;
-  if (!exchange_->tell_of_stop() && !head_written_) refuse(plain_error(503, "etcdserver: server stopped"));
+  if (!exchange_->tell_of_stop() && !head_written_) refuse(503, "etcdserver: server stopped");
 }
 
 void Http1Session::disconnected() {

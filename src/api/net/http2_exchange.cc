@@ -56,8 +56,9 @@ class Http2Exchange final : public Http2Stream, public OpenExchange, private Tim
       backlog_ += bytes;  // the window is returned as it is read
       if (hold_body(static_cast<ptrdiff_t>(bytes.size()))) return;
       const bool handler_waits = waits_for_room_ || paused();
-      if (!refuse(handler_waits ? plain_error(413, "too much unread data") : plain_error(429, "too many requests")))
-        break_off();
+      const bool told =
+          handler_waits ? refuse(413, "too much unread data") : refuse(429, "etcdserver: too many requests");
+      if (!told) break_off();
       return;
     }
     session()->consumed(*this, bytes.size());
@@ -93,7 +94,7 @@ class Http2Exchange final : public Http2Stream, public OpenExchange, private Tim
   }
 
   void on_stop() override {
-    if (!ended() && !tell_of_stop() && !head_sent_) refuse(plain_error(503, "etcdserver: server stopped"));
+    if (!ended() && !tell_of_stop() && !head_sent_) refuse(503, "etcdserver: server stopped");
   }
 
   std::shared_ptr<void> on_closed() override {
@@ -107,7 +108,7 @@ class Http2Exchange final : public Http2Stream, public OpenExchange, private Tim
 
  private:
   void on_timer() override {
-    if (!head_sent_) refuse(plain_error(408, "the request took too long"));
+    if (!head_sent_) refuse(408, "the request took too long");
   }
 
   void on_room() override { room_again(); }

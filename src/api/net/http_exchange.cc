@@ -14,8 +14,8 @@ namespace {
 // Collects the body for a handler that wants it whole.
 class Collector : public std::enable_shared_from_this<Collector> {
  public:
-  Collector(std::shared_ptr<HttpExchange> exchange, const HttpHandler& handler, size_t limit)
-      : exchange_(std::move(exchange)), handler_(handler), limit_(limit) {}
+  Collector(std::shared_ptr<HttpExchange> exchange, const Route& route, size_t limit)
+      : exchange_(std::move(exchange)), route_(route), limit_(limit) {}
 
   void begin() {
     if (promised_bytes() > limit_) return refuse_length();
@@ -36,7 +36,7 @@ class Collector : public std::enable_shared_from_this<Collector> {
     body_ += piece;
     const bool held = exchange_->hold_body(static_cast<ptrdiff_t>(piece.size()));
     if (body_.size() > limit_) return refuse_length();
-    if (!held) refuse(plain_error(429, "too many requests"));
+    if (!held) refuse(429, "etcdserver: too many requests");
   }
 
   void on_end() {
@@ -44,19 +44,19 @@ class Collector : public std::enable_shared_from_this<Collector> {
     auto request = std::make_shared<HttpRequest>(exchange_->request());
     request->body = std::move(body_);
     request->exchange = exchange_;
-    handler_(std::move(request),
-             [exchange = exchange_](HttpResponse response) { exchange->respond(std::move(response)); });
+    route_.handler(std::move(request),
+                   [exchange = exchange_](HttpResponse response) { exchange->respond(std::move(response)); });
   }
 
-  void refuse_length() { refuse(plain_error(413, "request body is too large")); }
-  void refuse(HttpResponse response) {
+  void refuse_length() { refuse(413, "request body is too large"); }
+  void refuse(int status, std::string_view text) {
     refused_ = true;
     free_memory(body_);
-    exchange_->respond(std::move(response));
+    exchange_->respond(route_.format_refusal(status, text));
   }
 
   const std::shared_ptr<HttpExchange> exchange_;
-  const HttpHandler& handler_;  // of a route, which the server keeps
+  const Route& route_;  // the server keeps it
   const size_t limit_;
   std::string body_;
   bool refused_ = false;
@@ -90,7 +90,7 @@ void OpenExchange::begin() {
     streaming_ = true;
     return match.route->stream(shared_from_this());
   }
-  std::make_shared<Collector>(shared_from_this(), match.route->handler, core_->options.max_request_bytes)->begin();
+  std::make_shared<Collector>(shared_from_this(), *match.route, core_->options.max_request_bytes)->begin();
 }
 
 // ---- Input
@@ -225,7 +225,11 @@ bool OpenExchange::ended() const {
   return ended_;
 }
 
-bool OpenExchange::refuse(HttpResponse response) {
+HttpResponse OpenExchange::refusal(int status, std::string_view text) const {
+  return refusal_of(core_->routes, *request_, status, text);
+}
+
+bool OpenExchange::refuse(int status, std::string_view text) {
   bool ours = false;
   bool begun = false;
   {
@@ -233,7 +237,7 @@ bool OpenExchange::refuse(HttpResponse response) {
     ours = !ended_;
     begun = started_;
   }
-  if (!begun) respond(std::move(response));
+  if (!begun) respond(refusal(status, text));
   if (ours) let_go(/*tell_handler=*/true);
   return !begun;
 }

@@ -59,9 +59,11 @@ class OpenExchange : public HttpExchange, public std::enable_shared_from_this<Op
   void read_later();
   void deliver_body(std::string_view piece);
   void deliver_end();
-  // Ends a request that the front end refuses: sends `response`, unless the answer has begun (false),
+  // An error of the front end, in the format of this request's route.
+  HttpResponse refusal(int status, std::string_view text) const;
+  // Ends a request that the front end refuses: sends that error, unless the answer has begun (false),
   // and calls on_cancel.
-  bool refuse(HttpResponse response);
+  bool refuse(int status, std::string_view text);
   // Tells the handler that the server stops. False when it does not want to know.
   bool tell_of_stop();
   Output take();

@@ -36,13 +36,10 @@ bool escapes_are_whole(std::string_view path) {
   return true;
 }
 
-HttpResponse plain_error(int status, std::string_view text) {
-  HttpResponse response;
-  response.status = status;
-  response.headers.emplace_back("x-content-type-options", "nosniff");
-  response.body = text;
-  response.body += '\n';
-  return response;
+HttpResponse refusal_of(const std::vector<Route>& routes, const HttpRequest& request, int status,
+                        std::string_view text) {
+  const Route* const route = find_route(routes, request.method, request.path).route;
+  return route != nullptr ? route->format_refusal(status, text) : plain_error(status, text);
 }
 
 HttpResponse no_route(const RouteMatch& match) {

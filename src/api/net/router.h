@@ -19,8 +19,9 @@ RouteMatch find_route(const std::vector<Route>& routes, std::string_view method,
 // Whether each % in a path begins an escape. A path where one does not is refused, whatever the method (400).
 bool escapes_are_whole(std::string_view path);
 
-// "404 page not found" and similar: the answer where no route matches.
-HttpResponse plain_error(int status, std::string_view text);
+// An error of the server itself, in the format of the request's route.
+HttpResponse refusal_of(const std::vector<Route>& routes, const HttpRequest& request, int status,
+                        std::string_view text);
 // The answer for a match without a route: 404 or 405.
 HttpResponse no_route(const RouteMatch& match);
 

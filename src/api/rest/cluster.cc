@@ -224,7 +224,7 @@ std::vector<Route> rest_cluster_routes(const CallTable& table, const server::Mem
     reply(message_response(404, "users and roles are those of the v3 API: use kvctl user, kvctl role and kvctl auth"));
   };
   const auto nothing_there = [](const MemberListResponse&) { return message_response(404, "Not found"); };
-  return {
+  std::vector<Route> routes = {
       list(members, show_members),
       list(members + "/", show_members),
       list(each, nothing_there),
@@ -237,6 +237,8 @@ std::vector<Route> rest_cluster_routes(const CallTable& table, const server::Mem
           "DELETE", each, "MemberRemove", read_which<MemberRemoveRequest>, show_nothing<MemberRemoveResponse>),
       calls.route<MemberUpdateRequest, MemberUpdateResponse>("PUT", each, "MemberUpdate", read_update,
                                                              show_nothing<MemberUpdateResponse>)};
+  for (Route& route : routes) route.format_refusal = message_response;
+  return routes;
 }
 
 }  // namespace kv::api

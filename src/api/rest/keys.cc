@@ -185,6 +185,7 @@ std::vector<Route> rest_routes(server::Member& member, Activity* activity) {
       routes.push_back({.method = method, .path = path, .handler = handler});
     routes.push_back({.method = "", .path = path, .handler = not_allowed});
   }
+  for (Route& route : routes) route.format_refusal = message_response;
   return routes;
 }
 

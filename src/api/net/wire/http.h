@@ -53,6 +53,11 @@ struct HttpResponse {
   std::string body;
 };
 
+// An error as a line of text, such as "404 page not found".
+inline HttpResponse plain_error(int status, std::string_view text) {
+  return {.status = status, .headers = {{"x-content-type-options", "nosniff"}}, .body = std::string(text) + '\n'};
+}
+
 // One request and its answer, both in pieces. Bound to one request; both sides keep it alive while they use it. The
 // handler answers from any thread; the front end calls the callbacks on its I/O thread, one at a time, and drops them
 // when the exchange is over.
@@ -127,6 +132,8 @@ struct Route {
   std::string path;    // exact, or a prefix when it ends in '*'
   HttpHandler handler = {};
   HttpStreamHandler stream = {};  // instead of `handler`
+  // Formats the errors of the server itself, such as a timeout or a lack of memory. Some clients parse every error.
+  HttpResponse (*format_refusal)(int status, std::string_view text) = plain_error;
 };
 
 }  // namespace kv::api
