@@ -1,24 +1,16 @@
 #include "kvctl/transfer/migration.h"
-#include "kvctl/cluster/closing_alarm.h"
-
-#include <unistd.h>
 
 #include <algorithm>
 #include <condition_variable>
-#include <filesystem>
-#include <functional>
 #include <random>
 #include <thread>
 #include <utility>
-#include <vector>
 
+#include "kvctl/cluster/closing_alarm.h"
 #include "kvctl/session/key_pages.h"
 #include "kvctl/text/go_format.h"
 #include "kvctl/transfer/repeater.h"
-#include "kvctl/transfer/snapshot_file.h"
-#include "kvctl/transfer/user_copy.h"
 #include "server/call/errors.h"
-#include "server/data/etcd_snapshot.h"
 
 namespace kv::kvctl {
 namespace {
@@ -27,20 +19,13 @@ using std::chrono::steady_clock;
 
 constexpr std::chrono::seconds kLook{1};
 constexpr std::chrono::milliseconds kAskAgain{200};
-constexpr std::chrono::seconds kMatchLeases{10};
-constexpr std::chrono::seconds kLeasePassMax{2};
 constexpr std::chrono::seconds kOpenMax{30};
 // Parts of Options::closed_max: for the last pass before the source is closed, and for leases while it is.
 constexpr int kQuickPassPart = 5;
 constexpr int kLeasesPart = 2;
-constexpr auto kNoDeadline = steady_clock::time_point::max();
-constexpr int kUserPasses = 4;
 constexpr int kLeasePasses = 3;
 constexpr int kChangePasses = 5;
 constexpr size_t kFewLeases = 100;
-constexpr size_t kLeasesAtOnce = 32;  // so that they share the destination's syncs
-// For a lease that ended before its TTL could be read. Its keys' deletion is about to arrive.
-constexpr std::chrono::seconds kEndedLeaseTtl{60};
 
 // CORRUPT is the one alarm for which etcd refuses every write, and goes on answering reads and watches. It names no
 // member, because that one would answer no reads in kvd: the id is a mark and a number of the run. So a run that has
@@ -60,74 +45,11 @@ Status compacted() {
           "the source has compacted changes that the destination lacks: restore it from a newer backup"};
 }
 
-Status users_changed() { return {Code::kAborted, "users were changed at the last moment"}; }
-
-Status too_many_lease_changes() { return {Code::kAborted, "too many leases began or ended at the last moment"}; }
-
 Status late(std::chrono::nanoseconds closed_max) {
   return {Code::kDeadlineExceeded, "the cut-over took longer than " + go_duration(closed_max)};
 }
 
 Status explain_compacted(const Status& status) { return is_compacted(status) ? compacted() : status; }
-
-// Only a backup has the hashes of passwords.
-Result<server::EtcdUsers> users_of(Client& cluster, const std::string& folder, const std::stop_token& stop) {
-  const std::string path = folder + "/kvctl-migrate-" + std::to_string(::getpid()) + ".db";
-  SnapshotFile file(path);
-  KV_RETURN_IF_ERROR(file.open());
-  client::CallOptions call;
-  call.metadata.emplace_back("kvd-backup-format", "0");  // etcd's, also from kvd
-  KV_RETURN_IF_ERROR(
-      cluster.snapshot([&](const client::SnapshotPart& part) { return file.add(part.bytes); }, call, stop));
-  KV_RETURN_IF_ERROR(file.finish());
-  auto users = server::read_etcd_users(path);
-  std::error_code ignored;
-  std::filesystem::remove(path, ignored);
-  return users;
-}
-
-bool has_no_users_or_roles(client::Auth& cluster, const client::CallOptions& call) {
-  const auto users = cluster.user_list(call), roles = cluster.role_list(call);
-  return users.ok() && users->names.empty() && roles.ok() && roles->names.empty();
-}
-
-// Runs `work` for each lease, on several threads. It ends with the first error, or at the deadline.
-Status for_each_lease(const std::set<int64_t>& ids, steady_clock::time_point deadline,
-                      const std::function<Status(int64_t)>& work) {
-  std::mutex mutex;  // guards the next two
-  auto next = ids.begin();
-  Status failure;
-  const auto run = [&] {
-    std::unique_lock lock(mutex);
-    while (failure.ok() && next != ids.end()) {
-      const int64_t id = *next++;
-      lock.unlock();
-      const Status done = steady_clock::now() < deadline ? work(id) : too_many_lease_changes();
-      lock.lock();
-      if (failure.ok()) failure = done;
-    }
-  };
-  std::vector<std::jthread> threads;
-  while (threads.size() < std::min(ids.size(), kLeasesAtOnce)) threads.emplace_back(run);
-  threads.clear();
-  return failure;
-}
-
-// Repeats `work` while a cluster is without a leader.
-Status patiently(const std::stop_token& stop, steady_clock::time_point deadline, const std::function<Status()>& work) {
-  const auto give_up = std::min(deadline, steady_clock::now() + kDownMax);
-  while (true) {
-    const Status done = work();
-    if (done.ok() || !may_pass(done) || steady_clock::now() > give_up) return done;
-    if (stop.stop_requested()) return {Code::kCanceled, "interrupted"};
-    std::this_thread::sleep_for(kPause);
-  }
-}
-
-std::set<int64_t> without(std::set<int64_t> all, const std::set<int64_t>& some) {
-  std::erase_if(all, [&some](int64_t id) { return some.contains(id); });
-  return all;
-}
 
 }  // namespace
 
@@ -158,7 +80,10 @@ Migration::Migration(Side from, Side to, Options options, client::CallOptions ca
       call_(std::move(call)),
       closed_(new_closed()),
       destination_(options_.to_etcd ? restored_etcd(*from_.client, *to_.client, options_.cuts_over, call_)
-                                    : following_kvd(*from_.client, *to_.client, call_)) {}
+                                    : following_kvd(*from_.client, *to_.client, call_)),
+      leases_(*from_.client, *to_.client, *destination_, call_),
+      users_({*from_.client, *from_.auth}, {*to_.client, *to_.auth}, *destination_, options_.to_etcd, options_.folder,
+             call_) {}
 
 // ---- beginning ----
 
@@ -271,7 +196,7 @@ Status Migration::find_position() {
   int64_t keys = 0;
   KV_RETURN_IF_ERROR(compare(revision, &keys));
   KV_RETURN_IF_ERROR(explain_compacted(destination_->begin_at(revision)));
-  KV_RETURN_IF_ERROR(list_leases());
+  KV_RETURN_IF_ERROR(leases_.list());
   added_ = revision;
   watcher_.emplace(from_.client->watch(kFirstKey, {.range_end = client::unbounded(), .start_revision = revision + 1}));
   return {};
@@ -303,7 +228,7 @@ Status Migration::step() {
   if (!ready.ok() && !may_pass(ready.status())) return ready.status();
   waits_ = !ready.ok() ? ready.status().text() : *ready ? "" : "another run of this command writes to the destination";
   if (waits_.empty() && !options_.to_etcd) {
-    const Status users = follow_users();
+    const Status users = users_.follow();
     if (!users.ok() && !may_pass(users)) return users;
     waits_ = users.text();
   }
@@ -311,13 +236,7 @@ Status Migration::step() {
     std::this_thread::sleep_for(kAskAgain);
     return look();
   }
-  if (steady_clock::now() - leases_matched_ > kMatchLeases) {
-    KV_RETURN_IF_ERROR(destination_->finish());
-    // Changes of keys and users wait meanwhile. So very many leases take several passes, with as much time between.
-    const Status matched = match_leases(cuts_over_ ? kNoDeadline : steady_clock::now() + kLeasePassMax);
-    if (!matched.ok() && !may_pass(matched)) return matched;
-    if (matched == too_many_lease_changes()) leases_matched_ -= kMatchLeases - kLeasePassMax;
-  }
+  KV_RETURN_IF_ERROR(leases_.follow(/*may_take_long=*/cuts_over_));
   const auto begin = steady_clock::now();
   auto next = watcher_->next({.deadline = begin, .stop = call_.stop});
   if (nothing_yet(next, *watcher_)) {
@@ -368,216 +287,13 @@ Status Migration::repeat(const client::WatchResponse& changes) {
     const int64_t revision = rest.front().kv.mod_revision;
     KV_RETURN_IF_ERROR(skip_to(revision - 1));
     size_t count = 0;
-    in_use_.clear();
-    for (; count < rest.size() && rest[count].kv.mod_revision == revision; ++count) {
-      if (rest[count].kv.lease != 0) in_use_.insert(rest[count].kv.lease);
-      KV_RETURN_IF_ERROR(learn_lease(rest[count].kv.lease, rest[count].kv.version == 1 ? revision : 0));
-    }
+    while (count < rest.size() && rest[count].kv.mod_revision == revision) ++count;
+    KV_RETURN_IF_ERROR(leases_.prepare_for(rest.first(count)));
     KV_RETURN_IF_ERROR(destination_->add(revision, rest.first(count)));
     added_ = revision;
     rest = rest.subspan(count);
   }
   return {};
-}
-
-// ---- leases ----
-
-Status Migration::list_leases() {
-  const auto leases = to_.client->lease_list(call_);
-  if (!leases.ok()) return leases.status();
-  leases_ = {leases->ids.begin(), leases->ids.end()};
-  std::erase_if(leases_, [this](int64_t id) { return destination_->uses_lease(id); });
-  std::erase_if(ttls_, [this](const auto& one) { return !leases_.contains(one.first); });
-  return {};
-}
-
-// Several threads may run it at once.
-Status Migration::grant(int64_t id) {
-  const auto there = from_.client->lease_time_to_live(id, false, call_);
-  if (!there.ok() && there.status().code() != Code::kNotFound) return there.status();
-  const bool known = there.ok() && there->granted_ttl > std::chrono::seconds::zero();
-  const auto granted =
-      to_.client->lease_grant(known ? there->granted_ttl : kEndedLeaseTtl, id, destination_->change_call());
-  if (!granted.ok() && !granted.status().text().ends_with("lease already exists")) return granted.status();
-  const std::lock_guard lock(leases_mutex_);
-  leases_.insert(id);
-  ttls_.erase(id);
-  if (!known) ttls_[id] = {.matches = false};  // the source may grant the id again
-  if (known && granted.ok()) ttls_[id] = {.granted = there->granted_ttl, .revision = there->header.revision};
-  return {};
-}
-
-// A cluster raises a TTL that is too short for its election timeout.
-Result<bool> Migration::is_same_ttl(std::chrono::seconds there, std::chrono::seconds here) {
-  if (here <= there) return here == there;
-  if (!shortest_ttl_) {
-    const auto probe = to_.client->lease_grant(std::chrono::seconds(1), 0, destination_->change_call());
-    if (!probe.ok()) return probe.status();
-    shortest_ttl_ = probe->ttl;
-    (void)to_.client->lease_revoke(probe->id, destination_->change_call());  // or else match_leases() does
-  }
-  return here <= *shortest_ttl_;
-}
-
-// Grants a lease again if its TTL is not the source's. With keys it stays, because their deletion would be a revision.
-Status Migration::match_ttl(int64_t id) {
-  const auto there = from_.client->lease_time_to_live(id, false, call_);
-  if (!there.ok()) return there.status().code() == Code::kNotFound ? Status() : there.status();
-  Ttl& ttl = ttls_[id];
-  const bool ended = there->granted_ttl <= std::chrono::seconds::zero();
-  const bool as_before = ttl.matches && ttl.granted == there->granted_ttl;
-  ttl = {.granted = there->granted_ttl, .revision = there->header.revision, .matches = ended || as_before};
-  if (ttl.matches) return {};
-  const auto had = to_.client->lease_time_to_live(id, false, call_);
-  if (!had.ok() && had.status().code() != Code::kNotFound) return had.status();
-  if (!had.ok() || had->granted_ttl <= std::chrono::seconds::zero()) return grant(id);
-  const auto same = is_same_ttl(ttl.granted, had->granted_ttl);
-  if (!same.ok()) return same.status();
-  ttl.matches = *same;
-  if (ttl.matches) return {};
-
-  KV_RETURN_IF_ERROR(destination_->finish());
-  const auto revoked = revoke_if_empty(id);
-  return revoked.ok() && *revoked ? grant(id) : revoked.status();
-}
-
-// The revocation names the revision at which the lease had no keys, because another run may be adding some.
-Result<bool> Migration::revoke_if_empty(int64_t id) {
-  const auto now = to_.client->get("x", {.count_only = true}, call_);
-  if (!now.ok()) return now.status();
-  const auto here = to_.client->lease_time_to_live(id, true, call_);
-  if (!here.ok() && here.status().code() != Code::kNotFound) return here.status();
-  if (here.ok() && !here->keys.empty()) return false;
-  const auto revoked = to_.client->lease_revoke(id, destination_->change_call(now->header.revision));
-  if (!revoked.ok() && revoked.status().code() != Code::kNotFound) return revoked.status();
-  return true;
-}
-
-// For when the source is closed, and everything is repeated.
-Status Migration::check_ttls() {
-  for (const int64_t id : std::set(leases_)) {
-    const auto differs = [&] { return ttls_.contains(id) && !ttls_[id].matches; };
-    if (differs()) KV_RETURN_IF_ERROR(match_ttl(id));
-    if (differs()) return not_a_copy("the lease " + hex(static_cast<uint64_t>(id)) + " has another TTL there");
-  }
-  return {};
-}
-
-// Changes with the lease must wait for it, however long a cluster is without a leader. `used_at`: the revision that
-// creates a key with it, if there is one. The id may then be that of a new lease.
-Status Migration::learn_lease(int64_t id, int64_t used_at) {
-  if (id == 0) return {};
-  if (const auto ttl = ttls_.find(id);
-      leases_.contains(id) &&
-      (used_at == 0 || (ttl != ttls_.end() && ttl->second.matches && ttl->second.revision >= used_at)))
-    return {};
-  const auto learn = [&] { return leases_.contains(id) ? match_ttl(id) : grant(id); };
-  Status learned = patiently(call_.stop, kNoDeadline, learn);
-  if (learned != server::errors::too_many_leases()) return learned;
-  // The source had room for it, so others have ended. One that a later change still needs is granted again.
-  KV_RETURN_IF_ERROR(destination_->finish());
-  const auto there = from_.client->lease_list(call_);
-  if (!there.ok()) return there.status();
-  KV_RETURN_IF_ERROR(
-      revoke_ended(without(without(leases_, {there->ids.begin(), there->ids.end()}), in_use_), kNoDeadline));
-  return patiently(call_.stop, kNoDeadline, learn);
-}
-
-Status Migration::revoke_ended(const std::set<int64_t>& ids, steady_clock::time_point deadline) {
-  return for_each_lease(ids, deadline, [this](int64_t id) {
-    const auto revoked = revoke_if_empty(id);
-    const std::lock_guard lock(leases_mutex_);
-    if (revoked.ok() && *revoked) leases_.erase(id);
-    return revoked.status();
-  });
-}
-
-// Leases make no events of their own. One that has ended is revoked once its keys are gone, which changes nothing else.
-// The destination must have finished all changes that it was given.
-Status Migration::match_leases(steady_clock::time_point deadline) {
-  // In this order, because another run may be granting new leases.
-  KV_RETURN_IF_ERROR(list_leases());
-  const auto there = from_.client->lease_list(call_);
-  if (!there.ok()) return there.status();
-  const std::set<int64_t> known(there->ids.begin(), there->ids.end());
-  // Changes that use an ended lease may still be on their way. Under steady writes, it is revoked at the next pass.
-  Ended ended{.ids = without(leases_, known), .revision = there->header.revision};
-  const size_t ended_count = ended.ids.size();
-  std::set<int64_t> due;
-  if (ended.revision <= revision()) {
-    due = std::exchange(ended.ids, {});
-  } else if (ended_.revision <= revision()) {
-    std::ranges::set_intersection(ended.ids, ended_.ids, std::inserter(due, due.end()));
-  }
-  if (ended.revision <= revision() || ended_.revision <= revision()) ended_ = std::move(ended);
-
-  const std::set<int64_t> missing = without(known, leases_);
-  leases_differed_ = ended_count + missing.size();
-  const Status revoked = revoke_ended(due, deadline);
-  if (!revoked.ok() && !may_pass(revoked)) return revoked;
-  const Status granted = for_each_lease(
-      missing, deadline, [&](int64_t id) { return patiently(call_.stop, deadline, [&] { return grant(id); }); });
-  leases_matched_ = steady_clock::now();
-  const bool room_comes = granted == server::errors::too_many_leases() && due.size() < ended_count;
-  return granted.ok() || room_comes ? revoked : granted;
-}
-
-// ---- users ----
-
-// A user who was deleted at the source must not read its new keys at the destination.
-Status Migration::follow_users() {
-  if (users_ && steady_clock::now() - users_looked_ < kLook) return {};
-  const auto now = users_version(*from_.auth, call_);
-  if (!now.ok()) return now.status();
-  if (!users_ || users_->source != *now) KV_RETURN_IF_ERROR(match_users());
-  users_looked_ = steady_clock::now();
-  return {};
-}
-
-// Equal auth revisions don't prove equal users: the destination counts its own changes, and `auth enable` is not
-// counted. So each run copies the users.
-Status Migration::match_users() {
-  const auto there = users_version(*from_.auth, call_);
-  if (!there.ok()) return there.status();
-  std::optional<server::EtcdUsers> wanted;
-  // Another run may be changing the destination too. Only a pass during which nothing changes there shows equal users.
-  for (int pass = 0; pass < kUserPasses; ++pass) {
-    const auto before = users_version(*to_.auth, call_);
-    if (!before.ok()) return before.status();
-    const bool has_none = has_no_users_or_roles(*from_.auth, call_) && has_no_users_or_roles(*to_.auth, call_);
-    const Status copied = has_none ? Status() : copy_users(*there, *before, wanted);
-    const auto after = users_version(*to_.auth, call_);
-    if (!after.ok()) return after.status();
-    if (*after != *before) continue;
-    KV_RETURN_IF_ERROR(copied);
-    users_ = {.source = *there, .destination = *after};
-    return {};
-  }
-  return {Code::kAborted, "the users of the destination keep changing while they are copied"};
-}
-
-Status Migration::check_users() {
-  const auto there = users_version(*from_.auth, call_), here = users_version(*to_.auth, call_);
-  if (!there.ok()) return there.status();
-  if (!here.ok()) return here.status();
-  const bool one_is_open = *there && *here && (*there)->enabled != (*here)->enabled;
-  if (*there == users_->source && *here == users_->destination && !one_is_open) return {};
-  return users_changed();
-}
-
-// `there`, `here`: the versions of both clusters a moment ago. `wanted`: the source's users, if they have been read.
-Status Migration::copy_users(const UsersVersion& there, const UsersVersion& here,
-                             std::optional<server::EtcdUsers>& wanted) {
-  if (!wanted) {
-    auto read = users_of(*from_.client, options_.folder, call_.stop);
-    if (!read.ok()) return read.status();
-    wanted = *std::move(read);
-  }
-  const auto present = users_of(*to_.client, options_.folder, call_.stop);
-  if (!present.ok()) return present.status();
-  if (!is_current(*wanted, there) || !is_current(*present, here))
-    return {Code::kAborted, "a member that lags behind has sent the backup with the users"};
-  return kvctl::copy_users(*wanted, *present, options_.to_etcd, *to_.auth, destination_->change_call());
 }
 
 // ---- cutting over ----
@@ -589,7 +305,7 @@ Status Migration::catch_up() {
     const int64_t before = added_;
     KV_RETURN_IF_ERROR(step());
     // A revision without events never arrives.
-    const bool ends_arrive = added_ < ended_.revision && added_ > before;
+    const bool ends_arrive = added_ < leases_.ended_at() && added_ > before;
     if (waits_.empty() && behind() <= kNearly && !ends_arrive) break;
   }
   return call_.stop.stop_requested() ? Status(Code::kCanceled, "interrupted") : Status();
@@ -633,14 +349,14 @@ Result<Migration::CutOver> Migration::cut_over() {
   KV_RETURN_IF_ERROR(check_one_destination());
   // Once more, because the source may have been restored to an earlier state since this run began.
   KV_RETURN_IF_ERROR(explain_compacted(compare_keys(*from_.client, *to_.client, revision(), call_)));
-  for (const int64_t id : std::set(leases_)) KV_RETURN_IF_ERROR(match_ttl(id));
-  KV_RETURN_IF_ERROR(match_users());
+  KV_RETURN_IF_ERROR(leases_.match_ttls());
+  KV_RETURN_IF_ERROR(users_.match());
   // The source must not be closed while many leases are granted or revoked. Each pass leaves less for the next.
   cuts_over_ = true;
   for (int pass = 0; pass < kLeasePasses; ++pass) {
-    leases_matched_ = {};
+    leases_.match_soon();
     KV_RETURN_IF_ERROR(catch_up());
-    if (leases_differed_ <= kFewLeases) break;
+    if (leases_.differed() <= kFewLeases) break;
   }
   KV_RETURN_IF_ERROR(keep_pace());
   const auto begin = steady_clock::now();
@@ -676,9 +392,9 @@ Result<Migration::CutOver> Migration::finish_closed() {
     if (!next.ok()) return next.status();
     KV_RETURN_IF_ERROR(repeat(*next));
   }
-  KV_RETURN_IF_ERROR(match_leases(steady_clock::now() + options_.closed_max / kLeasesPart));
-  KV_RETURN_IF_ERROR(check_ttls());
-  KV_RETURN_IF_ERROR(check_users());
+  KV_RETURN_IF_ERROR(leases_.match(steady_clock::now() + options_.closed_max / kLeasesPart));
+  KV_RETURN_IF_ERROR(leases_.check_ttls());
+  KV_RETURN_IF_ERROR(users_.check());
   CutOver done{.revision = newest_};
   KV_RETURN_IF_ERROR(compare(newest_, &done.keys));
   const auto here = to_.client->get("x", {.count_only = true}, call_);
@@ -695,7 +411,7 @@ Result<Migration::CutOver> Migration::finish_closed() {
     return Status(Code::kAborted, "the source has accepted a write after it was closed");
   KV_RETURN_IF_ERROR(open_destination());
   // Since the last check, another run may have changed users at the destination, or root at the closed source.
-  if (check_users() == users_changed()) {
+  if (users_.check() == users_changed()) {
     return Status(
         Code::kDataLoss,
         "the destination has taken over, but users were changed at that moment: compare those of both clusters");

@@ -11,11 +11,9 @@
 #include <algorithm>
 #include <chrono>
 #include <cstdint>
-#include <map>
 #include <memory>
 #include <mutex>
 #include <optional>
-#include <set>
 #include <stop_token>
 #include <string>
 #include <utility>
@@ -23,7 +21,8 @@
 #include "client/auth.h"
 #include "client/client.h"
 #include "kvctl/transfer/destination.h"
-#include "kvctl/transfer/user_copy.h"
+#include "kvctl/transfer/lease_copy.h"
+#include "kvctl/transfer/user_follower.h"
 
 namespace kv::kvctl {
 
@@ -73,7 +72,6 @@ class Migration {
   Status check_one_destination();
   Status find_position();
   Result<bool> get_ready();
-  Status list_leases();
   Status skip_to(int64_t revision);
   Result<client::WatchResponse> next_changes(std::chrono::steady_clock::time_point deadline);
   Result<bool> source_is_closed(const client::CallOptions& call);
@@ -82,18 +80,6 @@ class Migration {
   Status note_source(const client::ResponseHeader& header);
   Status look();
   Status repeat(const client::WatchResponse& changes);
-  Status learn_lease(int64_t id, int64_t used_at = 0);
-  Status grant(int64_t id);
-  Status match_ttl(int64_t id);
-  Result<bool> is_same_ttl(std::chrono::seconds there, std::chrono::seconds here);
-  Result<bool> revoke_if_empty(int64_t id);
-  Status revoke_ended(const std::set<int64_t>& ids, std::chrono::steady_clock::time_point deadline);
-  Status match_leases(std::chrono::steady_clock::time_point deadline);
-  Status check_ttls();
-  Status check_users();
-  Status match_users();
-  Status follow_users();
-  Status copy_users(const UsersVersion& there, const UsersVersion& here, std::optional<server::EtcdUsers>& wanted);
   Status catch_up();
   Status keep_pace();
   Status disarm();
@@ -108,36 +94,14 @@ class Migration {
   const client::CallOptions call_;
   const client::Alarm closed_;  // with which this run closes the source
   const std::unique_ptr<Destination> destination_;
+  LeaseCopy leases_;
+  UserFollower users_;
   std::optional<client::Watcher> watcher_;  // none: the position must be found first
   std::string waits_;
   int64_t added_ = 0;       // the last revision that was given to the destination
   int64_t newest_ = 0;      // the source's revision, as of `looked_`
   uint64_t source_id_ = 0;  // of its cluster; 0: not known yet
   std::chrono::steady_clock::time_point looked_{};
-  std::mutex leases_mutex_;   // guards leases_ and ttls_ while several threads grant or revoke
-  std::set<int64_t> leases_;  // that the destination has
-  std::set<int64_t> in_use_;  // by the revision that is being repeated
-  struct Ended {
-    std::set<int64_t> ids;  // the destination has them, and the source no longer had them at `revision`
-    int64_t revision = 0;
-  };
-  Ended ended_;
-  size_t leases_differed_ = 0;  // when they were last matched
-  std::chrono::steady_clock::time_point leases_matched_{};
-  // An id may be revoked and granted again with another TTL, which makes no event.
-  struct Ttl {
-    std::chrono::seconds granted{0};  // at the source
-    int64_t revision = 0;             // of the source, when it said so
-    bool matches = true;              // the destination has this TTL too
-  };
-  std::map<int64_t, Ttl> ttls_;                       // of those leases that were compared
-  std::optional<std::chrono::seconds> shortest_ttl_;  // that the destination grants
-  struct CopiedUsers {
-    UsersVersion source;       // before they were copied
-    UsersVersion destination;  // afterwards
-  };
-  std::optional<CopiedUsers> users_;
-  std::chrono::steady_clock::time_point users_looked_{};
   bool cuts_over_ = false;  // from now on
   // kOpened: the destination is open, or may be, so the source must stay closed. kLate: it must not be opened.
   enum class Outcome : uint8_t { kUndecided, kOpened, kLate };

@@ -19,6 +19,16 @@ bool may_pass(const Status& failure) {
          failure.code() == Code::kDeadlineExceeded;
 }
 
+Status patiently(const std::stop_token& stop, steady_clock::time_point deadline, const std::function<Status()>& work) {
+  const auto give_up = std::min(deadline, steady_clock::now() + kDownMax);
+  while (true) {
+    const Status done = work();
+    if (done.ok() || !may_pass(done) || steady_clock::now() > give_up) return done;
+    if (stop.stop_requested()) return {Code::kCanceled, "interrupted"};
+    std::this_thread::sleep_for(kPause);
+  }
+}
+
 Status Repeater::add(int64_t revision, client::Txn txn, size_t bytes) {
   while (sent_.size() >= kSentMax || (!sent_.empty() && bytes_ + bytes > kSentBytesMax))
     KV_RETURN_IF_ERROR(take_answer());

@@ -8,7 +8,9 @@
 #include <chrono>
 #include <cstdint>
 #include <deque>
+#include <functional>
 #include <future>
+#include <stop_token>
 
 #include "client/async.h"
 
@@ -20,6 +22,9 @@ inline constexpr std::chrono::milliseconds kPause{50};
 
 // Whether a call may succeed later: a cluster has no leader, or a member was restarted.
 bool may_pass(const Status& failure);
+// Repeats `work` while its error may pass, until the deadline and for kDownMax at most.
+Status patiently(const std::stop_token& stop, std::chrono::steady_clock::time_point deadline,
+                 const std::function<Status()>& work);
 
 class Repeater {
  public:

@@ -4,6 +4,7 @@
 // - All other leases are kept alive, because their keys must be deleted at the source's revisions.
 // - The cut-over revokes a lease without which no delayed transaction has an effect (etcd_revision.h).
 // - An alarm in the source records that etcd has taken over.
+#include <algorithm>
 #include <optional>
 #include <string>
 #include <thread>
