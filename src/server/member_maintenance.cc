@@ -1,7 +1,6 @@
 // An operator's calls to one member.
 #include <algorithm>
 #include <condition_variable>
-#include <filesystem>
 #include <mutex>
 
 #include "base/log.h"
@@ -170,8 +169,6 @@ void LocalMember::defragment(CallPtr, std::unique_ptr<DefragmentRequest>, Done<D
 Status LocalMember::defragment_state(std::atomic<bool>& cancel) {
   // A failed write would end the process, which may have the last copy of the data.
   if (has_lost_log_) return errors::deleted_log();
-  if (std::error_code error; !std::filesystem::exists(current_state(options_.data_dir) + "/CURRENT", error) && !error)
-    return {Code::kFailedPrecondition, "the state's files were deleted or moved"};
   const MaintenanceMetrics& metrics = maintenance_metrics();
   const uint64_t bytes_before = store_->stats().bytes_on_disk;
   const int64_t since_ms = now_ms();

@@ -547,6 +547,12 @@ Status Database::flush(const rocksdb::FlushOptions& options) const {
   });
 }
 
+Status Database::check_files_exist() const {
+  std::error_code error;
+  if (std::filesystem::exists(db_->GetName() + "/CURRENT", error) || error) return {};
+  return {Code::kFailedPrecondition, "the state's files in " + db_->GetName() + " were deleted or moved"};
+}
+
 Status Database::checkpoint(const std::string& path) const {
   const std::string what = "state: checkpoint " + path;
   rocksdb::Checkpoint* raw = nullptr;
@@ -556,11 +562,9 @@ Status Database::checkpoint(const std::string& path) const {
   // meanwhile may or may not be in it; what was applied before the call is.
   const std::lock_guard lock(checkpoint_mutex_);
   if (const Result<Applied> now = applied(); now.ok() && now->unfinished) return unfinished_state_error(db_->GetName());
-  // A failed flush would end the process, which may have the last copy of the data.
-  std::error_code error;
-  if (!std::filesystem::exists(db_->GetName() + "/CURRENT", error) && !error)
-    return {Code::kFailedPrecondition, "the state's files in " + db_->GetName() + " were deleted or moved"};
+  KV_RETURN_IF_ERROR(check_files_exist());
   KV_RETURN_IF_ERROR(flush());
+  std::error_code error;
   const std::string full = std::filesystem::absolute(path, error);
   if (error) return {Code::kInternal, what + ": " + error.message()};
   constexpr uint64_t kNeverFlush = UINT64_MAX;  // RocksDB's own flush may tear a batch: see flush_gate.h
@@ -588,6 +592,7 @@ Status Database::defragment(std::atomic<bool>& cancel) const {
     std::this_thread::sleep_for(std::chrono::milliseconds(10));
   }
   const absl::Cleanup next_one = [this] { is_defragmenting_ = false; };
+  KV_RETURN_IF_ERROR(check_files_exist());
   const Status rewritten = rewrite_tables(cancel);
   // This also deletes the unfinished tables of one that was stopped.
   const Status purged = wait_for_purge();

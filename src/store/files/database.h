@@ -143,6 +143,8 @@ class Database {
   // Begins a flush when the memtables are full.
   Status flush_when_full(const rocksdb::WriteBatch& batch) const;
 
+  // For work that can be refused. A failed flush would end the process, which may have the last copy of the data.
+  Status check_files_exist() const;
   Status rewrite_tables(std::atomic<bool>& cancel) const;
   Status rewrite_family(rocksdb::ColumnFamilyHandle* family, std::atomic<bool>& cancel) const;
   // Returns when the files that finished compactions replaced are gone from the disk.
