@@ -186,15 +186,15 @@ class ClusterProxy final : public Proxy {
       row.unary = unary_handler(row.path, *row.response_prototype, row.reads_only);
     } else {
       row.converts_apart = true;  // all joined watches share one thread
-      row.stream = [this, path = row.path,
-                    response = row.response_prototype](std::shared_ptr<api::ServerStream> stream) {
+      row.short_queue = method.name() == "LeaseKeepAlive";
+      row.stream = [this, row](std::shared_ptr<api::ServerStream> stream) {
         // What a user may see is not for others: only watches without one are joined.
         const CallContext& call = *stream->call();
         const bool has_user = !call.token.empty() || !call.basic.empty() || call.certificate_user.has_value();
         // Compressing an event for each of a stream's watches would hold up the thread that all joined watches share.
-        if (path == "/etcdserverpb.Watch/Watch" && !has_user && !stream->compresses())
+        if (row.path == "/etcdserverpb.Watch/Watch" && !has_user && !stream->compresses())
           return watches_.serve(std::move(stream));
-        open_tunnel(upstream_, drops_, callers_, intake_, long_messages_, path, *response, std::move(stream));
+        open_tunnel(upstream_, drops_, callers_, intake_, long_messages_, row, std::move(stream));
       };
     }
     return row;

@@ -14,6 +14,7 @@ namespace kv::proxy {
 namespace {
 
 constexpr size_t kUnreadBytesMax = 4 << 20;  // for a client that reads slowly
+constexpr size_t kShortQueueBytes = 8 << 10;  // the same, with Row::short_queue
 constexpr size_t kRequestsMax = 64;          // for a member that does
 constexpr size_t kRequestBytesMax = 256 << 10;
 constexpr size_t kConvertAtOnceBytes = 4 << 10;
@@ -21,12 +22,13 @@ constexpr size_t kFreeRequestBytes = 4 << 10;  // keep-alives pass even when oth
 
 class Tunnel final : public Exchange::Listener, public std::enable_shared_from_this<Tunnel> {
  public:
-  Tunnel(std::shared_ptr<Upstream> upstream, Intake& intake, Converter& converter,
-         const google::protobuf::Message& prototype, std::shared_ptr<api::ServerStream> stream)
+  Tunnel(std::shared_ptr<Upstream> upstream, Intake& intake, Converter& converter, const api::Row& row,
+         std::shared_ptr<api::ServerStream> stream)
       : upstream_(std::move(upstream)),
         intake_(intake),
         converter_(converter),
-        prototype_(prototype),
+        prototype_(*row.response_prototype),
+        unread_bytes_max_(row.short_queue ? kShortQueueBytes : kUnreadBytesMax),
         stream_(std::move(stream)),
         memory_(stream_->call()->memory, stream_->call()->client) {}
 
@@ -105,8 +107,8 @@ class Tunnel final : public Exchange::Listener, public std::enable_shared_from_t
       end(copies.ok() ? server::errors::canceled() : copies);
       return false;
     }
-    if (stream_->queued_bytes() <= kUnreadBytesMax) return true;
-    stream_->on_drained(kUnreadBytesMax / 2, [self = shared_from_this()] { self->read_on_soon(); });
+    if (stream_->queued_bytes() <= unread_bytes_max_) return true;
+    stream_->on_drained(unread_bytes_max_ / 2, [self = shared_from_this()] { self->read_on_soon(); });
     return false;
   }
 
@@ -174,6 +176,7 @@ class Tunnel final : public Exchange::Listener, public std::enable_shared_from_t
   Intake& intake_;
   Converter& converter_;
   const google::protobuf::Message& prototype_;
+  const size_t unread_bytes_max_;
   const std::shared_ptr<api::ServerStream> stream_;
   std::stop_source stop_;
 
@@ -194,10 +197,9 @@ class Tunnel final : public Exchange::Listener, public std::enable_shared_from_t
 }  // namespace
 
 void open_tunnel(std::shared_ptr<Upstream> upstream, DropLimit& drops, Callers& callers, Intake& intake,
-                 Converter& converter, const std::string& path, const google::protobuf::Message& response_prototype,
-                 std::shared_ptr<api::ServerStream> stream) {
-  std::make_shared<Tunnel>(std::move(upstream), intake, converter, response_prototype, std::move(stream))
-      ->open(drops, callers, path);
+                 Converter& converter, const api::Row& row, std::shared_ptr<api::ServerStream> stream) {
+  std::make_shared<Tunnel>(std::move(upstream), intake, converter, row, std::move(stream))
+      ->open(drops, callers, row.path);
 }
 
 }  // namespace kv::proxy

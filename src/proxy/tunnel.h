@@ -11,10 +11,8 @@
 
 namespace kv::proxy {
 
-// `path` and `response_prototype` are those of the stream's row. What is passed by reference must live until the
-// upstream has stopped.
+// `row` is the stream's. What else is passed by reference must live until the upstream has stopped.
 void open_tunnel(std::shared_ptr<Upstream> upstream, DropLimit& drops, Callers& callers, Intake& intake,
-                 Converter& converter, const std::string& path, const google::protobuf::Message& response_prototype,
-                 std::shared_ptr<api::ServerStream> stream);
+                 Converter& converter, const api::Row& row, std::shared_ptr<api::ServerStream> stream);
 
 }  // namespace kv::proxy

@@ -21,7 +21,7 @@ from concurrent import futures
 
 import grpc
 
-from http2 import DATA, GRPC, PING, WINDOW_UPDATE, Connection, field, frame, head, many_calls, message
+from http2 import DATA, GRPC, PING, WINDOW_UPDATE, Connection, field, frame, head, many_calls, message, varint
 from json_stream import JsonStream
 from kvd_process import b64, cluster, free_port, until
 from proxy_case import KVD, ProxyCase, peak_mib
@@ -140,6 +140,31 @@ class ProxyLoad(ProxyCase):
         ends = {(end.code(), end.details()) for read in reads if (end := read.exception())}
         self.assertEqual(ends, {(grpc.StatusCode.INTERNAL, "the member has reset the call: INTERNAL_ERROR")})
         self.assertIn("they hold up other clients of a proxy", member.log())
+
+    def test_unread_events_hold_up_no_keep_alives_of_their_connection(self):
+        member = self.member("--unsafe-no-fsync", f"--memory-budget={4 << 30}")
+        self.proxy(member, f"--memory-budget={4 << 30}")
+        member.call("/v3/lease/grant", {"TTL": 600, "ID": 7})
+        for port in member.client, self.port:
+            with self.subTest(at_the_proxy=port == self.port), contextlib.closing(Connection(port, window=200)) as connection:
+                for stream in range(3, 303, 2):
+                    connection.request(stream, head("/etcdserverpb.Watch/Watch", token="t", **GRPC), message(field(1, field(1, b"k"))), end=False)
+                until(lambda: self.watchers(member) == 150, what="the watches")
+                member.put("k", "v" * 1_400_000, timeout=60)
+                connection.socket.settimeout(45)  # a stream that is not read at all ends after a minute
+                answers = (payload for kind, payload in connection.frames() if kind == DATA)
+                for _ in range(96):  # these take all of the connection's room, twice 64 MiB
+                    next(answer for answer in answers if b"vvvv" in answer)
+                for stream, block, request, ttl in (
+                        (303, head("/etcdserverpb.Lease/LeaseKeepAlive", token="t", **GRPC), message(b"\x08\7"), b"\x18" + varint(600)),
+                        (305, head("/v3/lease/keepalive", authorization="t"), b'{"ID":7}', b'"TTL":"600"')):
+                    connection.request(stream, block, end=False)
+                    connection.send(frame(WINDOW_UPDATE, 0, stream, (10_000).to_bytes(4, "big")))
+                    for _ in range(10):
+                        connection.send(frame(DATA, 0, stream, request))
+                        next(answer for answer in answers if ttl in answer)
+                answers.close()
+            until(lambda: self.watchers(member) == 0, what="the watches end")
 
     def test_they_go_on_while_others_have_room(self):
         member = self.member("--unsafe-no-fsync")

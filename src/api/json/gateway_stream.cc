@@ -134,6 +134,7 @@ void StreamCall::open() {
   exchange.on_server_stop = [self] { self->fail(server::errors::stopped()); };
   exchange.on_closed = [self] { self->on_closed(); };
   call_.limit_time(timeout_ms, half_close_told_, [self](const Status& status) { self->fail(status); });
+  if (call_.method.row->short_queue) exchange.ignore_other_streams();
   call_.method.row->stream(self);
 }
 

@@ -32,6 +32,7 @@ class OpenExchange : public HttpExchange, public std::enable_shared_from_this<Op
   void break_off() override { end(true); }
   size_t queued_bytes() const override { return waiters_.queued(); }
   void on_drained(size_t below_bytes, absl::AnyInvocable<void()> ready) override;
+  void ignore_other_streams() override { waiters_.ignore_room(); }
   void post(absl::AnyInvocable<void()> work) override { line_.post(std::move(work)); }
   bool has_time() const override { return thread_->has_time(); }
   void read_apart(absl::AnyInvocable<void()> work) override;

@@ -28,6 +28,9 @@ class DrainWaiters {
                std::shared_ptr<const StreamRoom> room)
       : queued_bytes_(queued_bytes), over_(over), room_(std::move(room)) {}
 
+  // As if there were no `room`. Only before other threads use this object.
+  void ignore_room() { room_.reset(); }
+
   // The length of the queue as its writers see it.
   size_t queued() const {
     const size_t own = queued_bytes_.load();
@@ -75,7 +78,7 @@ class DrainWaiters {
 
   const std::atomic<size_t>& queued_bytes_;
   const std::atomic<bool>& over_;
-  const std::shared_ptr<const StreamRoom> room_;  // null: the stream has its connection for itself
+  std::shared_ptr<const StreamRoom> room_;        // null: the stream has its connection for itself
   std::atomic<size_t> waited_for_{0};             // the largest below_bytes of waiters_; 0: none waits
   std::mutex mutex_;                              // guards waiters_
   std::vector<Waiter> waiters_;

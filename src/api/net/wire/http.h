@@ -101,6 +101,9 @@ class HttpExchange {
   virtual size_t queued_bytes() const = 0;
   // `ready` is called once, when less than `below_bytes` are queued (at once if so already) or the exchange is over.
   virtual void on_drained(size_t below_bytes, absl::AnyInvocable<void()> ready) = 0;
+  // The two above no longer wait for what other streams of the connection have queued (stream_room.h). For a handler
+  // that keeps its queue very short. It must call this before it uses them.
+  virtual void ignore_other_streams() {}
 
   // Runs `work` soon on the I/O thread that owns this exchange. Any thread.
   virtual void post(absl::AnyInvocable<void()> work) = 0;

@@ -23,7 +23,7 @@ class StreamRoom {
 
   // The length of a stream's queue as its writer must see it: `own_bytes`, or more than any writer waits for while the
   // connection has no room. A stream whose client reads it (its queue is short) continues up to twice the limit. So a
-  // client that does not read some of its streams still keeps, for example, its leases alive.
+  // client that does not read some of its streams still gets the events of others.
   size_t seen(size_t own_bytes) const {
     if (has_room(own_bytes)) return own_bytes;
     // Sequentially consistent with add(): one of the two sees the other.
