@@ -36,8 +36,9 @@ const sockaddr& address_of(const StreamProtocol::endpoint& endpoint) {
 
 bool is_certain_ipv6(const StreamProtocol::endpoint& endpoint) {
   const sockaddr& address = address_of(endpoint);
-  return address.sa_family == AF_INET6 &&
-         !IN6_IS_ADDR_UNSPECIFIED(&reinterpret_cast<const sockaddr_in6&>(address).sin6_addr);
+  if (address.sa_family != AF_INET6) return false;
+  const in6_addr* const ip = &reinterpret_cast<const sockaddr_in6&>(address).sin6_addr;
+  return !IN6_IS_ADDR_UNSPECIFIED(ip) && !IN6_IS_ADDR_V4MAPPED(ip);
 }
 
 // Empty unless it is a Unix socket.

@@ -372,6 +372,10 @@ class EtcdSetups(unittest.TestCase):
                    f"--listen-peer-urls={mapped(self.peer)}", f"--initial-advertise-peer-urls={self.peer}",
                    f"--initial-cluster=default={mapped(self.peer)}")
 
+    def test_a_mapped_address_can_be_listened_on_with_tls(self):
+        peer = self.peer.replace("http://127.0.0.1", "https://[::ffff:127.0.0.1]")
+        self.start(f"--data-dir={self.data}", f"--listen-client-urls={self.client}", f"--listen-peer-urls={peer}", "--peer-auto-tls")
+
     def test_gateway_knows_itself_under_any_loopback_address(self):
         for listen in "127.0.1.1", "0.0.0.0", "[::ffff:127.0.1.1]":  # Debian gives the first to the host's name
             port = free_port()

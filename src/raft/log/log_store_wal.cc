@@ -1,11 +1,13 @@
 #include "raft/log/log_store_wal.h"
 
 #include <sys/random.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <array>
 #include <atomic>
 #include <bit>
+#include <cerrno>
 #include <chrono>
 #include <cstring>
 #include <optional>
@@ -496,8 +498,9 @@ std::string WalFileSystem::last_torn() const {
 
 bool WalFileSystem::misses_a_file() const {
   const std::lock_guard lock(mutex_);
+  // Not RocksDB's FileExists(), which aborts at errors that it does not expect.
   return std::ranges::any_of(
-      in_use_, [this](const auto& wal) { return target()->FileExists(wal.second, IOOptions(), nullptr).IsNotFound(); });
+      in_use_, [](const auto& wal) { return ::access(wal.second.c_str(), F_OK) != 0 && errno == ENOENT; });
 }
 
 void WalFileSystem::note_torn(const std::string& name) {
