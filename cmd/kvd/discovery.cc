@@ -1,11 +1,5 @@
 #include "discovery.h"
 
-#include <netdb.h>
-#include <sys/socket.h>
-
-#include <memory>
-#include <set>
-
 #include "base/url.h"
 #include "server/members/identity.h"
 
@@ -16,30 +10,10 @@ using kv::Code;
 using kv::SrvRecord;
 using kv::Status;
 
-// Each as "address:port"; the port's name resolves as well, so this is one text for one socket.
-std::set<std::string> sockets_of(const std::string& host, uint16_t port) {
-  addrinfo hints{};
-  hints.ai_socktype = SOCK_STREAM;
-  addrinfo* found = nullptr;
-  if (::getaddrinfo(host.c_str(), std::to_string(port).c_str(), &hints, &found) != 0) return {};
-  const std::unique_ptr<addrinfo, decltype(&freeaddrinfo)> addresses(found, &freeaddrinfo);
-  std::set<std::string> sockets;
-  for (const addrinfo* at = found; at != nullptr; at = at->ai_next) {
-    char text[NI_MAXHOST];
-    if (::getnameinfo(at->ai_addr, at->ai_addrlen, text, sizeof text, nullptr, 0, NI_NUMERICHOST) == 0)
-      sockets.insert(std::string(text) + ":" + std::to_string(port));
-  }
-  return sockets;
-}
-
 bool is_own(const SrvRecord& record, const std::vector<std::string>& own_urls) {
   for (const std::string& text : own_urls) {
     const auto url = kv::parse_url(text);
-    if (!url.ok() || url->port != record.port) continue;
-    if (url->host == record.host) return true;
-    const std::set<std::string> own = sockets_of(url->host, url->port);
-    for (const std::string& socket : sockets_of(record.host, record.port))
-      if (own.contains(socket)) return true;
+    if (url.ok() && url->port == record.port && kv::is_same_host(url->host, record.host)) return true;
   }
   return false;
 }

@@ -150,10 +150,15 @@ bool has_member_data(const std::string& data_dir) {
   return kv::server::has_log(data_dir) || kv::server::is_etcd_data(data_dir);
 }
 
+// A log alone may be left from a start that was refused.
+bool knows_its_cluster(const std::string& data_dir) {
+  return (kv::server::has_log(data_dir) && kv::server::has_state(data_dir)) || kv::server::is_etcd_data(data_dir);
+}
+
 // As in etcd, the data directory counts more than the flag.
 bool is_proxy(const kvd::Config& config) {
   const std::string& data_dir = config.member.data_dir;
-  return (config.v2_proxy.mode != ProxyMode::kOff || kvd::is_proxy_directory(data_dir)) && !has_member_data(data_dir);
+  return (config.v2_proxy.mode != ProxyMode::kOff || kvd::is_proxy_directory(data_dir)) && !knows_its_cluster(data_dir);
 }
 
 int run_as_proxy(const kvd::Config& config, const sigset_t& signals) {
@@ -191,7 +196,7 @@ kv::Status find_by_v2_discovery(kvd::Config& config, const sigset_t& stops) {
 kv::Status find_first_members(kvd::Config& config, const sigset_t& stops) {
   const std::string& data_dir = config.member.data_dir;
   const bool has_service = !config.discovery_service.endpoints.empty();
-  if (has_member_data(data_dir)) {
+  if (knows_its_cluster(data_dir)) {
     for (const auto& [flag, given] : {std::pair("--discovery", !config.v2_discovery.empty()),
                                       std::pair("--proxy", config.v2_proxy.mode != ProxyMode::kOff),
                                       std::pair("--discovery-endpoints", has_service)}) {

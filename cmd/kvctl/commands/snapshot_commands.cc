@@ -269,6 +269,8 @@ bool take_from_file(const YAML::Node& file, const std::string& flag, std::string
 
 // The order is kvd's: flags, KVD_*, the file or else ETCD_*, KVD_DEFAULT_*.
 Result<RestoreFlags> completed(RestoreFlags flags, const Flags& given, bool* named) {
+  for (const char* const prefix : {"KVD_", "ETCD_"})
+    if (flags.config_file.empty()) take_from_environment(prefix, "config-file", &flags.config_file);
   try {
     const YAML::Node file =
         flags.config_file.empty() ? YAML::Node(YAML::NodeType::Map) : YAML::LoadFile(flags.config_file);

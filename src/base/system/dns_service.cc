@@ -1,11 +1,16 @@
 #include "base/system/dns_service.h"
 
 #include <arpa/nameser.h>
+#include <netdb.h>
 #include <netinet/in.h>
 #include <resolv.h>
 
 #include <algorithm>
 #include <cctype>
+#include <memory>
+#include <set>
+
+#include "base/url.h"
 
 namespace kv {
 namespace {
@@ -15,7 +20,36 @@ constexpr size_t kMaxAnswerBytes = 65535;
 // A name in DNS may have any bytes. With a slash or a hash in it, a URL would name a different host.
 bool is_of_host_name(unsigned char c) { return std::isalnum(c) || c == '.' || c == '-' || c == '_'; }
 
+std::set<std::string> addresses_of_host(const std::string& host) {
+  addrinfo hints{};
+  hints.ai_socktype = SOCK_STREAM;
+  addrinfo* found = nullptr;
+  if (::getaddrinfo(host.c_str(), nullptr, &hints, &found) != 0) return {};
+  const std::unique_ptr<addrinfo, decltype(&freeaddrinfo)> list(found, &freeaddrinfo);
+  std::set<std::string> addresses;
+  for (const addrinfo* at = found; at != nullptr; at = at->ai_next) {
+    char text[NI_MAXHOST];
+    if (::getnameinfo(at->ai_addr, at->ai_addrlen, text, sizeof text, nullptr, 0, NI_NUMERICHOST) == 0)
+      addresses.insert(text);
+  }
+  return addresses;
+}
+
 }  // namespace
+
+bool is_same_host(const std::string& one, const std::string& other) {
+  if (one == other) return true;
+  const std::set<std::string> addresses = addresses_of_host(one);
+  return !addresses.empty() && std::ranges::any_of(addresses_of_host(other), [&](const std::string& address) {
+    return addresses.contains(address);
+  });
+}
+
+bool is_same_url(const std::string& one, const std::string& other) {
+  if (one == other) return true;
+  const auto a = parse_url(one), b = parse_url(other);
+  return a.ok() && b.ok() && a->scheme == b->scheme && a->port == b->port && is_same_host(a->host, b->host);
+}
 
 Result<std::vector<SrvRecord>> srv_records(std::span<const unsigned char> answer) {
   const Status bad(Code::kInvalidArgument, "no DNS answer");

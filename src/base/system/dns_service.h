@@ -1,4 +1,4 @@
-// SRV records (RFC 2782), by which the members and the clients of a cluster find it.
+// SRV records (RFC 2782) and host names, by which the members and the clients of a cluster find it.
 #pragma once
 
 #include <cstdint>
@@ -31,5 +31,10 @@ bool is_in_domain(std::string_view host, std::string_view domain);
 // Asks the system's name servers for records like "_etcd-server._tcp.example.com". Empty when the name doesn't exist or
 // no name server answers. Blocks.
 std::vector<SrvRecord> look_up_srv(const std::string& name);
+
+// Whether two hosts, each a name or an address, are equal or have an address in common. Blocks if their texts differ.
+bool is_same_host(const std::string& one, const std::string& other);
+// Whether two URLs have such hosts, and the same scheme and port. etcd compares peer URLs in this way.
+bool is_same_url(const std::string& one, const std::string& other);
 
 }  // namespace kv

@@ -1,10 +1,13 @@
 #include "server/cluster/bootstrap.h"
 
+#include <algorithm>
 #include <filesystem>
 #include <system_error>
 
+#include "base/system/files.h"
 #include "server/cluster/first_members.h"
 #include "server/cluster/join.h"
+#include "server/data/data_directory.h"
 #include "server/members/membership.h"
 #include "server/snapshots/snapshot_files.h"
 
@@ -13,6 +16,34 @@ namespace {
 
 constexpr int64_t kJoinPatienceMs = 5000;
 constexpr std::string_view kIncarnationsName = "incarnations";
+
+// Larger than the list of the first members can make one.
+bool has_large_table(const std::string& state) {
+  constexpr uintmax_t kLargeBytes = 64 << 10;
+  std::vector<std::string> names;
+  return !list_directory(state, &names).ok() || std::ranges::any_of(names, [&](const std::string& name) {
+    std::error_code error;
+    return name.ends_with(".sst") && (std::filesystem::file_size(state + "/" + name, error) > kLargeBytes || error);
+  });
+}
+
+// A member that has never taken part has applied nothing. Any other state belongs to another log.
+Status remove_unused_state(const std::string& data_dir) {
+  const std::string state = current_state(data_dir);
+  if (has_state(data_dir)) {
+    const auto found = store::Store::inspect(state);
+    // One that was never flushed looks damaged.
+    if (!found.ok() && (found.status().code() != Code::kDataLoss || has_large_table(state))) return found.status();
+    if (found.ok() && found->applied_index > 0) {
+      return {Code::kFailedPrecondition, "the state in " + data_dir +
+                                             " has data, but its raft log is new. Is the disk of --wal-dir mounted? "
+                                             "If the log is lost, see \"Damaged member\" in docs/runbook.md"};
+    }
+  }
+  // Without this file it is no state, however far the rest gets.
+  KV_RETURN_IF_ERROR(remove_durably(state + "/CURRENT"));
+  return remove_durably(state);
+}
 
 }  // namespace
 
@@ -25,15 +56,16 @@ Result<kvdpb::Bootstrap> identify(raft::LogStore& log, const MemberOptions& opti
       return Status(Code::kDataLoss, "the record of this member's identity in its log is damaged");
     if (!bootstrap.unproven()) return bootstrap;
     // An earlier start never learned whether it may take part. It made no promises, so the flags decide again.
-    std::error_code error;
-    std::filesystem::remove_all(options.data_dir + "/state", error);
-    if (error) return Status(Code::kUnavailable, "can't remove " + options.data_dir + "/state: " + error.message());
+    KV_RETURN_IF_ERROR(remove_unused_state(options.data_dir));
+    // But only if they name members. Discovery is not repeated, and scripts leave the flag out once there is a
+    // directory. This member must not become a cluster of its own then.
+    if (options.initial_cluster.empty() && !options.force_new_cluster && !log.last_index()) return bootstrap;
   }
   if (log.last_index()) {
     return Status(Code::kDataLoss, "the log has entries but no record of this member's identity");
   }
   // The identity is written before a state is made. A state that was never flushed shows the loss in no other way.
-  if (std::error_code ignored; std::filesystem::exists(current_state(options.data_dir) + "/CURRENT", ignored)) {
+  if (has_state(options.data_dir)) {
     return Status(Code::kDataLoss, options.data_dir +
                                        " has a state but no log: entries that this member acknowledged are gone. " +
                                        kReplaceMember);

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "base/url.h"
+#include "base/system/dns_service.h"
 #include "base/utf8.h"
 #include "raft/core/quorum.h"
 #include "server/members/identity.h"
@@ -17,12 +17,11 @@ std::string joined(const std::vector<std::string>& urls) {
   return out;
 }
 
-// An IPv6 address has many spellings.
-std::vector<std::string> comparable(std::vector<std::string> urls) {
-  for (std::string& text : urls)
-    if (const auto url = parse_url(text); url.ok()) text = url->scheme + "://" + url->authority();
-  std::ranges::sort(urls);
-  return urls;
+bool has_all(const std::vector<std::string>& urls, const std::vector<std::string>& wanted) {
+  return std::ranges::all_of(wanted, [&](const std::string& url) {
+    return std::ranges::count(urls, url) > 0 ||
+           std::ranges::any_of(urls, [&](const std::string& one) { return is_same_url(one, url); });
+  });
 }
 
 }  // namespace
@@ -36,7 +35,7 @@ Result<kvdpb::Bootstrap> first_members(const MemberOptions& options) {
                   "--initial-cluster does not contain this member's --name \"" + options.name + "\"");
   }
   const std::vector<std::string>&listed = self->second, &advertised = options.initial_advertise_peer_urls;
-  if (comparable(listed) != comparable(advertised)) {
+  if (listed.size() != advertised.size() || !has_all(listed, advertised) || !has_all(advertised, listed)) {
     return Status(Code::kInvalidArgument, "--initial-cluster gives \"" + options.name + "\" the peer URLs " +
                                               joined(listed) + ", but --initial-advertise-peer-urls says " +
                                               joined(advertised));

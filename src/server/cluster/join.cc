@@ -2,12 +2,14 @@
 
 #include <algorithm>
 #include <chrono>
+#include <iterator>
 #include <set>
 #include <string>
 #include <thread>
 #include <utility>
 
 #include "base/log.h"
+#include "base/system/dns_service.h"
 #include "server/members/membership.h"
 
 namespace kv::server {
@@ -29,6 +31,48 @@ std::string joined(const Urls& urls) {
   for (const std::string& url : urls) out += (out.empty() ? "" : ",") + url;
   return out;
 }
+
+// The flags may have a name where the cluster has an address, or the other way round. etcd accepts that too.
+class Spellings {
+ public:
+  explicit Spellings(const MemberOptions& options) {
+    for (const auto& [name, urls] : options.initial_cluster)
+      for (const std::string& url : urls) of_cluster_[url] = url;
+  }
+
+  // Looks names up only for URLs that one side lacks, and for each pair once.
+  void learn(const ClusterInfo& cluster) {
+    Urls known;
+    for (const etcdserverpb::Member& member : cluster.members)
+      known.insert(known.end(), member.peerurls().begin(), member.peerurls().end());
+    for (auto& [given, spelling] : of_cluster_) {
+      spelling = given;
+      if (std::ranges::count(known, given) > 0) continue;
+      Urls same;
+      std::ranges::copy_if(known, std::back_inserter(same), [&, &url = given](const std::string& one) {
+        return !of_cluster_.contains(one) && is_same(url, one);
+      });
+      if (same.size() == 1) spelling = same.front();
+    }
+  }
+
+  const std::string& of(const std::string& url) const { return of_cluster_.at(url); }
+  MemberOptions of(MemberOptions options) const {
+    for (auto& [name, urls] : options.initial_cluster)
+      for (std::string& url : urls) url = of(url);
+    return options;
+  }
+
+ private:
+  bool is_same(const std::string& one, const std::string& other) {
+    const auto [answer, is_new] = looked_up_.try_emplace({one, other});
+    if (is_new) answer->second = is_same_url(one, other);
+    return answer->second;
+  }
+
+  std::map<std::string, std::string> of_cluster_;  // by the URL in the flags
+  std::map<std::pair<std::string, std::string>, bool> looked_up_;
+};
 
 }  // namespace
 
@@ -140,6 +184,7 @@ Result<kvdpb::Bootstrap> join_cluster(const MemberOptions& options, const std::s
   for (const auto& [name, urls] : options.initial_cluster)
     if (name != options.name) peers.insert(peers.end(), urls.begin(), urls.end());
   JoinAnswers answers;
+  Spellings spellings(options);
   Status misfit;
   std::string silent;
   const auto until = std::chrono::steady_clock::now() + std::chrono::milliseconds(patience_ms);
@@ -151,8 +196,9 @@ Result<kvdpb::Bootstrap> join_cluster(const MemberOptions& options, const std::s
         silent += (silent.empty() ? "" : "; ") + url + ": " + cluster.status().text();
         continue;
       }
-      answers.add(url, *std::move(cluster));
-      auto place = answers.place(options);
+      spellings.learn(*cluster);
+      answers.add(spellings.of(url), *std::move(cluster));
+      auto place = answers.place(spellings.of(options));
       if (place.ok()) return place;
       misfit = place.status();
     }

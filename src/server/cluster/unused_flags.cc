@@ -29,7 +29,10 @@ std::optional<UnusedFlags> unused_flags(const MemberOptions& options, const kvdp
     for (const std::string& url : urls) member.add_peerurls(url);
   }
   if (peer_urls(given) == peer_urls(first)) {
-    const auto again = first_members(options);
+    MemberOptions as_listed = options;  // so that no name is looked up
+    as_listed.initial_advertise_peer_urls = as_listed.initial_cluster[options.name];
+    if (as_listed.initial_advertise_peer_urls.empty()) return std::nullopt;
+    const auto again = first_members(as_listed);
     // A restored cluster has an id of its own; its members don't.
     if (!again.ok() || again->member_id() == began.member_id() ||
         options.initial_cluster_token == MemberOptions().initial_cluster_token) {

@@ -80,7 +80,7 @@ fs::path resolved(const fs::path& path) {
 bool is_ours(const std::string& data_dir, const std::string& name) {
   const std::string path = data_dir + "/" + name;
   if (name == "fixtures" || name == "NEW") return true;
-  if (name == "snapshots") return exists(current_state(data_dir) + "/CURRENT");
+  if (name == "snapshots") return has_state(data_dir);
   if (std::vector<std::string> files; name == "log")
     return list_directory(path, &files).ok() && (files.empty() || files == std::vector<std::string>{"SYNCED.new"});
   return name.starts_with("state") && exists(path + "/CURRENT");
@@ -226,6 +226,8 @@ Result<bool> remove_unless_in_use(const std::string& data_dir, Paths (*find)(con
 bool has_log(const std::string& data_dir) {
   return exists(data_dir + "/log/kvd.lock") || exists(data_dir + "/log/SYNCED") || exists(data_dir + "/log/CURRENT");
 }
+
+bool has_state(const std::string& data_dir) { return exists(current_state(data_dir) + "/CURRENT"); }
 
 bool is_of_volume(std::string_view name) {
   constexpr std::array<std::string_view, 7> kNames = {
@@ -402,15 +404,14 @@ Status check_data_directory(const std::string& data_dir, const std::vector<std::
   if (has_log(data_dir)) return check_log_is_not_shared(data_dir);
   if (is_etcd_data(data_dir)) return {};
   std::error_code ignored;
-  if (const fs::path log = fs::read_symlink(data_dir + "/log", ignored);
-      !ignored && exists(current_state(data_dir) + "/CURRENT")) {
+  if (const fs::path log = fs::read_symlink(data_dir + "/log", ignored); !ignored && has_state(data_dir)) {
     return {Code::kInvalidArgument,
             "the member in " + data_dir + " was started with --wal-dir, but its raft log is not in " + log.string() +
                 ". Is that disk mounted? If the log was moved, make " + data_dir +
                 "/log a symbolic link to it. If it is lost, see \"Damaged member\" in docs/runbook.md"};
   }
   // Now, before the start makes an empty log: that would hide etcd's data from the next one.
-  if (has_data_of_etcd(data_dir) && exists(current_state(data_dir) + "/CURRENT")) {
+  if (has_data_of_etcd(data_dir) && has_state(data_dir)) {
     return {Code::kDataLoss,
             data_dir +
                 " has a state but no log. If the log is lost, see \"Damaged member\" in docs/runbook.md. To go on with "

@@ -53,8 +53,10 @@ void warn_of_log_dir(const std::string& data_dir, const std::string& log_dir);
 // Records in a log outside of `data_dir` that it belongs there. Call it while the log is locked. A failure is logged.
 void claim_log(const std::string& data_dir);
 
-// Whether a member has started in `data_dir`.
+// Whether a member has started in `data_dir`. That start may have been refused before it knew its cluster.
 bool has_log(const std::string& data_dir);
+// A state is made only after the log has recorded the member's identity. True also if that can't be checked.
+bool has_state(const std::string& data_dir);
 
 // Removes what an ended member has left and does not need to start: copies for backups and for other members, and a
 // snapshot that it was fetching. Returns whether it found any. Does nothing while another process uses the directory.

@@ -326,6 +326,13 @@ Status note_comparison(const std::string& data_dir) { return remove_durably(data
 Status resume_after_takeover(const std::string& data_dir) {
   const std::string database = data_dir + "/member/snap/db", file = data_dir + "/log" + kEtcdMarkFile;
   if (!is_there(database)) return {};
+  if (!is_there(file) && has_log(data_dir) && !has_state(data_dir)) {
+    return {Code::kInvalidArgument,
+            data_dir +
+                " has etcd's data, and a log of kvd without a state, as a refused start leaves it. To convert etcd's "
+                "data, move "
+                "log out of that directory, and out of --wal-dir. To go on without etcd's data, move member out of it"};
+  }
   if (!is_there(file)) {
     log_warning(
         "etcd's data is ignored, because kvd has its own in this directory. To convert etcd's, move log, state "

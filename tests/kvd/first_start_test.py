@@ -1,0 +1,141 @@
+#!/usr/bin/env python3
+"""A first start that does not get far. The next one must neither begin a cluster of its own, nor delete or hide data.
+
+usage: first_start_test.py KVD KVCTL
+"""
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import unittest
+
+from kvd_process import Member, free_port, until
+
+KVD, KVCTL = (os.path.abspath(sys.argv.pop(1)) for _ in range(2))
+
+
+def url(member, host="127.0.0.1"):
+    return f"http://{host}:{member.peer}"
+
+
+def listed(*members, host="127.0.0.1"):
+    return "--initial-cluster=" + ",".join(f"{member.name}={url(member, host)}" for member in members)
+
+
+class FirstStart(unittest.TestCase):
+    def setUp(self):
+        self.directory = self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-first-start-"))
+
+    def path(self, name):
+        return os.path.join(self.directory, name)
+
+    def member(self, name):
+        member = Member(KVD, name, self.path(name), self.path(name + ".log"))
+        self.addCleanup(member.end)
+        return member
+
+    def start(self, member, *flags):
+        member.flags = [f"--initial-advertise-peer-urls={url(member)}", *flags]
+        return member.start()
+
+    def serving(self, member):
+        until(lambda: not member.running() or member.serves(), 60, f"{member.name} serves")
+        self.assertTrue(member.running(), member.log())
+        return member
+
+    def refusal(self, member):
+        until(lambda: not member.running() or member.serves(), 60, f"{member.name} ends")
+        self.assertEqual(member.process.poll(), 1, member.log())
+        return member.log().splitlines()[-1]
+
+    def stop_while_it_waits(self, member):
+        until(lambda: "member started" in member.log(), 60, "the start")
+        self.assertEqual(member.end(signal.SIGTERM), 0)
+
+    def expect_one_cluster(self, first, second):
+        self.serving(first).put("k", "v", timeout=60)
+        self.assertEqual(self.serving(second).get("k"), "v")
+
+    def registry(self, size):
+        service = self.serving(self.start(self.member("service")))
+        service.put("/_etcd/registry/t/_config/size", str(size), timeout=60)
+        return f"--discovery-endpoints=127.0.0.1:{service.client}", "--discovery-token=t"
+
+    def test_a_restart_without_the_first_members_keeps_them(self):
+        a, b = self.member("a"), self.member("b")
+        self.stop_while_it_waits(self.start(a, listed(a, b)))
+        self.start(a)  # as scripts do that find a data directory
+        self.expect_one_cluster(a, self.start(b, listed(a, b)))
+
+    def test_a_restart_with_other_first_members_takes_those(self):
+        a, b = self.member("a"), self.member("b")
+        self.stop_while_it_waits(self.start(a, listed(a, self.member("typo"))))
+        self.expect_one_cluster(self.start(a, listed(a, b)), self.start(b, listed(a, b)))
+
+    def test_a_discovered_member_without_its_disk_is_refused_at_each_start(self):
+        discovery = self.registry(2)
+        a, b = (self.start(self.member(name), *discovery) for name in "ab")
+        self.expect_one_cluster(a, b)
+        a.end()
+        shutil.rmtree(a.data_dir)
+        first = self.refusal(a.start())
+        self.assertEqual(self.refusal(a.start()), first)
+
+    def test_discovery_is_used_after_a_start_that_was_refused(self):
+        a, b = self.member("a"), self.member("b")
+        self.assertIn("does not contain this member", self.refusal(self.start(a, listed(b))))
+        discovery = self.registry(2)
+        self.expect_one_cluster(self.start(a, *discovery), self.start(b, *discovery))
+
+    def test_a_log_that_was_begun_below_a_mount_point_costs_no_state(self):
+        a, b = self.member("a"), self.member("b")
+        self.start(b, listed(a, b))
+        self.expect_one_cluster(self.start(a, listed(a, b), "--wal-dir=" + self.path("wal")), b)
+        self.assertEqual(a.end(signal.SIGTERM), 0)
+
+        def mount(name):
+            shutil.rmtree(self.path(name))
+            os.rename(self.path(name + ".disk"), self.path(name))
+
+        for name in "a", "wal":
+            os.rename(self.path(name), self.path(name + ".disk"))
+        self.refusal(a.start())
+        mount("a")
+        tables = sorted(os.listdir(self.path("a/state")))
+        self.assertIn("Is the disk of --wal-dir mounted?", self.refusal(a.start()))
+        self.assertEqual(sorted(os.listdir(self.path("a/state"))), tables)
+        mount("wal")
+        self.assertEqual(self.serving(a.start()).get("k"), "v")
+
+    def test_a_refused_start_hides_no_data_of_etcd(self):
+        a = self.member("a")
+        self.refusal(self.start(a, listed(self.member("b"))))
+        os.makedirs(self.path("a/member/snap"))
+        open(self.path("a/member/snap/db"), "x").close()
+        self.assertIn("To convert etcd's data, move", self.refusal(self.start(a)))
+
+    def test_a_name_and_its_address_are_the_same_peer_url(self):
+        a, b = self.member("a"), self.member("b")
+        self.serving(self.start(a, listed(a, host="localhost")))
+        a.call("/v3/cluster/member/add", {"peerURLs": [url(b, "localhost")], "isLearner": True}, timeout=60)
+        wrong_port = f"--initial-cluster=a={url(a)},b=http://127.0.0.1:{free_port()}"
+        self.assertIn("has no member with the peer URLs", self.refusal(self.start(b, wrong_port, "--initial-cluster-state=existing")))
+        self.start(b, listed(a, b), "--initial-cluster-state=existing")
+        until(lambda: "b" in (one.get("name") for one in a.call("/v3/cluster/member/list", {})["members"]), 60, "b has joined")
+
+    def test_a_restore_takes_the_configuration_file_from_the_environment(self):
+        old = self.serving(self.start(self.member("old")))
+        subprocess.run([KVCTL, f"--endpoints=127.0.0.1:{old.client}", "snapshot", "save", self.path("backup")], check=True, capture_output=True)
+        a, b = self.member("a"), self.member("b")
+        for member, variable in (a, "KVD_CONFIG_FILE"), (b, "ETCD_CONFIG_FILE"):
+            with open(self.path("settings.yml"), "w", encoding="utf-8") as file:
+                file.write(f"name: {member.name}\ninitial-advertise-peer-urls: {url(member)}\ninitial-cluster: a={url(a)},b={url(b)}\n")
+            subprocess.run([KVCTL, "snapshot", "restore", self.path("backup")], check=True, capture_output=True,
+                           env={variable: self.path("settings.yml"), "KVD_DEFAULT_DATA_DIR": member.data_dir})
+        self.expect_one_cluster(self.start(a), self.start(b))
+
+
+if __name__ == "__main__":
+    unittest.main()
