@@ -4,6 +4,8 @@
 
 #include <deque>
 
+#include "server/call/call.h"
+
 namespace kv::server {
 namespace {
 
@@ -177,6 +179,31 @@ TEST(PacedProposals, A_long_command_that_was_given_up_does_not_follow_a_short_on
   std::string batch;
   (void)proposals.join(batch, 1000, 10);
   EXPECT_EQ(batch, "\n\5short\n\12first long\n\13second long");
+}
+
+TEST(PacedProposals, Callers_take_turns_also_if_the_window_has_room_at_each_tick) {
+  PendingCalls calls(10, 10, 0);
+  PacedProposals proposals({.min_window_bytes = 1}, calls);
+  std::vector<uint64_t> numbers;
+  for (const char* const user : {"flood", "flood", "flood", "flood", "other"}) {
+    const auto call = std::make_shared<OwnCall>();
+    call->identity.user = user;
+    Completion ignored = [](const Status&, google::protobuf::Message*) {};
+    proposals.add(user, numbers.emplace_back(*calls.add(1, 7000, ignored, call)), 0, 7000);
+  }
+  std::string batch;
+  proposals.proposed(proposals.join(batch, 1000, 0), raft::Term(1), ProposalQueue::Kept::kYes);
+  ASSERT_EQ(batch, "\n\5flood");
+  (void)calls.take({numbers.front()});
+  proposals.forget_answered(100);
+  proposals.expire(100);
+  batch.clear();
+  proposals.proposed(proposals.join(batch, 1, 100), raft::Term(1), ProposalQueue::Kept::kYes);
+  (void)calls.take({numbers[1]});
+  proposals.forget_answered(100);
+  batch.clear();
+  (void)proposals.join(batch, 1, 100);
+  EXPECT_EQ(batch, "\n\5other");
 }
 
 }  // namespace

@@ -2,6 +2,8 @@
 
 #include <gtest/gtest.h>
 
+#include "server/call/call.h"
+
 namespace kv::server {
 namespace {
 
@@ -91,6 +93,23 @@ TEST(PendingCalls, What_was_on_its_way_when_the_stream_to_the_leader_broke_ends_
   calls.expire(7001);
   EXPECT_EQ(after.calls, 1);
   EXPECT_EQ(calls.size(), 0u);
+}
+
+TEST(PendingCalls, One_caller_leaves_places_to_others) {
+  PendingCalls calls(1600, SIZE_MAX, 0);
+  const auto add = [&calls](const char* user) {
+    const auto call = std::make_shared<OwnCall>();
+    call->identity.user = user;
+    Completion ignored = [](const Status&, google::protobuf::Message*) {};
+    return calls.add(1, 100, ignored, call).ok();
+  };
+  for (int round = 0; round < 2; ++round) {
+    while (add("flood")) {
+    }
+    EXPECT_EQ(calls.size(), 1300u);
+    EXPECT_TRUE(add("one") || add("another") || add("a third")) << "one of them may share the flood's count";
+    calls.expire(100);
+  }
 }
 
 TEST(PendingCalls, Refuses_beyond_either_limit_and_leaves_the_completion_alone) {

@@ -6,7 +6,6 @@
 #include "base/metrics.h"
 #include "base/system/memory_brake.h"
 #include "server/call/call.h"
-#include "server/call/caller_shares.h"
 #include "server/call/errors.h"
 
 namespace kv::server {
@@ -31,8 +30,14 @@ Result<uint64_t> PendingCalls::add(size_t bytes, int64_t expires_ms, Completion&
   const std::lock_guard lock(mutex_);
   if (closed_) return errors::stopped();
   if (calls_.size() >= max_calls_ || bytes_ + bytes > max_bytes_) return errors::too_many_requests();
+  CallerShares::Place place;
+  if (client && !client->by_member && calls_.size() >= max_calls_ - max_calls_ / 4) {
+    constexpr size_t kShares = 16, kLeastShare = 64;
+    place = shares_.take(Caller(*client), std::max(max_calls_ / kShares, kLeastShare));
+    if (!place) return errors::too_many_requests();
+  }
   const uint64_t number = ++last_number_;
-  calls_.emplace(number, Call{std::move(completion), bytes, std::move(client)});
+  calls_.emplace(number, Call{std::move(completion), bytes, std::move(client), std::move(place)});
   expiries_.push_back({.expires_ms = expires_ms, .number = number});
   bytes_ += bytes;
   return number;

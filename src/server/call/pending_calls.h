@@ -1,7 +1,8 @@
 // The calls of this member's clients that wait for their proposal to be applied. A call is added before its proposal is
 // sent. It ends exactly once: when its command is applied here, or at its timeout.
 //
-// The number of waiting calls and their bytes are limited: this is where overload is refused.
+// The number of waiting calls and their bytes are limited: this is where overload is refused. One caller can't take
+// all places: of the last quarter it gets only a share.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -16,10 +17,7 @@
 
 #include "base/status.h"
 #include "google/protobuf/message.h"
-
-namespace kv {
-class CallContext;
-}
+#include "server/call/caller_shares.h"
 
 namespace kv::server {
 
@@ -80,6 +78,7 @@ class PendingCalls {
     Completion completion;
     size_t bytes = 0;
     std::shared_ptr<const CallContext> client;
+    CallerShares::Place place;  // only in the last quarter
   };
   // Expiry times ascend with the numbers as long as all calls get the same timeout, which they do.
   struct Expiry {
@@ -90,6 +89,7 @@ class PendingCalls {
   Status timed_out(const Expiry& expiry) const;
 
   const size_t max_calls_;
+  CallerShares shares_;
 
   mutable std::mutex mutex_;  // guards all below
   size_t max_bytes_;

@@ -88,8 +88,9 @@ void PacedProposals::forget_answered(int64_t now_ms) {
 void PacedProposals::expire(int64_t now_ms) {
   for (Lane& lane : lanes_) {
     forget_old_span(lane, now_ms);
-    // Before the commands that have timed out make room.
-    if (room(lane) == 0) lane.queue.reorder(now_ms);
+    // Before the commands that have timed out make room. A thread that writes the log itself ticks only between its
+    // writes, when there is room again.
+    if (room(lane) == 0 || lane.held_back) lane.queue.reorder(now_ms);
     lane.queue.expire(now_ms);
   }
   release_last();

@@ -11,7 +11,7 @@
 // - Short and long commands have a queue and a window each. So a flood of large values delays small writes only by what
 //   is under way. Commands that overtake each other are concurrent: neither has been answered. A command that its
 //   client has given up never leaves, so it can't follow that client's next one.
-// - While a window is full, callers take turns (ProposalQueue::reorder).
+// - While commands have to wait, callers take turns (ProposalQueue::reorder).
 //
 // Owned by the engine's thread.
 #pragma once
