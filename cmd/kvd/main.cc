@@ -31,6 +31,7 @@
 #include "gateway.h"
 #include "grpc_proxy.h"
 #include "kvd/settings/config.h"
+#include "server/cluster/first_members.h"
 #include "server/data/data_directory.h"
 #include "server/data/etcd_data.h"
 #include "service_manager.h"
@@ -150,9 +151,9 @@ bool has_member_data(const std::string& data_dir) {
   return kv::server::has_log(data_dir) || kv::server::is_etcd_data(data_dir);
 }
 
-// A log alone may be left from a start that was refused.
+// It reads the log, which takes time.
 bool knows_its_cluster(const std::string& data_dir) {
-  return (kv::server::has_log(data_dir) && kv::server::has_state(data_dir)) || kv::server::is_etcd_data(data_dir);
+  return kv::server::has_proven_identity(data_dir) || kv::server::is_etcd_data(data_dir);
 }
 
 // As in etcd, the data directory counts more than the flag.
@@ -196,6 +197,9 @@ kv::Status find_by_v2_discovery(kvd::Config& config, const sigset_t& stops) {
 kv::Status find_first_members(kvd::Config& config, const sigset_t& stops) {
   const std::string& data_dir = config.member.data_dir;
   const bool has_service = !config.discovery_service.endpoints.empty();
+  if (!has_service && config.v2_discovery.empty() && config.discovery_srv.empty() &&
+      config.v2_proxy.mode == ProxyMode::kOff)
+    return {};
   if (knows_its_cluster(data_dir)) {
     for (const auto& [flag, given] : {std::pair("--discovery", !config.v2_discovery.empty()),
                                       std::pair("--proxy", config.v2_proxy.mode != ProxyMode::kOff),

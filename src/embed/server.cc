@@ -83,7 +83,6 @@ server::MemberOptions member_options(const ServerOptions& from) {
   to.listen_peer_urls = to.initial_advertise_peer_urls = {from.peer_url};
   to.advertise_client_urls = {from.client_url};
   to.initial_cluster = from.initial_cluster;
-  if (to.initial_cluster.empty()) to.initial_cluster = {{from.name, {from.peer_url}}};
   to.must_exist = from.join_existing;
   to.heartbeat_interval_ms = from.heartbeat_interval.count();
   to.election_timeout_ms = from.election_timeout.count();

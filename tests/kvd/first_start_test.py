@@ -83,6 +83,15 @@ class FirstStart(unittest.TestCase):
         first = self.refusal(a.start())
         self.assertEqual(self.refusal(a.start()), first)
 
+    def test_discovery_is_repeated_until_a_member_has_taken_part_and_never_afterwards(self):
+        a, b = self.member("a"), self.member("b")
+        self.stop_while_it_waits(self.start(a, listed(a, self.member("typo"))))
+        discovery = self.registry(2)
+        self.expect_one_cluster(self.start(a, *discovery), self.start(b, *discovery))
+        a.end()
+        shutil.rmtree(self.path("a/state"))  # the log has everything
+        self.assertEqual(self.serving(self.start(a, "--discovery-endpoints=127.0.0.1:1", "--discovery-token=t")).get("k"), "v")
+
     def test_discovery_is_used_after_a_start_that_was_refused(self):
         a, b = self.member("a"), self.member("b")
         self.assertIn("does not contain this member", self.refusal(self.start(a, listed(b))))
@@ -116,6 +125,13 @@ class FirstStart(unittest.TestCase):
         open(self.path("a/member/snap/db"), "x").close()
         self.assertIn("To convert etcd's data, move", self.refusal(self.start(a)))
 
+    def test_nor_does_one_that_has_waited_for_the_others(self):
+        a = self.member("a")
+        self.stop_while_it_waits(self.start(a, listed(a, self.member("b"))))
+        os.makedirs(self.path("a/member/snap"))
+        open(self.path("a/member/snap/db"), "x").close()
+        self.assertIn("To convert etcd's data, move", self.refusal(a.start()))
+
     def test_a_name_and_its_address_are_the_same_peer_url(self):
         a, b = self.member("a"), self.member("b")
         self.serving(self.start(a, listed(a, host="localhost")))
@@ -135,6 +151,12 @@ class FirstStart(unittest.TestCase):
             subprocess.run([KVCTL, "snapshot", "restore", self.path("backup")], check=True, capture_output=True,
                            env={variable: self.path("settings.yml"), "KVD_DEFAULT_DATA_DIR": member.data_dir})
         self.expect_one_cluster(self.start(a), self.start(b))
+
+    def test_a_restore_refuses_the_discovery_in_etcds_file(self):
+        with open(self.path("settings.yml"), "w", encoding="utf-8") as file:
+            file.write("discovery-config: {token: t, client: {endpoints: ['127.0.0.1:1']}}\n")
+        done = subprocess.run([KVCTL, "snapshot", "restore", "backup", "--config-file", self.path("settings.yml")], capture_output=True, text=True)
+        self.assertIn("give --initial-cluster", done.stderr)
 
 
 if __name__ == "__main__":

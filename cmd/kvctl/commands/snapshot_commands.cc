@@ -267,6 +267,17 @@ bool take_from_file(const YAML::Node& file, const std::string& flag, std::string
   return !text.empty();
 }
 
+// etcd's file may have the endpoints of a discovery service in maps within maps.
+bool names_endpoints(const YAML::Node& map, int depth = 0) {
+  constexpr int kMaxDepth = 4;  // an alias can make a circle
+  return map.IsMap() && depth < kMaxDepth && std::any_of(map.begin(), map.end(), [depth](const auto& setting) {
+           const YAML::Node& value = setting.second;
+           if (depth == 0 && !setting.first.Scalar().starts_with("discovery-")) return false;
+           return setting.first.Scalar() == "endpoints" ? value.size() > 0 || !value.Scalar().empty()
+                                                        : names_endpoints(value, depth + 1);
+         });
+}
+
 // The order is kvd's: flags, KVD_*, the file or else ETCD_*, KVD_DEFAULT_*.
 Result<RestoreFlags> completed(RestoreFlags flags, const Flags& given, bool* named) {
   for (const char* const prefix : {"KVD_", "ETCD_"})
@@ -297,6 +308,8 @@ Result<RestoreFlags> completed(RestoreFlags flags, const Flags& given, bool* nam
         return invalid_argument(std::string("the settings have ") + discovery +
                                 ", which a restore can't use: give --initial-cluster");
     }
+    if (flags.initial_cluster.empty() && names_endpoints(file))
+      return invalid_argument("the settings have discovery-config, which a restore can't use: give --initial-cluster");
     take("initial-cluster-token", &flags.initial_cluster_token);
     if (!take("initial-advertise-peer-urls", &flags.initial_advertise_peer_urls))
       take_from_file(file, "listen-peer-urls", &flags.initial_advertise_peer_urls);

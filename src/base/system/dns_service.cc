@@ -48,7 +48,20 @@ bool is_same_host(const std::string& one, const std::string& other) {
 bool is_same_url(const std::string& one, const std::string& other) {
   if (one == other) return true;
   const auto a = parse_url(one), b = parse_url(other);
-  return a.ok() && b.ok() && a->scheme == b->scheme && a->port == b->port && is_same_host(a->host, b->host);
+  if (!a.ok() || !b.ok() || a->scheme != b->scheme || a->port != b->port) return false;
+  if (a->host == b->host) return true;
+  std::set<std::string> first = addresses_of_host(a->host);
+  if (first.empty()) return false;
+  std::set<std::string> second = addresses_of_host(b->host);
+  // A family of addresses counts only if both have it.
+  const auto is_v6 = [](const std::string& address) { return address.find(':') != address.npos; };
+  for (const bool v6 : {false, true}) {
+    const auto is_of_family = [&](const std::string& address) { return is_v6(address) == v6; };
+    if (std::ranges::any_of(first, is_of_family) && std::ranges::any_of(second, is_of_family)) continue;
+    std::erase_if(first, is_of_family);
+    std::erase_if(second, is_of_family);
+  }
+  return !first.empty() && first == second;
 }
 
 Result<std::vector<SrvRecord>> srv_records(std::span<const unsigned char> answer) {

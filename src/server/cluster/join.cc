@@ -56,6 +56,11 @@ class Spellings {
     }
   }
 
+  // A name that was unknown may exist by now.
+  void forget_mismatches() {
+    std::erase_if(looked_up_, [](const auto& pair) { return !pair.second; });
+  }
+
   const std::string& of(const std::string& url) const { return of_cluster_.at(url); }
   MemberOptions of(MemberOptions options) const {
     for (auto& [name, urls] : options.initial_cluster)
@@ -190,6 +195,7 @@ Result<kvdpb::Bootstrap> join_cluster(const MemberOptions& options, const std::s
   const auto until = std::chrono::steady_clock::now() + std::chrono::milliseconds(patience_ms);
   for (bool is_first_round = true;; is_first_round = false) {
     silent.clear();
+    spellings.forget_mismatches();
     for (const std::string& url : peers) {
       auto cluster = fetch_members(url, tls, std::max<int64_t>(2000, answer_time_ms(options.election_timeout_ms)));
       if (!cluster.ok()) {

@@ -326,12 +326,12 @@ Status note_comparison(const std::string& data_dir) { return remove_durably(data
 Status resume_after_takeover(const std::string& data_dir) {
   const std::string database = data_dir + "/member/snap/db", file = data_dir + "/log" + kEtcdMarkFile;
   if (!is_there(database)) return {};
-  if (!is_there(file) && has_log(data_dir) && !has_state(data_dir)) {
+  if (!is_there(file) && has_log(data_dir) && !has_proven_identity(data_dir)) {
     return {Code::kInvalidArgument,
             data_dir +
-                " has etcd's data, and a log of kvd without a state, as a refused start leaves it. To convert etcd's "
-                "data, move "
-                "log out of that directory, and out of --wal-dir. To go on without etcd's data, move member out of it"};
+                " has etcd's data, and what a start of kvd has left that never took part. To convert etcd's data, move "
+                "log and state out of that directory, and log out of --wal-dir. To go on without etcd's data, move "
+                "member out of it"};
   }
   if (!is_there(file)) {
     log_warning(
