@@ -31,7 +31,6 @@
 #include "gateway.h"
 #include "grpc_proxy.h"
 #include "kvd/settings/config.h"
-#include "server/cluster/first_members.h"
 #include "server/data/data_directory.h"
 #include "server/data/etcd_data.h"
 #include "service_manager.h"

@@ -7,7 +7,6 @@
 #include "base/system/files.h"
 #include "server/cluster/first_members.h"
 #include "server/cluster/join.h"
-#include "server/data/data_directory.h"
 #include "server/members/membership.h"
 #include "server/snapshots/snapshot_files.h"
 

@@ -5,7 +5,6 @@
 #include "base/system/dns_service.h"
 #include "base/utf8.h"
 #include "raft/core/quorum.h"
-#include "server/data/data_directory.h"
 #include "server/members/identity.h"
 #include "server/members/membership.h"
 
@@ -64,20 +63,6 @@ Result<kvdpb::Bootstrap> first_members(const MemberOptions& options) {
 
 Status write_identity(raft::LogStore& log, const kvdpb::Bootstrap& bootstrap) {
   return log.put_meta(kBootstrapName, bootstrap.SerializeAsString());
-}
-
-bool has_proven_identity(const std::string& data_dir) {
-  if (!has_log(data_dir)) return false;
-  raft::LogStore::Options options;
-  options.path = data_dir + "/log";
-  options.read_only = true;
-  const auto log = raft::LogStore::open(options);
-  if (!log.ok()) return has_state(data_dir);
-  const auto record = (*log)->get_meta(kBootstrapName);
-  kvdpb::Bootstrap bootstrap;
-  // With a state, the start explains what is wrong.
-  if (!record.ok() || !*record || !bootstrap.ParseFromString(**record)) return has_state(data_dir);
-  return !bootstrap.unproven();
 }
 
 Status mark_restored(raft::LogStore& log) { return log.put_meta(kRestoredName, to_string(log.last_index())); }

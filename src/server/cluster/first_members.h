@@ -26,10 +26,6 @@ Result<kvdpb::Bootstrap> first_members(const MemberOptions& options);
 // Writes this member's identity into its log. Synced.
 Status write_identity(raft::LogStore& log, const kvdpb::Bootstrap& bootstrap);
 
-// Whether the log in `data_dir` has an identity for good. A start that was refused, or ended before its member was
-// allowed to vote, leaves none. If the log can't be read, a state beside it counts as a yes. Changes nothing.
-bool has_proven_identity(const std::string& data_dir);
-
 // The mark says that a restore has made this log. Both calls sync it.
 Status mark_restored(raft::LogStore& log);
 Status clear_restored(raft::LogStore& log);

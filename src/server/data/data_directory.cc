@@ -17,6 +17,7 @@
 #include "base/log.h"
 #include "base/system/access.h"
 #include "base/system/files.h"
+#include "server/cluster/first_members.h"
 #include "server/data/etcd_data.h"
 #include "server/data/known_commit.h"
 #include "server/snapshots/snapshot_files.h"
@@ -227,7 +228,19 @@ bool has_log(const std::string& data_dir) {
   return exists(data_dir + "/log/kvd.lock") || exists(data_dir + "/log/SYNCED") || exists(data_dir + "/log/CURRENT");
 }
 
-bool has_state(const std::string& data_dir) { return exists(current_state(data_dir) + "/CURRENT"); }
+bool has_proven_identity(const std::string& data_dir) {
+  if (!has_log(data_dir)) return false;
+  raft::LogStore::Options options;
+  options.path = data_dir + "/log";
+  options.read_only = true;
+  const auto log = raft::LogStore::open(options);
+  if (!log.ok()) return has_state(data_dir);
+  const auto record = (*log)->get_meta(kBootstrapName);
+  kvdpb::Bootstrap bootstrap;
+  // With a state, the start explains what is wrong.
+  if (!record.ok() || !*record || !bootstrap.ParseFromString(**record)) return has_state(data_dir);
+  return !bootstrap.unproven();
+}
 
 bool is_of_volume(std::string_view name) {
   constexpr std::array<std::string_view, 7> kNames = {

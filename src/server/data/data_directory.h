@@ -55,8 +55,9 @@ void claim_log(const std::string& data_dir);
 
 // Whether a member has started in `data_dir`. That start may have been refused before it knew its cluster.
 bool has_log(const std::string& data_dir);
-// A state is made only after the log has recorded the member's identity. True also if that can't be checked.
-bool has_state(const std::string& data_dir);
+// Whether the log in `data_dir` has an identity for good. A start that was refused, or ended before its member was
+// allowed to vote, leaves none. If the log can't be read, a state beside it counts as a yes. Changes nothing.
+bool has_proven_identity(const std::string& data_dir);
 
 // Removes what an ended member has left and does not need to start: copies for backups and for other members, and a
 // snapshot that it was fetching. Returns whether it found any. Does nothing while another process uses the directory.

@@ -161,6 +161,11 @@ std::string current_state(const std::string& data_dir) {
   return received.empty() ? paths.state() : paths.state(received.back());
 }
 
+bool has_state(const std::string& data_dir) {
+  std::error_code error;
+  return std::filesystem::exists(current_state(data_dir) + "/CURRENT", error) || error;
+}
+
 Status recover_snapshots(const SnapshotPaths& paths, raft::LogStore& log, const SnapshotStepHook& hook) {
   std::vector<raft::Index> received = received_states(paths.data_dir());
   if (!received.empty()) {

@@ -83,6 +83,8 @@ Result<std::string> place_received_state(const SnapshotPaths& paths, raft::Index
 // The state of a member that is not running, for tools that only read it: the received state that the next start would
 // put in place, or else the usual one.
 std::string current_state(const std::string& data_dir);
+// Whether there is a state at that path. True also if that can't be checked.
+bool has_state(const std::string& data_dir);
 
 // Call before the state is opened. Finishes an installation that a crash has interrupted (steps 3 and 5), and removes
 // leftovers. What is being fetched stays. DataLoss when log and state can't be made to match.
