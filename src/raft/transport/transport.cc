@@ -188,7 +188,6 @@ class AsioTransport final : public Transport, public Inbound::Host {
     asio::post(io_, [this, leader, term] {
       if (stopped_) return;
       leader_ = leader;
-      believe_claim_of(leader);
       const bool was_settled = std::exchange(context_.is_settled, true);
       if (leader == options_.id && context_.incarnations.add_terms({{term, draw()}})) return incarnations_changed();
       compare_all_incarnations();
@@ -201,8 +200,6 @@ class AsioTransport final : public Transport, public Inbound::Host {
     {
       const std::lock_guard lock(mutex_);
       for (Message& message : messages) {
-        if (const auto* const vote = std::get_if<VoteReply>(&message.body); vote != nullptr && vote->granted)
-          asio::post(io_, [this, candidate = message.to] { believe_claim_of(candidate); });
         if (const auto found = links_.find(message.to); found != links_.end()) {
           if (found->second->push(std::move(message))) to_write.push_back(found->second);
         }
@@ -261,14 +258,6 @@ class AsioTransport final : public Transport, public Inbound::Host {
     const std::lock_guard lock(mutex_);
     for (const auto& [id, link] : links_) all.push_back(link);
     return all;
-  }
-
-  // A member that was down may not know where its leader, or a candidate with a longer log, has moved to. It can learn
-  // that only if its answers arrive. No other peer is believed: it may be an old copy of one that has moved.
-  void believe_claim_of(NodeId id) {
-    if (stopped_) return;
-    for (const auto& link : all_links())
-      if (link->id() == id) link->believe_claim();
   }
 
   void flush_links() {
@@ -385,7 +374,6 @@ class AsioTransport final : public Transport, public Inbound::Host {
     if (!is_learned(hello.sender)) set_origin(hello.sender, connection.origin());
     const auto link = find_or_make(hello.sender);
     link->has_other_history = false;
-    link->set_claimed(places_in(hello, connection.origin()));
     link->dial_now();
     return Welcome::kAccepted;
   }
@@ -430,27 +418,20 @@ class AsioTransport final : public Transport, public Inbound::Host {
     return links_.contains(id);
   }
 
-  // Those that may be dialled. `urls` gets their texts.
-  static std::vector<HostPort> places_in(const Hello& hello, const Origin& origin,
-                                         std::vector<std::string>* urls = nullptr) {
-    std::vector<HostPort> places;
-    for (const std::string& url : split_urls(hello.urls)) {
-      const auto place = parse_peer_url(url);
-      // A host in the network must not make this member write to a socket of this machine.
-      if (!place.ok() || (!place->socket_file.empty() && !origin.is_unix())) continue;
-      places.push_back(*place);
-      if (urls != nullptr) urls->push_back(url);
-    }
-    return places;
-  }
-
   // A member that this one does not know yet: accepted, and answered at the URLs in its hello.
   bool learn(const Hello& hello, const Origin& origin) {
     size_t learned = 0;
     for (const auto& link : all_links()) learned += link->learned ? 1 : 0;
     if (learned >= kMaxLearned) return false;
+    std::vector<HostPort> addresses;
     std::vector<std::string> urls;
-    std::vector<HostPort> addresses = places_in(hello, origin, &urls);
+    for (const std::string& url : split_urls(hello.urls)) {
+      const auto place = parse_peer_url(url);
+      // A host in the network must not make this member write to a socket of this machine.
+      if (!place.ok() || (!place->socket_file.empty() && !origin.is_unix())) continue;
+      addresses.push_back(*place);
+      urls.push_back(url);
+    }
     if (const auto suppressed = learned_log_.next())
       log_info("a member that is not in the member list yet has connected",
                {{"peer", hex_id(hello.sender.value())}, {"urls", join_urls(urls)}, {"suppressed", *suppressed}});

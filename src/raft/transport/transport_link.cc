@@ -151,25 +151,10 @@ PeerStats PeerLink::stats() const {
 }
 
 void PeerLink::set_addresses(std::vector<HostPort> addresses) {
-  if (addresses != addresses_) believed_.clear();
   addresses_ = std::move(addresses);
   if (timeouts_.size() > addresses_.size()) timeouts_.clear();  // some are of URLs that are gone
   next_address_ = 0;
   if (state_ == State::kIdle && !addresses_.empty()) dial();
-}
-
-void PeerLink::believe_claim() {
-  if (claimed_.empty() || std::ranges::count(addresses_, claimed_.front()) > 0 || believed_ == claimed_) return;
-  believed_ = claimed_;
-  if (state_ == State::kConnected) return;
-  if (may_log())
-    log_info("a peer has a URL that is not in the member list yet: dialling that too",
-             {{"name", name},
-              {"peer", hex_id(id_.value())},
-              {"host", claimed_.front().host},
-              {"port", claimed_.front().port}});
-  next_address_ = addresses_.size();
-  dial_now();
 }
 
 // ---- dialling ----------------------------------------------------------------------------------------------
@@ -187,8 +172,7 @@ void PeerLink::dial() {
   }
   state_ = State::kConnecting;
   const uint64_t generation = generation_;
-  const size_t next = next_address_++ % (addresses_.size() + believed_.size());
-  const HostPort place = next < addresses_.size() ? addresses_[next] : believed_[next - addresses_.size()];
+  const HostPort place = addresses_[next_address_++ % addresses_.size()];
   address_ = place.socket_file.empty() ? Url{"", place.host, place.port}.authority() : place.socket_file;
   if (learned && context_.lookup.under_way() >= kMaxLookups) return fail("too many name lookups are under way");
   // The resolver has its own timeouts. It takes five seconds for each name server that is down.

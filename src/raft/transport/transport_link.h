@@ -69,11 +69,6 @@ class PeerLink : public std::enable_shared_from_this<PeerLink> {
   // The transport's thread only.
   void set_addresses(std::vector<HostPort> addresses);  // dials if it has not yet; otherwise the next dial uses them
   const std::vector<HostPort>& addresses() const { return addresses_; }
-  // Where the peer says it is, in its last hello. The first place is from its own member list.
-  void set_claimed(std::vector<HostPort> claimed) { claimed_ = std::move(claimed); }
-  // The peer's log is ahead of ours, so its member list may have moved it. If that list differs from ours, the claimed
-  // places are dialled too, until addresses() change.
-  void believe_claim();
   void dial_now();  // the peer is back: don't wait for the next attempt
   void flush();
   void tell_incarnations();  // those of the context, again
@@ -116,8 +111,6 @@ class PeerLink : public std::enable_shared_from_this<PeerLink> {
   // Owned by the transport's thread.
   State state_ = State::kIdle;
   std::vector<HostPort> addresses_;
-  std::vector<HostPort> claimed_;
-  std::vector<HostPort> believed_;  // dialled in turn with addresses_
   size_t next_address_ = 0;
   std::string address_;      // dialled last, for the log
   uint64_t generation_ = 0;  // of the dialling attempt; handlers of an older one do nothing

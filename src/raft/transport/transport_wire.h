@@ -110,8 +110,6 @@ struct HostPort {
   uint16_t port = 0;
   bool secure = false;        // https, unixs
   std::string socket_file{};  // of a Unix socket; its host is "localhost"
-
-  bool operator==(const HostPort&) const = default;
 };
 // "http://host:port", "https://host:port", "http://[::1]:2380", with or without a slash at the end; or "unix://path",
 // "unixs://path". InvalidArgument says what is wrong.
