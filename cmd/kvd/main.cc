@@ -150,15 +150,19 @@ bool has_member_data(const std::string& data_dir) {
   return kv::server::has_log(data_dir) || kv::server::is_etcd_data(data_dir);
 }
 
-// It reads the log, which takes time.
-bool knows_its_cluster(const std::string& data_dir) {
-  return kv::server::has_proven_identity(data_dir) || kv::server::is_etcd_data(data_dir);
+// A member that was refused may have been added again, and must then find the cluster anew.
+bool knows_its_cluster(const kv::server::MemberOptions& member) {
+  using kv::server::RecordedIdentity;
+  const RecordedIdentity recorded = kv::server::recorded_identity(member.data_dir);
+  return recorded == RecordedIdentity::kProven || (recorded == RecordedIdentity::kUnproven && !member.must_exist) ||
+         kv::server::is_etcd_data(member.data_dir);
 }
 
 // As in etcd, the data directory counts more than the flag.
 bool is_proxy(const kvd::Config& config) {
   const std::string& data_dir = config.member.data_dir;
-  return (config.v2_proxy.mode != ProxyMode::kOff || kvd::is_proxy_directory(data_dir)) && !knows_its_cluster(data_dir);
+  return (config.v2_proxy.mode != ProxyMode::kOff || kvd::is_proxy_directory(data_dir)) &&
+         !knows_its_cluster(config.member);
 }
 
 int run_as_proxy(const kvd::Config& config, const sigset_t& signals) {
@@ -194,12 +198,11 @@ kv::Status find_by_v2_discovery(kvd::Config& config, const sigset_t& stops) {
 // These flags mean nothing to a member that has data, as in etcd. A new member must not ignore them: it would start a
 // cluster of its own, and take the writes of clients.
 kv::Status find_first_members(kvd::Config& config, const sigset_t& stops) {
-  const std::string& data_dir = config.member.data_dir;
   const bool has_service = !config.discovery_service.endpoints.empty();
   if (!has_service && config.v2_discovery.empty() && config.discovery_srv.empty() &&
       config.v2_proxy.mode == ProxyMode::kOff)
     return {};
-  if (knows_its_cluster(data_dir)) {
+  if (knows_its_cluster(config.member)) {
     for (const auto& [flag, given] : {std::pair("--discovery", !config.v2_discovery.empty()),
                                       std::pair("--proxy", config.v2_proxy.mode != ProxyMode::kOff),
                                       std::pair("--discovery-endpoints", has_service)}) {

@@ -3,6 +3,7 @@
 
 usage: first_start_test.py KVD KVCTL
 """
+import contextlib
 import os
 import shutil
 import signal
@@ -11,7 +12,7 @@ import sys
 import tempfile
 import unittest
 
-from kvd_process import Member, free_port, until
+from kvd_process import Member, Refused, free_port, until
 
 KVD, KVCTL = (os.path.abspath(sys.argv.pop(1)) for _ in range(2))
 
@@ -83,14 +84,29 @@ class FirstStart(unittest.TestCase):
         first = self.refusal(a.start())
         self.assertEqual(self.refusal(a.start()), first)
 
-    def test_discovery_is_repeated_until_a_member_has_taken_part_and_never_afterwards(self):
+    def test_it_joins_by_discovery_once_it_has_been_added_again(self):
+        discovery = self.registry(3)
+        a, b, c = (self.start(self.member(name), *discovery) for name in "abc")
+        self.expect_one_cluster(a, b)
+        old_id = self.serving(c).call("/v3/maintenance/status", {})["header"]["member_id"]
+        c.end()
+        shutil.rmtree(c.data_dir)
+        self.refusal(c.start())
+        for change, request in ("remove", {"ID": old_id}), ("add", {"peerURLs": [url(c)]}):
+            def is_accepted():
+                with contextlib.suppress(Refused):  # until the members have been connected for a while
+                    return a.call("/v3/cluster/member/" + change, request, timeout=60)
+            until(is_accepted, 60, change)
+        self.assertEqual(self.serving(self.start(c, *discovery, "--initial-cluster-state=existing")).get("k"), "v")
+
+    def test_a_member_that_knows_the_first_members_needs_no_discovery(self):
         a, b = self.member("a"), self.member("b")
-        self.stop_while_it_waits(self.start(a, listed(a, self.member("typo"))))
-        discovery = self.registry(2)
-        self.expect_one_cluster(self.start(a, *discovery), self.start(b, *discovery))
+        gone = "--discovery-endpoints=127.0.0.1:1", "--discovery-token=t"
+        self.stop_while_it_waits(self.start(a, listed(a, b)))
+        self.expect_one_cluster(self.start(a, *gone), self.start(b, listed(a, b)))
         a.end()
         shutil.rmtree(self.path("a/state"))  # the log has everything
-        self.assertEqual(self.serving(self.start(a, "--discovery-endpoints=127.0.0.1:1", "--discovery-token=t")).get("k"), "v")
+        self.assertEqual(self.serving(a.start()).get("k"), "v")
 
     def test_discovery_is_used_after_a_start_that_was_refused(self):
         a, b = self.member("a"), self.member("b")

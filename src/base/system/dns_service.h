@@ -34,7 +34,7 @@ std::vector<SrvRecord> look_up_srv(const std::string& name);
 
 // Whether two hosts, each a name or an address, are equal or have an address in common. Blocks if their texts differ.
 bool is_same_host(const std::string& one, const std::string& other);
-// Whether two URLs have the same scheme, port and addresses, as etcd compares peer URLs. One address in common is not
+// Whether two URLs have the same scheme, port and addresses. etcd resolves peer URLs too. One address in common is not
 // enough: a name with several may stand for several members. Blocks if their hosts differ.
 bool is_same_url(const std::string& one, const std::string& other);
 

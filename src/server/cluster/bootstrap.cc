@@ -56,8 +56,8 @@ Result<kvdpb::Bootstrap> identify(raft::LogStore& log, const MemberOptions& opti
     if (!bootstrap.unproven()) return bootstrap;
     // An earlier start never learned whether it may take part. It made no promises, so the flags decide again.
     KV_RETURN_IF_ERROR(remove_unused_state(options.data_dir));
-    // But only if they name members. Scripts leave the flag out once there is a directory, and this member must not
-    // become a cluster of its own then.
+    // But only if they name members. Discovery is not repeated, and scripts leave the flag out once there is a
+    // directory. This member must not become a cluster of its own then.
     if (options.initial_cluster.empty() && !options.force_new_cluster && !log.last_index()) return bootstrap;
   }
   if (log.last_index()) {

@@ -228,18 +228,19 @@ bool has_log(const std::string& data_dir) {
   return exists(data_dir + "/log/kvd.lock") || exists(data_dir + "/log/SYNCED") || exists(data_dir + "/log/CURRENT");
 }
 
-bool has_proven_identity(const std::string& data_dir) {
-  if (!has_log(data_dir)) return false;
+RecordedIdentity recorded_identity(const std::string& data_dir) {
+  if (!has_log(data_dir)) return RecordedIdentity::kNone;
+  // With a state, the start explains what is wrong.
+  const RecordedIdentity unreadable = has_state(data_dir) ? RecordedIdentity::kProven : RecordedIdentity::kNone;
   raft::LogStore::Options options;
   options.path = data_dir + "/log";
   options.read_only = true;
   const auto log = raft::LogStore::open(options);
-  if (!log.ok()) return has_state(data_dir);
+  if (!log.ok()) return unreadable;
   const auto record = (*log)->get_meta(kBootstrapName);
   kvdpb::Bootstrap bootstrap;
-  // With a state, the start explains what is wrong.
-  if (!record.ok() || !*record || !bootstrap.ParseFromString(**record)) return has_state(data_dir);
-  return !bootstrap.unproven();
+  if (!record.ok() || !*record || !bootstrap.ParseFromString(**record)) return unreadable;
+  return bootstrap.unproven() ? RecordedIdentity::kUnproven : RecordedIdentity::kProven;
 }
 
 bool is_of_volume(std::string_view name) {

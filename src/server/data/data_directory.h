@@ -2,6 +2,7 @@
 // empty cluster. It must not do that where another program keeps its data, or clients that use it lose theirs.
 #pragma once
 
+#include <cstdint>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -55,9 +56,11 @@ void claim_log(const std::string& data_dir);
 
 // Whether a member has started in `data_dir`. That start may have been refused before it knew its cluster.
 bool has_log(const std::string& data_dir);
-// Whether the log in `data_dir` has an identity for good. A start that was refused, or ended before its member was
-// allowed to vote, leaves none. If the log can't be read, a state beside it counts as a yes. Changes nothing.
-bool has_proven_identity(const std::string& data_dir);
+// What the log in `data_dir` says about its member. kNone: no start has got that far. kUnproven: it has its first
+// members, but was not allowed to vote yet. A log that can't be read counts as kProven if there is a state beside it.
+// Changes nothing, and takes about as long as opening the log.
+enum class RecordedIdentity : uint8_t { kNone, kUnproven, kProven };
+RecordedIdentity recorded_identity(const std::string& data_dir);
 
 // Removes what an ended member has left and does not need to start: copies for backups and for other members, and a
 // snapshot that it was fetching. Returns whether it found any. Does nothing while another process uses the directory.

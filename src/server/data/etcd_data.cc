@@ -326,7 +326,7 @@ Status note_comparison(const std::string& data_dir) { return remove_durably(data
 Status resume_after_takeover(const std::string& data_dir) {
   const std::string database = data_dir + "/member/snap/db", file = data_dir + "/log" + kEtcdMarkFile;
   if (!is_there(database)) return {};
-  if (!is_there(file) && has_log(data_dir) && !has_proven_identity(data_dir)) {
+  if (!is_there(file) && has_log(data_dir) && recorded_identity(data_dir) != RecordedIdentity::kProven) {
     return {Code::kInvalidArgument,
             data_dir +
                 " has etcd's data, and what a start of kvd has left that never took part. To convert etcd's data, move "
