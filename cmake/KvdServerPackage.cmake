@@ -5,7 +5,7 @@
 add_library(kv_server_archive STATIC
   # The client's archive already has these two sources of src/base.
   "$<FILTER:$<TARGET_OBJECTS:kv_base>,EXCLUDE,/(status|thread)[.]cc[.]o$>")
-foreach(room kv_proto kv_archive kv_accept kv_call_turns kv_tls kv_raft_core kv_raft_codec kv_raft_log kv_raft_transport kv_backup_file kv_store kv_server_core
+foreach(room kv_proto kv_archive kv_dns kv_accept kv_call_turns kv_tls kv_raft_core kv_raft_codec kv_raft_log kv_raft_transport kv_backup_file kv_store kv_server_core
     kv_server_offline kv_server kv_call_table kv_door_proto kv_api_net kv_api_json kv_api_rest kv_api_dns kv_api_services kv_api_ui kv_embed)
   target_sources(kv_server_archive PRIVATE $<TARGET_OBJECTS:${room}>)
 endforeach()
@@ -16,7 +16,7 @@ target_compile_features(kv_server_archive INTERFACE cxx_std_20)
 target_link_libraries(kv_server_archive INTERFACE
   kv_client_archive RocksDB::rocksdb-shared PkgConfig::nghttp2 spdlog::spdlog OpenSSL::SSL
   OpenSSL::Crypto ZLIB::ZLIB absl::flat_hash_map absl::flat_hash_set absl::btree absl::hash absl::strings
-  absl::any_invocable absl::function_ref crypt)
+  absl::any_invocable absl::function_ref crypt resolv)
 
 set(embed_install COMPONENT embed EXCLUDE_FROM_ALL)
 install(TARGETS kv_server_archive EXPORT kvServerTargets

@@ -18,9 +18,9 @@ namespace {
 
 using namespace etcdserverpb;
 
-class Caller {
+class AuthCaller {
  public:
-  explicit Caller(Member& member) : member_(member) {}
+  explicit AuthCaller(Member& member) : member_(member) {}
 
   template <typename Request, typename Response>
   Response must(void (Member::*method)(CallPtr, std::unique_ptr<Request>, Done<Response>), const Request& request) {
@@ -135,7 +135,7 @@ INSTANTIATE_TEST_SUITE_P(Pipeline, LoneAuthLate, testing::Values(1, 3));
 TEST_P(LoneAuthLate, A_watch_from_before_is_its_certificates_and_ends_with_its_right) {
   options_.bcrypt_cost = 4;
   const auto member = start_and_wait();
-  Caller caller(*member);
+  AuthCaller caller(*member);
   {
     const auto alice = std::make_shared<InlineCall>();
     alice->certificate_user = "alice";
@@ -169,7 +169,7 @@ class LoneAuth : public LoneMember {
   LoneAuth() {
     options_.bcrypt_cost = 4;
     member_ = start_and_wait();
-    caller_ = std::make_unique<Caller>(*member_);
+    caller_ = std::make_unique<AuthCaller>(*member_);
     caller_->enable();
     alice_ = caller_->log_in("alice").response.token();
     EXPECT_FALSE(alice_.empty());
@@ -177,7 +177,7 @@ class LoneAuth : public LoneMember {
   ~LoneAuth() override { member_->stop(0); }
 
   std::unique_ptr<Member> member_;
-  std::unique_ptr<Caller> caller_;
+  std::unique_ptr<AuthCaller> caller_;
   std::string alice_;
 };
 INSTANTIATE_TEST_SUITE_P(Pipeline, LoneAuth, testing::Values(1, 3));
@@ -439,7 +439,7 @@ TEST_P(LoneAuth, Users_are_there_after_a_restart_and_tokens_are_not) {
   member_.reset();
   member_ = start_and_wait();
   EXPECT_EQ(put_with(*member_, alice_, "a").status.text(), "etcdserver: invalid auth token");
-  Caller again(*member_);
+  AuthCaller again(*member_);
   const std::string fresh = again.log_in("alice").response.token();
   EXPECT_TRUE(put_with(*member_, fresh, "a").status.ok());
   EXPECT_EQ(put_with(*member_, fresh, "b").status.text(), "etcdserver: permission denied");
@@ -461,13 +461,13 @@ class ThreeAuth : public ThreeMembers {
 };
 
 TEST_F(ThreeAuth, A_token_of_one_member_is_known_to_the_others_at_once) {
-  Caller(*members_[0]).enable();
+  AuthCaller(*members_[0]).enable();
   for (int round = 0; round < 10; ++round) {
     const size_t at = static_cast<size_t>(round) % 3;
     // A member may not have the latest permissions yet. Then it answers that there is no such user, and never
     // allows everything.
     ASSERT_TRUE(eventually([&] { return members_[at]->gate().closed(); }));
-    const auto logged_in = Caller(*members_[at]).log_in("alice");
+    const auto logged_in = AuthCaller(*members_[at]).log_in("alice");
     ASSERT_TRUE(logged_in.status.ok()) << logged_in.status.to_string();
     for (const auto& member : members_) {
       ASSERT_TRUE(eventually([&] { return member->gate().closed(); }));
@@ -479,31 +479,31 @@ TEST_F(ThreeAuth, A_token_of_one_member_is_known_to_the_others_at_once) {
 
 // The leader answers before its followers have applied the change.
 TEST_F(ThreeAuth, A_follower_denies_no_write_by_stale_rights) {
-  Caller(*members_[0]).enable();
-  const std::string alice = Caller(*members_[0]).log_in("alice").response.token();
+  AuthCaller(*members_[0]).enable();
+  const std::string alice = AuthCaller(*members_[0]).log_in("alice").response.token();
   const size_t leader = leader_place();
   Member& follower = *members_[(leader + 1) % 3];
   ASSERT_TRUE(eventually([&] { return put_with(follower, alice, "a").status.ok(); }));
   for (int round = 0; round < 20; ++round) {
-    Caller(*members_[leader]).revoke();
+    AuthCaller(*members_[leader]).revoke();
     EXPECT_EQ(put_with(follower, alice, "a").status, store::permission_denied_error());
-    Caller(*members_[leader]).give_role("alice", "writer");
+    AuthCaller(*members_[leader]).give_role("alice", "writer");
     EXPECT_EQ(put_with(follower, alice, "a").status, Status());
   }
 }
 
 TEST_F(ThreeAuth, All_members_decide_the_same) {
-  Caller(*members_[0]).enable();
-  const std::string alice = Caller(*members_[0]).log_in("alice").response.token();
+  AuthCaller(*members_[0]).enable();
+  const std::string alice = AuthCaller(*members_[0]).log_in("alice").response.token();
   const size_t leader = leader_place();
   const size_t follower = (leader + 1) % 3;
   for (int i = 0; i < 30; ++i) {
     (void)put_with(*members_[follower], alice, "a" + std::to_string(i));
-    if (i == 10) Caller(*members_[leader]).revoke();
-    if (i == 20) Caller(*members_[leader]).give_role("alice", "writer");
+    if (i == 10) AuthCaller(*members_[leader]).revoke();
+    if (i == 20) AuthCaller(*members_[leader]).give_role("alice", "writer");
   }
   std::vector<HashKVResponse> hashes;
-  const int64_t revision = Caller(*members_[leader])
+  const int64_t revision = AuthCaller(*members_[leader])
                                .must(&Member::range,
                                      [] {
                                        RangeRequest r;
@@ -565,7 +565,7 @@ TEST(OwnCommands, A_members_own_alarms_are_raised_with_users_on) {
   MemberOptions options = quick_options(directory.path(), "m1", "http://127.0.0.1:" + std::to_string(free_port()));
   auto member = start(options);
   ASSERT_TRUE(eventually([&] { return member->leader() != 0; }, 30));
-  Caller(*member).enable();
+  AuthCaller(*member).enable();
   member.reset();
   options.min_free_bytes = INT64_MAX / 8;  // a reserve that no disk has
   member = start(options);
