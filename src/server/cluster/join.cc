@@ -40,7 +40,7 @@ class Spellings {
       for (const std::string& url : urls) of_cluster_[url] = url;
   }
 
-  // Looks names up only for URLs that one side lacks, and for each pair once.
+  // Looks names up only for URLs that one side lacks. The answers are kept, until forget_mismatches().
   void learn(const ClusterInfo& cluster) {
     Urls known;
     for (const etcdserverpb::Member& member : cluster.members)
