@@ -378,8 +378,8 @@ void LocalMember::look_after_log_files() {
   if (stopped_) return;
   const std::string path = options_.data_dir + "/log";
   if (log_->was_replaced())
-    return failed_(
-        {Code::kFailedPrecondition, "another raft log has taken the place of " + path + " while this member ran"});
+    return failed_({Code::kFailedPrecondition, "another raft log, or another link to it, has taken the place of " +
+                                                   path + " while this member ran"});
   bool is_lost = log_->was_deleted();
   const bool misses_a_wal = log_->misses_a_wal();
   if (!misses_a_wal) had_wals_ms_ = now_ms();

@@ -221,6 +221,23 @@ class DataDirectory(unittest.TestCase):
             self.assertEqual("v", member.get("k"))
             member.end()
 
+    def test_so_it_does_for_a_copy_that_links_to_the_same_log(self):
+        data_dir, wal, copy, aside = (os.path.join(self.directory, name) for name in ("data", "wal", "copy", "aside"))
+        member = self.started_with_a_key(data_dir, f"--wal-dir={wal}")
+        member.end()
+        shutil.copytree(data_dir, copy, symlinks=True)
+        until(member.start().serves, what="the member serves again", seconds=60)
+        member.put("k", "newer", timeout=60)
+        member.process.send_signal(signal.SIGSTOP)
+        os.rename(data_dir, aside)
+        os.rename(copy, data_dir)
+        member.process.send_signal(signal.SIGCONT)
+        self.assertNotEqual(0, member.process.wait(timeout=60))
+        shutil.rmtree(data_dir)
+        os.rename(aside, data_dir)
+        until(member.start().serves, what="the member serves in its own directory", seconds=60)
+        self.assertEqual("newer", member.get("k"))
+
     def test_a_new_member_does_not_begin_beside_a_log_of_etcd(self):
         data_dir, wal = (os.path.join(self.directory, name) for name in ("data", "wal"))
         os.mkdir(data_dir)

@@ -71,11 +71,11 @@ bool is_unlinked(int descriptor) {
   return ::fstat(descriptor, &file) == 0 && file.st_nlink == 0;
 }
 
-// False if either is missing.
-bool is_other_file(int descriptor, const std::string& path) {
+// False if either is missing. `flags` are those of fstatat().
+bool is_other_file(int descriptor, const std::string& path, int flags = 0) {
   struct stat own {};
   struct stat there {};
-  return ::fstat(descriptor, &own) == 0 && ::stat(path.c_str(), &there) == 0 &&
+  return ::fstat(descriptor, &own) == 0 && ::fstatat(AT_FDCWD, path.c_str(), &there, flags) == 0 &&
          (own.st_dev != there.st_dev || own.st_ino != there.st_ino);
 }
 
@@ -105,6 +105,7 @@ struct LogStore::Rep {
     reaper.reset();
     db.reset();
     if (mark_descriptor >= 0) ::close(mark_descriptor);
+    if (link_descriptor >= 0) ::close(link_descriptor);
     if (file_lock != nullptr) files.base->UnlockFile(file_lock, rocksdb::IOOptions(), nullptr).PermitUncheckedError();
   }
 
@@ -122,6 +123,7 @@ struct LogStore::Rep {
   rocksdb::FileLock* file_lock = nullptr;
   std::unique_ptr<SyncedMark> synced;
   int mark_descriptor = -1;  // of SYNCED, if its file system has links and inode numbers
+  int link_descriptor = -1;  // of the log's path, if that is a link; likewise
   std::unique_ptr<rocksdb::DB> db;
   uint64_t loaded_bytes = 0;
 
@@ -189,6 +191,9 @@ Status LogStore::Rep::open() {
   mark_descriptor = ::open((path + "/SYNCED").c_str(), O_PATH | O_CLOEXEC);
   if (is_unlinked(mark_descriptor) || is_other_file(mark_descriptor, path + "/SYNCED"))
     ::close(std::exchange(mark_descriptor, -1));
+  if (std::error_code ignored; std::filesystem::is_symlink(path, ignored))
+    link_descriptor = ::open(path.c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC);
+  if (is_other_file(link_descriptor, path, AT_SYMLINK_NOFOLLOW)) ::close(std::exchange(link_descriptor, -1));
   if (!exists && synced->value().batch > 0) return damage(path, "the file CURRENT is missing");
 
   uint64_t last_batch = 0;
@@ -574,7 +579,10 @@ Result<std::optional<std::string>> LogStore::get_meta(std::string_view name) con
 
 bool LogStore::was_deleted() const { return rep_->mark_descriptor >= 0 && is_unlinked(rep_->mark_descriptor); }
 
-bool LogStore::was_replaced() const { return is_other_file(rep_->mark_descriptor, rep_->options.path + "/SYNCED"); }
+bool LogStore::was_replaced() const {
+  return is_other_file(rep_->mark_descriptor, rep_->options.path + "/SYNCED") ||
+         is_other_file(rep_->link_descriptor, rep_->options.path, AT_SYMLINK_NOFOLLOW);
+}
 
 bool LogStore::misses_a_wal() const {
   // All files seem to be gone if the directory was renamed.

@@ -78,7 +78,8 @@ class LogStore final : public LogReader {
   // Whether the log was deleted while it is open. Writes still succeed then, but it can't be opened again. A directory
   // that was only renamed does not count. Any thread.
   bool was_deleted() const;
-  // Whether another log is at its path now. New files would then go into that one, and damage both. Any thread.
+  // Whether another log is at its path now. New files would then go into that one, and damage both.
+  // Another link to this log counts too: it comes with a copy of the directory around it. Any thread.
   bool was_replaced() const;
   // Whether one of its write-ahead logs alone was deleted, as after a script that removes old *.log files.
   bool misses_a_wal() const;
