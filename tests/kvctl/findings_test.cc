@@ -68,6 +68,12 @@ TEST(Doctor, Without_a_majority_names_the_missing_members_and_who_is_ahead) {
   EXPECT_NE(findings_of(sample, kNow)[0].advice.find("go on with m3"), std::string::npos);
 }
 
+TEST(Doctor, Names_a_member_that_hears_its_leader_but_serves_no_read) {
+  ClusterSample sample = three();
+  sample.members[0].read_error = "context deadline exceeded";
+  EXPECT_EQ(said(sample), "now no-reads: m1 knows a leader, but does not answer reads\n");
+}
+
 TEST(Doctor, Tells_a_full_quota_from_a_full_disk) {
   ClusterSample sample = three();
   sample.alarms->push_back({.member_id = 3, .type = client::AlarmType::kNoSpace});

@@ -225,6 +225,14 @@ class Examination {
           "An election takes a second or two: look again. If it stays so, the members can't reach each other at their "
           "peer URLs: their logs name the peers that are missing.");
     }
+    const Names stuck = names_of([](const MemberSample& m) { return !m.read_error.empty(); });
+    if (!stuck.empty()) {
+      add(Urgency::kNow, "no-reads",
+          listed(stuck) + (stuck.size() == 1 ? " knows a leader, but does" : " know a leader, but do") +
+              " not answer reads",
+          "Look again. If it stays so, such a member can't reach the leader at its peer URL, or is busy with slow "
+          "writes. Its log names the peers that it can't connect to.");
+    }
     if (!missing.empty()) {
       add(Urgency::kSoon, "member-down",
           listed(missing) + (missing.size() == 1 ? " does" : " do") + " not answer" +

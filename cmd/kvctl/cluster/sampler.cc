@@ -141,6 +141,12 @@ void Sampler::ask_one(const Result<Client*>& client, MemberSample& member) const
   }
   member.status = *status;
   member.id = status->header.member_id;
+  if (options_.reads && status->leader != 0 && !status->is_learner) {
+    // Every user may list the members.
+    const auto read = (*client)->member_list({.serializable = false}, {.timeout = connection_.call_timeout});
+    if (const Code code = read.status().code(); code == Code::kDeadlineExceeded || code == Code::kUnavailable)
+      member.read_error = error_text(read.status());
+  }
   if (!options_.metrics) return;
   auto page = read_metrics(member.endpoint, connection_.tls, connection_.call_timeout);
   if (!page.ok()) {

@@ -19,6 +19,7 @@ class Sampler {
     bool cluster = true;  // every member of the cluster; false: each endpoint that was given
     bool metrics = true;
     bool certificates = false;  // one more connection to each TLS endpoint
+    bool reads = false;         // one linearizable read at each voter that knows a leader
     bool patient = true;        // false: a member that refuses connections is not waited for
   };
 

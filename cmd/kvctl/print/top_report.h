@@ -25,6 +25,7 @@ struct MemberSample {
   std::string kvd_version{};
   std::optional<double> clock_ahead_s{};         // of ours
   std::optional<std::time_t> certificate_end{};  // of its TLS certificate
+  std::string read_error{};                      // why a linearizable read got no answer, although it knows a leader
 };
 
 // A folder of the key space that is written to.

@@ -84,7 +84,7 @@ Exit run_doctor(const Context& context, const Arguments& arguments) {
   if (format != "simple" && format != "json") {
     return bad_feature(format + " not supported as output format", "The formats are simple and json.");
   }
-  const auto sampler = Sampler::create(context, {.certificates = true});
+  const auto sampler = Sampler::create(context, {.certificates = true, .reads = true});
   if (const auto* exit = std::get_if<Exit>(&sampler)) return *exit;
   const ClusterSample sample = std::get<0>(sampler)->take();
   std::optional<std::time_t> own_end;
