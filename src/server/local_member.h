@@ -597,6 +597,7 @@ class LocalMember final : public Member, public MembershipObserver {
   std::atomic<uint64_t> others_applied_{0};  // the highest that a peer has told the watchdog
   std::atomic<uint64_t> others_term_{0};     // likewise
   std::atomic<int64_t> leader_confirmed_ms_{0};
+  std::mutex peers_mutex_;  // held in connect_peers(), so that an older list does not replace a newer one
   PeerTable peer_table_;
   PeerHosts peer_hosts_{options_.data_dir};
   std::set<uint64_t> forced_out_;                     // by --force-new-cluster; constant once started

@@ -184,15 +184,20 @@ Status LocalMember::find_forced_out(const raft::Configuration& configuration) {
 }
 
 void LocalMember::connect_peers() {
+  const std::lock_guard lock(peers_mutex_);
+  // Read first, so that the list has all changes up to it.
+  raft::MemberUrls listed{.index = raft::Index(store_->applied_index())};
   std::set<uint64_t> removed = removed_members(*store_);
   removed.insert(forced_out_.begin(), forced_out_.end());
   const std::vector<etcdserverpb::Member> all = members(*store_);
-  // A member that joins answers at the URLs in our hello. After `member update`, those of the flags are out of date.
   for (const etcdserverpb::Member& member : all) {
-    if (member.id() == id_)
-      transport_->add_peer({raft::NodeId(id_), {member.peerurls().begin(), member.peerurls().end()}, member.name()});
+    std::vector<std::string>& urls = listed.urls[raft::NodeId(member.id())];
+    urls.assign(member.peerurls().begin(), member.peerurls().end());
+    // A member that joins answers at the URLs in our hello. After `member update`, those of the flags are out of date.
+    if (member.id() == id_) transport_->add_peer({raft::NodeId(id_), urls, member.name()});
   }
   peer_table_.follow(id_, all, removed, now_ms());
+  transport_->set_member_urls(std::move(listed));
 }
 
 void LocalMember::members_changed() {

@@ -43,6 +43,7 @@ void read_stream(std::string_view rest) {
     if (frame.kind == FrameKind::kMessage) read_message(frame.body);
     if (frame.kind == FrameKind::kPing) (void)read_small_body(frame.body);
     if (frame.kind == FrameKind::kIncarnations) (void)decode_told(frame.body);
+    if (frame.kind == FrameKind::kMemberUrls) (void)decode_member_urls(frame.body);
     rest.remove_prefix(frame.size);
   }
 }
@@ -110,6 +111,14 @@ ToldIncarnations told_by(Choices& choices) {
   return told;
 }
 
+std::string frame_of(FrameKind kind, Choices& choices, uint64_t number) {
+  if (kind == FrameKind::kIncarnations) return incarnations_frame(told_by(choices), number);
+  if (kind != FrameKind::kMemberUrls) return small_frame(kind, 7, number);
+  MemberUrls list{.index = Index(choices.byte())};
+  list.urls[NodeId(choices.byte() % 8)] = {"unix://" + scratch("elsewhere").string()};
+  return member_urls_frame(list, number);
+}
+
 // Hellos, frames with right checksums, and other bytes, on a few connections at once.
 void talk_to_transport(Choices& choices) {
   struct Stream {
@@ -129,13 +138,15 @@ void talk_to_transport(Choices& choices) {
       case 2: stream->socket.send(payload_frame(text(), stream->frames++)); break;
       case 3: {
         const auto kind = FrameKind(choices.byte() % 7);
-        stream->socket.send(kind == FrameKind::kIncarnations ? incarnations_frame(told_by(choices), stream->frames++)
-                                                             : small_frame(kind, 7, stream->frames++));
+        stream->socket.send(frame_of(kind, choices, stream->frames++));
         break;
       }
       case 4: stream->socket.send(text()); break;
       case 5: transport->remove_peer(NodeId(2 + step / 128)); break;
-      case 6: transport->send({{NodeId(1), NodeId(choices.byte()), Term(1), Heartbeat{}}}); break;
+      case 6:
+        transport->set_member_urls({.index = Index(step)});
+        transport->send({{NodeId(1), NodeId(choices.byte()), Term(1), Heartbeat{}}});
+        break;
       default: stream->socket.finish(); stream.reset();
     }
   }

@@ -107,7 +107,9 @@ add_test(NAME kvd_etcd_data COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE
 set_tests_properties(kvd_etcd_data PROPERTIES SKIP_RETURN_CODE 77 TIMEOUT 900 FIXTURES_REQUIRED etcd_today)
 add_test(NAME kvd_first_start COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/first_start_test.py $<TARGET_FILE:kvd>
          $<TARGET_FILE:kvctl>)
-set_tests_properties(kvd_first_start PROPERTIES TIMEOUT 900)
+add_test(NAME kvd_moved_member COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/moved_member_test.py $<TARGET_FILE:kvd>
+         $<TARGET_FILE:kvctl>)
+set_tests_properties(kvd_first_start kvd_moved_member PROPERTIES TIMEOUT 900)
 add_test(NAME kvd_migrate COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/migrate_test.py $<TARGET_FILE:kvd>
          $<TARGET_FILE:kvctl> ${etcd_today})
 set_tests_properties(kvd_migrate PROPERTIES TIMEOUT 900 FIXTURES_REQUIRED etcd_today)

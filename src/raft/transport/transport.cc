@@ -159,6 +159,15 @@ class AsioTransport final : public Transport, public Inbound::Host {
     });
   }
 
+  void set_member_urls(MemberUrls list) override {
+    asio::post(io_, [this, list = std::move(list)]() mutable {
+      if (stopped_) return;
+      context_.member_urls = std::move(list);
+      follow_newest_member_urls();
+      for (const auto& link : all_links()) link->tell_member_urls();
+    });
+  }
+
   void remove_peer(NodeId id) override {
     std::shared_ptr<PeerLink> link;
     {
@@ -367,7 +376,7 @@ class AsioTransport final : public Transport, public Inbound::Host {
     }
     // Also without an old stream: the peer has dropped its answers while it had none.
     if (payloads_.broken) payloads_.broken(hello.sender);
-    if (!knows(hello.sender) && !learn(hello, connection.origin())) return Welcome::kTooMany;
+    if (!knows(hello.sender) && !learn(hello, connection)) return Welcome::kTooMany;
     const auto self = connection.shared_from_this();
     strangers_.remove(connection);
     streams_.emplace(hello.sender, self);
@@ -419,26 +428,33 @@ class AsioTransport final : public Transport, public Inbound::Host {
   }
 
   // A member that this one does not know yet: accepted, and answered at the URLs in its hello.
-  bool learn(const Hello& hello, const Origin& origin) {
+  bool learn(const Hello& hello, const Inbound& connection) {
     size_t learned = 0;
     for (const auto& link : all_links()) learned += link->learned ? 1 : 0;
     if (learned >= kMaxLearned) return false;
-    std::vector<HostPort> addresses;
-    std::vector<std::string> urls;
-    for (const std::string& url : split_urls(hello.urls)) {
-      const auto place = parse_peer_url(url);
-      // A host in the network must not make this member write to a socket of this machine.
-      if (!place.ok() || (!place->socket_file.empty() && !origin.is_unix())) continue;
-      addresses.push_back(*place);
-      urls.push_back(url);
-    }
     if (const auto suppressed = learned_log_.next())
       log_info("a member that is not in the member list yet has connected",
-               {{"peer", hex_id(hello.sender.value())}, {"urls", join_urls(urls)}, {"suppressed", *suppressed}});
+               {{"peer", hex_id(hello.sender.value())}, {"urls", hello.urls}, {"suppressed", *suppressed}});
     const auto link = find_or_make(hello.sender);
     link->learned = true;
-    link->set_addresses(std::move(addresses));
+    link->set_addresses(connection.places_to_dial(split_urls(hello.urls)));
     return true;
+  }
+
+  // A told list counts only while its stream lasts, so a false one leaves nothing behind.
+  void follow_newest_member_urls() {
+    const Inbound* teller = nullptr;
+    const MemberUrls* newest = &context_.member_urls;
+    for (const auto& [id, stream] : streams_) {
+      if (stream->conflict || is_learned(id) || stream->member_urls().index <= newest->index) continue;
+      teller = stream.get();
+      newest = &stream->member_urls();
+    }
+    for (const auto& link : all_links()) {
+      const auto told = newest->urls.find(link->id());
+      const bool is_told = teller != nullptr && told != newest->urls.end() && !link->learned;
+      link->set_newer_addresses(is_told ? teller->places_to_dial(told->second) : std::vector<HostPort>());
+    }
   }
 
   std::string name_of(NodeId id) const {
@@ -593,6 +609,7 @@ class AsioTransport final : public Transport, public Inbound::Host {
       for (const auto& [id, stream] : std::map(streams_)) {
         if (now - stream->last_read_ms() >= options_.idle_timeout_ms) stream->fail("no data for too long");
       }
+      follow_newest_member_urls();
       for (const auto& link : all_links()) link->tick(now);
       log_conflicts(now);
       schedule_tick();

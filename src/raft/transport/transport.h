@@ -20,6 +20,7 @@
 #include "accept/origin.h"
 #include "base/status.h"
 #include "raft/transport/incarnations.h"
+#include "raft/transport/member_urls.h"
 #include "raft/types.h"
 
 namespace kv::tls {
@@ -160,6 +161,9 @@ class Transport {
   // Also changes a peer's addresses. An invalid URL is logged and left out. With this member's own id, later hellos
   // name these URLs before Options::advertise_urls.
   virtual void add_peer(const PeerAddress& peer) = 0;
+  // Tells the peers this member's list. Call it after add_peer() for that list's members. While a listed peer's stream
+  // tells a newer list, its URLs replace those of add_peer(), also for the check of certificates.
+  virtual void set_member_urls(MemberUrls list) = 0;
   // Closes the peer's streams. From now on, until add_peer(), its hello is refused as that of a removed member; members
   // that were never added are accepted, because this member may lag behind the change that added them.
   virtual void remove_peer(NodeId id) = 0;

@@ -64,6 +64,9 @@ class Inbound : public std::enable_shared_from_this<Inbound> {
   int64_t last_read_ms() const { return last_read_ms_; }
   size_t kept_bytes() const { return capacity_; }
   const ToldIncarnations& told() const { return told_; }
+  const MemberUrls& member_urls() const { return member_urls_; }  // as the peer has last told them
+  // The valid ones of `urls`, which the peer has sent. A host in the network can't name a socket of this machine.
+  std::vector<HostPort> places_to_dial(const std::vector<std::string>& urls) const;
 
   // While there is one, the peer's messages and payloads are dropped.
   Conflict conflict;
@@ -95,6 +98,7 @@ class Inbound : public std::enable_shared_from_this<Inbound> {
   uint64_t instance_ = 0;
   uint16_t protocol_ = 0;  // once open
   ToldIncarnations told_;
+  MemberUrls member_urls_;
 
   // Bytes [begin_, end_) of the buffer are received and not yet decoded.
   std::unique_ptr<char[]> buffer_;

@@ -8,6 +8,7 @@
 #include <boost/asio/buffer.hpp>
 #include <boost/asio/connect.hpp>
 #include <chrono>
+#include <functional>
 #include <iterator>
 #include <numeric>
 #include <span>
@@ -46,6 +47,10 @@ uint64_t now_ns() {
   return static_cast<uint64_t>(
       std::chrono::duration_cast<std::chrono::nanoseconds>(std::chrono::steady_clock::now().time_since_epoch())
           .count());
+}
+
+std::string address_of(const HostPort& place) {
+  return place.socket_file.empty() ? Url{"", place.host, place.port}.authority() : place.socket_file;
 }
 
 bool is_heartbeat(const Message& message) {
@@ -157,6 +162,26 @@ void PeerLink::set_addresses(std::vector<HostPort> addresses) {
   if (state_ == State::kIdle && !addresses_.empty()) dial();
 }
 
+void PeerLink::set_newer_addresses(std::vector<HostPort> addresses) {
+  // Only this member's own log can turn TLS off.
+  if (std::ranges::all_of(addresses_, &HostPort::secure)) std::erase_if(addresses, std::not_fn(&HostPort::secure));
+  if (addresses == addresses_) addresses.clear();
+  if (addresses == newer_addresses_) return;
+  newer_addresses_ = std::move(addresses);
+  timeouts_.clear();
+  next_address_ = 0;
+  if (!newer_addresses_.empty())
+    log_info("a peer has moved, by a newer member list than this member's",
+             {{"name", name}, {"peer", hex_id(id_.value())}, {"address", address_of(newer_addresses_.front())}});
+  if (dialled_newer_ && std::ranges::count(newer_addresses_, *dialled_newer_) == 0) {
+    const bool is_listed_now = std::ranges::count(addresses_, *dialled_newer_) > 0;
+    dialled_newer_.reset();
+    if (!is_listed_now && (state_ == State::kConnecting || state_ == State::kConnected))
+      fail("no member list has this address any more");
+  }
+  dial_now();
+}
+
 // ---- dialling ----------------------------------------------------------------------------------------------
 
 void PeerLink::dial_now() {
@@ -166,14 +191,15 @@ void PeerLink::dial_now() {
 void PeerLink::dial() {
   if (state_ == State::kClosed) return;
   reset_stream();
-  if (addresses_.empty()) {
+  if (addresses().empty()) {
     state_ = State::kIdle;
     return;
   }
   state_ = State::kConnecting;
   const uint64_t generation = generation_;
-  const HostPort place = addresses_[next_address_++ % addresses_.size()];
-  address_ = place.socket_file.empty() ? Url{"", place.host, place.port}.authority() : place.socket_file;
+  const HostPort place = addresses()[next_address_++ % addresses().size()];
+  dialled_newer_ = newer_addresses_.empty() ? std::nullopt : std::optional(place);
+  address_ = address_of(place);
   if (learned && context_.lookup.under_way() >= kMaxLookups) return fail("too many name lookups are under way");
   // The resolver has its own timeouts. It takes five seconds for each name server that is down.
   context_.lookup.start(place, [self = shared_from_this(), generation, place](const NameLookup::Endpoints& found) {
@@ -243,8 +269,8 @@ void PeerLink::read_reply(size_t have) {
                       std::string ids = "; it is member " + hex_id(reply->sender.value()) + " of cluster " +
                                         hex_id(reply->cluster_id) + ", this is member " + hex_id(options.id.value()) +
                                         " of cluster " + hex_id(options.cluster_id);
-                      // A peer that is known from its own hello alone may be anybody.
-                      if (!self->learned && reply->welcome == Welcome::kRemovedSender &&
+                      // A peer that is known from its own hello alone may be anybody, and so may one at a told URL.
+                      if (!self->learned && !self->dialled_newer_ && reply->welcome == Welcome::kRemovedSender &&
                           reply->cluster_id == options.cluster_id && reply->sender == self->id_ && options.on_removed) {
                         options.on_removed(self->id_);
                       }
@@ -290,6 +316,7 @@ void PeerLink::established(uint16_t protocol) {
   make_ping_due();
   read_pongs();
   tell_incarnations();
+  tell_member_urls();
 }
 
 void PeerLink::fail(std::string_view why) {
@@ -362,7 +389,7 @@ void PeerLink::reset_stream() {
   ++generation_;
   timer_.cancel();
   socket_.close();
-  writing_ = incarnations_due_ = ping_due_ = awaiting_pong_ = false;
+  writing_ = incarnations_due_ = member_urls_due_ = ping_due_ = awaiting_pong_ = false;
   frames_sent_ = frames_read_ = 0;
   ping_position_ = sent_bytes_.load(std::memory_order_relaxed);
   read_size_ = 0;
@@ -402,6 +429,11 @@ void PeerLink::tell_incarnations() {
   flush();
 }
 
+void PeerLink::tell_member_urls() {
+  member_urls_due_ = protocol() >= kMemberUrlsProtocol && context_.member_urls.index > Index();
+  flush();
+}
+
 // Encodes the next batch and starts to write it.
 void PeerLink::write() {
   batch_.clear();
@@ -423,6 +455,7 @@ void PeerLink::write() {
     const ToldIncarnations told{.known = context_.incarnations, .may_keep = context_.is_settled && !learned};
     gather_.append(incarnations_frame(told, frames_sent_++));
   }
+  if (std::exchange(member_urls_due_, false)) gather_.append(member_urls_frame(context_.member_urls, frames_sent_++));
   for (const std::string& payload : payload_batch_) gather_.append(payload_frame(payload, frames_sent_++));
   payload_batch_.clear();
   for (const Message& message : batch_) {
@@ -478,7 +511,7 @@ void PeerLink::write_rest() {
       }
     }
     tell_unreachable();
-    if ((more || incarnations_due_ || ping_due_) && state_ == State::kConnected) write();
+    if ((more || incarnations_due_ || member_urls_due_ || ping_due_) && state_ == State::kConnected) write();
     return;
   }
   // One writev for as many pieces as the kernel takes. (asio::async_write would cut it at 64 KiB a call.)

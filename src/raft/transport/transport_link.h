@@ -12,6 +12,7 @@
 #include <map>
 #include <memory>
 #include <mutex>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -45,6 +46,7 @@ class PeerLink : public std::enable_shared_from_this<PeerLink> {
     Random& random;
     std::map<NodeId, std::vector<Origin>> dialled{};  // the latest addresses of the listed members' URLs
     Incarnations incarnations{};
+    MemberUrls member_urls{};
     bool is_settled = false;  // Transport::follow() was called
   };
 
@@ -68,10 +70,13 @@ class PeerLink : public std::enable_shared_from_this<PeerLink> {
 
   // The transport's thread only.
   void set_addresses(std::vector<HostPort> addresses);  // dials if it has not yet; otherwise the next dial uses them
-  const std::vector<HostPort>& addresses() const { return addresses_; }
+  // Those of a peer's newer member list, which replace the others. Empty: there is no such list.
+  void set_newer_addresses(std::vector<HostPort> addresses);
+  const std::vector<HostPort>& addresses() const { return newer_addresses_.empty() ? addresses_ : newer_addresses_; }
   void dial_now();  // the peer is back: don't wait for the next attempt
   void flush();
   void tell_incarnations();  // those of the context, again
+  void tell_member_urls();   // likewise
   void tick(int64_t now_ms);
   void close();  // for good; no callback after it
 
@@ -111,6 +116,8 @@ class PeerLink : public std::enable_shared_from_this<PeerLink> {
   // Owned by the transport's thread.
   State state_ = State::kIdle;
   std::vector<HostPort> addresses_;
+  std::vector<HostPort> newer_addresses_;
+  std::optional<HostPort> dialled_newer_;  // the one of those that the last attempt went to
   size_t next_address_ = 0;
   std::string address_;      // dialled last, for the log
   uint64_t generation_ = 0;  // of the dialling attempt; handlers of an older one do nothing
@@ -126,6 +133,7 @@ class PeerLink : public std::enable_shared_from_this<PeerLink> {
   uint64_t frames_read_ = 0;
   bool writing_ = false;
   bool incarnations_due_ = false;
+  bool member_urls_due_ = false;
   // One ping at a time: due, then on its way, then answered.
   bool ping_due_ = false;
   bool awaiting_pong_ = false;

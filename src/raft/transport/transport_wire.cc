@@ -149,6 +149,10 @@ std::string incarnations_frame(const ToldIncarnations& told, uint64_t number) {
   return whole_frame(FrameKind::kIncarnations, encode_told(told), number);
 }
 
+std::string member_urls_frame(const MemberUrls& list, uint64_t number) {
+  return whole_frame(FrameKind::kMemberUrls, encode_member_urls(list), number);
+}
+
 std::string small_frame(FrameKind kind, uint64_t value, uint64_t number) {
   std::string body;
   put_int(body, value, 8);
@@ -160,7 +164,7 @@ FrameRead read_frame(std::string_view bytes, uint64_t number, size_t max_body_by
   if (bytes.size() < 8) return read;
   const uint64_t word = get_int(bytes, 0, 8);
   const uint64_t kind = word >> 32;
-  if (kind < static_cast<uint64_t>(FrameKind::kMessage) || kind > static_cast<uint64_t>(FrameKind::kIncarnations)) {
+  if (kind < static_cast<uint64_t>(FrameKind::kMessage) || kind > static_cast<uint64_t>(FrameKind::kMemberUrls)) {
     read.state = FrameRead::State::kBadHeader;
     return read;
   }

@@ -12,12 +12,13 @@
 #include "base/status.h"
 #include "raft/transport/codec.h"
 #include "raft/transport/incarnations.h"
+#include "raft/transport/member_urls.h"
 #include "raft/types.h"
 
 namespace kv::raft {
 
 inline constexpr uint16_t kOldestProtocol = 1;
-inline constexpr uint16_t kNewestProtocol = 5;
+inline constexpr uint16_t kNewestProtocol = 6;
 // From this version on, a stream may carry payload frames.
 inline constexpr uint16_t kPayloadProtocol = 2;
 // From this version on, a leader accepts a Forward only in its own term. Before, it could keep it and
@@ -27,6 +28,8 @@ inline constexpr uint16_t kForwardInTermProtocol = 3;
 inline constexpr uint16_t kStateFormat2Protocol = 4;
 // From this version on, a stream begins with a frame of incarnations (incarnations.h).
 inline constexpr uint16_t kIncarnationProtocol = 5;
+// From this version on, a stream may carry the URLs of the sender's member list (member_urls.h).
+inline constexpr uint16_t kMemberUrlsProtocol = 6;
 
 // What a dialling member sends first.
 struct Hello {
@@ -80,7 +83,7 @@ std::optional<HelloReply> decode_hello_reply(std::string_view bytes);
 
 // ---- frames ------------------------------------------------------------------------------------------------
 
-enum class FrameKind : uint8_t { kMessage = 1, kPing = 2, kPong = 3, kPayload = 4, kIncarnations = 5 };
+enum class FrameKind : uint8_t { kMessage = 1, kPing = 2, kPong = 3, kPayload = 4, kIncarnations = 5, kMemberUrls = 6 };
 
 inline constexpr size_t kFrameHeaderBytes = 16;
 
@@ -90,6 +93,7 @@ size_t append_message_frame(const Message& message, uint64_t number, Gather& out
 // Bytes that the transport carries without interpreting them.
 std::string payload_frame(std::string_view payload, uint64_t number);
 std::string incarnations_frame(const ToldIncarnations& told, uint64_t number);
+std::string member_urls_frame(const MemberUrls& list, uint64_t number);
 // A ping or pong; its body is eight bytes that a pong repeats.
 std::string small_frame(FrameKind kind, uint64_t value, uint64_t number);
 
@@ -110,6 +114,8 @@ struct HostPort {
   uint16_t port = 0;
   bool secure = false;        // https, unixs
   std::string socket_file{};  // of a Unix socket; its host is "localhost"
+
+  bool operator==(const HostPort&) const = default;
 };
 // "http://host:port", "https://host:port", "http://[::1]:2380", with or without a slash at the end; or "unix://path",
 // "unixs://path". InvalidArgument says what is wrong.
