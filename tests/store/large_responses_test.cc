@@ -63,6 +63,17 @@ TEST(LargeResponses, One_that_trickles_counts_for_longer_but_not_for_ever) {
   EXPECT_THAT(next_invited(large), Pair(ElementsAre(2), LargeResponses::kCountedMs));
 }
 
+TEST(LargeResponses, Few_begin_while_overdue_ones_still_move) {
+  bool moves = true;
+  LargeResponses large(800, [&](uint64_t stream) { return moves ? moving(stream) : 0; });
+  for (uint64_t stream = 1; stream <= 30; ++stream) EXPECT_EQ(large.admit(stream, kCaller, 100, 0), stream <= 8);
+  EXPECT_THAT(next_invited(large), Pair(ElementsAre(9), LargeResponses::kCountedMs));
+  moves = false;
+  size_t most = 0;
+  for (int round = 0; round < 6; ++round) most = std::max(most, next_invited(large).first.size());
+  EXPECT_GE(most, 7u) << "clients that have stopped reading are no slow link";
+}
+
 TEST(LargeResponses, A_quick_stream_passes_until_it_is_slow) {
   LargeResponses large(100, moving);
   EXPECT_TRUE(large.admit(1, kCaller, 100, 0));

@@ -46,7 +46,7 @@ void LargeResponses::withdraw(uint64_t stream) {
 void LargeResponses::forget(uint64_t stream) {
   const auto forgotten = responses_.extract(stream);
   if (!forgotten) return;
-  const Response& response = forgotten.mapped();
+  Response& response = forgotten.mapped();
   uncount(stream, response);
   if (response.state != Response::State::kWaiting) return;
   callers_.at(response.caller).line.erase(response.place);
@@ -60,29 +60,38 @@ std::vector<uint64_t> LargeResponses::invite(int64_t now_ms) {
     Response& response = found->second;
     response.quick_bytes = now_ms - response.since_ms <= kQuickMs ? response.bytes : 0;
   }
-  while (!counted_.empty() && counted_.begin()->first <= now_ms) look_at(counted_.begin()->second, now_ms);
+  while (!looks_.empty() && looks_.begin()->first <= now_ms) look_at(looks_.begin()->second, now_ms);
   std::vector<uint64_t> invited;
   for (const uint64_t number : std::exchange(changed_, {})) {
     Caller& caller = callers_.at(number);
     invite_line(caller, now_ms, &invited);
-    if (caller.counted_bytes == 0) callers_.erase(number);
+    if (caller.counted_bytes + caller.overdue_bytes == 0) callers_.erase(number);
   }
   return invited;
 }
 
 int64_t LargeResponses::next_ms() const {
   if (!finished_.empty() || !changed_.empty()) return 0;
-  return counted_.empty() ? INT64_MAX : counted_.begin()->first;
+  return looks_.empty() ? INT64_MAX : looks_.begin()->first;
 }
 
 void LargeResponses::look_at(uint64_t stream, int64_t now_ms) {
   Response& response = responses_.at(stream);
   const uint64_t progress = progress_of_(stream);
-  if (std::exchange(response.progress, progress) == progress || now_ms - response.since_ms >= kCountedMs)
+  const std::optional<uint64_t> before = std::exchange(response.progress, progress);
+  if (before && before != progress) response.moved_ms = now_ms;
+  int64_t look_ms = now_ms + kStillMs;
+  if (response.weight == Response::Weight::kCounted && before != progress && now_ms - response.since_ms < kCountedMs) {
+    look_ms = std::min(look_ms, response.since_ms + kCountedMs);
+  } else if (response.state == Response::State::kUnderWay) {
+    const bool moves = response.moved_ms && now_ms - *response.moved_ms < kCountedMs;
+    weigh(response, moves ? Response::Weight::kOverdue : Response::Weight::kNone);
+  } else {
     return uncount(stream, response);
-  counted_.erase({response.look_ms, stream});
-  response.look_ms = std::min(now_ms + kStillMs, response.since_ms + kCountedMs);
-  counted_.emplace(response.look_ms, stream);
+  }
+  looks_.erase({response.look_ms, stream});
+  response.look_ms = look_ms;
+  looks_.emplace(look_ms, stream);
 }
 
 void LargeResponses::invite_line(Caller& caller, int64_t now_ms, std::vector<uint64_t>* invited) {
@@ -99,7 +108,9 @@ void LargeResponses::invite_line(Caller& caller, int64_t now_ms, std::vector<uin
 }
 
 bool LargeResponses::has_room(const Caller& caller, size_t bytes) const {
-  return caller.counted_bytes == 0 || caller.counted_bytes + bytes <= bytes_max_ / callers_.size();
+  const size_t share = bytes_max_ / callers_.size();
+  const size_t room = caller.overdue_bytes >= share ? share / kSlowLinkDivisor : share;
+  return caller.counted_bytes == 0 || caller.counted_bytes + bytes <= room;
 }
 
 void LargeResponses::count(uint64_t stream, Response& response, int64_t now_ms) {
@@ -107,14 +118,25 @@ void LargeResponses::count(uint64_t stream, Response& response, int64_t now_ms) 
   // Buffers take the first bytes at once, whether or not the client reads.
   response.look_ms = now_ms + kQuickMs;
   response.progress.reset();
-  counted_.emplace(response.look_ms, stream);
-  callers_.at(response.caller).counted_bytes += response.bytes;
+  response.moved_ms.reset();
+  looks_.emplace(response.look_ms, stream);
+  weigh(response, Response::Weight::kCounted);
 }
 
-void LargeResponses::uncount(uint64_t stream, const Response& response) {
-  if (counted_.erase({response.look_ms, stream}) == 0) return;
-  callers_.at(response.caller).counted_bytes -= response.bytes;
-  changed_.insert(response.caller);
+void LargeResponses::uncount(uint64_t stream, Response& response) {
+  looks_.erase({response.look_ms, stream});
+  weigh(response, Response::Weight::kNone);
+}
+
+void LargeResponses::weigh(Response& response, Response::Weight weight) {
+  const Response::Weight before = std::exchange(response.weight, weight);
+  if (before == weight) return;
+  Caller& caller = callers_[response.caller];
+  if (before == Response::Weight::kCounted) caller.counted_bytes -= response.bytes;
+  if (before == Response::Weight::kOverdue) caller.overdue_bytes -= response.bytes;
+  if (weight == Response::Weight::kCounted) caller.counted_bytes += response.bytes;
+  if (weight == Response::Weight::kOverdue) caller.overdue_bytes += response.bytes;
+  if (before != Response::Weight::kNone) changed_.insert(response.caller);
 }
 
 }  // namespace kv::store

@@ -7,6 +7,9 @@
 // caller for kStillMs at a time. Every second place is for the stream that came last, so that it need not wait
 // for all of those. A stream that was quick does not wait at all.
 //
+// Responses that are overdue but still move are the sign of a slow link. More of them would only slow each other down,
+// so a caller that has its share of those gets few new ones.
+//
 // Deterministic, without a thread or a clock. Streams are known by their numbers, and each has one response at a time.
 #pragma once
 
@@ -24,12 +27,15 @@ namespace kv::store {
 
 class LargeResponses {
  public:
-  // A response counts for this long at most. So the line moves by `bytes_max` in that time, however slow the link is.
+  // A response counts for this long at most, so the line moves however slow the link is. After that it is overdue, for
+  // as long as it has moved within this time.
   static constexpr int64_t kCountedMs = 10'000;
   // Nor does it count once its stream has not moved for this long. Two seconds were too short on a congested link.
   static constexpr int64_t kStillMs = 3000;
   // A stream that has sent a response within this time may send one of twice the size without waiting.
   static constexpr int64_t kQuickMs = 100;
+  // A caller whose overdue responses fill its share gets only this fraction of it for new ones.
+  static constexpr size_t kSlowLinkDivisor = 8;
 
   // The callers that have responses under way share `bytes_max` equally. `progress_of` gives a number that changes
   // while a stream sends. It is not asked about a stream that was forgotten.
@@ -54,32 +60,37 @@ class LargeResponses {
  private:
   struct Response {
     enum class State : uint8_t { kNone, kWaiting, kInvited, kUnderWay };
+    enum class Weight : uint8_t { kNone, kCounted, kOverdue };
     State state = State::kNone;
+    Weight weight = Weight::kNone;
     uint64_t caller = 0;
     size_t bytes = 0;
     int64_t since_ms = 0;    // invited or under way
     size_t quick_bytes = 0;  // of the last one, if that was quick
-    int64_t look_ms = 0;     // while it counts: when it is looked at next
+    int64_t look_ms = 0;     // when it is looked at next, if it is in `looks_`
     std::optional<uint64_t> progress;  // at the last look
+    std::optional<int64_t> moved_ms;   // the last look at which that had changed
     std::list<uint64_t>::iterator place;
   };
   struct Caller {
     size_t counted_bytes = 0;
+    size_t overdue_bytes = 0;
     std::list<uint64_t> line;
     bool newest_is_next = false;
   };
 
   bool has_room(const Caller& caller, size_t bytes) const;
   void count(uint64_t stream, Response& response, int64_t now_ms);
-  void uncount(uint64_t stream, const Response& response);
+  void uncount(uint64_t stream, Response& response);
+  void weigh(Response& response, Response::Weight weight);
   void look_at(uint64_t stream, int64_t now_ms);
   void invite_line(Caller& caller, int64_t now_ms, std::vector<uint64_t>* invited);
 
   const size_t bytes_max_;
   const std::function<uint64_t(uint64_t)> progress_of_;
   std::map<uint64_t, Response> responses_;          // by stream
-  std::map<uint64_t, Caller> callers_;              // those that count or wait
-  std::set<std::pair<int64_t, uint64_t>> counted_;  // look_ms and stream
+  std::map<uint64_t, Caller> callers_;              // those that have weight, or wait
+  std::set<std::pair<int64_t, uint64_t>> looks_;    // look_ms and stream
   std::set<uint64_t> changed_;                      // callers whose line may move
   std::vector<uint64_t> finished_;                  // streams that invite() must time
 };
