@@ -209,6 +209,27 @@ class EtcdData(unittest.TestCase):
         ctl(first, "put", "a", "1", user=None)
         ctl(first, "snapshot", "save", backup, user=None)
         old.stop()
+        self.restore(program, backup, new)
+
+    def test_a_restore_may_give_the_id_of_a_removed_member_again(self):
+        for name, program in ETCDS.items():
+            with self.subTest(name):
+                cluster = self.cluster(3)
+                cluster.start(program)
+                cluster.serves()
+                first, backup = cluster.endpoints.split(",")[0], os.path.join(cluster.directory, "backup")
+                row = next(row for row in ctl(first, "member", "list", user=None).stdout.splitlines() if cluster.peers["m2"] in row)
+                until(lambda: ctl(first, "member", "remove", row.split(",")[0], user=None, check=False).returncode == 0)
+                until(lambda: ctl(first, "put", "a", "1", user=None, check=False).returncode == 0)
+                ctl(first, "snapshot", "save", backup, user=None)
+                cluster.stop()
+                for member in cluster.names:
+                    shutil.rmtree(cluster.data(member))
+                self.restore(program, backup, cluster)
+                cluster.start(KVD)
+                until(lambda: ctl(cluster.clients["m2"], "put", "b", "2", user=None, check=False).returncode == 0, seconds=60)
+
+    def restore(self, program, backup, new):
         tool = os.path.join(BUILT, "etcdutl") if program == ETCDS.get("today") else "etcdctl"
         for name, url in new.peers.items():
             subprocess.run([tool, "snapshot", "restore", backup, f"--name={name}", f"--data-dir={new.data(name)}",

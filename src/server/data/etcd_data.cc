@@ -120,11 +120,14 @@ Status settle_members(const EtcdLog& log, Cluster* cluster) {
   return {};
 }
 
+// After settle_members().
 Status read_rest(const store::BoltFile& file, Cluster* cluster) {
   KV_RETURN_IF_ERROR(file.each("members_removed", [&](std::string_view id, std::string_view) -> Status {
     uint64_t number = 0;
     if (std::from_chars(id.data(), id.data() + id.size(), number, 16).ec != std::errc())
       return damaged("a removed member's id");
+    // A restore by etcd 3.4 keeps these, and may give one of their ids to a member again.
+    if (std::ranges::count(cluster->members, number, &etcdserverpb::Member::id) > 0) return {};
     etcdserverpb::Member gone;
     gone.set_id(number);
     cluster->records.emplace_back(removed_record(number), gone.SerializeAsString());
@@ -210,7 +213,6 @@ Status convert(const std::string& database, const std::string& wal, const Places
   Cluster cluster;
   KV_RETURN_IF_ERROR(read_members(**file, &cluster));
   KV_RETURN_IF_ERROR(read_meta(**file, &cluster));
-  KV_RETURN_IF_ERROR(read_rest(**file, &cluster));
   const raft::Index applied = cluster.applied;
   // An index of 0 alone does not prove that: etcd 3.4 writes the index with the first change of a key.
   if (cluster.members.empty()) {
@@ -225,6 +227,7 @@ Status convert(const std::string& database, const std::string& wal, const Places
       cluster.applied_term != log->applied_term)
     return etcd_log_is_behind(wal, applied);
   KV_RETURN_IF_ERROR(settle_members(*log, &cluster));
+  KV_RETURN_IF_ERROR(read_rest(**file, &cluster));
   if (log->has_v2_keys)
     log_warning("etcd has keys of its v2 API, which are not converted: docs/from-etcd.md says how to copy them");
   const auto converted = convert_etcd_snapshot(database, places.state,
