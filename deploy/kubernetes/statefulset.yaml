@@ -5,6 +5,7 @@
 #
 # Clients use http://kvd.NAMESPACE.svc:2379. There is no TLS and there are no users here: docs/operations.md adds both.
 # `replicas` alone does not change the number of members: tell the cluster first (kvctl member add, member remove).
+# New members need all names in --initial-cluster, and --initial-cluster-state=existing.
 apiVersion: v1
 kind: Service
 metadata:

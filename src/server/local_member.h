@@ -204,7 +204,7 @@ class LocalMember final : public Member, public MembershipObserver {
   void make_engine(const raft::Configuration& configuration, bool takes_part);
 
   // The first start without data: asks the other members before this one takes part (first_start.h).
-  void begin_when_proven(kvdpb::Bootstrap bootstrap);
+  Status begin_when_proven(kvdpb::Bootstrap bootstrap);
 
   PeerCalls::Ports peer_call_ports();
 

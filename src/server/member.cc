@@ -262,6 +262,7 @@ Status LocalMember::open() {
                     "that member and start this one again",
                 /*proven=*/false);
   };
+  transport_options.is_new = bootstrap->unproven();
   transport_options.on_greeted = [this](raft::NodeId by, bool same) { stop_if_founded_again(by, same); };
   transport_options.on_receiving = [this](raft::NodeId from) { engine_->receiving(from); };
   transport_options.receiving_interval_ms = options_.heartbeat_interval_ms;
@@ -306,7 +307,7 @@ Status LocalMember::open() {
   const bool replays = log_->last_index() > raft::Index(store_->applied_index());
   const std::string known = listed(members(*store_));
   engine_->start();
-  if (must_ask) begin_when_proven(*std::move(bootstrap));
+  if (must_ask) KV_RETURN_IF_ERROR(begin_when_proven(*std::move(bootstrap)));
   // A lone member has no others to wait for.
   if (configuration->voters.size() == 1 && configuration->voters[0] == raft::NodeId(id_))
     engine_->run([](raft::Core& core) { core.campaign(); });
@@ -354,31 +355,6 @@ void LocalMember::stop(int64_t grace_ms) {
     if (const Status flushed = store_->flush(); !flushed.ok())
       log_warning("failed to flush the state; the next start will replay more of the log", {{"error", flushed.text()}});
   }
-}
-
-void LocalMember::begin_when_proven(kvdpb::Bootstrap bootstrap) {
-  FirstStartInquiry::Options options;
-  options.data_dir = options_.data_dir;
-  options.restored_at = log_->last_index();
-  options.tls = options_.peer_tls;
-  options.answer_ms = answer_time_ms(options_.election_timeout_ms);
-  options.patience_ms = 3 * options_.election_timeout_ms;
-  const kvdpb::Bootstrap self = bootstrap;
-  first_start_ = std::make_unique<FirstStartInquiry>(
-      self, std::move(options), [this, bootstrap = std::move(bootstrap)](Status verdict) mutable {
-        if (!verdict.ok()) {
-          log_error("this member must not join the cluster", {{"error", verdict.text()}});
-          return failed_(std::move(verdict));
-        }
-        // On disk before the first vote: from then on this member has promises to keep.
-        const bool was_restored = !bootstrap.unproven();
-        bootstrap.set_unproven(false);
-        Status written = was_restored ? clear_restored(*log_) : write_identity(*log_, bootstrap);
-        if (!written.ok()) return failed_(std::move(written));
-        begins_without_state_ = false;
-        log_info("first start: this member may vote now", {{"member", hex_id(id_)}, {"cluster", hex_id(cluster_id_)}});
-        engine_->take_part();
-      });
 }
 
 void LocalMember::catch_up() {

@@ -1,9 +1,12 @@
 // The member list and its changes.
 #include "base/log.h"
 #include "server/apply/log_search.h"
+#include "server/cluster/bootstrap.h"
+#include "server/cluster/first_members.h"
 #include "server/cluster/force_new_cluster.h"
 #include "server/cluster/peer_http.h"
 #include "server/local_member.h"
+#include "server/members/identity.h"
 #include "server/members/removal.h"
 
 namespace kv::server {
@@ -219,6 +222,41 @@ void LocalMember::was_removed(const std::string& how, bool proven) {
   if (removal_) return;
   removal_ = removed_from_cluster(id_, cluster_id_, options_.data_dir, how);
   removed_ms_ = now_ms();
+}
+
+Status LocalMember::begin_when_proven(kvdpb::Bootstrap bootstrap) {
+  const auto has_seen = has_seen_cluster(*log_, cluster_id_);
+  if (!has_seen.ok()) return has_seen.status();
+  FirstStartInquiry::Options options;
+  options.data_dir = options_.data_dir;
+  options.restored_at = log_->last_index();
+  options.tls = options_.peer_tls;
+  options.answer_ms = answer_time_ms(options_.election_timeout_ms);
+  options.patience_ms = 3 * options_.election_timeout_ms;
+  options.has_seen_cluster = *has_seen;
+  options.record_seen_cluster = [this] { return record_seen_cluster(*log_, cluster_id_); };
+  options.peer_with_history = [this] {
+    const std::vector<raft::PeerStats> peers = transport_->stats();
+    const auto found = std::ranges::find_if(peers, &raft::PeerStats::has_history);
+    return found != peers.end() ? found->id : raft::NodeId();
+  };
+  const kvdpb::Bootstrap self = bootstrap;
+  first_start_ = std::make_unique<FirstStartInquiry>(
+      self, std::move(options), [this, bootstrap = std::move(bootstrap)](Status verdict) mutable {
+        if (!verdict.ok()) {
+          log_error("this member must not join the cluster", {{"error", verdict.text()}});
+          return failed_(std::move(verdict));
+        }
+        // On disk before the first vote: from then on this member has promises to keep.
+        const bool was_restored = !bootstrap.unproven();
+        bootstrap.set_unproven(false);
+        Status written = was_restored ? clear_restored(*log_) : write_identity(*log_, bootstrap);
+        if (!written.ok()) return failed_(std::move(written));
+        begins_without_state_ = false;
+        log_info("first start: this member may vote now", {{"member", hex_id(id_)}, {"cluster", hex_id(cluster_id_)}});
+        engine_->take_part();
+      });
+  return {};
 }
 
 // A member that founds a cluster alone has no one to ask whether it has done so before, and lost its disk. But the

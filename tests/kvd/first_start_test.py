@@ -12,7 +12,7 @@ import sys
 import tempfile
 import unittest
 
-from kvd_process import Member, Refused, free_port, until
+from kvd_process import Member, Refused, free_port, succeeds, until
 
 KVD, KVCTL = (os.path.abspath(sys.argv.pop(1)) for _ in range(2))
 
@@ -74,6 +74,72 @@ class FirstStart(unittest.TestCase):
         a, b = self.member("a"), self.member("b")
         self.stop_while_it_waits(self.start(a, listed(a, self.member("typo"))))
         self.expect_one_cluster(self.start(a, listed(a, b)), self.start(b, listed(a, b)))
+
+    def test_a_first_member_that_never_met_the_others_may_join_them(self):
+        a, b, c = members = [self.member(name) for name in "abc"]
+        self.stop_while_it_waits(self.start(a, listed(*members)))
+        self.expect_one_cluster(self.start(b, listed(*members)), self.start(c, listed(*members)))
+        self.assertEqual(self.serving(self.start(a, listed(*members), "--initial-cluster-state=existing")).get("k"), "v")
+
+    def test_more_replicas_found_no_second_cluster(self):
+        old, *new = members = [self.member(name) for name in "abc"]
+        self.serving(self.start(old, "--max-learners=2")).put("k", "v", timeout=60)
+        for member in new:
+            self.start(member, listed(*members))
+        self.expect_waiting(new, "To join that cluster")
+        for member in new:
+            member.end()
+            old.call("/v3/cluster/member/add", {"peerURLs": [url(member)], "isLearner": True}, timeout=60)
+        for member in new:
+            self.start(member, listed(*members), "--initial-cluster-state=existing")
+            self.assertEqual(self.serving(member).get("k"), "v")
+
+    def grown_cluster(self):
+        """Three first members and two that were added."""
+        first = [self.member(name) for name in "abc"]
+        for member in first:
+            self.start(member, listed(*first))
+        members = [self.serving(member) for member in first]
+        for member in map(self.member, "de"):
+            succeeds(lambda: first[0].call("/v3/cluster/member/add", {"peerURLs": [url(member)]}))
+            members.append(member)
+            self.serving(self.start(member, listed(*members), "--initial-cluster-state=existing"))
+        return members
+
+    def remove(self, member, at):
+        own_id = member.call("/v3/maintenance/status", {}, timeout=60)["header"]["member_id"]
+        succeeds(lambda: not member.running() or at.call("/v3/cluster/member/remove", {"ID": own_id}))
+        member.end()
+
+    def empty(self, member):
+        member.end()
+        shutil.rmtree(member.data_dir)
+
+    def expect_waiting(self, members, why):
+        for member in members:
+            until(lambda: why in member.log() or member.serves(), 60, "the end of its patience")
+            self.assertFalse(member.serves())
+
+    def test_a_quorum_of_the_first_members_founds_no_cluster_beside_the_grown_one(self):
+        a, b, c, *_ = self.grown_cluster()
+        c.end()
+        for member in a, b:
+            self.empty(member)
+        self.expect_waiting([a.start()], "this cluster exists already")
+        self.expect_waiting([b.start(), a], "this cluster exists already")
+
+    def test_a_refusal_is_remembered_until_all_first_members_are_empty(self):
+        a, b, c, *added = self.grown_cluster()
+        for member in b, c:
+            self.remove(member, a)
+            self.empty(member)
+        for member in b, c:
+            self.assertIn("was removed", self.refusal(member.start()))
+        a.end()
+        self.expect_waiting([b.start(), c.start()], "has met a cluster before")
+        for member in a, *added:
+            self.empty(member)
+        self.expect_one_cluster(a.start(), b)
 
     def test_a_discovered_member_without_its_disk_is_refused_at_each_start(self):
         discovery = self.registry(2)

@@ -1,5 +1,6 @@
 """Members as processes, one or more, and the few calls of the JSON gateway that tests of bad disks need."""
 import base64
+import contextlib
 import http.client
 import json
 import os
@@ -32,6 +33,14 @@ class Refused(Exception):
 
 class Unreachable(Exception):
     pass
+
+
+def succeeds(call):
+    """Repeats a call of a member until it is answered."""
+    def attempt():
+        with contextlib.suppress(Refused, Unreachable):
+            return call()
+    return until(attempt, 60, "a call")
 
 
 class Member:

@@ -3,7 +3,6 @@
 
 usage: moved_member_test.py KVD KVCTL
 """
-import contextlib
 import os
 import shutil
 import signal
@@ -13,17 +12,10 @@ import tempfile
 import unittest
 
 from certificates import Authority
-from kvd_process import Member, Refused, Unreachable, cluster, free_port, until
+from kvd_process import Member, Refused, Unreachable, cluster, free_port, succeeds, until
 
 KVD = os.path.abspath(sys.argv.pop(1))
 KVCTL = os.path.abspath(sys.argv.pop(1))
-
-
-def succeeds(call):
-    def attempt():
-        with contextlib.suppress(Refused, Unreachable):
-            return call()
-    return until(attempt, 60, "a call")
 
 
 class Case(unittest.TestCase):
@@ -68,13 +60,21 @@ class MovedMember(Case):
         until(absent.start().serves, 60, "the member that was down")
         self.assertEqual(absent.get("k"), "v")
 
-    def test_it_votes_for_a_candidate_there(self):
-        absent, others = self.leave_one_behind()
-        for member in others:
+    def test_a_copy_from_between_two_moves_gets_no_vote(self):
+        absent, other, moved = self.members
+        absent.end(signal.SIGTERM)
+        self.move(moved)
+        moved.end(signal.SIGTERM)
+        copy = Member(KVD, moved.name, self.directory + "/copy", self.directory + "/copy.log", peer=moved.peer)
+        shutil.copytree(moved.data_dir, copy.data_dir)
+        until(moved.start().serves, 60, "the moved member")
+        self.move(moved)
+        for member in other, moved:
             member.end()
-        others[0].start()
-        until(absent.start().serves, 60, "a majority")
-        self.assertEqual(absent.get("k"), "v")
+        self.addCleanup(copy.start().end)
+        absent.start()
+        until(lambda: "waiting for a majority" in copy.log() or copy.serves(), 60, "the copy has tried for a while")
+        self.assertRaises((Refused, Unreachable), absent.put, "k", "v", timeout=3)
 
     def test_a_copy_at_another_url_takes_no_part(self):
         first, second, original = self.members

@@ -55,6 +55,28 @@ TEST(FirstStart, A_new_cluster_begins_with_a_quorum_once_the_others_have_had_the
   EXPECT_EQ(start.verdict(500), Verdict::kBegin) << "all have answered";
 }
 
+TEST(FirstStart, No_cluster_is_founded_while_a_member_of_one_is_connected) {
+  FirstStart start(nodes(2, 3), 0, kPatienceMs);
+  start.set_sees_cluster(true);
+  for (const NodeId id : nodes(2, 3)) start.answered(id, kNoData);
+  EXPECT_EQ(start.verdict(kLater), Verdict::kWait);
+  start.set_sees_cluster(false);
+  EXPECT_EQ(start.verdict(0), Verdict::kBegin);
+}
+
+TEST(FirstStart, One_that_has_seen_a_cluster_founds_another_only_with_all_first_members) {
+  FirstStart start(nodes(2, 5), 0, kPatienceMs);
+  start.saw_cluster();
+  for (const NodeId id : nodes(3, 5)) start.answered(id, kNoData);
+  EXPECT_EQ(start.verdict(kLater), Verdict::kWait);
+  FirstStart late = start;
+  late.set_sees_cluster(true);
+  late.answered(NodeId(3), kNotSeen);
+  EXPECT_EQ(late.verdict(0), Verdict::kBegin) << "it only comes late to its own cluster";
+  start.answered(NodeId(2), kNoData);
+  EXPECT_EQ(start.verdict(0), Verdict::kBegin);
+}
+
 TEST(FirstStart, Time_alone_does_not_let_it_into_a_cluster_that_has_begun) {
   FirstStart start(nodes(2, 3), 0, kPatienceMs);
   start.answered(NodeId(2), kNotSeen);

@@ -50,9 +50,10 @@ class TransportMemberUrls : public testing::Test {
 };
 
 TEST_F(TransportMemberUrls, A_list_that_changes_on_an_open_stream_is_told) {
-  moved_.knows(behind_);
-  ASSERT_TRUE(moved_.wait_connected(behind_.id()));
-  moved_->set_member_urls(new_url_at(11));
+  Member teller(kTeller.value());
+  teller.knows(behind_);
+  ASSERT_TRUE(teller.wait_connected(behind_.id()));
+  teller->set_member_urls(new_url_at(11));
   EXPECT_TRUE(behind_.wait_connected(moved_.id()));
 }
 
@@ -66,15 +67,32 @@ TEST_F(TransportMemberUrls, The_list_of_a_sender_that_is_not_listed_is_ignored) 
   expect_not_dialled();
 }
 
+TEST_F(TransportMemberUrls, What_a_peer_says_about_itself_is_ignored) {
+  const auto peer = tell(moved_.id(), new_url_at(11));
+  expect_not_dialled();
+}
+
 TEST_F(TransportMemberUrls, The_list_of_another_history_is_ignored) {
   const auto peer = tell(kTeller, new_url_at(11), {.members = {{NodeId(1), 11}}});
   expect_not_dialled();
 }
 
 TEST_F(TransportMemberUrls, A_list_does_not_turn_TLS_off) {
-  behind_->add_peer({moved_.id(), {"https://127.0.0.1:1"}});
+  behind_->add_peer({moved_.id(), {"https://127.0.0.1:1", kNobodysUrl}});
   const auto peer = tell(kTeller, new_url_at(11));
   expect_not_dialled();
+}
+
+TEST_F(TransportMemberUrls, A_socket_file_counts_only_if_the_own_list_has_it_too) {
+  const std::string socket = "unix://" + testing::TempDir() + "kvd-moved-" + std::to_string(::getpid());
+  const auto peer = tell(kTeller, {Index(11), {{moved_.id(), {socket, kNobodysUrl}}}});
+  Transport::Options options = Member::options(2);
+  options.listen_urls = {socket};
+  const Member at_socket(options);
+  expect_not_dialled();
+  behind_->add_peer({moved_.id(), {socket, "http://127.0.0.1:2"}});
+  behind_->set_member_urls({.index = Index(10)});
+  EXPECT_TRUE(behind_.wait_connected(moved_.id()));
 }
 
 TEST_F(TransportMemberUrls, A_list_ends_with_its_stream) {

@@ -14,6 +14,7 @@ Hello sample_hello() {
   hello.sender = NodeId(0xa1);
   hello.receiver = NodeId(0xb1);
   hello.instance = 0x1234;
+  hello.is_new = true;
   hello.urls = "http://127.0.0.1:2380,http://10.0.0.1:2380";
   return hello;
 }
@@ -29,6 +30,7 @@ TEST(TransportWire, A_hello_comes_back_as_it_was) {
   EXPECT_EQ(read.hello.sender, hello.sender);
   EXPECT_EQ(read.hello.receiver, hello.receiver);
   EXPECT_EQ(read.hello.instance, hello.instance);
+  EXPECT_TRUE(read.hello.is_new);
   EXPECT_EQ(read.hello.urls, hello.urls);
 }
 

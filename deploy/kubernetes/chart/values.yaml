@@ -1,4 +1,5 @@
-# 1, 3 or 5. It can't be changed later by an upgrade alone: tell the cluster first (docs/operations.md, "Members").
+# 1, 3 or 5. It can't be changed later by an upgrade alone: tell the cluster first (docs/operations.md, "Members"),
+# and add --initial-cluster-state=existing to extraFlags.
 replicas: 3
 
 image: kvd:0.1.0

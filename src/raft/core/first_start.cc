@@ -13,6 +13,7 @@ void FirstStart::answered(NodeId member, const Testimony& testimony) {
   const auto found = others_.find(member);
   if (found == others_.end()) return;
   Other& other = found->second;
+  if (!testimony.listed || testimony.took_part) saw_cluster();
   if (!testimony.listed) {
     other.answer = Other::Answer::kWasRemoved;
   } else if (testimony.took_part) {
@@ -26,6 +27,11 @@ void FirstStart::answered(NodeId member, const Testimony& testimony) {
   }
 }
 
+void FirstStart::set_sees_cluster(bool sees) {
+  sees_cluster_ = sees;
+  if (sees) saw_cluster();
+}
+
 FirstStart::Verdict FirstStart::verdict(int64_t now_ms) const {
   bool all_without_data = true;
   for (const auto& [id, other] : others_) {
@@ -34,6 +40,7 @@ FirstStart::Verdict FirstStart::verdict(int64_t now_ms) const {
     const bool has_data = other.answer == Other::Answer::kNotSeen || other.must_apply;
     all_without_data = all_without_data && !has_data;
   }
+  if (all_without_data && (sees_cluster_ || (has_seen_cluster_ && answers() < others_.size()))) return Verdict::kWait;
   if (answers() >= needed()) return Verdict::kBegin;
   const size_t quorum = (others_.size() + 1) / 2 + 1;
   const bool new_as_far_as_known = all_without_data && answers() + 1 >= quorum;

@@ -14,6 +14,8 @@
 //     that was in its log when it was first asked.
 //   - With fewer answers it waits, unless all members that answered have no data either and form a quorum with this
 //     one. Then the cluster is new as far as can be known, and it begins after `patience_ms`.
+//   - A quorum of the first members may be a minority of a cluster that has grown. So members without data found no
+//     cluster while a member of one is connected. Once they have seen any cluster, they need the answers of all others.
 //
 // A member that was restored from a backup asks in the same way. The backup counts as no data.
 //
@@ -47,6 +49,12 @@ class FirstStart {
 
   // Only the newest answer of a member counts. Answers from strangers are ignored.
   void answered(NodeId member, const Testimony& testimony);
+  // Whether a member of this cluster is connected that has had a leader. It need not be a first member.
+  void set_sees_cluster(bool sees);
+  // There is, or was, a cluster that these members may have belonged to, or may be meant to join. An earlier start
+  // may have found it.
+  void saw_cluster() { has_seen_cluster_ = true; }
+  bool has_seen_cluster() const { return has_seen_cluster_; }
   Verdict verdict(int64_t now_ms) const;
 
   // The others whose answer does not count yet.
@@ -64,6 +72,8 @@ class FirstStart {
 
   std::map<NodeId, Other> others_;
   const int64_t patient_until_ms_;
+  bool sees_cluster_ = false;
+  bool has_seen_cluster_ = false;
 };
 
 }  // namespace kv::raft

@@ -27,6 +27,7 @@
 #include "raft/transport/transport_inbound.h"
 #include "raft/transport/transport_link.h"
 #include "raft/transport/transport_lookup.h"
+#include "raft/transport/transport_moves.h"
 #include "raft/transport/transport_strangers.h"
 #include "raft/transport/transport_wire.h"
 
@@ -353,8 +354,9 @@ class AsioTransport final : public Transport, public Inbound::Host {
 
   Welcome admit(Inbound& connection, const Hello& hello) override {
     const bool is_of_this_cluster = hello.cluster_id == options_.cluster_id;
-    if (options_.on_greeted && (is_of_this_cluster || hello.receiver == options_.id) && hello.sender &&
-        hello.sender != options_.id && may_speak_as(connection, hello))
+    const bool knows_us = is_of_this_cluster || (hello.receiver == options_.id && !hello.is_new);
+    if (options_.on_greeted && knows_us && hello.sender && hello.sender != options_.id &&
+        may_speak_as(connection, hello))
       options_.on_greeted(hello.sender, is_of_this_cluster);
     if (!is_of_this_cluster) return Welcome::kWrongCluster;
     if (hello.receiver != options_.id) return Welcome::kWrongReceiver;
@@ -377,39 +379,41 @@ class AsioTransport final : public Transport, public Inbound::Host {
     // Also without an old stream: the peer has dropped its answers while it had none.
     if (payloads_.broken) payloads_.broken(hello.sender);
     if (!knows(hello.sender) && !learn(hello, connection)) return Welcome::kTooMany;
-    const auto self = connection.shared_from_this();
+    const auto hosts = listed_hosts(hello.sender);
+    connection.is_vouched_for = options_.check_dialler_names && !hosts.empty() && !connection.is_good_for(hosts);
+    streams_.emplace(hello.sender, connection.shared_from_this());
     strangers_.remove(connection);
-    streams_.emplace(hello.sender, self);
     if (!is_learned(hello.sender)) set_origin(hello.sender, connection.origin());
     const auto link = find_or_make(hello.sender);
-    link->has_other_history = false;
+    link->has_history = link->has_other_history = false;
     link->dial_now();
     return Welcome::kAccepted;
   }
 
   bool may_speak_as(const Inbound& connection, const Hello& hello) const {
     if (!options_.check_dialler_names) return true;
-    if (const auto hosts = listed_hosts(hello.sender); !hosts.empty()) return connection.is_good_for(hosts);
+    if (const auto hosts = listed_hosts(hello.sender); !hosts.empty())
+      return connection.is_good_for(hosts) || is_good_for_newest_hosts(connection, hello.sender);
     // The sender chooses the URLs in its hello, so they alone don't tell a member from a user with a host name.
     return may_be_member(connection) && connection.is_good_for(hosts_in(split_urls(hello.urls)));
   }
 
   static std::vector<std::string> hosts_in(const std::vector<std::string>& urls) {
-    std::vector<std::string> hosts;
-    for (const std::string& url : urls) {
-      if (const auto place = parse_peer_url(url); place.ok()) hosts.push_back(place->host);
-    }
-    return hosts;
+    return hosts_of(parse_peer_urls(urls));
   }
 
   // The hosts of a member's peer URLs in the member list. Empty: it is not in the list.
   std::vector<std::string> listed_hosts(NodeId id) const {
-    std::vector<std::string> hosts;
     const std::lock_guard lock(mutex_);
-    if (const auto found = links_.find(id); found != links_.end() && !found->second->learned) {
-      for (const HostPort& place : found->second->addresses()) hosts.push_back(place.host);
-    }
-    return hosts;
+    const auto found = links_.find(id);
+    if (found == links_.end() || found->second->learned) return {};
+    return hosts_of(found->second->listed_addresses());
+  }
+
+  bool is_good_for_newest_hosts(const Inbound& connection, NodeId id) const {
+    const std::lock_guard lock(mutex_);
+    const auto found = links_.find(id);
+    return found != links_.end() && connection.is_good_for(hosts_of(found->second->addresses()));
   }
 
   void advertise(std::vector<std::string> urls) {
@@ -437,23 +441,21 @@ class AsioTransport final : public Transport, public Inbound::Host {
                {{"peer", hex_id(hello.sender.value())}, {"urls", hello.urls}, {"suppressed", *suppressed}});
     const auto link = find_or_make(hello.sender);
     link->learned = true;
-    link->set_addresses(connection.places_to_dial(split_urls(hello.urls)));
+    std::vector<HostPort> places = parse_peer_urls(split_urls(hello.urls));
+    std::erase_if(places, [&](const HostPort& place) { return !connection.may_name(place); });
+    link->set_addresses(std::move(places));
     return true;
   }
 
-  // A told list counts only while its stream lasts, so a false one leaves nothing behind.
   void follow_newest_member_urls() {
-    const Inbound* teller = nullptr;
-    const MemberUrls* newest = &context_.member_urls;
-    for (const auto& [id, stream] : streams_) {
-      if (stream->conflict || is_learned(id) || stream->member_urls().index <= newest->index) continue;
-      teller = stream.get();
-      newest = &stream->member_urls();
-    }
-    for (const auto& link : all_links()) {
-      const auto told = newest->urls.find(link->id());
-      const bool is_told = teller != nullptr && told != newest->urls.end() && !link->learned;
-      link->set_newer_addresses(is_told ? teller->places_to_dial(told->second) : std::vector<HostPort>());
+    InboundStreams listed = streams_;
+    std::erase_if(listed, [this](const auto& stream) { return is_learned(stream.first); });
+    for (const auto& link : all_links()) follow_newest_list(*link, context_.member_urls, listed);
+    for (const auto& [id, stream] : listed) {
+      if (!stream->is_vouched_for) continue;
+      stream->is_vouched_for = !stream->is_good_for(listed_hosts(id));
+      if (stream->is_vouched_for && !is_good_for_newest_hosts(*stream, id))
+        stream->fail("no member list has its host any more");
     }
   }
 
@@ -528,7 +530,7 @@ class AsioTransport final : public Transport, public Inbound::Host {
       const std::lock_guard lock(mutex_);
       const auto link = links_.find(connection.peer());
       if (link == links_.end()) return;
-      link->second->has_other_history = false;
+      link->second->has_history = link->second->has_other_history = false;
       if (why != "closed") link->second->add_failed_receive();
       if (!link->second->learned || link->second->is_listed) return;
       forgotten = std::move(link->second);
@@ -551,6 +553,7 @@ class AsioTransport final : public Transport, public Inbound::Host {
     const ToldIncarnations& told = connection.told();
     Incarnations& known = context_.incarnations;
     const Conflict conflict = first_conflict(known, told.known);
+    if (told.may_keep || conflict) find_or_make(connection.peer())->has_history = true;
     if (std::exchange(connection.conflict, conflict) != conflict) {
       find_or_make(connection.peer())->has_other_history = static_cast<bool>(conflict);
       if (payloads_.broken) payloads_.broken(connection.peer());
@@ -637,7 +640,7 @@ class AsioTransport final : public Transport, public Inbound::Host {
   PeerLink::Context context_;
   Strangers strangers_{io_, std::min(options_.max_strangers, files_for_waiting()),
                        [this](const Origin& origin) { return is_members(origin); }};
-  std::map<NodeId, std::shared_ptr<Inbound>> streams_;  // the one stream of each peer
+  InboundStreams streams_;  // the one stream of each peer
   std::vector<Origin> expected_hosts_;
   std::set<NodeId> removed_;
   NodeId leader_;  // the last one

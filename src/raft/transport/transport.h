@@ -56,6 +56,7 @@ struct RoundTrips {
 struct PeerStats {
   NodeId id;
   bool connected = false;
+  bool has_history = false;           // its open stream shows that this cluster has had a leader
   bool has_other_history = false;     // see incarnations.h; it does not count as connected then
   bool silent = false;                // it is connected, but has not answered a ping for two seconds
   bool reads_state_format_2 = false;  // known only while it is connected
@@ -115,8 +116,9 @@ class Transport {
     // That peer refused this member's hello because this member was removed from the cluster.
     // Called again at every attempt.
     std::function<void(NodeId by)> on_removed;
+    bool is_new = false;  // a first member without data; its hellos say so until it has had a leader
     // Another member of this cluster has said hello, perhaps to an id that is not ours. Or one of another cluster has,
-    // to our id. On the transport's thread.
+    // to our id, and it is not new itself. On the transport's thread.
     std::function<void(NodeId by, bool is_of_this_cluster)> on_greeted;
     // A frame from that peer takes long, and more of it has arrived. Called on the transport's thread, at most once in
     // each interval. The calls end when the frame is older than `idle_timeout_ms`: such a link is as good as broken.
@@ -162,7 +164,7 @@ class Transport {
   // name these URLs before Options::advertise_urls.
   virtual void add_peer(const PeerAddress& peer) = 0;
   // Tells the peers this member's list. Call it after add_peer() for that list's members. While a listed peer's stream
-  // tells a newer list, its URLs replace those of add_peer(), also for the check of certificates.
+  // tells a newer list, the other peers are dialled at its URLs, and may have certificates for those.
   virtual void set_member_urls(MemberUrls list) = 0;
   // Closes the peer's streams. From now on, until add_peer(), its hello is refused as that of a removed member; members
   // that were never added are accepted, because this member may lag behind the change that added them.

@@ -66,15 +66,6 @@ void Inbound::fail(std::string_view why) {
   host_.closed(*this, !open_, why);
 }
 
-std::vector<HostPort> Inbound::places_to_dial(const std::vector<std::string>& urls) const {
-  std::vector<HostPort> places;
-  for (const std::string& url : urls) {
-    auto place = parse_peer_url(url);
-    if (place.ok() && (place->socket_file.empty() || origin_.is_unix())) places.push_back(*std::move(place));
-  }
-  return places;
-}
-
 void Inbound::read() {
   socket_.read_some(asio::buffer(buffer_.get() + end_, capacity_ - end_),
                     [self = shared_from_this()](const error_code& error, size_t n) {

@@ -65,11 +65,13 @@ class Inbound : public std::enable_shared_from_this<Inbound> {
   size_t kept_bytes() const { return capacity_; }
   const ToldIncarnations& told() const { return told_; }
   const MemberUrls& member_urls() const { return member_urls_; }  // as the peer has last told them
-  // The valid ones of `urls`, which the peer has sent. A host in the network can't name a socket of this machine.
-  std::vector<HostPort> places_to_dial(const std::vector<std::string>& urls) const;
+  // A host in the network must not make this member write to a socket of this machine.
+  bool may_name(const HostPort& place) const { return place.socket_file.empty() || origin_.is_unix(); }
 
   // While there is one, the peer's messages and payloads are dropped.
   Conflict conflict;
+  // Its certificate is good only for the URLs that another peer's member list gives it.
+  bool is_vouched_for = false;
 
  private:
   void read();

@@ -8,7 +8,6 @@
 #include <boost/asio/buffer.hpp>
 #include <boost/asio/connect.hpp>
 #include <chrono>
-#include <functional>
 #include <iterator>
 #include <numeric>
 #include <span>
@@ -138,6 +137,7 @@ PeerLink::Queued PeerLink::push_payload(std::string&& payload) {
 PeerStats PeerLink::stats() const {
   PeerStats stats;
   stats.id = id_;
+  stats.has_history = has_history;
   stats.has_other_history = has_other_history;
   stats.connected = protocol() != 0 && !stats.has_other_history;
   stats.silent = stats.connected && silent_.load(std::memory_order_relaxed);
@@ -163,8 +163,6 @@ void PeerLink::set_addresses(std::vector<HostPort> addresses) {
 }
 
 void PeerLink::set_newer_addresses(std::vector<HostPort> addresses) {
-  // Only this member's own log can turn TLS off.
-  if (std::ranges::all_of(addresses_, &HostPort::secure)) std::erase_if(addresses, std::not_fn(&HostPort::secure));
   if (addresses == addresses_) addresses.clear();
   if (addresses == newer_addresses_) return;
   newer_addresses_ = std::move(addresses);
@@ -246,6 +244,7 @@ void PeerLink::say_hello() {
   hello.sender = context_.options.id;
   hello.receiver = id_;
   hello.instance = context_.instance;
+  hello.is_new = context_.options.is_new && !context_.is_settled;
   hello.urls = context_.hello_urls;
   hello_ = encode(hello);
   socket_.write_all(asio::buffer(hello_),

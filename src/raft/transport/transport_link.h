@@ -72,6 +72,7 @@ class PeerLink : public std::enable_shared_from_this<PeerLink> {
   void set_addresses(std::vector<HostPort> addresses);  // dials if it has not yet; otherwise the next dial uses them
   // Those of a peer's newer member list, which replace the others. Empty: there is no such list.
   void set_newer_addresses(std::vector<HostPort> addresses);
+  const std::vector<HostPort>& listed_addresses() const { return addresses_; }
   const std::vector<HostPort>& addresses() const { return newer_addresses_.empty() ? addresses_ : newer_addresses_; }
   void dial_now();  // the peer is back: don't wait for the next attempt
   void flush();
@@ -87,6 +88,7 @@ class PeerLink : public std::enable_shared_from_this<PeerLink> {
   std::string name;  // as in PeerAddress
   // Its stream to us has a conflict (Inbound::conflict), so it ignores ours too. Any thread may read it.
   std::atomic<bool> has_other_history{false};
+  std::atomic<bool> has_history{false};  // as in PeerStats
 
  private:
   using tcp = boost::asio::ip::tcp;

@@ -58,7 +58,7 @@ std::string_view welcome_text(Welcome welcome) {
 }
 
 // 0 magic, 8 oldest version u16, 10 newest version u16, 12 purpose u16 (0: messages), 14 urls' size u16,
-// 16 cluster, 24 sender, 32 receiver, 40 instance, 48 reserved, 56 checksum of all the rest, 64 urls.
+// 16 cluster, 24 sender, 32 receiver, 40 instance, 48 flags, 56 checksum of all the rest, 64 urls.
 std::string encode(const Hello& hello) {
   KV_CHECK(hello.urls.size() <= kMaxHelloUrlsBytes, "the hello's URLs are too long");
   std::string out(kHelloMagic);
@@ -70,7 +70,7 @@ std::string encode(const Hello& hello) {
   put_int(out, hello.sender.value(), 8);
   put_int(out, hello.receiver.value(), 8);
   put_int(out, hello.instance, 8);
-  put_int(out, 0, 8);
+  put_int(out, hello.is_new ? 1 : 0, 8);
   put_int(out, checksum(hello.urls, checksum(out, kHelloSeed)), 8);
   out += hello.urls;
   return out;
@@ -97,6 +97,7 @@ HelloRead read_hello(std::string_view bytes) {
   read.hello.sender = NodeId(get_int(bytes, 24, 8));
   read.hello.receiver = NodeId(get_int(bytes, 32, 8));
   read.hello.instance = get_int(bytes, 40, 8);
+  read.hello.is_new = (get_int(bytes, 48, 8) & 1) != 0;
   read.state = HelloRead::State::kWhole;
   return read;
 }
@@ -193,6 +194,19 @@ Result<HostPort> parse_peer_url(std::string_view url) {
     return HostPort{.host = "localhost", .secure = url.starts_with("unixs:"), .socket_file = *path};
   auto parsed = parse_url(url);
   return HostPort{.host = std::move(parsed->host), .port = parsed->port, .secure = parsed->secure()};
+}
+
+std::vector<HostPort> parse_peer_urls(const std::vector<std::string>& urls) {
+  std::vector<HostPort> places;
+  for (const std::string& url : urls)
+    if (auto place = parse_peer_url(url); place.ok()) places.push_back(*std::move(place));
+  return places;
+}
+
+std::vector<std::string> hosts_of(const std::vector<HostPort>& places) {
+  std::vector<std::string> hosts;
+  for (const HostPort& place : places) hosts.push_back(place.host);
+  return hosts;
 }
 
 std::vector<std::string> split_urls(std::string_view joined) {

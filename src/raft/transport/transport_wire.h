@@ -39,6 +39,7 @@ struct Hello {
   NodeId sender;
   NodeId receiver;        // the member that it means to dial
   uint64_t instance = 0;  // random for each start of a process: tells a reconnect from a second process
+  bool is_new = false;    // the sender knows its cluster only from its flags
   std::string urls;       // where the sender listens, joined by commas; may be empty
 };
 
@@ -120,6 +121,8 @@ struct HostPort {
 // "http://host:port", "https://host:port", "http://[::1]:2380", with or without a slash at the end; or "unix://path",
 // "unixs://path". InvalidArgument says what is wrong.
 Result<HostPort> parse_peer_url(std::string_view url);
+std::vector<HostPort> parse_peer_urls(const std::vector<std::string>& urls);  // leaves invalid ones out
+std::vector<std::string> hosts_of(const std::vector<HostPort>& places);
 std::vector<std::string> split_urls(std::string_view joined);
 std::string join_urls(const std::vector<std::string>& urls);
 

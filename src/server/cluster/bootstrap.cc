@@ -15,6 +15,7 @@ namespace {
 
 constexpr int64_t kJoinPatienceMs = 5000;
 constexpr std::string_view kIncarnationsName = "incarnations";
+constexpr std::string_view kSeenClusterName = "seen_cluster";
 
 // Larger than the list of the first members can make one.
 bool has_large_table(const std::string& state) {
@@ -80,6 +81,16 @@ Result<kvdpb::Bootstrap> identify(raft::LogStore& log, const MemberOptions& opti
   bootstrap->set_unproven(bootstrap->members_size() > 1);
   KV_RETURN_IF_ERROR(write_identity(log, *bootstrap));
   return bootstrap;
+}
+
+Result<bool> has_seen_cluster(const raft::LogStore& log, uint64_t own_cluster_id) {
+  const auto stored = log.get_meta(kSeenClusterName);
+  if (!stored.ok()) return stored.status();
+  return *stored == std::to_string(own_cluster_id);
+}
+
+Status record_seen_cluster(raft::LogStore& log, uint64_t own_cluster_id) {
+  return log.put_meta(kSeenClusterName, std::to_string(own_cluster_id));
 }
 
 Result<raft::Incarnations> load_incarnations(raft::LogStore& log, raft::NodeId self, uint64_t own) {

@@ -18,6 +18,11 @@ inline constexpr const char* kReplaceMember =
 // The member's identity from its log. Writes it there first when the log is new.
 Result<kvdpb::Bootstrap> identify(raft::LogStore& log, const MemberOptions& options);
 
+// Whether a member that has not taken part yet has met a cluster, in a start with that cluster id
+// (raft/core/first_start.h).
+Result<bool> has_seen_cluster(const raft::LogStore& log, uint64_t own_cluster_id);
+Status record_seen_cluster(raft::LogStore& log, uint64_t own_cluster_id);
+
 // Gives a new state its member list and configuration, and leaves any other state as it is. Checks that the state is
 // not ahead of the log. Returns the configuration that raft starts with.
 Result<raft::Configuration> prepare_state(store::Store& store, const raft::LogStore& log,

@@ -25,14 +25,16 @@ std::vector<raft::NodeId> others_of(const kvdpb::Bootstrap& self) {
   return others;
 }
 
+// Every member announces its client URLs through the log as soon as it knows a leader.
+bool took_part(const etcdserverpb::Member& member) { return member.clienturls_size() > 0; }
+
 }  // namespace
 
 raft::FirstStart::Testimony testimony_about(uint64_t id, const ClusterInfo& cluster) {
   const auto self = std::find_if(cluster.members.begin(), cluster.members.end(),
                                  [id](const etcdserverpb::Member& member) { return member.id() == id; });
-  // Every member announces its client URLs through the log as soon as it knows a leader.
   return {.listed = self != cluster.members.end(),
-          .took_part = self != cluster.members.end() && self->clienturls_size() > 0,
+          .took_part = self != cluster.members.end() && took_part(*self),
           .last_index = cluster.last_index,
           .applied_index = cluster.applied_index};
 }
@@ -62,12 +64,16 @@ void FirstStartInquiry::run() {
   name_this_thread("kvd-first-start");
   int64_t pause_ms = kFirstPauseMs;
   int64_t tell_ms = now_ms() + options_.patience_ms;
+  if (options_.has_seen_cluster) first_start_.saw_cluster();
   while (true) {
-    for (const etcdserverpb::Member& other : self_.members()) {
-      if (other.id() == self_.member_id()) continue;
-      if (Status refused = ask(other); !refused.ok()) return done_(std::move(refused));
-      if (!pause(0)) return;
+    const bool had_seen_cluster = first_start_.has_seen_cluster();
+    Status status = ask_all();
+    if (first_start_.has_seen_cluster() && !had_seen_cluster) {
+      // A service manager starts a refused member again, perhaps while those that have refused it are down.
+      if (Status recorded = options_.record_seen_cluster(); status.ok()) status = std::move(recorded);
     }
+    if (!pause(0)) return;
+    if (!status.ok()) return done_(std::move(status));
     switch (const raft::FirstStart::Verdict verdict = first_start_.verdict(now_ms())) {
       case raft::FirstStart::Verdict::kBegin: return done_(Status());
       case raft::FirstStart::Verdict::kTookPart:
@@ -75,7 +81,7 @@ void FirstStartInquiry::run() {
       case raft::FirstStart::Verdict::kWait: break;
     }
     if (now_ms() >= tell_ms) {
-      tell_who_is_silent();
+      tell_why_it_waits();
       tell_ms = now_ms() + kTellEveryMs;
     }
     if (!pause(pause_ms)) return;
@@ -83,12 +89,18 @@ void FirstStartInquiry::run() {
   }
 }
 
+Status FirstStartInquiry::ask_all() {
+  for (const etcdserverpb::Member& other : self_.members())
+    if (other.id() != self_.member_id() && pause(0)) KV_RETURN_IF_ERROR(ask(other));
+  first_start_.set_sees_cluster(static_cast<bool>(options_.peer_with_history()));
+  return {};
+}
+
 Status FirstStartInquiry::check_not_in(const ClusterInfo& other_cluster, const std::string& url) const {
   if (options_.restored_at) return {};  // it is meant to leave its old cluster
   const auto& own = std::ranges::find(self_.members(), self_.member_id(), &etcdserverpb::Member::id)->peerurls();
   for (const etcdserverpb::Member& member : other_cluster.members) {
-    if (member.clienturls_size() == 0 || std::ranges::find_first_of(member.peerurls(), own) == member.peerurls().end())
-      continue;
+    if (!took_part(member) || std::ranges::find_first_of(member.peerurls(), own) == member.peerurls().end()) continue;
     return {Code::kInvalidArgument,
             url + " belongs to cluster " + hex_id(other_cluster.cluster_id) + ", whose member " + hex_id(member.id()) +
                 " has this member's peer URL. But " + options_.data_dir +
@@ -106,10 +118,12 @@ Status FirstStartInquiry::ask(const etcdserverpb::Member& other) {
     if (!cluster.ok()) {
       why = url + ": " + cluster.status().text();
     } else if (cluster->cluster_id != self_.cluster_id()) {
+      if (!options_.restored_at && std::ranges::any_of(cluster->members, took_part)) first_start_.saw_cluster();
       KV_RETURN_IF_ERROR(check_not_in(*cluster, url));
       why = url + " belongs to cluster " + hex_id(cluster->cluster_id) + ", this member to " +
             hex_id(self_.cluster_id()) +
-            "; --initial-cluster and --initial-cluster-token must be the same on all members";
+            "; --initial-cluster and --initial-cluster-token must be the same on all members. To join that cluster, "
+            "run `kvctl member add` and start with --initial-cluster-state=existing";
     } else {
       raft::FirstStart::Testimony testimony = testimony_about(self_.member_id(), *cluster);
       // A member that has nothing but the backup is as new as one without data.
@@ -123,7 +137,7 @@ Status FirstStartInquiry::ask(const etcdserverpb::Member& other) {
   return {};
 }
 
-void FirstStartInquiry::tell_who_is_silent() const {
+void FirstStartInquiry::tell_why_it_waits() const {
   std::string who;
   for (const raft::NodeId id : first_start_.silent()) {
     const auto why = why_.find(id);
@@ -133,6 +147,17 @@ void FirstStartInquiry::tell_who_is_silent() const {
                   ? "this member was restored: asking the other members whether it was in the cluster before"
                   : "this member has no data: asking the other members whether it was in the cluster before",
               {{"answers_needed", first_start_.needed()}, {"no_answer_from", who}});
+  if (const raft::NodeId peer = options_.peer_with_history()) {
+    log_warning(
+        "this cluster exists already, so this member does not begin it again. Is its disk mounted? If it does not get "
+        "in, replace it: run `kvctl member remove` and `kvctl member add`",
+        {{"data_dir", options_.data_dir}, {"known_to", hex_id(peer.value())}});
+  } else if (first_start_.has_seen_cluster()) {
+    log_warning(
+        "this member has met a cluster before, so it begins a new one only together with all first members. To begin "
+        "without some, stop that cluster and make this data directory anew",
+        {{"data_dir", options_.data_dir}});
+  }
 }
 
 Status FirstStartInquiry::refusal(raft::FirstStart::Verdict verdict) const {

@@ -27,6 +27,11 @@ class FirstStartInquiry {
     std::shared_ptr<tls::Context> tls;
     int64_t answer_ms = 1000;  // for one request
     int64_t patience_ms = 3000;
+    // These two are called on the inquiry's thread. The first gives a connected member of this cluster that has had a
+    // leader, or 0. The second must make `has_seen_cluster` true for later starts.
+    std::function<raft::NodeId()> peer_with_history;
+    std::function<Status()> record_seen_cluster;
+    bool has_seen_cluster = false;
   };
   // Called once, on the inquiry's thread. Ok: the member may take part. FailedPrecondition: it must not, and the text
   // says what to do. Not called if stop() comes first.
@@ -42,11 +47,12 @@ class FirstStartInquiry {
 
  private:
   void run();
-  Status ask(const etcdserverpb::Member& other);  // an error: this member must not begin
+  Status ask_all();  // an error: this member must not begin
+  Status ask(const etcdserverpb::Member& other);
   // A cluster that was restored has another id than the flags give, and so may one whose members have changed.
   Status check_not_in(const ClusterInfo& other_cluster, const std::string& url) const;
   bool pause(int64_t ms);  // false: stopped
-  void tell_who_is_silent() const;
+  void tell_why_it_waits() const;
   Status refusal(raft::FirstStart::Verdict verdict) const;
 
   const kvdpb::Bootstrap self_;

@@ -109,7 +109,8 @@ Result<kvdpb::Bootstrap> place_in(const ClusterInfo& cluster, const MemberOption
     return invalid_argument("--initial-cluster lists " + *others.begin() + ", which no member of cluster " +
                             hex_id(cluster.cluster_id) + " has: " + listed(cluster.members));
   }
-  if (!self->name().empty()) {
+  // A first member has its name from the beginning, but client URLs only once it has taken part.
+  if (self->clienturls_size() > 0) {
     return invalid_argument("member " + hex_id(self->id()) + " (\"" + self->name() +
                             "\") was in the cluster before, but " + options.data_dir +
                             " holds no data: a member that lost its data can't come back under its id. "

@@ -15,8 +15,8 @@ namespace kv::server {
 // This member's place in `cluster`, with etcd's checks of `options`: --initial-cluster must list the peer URLs of every
 // member and no others. InvalidArgument says what does not match and what to do.
 //
-// Stricter than etcd: a member that has already started (it has announced its name) is refused, because one that starts
-// again under its id has lost its promises (Protocol-aware recovery, FAST 2018).
+// Stricter than etcd: a member that has already started (it has announced its client URLs) is refused, because one that
+// starts again under its id has lost its promises (Protocol-aware recovery, FAST 2018).
 Result<kvdpb::Bootstrap> place_in(const ClusterInfo& cluster, const MemberOptions& options);
 
 // What the other members' answers say together. One that lags, or replays its log, may not know yet that this member
