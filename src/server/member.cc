@@ -318,6 +318,10 @@ Status LocalMember::open() {
       for (int64_t i = 0; i < ticks && !core.leader(); ++i) core.tick();
     });
   }
+  if (takes_over && space_.look() == SpaceGuard::Verdict::kQuota) {
+    log_warning("writes will be refused: etcd's data takes more space in kvd. Raise --quota-backend-bytes",
+                {{"bytes", store_->stats().bytes_on_disk}, {"quota_bytes", options_.quota_bytes}});
+  }
   log_info("member started", {{"name", options_.name},
                               {"member", hex_id(id_)},
                               {"cluster", hex_id(cluster_id_)},

@@ -148,7 +148,10 @@ PeerTable::Ports LocalMember::peer_table_ports() {
 // The others would stop at once, and what only they have would be lost.
 Status LocalMember::refuse_to_remove_the_living() const {
   const int64_t answer_ms = std::max<int64_t>(3000, answer_time_ms(options_.election_timeout_ms));
-  for (const etcdserverpb::Member& other : members(*store_)) {
+  auto others = members_added_after(*log_, raft::Index(store_->applied_index()));
+  if (!others.ok()) return others.status();
+  std::ranges::move(members(*store_), std::back_inserter(*others));
+  for (const etcdserverpb::Member& other : *others) {
     if (other.id() == id_) continue;
     for (const std::string& url : other.peerurls()) {
       const auto answer = fetch_members(url, options_.peer_tls, answer_ms);
@@ -274,8 +277,8 @@ void LocalMember::stop_if_founded_again(raft::NodeId from, bool is_of_this_clust
           " held no data, or only a backup. But member " + hex_id(from.value()) +
           " knows it from a cluster that exists. Is its disk mounted? If its data is lost, delete that "
           "directory, run `kvctl member remove` and `kvctl member add`, and start it with the settings that the "
-          "latter prints. To begin a separate cluster instead, empty it and give another "
-          "--initial-cluster-token");
+          "latter prints. To begin a separate cluster instead, remove this member from that one, and empty the "
+          "directory");
   leave_removal_note(options_.data_dir, status);
   log_error("stopping this member", {{"error", status.text()}});
   failed_(status);
@@ -286,9 +289,10 @@ void LocalMember::stop_if_removed() {
   bool proven = false;
   {
     const std::lock_guard lock(removal_mutex_);
-    // A removed leader's last act is to announce its removal (raft/core/membership.cc), which takes a round.
-    if (!removal_ || now_ms() < removed_ms_ + kFarewellMs || engine_->soft_state().role == raft::Role::kLeader) return;
-    if (removal_told_) return;
+    if (!removal_ || now_ms() < removed_ms_ + kFarewellMs || removal_told_) return;
+    // A removed leader's last act is to announce its removal (raft/core/membership.cc), which takes a round. One that
+    // was removed by force has nothing to announce, and would lead for ever.
+    if (removal_proven_ && engine_->soft_state().role == raft::Role::kLeader) return;
     removal_told_ = true;
     removal = *removal_;
     proven = removal_proven_;

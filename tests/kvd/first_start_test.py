@@ -94,6 +94,14 @@ class FirstStart(unittest.TestCase):
             self.start(member, listed(*members), "--initial-cluster-state=existing")
             self.assertEqual(self.serving(member).get("k"), "v")
 
+    def test_a_founder_without_its_disk_stops_although_its_flags_give_other_ids(self):
+        a, b = self.serving(self.start(self.member("a"), "--initial-cluster-token=restored")), self.member("b")
+        a.call("/v3/cluster/member/add", {"peerURLs": [url(b)]}, timeout=60)
+        self.serving(self.start(b, listed(a, b), "--initial-cluster-state=existing"))
+        self.empty(a)
+        self.assertEqual(self.start(a).process.wait(timeout=60), 1)
+        self.assertIn("Is its disk mounted?", a.log().splitlines()[-1])
+
     def grown_cluster(self):
         """Three first members and two that were added."""
         first = [self.member(name) for name in "abc"]

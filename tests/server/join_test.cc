@@ -74,6 +74,8 @@ TEST_F(Join, Members_without_a_name_may_have_several_urls) {
 
 TEST_F(Join, One_that_took_part_before_and_lost_its_data_is_refused) {
   cluster_.members[2].set_name("m3");
+  EXPECT_NE(trouble().find("has not begun yet"), std::string::npos);
+  cluster_.members[0].add_clienturls("http://a:2379");
   EXPECT_TRUE(place_in(cluster_, options_).ok()) << "a first member that has never started";
   cluster_.members[2].add_clienturls("http://c:2379");
   EXPECT_NE(trouble().find("a member that lost its data can't come back under its id"), std::string::npos);

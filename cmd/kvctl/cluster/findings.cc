@@ -231,7 +231,8 @@ class Examination {
           listed(stuck) + (stuck.size() == 1 ? " knows a leader, but does" : " know a leader, but do") +
               " not answer reads",
           "Look again. If it stays so, such a member can't reach the leader at its peer URL, or is busy with slow "
-          "writes. Its log names the peers that it can't connect to.");
+          "writes. Its log names the peers that it can't connect to. If it runs on an older copy of its disk, the "
+          "leader's log says that it has lost entries.");
     }
     if (!missing.empty()) {
       add(Urgency::kSoon, "member-down",

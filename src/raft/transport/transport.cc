@@ -354,7 +354,8 @@ class AsioTransport final : public Transport, public Inbound::Host {
 
   Welcome admit(Inbound& connection, const Hello& hello) override {
     const bool is_of_this_cluster = hello.cluster_id == options_.cluster_id;
-    const bool knows_us = is_of_this_cluster || (hello.receiver == options_.id && !hello.is_new);
+    const bool is_meant = hello.receiver == options_.id || has_dialled_one_of(hello, options_.advertise_urls);
+    const bool knows_us = is_of_this_cluster || (is_meant && !hello.is_new);
     if (options_.on_greeted && knows_us && hello.sender && hello.sender != options_.id &&
         may_speak_as(connection, hello))
       options_.on_greeted(hello.sender, is_of_this_cluster);
@@ -396,10 +397,6 @@ class AsioTransport final : public Transport, public Inbound::Host {
       return connection.is_good_for(hosts) || is_good_for_newest_hosts(connection, hello.sender);
     // The sender chooses the URLs in its hello, so they alone don't tell a member from a user with a host name.
     return may_be_member(connection) && connection.is_good_for(hosts_in(split_urls(hello.urls)));
-  }
-
-  static std::vector<std::string> hosts_in(const std::vector<std::string>& urls) {
-    return hosts_of(parse_peer_urls(urls));
   }
 
   // The hosts of a member's peer URLs in the member list. Empty: it is not in the list.

@@ -118,7 +118,7 @@ class Transport {
     std::function<void(NodeId by)> on_removed;
     bool is_new = false;  // a first member without data; its hellos say so until it has had a leader
     // Another member of this cluster has said hello, perhaps to an id that is not ours. Or one of another cluster has,
-    // to our id, and it is not new itself. On the transport's thread.
+    // to our id or at our URL, and it is not new itself. On the transport's thread.
     std::function<void(NodeId by, bool is_of_this_cluster)> on_greeted;
     // A frame from that peer takes long, and more of it has arrived. Called on the transport's thread, at most once in
     // each interval. The calls end when the frame is older than `idle_timeout_ms`: such a link is as good as broken.

@@ -48,10 +48,6 @@ uint64_t now_ns() {
           .count());
 }
 
-std::string address_of(const HostPort& place) {
-  return place.socket_file.empty() ? Url{"", place.host, place.port}.authority() : place.socket_file;
-}
-
 bool is_heartbeat(const Message& message) {
   return std::holds_alternative<Heartbeat>(message.body) || std::holds_alternative<HeartbeatReply>(message.body);
 }
@@ -245,6 +241,7 @@ void PeerLink::say_hello() {
   hello.receiver = id_;
   hello.instance = context_.instance;
   hello.is_new = context_.options.is_new && !context_.is_settled;
+  hello.dialled = address_checksum(address_);
   hello.urls = context_.hello_urls;
   hello_ = encode(hello);
   socket_.write_all(asio::buffer(hello_),

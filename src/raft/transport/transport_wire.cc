@@ -58,7 +58,7 @@ std::string_view welcome_text(Welcome welcome) {
 }
 
 // 0 magic, 8 oldest version u16, 10 newest version u16, 12 purpose u16 (0: messages), 14 urls' size u16,
-// 16 cluster, 24 sender, 32 receiver, 40 instance, 48 flags, 56 checksum of all the rest, 64 urls.
+// 16 cluster, 24 sender, 32 receiver, 40 instance, 48 flags u32, 52 dialled u32, 56 checksum of all the rest, 64 urls.
 std::string encode(const Hello& hello) {
   KV_CHECK(hello.urls.size() <= kMaxHelloUrlsBytes, "the hello's URLs are too long");
   std::string out(kHelloMagic);
@@ -70,7 +70,8 @@ std::string encode(const Hello& hello) {
   put_int(out, hello.sender.value(), 8);
   put_int(out, hello.receiver.value(), 8);
   put_int(out, hello.instance, 8);
-  put_int(out, hello.is_new ? 1 : 0, 8);
+  put_int(out, hello.is_new ? 1 : 0, 4);
+  put_int(out, hello.dialled, 4);
   put_int(out, checksum(hello.urls, checksum(out, kHelloSeed)), 8);
   out += hello.urls;
   return out;
@@ -97,7 +98,8 @@ HelloRead read_hello(std::string_view bytes) {
   read.hello.sender = NodeId(get_int(bytes, 24, 8));
   read.hello.receiver = NodeId(get_int(bytes, 32, 8));
   read.hello.instance = get_int(bytes, 40, 8);
-  read.hello.is_new = (get_int(bytes, 48, 8) & 1) != 0;
+  read.hello.is_new = (get_int(bytes, 48, 4) & 1) != 0;
+  read.hello.dialled = static_cast<uint32_t>(get_int(bytes, 52, 4));
   read.state = HelloRead::State::kWhole;
   return read;
 }
@@ -207,6 +209,20 @@ std::vector<std::string> hosts_of(const std::vector<HostPort>& places) {
   std::vector<std::string> hosts;
   for (const HostPort& place : places) hosts.push_back(place.host);
   return hosts;
+}
+
+std::vector<std::string> hosts_in(const std::vector<std::string>& urls) { return hosts_of(parse_peer_urls(urls)); }
+
+std::string address_of(const HostPort& place) {
+  return place.socket_file.empty() ? Url{"", place.host, place.port}.authority() : place.socket_file;
+}
+
+uint32_t address_checksum(std::string_view address) { return static_cast<uint32_t>(checksum(address, kHelloSeed)) | 1; }
+
+bool has_dialled_one_of(const Hello& hello, const std::vector<std::string>& urls) {
+  return std::ranges::any_of(parse_peer_urls(urls), [&](const HostPort& place) {
+    return address_checksum(address_of(place)) == hello.dialled;
+  });
 }
 
 std::vector<std::string> split_urls(std::string_view joined) {

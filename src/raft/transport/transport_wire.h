@@ -40,6 +40,7 @@ struct Hello {
   NodeId receiver;        // the member that it means to dial
   uint64_t instance = 0;  // random for each start of a process: tells a reconnect from a second process
   bool is_new = false;    // the sender knows its cluster only from its flags
+  uint32_t dialled = 0;   // address_checksum() of the receiver's URL in the sender's list; 0: unknown
   std::string urls;       // where the sender listens, joined by commas; may be empty
 };
 
@@ -123,6 +124,10 @@ struct HostPort {
 Result<HostPort> parse_peer_url(std::string_view url);
 std::vector<HostPort> parse_peer_urls(const std::vector<std::string>& urls);  // leaves invalid ones out
 std::vector<std::string> hosts_of(const std::vector<HostPort>& places);
+std::vector<std::string> hosts_in(const std::vector<std::string>& urls);
+std::string address_of(const HostPort& place);        // "host:port", or the socket file
+uint32_t address_checksum(std::string_view address);  // never 0
+bool has_dialled_one_of(const Hello& hello, const std::vector<std::string>& urls);
 std::vector<std::string> split_urls(std::string_view joined);
 std::string join_urls(const std::vector<std::string>& urls);
 

@@ -24,29 +24,51 @@ constexpr size_t kChunkBytes = 4 << 20;
 // The log's meta record with the last index of a force. A crash may have kept its entries from being written.
 constexpr std::string_view kForcedName = "forced";
 
-// The configuration that results from `configuration` and the changes in the log from `from` to `last`. `seen` gets the
-// members of all before it.
-Result<Configuration> after_changes(const raft::LogStore& log, Configuration configuration, Index from, Index last,
-                                    std::set<uint64_t>* seen = nullptr) {
+Result<std::vector<ConfigChange>> changes_in(const raft::LogStore& log, Index from, Index last) {
+  std::vector<ConfigChange> changes;
   while (from <= last) {
     const std::vector<Entry> entries = log.entries(from, last + 1, kChunkBytes);
     for (const Entry& entry : entries) {
       from = entry.index + 1;
       if (entry.type != EntryType::kConfigChange) continue;
-      const auto change = raft::decode_config_change(*entry.data);
+      auto change = raft::decode_config_change(*entry.data);
       if (!change) {
         return Status(Code::kDataLoss, "log entry " + to_string(entry.index) + " is not a valid change of members");
       }
-      if (seen != nullptr)
-        for (const NodeId id : raft::members(configuration)) seen->insert(id.value());
-      // An invalid change has no effect, as when it is applied.
-      if (auto next = raft::changed(configuration, *change); next.ok()) configuration = std::move(*next);
+      changes.push_back(*std::move(change));
     }
+  }
+  return changes;
+}
+
+// The configuration that results from `configuration` and the changes in the log from `from` to `last`. `seen` gets the
+// members of all before it.
+Result<Configuration> after_changes(const raft::LogStore& log, Configuration configuration, Index from, Index last,
+                                    std::set<uint64_t>* seen = nullptr) {
+  const auto changes = changes_in(log, from, last);
+  if (!changes.ok()) return changes.status();
+  for (const ConfigChange& change : *changes) {
+    if (seen != nullptr)
+      for (const NodeId id : raft::members(configuration)) seen->insert(id.value());
+    // An invalid change has no effect, as when it is applied.
+    if (auto next = raft::changed(configuration, change); next.ok()) configuration = std::move(*next);
   }
   return configuration;
 }
 
 }  // namespace
+
+Result<std::vector<etcdserverpb::Member>> members_added_after(const raft::LogStore& log, Index applied) {
+  const auto changes = changes_in(log, applied + 1, log.last_index());
+  if (!changes.ok()) return changes.status();
+  std::vector<etcdserverpb::Member> added;
+  for (const ConfigChange& change : *changes) {
+    kvdpb::MemberChange context;
+    if (context.ParseFromString(change.context) && context.member().peerurls_size() > 0)
+      added.push_back(context.member());
+  }
+  return added;
+}
 
 Status force_new_cluster(raft::LogStore& log, Configuration configuration, Index applied,
                          const etcdserverpb::Member& self) {

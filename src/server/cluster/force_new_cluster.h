@@ -10,6 +10,7 @@
 
 #include <cstdint>
 #include <set>
+#include <vector>
 
 #include "base/status.h"
 #include "etcdserverpb/rpc.pb.h"
@@ -22,6 +23,9 @@ namespace kv::server {
 // member is already alone. InvalidArgument for a member that has no state to continue with.
 Status force_new_cluster(raft::LogStore& log, raft::Configuration configuration, raft::Index applied,
                          const etcdserverpb::Member& self);
+
+// The members that the log adds after `applied`. After a crash, the state may not show them yet.
+Result<std::vector<etcdserverpb::Member>> members_added_after(const raft::LogStore& log, raft::Index applied);
 
 struct ForcedCluster {
   raft::Index last;          // when this is applied, the member is alone

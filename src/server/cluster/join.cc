@@ -117,6 +117,13 @@ Result<kvdpb::Bootstrap> place_in(const ClusterInfo& cluster, const MemberOption
                             "Remove it with `kvctl member remove " +
                             hex_id(self->id()) + "` and add it again");
   }
+  // The others would wait for its answer, and it for their leader.
+  const auto took_part = [](const etcdserverpb::Member& member) { return member.clienturls_size() > 0; };
+  if (!self->name().empty() && std::ranges::none_of(cluster.members, took_part)) {
+    return invalid_argument("cluster " + hex_id(cluster.cluster_id) +
+                            " has not begun yet, and this is one of its first members. Start it with "
+                            "--initial-cluster-state=new, or restore it if the others were restored");
+  }
   kvdpb::Bootstrap bootstrap;
   bootstrap.set_cluster_id(cluster.cluster_id);
   bootstrap.set_member_id(self->id());
