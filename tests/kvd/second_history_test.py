@@ -176,6 +176,32 @@ class SecondHistory(unittest.TestCase):
         self.assertIn(IGNORING, founder.log())
         self.assertEqual(("new", "older"), (founder.get("k"), second.get("k")))
 
+    def test_a_lone_voter_stops_when_its_learner_was_forced_to_go_on(self):
+        voter, learner = self.member("voter"), self.member("learner")
+        self.start(voter)
+        self.put(voter, "k", "v")
+        self.add(voter, learner, learner=True)
+        self.join(learner, [voter])
+        until(lambda: succeeds(lambda: learner.get("k", serializable=True)) and learner.get("k", serializable=True))
+        self.stop(learner, voter)
+        learner.flags = ["--force-new-cluster"]
+        self.start(learner)
+        self.put(learner, "k", "new")
+        self.start(voter)
+        self.assertEqual(voter.process.wait(timeout=60), 3)
+
+    def test_force_is_refused_while_a_member_runs_that_only_the_log_has(self):
+        first = self.member("first")
+        self.start(first)
+        self.put(first, "k", "v")
+        _, second, _ = self.grow(self.grow([first], "second"), "third")
+        for member in first, second:
+            member.end()  # the second one's state on disk is the snapshot that it began with
+        second.flags = ["--force-new-cluster"]
+        self.start(second)
+        self.assertEqual(second.process.wait(timeout=60), 1)
+        self.assertIn("would remove member", second.log())
+
 
 if __name__ == "__main__":
     unittest.main()
