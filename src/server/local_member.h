@@ -163,6 +163,7 @@ class LocalMember final : public Member, public MembershipObserver {
     long_reads_.spare_memory(on);
   }
   size_t lent_bytes() const override { return store_->lease_count() * kLeaseMemoryBytes + backups_.memory_bytes(); }
+  bool replays_log() const override { return catch_up_.replays_at(store_->applied_index()); }
   bool trusts_own_state() const override { return catch_up_.is_done_at(store_->applied_index()); }
   int64_t revision() const override { return store_->revision().value(); }
   bool is_ready() const override { return is_ready_; }
@@ -246,6 +247,7 @@ class LocalMember final : public Member, public MembershipObserver {
   // `proven`: this member's own log says so.
   void was_removed(const std::string& how, bool proven);
   // Called by the worker. Stops the member once it was removed, does not lead and has had time to answer.
+  void stop_if_gone_back();
   void stop_if_removed();
 
   Status start_scheduled_backups();
@@ -602,6 +604,7 @@ class LocalMember final : public Member, public MembershipObserver {
   PeerHosts peer_hosts_{options_.data_dir};
   std::set<uint64_t> forced_out_;                     // by --force-new-cluster; constant once started
   raft::Index forced_until_;                          // until this is applied, the state still shows those members
+  bool has_secret_incarnation_ = false;               // see stop_if_gone_back()
   std::atomic<int64_t> doubts_founding_until_ms_{0};  // see stop_if_founded_again()
   bool was_just_restored_ = false;                    // constant once started
   // The end of the log, when listed_index() last had it searched.

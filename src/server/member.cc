@@ -148,7 +148,10 @@ Status LocalMember::open() {
   if (!configuration.ok()) return configuration.status();
   claim_log(options_.data_dir);
   begins_without_state_ = bootstrap->unproven() || bootstrap->members().empty();
-  KV_RETURN_IF_ERROR(catch_up_.open(options_.data_dir, *log_, store_->applied_index(), bootstrap->members_size() == 1));
+  const auto committed = known_commit(*log_, *configuration, raft::Index(store_->applied_index()), raft::NodeId(id_));
+  if (!committed.ok()) return committed.status();
+  KV_RETURN_IF_ERROR(
+      catch_up_.open(options_.data_dir, *log_, store_->applied_index(), *committed, bootstrap->members_size() == 1));
   const auto is_restored = is_just_restored(*log_);
   if (!is_restored.ok()) return is_restored.status();
   // A restore can be repeated, so such a member may have forgotten its promises, like one on an empty disk.
@@ -248,6 +251,7 @@ Status LocalMember::open() {
   auto incarnations =
       load_incarnations(*log_, raft::NodeId(id_), is_new || takes_over ? random_number() : kOldIncarnation);
   if (!incarnations.ok()) return incarnations.status();
+  has_secret_incarnation_ = incarnations->members.at(raft::NodeId(id_)) != kOldIncarnation;
   transport_options.incarnations = *std::move(incarnations);
   transport_options.on_incarnations = [this](const raft::Incarnations& known) {
     (void)heavy_work_.push([this, known] {
@@ -662,6 +666,7 @@ void LocalMember::work() {
     look_at_versions_of_peers();
     peer_table_.expire(now_ms());
     peer_hosts_.save(transport_->origins());
+    stop_if_gone_back();
     stop_if_removed();
     if (jobs.empty() && leader() != 0) introduce_until_known();
     if (leader() != 0) catch_up();

@@ -123,8 +123,10 @@ class Member {
   virtual uint64_t leader() const = 0;         // 0: none known
   virtual uint64_t applied_index() const = 0;  // of the last entry of the log that it has applied
   virtual int64_t revision() const = 0;        // of its own state, which may be behind
-  // False while its state is missing, or may be from before `auth enable` (server/auth/catch_up.h). Until then the
-  // state judges a caller only after a linearizable read.
+  // True after a crash, until its state has again what its log knows to be committed.
+  virtual bool replays_log() const = 0;
+  // False meanwhile, and while its state is missing, or may be from before `auth enable` (server/auth/catch_up.h).
+  // Until then the state judges a caller only after a linearizable read.
   virtual bool trusts_own_state() const = 0;
   // Whether it has caught up with a leader since its start. It stays true.
   virtual bool is_ready() const = 0;

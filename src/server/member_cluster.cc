@@ -284,6 +284,26 @@ void LocalMember::stop_if_founded_again(raft::NodeId from, bool is_of_this_clust
   failed_(status);
 }
 
+// A founder that goes back to a copy of its disk from before it added members is a quorum by itself. Those members
+// prove themselves by its incarnation, which a member that has always been alone has told to no one.
+void LocalMember::stop_if_gone_back() {
+  if (!has_secret_incarnation_ || !is_ready_ || member_count_ != 1) return;
+  const std::vector<raft::PeerStats> peers = transport_->stats();
+  const auto witness = std::ranges::find_if(peers, &raft::PeerStats::knows_this_log);
+  if (witness == peers.end() || members(*store_).size() > 1 || !removed_members(*store_).empty()) return;
+  has_secret_incarnation_ = false;
+  const Status status(
+      Code::kFailedPrecondition,
+      options_.data_dir + " is an older copy: member " + hex_id(witness->id.value()) +
+          " has joined this cluster since. Delete that directory, run `kvctl member remove " + hex_id(id_) +
+          "` and `kvctl member add` at the others, and start this one with the settings that the latter "
+          "prints. To go back to this copy instead, stop the others for good, and start once with "
+          "--force-new-cluster");
+  leave_removal_note(options_.data_dir, status);
+  log_error("stopping this member", {{"error", status.text()}});
+  failed_(status);
+}
+
 void LocalMember::stop_if_removed() {
   Status removal;
   bool proven = false;

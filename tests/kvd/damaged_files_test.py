@@ -15,7 +15,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from kvd_process import Member, Refused, b64, cluster, until
+from kvd_process import Member, Refused, b64, cluster, succeeds, until
 
 KVD, KVCTL = (os.path.abspath(sys.argv.pop(1)) for _ in range(2))
 NOBODY = 65534
@@ -115,6 +115,33 @@ class RaftLog(WithMember):
         shutil.move(self.directory / "other/state", self.data)
         self.expect_refusal("the state and the log are of different clusters")
         self.assertIn("different clusters", kvctl("snapshot", "save", f"--data-dir={self.data}", self.backup).stderr)
+
+
+class Crash(WithMember):
+    def test_the_state_is_saved_without_a_lost_log(self):
+        self.start()
+        self.member.put("k", "v")
+        self.member.end(signal.SIGTERM)
+        shutil.rmtree(self.data / "log")
+        self.expect_refusal("keep the directory")
+        save = "snapshot", "save", f"--data-dir={self.data}", self.backup
+        self.assertIn("--without-log", kvctl(*save).stderr)
+        self.assertIn("ends at revision 2", kvctl(*save, "--without-log").stderr)
+        shutil.rmtree(self.data)
+        restored = kvctl("snapshot", "restore", self.backup, f"--data-dir={self.data}", "--name=m")
+        self.assertEqual(restored.returncode, 0, restored.stderr)
+        self.assertTrue(self.start())
+        self.assertEqual(self.member.get("k"), "v")
+
+    def test_no_read_sees_the_state_from_before_the_replay(self):
+        self.start()
+        for number in range(400):
+            self.member.call("/v3/kv/txn", {"success": [{"request_put": {"key": b64(f"{number}/{i}")}} for i in range(128)]}, timeout=60)
+        self.member.put("last", "v", timeout=60)
+        self.member.end()
+        self.member.start()
+        answer = succeeds(lambda: self.member.call("/v3/kv/range", {"key": b64("last"), "serializable": True}))
+        self.assertEqual(answer.get("count"), "1")
 
 
 class Manifest(WithMember):

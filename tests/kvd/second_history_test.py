@@ -176,6 +176,24 @@ class SecondHistory(unittest.TestCase):
         self.assertIn(IGNORING, founder.log())
         self.assertEqual(("new", "older"), (founder.get("k"), second.get("k")))
 
+    def test_a_founder_stops_on_a_copy_from_before_it_added_members(self):
+        founder = self.member("founder")
+        self.start(founder)
+        self.put(founder, "k", "old")
+        self.stop(founder)
+        shutil.copytree(founder.data_dir, founder.data_dir + ".copy")
+        self.start(founder)
+        self.put(founder, "k", "later")
+        _, second, _ = self.grow(self.grow([founder], "second"), "third")
+        self.stop(founder)
+        self.put(second, "k", "new")
+        shutil.rmtree(founder.data_dir)
+        os.rename(founder.data_dir + ".copy", founder.data_dir)
+        for _ in range(2):
+            self.start(founder)
+            self.assertEqual(founder.process.wait(timeout=60), 1)
+            self.assertIn("is an older copy", founder.log().splitlines()[-1])
+
     def test_a_lone_voter_stops_when_its_learner_was_forced_to_go_on(self):
         voter, learner = self.member("voter"), self.member("learner")
         self.start(voter)

@@ -110,10 +110,23 @@ Exit save_from_server(const Context& context, const std::string& path, bool with
   return {};
 }
 
-Status save_cold(const Context& context, const std::string& data_dir, const std::string& temporary,
-                 const Signals& signals, SnapshotFile& file, std::string* version) {
-  auto cold = server::ColdState::open(data_dir, temporary);
+struct ColdFlags {
+  std::string data_dir;
+  bool without_log = false;
+};
+
+Status save_cold(const Context& context, const ColdFlags& flags, const std::string& temporary, const Signals& signals,
+                 SnapshotFile& file, std::string* version) {
+  using Source = server::ColdState::Source;
+  auto cold = server::ColdState::open(flags.data_dir, temporary,
+                                      flags.without_log ? Source::kStateAlone : Source::kStateAndLog);
+  if (!cold.ok() && cold.status().code() == Code::kDataLoss && !flags.without_log)
+    return {Code::kDataLoss,
+            cold.status().text() + "\nIf only the raft log is damaged or lost, --without-log saves the state alone"};
   if (!cold.ok()) return cold.status();
+  if (flags.without_log)
+    context.err << "Warning: the state ends at revision " << (*cold)->state().revision().value()
+                << ". Unless the member was stopped cleanly, later writes are missing.\n";
   const std::string checkpoint = (*cold)->workplace() + "/checkpoint";
   const auto info =
       server::checkpoint_for_backup((*cold)->state(), checkpoint, (*cold)->cluster_id(), (*cold)->member_id());
@@ -132,14 +145,14 @@ Status save_cold(const Context& context, const std::string& data_dir, const std:
   return {};
 }
 
-Exit save_from_directory(const Context& context, const std::string& data_dir, const std::string& path) {
+Exit save_from_directory(const Context& context, const ColdFlags& flags, const std::string& path) {
   const Signals signals;
   SnapshotFile file(path);
   if (const Status opened = file.open(); !opened.ok()) return file_error(opened, kExitInterrupted);
   std::string version;
   // The folder must have space for the backup, so it also has space for the temporary files.
   const std::string folder = std::filesystem::path(path).parent_path();
-  Status saved = save_cold(context, data_dir, folder.empty() ? "." : folder, signals, file, &version);
+  Status saved = save_cold(context, flags, folder.empty() ? "." : folder, signals, file, &version);
   if (saved.ok()) saved = file.finish();
   if (!saved.ok()) return file_error(saved, kExitInterrupted);
   context.out << "Snapshot saved at " << path << "\nServer version " << version << '\n';
@@ -376,11 +389,14 @@ std::unique_ptr<Command> save_command(Command& root, Context& context) {
   save->examples =
       "  kvctl --endpoints 127.0.0.1:2379 snapshot save backup.db\n"
       "  kvctl snapshot save --data-dir /var/lib/kvd backup.db";
-  auto data_dir = std::make_shared<std::string>();
-  save->flags.add("data-dir", *data_dir, "back up this data directory of a stopped member");
-  save->run = [&root, &context, data_dir](const Arguments& arguments) -> Exit {
+  auto cold = std::make_shared<ColdFlags>();
+  save->flags.add("data-dir", cold->data_dir, "back up this data directory of a stopped member");
+  save->flags.add("without-log", cold->without_log,
+                  "with --data-dir: leave out a damaged raft log, and the writes that only it has");
+  save->run = [&root, &context, cold](const Arguments& arguments) -> Exit {
     if (arguments.size() != 1) return bad_args("snapshot save expects one argument <filename>");
-    if (!data_dir->empty()) return save_from_directory(context, *data_dir, arguments[0]);
+    if (!cold->data_dir.empty()) return save_from_directory(context, *cold, arguments[0]);
+    if (cold->without_log) return bad_args("--without-log needs --data-dir");
     return save_from_server(context, arguments[0], root.flags.changed("command-timeout"));
   };
   return save;

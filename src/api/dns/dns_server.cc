@@ -76,6 +76,7 @@ struct OpenQuestion {
 
 // Reads on until the lookup is over, and then replies.
 void pursue(const std::shared_ptr<OpenQuestion>& open) {
+  if (open->member.replays_log()) return open->fail();  // resolvers would keep an NXDOMAIN
   auto request = open->lookup.next();
   if (!request) return open->reply(encode(open->query, open->lookup.answer(), open->max_bytes));
   // For long reads, all questions count as one caller that has a connection for each host.

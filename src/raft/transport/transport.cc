@@ -386,7 +386,7 @@ class AsioTransport final : public Transport, public Inbound::Host {
     strangers_.remove(connection);
     if (!is_learned(hello.sender)) set_origin(hello.sender, connection.origin());
     const auto link = find_or_make(hello.sender);
-    link->has_history = link->has_other_history = false;
+    link->set_told({}, {});
     link->dial_now();
     return Welcome::kAccepted;
   }
@@ -527,7 +527,7 @@ class AsioTransport final : public Transport, public Inbound::Host {
       const std::lock_guard lock(mutex_);
       const auto link = links_.find(connection.peer());
       if (link == links_.end()) return;
-      link->second->has_history = link->second->has_other_history = false;
+      link->second->set_told({}, {});
       if (why != "closed") link->second->add_failed_receive();
       if (!link->second->learned || link->second->is_listed) return;
       forgotten = std::move(link->second);
@@ -550,11 +550,9 @@ class AsioTransport final : public Transport, public Inbound::Host {
     const ToldIncarnations& told = connection.told();
     Incarnations& known = context_.incarnations;
     const Conflict conflict = first_conflict(known, told.known);
-    if (told.may_keep || conflict) find_or_make(connection.peer())->has_history = true;
-    if (std::exchange(connection.conflict, conflict) != conflict) {
-      find_or_make(connection.peer())->has_other_history = static_cast<bool>(conflict);
-      if (payloads_.broken) payloads_.broken(connection.peer());
-    }
+    find_or_make(connection.peer())->set_told(told, conflict);
+    if (std::exchange(connection.conflict, conflict) != conflict && payloads_.broken)
+      payloads_.broken(connection.peer());
     if (connection.conflict || !told.may_keep || !context_.is_settled || is_learned(connection.peer())) return false;
     bool changed = connection.peer() == leader_ && known.add_terms(told.known.terms);
     for (const auto& [member, incarnation] : told.known.members)

@@ -57,6 +57,7 @@ struct PeerStats {
   NodeId id;
   bool connected = false;
   bool has_history = false;           // its open stream shows that this cluster has had a leader
+  bool knows_this_log = false;        // its open stream has told this member's own incarnation
   bool has_other_history = false;     // see incarnations.h; it does not count as connected then
   bool silent = false;                // it is connected, but has not answered a ping for two seconds
   bool reads_state_format_2 = false;  // known only while it is connected

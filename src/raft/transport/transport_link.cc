@@ -134,6 +134,7 @@ PeerStats PeerLink::stats() const {
   PeerStats stats;
   stats.id = id_;
   stats.has_history = has_history;
+  stats.knows_this_log = knows_this_log;
   stats.has_other_history = has_other_history;
   stats.connected = protocol() != 0 && !stats.has_other_history;
   stats.silent = stats.connected && silent_.load(std::memory_order_relaxed);
@@ -149,6 +150,16 @@ PeerStats PeerLink::stats() const {
   stats.sent_appends = sent_appends_;
   stats.round_trips = measured_;
   return stats;
+}
+
+void PeerLink::set_told(const ToldIncarnations& told, const Conflict& conflict) {
+  has_other_history = static_cast<bool>(conflict);
+  has_history = told.may_keep || conflict;
+  const NodeId self = context_.options.id;
+  const auto ours = context_.incarnations.members.find(self);
+  const auto theirs = told.known.members.find(self);
+  knows_this_log =
+      ours != context_.incarnations.members.end() && theirs != told.known.members.end() && *ours == *theirs;
 }
 
 void PeerLink::set_addresses(std::vector<HostPort> addresses) {
@@ -448,7 +459,9 @@ void PeerLink::write() {
     gather_payload_bytes_ = payload_bytes_;
   }
   if (std::exchange(incarnations_due_, false)) {
-    const ToldIncarnations told{.known = context_.incarnations, .may_keep = context_.is_settled && !learned};
+    ToldIncarnations told{.known = context_.incarnations, .may_keep = context_.is_settled && !learned};
+    // A stranger must not learn what proves that a peer has known this member (PeerStats::knows_this_log).
+    if (learned && context_.member_urls.urls.size() == 1) told.known.members.erase(context_.options.id);
     gather_.append(incarnations_frame(told, frames_sent_++));
   }
   if (std::exchange(member_urls_due_, false)) gather_.append(member_urls_frame(context_.member_urls, frames_sent_++));

@@ -79,6 +79,8 @@ class PeerLink : public std::enable_shared_from_this<PeerLink> {
   void tell_incarnations();  // those of the context, again
   void tell_member_urls();   // likewise
   void tick(int64_t now_ms);
+  // The peer's stream to us has begun, has ended, or has told its incarnations.
+  void set_told(const ToldIncarnations& told, const Conflict& conflict);
   void close();  // for good; no callback after it
 
   // The peer is known only from its own hello, and is forgotten when its stream to us ends.
@@ -88,7 +90,8 @@ class PeerLink : public std::enable_shared_from_this<PeerLink> {
   std::string name;  // as in PeerAddress
   // Its stream to us has a conflict (Inbound::conflict), so it ignores ours too. Any thread may read it.
   std::atomic<bool> has_other_history{false};
-  std::atomic<bool> has_history{false};  // as in PeerStats
+  std::atomic<bool> has_history{false};  // this and the next: as in PeerStats
+  std::atomic<bool> knows_this_log{false};
 
  private:
   using tcp = boost::asio::ip::tcp;

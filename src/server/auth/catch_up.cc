@@ -18,7 +18,8 @@ bool enables_auth(const kvdpb::Command& command) {
 }  // namespace
 
 Status CatchUp::open(const std::string& data_dir, const raft::LogStore& log, uint64_t applied_index,
-                     bool founds_alone) {
+                     raft::Index committed, bool founds_alone) {
+  committed_at_start_ = committed.value();
   const std::string mark = data_dir + "/NEW";
   std::string text;
   Status marked = read_file(mark, &text);

@@ -5,6 +5,8 @@
 //   the data directory remembers until then that it is new, because it may restart on the way.
 // - Its own log turns authentication on after what the state has applied. That happens after a crash, because the state
 //   has no WAL. It trusts its state from that entry on, and needs no quorum for that.
+// - It replays its log. Its state is then older than what it has served before, and may even be empty. It trusts its
+//   state once it has applied all that it knows to be committed, and needs no quorum for that either.
 //
 // Any other member trusts its state from the start, since it must serve serializable reads without a quorum.
 #pragma once
@@ -20,11 +22,14 @@ namespace kv::server {
 
 class CatchUp {
  public:
-  // Before the log gets new entries. `founds_alone`: the member began as the only one of its cluster.
-  Status open(const std::string& data_dir, const raft::LogStore& log, uint64_t applied_index, bool founds_alone);
+  // Before the log gets new entries. `committed`: as known_commit() gives it. `founds_alone`: the member began as the
+  // only one of its cluster.
+  Status open(const std::string& data_dir, const raft::LogStore& log, uint64_t applied_index, raft::Index committed,
+              bool founds_alone);
 
   // ---- any thread ----
-  bool is_done_at(uint64_t applied_index) const { return applied_index >= needed_index_.load(); }
+  bool is_done_at(uint64_t applied_index) const { return applied_index >= needed_index_ && !replays_at(applied_index); }
+  bool replays_at(uint64_t applied_index) const { return applied_index < committed_at_start_; }
   // A linearizable read could be served.
   void confirmed() { needed_index_ = 0; }
 
@@ -33,6 +38,7 @@ class CatchUp {
 
  private:
   std::atomic<uint64_t> needed_index_{UINT64_MAX};
+  uint64_t committed_at_start_ = 0;
   std::string mark_;  // the path of the file; empty once the member is not new
 };
 

@@ -13,7 +13,8 @@ namespace kv::server {
 
 // The advice for a member that has lost data.
 inline constexpr const char* kReplaceMember =
-    "Remove the member from the cluster, delete its data directory and any --wal-dir, and add it again";
+    "Remove the member from the cluster, delete its data directory and any --wal-dir, and add it again. "
+    "If no other member has the data, keep the directory: see \"Damaged member\" in docs/runbook.md";
 
 // The member's identity from its log. Writes it there first when the log is new.
 Result<kvdpb::Bootstrap> identify(raft::LogStore& log, const MemberOptions& options);

@@ -80,7 +80,9 @@ Result<std::string> make_temporary_directory(const std::string& parent) {
 
 }  // namespace
 
-Result<std::unique_ptr<ColdState>> ColdState::open(const std::string& data_dir, const std::string& temporary) {
+Result<std::unique_ptr<ColdState>> ColdState::open(const std::string& data_dir, const std::string& temporary,
+                                                   Source source) {
+  const bool needs_log = source == Source::kStateAndLog;
   for (const std::string& directory : {data_dir, data_dir + "/log", current_state(data_dir)}) {
     const Status readable = check_access(directory, R_OK | X_OK);
     if (readable.code() == Code::kPermissionDenied) return readable;
@@ -88,25 +90,16 @@ Result<std::unique_ptr<ColdState>> ColdState::open(const std::string& data_dir, 
   std::error_code error;
   const std::string state = fs::absolute(current_state(data_dir), error);
   const std::string log_path = data_dir + "/log";
-  if (error || !fs::is_directory(state, error) || !fs::is_directory(log_path, error))
+  if (error || !fs::is_directory(state, error))
     return Status(Code::kNotFound, data_dir + " is not the data directory of a member of kvd");
+  if (needs_log && !fs::is_directory(log_path, error))
+    return Status(Code::kDataLoss, data_dir + " has a state but no raft log. Is the disk of --wal-dir mounted?");
 
   std::unique_ptr<ColdState> cold(new ColdState());
   for (const std::string& lock_file : {log_path + "/kvd.lock", state + "/LOCK"})
     KV_RETURN_IF_ERROR(hold(lock_file, &cold->locks_));
-  raft::LogStore::Options log_options;
-  log_options.path = log_path;
-  log_options.read_only = true;
-  auto log = raft::LogStore::open(log_options);
-  if (!log.ok()) return log.status();
-  cold->log_ = *std::move(log);
-  const auto identity = cold->log_->get_meta(kBootstrapName);
-  if (!identity.ok()) return identity.status();
-  kvdpb::Bootstrap bootstrap;
-  if (!*identity || !bootstrap.ParseFromString(**identity))
-    return Status(Code::kDataLoss, "the record of this member's identity in its log is missing or damaged");
-  cold->cluster_id_ = bootstrap.cluster_id();
-  cold->member_id_ = bootstrap.member_id();
+  const auto bootstrap = needs_log ? cold->open_log(log_path) : kvdpb::Bootstrap();
+  if (!bootstrap.ok()) return bootstrap.status();
 
   KV_RETURN_IF_ERROR(cold->make_workplace(temporary));
   const std::string copy = cold->workplace_ + "/state";
@@ -116,8 +109,27 @@ Result<std::unique_ptr<ColdState>> ColdState::open(const std::string& data_dir, 
   auto opened = store::Store::open(options);
   if (!opened.ok()) return opened.status();
   cold->state_ = *std::move(opened);
-  KV_RETURN_IF_ERROR(cold->replay(bootstrap));
+  if (needs_log) KV_RETURN_IF_ERROR(cold->replay(*bootstrap));
+  if (!needs_log && cold->state_->applied_index() == 0)
+    return Status(Code::kDataLoss, "the state in " + data_dir + " is empty: only the raft log had the data");
   return cold;
+}
+
+Result<kvdpb::Bootstrap> ColdState::open_log(const std::string& path) {
+  raft::LogStore::Options log_options;
+  log_options.path = path;
+  log_options.read_only = true;
+  auto log = raft::LogStore::open(log_options);
+  if (!log.ok()) return log.status();
+  log_ = *std::move(log);
+  const auto identity = log_->get_meta(kBootstrapName);
+  if (!identity.ok()) return identity.status();
+  kvdpb::Bootstrap bootstrap;
+  if (!*identity || !bootstrap.ParseFromString(**identity))
+    return Status(Code::kDataLoss, "the record of this member's identity in its log is missing or damaged");
+  cluster_id_ = bootstrap.cluster_id();
+  member_id_ = bootstrap.member_id();
+  return bootstrap;
 }
 
 ColdState::~ColdState() {

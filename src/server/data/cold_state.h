@@ -26,9 +26,14 @@ namespace kv::server {
 
 class ColdState {
  public:
+  // kStateAlone is for a member whose log is damaged or lost. The ids are 0 then, and the writes since the last flush
+  // are missing. After a clean stop there are none.
+  enum class Source : uint8_t { kStateAndLog, kStateAlone };
+
   // The copy is made in `temporary`, or in the default directory for temporary files (TMPDIR) when that is empty.
   // Unavailable while a process holds the directory; NotFound when it is not a member's; DataLoss when it is damaged.
-  static Result<std::unique_ptr<ColdState>> open(const std::string& data_dir, const std::string& temporary = "");
+  static Result<std::unique_ptr<ColdState>> open(const std::string& data_dir, const std::string& temporary = "",
+                                                 Source source = Source::kStateAndLog);
   ~ColdState();  // removes the copy
   ColdState(const ColdState&) = delete;
   ColdState& operator=(const ColdState&) = delete;
@@ -41,6 +46,7 @@ class ColdState {
 
  private:
   ColdState() = default;
+  Result<kvdpb::Bootstrap> open_log(const std::string& path);
   Status make_workplace(const std::string& temporary);
   Status copy_state(const std::string& from, const std::string& to);
   Status replay(const kvdpb::Bootstrap& bootstrap);

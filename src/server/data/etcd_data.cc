@@ -141,7 +141,7 @@ Status read_rest(const store::BoltFile& file, Cluster* cluster) {
   });
 }
 
-// etcd holds such a lock as long as it runs.
+// etcd holds such a lock on its database as long as it runs.
 class Lock {
  public:
   explicit Lock(const std::string& path) : fd_(::open(path.c_str(), O_RDONLY | O_CLOEXEC)) {}
@@ -151,6 +151,8 @@ class Lock {
   Lock(const Lock&) = delete;
   Lock& operator=(const Lock&) = delete;
   bool take() const { return fd_ >= 0 && ::flock(fd_, LOCK_SH | LOCK_NB) == 0; }
+  // False only if another process has it. Some file systems can't lock a directory.
+  bool take_alone() const { return ::flock(fd_, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK; }
 
  private:
   const int fd_;
@@ -268,6 +270,9 @@ bool may_be_etcd_data(const std::string& data_dir) {
 
 Status take_over_etcd_data(const std::string& data_dir, const std::string& wal_dir) {
   const std::string database = data_dir + "/member/snap/db";
+  const Lock directory(data_dir);
+  if (!directory.take_alone() || !is_etcd_data(data_dir))
+    return {Code::kUnavailable, data_dir + " is in use by another process, which converts etcd's data"};
   const Lock lock(database);
   if (!lock.take()) {
     return {Code::kFailedPrecondition,

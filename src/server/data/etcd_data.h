@@ -18,7 +18,7 @@ bool may_be_etcd_data(const std::string& data_dir);
 
 // `wal_dir`: where etcd's flag of that name has put its log; empty: in the data directory. FailedPrecondition: etcd is
 // running on it. DataLoss, Unimplemented: see read_etcd_log() and try_etcd_entries(). ResourceExhausted: the disk is
-// too small. After an error etcd's files are unchanged, and kvd has none.
+// too small. Unavailable: another kvd converts it. After an error etcd's files are unchanged, and kvd has none.
 Status take_over_etcd_data(const std::string& data_dir, const std::string& wal_dir);
 
 // Whether the member came from etcd, and its keys have not been compared with the other members' since. Members of etcd
