@@ -229,7 +229,9 @@ class LocalMember final : public Member, public MembershipObserver {
   // --force-new-cluster, before any peer is heard.
   Status become_the_only_member(const raft::Configuration& configuration);
   // Another member has said hello. The transport's thread.
-  void stop_if_founded_again(raft::NodeId from, bool is_of_this_cluster);
+  void was_greeted(const raft::Greeting& greeting);
+  raft::NodeId peer_with_history() const;
+  void stop_if_founded_again(raft::NodeId from);
   // At every start, since that flag may have been given before a crash.
   Status find_forced_out(const raft::Configuration& configuration);
   Status refuse_to_remove_the_living() const;
@@ -604,6 +606,8 @@ class LocalMember final : public Member, public MembershipObserver {
   PeerHosts peer_hosts_{options_.data_dir};
   std::set<uint64_t> forced_out_;                     // by --force-new-cluster; constant once started
   raft::Index forced_until_;                          // until this is applied, the state still shows those members
+  std::atomic<uint64_t> old_caller_{0};               // the last member that took this one for an earlier one, and when
+  std::atomic<int64_t> old_caller_ms_{0};
   bool has_secret_incarnation_ = false;               // see stop_if_gone_back()
   std::atomic<int64_t> doubts_founding_until_ms_{0};  // see stop_if_founded_again()
   bool was_just_restored_ = false;                    // constant once started

@@ -267,7 +267,7 @@ Status LocalMember::open() {
                 /*proven=*/false);
   };
   transport_options.is_new = bootstrap->unproven();
-  transport_options.on_greeted = [this](raft::NodeId by, bool same) { stop_if_founded_again(by, same); };
+  transport_options.on_greeted = [this](const raft::Greeting& greeting) { was_greeted(greeting); };
   transport_options.on_receiving = [this](raft::NodeId from) { engine_->receiving(from); };
   transport_options.receiving_interval_ms = options_.heartbeat_interval_ms;
   make_engine(*configuration, !must_ask);

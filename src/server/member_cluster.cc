@@ -148,7 +148,7 @@ PeerTable::Ports LocalMember::peer_table_ports() {
 // The others would stop at once, and what only they have would be lost.
 Status LocalMember::refuse_to_remove_the_living() const {
   const int64_t answer_ms = std::max<int64_t>(3000, answer_time_ms(options_.election_timeout_ms));
-  auto others = members_added_after(*log_, raft::Index(store_->applied_index()));
+  auto others = members_named_after(*log_, raft::Index(store_->applied_index()));
   if (!others.ok()) return others.status();
   std::ranges::move(members(*store_), std::back_inserter(*others));
   for (const etcdserverpb::Member& other : *others) {
@@ -220,11 +220,14 @@ void LocalMember::members_changed() {
 }
 
 void LocalMember::was_removed(const std::string& how, bool proven) {
-  const std::lock_guard lock(removal_mutex_);
-  removal_proven_ = removal_proven_ || proven;
-  if (removal_) return;
-  removal_ = removed_from_cluster(id_, cluster_id_, options_.data_dir, how);
-  removed_ms_ = now_ms();
+  {
+    const std::lock_guard lock(removal_mutex_);
+    removal_proven_ = removal_proven_ || proven;
+    if (removal_) return;
+    removal_ = removed_from_cluster(id_, cluster_id_, options_.data_dir, how);
+    removed_ms_ = now_ms();
+  }
+  if (!proven) stop_if_removed();
 }
 
 Status LocalMember::begin_when_proven(kvdpb::Bootstrap bootstrap) {
@@ -238,11 +241,7 @@ Status LocalMember::begin_when_proven(kvdpb::Bootstrap bootstrap) {
   options.patience_ms = 3 * options_.election_timeout_ms;
   options.has_seen_cluster = *has_seen;
   options.record_seen_cluster = [this] { return record_seen_cluster(*log_, cluster_id_); };
-  options.peer_with_history = [this] {
-    const std::vector<raft::PeerStats> peers = transport_->stats();
-    const auto found = std::ranges::find_if(peers, &raft::PeerStats::has_history);
-    return found != peers.end() ? found->id : raft::NodeId();
-  };
+  options.peer_with_history = [this] { return peer_with_history(); };
   const kvdpb::Bootstrap self = bootstrap;
   first_start_ = std::make_unique<FirstStartInquiry>(
       self, std::move(options), [this, bootstrap = std::move(bootstrap)](Status verdict) mutable {
@@ -262,12 +261,30 @@ Status LocalMember::begin_when_proven(kvdpb::Bootstrap bootstrap) {
   return {};
 }
 
+// A cluster that was restored has other ids than the flags give, and so has a member that was moved or replaced. But a
+// member that was just restored is meant to leave its old cluster, and so is one whose token gives it another id.
+void LocalMember::was_greeted(const raft::Greeting& greeting) {
+  const bool has_own_token = options_.initial_cluster_token != kDefaultClusterToken;
+  if (!greeting.is_of_this_cluster && (was_just_restored_ || (has_own_token && !greeting.is_for_this_id))) return;
+  if (!greeting.is_new && !(greeting.is_of_this_cluster && greeting.is_for_this_id)) {
+    old_caller_ms_ = now_ms();
+    old_caller_ = greeting.by.value();
+  }
+  stop_if_founded_again(greeting.by);
+}
+
+raft::NodeId LocalMember::peer_with_history() const {
+  constexpr int64_t kDialsAgainMs = 3000;  // a refused member does so several times a second
+  if (const raft::NodeId caller(old_caller_.load()); caller && now_ms() - old_caller_ms_ < kDialsAgainMs) return caller;
+  const std::vector<raft::PeerStats> peers = transport_->stats();
+  const auto found = std::ranges::find_if(peers, &raft::PeerStats::has_history);
+  return found != peers.end() ? found->id : raft::NodeId();
+}
+
 // A member that founds a cluster alone has no one to ask whether it has done so before, and lost its disk. But the
 // members that it added then still call it. Strangers could do so too, so this holds only for some minutes after the
-// first start. A cluster that was restored has another id than the flags give. But a member that was just restored is
-// meant to leave its old cluster.
-void LocalMember::stop_if_founded_again(raft::NodeId from, bool is_of_this_cluster) {
-  if (was_just_restored_ && !is_of_this_cluster) return;
+// first start.
+void LocalMember::stop_if_founded_again(raft::NodeId from) {
   if (doubts_founding_until_ms_.load(std::memory_order_relaxed) == 0) return;
   if (now_ms() > doubts_founding_until_ms_.exchange(0)) return;
   if (members(*store_).size() > 1 || !removed_members(*store_).empty()) return;
@@ -277,8 +294,8 @@ void LocalMember::stop_if_founded_again(raft::NodeId from, bool is_of_this_clust
           " held no data, or only a backup. But member " + hex_id(from.value()) +
           " knows it from a cluster that exists. Is its disk mounted? If its data is lost, delete that "
           "directory, run `kvctl member remove` and `kvctl member add`, and start it with the settings that the "
-          "latter prints. To begin a separate cluster instead, remove this member from that one, and empty the "
-          "directory");
+          "latter prints. If it is meant to be a separate cluster, stop that member, and delete the file REMOVED "
+          "there");
   leave_removal_note(options_.data_dir, status);
   log_error("stopping this member", {{"error", status.text()}});
   failed_(status);
@@ -309,7 +326,9 @@ void LocalMember::stop_if_removed() {
   bool proven = false;
   {
     const std::lock_guard lock(removal_mutex_);
-    if (!removal_ || now_ms() < removed_ms_ + kFarewellMs || removal_told_) return;
+    if (!removal_ || removal_told_) return;
+    // A lone voter that was removed by force would acknowledge writes during its farewell.
+    if ((removal_proven_ || has_other_voters_) && now_ms() < removed_ms_ + kFarewellMs) return;
     // A removed leader's last act is to announce its removal (raft/core/membership.cc), which takes a round. One that
     // was removed by force has nothing to announce, and would lead for ever.
     if (removal_proven_ && engine_->soft_state().role == raft::Role::kLeader) return;

@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """The members of an etcd cluster are stopped, and kvd is started on their directories with the same flags."""
+import fcntl
 import hashlib
 import itertools
 import json
@@ -237,6 +238,28 @@ class EtcdData(unittest.TestCase):
                             "--initial-cluster=" + ",".join(f"{n}={u}" for n, u in new.peers.items())],
                            env={**os.environ, "ETCDCTL_API": "3"}, check=True, capture_output=True, timeout=60)
         self.expect_same_members(new, program)
+
+    def lone_etcd_with_a_key(self, value):
+        cluster = self.cluster(1)
+        cluster.start(next(iter(ETCDS.values())))
+        cluster.serves()
+        ctl(cluster.endpoints, "put", "a", text=value, user=None)
+        cluster.stop(number=signal.SIGTERM)
+        return cluster
+
+    def test_only_one_process_converts_a_directory(self):
+        cluster = self.lone_etcd_with_a_key("1")
+        other = os.open(cluster.data("m0"), os.O_RDONLY)
+        self.addCleanup(os.close, other)
+        fcntl.flock(other, fcntl.LOCK_EX)
+        cluster.start(KVD)
+        self.assertEqual(cluster.processes["m0"].wait(timeout=60), 1)
+        self.assertIn("in use by another process", cluster.log("m0"))
+
+    def test_data_above_the_quota_is_warned_of(self):
+        cluster = self.lone_etcd_with_a_key(os.urandom(400_000).hex())
+        cluster.start(KVD, flags=["--quota-backend-bytes=300000"])
+        until(lambda: "Raise --quota-backend-bytes" in cluster.log("m0"), seconds=60, what="the warning")
 
     def test_a_cluster_that_was_forced_to_one_member_stays_so(self):
         for name, program in ETCDS.items():

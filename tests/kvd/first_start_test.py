@@ -102,11 +102,11 @@ class FirstStart(unittest.TestCase):
         self.assertEqual(self.start(a).process.wait(timeout=60), 1)
         self.assertIn("Is its disk mounted?", a.log().splitlines()[-1])
 
-    def grown_cluster(self):
+    def grown_cluster(self, *flags):
         """Three first members and two that were added."""
         first = [self.member(name) for name in "abc"]
         for member in first:
-            self.start(member, listed(*first))
+            self.start(member, listed(*first), *flags)
         members = [self.serving(member) for member in first]
         for member in map(self.member, "de"):
             succeeds(lambda: first[0].call("/v3/cluster/member/add", {"peerURLs": [url(member)]}))
@@ -135,6 +135,21 @@ class FirstStart(unittest.TestCase):
             self.empty(member)
         self.expect_waiting([a.start()], "this cluster exists already")
         self.expect_waiting([b.start(), a], "this cluster exists already")
+
+    def test_nor_do_they_if_that_cluster_has_other_ids_than_their_flags_give(self):
+        a, b, c, *_ = self.grown_cluster("--initial-cluster-token=restored")
+        c.end()
+        for member in a, b:
+            self.empty(member)
+        self.expect_waiting([self.start(member, listed(a, b, c)) for member in (a, b)], "this cluster exists already")
+
+    def test_a_founder_with_a_new_token_goes_on_beside_its_old_cluster(self):
+        a, b = self.member("a"), self.member("b")
+        self.expect_one_cluster(self.start(a, listed(a, b)), self.start(b, listed(a, b)))
+        self.empty(a)
+        self.start(a, "--initial-cluster-token=separate")
+        until(lambda: "cluster id mismatch" in a.log(), 60, "a call of the old cluster")
+        self.serving(a).put("k", "new", timeout=60)
 
     def test_a_refusal_is_remembered_until_all_first_members_are_empty(self):
         a, b, c, *added = self.grown_cluster()

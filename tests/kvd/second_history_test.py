@@ -12,7 +12,7 @@ import sys
 import tempfile
 import unittest
 
-from kvd_process import Member, Refused, Unreachable, cluster, until
+from kvd_process import Member, Refused, Unreachable, cluster, free_port, until
 
 KVD, KVCTL = (os.path.abspath(sys.argv.pop(1)) for _ in range(2))
 IGNORING = "ignoring a peer that has another history"
@@ -207,6 +207,23 @@ class SecondHistory(unittest.TestCase):
         self.put(learner, "k", "new")
         self.start(voter)
         self.assertEqual(voter.process.wait(timeout=60), 3)
+
+    def test_force_is_refused_while_a_member_runs_at_a_url_that_only_the_log_has(self):
+        forced, moved, third = members = cluster(KVD, self.directory, 3)
+        self.start(*members)
+        self.wait_for_names(*members)
+        moved.peer = free_port()
+        update = {"ID": moved.call("/v3/maintenance/status", {})["header"]["member_id"], "peerURLs": [f"http://127.0.0.1:{moved.peer}"]}
+        until(lambda: succeeds(lambda: forced.call("/v3/cluster/member/update", update)), what="the update")
+        self.stop(moved)
+        self.start(moved)
+        self.wait_for_names(*members)
+        for member in forced, third:
+            member.end()
+        forced.flags = ["--force-new-cluster"]
+        self.start(forced)
+        self.assertEqual(forced.process.wait(timeout=60), 1)
+        self.assertIn("would remove member", forced.log())
 
     def test_force_is_refused_while_a_member_runs_that_only_the_log_has(self):
         first = self.member("first")

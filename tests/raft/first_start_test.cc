@@ -61,7 +61,8 @@ TEST(FirstStart, No_cluster_is_founded_while_a_member_of_one_is_connected) {
   for (const NodeId id : nodes(2, 3)) start.answered(id, kNoData);
   EXPECT_EQ(start.verdict(kLater), Verdict::kWait);
   start.set_sees_cluster(false);
-  EXPECT_EQ(start.verdict(0), Verdict::kBegin);
+  EXPECT_EQ(start.verdict(0), Verdict::kWait) << "that member may not have dialled yet";
+  EXPECT_EQ(start.verdict(kLater), Verdict::kBegin);
 }
 
 TEST(FirstStart, One_that_has_seen_a_cluster_founds_another_only_with_all_first_members) {
@@ -74,7 +75,7 @@ TEST(FirstStart, One_that_has_seen_a_cluster_founds_another_only_with_all_first_
   late.answered(NodeId(3), kNotSeen);
   EXPECT_EQ(late.verdict(0), Verdict::kBegin) << "it only comes late to its own cluster";
   start.answered(NodeId(2), kNoData);
-  EXPECT_EQ(start.verdict(0), Verdict::kBegin);
+  EXPECT_EQ(start.verdict(kLater), Verdict::kBegin);
 }
 
 TEST(FirstStart, Time_alone_does_not_let_it_into_a_cluster_that_has_begun) {

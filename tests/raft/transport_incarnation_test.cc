@@ -59,6 +59,25 @@ TEST(TransportIncarnations, A_conflict_about_any_member_silences_the_peer) {
   }
 }
 
+TEST(TransportIncarnations, A_member_that_is_alone_keeps_its_own_from_strangers) {
+  for (const bool is_alone : {true, false}) {
+    Stored stored[2];
+    Member founder(stored[0].options(1, {.members = {{NodeId(1), 10}}}));
+    MemberUrls list{.urls = {{founder.id(), {founder.url()}}}};
+    if (!is_alone) list.urls[NodeId(3)] = {"http://127.0.0.1:1"};
+    founder->set_member_urls(list);
+    // It shows what it was told: it would ignore a member with another number.
+    Member stranger(stored[1].options(2, {.members = {{NodeId(1), 11}}}));
+    stranger->add_peer({stranger.id(), {stranger.url()}});
+    stranger.knows(founder);
+    EXPECT_TRUE(eventually([&] {
+      founder->send({heartbeat(founder.id(), stranger.id(), 1)});
+      return !stranger.received().empty() || stranger.stats_of(founder.id()).has_other_history;
+    }));
+    EXPECT_EQ(stranger.received().empty(), !is_alone);
+  }
+}
+
 TEST(TransportIncarnations, They_are_kept_only_between_settled_members_and_only_for_listed_ones) {
   const Incarnations own{.members = {{NodeId(1), 10}}};
   Stored stored;

@@ -40,7 +40,10 @@ FirstStart::Verdict FirstStart::verdict(int64_t now_ms) const {
     const bool has_data = other.answer == Other::Answer::kNotSeen || other.must_apply;
     all_without_data = all_without_data && !has_data;
   }
-  if (all_without_data && (sees_cluster_ || (has_seen_cluster_ && answers() < others_.size()))) return Verdict::kWait;
+  // The patience gives the members of that cluster time to connect.
+  const bool may_found =
+      !has_seen_cluster_ || (!sees_cluster_ && answers() == others_.size() && now_ms >= patient_until_ms_);
+  if (all_without_data && !may_found) return Verdict::kWait;
   if (answers() >= needed()) return Verdict::kBegin;
   const size_t quorum = (others_.size() + 1) / 2 + 1;
   const bool new_as_far_as_known = all_without_data && answers() + 1 >= quorum;

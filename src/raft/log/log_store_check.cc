@@ -60,11 +60,13 @@ LogFiles::LogFiles(std::shared_ptr<rocksdb::FileSystem> b, const std::string& pa
 
 Status damage(const std::string& path, const std::string& what) {
   const std::string data_dir = std::filesystem::path(path).parent_path().string();
-  return {Code::kDataLoss, "the raft log in " + path + " is damaged: " + what +
-                               ". Entries that this member acknowledged may be lost, so it must not continue under its "
-                               "id: remove it from the cluster, delete its data directory (" +
-                               (data_dir.empty() ? path : data_dir) +
-                               ") and any --wal-dir, and add it again as a new member"};
+  return {Code::kDataLoss,
+          "the raft log in " + path + " is damaged: " + what +
+              ". Entries that this member acknowledged may be lost, so it must not continue under its "
+              "id: remove it from the cluster, delete its data directory (" +
+              (data_dir.empty() ? path : data_dir) +
+              ") and any --wal-dir, and add it again as a new member. If no other member has the data, keep "
+              "the directory: see \"Damaged member\" in docs/runbook.md"};
 }
 
 Status log_status(const std::string& path, const rocksdb::Status& status) {

@@ -358,7 +358,7 @@ class AsioTransport final : public Transport, public Inbound::Host {
     const bool knows_us = is_of_this_cluster || (is_meant && !hello.is_new);
     if (options_.on_greeted && knows_us && hello.sender && hello.sender != options_.id &&
         may_speak_as(connection, hello))
-      options_.on_greeted(hello.sender, is_of_this_cluster);
+      options_.on_greeted({hello.sender, is_of_this_cluster, hello.receiver == options_.id, hello.is_new});
     if (!is_of_this_cluster) return Welcome::kWrongCluster;
     if (hello.receiver != options_.id) return Welcome::kWrongReceiver;
     if (hello.sender == options_.id || !hello.sender) return Welcome::kDuplicateSender;

@@ -75,6 +75,14 @@ struct PeerStats {
 // The host from which each member last said hello. Behind NAT, or with several interfaces, it is not that of its URL.
 using PeerOrigins = std::map<NodeId, Origin>;
 
+// A hello that was meant for this member, or for one that it may have been before.
+struct Greeting {
+  NodeId by;
+  bool is_of_this_cluster = false;
+  bool is_for_this_id = false;
+  bool is_new = false;  // see Transport::Options::is_new
+};
+
 class Transport {
  public:
   struct Options {
@@ -120,7 +128,7 @@ class Transport {
     bool is_new = false;  // a first member without data; its hellos say so until it has had a leader
     // Another member of this cluster has said hello, perhaps to an id that is not ours. Or one of another cluster has,
     // to our id or at our URL, and it is not new itself. On the transport's thread.
-    std::function<void(NodeId by, bool is_of_this_cluster)> on_greeted;
+    std::function<void(const Greeting&)> on_greeted;
     // A frame from that peer takes long, and more of it has arrived. Called on the transport's thread, at most once in
     // each interval. The calls end when the frame is older than `idle_timeout_ms`: such a link is as good as broken.
     std::function<void(NodeId from)> on_receiving;

@@ -106,7 +106,7 @@ Status FirstStartInquiry::check_not_in(const ClusterInfo& other_cluster, const s
                 " has this member's peer URL. But " + options_.data_dir +
                 " holds no data. Is its disk mounted? If its data is lost, run `kvctl member remove` and `kvctl member "
                 "add`, and start it with the settings that the latter prints. To begin an empty cluster instead, stop "
-                "all members of that one"};
+                "all members of that one, and start all first members of the new one"};
   }
   return {};
 }
@@ -150,7 +150,9 @@ void FirstStartInquiry::tell_why_it_waits() const {
   if (const raft::NodeId peer = options_.peer_with_history()) {
     log_warning(
         "this cluster exists already, so this member does not begin it again. Is its disk mounted? If it does not get "
-        "in, replace it: run `kvctl member remove` and `kvctl member add`",
+        "in, replace it: run `kvctl member remove` and `kvctl member add`. If the cluster is meant to begin again, "
+        "stop "
+        "the member that knows it",
         {{"data_dir", options_.data_dir}, {"known_to", hex_id(peer.value())}});
   } else if (first_start_.has_seen_cluster()) {
     log_warning(

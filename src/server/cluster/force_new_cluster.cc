@@ -7,6 +7,7 @@
 
 #include "kvdpb/command.pb.h"
 #include "raft/core/configuration.h"
+#include "server/apply/log_search.h"
 
 namespace kv::server {
 namespace {
@@ -58,16 +59,23 @@ Result<Configuration> after_changes(const raft::LogStore& log, Configuration con
 
 }  // namespace
 
-Result<std::vector<etcdserverpb::Member>> members_added_after(const raft::LogStore& log, Index applied) {
+Result<std::vector<etcdserverpb::Member>> members_named_after(const raft::LogStore& log, Index applied) {
   const auto changes = changes_in(log, applied + 1, log.last_index());
   if (!changes.ok()) return changes.status();
-  std::vector<etcdserverpb::Member> added;
+  std::vector<etcdserverpb::Member> named;
   for (const ConfigChange& change : *changes) {
     kvdpb::MemberChange context;
     if (context.ParseFromString(change.context) && context.member().peerurls_size() > 0)
-      added.push_back(context.member());
+      named.push_back(context.member());
   }
-  return added;
+  last_entry_with(log, applied, log.last_index(), [&](const kvdpb::Command& command) {
+    if (!command.has_member_update()) return false;
+    etcdserverpb::Member& moved = named.emplace_back();
+    moved.set_id(command.member_update().id());
+    *moved.mutable_peerurls() = command.member_update().peerurls();
+    return false;  // so it goes on within this entry
+  });
+  return named;
 }
 
 Status force_new_cluster(raft::LogStore& log, Configuration configuration, Index applied,

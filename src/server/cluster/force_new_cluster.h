@@ -24,8 +24,8 @@ namespace kv::server {
 Status force_new_cluster(raft::LogStore& log, raft::Configuration configuration, raft::Index applied,
                          const etcdserverpb::Member& self);
 
-// The members that the log adds after `applied`. After a crash, the state may not show them yet.
-Result<std::vector<etcdserverpb::Member>> members_added_after(const raft::LogStore& log, raft::Index applied);
+// The members that the log adds or moves after `applied`. After a crash, the state may not show them yet.
+Result<std::vector<etcdserverpb::Member>> members_named_after(const raft::LogStore& log, raft::Index applied);
 
 struct ForcedCluster {
   raft::Index last;          // when this is applied, the member is alone

@@ -122,7 +122,7 @@ Result<kvdpb::Bootstrap> place_in(const ClusterInfo& cluster, const MemberOption
   if (!self->name().empty() && std::ranges::none_of(cluster.members, took_part)) {
     return invalid_argument("cluster " + hex_id(cluster.cluster_id) +
                             " has not begun yet, and this is one of its first members. Start it with "
-                            "--initial-cluster-state=new, or restore it if the others were restored");
+                            "--initial-cluster-state=new, or again when the others serve");
   }
   kvdpb::Bootstrap bootstrap;
   bootstrap.set_cluster_id(cluster.cluster_id);
