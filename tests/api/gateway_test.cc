@@ -260,6 +260,9 @@ TEST_F(GatewayTest, Headers_tell_who_asks) {
   EXPECT_EQ(metadata("x-forwarded-for"), "127.0.0.1");
   EXPECT_EQ(metadata("content-length"), "(none)");
 
+  post(kRange, R"({"key":"Zm9v"})", "Grpc-Metadata-Authorization: tok.3\r\n");
+  EXPECT_EQ(last_call()->token, "tok.3");
+
   post(kRange, R"({"key":"Zm9v"})",
        "Authorization: tok.1\r\nGrpc-Metadata-Token: tok.2\r\nGrpc-Metadata-A-Bin: AP8\r\n");
   EXPECT_EQ(last_call()->token, "tok.2");

@@ -268,6 +268,10 @@ TEST_F(RestTest, In_order_keys_made_at_once_are_all_there) {
 TEST_F(RestTest, A_value_may_come_and_go_bare) {
   EXPECT_EQ(ask("PUT", "/a", "a=b&c", {{"content-type", "text/plain"}}).status, 201);
   EXPECT_EQ(ask("GET", "/a", "", {{"accept", "text/plain"}}).body, "a=b&c");
+  EXPECT_THAT(ask("GET", "/a", "", {{"accept", "text/plain, application/json, */*"}}).body, HasSubstr(R"("action")"));
+  EXPECT_EQ(ask("PUT", "/a", "value=x&prevExist=false", {{"content-type", "Application/X-WWW-Form-Urlencoded"}}).status,
+            412);
+  EXPECT_THAT(ask("PUT", "/q?value=wanted", "{}", {{"content-type", "application/json"}}).body, HasSubstr("wanted"));
   EXPECT_EQ(ask("PUT", "/a", "x", {{"content-type", "multipart/form-data; boundary=x"}}).status, 400);
   EXPECT_THAT(ask("PUT", "/b", "value=%ff%3C%08").body, HasSubstr(R"("value":"\ufffd\u003c\u0008")"));
 }

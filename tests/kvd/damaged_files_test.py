@@ -133,6 +133,17 @@ class Crash(WithMember):
         self.assertTrue(self.start())
         self.assertEqual(self.member.get("k"), "v")
 
+    def test_a_state_that_was_put_aside_is_not_saved_with_the_log_of_its_successor(self):
+        wal, aside = self.directory / "wal", self.directory / "aside"
+        self.member.flags = [f"--wal-dir={wal}"]
+        self.start()
+        self.member.end(signal.SIGTERM)
+        self.data.rename(aside)
+        wal.rename(self.directory / "wal-aside")
+        self.assertTrue(self.start())
+        self.member.end(signal.SIGTERM)
+        self.assertIn("have the same raft log", kvctl("snapshot", "save", f"--data-dir={aside}", self.backup).stderr)
+
     def test_no_read_sees_the_state_from_before_the_replay(self):
         self.start()
         for number in range(400):

@@ -327,6 +327,8 @@ TEST_F(RestoreTest, An_interrupted_restore_is_seen_and_can_be_repeated) {
   EXPECT_THAT(refused.status().text(), HasSubstr("was not finished"));
   EXPECT_FALSE(fs::exists(o.data_dir + "/log"));
 
+  EXPECT_THAT(restore(o).status().text(), HasSubstr("it has state")) << "someone may have moved it there";
+  std::ofstream(o.data_dir + "/restoring/HANDING_OVER") << "";
   {
     std::ofstream(o.data_dir + "/restoring/RESTORING") << "";
     const int lock = ::open((o.data_dir + "/restoring/RESTORING").c_str(), O_RDWR | O_CLOEXEC);

@@ -128,6 +128,7 @@ Status fill_context(CallContext& context, const HttpRequest& request, int64_t* t
     }
     if (!is_printable(value)) continue;
     if (key == "token") context.token = value;
+    if (key == "authorization" && authorization.empty()) authorization = value;
     if (key == "hasleader") context.has_leader = value == "true";
     context.metadata.emplace_back(std::move(key), value);
   }

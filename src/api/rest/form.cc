@@ -1,5 +1,7 @@
 #include "api/rest/form.h"
 
+#include <boost/algorithm/string/predicate.hpp>
+
 #include <algorithm>
 #include <charconv>
 #include <cstdint>
@@ -154,14 +156,14 @@ std::optional<NodeError> read_node_call(const HttpRequest& http, size_t prefix, 
   const bool writes = node.method() == NodeRequest::PUT || node.method() == NodeRequest::POST;
   // Clients that set no type send plain bytes; curl -d says that it sends a form.
   const std::string_view type = http.header("content-type");
-  if (writes && type.starts_with("multipart/")) return NodeError{210, "multipart forms are not supported"};
+  if (writes && boost::istarts_with(type, "multipart/")) return NodeError{210, "multipart forms are not supported"};
   if (writes && !valid_parameters(type)) return NodeError{210, "mime: invalid media parameter"};
-  const bool is_form = type.starts_with("application/x-www-form-urlencoded");
+  const bool is_form = boost::istarts_with(type, "application/x-www-form-urlencoded");
   if (writes && is_form) {
     if (auto error = read_form(http.body, &form)) return error;
   }
   if (auto error = read_form(http.query, &form)) return error;
-  if (writes && !is_form && !http.body.empty()) form["value"] = http.body;
+  if (writes && !is_form && !http.body.empty()) form.emplace("value", http.body);
 
   bool recursive = false, dir = false, quorum = false, sorted_anyway = false, refresh = false;
   for (auto [name, value] :

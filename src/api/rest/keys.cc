@@ -103,7 +103,9 @@ class KeysCall : public std::enable_shared_from_this<KeysCall> {
     const std::string& action = response.action();
     const bool created = action == "create" || (action == "set" && !response.has_prev_node());
     out.status = created ? 201 : 200;
-    if (action == "get" && response.node().has_value() && accept_.starts_with("text/plain")) {
+    // Some HTTP libraries list text/plain before other types by default, and their users expect etcd's JSON.
+    const bool wants_bare = accept_.starts_with("text/plain") && accept_.find(',') == std::string::npos;
+    if (action == "get" && response.node().has_value() && wants_bare) {
       out.body = response.node().value();
     } else {
       out.content_type = "application/json";

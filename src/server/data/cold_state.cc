@@ -19,6 +19,7 @@
 #include "server/apply/applier.h"
 #include "server/call/pending_calls.h"
 #include "server/cluster/first_members.h"
+#include "server/data/data_directory.h"
 #include "server/data/etcd_snapshot.h"
 #include "server/data/known_commit.h"
 #include "server/members/membership.h"
@@ -94,6 +95,7 @@ Result<std::unique_ptr<ColdState>> ColdState::open(const std::string& data_dir, 
     return Status(Code::kNotFound, data_dir + " is not the data directory of a member of kvd");
   if (needs_log && !fs::is_directory(log_path, error))
     return Status(Code::kDataLoss, data_dir + " has a state but no raft log. Is the disk of --wal-dir mounted?");
+  if (needs_log) KV_RETURN_IF_ERROR(check_log_is_not_shared(data_dir));
 
   std::unique_ptr<ColdState> cold(new ColdState());
   for (const std::string& lock_file : {log_path + "/kvd.lock", state + "/LOCK"})

@@ -178,17 +178,6 @@ std::string other_owner_of_log(const std::string& home, const std::string& data_
   return fs::equivalent(owner, data_dir, error) || error ? "" : owner;
 }
 
-// A copy of a data directory has the same link.
-Status check_log_is_not_shared(const std::string& data_dir) {
-  const std::string owner = other_owner_of_log(data_dir, data_dir);
-  if (owner.empty()) return {};
-  std::error_code error;
-  return {Code::kInvalidArgument,
-          data_dir + " and " + owner + " have the same raft log, " + fs::canonical(data_dir + "/log", error).string() +
-              ". Is one a copy of the other? To run a copy, copy the log too, and make " + data_dir +
-              "/log a symbolic link to that. If it replaces the original, delete the link " + owner + "/log"};
-}
-
 using Paths = Result<std::vector<std::string>>;
 
 Paths unfinished_copies(const std::string& data_dir) {
@@ -407,13 +396,26 @@ std::string locate_data_directory(const std::string& given, const std::string& m
   return is_on_volume(in_root) ? in_root : own;
 }
 
+Status check_log_is_not_shared(const std::string& data_dir) {
+  const std::string owner = other_owner_of_log(data_dir, data_dir);
+  if (owner.empty()) return {};
+  std::error_code error;
+  return {Code::kInvalidArgument,
+          data_dir + " and " + owner + " have the same raft log, " + fs::canonical(data_dir + "/log", error).string() +
+              ". Is one a copy of the other? To run a copy, copy the log too, and make " + data_dir +
+              "/log a symbolic link to that. If it replaces the original, delete the link " + owner + "/log"};
+}
+
 Status check_data_directory(const std::string& data_dir, const std::vector<std::string>& own_paths) {
   KV_RETURN_IF_ERROR(check_rights(data_dir));
   if (!exists(data_dir)) return {};
   if (exists(data_dir + "/restoring")) {
-    return {Code::kInvalidArgument, "a restore into " + data_dir +
-                                        " was not finished. Run `kvctl snapshot restore` again, or delete the contents "
-                                        "of the directory to start without the backup"};
+    return {
+        Code::kInvalidArgument,
+        "a restore into " + data_dir +
+            " was not finished. Run `kvctl snapshot restore` again, or delete the contents "
+            "of the directory to start without the backup. If you have moved older data back into it, delete only " +
+            data_dir + "/restoring"};
   }
   if (has_log(data_dir)) return check_log_is_not_shared(data_dir);
   if (is_etcd_data(data_dir)) return {};

@@ -83,6 +83,9 @@ std::vector<std::string> backup_checkpoints(const std::string& directory);
 // `own_paths` are further files and directories that this process writes to. They may be in the directory, also
 // below others if those have no other files.
 Status check_data_directory(const std::string& data_dir, const std::vector<std::string>& own_paths = {});
+// InvalidArgument if another data directory has last used its log. A copy, or one that was put aside, keeps the link of
+// --wal-dir.
+Status check_log_is_not_shared(const std::string& data_dir);
 
 // The data directory for the setting `given`, which may be empty. It falls back to KVD_DEFAULT_DATA_DIR, or else to "".
 //

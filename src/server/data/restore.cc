@@ -40,6 +40,8 @@ constexpr uint64_t kSpareBytes = 16 << 20;
 
 // Locked while a restore is running.
 constexpr std::string_view kLock = "RESTORING";
+// Without this file, a `state` or `log` beside `restoring` is not from a restore. Someone has moved older data back.
+constexpr const char* kHandingOver = "/HANDING_OVER";
 
 Status system_error(const std::string& path) {
   return {errno == ENOSPC || errno == EDQUOT ? Code::kResourceExhausted : Code::kInternal,
@@ -116,8 +118,10 @@ class Workplace {
     std::vector<std::string> names;
     if (const Status listed = list_directory(target_, &names); !listed.ok()) return give_up(listed);
     const bool again = std::find(names.begin(), names.end(), "restoring") != names.end();
+    const bool was_handing_over = ::access((target_ + "/restoring" + kHandingOver).c_str(), F_OK) == 0;
     for (const std::string& name : names) {
-      if (is_of_volume(name) || (again && (name == "restoring" || name == "state" || name == "log"))) continue;
+      if (is_of_volume(name) || name == "restoring" || (was_handing_over && (name == "state" || name == "log")))
+        continue;
       if (is_for_log(name, again)) continue;
       return give_up(
           {Code::kFailedPrecondition, "data-dir \"" + target_ + "\" not empty or could not be read: it has " + name});
@@ -142,7 +146,8 @@ class Workplace {
       if (!log_place.ok()) return log_place.status();
       log_place_ = *std::move(log_place);
     }
-    for (const std::string& left : {target_ + "/state", target_ + "/log", state(), log()})
+    for (const std::string& left :
+         {target_ + "/state", target_ + "/log", state(), log(), place_->path() + kHandingOver})
       KV_RETURN_IF_ERROR(remove_durably(left));
     return sync_path(target_);
   }
@@ -157,6 +162,7 @@ class Workplace {
   }
 
   Status finish() {
+    KV_RETURN_IF_ERROR(write_file_durably(place_->path() + kHandingOver, ""));
     KV_RETURN_IF_ERROR(hand_over(*place_, target_, "state"));
     if (log_place_) {
       KV_RETURN_IF_ERROR(hand_over(*log_place_, log_home_->path(), "log"));
