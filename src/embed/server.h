@@ -64,8 +64,8 @@ struct ServerOptions {
   std::chrono::milliseconds ready_timeout{30'000};
 
   // Called once, on one of the member's threads, when the member can't continue: its disk failed, its state is
-  // damaged, or it was removed from its cluster. The member answers no requests from then on. Must not stop or
-  // destroy the server.
+  // damaged, or it was removed from its cluster. The member takes no writes from then on, and its reads may be
+  // stale. Must not stop or destroy the server.
   std::function<void(const Status&)> on_failed{};
 };
 

@@ -249,6 +249,7 @@ class LocalMember final : public Member, public MembershipObserver {
   // `proven`: this member's own log says so.
   void was_removed(const std::string& how, bool proven);
   // Called by the worker. Stops the member once it was removed, does not lead and has had time to answer.
+  void fail(Status status);  // takes no more writes: an embedded member's process goes on
   void stop_if_gone_back();
   void stop_if_removed();
 

@@ -365,6 +365,12 @@ void LocalMember::stop(int64_t grace_ms) {
   }
 }
 
+void LocalMember::fail(Status status) {
+  log_error("stopping this member", {{"error", status.text()}});
+  calls_.close(errors::stopped());
+  failed_(std::move(status));
+}
+
 void LocalMember::catch_up() {
   if (is_ready_) return;
   Engine::ReadReady ready = [this](const Status& status) {
@@ -428,11 +434,7 @@ void LocalMember::make_engine(const raft::Configuration& configuration, bool tak
   ports.clock = &Clock::system();
   ports.send = [this](std::vector<raft::Message> messages) { transport_->send(std::move(messages)); };
   ports.forwards_to = [this](raft::NodeId leader) { return transport_->forwards_to(leader); };
-  ports.failed = [this](Status status) {
-    log_error("stopping this member", {{"error", status.text()}});
-    calls_.close(errors::stopped());
-    failed_(std::move(status));
-  };
+  ports.failed = [this](Status status) { fail(std::move(status)); };
   ports.soft_state_changed = [this](raft::SoftState soft, raft::Term term) { on_soft_state(soft, term); };
   ports.fetch_snapshot = [this](const raft::SnapshotMeta& offered, raft::NodeId from) {
     offered_index_ = offered.index.value();

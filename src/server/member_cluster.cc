@@ -262,11 +262,10 @@ Status LocalMember::begin_when_proven(kvdpb::Bootstrap bootstrap) {
 }
 
 // A cluster that was restored has other ids than the flags give, and so has a member that was moved or replaced. But a
-// member that was just restored is meant to leave its old cluster, and so is one whose token gives it another id.
+// member that was just restored is meant to leave its old cluster.
 void LocalMember::was_greeted(const raft::Greeting& greeting) {
-  const bool has_own_token = options_.initial_cluster_token != kDefaultClusterToken;
-  if (!greeting.is_of_this_cluster && (was_just_restored_ || (has_own_token && !greeting.is_for_this_id))) return;
-  if (!greeting.is_new && !(greeting.is_of_this_cluster && greeting.is_for_this_id)) {
+  if (!greeting.is_of_this_cluster && was_just_restored_) return;
+  if (greeting.is_for_earlier_member) {
     old_caller_ms_ = now_ms();
     old_caller_ = greeting.by.value();
   }
@@ -294,11 +293,10 @@ void LocalMember::stop_if_founded_again(raft::NodeId from) {
           " held no data, or only a backup. But member " + hex_id(from.value()) +
           " knows it from a cluster that exists. Is its disk mounted? If its data is lost, delete that "
           "directory, run `kvctl member remove` and `kvctl member add`, and start it with the settings that the "
-          "latter prints. If it is meant to be a separate cluster, stop that member, and delete the file REMOVED "
-          "there");
+          "latter prints. If it is meant to be a separate cluster, stop that member, and delete " +
+          options_.data_dir + "/REMOVED");
   leave_removal_note(options_.data_dir, status);
-  log_error("stopping this member", {{"error", status.text()}});
-  failed_(status);
+  fail(status);
 }
 
 // A founder that goes back to a copy of its disk from before it added members is a quorum by itself. Those members
@@ -312,13 +310,13 @@ void LocalMember::stop_if_gone_back() {
   const Status status(
       Code::kFailedPrecondition,
       options_.data_dir + " is an older copy: member " + hex_id(witness->id.value()) +
-          " has joined this cluster since. Delete that directory, run `kvctl member remove " + hex_id(id_) +
-          "` and `kvctl member add` at the others, and start this one with the settings that the latter "
-          "prints. To go back to this copy instead, stop the others for good, and start once with "
+          " has joined this cluster since. If the others serve without this member, run `kvctl member remove " +
+          hex_id(id_) +
+          "` and `kvctl member add` there, and start it on an empty directory. To go back to this copy instead, stop "
+          "the others for good, and start once with "
           "--force-new-cluster");
   leave_removal_note(options_.data_dir, status);
-  log_error("stopping this member", {{"error", status.text()}});
-  failed_(status);
+  fail(status);
 }
 
 void LocalMember::stop_if_removed() {
@@ -339,6 +337,7 @@ void LocalMember::stop_if_removed() {
   // Another member's word is not written down: that one may have been forced to be a cluster by mistake.
   if (proven) leave_removal_note(options_.data_dir, removal);
   log_error("this member was removed from its cluster", {{"error", removal.text()}});
+  calls_.close(errors::stopped());
   failed_(std::move(removal));
 }
 

@@ -249,7 +249,7 @@ class EtcdData(unittest.TestCase):
 
     def test_only_one_process_converts_a_directory(self):
         cluster = self.lone_etcd_with_a_key("1")
-        other = os.open(cluster.data("m0"), os.O_RDONLY)
+        other = os.open(cluster.data("m0") + "/member/snap", os.O_RDONLY)
         self.addCleanup(os.close, other)
         fcntl.flock(other, fcntl.LOCK_EX)
         cluster.start(KVD)

@@ -99,8 +99,11 @@ class FirstStart(unittest.TestCase):
         a.call("/v3/cluster/member/add", {"peerURLs": [url(b)]}, timeout=60)
         self.serving(self.start(b, listed(a, b), "--initial-cluster-state=existing"))
         self.empty(a)
-        self.assertEqual(self.start(a).process.wait(timeout=60), 1)
+        self.assertEqual(self.start(a, "--initial-cluster-token=first").process.wait(timeout=60), 1)
         self.assertIn("Is its disk mounted?", a.log().splitlines()[-1])
+        b.end()
+        os.remove(a.data_dir + "/REMOVED")  # as the message says for a cluster that is meant to be separate
+        self.serving(a.start())
 
     def grown_cluster(self, *flags):
         """Three first members and two that were added."""
@@ -142,14 +145,6 @@ class FirstStart(unittest.TestCase):
         for member in a, b:
             self.empty(member)
         self.expect_waiting([self.start(member, listed(a, b, c)) for member in (a, b)], "this cluster exists already")
-
-    def test_a_founder_with_a_new_token_goes_on_beside_its_old_cluster(self):
-        a, b = self.member("a"), self.member("b")
-        self.expect_one_cluster(self.start(a, listed(a, b)), self.start(b, listed(a, b)))
-        self.empty(a)
-        self.start(a, "--initial-cluster-token=separate")
-        until(lambda: "cluster id mismatch" in a.log(), 60, "a call of the old cluster")
-        self.serving(a).put("k", "new", timeout=60)
 
     def test_a_refusal_is_remembered_until_all_first_members_are_empty(self):
         a, b, c, *added = self.grown_cluster()

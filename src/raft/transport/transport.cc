@@ -354,11 +354,12 @@ class AsioTransport final : public Transport, public Inbound::Host {
 
   Welcome admit(Inbound& connection, const Hello& hello) override {
     const bool is_of_this_cluster = hello.cluster_id == options_.cluster_id;
-    const bool is_meant = hello.receiver == options_.id || has_dialled_one_of(hello, options_.advertise_urls);
-    const bool knows_us = is_of_this_cluster || (is_meant && !hello.is_new);
-    if (options_.on_greeted && knows_us && hello.sender && hello.sender != options_.id &&
-        may_speak_as(connection, hello))
-      options_.on_greeted({hello.sender, is_of_this_cluster, hello.receiver == options_.id, hello.is_new});
+    const bool is_for_earlier_member =
+        !hello.is_new &&
+        (hello.receiver == options_.id ? !is_of_this_cluster : has_dialled_one_of(hello, options_.advertise_urls));
+    if (options_.on_greeted && (is_of_this_cluster || is_for_earlier_member) && hello.sender &&
+        hello.sender != options_.id && may_speak_as(connection, hello))
+      options_.on_greeted({hello.sender, is_of_this_cluster, is_for_earlier_member});
     if (!is_of_this_cluster) return Welcome::kWrongCluster;
     if (hello.receiver != options_.id) return Welcome::kWrongReceiver;
     if (hello.sender == options_.id || !hello.sender) return Welcome::kDuplicateSender;

@@ -79,8 +79,7 @@ using PeerOrigins = std::map<NodeId, Origin>;
 struct Greeting {
   NodeId by;
   bool is_of_this_cluster = false;
-  bool is_for_this_id = false;
-  bool is_new = false;  // see Transport::Options::is_new
+  bool is_for_earlier_member = false;  // the sender is not new, and knows a member with other ids in this place
 };
 
 class Transport {

@@ -24,8 +24,6 @@ inline constexpr size_t kLeaseMemoryBytes = 320;
 // How many leases may exist, if clients may take this much memory. Leases get half of it.
 constexpr size_t leases_within(size_t clients_bytes) { return clients_bytes / 2 / kLeaseMemoryBytes; }
 
-inline constexpr const char* kDefaultClusterToken = "etcd-cluster";
-
 struct MemberOptions {
   std::string name = "default";
   std::string data_dir = "kvd.data";
@@ -43,7 +41,7 @@ struct MemberOptions {
   // name -> peer URLs of all first members, including this one. Empty: this one alone. Read only when the data
   // directory is new. Afterwards the members are known from the log.
   std::map<std::string, std::vector<std::string>> initial_cluster;
-  std::string initial_cluster_token = kDefaultClusterToken;
+  std::string initial_cluster_token = "etcd-cluster";
   // --initial-cluster-state existing: never begin a new cluster, whatever the data directory holds.
   bool must_exist = false;
 

@@ -98,8 +98,9 @@ Result<std::unique_ptr<ColdState>> ColdState::open(const std::string& data_dir, 
   if (needs_log) KV_RETURN_IF_ERROR(check_log_is_not_shared(data_dir));
 
   std::unique_ptr<ColdState> cold(new ColdState());
-  for (const std::string& lock_file : {log_path + "/kvd.lock", state + "/LOCK"})
-    KV_RETURN_IF_ERROR(hold(lock_file, &cold->locks_));
+  const Status log_held = hold(log_path + "/kvd.lock", &cold->locks_);
+  if (needs_log || log_held.code() == Code::kUnavailable) KV_RETURN_IF_ERROR(log_held);
+  KV_RETURN_IF_ERROR(hold(state + "/LOCK", &cold->locks_));
   const auto bootstrap = needs_log ? cold->open_log(log_path) : kvdpb::Bootstrap();
   if (!bootstrap.ok()) return bootstrap.status();
 

@@ -270,7 +270,7 @@ bool may_be_etcd_data(const std::string& data_dir) {
 
 Status take_over_etcd_data(const std::string& data_dir, const std::string& wal_dir) {
   const std::string database = data_dir + "/member/snap/db";
-  const Lock directory(data_dir);
+  const Lock directory(data_dir + "/member/snap");
   if (!directory.take_alone() || !is_etcd_data(data_dir))
     return {Code::kUnavailable, data_dir + " is in use by another process, which converts etcd's data"};
   const Lock lock(database);
