@@ -116,6 +116,7 @@ class FromEtcd(unittest.TestCase):
         trial = self.start(self.take("--force-new-cluster"))
         self.assertEqual(before, self.read("127.0.0.1:12379", "before"))
         self.assertIn("before", self.type(self.take("--keys-only")))
+        self.assertRegex(self.type(self.take("12379 endpoint status")), r"\d k?B")
         self.stop(trial)
         self.read(here, "before")
         self.type(self.take("save before.db"))
