@@ -313,8 +313,7 @@ void LocalMember::stop_if_gone_back() {
           " has joined this cluster since. If the others serve without this member, run `kvctl member remove " +
           hex_id(id_) +
           "` and `kvctl member add` there, and start it on an empty directory. To go back to this copy instead, stop "
-          "the others for good, and start once with "
-          "--force-new-cluster");
+          "the others for good, and start once with --force-new-cluster");
   leave_removal_note(options_.data_dir, status);
   fail(status);
 }

@@ -14,7 +14,7 @@
 //     that was in its log when it was first asked.
 //   - With fewer answers it waits, unless all members that answered have no data either and form a quorum with this
 //     one. Then the cluster is new as far as can be known, and it begins after `patience_ms`.
-//   - A quorum of the first members may be a minority of a cluster that has grown. So members without data found no
+//   - A quorum of the first members may be a minority of a cluster that has grown. So members without data begin no
 //     cluster while a member of one is connected. Once they have seen any cluster, they need the answers of all others.
 //
 // A member that was restored from a backup asks in the same way. The backup counts as no data.

@@ -151,8 +151,7 @@ void FirstStartInquiry::tell_why_it_waits() const {
     log_warning(
         "this cluster exists already, so this member does not begin it again. Is its disk mounted? If it does not get "
         "in, replace it: run `kvctl member remove` and `kvctl member add`. If the cluster is meant to begin again, "
-        "stop "
-        "the member that knows it",
+        "stop the member that knows it",
         {{"data_dir", options_.data_dir}, {"known_to", hex_id(peer.value())}});
   } else if (first_start_.has_seen_cluster()) {
     log_warning(
