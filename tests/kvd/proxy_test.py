@@ -374,8 +374,8 @@ class Proxy(ProxyCase):
         token = self.enable_auth(member)
         self.proxy(member)
         call, read = self.web(), {"key": b64("a"), "serializable": True}
-        for name, status in ("Grpc-Metadata-Authorization", 400), ("Grpc-Metadata-Token", 200), ("Authorization", 200):
-            self.assertEqual(call("/v3/kv/range", read, {name: token})[0], status, name)
+        for name in "Grpc-Metadata-Authorization", "Grpc-Metadata-Token", "Authorization":
+            self.assertEqual(call("/v3/kv/range", read, {name: token})[0], 200, name)
             self.assertIn("user name is empty", call("/v3/kv/range", read)[1], name)
 
     def test_http_basic(self):
