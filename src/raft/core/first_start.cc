@@ -41,9 +41,9 @@ FirstStart::Verdict FirstStart::verdict(int64_t now_ms) const {
     all_without_data = all_without_data && !has_data;
   }
   // The patience gives the members of that cluster time to connect.
-  const bool may_found =
+  const bool may_begin_anew =
       !has_seen_cluster_ || (!sees_cluster_ && answers() == others_.size() && now_ms >= patient_until_ms_);
-  if (all_without_data && !may_found) return Verdict::kWait;
+  if (all_without_data && !may_begin_anew) return Verdict::kWait;
   if (answers() >= needed()) return Verdict::kBegin;
   const size_t quorum = (others_.size() + 1) / 2 + 1;
   const bool new_as_far_as_known = all_without_data && answers() + 1 >= quorum;

@@ -25,9 +25,6 @@ std::vector<raft::NodeId> others_of(const kvdpb::Bootstrap& self) {
   return others;
 }
 
-// Every member announces its client URLs through the log as soon as it knows a leader.
-bool took_part(const etcdserverpb::Member& member) { return member.clienturls_size() > 0; }
-
 }  // namespace
 
 raft::FirstStart::Testimony testimony_about(uint64_t id, const ClusterInfo& cluster) {

@@ -27,8 +27,8 @@ class FirstStartInquiry {
     std::shared_ptr<tls::Context> tls;
     int64_t answer_ms = 1000;  // for one request
     int64_t patience_ms = 3000;
-    // These two are called on the inquiry's thread. The first gives a connected member of this cluster that has had a
-    // leader, or 0. The second must make `has_seen_cluster` true for later starts.
+    // These two are called on the inquiry's thread. The first gives a peer that shows that the cluster has begun, or
+    // 0. The second must make `has_seen_cluster` true for later starts.
     std::function<raft::NodeId()> peer_with_history;
     std::function<Status()> record_seen_cluster;
     bool has_seen_cluster = false;

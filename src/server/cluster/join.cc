@@ -109,8 +109,7 @@ Result<kvdpb::Bootstrap> place_in(const ClusterInfo& cluster, const MemberOption
     return invalid_argument("--initial-cluster lists " + *others.begin() + ", which no member of cluster " +
                             hex_id(cluster.cluster_id) + " has: " + listed(cluster.members));
   }
-  // A first member has its name from the beginning, but client URLs only once it has taken part.
-  if (self->clienturls_size() > 0) {
+  if (took_part(*self)) {
     return invalid_argument("member " + hex_id(self->id()) + " (\"" + self->name() +
                             "\") was in the cluster before, but " + options.data_dir +
                             " holds no data: a member that lost its data can't come back under its id. "
@@ -118,7 +117,6 @@ Result<kvdpb::Bootstrap> place_in(const ClusterInfo& cluster, const MemberOption
                             hex_id(self->id()) + "` and add it again");
   }
   // The others would wait for its answer, and it for their leader.
-  const auto took_part = [](const etcdserverpb::Member& member) { return member.clienturls_size() > 0; };
   if (!self->name().empty() && std::ranges::none_of(cluster.members, took_part)) {
     return invalid_argument("cluster " + hex_id(cluster.cluster_id) +
                             " has not begun yet, and this is one of its first members. Start it with "

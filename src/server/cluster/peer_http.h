@@ -30,6 +30,10 @@ struct ClusterInfo {
   raft::Index listed_index{};  // the entries after `applied_index`, up to this one, would not change `members`
 };
 
+// Every member announces its client URLs through the log as soon as it knows a leader. A first member has its name
+// from the beginning.
+inline bool took_part(const etcdserverpb::Member& member) { return member.clienturls_size() > 0; }
+
 // A complete HTTP/1.1 response to a GET of `path`.
 std::string answer_peer_http(std::string_view path, const ClusterInfo& cluster, std::string_view cluster_version);
 

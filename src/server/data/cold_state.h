@@ -27,7 +27,7 @@ namespace kv::server {
 class ColdState {
  public:
   // kStateAlone is for a member whose log is damaged or lost. The ids are 0 then, and the writes since the last flush
-  // are missing. After a clean stop there are none.
+  // are missing. A clean stop flushes all writes.
   enum class Source : uint8_t { kStateAndLog, kStateAlone };
 
   // The copy is made in `temporary`, or in the default directory for temporary files (TMPDIR) when that is empty.
