@@ -397,26 +397,47 @@ void expect_that_the_leader_notices_an_emptied_follower(bool keeps_configuration
   const auto lost = [&] {
     std::vector<NodeId> out;
     for (const PeerStatus& peer : leader.core->status().peers)
-      if (peer.lost_entries) out.push_back(peer.id);
+      if (peer.losses == 1) out.push_back(peer.id);
     return out;
   };
   EXPECT_TRUE(lost().empty());
-  // It shows with the next write.
-  leader.core->unreachable(NodeId(2));
-  ASSERT_TRUE(leader.core->propose(bytes("b")).ok());
-  for (int i = 0; i < 10 && lost().empty(); ++i) {
+  // No write is needed for that.
+  for (int i = 0; i < 10; ++i) {
     leader.core->tick();
     ASSERT_TRUE(cluster.stabilize());
   }
   EXPECT_EQ(lost(), ids({2}));
+  EXPECT_EQ(emptied.machine.commands, leader.machine.commands);
+
+  // The quorum needs it now.
+  cluster.stop(NodeId(3));
+  ASSERT_TRUE(leader.core->propose(bytes("b")).ok());
+  for (int i = 0; i < 5; ++i) {
+    leader.core->tick();
+    ASSERT_TRUE(cluster.stabilize());
+  }
+  EXPECT_EQ(leader.machine.commands.size(), 2U);
+  EXPECT_EQ(emptied.machine.commands, leader.machine.commands);
 }
 
-TEST(Core, A_leader_tells_which_follower_lost_what_it_had_acknowledged) {
+TEST(Core, A_leader_names_and_repairs_a_follower_that_lost_what_it_had_acknowledged) {
   expect_that_the_leader_notices_an_emptied_follower(/*keeps_configuration=*/true);
 }
 
 TEST(Core, So_it_does_if_that_follower_has_lost_its_configuration_too) {
   expect_that_the_leader_notices_an_emptied_follower(/*keeps_configuration=*/false);
+}
+
+TEST(Core, A_heartbeat_commits_only_entries_that_are_known_to_be_the_leaders) {
+  Follower follower;
+  follower.hear(2, 1, Follower::append(0, 0, 0, {Follower::entry(1, 1), Follower::entry(2, 1)}));
+  // As after a start on an older disk: the next leader has had answers that this log does not reflect.
+  follower.hear(3, 2, Heartbeat{.commit = Index(2)});
+  EXPECT_EQ(follower.core().status().commit, Index(0));
+  follower.hear(3, 2, Follower::append(1, 1, 0, {}));
+  follower.hear(3, 2, Heartbeat{.commit = Index(2)});
+  follower.hear(3, 2, Heartbeat{.commit = Index(1)});
+  EXPECT_EQ(follower.core().status().commit, Index(1));
 }
 
 TEST(Core, Forwards_a_bounded_number_of_bytes_in_one_Ready) {

@@ -225,7 +225,7 @@ CoreStatus Core::State::status() const {
                               .state = peer.progress.state(),
                               .learner = is_learner(configuration_, peer.id),
                               .recently_active = peer.recently_active || peer.active_before,
-                              .lost_entries = peer.refused_at_match >= kRefusalsOfLost});
+                              .losses = peer.losses});
     }
   }
   return status;

@@ -130,8 +130,8 @@ struct PeerStatus {
   bool learner = false;
   // Answered within the last election timeout. May stay true for up to two election timeouts after the last answer.
   bool recently_active = false;
-  // It keeps refusing what follows the entries that it had acknowledged to this leader: it has lost them.
-  bool lost_entries = false;
+  // How often it has lost entries that it had acknowledged to this leader, which then sends them again.
+  uint32_t losses = 0;
 };
 
 struct CoreStatus {

@@ -26,6 +26,7 @@ Peer Core::State::make_peer(NodeId id) const {
           .active_before = false,
           .told_round = 0,
           .refused_at_match = 0,
+          .losses = 0,
           .silent_ticks = 0};
 }
 
@@ -118,7 +119,7 @@ void Core::State::on(const Message& message, const AppendReply& reply) {
   if (!reply.index) {
     // It refuses even the beginning of the log: it has no configuration to apply changes to (core.h, InitialState).
     if (peer->progress.match()) {
-      ++peer->refused_at_match;  // its disk was emptied, or the answer is old
+      count_refusal_at_match(*peer);  // its disk was emptied, or the answer is old
     } else if (peer->progress.state() == ProgressState::kProbe) {
       offer_snapshot(*peer);
     }
@@ -127,8 +128,19 @@ void Core::State::on(const Message& message, const AppendReply& reply) {
   // Backtracking by conflict term (3.5, end): the follower's hint skips what is newer than our entry at `index`, and
   // here what is newer than its entry is skipped. So each round skips at least one term.
   const Index hint = std::min({reply.hint_index, reply.index, log_.last()});
-  if (reply.index == peer->progress.match() && hint < reply.index) ++peer->refused_at_match;
   peer->progress.rejected(reply.index, log_.last_at_most(hint, reply.hint_term));
+  if (reply.index == peer->progress.match() && hint < reply.index) count_refusal_at_match(*peer);
+}
+
+// Raft assumes that a disk forgets nothing. If one has, its member is searched anew, as the next leader would do. Until
+// it has the entries again, it could help to elect a leader that lacks them.
+void Core::State::count_refusal_at_match(Peer& peer) {
+  if (++peer.refused_at_match < kRefusalsOfLost) return;
+  const Peer unknown = make_peer(peer.id);
+  peer.progress = unknown.progress;
+  peer.commit_told = unknown.commit_told;
+  peer.refused_at_match = 0;
+  ++peer.losses;
 }
 
 void Core::State::follower_reached(Leader& leader, Peer& peer, Index index) {
@@ -202,6 +214,7 @@ void Core::State::commit_to(Index index) {
 // ---- the follower's side --------------------------------------------------------------------------------------
 
 void Core::State::accept_append(NodeId to, Index index) {
+  if (acknowledged_.term != hard_.term || acknowledged_.index < index) acknowledged_ = {index, hard_.term};
   // Many requests in one Ready need one answer: the highest covers the others.
   if (!messages_when_persisted_.empty()) {
     Message& last = messages_when_persisted_.back();
@@ -266,10 +279,23 @@ void Core::State::on(const Message& message, AppendRequest& request) {
   accept_append(message.from, last);
 }
 
+bool Core::State::agrees_with_leader_at(Index index) const {
+  // Only this leader makes entries of this term (3.5).
+  return (acknowledged_.term == hard_.term && index <= acknowledged_.index) || log_.matches(index, hard_.term);
+}
+
 void Core::State::on(const Message& message, const Heartbeat& heartbeat) {
   if (!heard_from_leader(message.from)) return;
-  // A leader never sends a commit index beyond what it knows that we have; one that does is not trusted.
-  if (!installing_ && heartbeat.commit <= log_.last()) commit_to(heartbeat.commit);
+  // A leader sends no commit index beyond what this member has acknowledged. But its disk may have gone back since, to
+  // a shorter log, or to one with entries that were later replaced.
+  if (!installing_ && heartbeat.commit > log_.last()) {
+    send(message.from, AppendReply{.accepted = false,
+                                   .index = heartbeat.commit,
+                                   .hint_index = hard_.commit,
+                                   .hint_term = log_.term(hard_.commit).value_or(Term(0))});
+  } else if (!installing_ && agrees_with_leader_at(heartbeat.commit)) {
+    commit_to(heartbeat.commit);
+  }
   send(message.from, HeartbeatReply{.read_round = heartbeat.read_round});
 }
 

@@ -53,6 +53,7 @@ struct Peer {
   bool active_before = false;     // between the last two checks
   uint64_t told_round = 0;        // the first round whose heartbeat carried Leader::last_word; 0: none yet
   uint32_t refused_at_match = 0;  // how many times in a row it refused what follows its last acknowledged entry
+  uint32_t losses = 0;            // as in PeerStatus
   uint64_t silent_ticks = 0;      // since its last answer
 
   void answered() {

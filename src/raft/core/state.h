@@ -138,9 +138,11 @@ class Core::State {
   void on(const Message& message, const Forward& forward);
   // A joining member: it has no configuration that changes in the log could apply to, and no log that could hold one.
   bool lacks_base() const { return configuration_.voters.empty() && log_.last() == Index(0); }
+  bool agrees_with_leader_at(Index index) const;
   void accept_append(NodeId to, Index index);
   // Whether the leader's entry at `index` is known to differ from the one that is committed here. Records it if so.
   bool contradicts(NodeId leader, Index index, Term term);
+  void count_refusal_at_match(Peer& peer);
   void follower_reached(Leader& leader, Peer& peer, Index index);
   void commit_to(Index index);
   // Advances the commit index if a quorum has more than is committed.
@@ -182,6 +184,11 @@ class Core::State {
   uint32_t election_elapsed_ = 0;  // on a leader: since the last check of the quorum
   uint32_t election_timeout_ = 0;
   uint32_t leaderless_terms_ = 0;  // begun since this member last knew a leader
+  // The most that this process has acknowledged to the leader of `term`.
+  struct {
+    Index index;
+    Term term;
+  } acknowledged_;
 
   Index applied_;
   Index handed_out_;  // committed entries up to here were given to the driver

@@ -376,13 +376,13 @@ void Replica::step_down_if_disk_hangs() {
 
 // As the leader, at each tick.
 void Replica::look_for_lost_entries() {
-  if (!core_.is_leader()) return told_lost_.clear();
+  if (!core_.is_leader()) return told_losses_.clear();
   for (const raft::PeerStatus& peer : core_.status().peers) {
-    if (!peer.lost_entries) {
-      told_lost_.erase(peer.id);
-    } else if (told_lost_.insert(peer.id).second) {
-      log_error("a member has lost entries that it had acknowledged; remove it, delete its data and add it again",
-                {{"member", hex_id(peer.id.value())}, {"acknowledged_index", peer.match.value()}});
+    if (std::exchange(told_losses_[peer.id], peer.losses) < peer.losses) {
+      log_error(
+          "a member has lost entries that it had acknowledged, and gets them again. Was its disk replaced by an older "
+          "copy, or does it lose synced writes?",
+          {{"member", hex_id(peer.id.value())}});
     }
   }
 }

@@ -210,7 +210,7 @@ class Replica {
   ReadQueue reads_;
   LogTruncation truncation_;
   bool truncating_ = false;           // the log has been told to
-  std::set<raft::NodeId> told_lost_;  // members whose lost entries have been logged
+  std::map<raft::NodeId, uint32_t> told_losses_;  // PeerStatus::losses, as far as they have been logged
   // Configurations, and the entry from which each was in force: needed to name the one of any later entry.
   std::deque<std::pair<raft::Index, raft::Configuration>> configurations_;
   std::optional<raft::SnapshotMeta> fetched_;  // being installed
