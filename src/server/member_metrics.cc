@@ -87,6 +87,7 @@ void MemberMetrics::serve_store() {
     stat(name, "Total size of the underlying database physically allocated in bytes.", &Stats::bytes_on_disk);
   stat("etcd_mvcc_db_total_size_in_use_in_bytes", "Total size of the underlying database logically in use in bytes.",
        &Stats::bytes_in_use);
+  stat("kvd_state_bytes", "Bytes of the state's tables on disk.", &Stats::bytes_in_tables);
   gauge("kvd_leases", "The number of leases.", [this] { return static_cast<double>(sources_.store.lease_count()); });
   stat("etcd_debugging_mvcc_keys_total", "Total number of keys.", &Stats::keys);
   stat("etcd_debugging_mvcc_current_revision", "The current revision of store.", &Stats::revision);

@@ -157,21 +157,14 @@ class RocksStore final : public Store, public Batch::Listener {
     stats.revision = now->published.revision.load(std::memory_order_acquire);
     stats.compact_revision = now->published.compact_revision.load(std::memory_order_acquire);
     stats.keys = static_cast<uint64_t>(now->counts.total());
-    for (auto* family :
-         {database.head(), database.history(), database.meta(), database.lease(), database.waypoints()}) {
-      stats.bytes_on_disk += database.property(family, "rocksdb.total-sst-files-size");
-      stats.bytes_in_use += database.property(family, "rocksdb.estimate-live-data-size");
-    }
-    const uint64_t overcompressed = database.overcompressed_bytes();
-    stats.bytes_on_disk += overcompressed;
-    stats.bytes_in_use += overcompressed;
     stats.headroom_bytes = database.headroom_bytes();
     const uint64_t flushing = database.flushing_bytes();  // first: a flush may end meanwhile
-    stats.bytes_in_memory = database.unflushed_bytes();
-    stats.bytes_on_disk += stats.bytes_in_memory;
-    stats.bytes_in_use = std::min(stats.bytes_in_use + stats.bytes_in_memory, stats.bytes_on_disk);
+    const Database::Sizes sizes = database.sizes();
+    stats.bytes_in_tables = sizes.in_tables;
+    stats.bytes_on_disk = sizes.counted;
+    stats.bytes_in_use = sizes.in_use;
     // Otherwise these bytes would count against the free space twice, and raise an alarm that ends with the flush.
-    stats.bytes_in_memory -= std::min(stats.bytes_in_memory, flushing);
+    stats.bytes_in_memory = sizes.in_memory - std::min(sizes.in_memory, flushing);
     return stats;
   }
   size_t rough_count(const KeyRange& range) const override {

@@ -261,6 +261,20 @@ class EtcdData(unittest.TestCase):
         cluster.start(KVD, flags=["--quota-backend-bytes=300000"])
         until(lambda: "Raise --quota-backend-bytes" in cluster.log("m0"), seconds=60, what="the warning")
 
+    def test_a_quota_that_held_the_data_in_etcd_holds_it_in_kvd(self):
+        cluster = self.lone_etcd_with_a_key("1")
+        cluster.start(next(iter(ETCDS.values())))
+        cluster.serves()
+        for _ in range(30):  # kvd keeps values below 4 KiB twice
+            puts = "".join(f"put {os.urandom(8).hex()} {os.urandom(900).hex()}\n" for _ in range(100))
+            ctl(cluster.endpoints, "txn", text=f"\n{puts}\n\n", user=None)
+        ctl(cluster.endpoints, "defrag", user=None)
+        size = json.loads(ctl(cluster.endpoints, "endpoint", "status", "-w", "json", user=None).stdout)[0]["Status"]["dbSize"]
+        cluster.stop(number=signal.SIGTERM)
+        cluster.start(KVD, flags=[f"--quota-backend-bytes={size}"])
+        cluster.serves()
+        ctl(cluster.endpoints, "put", "b", "2", user=None)
+
     def test_a_cluster_that_was_forced_to_one_member_stays_so(self):
         for name, program in ETCDS.items():
             with self.subTest(name):

@@ -209,7 +209,28 @@ class Database::GrowingTables final : public rocksdb::EventListener {
 
 uint64_t Database::flushing_bytes() const { return growing_tables_->flushing_bytes(); }
 
-uint64_t Database::overcompressed_bytes() const { return has_quota_ ? table_sizes_->overcompressed() : 0; }
+Database::Sizes Database::sizes() const {
+  Sizes sum, largest_copy;
+  for (int family = 0; family < kFamilies; ++family) {
+    auto* const handle = handles_[family];
+    const uint64_t in_tables = property(handle, "rocksdb.total-sst-files-size");
+    const uint64_t live = std::min(in_tables, property(handle, "rocksdb.estimate-live-data-size"));
+    const uint64_t in_memory = unflushed_bytes(family);
+    const uint64_t more = in_memory + (has_quota_ ? table_sizes_->overcompressed(handle->GetName()) : 0);
+    sum.in_tables += in_tables;
+    sum.in_memory += in_memory;
+    if (has_quota_ && (family == kHead || family == kHistory || family == kLease)) {
+      largest_copy.counted = std::max(largest_copy.counted, in_tables + more);
+      largest_copy.in_use = std::max(largest_copy.in_use, live + more);
+    } else {
+      sum.counted += in_tables + more;
+      sum.in_use += live + more;
+    }
+  }
+  sum.counted += largest_copy.counted;
+  sum.in_use += largest_copy.in_use;
+  return sum;
+}
 
 uint64_t Database::merge_bytes(rocksdb::ColumnFamilyHandle* family) const {
   return std::min(property(family, "rocksdb.live-sst-files-size"), kLargestMergeBytes);
@@ -521,17 +542,19 @@ Result<std::vector<std::pair<std::string, std::string>>> Database::records(std::
 
 uint64_t Database::unflushed_bytes() const {
   uint64_t sum = 0;
-  for (int family = 0; family < kFamilies; ++family) {
-    const uint64_t bytes = property(handles_[family], "rocksdb.cur-size-all-mem-tables");
-    const uint64_t entries = property(handles_[family], "rocksdb.num-entries-active-mem-table") +
-                             property(handles_[family], "rocksdb.num-entries-imm-mem-tables");
-    const uint64_t full = property(handles_[family], "rocksdb.num-immutable-mem-table");
-    const uint64_t empty = empty_memtable_bytes_[family] * (1 + full);
-    // Memory is allocated in blocks, and an empty memtable already has its first one: the first few entries are
-    // visible only in their number.
-    sum += std::max(bytes > empty ? bytes - empty : 0, kLeastEntryBytes * entries);
-  }
+  for (int family = 0; family < kFamilies; ++family) sum += unflushed_bytes(family);
   return sum;
+}
+
+uint64_t Database::unflushed_bytes(int family) const {
+  const uint64_t bytes = property(handles_[family], "rocksdb.cur-size-all-mem-tables");
+  const uint64_t entries = property(handles_[family], "rocksdb.num-entries-active-mem-table") +
+                           property(handles_[family], "rocksdb.num-entries-imm-mem-tables");
+  const uint64_t full = property(handles_[family], "rocksdb.num-immutable-mem-table");
+  const uint64_t empty = empty_memtable_bytes_[family] * (1 + full);
+  // Memory is allocated in blocks, and an empty memtable already has its first one: the first few entries are
+  // visible only in their number.
+  return std::max(bytes > empty ? bytes - empty : 0, kLeastEntryBytes * entries);
 }
 
 Status Database::flush() const { return flush(rocksdb::FlushOptions()); }

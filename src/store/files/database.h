@@ -113,8 +113,13 @@ class Database {
   uint64_t unflushed_bytes() const;
   // How much of that a running flush has already written to its tables.
   uint64_t flushing_bytes() const;
-  // What the tables count beyond their size on disk. See StoreOptions::has_quota.
-  uint64_t overcompressed_bytes() const;
+  struct Sizes {
+    uint64_t in_tables = 0;
+    uint64_t in_memory = 0;  // as unflushed_bytes()
+    uint64_t counted = 0;    // both, but see StoreOptions::has_quota
+    uint64_t in_use = 0;     // an estimate of the live part of that
+  };
+  Sizes sizes() const;
   // See StoreStats.
   uint64_t headroom_bytes() const;
   // What the current tables and the memtables take.
@@ -138,6 +143,7 @@ class Database {
   // A read that fails tells only its client, so it is also logged and counted.
   static void report_damage(const rocksdb::Status& read);
   Status flush(const rocksdb::FlushOptions& options) const;
+  uint64_t unflushed_bytes(int family) const;
   // The most that one merge of the family writes.
   uint64_t merge_bytes(rocksdb::ColumnFamilyHandle* family) const;
   // Begins a flush when the memtables are full.

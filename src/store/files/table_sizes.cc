@@ -38,11 +38,9 @@ TableSizes::Growth TableSizes::growth() const {
           .by_deleting_directories = 2 * meta.keys + meta.values};
 }
 
-uint64_t TableSizes::overcompressed() const {
+uint64_t TableSizes::overcompressed(const std::string& family) const {
   const std::lock_guard lock(mutex_);
-  uint64_t bytes = 0;
-  for (const auto& [family, sizes] : families_) bytes += sizes.overcompressed;
-  return bytes;
+  return of(family).overcompressed;
 }
 
 void TableSizes::set(const std::string& path, const rocksdb::TableProperties* table) {

@@ -28,7 +28,7 @@ class TableSizes final : public rocksdb::EventListener {
 
   Growth growth() const;
   // See kMostCountedCompression.
-  uint64_t overcompressed() const;
+  uint64_t overcompressed(const std::string& family) const;
 
  private:
   struct Sizes {

@@ -48,7 +48,8 @@ struct StoreOptions {
   // A batch that deletes or copies more than this is written in pieces of this size (rollback.h). A piece takes about
   // five times as much memory.
   size_t piece_bytes = 4 << 20;
-  // The sizes in StoreStats are compared with a quota. See kMostCountedCompression.
+  // The sizes in StoreStats are compared with a quota. See kMostCountedCompression. A quota that was chosen for etcd
+  // must hold the same data, and etcd has each key once. So only the largest of `head`, `history` and `lease` counts.
   bool has_quota = false;
   // A compaction waits rather than grow into this much of the disk.
   uint64_t least_free_bytes = 0;
