@@ -209,7 +209,7 @@ class Clusters(DiskCase):
 
         until(is_removed_with_its_alarm)
 
-    def test_nor_does_that_of_one_that_has_no_room_to_catch_up(self):
+    def three_of_which_the_last_has_no_room_to_catch_up(self):
         *sound, short = self.three_of_which_the_last_is_nearly_full(32, ["--snapshot-count=100", "--snapshot-catchup-entries=50"])
         short.end()
         for number in range(40):
@@ -219,12 +219,21 @@ class Clusters(DiskCase):
             until(lambda: self.can_put(sound[0], number))
         short.start()
         until(lambda: "failed to fetch a snapshot" in short.log())
+        return *sound, short
+
+    def test_nor_does_that_of_one_that_has_no_room_to_catch_up(self):
+        *sound, short = self.three_of_which_the_last_has_no_room_to_catch_up()
         status = sound[0].call("/v3/maintenance/status", {})
         leader, follower = sound if status["leader"] == status["header"]["member_id"] else reversed(sound)
         follower.end()
         time.sleep(2)  # in which the short one may raise the alarm that stops all writes
         follower.start()
         until(lambda: self.can_put(leader, 0), what="a write")
+
+    def test_a_member_that_cannot_catch_up_makes_no_backup_while_another_leads(self):
+        *_, short = self.three_of_which_the_last_has_no_room_to_catch_up()
+        with self.assertRaises(Refused):
+            short.call("/v3/maintenance/snapshot", {}, timeout=60)
 
     def test_the_restart_of_one_that_is_nearly_full_stops_no_writes(self):
         first, _, short = self.three_of_which_the_last_is_nearly_full()

@@ -87,7 +87,8 @@ class Member:
                 refusal = error.read()  # the connection may end within it
         except (OSError, ValueError, http.client.HTTPException) as error:
             raise Unreachable(str(error)) from None
-        raise Refused(json.loads(refusal)["message"])
+        said = json.loads(refusal)
+        raise Refused(said["message"] if "message" in said else said["error"]["message"])  # the latter for a stream
 
     def put(self, key, value, timeout=10):
         return self.call("/v3/kv/put", {"key": b64(key), "value": b64(value)}, timeout)

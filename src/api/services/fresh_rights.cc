@@ -21,7 +21,9 @@ void catch_up(server::Member& member, CallPtr call, Freshness freshness, absl::A
   member.auth_status(
       std::move(call), std::make_unique<etcdserverpb::AuthStatusRequest>(),
       [&member, freshness, then = std::move(then)](Status status, etcdserverpb::AuthStatusResponse&&) mutable {
-        const bool own_state_will_do = freshness != Freshness::kConfirmed && can_judge_alone(member);
+        // Another leader has a quorum, and so a newer state than this member can get.
+        const bool lags = freshness == Freshness::kIfQuorum && member.leader() != 0 && member.leader() != member.id();
+        const bool own_state_will_do = freshness != Freshness::kConfirmed && !lags && can_judge_alone(member);
         then(own_state_will_do ? Status() : std::move(status));
       });
 }

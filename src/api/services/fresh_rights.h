@@ -14,7 +14,7 @@ namespace kv::api {
 // How new the state must be that judges a call.
 enum class Freshness : uint8_t {
   kAnyState,   // the member's own. A member that does not trust its state must catch up first
-  kIfQuorum,   // the cluster's; the member's own if it trusts it, and no quorum answers
+  kIfQuorum,   // the cluster's; the member's own if it trusts it, no quorum answers, and no other member leads
   kConfirmed,  // the cluster's, as of the call's arrival
 };
 
