@@ -127,6 +127,13 @@ TEST(Dns, SRV_records_lead_to_names_that_have_an_address) {
   EXPECT_THAT(asked("mail.kvd.local", ns_t_srv, kKeys), ElementsAre("SRV 10 100 25 mx.example."));
 }
 
+TEST(Dns, A_target_that_no_question_would_find_is_replaced_by_its_address) {
+  const Keys keys = {{"/services/web/Node1", "1.0.0.1:80"}, {"/services/web/_b", "1.0.0.2:80"}};
+  EXPECT_THAT(asked("web.kvd.local", ns_t_srv, keys),
+              UnorderedElementsAre("SRV 10 100 80 01000001.addr.kvd.local.", "SRV 10 100 80 01000002.addr.kvd.local."));
+  EXPECT_THAT(asked("addr.kvd.local", ns_t_a, keys), testing::Not(testing::Contains("no such name")));
+}
+
 TEST(Dns, SkyDNS_finds_its_own_layout) {
   EXPECT_THAT(asked("east.skydns.local", ns_t_srv, kKeys), ElementsAre("SRV 7 100 80 x1.east.skydns.local."));
   EXPECT_THAT(asked("x1.east.skydns.local", ns_t_a, kKeys), ElementsAre("A 1.2.3.4"));

@@ -94,6 +94,19 @@ class Users(unittest.TestCase):
             self.assertRegex(log, f"call refused method=/etcdserverpb.{method} address=127.0.0.1:.*user name is empty")
         self.assertLess(log.count("call refused"), 31)
 
+    def test_a_recursive_wait_without_the_right_to_its_range_is_refused_in_words(self):
+        member = self.member()
+        member.must("/v3/auth/role/add", {"name": "app"})
+        for permission in {"key": b64("/app")}, {"key": b64("/app/"), "range_end": b64("/app0")}:
+            member.must("/v3/auth/role/grant", {"name": "app", "perm": permission})
+        member.must("/v3/auth/user/add", {"name": "app", "password": PASSWORD})
+        member.must("/v3/auth/user/grant", {"user": "app", "role": "app"})
+        member.enable()
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", member.port, timeout=60)) as connection:
+            connection.request("GET", "/v2/keys/app?wait=true&recursive=true", headers={"Authorization": "Basic " + b64(f"app:{PASSWORD}")})
+            response = connection.getresponse()
+            self.assertEqual((401, 110), (response.status, json.load(response)["errorCode"]))
+
     def test_refused_watches_and_keep_alives_are_logged_too(self):
         member = self.member()
         member.must("/v3/lease/grant", {"ID": 7, "TTL": 600})

@@ -90,8 +90,12 @@ void set_address(const std::string& text, Service* service) {
 // The name at which a client finds the service's address.
 Name target_of(const Zone& zone, const Service& service, const std::string& address) {
   if (address.empty()) return parse_name(service.host).value_or(Name());
-  // A name with a wildcard would lead to other services too.
-  if (is_host_name(service.name) && std::ranges::none_of(service.name, is_wildcard)) return service.name;
+  // A question has no capitals. A wildcard, or a label such as _tcp, would lead to other services too.
+  const auto leads_elsewhere = [](const std::string& label) {
+    return is_wildcard(label) || label.starts_with('_') ||
+           std::ranges::any_of(label, [](char c) { return c >= 'A' && c <= 'Z'; });
+  };
+  if (is_host_name(service.name) && std::ranges::none_of(service.name, leads_elsewhere)) return service.name;
   Name name = zone.domain;
   name.insert(name.begin(), {hex(address), std::string(kAddressLabel)});
   return name;
@@ -196,7 +200,9 @@ Answer answer_from(const Zone& zone, const Query& query, const etcdserverpb::Ran
     if (with_hosts != nullptr && !service.host.empty()) with_hosts->push_back(std::move(service));
   }
   if (!answer.answers.empty()) return answer;
-  if (found.kvs().empty() && !whole_zone) answer.outcome = Outcome::kNoSuchName;
+  // Resolvers take NXDOMAIN for all names below, too (RFC 8020).
+  const bool is_above_addresses = query.name.size() == zone.domain.size() + 1 && query.name[0] == kAddressLabel;
+  if (found.kvs().empty() && !whole_zone && !is_above_addresses) answer.outcome = Outcome::kNoSuchName;
   answer.authority.push_back(soa(zone));
   return answer;
 }

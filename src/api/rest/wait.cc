@@ -100,22 +100,25 @@ class Wait : public std::enable_shared_from_this<Wait> {
   void look() {
     const std::string& path = request_.node.path();
     report_.describe({.key = path, .range_end = request_.node.recursive() ? store::below_end(path) : ""});
-    read(path, "", 0, [](Wait& self, const Status& status, const RangeResponse& now) {
-      if (!status.ok()) return self.fail(status);
-      self.index_ = now.header().revision();
-      self.raft_term_ = now.header().raft_term();
-      self.raft_index_ = self.member_.applied_index();
-      if (self.request_.wait_index == 0) self.request_.wait_index = self.index_ + 1;
-      const bool is_file = now.count() > 0 && self.request_.wait_index > self.index_;
-      if (self.request_.node.recursive() || self.request_.stream || is_file) return self.look_back();
-      // A client that waits for a directory is told of its removal. The path may have been one, or may become one. Its
-      // user may have the right to one key only.
-      const std::string& place = self.request_.node.path();
-      self.read(place, store::below_end(place), 0, [](Wait& again, const Status& there, const RangeResponse&) {
-        again.may_be_directory_ = there.ok();
-        again.look_back();
-      });
-    });
+    // The watch would be refused only after the head.
+    const bool needs_right_to_range = request_.node.recursive() && member_.gate().closed();
+    read(path, needs_right_to_range ? store::below_end(path) : "", 0,
+         [](Wait& self, const Status& status, const RangeResponse& now) {
+           if (!status.ok()) return self.fail(status);
+           self.index_ = now.header().revision();
+           self.raft_term_ = now.header().raft_term();
+           self.raft_index_ = self.member_.applied_index();
+           if (self.request_.wait_index == 0) self.request_.wait_index = self.index_ + 1;
+           const bool is_file = now.count() > 0 && self.request_.wait_index > self.index_;
+           if (self.request_.node.recursive() || self.request_.stream || is_file) return self.look_back();
+           // A client that waits for a directory is told of its removal. The path may have been one, or may become one.
+           // Its user may have the right to one key only.
+           const std::string& place = self.request_.node.path();
+           self.read(place, store::below_end(place), 0, [](Wait& again, const Status& there, const RangeResponse&) {
+             again.may_be_directory_ = there.ok();
+             again.look_back();
+           });
+         });
   }
 
   void look_back() {
