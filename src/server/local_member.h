@@ -1,6 +1,6 @@
 // The one implementation of Member, behind its interface. What a call does is in member_keys.cc, member_leases.cc,
 // member_cluster.cc, member_maintenance.cc, member_guards.cc and member_auth.cc; how the member is put together,
-// started and stopped in member.cc. Included by these alone.
+// started and stopped in member.cc and member_history.cc. Included by these alone.
 #pragma once
 
 #include <algorithm>
@@ -228,13 +228,8 @@ class LocalMember final : public Member, public MembershipObserver {
   void connect_peers();
   // --force-new-cluster, before any peer is heard.
   Status become_the_only_member(const raft::Configuration& configuration);
-  // Another member has said hello. The transport's thread.
-  void was_greeted(const raft::Greeting& greeting);
-  raft::NodeId peer_with_history() const;
-  void stop_if_founded_again(raft::NodeId from);
   // At every start, since that flag may have been given before a crash.
   Status find_forced_out(const raft::Configuration& configuration);
-  Status refuse_to_remove_the_living() const;
   // MembershipObserver. Also called at the start, and when another member's state was installed.
   void members_changed() override;
   void start_member_changes();
@@ -249,9 +244,19 @@ class LocalMember final : public Member, public MembershipObserver {
   // `proven`: this member's own log says so.
   void was_removed(const std::string& how, bool proven);
   // Called by the worker. Stops the member once it was removed, does not lead and has had time to answer.
-  void fail(Status status);  // takes no more writes: an embedded member's process goes on
-  void stop_if_gone_back();
   void stop_if_removed();
+  void fail(Status status);  // takes no more writes: an embedded member's process goes on
+
+  // Asks each other member that the state or the log names for its list, and returns the first error of `judge`.
+  using JudgeAnswer = std::function<Status(uint64_t member, const std::string& url, const ClusterInfo& answer)>;
+  Status ask_others(const JudgeAnswer& judge) const;
+  Status refuse_to_remove_the_living() const;
+  Status refuse_older_copy(const raft::Configuration& configuration) const;
+  raft::NodeId peer_with_history() const;
+  void doubt_founding(const kvdpb::Bootstrap& bootstrap);
+  void was_greeted(const raft::Greeting& greeting);  // this and the next: on the transport's thread
+  void stop_if_founded_again(const raft::Greeting& greeting);
+  void stop_if_gone_back();  // called by the worker
 
   Status start_scheduled_backups();
   void start_snapshots();
@@ -611,6 +616,7 @@ class LocalMember final : public Member, public MembershipObserver {
   std::atomic<int64_t> old_caller_ms_{0};
   bool has_secret_incarnation_ = false;               // see stop_if_gone_back()
   std::atomic<int64_t> doubts_founding_until_ms_{0};  // see stop_if_founded_again()
+  std::atomic<size_t> founders_{0};                   // the number of first members, while it doubts
   bool was_just_restored_ = false;                    // constant once started
   // The end of the log, when listed_index() last had it searched.
   struct Tail {

@@ -158,8 +158,7 @@ Status LocalMember::open() {
   was_just_restored_ = *is_restored && !options_.force_new_cluster;
   const bool is_new = !log_->last_index() || was_just_restored_;
   const bool must_ask = bootstrap->unproven() || (was_just_restored_ && bootstrap->members_size() > 1);
-  constexpr int64_t kDoubtMs = 10 * 60'000;
-  if (is_new && bootstrap->members_size() == 1) doubts_founding_until_ms_ = now_ms() + kDoubtMs;
+  if (is_new && bootstrap->members_size() == 1) doubt_founding(*bootstrap);
   if (log_->last_index()) {
     log_info("data directory read", {{"data_dir", options_.data_dir},
                                      {"revision", store_->revision().value()},
@@ -199,6 +198,7 @@ Status LocalMember::open() {
   alarms_.load(*store_, id_);
   if (options_.force_new_cluster) KV_RETURN_IF_ERROR(become_the_only_member(*configuration));
   KV_RETURN_IF_ERROR(find_forced_out(*configuration));
+  KV_RETURN_IF_ERROR(refuse_older_copy(*configuration));
 
   store::WatchHubOptions watch_options;
   watch_options.chunk_bytes = options_.watch_chunk_bytes;
@@ -260,12 +260,7 @@ Status LocalMember::open() {
     });
   };
   transport_options.answer_http = [this](std::string_view path) { return answer_http(path); };
-  transport_options.on_removed = [this](raft::NodeId by) {
-    was_removed("member " + hex_id(by.value()) +
-                    " reported it; if --force-new-cluster was given there by mistake, stop " +
-                    "that member and start this one again",
-                /*proven=*/false);
-  };
+  transport_options.on_removed = [this](raft::NodeId by) { was_removed(reported_by(by.value()), /*proven=*/false); };
   transport_options.is_new = bootstrap->unproven();
   transport_options.on_greeted = [this](const raft::Greeting& greeting) { was_greeted(greeting); };
   transport_options.on_receiving = [this](raft::NodeId from) { engine_->receiving(from); };

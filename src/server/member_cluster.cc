@@ -1,8 +1,6 @@
 // The member list and its changes.
 #include "base/log.h"
 #include "server/apply/log_search.h"
-#include "server/cluster/bootstrap.h"
-#include "server/cluster/first_members.h"
 #include "server/cluster/force_new_cluster.h"
 #include "server/cluster/peer_http.h"
 #include "server/local_member.h"
@@ -145,27 +143,6 @@ PeerTable::Ports LocalMember::peer_table_ports() {
   return ports;
 }
 
-// The others would stop at once, and what only they have would be lost.
-Status LocalMember::refuse_to_remove_the_living() const {
-  const int64_t answer_ms = std::max<int64_t>(3000, answer_time_ms(options_.election_timeout_ms));
-  auto others = members_named_after(*log_, raft::Index(store_->applied_index()));
-  if (!others.ok()) return others.status();
-  std::ranges::move(members(*store_), std::back_inserter(*others));
-  for (const etcdserverpb::Member& other : *others) {
-    if (other.id() == id_) continue;
-    for (const std::string& url : other.peerurls()) {
-      const auto answer = fetch_members(url, options_.peer_tls, answer_ms);
-      if (!answer.ok() || answer->cluster_id != cluster_id_) continue;
-      // etcd's members don't say how far they are. A trial with a copy of their data may go on beside them.
-      if (answer->last_index == raft::Index()) continue;
-      return {Code::kFailedPrecondition,
-              "--force-new-cluster would remove member " + hex_id(other.id()) + ", which runs at " + url +
-                  ", and lose what only it has: start without the flag, or stop that member"};
-    }
-  }
-  return {};
-}
-
 Status LocalMember::become_the_only_member(const raft::Configuration& configuration) {
   KV_RETURN_IF_ERROR(refuse_to_remove_the_living());
   etcdserverpb::Member self;
@@ -228,94 +205,6 @@ void LocalMember::was_removed(const std::string& how, bool proven) {
     removed_ms_ = now_ms();
   }
   if (!proven) stop_if_removed();
-}
-
-Status LocalMember::begin_when_proven(kvdpb::Bootstrap bootstrap) {
-  const auto has_seen = has_seen_cluster(*log_, cluster_id_);
-  if (!has_seen.ok()) return has_seen.status();
-  FirstStartInquiry::Options options;
-  options.data_dir = options_.data_dir;
-  options.restored_at = log_->last_index();
-  options.tls = options_.peer_tls;
-  options.answer_ms = answer_time_ms(options_.election_timeout_ms);
-  options.patience_ms = 3 * options_.election_timeout_ms;
-  options.has_seen_cluster = *has_seen;
-  options.record_seen_cluster = [this] { return record_seen_cluster(*log_, cluster_id_); };
-  options.peer_with_history = [this] { return peer_with_history(); };
-  const kvdpb::Bootstrap self = bootstrap;
-  first_start_ = std::make_unique<FirstStartInquiry>(
-      self, std::move(options), [this, bootstrap = std::move(bootstrap)](Status verdict) mutable {
-        if (!verdict.ok()) {
-          log_error("this member must not join the cluster", {{"error", verdict.text()}});
-          return failed_(std::move(verdict));
-        }
-        // On disk before the first vote: from then on this member has promises to keep.
-        const bool was_restored = !bootstrap.unproven();
-        bootstrap.set_unproven(false);
-        Status written = was_restored ? clear_restored(*log_) : write_identity(*log_, bootstrap);
-        if (!written.ok()) return failed_(std::move(written));
-        begins_without_state_ = false;
-        log_info("first start: this member may vote now", {{"member", hex_id(id_)}, {"cluster", hex_id(cluster_id_)}});
-        engine_->take_part();
-      });
-  return {};
-}
-
-// A cluster that was restored has other ids than the flags give, and so has a member that was moved or replaced. But a
-// member that was just restored is meant to leave its old cluster.
-void LocalMember::was_greeted(const raft::Greeting& greeting) {
-  if (!greeting.is_of_this_cluster && was_just_restored_) return;
-  if (greeting.is_for_earlier_member) {
-    old_caller_ms_ = now_ms();
-    old_caller_ = greeting.by.value();
-  }
-  stop_if_founded_again(greeting.by);
-}
-
-raft::NodeId LocalMember::peer_with_history() const {
-  constexpr int64_t kDialsAgainMs = 3000;  // a refused member does so several times a second
-  if (const raft::NodeId caller(old_caller_.load()); caller && now_ms() - old_caller_ms_ < kDialsAgainMs) return caller;
-  const std::vector<raft::PeerStats> peers = transport_->stats();
-  const auto found = std::ranges::find_if(peers, &raft::PeerStats::has_history);
-  return found != peers.end() ? found->id : raft::NodeId();
-}
-
-// A member that founds a cluster alone has no one to ask whether it has done so before, and lost its disk. But the
-// members that it added then still call it. Strangers could do so too, so this holds only for some minutes after the
-// first start.
-void LocalMember::stop_if_founded_again(raft::NodeId from) {
-  if (doubts_founding_until_ms_.load(std::memory_order_relaxed) == 0) return;
-  if (now_ms() > doubts_founding_until_ms_.exchange(0)) return;
-  if (members(*store_).size() > 1 || !removed_members(*store_).empty()) return;
-  const Status status(
-      Code::kFailedPrecondition,
-      "member " + hex_id(id_) + " began a new cluster, since " + options_.data_dir +
-          " held no data, or only a backup. But member " + hex_id(from.value()) +
-          " knows it from a cluster that exists. Is its disk mounted? If its data is lost, delete that "
-          "directory, run `kvctl member remove` and `kvctl member add`, and start it with the settings that the "
-          "latter prints. If it is meant to be a separate cluster, stop that member, and delete " +
-          options_.data_dir + "/REMOVED");
-  leave_removal_note(options_.data_dir, status);
-  fail(status);
-}
-
-// A founder that goes back to a copy of its disk from before it added members is a quorum by itself. Those members
-// prove themselves by its incarnation, which a member that has always been alone has told to no one.
-void LocalMember::stop_if_gone_back() {
-  if (!has_secret_incarnation_ || !is_ready_ || member_count_ != 1) return;
-  const std::vector<raft::PeerStats> peers = transport_->stats();
-  const auto witness = std::ranges::find_if(peers, &raft::PeerStats::knows_this_log);
-  if (witness == peers.end() || members(*store_).size() > 1 || !removed_members(*store_).empty()) return;
-  has_secret_incarnation_ = false;
-  const Status status(
-      Code::kFailedPrecondition,
-      options_.data_dir + " is an older copy: member " + hex_id(witness->id.value()) +
-          " has joined this cluster since. If the others serve without this member, run `kvctl member remove " +
-          hex_id(id_) +
-          "` and `kvctl member add` there, and start it on an empty directory. To go back to this copy instead, stop "
-          "the others for good, and start once with --force-new-cluster");
-  leave_removal_note(options_.data_dir, status);
-  fail(status);
 }
 
 void LocalMember::stop_if_removed() {

@@ -146,6 +146,33 @@ class FirstStart(unittest.TestCase):
             self.empty(member)
         self.expect_waiting([self.start(member, listed(a, b, c)) for member in (a, b)], "this cluster exists already")
 
+    def begin_again_unheard(self, *flags):
+        """Returns the first members and the added ones, which call only when the former serve."""
+        a, b, c, *added = self.grown_cluster()
+        for member in added:
+            member.process.send_signal(signal.SIGSTOP)
+        for member in a, b, c:
+            self.empty(member)
+        for member in [self.start(member, listed(a, b, c), *flags) for member in (a, b, c)]:
+            self.serving(member)
+        for member in added:
+            member.process.send_signal(signal.SIGCONT)
+        return [a, b, c], added
+
+    def test_all_first_members_stop_if_they_have_begun_again_beside_added_ones(self):
+        first, added = self.begin_again_unheard()
+        for member in first:
+            self.assertEqual(member.process.wait(timeout=60), 1)
+            self.assertIn("knows it from a cluster that exists", member.log().splitlines()[-1])
+        self.assertIn("knows it from a cluster that exists", self.refusal(first[0].start()))
+        self.assertTrue(all(member.running() for member in added))
+
+    def test_leftovers_do_not_stop_a_cluster_with_another_token(self):
+        first, added = self.begin_again_unheard("--initial-cluster-token=rebuilt")
+        until(lambda: added[0].log().count("cluster id mismatch") >= len(first), 60, "its calls")
+        for member in first:
+            succeeds(lambda: member.put("k", "v"))
+
     def test_a_refusal_is_remembered_until_all_first_members_are_empty(self):
         a, b, c, *added = self.grown_cluster()
         for member in b, c:

@@ -176,31 +176,115 @@ class SecondHistory(unittest.TestCase):
         self.assertIn(IGNORING, founder.log())
         self.assertEqual(("new", "older"), (founder.get("k"), second.get("k")))
 
-    def test_a_founder_stops_on_a_copy_from_before_it_added_members(self):
+    def copy_disk(self, member):
+        self.stop(member)
+        shutil.copytree(member.data_dir, member.data_dir + ".copy")
+        self.start(member)
+        self.put(member, "k", "later")
+
+    def go_back(self, member):
+        shutil.rmtree(member.data_dir)
+        os.rename(member.data_dir + ".copy", member.data_dir)
+
+    def expect_older_copy(self, member):
+        self.assertEqual(member.process.wait(timeout=60), 1)
+        self.assertIn("is an older copy", member.log().splitlines()[-1])
+
+    def founder(self):
         founder = self.member("founder")
         self.start(founder)
         self.put(founder, "k", "old")
-        self.stop(founder)
-        shutil.copytree(founder.data_dir, founder.data_dir + ".copy")
-        self.start(founder)
-        self.put(founder, "k", "later")
-        _, second, _ = self.grow(self.grow([founder], "second"), "third")
-        self.stop(founder)
-        self.put(second, "k", "new")
-        shutil.rmtree(founder.data_dir)
-        os.rename(founder.data_dir + ".copy", founder.data_dir)
-        for _ in range(2):
-            self.start(founder)
-            self.assertEqual(founder.process.wait(timeout=60), 1)
-            self.assertIn("is an older copy", founder.log().splitlines()[-1])
+        return founder
 
-    def test_a_lone_voter_stops_when_its_learner_was_forced_to_go_on(self):
-        voter, learner = self.member("voter"), self.member("learner")
-        self.start(voter)
-        self.put(voter, "k", "v")
+    def learner_of(self, voter):
+        learner = self.member("learner")
         self.add(voter, learner, learner=True)
         self.join(learner, [voter])
         until(lambda: succeeds(lambda: learner.get("k", serializable=True)) and learner.get("k", serializable=True))
+        return learner
+
+    def change(self, what, member, at):
+        own_id = member.call("/v3/maintenance/status", {})["header"]["member_id"]
+
+        def is_done():
+            succeeds(lambda: at.call("/v3/cluster/member/" + what, {"ID": own_id}))
+            found = [m for m in at.call("/v3/cluster/member/list", {})["members"] if m["ID"] == own_id]
+            return not found if what == "remove" else not found[0].get("isLearner")
+
+        until(is_done, what=what)
+
+    def expect_that_the_founder_stops_once_it_has_grown(self, founder):
+        self.copy_disk(founder)
+        _, second, _ = self.grow(self.grow([founder], "second"), "third")
+        self.stop(founder)
+        self.put(second, "k", "new")
+        self.go_back(founder)
+        for _ in range(2):
+            self.start(founder)
+            self.expect_older_copy(founder)
+
+    def test_a_founder_stops_on_a_copy_from_before_it_added_members(self):
+        self.expect_that_the_founder_stops_once_it_has_grown(self.founder())
+
+    def test_so_it_does_if_it_had_removed_one_before(self):
+        founder = self.founder()
+        self.change("remove", self.learner_of(founder), at=founder)
+        self.expect_that_the_founder_stops_once_it_has_grown(founder)
+
+    def test_a_founder_does_not_start_on_a_copy_from_before_a_promotion(self):
+        founder = self.founder()
+        learner = self.learner_of(founder)
+        self.copy_disk(founder)  # a restart beside its learner is not refused
+        self.change("promote", learner, at=founder)
+        self.put(learner, "k", "new")
+        self.stop(founder)
+        self.go_back(founder)
+        self.start(founder)
+        self.expect_older_copy(founder)
+        self.assertNotIn("member started", founder.log().rsplit("data directory read", 1)[1])
+        self.assertEqual(learner.get("k", serializable=True), "new")
+        self.stop(learner)
+        self.start(founder)
+        self.expect_older_copy(founder)
+        founder.flags = ["--force-new-cluster"]  # as the message says
+        self.start(founder)
+        until(founder.serves)
+        self.assertEqual(founder.get("k"), "old")
+
+    def test_it_stops_for_a_later_member_if_that_learner_is_down(self):
+        founder = self.founder()
+        learner = self.learner_of(founder)
+        self.copy_disk(founder)
+        self.change("promote", learner, at=founder)
+        self.grow([founder, learner], "third")
+        self.stop(founder, learner)
+        self.go_back(founder)
+        self.start(founder)
+        self.expect_older_copy(founder)
+
+    def test_a_forced_survivor_goes_on_when_a_member_calls_that_it_never_knew(self):
+        first, survivor, third = members = cluster(KVD, self.directory, 3)
+        self.start(*members)
+        self.wait_for_names(*members)
+        self.put(survivor, "k", "old")
+        late = self.member("late")
+        self.copy_disk(survivor)
+        self.add(first, late, learner=True)
+        self.join(late, members)
+        until(lambda: succeeds(lambda: late.get("k", serializable=True)) and late.get("k", serializable=True))
+        self.stop(survivor, first, third)
+        self.go_back(survivor)
+        survivor.flags = ["--force-new-cluster"]
+        self.start(survivor)
+        until(lambda: "not in the member list yet has connected" in survivor.log().rsplit("data directory read", 1)[1])
+        # It looks twice a second, and ends a lease of three seconds only after several such looks.
+        until(lambda: succeeds(lambda: survivor.call("/v3/lease/grant", {"ID": 7, "TTL": 3})))
+        until(lambda: not survivor.running() or "leases" not in survivor.call("/v3/lease/leases", {}))
+        self.put(survivor, "k", "new")
+
+    def test_a_lone_voter_stops_when_its_learner_was_forced_to_go_on(self):
+        voter = self.founder()
+        learner = self.learner_of(voter)
         self.stop(learner, voter)
         learner.flags = ["--force-new-cluster"]
         self.start(learner)

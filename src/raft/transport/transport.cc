@@ -554,6 +554,8 @@ class AsioTransport final : public Transport, public Inbound::Host {
     find_or_make(connection.peer())->set_told(told, conflict);
     if (std::exchange(connection.conflict, conflict) != conflict && payloads_.broken)
       payloads_.broken(connection.peer());
+    if (conflict.member && is_learned(connection.peer()) && options_.on_greeted)
+      options_.on_greeted({.by = connection.peer(), .is_of_this_cluster = true, .is_for_earlier_member = true});
     if (connection.conflict || !told.may_keep || !context_.is_settled || is_learned(connection.peer())) return false;
     bool changed = connection.peer() == leader_ && known.add_terms(told.known.terms);
     for (const auto& [member, incarnation] : told.known.members)
@@ -583,13 +585,7 @@ class AsioTransport final : public Transport, public Inbound::Host {
     for (const auto& [id, stream] : streams_) {
       if (!stream->conflict) continue;
       next_conflict_log_ms_ = now + kRepeatMs;
-      const auto [member, term] = stream->conflict;
-      log_error(
-          "ignoring a peer that has another history: members have begun again on empty disks, from a backup, or from "
-          "older copies of their disks. Decide whose data is to stay, and replace the other members",
-          {{"name", name_of(id)},
-           {"peer", hex_id(id.value())},
-           member ? LogField("began_again", hex_id(member.value())) : LogField("repeated_term", term.value())});
+      stream->log_conflict(name_of(id));
     }
   }
 

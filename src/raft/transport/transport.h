@@ -79,7 +79,7 @@ using PeerOrigins = std::map<NodeId, Origin>;
 struct Greeting {
   NodeId by;
   bool is_of_this_cluster = false;
-  bool is_for_earlier_member = false;  // the sender is not new, and knows a member with other ids in this place
+  bool is_for_earlier_member = false;  // the sender is not new, and knows other ids or incarnations in this place
 };
 
 class Transport {
@@ -107,7 +107,7 @@ class Transport {
     size_t max_queued_payload_bytes = 16 << 20;
     size_t max_payload_bytes = 4 << 20;
     int64_t hello_timeout_ms = 5000;
-    int64_t reconnect_min_ms = 50;  // doubles up to the maximum, with jitter
+    int64_t reconnect_min_ms = 50;  // doubles up to the maximum, with jitter; at a closed port only twice
     int64_t reconnect_max_ms = 2000;
     int64_t idle_timeout_ms = 10000;  // pings keep a healthy stream from idling
     size_t max_strangers = 64;        // without a hello yet; beyond it the host that has most loses its oldest one
@@ -126,7 +126,8 @@ class Transport {
     std::function<void(NodeId by)> on_removed;
     bool is_new = false;  // a first member without data; its hellos say so until it has had a leader
     // Another member of this cluster has said hello, perhaps to an id that is not ours. Or one of another cluster has,
-    // to our id or at our URL, and it is not new itself. On the transport's thread.
+    // to our id or at our URL, and it is not new itself. Also called when a sender that is not listed disagrees about
+    // a member's incarnation. On the transport's thread.
     std::function<void(const Greeting&)> on_greeted;
     // A frame from that peer takes long, and more of it has arrived. Called on the transport's thread, at most once in
     // each interval. The calls end when the frame is older than `idle_timeout_ms`: such a link is as good as broken.

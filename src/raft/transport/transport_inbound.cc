@@ -60,6 +60,16 @@ void Inbound::close() {
   socket_.close();
 }
 
+void Inbound::log_conflict(const std::string& name) const {
+  const auto [member, term] = conflict;
+  log_error(
+      "ignoring a peer that has another history: members have begun again on empty disks, from a backup, or from "
+      "older copies of their disks. Decide whose data is to stay, and replace the other members",
+      {{"name", name},
+       {"peer", hex_id(peer().value())},
+       member ? LogField("began_again", hex_id(member.value())) : LogField("repeated_term", term.value())});
+}
+
 void Inbound::fail(std::string_view why) {
   if (closed_) return;
   close();

@@ -68,6 +68,8 @@ class Inbound : public std::enable_shared_from_this<Inbound> {
   // A host in the network must not make this member write to a socket of this machine.
   bool may_name(const HostPort& place) const { return place.socket_file.empty() || origin_.is_unix(); }
 
+  void log_conflict(const std::string& name) const;
+
   // While there is one, the peer's messages and payloads are dropped.
   Conflict conflict;
   // Its certificate is good only for the URLs that another peer's member list gives it.

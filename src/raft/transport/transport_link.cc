@@ -27,6 +27,9 @@ using boost::system::error_code;
 namespace {
 
 constexpr int64_t kSilentMs = 2000;
+// A closed port costs little to try. A member that starts there on an empty disk should hear of its cluster before it
+// has elected a leader.
+constexpr unsigned kDoublingsAtClosedPort = 2;
 constexpr unsigned kUnacknowledgedMs = 10'000;
 // While the first dial after add_peer() or after a loss is under way, the peer may answer in a moment, so messages wait
 // for it, up to this limit.
@@ -226,6 +229,8 @@ void PeerLink::connect(const HostPort& place, NameLookup::Endpoints endpoints) {
                       [self = shared_from_this(), generation = generation_, place](const error_code& error,
                                                                                    const StreamProtocol::endpoint&) {
                         if (generation != self->generation_) return;
+                        if (error == asio::error::connection_refused && !self->learned)
+                          self->failures_ = std::min(self->failures_, kDoublingsAtClosedPort);
                         if (error) return self->fail(error.message());
                         if (place.secure) self->socket_.dial_tls(*self->context_.options.tls, place.host);
                         self->say_hello();

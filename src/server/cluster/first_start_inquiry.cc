@@ -13,6 +13,8 @@ namespace {
 
 constexpr int64_t kFirstPauseMs = 20;
 constexpr int64_t kLongestPauseMs = 500;
+// Members of an earlier cluster at this address call within this time, since they try a closed port every 200 ms.
+constexpr int64_t kListenMs = 300;
 // How often the log names the members that have not answered.
 constexpr int64_t kTellEveryMs = 10'000;
 
@@ -62,6 +64,7 @@ void FirstStartInquiry::run() {
   int64_t pause_ms = kFirstPauseMs;
   int64_t tell_ms = now_ms() + options_.patience_ms;
   if (options_.has_seen_cluster) first_start_.saw_cluster();
+  if (!pause(kListenMs)) return;
   while (true) {
     const bool had_seen_cluster = first_start_.has_seen_cluster();
     Status status = ask_all();

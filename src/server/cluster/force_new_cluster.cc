@@ -59,6 +59,10 @@ Result<Configuration> after_changes(const raft::LogStore& log, Configuration con
 
 }  // namespace
 
+Result<Configuration> last_configuration(const raft::LogStore& log, Configuration configuration, Index applied) {
+  return after_changes(log, std::move(configuration), applied + 1, log.last_index());
+}
+
 Result<std::vector<etcdserverpb::Member>> members_named_after(const raft::LogStore& log, Index applied) {
   const auto changes = changes_in(log, applied + 1, log.last_index());
   if (!changes.ok()) return changes.status();
@@ -82,7 +86,7 @@ Status force_new_cluster(raft::LogStore& log, Configuration configuration, Index
                          const etcdserverpb::Member& self) {
   if (configuration.voters.empty())
     return Status(Code::kInvalidArgument, "--force-new-cluster needs a member's data, and this one has none yet");
-  auto last = after_changes(log, std::move(configuration), applied + 1, log.last_index());
+  auto last = last_configuration(log, std::move(configuration), applied);
   if (!last.ok()) return last.status();
   configuration = std::move(*last);
 
@@ -113,6 +117,11 @@ Status force_new_cluster(raft::LogStore& log, Configuration configuration, Index
   hard.commit = log.last_index() + entries.size();
   KV_RETURN_IF_ERROR(log.put_meta(kForcedName, to_string(hard.commit)));
   return log.write(hard, entries, /*sync=*/true);
+}
+
+bool may_have_been_forced(const raft::LogStore& log) {
+  const auto record = log.get_meta(kForcedName);
+  return !record.ok() || record->has_value();
 }
 
 Result<ForcedCluster> unapplied_force(const raft::LogStore& log, Configuration configuration, Index applied,

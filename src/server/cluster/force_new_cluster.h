@@ -24,8 +24,15 @@ namespace kv::server {
 Status force_new_cluster(raft::LogStore& log, raft::Configuration configuration, raft::Index applied,
                          const etcdserverpb::Member& self);
 
+// What the state's `configuration` becomes by all entries of the log after `applied`.
+Result<raft::Configuration> last_configuration(const raft::LogStore& log, raft::Configuration configuration,
+                                               raft::Index applied);
+
 // The members that the log adds or moves after `applied`. After a crash, the state may not show them yet.
 Result<std::vector<etcdserverpb::Member>> members_named_after(const raft::LogStore& log, raft::Index applied);
+
+// Whether force_new_cluster() has ever run on this log. True also if that can't be read.
+bool may_have_been_forced(const raft::LogStore& log);
 
 struct ForcedCluster {
   raft::Index last;          // when this is applied, the member is alone

@@ -50,6 +50,11 @@ Status removed_from_cluster(uint64_t member, uint64_t cluster, const std::string
               ", add it as a new member (kvctl member add) and start it with --initial-cluster-state=existing"};
 }
 
+std::string reported_by(uint64_t member) {
+  return "member " + hex_id(member) +
+         " reported it; if --force-new-cluster was given there by mistake, stop that member and start this one again";
+}
+
 void leave_removal_note(const std::string& data_dir, const Status& status) {
   if (!write_durably(note_path(data_dir), status.text()) || !sync_directory(data_dir))
     log_error("can't record this member's removal in its data directory", {{"error", std::strerror(errno)}});

@@ -11,6 +11,8 @@ namespace kv::server {
 
 // FailedPrecondition: why the member stops and what to do. `how`: how it learned of the removal.
 Status removed_from_cluster(uint64_t member, uint64_t cluster, const std::string& data_dir, const std::string& how);
+// A `how` for the word of another member.
+std::string reported_by(uint64_t member);
 
 // Durably writes a note with `status`'s text. Errors are only logged, because the member stops anyway.
 void leave_removal_note(const std::string& data_dir, const Status& status);

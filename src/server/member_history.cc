@@ -1,0 +1,174 @@
+// Keeps a member from beginning a second history beside its cluster's: on an empty disk, on an older copy of its disk,
+// or by force. docs/design.md has the cases.
+#include "base/log.h"
+#include "raft/core/configuration.h"
+#include "server/cluster/bootstrap.h"
+#include "server/cluster/first_members.h"
+#include "server/cluster/force_new_cluster.h"
+#include "server/cluster/peer_http.h"
+#include "server/local_member.h"
+#include "server/members/removal.h"
+
+namespace kv::server {
+namespace {
+
+Status older_copy(uint64_t witness, const std::string& data_dir) {
+  return {Code::kFailedPrecondition,
+          data_dir + " is an older copy: member " + hex_id(witness) +
+              " knows what this cluster has done since. Is the right disk mounted? See \"A member stops beside its "
+              "cluster\" in docs/runbook.md. To go back to this copy, and lose the newer writes, "
+              "stop the others for good, and start once with --force-new-cluster"};
+}
+
+}  // namespace
+
+// ---- before the member takes part ----
+
+Status LocalMember::ask_others(const JudgeAnswer& judge) const {
+  const int64_t answer_ms = std::max<int64_t>(3000, answer_time_ms(options_.election_timeout_ms));
+  auto others = members_named_after(*log_, raft::Index(store_->applied_index()));
+  if (!others.ok()) return others.status();
+  std::ranges::move(members(*store_), std::back_inserter(*others));
+  std::set<std::string> asked;
+  for (const etcdserverpb::Member& other : *others) {
+    if (other.id() == id_) continue;
+    for (const std::string& url : other.peerurls()) {
+      if (!asked.insert(url).second) continue;
+      const auto answer = fetch_members(url, options_.peer_tls, answer_ms);
+      if (answer.ok() && answer->cluster_id == cluster_id_) KV_RETURN_IF_ERROR(judge(other.id(), url, *answer));
+    }
+  }
+  return {};
+}
+
+// The others would stop at once, and what only they have would be lost.
+Status LocalMember::refuse_to_remove_the_living() const {
+  return ask_others([](uint64_t other, const std::string& url, const ClusterInfo& answer) -> Status {
+    // etcd's members don't say how far they are. A trial with a copy of their data may go on beside them.
+    if (answer.last_index == raft::Index()) return {};
+    return {Code::kFailedPrecondition, "--force-new-cluster would remove member " + hex_id(other) + ", which runs at " +
+                                           url +
+                                           ", and lose what only it has: start without the flag, or stop that member"};
+  });
+}
+
+// The only voter is a quorum by itself, so no election would tell it that its learners have been promoted. But nothing
+// is committed without it. So if one of them has committed more than this log holds, this log is an older copy.
+Status LocalMember::refuse_older_copy(const raft::Configuration& configuration) const {
+  const std::vector self{raft::NodeId(id_)};
+  if (configuration.voters != self) return {};
+  const auto last = last_configuration(*log_, configuration, raft::Index(store_->applied_index()));
+  if (!last.ok()) return last.status();
+  if (last->voters != self || last->joint() || last->learners.empty()) return {};
+  return ask_others([&](uint64_t other, const std::string&, const ClusterInfo& answer) -> Status {
+    if (!raft::is_learner(*last, raft::NodeId(other)) || answer.commit_index <= log_->last_index()) return {};
+    if (std::ranges::count(answer.members, id_, &etcdserverpb::Member::id) == 0)
+      return removed_from_cluster(id_, cluster_id_, options_.data_dir, reported_by(other));
+    const Status status = older_copy(other, options_.data_dir);
+    leave_removal_note(options_.data_dir, status);
+    return status;
+  });
+}
+
+Status LocalMember::begin_when_proven(kvdpb::Bootstrap bootstrap) {
+  const auto has_seen = has_seen_cluster(*log_, cluster_id_);
+  if (!has_seen.ok()) return has_seen.status();
+  FirstStartInquiry::Options options;
+  options.data_dir = options_.data_dir;
+  options.restored_at = log_->last_index();
+  options.tls = options_.peer_tls;
+  options.answer_ms = answer_time_ms(options_.election_timeout_ms);
+  options.patience_ms = 3 * options_.election_timeout_ms;
+  options.has_seen_cluster = *has_seen;
+  options.record_seen_cluster = [this] { return record_seen_cluster(*log_, cluster_id_); };
+  options.peer_with_history = [this] { return peer_with_history(); };
+  const kvdpb::Bootstrap self = bootstrap;
+  first_start_ = std::make_unique<FirstStartInquiry>(
+      self, std::move(options), [this, bootstrap = std::move(bootstrap)](Status verdict) mutable {
+        if (!verdict.ok()) {
+          log_error("this member must not join the cluster", {{"error", verdict.text()}});
+          return failed_(std::move(verdict));
+        }
+        // On disk before the first vote: from then on this member has promises to keep.
+        const bool was_restored = !bootstrap.unproven();
+        bootstrap.set_unproven(false);
+        Status written = was_restored ? clear_restored(*log_) : write_identity(*log_, bootstrap);
+        if (!written.ok()) return failed_(std::move(written));
+        begins_without_state_ = false;
+        doubt_founding(bootstrap);
+        log_info("first start: this member may vote now", {{"member", hex_id(id_)}, {"cluster", hex_id(cluster_id_)}});
+        engine_->take_part();
+      });
+  return {};
+}
+
+raft::NodeId LocalMember::peer_with_history() const {
+  constexpr int64_t kDialsAgainMs = 3000;  // a refused member does so several times a second
+  if (const raft::NodeId caller(old_caller_.load()); caller && now_ms() - old_caller_ms_ < kDialsAgainMs) return caller;
+  const std::vector<raft::PeerStats> peers = transport_->stats();
+  const auto found = std::ranges::find_if(peers, &raft::PeerStats::has_history);
+  return found != peers.end() ? found->id : raft::NodeId();
+}
+
+// ---- while it runs ----
+
+void LocalMember::doubt_founding(const kvdpb::Bootstrap& bootstrap) {
+  constexpr int64_t kDoubtMs = 10 * 60'000;
+  founders_ = static_cast<size_t>(bootstrap.members_size());
+  doubts_founding_until_ms_ = now_ms() + kDoubtMs;
+}
+
+// A cluster that was restored has other ids than the flags give, and so has a member that was moved or replaced. But a
+// member that was just restored is meant to leave its old cluster.
+void LocalMember::was_greeted(const raft::Greeting& greeting) {
+  if (!greeting.is_of_this_cluster && was_just_restored_) return;
+  if (greeting.is_for_earlier_member) {
+    old_caller_ms_ = now_ms();
+    old_caller_ = greeting.by.value();
+  }
+  stop_if_founded_again(greeting);
+}
+
+// If all first members lose their disks, none is left to tell them that they have begun this cluster before. But the
+// members that they added then still call them. Strangers could do so too, so this holds only for some minutes after
+// the first start, and until the members change.
+void LocalMember::stop_if_founded_again(const raft::Greeting& greeting) {
+  if (now_ms() > doubts_founding_until_ms_) return;
+  // One of several may lag behind the addition of the caller. Other clusters had their say before it began, and must
+  // not stop a whole cluster that has only taken over their addresses.
+  if (founders_ > 1 && !(greeting.is_for_earlier_member && greeting.is_of_this_cluster)) return;
+  if (store_->record(member_record(greeting.by.value()))) return;
+  doubts_founding_until_ms_ = 0;
+  if (members(*store_).size() > founders_ || !removed_members(*store_).empty()) return;
+  const Status status(Code::kFailedPrecondition,
+                      "member " + hex_id(id_) + " began a new cluster, since " + options_.data_dir +
+                          " held no data, or only a backup. But member " + hex_id(greeting.by.value()) +
+                          " knows it from a cluster that exists. Is its disk mounted? If it is meant to be a separate "
+                          "cluster, stop that member, and delete " +
+                          options_.data_dir +
+                          "/REMOVED. Otherwise see \"A member stops beside its cluster\" in docs/runbook.md");
+  leave_removal_note(options_.data_dir, status);
+  fail(status);
+}
+
+// The only voter has applied the addition of each member that can know its incarnation. So one that it does not list
+// has joined after this copy of its disk was made. But --force-new-cluster leaves such members behind on purpose.
+void LocalMember::stop_if_gone_back() {
+  if (!has_secret_incarnation_ || !is_ready_ || has_other_voters_) return;
+  for (const raft::PeerStats& peer : transport_->stats()) {
+    if (!peer.knows_this_log || store_->record(member_record(peer.id.value()))) continue;
+    const std::set<uint64_t> removed = removed_members(*store_);
+    if (removed.contains(peer.id.value()) || (!removed.empty() && may_have_been_forced(*log_))) continue;
+    // The members may just have changed.
+    const auto leaves_it_alone = [this](const auto& one) {
+      return one.id() == id_ ? !one.islearner() : one.islearner();
+    };
+    if (!std::ranges::all_of(members(*store_), leaves_it_alone)) return;
+    has_secret_incarnation_ = false;
+    const Status status = older_copy(peer.id.value(), options_.data_dir);
+    leave_removal_note(options_.data_dir, status);
+    return fail(status);
+  }
+}
+
+}  // namespace kv::server
