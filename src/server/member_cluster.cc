@@ -213,8 +213,10 @@ void LocalMember::stop_if_removed() {
   {
     const std::lock_guard lock(removal_mutex_);
     if (!removal_ || removal_told_) return;
-    // A lone voter that was removed by force would acknowledge writes during its farewell.
-    if ((removal_proven_ || has_other_voters_) && now_ms() < removed_ms_ + kFarewellMs) return;
+    // Members that were removed by force may be a quorum, and would acknowledge writes during their farewell. One that
+    // has just started has no answers to wait for.
+    const bool has_farewell = removal_proven_ || (has_other_voters_ && is_ready_);
+    if (has_farewell && now_ms() < removed_ms_ + kFarewellMs) return;
     // A removed leader's last act is to announce its removal (raft/core/membership.cc), which takes a round. One that
     // was removed by force has nothing to announce, and would lead for ever.
     if (removal_proven_ && engine_->soft_state().role == raft::Role::kLeader) return;

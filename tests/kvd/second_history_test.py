@@ -292,6 +292,20 @@ class SecondHistory(unittest.TestCase):
         self.start(voter)
         self.assertEqual(voter.process.wait(timeout=60), 3)
 
+    def test_a_removed_majority_that_returns_stops_before_it_has_a_leader(self):
+        survivor, *lost = members = cluster(KVD, self.directory, 3)
+        self.start(*members)
+        self.wait_for_names(*members)
+        for member in members:
+            member.end()
+        survivor.flags.append("--force-new-cluster")
+        self.start(survivor)
+        self.put(survivor, "k", "new")
+        self.start(*lost)
+        for member in lost:
+            self.assertEqual(member.process.wait(timeout=60), 3)
+            self.assertNotIn("ready to serve", member.log().rsplit("data directory read", 1)[1])
+
     def test_force_is_refused_while_a_member_runs_at_a_url_that_only_the_log_has(self):
         forced, moved, third = members = cluster(KVD, self.directory, 3)
         self.start(*members)
