@@ -1,5 +1,8 @@
 #include "discovery.h"
 
+#include <algorithm>
+#include <set>
+
 #include "base/url.h"
 #include "server/members/identity.h"
 
@@ -10,12 +13,28 @@ using kv::Code;
 using kv::SrvRecord;
 using kv::Status;
 
-bool is_own(const SrvRecord& record, const std::vector<std::string>& own_urls) {
-  for (const std::string& text : own_urls) {
-    const auto url = kv::parse_url(text);
-    if (url.ok() && url->port == record.port && kv::is_same_host(url->host, record.host)) return true;
+// This member's URLs, with their hosts as the records spell them. Several names may share an address, so only one
+// record's host can stand for a URL. Otherwise each member could take all records for its own, and begin alone.
+kv::Result<std::vector<kv::Url>> own_urls_in(std::span<const SrvRecord> https, std::span<const SrvRecord> http,
+                                             const std::vector<std::string>& advertised) {
+  std::vector<kv::Url> own;
+  for (const std::string& text : advertised) {
+    auto url = kv::parse_url(text);
+    if (!url.ok()) continue;
+    std::set<std::string> hosts;
+    for (const auto& records : {https, http}) {
+      for (const SrvRecord& record : records)
+        if (url->port == record.port && kv::is_same_host(url->host, record.host)) hosts.insert(record.host);
+    }
+    if (hosts.size() > 1 && !hosts.contains(url->host)) {
+      return kv::invalid_argument("--discovery-srv: the records for " + *hosts.begin() + " and " + *hosts.rbegin() +
+                                  " both have an address of " + text +
+                                  ": give --initial-advertise-peer-urls the host of this member's own record");
+    }
+    if (hosts.size() == 1) url->host = *hosts.begin();
+    own.push_back(*std::move(url));
   }
-  return false;
+  return own;
 }
 
 std::string record_name(bool tls, const std::string& service_name, const std::string& domain) {
@@ -27,16 +46,18 @@ std::string record_name(bool tls, const std::string& service_name, const std::st
 
 Status take_members(std::span<const SrvRecord> https, std::span<const SrvRecord> http,
                     kv::server::MemberOptions* options) {
+  const auto own_urls = own_urls_in(https, http, options->initial_advertise_peer_urls);
+  if (!own_urls.ok()) return own_urls.status();
   std::map<std::string, std::vector<std::string>> members;
   std::string other_scheme;
   for (const auto& [scheme, records] : {std::pair("https", https), std::pair("http", http)}) {
     for (const SrvRecord& record : records) {
       const std::string url = std::string(scheme) + "://" + record.host + ":" + std::to_string(record.port);
-      std::vector<std::string> own_urls = options->initial_advertise_peer_urls;
-      const bool own = is_own(record, own_urls);
+      const auto is_at = [&record](const kv::Url& one) { return one.host == record.host && one.port == record.port; };
+      const bool own = std::ranges::any_of(*own_urls, is_at);
       // As in etcd, a record can't change this member's scheme. That would let DNS turn TLS off.
-      std::erase_if(own_urls, [&](const std::string& one) { return !one.starts_with(url.substr(0, url.find('/'))); });
-      if (own && !is_own(record, own_urls)) {
+      const auto is_it = [&, wanted = scheme](const kv::Url& one) { return is_at(one) && one.scheme == wanted; };
+      if (own && std::ranges::none_of(*own_urls, is_it)) {
         other_scheme = url;
         continue;
       }

@@ -40,6 +40,16 @@ TEST(Discovery, A_member_is_found_by_its_address_and_advertises_what_the_others_
   EXPECT_EQ(options.initial_cluster.at(options.name), options.initial_advertise_peer_urls);
 }
 
+TEST(Discovery, Records_that_share_an_address_are_not_one_member) {
+  const std::vector<SrvRecord> http = {record("localhost", 12380), record("127.0.0.1", 12380)};
+  MemberOptions options;
+  options.initial_advertise_peer_urls = {"http://127.1:12380"};
+  EXPECT_NE(take_members({}, http, &options).text().find("both have an address"), std::string::npos);
+  options.initial_advertise_peer_urls = {"http://localhost:12380"};
+  ASSERT_TRUE(take_members({}, http, &options).ok());
+  EXPECT_EQ(options.initial_cluster.size(), 2U);
+}
+
 TEST(Discovery, Records_of_other_members_alone_are_an_error) {
   MemberOptions options;
   options.initial_advertise_peer_urls = {"http://127.0.0.1:12380"};
