@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <linux/close_range.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -12,6 +13,7 @@
 #include <utility>
 
 #include "base/log.h"
+#include "kvd/settings/config_file.h"
 #include "server/data/data_directory.h"
 #include "server/guards/space_guard.h"
 
@@ -66,6 +68,13 @@ bool remove_tables(const std::string& data_dir) {
   return *removed;
 }
 
+// In memory, since the disk is full. False: errno says why not.
+bool leave_copy(const std::string& config_text) {
+  const int fd = memfd_create("kvd-config", 0);
+  return fd >= 0 && write(fd, config_text.data(), config_text.size()) == std::ssize(config_text) &&
+         setenv(kConfigCopyVariable, ("/proc/self/fd/" + std::to_string(fd)).c_str(), 1) == 0;
+}
+
 }  // namespace
 
 int wait_for_room(const kv::server::MemberOptions& member, const sigset_t& stop_signals) {
@@ -99,7 +108,7 @@ int wait_for_room(const kv::server::MemberOptions& member, const sigset_t& stop_
 
 bool has_started_before() { return std::getenv(kStartedVariable) != nullptr; }
 
-void begin_anew(char* const* argv, bool has_started) {
+void begin_anew(char* const* argv, const std::string& config_text, bool has_started) {
   // The other threads still run. One of RocksDB's may use the file that could not be written, and an assertion there
   // would end the process. That thread waits here instead; the process is replaced with all its threads.
   struct sigaction stand_still {};
@@ -114,7 +123,7 @@ void begin_anew(char* const* argv, bool has_started) {
   }
   setenv(kRestartedVariable, "1", 1);
   if (has_started) setenv(kStartedVariable, "1", 1);
-  execv("/proc/self/exe", argv);
+  if (leave_copy(config_text)) execv("/proc/self/exe", argv);
   std::perror("kvd: can't restart");
   std::_Exit(1);
 }

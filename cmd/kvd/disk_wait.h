@@ -6,6 +6,7 @@
 #pragma once
 
 #include <csignal>
+#include <string>
 
 #include "server/cluster/options.h"
 
@@ -19,8 +20,9 @@ int wait_for_room(const kv::server::MemberOptions& member, const sigset_t& stop_
 
 // Replaces the process with the same program and the same arguments. Any thread; all others end. It waits a second
 // first, so that a disk that is full again at once causes no busy loop.
-// `has_started`: the member has run in this process image.
-[[noreturn]] void begin_anew(char* const* argv, bool has_started);
+// `config_text`: what it reads as its --config-file, if it has one. `has_started`: the member has run in this process
+// image.
+[[noreturn]] void begin_anew(char* const* argv, const std::string& config_text, bool has_started);
 // Whether the member has run in an earlier image of this process.
 bool has_started_before();
 

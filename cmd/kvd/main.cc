@@ -287,7 +287,7 @@ int run(kvd::Config config, char* const* argv) {
   // A disk that failed, or damaged state: nothing that the process does from here on can be trusted, so it ends at
   // once. Only a full disk may have space again later. A removed member ends as well: it has sent its answers, and no
   // other member needs it.
-  const auto end = [argv, &has_started](const kv::Status& status) {
+  const auto end = [argv, &has_started, &config](const kv::Status& status) {
     const bool restarts = status.code() == kv::Code::kResourceExhausted;
     kv::flush_log();
     if (kv::stderr_has_room()) {
@@ -295,7 +295,7 @@ int run(kvd::Config config, char* const* argv) {
       if (!restarts) flockfile(stderr);
       std::fprintf(stderr, "kvd: stopped: %s\n", last_words(status).c_str());
     }
-    if (restarts) kvd::begin_anew(argv, has_started);
+    if (restarts) kvd::begin_anew(argv, config.file_text, has_started);
     std::_Exit(exit_code(status));
   };
   std::jthread trimmer = kvd::trim_heap_near(config.memory_bytes);

@@ -254,6 +254,15 @@ class DataDirectory(unittest.TestCase):
         os.rename(data_dir, f"{above}/m1.etcd")
         self.assertIn("m1.etcd", self.refused(above, f"--wal-dir={above}/m1"))
 
+    def test_a_default_directory_does_not_hide_the_one_in_use(self):
+        member = Member(KVD, "m1", f"{self.directory}/m1.etcd", f"{self.directory}/m1.log")
+        self.addCleanup(member.end)
+        until(member.start().serves)
+        member.end()
+        shutil.copytree(member.data_dir, f"{self.directory}/m1.kvd")
+        started = subprocess.run([KVD, "--name=m1"], cwd=self.directory, capture_output=True, text=True, timeout=60)
+        self.assertIn("m1.kvd exists too: give --data-dir", started.stderr)
+
     def test_a_copy_of_a_data_directory_does_not_write_to_the_log_of_the_original(self):
         data_dir, wal, copy, moved = (os.path.join(self.directory, name) for name in ("data", "wal", "copy", "moved"))
 

@@ -140,6 +140,20 @@ class DiskFull(DiskCase):
         until(member.has_applied_all)
         self.assertEqual(len(member.call("/v3/cluster/member/list", {}, timeout=60)["members"]), 2)
 
+    def test_it_keeps_the_settings_that_came_through_a_pipe(self):
+        disk, pipe = self.small_disk(96), self.directory + "/pipe"
+        os.mkfifo(pipe)
+        member = self.run_member(Member(KVD, "m0", disk + "/data", self.directory + "/log", [f"--config-file={pipe}"]))
+        with open(pipe, "w") as settings:
+            settings.write("min-free-bytes: 0\nquota-backend-bytes: 123456789\n")
+        until(member.serves)
+        filler = self.fill(disk)
+        self.assertFalse(all(self.can_put(member, number) for number in range(5000)))
+        until(lambda: "waiting for free space" in member.log())
+        os.remove(filler)
+        until(member.serves)
+        self.assertEqual(member.call("/v3/maintenance/status", {}, timeout=60)["dbSizeQuota"], "123456789")
+
     def test_a_flush_of_the_state_that_meets_the_full_disk_does_the_same(self):
         disk = self.small_disk(400)
         member = self.run_member(Member(KVD, "m0", os.path.join(disk, "data"), self.directory + "/log",

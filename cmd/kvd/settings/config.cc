@@ -244,11 +244,15 @@ class Settings {
   }
 
   // An etcd without --data-dir has its data in NAME.etcd. kvd must not start empty beside it.
-  std::string default_data_dir() const {
+  std::string default_data_dir() {
     const std::string own = given("--name") ? flags_.name + ".kvd" : "kvd.data";
     const std::string etcds = (given("--name") ? flags_.name : "default") + ".etcd";
     std::error_code ignored;
-    return !std::filesystem::exists(own, ignored) && std::filesystem::exists(etcds, ignored) ? etcds : own;
+    if (!std::filesystem::exists(etcds, ignored)) return own;
+    if (!std::filesystem::exists(own, ignored) || std::filesystem::is_empty(own, ignored)) return etcds;
+    problems_.check(!kv::server::has_log(etcds),
+                    "kvd has data in " + etcds + ", but " + own + " exists too: give --data-dir");
+    return own;
   }
 
   void take_discovery() {
@@ -583,7 +587,8 @@ Result<Parsed> parse(int argc, const char* const* argv) {
   given.flags = newly_set(app.parse_order(), &known);
   read_environment(app, environ, &parsed.warnings, &problems);
   given.variables = newly_set(app.get_options(), &known);
-  if (!flags.config_file.empty()) read_file(app, flags.config_file, &parsed.warnings, &problems);
+  if (!flags.config_file.empty())
+    read_file(app, flags.config_file, &parsed.config.file_text, &parsed.warnings, &problems);
   given.file = newly_set(app.get_options(), &known);
   // An image's default must not open a port without TLS when the user demands certificates.
   std::vector<std::string> except;

@@ -64,6 +64,7 @@ struct Config {
   std::vector<std::string> listen_metrics_urls;
   TracingSetup tracing;
   GivenSettings given;
+  std::string file_text;  // of --config-file
   kv::api::ConsoleMode console = kv::api::ConsoleMode::kOn;
   kv::api::AuditLog::Options audit;  // without a target, nothing is audited
   kv::api::dns::DnsServer::Options dns;

@@ -7,6 +7,7 @@
 
 #include <CLI/CLI.hpp>
 #include <algorithm>
+#include <cstdlib>
 #include <fstream>
 #include <functional>
 #include <map>
@@ -87,11 +88,7 @@ std::string with_plain_line_ends(const std::string& text) {
 
 // yaml-cpp accepts damage that etcd refuses, and then drops settings: those of TLS, for example. Throws
 // YAML::Exception.
-kv::Result<YAML::Node> load_yaml(std::istream& file) {
-  std::string text(kMaxFileBytes + 1, '\0');
-  file.read(text.data(), static_cast<std::streamsize>(text.size()));
-  if (file.bad()) return kv::invalid_argument("it can't be read");
-  text.resize(static_cast<size_t>(file.gcount()));
+kv::Result<YAML::Node> load_yaml(std::string text) {
   if (text.size() > kMaxFileBytes) return kv::invalid_argument("it is longer than 1 MiB");
   if (text.starts_with("\xff\xfe") || text.starts_with("\xfe\xff")) return YAML::Load(text);  // UTF-16
   if (text.starts_with("\xef\xbb\xbf")) text.erase(0, 3);  // the byte order mark of UTF-8
@@ -187,8 +184,9 @@ void for_each_entry(const YAML::Node& map, const std::function<void(const std::s
 
 }  // namespace
 
-void read_file(CLI::App& app, const std::string& path, std::vector<std::string>* warnings, Problems* problems) {
-  const auto wrong = [&](const std::string& text) { problems->add("--config-file: " + path + ": " + text); };
+void read_file(CLI::App& app, const std::string& path, std::string* text, std::vector<std::string>* warnings,
+               Problems* problems) {
+  const auto wrong = [&](const std::string& why) { problems->add("--config-file: " + path + ": " + why); };
   // An alias can make a map contain itself, so the depth has a limit, and so has the number of settings.
   constexpr size_t kMaxSettings = 2000;
   size_t settings = 0;
@@ -204,11 +202,16 @@ void read_file(CLI::App& app, const std::string& path, std::vector<std::string>*
       wrong(status.text());
     }
   };
-  std::ifstream file(path, std::ios::binary);
+  const char* const copy = std::getenv(kConfigCopyVariable);
+  std::ifstream file(copy != nullptr ? copy : path, std::ios::binary);
   if (!file.is_open()) return problems->add("--config-file: can't read " + path);
+  std::string bytes(kMaxFileBytes + 1, '\0');
+  file.read(bytes.data(), static_cast<std::streamsize>(bytes.size()));
+  if (file.bad()) return wrong("it can't be read");
+  text->assign(bytes, 0, static_cast<size_t>(file.gcount()));
   YAML::Node root;
   try {
-    const auto loaded = load_yaml(file);
+    const auto loaded = load_yaml(*text);
     if (!loaded.ok()) return wrong(loaded.status().text());
     root = *loaded;
   } catch (const YAML::Exception& e) {
