@@ -151,7 +151,9 @@ void LocalMember::keep_alive(CallPtr call, int64_t id, std::optional<kvdpb::Righ
   ask_leader(call, std::move(question),
              [this, call, id, checked_at, header, done = std::move(done)](Status status,
                                                                           kvdpb::PeerResponse&& answer) mutable {
+               // In both cases the lease lives and ends in another cluster.
                if (alarms_.closed_by_migration()) return done(errors::moved(), {});
+               if (alarms_.following()) return done(errors::following(), {});
                if (status.ok() && checked_at && *checked_at != answer.auth_revision() && !answer.is_permitted())
                  return keep_alive_after_barrier(std::move(call), id, std::move(done));
                *answer.mutable_lease_keep_alive()->mutable_header() = header;

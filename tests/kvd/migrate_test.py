@@ -92,17 +92,17 @@ class Migrate(unittest.TestCase):
         answer = json.loads(self.ctl(endpoint, "get", "", "--prefix", f"--rev={revision}", "-w", "json", user=user).stdout)
         return answer.get("kvs", [])
 
-    def follower(self, source, user=None):
+    def follower(self, source, user=None, name="kvd"):
         """A kvd that was restored from a backup of `source`, and follows it."""
         self.ctl(source, "snapshot", "save", self.path("base.db"), user=user)
         peer = free_port()
         restored = subprocess.run(
-            [KVCTL, "snapshot", "restore", self.path("base.db"), "--follow", "--name=kvd", f"--data-dir={self.path('kvd')}",
-             f"--initial-cluster=kvd=http://127.0.0.1:{peer}", f"--initial-advertise-peer-urls=http://127.0.0.1:{peer}"],
+            [KVCTL, "snapshot", "restore", self.path("base.db"), "--follow", f"--name={name}", f"--data-dir={self.path(name)}",
+             f"--initial-cluster={name}=http://127.0.0.1:{peer}", f"--initial-advertise-peer-urls=http://127.0.0.1:{peer}"],
             capture_output=True, text=True, timeout=60)
         self.assertEqual(restored.returncode, 0, restored.stderr)
         ports = free_port(), peer
-        return *self.start(KVD, "kvd", ports), ports
+        return *self.start(KVD, name, ports), ports
 
     def test_clients_go_on(self):
         for program in SOURCES:
@@ -495,16 +495,30 @@ class Migrate(unittest.TestCase):
             self.follower(source)
         self.assertFalse(os.path.exists(self.path("kvd")))
 
-    def test_a_closed_source_keeps_no_lease_alive(self):
+    def test_neither_a_follower_nor_a_closed_source_keeps_a_lease_alive(self):
         source, _ = self.start(KVD, "old")
         lease = self.ctl(source, "lease", "grant", "5000").stdout.split()[1]
         target, _, _ = self.follower(source)
+
+        def expect_refusal(endpoint, why):
+            with self.assertRaises(urllib.error.HTTPError) as refusal:
+                self.call(endpoint, "lease/keepalive", ID=int(lease, 16))
+            with refusal.exception as answer:
+                self.assertIn(why, answer.read())
+
+        expect_refusal(target, b"follows another")
         self.assertEqual(self.migrate(source, target, "--cut-over").returncode, 0)
         self.ctl(target, "lease", "keep-alive", "--once", lease)
-        with self.assertRaises(urllib.error.HTTPError) as refusal:
-            self.call(source, "lease/keepalive", ID=int(lease, 16))
-        with refusal.exception as answer:
-            self.assertIn(b"has moved", answer.read())
+        expect_refusal(source, b"has moved")
+
+    def test_only_one_destination_takes_over(self):
+        source, _ = self.start(KVD, "old")
+        first, second = (self.follower(source, name=name)[0] for name in ("first", "second"))
+        self.assertEqual(self.migrate(source, first, "--cut-over").returncode, 0)
+        self.assertIn("for another destination", " ".join(self.migrate(source, second, "--cut-over").stderr.split()))
+        self.assertIn("follows another", self.ctl(second, "put", "a", "b", check=False).stderr)
+        self.ctl(source, "alarm", "disarm")  # as the message says
+        self.assertEqual(self.migrate(source, second, "--cut-over").returncode, 0)
 
     @unittest.skipUnless(shutil.which("etcd"), "needs etcd")
     def test_a_source_that_takes_writes_despite_its_alarm_is_not_left(self):

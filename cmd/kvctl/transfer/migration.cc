@@ -28,10 +28,14 @@ constexpr int kChangePasses = 5;
 constexpr size_t kFewLeases = 100;
 
 // CORRUPT is the one alarm for which etcd refuses every write, and goes on answering reads and watches. It names no
-// member, because that one would answer no reads in kvd: the id is a mark and a number of the run. So a run that has
-// failed opens what it has closed itself, and never a source whose destination another run has opened.
-client::Alarm new_closed() {
-  return {.member_id = kMigrationMark << 32 | std::random_device()(), .type = client::AlarmType::kCorrupt};
+// member, because that one would answer no reads in kvd: the id is a mark, a part of the destination's id, and a number
+// of the run. So a run that has failed opens what it has closed itself, and never a source whose destination another
+// run has opened.
+constexpr uint64_t kDestinationBits = 0xffff'0000;
+client::Alarm new_closed(uint64_t destination) {
+  const uint64_t run = std::random_device()() & ~kDestinationBits;
+  return {.member_id = kMigrationMark << 32 | (destination & kDestinationBits) | run,
+          .type = client::AlarmType::kCorrupt};
 }
 
 const std::string kFirstKey(1, '\0');
@@ -78,7 +82,6 @@ Migration::Migration(Side from, Side to, Options options, client::CallOptions ca
       to_(std::move(to)),
       options_(std::move(options)),
       call_(std::move(call)),
-      closed_(new_closed()),
       destination_(options_.to_etcd ? restored_etcd(*from_.client, *to_.client, options_.cuts_over, call_)
                                     : following_kvd(*from_.client, *to_.client, call_)),
       leases_(*from_.client, *to_.client, *destination_, call_),
@@ -91,6 +94,19 @@ Result<bool> Migration::source_is_closed(const client::CallOptions& call) {
   const auto alarms = from_.client->alarm_list(call);
   if (!alarms.ok()) return alarms.status();
   return std::ranges::any_of(alarms->alarms, is_closed_by_migration);
+}
+
+// That one may have taken over already.
+Status Migration::check_not_closed_for_another() {
+  const auto alarms = from_.client->alarm_list(call_);
+  if (!alarms.ok()) return alarms.status();
+  const auto is_for_another = [this](const client::Alarm& alarm) {
+    return is_closed_by_migration(alarm) && ((alarm.member_id ^ closed_.member_id) & kDestinationBits) != 0;
+  };
+  if (std::ranges::none_of(alarms->alarms, is_for_another)) return {};
+  return {Code::kFailedPrecondition,
+          "the source was closed for another destination, which may have taken over. If that one is given up, stop it, "
+          "and run `kvctl alarm disarm` at the source"};
 }
 
 // etcd 3.4 accepts writes again when NOSPACE is disarmed, although it still lists CORRUPT. So a write is tried.
@@ -347,6 +363,12 @@ void Migration::reopen_when_late(const std::stop_token& done) {
 
 Result<Migration::CutOver> Migration::cut_over() {
   KV_RETURN_IF_ERROR(check_one_destination());
+  if (closed_.member_id == 0) {
+    const auto here = to_.client->get("x", {.count_only = true}, call_);
+    if (!here.ok()) return here.status();
+    closed_ = new_closed(here->header.cluster_id);
+  }
+  KV_RETURN_IF_ERROR(check_not_closed_for_another());
   // Once more, because the source may have been restored to an earlier state since this run began.
   KV_RETURN_IF_ERROR(explain_compacted(compare_keys(*from_.client, *to_.client, revision(), call_)));
   KV_RETURN_IF_ERROR(leases_.match_ttls());
@@ -400,6 +422,7 @@ Result<Migration::CutOver> Migration::finish_closed() {
   const auto here = to_.client->get("x", {.count_only = true}, call_);
   if (!here.ok()) return here.status();
   if (here->header.revision != newest_) return not_a_copy("it has made a revision of its own");
+  KV_RETURN_IF_ERROR(check_not_closed_for_another());
   KV_RETURN_IF_ERROR(destination_->prepare_to_open());
   const auto still_closed = source_is_closed(call_);
   if (!still_closed.ok()) return still_closed.status();

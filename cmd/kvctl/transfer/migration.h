@@ -75,6 +75,7 @@ class Migration {
   Status skip_to(int64_t revision);
   Result<client::WatchResponse> next_changes(std::chrono::steady_clock::time_point deadline);
   Result<bool> source_is_closed(const client::CallOptions& call);
+  Status check_not_closed_for_another();
   Status check_source_refuses_writes();
   Status compare(int64_t revision, int64_t* keys);
   Status note_source(const client::ResponseHeader& header);
@@ -92,7 +93,7 @@ class Migration {
   const Side to_;
   const Options options_;
   const client::CallOptions call_;
-  const client::Alarm closed_;  // with which this run closes the source
+  client::Alarm closed_{};  // with which this run closes the source; set by the first cut_over()
   const std::unique_ptr<Destination> destination_;
   LeaseCopy leases_;
   UserFollower users_;
