@@ -290,6 +290,26 @@ class PointInTime(BackupCase):
         member.end(signal.SIGTERM)
         self.assertEqual(self.value(), "last")
 
+    def test_what_was_archived_below_a_mount_point_is_written_again(self):
+        mounted, below = self.path("mounted"), self.path("below")
+
+        def lead_to(directory):
+            os.makedirs(directory, exist_ok=True)
+            os.symlink(directory, self.place + ".new")
+            os.rename(self.place + ".new", self.place)
+
+        lead_to(mounted)
+        member = self.start("m", *self.flags())
+        for directory in mounted, below, mounted:
+            lead_to(directory)
+            revision = put(member, directory)
+            until(lambda: self.files(f"*-r{revision}-*"), what="a file")
+        revision = put(member, "last")
+        until(lambda: self.files(f"*-r{revision}-*.log"), what="the last file")
+        member.end(signal.SIGTERM)
+        self.assertIn("mounted or unmounted", member.log())
+        self.assertEqual(self.value(), "last")
+
     def test_a_bucket_that_fails_for_a_while_loses_nothing_and_gets_no_token(self):
         s3 = S3Server()
         self.addCleanup(s3.stop)

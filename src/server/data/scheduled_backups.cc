@@ -144,9 +144,10 @@ int64_t ScheduledBackups::step() {
   const int64_t left_ms = tenure_.next_ms - ports_.clock->wall_ms();
   const bool due = left_ms <= 0 || left_ms > 2 * schedule_.interval_ms;
   const bool gap = archiver_->lost_up_to() > tenure_.backed_up;
-  if (due || (gap && tenure_.may_close_gap)) {
-    tenure_.may_close_gap = !gap;
-    if (const Status status = look(gap); !status.ok() && tenure_.proposed == 0 && !stopping()) {
+  const bool is_time = due || (gap && tenure_.may_close_gap);
+  if (archiver_->take_lost_place() || is_time) {
+    if (is_time) tenure_.may_close_gap = !gap;
+    if (const Status status = look(is_time && gap); !status.ok() && tenure_.proposed == 0 && !stopping()) {
       backup_metrics().failed.add();
       const int64_t wait_ms = std::min(kTryAgainMs, schedule_.interval_ms);
       tenure_.next_ms = ports_.clock->wall_ms() + wait_ms;
@@ -248,6 +249,7 @@ Status ScheduledBackups::remove_expired(const archive::Timeline& timeline) {
     KV_RETURN_IF_ERROR(go_on());
     // The newest backup may be the next leader's, which removes it if its own check fails.
     if (ports_.leads_in() != tenure_.term) break;
+    archiver_->removed(name);
     KV_RETURN_IF_ERROR(place_->remove(name));
   }
   return {};
