@@ -121,6 +121,11 @@ Status LocalMember::open() {
   if (!bootstrap.ok()) return bootstrap.status();
   id_ = bootstrap->member_id();
   cluster_id_ = bootstrap->cluster_id();
+  const auto is_restored = is_just_restored(*log_);
+  if (!is_restored.ok()) return is_restored.status();
+  if (const std::string state = current_state(options_.data_dir); *is_restored && state != snapshot_paths_.state())
+    return {Code::kFailedPrecondition,
+            state + " is from before the restore, and would replace its state: move it away"};
   KV_RETURN_IF_ERROR(recover_snapshots(snapshot_paths_, *log_));
 
   store::StoreOptions store_options;
@@ -152,8 +157,6 @@ Status LocalMember::open() {
   if (!committed.ok()) return committed.status();
   KV_RETURN_IF_ERROR(
       catch_up_.open(options_.data_dir, *log_, store_->applied_index(), *committed, bootstrap->members_size() == 1));
-  const auto is_restored = is_just_restored(*log_);
-  if (!is_restored.ok()) return is_restored.status();
   // A restore can be repeated, so such a member may have forgotten its promises, like one on an empty disk.
   was_just_restored_ = *is_restored && !options_.force_new_cluster;
   const bool is_new = !log_->last_index() || was_just_restored_;

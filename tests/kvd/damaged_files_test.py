@@ -116,6 +116,33 @@ class RaftLog(WithMember):
         self.expect_refusal("the state and the log are of different clusters")
         self.assertIn("different clusters", kvctl("snapshot", "save", f"--data-dir={self.data}", self.backup).stderr)
 
+    def restore_the_moment_before_a_put(self):
+        self.start()
+        self.assertEqual(self.save().returncode, 0)
+        self.member.put("mistake", "v")
+        self.member.end(signal.SIGTERM)
+        url, new = f"http://127.0.0.1:{self.member.peer}", self.directory / "new"
+        kvctl("snapshot", "restore", self.backup, "--name=m", f"--data-dir={new}", f"--initial-cluster=m={url}",
+              f"--initial-advertise-peer-urls={url}").check_returncode()
+        return new
+
+    def test_a_restored_state_does_not_continue_the_old_log(self):
+        new = self.restore_the_moment_before_a_put()
+        shutil.rmtree(self.data / "state")
+        shutil.move(new / "state", self.data)
+        self.expect_refusal("the state and the log are of different histories")
+
+    def test_a_received_state_of_the_old_cluster_does_not_replace_a_restored_one(self):
+        new = self.restore_the_moment_before_a_put()
+        received = self.data / "state-0000000000000001"
+        shutil.move(self.data / "state", received)
+        shutil.rmtree(self.data / "log")
+        shutil.copytree(new, self.data, dirs_exist_ok=True)
+        self.expect_refusal("is from before the restore")
+        shutil.rmtree(received)
+        self.assertTrue(self.start())
+        self.assertIsNone(self.member.get("mistake"))
+
 
 class Crash(WithMember):
     def test_the_state_is_saved_without_a_lost_log(self):
