@@ -317,8 +317,9 @@ class LocalMember final : public Member, public MembershipObserver {
   int64_t applying_stands_since_ms(raft::NodeId leader);
   bool confirms_that_it_leads(raft::NodeId leader);
   void look_at_clock();
-  // A compaction leaves space that can be freed. While the alarm is raised, it is freed at once.
+  // A compaction leaves space that can be freed. While the alarm is raised or near, it is freed at once.
   void free_space_after_compaction();
+  bool nears_quota_by_garbage() const;
   // Refuses reads while this member is known to be corrupt. Reads that do not ask the leader are also refused while it
   // has no state yet: it is joining, or does not know whether it took part before, and its store is empty.
   Status check_readable(bool from_own_state) const {

@@ -232,7 +232,15 @@ void LocalMember::look_after_space() {
   } else if (alarm_stands && space_.disk_is_well()) {
     tell_of_room();
   }
-  if (alarms_.raised(id_, NOSPACE)) free_space_after_compaction();
+  if (alarms_.raised(id_, NOSPACE) || (!disk_is_short && nears_quota_by_garbage())) free_space_after_compaction();
+}
+
+// RocksDB merges when it suits its levels. With a small quota that may come after the alarm, which then stays.
+bool LocalMember::nears_quota_by_garbage() const {
+  if (options_.quota_bytes <= 0) return false;
+  const store::StoreStats stats = store_->stats();
+  return stats.bytes_on_disk > static_cast<uint64_t>(options_.quota_bytes) / 3 * 2 &&
+         stats.bytes_in_use < stats.bytes_on_disk / 4 * 3;
 }
 
 void LocalMember::tell_of_short_disk() {

@@ -5,6 +5,7 @@ usage: disk_headroom_test.py KVD
 """
 import contextlib
 import os
+import random
 import shutil
 import signal
 import unittest
@@ -18,6 +19,21 @@ from kvd_process import Member, Refused, b64, until
 
 
 class Headroom(DiskCase):
+    def test_compacted_history_is_removed_before_it_fills_a_small_quota(self):
+        quota = 100 << 20
+        member = self.run_member(Member(KVD, "m0", self.directory + "/data", self.directory + "/log",
+                                        [f"--quota-backend-bytes={quota}", "--unsafe-no-fsync"]))
+        until(member.serves)
+
+        def size():
+            return int(member.call("/v3/maintenance/status", {}, timeout=60)["dbSize"])
+
+        for _ in range(25):
+            for _ in range(20):
+                put_all(member, [(b64(f"k{number}"), random_text(5000)) for number in random.sample(range(4000), 100)])
+            compact(member, physical=True)
+            until(lambda: size() < 0.8 * quota, seconds=60, what="the end of the garbage")
+
     def test_a_defragmentation_that_does_not_fit_leaves_the_member_running(self):
         disk = self.small_disk(256)
         member = self.run_member(Member(KVD, "m0", os.path.join(disk, "data"), self.directory + "/log"))
