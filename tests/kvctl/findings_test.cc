@@ -47,6 +47,15 @@ std::string said(const ClusterSample& sample) { return all_of(findings_of(sample
 
 TEST(Doctor, Finds_nothing_where_nothing_is_wrong) { EXPECT_EQ(said(three()), ""); }
 
+TEST(Doctor, Sees_two_leaders_of_one_term) {
+  ClusterSample sample = three();
+  sample.members[0].status->leader = 1;
+  EXPECT_TRUE(said(sample).starts_with("now several-leaders: m1:2379 and m2:2379 both lead in term 4\n"))
+      << said(sample);
+  sample.members[0].status->raft_term = 3;  // it has not heard of its successor yet
+  EXPECT_EQ(said(sample).find("several-leaders"), std::string::npos);
+}
+
 TEST(Doctor, Without_a_majority_names_the_missing_members_and_who_is_ahead) {
   ClusterSample sample = three();
   lose(sample, 0);

@@ -122,6 +122,7 @@ class Examination {
       alarms();
       damage();
       clusters();
+      leaders();
       members();
       space();
       progress();
@@ -357,6 +358,21 @@ class Examination {
         "--initial-cluster and token make clusters of their own: empty the wrong ones and add them as members. Only "
         "cluster " +
             hex(examined_cluster(all_)) + " was examined further.");
+  }
+
+  // One history has at most one leader in a term.
+  void leaders() {
+    std::map<uint64_t, const MemberSample*> by_term;
+    for (const MemberSample& member : sample_.members) {
+      if (!member.status || member.status->leader != member.status->header.member_id) continue;
+      const MemberSample* const other = by_term.emplace(member.status->raft_term, &member).first->second;
+      if (other->status->leader == member.status->leader) continue;
+      return add(Urgency::kNow, "several-leaders",
+                 other->endpoint + " and " + member.endpoint + " both lead in term " +
+                     std::to_string(member.status->raft_term),
+                 "Each takes its own writes. Was --force-new-cluster given to several members? See \"Two histories\" "
+                 "in docs/runbook.md.");
+    }
   }
 
   void members() {

@@ -48,7 +48,8 @@ bool is_terminal(const std::ostream& stream) { return &stream == &std::cerr && :
 // ---- save ----
 
 // The endpoint to back up from: of several, the one with the newest data, and rather not the leader, which has most to
-// do. One that a CORRUPT alarm names comes last.
+// do. One that a CORRUPT alarm names comes last, and before it one without a leader. Changes of users and leases make
+// no revision.
 std::variant<std::string, Exit> chosen_endpoint(const Context& context) {
   if (context.globals.endpoints.size() == 1) return context.globals.endpoints[0];
   const auto sampler = Sampler::create(context, {.cluster = false, .metrics = false});
@@ -60,7 +61,8 @@ std::variant<std::string, Exit> chosen_endpoint(const Context& context) {
       return alarm.type == client::AlarmType::kCorrupt && alarm.member_id == status.header.member_id;
     };
     const bool is_sound = !sample.alarms || std::ranges::none_of(*sample.alarms, names_it);
-    return std::tuple(is_sound, status.header.revision, status.leader != status.header.member_id);
+    return std::tuple(is_sound, status.leader != 0, status.header.revision, status.raft_applied_index,
+                      status.leader != status.header.member_id);
   };
   for (const MemberSample& member : sample.members) {
     if (member.status && (best == nullptr || rank(*member.status) > rank(*best->status))) best = &member;
@@ -70,6 +72,7 @@ std::variant<std::string, Exit> chosen_endpoint(const Context& context) {
                 "See what each says: kvctl doctor"};
   }
   context.err << "From " << best->endpoint << ", which is at revision " << best->status->header.revision << '\n';
+  if (best->status->leader == 0) context.err << "Warning: it has no leader, so its data may be old.\n";
   return best->endpoint;
 }
 
