@@ -8,6 +8,7 @@ import glob
 import itertools
 import os
 import resource
+import selectors
 import shutil
 import socket
 import subprocess
@@ -17,7 +18,7 @@ import unittest
 import urllib.request
 
 from http2 import DATA, GRPC, Connection, head, message
-from kvd_process import Member, free_port, until
+from kvd_process import Member, b64, free_port, until
 
 KVD = os.path.abspath(sys.argv.pop(1))
 LIMIT = 300
@@ -91,6 +92,28 @@ class FileLimit(unittest.TestCase):
         crowd_comes(LIMIT)
         for connection in kept:
             check_health(connection)
+
+    def test_a_write_that_gives_up_its_connection_is_answered(self):
+        """After silence, curl would send it again by itself."""
+        member = Member(self.limited(), "m0", self.directory + "/data", self.directory + "/log", ["--unsafe-no-fsync"])
+        self.addCleanup(member.start().end)
+        until(member.serves)
+        member.put("l/holder", "v", timeout=60)
+        waiting, body = [], b'{"name":"bA=="}'  # the lock "l"
+        for _ in range(LIMIT // 4):
+            waiting.append(self.enterContext(socket.create_connection(("127.0.0.1", member.client), 60, ("127.0.1.1", 0))))
+            waiting[-1].sendall(b"POST /v3/lock/lock HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
+        contenders = {"key": b64("l/"), "range_end": b64("l0"), "count_only": True}
+        until(lambda: int(member.call("/v3/kv/range", contenders, timeout=60)["count"]) > len(waiting), what="all of them wait")
+        for number in range(LIMIT):
+            with contextlib.suppress(ConnectionError):
+                other = self.enterContext(socket.create_connection(("127.0.0.1", member.client), 60, (f"127.1.{number % 256}.1", 0)))
+                other.sendall(b"GET /v2/keys/k?wait=true HTTP/1.1\r\nHost: x\r\n\r\n")
+        with selectors.DefaultSelector() as selector:
+            for one in waiting:
+                selector.register(one, selectors.EVENT_READ)
+            ended = selector.select(60)
+        self.assertRegex(ended[0][0].fileobj.recv(4096), b"(?s)^HTTP/1.1 503 .*may take effect")
 
     def test_backups_open_few_of_many_tables(self):
         member = Member(self.limited(1024), "m0", self.directory + "/data", self.directory + "/log",

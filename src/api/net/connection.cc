@@ -316,10 +316,17 @@ void Connection::end_overdue() {
   if (given_up_) close();  // its turn may be far off, and the caller counts its memory as freed
 }
 
-void Connection::say_why(std::string_view why) {
-  if (state_ != State::kTalking || blocked_ || !unsent_.empty()) return;
-  if (const std::string words = session_->last_words(why); !words.empty())
-    (void)socket_->write(words.data(), words.size());
+void Connection::abandon() {
+  state_ == State::kTalking && session_->needs_last_words() ? abandon_saying("the server can't keep this connection")
+                                                            : close();
+}
+
+void Connection::abandon_saying(std::string_view why) {
+  if (state_ == State::kTalking && !blocked_ && unsent_.empty()) {
+    if (const std::string words = session_->last_words(why); !words.empty())
+      (void)socket_->write(words.data(), words.size());
+  }
+  close();
 }
 
 void Connection::drain() {

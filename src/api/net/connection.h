@@ -31,9 +31,9 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   }
   void go_on() override;
   void look_for_input() override;
-  void abandon() override { close(); }
-  // Tells the client why abandon() follows, if the socket takes that at once. See Session::last_words().
-  void say_why(std::string_view why);
+  void abandon() override;
+  // Closes, but first tells the client why, if the socket takes that at once. See Session::last_words().
+  void abandon_saying(std::string_view why);
   int64_t opened_ms() const { return opened_ms_; }
   const Origin& origin() const override { return origin_; }
   std::optional<int64_t> idle_since_ms() const override {

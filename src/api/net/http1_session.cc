@@ -85,6 +85,7 @@ class Http1Session final : public Session, private Timer {
   size_t overdue_bytes() const override;
   void end_overdue() override { host_.give_up(); }
   std::string last_words(std::string_view why) const override;
+  bool needs_last_words() const override;
   void end_calls() override;
   void disconnected() override;
 
@@ -635,12 +636,17 @@ size_t Http1Session::overdue_bytes() const {
 
 // ---- The end
 
+bool Http1Session::needs_last_words() const {
+  if (!exchange_ || !body_seen_ || head_written_) return false;
+  const std::string_view method = exchange_->request().method;
+  return method != "GET" && method != "HEAD";
+}
+
 std::string Http1Session::last_words(std::string_view why) const {
   if (!exchange_ || head_written_ || sent_ < output_.size()) return {};
   const std::string_view method = exchange_->request().method;
-  // It may be a write that takes effect, and `curl --retry` would repeat it after this status.
-  if (body_seen_ && method != "GET" && method != "HEAD") return {};
-  const HttpResponse words = exchange_->refusal(503, why);
+  const HttpResponse words =
+      exchange_->refusal(503, std::string(why) + (needs_last_words() ? "; the request may take effect" : ""));
   return "HTTP/1.1 503 Service Unavailable\r\ncontent-type: " + words.content_type +
          "\r\ncontent-length: " + std::to_string(words.body.size()) + "\r\nconnection: close\r\n\r\n" +
          (method == "HEAD" ? "" : words.body);

@@ -342,8 +342,8 @@ void Relief::close(Holding& one, std::string_view which) {
                 {{"client", connection.peer()}, {"bytes", was.held}, {"suppressed", *suppressed}});
   // On a busy thread, many of a flood's logins are closed before they begin. Their hosts must not pass for newcomers.
   if (was.of_stranger > 0 && !connection.logs_in()) count_attempt(was.origin);
-  if (explanations_.allow(thread_.now_ms())) connection.say_why("the server's memory for clients is used up");
-  connection.abandon();
+  explanations_.allow(thread_.now_ms()) ? connection.abandon_saying("the server's memory for clients is used up")
+                                        : connection.abandon();
 }
 
 }  // namespace kv::api

@@ -19,7 +19,7 @@ class TurnMember : public std::enable_shared_from_this<TurnMember> {
   virtual void go_on() = 0;
   // Asio is far behind: act on input that it has yet to report. On the thread.
   virtual void look_for_input() {}
-  // The thread stops, or another connection needs this one's place: close without sending anything. On the thread.
+  // The thread stops, or another connection needs this one's place: close, and wait for nothing. On the thread.
   virtual void abandon() = 0;
   // Since when it has been idle, by IoThread::now_ms(); nullopt while it is in use. On the thread.
   virtual std::optional<int64_t> idle_since_ms() const { return std::nullopt; }

@@ -75,6 +75,8 @@ class Session {
   // Bytes that tell the client `why` its connection ends, if they follow all that was produced. They leave open whether
   // its requests take effect. Empty if the protocol has no place for them now.
   virtual std::string last_words(std::string_view why) const = 0;
+  // A write may be under way, and its client would send it again after silence, as curl and browsers do.
+  virtual bool needs_last_words() const { return false; }
   // Other connections may have released memory: work that waits for it may continue.
   virtual void room_may_have_grown() {}
   // Take no new request, end those in flight, then be finished().
