@@ -119,8 +119,6 @@ class DirectoryPlace final : public Place {
 
   Status remove(const Name& name) override { return remove_durably(path_ + "/" + name.text()); }
 
-  bool has_lost(const Name& name) const override { return is_removed(path_ + "/" + name.text()); }
-
   void keep_room_for_backups(uint64_t bytes) override { backup_bytes_ = bytes; }
 
  private:

@@ -40,9 +40,6 @@ class Place {
   // Files of the log leave room for this many bytes of backups, or for a part of the place if it is small.
   virtual void keep_room_for_backups(uint64_t /*bytes*/) {}
 
-  // Whether a file that was written here is known to be gone, as when a directory is mounted or unmounted.
-  virtual bool has_lost(const Name&) const { return false; }
-
   // With more files than this, list() may fail.
   virtual size_t max_files() const { return SIZE_MAX; }
 

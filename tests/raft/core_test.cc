@@ -428,6 +428,40 @@ TEST(Core, So_it_does_if_that_follower_has_lost_its_configuration_too) {
   expect_that_the_leader_notices_an_emptied_follower(/*keeps_configuration=*/false);
 }
 
+TEST(Core, A_leader_repairs_a_follower_that_has_gone_back_to_entries_that_were_replaced) {
+  Cluster cluster;
+  add_voters(cluster, {1, 2, 3});
+  Node& old = cluster.node(NodeId(1));
+  old.core->campaign();
+  ASSERT_TRUE(cluster.stabilize());
+  for (const uint64_t id : {2, 3}) cluster.stop(NodeId(id));
+  for (int i = 0; i < 5; ++i) ASSERT_TRUE(old.core->propose(bytes("never committed")).ok());
+  ASSERT_TRUE(cluster.stabilize());
+  cluster.stop(NodeId(1));
+  const auto disk = std::tuple(old.log, old.hard_state, old.machine);
+
+  for (const uint64_t id : {2, 3}) cluster.start(NodeId(id));
+  Node& leader = cluster.node(NodeId(2));
+  const auto pass_time = [&] {
+    for (int i = 0; i < 10; ++i) {
+      leader.core->tick();
+      ASSERT_TRUE(cluster.stabilize());
+    }
+  };
+  leader.core->campaign();
+  ASSERT_TRUE(cluster.stabilize());
+  ASSERT_TRUE(leader.core->propose(bytes("a")).ok());
+  cluster.start(NodeId(1));
+  pass_time();
+  ASSERT_EQ(old.machine.commands.size(), 1U);
+
+  cluster.stop(NodeId(1));
+  std::tie(old.log, old.hard_state, old.machine) = disk;
+  cluster.start(NodeId(1));
+  pass_time();
+  EXPECT_EQ(old.machine.commands, leader.machine.commands);
+}
+
 TEST(Core, A_heartbeat_commits_only_entries_that_are_known_to_be_the_leaders) {
   Follower follower;
   follower.hear(2, 1, Follower::append(0, 0, 0, {Follower::entry(1, 1), Follower::entry(2, 1)}));

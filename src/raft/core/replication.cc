@@ -128,8 +128,9 @@ void Core::State::on(const Message& message, const AppendReply& reply) {
   // Backtracking by conflict term (3.5, end): the follower's hint skips what is newer than our entry at `index`, and
   // here what is newer than its entry is skipped. So each round skips at least one term.
   const Index hint = std::min({reply.hint_index, reply.index, log_.last()});
-  peer->progress.rejected(reply.index, log_.last_at_most(hint, reply.hint_term));
-  if (reply.index == peer->progress.match() && hint < reply.index) count_refusal_at_match(*peer);
+  const Index may_agree = log_.last_at_most(hint, reply.hint_term);
+  peer->progress.rejected(reply.index, may_agree);
+  if (reply.index == peer->progress.match() && may_agree < reply.index) count_refusal_at_match(*peer);
 }
 
 // Raft assumes that a disk forgets nothing. If one has, its member is searched anew, as the next leader would do. Until
@@ -280,6 +281,7 @@ void Core::State::on(const Message& message, AppendRequest& request) {
 }
 
 bool Core::State::agrees_with_leader_at(Index index) const {
+  if (index > log_.last()) return false;
   // Only this leader makes entries of this term (3.5).
   return (acknowledged_.term == hard_.term && index <= acknowledged_.index) || log_.matches(index, hard_.term);
 }
@@ -288,13 +290,17 @@ void Core::State::on(const Message& message, const Heartbeat& heartbeat) {
   if (!heard_from_leader(message.from)) return;
   // A leader sends no commit index beyond what this member has acknowledged. But its disk may have gone back since, to
   // a shorter log, or to one with entries that were later replaced.
-  if (!installing_ && heartbeat.commit > log_.last()) {
-    send(message.from, AppendReply{.accepted = false,
-                                   .index = heartbeat.commit,
-                                   .hint_index = hard_.commit,
-                                   .hint_term = log_.term(hard_.commit).value_or(Term(0))});
-  } else if (!installing_ && agrees_with_leader_at(heartbeat.commit)) {
-    commit_to(heartbeat.commit);
+  if (!installing_ && heartbeat.commit > hard_.commit) {
+    if (agrees_with_leader_at(heartbeat.commit)) {
+      commit_to(heartbeat.commit);
+    } else {
+      // The leader sees by the term whether something is lost.
+      const Index at = std::min(heartbeat.commit, log_.last());
+      send(message.from, AppendReply{.accepted = false,
+                                     .index = heartbeat.commit,
+                                     .hint_index = at,
+                                     .hint_term = log_.term(at).value_or(Term(0))});
+    }
   }
   send(message.from, HeartbeatReply{.read_round = heartbeat.read_round});
 }

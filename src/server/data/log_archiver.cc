@@ -73,16 +73,11 @@ void LogArchiver::counted(size_t files) {
               {{"to", schedule_.to}, {"files", files}, {"log_stops_at", max_files()}});
 }
 
-void LogArchiver::removed(const archive::Name& name) {
-  if (written_ && written_->text() == name.text()) written_.reset();
-}
-
 // The rest is for backups.
 size_t LogArchiver::max_files() const { return place_->max_files() / 10 * 9; }
 
 void LogArchiver::stand_by() {
   last_.reset();
-  written_.reset();
   lost_up_to_ = 0;
   const int64_t now_ms = clock_.monotonic_ms();
   seen_.emplace_back(now_ms, applied());
@@ -93,16 +88,6 @@ void LogArchiver::stand_by() {
 int64_t LogArchiver::work() {
   if (!last_) return INT64_MAX;
   if (const int64_t now_ms = clock_.monotonic_ms(); now_ms >= due_ms_) {
-    if (written_ && place_->has_lost(*written_)) {
-      log_error(
-          "the newest file of the archived log is gone: going on from what is there. Was that directory mounted or "
-          "unmounted?",
-          {{"to", schedule_.to}, {"name", written_->text()}});
-      last_.reset();
-      written_.reset();
-      has_lost_place_ = true;
-      return 0;
-    }
     const Result<bool> all = write_next();
     if (all.ok()) {
       due_ms_ = *all ? now_ms + schedule_.log_interval_ms : 0;
@@ -119,7 +104,7 @@ int64_t LogArchiver::work() {
 void LogArchiver::finish() {
   // A newer leader may have sent a snapshot. That is no gap in the archive.
   if (!last_ || last_->index + 1 < log_.first_index().value()) return;
-  for (due_ms_ = 0; due_ms_ == 0 && last_ && !cancelled_;) work();
+  for (due_ms_ = 0; due_ms_ == 0 && !cancelled_;) work();
 }
 
 Result<bool> LogArchiver::write_next() {
@@ -148,7 +133,7 @@ Result<bool> LogArchiver::write_next() {
     name.fingerprint = fingerprint(file.entries.back());
     if (name.index == end) name.revision = revision;
     KV_RETURN_IF_ERROR(write_checked(name, file.encode(name)));
-    last_ = written_ = name;
+    last_ = name;
     hold_from(name.index);
     if (name.index < end) return false;
   }

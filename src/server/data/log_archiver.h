@@ -43,10 +43,6 @@ class LogArchiver {
   void finish();
   // The log was cut up to this entry before it was archived; 0: that has not happened.
   uint64_t lost_up_to() const { return lost_up_to_; }
-  // The file was removed on purpose.
-  void removed(const archive::Name& name);
-  // True once after the place has lost the newest file. Nothing is archived from then until resume().
-  bool take_lost_place() { return std::exchange(has_lost_place_, false); }
   // 0 if the entry is not applied, or no longer in the log.
   uint32_t fingerprint_at(uint64_t index) const;
 
@@ -70,8 +66,6 @@ class LogArchiver {
   const Clock& clock_;
   const HasRoom has_room_;
   std::optional<archive::Name> last_;  // where the archive ends; nullopt: this member does not archive
-  std::optional<archive::Name> written_;  // the newest file of its own
-  bool has_lost_place_ = false;
   int64_t due_ms_ = 0;                 // by the monotonic clock
   uint64_t lost_up_to_ = 0;
   size_t files_ = 0;                               // in the place
