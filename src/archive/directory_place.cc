@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <bit>
 #include <cerrno>
 #include <chrono>
 #include <cstring>
@@ -118,6 +119,11 @@ class DirectoryPlace final : public Place {
   }
 
   Status remove(const Name& name) override { return remove_durably(path_ + "/" + name.text()); }
+
+  uint64_t identity() const override {
+    struct stat found {};
+    return ::stat(path_.c_str(), &found) == 0 ? std::rotl(uint64_t{found.st_dev}, 32) ^ found.st_ino : 0;
+  }
 
   void keep_room_for_backups(uint64_t bytes) override { backup_bytes_ = bytes; }
 

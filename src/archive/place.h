@@ -40,6 +40,9 @@ class Place {
   // Files of the log leave room for this many bytes of backups, or for a part of the place if it is small.
   virtual void keep_room_for_backups(uint64_t /*bytes*/) {}
 
+  // Changes when the same path leads to another directory, as after a mount.
+  virtual uint64_t identity() const { return 0; }
+
   // With more files than this, list() may fail.
   virtual size_t max_files() const { return SIZE_MAX; }
 

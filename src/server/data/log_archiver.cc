@@ -56,6 +56,7 @@ void LogArchiver::resume(const archive::Timeline& timeline) {
   constexpr uint64_t kForGrowth = 2;
   place_->keep_room_for_backups((backups_to_come + kForGrowth) * timeline.backups.back().bytes);
   if (last_) return;
+  place_identity_ = place_->identity();
   // The earliest end that this member's log can continue. That also fills a gap which another member has left.
   for (const archive::Timeline::Span& span : timeline.spans()) {
     last_ = span.to;
@@ -88,6 +89,14 @@ void LogArchiver::stand_by() {
 int64_t LogArchiver::work() {
   if (!last_) return INT64_MAX;
   if (const int64_t now_ms = clock_.monotonic_ms(); now_ms >= due_ms_) {
+    if (place_->identity() != place_identity_) {
+      log_warning(
+          "the directory of the backups is another one now: going on from what is there. Was it mounted or unmounted?",
+          {{"to", schedule_.to}});
+      last_.reset();
+      has_lost_place_ = true;
+      return 0;
+    }
     const Result<bool> all = write_next();
     if (all.ok()) {
       due_ms_ = *all ? now_ms + schedule_.log_interval_ms : 0;
@@ -104,7 +113,7 @@ int64_t LogArchiver::work() {
 void LogArchiver::finish() {
   // A newer leader may have sent a snapshot. That is no gap in the archive.
   if (!last_ || last_->index + 1 < log_.first_index().value()) return;
-  for (due_ms_ = 0; due_ms_ == 0 && !cancelled_;) work();
+  for (due_ms_ = 0; due_ms_ == 0 && last_ && !cancelled_;) work();
 }
 
 Result<bool> LogArchiver::write_next() {

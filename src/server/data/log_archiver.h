@@ -43,6 +43,8 @@ class LogArchiver {
   void finish();
   // The log was cut up to this entry before it was archived; 0: that has not happened.
   uint64_t lost_up_to() const { return lost_up_to_; }
+  // True once after the place has become another one. Nothing is archived from then until resume().
+  bool take_lost_place() { return std::exchange(has_lost_place_, false); }
   // 0 if the entry is not applied, or no longer in the log.
   uint32_t fingerprint_at(uint64_t index) const;
 
@@ -68,6 +70,8 @@ class LogArchiver {
   std::optional<archive::Name> last_;  // where the archive ends; nullopt: this member does not archive
   int64_t due_ms_ = 0;                 // by the monotonic clock
   uint64_t lost_up_to_ = 0;
+  uint64_t place_identity_ = 0;  // when `last_` was found there
+  bool has_lost_place_ = false;
   size_t files_ = 0;                               // in the place
   std::deque<std::pair<int64_t, uint64_t>> seen_;  // times and applied indexes, while it stands by
   std::atomic<uint64_t> needed_after_{0};

@@ -249,7 +249,6 @@ Status ScheduledBackups::remove_expired(const archive::Timeline& timeline) {
     KV_RETURN_IF_ERROR(go_on());
     // The newest backup may be the next leader's, which removes it if its own check fails.
     if (ports_.leads_in() != tenure_.term) break;
-    archiver_->removed(name);
     KV_RETURN_IF_ERROR(place_->remove(name));
   }
   return {};
