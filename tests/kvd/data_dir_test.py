@@ -261,7 +261,7 @@ class DataDirectory(unittest.TestCase):
         member.end()
         shutil.copytree(member.data_dir, f"{self.directory}/m1.kvd")
         started = subprocess.run([KVD, "--name=m1"], cwd=self.directory, capture_output=True, text=True, timeout=60)
-        self.assertIn("m1.kvd exists too: give --data-dir", started.stderr)
+        self.assertIn("both m1.etcd and m1.kvd exist: give --data-dir", started.stderr)
 
     def test_a_copy_of_a_data_directory_does_not_write_to_the_log_of_the_original(self):
         data_dir, wal, copy, moved = (os.path.join(self.directory, name) for name in ("data", "wal", "copy", "moved"))

@@ -249,9 +249,10 @@ class Settings {
     const std::string etcds = (given("--name") ? flags_.name : "default") + ".etcd";
     std::error_code ignored;
     if (!std::filesystem::exists(etcds, ignored)) return own;
-    if (!std::filesystem::exists(own, ignored) || std::filesystem::is_empty(own, ignored)) return etcds;
-    problems_.check(!kv::server::has_log(etcds),
-                    "kvd has data in " + etcds + ", but " + own + " exists too: give --data-dir");
+    if (!std::filesystem::exists(own, ignored)) return etcds;
+    // An empty one may be a volume that is not mounted.
+    problems_.check(kv::server::has_log(own) && !kv::server::has_log(etcds),
+                    "both " + etcds + " and " + own + " exist: give --data-dir");
     return own;
   }
 
