@@ -319,12 +319,12 @@ class LocalMember final : public Member, public MembershipObserver {
   void look_at_clock();
   // A compaction leaves space that can be freed. While the alarm is raised or near, it is freed at once.
   void free_space_after_compaction();
-  bool nears_quota_by_garbage() const;
+  bool nears_quota();
   // Refuses reads while this member is known to be corrupt. Reads that do not ask the leader are also refused while it
   // has no state yet: it is joining, or does not know whether it took part before, and its store is empty.
   Status check_readable(bool from_own_state) const {
     if (from_own_state && begins_without_state_ && store_->applied_index() == 0) return errors::no_state();
-    return alarms_.refuses_reads();
+    return is_disowned_ ? errors::stopped() : alarms_.refuses_reads();
   }
 
   // Whether a serializable read needs no read barrier. The member's own calls need no rights.
@@ -428,6 +428,7 @@ class LocalMember final : public Member, public MembershipObserver {
   void propose(const CallPtr& client, kvdpb::Command& command, Done<Response> done, bool permitted = false) {
     const CallContext& call = *client;
     command.set_at_revision(call.at_revision);
+    if (is_disowned_) return done(errors::stopped(), {});
     if (Status refused = require_leader(call); !refused.ok()) return done(std::move(refused), {});
     const size_t bytes = command.ByteSizeLong();
     if (bytes > std::min(options_.max_request_bytes, raft::kMaxEntryBytes)) return done(errors::too_large(), {});
@@ -618,6 +619,7 @@ class LocalMember final : public Member, public MembershipObserver {
   bool has_secret_incarnation_ = false;               // see stop_if_gone_back()
   std::atomic<int64_t> doubts_founding_until_ms_{0};  // see stop_if_founded_again()
   std::atomic<size_t> founders_{0};                   // the number of first members, while it doubts
+  std::atomic<bool> is_disowned_{false};              // another member says that this one was removed
   bool was_just_restored_ = false;                    // constant once started
   // The end of the log, when listed_index() last had it searched.
   struct Tail {
@@ -666,6 +668,7 @@ class LocalMember final : public Member, public MembershipObserver {
   std::atomic<bool> knows_others_{false};   // they have had time to connect since the start
   std::optional<int64_t> first_leader_ms_;  // when the worker first saw one
   int64_t freed_compact_revision_ = 0;      // the worker's
+  std::atomic<uint64_t> least_state_bytes_{UINT64_MAX};  // since the start or the last defragmentation
   std::atomic<int> watcher_lists_{0};       // calls of list_watchers() that wait for the hub
   WatchStream::Parts watch_parts_;
   Inbox<absl::AnyInvocable<void()>> heavy_work_{1024};

@@ -197,6 +197,8 @@ void LocalMember::members_changed() {
 }
 
 void LocalMember::was_removed(const std::string& how, bool proven) {
+  // Members that were removed by force may be a quorum, and would acknowledge writes during their farewell.
+  if (!proven) is_disowned_ = true;
   {
     const std::lock_guard lock(removal_mutex_);
     removal_proven_ = removal_proven_ || proven;
@@ -213,8 +215,7 @@ void LocalMember::stop_if_removed() {
   {
     const std::lock_guard lock(removal_mutex_);
     if (!removal_ || removal_told_) return;
-    // Members that were removed by force may be a quorum, and would acknowledge writes during their farewell. One that
-    // has just started has no answers to wait for.
+    // A lone voter has no answers to wait for, and nor has one that has just started.
     const bool has_farewell = removal_proven_ || (has_other_voters_ && is_ready_);
     if (has_farewell && now_ms() < removed_ms_ + kFarewellMs) return;
     // A removed leader's last act is to announce its removal (raft/core/membership.cc), which takes a round. One that

@@ -1,6 +1,7 @@
 // Protects a member and reports on it: status, hashes, alarms, disk space, downgrades.
 #include <algorithm>
 #include <charconv>
+#include <numeric>
 #include <set>
 
 #include "base/log.h"
@@ -232,15 +233,16 @@ void LocalMember::look_after_space() {
   } else if (alarm_stands && space_.disk_is_well()) {
     tell_of_room();
   }
-  if (alarms_.raised(id_, NOSPACE) || (!disk_is_short && nears_quota_by_garbage())) free_space_after_compaction();
+  if (alarms_.raised(id_, NOSPACE) || (!disk_is_short && nears_quota())) free_space_after_compaction();
 }
 
-// RocksDB merges when it suits its levels. With a small quota that may come after the alarm, which then stays.
-bool LocalMember::nears_quota_by_garbage() const {
+// RocksDB merges when it suits its levels. With a small quota that may come after the alarm, which then stays. Its
+// estimate of live data misses much of the garbage, so only the growth counts.
+bool LocalMember::nears_quota() {
   if (options_.quota_bytes <= 0) return false;
-  const store::StoreStats stats = store_->stats();
-  return stats.bytes_on_disk > static_cast<uint64_t>(options_.quota_bytes) / 3 * 2 &&
-         stats.bytes_in_use < stats.bytes_on_disk / 4 * 3;
+  const uint64_t quota = static_cast<uint64_t>(options_.quota_bytes), bytes = store_->stats().bytes_on_disk;
+  if (bytes < least_state_bytes_) least_state_bytes_ = bytes;
+  return bytes > std::max(quota / 3 * 2, std::midpoint(least_state_bytes_.load(), quota));
 }
 
 void LocalMember::tell_of_short_disk() {

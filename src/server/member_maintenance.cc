@@ -176,6 +176,7 @@ Status LocalMember::defragment_state(std::atomic<bool>& cancel) {
   metrics.defragment_inflight.set(1);
   Status status = store_->defragment(cancel);
   metrics.defragment_inflight.set(0);
+  least_state_bytes_ = store_->stats().bytes_on_disk;
   const int64_t took_ms = now_ms() - since_ms;
   if (status.ok()) {
     metrics.defragment_seconds.observe(static_cast<double>(took_ms) / 1000);

@@ -292,7 +292,7 @@ class SecondHistory(unittest.TestCase):
         self.start(voter)
         self.assertEqual(voter.process.wait(timeout=60), 3)
 
-    def test_a_removed_majority_that_returns_stops_before_it_has_a_leader(self):
+    def force_one_of_three(self):
         survivor, *lost = members = cluster(KVD, self.directory, 3)
         self.start(*members)
         self.wait_for_names(*members)
@@ -301,6 +301,19 @@ class SecondHistory(unittest.TestCase):
         survivor.flags.append("--force-new-cluster")
         self.start(survivor)
         self.put(survivor, "k", "new")
+        return survivor, lost
+
+    def test_a_removed_majority_takes_no_write_once_it_is_told(self):
+        survivor, lost = self.force_one_of_three()
+        survivor.process.send_signal(signal.SIGSTOP)
+        self.start(*lost)
+        self.put(lost[0], "k", "before it is told")
+        survivor.process.send_signal(signal.SIGCONT)
+        until(lambda: "removed" in lost[0].log().rsplit("data directory read", 1)[1] or not lost[0].running(), what="the word")
+        self.assertFalse(succeeds(lambda: lost[0].put("k", "too late")))
+
+    def test_a_removed_majority_that_returns_stops_before_it_has_a_leader(self):
+        _, lost = self.force_one_of_three()
         self.start(*lost)
         for member in lost:
             self.assertEqual(member.process.wait(timeout=60), 3)
