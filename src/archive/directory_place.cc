@@ -120,9 +120,10 @@ class DirectoryPlace final : public Place {
 
   Status remove(const Name& name) override { return remove_durably(path_ + "/" + name.text()); }
 
-  uint64_t identity() const override {
+  std::optional<uint64_t> identity() const override {
     struct stat found {};
-    return ::stat(path_.c_str(), &found) == 0 ? std::rotl(uint64_t{found.st_dev}, 32) ^ found.st_ino : 0;
+    if (::stat(path_.c_str(), &found) == 0) return std::rotl(uint64_t{found.st_dev}, 32) ^ found.st_ino;
+    return errno == ENOENT ? std::optional<uint64_t>(0) : std::nullopt;
   }
 
   void keep_room_for_backups(uint64_t bytes) override { backup_bytes_ = bytes; }

@@ -6,6 +6,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -40,8 +41,8 @@ class Place {
   // Files of the log leave room for this many bytes of backups, or for a part of the place if it is small.
   virtual void keep_room_for_backups(uint64_t /*bytes*/) {}
 
-  // Changes when the same path leads to another directory, as after a mount.
-  virtual uint64_t identity() const { return 0; }
+  // Changes when the same path leads to another directory, as after a mount. nullopt: that can't be seen now.
+  virtual std::optional<uint64_t> identity() const { return 0; }
 
   // With more files than this, list() may fail.
   virtual size_t max_files() const { return SIZE_MAX; }

@@ -151,6 +151,7 @@ void LocalMember::keep_alive(CallPtr call, int64_t id, std::optional<kvdpb::Righ
   ask_leader(call, std::move(question),
              [this, call, id, checked_at, header, done = std::move(done)](Status status,
                                                                           kvdpb::PeerResponse&& answer) mutable {
+               if (is_disowned_) return done(errors::stopped(), {});
                // In both cases the lease lives and ends in another cluster.
                if (alarms_.closed_by_migration()) return done(errors::moved(), {});
                if (alarms_.following()) return done(errors::following(), {});

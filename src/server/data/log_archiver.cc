@@ -56,7 +56,7 @@ void LogArchiver::resume(const archive::Timeline& timeline) {
   constexpr uint64_t kForGrowth = 2;
   place_->keep_room_for_backups((backups_to_come + kForGrowth) * timeline.backups.back().bytes);
   if (last_) return;
-  place_identity_ = place_->identity();
+  place_identity_ = place_->identity().value_or(0);
   // The earliest end that this member's log can continue. That also fills a gap which another member has left.
   for (const archive::Timeline::Span& span : timeline.spans()) {
     last_ = span.to;
@@ -89,7 +89,7 @@ void LogArchiver::stand_by() {
 int64_t LogArchiver::work() {
   if (!last_) return INT64_MAX;
   if (const int64_t now_ms = clock_.monotonic_ms(); now_ms >= due_ms_) {
-    if (place_->identity() != place_identity_) {
+    if (place_->identity().value_or(place_identity_) != place_identity_) {
       log_warning(
           "the directory of the backups is another one now: going on from what is there. Was it mounted or unmounted?",
           {{"to", schedule_.to}});
