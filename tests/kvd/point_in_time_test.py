@@ -302,10 +302,9 @@ class PointInTime(BackupCase):
         member = self.start("m", *self.flags())
         for directory in mounted, below, mounted:
             lead_to(directory)
-            revision = put(member, directory)
-            until(lambda: self.files(f"*-r{revision}-*"), what="a file")
-        revision = put(member, "last")
-        until(lambda: self.files(f"*-r{revision}-*.log"), what="the last file")
+            put(member, directory)
+            archived(member)
+        put(member, "last")
         member.end(signal.SIGTERM)
         self.assertIn("mounted or unmounted", member.log())
         self.assertEqual(self.value(), "last")
