@@ -249,7 +249,8 @@ class Settings {
     const std::string etcds = (given("--name") ? flags_.name : "default") + ".etcd";
     std::error_code ignored;
     if (!std::filesystem::exists(etcds, ignored)) return own;
-    if (!std::filesystem::exists(std::filesystem::symlink_status(own, ignored))) return etcds;
+    const std::filesystem::file_status found = std::filesystem::symlink_status(own, ignored);
+    if (!std::filesystem::exists(found)) return etcds;
     // An empty one, or a link that leads nowhere, may be a volume that is not mounted.
     problems_.check(kv::server::has_log(own) && !kv::server::has_log(etcds),
                     "both " + etcds + " and " + own + " exist: give --data-dir");
