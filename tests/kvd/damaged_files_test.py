@@ -131,6 +131,7 @@ class RaftLog(WithMember):
         shutil.rmtree(self.data / "state")
         shutil.move(new / "state", self.data)
         self.expect_refusal("the state and the log are of different histories")
+        self.assertIn("different histories", kvctl("snapshot", "save", f"--data-dir={self.data}", self.backup).stderr)
 
     def test_a_received_state_of_the_old_cluster_does_not_replace_a_restored_one(self):
         new = self.restore_the_moment_before_a_put()

@@ -123,13 +123,7 @@ Result<raft::Configuration> prepare_state(store::Store& store, const raft::LogSt
   if (const auto bytes = store.record(kConfigurationRecord)) {
     auto configuration = decode_configuration(*bytes);
     if (!configuration) return Status(Code::kDataLoss, "the record of the cluster's configuration is damaged");
-    KV_RETURN_IF_ERROR(check_same_cluster(store, bootstrap));
-    // A restore keeps the ids of the members, but gives its state a term of its own.
-    const raft::Term term(store.applied_term());
-    if (term && log.term(applied).value_or(term) != term) {
-      return Status(Code::kDataLoss, "the state and the log are of different histories: they disagree on entry " +
-                                         to_string(applied) + ". Was only one of them restored? " + kReplaceMember);
-    }
+    KV_RETURN_IF_ERROR(check_same_history(store, log, bootstrap));
     return *configuration;
   }
   // A joining member has no configuration before it has the cluster's state (raft/core/core.h, InitialState).

@@ -177,7 +177,7 @@ Status ColdState::replay(const kvdpb::Bootstrap& bootstrap) {
   if (const auto bytes = state_->record(kConfigurationRecord)) {
     const auto found = decode_configuration(*bytes);
     if (!found) return {Code::kDataLoss, "the record of the cluster's configuration is damaged"};
-    KV_RETURN_IF_ERROR(check_same_cluster(*state_, bootstrap));
+    KV_RETURN_IF_ERROR(check_same_history(*state_, *log_, bootstrap));
     configuration = *found;
   }
   // It may be all that is left, so it is read all the same.
