@@ -667,7 +667,9 @@ class LocalMember final : public Member, public MembershipObserver {
   std::atomic<bool> others_go_on_{false};   // others_are_a_quorum(), as of the worker's last look
   std::atomic<bool> knows_others_{false};   // they have had time to connect since the start
   std::optional<int64_t> first_leader_ms_;  // when the worker first saw one
-  int64_t freed_compact_revision_ = 0;      // the worker's
+  // Of the last compaction that was waited for, and of the last one that a defragmentation has followed.
+  std::atomic<int64_t> finished_compact_revision_{0}, freed_compact_revision_{0};
+  std::atomic<bool> is_freeing_space_{false};
   std::atomic<uint64_t> least_state_bytes_{UINT64_MAX};  // since the start or the last defragmentation
   std::atomic<int> watcher_lists_{0};       // calls of list_watchers() that wait for the hub
   WatchStream::Parts watch_parts_;

@@ -320,7 +320,8 @@ Status LocalMember::open() {
       for (int64_t i = 0; i < ticks && !core.leader(); ++i) core.tick();
     });
   }
-  if (takes_over && space_.look() == SpaceGuard::Verdict::kQuota) {
+  if (takes_over && options_.quota_bytes > 0 &&
+      std::cmp_greater_equal(store_->stats().bytes_on_disk, options_.quota_bytes)) {
     log_warning("writes will be refused: etcd's data takes more space in kvd. Raise --quota-backend-bytes",
                 {{"bytes", store_->stats().bytes_on_disk}, {"quota_bytes", options_.quota_bytes}});
   }

@@ -156,6 +156,7 @@ void LocalMember::alarm(CallPtr call, std::unique_ptr<AlarmRequest> request, Don
 SpaceGuard::Ports LocalMember::space_ports() {
   SpaceGuard::Ports ports;
   ports.state = [this] {
+    const int64_t freed = freed_compact_revision_;  // first: a defragmentation may end meanwhile
     const store::StoreStats stats = store_->stats();
     // Proposals that are not applied yet will add to both.
     const size_t proposed = calls_.bytes();
@@ -167,7 +168,8 @@ SpaceGuard::Ports LocalMember::space_ports() {
                                  .in_memory = stats.bytes_in_memory + of_log,
                                  .headroom = stats.headroom_bytes + log_headroom,
                                  .log_in_memory = of_log,
-                                 .log_headroom = log_headroom};
+                                 .log_headroom = log_headroom,
+                                 .may_shrink = stats.compact_revision > freed};
   };
   ports.disk = [path = options_.data_dir] { return disk_room(path); };
   ports.log_disk = [path = options_.data_dir + "/log"] { return disk_room(path); };
@@ -326,16 +328,22 @@ bool LocalMember::sound_voters_are_a_quorum(bool with_this_one) const {
 
 void LocalMember::free_space_after_compaction() {
   const int64_t compacted = store_->stats().compact_revision;
-  if (compacted <= freed_compact_revision_) return;
-  freed_compact_revision_ = compacted;
-  store_->wait_compacted(compacted, [this](const Status& status) {
-    if (!status.ok()) return;
-    (void)heavy_work_.push([this] {
+  if (compacted <= freed_compact_revision_ || is_freeing_space_.exchange(true)) return;
+  store_->wait_compacted(compacted, [this, compacted](const Status& status) {
+    finished_compact_revision_ = compacted;
+    const auto give_up = [this, compacted] {
+      freed_compact_revision_ = compacted;
+      is_freeing_space_ = false;
+    };
+    const auto free_space = [this, give_up] {
       // Rewriting tables takes space first. On a disk that is nearly full, RocksDB decides what is worth it.
-      if (!alarms_.raised(id_, kDiskShort) && !alarms_.raised_by_disk(id_)) return defragmenter_.run([](Status) {});
+      if (!alarms_.raised(id_, kDiskShort) && !alarms_.raised_by_disk(id_))
+        return defragmenter_.run([this](const Status&) { is_freeing_space_ = false; });
       if (const Status flushed = store_->flush(); !flushed.ok())
         log_warning("failed to flush the state after a compaction", {{"error", flushed.text()}});
-    });
+      give_up();
+    };
+    if (!status.ok() || !heavy_work_.push(free_space)) give_up();
   });
 }
 

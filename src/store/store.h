@@ -135,7 +135,7 @@ struct StoreStats {
   int64_t revision = 0;          // of the last change
   int64_t compact_revision = 0;  // reads below it are refused; 0 or -1 as etcd: none yet
   uint64_t keys = 0;             // live keys
-  uint64_t bytes_on_disk = 0;    // all data files (see StoreOptions::has_quota), and what is not flushed yet
+  uint64_t bytes_on_disk = 0;    // current data files (see StoreOptions::has_quota), and what is not flushed yet
   uint64_t bytes_in_memory = 0;  // what is still to be written, whatever a quota counts of it
   uint64_t bytes_in_use = 0;     // an estimate of what live data takes, never more than bytes_on_disk
   uint64_t bytes_in_tables = 0;  // the data files as the disk has them, also with a quota

@@ -18,22 +18,55 @@ from http2 import DATA, GRPC, Connection, field, head, message
 from kvd_process import Member, Refused, b64, until
 
 
-class Headroom(DiskCase):
+class Quota(DiskCase):
+    QUOTA = 40 << 20
+
+    def setUp(self):
+        super().setUp()
+        self.member = self.run_member(Member(KVD, "m0", self.directory + "/data", self.directory + "/log",
+                                             [f"--quota-backend-bytes={self.QUOTA}", "--unsafe-no-fsync"]))
+        until(self.member.serves)
+
+    def used(self):
+        return int(self.member.call("/v3/maintenance/status", {}, timeout=60)["dbSize"]) / self.QUOTA
+
+    def write(self, numbers, size):
+        put_all(self.member, [(b64(f"k{number}"), random_text(size)) for number in numbers])
+
+    def fill_to(self, part):
+        """Returns the number of keys."""
+        keys = 0
+        while self.used() < part:
+            self.write(range(keys, keys + 100), 1000)
+            keys += 100
+        return keys
+
     def test_compacted_history_is_removed_before_it_fills_a_small_quota(self):
-        quota = 100 << 20
-        member = self.run_member(Member(KVD, "m0", self.directory + "/data", self.directory + "/log",
-                                        [f"--quota-backend-bytes={quota}", "--unsafe-no-fsync"]))
-        until(member.serves)
-
-        def size():
-            return int(member.call("/v3/maintenance/status", {}, timeout=60)["dbSize"])
-
         for _ in range(25):
-            for _ in range(20):
-                put_all(member, [(b64(f"k{number}"), random_text(5000)) for number in random.sample(range(4000), 100)])
-            compact(member, physical=True)
-            until(lambda: size() < 0.8 * quota, seconds=60, what="the end of the garbage")
+            for _ in range(8):
+                self.write(random.sample(range(1600), 100), 5000)
+            compact(self.member, physical=True)
+            until(lambda: self.used() < 0.8, seconds=60, what="the end of the garbage")
 
+    def test_what_a_compaction_writes_again_raises_no_alarm(self):
+        keys = self.fill_to(0.75)
+        for _ in range(3):
+            for _ in range(8):
+                self.write(random.sample(range(keys), 100), 1000)
+            compact(self.member, physical=True)
+            self.write([0], 1000)
+            until(lambda: self.used() < 0.9, what="the end of the garbage")
+
+    def test_the_quota_holds_again_after_the_defragmentation(self):
+        self.write([0], 1000)
+        compact(self.member, physical=True)
+        self.fill_to(0.8)
+        until(lambda: "defragmentation finished" in self.member.log())
+        with self.assertRaisesRegex(Refused, NO_SPACE):
+            self.fill_to(1.2)
+
+
+class Headroom(DiskCase):
     def test_a_defragmentation_that_does_not_fit_leaves_the_member_running(self):
         disk = self.small_disk(256)
         member = self.run_member(Member(KVD, "m0", os.path.join(disk, "data"), self.directory + "/log"))

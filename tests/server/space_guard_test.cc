@@ -52,6 +52,16 @@ TEST_F(SpaceGuardTest, Copies_may_take_a_part_of_the_space_that_is_left) {
   EXPECT_EQ(g.room_for_copies(600), 100U) << "measured again when they may have used it";
 }
 
+TEST_F(SpaceGuardTest, A_state_that_may_shrink_can_have_twice_the_quota) {
+  auto g = guard(1000, 0);
+  state_ = {.bytes = 1900, .may_shrink = true};
+  EXPECT_EQ(g.look(), Verdict::kRoom);
+  state_.bytes = 2000;
+  EXPECT_EQ(g.look(), Verdict::kQuota);
+  state_ = {.bytes = 1000};
+  EXPECT_EQ(g.look(), Verdict::kQuota);
+}
+
 TEST_F(SpaceGuardTest, One_copy_needs_the_disk_for_its_worst_case) {
   auto g = guard(0, 1 << 20);
   state_.bytes = 100 << 20;

@@ -6,6 +6,7 @@
 #include <atomic>
 #include <filesystem>
 
+#include "store/files/row_iterator.h"
 #include "temp_store.h"
 
 namespace kv::store {
@@ -134,6 +135,27 @@ TEST(DefragmentTest, Gives_space_back_and_changes_nothing_that_can_be_read) {
   EXPECT_EQ(store->hash_kv(0)->hash, hash);
   store.reopen();
   EXPECT_EQ(store->hash_kv(0)->hash, hash);
+}
+
+TEST(DefragmentTest, Replaced_tables_that_a_reader_holds_do_not_count_for_the_quota) {
+  const TempDir directory;
+  StoreOptions options;
+  options.path = directory.path() + "/state";
+  options.has_quota = true;
+  const auto database = Database::open(options).value();
+  for (int table = 0; table < 2; ++table) {
+    rocksdb::WriteBatch batch;
+    for (int i = table; i < 1000; i += 2) batch.Put(database->head(), std::to_string(i), std::string(1000, 'v'));
+    ASSERT_TRUE(database->write(&batch).ok());
+    ASSERT_TRUE(database->flush().ok());
+  }
+  const Database::Sizes before = database->sizes();
+  RowIterator reader(*database, database->head(), RowRange::all());
+  reader.first();
+  std::atomic<bool> cancel{false};
+  ASSERT_TRUE(database->defragment(cancel).ok());
+  EXPECT_GT(database->sizes().in_tables, before.in_tables * 3 / 2);
+  EXPECT_LT(database->sizes().counted, before.counted * 3 / 2);
 }
 
 TEST(DefragmentTest, Stops_when_it_is_told_so) {

@@ -60,7 +60,8 @@ void SpaceGuard::measure(int64_t now_ms) {
   state_bytes_ = state.bytes;
   admitted_.store(0, std::memory_order_relaxed);
   if (options_.quota_bytes > 0) {
-    quota_left_.store(options_.quota_bytes - static_cast<int64_t>(state.bytes), std::memory_order_relaxed);
+    const uint64_t counted = state.may_shrink ? state.bytes / 2 : state.bytes;
+    quota_left_.store(options_.quota_bytes - static_cast<int64_t>(counted), std::memory_order_relaxed);
   }
   if (options_.min_free_bytes != 0) measure_disks(state);
   measured_ms_.store(now_ms, std::memory_order_release);

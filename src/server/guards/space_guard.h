@@ -5,7 +5,8 @@
 //
 // The quota is etcd's. A write costs its keys and values and 256 bytes each, a lease 64, a transaction its larger
 // branch. The cost plus the size of the state must fit. That size is what the state's files take and what waits in
-// memory to be written to them (StoreStats::bytes_on_disk). Compaction lowers it; the raft log does not count.
+// memory to be written to them (StoreStats::bytes_on_disk). The raft log does not count. A compaction lowers it,
+// but may first double it: what survives is written again, and the old rows stay until they are merged away.
 //
 // On the disk a reserve stays free. A disk that is full to the last byte takes no deletion and no compaction either,
 // nor what other members commit meanwhile. What waits in memory counts as written. Writes that cost space must
@@ -52,6 +53,8 @@ class SpaceGuard {
     // The raft log's parts of the last two.
     uint64_t log_in_memory = 0;
     uint64_t log_headroom = 0;
+    // No defragmentation has followed the last compaction. The quota then counts half of `bytes`.
+    bool may_shrink = false;
   };
   struct Ports {
     std::function<StateSize()> state;

@@ -213,11 +213,11 @@ Database::Sizes Database::sizes() const {
   Sizes sum, largest_copy;
   for (int family = 0; family < kFamilies; ++family) {
     auto* const handle = handles_[family];
-    const uint64_t in_tables = property(handle, "rocksdb.total-sst-files-size");
+    const uint64_t in_tables = property(handle, "rocksdb.live-sst-files-size");
     const uint64_t live = std::min(in_tables, property(handle, "rocksdb.estimate-live-data-size"));
     const uint64_t in_memory = unflushed_bytes(family);
     const uint64_t more = in_memory + (has_quota_ ? table_sizes_->overcompressed(handle->GetName()) : 0);
-    sum.in_tables += in_tables;
+    sum.in_tables += property(handle, "rocksdb.total-sst-files-size");
     sum.in_memory += in_memory;
     if (has_quota_ && (family == kHead || family == kHistory || family == kLease)) {
       largest_copy.counted = std::max(largest_copy.counted, in_tables + more);
