@@ -286,7 +286,11 @@ class RocksStore final : public Store, public Batch::Listener {
   }
 
   Status flush() override { return current_.get()->database->flush(); }
-  Status defragment(std::atomic<bool>& cancel) override { return current_.get()->database->defragment(cancel); }
+  Status defragment(std::atomic<bool>& cancel) override {
+    const auto now = current_.get();
+    now->database->wait_for_older_snapshots(cancel);
+    return now->database->defragment(cancel);
+  }
   std::vector<std::string> table_paths() const override { return current_.get()->database->table_paths(); }
   Result<StateInfo> checkpoint(const std::string& path) override {
     return make_checkpoint(*current_.get()->database, path);

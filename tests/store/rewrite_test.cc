@@ -5,7 +5,10 @@
 
 #include <atomic>
 #include <filesystem>
+#include <future>
+#include <latch>
 
+#include "store/files/database.h"
 #include "store/files/row_iterator.h"
 #include "temp_store.h"
 
@@ -111,14 +114,15 @@ uint64_t bytes_of(const std::string& directory) {
   return bytes;
 }
 
+std::string noise(int seed) {
+  std::string value(4096, '\0');
+  uint32_t x = static_cast<uint32_t>(seed) * 2654435761u + 1;
+  for (char& c : value) c = static_cast<char>((x = x * 1664525u + 1013904223u) >> 24);
+  return value;
+}
+
 TEST(DefragmentTest, Gives_space_back_and_changes_nothing_that_can_be_read) {
   TempStore store;
-  const auto noise = [](int seed) {
-    std::string value(4096, '\0');
-    uint32_t x = static_cast<uint32_t>(seed) * 2654435761u + 1;
-    for (char& c : value) c = static_cast<char>((x = x * 1664525u + 1013904223u) >> 24);
-    return value;
-  };
   for (int i = 0; i < 1000; ++i) store.put("k" + std::to_string(i % 10), noise(i));
   ASSERT_TRUE(store.compact(store->revision().value()).ok());
   ASSERT_TRUE(store.wait_compacted(store->revision().value()).ok());
@@ -135,6 +139,31 @@ TEST(DefragmentTest, Gives_space_back_and_changes_nothing_that_can_be_read) {
   EXPECT_EQ(store->hash_kv(0)->hash, hash);
   store.reopen();
   EXPECT_EQ(store->hash_kv(0)->hash, hash);
+}
+
+TEST(DefragmentTest, Frees_what_a_read_from_before_the_compaction_has_kept) {
+  TempStore store;
+  for (int i = 0; i < 1000; ++i) store.put("k" + std::to_string(i % 10), noise(i));
+  std::latch reads(1), may_end(1);
+  auto read = std::async(std::launch::async, [&] {
+    return store->hash_kv(0, [&](size_t) {
+      reads.count_down();
+      may_end.wait();
+      return false;
+    });
+  });
+  reads.wait();
+  EXPECT_TRUE(store.compact(store->revision().value()).ok());
+  EXPECT_TRUE(store.wait_compacted(store->revision().value()).ok());
+
+  std::atomic<bool> cancel{true};
+  EXPECT_EQ(store->defragment(cancel).code(), Code::kCanceled);
+  cancel = false;
+  auto done = std::async(std::launch::async, [&] { return store->defragment(cancel); });
+  EXPECT_EQ(done.wait_for(std::chrono::milliseconds(300)), std::future_status::timeout);
+  may_end.count_down();
+  ASSERT_TRUE(done.get().ok());
+  EXPECT_LT(store->stats().bytes_on_disk, 300'000u);
 }
 
 TEST(DefragmentTest, Replaced_tables_that_a_reader_holds_do_not_count_for_the_quota) {

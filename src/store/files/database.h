@@ -133,6 +133,8 @@ class Database {
   // Whether a compaction that has added this much may write more. It writes rows before merges remove the old ones.
   bool has_room_to_compact(uint64_t grown_bytes) const;
 
+  // Returns once no snapshot from before the call keeps replaced rows alive, or soon after `cancel` becomes true.
+  void wait_for_older_snapshots(const std::atomic<bool>& cancel) const;
   // See Store::defragment().
   Status defragment(std::atomic<bool>& cancel) const;
 
