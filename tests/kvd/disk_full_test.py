@@ -37,12 +37,15 @@ class DiskFull(DiskCase):
         words, taken = self.write_until_refused(member)
         self.assertEqual(words, NO_SPACE)
         self.assertGreater(taken, 500, "a small disk is still of use")
-        until(member.alarms)
-        self.assertEqual(member.alarms()[0]["alarm"], "NOSPACE")
-        self.assertEqual(member.health(), {"health": "false", "reason": "ALARM NOSPACE"})
+
+        def tells_everybody():
+            """A merge may end at any time, and the alarm with it."""
+            self.write_until_refused(member, len(self.acknowledged))
+            return ([alarm["alarm"] for alarm in member.alarms()] == ["NOSPACE"]
+                    and member.health() == {"health": "false", "reason": "ALARM NOSPACE"} and NO_SPACE_SEEN in member.log())
+
+        until(tells_everybody)
         self.assertEqual(member.health("?exclude=NOSPACE"), {"health": "true", "reason": ""})
-        # A merge may end, and the alarm with it, before the member looks.
-        until(lambda: self.write_until_refused(member) and "the disk is nearly full" in member.log())
         free = os.statvfs(disk)
         self.assertGreater(free.f_bavail * free.f_frsize, 0)
         self.nothing_is_lost(member)
