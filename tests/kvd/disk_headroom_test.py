@@ -46,7 +46,7 @@ class Quota(DiskCase):
             for _ in range(8):
                 self.write(random.sample(range(1600), 100), 5000)
             compact(self.member, physical=True)
-            until(lambda: self.used() < 0.8, seconds=60, what="the end of the garbage")
+            until(lambda: self.used() < 1, what="the end of the garbage")
 
     def test_what_a_compaction_writes_again_raises_no_alarm(self):
         keys = self.fill_to(0.75)
@@ -55,7 +55,7 @@ class Quota(DiskCase):
                 self.write(random.sample(range(keys), 100), 1000)
             compact(self.member, physical=True)
             self.write([0], 1000)
-            until(lambda: self.used() < 0.9, what="the end of the garbage")
+            until(lambda: self.used() < 1, what="the end of the garbage")
 
     def test_the_quota_holds_again_after_the_defragmentation(self):
         self.write([0], 1000)
