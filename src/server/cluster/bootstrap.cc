@@ -123,7 +123,8 @@ Result<raft::Configuration> prepare_state(store::Store& store, const raft::LogSt
   if (const auto bytes = store.record(kConfigurationRecord)) {
     auto configuration = decode_configuration(*bytes);
     if (!configuration) return Status(Code::kDataLoss, "the record of the cluster's configuration is damaged");
-    KV_RETURN_IF_ERROR(check_same_history(store, log, bootstrap));
+    KV_RETURN_IF_ERROR(check_same_cluster(store, bootstrap));
+    KV_RETURN_IF_ERROR(check_same_history(store, log));
     return *configuration;
   }
   // A joining member has no configuration before it has the cluster's state (raft/core/core.h, InitialState).

@@ -88,14 +88,16 @@ FirstRecords first_records(const kvdpb::Bootstrap& bootstrap) {
 }
 
 // A state remembers every member that its cluster has had.
-Status check_same_history(const store::Store& state, const raft::LogStore& log, const kvdpb::Bootstrap& bootstrap) {
+Status check_same_cluster(const store::Store& state, const kvdpb::Bootstrap& bootstrap) {
   const auto is_known = [&state](const etcdserverpb::Member& first) {
     return state.record(member_record(first.id())) || state.record(removed_record(first.id()));
   };
-  if (!bootstrap.members().empty() && std::ranges::none_of(bootstrap.members(), is_known)) {
-    return {Code::kDataLoss, "the state and the log are of different clusters: the state's members are " +
-                                 listed(members(state)) + ". Check --data-dir and --wal-dir"};
-  }
+  if (bootstrap.members().empty() || std::ranges::any_of(bootstrap.members(), is_known)) return {};
+  return {Code::kDataLoss, "the state and the log are of different clusters: the state's members are " +
+                               listed(members(state)) + ". Check --data-dir and --wal-dir"};
+}
+
+Status check_same_history(const store::Store& state, const raft::LogStore& log) {
   // A restore keeps the ids of the members, but gives its state a term of its own.
   const raft::Index applied(state.applied_index());
   const raft::Term term(state.applied_term());

@@ -39,7 +39,9 @@ struct FirstRecords {
 };
 FirstRecords first_records(const kvdpb::Bootstrap& bootstrap);
 
-// DataLoss when `state`, which has a configuration, does not belong to `log`, whose identity is `bootstrap`.
-Status check_same_history(const store::Store& state, const raft::LogStore& log, const kvdpb::Bootstrap& bootstrap);
+// DataLoss when `state`, which has a configuration, knows none of the first members in `bootstrap`.
+Status check_same_cluster(const store::Store& state, const kvdpb::Bootstrap& bootstrap);
+// DataLoss when `log` has another entry than the last one that `state` has applied.
+Status check_same_history(const store::Store& state, const raft::LogStore& log);
 
 }  // namespace kv::server

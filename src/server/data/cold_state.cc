@@ -112,6 +112,9 @@ Result<std::unique_ptr<ColdState>> ColdState::open(const std::string& data_dir, 
   auto opened = store::Store::open(options);
   if (!opened.ok()) return opened.status();
   cold->state_ = *std::move(opened);
+  // A state that was just received may stand beside entries that were never committed.
+  if (needs_log && fs::path(state).filename() == "state")
+    KV_RETURN_IF_ERROR(check_same_history(*cold->state_, *cold->log_));
   if (needs_log) KV_RETURN_IF_ERROR(cold->replay(*bootstrap));
   if (!needs_log && cold->state_->applied_index() == 0)
     return Status(Code::kDataLoss, "the state in " + data_dir + " is empty: only the raft log had the data");
@@ -177,7 +180,7 @@ Status ColdState::replay(const kvdpb::Bootstrap& bootstrap) {
   if (const auto bytes = state_->record(kConfigurationRecord)) {
     const auto found = decode_configuration(*bytes);
     if (!found) return {Code::kDataLoss, "the record of the cluster's configuration is damaged"};
-    KV_RETURN_IF_ERROR(check_same_history(*state_, *log_, bootstrap));
+    KV_RETURN_IF_ERROR(check_same_cluster(*state_, bootstrap));
     configuration = *found;
   }
   // It may be all that is left, so it is read all the same.
