@@ -442,6 +442,7 @@ void LocalMember::make_engine(const raft::Configuration& configuration, bool tak
   ports.snapshot_installed = [this](const raft::SnapshotMeta&) {
     changes_->state_replaced();
     defragmenter_.state_replaced();
+    finished_compact_revision_ = freed_compact_revision_ = 0;  // the new state has its sender's garbage
     (void)heavy_work_.push([this] {
       members_changed();
       introduce_until_known();

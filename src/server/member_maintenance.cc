@@ -170,8 +170,8 @@ void LocalMember::defragment(CallPtr, std::unique_ptr<DefragmentRequest>, Done<D
 
 Status LocalMember::defragment_state(std::atomic<bool>& cancel) {
   // Also after a failure: the quota must not wait for space that is never freed.
-  const absl::Cleanup note_freed = [this, finished = finished_compact_revision_.load()] {
-    if (finished > freed_compact_revision_) freed_compact_revision_ = finished;
+  const absl::Cleanup note_freed = [this, &cancel, finished = finished_compact_revision_.load()] {
+    if (!cancel && finished > freed_compact_revision_) freed_compact_revision_ = finished;
   };
   // A failed write would end the process, which may have the last copy of the data.
   if (has_lost_log_) return errors::deleted_log();
