@@ -359,7 +359,7 @@ TEST(SharedReads, Cancelled_checks_do_not_pile_up_while_reads_hang) {
   EXPECT_EQ(of_patient, Status());
 }
 
-// Each heartbeat here begins a term and commits an entry.
+// Each heartbeat here commits an entry, or begins a term.
 TEST_P(EngineTest, The_thread_that_delivers_a_heartbeat_leaves_the_disk_to_the_engine) {
   for (uint64_t i = 1; i <= 20; ++i) {
     write(std::to_string(i));
@@ -367,8 +367,10 @@ TEST_P(EngineTest, The_thread_that_delivers_a_heartbeat_leaves_the_disk_to_the_e
     append.commit = Index(i - 1);
     hear(2, i, std::move(append));
     ASSERT_TRUE(eventually([&] { return log_->last_index() == Index(i); }));
-    hear(2, i + 1, raft::Heartbeat{.commit = Index(i)});
+    hear(2, i, raft::Heartbeat{.commit = Index(i)});
     ASSERT_TRUE(answered(static_cast<int>(i)));
+    hear(2, i + 1, raft::Heartbeat{});
+    ASSERT_TRUE(eventually([&] { return log_->hard_state().term == Term(i + 1); }));
   }
 }
 
