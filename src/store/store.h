@@ -269,7 +269,7 @@ class Store : public LeaseHoldings {
   // some later compaction. Takes long (all live data is read and written once) and needs as much free disk as the
   // largest level meanwhile; reading and applying continue. Stops soon after `cancel` becomes true: Canceled, and what
   // was done by then is kept. FailedPrecondition: some tables were left as they are, for lack of disk space.
-  // It first waits for the reads that are under way, as etcd does. They would keep what it is meant to remove.
+  // It first waits for the reads that are under way, because their snapshots would keep the old rows.
   virtual Status defragment(std::atomic<bool>& cancel) = 0;
 
   // The table files that the state uses now. A merge may replace and delete any of them at any time.

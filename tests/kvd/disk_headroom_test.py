@@ -42,11 +42,16 @@ class Quota(DiskCase):
         return keys
 
     def test_compacted_history_is_removed_before_it_fills_a_small_quota(self):
+        def has_ended():
+            """The next defragmentation is due by the size at the end of this one."""
+            log = self.member.log()
+            return log.count("defragmentation started") == log.count("defragmentation finished")
+
         for _ in range(25):
             for _ in range(8):
                 self.write(random.sample(range(1600), 100), 5000)
             compact(self.member, physical=True)
-            until(lambda: self.used() < 1, what="the end of the garbage")
+            until(lambda: self.used() < 0.8 and has_ended(), seconds=60, what="the end of the garbage")
 
     def test_what_a_compaction_writes_again_raises_no_alarm(self):
         keys = self.fill_to(0.75)

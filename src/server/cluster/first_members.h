@@ -41,7 +41,7 @@ FirstRecords first_records(const kvdpb::Bootstrap& bootstrap);
 
 // DataLoss when `state`, which has a configuration, knows none of the first members in `bootstrap`.
 Status check_same_cluster(const store::Store& state, const kvdpb::Bootstrap& bootstrap);
-// DataLoss when `log` has another entry than the last one that `state` has applied.
+// DataLoss when `log` and `state` disagree on the term of the last applied entry.
 Status check_same_history(const store::Store& state, const raft::LogStore& log);
 
 }  // namespace kv::server

@@ -440,7 +440,7 @@ std::shared_ptr<const rocksdb::Snapshot> Database::take_snapshot() const {
 void Database::wait_for_older_snapshots(const std::atomic<bool>& cancel) const {
   const uint64_t now = db_->GetLatestSequenceNumber();
   while (!cancel) {
-    const uint64_t oldest = property(head(), "rocksdb.oldest-snapshot-sequence");  // 0: there is none
+    const uint64_t oldest = property(head(), "rocksdb.oldest-snapshot-sequence");  // 0 if no snapshot is open
     if (oldest == 0 || oldest >= now) return;
     std::this_thread::sleep_for(std::chrono::milliseconds(10));
   }

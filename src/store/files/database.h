@@ -114,7 +114,7 @@ class Database {
   // How much of that a running flush has already written to its tables.
   uint64_t flushing_bytes() const;
   struct Sizes {
-    uint64_t in_tables = 0;  // also in replaced ones that a reader still holds
+    uint64_t in_tables = 0;  // includes replaced tables that a reader still holds
     uint64_t in_memory = 0;  // as unflushed_bytes()
     uint64_t counted = 0;    // the current tables and memory, but see StoreOptions::has_quota
     uint64_t in_use = 0;     // an estimate of the live part of that
