@@ -170,12 +170,13 @@ class LocalMember final : public Member, public MembershipObserver {
   Leaderless& leaderless() override { return leaderless_; }
   CallTurns& clean_up_turns() override { return clean_up_turns_; }
   uint64_t leader() const override { return engine_->soft_state().leader.value(); }
+  bool expects_leader() const override { return engine_->expects_leader(); }
   std::string cluster_version() const override { return store_->record(kClusterVersionRecord).value_or("not_decided"); }
 
   Status require_leader(const CallContext& call) const override {
     if (!call.has_leader) return {};
     const bool is_starting = !has_had_leader_;  // read first: the leader may become known meanwhile
-    if (leader() != 0 && !is_stalled_) return {};
+    if (expects_leader() && !is_stalled_) return {};
     return is_starting && call.is_of_go_client() ? errors::no_leader_yet() : errors::no_leader();
   }
   std::string why_no_leader() const override;

@@ -123,6 +123,8 @@ class Member {
   virtual uint64_t leader() const = 0;         // 0: none known
   virtual uint64_t applied_index() const = 0;  // of the last entry of the log that it has applied
   virtual int64_t revision() const = 0;        // of its own state, which may be behind
+  // It knows a leader, or expects one at any moment, as during a hand-over. Calls that need a leader wait then.
+  virtual bool expects_leader() const = 0;
   // True after a crash, until its state has again what its log knows to be committed.
   virtual bool replays_log() const = 0;
   // False meanwhile, and while its state is missing, or may be from before `auth enable` (server/auth/catch_up.h).
@@ -130,7 +132,7 @@ class Member {
   virtual bool trusts_own_state() const = 0;
   // Whether it has caught up with a leader since its start. It stays true.
   virtual bool is_ready() const = 0;
-  // Unavailable "etcdserver: no leader" if the call asks for a leader, and the member has none or has stalled.
+  // Unavailable "etcdserver: no leader" if the call asks for a leader, and the member expects none or has stalled.
   virtual Status require_leader(const CallContext& call) const = 0;
   // For streams that ask for a leader (CallContext::has_leader): tells when there has been none for a while.
   virtual Leaderless& leaderless() = 0;

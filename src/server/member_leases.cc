@@ -349,7 +349,7 @@ int64_t LocalMember::min_lease_ttl_s() const {
 
 void LocalMember::ask_leader(CallPtr call, kvdpb::PeerRequest question, LeaseThread::Done done) {
   // A follower whose disk hangs can still ask.
-  if (call->has_leader && (leader() == 0 || is_cut_off_)) return done(errors::no_leader(), {});
+  if (call->has_leader && (!expects_leader() || is_cut_off_)) return done(errors::no_leader(), {});
   leases_.ask(std::move(question), std::move(call), now_ms() + request_timeout_ms(), std::move(done));
 }
 

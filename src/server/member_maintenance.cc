@@ -51,7 +51,7 @@ void LocalMember::check_health(bool serializable, std::stop_token stop, std::fun
     const auto [status, needed] = store::read_with(Effort::kMemory, [&] { return store_->range(request, &response); });
     return done(needed ? Status() : status);
   }
-  if (leader() == 0) return done(errors::no_leader());
+  if (!expects_leader()) return done(errors::no_leader());
   health_reads_.add(std::move(done), std::move(stop));
 }
 

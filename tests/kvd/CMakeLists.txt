@@ -71,7 +71,8 @@ add_test(NAME kvd_members
   COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/members_test.py $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl>)
 add_test(NAME kvd_starting_member
   COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/starting_member_test.py $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl>)
-set_tests_properties(kvd_members kvd_starting_member PROPERTIES TIMEOUT 300)
+add_test(NAME kvd_hand_over COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/hand_over_test.py $<TARGET_FILE:kvd>)
+set_tests_properties(kvd_hand_over kvd_members kvd_starting_member PROPERTIES TIMEOUT 300)
 if(KVD_BUILD_BENCH)
   add_test(NAME kvd_pipeline
     COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/pipeline_test.py $<TARGET_FILE:kvd> $<TARGET_FILE:kvd_load>)

@@ -30,7 +30,9 @@ thread_local bool delivering = false;
 
 class EngineTest : public testing::TestWithParam<int> {
  protected:
-  explicit EngineTest(const std::vector<NodeId>& voters = {NodeId(1), NodeId(2), NodeId(3)}) {
+  // By default, the test's leaders may be silent for any time.
+  explicit EngineTest(const std::vector<NodeId>& voters = {NodeId(1), NodeId(2), NodeId(3)},
+                      uint32_t election_ticks = 1'000'000) {
     auto log = raft::LogStore::open({.path = directory_.path() + "/log"});
     EXPECT_TRUE(log.ok()) << log.status().to_string();
     log_ = *std::move(log);
@@ -41,7 +43,7 @@ class EngineTest : public testing::TestWithParam<int> {
 
     EngineOptions options;
     options.core.id = NodeId(kOwnId);
-    options.core.election_ticks = 1'000'000;  // the test's leaders may be silent for any time
+    options.core.election_ticks = election_ticks;
     options.core.pre_vote = false;
     options.initial.configuration.voters = voters;
     options.tick_ms = 5;
@@ -284,6 +286,15 @@ TEST_P(EngineTest, A_stranger_cannot_make_the_leader_forgotten_and_lead_in_its_p
   EXPECT_EQ(term_, 1);
 }
 
+TEST_P(EngineTest, A_leader_is_expected_while_the_last_one_hands_over) {
+  EXPECT_FALSE(engine_->expects_leader());
+  commit(2, 1, 1, 0);
+  hear(3, 2, raft::VoteRequest{.transfer = true, .last_index = Index(1), .last_term = Term(1)});
+  ASSERT_TRUE(eventually([&] { return term_ == 2; }));
+  EXPECT_FALSE(engine_->soft_state().leader);
+  EXPECT_TRUE(engine_->expects_leader());
+}
+
 TEST_P(EngineTest, The_thread_that_delivers_a_read_index_releases_the_read) {
   commit(2, 1, 1, 0);
   ASSERT_TRUE(eventually([&] { return engine_->applied_index() == 1; }));
@@ -420,6 +431,19 @@ TEST_P(LoneEngineTest, With_a_second_voter_it_must_ask) {
   EXPECT_EQ(engine_->soft_state().role, raft::Role::kLeader);
 }
 
+class ImpatientEngineTest : public EngineTest {
+ protected:
+  ImpatientEngineTest() : EngineTest({NodeId(1), NodeId(2), NodeId(3)}, /*election_ticks=*/20) {}
+};
+
+TEST_P(ImpatientEngineTest, No_leader_is_expected_for_long_although_new_terms_begin) {
+  constexpr uint64_t kTerm = 1'000'000;  // above those in which this member has stood so far
+  commit(2, kTerm, 1, 0);
+  ASSERT_TRUE(eventually([&] { return term_ > kTerm + 3; }));
+  EXPECT_FALSE(engine_->expects_leader());
+}
+
+INSTANTIATE_TEST_SUITE_P(Threads, ImpatientEngineTest, testing::Values(1, 3));
 INSTANTIATE_TEST_SUITE_P(Threads, EngineTest, testing::Values(1, 3));
 INSTANTIATE_TEST_SUITE_P(Threads, LoneEngineTest, testing::Values(1, 3));
 

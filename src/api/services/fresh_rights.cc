@@ -16,7 +16,7 @@ bool can_judge_alone(const server::Member& member) { return member.applied_index
 // Calls `then` at once, or later on the call's thread.
 void catch_up(server::Member& member, CallPtr call, Freshness freshness, absl::AnyInvocable<void(Status)> then) {
   if (freshness == Freshness::kAnyState && can_judge_alone(member)) return then(Status());
-  if (call->has_leader && member.leader() == 0) return then(server::errors::no_leader());
+  if (call->has_leader && !member.expects_leader()) return then(server::errors::no_leader());
   // AuthStatus is a linearizable read that needs no rights.
   member.auth_status(
       std::move(call), std::make_unique<etcdserverpb::AuthStatusRequest>(),

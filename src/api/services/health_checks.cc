@@ -217,7 +217,7 @@ void health(Member& member, const HttpRequest& request, Reply reply) {
     return answer_health(reply, "STATE DAMAGED", "see \"Damaged member\" in docs/runbook.md");
   if (!serializable && member.has_lost_log() && !excluded.contains("CORRUPT"))
     return answer_health(reply, "LOG DELETED", "don't stop this member; see \"Deleted log\" in docs/runbook.md");
-  if (!serializable && member.leader() == 0) return answer_health(reply, "RAFT NO LEADER", member.why_no_leader());
+  if (!serializable && !member.expects_leader()) return answer_health(reply, "RAFT NO LEADER", member.why_no_leader());
   auto shared = std::make_shared<Reply>(std::move(reply));
   member.check_health(serializable, stop_on_cancel(request), [shared](const Status& read) {
     if (read == server::errors::canceled()) return reply_cancelled(*shared);

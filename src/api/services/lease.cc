@@ -30,7 +30,7 @@ class KeepAliveStream : public std::enable_shared_from_this<KeepAliveStream> {
   void start() {
     // As in etcd: a client that asks for this must not stay with a member that is cut off.
     if (stream_->call()->has_leader) {
-      if (Status refused = member_.require_leader(*stream_->call()); !refused.ok() && member_.leader() == 0)
+      if (Status refused = member_.require_leader(*stream_->call()); !refused.ok() && !member_.expects_leader())
         return stream_->finish(std::move(refused));
       const auto lost = [weak = weak_from_this()] {
         if (const auto self = weak.lock()) self->end(server::errors::no_leader());

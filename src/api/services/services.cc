@@ -45,7 +45,7 @@ class BackupSink final : public Sink<etcdserverpb::SnapshotResponse> {
 
 void serve_snapshot(Member& member, int64_t started_ms, const std::shared_ptr<ServerStream>& stream) {
   // A backup must be possible without a quorum.
-  const bool expects_leader = member.leader() != 0 || Clock::system().monotonic_ms() < started_ms + kExpectsLeaderMs;
+  const bool expects_leader = member.expects_leader() || Clock::system().monotonic_ms() < started_ms + kExpectsLeaderMs;
   judge_root_stream(member, stream->call(), expects_leader ? Freshness::kIfQuorum : Freshness::kAnyState,
                     [&member, stream](Status judged) {
                       stream->call()->described.store(true, std::memory_order_release);

@@ -472,7 +472,9 @@ class Engine::Loop final : private Replica::Driver {
   }
 
   void show(const ReplicaView& view) override {
-    engine_.leader_.store(view.soft.leader.value(), std::memory_order_relaxed);
+    // In this order, so that a thread which has seen the leader come or go sees what follows from that.
+    engine_.expects_leader_.store(view.expects_leader, std::memory_order_relaxed);
+    engine_.leader_.store(view.soft.leader.value(), std::memory_order_release);
     engine_.role_.store(static_cast<uint8_t>(view.soft.role), std::memory_order_relaxed);
     engine_.term_.store(view.term.value(), std::memory_order_relaxed);
     engine_.commit_.store(view.commit.value(), std::memory_order_relaxed);

@@ -116,6 +116,8 @@ class Engine {
   void run(absl::AnyInvocable<void(raft::Core&)> work);
 
   raft::SoftState soft_state() const;
+  // See ReplicaView.
+  bool expects_leader() const { return expects_leader_.load(); }
   uint64_t commit_index() const { return commit_.load(std::memory_order_relaxed); }
   uint64_t applied_index() const { return applied_.load(std::memory_order_relaxed); }
   // When the write of the log began that is under way, if one is.
@@ -132,6 +134,7 @@ class Engine {
   std::atomic<uint64_t> applied_{0};
   std::atomic<int64_t> writes_since_ms_{0};
   std::atomic<uint64_t> leader_{0};
+  std::atomic<bool> expects_leader_{false};
   std::atomic<uint8_t> role_{0};
   std::atomic<bool> alone_{false};
 };

@@ -320,6 +320,8 @@ void Replica::note_soft_state(const raft::SoftState& soft) {
   const raft::NodeId before = std::exchange(view_.soft, soft).leader;
   const raft::CoreStatus status = core_.status();
   note_voters(status.configuration);
+  const bool is_replaced = before && !soft.leader && status.term > view_.term;
+  expects_leader_until_ms_ = is_replaced ? now_ms_ + options_.tick_ms * options_.core.election_ticks : INT64_MIN;
   show();
   driver_.soft_state_changed(soft, status.term);
   // A new leader may know what the old one could not confirm.
@@ -339,6 +341,7 @@ void Replica::note_voters(const raft::Configuration& now) {
 void Replica::show() {
   view_.term = core_.term();
   view_.commit = core_.commit();
+  view_.expects_leader = view_.soft.leader || now_ms_ < expects_leader_until_ms_;
   // What earlier leaders committed is applied once an entry of this term is.
   view_.leads_alone = !failed_ && core_.is_leader() && only_member_ && applied_ >= others_know_ &&
                       last_term_ == core_.term() && !new_term_;

@@ -57,6 +57,9 @@ struct ReplicaView {
   raft::Index commit;
   // This member leads and is the only one, and everything that earlier leaders committed is applied here.
   bool leads_alone = false;
+  // A leader is known, or a new term has ended the last one less than an election timeout ago. So it stays true while
+  // leadership is handed over. It is false as soon as this member gives up a silent leader, or a quorum.
+  bool expects_leader = false;
 };
 
 class Replica {
@@ -181,6 +184,7 @@ class Replica {
   int64_t now_ms_ = 0;
   int64_t ticked_ms_ = 0;
   ReplicaView view_;
+  int64_t expects_leader_until_ms_ = INT64_MIN;
   bool several_voters_ = false;
   bool only_member_ = false;  // there is no other member
   raft::Index others_know_;   // members that have left may have applied up to here

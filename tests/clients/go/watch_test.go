@@ -415,3 +415,35 @@ func TestWatch_that_requires_a_leader_ends_without_one(t *testing.T) {
 	put(t, ctx, client, prefix+"a", "1")
 	equal(t, "events of the watch that does not mind", fmt.Sprint(nextEvents(t, patient, prefix, 1)), "[PUT a 1]")
 }
+
+// The clients of a leader that stops arrive at the others just while they elect its successor.
+func TestWatch_that_requires_a_leader_outlives_clean_stops_of_leaders(t *testing.T) {
+	if onEtcd {
+		t.Skip("etcd does not promise this")
+	}
+	c, ctx, prefix := ownCluster(t, 3), boundedBy(t, 5*time.Minute), prefixOf(t)
+	var watches []clientv3.WatchChan
+	for range 60 {
+		watches = append(watches, watching(t, clientv3.WithRequireLeader(ctx), clientOf(t, c), prefix, clientv3.WithPrefix()))
+	}
+	for round := range 4 {
+		leader, err := c.Leader(30 * time.Second)
+		if err != nil {
+			t.Fatal(err)
+		}
+		writer := clientOf(t, c, (leader+1)%3)
+		if !c.Stop(leader, 60*time.Second) {
+			t.Fatal("the leader did not stop")
+		}
+		put(t, ctx, writer, prefix+"a", strconv.Itoa(round))
+		for _, watch := range watches {
+			equal(t, "the event", nextEvents(t, watch, prefix, 1)[0], fmt.Sprintf("PUT a %d", round))
+		}
+		if err := c.StartMember(leader); err != nil {
+			t.Fatal(err)
+		}
+		if err := c.WaitReady(60 * time.Second); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
