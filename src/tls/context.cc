@@ -99,6 +99,20 @@ Status set_groups(SSL_CTX* context) {
   return {Code::kInternal, "OpenSSL's key exchanges: " + openssl_error()};
 }
 
+// Keeps the system's cipher suites, except for the key exchange by RSA. It has no forward secrecy, and etcd omits it
+// too.
+Status require_forward_secrecy(SSL_CTX* context) {
+  const STACK_OF(SSL_CIPHER)* const suites = SSL_CTX_get_ciphers(context);
+  std::string list;
+  for (int i = 0; i < sk_SSL_CIPHER_num(suites); ++i)
+    list.append(SSL_CIPHER_get_name(sk_SSL_CIPHER_value(suites, i))).push_back(':');
+  if (SSL_CTX_set_cipher_list(context, (list + "!kRSA").c_str()) == 1) return {};
+  // None of TLS 1.2 is left, and OpenSSL has kept the old list.
+  ERR_clear_error();
+  if (SSL_CTX_set_min_proto_version(context, TLS1_3_VERSION) == 1) return {};
+  return {Code::kInternal, "OpenSSL's cipher suites: " + openssl_error()};
+}
+
 Status copy_certificate(SSL_CTX* from, SSL_CTX* to) {
   STACK_OF(X509)* chain = nullptr;
   SSL_CTX_get0_chain_certs(from, &chain);
@@ -312,7 +326,9 @@ class FileContext final : public Context {
     // The buffer stays at the size of one record: a connection keeps it for as long as a record is incomplete.
     SSL_CTX_set_read_ahead(context, 1);
     KV_RETURN_IF_ERROR(set_groups(context));
-    if (!options_.cipher_suites.empty()) {
+    if (options_.cipher_suites.empty()) {
+      KV_RETURN_IF_ERROR(require_forward_secrecy(context));
+    } else {
       const auto list = openssl_cipher_list(options_.cipher_suites);
       if (!list.ok()) return list.status();
       if (SSL_CTX_set_cipher_list(context, list->c_str()) != 1)

@@ -205,6 +205,19 @@ class Tls(TlsCase):
         self.assertEqual(self.curl(url).returncode, 0)
         self.assertNotEqual(self.curl(url, "--ciphers", "ECDHE-ECDSA-AES256-GCM-SHA384").returncode, 0)
 
+    def test_the_key_exchange_by_rsa_must_be_asked_for(self):
+        cert, key = (os.path.join(self.directory, name) for name in ("rsa.pem", "rsa.key"))
+        self.ca.openssl("req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=rsa", "-keyout", key, "-out", cert)
+
+        def agrees(port, suite):
+            return self.curl(f"https://localhost:{port}/version", "-k", "--tls-max", "1.2", "--ciphers", suite).returncode == 0
+
+        usual = self.start(cert_file=cert, key_file=key)
+        self.assertTrue(agrees(usual, "ECDHE-RSA-AES128-GCM-SHA256"))
+        self.assertFalse(agrees(usual, "AES128-GCM-SHA256"))
+        old = self.start(cert_file=cert, key_file=key, cipher_suites="TLS_RSA_WITH_AES_128_GCM_SHA256")
+        self.assertTrue(agrees(old, "AES128-GCM-SHA256"))
+
     def test_plain_http_on_a_tls_port_is_told_so(self):
         done = self.curl(f"http://localhost:{self.serve()}/version", "-w", " %{http_code}")
         self.assertEqual(done.stdout, "Client sent an HTTP request to an HTTPS server.\n 400", done.stderr)
