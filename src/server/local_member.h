@@ -228,7 +228,8 @@ class LocalMember final : public Member, public MembershipObserver {
   // Updates the transport to the state's member list.
   void connect_peers();
   // --force-new-cluster, before any peer is heard.
-  Status become_the_only_member(const raft::Configuration& configuration);
+  // Returns what answer_while_starting() gave.
+  Result<std::unique_ptr<raft::Transport>> become_the_only_member(const raft::Configuration& configuration);
   // At every start, since that flag may have been given before a crash.
   Status find_forced_out(const raft::Configuration& configuration);
   // MembershipObserver. Also called at the start, and when another member's state was installed.
@@ -251,6 +252,7 @@ class LocalMember final : public Member, public MembershipObserver {
   // Asks each other member that the state or the log names for its list, and returns the first error of `judge`.
   using JudgeAnswer = std::function<Status(uint64_t member, const std::string& url, const ClusterInfo& answer)>;
   Status ask_others(const JudgeAnswer& judge) const;
+  Result<std::unique_ptr<raft::Transport>> answer_while_starting() const;
   Status refuse_to_remove_the_living() const;
   Status refuse_older_copy(const raft::Configuration& configuration) const;
   raft::NodeId peer_with_history() const;

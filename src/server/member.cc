@@ -199,7 +199,9 @@ Status LocalMember::open() {
       });
 
   alarms_.load(*store_, id_);
-  if (options_.force_new_cluster) KV_RETURN_IF_ERROR(become_the_only_member(*configuration));
+  auto answering =
+      options_.force_new_cluster ? become_the_only_member(*configuration) : std::unique_ptr<raft::Transport>();
+  if (!answering.ok()) return answering.status();
   KV_RETURN_IF_ERROR(find_forced_out(*configuration));
   KV_RETURN_IF_ERROR(refuse_older_copy(*configuration));
 
@@ -272,6 +274,7 @@ Status LocalMember::open() {
   start_leases();
   start_snapshots();
   start_member_changes();
+  answering->reset();  // it has the peer port
   auto transport = raft::Transport::prepare(
       transport_options, [this](std::vector<raft::Message>&& messages) { engine_->deliver(std::move(messages)); },
       [this](raft::NodeId peer) { engine_->unreachable(peer); },

@@ -143,14 +143,17 @@ PeerTable::Ports LocalMember::peer_table_ports() {
   return ports;
 }
 
-Status LocalMember::become_the_only_member(const raft::Configuration& configuration) {
+Result<std::unique_ptr<raft::Transport>> LocalMember::become_the_only_member(const raft::Configuration& configuration) {
+  // Each answers before it asks. So of two members that are forced at the same time, at least one finds the other.
+  auto answering = answer_while_starting();
+  if (!answering.ok()) return answering.status();
   KV_RETURN_IF_ERROR(refuse_to_remove_the_living());
   etcdserverpb::Member self;
   self.set_id(id_);
   for (const std::string& url : options_.initial_advertise_peer_urls) self.add_peerurls(url);
   KV_RETURN_IF_ERROR(force_new_cluster(*log_, configuration, raft::Index(store_->applied_index()), self));
   delete_removal_note(options_.data_dir);
-  return {};
+  return answering;
 }
 
 Status LocalMember::find_forced_out(const raft::Configuration& configuration) {

@@ -1,5 +1,8 @@
 // Keeps a member from beginning a second history beside its cluster's: on an empty disk, on an older copy of its disk,
 // or by force. docs/design.md has the cases.
+#include <chrono>
+#include <thread>
+
 #include "base/log.h"
 #include "raft/core/configuration.h"
 #include "server/cluster/bootstrap.h"
@@ -20,25 +23,67 @@ Status older_copy(uint64_t witness, const std::string& data_dir) {
               "stop the others for good, and start once with --force-new-cluster"};
 }
 
+// The members that the state or the rest of the log names. One may be there with several lists of URLs.
+Result<std::vector<etcdserverpb::Member>> named_members(const store::Store& store, const raft::LogStore& log) {
+  auto named = members_named_after(log, raft::Index(store.applied_index()));
+  if (named.ok()) std::ranges::move(members(store), std::back_inserter(*named));
+  return named;
+}
+
+// A member's port is closed for a moment, when its transport takes over from answer_while_starting().
+Result<ClusterInfo> fetch_members_twice(const std::string& url, const std::shared_ptr<tls::Context>& tls,
+                                        int64_t timeout_ms) {
+  const int64_t began_ms = Clock::system().monotonic_ms();
+  auto answer = fetch_members(url, tls, timeout_ms);
+  if (answer.ok() || Clock::system().monotonic_ms() - began_ms >= timeout_ms) return answer;
+  std::this_thread::sleep_for(std::chrono::milliseconds(200));
+  return fetch_members(url, tls, timeout_ms);
+}
+
 }  // namespace
 
 // ---- before the member takes part ----
 
 Status LocalMember::ask_others(const JudgeAnswer& judge) const {
   const int64_t answer_ms = std::max<int64_t>(3000, answer_time_ms(options_.election_timeout_ms));
-  auto others = members_named_after(*log_, raft::Index(store_->applied_index()));
+  const auto others = named_members(*store_, *log_);
   if (!others.ok()) return others.status();
-  std::ranges::move(members(*store_), std::back_inserter(*others));
   std::set<std::string> asked;
   for (const etcdserverpb::Member& other : *others) {
     if (other.id() == id_) continue;
     for (const std::string& url : other.peerurls()) {
       if (!asked.insert(url).second) continue;
-      const auto answer = fetch_members(url, options_.peer_tls, answer_ms);
+      const auto answer = fetch_members_twice(url, options_.peer_tls, answer_ms);
       if (answer.ok() && answer->cluster_id == cluster_id_) KV_RETURN_IF_ERROR(judge(other.id(), url, *answer));
     }
   }
   return {};
+}
+
+// Listens at the peer port until the result is destroyed, and answers only what ask_others() asks.
+Result<std::unique_ptr<raft::Transport>> LocalMember::answer_while_starting() const {
+  const auto named = named_members(*store_, *log_);
+  if (!named.ok()) return named.status();
+  raft::Transport::Options options;
+  options.cluster_id = cluster_id_;
+  options.id = raft::NodeId(id_);
+  options.listen_urls = options_.listen_peer_urls;
+  options.reuse_port = options_.reuse_port;
+  options.tls = options_.peer_tls;
+  options.check_dialler_names = options_.check_peer_names;
+  for (const etcdserverpb::Member& member : *named)
+    options.expected_urls.insert(options.expected_urls.end(), member.peerurls().begin(), member.peerurls().end());
+  options.answers_only_http = true;
+  const ClusterInfo cluster{.cluster_id = cluster_id_,
+                            .members = members(*store_),
+                            .last_index = log_->last_index(),
+                            .applied_index = raft::Index(store_->applied_index()),
+                            .commit_index = log_->hard_state().commit};
+  options.answer_http = [cluster, version = cluster_version()](std::string_view path) {
+    return answer_peer_http(path, cluster, version);
+  };
+  return raft::Transport::start(
+      options, [](std::vector<raft::Message>&&) {}, [](raft::NodeId) {});
 }
 
 // The others would stop at once, and what only they have would be lost.
@@ -48,7 +93,8 @@ Status LocalMember::refuse_to_remove_the_living() const {
     if (answer.last_index == raft::Index()) return {};
     return {Code::kFailedPrecondition, "--force-new-cluster would remove member " + hex_id(other) + ", which runs at " +
                                            url +
-                                           ", and lose what only it has: start without the flag, or stop that member"};
+                                           ", and lose what only it has: start without the flag, or stop that member. "
+                                           "Only one member may get the flag"};
   });
 }
 

@@ -7,6 +7,7 @@ neither may take the other's log for its own.
 import os
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 import tempfile
@@ -318,6 +319,22 @@ class SecondHistory(unittest.TestCase):
         for member in lost:
             self.assertEqual(member.process.wait(timeout=60), 3)
             self.assertNotIn("ready to serve", member.log().rsplit("data directory read", 1)[1])
+
+    def test_at_most_one_goes_on_if_all_are_forced_at_once(self):
+        members = cluster(KVD, self.directory, 3)
+        self.start(*members)
+        self.wait_for_names(*members)
+        self.stop(*members)
+        # Each waits for this host, so that they all ask before any of them has started.
+        with socket.create_server(("127.0.0.1", members.pop().peer)):
+            for member in members:
+                member.flags = ["--force-new-cluster"]
+            self.start(*members)
+            until(lambda: all(member.serves() or not member.running() for member in members))
+        refused = [member for member in members if not member.running()]
+        self.assertTrue(refused)
+        for member in refused:
+            self.assertIn("would remove member", member.log())
 
     def test_force_is_refused_while_a_member_runs_at_a_url_that_only_the_log_has(self):
         forced, moved, third = members = cluster(KVD, self.directory, 3)

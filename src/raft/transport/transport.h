@@ -115,6 +115,7 @@ class Transport {
     // closed. A member that has no id yet, or a person, can ask for the list of members this way. Must not block. Null:
     // such a stranger is refused.
     std::function<std::string(std::string_view path)> answer_http;
+    bool answers_only_http = false;  // a member's hello is closed without an answer, so that member dials again
     std::vector<NodeId> removed;  // as after remove_peer() of each
     PeerOrigins origins;          // of an earlier run; these hosts pass a flood of strangers, and get no other right
     // Of an earlier run, with this member's own. The messages and payloads of a peer that knows others are dropped.

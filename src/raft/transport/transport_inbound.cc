@@ -100,6 +100,7 @@ void Inbound::on_hello_bytes() {
       kHttpGet.starts_with(std::string_view(buffer_.get(), end_).substr(0, kHttpGet.size()))) {
     return on_http_bytes();
   }
+  if (host_.inbound_options().answers_only_http) return fail("");
   const HelloRead read_back = read_hello({buffer_.get(), end_});
   switch (read_back.state) {
     case HelloRead::State::kIncomplete: return read();
