@@ -21,6 +21,16 @@ Status told(const Row& row, Status status) {
   return repeated && !row.reads_only ? server::errors::timed_out() : std::move(status);
 }
 
+Status for_another_login(const Row& row, const CallContext& call, Status status) {
+  if (row.deed != Deed::kLogin || !call.is_of_go_client()) return status;
+  constexpr std::string_view kAdvice = ": log in again";
+  const bool is_passing = status.code() == Code::kUnavailable || status == server::errors::too_many_requests();
+  const bool was_asked_for = call.has_leader && status == server::errors::no_leader();
+  // At a proxy, the member has added it already.
+  if (!is_passing || was_asked_for || status.text().ends_with(kAdvice)) return status;
+  return {Code::kUnavailable, status.text() + std::string(kAdvice)};
+}
+
 void log_denied(std::string_view method, const CallContext& call, const Status& status) {
   if (status.code() != Code::kPermissionDenied && status.code() != Code::kUnauthenticated &&
       status != store::user_empty_error())

@@ -16,6 +16,10 @@ Status deadline_passed(const Row& row);
 // `status`, as it may leave the server.
 Status told(const Row& row, Status status);
 
+// etcd's Go client logs in before it resumes a stream, and closes its watches if that fails with one of etcd's own
+// texts. So a passing failure of its login gets another text. All other statuses stay as they are.
+Status for_another_login(const Row& row, const CallContext& call, Status status);
+
 // Lets the audit log name the user of a call that the gate has refused. Nothing may change its identity afterwards.
 inline void name_caller(CallContext& call) {
   if (call.identity.nobody() || call.described.load()) return;

@@ -30,13 +30,6 @@ Status password_too_short(size_t bytes) {
 }
 Status password_with_zero() { return {Code::kInvalidArgument, "etcdserver: password has a zero byte"}; }
 
-// etcd's Go client logs in before it resumes a stream. A passing failure must not close its watches.
-Status for_another_attempt(const CallContext& call, const Status& failure) {
-  const bool is_passing = failure.code() == Code::kUnavailable || failure == errors::too_many_requests();
-  if (!is_passing || (call.has_leader && failure == errors::no_leader())) return failure;
-  return call.is_of_go_client() ? Status(Code::kUnavailable, failure.text() + ": log in again") : failure;
-}
-
 }  // namespace
 
 Status LocalMember::check_password(const std::string& password) const {
@@ -74,7 +67,7 @@ void LocalMember::prove(CallPtr call, std::string user, Secret password, Proved 
   CallContext& context = *call;
   auto login = std::make_shared<Login>(Login{std::move(call), std::move(user), std::move(password), std::move(done)});
   engine_->read_for(context, [this, login = std::move(login)](const Status& ready) mutable {
-    ready.ok() ? compare(std::move(login)) : login->done(for_another_attempt(*login->call, ready));
+    ready.ok() ? compare(std::move(login)) : login->done(ready);
   });
 }
 
@@ -111,7 +104,7 @@ void LocalMember::compare(std::shared_ptr<Login> login) {
   passwords_.compare(
       who, std::move(l.password), std::move(hash), std::move(may_begin),
       [this, &limit, mark, login = std::move(login), revision = state->revision()](Result<bool> fits) {
-        if (!fits.ok()) return login->done(for_another_attempt(*login->call, fits.status()));
+        if (!fits.ok()) return login->done(fits.status());
         const std::string& from = login->call->peer;
         if (!*fits) {
           limit.failed(login->user, from, mark, now_ms());
@@ -148,11 +141,11 @@ void LocalMember::issue_token(const CallPtr& call, const store::Identity& identi
   command.mutable_auth_token()->set_user(identity.user);
   command.mutable_auth_token()->set_prefix(SimpleTokens::random_prefix());
   propose<AuthenticateResponse>(
-      call, command, [call, done = std::move(done)](Status status, AuthenticateResponse&& response) mutable {
+      call, command, [done = std::move(done)](Status status, AuthenticateResponse&& response) mutable {
         // The password was changed, or the user deleted, since it was compared.
         if (status == store::old_auth_revision_error() || status == store::permission_denied_error())
           status = store::auth_failed_error();
-        done(for_another_attempt(*call, status), std::move(response));
+        done(std::move(status), std::move(response));
       });
 }
 

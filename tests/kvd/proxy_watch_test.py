@@ -5,6 +5,7 @@ import contextlib
 import itertools
 import os
 import pathlib
+import signal
 import socket
 import threading
 import time
@@ -384,6 +385,20 @@ class Outages(ProxyCase):
         self.assertEqual(of_go.code(), grpc.StatusCode.UNAVAILABLE)
         self.assertRegex(of_go.details(), "^etcdserver: .*: log in again$")
         self.assertNotIn("log in again", other.details())
+
+    def test_so_does_a_login_that_waits_while_its_member_stops(self):
+        first, second = cluster(KVD, self.directory, 2)
+        for member in first, second:
+            self.addCleanup(member.start().end)
+        until(first.serves)
+        second.end()
+        channel = self.enterContext(grpc.insecure_channel(f"127.0.0.1:{first.client}"))
+        answered = channel.unary_unary("/etcdserverpb.Maintenance/Status")
+        answered(b"", timeout=120)
+        login = channel.unary_unary("/etcdserverpb.Auth/Authenticate").future(b"", 120, [("client-api-version", "3.7")])
+        answered(b"", timeout=120)  # so the login has arrived
+        first.end(signal.SIGTERM)
+        self.assertRegex(login.details(), "^etcdserver: [^:]*: log in again$")
 
     def test_so_does_a_watch_that_needs_a_leader_at_a_member_that_starts(self):
         first, second = cluster(KVD, self.directory, 2)

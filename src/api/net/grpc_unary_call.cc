@@ -197,8 +197,9 @@ void GrpcUnaryCall::hand_over() {
 void GrpcUnaryCall::refuse(const Status& status) {
   answered_ = true;
   Timer::cancel();
-  count(*this, status.code());
-  send_trailers_only(*this, status);
+  const Status sent = for_another_login(*method_.row, *this, status);
+  count(*this, sent.code());
+  send_trailers_only(*this, sent);
 }
 
 void GrpcUnaryCall::on_stop() {
@@ -217,7 +218,7 @@ void GrpcUnaryCall::on_timer() {
 
 void GrpcUnaryCall::finish(Status status, const google::protobuf::Message* response) {
   if (cancelled()) return;  // the client is gone
-  status_ = told(*method_.row, std::move(status));
+  status_ = for_another_login(*method_.row, *this, told(*method_.row, std::move(status)));
   if (status_.ok()) {
     Result<FrameBytes> frame =
         response != nullptr ? frame_of(*response) : Result<FrameBytes>(Status(Code::kInternal, "no response"));
