@@ -109,8 +109,9 @@ Status require_forward_secrecy(SSL_CTX* context) {
   if (SSL_CTX_set_cipher_list(context, (list + "!kRSA").c_str()) == 1) return {};
   // None of TLS 1.2 is left, and OpenSSL has kept the old list.
   ERR_clear_error();
-  if (SSL_CTX_set_min_proto_version(context, TLS1_3_VERSION) == 1) return {};
-  return {Code::kInternal, "OpenSSL's cipher suites: " + openssl_error()};
+  const bool may_use_tls13 = SSL_CTX_get_max_proto_version(context) != TLS1_2_VERSION;
+  if (may_use_tls13 && SSL_CTX_set_min_proto_version(context, TLS1_3_VERSION) == 1) return {};
+  return invalid_argument("the system's cipher suites for TLS 1.2 all lack forward secrecy: give --cipher-suites");
 }
 
 Status copy_certificate(SSL_CTX* from, SSL_CTX* to) {
