@@ -44,8 +44,6 @@ namespace {
 using kv::embed::PortReservation;
 using ProxyMode = kvd::V2Proxy::Mode;
 
-constexpr int64_t kDrainMs = 300;     // calls in flight may end
-constexpr int64_t kHandOverMs = 500;  // leadership may move
 constexpr int64_t kAskDiscoveryMs = 250;
 constexpr int64_t kAskV2DiscoveryMs = 1000;  // the service may be a public one
 
@@ -350,7 +348,7 @@ int run(kvd::Config config, char* const* argv) {
   kill(getpid(), stop);  // it stays pending, in case a full disk makes the process begin anew meanwhile
   kvd::tell_service_manager("STOPPING=1");
   kv::log_info("stopping", {{"signal", stop == SIGTERM ? "SIGTERM" : "SIGINT"}});
-  (*serving)->stop(kDrainMs, kHandOverMs);
+  (*serving)->stop();
   kv::log_info("stopped");
   return 0;
 }

@@ -19,8 +19,6 @@ namespace {
 using std::chrono::milliseconds;
 using std::chrono::steady_clock;
 
-constexpr int64_t kDrainMs = 300;     // for calls in flight to end
-constexpr int64_t kHandOverMs = 500;  // for leadership to move
 constexpr milliseconds kLook{5};      // between checks for a leader
 
 // A directory that is removed with this object, unless its name is empty.
@@ -185,7 +183,7 @@ void Server::stop() {
     const std::lock_guard lock(parts_->mutex);
     if (std::exchange(parts_->stopped, true)) return;
   }
-  parts_->serving->stop(kDrainMs, kHandOverMs);
+  parts_->serving->stop();
 }
 
 uint64_t Server::leader() const {

@@ -1,5 +1,6 @@
 #include "embed/serving_member.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "api/json/gateway.h"
@@ -59,13 +60,21 @@ Result<std::unique_ptr<ServingMember>> ServingMember::start(const server::Member
     if (!dns.ok()) return dns.status();
     serving->dns_ = *std::move(dns);
   }
+  serving->member_->on_removal([own = serving.get()] { own->drain(); });
   return serving;
 }
 
-void ServingMember::stop(int64_t drain_ms, int64_t hand_over_ms) {
-  doors_->drain(drain_ms);
+void ServingMember::drain() {
+  constexpr int64_t kDrainMs = 300;
+  std::call_once(drained_, [this] { doors_->drain(kDrainMs); });
+}
+
+void ServingMember::stop() {
+  drain();
   if (metrics_door_) metrics_door_->drain(0);
-  member_->stop(hand_over_ms);
+  // A hand-over takes a few round trips and syncs. A long election timeout says that those are slow.
+  constexpr int64_t kLeastHandOverMs = 500;
+  member_->stop(std::max(kLeastHandOverMs, member_->election_timeout_ms() / 2));
 }
 
 }  // namespace kv::embed

@@ -4,6 +4,7 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <mutex>
 #include <string>
 #include <vector>
 
@@ -40,8 +41,9 @@ class ServingMember {
   ServingMember(const ServingMember&) = delete;
   ServingMember& operator=(const ServingMember&) = delete;
 
-  // Gives calls in flight `drain_ms` to end, then leadership `hand_over_ms` to move. Blocks. Call it only once.
-  void stop(int64_t drain_ms, int64_t hand_over_ms);
+  // Gives calls in flight 300 ms to end. Then gives leadership half an election timeout to move, and at least 500 ms.
+  // Blocks. Call it only once.
+  void stop();
 
   server::Member& member() { return *member_; }
   api::Server& doors() { return *doors_; }
@@ -51,6 +53,10 @@ class ServingMember {
  private:
   explicit ServingMember(std::unique_ptr<server::Member> member);
 
+  // Sends the clients away, and returns when they are gone. Any thread.
+  void drain();
+
+  std::once_flag drained_;
   // Each uses those above it.
   const std::unique_ptr<server::Member> member_;
   server::Locks locks_;

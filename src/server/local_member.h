@@ -173,12 +173,8 @@ class LocalMember final : public Member, public MembershipObserver {
   bool expects_leader() const override { return engine_->expects_leader(); }
   std::string cluster_version() const override { return store_->record(kClusterVersionRecord).value_or("not_decided"); }
 
-  Status require_leader(const CallContext& call) const override {
-    if (!call.has_leader) return {};
-    const bool is_starting = !has_had_leader_;  // read first: the leader may become known meanwhile
-    if (expects_leader() && !is_stalled_) return {};
-    return is_starting && call.is_of_go_client() ? errors::no_leader_yet() : errors::no_leader();
-  }
+  Status require_leader(const CallContext& call) const override;
+  void on_removal(std::function<void()> send_clients_away) override;
   std::string why_no_leader() const override;
   void check_health(bool serializable, std::stop_token stop, std::function<void(Status)> done) override;
 
@@ -633,11 +629,12 @@ class LocalMember final : public Member, public MembershipObserver {
   std::mutex tail_mutex_;  // guards the next two
   Tail tail_;
   bool searches_tail_ = false;
-  std::mutex removal_mutex_;       // guards the three below
+  std::mutex removal_mutex_;       // guards the five below
   std::optional<Status> removal_;  // this member was removed
   bool removal_proven_ = false;
   int64_t removed_ms_ = 0;  // since when it is known
   bool removal_told_ = false;
+  std::function<void()> send_clients_away_;
   Transfers transfers_;
   Leaderless leaderless_;
   QuorumReport quorum_report_;
@@ -672,6 +669,7 @@ class LocalMember final : public Member, public MembershipObserver {
   std::optional<int64_t> first_leader_ms_;  // when the worker first saw one
   // Of the last compaction that was waited for, and of the last one that a defragmentation has followed.
   std::atomic<int64_t> finished_compact_revision_{0}, freed_compact_revision_{0};
+  int64_t flushed_compact_revision_ = 0;  // of the last one that only a flush has followed; the worker's
   std::atomic<bool> is_freeing_space_{false};
   std::atomic<uint64_t> least_state_bytes_{UINT64_MAX};  // since the start or the last defragmentation
   std::atomic<int> watcher_lists_{0};       // calls of list_watchers() that wait for the hub

@@ -560,6 +560,13 @@ void LocalMember::on_soft_state(raft::SoftState soft, raft::Term term) {
   }
 }
 
+Status LocalMember::require_leader(const CallContext& call) const {
+  if (!call.has_leader) return {};
+  const bool is_starting = !has_had_leader_;  // read first: the leader may become known meanwhile
+  if (expects_leader() && !is_stalled_) return {};
+  return is_starting && call.is_of_go_client() ? errors::no_leader_yet() : errors::no_leader();
+}
+
 void LocalMember::fill(ResponseHeader* header) const {
   header->set_cluster_id(cluster_id_);
   header->set_member_id(id_);

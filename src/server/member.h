@@ -43,6 +43,10 @@ class Member {
   // most `grace_ms`, then stops anyway.
   virtual void stop(int64_t grace_ms) = 0;
 
+  // `send_clients_away` is called once when this member learns that it was removed, about a second before `failed`.
+  // It runs on the member's worker, and may block for a moment. A removal that is known already is not told.
+  virtual void on_removal(std::function<void()> send_clients_away) = 0;
+
   // ---- calls: any thread; `done` is called exactly once, from any thread ----
   template <typename Request, typename Response>
   using Call = void(CallPtr, std::unique_ptr<Request>, Done<Response>);
@@ -123,7 +127,8 @@ class Member {
   virtual uint64_t leader() const = 0;         // 0: none known
   virtual uint64_t applied_index() const = 0;  // of the last entry of the log that it has applied
   virtual int64_t revision() const = 0;        // of its own state, which may be behind
-  // It knows a leader, or expects one at any moment, as during a hand-over. Calls that need a leader wait then.
+  // It knows a leader, or expects one at any moment, as during a hand-over or just after a crash of the last one. Calls
+  // that need a leader wait then.
   virtual bool expects_leader() const = 0;
   // True after a crash, until its state has again what its log knows to be committed.
   virtual bool replays_log() const = 0;

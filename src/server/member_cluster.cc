@@ -199,6 +199,11 @@ void LocalMember::members_changed() {
   changes_->members_changed();
 }
 
+void LocalMember::on_removal(std::function<void()> send_clients_away) {
+  const std::lock_guard lock(removal_mutex_);
+  send_clients_away_ = std::move(send_clients_away);
+}
+
 void LocalMember::was_removed(const std::string& how, bool proven) {
   // Members that were removed by force may be a quorum, and would acknowledge writes during their farewell.
   if (!proven) is_disowned_ = true;
@@ -208,6 +213,8 @@ void LocalMember::was_removed(const std::string& how, bool proven) {
     if (removal_) return;
     removal_ = removed_from_cluster(id_, cluster_id_, options_.data_dir, how);
     removed_ms_ = now_ms();
+    // The leader soon ignores this member. Its clients would wait in vain during the farewell, and could lose leases.
+    if (send_clients_away_) (void)heavy_work_.push(send_clients_away_);
   }
   if (!proven) stop_if_removed();
 }

@@ -5,6 +5,7 @@
 #include <set>
 
 #include "base/log.h"
+#include "base/log_limit.h"
 #include "base/metrics.h"
 #include "server/data/etcd_data.h"
 #include "server/local_member.h"
@@ -82,7 +83,7 @@ StatusResponse LocalMember::own_status() const {
   const auto target = store_->record(kDowngradeRecord);
   response.mutable_downgradeinfo()->set_enabled(target.has_value());
   response.mutable_downgradeinfo()->set_targetversion(target.value_or(""));
-  if (leader() == 0) response.add_errors(errors::no_leader().text());
+  if (!expects_leader()) response.add_errors(errors::no_leader().text());
   if (alarms_.following()) response.add_errors(errors::following().text());
   if (is_damaged()) response.add_errors(errors::damaged_state().text());
   if (has_lost_log_) response.add_errors(errors::deleted_log().text());
@@ -178,6 +179,12 @@ SpaceGuard::Ports LocalMember::space_ports() {
 }
 
 void LocalMember::raise_no_space(SpaceGuard::Verdict why, absl::AnyInvocable<void()> then) {
+  if (why == SpaceGuard::Verdict::kQuotaForNow) {
+    static LogLimit limit;
+    if (const auto suppressed = limit.next())
+      log_warning("write refused until a defragmentation has freed space in the quota", {{"suppressed", *suppressed}});
+    return then();
+  }
   // One at a time: the others are answered without waiting for it.
   if (raising_no_space_.exchange(true)) return then();
   if (why == SpaceGuard::Verdict::kDisk) {
@@ -327,23 +334,24 @@ bool LocalMember::sound_voters_are_a_quorum(bool with_this_one) const {
 }
 
 void LocalMember::free_space_after_compaction() {
+  // Rewriting tables takes space first. On a disk that is nearly full, a flush lets RocksDB decide what is worth it.
+  // The defragmentation is still due when the disk has room again.
+  const auto is_disk_short = [this] { return alarms_.raised(id_, kDiskShort) || alarms_.raised_by_disk(id_); };
   const int64_t compacted = store_->stats().compact_revision;
-  if (compacted <= freed_compact_revision_ || is_freeing_space_.exchange(true)) return;
-  store_->wait_compacted(compacted, [this, compacted](const Status& status) {
+  if (compacted <= freed_compact_revision_ || (compacted == flushed_compact_revision_ && is_disk_short())) return;
+  if (is_freeing_space_.exchange(true)) return;
+  store_->wait_compacted(compacted, [this, compacted, is_disk_short](const Status& status) {
     finished_compact_revision_ = compacted;
-    const auto give_up = [this, compacted] {
-      freed_compact_revision_ = compacted;
-      is_freeing_space_ = false;
-    };
-    const auto free_space = [this, give_up] {
-      // Rewriting tables takes space first. On a disk that is nearly full, RocksDB decides what is worth it.
-      if (!alarms_.raised(id_, kDiskShort) && !alarms_.raised_by_disk(id_))
-        return defragmenter_.run([this](const Status&) { is_freeing_space_ = false; });
+    const auto free_space = [this, compacted, is_disk_short] {
+      if (!is_disk_short()) return defragmenter_.run([this](const Status&) { is_freeing_space_ = false; });
       if (const Status flushed = store_->flush(); !flushed.ok())
         log_warning("failed to flush the state after a compaction", {{"error", flushed.text()}});
-      give_up();
+      flushed_compact_revision_ = compacted;
+      is_freeing_space_ = false;
     };
-    if (!status.ok() || !heavy_work_.push(free_space)) give_up();
+    if (status.ok() && heavy_work_.push(free_space)) return;
+    freed_compact_revision_ = compacted;
+    is_freeing_space_ = false;
   });
 }
 

@@ -195,7 +195,7 @@ void LocalMember::add_ttls(CallPtr call, MemoryBudget* budget, NodeResponse&& re
   collect_leases(response.node(), &leases);
   collect_leases(response.prev_node(), &leases);
   for (const int64_t gone : response.revoked_leases()) leases.erase(gone);
-  if (leader() == 0) leases.clear();
+  if (!expects_leader()) leases.clear();
   const bool reads = response.action() == "get";  // on the call's own thread, or one for long reads
   if (leases.empty() && reads) return done(Status(), std::move(response));
   const bool is_short = response.ByteSizeLong() <= kShortAnswerBytes;

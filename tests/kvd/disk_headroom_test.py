@@ -8,6 +8,7 @@ import os
 import random
 import shutil
 import signal
+import time
 import unittest
 import urllib.error
 import urllib.request
@@ -69,6 +70,33 @@ class Quota(DiskCase):
         until(lambda: "defragmentation finished" in self.member.log())
         with self.assertRaisesRegex(Refused, NO_SPACE):
             self.fill_to(1.2)
+
+    def test_a_write_that_is_refused_before_the_defragmentation_raises_no_alarm(self):
+        self.member.end()
+        self.member.flags += ["--quota-backend-bytes=8388608", "--max-request-bytes=16777216"]
+        until(self.member.start().serves)
+        self.write([0], 1000)
+        compact(self.member, physical=True)
+        with self.assertRaisesRegex(Refused, NO_SPACE):
+            self.write([1], 9 << 20)
+        self.assertEqual(self.member.alarms(), [])
+
+    def test_a_compaction_on_a_full_disk_is_defragmented_when_there_is_room(self):
+        self.member.end()
+        disk = self.small_disk(1024)
+        self.member.data_dir = os.path.join(disk, "data")
+        self.member.flags.append(f"--min-free-bytes={400 << 20}")
+        until(self.member.start().serves)
+        keys = self.fill_to(0.6)
+        for _ in range(keys // 1000):
+            self.write(random.sample(range(keys), 100), 1000)
+        self.resize(disk, 400)
+        until(self.member.alarms, what="the alarm of the disk")
+        compact(self.member, physical=True)
+        time.sleep(1)  # the member should look at its space meanwhile; nothing fails if it does not
+        self.resize(disk, 1024)
+        until(lambda: self.used() < 1 and not self.member.alarms(), seconds=60, what="the end of the garbage")
+        self.write([0], 1000)
 
 
 class Headroom(DiskCase):

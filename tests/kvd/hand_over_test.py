@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Clients notice no hand-over of leadership, also if they ask for a leader, as those of Kubernetes do.
+"""What clients notice when a leader changes or a member leaves. They ask for a leader, as those of Kubernetes do.
 
 usage: hand_over_test.py KVD [unittest's arguments]
 """
@@ -7,7 +7,6 @@ import contextlib
 import http.client
 import json
 import os
-import shutil
 import sys
 import tempfile
 import threading
@@ -17,10 +16,11 @@ from kvd_process import b64, cluster, succeeds, until
 
 KVD = os.path.abspath(sys.argv.pop(1))
 KEY = {"key": b64("k")}
+WATCH = ("/v3/watch", {"create_request": {"key": b64("quiet")}})
 CALLS = [
     ("/v3/kv/put", KEY),
     ("/v3/kv/range", KEY),
-    ("/v3/watch", {"create_request": {"key": b64("quiet")}}),
+    WATCH,
     ("/v3/lease/keepalive", {"ID": 7}),
     ("/v3/lease/timetolive", {"ID": 7}),
     ("/v3/lease/leases", {}),
@@ -29,14 +29,25 @@ CALLS = [
 ]
 
 
-def failure(member, path, body):
-    """Makes a call that asks for a leader. Returns None if its first answer is good."""
+@contextlib.contextmanager
+def answer_to(member, path, body):
+    """Makes a call that asks for a leader."""
     with contextlib.closing(http.client.HTTPConnection("127.0.0.1", member.client, timeout=60)) as connection:
         connection.request("GET" if body is None else "POST", path, None if body is None else json.dumps(body),
                            {"Grpc-Metadata-Hasleader": "true"})
         with connection.getresponse() as answer:
-            line = answer.readline()
-            return None if answer.status == 200 and b'"error"' not in line else f"{path}: {answer.status} {line}"
+            yield answer
+
+
+def failure(member, path, body):
+    """Returns None if the first answer to the call is good."""
+    with answer_to(member, path, body) as answer:
+        line = answer.readline()
+        return None if answer.status == 200 and b'"error"' not in line else f"{path}: {answer.status} {line}"
+
+
+def status(member):
+    return succeeds(lambda: member.call("/v3/maintenance/status", {}))
 
 
 class Caller(threading.Thread):
@@ -58,36 +69,56 @@ class Caller(threading.Thread):
 
 
 class HandOver(unittest.TestCase):
-    def test_no_call_fails(self):
-        directory = tempfile.mkdtemp(prefix="kvd-hand-over-")
-        self.addCleanup(shutil.rmtree, directory)
+    def setUp(self):
+        directory = self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-hand-over-"))
         # A busy machine must not cause an election.
-        members = cluster(KVD, directory, 3, flags=["--election-timeout=5000"])
-        for member in members:
+        self.members = cluster(KVD, directory, 3, flags=["--election-timeout=5000"])
+        for member in self.members:
             self.addCleanup(member.end)
             member.start()
-        for member in members:
+        for member in self.members:
             until(member.serves, what=f"{member.name} to serve")
-        members[0].call("/v3/lease/grant", {"ID": 7, "TTL": 3600})
+        self.by_id = {status(member)["header"]["member_id"]: member for member in self.members}
 
-        def status(member):
-            return succeeds(lambda: member.call("/v3/maintenance/status", {}))
+    def leader_id(self):
+        return until(lambda: status(self.members[0]).get("leader"), what="a leader")
 
-        by_id = {status(member)["header"]["member_id"]: member for member in members}
-        ids = list(by_id)
-        callers = [Caller(members, path, body) for path, body in CALLS]
+    def test_no_call_fails(self):
+        self.members[0].call("/v3/lease/grant", {"ID": 7, "TTL": 3600})
+        ids = list(self.by_id)
+        callers = [Caller(self.members, path, body) for path, body in CALLS]
         for caller in callers:
             caller.start()
         for _ in range(30):
             before = [caller.calls for caller in callers]
             until(lambda: all(caller.calls >= calls + 3 for caller, calls in zip(callers, before)), what="calls")
-            leader = until(lambda: status(members[0]).get("leader"), what="a leader")
-            by_id[leader].call("/v3/maintenance/transfer-leadership", {"targetID": ids[ids.index(leader) - 1]}, timeout=60)
+            leader = self.leader_id()
+            self.by_id[leader].call("/v3/maintenance/transfer-leadership", {"targetID": ids[ids.index(leader) - 1]}, timeout=60)
         for caller in callers:
             caller.ended = True
         for caller in callers:
             caller.join()
         self.assertEqual(sorted({failed for caller in callers for failed in caller.failures}), [])
+
+    def test_the_clients_of_a_crashed_leader_are_taken_until_an_election_fails(self):
+        leader = self.by_id[self.leader_id()]
+        left, other = (member for member in self.members if member is not leader)
+        other.end()
+        leader.end()
+        until(lambda: "leader" not in status(left), what="the loss of the leader")
+        self.assertIsNone(failure(left, *WATCH))
+        self.assertRegex(failure(left, "/health", None), "(?i)no leader")  # it does not wait until it times out
+        self.assertIn("no leader", failure(left, *WATCH))
+
+    def test_a_removed_member_sends_its_clients_away(self):
+        leader = self.leader_id()
+        removed = next(id for id in self.by_id if id != leader)
+        member = self.by_id[removed]
+        with answer_to(member, *WATCH) as watch:
+            self.assertIn(b"created", watch.readline())
+            succeeds(lambda: self.by_id[leader].call("/v3/cluster/member/remove", {"ID": removed}, timeout=60))
+            self.assertIn(b"server stopped", watch.readline())
+        self.assertEqual(member.process.wait(timeout=60), 3)
 
 
 if __name__ == "__main__":

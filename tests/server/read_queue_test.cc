@@ -76,6 +76,21 @@ TEST_F(ProbeQueueTest, But_not_without_a_quorum_or_at_a_member_that_catches_up) 
   EXPECT_FALSE(passes(9, 9, 0));
 }
 
+TEST_F(ReadQueueTest, Only_probes_that_are_not_confirmed_end_without_a_leader) {
+  const auto add_two = [this] {
+    auto both = reads(2);
+    both[0].is_probe = true;
+    return queue_.add(std::move(both), 100);
+  };
+  add_two();
+  queue_.answered(add_two(), Index(0));
+  queue_.answered(add_two(), Index(7));
+  const Status no_leader(Code::kUnavailable, "no leader");
+  queue_.end_unconfirmed_probes(no_leader);
+  EXPECT_EQ(ends_, std::vector(2, no_leader));
+  EXPECT_EQ(queue_.size(), 4u);
+}
+
 TEST_F(ReadQueueTest, A_cancelled_read_ends_at_once_and_the_others_wait_on) {
   OwnCall call;
   auto both = reads(2);

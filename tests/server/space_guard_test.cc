@@ -57,7 +57,7 @@ TEST_F(SpaceGuardTest, A_state_that_may_shrink_can_have_twice_the_quota) {
   state_ = {.bytes = 1900, .may_shrink = true};
   EXPECT_EQ(g.look(), Verdict::kRoom);
   state_.bytes = 2000;
-  EXPECT_EQ(g.look(), Verdict::kQuota);
+  EXPECT_EQ(g.look(), Verdict::kQuotaForNow);
   state_ = {.bytes = 1000};
   EXPECT_EQ(g.look(), Verdict::kQuota);
 }

@@ -32,7 +32,7 @@ TEST_F(ThreeWatched, Without_a_leader_only_those_end_that_asked_for_one) {
   EXPECT_EQ(modest.inbox->next()->events_size(), 1);
   members_[1].reset();
   members_[2].reset();
-  ASSERT_TRUE(eventually([&] { return members_[0]->leader() == 0; }));
+  ASSERT_TRUE(eventually([&] { return !members_[0]->expects_leader(); }));
   Watching refused(*members_[0], needs);
   EXPECT_EQ(refused.stream, nullptr);
   EXPECT_EQ(refused.inbox->end(0), Status(Code::kUnavailable, "etcdserver: no leader"));

@@ -61,7 +61,9 @@ void SpaceGuard::measure(int64_t now_ms) {
   admitted_.store(0, std::memory_order_relaxed);
   if (options_.quota_bytes > 0) {
     const uint64_t counted = state.may_shrink ? state.bytes / 2 : state.bytes;
-    quota_left_.store(options_.quota_bytes - static_cast<int64_t>(counted), std::memory_order_relaxed);
+    if (state.may_shrink) may_shrink_ = true;
+    quota_left_ = options_.quota_bytes - static_cast<int64_t>(counted);
+    may_shrink_ = state.may_shrink;
   }
   if (options_.min_free_bytes != 0) measure_disks(state);
   measured_ms_.store(now_ms, std::memory_order_release);
@@ -96,7 +98,9 @@ void SpaceGuard::measure_disks(const StateSize& state) {
 
 SpaceGuard::Verdict SpaceGuard::verdict(int64_t cost) const {
   const int64_t admitted = admitted_.load(std::memory_order_relaxed) + cost;
-  if (admitted >= quota_left_.load(std::memory_order_relaxed)) return Verdict::kQuota;
+  // Another thread may measure meanwhile, so the flag is read on both sides of the size.
+  const bool might_shrink = may_shrink_;
+  if (admitted >= quota_left_) return might_shrink || may_shrink_ ? Verdict::kQuotaForNow : Verdict::kQuota;
   if (admitted * kDiskBytesPerByte >= for_growth_.load(std::memory_order_relaxed)) return Verdict::kDisk;
   return Verdict::kRoom;
 }

@@ -64,7 +64,8 @@ class SpaceGuard {
   };
   // An admitted byte may be written to the log and to the state, and again when the state is rewritten.
   static constexpr int64_t kDiskBytesPerByte = 3;
-  enum class Verdict : uint8_t { kRoom, kQuota, kDisk };
+  // kQuotaForNow: the state passes the quota, but it may shrink. That is no reason for an alarm, which would stay.
+  enum class Verdict : uint8_t { kRoom, kQuota, kQuotaForNow, kDisk };
 
   SpaceGuard(const Options& options, Ports ports) : options_(options), ports_(std::move(ports)) {}
 
@@ -109,6 +110,7 @@ class SpaceGuard {
   std::atomic<int64_t> logged_{0};    // by admit_to_log(), since then
   std::atomic<uint64_t> state_bytes_{0};
   std::atomic<int64_t> quota_left_{INT64_MAX / 4};
+  std::atomic<bool> may_shrink_{false};
   // The bytes of disk that each kind of write may take.
   std::atomic<int64_t> for_growth_{INT64_MAX / 4};
   std::atomic<int64_t> for_log_{INT64_MAX / 4};

@@ -1,5 +1,6 @@
 #include "server/replica/read_queue.h"
 
+#include <algorithm>
 #include <iterator>
 #include <utility>
 
@@ -80,6 +81,17 @@ void ReadQueue::serve_probes(raft::Index applied, raft::Index commit, int64_t no
     it = it->second.reads.empty() ? confirmed_.erase(it) : std::next(it);
   }
   finish(std::move(probes), Status());
+}
+
+void ReadQueue::end_unconfirmed_probes(const Status& status) {
+  Group probes;
+  const auto take = [&](Group& group) {
+    move_if(group.reads, probes.reads, [](const Read& read) { return read.is_probe; });
+  };
+  // expire() drops the groups that are left empty.
+  for (auto& [id, groups] : asked_) std::ranges::for_each(groups, take);
+  std::ranges::for_each(refused_, take);
+  finish(std::move(probes), status);
 }
 
 void ReadQueue::expire(int64_t now_ms) {

@@ -47,6 +47,8 @@ class ReadQueue {
   // probes with ok before their index is applied, if the member has all entries up to it and keeps up. That means: it
   // has served a read since fell_behind(), and its state lags its log by less than `max_lag_ms`. Call it at each tick.
   void serve_probes(raft::Index applied, raft::Index commit, int64_t now_ms, int64_t max_lag_ms);
+  // For a member that has given up on its leader: a health check should tell that at once.
+  void end_unconfirmed_probes(const Status& status);
   // The member may have missed entries. Probes wait like other reads, until one of those has been served.
   void fell_behind() { keeps_up_ = false; }
   // Ends all expired reads with "etcdserver: request timed out", in the form that says at which step. Ends those of

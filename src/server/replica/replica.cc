@@ -59,6 +59,7 @@ void Replica::tick() {
       now_ms_ - std::exchange(ticked_ms_, now_ms_) > options_.tick_ms * options_.core.election_ticks;
   if (failed_ || !core_.leader() || was_paused) reads_.fell_behind();
   reads_.serve_probes(applied_, core_.commit(), now_ms_, options_.request_timeout_ms);
+  if (!view_.expects_leader) reads_.end_unconfirmed_probes(errors::no_leader());
   reads_.expire(now_ms_);
   calls_.expire(now_ms_);
   proposals_.expire(now_ms_);
@@ -317,11 +318,14 @@ void Replica::fail(const Status& status) {
 // ---- who leads ----
 
 void Replica::note_soft_state(const raft::SoftState& soft) {
-  const raft::NodeId before = std::exchange(view_.soft, soft).leader;
+  const auto [role_before, before] = std::exchange(view_.soft, soft);
   const raft::CoreStatus status = core_.status();
   note_voters(status.configuration);
-  const bool is_replaced = before && !soft.leader && status.term > view_.term;
-  expects_leader_until_ms_ = is_replaced ? now_ms_ + options_.tick_ms * options_.core.election_ticks : INT64_MIN;
+  if (before && !soft.leader) {
+    // A follower that has waited out its election timeout stands, and a leader without a quorum steps down.
+    const bool is_sudden = status.term > view_.term || soft.role == role_before;
+    expects_leader_until_ms_ = is_sudden ? now_ms_ + options_.tick_ms * options_.core.election_ticks : INT64_MIN;
+  }
   show();
   driver_.soft_state_changed(soft, status.term);
   // A new leader may know what the old one could not confirm.

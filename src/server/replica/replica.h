@@ -57,8 +57,9 @@ struct ReplicaView {
   raft::Index commit;
   // This member leads and is the only one, and everything that earlier leaders committed is applied here.
   bool leads_alone = false;
-  // A leader is known, or a new term has ended the last one less than an election timeout ago. So it stays true while
-  // leadership is handed over. It is false as soon as this member gives up a silent leader, or a quorum.
+  // A leader is known, or it was lost less than an election timeout ago, to a new term or with its connection. So it
+  // stays true through a hand-over, and through the quick election after a crash. It is false as soon as this member
+  // stands against a silent leader with a pre-vote, or steps down.
   bool expects_leader = false;
 };
 
