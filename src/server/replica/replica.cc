@@ -321,11 +321,8 @@ void Replica::note_soft_state(const raft::SoftState& soft) {
   const auto [role_before, before] = std::exchange(view_.soft, soft);
   const raft::CoreStatus status = core_.status();
   note_voters(status.configuration);
-  if (before && !soft.leader) {
-    // A follower that has waited out its election timeout stands, and a leader without a quorum steps down.
-    const bool is_sudden = status.term > view_.term || soft.role == role_before;
-    expects_leader_until_ms_ = is_sudden ? now_ms_ + options_.tick_ms * options_.core.election_ticks : INT64_MIN;
-  }
+  if (before && !soft.leader)
+    lost_leader_ = {.at_ms = now_ms_, .term = view_.term, .was_sudden = soft.role == role_before};
   show();
   driver_.soft_state_changed(soft, status.term);
   // A new leader may know what the old one could not confirm.
@@ -342,10 +339,18 @@ void Replica::note_voters(const raft::Configuration& now) {
   if (only_member_ && !was_the_only_one) others_know_ = core_.commit();
 }
 
+bool Replica::awaits_election() const {
+  if (!lost_leader_) return false;
+  const int64_t timeouts = (now_ms_ - lost_leader_->at_ms) / (options_.tick_ms * options_.core.election_ticks);
+  if (core_.term() == lost_leader_->term) return lost_leader_->was_sudden && timeouts < 1;
+  // With pre-votes, a new term shows that a quorum is there. A split vote then costs up to two timeouts.
+  return timeouts < (options_.core.pre_vote ? 3 : 1);
+}
+
 void Replica::show() {
   view_.term = core_.term();
   view_.commit = core_.commit();
-  view_.expects_leader = view_.soft.leader || now_ms_ < expects_leader_until_ms_;
+  view_.expects_leader = view_.soft.leader || awaits_election();
   // What earlier leaders committed is applied once an entry of this term is.
   view_.leads_alone = !failed_ && core_.is_leader() && only_member_ && applied_ >= others_know_ &&
                       last_term_ == core_.term() && !new_term_;

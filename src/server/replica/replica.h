@@ -57,9 +57,8 @@ struct ReplicaView {
   raft::Index commit;
   // This member leads and is the only one, and everything that earlier leaders committed is applied here.
   bool leads_alone = false;
-  // A leader is known, or it was lost less than an election timeout ago, to a new term or with its connection. So it
-  // stays true through a hand-over, and through the quick election after a crash. It is false as soon as this member
-  // stands against a silent leader with a pre-vote, or steps down.
+  // A leader is known, or was just lost and will probably have a successor soon. That holds for one election timeout
+  // after the connection to it broke, and for three if a new term has begun. So it covers a hand-over and a crash.
   bool expects_leader = false;
 };
 
@@ -162,6 +161,7 @@ class Replica {
 
   // ---- who leads ----
   void note_soft_state(const raft::SoftState& soft);
+  bool awaits_election() const;
   void note_voters(const raft::Configuration& now);
   void step_down_if_disk_hangs();
   void look_for_lost_entries();
@@ -185,7 +185,12 @@ class Replica {
   int64_t now_ms_ = 0;
   int64_t ticked_ms_ = 0;
   ReplicaView view_;
-  int64_t expects_leader_until_ms_ = INT64_MIN;
+  struct LostLeader {
+    int64_t at_ms = 0;
+    raft::Term term;
+    bool was_sudden = false;  // as when its connection broke: this member did not stand or step down
+  };
+  std::optional<LostLeader> lost_leader_;  // the last one
   bool several_voters_ = false;
   bool only_member_ = false;  // there is no other member
   raft::Index others_know_;   // members that have left may have applied up to here
