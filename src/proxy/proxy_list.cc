@@ -11,6 +11,8 @@ namespace {
 
 constexpr int64_t kMaxProxies = 1000;
 constexpr size_t kMaxAddressBytes = 300;  // a host name and a port
+// A proxy's own entry is shorter. This thread carries all calls, and the time to parse can be quadratic in the size.
+constexpr size_t kMaxValueBytes = 1 << 10;
 constexpr std::chrono::seconds kFreshFor{1};
 constexpr std::chrono::seconds kKeptFor{30};
 constexpr std::chrono::seconds kTimeout{2};
@@ -48,6 +50,7 @@ void ProxyList::answered(const Status& status, const std::string& bytes) {
     log_warning("can't read the list of proxies", {{"prefix", prefix_}, {"error", status.text()}});
   std::vector<std::string> addresses;
   for (const mvccpb::KeyValue& kv : response.kvs()) {
+    if (kv.value().size() > kMaxValueBytes) continue;
     const auto endpoint = client::parse_endpoint(kv.value());
     if (endpoint && endpoint->address.size() <= kMaxAddressBytes) addresses.push_back(endpoint->address);
   }

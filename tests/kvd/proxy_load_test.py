@@ -186,6 +186,7 @@ class ProxyLoad(ProxyCase):
         def listed():
             return [one["clientURLs"][0] for one in json.loads(call("/v3/cluster/member/list", {})[1])["members"]]
 
+        member.put("/proxies/costly", json.dumps({"Addr": "costly:2379", "Metadata": [{}] * 4000}))
         member.put("/proxies/other", '{"Addr":"other:2379"}')
         until(lambda: listed() == [self.at, "other:2379"], seconds=60, what="both proxies")
         for number in range(150):
