@@ -474,8 +474,12 @@ Status Database::write_in_background(rocksdb::WriteBatch* batch, Wait wait) cons
   // and its rate limiter accepts no request above 100 KB: an assertion ends the process, and one value can be larger.
   options.low_pri = true;
   options.no_slowdown = true;
+  // RocksDB tells of slow flushes only when all memtables are full, and then clients wait too.
+  constexpr const char* kWaiting = "rocksdb.num-immutable-mem-table";
+  const bool flush_lags =
+      unflushed_ >= flush_at_bytes_ / 2 && property(head(), kWaiting) + property(history(), kWaiting) > 0;
   const Stopwatch writing;
-  const rocksdb::Status s = db_->Write(options, batch);
+  const rocksdb::Status s = flush_lags ? rocksdb::Status::Incomplete() : db_->Write(options, batch);
   store_metrics().compaction_write_ms.observe(writing.seconds() * 1000);
   if (s.ok()) return flush_when_full(*batch);
   if (!s.IsIncomplete()) return from_rocksdb(s, "state: writing");

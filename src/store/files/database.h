@@ -65,9 +65,9 @@ class Database {
 
   // Without WAL.
   Status write(rocksdb::WriteBatch* batch) const;
-  // For background work. While RocksDB is behind with its own compactions, each such write first waits long enough to
-  // keep these writes below kBackgroundBytesPerSecond, so that clients get the disk. `wait` waits, or returns early
-  // when the caller must stop.
+  // For background work. While RocksDB is behind with its flushes or compactions, each such write first waits long
+  // enough to keep these writes below kBackgroundBytesPerSecond, so that clients get the disk. `wait` waits, or returns
+  // early when the caller must stop.
   using Wait = absl::FunctionRef<void(std::chrono::milliseconds)>;
   Status write_in_background(rocksdb::WriteBatch* batch, Wait wait) const;
   static constexpr size_t kBackgroundBytesPerSecond = 1 << 20;
