@@ -272,6 +272,7 @@ class LocalMember final : public Member, public MembershipObserver {
 
   void introduce_until_known();
 
+  raft::NodeId successor(const raft::CoreStatus& status) const;
   void hand_over_leadership(int64_t grace_ms);
 
   // ---- guards: space, alarms, corruption ----
@@ -318,6 +319,7 @@ class LocalMember final : public Member, public MembershipObserver {
   void look_at_clock();
   // A compaction leaves space that can be freed. While the alarm is raised or near, it is freed at once.
   void free_space_after_compaction();
+  void defragment_for_quota();
   bool nears_quota();
   // Refuses reads while this member is known to be corrupt. Reads that do not ask the leader are also refused while it
   // has no state yet: it is joining, or does not know whether it took part before, and its store is empty.
@@ -671,6 +673,7 @@ class LocalMember final : public Member, public MembershipObserver {
   std::atomic<int64_t> finished_compact_revision_{0}, freed_compact_revision_{0};
   int64_t flushed_compact_revision_ = 0;  // of the last one that only a flush has followed; the worker's
   std::atomic<bool> is_freeing_space_{false};
+  std::atomic<int64_t> next_defragment_ms_{0};           // a pause follows one that has freed little
   std::atomic<uint64_t> least_state_bytes_{UINT64_MAX};  // since the start or the last defragmentation
   std::atomic<int> watcher_lists_{0};       // calls of list_watchers() that wait for the hub
   WatchStream::Parts watch_parts_;

@@ -339,11 +339,11 @@ void LocalMember::free_space_after_compaction() {
   const auto is_disk_short = [this] { return alarms_.raised(id_, kDiskShort) || alarms_.raised_by_disk(id_); };
   const int64_t compacted = store_->stats().compact_revision;
   if (compacted <= freed_compact_revision_ || (compacted == flushed_compact_revision_ && is_disk_short())) return;
-  if (is_freeing_space_.exchange(true)) return;
+  if (now_ms() < next_defragment_ms_ || is_freeing_space_.exchange(true)) return;
   store_->wait_compacted(compacted, [this, compacted, is_disk_short](const Status& status) {
     finished_compact_revision_ = compacted;
     const auto free_space = [this, compacted, is_disk_short] {
-      if (!is_disk_short()) return defragmenter_.run([this](const Status&) { is_freeing_space_ = false; });
+      if (!is_disk_short()) return defragment_for_quota();
       if (const Status flushed = store_->flush(); !flushed.ok())
         log_warning("failed to flush the state after a compaction", {{"error", flushed.text()}});
       flushed_compact_revision_ = compacted;
@@ -351,6 +351,16 @@ void LocalMember::free_space_after_compaction() {
     };
     if (status.ok() && heavy_work_.push(free_space)) return;
     freed_compact_revision_ = compacted;
+    is_freeing_space_ = false;
+  });
+}
+
+// Live data may fill the quota. Frequent compactions must not make a member rewrite it without a pause.
+void LocalMember::defragment_for_quota() {
+  defragmenter_.run([this, began_ms = now_ms(), before = store_->stats().bytes_on_disk](const Status&) {
+    constexpr int64_t kLeastPauseMs = 500, kLongestPauseMs = 60'000;
+    if (store_->stats().bytes_on_disk > before / 16 * 15)
+      next_defragment_ms_ = now_ms() + std::clamp(4 * (now_ms() - began_ms), kLeastPauseMs, kLongestPauseMs);
     is_freeing_space_ = false;
   });
 }

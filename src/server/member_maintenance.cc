@@ -124,12 +124,18 @@ Status LocalMember::start_scheduled_backups() {
        .clock = &Clock::system()});
 }
 
+// Raft takes a member that has just stopped for active, until an election timeout or two have passed.
+raft::NodeId LocalMember::successor(const raft::CoreStatus& status) const {
+  const std::set<uint64_t> connected = connected_peers();
+  return status.successor(
+      [&](raft::NodeId id) { return !connected.contains(id.value()) || alarms_.raised(id.value(), kDiskShort); });
+}
+
 void LocalMember::yield_leadership() {
   if (leader() != id_) return;
   engine_->run([this](raft::Core& core) {
     const raft::CoreStatus status = core.status();
-    const raft::NodeId to =
-        status.successor([this](raft::NodeId id) { return alarms_.raised(id.value(), kDiskShort); });
+    const raft::NodeId to = successor(status);
     if (!to || status.transferee) return;
     log_info("transferring leadership", {{"to", hex_id(to.value())}, {"reason", "the disk is nearly full"}});
     core.transfer_leadership(to);
@@ -151,8 +157,7 @@ void LocalMember::hand_over_leadership(int64_t grace_ms) {
     wait->changed.notify_all();
   };
   engine_->run([this, finish, grace_ms](raft::Core& core) {
-    const raft::NodeId to =
-        core.status().successor([this](raft::NodeId id) { return alarms_.raised(id.value(), kDiskShort); });
+    const raft::NodeId to = successor(core.status());
     if (!to) return finish();
     log_info("transferring leadership", {{"to", hex_id(to.value())}});
     transfers_.wait_for_change(id_, now_ms() + grace_ms, [finish](Status) { finish(); });

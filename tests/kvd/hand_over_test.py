@@ -7,6 +7,7 @@ import contextlib
 import http.client
 import json
 import os
+import signal
 import sys
 import tempfile
 import threading
@@ -109,6 +110,16 @@ class HandOver(unittest.TestCase):
         self.assertIsNone(failure(left, *WATCH))
         self.assertRegex(failure(left, "/health", None), "(?i)no leader")  # it does not wait until it times out
         self.assertIn("no leader", failure(left, *WATCH))
+
+    def test_a_leader_hands_over_to_no_member_that_has_just_stopped(self):
+        leader = self.by_id[self.leader_id()]
+        # The first of equal followers is preferred.
+        gone, left = sorted((id for id in self.by_id if self.by_id[id] is not leader), key=int)
+        until(lambda: len({status(member)["raftAppliedIndex"] for member in self.members}) == 1, what="equal logs")
+        self.by_id[gone].end(signal.SIGTERM)
+        until(lambda: "lost the connection to a peer" in leader.log())
+        leader.end(signal.SIGTERM)
+        self.assertIn(f"transferring leadership to={int(left):x}", leader.log())
 
     def test_a_removed_member_sends_its_clients_away(self):
         leader = self.leader_id()
