@@ -248,8 +248,8 @@ class LocalMember final : public Member, public MembershipObserver {
   // Asks each other member that the state or the log names for its list, and returns the first error of `judge`.
   using JudgeAnswer = std::function<Status(uint64_t member, const std::string& url, const ClusterInfo& answer)>;
   Status ask_others(const JudgeAnswer& judge) const;
-  Result<std::unique_ptr<raft::Transport>> answer_while_starting() const;
-  Status refuse_to_remove_the_living() const;
+  Result<std::unique_ptr<raft::Transport>> answer_while_starting(uint64_t forced_start) const;
+  Status refuse_to_remove_the_living(uint64_t forced_start) const;
   Status refuse_older_copy(const raft::Configuration& configuration) const;
   raft::NodeId peer_with_history() const;
   void doubt_founding(const kvdpb::Bootstrap& bootstrap);
@@ -319,7 +319,7 @@ class LocalMember final : public Member, public MembershipObserver {
   void look_at_clock();
   // A compaction leaves space that can be freed. While the alarm is raised or near, it is freed at once.
   void free_space_after_compaction();
-  void defragment_for_quota();
+  void defragment_for_quota(int64_t compacted);
   bool nears_quota();
   // Refuses reads while this member is known to be corrupt. Reads that do not ask the leader are also refused while it
   // has no state yet: it is joining, or does not know whether it took part before, and its store is empty.
@@ -380,7 +380,7 @@ class LocalMember final : public Member, public MembershipObserver {
                              Done<LeaseTimeToLiveResponse> done);
   // The response must not be used if `room` is full afterwards.
   Status add_lease_keys(const CallContext& call, store::AnswerRoom* room, LeaseTimeToLiveResponse* response);
-  void ask_leader(CallPtr call, kvdpb::PeerRequest question, LeaseThread::Done done);
+  void ask_leader(CallPtr call, kvdpb::PeerRequest question, int64_t timeout_ms, LeaseThread::Done done);
 
   // A command that will be denied must not reach the log, where it costs every member time, nor raise an alarm. This
   // member's rights may be stale, so a denial holds only after a read barrier. Applying checks the rights in any case.
@@ -673,6 +673,7 @@ class LocalMember final : public Member, public MembershipObserver {
   std::atomic<int64_t> finished_compact_revision_{0}, freed_compact_revision_{0};
   int64_t flushed_compact_revision_ = 0;  // of the last one that only a flush has followed; the worker's
   std::atomic<bool> is_freeing_space_{false};
+  std::atomic<bool> has_outgrown_quota_{false};  // a defragmentation has shown it, although compactions keep coming
   std::atomic<int64_t> next_defragment_ms_{0};           // a pause follows one that has freed little
   std::atomic<uint64_t> least_state_bytes_{UINT64_MAX};  // since the start or the last defragmentation
   std::atomic<int> watcher_lists_{0};       // calls of list_watchers() that wait for the hub

@@ -145,9 +145,10 @@ PeerTable::Ports LocalMember::peer_table_ports() {
 
 Result<std::unique_ptr<raft::Transport>> LocalMember::become_the_only_member(const raft::Configuration& configuration) {
   // Each answers before it asks. So of two members that are forced at the same time, at least one finds the other.
-  auto answering = answer_while_starting();
+  const uint64_t forced_start = random_number() | 1;
+  auto answering = answer_while_starting(forced_start);
   if (!answering.ok()) return answering.status();
-  KV_RETURN_IF_ERROR(refuse_to_remove_the_living());
+  KV_RETURN_IF_ERROR(refuse_to_remove_the_living(forced_start));
   etcdserverpb::Member self;
   self.set_id(id_);
   for (const std::string& url : options_.initial_advertise_peer_urls) self.add_peerurls(url);

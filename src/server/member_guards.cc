@@ -3,6 +3,7 @@
 #include <charconv>
 #include <numeric>
 #include <set>
+#include <utility>
 
 #include "base/log.h"
 #include "base/log_limit.h"
@@ -10,6 +11,7 @@
 #include "server/data/etcd_data.h"
 #include "server/local_member.h"
 #include "server/members/downgrade.h"
+#include "store/files/store_metrics.h"
 
 namespace kv::server {
 namespace {
@@ -29,6 +31,11 @@ const std::string* find_metadata(const CallContext& call, std::string_view name)
 // As gogo/protobuf prints an AlarmMember, which is what clients of etcd find among a status's errors.
 std::string alarm_text(const AlarmMember& alarm) {
   return "memberID:" + std::to_string(alarm.memberid()) + " alarm:" + AlarmType_Name(alarm.alarm()) + " ";
+}
+
+// There a member refuses writes even while its state may shrink (guards/space_guard.h).
+bool nears_twice(int64_t quota_bytes, uint64_t bytes) {
+  return quota_bytes > 0 && bytes / 15 * 8 > static_cast<uint64_t>(quota_bytes);
 }
 
 // JSON leaves out a 0, which an empty state has.
@@ -179,7 +186,7 @@ SpaceGuard::Ports LocalMember::space_ports() {
 }
 
 void LocalMember::raise_no_space(SpaceGuard::Verdict why, absl::AnyInvocable<void()> then) {
-  if (why == SpaceGuard::Verdict::kQuotaForNow) {
+  if (why == SpaceGuard::Verdict::kQuotaForNow && !has_outgrown_quota_) {
     static LogLimit limit;
     if (const auto suppressed = limit.next())
       log_warning("write refused until a defragmentation has freed space in the quota", {{"suppressed", *suppressed}});
@@ -251,6 +258,7 @@ bool LocalMember::nears_quota() {
   if (options_.quota_bytes <= 0) return false;
   const uint64_t quota = static_cast<uint64_t>(options_.quota_bytes), bytes = store_->stats().bytes_on_disk;
   if (bytes < least_state_bytes_) least_state_bytes_ = bytes;
+  if (!nears_twice(options_.quota_bytes, bytes)) has_outgrown_quota_ = false;
   return bytes > std::max(quota / 3 * 2, std::midpoint(least_state_bytes_.load(), quota));
 }
 
@@ -337,13 +345,17 @@ void LocalMember::free_space_after_compaction() {
   // Rewriting tables takes space first. On a disk that is nearly full, a flush lets RocksDB decide what is worth it.
   // The defragmentation is still due when the disk has room again.
   const auto is_disk_short = [this] { return alarms_.raised(id_, kDiskShort) || alarms_.raised_by_disk(id_); };
-  const int64_t compacted = store_->stats().compact_revision;
+  const store::StoreStats stats = store_->stats();
+  const int64_t compacted = stats.compact_revision;
   if (compacted <= freed_compact_revision_ || (compacted == flushed_compact_revision_ && is_disk_short())) return;
-  if (now_ms() < next_defragment_ms_ || is_freeing_space_.exchange(true)) return;
+  // New garbage may have hidden what the last one has freed, so growth ends its pause.
+  const bool pauses = now_ms() < next_defragment_ms_ && stats.bytes_on_disk / 9 * 8 < least_state_bytes_ &&
+                      !nears_twice(options_.quota_bytes, stats.bytes_on_disk);
+  if (pauses || is_freeing_space_.exchange(true)) return;
   store_->wait_compacted(compacted, [this, compacted, is_disk_short](const Status& status) {
     finished_compact_revision_ = compacted;
     const auto free_space = [this, compacted, is_disk_short] {
-      if (!is_disk_short()) return defragment_for_quota();
+      if (!is_disk_short()) return defragment_for_quota(compacted);
       if (const Status flushed = store_->flush(); !flushed.ok())
         log_warning("failed to flush the state after a compaction", {{"error", flushed.text()}});
       flushed_compact_revision_ = compacted;
@@ -356,11 +368,18 @@ void LocalMember::free_space_after_compaction() {
 }
 
 // Live data may fill the quota. Frequent compactions must not make a member rewrite it without a pause.
-void LocalMember::defragment_for_quota() {
-  defragmenter_.run([this, began_ms = now_ms(), before = store_->stats().bytes_on_disk](const Status&) {
+void LocalMember::defragment_for_quota(int64_t compacted) {
+  const Counter& put_bytes = store::store_metrics().put_bytes;
+  defragmenter_.run([this, compacted, &put_bytes, put_before = put_bytes.value(), began_ms = now_ms(),
+                     before = store_->stats().bytes_on_disk](const Status& status) {
     constexpr int64_t kLeastPauseMs = 500, kLongestPauseMs = 60'000;
-    if (store_->stats().bytes_on_disk > before / 16 * 15)
+    const uint64_t after = store_->stats().bytes_on_disk;
+    if (after > before / 16 * 15)
       next_defragment_ms_ = now_ms() + std::clamp(4 * (now_ms() - began_ms), kLeastPauseMs, kLongestPauseMs);
+    // If little was written meanwhile, later compactions explain only half of such a size.
+    const bool was_quiet = std::cmp_less(put_bytes.value() - put_before, options_.quota_bytes / 16);
+    has_outgrown_quota_ =
+        status.ok() && freed_compact_revision_ >= compacted && was_quiet && nears_twice(options_.quota_bytes, after);
     is_freeing_space_ = false;
   });
 }

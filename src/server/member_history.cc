@@ -61,7 +61,7 @@ Status LocalMember::ask_others(const JudgeAnswer& judge) const {
 }
 
 // Listens at the peer port until the result is destroyed, and answers only what ask_others() asks.
-Result<std::unique_ptr<raft::Transport>> LocalMember::answer_while_starting() const {
+Result<std::unique_ptr<raft::Transport>> LocalMember::answer_while_starting(uint64_t forced_start) const {
   const auto named = named_members(*store_, *log_);
   if (!named.ok()) return named.status();
   raft::Transport::Options options;
@@ -78,7 +78,8 @@ Result<std::unique_ptr<raft::Transport>> LocalMember::answer_while_starting() co
                             .members = members(*store_),
                             .last_index = log_->last_index(),
                             .applied_index = raft::Index(store_->applied_index()),
-                            .commit_index = log_->hard_state().commit};
+                            .commit_index = log_->hard_state().commit,
+                            .forced_start = forced_start};
   options.answer_http = [cluster, version = cluster_version()](std::string_view path) {
     return answer_peer_http(path, cluster, version);
   };
@@ -87,8 +88,9 @@ Result<std::unique_ptr<raft::Transport>> LocalMember::answer_while_starting() co
 }
 
 // The others would stop at once, and what only they have would be lost.
-Status LocalMember::refuse_to_remove_the_living() const {
-  return ask_others([](uint64_t other, const std::string& url, const ClusterInfo& answer) -> Status {
+Status LocalMember::refuse_to_remove_the_living(uint64_t forced_start) const {
+  return ask_others([forced_start](uint64_t other, const std::string& url, const ClusterInfo& answer) -> Status {
+    if (answer.forced_start == forced_start) return {};  // this member has taken over that one's address
     // etcd's members don't say how far they are. A trial with a copy of their data may go on beside them.
     if (answer.last_index == raft::Index()) return {};
     return {Code::kFailedPrecondition, "--force-new-cluster would remove member " + hex_id(other) + ", which runs at " +

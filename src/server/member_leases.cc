@@ -148,7 +148,7 @@ void LocalMember::keep_alive(CallPtr call, int64_t id, std::optional<kvdpb::Righ
   question.mutable_lease_keep_alive()->set_id(id);
   const std::optional<uint64_t> checked_at = check ? std::optional(check->checked_at()) : std::nullopt;
   if (check) *question.mutable_rights_check() = *std::move(check);
-  ask_leader(call, std::move(question),
+  ask_leader(call, std::move(question), request_timeout_ms(),
              [this, call, id, checked_at, header, done = std::move(done)](Status status,
                                                                           kvdpb::PeerResponse&& answer) mutable {
                if (is_disowned_) return done(errors::stopped(), {});
@@ -192,7 +192,7 @@ void LocalMember::lease_time_to_live(CallPtr call, std::unique_ptr<LeaseTimeToLi
 void LocalMember::time_to_live(CallPtr call, int64_t id, Done<LeaseTimeToLiveResponse> done) {
   kvdpb::PeerRequest question;
   question.mutable_lease_time_to_live()->set_id(id);
-  ask_leader(std::move(call), std::move(question),
+  ask_leader(std::move(call), std::move(question), request_timeout_ms(),
              [this, done = std::move(done)](Status status, kvdpb::PeerResponse&& answer) mutable {
                fill(answer.mutable_lease_time_to_live()->mutable_header());
                done(std::move(status), std::move(*answer.mutable_lease_time_to_live()));
@@ -347,10 +347,10 @@ int64_t LocalMember::min_lease_ttl_s() const {
   return (3 * ticks / 2 * options_.heartbeat_interval_ms + 999) / 1000;
 }
 
-void LocalMember::ask_leader(CallPtr call, kvdpb::PeerRequest question, LeaseThread::Done done) {
+void LocalMember::ask_leader(CallPtr call, kvdpb::PeerRequest question, int64_t timeout_ms, LeaseThread::Done done) {
   // A follower whose disk hangs can still ask.
   if (call->has_leader && (!expects_leader() || is_cut_off_)) return done(errors::no_leader(), {});
-  leases_.ask(std::move(question), std::move(call), now_ms() + request_timeout_ms(), std::move(done));
+  leases_.ask(std::move(question), std::move(call), now_ms() + timeout_ms, std::move(done));
 }
 
 }  // namespace kv::server

@@ -232,7 +232,9 @@ void LocalMember::ask_for_ttls(const CallPtr& call, std::vector<int64_t> leases,
   kvdpb::PeerRequest question;
   question.mutable_lease_time_to_live()->set_id(leases.front());
   question.mutable_more_leases()->Add(leases.begin() + 1, leases.end());
-  ask_leader(call, std::move(question),
+  // A read needs no quorum, so it waits only for a quick election.
+  const int64_t timeout_ms = leader() != 0 ? request_timeout_ms() : options_.election_timeout_ms / 2;
+  ask_leader(call, std::move(question), timeout_ms,
              [this, call, leases = std::move(leases), done = std::move(done)](const Status& status,
                                                                               kvdpb::PeerResponse&& answer) {
                if (!status.ok()) return done({});

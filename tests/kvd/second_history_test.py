@@ -336,6 +336,16 @@ class SecondHistory(unittest.TestCase):
         for member in refused:
             self.assertIn("would remove member", member.log())
 
+    def test_a_member_can_be_forced_at_the_address_of_a_lost_one(self):
+        survivor, lost, _ = members = cluster(KVD, self.directory, 3)
+        self.start(*members)
+        self.wait_for_names(*members)
+        self.stop(*members)
+        survivor.peer, survivor.flags = lost.peer, ["--force-new-cluster"]
+        self.start(survivor)
+        until(lambda: survivor.serves() or not survivor.running())
+        self.assertTrue(survivor.running(), survivor.log())
+
     def test_force_is_refused_while_a_member_runs_at_a_url_that_only_the_log_has(self):
         forced, moved, third = members = cluster(KVD, self.directory, 3)
         self.start(*members)

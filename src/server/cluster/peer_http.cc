@@ -25,6 +25,7 @@ constexpr std::string_view kLastIndexHeader = "X-Kvd-Last-Index";
 constexpr std::string_view kAppliedIndexHeader = "X-Kvd-Applied-Index";
 constexpr std::string_view kCommitIndexHeader = "X-Kvd-Commit-Index";
 constexpr std::string_view kListedIndexHeader = "X-Kvd-Listed-Index";
+constexpr std::string_view kForcedStartHeader = "X-Kvd-Forced-Start";
 // Limit for a response. A member list takes some kilobytes.
 constexpr size_t kMaxResponseBytes = 1 << 20;
 
@@ -37,6 +38,8 @@ std::string response(std::string_view status, std::string_view type, const Clust
   out.append("\r\n").append(kAppliedIndexHeader).append(": ").append(to_string(cluster.applied_index));
   out.append("\r\n").append(kCommitIndexHeader).append(": ").append(to_string(cluster.commit_index));
   out.append("\r\n").append(kListedIndexHeader).append(": ").append(to_string(cluster.listed_index));
+  if (cluster.forced_start != 0)
+    out.append("\r\n").append(kForcedStartHeader).append(": ").append(std::to_string(cluster.forced_start));
   out += "\r\nContent-Length: " + std::to_string(body.size()) + "\r\nConnection: close\r\n\r\n" + body;
   return out;
 }
@@ -125,6 +128,7 @@ Result<ClusterInfo> read(const http::response<http::string_body>& response) {
   info.applied_index = *applied;
   info.commit_index = *commit;
   info.listed_index = *listed;
+  info.forced_start = read_index(response, kForcedStartHeader).value_or(raft::Index(0)).value();
   if (info.members.empty()) return nonsense("the list is empty");
   return info;
 }

@@ -28,6 +28,7 @@ struct ClusterInfo {
   raft::Index applied_index;   // `members` is the list as of this entry
   raft::Index commit_index;    // as its log has it
   raft::Index listed_index{};  // the entries after `applied_index`, up to this one, would not change `members`
+  uint64_t forced_start = 0;   // a random number, while the member decides whether it may be forced
 };
 
 // Every member announces its client URLs through the log as soon as it knows a leader. A first member has its name
