@@ -289,6 +289,7 @@ TEST_P(EngineTest, A_stranger_cannot_make_the_leader_forgotten_and_lead_in_its_p
 TEST_P(EngineTest, A_leader_is_expected_while_the_last_one_hands_over) {
   EXPECT_FALSE(engine_->expects_leader());
   commit(2, 1, 1, 0);
+  ASSERT_TRUE(eventually([&] { return engine_->applied_index() == 1; }));
   hear(3, 2, raft::VoteRequest{.transfer = true, .last_index = Index(1), .last_term = Term(1)});
   ASSERT_TRUE(eventually([&] { return term_ == 2; }));
   EXPECT_FALSE(engine_->soft_state().leader);
