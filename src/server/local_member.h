@@ -223,8 +223,8 @@ class LocalMember final : public Member, public MembershipObserver {
 
   // Updates the transport to the state's member list.
   void connect_peers();
-  // --force-new-cluster, before any peer is heard.
-  // Returns what answer_while_starting() gave.
+  raft::Transport::Options peer_port_options() const;
+  // --force-new-cluster, before any peer is heard. The result answers on the peer port, until it is destroyed.
   Result<std::unique_ptr<raft::Transport>> become_the_only_member(const raft::Configuration& configuration);
   // At every start, since that flag may have been given before a crash.
   Status find_forced_out(const raft::Configuration& configuration);

@@ -236,16 +236,7 @@ Status LocalMember::open() {
   // The applier can't pause for memory. A batch has each value in its history, its rows, a memtable and its answers.
   constexpr size_t kCopiesInBatch = 4;
   applier_->limit_writes(std::min(options_.max_bytes_under_way / kCopiesInBatch, MemberOptions().max_bytes_under_way));
-  raft::Transport::Options transport_options;
-  transport_options.cluster_id = cluster_id_;
-  transport_options.id = raft::NodeId(id_);
-  transport_options.listen_urls = options_.listen_peer_urls;
-  transport_options.reuse_port = options_.reuse_port;
-  transport_options.advertise_urls = options_.initial_advertise_peer_urls;
-  transport_options.tls = options_.peer_tls;
-  // A handshake lost in a short outage must not keep this member without a leader for several elections.
-  transport_options.hello_timeout_ms = std::clamp<int64_t>(options_.election_timeout_ms, 1000, 5000);
-  transport_options.check_dialler_names = options_.check_peer_names;
+  raft::Transport::Options transport_options = peer_port_options();
   if (bootstrap->members().empty()) {  // this member has joined
     for (const auto& [name, urls] : options_.initial_cluster)
       transport_options.expected_urls.insert(transport_options.expected_urls.end(), urls.begin(), urls.end());

@@ -135,6 +135,20 @@ void LocalMember::member_promote(CallPtr call, std::unique_ptr<MemberPromoteRequ
 
 // ---- what a change means here -----------------------------------------------------------------------------------
 
+raft::Transport::Options LocalMember::peer_port_options() const {
+  raft::Transport::Options options;
+  options.cluster_id = cluster_id_;
+  options.id = raft::NodeId(id_);
+  options.listen_urls = options_.listen_peer_urls;
+  options.reuse_port = options_.reuse_port;
+  options.advertise_urls = options_.initial_advertise_peer_urls;
+  options.tls = options_.peer_tls;
+  // A handshake lost in a short outage must not keep this member without a leader for several elections.
+  options.hello_timeout_ms = std::clamp<int64_t>(options_.election_timeout_ms, 1000, 5000);
+  options.check_dialler_names = options_.check_peer_names;
+  return options;
+}
+
 PeerTable::Ports LocalMember::peer_table_ports() {
   PeerTable::Ports ports;
   ports.add = [this](const raft::PeerAddress& peer) { transport_->add_peer(peer); };

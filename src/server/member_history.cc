@@ -64,13 +64,7 @@ Status LocalMember::ask_others(const JudgeAnswer& judge) const {
 Result<std::unique_ptr<raft::Transport>> LocalMember::answer_while_starting(uint64_t forced_start) const {
   const auto named = named_members(*store_, *log_);
   if (!named.ok()) return named.status();
-  raft::Transport::Options options;
-  options.cluster_id = cluster_id_;
-  options.id = raft::NodeId(id_);
-  options.listen_urls = options_.listen_peer_urls;
-  options.reuse_port = options_.reuse_port;
-  options.tls = options_.peer_tls;
-  options.check_dialler_names = options_.check_peer_names;
+  raft::Transport::Options options = peer_port_options();
   for (const etcdserverpb::Member& member : *named)
     options.expected_urls.insert(options.expected_urls.end(), member.peerurls().begin(), member.peerurls().end());
   options.answers_only_http = true;
