@@ -22,7 +22,7 @@ import http2
 import kvd_process
 from cli_test import Daemon, free_port
 from json_stream import JsonStream
-from kvd_process import until
+from kvd_process import cpu_seconds, until
 
 PASSWORD = "correct horse battery staple"
 
@@ -165,6 +165,22 @@ class Users(unittest.TestCase):
         member = self.member(os.fsdecode(b"--initial-cluster-token=caf\xe9"))
         with urllib.request.urlopen(f"http://127.0.0.1:{member.port}/debug/vars", timeout=60) as page:
             self.assertEqual([cli_test.KVD], json.load(page)["cmdline"])
+
+    def test_a_wave_of_logins_is_compared_once(self):
+        member = self.member("--bcrypt-cost=12")
+        member.enable()
+        member.log_in()
+        proc = f"/proc/{member.daemon.process.pid}"
+        before = cpu_seconds(proc)
+        self.assertEqual(400, member.post("/v3/auth/authenticate", {"name": "root", "password": "wrong"})[0])
+        compared = cpu_seconds(proc)
+        tokens = {member.log_in() for _ in range(20)}
+        self.assertEqual(20, len(tokens))
+        self.assertLess(cpu_seconds(proc) - compared, 5 * (compared - before))
+
+        member.must("/v3/auth/user/changepw", {"name": "root", "password": "another"}, tokens.pop())
+        self.assertEqual(400, member.post("/v3/auth/authenticate", {"name": "root", "password": PASSWORD})[0])
+        member.log_in("another")
 
     def test_a_simple_token_does_not_come_back_when_the_log_is_replayed(self):
         member = self.member()

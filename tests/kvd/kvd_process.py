@@ -27,6 +27,12 @@ def until(condition, seconds=120, what="a condition"):
         time.sleep(0.02)
 
 
+def cpu_seconds(proc):
+    """Of a process or a thread, by its directory in /proc."""
+    with open(f"{proc}/stat") as stat:
+        return sum(map(int, stat.read().split()[13:15])) / os.sysconf("SC_CLK_TCK")
+
+
 class Refused(Exception):
     """The server's error message."""
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from http2 import GRPC, Connection, head, message
 from json_stream import JsonStream
-from kvd_process import Member, free_port, until
+from kvd_process import Member, cpu_seconds, free_port, until
 
 KVD = os.path.abspath(sys.argv.pop(1))
 BUDGET_MIB = 128
@@ -62,7 +62,7 @@ class OneMember(unittest.TestCase):
         """Of the process, or of its threads with that name."""
         parts = [t for t in self.proc.glob("task/*") if (t / "comm").read_text() == f"{thread}\n"] if thread else [self.proc]
         self.assertTrue(parts)
-        return sum(int(n) for p in parts for n in (p / "stat").read_text().split()[13:15]) / os.sysconf("SC_CLK_TCK")
+        return sum(map(cpu_seconds, parts))
 
     def refused_watch_streams(self):
         return self.metric('"ResourceExhausted",grpc_method="Watch"')

@@ -14,6 +14,7 @@
 #include "server/auth/known_logins.h"
 #include "server/auth/login_limit.h"
 #include "server/auth/passwords.h"
+#include "server/auth/right_passwords.h"
 #include "server/auth/simple_tokens.h"
 #include "server/call/errors.h"
 #include "store/auth/auth_errors.h"
@@ -553,6 +554,48 @@ TEST(Passwords, Known_users_pass_strangers_from_any_number_of_networks) {
   const auto given = answers.wait_for(4);
   EXPECT_EQ(given[0], "refused etcdserver: too many requests");
   EXPECT_TRUE(given[1] == "known fits" || given[2] == "known fits") << given[1] << ", " << given[2];
+}
+
+TEST(Passwords, A_remembered_password_does_not_pass_the_guesses_before_it) {
+  const std::string hash = bcrypt_hash("secret", 4).value();
+  Answers answers;
+  Passwords passwords(4);
+  ASSERT_TRUE(compare(passwords, "secret", hash).value());
+  {
+    const Busy busy(passwords);
+    for (std::string guess : {"first", "secret", "third"}) {
+      Passwords::Compared done = answers.as(guess);
+      passwords.compare(
+          {.network = "10.0.0.1", .user = "alice"}, Secret(&guess), hash, [] { return Status(); }, std::move(done));
+    }
+  }
+  EXPECT_EQ(answers.wait_for(3), (std::vector<std::string>{"first does not fit", "secret fits", "third does not fit"}));
+}
+
+TEST(RightPasswords, Only_the_same_password_of_the_same_hash_passes) {
+  const Pace::Time now = std::chrono::steady_clock::now();
+  RightPasswords right;
+  EXPECT_FALSE(right.lets_pass("old", "secret", now));
+  right.add("old", "secret");
+  EXPECT_TRUE(right.lets_pass("old", "secret", now));
+  EXPECT_FALSE(right.lets_pass("old", "", now));
+  EXPECT_FALSE(right.lets_pass("old", std::string_view("secret\0", 7), now));
+  EXPECT_FALSE(right.lets_pass("new", "secret", now));
+  for (size_t i = 0; i < RightPasswords::kMaxHashes; ++i) right.add(std::to_string(i), "secret");
+  EXPECT_FALSE(right.lets_pass("old", "secret", now));
+}
+
+TEST(RightPasswords, Endless_logins_at_three_members_push_out_no_token) {
+  constexpr std::chrono::minutes kTokenTtl{5};
+  constexpr size_t kComparedInThatTime = 5'000;
+  const Pace::Time begin = std::chrono::steady_clock::now();
+  RightPasswords right;
+  right.add("hash", "secret");
+  size_t passed = 0;
+  for (Pace::Time now = begin; now < begin + kTokenTtl; now += std::chrono::milliseconds(1))
+    passed += right.lets_pass("hash", "secret", now);
+  EXPECT_GT(passed, size_t{RightPasswords::kBurst});
+  EXPECT_LT(3 * (passed + kComparedInThatTime), SimpleTokens::kMaxTokens);
 }
 
 TEST(KnownLogins, A_pair_of_user_and_network_is_known_until_too_many_others_are) {

@@ -1,13 +1,9 @@
 #include "server/auth/basic_logins.h"
 
-#include <openssl/hmac.h>
-#include <openssl/rand.h>
-
 #include <algorithm>
 #include <memory>
 #include <utility>
 
-#include "base/check.h"
 #include "server/auth/login_limit.h"
 #include "server/call/errors.h"
 #include "store/auth/auth_errors.h"
@@ -25,21 +21,10 @@ std::string_view user_of(const CallContext& call) {
 }  // namespace
 
 BasicLogins::BasicLogins(Prove prove, MayTry may_try, size_t max_remembered)
-    : prove_(std::move(prove)), may_try_(std::move(may_try)), max_remembered_(max_remembered) {
-  KV_CHECK(RAND_bytes(secret_.data(), static_cast<int>(secret_.size())) == 1, "the system has random numbers");
-}
+    : prove_(std::move(prove)), may_try_(std::move(may_try)), max_remembered_(max_remembered) {}
 
 BasicLogins::Key BasicLogins::key_of(const CallContext& call, std::string_view credentials) const {
-  const std::string_view host = host_of(call);
-  std::string text = std::to_string(host.size());
-  text.append(" ").append(host).append(credentials);
-  Key key(32, '\0');
-  const auto* made = HMAC(EVP_sha256(), secret_.data(), static_cast<int>(secret_.size()),
-                          reinterpret_cast<const unsigned char*>(text.data()), text.size(),
-                          reinterpret_cast<unsigned char*>(key.data()), nullptr);
-  KV_CHECK(made != nullptr, "SHA-256 is there");
-  wipe(&text);
-  return key;
+  return secret_.of({host_of(call), credentials});
 }
 
 Result<std::optional<store::Identity>> BasicLogins::find(const CallContext& call) {

@@ -9,7 +9,6 @@
 
 #include <absl/functional/any_invocable.h>
 
-#include <array>
 #include <chrono>
 #include <cstdint>
 #include <deque>
@@ -27,6 +26,7 @@
 #include "base/keyed_hash.h"
 #include "base/status.h"
 #include "server/auth/secret.h"
+#include "server/auth/secret_hash.h"
 #include "server/call/call.h"
 #include "store/auth/identity.h"
 
@@ -92,7 +92,7 @@ class BasicLogins {
   const Prove prove_;
   const MayTry may_try_;
   const size_t max_remembered_;
-  std::array<unsigned char, 32> secret_;
+  const SecretHash secret_;
 
   std::mutex mutex_;                                                            // guards all below
   Order logins_;                                                                // by their last use

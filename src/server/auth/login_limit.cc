@@ -4,11 +4,9 @@
 
 #include <algorithm>
 #include <cstring>
-#include <random>
 #include <utility>
 
 #include "base/system/network.h"
-#include "server/auth/secret.h"
 #include "server/call/errors.h"
 
 namespace kv::server {
@@ -22,11 +20,6 @@ std::string sha256(std::string_view bytes) {
   return hash;
 }
 
-uint64_t draw_salt() {
-  std::random_device device;
-  return uint64_t{device()} << 32 | device();
-}
-
 }  // namespace
 
 // A user's name can't be mistaken for part of an address: the address comes first, and has no blank.
@@ -37,8 +30,6 @@ std::string name_in_network(std::string_view user, std::string_view peer) {
 std::string name_at_address(std::string_view user, std::string_view peer) {
   return sha256(std::string(peer.substr(0, peer.rfind(':'))).append(" ").append(user));
 }
-
-LoginLimit::LoginLimit() : salt_{draw_salt(), draw_salt()} {}
 
 LoginLimit::Pair* LoginLimit::find(const std::string& name) {
   const auto found = by_name_.find(name);
@@ -56,11 +47,8 @@ bool LoginLimit::has_failed(std::string_view user, std::string_view peer, uint64
 }
 
 uint64_t LoginLimit::mark_of(std::string_view password, std::string_view hash) const {
-  std::string salted(reinterpret_cast<const char*>(salt_), sizeof salt_);
-  salted.append(hash).append(password);
   uint64_t mark = 0;
-  std::memcpy(&mark, sha256(salted).data(), sizeof mark);
-  wipe(&salted);
+  std::memcpy(&mark, secret_.of({hash, password}).data(), sizeof mark);
   return mark;
 }
 

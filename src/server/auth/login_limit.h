@@ -23,6 +23,7 @@
 #include "base/keyed_hash.h"
 #include "base/memory_budget.h"
 #include "base/status.h"
+#include "server/auth/secret_hash.h"
 
 namespace kv::server {
 
@@ -50,8 +51,6 @@ class LoginLimit {
   static constexpr size_t kMaxPairs = 10'000;
   // How many of a pair's last wrong passwords are recognized.
   static constexpr size_t kKnownMistakes = 4;
-
-  LoginLimit();
 
   // Ok, or ResourceExhausted "etcdserver: too many requests" while the pair must wait. `is_known`: the user has logged
   // in from this very address.
@@ -81,7 +80,7 @@ class LoginLimit {
   Pair& count_failure(std::string name, uint64_t mark, int64_t now_ms);
   void drop_first();
 
-  const uint64_t salt_[2];
+  const SecretHash secret_;
   std::mutex mutex_;                                                          // guards all below
   Order pairs_;                                                               // by their last failure
   std::unordered_map<std::string_view, Order::iterator, KeyedHash> by_name_;  // keys point into pairs_

@@ -256,22 +256,22 @@ bool Passwords::compare_one(std::unique_lock<std::mutex>& lock) {
   if (line.empty()) return false;
   Comparison next = line.take_next();
   lock.unlock();
-  if (Status refused = next.may_begin(); !refused.ok()) {
-    next.done(std::move(refused));
-    lock.lock();
-    return true;
-  }
-  const Time began = std::chrono::steady_clock::now();
-  // bcrypt would compare a password with a zero byte only up to that byte. No such password can have been set.
-  const std::string& password = next.password.bytes();
-  const bool fit = bcrypt_fits(password, next.hash) && password.find('\0') == std::string::npos;
-  const auto took = std::chrono::steady_clock::now() - began;
-  lock.lock();
-  took_ = took_.count() == 0 ? took : (7 * took_ + took) / 8;
-  lock.unlock();
-  next.done(fit);
+  const Status may_begin = next.may_begin();
+  next.done(may_begin.ok() ? Result<bool>(fits(next.password.bytes(), next.hash)) : may_begin);
   lock.lock();
   return true;
+}
+
+bool Passwords::fits(const std::string& password, const std::string& hash) {
+  const Time began = std::chrono::steady_clock::now();
+  if (right_.lets_pass(hash, password, began)) return true;
+  // bcrypt would compare a password with a zero byte only up to that byte. No such password can have been set.
+  const bool fit = bcrypt_fits(password, hash) && password.find('\0') == std::string::npos;
+  const auto took = std::chrono::steady_clock::now() - began;
+  if (fit) right_.add(hash, password);
+  const std::lock_guard lock(mutex_);
+  took_ = took_.count() == 0 ? took : (7 * took_ + took) / 8;
+  return fit;
 }
 
 void Passwords::run() {

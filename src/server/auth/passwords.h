@@ -5,7 +5,8 @@
 // Logins take turns, so that a flood delays mostly itself. Every second comparison is for users who have logged in from
 // their address before. These take turns by user, and the others by address. An attacker may have a whole block of
 // addresses, and so may an honest fleet. So one login of each block waits in a third line. New passwords alternate with
-// comparisons. An unknown user costs nothing but the time until the answer.
+// comparisons. An unknown user costs nothing but the time until the answer. A password that was right before waits for
+// its turn too, but mostly needs no comparison then (right_passwords.h).
 #pragma once
 
 #include <absl/functional/any_invocable.h>
@@ -26,6 +27,7 @@
 
 #include "accept/by_origin.h"
 #include "base/status.h"
+#include "server/auth/right_passwords.h"
 #include "server/auth/secret.h"
 
 namespace kv::server {
@@ -113,9 +115,11 @@ class Passwords {
   bool hash_one(std::unique_lock<std::mutex>& lock);
   bool compare_one(std::unique_lock<std::mutex>& lock);
 
+  bool fits(const std::string& password, const std::string& hash);
   void run();
 
   const int cost_;
+  RightPasswords right_;  // only for the thread
 
   std::mutex mutex_;  // guards all below
   std::condition_variable work_;
