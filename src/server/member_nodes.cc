@@ -17,15 +17,18 @@ using kvdpb::Node;
 using kvdpb::NodeRequest;
 using kvdpb::NodeResponse;
 
-// How many leases the leader is asked about for one answer. Nodes with other leases show no TTL.
-constexpr size_t kMaxLeasesAsked = 1000;
-
 // The front end turns an answer into JSON on the thread that calls `done`. Raft's threads do that only for short ones.
 constexpr size_t kShortAnswerBytes = 4 << 10;
 
 void collect_leases(const Node& node, std::set<int64_t>* leases) {
-  if (node.lease() != 0 && leases->size() < kMaxLeasesAsked) leases->insert(node.lease());
+  if (node.lease() != 0 && leases->size() < store::kMaxNodesWithTtl) leases->insert(node.lease());
   for (const Node& child : node.nodes()) collect_leases(child, leases);
+}
+
+// These stay if the leader does not answer, or if a lease has ended by then. Each refresh ends one.
+void set_recorded_ttls(Node* node, int64_t now_ms) {
+  if (node->has_expires_at_ms()) node->set_ttl_s(std::max<int64_t>((node->expires_at_ms() - now_ms + 999) / 1000, 1));
+  for (Node& child : *node->mutable_nodes()) set_recorded_ttls(&child, now_ms);
 }
 
 void set_ttls(Node* node, const std::map<int64_t, int64_t>& ttls_s, int64_t now_ms) {
@@ -185,12 +188,8 @@ std::optional<Effort> LocalMember::try_node(const CallPtr& call, MemoryBudget* b
 }
 
 void LocalMember::add_ttls(CallPtr call, MemoryBudget* budget, NodeResponse&& response, Done<NodeResponse> done) {
-  // For a lease that this very call has ended.
-  if (response.prev_node().has_expires_at_ms()) {
-    Node* before = response.mutable_prev_node();
-    const int64_t left_ms = before->expires_at_ms() - Clock::system().wall_ms();
-    before->set_ttl_s(std::max<int64_t>((left_ms + 999) / 1000, 1));
-  }
+  if (response.has_node()) set_recorded_ttls(response.mutable_node(), Clock::system().wall_ms());
+  if (response.has_prev_node()) set_recorded_ttls(response.mutable_prev_node(), Clock::system().wall_ms());
   std::set<int64_t> leases;
   collect_leases(response.node(), &leases);
   collect_leases(response.prev_node(), &leases);

@@ -96,12 +96,24 @@ class CommittedNodes final : public NodeReader {
   }
   bool keep(size_t bytes) override { return room_ == nullptr || room_->take(bytes); }
 
+  // When the nodes' own leases were due to end, as recorded with their grants.
+  Status add_expiries(kvdpb::Node* node) {
+    if (node->lease() != 0 && leases_read_++ < kMaxNodesWithTtl) {
+      const auto lease = records_.node_of(node->lease());
+      if (!lease.ok()) return lease.status();
+      if (*lease && (*lease)->expires_at_ms() != 0) node->set_expires_at_ms((*lease)->expires_at_ms());
+    }
+    for (kvdpb::Node& child : *node->mutable_nodes()) KV_RETURN_IF_ERROR(add_expiries(&child));
+    return {};
+  }
+
  private:
   bool may_seek() { return room_ == nullptr || room_->begin_read(); }
 
   CommittedView& view_;
   AnswerRoom* const room_;
   const NodeRecords records_;
+  size_t leases_read_ = 0;
 };
 
 Result<std::unique_ptr<Generation>> open_generation(const StoreOptions& options) {
@@ -235,6 +247,7 @@ class RocksStore final : public Store, public Batch::Listener {
       room->close();
       return {};
     }
+    if (response->has_node()) KV_RETURN_IF_ERROR(nodes.add_expiries(response->mutable_node()));
     node_counts_.add(NodeOperation::kGet, response->error_code() == 0);
     response->mutable_header()->set_revision(view.current());
     return {};

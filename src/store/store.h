@@ -223,7 +223,7 @@ class Store : public LeaseHoldings {
   // Part of the changes of a key or range, the newest first (mvcc/changes.h).
   virtual Status list_changes(const kvdpb::ChangesRequest& request, kvdpb::ChangesResponse* response) const = 0;
 
-  // A GET of /v2/keys at the current state.
+  // A GET of /v2/keys at the current state. Nodes get the end that was recorded for their lease, but no `ttl_s`.
   virtual Status node(const kvdpb::NodeRequest& request, kvdpb::NodeResponse* response,
                       AnswerRoom* room = nullptr) const = 0;
 

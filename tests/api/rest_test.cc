@@ -231,6 +231,22 @@ TEST_F(RestTest, A_ttl_is_a_lease_of_the_nodes_own) {
   EXPECT_THAT(ask("GET", "/a").body, testing::Not(HasSubstr("ttl")));
 }
 
+TEST_F(RestTest, A_node_shows_its_ttl_although_a_refresh_has_just_ended_its_lease) {
+  EXPECT_EQ(ask("PUT", "/d/a", "value=1&ttl=1000").status, 201);
+  const auto shows_ttl = testing::ContainsRegex(R"("expiration":"20[^"]*","ttl":(1000|9[0-9][0-9]),)");
+  for (int round = 0; round < 20; ++round) {
+    std::vector<std::future<HttpResponse>> answers;
+    for (int i = 0; i < 10; ++i) {
+      answers.push_back(start("PUT", "/d/a?refresh=true&ttl=1000", "", {}));
+      answers.push_back(start("GET", "/d?quorum=true", "", {}));
+    }
+    for (auto& answer : answers) {
+      const std::string body = finish(std::move(answer)).body;
+      ASSERT_THAT(body.substr(0, body.find("prevNode")), shows_ttl);
+    }
+  }
+}
+
 TEST_F(RestTest, A_directory_goes_with_its_ttl_and_takes_all_below) {
   EXPECT_EQ(ask("PUT", "/d", "dir=true&ttl=1").status, 201);
   EXPECT_EQ(ask("PUT", "/d/e/f", "value=1").status, 201);

@@ -410,6 +410,7 @@ class Writing {
     kvdpb::NodeLease node;
     node.set_path(path);
     node.set_expires_at_ms(request_.expires_at_ms());
+    response_->mutable_node()->set_expires_at_ms(request_.expires_at_ms());
     return state_.grant(request_.lease(), request_.ttl_s(), node);
   }
 

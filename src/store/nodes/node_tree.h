@@ -87,6 +87,9 @@ inline constexpr size_t kMaxParentBytes = 8 << 10;
 // A larger listing is refused (300): the answer is a single message, built in memory.
 inline constexpr size_t kMaxListingBytes = 64 << 20;
 
+// So many nodes of one answer show their TTL.
+inline constexpr size_t kMaxNodesWithTtl = 1000;
+
 // GET. False: a listing takes more than `max_bytes`, and is refused.
 Result<bool> read_node(NodeReader& state, const kvdpb::NodeRequest& request, size_t max_bytes,
                        kvdpb::NodeResponse* response);
