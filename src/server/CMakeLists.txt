@@ -22,7 +22,7 @@ kvd_library(kv_server
           recipes/own_watch.cc auth/passwords.cc streams/range_stream.cc auth/simple_tokens.cc apply/slow_calls.cc
           snapshots/piece_window.cc snapshots/snapshot_metrics.cc snapshots/snapshot_receiver.cc snapshots/snapshot_sender.cc guards/space_guard.cc call/transfers.cc recipes/turn.cc cluster/unused_flags.cc streams/watch_stream.cc data/log_archiver.cc members/quorum_report.cc
           apply/log_search.cc auth/catch_up.cc
-          auth/signed_tokens.cc auth/right_passwords.cc auth/secret_hash.cc
+          auth/signed_tokens.cc auth/right_passwords.cc auth/secret_hash.cc guards/quota_garbage.cc
   DEPS kv_server_core kv_server_offline kv_call_turns kv_accept kv_base kv_proto kv_raft_core kv_raft_log kv_raft_transport kv_store kv_archive absl::any_invocable
   PRIVATE_DEPS kv_dns OpenSSL::Crypto crypt nlohmann_json::nlohmann_json absl::strings absl::time)
 # As in src/archive: the linker keeps only one of the two copies of Beast's parser of answers.

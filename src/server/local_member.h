@@ -39,6 +39,7 @@
 #include "server/guards/corruption_check.h"
 #include "server/guards/damage_check.h"
 #include "server/guards/defragmenter.h"
+#include "server/guards/quota_garbage.h"
 #include "server/guards/space_guard.h"
 #include "server/leases/lease_shares.h"
 #include "server/leases/lease_thread.h"
@@ -317,10 +318,7 @@ class LocalMember final : public Member, public MembershipObserver {
   int64_t applying_stands_since_ms(raft::NodeId leader);
   bool confirms_that_it_leads(raft::NodeId leader);
   void look_at_clock();
-  // A compaction leaves space that can be freed. While the alarm is raised or near, it is freed at once.
-  void free_space_after_compaction();
-  void defragment_for_quota(int64_t compacted);
-  bool nears_quota();
+  QuotaGarbage::Ports garbage_ports();
   // Refuses reads while this member is known to be corrupt. Reads that do not ask the leader are also refused while it
   // has no state yet: it is joining, or does not know whether it took part before, and its store is empty.
   Status check_readable(bool from_own_state) const {
@@ -641,6 +639,7 @@ class LocalMember final : public Member, public MembershipObserver {
   Leaderless leaderless_;
   QuorumReport quorum_report_;
   std::optional<int64_t> clock_offset_ms_;  // wall clock minus monotonic clock; the worker's
+  QuotaGarbage garbage_;
   Defragmenter defragmenter_;
   Backups backups_;
   ScheduledBackups scheduled_backups_;
@@ -669,13 +668,6 @@ class LocalMember final : public Member, public MembershipObserver {
   std::atomic<bool> others_go_on_{false};   // others_are_a_quorum(), as of the worker's last look
   std::atomic<bool> knows_others_{false};   // they have had time to connect since the start
   std::optional<int64_t> first_leader_ms_;  // when the worker first saw one
-  // Of the last compaction that was waited for, and of the last one that a defragmentation has followed.
-  std::atomic<int64_t> finished_compact_revision_{0}, freed_compact_revision_{0};
-  int64_t flushed_compact_revision_ = 0;  // of the last one that only a flush has followed; the worker's
-  std::atomic<bool> is_freeing_space_{false};
-  std::atomic<bool> has_outgrown_quota_{false};  // a defragmentation has shown it, although compactions keep coming
-  std::atomic<int64_t> next_defragment_ms_{0};           // a pause follows one that has freed little
-  std::atomic<uint64_t> least_state_bytes_{UINT64_MAX};  // since the start or the last defragmentation
   std::atomic<int> watcher_lists_{0};       // calls of list_watchers() that wait for the hub
   WatchStream::Parts watch_parts_;
   Inbox<absl::AnyInvocable<void()>> heavy_work_{1024};

@@ -70,7 +70,10 @@ LocalMember::LocalMember(const MemberOptions& options, std::function<void(Status
       leases_(lease_options(options), options.max_leases),
       peer_table_(peer_table_ports()),
       leaderless_(3 * options.election_timeout_ms),
-      defragmenter_([this](std::atomic<bool>& cancel) { return defragment_state(cancel); }),
+      garbage_(options.quota_bytes, garbage_ports()),
+      defragmenter_([this](std::atomic<bool>& cancel) {
+        return garbage_.defragment(cancel, [&] { return defragment_state(cancel); });
+      }),
       backups_({.directory = backup_directory(options.data_dir),
                 .storage_version = std::string(kClusterVersion),
                 .streams_max = options.max_backups},
@@ -436,7 +439,7 @@ void LocalMember::make_engine(const raft::Configuration& configuration, bool tak
   ports.snapshot_installed = [this](const raft::SnapshotMeta&) {
     changes_->state_replaced();
     defragmenter_.state_replaced();
-    finished_compact_revision_ = freed_compact_revision_ = 0;  // the new state has its sender's garbage
+    garbage_.state_replaced();
     (void)heavy_work_.push([this] {
       members_changed();
       introduce_until_known();

@@ -1,7 +1,6 @@
 // Protects a member and reports on it: status, hashes, alarms, disk space, downgrades.
 #include <algorithm>
 #include <charconv>
-#include <numeric>
 #include <set>
 #include <utility>
 
@@ -31,11 +30,6 @@ const std::string* find_metadata(const CallContext& call, std::string_view name)
 // As gogo/protobuf prints an AlarmMember, which is what clients of etcd find among a status's errors.
 std::string alarm_text(const AlarmMember& alarm) {
   return "memberID:" + std::to_string(alarm.memberid()) + " alarm:" + AlarmType_Name(alarm.alarm()) + " ";
-}
-
-// There a member refuses writes even while its state may shrink (guards/space_guard.h).
-bool nears_twice(int64_t quota_bytes, uint64_t bytes) {
-  return quota_bytes > 0 && bytes / 15 * 8 > static_cast<uint64_t>(quota_bytes);
 }
 
 // JSON leaves out a 0, which an empty state has.
@@ -164,7 +158,7 @@ void LocalMember::alarm(CallPtr call, std::unique_ptr<AlarmRequest> request, Don
 SpaceGuard::Ports LocalMember::space_ports() {
   SpaceGuard::Ports ports;
   ports.state = [this] {
-    const int64_t freed = freed_compact_revision_;  // first: a defragmentation may end meanwhile
+    const int64_t freed = garbage_.freed_revision();  // first: a defragmentation may end meanwhile
     const store::StoreStats stats = store_->stats();
     // Proposals that are not applied yet will add to both.
     const size_t proposed = calls_.bytes();
@@ -186,7 +180,7 @@ SpaceGuard::Ports LocalMember::space_ports() {
 }
 
 void LocalMember::raise_no_space(SpaceGuard::Verdict why, absl::AnyInvocable<void()> then) {
-  if (why == SpaceGuard::Verdict::kQuotaForNow && !has_outgrown_quota_) {
+  if (why == SpaceGuard::Verdict::kQuotaForNow && !garbage_.has_outgrown_quota()) {
     static LogLimit limit;
     if (const auto suppressed = limit.next())
       log_warning("write refused until a defragmentation has freed space in the quota", {{"suppressed", *suppressed}});
@@ -249,17 +243,7 @@ void LocalMember::look_after_space() {
   } else if (alarm_stands && space_.disk_is_well()) {
     tell_of_room();
   }
-  if (alarms_.raised(id_, NOSPACE) || (!disk_is_short && nears_quota())) free_space_after_compaction();
-}
-
-// RocksDB merges when it suits its levels. With a small quota that may come after the alarm, which then stays. Its
-// estimate of live data misses much of the garbage, so only the growth counts.
-bool LocalMember::nears_quota() {
-  if (options_.quota_bytes <= 0) return false;
-  const uint64_t quota = static_cast<uint64_t>(options_.quota_bytes), bytes = store_->stats().bytes_on_disk;
-  if (bytes < least_state_bytes_) least_state_bytes_ = bytes;
-  if (!nears_twice(options_.quota_bytes, bytes)) has_outgrown_quota_ = false;
-  return bytes > std::max(quota / 3 * 2, std::midpoint(least_state_bytes_.load(), quota));
+  garbage_.look(alarms_.raised(id_, NOSPACE), disk_is_short);
 }
 
 void LocalMember::tell_of_short_disk() {
@@ -341,47 +325,26 @@ bool LocalMember::sound_voters_are_a_quorum(bool with_this_one) const {
   return sound >= voters / 2 + 1;
 }
 
-void LocalMember::free_space_after_compaction() {
-  // Rewriting tables takes space first. On a disk that is nearly full, a flush lets RocksDB decide what is worth it.
-  // The defragmentation is still due when the disk has room again.
-  const auto is_disk_short = [this] { return alarms_.raised(id_, kDiskShort) || alarms_.raised_by_disk(id_); };
-  const store::StoreStats stats = store_->stats();
-  const int64_t compacted = stats.compact_revision;
-  if (compacted <= freed_compact_revision_ || (compacted == flushed_compact_revision_ && is_disk_short())) return;
-  // New garbage may have hidden what the last one has freed, so growth ends its pause.
-  const bool pauses = now_ms() < next_defragment_ms_ && stats.bytes_on_disk / 9 * 8 < least_state_bytes_ &&
-                      !nears_twice(options_.quota_bytes, stats.bytes_on_disk);
-  if (pauses || is_freeing_space_.exchange(true)) return;
-  store_->wait_compacted(compacted, [this, compacted, is_disk_short](const Status& status) {
-    finished_compact_revision_ = compacted;
-    const auto free_space = [this, compacted, is_disk_short] {
-      if (!is_disk_short()) return defragment_for_quota(compacted);
-      if (const Status flushed = store_->flush(); !flushed.ok())
-        log_warning("failed to flush the state after a compaction", {{"error", flushed.text()}});
-      flushed_compact_revision_ = compacted;
-      is_freeing_space_ = false;
-    };
-    if (status.ok() && heavy_work_.push(free_space)) return;
-    freed_compact_revision_ = compacted;
-    is_freeing_space_ = false;
-  });
-}
-
-// Live data may fill the quota. Frequent compactions must not make a member rewrite it without a pause.
-void LocalMember::defragment_for_quota(int64_t compacted) {
-  const Counter& put_bytes = store::store_metrics().put_bytes;
-  defragmenter_.run([this, compacted, &put_bytes, put_before = put_bytes.value(), began_ms = now_ms(),
-                     before = store_->stats().bytes_on_disk](const Status& status) {
-    constexpr int64_t kLeastPauseMs = 500, kLongestPauseMs = 60'000;
-    const uint64_t after = store_->stats().bytes_on_disk;
-    if (after > before / 16 * 15)
-      next_defragment_ms_ = now_ms() + std::clamp(4 * (now_ms() - began_ms), kLeastPauseMs, kLongestPauseMs);
-    // If little was written meanwhile, later compactions explain only half of such a size.
-    const bool was_quiet = std::cmp_less(put_bytes.value() - put_before, options_.quota_bytes / 16);
-    has_outgrown_quota_ =
-        status.ok() && freed_compact_revision_ >= compacted && was_quiet && nears_twice(options_.quota_bytes, after);
-    is_freeing_space_ = false;
-  });
+QuotaGarbage::Ports LocalMember::garbage_ports() {
+  QuotaGarbage::Ports ports;
+  ports.state = [this] {
+    const store::StoreStats stats = store_->stats();
+    return QuotaGarbage::State{.bytes = stats.bytes_on_disk,
+                               .compact_revision = stats.compact_revision,
+                               .put_bytes = store::store_metrics().put_bytes.value()};
+  };
+  ports.has_disk_alarm = [this] { return alarms_.raised(id_, kDiskShort) || alarms_.raised_by_disk(id_); };
+  ports.now_ms = [] { return now_ms(); };
+  ports.wait_compacted = [this](int64_t revision, QuotaGarbage::Done done) {
+    store_->wait_compacted(revision, std::move(done));
+  };
+  ports.on_worker = [this](std::function<void()> then) { return heavy_work_.push(std::move(then)); };
+  ports.flush = [this] {
+    if (const Status flushed = store_->flush(); !flushed.ok())
+      log_warning("failed to flush the state after a compaction", {{"error", flushed.text()}});
+  };
+  ports.ask_for_defragmentation = [this](QuotaGarbage::Done done) { defragmenter_.run(std::move(done)); };
+  return ports;
 }
 
 // ---- corruption ----

@@ -1,6 +1,4 @@
 // An operator's calls to one member.
-#include <absl/cleanup/cleanup.h>
-
 #include <algorithm>
 #include <condition_variable>
 #include <mutex>
@@ -174,10 +172,6 @@ void LocalMember::defragment(CallPtr, std::unique_ptr<DefragmentRequest>, Done<D
 }
 
 Status LocalMember::defragment_state(std::atomic<bool>& cancel) {
-  // Also after a failure: the quota must not wait for space that is never freed.
-  const absl::Cleanup note_freed = [this, &cancel, finished = finished_compact_revision_.load()] {
-    if (!cancel && finished > freed_compact_revision_) freed_compact_revision_ = finished;
-  };
   // A failed write would end the process, which may have the last copy of the data.
   if (has_lost_log_) return errors::deleted_log();
   const MaintenanceMetrics& metrics = maintenance_metrics();
@@ -187,7 +181,6 @@ Status LocalMember::defragment_state(std::atomic<bool>& cancel) {
   metrics.defragment_inflight.set(1);
   Status status = store_->defragment(cancel);
   metrics.defragment_inflight.set(0);
-  least_state_bytes_ = store_->stats().bytes_on_disk;
   const int64_t took_ms = now_ms() - since_ms;
   if (status.ok()) {
     metrics.defragment_seconds.observe(static_cast<double>(took_ms) / 1000);
