@@ -183,6 +183,7 @@ Status LocalMember::open() {
   auto authorizer = Authorizer::make(
       {options_.auth_token, options_.auth_token_ttl_ms, cluster_id_}, *store_, Clock::system(),
       [this](const CallContext& call, const std::function<void(const Status&)>& ready) {
+        if (const Status refused = require_leader(call); !refused.ok()) return ready(refused);
         Engine::ReadReady confirmed = [ready](const Status& s) { ready(s); };
         if (const Status s = engine_->read(confirmed, Caller(call)); !s.ok()) ready(s);
       },
@@ -559,6 +560,11 @@ Status LocalMember::require_leader(const CallContext& call) const {
   const bool is_starting = !has_had_leader_;  // read first: the leader may become known meanwhile
   if (expects_leader() && !is_stalled_) return {};
   return is_starting && call.is_of_go_client() ? errors::no_leader_yet() : errors::no_leader();
+}
+
+void LocalMember::read_for(CallContext& call, Engine::ReadReady next) {
+  if (Status refused = require_leader(call); !refused.ok()) return next(std::move(refused));
+  engine_->read_for(call, std::move(next));
 }
 
 void LocalMember::fill(ResponseHeader* header) const {

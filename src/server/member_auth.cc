@@ -66,7 +66,7 @@ void LocalMember::authenticate(CallPtr call, std::unique_ptr<AuthenticateRequest
 void LocalMember::prove(CallPtr call, std::string user, Secret password, Proved done) {
   CallContext& context = *call;
   auto login = std::make_shared<Login>(Login{std::move(call), std::move(user), std::move(password), std::move(done)});
-  engine_->read_for(context, [this, login = std::move(login)](const Status& ready) mutable {
+  read_for(context, [this, login = std::move(login)](const Status& ready) mutable {
     ready.ok() ? compare(std::move(login)) : login->done(ready);
   });
 }
@@ -240,8 +240,8 @@ void LocalMember::role_revoke_permission(CallPtr call, std::unique_ptr<AuthRoleR
 template <typename Response, typename Answer>
 void LocalMember::read_auth(CallPtr call, Done<Response> done, Answer answer) {
   CallContext& context = *call;
-  engine_->read_for(context, [this, call = std::move(call), done = std::move(done),
-                              answer = std::move(answer)](const Status& ready) mutable {
+  read_for(context, [this, call = std::move(call), done = std::move(done),
+                     answer = std::move(answer)](const Status& ready) mutable {
     Response response;
     Status status = ready;
     if (status.ok()) status = answer(*store_->auth(), call->identity, &response);

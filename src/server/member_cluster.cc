@@ -30,8 +30,8 @@ void LocalMember::member_list(CallPtr call, std::unique_ptr<MemberListRequest> r
   };
   if (!request->linearizable()) return answer(Status());
   CallContext& context = *call;
-  engine_->read_for(
-      context, [call = std::move(call), answer = std::move(answer)](const Status& status) mutable { answer(status); });
+  read_for(context,
+           [call = std::move(call), answer = std::move(answer)](const Status& status) mutable { answer(status); });
 }
 
 void LocalMember::introduce_myself() {

@@ -123,10 +123,9 @@ void LocalMember::hash_kv(CallPtr, std::unique_ptr<HashKVRequest> request, Done<
 void LocalMember::alarm(CallPtr call, std::unique_ptr<AlarmRequest> request, Done<AlarmResponse> done) {
   // etcd leaves the revision in this header, and sends even a GET through the log; a confirmed read says the same.
   if (request->action() == AlarmRequest::GET) {
-    if (Status refused = require_leader(*call); !refused.ok()) return done(std::move(refused), {});
     CallContext& context = *call;
-    return engine_->read_for(context, [this, call = std::move(call), type = request->alarm(),
-                                       done = std::move(done)](const Status& status) mutable {
+    return read_for(context, [this, call = std::move(call), type = request->alarm(),
+                              done = std::move(done)](const Status& status) mutable {
       AlarmResponse response;
       if (status.ok()) {
         fill(response.mutable_header());
@@ -487,8 +486,8 @@ void LocalMember::downgrade(CallPtr call, std::unique_ptr<DowngradeRequest> requ
   };
   const bool validate = request->action() == DowngradeRequest::VALIDATE;
   CallContext& context = *call;
-  engine_->read_for(context, [this, call = std::move(call), target = std::move(target), validate, answer,
-                              done = std::move(done)](const Status& ready) mutable {
+  read_for(context, [this, call = std::move(call), target = std::move(target), validate, answer,
+                     done = std::move(done)](const Status& ready) mutable {
     if (!ready.ok()) return answer(ready, done);
     const bool in_progress = store_->record(kDowngradeRecord).has_value();
     if (target.empty()) {

@@ -115,8 +115,8 @@ void LocalMember::range(CallPtr call, std::unique_ptr<RangeRequest> request, Don
   if (request->serializable() && may_read_at_once(*call))
     return serve_read(std::move(call), std::move(request), std::move(done));
   CallContext& context = *call;
-  engine_->read_for(context, [this, call = std::move(call), request = std::move(request),
-                              done = std::move(done)](const Status& status) mutable {
+  read_for(context, [this, call = std::move(call), request = std::move(request),
+                     done = std::move(done)](const Status& status) mutable {
     if (!status.ok()) return done(status, {});
     serve_read(std::move(call), std::move(request), std::move(done));
   });
@@ -155,7 +155,7 @@ void LocalMember::range_stream(CallPtr call, std::unique_ptr<RangeRequest> reque
                      std::move(sink));
   };
   if (at_once) return serve(Status());
-  engine_->read_for(context, std::move(serve));
+  read_for(context, std::move(serve));
 }
 
 void LocalMember::list_changes(CallPtr call, std::unique_ptr<kvdpb::ChangesRequest> request,
@@ -178,7 +178,7 @@ void LocalMember::list_changes(CallPtr call, std::unique_ptr<kvdpb::ChangesReque
     done(Status(), std::move(response));
   };
   CallContext& context = *call;
-  engine_->read_for(context, [this, call = std::move(call), answer = std::move(answer)](const Status& status) mutable {
+  read_for(context, [this, call = std::move(call), answer = std::move(answer)](const Status& status) mutable {
     if (!status.ok()) return answer(status);
     long_reads_.add(std::move(call), std::move(answer));
   });
@@ -223,8 +223,8 @@ void LocalMember::confirm_denial(CallPtr call, const kvdpb::Command& command, De
                                  absl::AnyInvocable<void(Status, kvdpb::Command*)> then) {
   CallContext& context = *call;
   // It waits as bytes, because a parsed transaction may be twenty times as large.
-  engine_->read_for(context, [this, call = std::move(call), bytes = command.SerializeAsString(),
-                              denial = std::move(denial), then = std::move(then)](const Status& ready) mutable {
+  read_for(context, [this, call = std::move(call), bytes = command.SerializeAsString(), denial = std::move(denial),
+                     then = std::move(then)](const Status& ready) mutable {
     if (!ready.ok()) return then(ready, nullptr);
     if (store_->auth() == denial.by) return then(std::move(denial.status), nullptr);
     // This thread serves many clients, and the command may be large.
@@ -476,7 +476,7 @@ void LocalMember::read_txn(CallPtr call, std::unique_ptr<TxnRequest> request, Do
     make_long_answer(long_reads_, std::move(call), std::move(attempt), std::move(done));
   };
   if (local && may_read_at_once(context)) return serve(Status());
-  engine_->read_for(context, std::move(serve));
+  read_for(context, std::move(serve));
 }
 
 void LocalMember::compact_when_due() {

@@ -112,7 +112,7 @@ void LocalMember::keep_alive_after_barrier(CallPtr call, int64_t id, Done<LeaseK
     });
   }
   CallContext& context = *call;
-  engine_->read_for(context, [this, call = std::move(call), id, waiting, stall](const Status& ready) mutable {
+  read_for(context, [this, call = std::move(call), id, waiting, stall](const Status& ready) mutable {
     if (waiting->is_taken.exchange(true)) return;
     Done<LeaseKeepAliveResponse> answer = std::move(waiting->done);
     if (!ready.ok()) return answer(ready, {});
@@ -218,8 +218,8 @@ void LocalMember::complete_time_to_live(CallPtr call, bool with_keys, LeaseTimeT
     return std::nullopt;
   };
   CallContext& context = *call;
-  engine_->read_for(context, [this, call = std::move(call), attempt = std::move(attempt),
-                              done = std::move(done)](const Status& ready) mutable {
+  read_for(context, [this, call = std::move(call), attempt = std::move(attempt),
+                     done = std::move(done)](const Status& ready) mutable {
     if (!ready.ok()) return done(ready, {});
     auto brief = store::AnswerRoom::brief();
     if (const std::optional<Effort> needed = attempt(Effort::kMemory, &brief, done))
@@ -251,7 +251,6 @@ Status LocalMember::add_lease_keys(const CallContext& call, store::AnswerRoom* r
 }
 
 void LocalMember::lease_leases(CallPtr call, std::unique_ptr<LeaseLeasesRequest>, Done<LeaseLeasesResponse> done) {
-  if (Status refused = require_leader(*call); !refused.ok()) return done(std::move(refused), {});
   CallContext& context = *call;
   // There may be a hundred thousand leases, and the rights to each are checked.
   auto list = [this, call, done = std::move(done)](const Status& turn) mutable {
@@ -277,7 +276,7 @@ void LocalMember::lease_leases(CallPtr call, std::unique_ptr<LeaseLeasesRequest>
     fill(response.mutable_header());
     done(Status(), std::move(response));
   };
-  engine_->read_for(context, [this, call = std::move(call), list = std::move(list)](const Status& ready) mutable {
+  read_for(context, [this, call = std::move(call), list = std::move(list)](const Status& ready) mutable {
     ready.ok() ? long_reads_.add(std::move(call), std::move(list)) : list(ready);
   });
 }

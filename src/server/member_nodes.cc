@@ -140,7 +140,7 @@ void LocalMember::read_node(CallPtr call, std::unique_ptr<NodeRequest> request, 
     serve_node(std::move(call), std::move(request), std::move(done));
   };
   if (!linearizable) return serve(Status());
-  engine_->read_for(context, std::move(serve));
+  read_for(context, std::move(serve));
 }
 
 void LocalMember::serve_node(CallPtr call, std::unique_ptr<NodeRequest> request, Done<NodeResponse> done) {

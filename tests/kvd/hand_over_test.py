@@ -12,6 +12,7 @@ import sys
 import tempfile
 import threading
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 
 from kvd_process import b64, cluster, succeeds, until
 
@@ -28,21 +29,53 @@ CALLS = [
     ("/health", None),
     ("/readyz", None),
 ]
+ROOT = {"name": "root", "password": "secret"}
+NAME = {"name": b64("n"), "lease": 7}
+LEADER = {"leader": {**NAME, "key": b64("n/7"), "rev": 1}}
+NEED_A_QUORUM = [
+    *(call for call in CALLS if call[1] is not None),
+    ("/v3/auth/authenticate", ROOT),
+    ("/v3/auth/status", {}),
+    ("/v3/auth/user/add", ROOT),
+    ("/v3/auth/user/get", {"name": "root"}),
+    ("/v3/auth/role/list", {}),
+    ("/v3/cluster/member/list", {"linearizable": True}),
+    ("/v3/cluster/member/remove", {"ID": 1}),
+    ("/v3/election/campaign", NAME),
+    ("/v3/election/leader", {"name": b64("n")}),
+    ("/v3/election/observe", {"name": b64("n")}),
+    ("/v3/election/proclaim", LEADER),
+    ("/v3/election/resign", LEADER),
+    ("/v3/kv/changes", KEY),
+    ("/v3/kv/compaction", {"revision": 1}),
+    ("/v3/kv/deleterange", KEY),
+    ("/v3/kv/rangestream", KEY),
+    ("/v3/kv/txn", {"success": [{"request_range": KEY}]}),
+    ("/v3/lease/grant", {"TTL": 60}),
+    ("/v3/lease/revoke", {"ID": 7}),
+    ("/v3/lease/timetolive", {"ID": 7, "keys": True}),
+    ("/v3/lock/lock", NAME),
+    ("/v3/lock/lock", {"name": b64("n")}),
+    ("/v3/lock/unlock", {"key": b64("n/7")}),
+    ("/v3/maintenance/alarm", {}),
+    ("/v3/maintenance/downgrade", {"action": "CANCEL"}),
+    ("/v3/maintenance/snapshot", {}),
+]
 
 
 @contextlib.contextmanager
-def answer_to(member, path, body):
+def answer_to(member, path, body, token=None):
     """Makes a call that asks for a leader."""
     with contextlib.closing(http.client.HTTPConnection("127.0.0.1", member.client, timeout=60)) as connection:
         connection.request("GET" if body is None else "POST", path, None if body is None else json.dumps(body),
-                           {"Grpc-Metadata-Hasleader": "true"})
+                           {"Grpc-Metadata-Hasleader": "true", **({"Authorization": token} if token else {})})
         with connection.getresponse() as answer:
             yield answer
 
 
-def failure(member, path, body):
+def failure(member, path, body, token=None):
     """Returns None if the first answer to the call is good."""
-    with answer_to(member, path, body) as answer:
+    with answer_to(member, path, body, token) as answer:
         line = answer.readline()
         return None if answer.status == 200 and b'"error"' not in line else f"{path}: {answer.status} {line}"
 
@@ -130,6 +163,36 @@ class HandOver(unittest.TestCase):
             succeeds(lambda: self.by_id[leader].call("/v3/cluster/member/remove", {"ID": removed}, timeout=60))
             self.assertIn(b"server stopped", watch.readline())
         self.assertEqual(member.process.wait(timeout=60), 3)
+
+
+class CutOff(unittest.TestCase):
+    """Go's client goes on to another member after `no leader`. It must not wait for the request timeout first."""
+
+    def setUp(self):
+        directory = self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-cut-off-"))
+        self.member, self.other = cluster(KVD, directory, 2, flags=["--bcrypt-cost=4"])
+        for member in (self.member, self.other):
+            self.addCleanup(member.end)
+            member.start()
+        until(self.member.serves)
+
+    def assert_no_call_waits(self, *tokens):
+        self.other.end()
+        until(lambda: "no leader" in (failure(self.member, "/v3/kv/range", KEY, tokens[0]) or ""), what="the loss of the leader")
+        calls = [(path, body, token) for path, body in NEED_A_QUORUM for token in tokens]
+        with ThreadPoolExecutor(len(calls)) as threads:
+            answers = threads.map(lambda call: failure(self.member, *call) or f"{call[0]} works", calls)
+        self.assertEqual([answer for answer in answers if "etcdserver: no leader" not in answer], [])
+
+    def test_no_call_waits(self):
+        self.assert_no_call_waits(None)
+
+    def test_nor_with_a_token_that_another_member_may_have_issued(self):
+        self.member.call("/v3/auth/user/add", ROOT, timeout=60)
+        self.member.call("/v3/auth/user/grant", {"user": "root", "role": "root"}, timeout=60)
+        self.member.call("/v3/auth/enable", {}, timeout=60)
+        token = succeeds(lambda: self.member.call("/v3/auth/authenticate", ROOT))["token"]
+        self.assert_no_call_waits(token, "abcdefghijklmnop.1000000")
 
 
 if __name__ == "__main__":

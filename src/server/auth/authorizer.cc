@@ -71,7 +71,9 @@ void Authorizer::admit(CallPtr call, Right right, absl::AnyInvocable<void(Status
   auto shared = std::make_shared<absl::AnyInvocable<void(Status)>>(std::move(admitted));
   confirm_(*call, [this, call, right, shared, judged](const Status& confirmed) {
     if (confirmed.ok() && !judged.ok()) call->identity = {};  // a certificate's is as old as the state that gave it
-    (*shared)(confirmed.ok() ? judge(*call, right) : judged.ok() ? confirmed : judged);
+    if (confirmed.ok()) return (*shared)(judge(*call, right));
+    // A client that asks for a leader goes on to another member, whose rights may be newer.
+    (*shared)(judged.ok() || call->has_leader ? confirmed : judged);
   });
 }
 
