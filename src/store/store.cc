@@ -236,6 +236,7 @@ class RocksStore final : public Store, public Batch::Listener {
   Status node(const kvdpb::NodeRequest& request, kvdpb::NodeResponse* response, AnswerRoom* room) const override {
     const auto now = current_.get();
     CommittedView view = now->view(true);
+    KV_RETURN_IF_ERROR(view.advance_to_snapshot());  // directories have no history
     view.count_looks(room);
     CommittedNodes nodes(*now->database, view, room);
     // A directory's listing costs more than a range of as many bytes.

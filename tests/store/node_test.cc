@@ -6,6 +6,7 @@
 #include <gtest/gtest.h>
 
 #include <string>
+#include <thread>
 
 #include "store/temp_store.h"
 
@@ -208,6 +209,26 @@ TEST_F(NodeTest, A_lease_that_others_hang_on_is_left_to_them) {
   ASSERT_TRUE(store_.put(own).ok());
   EXPECT_THAT(put("/c", "5").revoked_leases(), testing::IsEmpty());
   EXPECT_TRUE(store_->lease(8).has_value());
+}
+
+TEST_F(NodeTest, A_listing_beside_writes_shows_files_and_directories_of_one_revision) {
+  NodeRequest removal = request(NodeRequest::DELETE, "/d");
+  removal.set_recursive(true);
+  const std::jthread writer([&](const std::stop_token& stop) {
+    while (!stop.stop_requested()) {
+      put("/d/a", "1");
+      write(removal);
+    }
+  });
+  for (int64_t revision = 1; revision < 20'000;) {
+    const NodeResponse listed = read("/", true);
+    revision = listed.header().revision();
+    ASSERT_EQ(listed.node().nodes_size(), revision % 2 == 0 ? 1 : 0) << listed.DebugString();
+    for (const kvdpb::Node& directory : listed.node().nodes()) {
+      ASSERT_EQ(directory.created_index(), revision) << listed.DebugString();
+      ASSERT_EQ(directory.nodes_size(), 1) << listed.DebugString();
+    }
+  }
 }
 
 TEST_F(NodeTest, A_listing_is_bounded_in_depth) {

@@ -59,11 +59,9 @@ Result<HashResult> hash_key_space(const Database& database, CommittedView& view,
   if (result.hash_revision < result.compact_revision) return compacted_error();
   if (result.hash_revision > view.current()) return future_revision_error();
 
-  rocksdb::PinnableSlice bytes;
-  const rocksdb::Status found = database.get(database.meta(), kMetaApplied, &bytes, view.snapshot());
-  Applied applied;
-  if (!found.ok() && !found.IsNotFound()) return from_rocksdb(found, "state: reading meta");
-  if (found.ok() && decode_applied(kv::store::view(bytes), &applied)) result.applied_index = applied.index;
+  const Result<Applied> applied = view.applied();
+  if (!applied.ok()) return applied.status();
+  result.applied_index = applied->index;
   // While the applier has this record, the revision includes a part of the next entry.
   const std::string part_record = std::string(kMetaRecordPrefix) + "applied/part";
   rocksdb::PinnableSlice part;

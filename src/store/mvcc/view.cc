@@ -1,6 +1,11 @@
 #include "store/mvcc/view.h"
 
+#include <algorithm>
+#include <chrono>
+#include <thread>
+
 #include "store/files/errors.h"
+#include "store/files/read_limit.h"
 
 namespace kv::store {
 namespace {
@@ -77,6 +82,35 @@ CommittedView::CommittedView(const Database& database, const RecentChanges& rece
     compact_revision_ = published_.compact_revision.load(std::memory_order_acquire);
     // A tombstone that is newer than current_ may already be gone when a compaction has passed it.
   } while (compact_revision_ > current_);
+}
+
+Result<Applied> CommittedView::applied() const {
+  Applied applied;
+  rocksdb::PinnableSlice bytes;
+  const rocksdb::Status s = database_.get(database_.meta(), kMetaApplied, &bytes, snapshot());
+  if (s.IsNotFound()) return applied;
+  if (!s.ok()) return from_rocksdb(s, "state: reading meta");
+  if (!decode_applied(view(bytes), &applied))
+    return Status(Code::kDataLoss, "state: meta record \"applied\" is damaged");
+  return applied;
+}
+
+Status CommittedView::advance_to_snapshot() {
+  const Result<Applied> last = applied();
+  if (!last.ok()) return last.status();
+  current_ = std::max(current_, last->revision);
+  // The caller's next read must not find an older state. The writer only has to update its caches, unless it has
+  // failed.
+  constexpr int kMaxPauses = 20'000;
+  for (int pauses = 0; published_.revision.load(std::memory_order_acquire) < current_; ++pauses) {
+    if (ReadLimit::forbids_disk()) {
+      ReadLimit::miss();
+      return commit_came_between();
+    }
+    if (pauses == kMaxPauses) return {Code::kUnavailable, "state: a commit does not end"};
+    std::this_thread::sleep_for(std::chrono::microseconds(100));
+  }
+  return {};
 }
 
 Result<bool> CommittedView::settle_committed(std::string_view key, Record* record, int64_t at, Values values) {

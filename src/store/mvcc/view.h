@@ -135,6 +135,12 @@ class CommittedView final : public View {
   int64_t compact_revision() const { return compact_revision_; }
   const rocksdb::Snapshot* snapshot() const { return moment_.snapshot.get(); }
   HistoryFiles history_files() const { return {database_, snapshot(), moment_.compacted}; }
+  // The last batch that the snapshot has. Its revision may be above current(), since a batch is written before it is
+  // published.
+  Result<Applied> applied() const;
+  // Makes that revision the current one. Call it before any read, if rows without revisions must agree with the keys.
+  // It waits until that batch is published, which counts as a wait for the disk (read_limit.h).
+  Status advance_to_snapshot();
 
   // Each row that scan() and count() pass counts as a look, returned or not: a reader may ask for keys that are all
   // deleted, or did not exist yet. Both end early when the room is full, and their results must then not be used.
