@@ -622,8 +622,11 @@ void LocalMember::look_for_stall() {
   // Only the member that a client asks does the reads of its transaction, and they may take seconds.
   const int64_t apply_patience_ms = 6 * patience_ms;
   const raft::NodeId known(leader());
-  if (!known || known.value() == id_ || transport_->forwards_to(known) != raft::Forwards::kLost)
-    reached_leader_ms_ = now;
+  if (!known || known.value() == id_) reached_leader_ms_ = now;
+  for (const raft::PeerStats& peer : transport_->stats()) {
+    if (peer.id != known || transport_->forwards_to(known) == raft::Forwards::kLost) continue;
+    reached_leader_ms_ = std::max(reached_leader_ms_, now - peer.unacknowledged_ms);
+  }
   const int64_t applies_ms = now - applying_stands_since_ms(known);
   // An engine that runs learns of a new term at once, however long applying takes.
   const bool misses_a_term = applies_ms > kWatchdogMs && others_term_ > term_;

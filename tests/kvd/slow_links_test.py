@@ -5,14 +5,18 @@ usage: slow_links_test.py KVD
 """
 import base64
 import contextlib
+import ctypes
+import json
 import os
 import shutil
 import socket
+import struct
 import sys
 import tempfile
 import threading
 import time
 import unittest
+import urllib.request
 
 from kvd_process import Member, Refused, Unreachable, b64, free_port, until
 
@@ -80,6 +84,24 @@ class ForgetfulPort(SlowPort):
                     sink.sendall(data)
             if restarts == self.restarts:
                 sink.shutdown(socket.SHUT_RDWR)
+
+
+class FirewalledPort(SlowPort):
+    """Can drop packets, so that the sender's kernel gets no acknowledgements."""
+
+    def __init__(self, target):
+        self.by_sender = {}
+        super().__init__(target, bytes_per_second=10**9)
+
+    def serve(self, near):
+        hello = near.recv(32, socket.MSG_PEEK | socket.MSG_WAITALL)
+        self.by_sender[int.from_bytes(hello[24:], "little")] = near
+        super().serve(near)
+
+    @staticmethod
+    def drop_packets_for(one):
+        attach_filter, return_zero = 26, ctypes.create_string_buffer(struct.pack("HBBI", 6, 0, 0, 0))
+        one.setsockopt(socket.SOL_SOCKET, attach_filter, struct.pack("HP", 1, ctypes.addressof(return_zero)))
 
 
 class FollowerThatHearsOnlyTheLeader(unittest.TestCase):
@@ -217,6 +239,34 @@ class PoorLinks(ThreeMembers):
             port.restarts += 1
         for member in self.members:
             until(member.serves, 60)
+
+
+class FollowerThatIsNotHeard(ThreeMembers):
+    def setUp(self):
+        self.start(FirewalledPort, ["--unsafe-no-fsync"])
+        leader, _ = until(self.leader)
+        self.follower = next(member for member in self.members if member is not leader)
+        its_id = int(self.follower.call("/v3/maintenance/status", {}, timeout=60)["header"]["member_id"])
+        self.others = [port for member, port in zip(self.members, self.ports) if member is not self.follower]
+        self.its_connections = [until(lambda: port.by_sender.get(its_id)) for port in self.others]
+
+    def test_it_replaces_connections_that_a_firewall_has_forgotten(self):
+        for connection in self.its_connections:
+            FirewalledPort.drop_packets_for(connection)
+        until(lambda: "although its own connection works" in self.follower.log(), 60)
+        until(self.follower.serves, 60)
+
+    def test_it_sends_clients_away_before_their_sessions_end(self):
+        request = urllib.request.Request(f"http://127.0.0.1:{self.follower.client}/v3/watch",
+                                         json.dumps({"create_request": {"key": b64("k")}}).encode(),
+                                         {"Grpc-Metadata-Hasleader": "true"})
+        watch = self.enterContext(urllib.request.urlopen(request, timeout=60))
+        self.assertIn(b"created", watch.readline())
+        for one in [port.listener for port in self.others] + self.its_connections:
+            FirewalledPort.drop_packets_for(one)
+        began = time.monotonic()
+        self.assertIn(b"no leader", watch.readline())
+        self.assertLess(time.monotonic() - began, 14)  # about 5 s, but 15 s if it waits until TCP has given up
 
 
 class SaturatedLinks(ThreeMembers):

@@ -26,6 +26,13 @@ std::array<uint32_t, SK_MEMINFO_VARS> memory_of(int socket) {
   return info;
 }
 
+tcp_info tcp_info_of(int socket) {
+  tcp_info info{};
+  socklen_t size = sizeof info;
+  (void)::getsockopt(socket, IPPROTO_TCP, TCP_INFO, &info, &size);
+  return info;
+}
+
 }  // namespace
 
 size_t buffered_bytes(int socket) {
@@ -44,9 +51,7 @@ bool would_keep_output(int socket) {
 bool has_buffered_input(int socket) { return memory_of(socket)[SK_MEMINFO_RMEM_ALLOC] > 0; }
 
 Traffic traffic_of(int socket) {
-  tcp_info info{};
-  socklen_t size = sizeof info;
-  (void)::getsockopt(socket, IPPROTO_TCP, TCP_INFO, &info, &size);
+  const tcp_info info = tcp_info_of(socket);
   return {info.tcpi_bytes_acked, info.tcpi_bytes_received};
 }
 
@@ -54,6 +59,11 @@ size_t output_bytes(int socket) {
   int bytes = 0;
   (void)::ioctl(socket, SIOCOUTQ, &bytes);
   return static_cast<size_t>(bytes);
+}
+
+int64_t unacknowledged_ms(int socket) {
+  const tcp_info info = tcp_info_of(socket);
+  return info.tcpi_retransmits > 0 ? info.tcpi_last_ack_recv : 0;
 }
 
 void limit_unsent(int socket, unsigned bytes) {

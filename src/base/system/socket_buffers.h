@@ -34,6 +34,10 @@ Traffic traffic_of(int socket);
 // The output that the peer has yet to acknowledge, without what the kernel adds to it.
 size_t output_bytes(int socket);
 
+// While the kernel retransmits: how long ago the peer last acknowledged anything. Otherwise 0, also for a peer that
+// does not read.
+int64_t unacknowledged_ms(int socket);
+
 // The socket takes no more output while `bytes` of it wait to be sent. 0: the system's default. The data in flight is
 // not limited, so a distant reader is as fast as before.
 void limit_unsent(int socket, unsigned bytes);

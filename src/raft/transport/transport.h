@@ -61,6 +61,7 @@ struct PeerStats {
   bool has_other_history = false;     // see incarnations.h; it does not count as connected then
   bool silent = false;                // it is connected, but has not answered a ping for two seconds
   bool reads_state_format_2 = false;  // known only while it is connected
+  int64_t unacknowledged_ms = 0;      // for this long its host has acknowledged nothing, though TCP keeps trying
   uint64_t sent_bytes = 0;
   uint64_t received_bytes = 0;
   uint64_t sent_appends = 0;  // AppendEntries

@@ -141,6 +141,7 @@ PeerStats PeerLink::stats() const {
   stats.has_other_history = has_other_history;
   stats.connected = protocol() != 0 && !stats.has_other_history;
   stats.silent = stats.connected && silent_.load(std::memory_order_relaxed);
+  stats.unacknowledged_ms = unacknowledged_ms_.load(std::memory_order_relaxed);
   stats.reads_state_format_2 = protocol() >= kStateFormat2Protocol;
   stats.sent_bytes = sent_bytes_.load(std::memory_order_relaxed);
   stats.received_bytes = received_bytes_.load(std::memory_order_relaxed);
@@ -401,6 +402,7 @@ void PeerLink::reset_stream() {
   ++generation_;
   timer_.cancel();
   socket_.close();
+  unacknowledged_ms_.store(0, std::memory_order_relaxed);
   writing_ = incarnations_due_ = member_urls_due_ = ping_due_ = awaiting_pong_ = false;
   frames_sent_ = frames_read_ = 0;
   ping_position_ = sent_bytes_.load(std::memory_order_relaxed);
@@ -564,8 +566,20 @@ int64_t PeerLink::pong_timeout_ms() const {
          static_cast<int64_t>(std::min(bytes_before_ping_ / kSlowestBytesPerMs, kLongestDelayMs));
 }
 
+// A firewall or a NAT may have forgotten this connection alone. A new one then works at once.
+bool PeerLink::works_only_inwards() {
+  // More than heartbeats may fill a slow link, and hold the acknowledgements up.
+  constexpr uint64_t kFewBytes = 2 << 10;
+  const uint64_t received = received_bytes_.load(std::memory_order_relaxed);
+  const uint64_t since_tick = received - std::exchange(received_at_tick_, received);
+  return since_tick > 0 && since_tick <= kFewBytes &&
+         unacknowledged_ms_.load(std::memory_order_relaxed) >= 2 * context_.options.hello_timeout_ms;
+}
+
 void PeerLink::tick(int64_t now) {
   if (state_ != State::kConnected) return;
+  unacknowledged_ms_.store(unacknowledged_ms(socket_.lowest_layer().native_handle()), std::memory_order_relaxed);
+  if (works_only_inwards()) return fail("it acknowledges nothing, although its own connection works");
   const int64_t idle = context_.options.idle_timeout_ms;
   silent_.store((ping_due_ || awaiting_pong_) && now - last_ping_ms_ >= kSilentMs, std::memory_order_relaxed);
   if (ping_due_ || awaiting_pong_) {

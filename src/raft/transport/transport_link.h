@@ -105,6 +105,7 @@ class PeerLink : public std::enable_shared_from_this<PeerLink> {
   void established(uint16_t protocol);
   void make_ping_due();
   int64_t pong_timeout_ms() const;
+  bool works_only_inwards();
   void read_pongs();
   void on_pong_bytes();
   void observe_round_trip(double seconds);
@@ -143,6 +144,7 @@ class PeerLink : public std::enable_shared_from_this<PeerLink> {
   bool ping_due_ = false;
   bool awaiting_pong_ = false;
   std::atomic<bool> silent_{false};   // any thread may read it
+  uint64_t received_at_tick_ = 0;     // received_bytes_ at the last one
   Histogram* round_trips_ = nullptr;  // created with the first ping's answer
   int64_t last_ping_ms_ = 0;          // when the last ping became due
   int64_t last_progress_ms_ = 0;      // when the peer last accepted or sent a byte
@@ -175,6 +177,7 @@ class PeerLink : public std::enable_shared_from_this<PeerLink> {
   RoundTrips measured_;
 
   std::atomic<uint16_t> protocol_{0};
+  std::atomic<int64_t> unacknowledged_ms_{0};
   std::atomic<uint64_t> sent_bytes_{0};
   std::atomic<uint64_t> received_bytes_{0};
   std::atomic<uint64_t> received_appends_{0};
