@@ -208,6 +208,14 @@ TEST_F(ServerTest, Drain_says_goodbye_twice_and_lets_calls_in_flight_end) {
 }
 
 // gRPC's libraries immediately repeat, on another connection, what a GOAWAY marks as unprocessed: even writes.
+// A member that is removed while it starts is drained before it logs its port.
+TEST_F(ServerTest, Its_ports_are_known_after_a_drain) {
+  start();
+  const std::vector<uint16_t> before = server_->bound_ports();
+  server_->drain(0);
+  EXPECT_EQ(server_->bound_ports(), before);
+}
+
 TEST_F(ServerTest, What_a_drain_says_was_not_looked_at_is_not_carried_out) {
   start();
   RawHttp2 client(port());

@@ -59,7 +59,7 @@ class NetServer final : public Server {
   Status bind();
   void start() override;
   void drain(int64_t grace_ms) override;
-  std::vector<uint16_t> bound_ports() const override;
+  std::vector<uint16_t> bound_ports() const override { return bound_ports_; }
   size_t connections() const override { return core_->connections.load(std::memory_order_relaxed); }
   size_t memory_bytes() const override { return core_->memory.used(); }
   void fit_memory_into(size_t bytes, size_t lent_bytes) override {
@@ -89,6 +89,7 @@ class NetServer final : public Server {
   std::vector<std::shared_ptr<IoThread>> threads_;
   std::vector<std::unique_ptr<Relief>> reliefs_;      // one for each of these
   std::vector<std::unique_ptr<Acceptor>> acceptors_;  // on the first thread
+  std::vector<uint16_t> bound_ports_;                 // constant after bind()
   size_t next_ = 0;
   bool started_ = false;
   bool stopped_ = false;
@@ -191,6 +192,7 @@ Status NetServer::listen(const ListenAddress& address, size_t max_files) {
                                              });
   if (const error_code error = acceptor->listen(address.endpoint))
     return {Code::kUnavailable, "listen on " + address.url + ": " + error.message()};
+  bound_ports_.push_back(acceptor->port());
   acceptors_.push_back(std::move(acceptor));
   return {};
 }
@@ -253,12 +255,6 @@ void NetServer::stop() {
   for (const auto& thread : threads_) thread->stop();
   core_->parser.stop();
   acceptors_.clear();
-}
-
-std::vector<uint16_t> NetServer::bound_ports() const {
-  std::vector<uint16_t> ports;
-  for (const auto& acceptor : acceptors_) ports.push_back(acceptor->port());
-  return ports;
 }
 
 }  // namespace

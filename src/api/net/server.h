@@ -89,6 +89,7 @@ class Server {
   // Stops accepting, sends GOAWAY, gives calls in flight up to `grace_ms` to end, then closes. Blocks. Streams still
   // open at the end are reset; calls get cancelled().
   virtual void drain(int64_t grace_ms) = 0;
+  // Any thread, also after drain().
   virtual std::vector<uint16_t> bound_ports() const = 0;
   virtual size_t connections() const = 0;
   // The memory held for clients now, which counts against memory_budget_bytes.
