@@ -32,26 +32,29 @@ std::string question(const std::string& name, ns_type type) {
 
 using Keys = std::vector<std::pair<std::string, std::string>>;
 
-// Drives a search or a lookup to its end, as a member with these keys would. Counts the keys that it reads.
+// Answers as a member with these keys would. Counts the keys that it reads.
+etcdserverpb::TxnResponse respond(const etcdserverpb::TxnRequest& request, const Keys& keys, int* read = nullptr) {
+  const std::map<std::string, std::string> sorted(keys.begin(), keys.end());
+  etcdserverpb::TxnResponse response;
+  for (const auto& op : request.success()) {
+    const auto& range = op.request_range();
+    const std::string end = range.range_end().empty() ? range.key() + '\0' : range.range_end();
+    auto& answer = *response.add_responses()->mutable_response_range();
+    for (auto at = sorted.lower_bound(range.key()); at != sorted.end() && at->first < end; ++at) {
+      answer.set_more(range.limit() > 0 && answer.kvs_size() == range.limit());
+      if (answer.more()) break;
+      answer.add_kvs()->set_key(at->first);
+      answer.mutable_kvs()->rbegin()->set_value(at->second);
+      if (read != nullptr) ++*read;
+    }
+  }
+  return response;
+}
+
+// Drives a search or a lookup to its end.
 template <typename Machine>
 Machine driven(Machine search, const Keys& keys, int* read = nullptr) {
-  const std::map<std::string, std::string> sorted(keys.begin(), keys.end());
-  while (const auto request = search.next()) {
-    etcdserverpb::TxnResponse response;
-    for (const auto& op : request->success()) {
-      const auto& range = op.request_range();
-      const std::string end = range.range_end().empty() ? range.key() + '\0' : range.range_end();
-      auto& answer = *response.add_responses()->mutable_response_range();
-      for (auto at = sorted.lower_bound(range.key()); at != sorted.end() && at->first < end; ++at) {
-        answer.set_more(range.limit() > 0 && answer.kvs_size() == range.limit());
-        if (answer.more()) break;
-        answer.add_kvs()->set_key(at->first);
-        answer.mutable_kvs()->rbegin()->set_value(at->second);
-        if (read != nullptr) ++*read;
-      }
-    }
-    search.take(response);
-  }
+  while (const auto request = search.next()) search.take(respond(*request, keys, read));
   return search;
 }
 
@@ -167,6 +170,29 @@ TEST(Dns, An_alias_is_followed_within_the_zones) {
   EXPECT_THAT(asked("lost.kvd.local", ns_t_a, kAliases), ElementsAre("no such name", "CNAME none.kvd.local."));
   EXPECT_THAT(asked("ping.kvd.local", ns_t_a, kAliases), ElementsAre("failure"));
   EXPECT_THAT(asked("all.kvd.local", ns_t_a, kAliases), ElementsAre("CNAME any.kvd.local."));
+}
+
+TEST(Dns, An_alias_that_moves_after_each_read_always_has_an_address) {
+  const auto keys_at = [](int64_t revision) -> Keys {
+    const std::string target = "v" + std::to_string(revision);
+    return {{"/services/www", "web.kvd.local"},
+            {"/services/web", target + ".kvd.local"},
+            {"/services/" + target, "10.0.0.1"},
+            {"/services/lost", "none.kvd.local"}};
+  };
+  const auto look_up = [&](const std::string& name) {
+    Lookup lookup(kZones, {.name = parse_name(name).value(), .type = kA});
+    for (int64_t now = 1; const auto request = lookup.next(); ++now) {
+      const int64_t asked_for = request->success(0).request_range().revision();
+      etcdserverpb::TxnResponse response = respond(*request, keys_at(asked_for != 0 ? asked_for : now));
+      response.mutable_header()->set_revision(now);
+      lookup.take(response);
+    }
+    return lookup.answer();
+  };
+  EXPECT_EQ(look_up("web.kvd.local").answers.back().type, kA);
+  EXPECT_EQ(look_up("www.kvd.local").answers.back().type, kA);
+  EXPECT_EQ(look_up("lost.kvd.local").outcome, looked_up("lost.kvd.local", keys_at(1)).outcome);
 }
 
 TEST(Dns, A_name_with_several_hosts_has_their_addresses) {

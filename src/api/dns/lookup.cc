@@ -18,14 +18,18 @@ Lookup::Lookup(const std::vector<Zone>& zones, const Query& query)
 void Lookup::take(const etcdserverpb::TxnResponse& response) {
   search_->take(response);
   if (search_->next()) return;
+  const int64_t named_at = done_ == 0 ? search_->first_revision() : targets_[done_].revision;
+  int64_t repeat_at = 0;
   if (search_->gave_up()) {
     answer_.outcome = Outcome::kServerFailure;
+  } else if (search_->found().kvs().empty() && search_->last_revision() != named_at) {
+    repeat_at = named_at;
   } else {
     take_found();
   }
   allowance_ = search_->left();
   search_.reset();
-  search_next();
+  search_next(repeat_at);
 }
 
 Answer Lookup::answer() const {
@@ -40,13 +44,13 @@ Answer Lookup::answer() const {
   return answer;
 }
 
-void Lookup::search_next() {
+void Lookup::search_next(int64_t revision) {
   while (done_ < targets_.size() && done_ <= kMaxAliases && !allowance_.is_used_up()) {
     const Target& target = targets_[done_];
     const Zone& zone = *zone_of(zones_, target.name);
     auto known = answer_address_name(zone, query_for(target.name));
     if (!known) {
-      search_.emplace(zone, target.name, allowance_);
+      search_.emplace(zone, target.name, allowance_, revision);
       return;
     }
     take_records(target, *std::move(known));
@@ -77,7 +81,8 @@ void Lookup::take_records(const Target& target, Answer part) {
 void Lookup::take_hosts(const Target& target, const std::vector<Service>& services) {
   std::vector<Target> hosts;
   for (const Service& service : services)
-    if (auto name = host_name(service)) hosts.push_back({*std::move(name), std::min(service.ttl_s, target.ttl_s)});
+    if (auto name = host_name(service))
+      hosts.push_back({*std::move(name), std::min(service.ttl_s, target.ttl_s), search_->first_revision()});
   if (hosts.empty()) return;
   const auto followed = [this](const Target& host) { return can_follow(host.name); };
   const bool only_names = target.name == owner_ && hosts.size() == services.size();
@@ -98,7 +103,7 @@ void Lookup::take_alias(const Target& alias) {
   if (knows(alias.name)) {
     answer_.outcome = Outcome::kServerFailure;  // a loop
   } else {
-    targets_.push_back({alias.name, UINT32_MAX});
+    targets_.push_back({alias.name, UINT32_MAX, alias.revision});
   }
 }
 

@@ -1,5 +1,8 @@
 // Answers one question: searches the keys of its name, and then those of the names that their values give as hosts.
 // Like a Search, it has no thread and no store. All its searches together may cost as much as a single one.
+//
+// A transaction may move an alias and delete its old target between two reads. Resolvers would remember that the name
+// has no address. So a search that finds nothing is repeated at the revision that has led to it.
 #pragma once
 
 #include <cstdint>
@@ -30,9 +33,10 @@ class Lookup {
   struct Target {
     Name name;
     uint32_t ttl_s;  // the shortest on the way to it
+    int64_t revision = 0;  // at which a value has named it
   };
 
-  void search_next();
+  void search_next(int64_t revision = 0);
   void take_found();
   void take_records(const Target& target, Answer part);
   void take_hosts(const Target& target, const std::vector<Service>& services);

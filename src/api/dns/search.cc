@@ -14,7 +14,8 @@ std::string end_of_folder(std::string_view folder) {
 
 }  // namespace
 
-Search::Search(const Zone& zone, const Name& name, Allowance allowance) : folder_(zone.prefix), allowance_(allowance) {
+Search::Search(const Zone& zone, const Name& name, Allowance allowance, int64_t revision)
+    : folder_(zone.prefix), allowance_(allowance), revision_(revision) {
   auto first = name.begin();
   const auto last = name.end() - static_cast<ptrdiff_t>(zone.domain.size());
   // "_http._tcp" in front of a name says only what is asked for.
@@ -40,18 +41,21 @@ std::optional<etcdserverpb::TxnRequest> Search::next() const {
   if (reads_ == 0 && has_own_key_) {
     auto* const exact = request.add_success()->mutable_request_range();
     exact->set_key(folder_.substr(0, folder_.size() - 1));
+    exact->set_revision(revision_);
     exact->set_serializable(true);
   }
   auto* const below = request.add_success()->mutable_request_range();
   below->set_key(*from_);
   below->set_range_end(end_of_folder(folder_));
   below->set_limit(allowance_.keys);
+  below->set_revision(revision_);
   below->set_serializable(true);
   return request;
 }
 
 void Search::take(const etcdserverpb::TxnResponse& response) {
-  ++reads_;
+  last_revision_ = revision_ != 0 ? revision_ : response.header().revision();
+  if (reads_++ == 0) first_revision_ = last_revision_;
   from_.reset();
   for (const etcdserverpb::ResponseOp& op : response.responses()) {
     const etcdserverpb::RangeResponse& range = op.response_range();

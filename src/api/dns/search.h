@@ -30,7 +30,8 @@ class Search {
   };
 
   Search(const Zone& zone, const Name& name) : Search(zone, name, Allowance()) {}
-  Search(const Zone& zone, const Name& name, Allowance allowance);
+  // With a `revision`, it reads that one. Otherwise each read gets the newest, which costs the member less.
+  Search(const Zone& zone, const Name& name, Allowance allowance, int64_t revision = 0);
 
   // The name has a wildcard, or stands for the whole zone.
   bool is_wide() const { return wide_; }
@@ -41,6 +42,9 @@ class Search {
 
   const etcdserverpb::RangeResponse& found() const { return found_; }
   Allowance left() const;
+  // What its first and its last read have seen.
+  int64_t first_revision() const { return first_revision_; }
+  int64_t last_revision() const { return last_revision_; }
   // It has used up its reads and found nothing, so it is not known whether the name exists.
   bool gave_up() const { return from_ && found_.kvs().empty(); }
 
@@ -52,6 +56,9 @@ class Search {
   std::vector<std::string> pattern_;  // the parts from that wildcard on; empty without one
   std::optional<std::string> from_;   // where the next read begins; nullopt: no key is left
   Allowance allowance_;
+  int64_t revision_;
+  int64_t first_revision_ = 0;
+  int64_t last_revision_ = 0;
   bool wide_ = false;
   bool has_own_key_ = false;
   int reads_ = 0;
