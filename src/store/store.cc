@@ -116,6 +116,24 @@ class CommittedNodes final : public NodeReader {
   size_t leases_read_ = 0;
 };
 
+// What is attached to leases, at one point in time.
+class CommittedHoldings final : public LeaseHoldings {
+ public:
+  explicit CommittedHoldings(std::shared_ptr<const Generation> state)
+      : state_(std::move(state)), snapshot_(state_->snapshot()) {}
+
+  Result<std::optional<std::string>> next_key_on(int64_t lease, std::string_view from) const override {
+    return next_lease_key(*state_->database, snapshot_.get(), lease, from);
+  }
+  Result<std::optional<std::string>> directory_on(int64_t lease) const override {
+    return NodeRecords(*state_->database, snapshot_.get()).directory_on(lease);
+  }
+
+ private:
+  const std::shared_ptr<const Generation> state_;
+  const std::shared_ptr<const rocksdb::Snapshot> snapshot_;
+};
+
 Result<std::unique_ptr<Generation>> open_generation(const StoreOptions& options) {
   Result<std::unique_ptr<Database>> database = Database::open(options);
   if (!database.ok()) return database.status();
@@ -274,12 +292,13 @@ class RocksStore final : public Store, public Batch::Listener {
   }
 
   Result<std::optional<std::string>> next_key_on(int64_t lease, std::string_view from) const override {
-    const auto now = current_.get();
-    return next_lease_key(*now->database, now->snapshot().get(), lease, from);
+    return CommittedHoldings(current_.get()).next_key_on(lease, from);
   }
   Result<std::optional<std::string>> directory_on(int64_t lease) const override {
-    const auto now = current_.get();
-    return NodeRecords(*now->database, now->snapshot().get()).directory_on(lease);
+    return CommittedHoldings(current_.get()).directory_on(lease);
+  }
+  std::unique_ptr<const LeaseHoldings> snapshot_of_holdings() const override {
+    return std::make_unique<CommittedHoldings>(current_.get());
   }
 
   bool auth_enabled() const override { return auth_.enabled(); }

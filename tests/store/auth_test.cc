@@ -2,6 +2,7 @@
 #include <functional>
 #include <optional>
 #include <set>
+#include <thread>
 
 #include "store/auth/auth_changes.h"
 #include "store/auth/auth_errors.h"
@@ -474,6 +475,35 @@ TEST_F(AuthTest, A_lease_of_a_directory_is_for_those_who_may_delete_the_director
   EXPECT_EQ(Rights(*store_->auth(), alice, *store_).permit_to_write_lease(8), permission_denied_error());
   must(grant("writer", Permission::READWRITE, "/prod/", "/prod0"));
   EXPECT_TRUE(Rights(*store_->auth(), alice, *store_).permit_to_write_lease(8).ok());
+}
+
+TEST_F(AuthTest, A_forbidden_key_that_moves_on_a_lease_is_never_missed) {
+  enable_with_alice(Permission::READWRITE, "m", "n");
+  etcdserverpb::LeaseGrantRequest grant;
+  grant.set_id(7);
+  grant.set_ttl(60);
+  ASSERT_TRUE(
+      store_.apply<etcdserverpb::LeaseGrantResponse>([&](ApplyBatch& b, auto* r) { return b.lease_grant(grant, r); })
+          .ok());
+  const auto move_lease = [&](const std::string& from, const std::string& to) {
+    TxnRequest txn;
+    txn.add_success()->mutable_request_delete_range()->set_key(from);
+    auto* put = txn.add_success()->mutable_request_put();
+    put->set_key(to);
+    put->set_lease(7);
+    ASSERT_TRUE(store_.txn(txn).ok());
+  };
+  move_lease("none", "m");
+  move_lease("none", "z");
+  const Identity alice = now("alice");
+  const std::jthread mover([&](const std::stop_token& stop) {
+    while (!stop.stop_requested()) {
+      move_lease("z", "a");
+      move_lease("a", "z");
+    }
+  });
+  while (store_->revision().value() < 10'000)
+    ASSERT_EQ(Rights(*store_->auth(), alice, *store_).permit_to_write_lease(7), permission_denied_error());
 }
 
 // Permissions are checked while commands are applied, and all writes wait meanwhile.

@@ -4,6 +4,38 @@
 #include "store/nodes/node_tree.h"
 
 namespace kv::store {
+namespace {
+
+// Looks at one key for each of the user's ranges, not at all keys on the lease.
+Status permit_keys_on(const LeaseHoldings& leases, int64_t lease, const PermittedKeys& allowed) {
+  for (std::string from;;) {
+    const auto key = leases.next_key_on(lease, from);
+    if (!key.ok()) return key.status();
+    if (!*key) return {};
+    const KeySet::End* end = allowed.end_after(**key);
+    if (end == nullptr) return permission_denied_error();
+    if (!*end) return {};
+    from = **end;
+  }
+}
+
+Status permit_directory_on(const LeaseHoldings& leases, int64_t lease, const PermittedKeys& allowed) {
+  const auto path = leases.directory_on(lease);
+  if (!path.ok()) return path.status();
+  if (!*path) return {};
+  const bool permitted = allowed.covers(**path, "") && allowed.covers(below_begin(**path), below_end(**path));
+  return permitted ? Status() : permission_denied_error();
+}
+
+Status permit_all_on(const LeaseHoldings& leases, int64_t lease, const PermittedKeys& allowed) {
+  // Otherwise a forbidden key could move behind the search.
+  const auto snapshot = leases.snapshot_of_holdings();
+  const LeaseHoldings& fixed = snapshot ? *snapshot : leases;
+  KV_RETURN_IF_ERROR(permit_keys_on(fixed, lease, allowed));
+  return permit_directory_on(fixed, lease, allowed);
+}
+
+}  // namespace
 
 using etcdserverpb::RequestOp;
 
@@ -67,32 +99,10 @@ Status Rights::permit_ops(const google::protobuf::RepeatedPtrField<RequestOp>& o
   return {};
 }
 
-Status Rights::permit_keys_on(int64_t lease, const PermittedKeys& allowed) const {
-  for (std::string from;;) {
-    const auto key = leases_.next_key_on(lease, from);
-    if (!key.ok()) return key.status();
-    if (!*key) return {};
-    const KeySet::End* end = allowed.end_after(**key);
-    if (end == nullptr) return permission_denied_error();
-    if (!*end) return {};
-    from = **end;
-  }
-}
-
-Status Rights::permit_directory_on(int64_t lease, const PermittedKeys& allowed) const {
-  const auto path = leases_.directory_on(lease);
-  if (!path.ok()) return path.status();
-  if (!*path) return {};
-  const bool permitted = allowed.covers(**path, "") && allowed.covers(below_begin(**path), below_end(**path));
-  return permitted ? Status() : permission_denied_error();
-}
-
 Status Rights::permit_to_write_lease(int64_t lease) const {
   if (writable_leases_.contains(lease) || state_.permit_root(who_).ok()) return {};
   KV_RETURN_IF_ERROR(state_.permit_user(who_));
-  const PermittedKeys& writable = state_.user(who_.user)->writable;
-  KV_RETURN_IF_ERROR(permit_keys_on(lease, writable));
-  KV_RETURN_IF_ERROR(permit_directory_on(lease, writable));
+  KV_RETURN_IF_ERROR(permit_all_on(leases_, lease, state_.user(who_.user)->writable));
   writable_leases_.insert(lease);
   return {};
 }
@@ -100,15 +110,13 @@ Status Rights::permit_to_write_lease(int64_t lease) const {
 Status Rights::permit_to_read_lease(int64_t lease) const {
   if (state_.permit_root(who_).ok()) return {};
   KV_RETURN_IF_ERROR(state_.permit_user(who_));
-  const PermittedKeys& readable = state_.user(who_.user)->readable;
-  KV_RETURN_IF_ERROR(permit_keys_on(lease, readable));
-  return permit_directory_on(lease, readable);
+  return permit_all_on(leases_, lease, state_.user(who_.user)->readable);
 }
 
 Status Rights::permit_to_read_directory_on(int64_t lease) const {
   if (state_.permit_root(who_).ok()) return {};
   KV_RETURN_IF_ERROR(state_.permit_user(who_));
-  return permit_directory_on(lease, state_.user(who_.user)->readable);
+  return permit_directory_on(leases_, lease, state_.user(who_.user)->readable);
 }
 
 Status Rights::permit_to_read_keys(const std::vector<std::string>& keys) const {

@@ -43,10 +43,6 @@ class Rights {
  private:
   Status permit_ops(const google::protobuf::RepeatedPtrField<etcdserverpb::RequestOp>& ops) const;
 
-  // Looks at one key for each of the user's ranges, not at all keys on the lease.
-  Status permit_keys_on(int64_t lease, const PermittedKeys& allowed) const;
-  Status permit_directory_on(int64_t lease, const PermittedKeys& allowed) const;
-
   const AuthState& state_;
   const Identity& who_;
   const LeaseHoldings& leases_;
