@@ -319,7 +319,7 @@ class LocalMember final : public Member, public MembershipObserver {
   bool confirms_that_it_leads(raft::NodeId leader);
   void look_at_clock();
   QuotaGarbage::Ports garbage_ports();
-  // Engine::read_for(), unless require_leader() refuses the call. All read barriers of clients go through it.
+  // Engine::read_for(), unless require_leader() refuses the call.
   void read_for(CallContext& call, Engine::ReadReady next);
   // Refuses reads while this member is known to be corrupt. Reads that do not ask the leader are also refused while it
   // has no state yet: it is joining, or does not know whether it took part before, and its store is empty.

@@ -246,6 +246,7 @@ Status LocalMember::add_lease_keys(const CallContext& call, store::AnswerRoom* r
     response->set_ttl(-1);
     response->clear_grantedttl();
   }
+  response->clear_header();  // it is older than the keys
   fill(response->mutable_header());
   return {};
 }

@@ -27,7 +27,11 @@ void collect_leases(const Node& node, std::set<int64_t>* leases) {
 
 // These stay if the leader does not answer, or if a lease has ended by then. Each refresh ends one.
 void set_recorded_ttls(Node* node, int64_t now_ms) {
-  if (node->has_expires_at_ms()) node->set_ttl_s(std::max<int64_t>((node->expires_at_ms() - now_ms + 999) / 1000, 1));
+  if (node->has_expires_at_ms()) {
+    // An election or a keep-alive may have extended the lease.
+    node->set_expires_at_ms(std::max(node->expires_at_ms(), now_ms + 1));
+    node->set_ttl_s((node->expires_at_ms() - now_ms + 999) / 1000);
+  }
   for (Node& child : *node->mutable_nodes()) set_recorded_ttls(&child, now_ms);
 }
 

@@ -109,7 +109,8 @@ class Wait : public std::enable_shared_from_this<Wait> {
            self.raft_term_ = now.header().raft_term();
            self.raft_index_ = self.member_.applied_index();
            if (self.request_.wait_index == 0) self.request_.wait_index = self.index_ + 1;
-           const bool is_file = now.count() > 0 && self.request_.wait_index > self.index_;
+           // A member that lags does not know what the path is at a later index.
+           const bool is_file = now.count() > 0 && self.request_.wait_index == self.index_ + 1;
            if (self.request_.node.recursive() || self.request_.stream || is_file) return self.look_back();
            // A client that waits for a directory is told of its removal. The path may have been one, or may become one.
            // Its user may have the right to one key only.

@@ -22,8 +22,8 @@ class RightPasswords {
  public:
   // Beyond this many, all are forgotten.
   static constexpr size_t kMaxHashes = 10'000;
-  // Each login leaves a token with every member. At this pace, a user who logs in without a pause can't push out the
-  // tokens of others (simple_tokens.h).
+  // Each login leaves a token with every member. At this pace, three members don't issue as many in five minutes as
+  // they keep (simple_tokens.h).
   static constexpr std::chrono::milliseconds kInterval{20};
   static constexpr int kBurst = 2'000;
 

@@ -276,6 +276,14 @@ class WatchTest(SharedTest):
         self.assert_told_to_read_again(self.root, f"waitIndex={first}")
         self.assertEqual([], everything.state()[0])
 
+    def test_a_long_poll_that_is_ahead_of_its_member_hears_of_a_directory_that_was_a_file_there(self):
+        index = self.rest("PUT", self.root, "value=1")[2]["node"]["modifiedIndex"]
+        watch = self.watch(self.root, f"waitIndex={index + 3}")
+        self.rest("DELETE", self.root)
+        self.rest("PUT", self.key, "value=1")
+        self.rest("DELETE", self.root + "?recursive=true")
+        self.assertEqual(index + 3, self.events(watch)[0]["node"]["modifiedIndex"])
+
     def test_a_long_poll_on_a_directory_that_stays_goes_on(self):
         self.rest("PUT", self.key, "value=1")
         watch = self.watch(self.root, "")
