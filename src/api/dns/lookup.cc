@@ -18,11 +18,11 @@ Lookup::Lookup(const std::vector<Zone>& zones, const Query& query)
 void Lookup::take(const etcdserverpb::TxnResponse& response) {
   search_->take(response);
   if (search_->next()) return;
-  const int64_t named_at = done_ == 0 ? search_->first_revision() : targets_[done_].revision;
+  const int64_t named_at = targets_[done_].revision;
   int64_t repeat_at = 0;
   if (search_->gave_up()) {
     answer_.outcome = Outcome::kServerFailure;
-  } else if (search_->found().kvs().empty() && search_->last_revision() != named_at) {
+  } else if (named_at != 0 && search_->found().kvs().empty() && search_->seen_revision() != named_at) {
     repeat_at = named_at;
   } else {
     take_found();
@@ -82,7 +82,7 @@ void Lookup::take_hosts(const Target& target, const std::vector<Service>& servic
   std::vector<Target> hosts;
   for (const Service& service : services)
     if (auto name = host_name(service))
-      hosts.push_back({*std::move(name), std::min(service.ttl_s, target.ttl_s), search_->first_revision()});
+      hosts.push_back({*std::move(name), std::min(service.ttl_s, target.ttl_s), search_->seen_revision()});
   if (hosts.empty()) return;
   const auto followed = [this](const Target& host) { return can_follow(host.name); };
   const bool only_names = target.name == owner_ && hosts.size() == services.size();

@@ -2,7 +2,7 @@
 // Like a Search, it has no thread and no store. All its searches together may cost as much as a single one.
 //
 // A transaction may move an alias and delete its old target between two reads. Resolvers would remember that the name
-// has no address. So a search that finds nothing is repeated at the revision that has led to it.
+// has no address. So a target that is not found is searched again, at the revision of the value that named it.
 #pragma once
 
 #include <cstdint>
@@ -33,7 +33,7 @@ class Lookup {
   struct Target {
     Name name;
     uint32_t ttl_s;  // the shortest on the way to it
-    int64_t revision = 0;  // at which a value has named it
+    int64_t revision = 0;  // at which a value has named it; 0 for the query's name
   };
 
   void search_next(int64_t revision = 0);

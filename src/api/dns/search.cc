@@ -54,8 +54,8 @@ std::optional<etcdserverpb::TxnRequest> Search::next() const {
 }
 
 void Search::take(const etcdserverpb::TxnResponse& response) {
-  last_revision_ = revision_ != 0 ? revision_ : response.header().revision();
-  if (reads_++ == 0) first_revision_ = last_revision_;
+  ++reads_;
+  seen_revision_ = revision_ != 0 ? revision_ : response.header().revision();
   from_.reset();
   for (const etcdserverpb::ResponseOp& op : response.responses()) {
     const etcdserverpb::RangeResponse& range = op.response_range();

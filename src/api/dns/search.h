@@ -42,9 +42,8 @@ class Search {
 
   const etcdserverpb::RangeResponse& found() const { return found_; }
   Allowance left() const;
-  // What its first and its last read have seen.
-  int64_t first_revision() const { return first_revision_; }
-  int64_t last_revision() const { return last_revision_; }
+  // What its last read has seen.
+  int64_t seen_revision() const { return seen_revision_; }
   // It has used up its reads and found nothing, so it is not known whether the name exists.
   bool gave_up() const { return from_ && found_.kvs().empty(); }
 
@@ -57,8 +56,7 @@ class Search {
   std::optional<std::string> from_;   // where the next read begins; nullopt: no key is left
   Allowance allowance_;
   int64_t revision_;
-  int64_t first_revision_ = 0;
-  int64_t last_revision_ = 0;
+  int64_t seen_revision_ = 0;
   bool wide_ = false;
   bool has_own_key_ = false;
   int reads_ = 0;

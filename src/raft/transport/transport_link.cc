@@ -570,15 +570,19 @@ int64_t PeerLink::pong_timeout_ms() const {
 bool PeerLink::works_only_inwards() {
   // More than heartbeats may fill a slow link, and hold the acknowledgements up.
   constexpr uint64_t kFewBytes = 2 << 10;
+  // The writes under way end with the connection. So TCP first gets its fourth attempt, after about three seconds.
+  const int64_t patience_ms = std::max<int64_t>(4000, 2 * context_.options.hello_timeout_ms);
   const uint64_t received = received_bytes_.load(std::memory_order_relaxed);
   const uint64_t since_tick = received - std::exchange(received_at_tick_, received);
-  return since_tick > 0 && since_tick <= kFewBytes &&
-         unacknowledged_ms_.load(std::memory_order_relaxed) >= 2 * context_.options.hello_timeout_ms;
+  return since_tick > 0 && since_tick <= kFewBytes && unacknowledged_ms_.load(std::memory_order_relaxed) >= patience_ms;
 }
 
 void PeerLink::tick(int64_t now) {
   if (state_ != State::kConnected) return;
-  unacknowledged_ms_.store(unacknowledged_ms(socket_.lowest_layer().native_handle()), std::memory_order_relaxed);
+  const int64_t since_ack_ms = unacknowledged_ms(socket_.lowest_layer().native_handle());
+  if (since_ack_ms == 0) flowing_ms_ = now;
+  // The kernel's figure includes the idle time before the loss.
+  unacknowledged_ms_.store(std::min(since_ack_ms, now - flowing_ms_), std::memory_order_relaxed);
   if (works_only_inwards()) return fail("it acknowledges nothing, although its own connection works");
   const int64_t idle = context_.options.idle_timeout_ms;
   silent_.store((ping_due_ || awaiting_pong_) && now - last_ping_ms_ >= kSilentMs, std::memory_order_relaxed);

@@ -144,7 +144,8 @@ class PeerLink : public std::enable_shared_from_this<PeerLink> {
   bool ping_due_ = false;
   bool awaiting_pong_ = false;
   std::atomic<bool> silent_{false};   // any thread may read it
-  uint64_t received_at_tick_ = 0;     // received_bytes_ at the last one
+  uint64_t received_at_tick_ = 0;     // received_bytes_ at the last tick
+  int64_t flowing_ms_ = 0;            // the last tick at which TCP did not retransmit
   Histogram* round_trips_ = nullptr;  // created with the first ping's answer
   int64_t last_ping_ms_ = 0;          // when the last ping became due
   int64_t last_progress_ms_ = 0;      // when the peer last accepted or sent a byte
