@@ -34,15 +34,7 @@ class File {
     struct stat about {};
     return ::fstat(fd_, &about) == 0 && (S_ISCHR(about.st_mode) || S_ISBLK(about.st_mode));
   }
-  Status write(std::string_view bytes) {
-    while (!bytes.empty()) {
-      const ssize_t n = ::write(fd_, bytes.data(), bytes.size());
-      if (n < 0 && errno == EINTR) continue;
-      if (n <= 0) return error();
-      bytes.remove_prefix(static_cast<size_t>(n));
-    }
-    return {};
-  }
+  Status write(std::string_view bytes) { return write_paced(fd_, bytes) ? Status() : error(); }
   Status read(std::string* bytes) {
     constexpr size_t kPieceBytes = 1 << 20;
     bytes->resize(kPieceBytes);

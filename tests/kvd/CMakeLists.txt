@@ -57,7 +57,9 @@ if(NOT KVD_SANITIZE)
            $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl> $<TARGET_FILE:kvd_fault_shim>)
   add_test(NAME kvd_cold_reads COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/cold_reads_test.py
            $<TARGET_FILE:kvd> $<TARGET_FILE:kvd_fault_shim>)
-  set_tests_properties(kvd_cold_reads kvd_io_error PROPERTIES TIMEOUT 300)
+  add_test(NAME kvd_paced_writes COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/paced_writes_test.py
+           $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl> $<TARGET_FILE:kvd_fault_shim>)
+  set_tests_properties(kvd_cold_reads kvd_io_error kvd_paced_writes PROPERTIES TIMEOUT 300)
   set_tests_properties(kvd_disk_cluster PROPERTIES ENVIRONMENT KVD_TEST_SHIM=$<TARGET_FILE:kvd_fault_shim>)
 endif()
 

@@ -5,10 +5,14 @@
 // With "hang-reads", the reads of the threads that apply the log wait as the syncs do with "hang". With "hang-all",
 // the reads of the thread of watches and all syncs wait. With "slow", each sync of the log takes 1.1 s.
 // With "cold", the kernel has cached nothing, and all reads wait. Their threads are listed in that file's name plus
-// ".read".
+// ".read". With "step", only sync_file_range fails.
 //
 // The wall clock is ahead by an hour for each byte of the file named by KVD_TEST_CLOCK.
+//
+// Each call that waits until a file is written adds a line to the file named by KVD_TEST_SYNCS: the file's inode, its
+// size and its path.
 #include <dlfcn.h>
+#include <fcntl.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
@@ -17,6 +21,7 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
+#include <array>
 #include <cerrno>
 #include <cstdio>
 #include <cstdlib>
@@ -40,18 +45,28 @@ bool is_on(const char* kind) {
   return std::strcmp(word, kind) == 0;
 }
 
+// Empty if it is unknown.
+std::array<char, 4096> path_of(int fd) {
+  char link[64];
+  std::snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+  std::array<char, 4096> path{};
+  (void)!readlink(link, path.data(), path.size() - 1);
+  return path;
+}
+
+void note_sync(int fd) {
+  const char* const notes = std::getenv("KVD_TEST_SYNCS");
+  if (struct stat file{}; notes != nullptr && fstat(fd, &file) == 0 && S_ISREG(file.st_mode))
+    std::ofstream(notes, std::ios::app) << file.st_ino << ' ' << file.st_size << ' ' << path_of(fd).data() << '\n';
+}
+
 bool is_fault(int fd, const char* kind) {
   const int saved = errno;
-  char link[64], path[4096];
   bool fault = false;
   if (is_on(kind)) {
-    std::snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
-    const ssize_t n = readlink(link, path, sizeof path - 1);
-    if (n > 0) {
-      path[n] = 0;
-      fault = (std::strstr(path, "/state/") != nullptr && std::strcmp(kind, "slow") != 0) ||
-              (std::strstr(path, "/log/") != nullptr && std::strcmp(kind, "hang-state") != 0);
-    }
+    const auto path = path_of(fd);
+    fault = (std::strstr(path.data(), "/state/") != nullptr && std::strcmp(kind, "slow") != 0) ||
+            (std::strstr(path.data(), "/log/") != nullptr && std::strcmp(kind, "hang-state") != 0);
   }
   errno = fault ? EIO : saved;
   return fault;
@@ -79,11 +94,18 @@ Function* next(const char* name) {
 
 extern "C" {
 
-int fsync(int fd) { return sync_fails(fd) ? -1 : next<int(int)>("fsync")(fd); }
-int fdatasync(int fd) { return sync_fails(fd) ? -1 : next<int(int)>("fdatasync")(fd); }
+int fsync(int fd) {
+  note_sync(fd);
+  return sync_fails(fd) ? -1 : next<int(int)>("fsync")(fd);
+}
+int fdatasync(int fd) {
+  note_sync(fd);
+  return sync_fails(fd) ? -1 : next<int(int)>("fdatasync")(fd);
+}
 int sync_file_range(int fd, off64_t offset, off64_t bytes, unsigned flags) {
+  if (offset == 0 && (flags & SYNC_FILE_RANGE_WAIT_BEFORE) != 0) note_sync(fd);
   // Without flags it does nothing, which works on any disk: that is how RocksDB checks whether the call exists.
-  if (flags != 0 && sync_fails(fd)) return -1;
+  if (flags != 0 && (sync_fails(fd) || is_fault(fd, "step"))) return -1;
   return next<int(int, off64_t, off64_t, unsigned)>("sync_file_range")(fd, offset, bytes, flags);
 }
 ssize_t pread(int fd, void* data, size_t size, off_t at) {

@@ -65,13 +65,7 @@ Status SnapshotFile::add(std::string_view bytes) {
     sha_.add(std::string_view(last_).substr(0, sure));
     last_.erase(0, sure);
   }
-  while (!bytes.empty()) {
-    const ssize_t n = ::write(fd_, bytes.data(), bytes.size());
-    if (n < 0 && errno == EINTR) continue;
-    if (n < 0) return error("write");
-    bytes.remove_prefix(static_cast<size_t>(n));
-  }
-  return {};
+  return write_paced(fd_, bytes) ? Status() : error("write");
 }
 
 Status SnapshotFile::finish() {

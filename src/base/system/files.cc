@@ -41,14 +41,11 @@ class Descriptor {
   int fd_;
 };
 
-Status write_all(const Descriptor& file, const std::string& path, std::string_view bytes) {
-  while (!bytes.empty()) {
-    const ssize_t n = ::write(file.get(), bytes.data(), bytes.size());
-    if (n < 0 && errno == EINTR) continue;
-    if (n < 0) return failed("writing", path, errno);
-    bytes.remove_prefix(static_cast<size_t>(n));
-  }
-  return {};
+// Waits for the writes that the last call began, and begins those of all newer bytes.
+bool write_back(int fd) {
+  if (::sync_file_range(fd, 0, 0, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE) == 0) return true;
+  // The system lacks the call, or a filter forbids it. Any other error is the disk's, and is reported only this once.
+  return errno == ENOSYS || errno == EOPNOTSUPP || errno == EPERM || errno == EINVAL || errno == ESPIPE;
 }
 
 std::string parent_of(const std::string& path) {
@@ -58,6 +55,19 @@ std::string parent_of(const std::string& path) {
 }
 
 }  // namespace
+
+bool write_paced(int fd, std::string_view bytes) {
+  constexpr size_t kStepBytes = 1 << 20;
+  size_t in_step = static_cast<size_t>(std::max<off_t>(::lseek(fd, 0, SEEK_CUR), 0)) % kStepBytes;
+  while (!bytes.empty()) {
+    const ssize_t n = TEMP_FAILURE_RETRY(::write(fd, bytes.data(), std::min(bytes.size(), kStepBytes - in_step)));
+    if (n < 0) return false;
+    bytes.remove_prefix(static_cast<size_t>(n));
+    in_step = (in_step + static_cast<size_t>(n)) % kStepBytes;
+    if (in_step == 0 && !write_back(fd)) return false;
+  }
+  return true;
+}
 
 Status sync_path(const std::string& path) {
   const Descriptor file(path, O_RDONLY);
@@ -95,7 +105,7 @@ Status write_file_durably(const std::string& path, std::string_view bytes) {
     ::unlink(unfinished.c_str());  // it may be a link to another file
     Descriptor file(unfinished, O_WRONLY | O_CREAT | O_EXCL);
     if (file.get() < 0) return failed("creating", unfinished, errno);
-    KV_RETURN_IF_ERROR(write_all(file, unfinished, bytes));
+    if (!write_paced(file.get(), bytes)) return failed("writing", unfinished, errno);
     if (::fsync(file.get()) != 0) return failed("syncing", unfinished, errno);
     if (file.close() != 0) return failed("closing", unfinished, errno);
   }
@@ -135,7 +145,8 @@ Status read_file_part(const std::string& path, uint64_t offset, size_t size, std
 Status append_to_file(const std::string& path, std::string_view bytes) {
   Descriptor file(path, O_WRONLY | O_CREAT | O_APPEND);
   if (file.get() < 0) return failed("opening", path, errno);
-  KV_RETURN_IF_ERROR(write_all(file, path, bytes));
+  (void)::lseek(file.get(), 0, SEEK_END);  // write_paced() counts from there
+  if (!write_paced(file.get(), bytes)) return failed("writing", path, errno);
   if (file.close() != 0) return failed("closing", path, errno);
   return {};
 }

@@ -11,7 +11,14 @@
 
 namespace kv {
 
-// Errors of all functions: Internal, with the path and the system's message; NotFound when the path does not exist.
+// Writes all bytes at the file's position, and returns false with errno set if that fails. After each mebibyte it waits
+// until the disk has taken the one before. Otherwise the final sync of a long file would fill the disk's queue, and the
+// raft log's syncs would wait behind all of it. The file still needs that sync. After a failure, that sync may succeed
+// although bytes were lost.
+[[nodiscard]] bool write_paced(int fd, std::string_view bytes);
+
+// Errors of all further functions: Internal, with the path and the system's message; NotFound when the path does not
+// exist.
 
 // Syncs a file's contents, or the names in a directory.
 Status sync_path(const std::string& path);

@@ -52,6 +52,7 @@ LogFiles::LogFiles(std::shared_ptr<rocksdb::FileSystem> b, const std::string& pa
   options.env->IncBackgroundThreadsIfNeeded(2, rocksdb::Env::HIGH);
   // Tables are synced in small steps: one large sync at their end would delay the syncs of the write-ahead log.
   options.bytes_per_sync = 1 << 20;
+  options.strict_bytes_per_sync = true;  // without it no step waits, and all of them pile up in the disk's queue
   options.stats_dump_period_sec = 0;
   options.stats_persist_period_sec = 0;
   options.skip_stats_update_on_db_open = true;

@@ -47,8 +47,7 @@ constexpr std::string_view kSparePrefix = "wal-spare-";
 constexpr std::string_view kUnfinishedSuffix = ".new";
 // A log that has written less than this does not need prepared files.
 constexpr uint64_t kFirstAskBytes = 1 << 20;
-constexpr size_t kZeroBytes = 1 << 20;         // per write when a file is prepared
-constexpr size_t kZeroBytesPerSync = 4 << 20;  // per sync: a larger one would delay the log's own
+constexpr size_t kZeroBytes = 1 << 20;  // per sync when a file is prepared: a larger one would delay the log's own
 
 // 0 magic u32, 4 length u32, 8 WAL number u64, 16 salt u64, 24 frame number u64, 32 checksum u64; little-endian.
 struct FrameHeader {
@@ -455,16 +454,12 @@ IOStatus WalFileSystem::write_zeros(const std::string& name) {
   std::unique_ptr<FSWritableFile> file;
   if (IOStatus s = target()->NewWritableFile(name, FileOptions(), &file, nullptr); !s.ok()) return s;
   const std::string zeros(kZeroBytes, '\0');
-  size_t unsynced = 0;
   for (size_t left = prepared_bytes_; left > 0;) {
     if (stopping_) return IOStatus::Aborted();
     const size_t n = std::min(left, zeros.size());
     if (IOStatus s = file->Append(Slice(zeros.data(), n), IOOptions(), nullptr); !s.ok()) return s;
-    left -= n;
-    unsynced += n;
-    if (unsynced < kZeroBytesPerSync && left > 0) continue;
     if (IOStatus s = file->Sync(IOOptions(), nullptr); !s.ok()) return s;
-    unsynced = 0;
+    left -= n;
   }
   return file->Close(IOOptions(), nullptr);
 }

@@ -5,6 +5,7 @@
 #include <cerrno>
 #include <set>
 
+#include "base/system/files.h"
 #include "store/backup/backup_layout.h"
 
 namespace kv::store {
@@ -16,16 +17,6 @@ namespace {
 Status disk_error(const std::string& path, const char* doing) {
   return {errno == ENOSPC || errno == EDQUOT ? Code::kResourceExhausted : Code::kInternal,
           std::string(doing) + " " + path + ": " + std::strerror(errno)};
-}
-
-Status write_all(int fd, std::string_view bytes, const std::string& path) {
-  while (!bytes.empty()) {
-    const ssize_t n = ::write(fd, bytes.data(), bytes.size());
-    if (n < 0 && errno == EINTR) continue;
-    if (n < 0) return disk_error(path, "writing");
-    bytes.remove_prefix(static_cast<size_t>(n));
-  }
-  return {};
 }
 
 }  // namespace
@@ -206,7 +197,8 @@ Status BackupFile::extract(const std::string& directory) {
     for (uint64_t at = 0; at < file.bytes && status.ok(); at += kBackupPieceBytes) {
       const size_t piece = piece_bytes(file, at);
       status = read_piece(file, offset, piece, &bytes);
-      if (status.ok()) status = write_all(fd, std::string_view(bytes).substr(0, piece), path);
+      if (status.ok() && !write_paced(fd, std::string_view(bytes).substr(0, piece)))
+        status = disk_error(path, "writing");
       offset += piece + kSumBytes;
     }
     if (status.ok() && ::fsync(fd) != 0) status = disk_error(path, "syncing");

@@ -80,6 +80,7 @@ rocksdb::DBOptions db_options(const StoreOptions& o) {
   // sequence numbers to zero. Later versions may keep tombstones for ever with it.
   db.allow_ingest_behind = ROCKSDB_MAJOR == 7;
   db.bytes_per_sync = 1 << 20;
+  db.strict_bytes_per_sync = true;  // as write_paced() does, for the same reason
   // Without it, a merge makes a system call for each block that it reads: half as much CPU again.
   db.compaction_readahead_size = 256 << 10;
   // Half of the files that clients can't use; the raft log and the streams between members have the rest.

@@ -2,8 +2,8 @@
 #include <fcntl.h>
 #include <unistd.h>
 
+#include <array>
 #include <cstdio>
-#include <ext/stdio_filebuf.h>
 #include <filesystem>
 #include <fstream>
 #include <functional>
@@ -72,9 +72,10 @@ struct ExportFlags {
 
 // A file that appears under its name only when it is complete and on the disk. Only its owner may read it: values may
 // be secrets.
-class OutputFile {
+class OutputFile final : std::streambuf {
  public:
-  ~OutputFile() {
+  ~OutputFile() override {
+    if (fd_ >= 0) ::close(fd_);
     if (!part_.empty()) ::unlink(part_.c_str());
   }
   bool open(const std::string& path) {
@@ -82,23 +83,32 @@ class OutputFile {
     path_ = path;
     // A file that is there already is never written to: it may be another user's, or a link.
     ::unlink(part_.c_str());
-    const int fd = ::open(part_.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-    if (fd < 0) return false;
-    stream.rdbuf(&buffer_.emplace(fd, std::ios::out));
-    return true;
+    fd_ = ::open(part_.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    return fd_ >= 0;
   }
   bool finish() {
-    if (!stream.flush() || ::fsync(buffer_->fd()) != 0 || buffer_->close() == nullptr) return false;
+    if (!stream.flush() || ::fsync(fd_) != 0 || ::close(std::exchange(fd_, -1)) != 0) return false;
     if (std::rename(part_.c_str(), path_.c_str()) != 0) return false;
     // Its directory may not be readable. A crash then leaves the older file.
     (void)sync_path(std::filesystem::path(path_).replace_filename("."));
     part_.clear();
     return true;
   }
-  std::ostream stream{nullptr};
+  std::ostream stream{this};
 
  private:
-  std::optional<__gnu_cxx::stdio_filebuf<char>> buffer_;
+  int sync() override {
+    const bool written = write_paced(fd_, {pbase(), pptr()});
+    setp(buffer_.data(), buffer_.data() + buffer_.size());
+    return written ? 0 : -1;
+  }
+  int_type overflow(int_type next) override {
+    if (sync() != 0) return traits_type::eof();
+    return next == traits_type::eof() ? 0 : sputc(traits_type::to_char_type(next));
+  }
+
+  int fd_ = -1;
+  std::array<char, 64 << 10> buffer_;
   std::string part_, path_;
 };
 
