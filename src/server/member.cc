@@ -564,7 +564,7 @@ Status LocalMember::require_leader(const CallContext& call) const {
 
 void LocalMember::read_for(CallContext& call, Engine::ReadReady next) {
   if (Status refused = require_leader(call); !refused.ok()) return next(std::move(refused));
-  engine_->read_for(call, std::move(next));
+  engine_->read_for(call, std::move(next), /*must_wait=*/store_->shows_part_of_commit());
 }
 
 void LocalMember::fill(ResponseHeader* header) const {

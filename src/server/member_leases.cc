@@ -235,12 +235,13 @@ Status LocalMember::add_lease_keys(const CallContext& call, store::AnswerRoom* r
       call, [id](const store::Rights& rights) { return rights.permit_to_read_lease(id); }, [] { return Status(); }));
   const bool had_lease = response->grantedttl() != 0;
   if (!had_lease) return {};
-  auto keys = store_->lease_keys(id, room);
+  bool exists = false;
+  auto keys = store_->lease_keys(id, room, &exists);
   if (!keys.ok() || room->full()) return keys.status();
   // The lease may have got more keys since that check, or have ended since the leader's answer.
   KV_RETURN_IF_ERROR(read_permitted(
       call, [&](const store::Rights& rights) { return rights.permit_to_read_keys(*keys); }, [] { return Status(); }));
-  if (store_->lease(id)) {
+  if (exists) {
     for (std::string& key : *keys) response->add_keys(std::move(key));
   } else {
     response->set_ttl(-1);

@@ -166,6 +166,8 @@ class Batch final : public ApplyBatch, private View, private TxnState {
   class Listener {
    public:
     virtual ~Listener() = default;
+    // The batch changes more than keys, and readers will see that before committed().
+    virtual void shows_parts() = 0;
     // A user's rights have changed and are published; nothing else of the batch is published yet.
     virtual void rights_changed() = 0;
     virtual Status write(rocksdb::WriteBatch* batch, const BatchChanges& changes) = 0;

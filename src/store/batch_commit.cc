@@ -22,7 +22,9 @@ bool Batch::changes_only_keys() const {
 
 Status Batch::commit(uint64_t applied_index, uint64_t applied_term) {
   write_earlier();
+  const bool has_only_keys = changes_only_keys();
   KV_RETURN_IF_ERROR(seal(applied_index, applied_term));
+  if (!has_only_keys) listener_.shows_parts();
   return write();
 }
 

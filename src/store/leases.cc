@@ -59,6 +59,13 @@ Result<Lease> decode_lease_row(std::string_view row, std::string_view bytes) {
   return lease;
 }
 
+Result<bool> has_lease(const Database& database, const rocksdb::Snapshot* snapshot, int64_t id) {
+  rocksdb::PinnableSlice bytes;
+  const rocksdb::Status found = database.get(database.lease(), lease_row(id), &bytes, snapshot);
+  if (!found.ok() && !found.IsNotFound()) return from_rocksdb(found, "state: reading a lease");
+  return found.ok();
+}
+
 Result<std::vector<std::string>> read_lease_keys(const Database& database, const rocksdb::Snapshot* snapshot,
                                                  int64_t id, AnswerRoom& room) {
   const std::string prefix = lease_key_row(id, "");

@@ -47,6 +47,7 @@ RowRange lease_rows();
 // DataLoss when one of these is damaged.
 Result<Lease> decode_lease_row(std::string_view row, std::string_view bytes);
 
+Result<bool> has_lease(const Database& database, const rocksdb::Snapshot* snapshot, int64_t id);
 // The keys of a lease as the database has them, in order. They are incomplete if `room` is full afterwards.
 Result<std::vector<std::string>> read_lease_keys(const Database& database, const rocksdb::Snapshot* snapshot,
                                                  int64_t id, AnswerRoom& room);

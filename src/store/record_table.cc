@@ -17,11 +17,13 @@ std::optional<std::string> RecordTable::find(std::string_view name) const {
   return found == records_.end() ? std::nullopt : std::optional(found->second);
 }
 
-RecordTable::Records RecordTable::with_prefix(std::string_view prefix) const {
+RecordTable::Records RecordTable::with_prefixes(std::initializer_list<std::string_view> prefixes) const {
   const std::lock_guard lock(mutex_);
   Records found;
-  for (auto at = records_.lower_bound(prefix); at != records_.end() && at->first.starts_with(prefix); ++at)
-    found.emplace_back(*at);
+  for (const std::string_view prefix : prefixes) {
+    for (auto at = records_.lower_bound(prefix); at != records_.end() && at->first.starts_with(prefix); ++at)
+      found.emplace_back(*at);
+  }
   return found;
 }
 

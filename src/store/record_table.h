@@ -23,8 +23,8 @@ class RecordTable {
   static bool keeps(std::string_view name);
 
   std::optional<std::string> find(std::string_view name) const;
-  // Sorted by name.
-  Records with_prefix(std::string_view prefix) const;
+  // By prefix, and then by name.
+  Records with_prefixes(std::initializer_list<std::string_view> prefixes) const;
   // Readers see all of them at once.
   void change(const Changes& changes);
 

@@ -169,6 +169,8 @@ class RocksStore final : public Store, public Batch::Listener {
   uint64_t applied_index() const override { return applied_index_.load(std::memory_order_acquire); }
   uint64_t applied_term() const override { return applied_term_.load(std::memory_order_acquire); }
 
+  bool shows_part_of_commit() const override { return shows_part_of_commit_.load(); }
+
   uint64_t durable_index() const override {
     // All column families flush atomically, so what the files of one say holds for all.
     std::string bytes;
@@ -285,10 +287,16 @@ class RocksStore final : public Store, public Batch::Listener {
   std::vector<Lease> leases() const override { return current_.get()->leases.all(); }
   size_t lease_count() const override { return current_.get()->leases.size(); }
   std::optional<Lease> lease(int64_t id) const override { return current_.get()->leases.find(id); }
-  Result<std::vector<std::string>> lease_keys(int64_t id, AnswerRoom* room) const override {
+  Result<std::vector<std::string>> lease_keys(int64_t id, AnswerRoom* room, bool* exists) const override {
     const auto now = current_.get();
+    const auto snapshot = now->snapshot();
+    if (exists != nullptr) {
+      const Result<bool> found = has_lease(*now->database, snapshot.get(), id);
+      if (!found.ok()) return found.status();
+      *exists = *found;
+    }
     AnswerRoom unlimited;
-    return read_lease_keys(*now->database, now->snapshot().get(), id, room != nullptr ? *room : unlimited);
+    return read_lease_keys(*now->database, snapshot.get(), id, room != nullptr ? *room : unlimited);
   }
 
   Result<std::optional<std::string>> next_key_on(int64_t lease, std::string_view from) const override {
@@ -305,8 +313,8 @@ class RocksStore final : public Store, public Batch::Listener {
   std::shared_ptr<const AuthState> auth() const override { return auth_.state(); }
 
   std::optional<std::string> record(std::string_view name) const override { return current_.get()->records.find(name); }
-  RecordTable::Records records(std::string_view prefix) const override {
-    return current_.get()->records.with_prefix(prefix);
+  RecordTable::Records records(std::initializer_list<std::string_view> prefixes) const override {
+    return current_.get()->records.with_prefixes(prefixes);
   }
 
   const ChangeSource& changes() const override { return changes_; }
@@ -349,6 +357,7 @@ class RocksStore final : public Store, public Batch::Listener {
 
  private:
   // Batch::Listener.
+  void shows_parts() override { shows_part_of_commit_ = true; }
   void rights_changed() override {
     if (listener_ != nullptr) listener_->rights_changed();
   }
@@ -370,6 +379,7 @@ class RocksStore final : public Store, public Batch::Listener {
     published.compact_revision.store(compact_revision, std::memory_order_release);
     published.revision.store(applied.revision, std::memory_order_release);
     publish(applied);
+    shows_part_of_commit_ = false;
     if (listener_ != nullptr) listener_->committed();
     applying_->housekeeper.committed(changes, counts_have_work);
     if (compacted) applying_->housekeeper.compact_to(compact_revision);
@@ -410,6 +420,7 @@ class RocksStore final : public Store, public Batch::Listener {
   std::atomic<int64_t> revision_{1};
   std::atomic<uint64_t> applied_index_{0};
   std::atomic<uint64_t> applied_term_{0};
+  std::atomic<bool> shows_part_of_commit_{false};
 };
 
 }  // namespace

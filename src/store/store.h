@@ -198,6 +198,9 @@ class Store : public LeaseHoldings {
   // ---- asking: any thread ----
   virtual uint64_t applied_index() const = 0;  // of the last commit(), 0 for a new store
   virtual uint64_t applied_term() const = 0;
+  // A commit shows its rights, leases and records one after the other, and before its revision. This is true meanwhile.
+  // A reader that must not see less than an earlier one then has to wait until that commit is applied.
+  virtual bool shows_part_of_commit() const = 0;
   virtual uint64_t durable_index() const = 0;  // the applied index that is on disk for certain: the log may be
                                                // truncated up to it, never beyond
   virtual Revision revision() const = 0;       // 1 for a new store, as in etcd
@@ -237,10 +240,11 @@ class Store : public LeaseHoldings {
   virtual Result<HashResult> hash_kv(int64_t revision, const HashPace& pace = {}) const = 0;
 
   // All leases, by id; one; and the keys attached to one, in order (none when there is no such lease). `room`
-  // is as for range().
+  // is as for range(). `exists` tells whether the lease existed when its keys were read.
   virtual std::vector<Lease> leases() const = 0;
   virtual std::optional<Lease> lease(int64_t id) const = 0;
-  virtual Result<std::vector<std::string>> lease_keys(int64_t id, AnswerRoom* room = nullptr) const = 0;
+  virtual Result<std::vector<std::string>> lease_keys(int64_t id, AnswerRoom* room = nullptr,
+                                                      bool* exists = nullptr) const = 0;
   virtual size_t lease_count() const = 0;
 
   // Whether calls must be authenticated: one atomic load, so that it costs nothing where authentication is off.
@@ -250,8 +254,9 @@ class Store : public LeaseHoldings {
 
   // Those of ApplyBatch::put_record(). They are in memory, so this never waits for the disk.
   virtual std::optional<std::string> record(std::string_view name) const = 0;
-  // All records whose names start with `prefix`, by name.
-  virtual std::vector<std::pair<std::string, std::string>> records(std::string_view prefix) const = 0;
+  // All records whose names start with one of `prefixes`, as of one moment: by prefix, and then by name.
+  virtual std::vector<std::pair<std::string, std::string>> records(
+      std::initializer_list<std::string_view> prefixes) const = 0;
 
   // The changes in their order, for watchers (change_source.h). Lives as long as the store.
   virtual const ChangeSource& changes() const = 0;

@@ -8,12 +8,13 @@ import http.client
 import json
 import signal
 import tempfile
+import time
 import unittest
 import urllib.error
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
-from http2 import GRPC, Connection, field, head, message
+from http2 import DATA, GRPC, Connection, field, head, message
 from kvd_process import Refused, b64, cluster, until
 from one_member import BUDGET_MIB, KVD, LARGE, OneMember
 
@@ -57,6 +58,24 @@ class LargeDeletions(OneMember):
 
     def test_of_a_lease(self):
         self.delete("/v3/lease/revoke", {"ID": 7})
+
+    def test_a_lease_that_is_no_longer_listed_has_no_keys(self):
+        """A member that leads alone serves reads of gRPC without a barrier. The end of this lease takes long to commit."""
+        fill(self.member, self.KEYS // 4, self.KEY_BYTES)
+        self.member.call("/v3/kv/put", {"key": b64("k"), "value": b64("leased"), "lease": 7}, timeout=60)
+
+        def answer(method, request):
+            with contextlib.closing(Connection(self.member.client)) as connection:
+                connection.socket.settimeout(60)
+                connection.request(1, head("/etcdserverpb." + method, **GRPC), message(request))
+                return next(payload for kind, payload in connection.frames() if kind == DATA)
+
+        with ThreadPoolExecutor() as threads:
+            threads.submit(self.member.call, "/v3/lease/revoke", {"ID": 7}, timeout=120)
+            deadline = time.monotonic() + 120
+            while answer("Lease/LeaseLeases", b"").endswith(field(2, b"\x08\7")):  # until() pauses for too long
+                self.assertLess(time.monotonic(), deadline)
+            self.assertNotIn(b"leased", answer("KV/Range", field(1, b"k")))
 
     def bytes_read(self):
         threads = [t for t in self.proc.glob("task/*") if (t / "comm").read_text() in ("kvd-apply\n", "kvd-engine\n")]

@@ -8,6 +8,7 @@
 
 #include <future>
 #include <random>
+#include <thread>
 
 #include "fixture.h"
 #include "kvdpb/command.pb.h"
@@ -324,6 +325,24 @@ TEST_F(ApplierTest, A_member_that_joins_and_introduces_itself_in_one_go_is_liste
   hello.mutable_member_attributes()->set_name("f\xfcnf");
   ASSERT_TRUE(applier_->apply({entry_of(3, {hello})}).ok());
   EXPECT_EQ(members(*store_)[0].name(), "f\uFFFDnf");
+}
+
+TEST_F(ApplierTest, A_learner_that_comes_and_goes_is_never_listed_as_a_voter) {
+  const std::jthread writer([&](const std::stop_token& stop) {
+    etcdserverpb::Member learner;
+    for (uint64_t id = 1; !stop.stop_requested(); ++id) {
+      const auto batch = store_->begin();
+      MemberRecords records(*store_, *batch);
+      records.remove(learner.id());
+      learner.set_id(id);
+      records.put(learner);
+      records.set_configuration({.learners = {raft::NodeId(id)}});
+      ASSERT_TRUE(batch->commit(id, 1).ok());
+    }
+  });
+  while (store_->applied_index() < 5000 && !HasFailure()) {
+    for (const etcdserverpb::Member& member : members(*store_)) ASSERT_TRUE(member.islearner());
+  }
 }
 
 TEST_F(ApplierTest, A_user_whose_name_is_not_utf8_stops_no_member) {

@@ -1,6 +1,8 @@
 // Leases as state: grants, revokes, attached keys, and the upgrade of a directory of an earlier version.
 #include <rocksdb/db.h>
 
+#include <thread>
+
 #include "store/leases.h"
 #include "temp_store.h"
 
@@ -96,6 +98,20 @@ TEST_F(LeaseTest, Keys_die_with_their_lease_in_one_revision_and_in_order) {
   EXPECT_EQ(store_.list(kZero, kZero, before), "a=v b=v c=v other=v") << "history keeps them";
   EXPECT_EQ(keys(1), Keys());
   EXPECT_TRUE(store_->leases().empty());
+}
+
+TEST_F(LeaseTest, A_reader_beside_revocations_sees_a_lease_with_its_keys_or_neither) {
+  const std::jthread writer([&](const std::stop_token& stop) {
+    while (!stop.stop_requested()) {
+      batch({grant(1), put("k", 1)});
+      batch({revoke(1)});
+    }
+  });
+  while (store_->revision().value() < 10'000) {
+    bool exists = false;
+    const Keys found = store_->lease_keys(1, nullptr, &exists).value();
+    ASSERT_EQ(found, exists ? Keys{"k"} : Keys());
+  }
 }
 
 TEST_F(LeaseTest, A_lease_without_keys_goes_without_a_revision) {

@@ -56,8 +56,8 @@ TEST_F(RewriteTest, Replaces_the_members_and_leaves_keys_and_history) {
   EXPECT_EQ(store_->applied_index(), index_ + 1);
   EXPECT_EQ(store_->applied_term(), 2u);
   EXPECT_EQ(store_->durable_index(), index_ + 1);
-  EXPECT_EQ(store_->records(""), (std::vector<std::pair<std::string, std::string>>{
-                                     {"cluster_version", "3.6.0"}, {"configuration", "new"}, {"member/7", "new"}}));
+  EXPECT_EQ(store_->records({""}), (std::vector<std::pair<std::string, std::string>>{
+                                       {"cluster_version", "3.6.0"}, {"configuration", "new"}, {"member/7", "new"}}));
   EXPECT_EQ(store_.list("a", "z"), "a=2 b=1");
   EXPECT_EQ(store_.get("a", 2), "1");
   EXPECT_EQ(store_.get("c", 5), "1");

@@ -164,7 +164,7 @@ TEST(Store, Records_are_part_of_the_batch) {
   s.reopen();
   EXPECT_EQ(s->record("members/1"), std::nullopt);
   EXPECT_EQ(s->record("members/2"), "two");
-  EXPECT_THAT(s->records("members/"), testing::ElementsAre(testing::Pair("members/2", "two")));
+  EXPECT_THAT(s->records({"members/"}), testing::ElementsAre(testing::Pair("members/2", "two")));
   EXPECT_EQ(s->revision(), Revision(1));
 }
 

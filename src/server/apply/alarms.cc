@@ -40,7 +40,7 @@ std::string alarm_record(int type, uint64_t member) {
 
 void Alarms::load(const store::Store& store, uint64_t self) {
   std::map<Key, Cause> found;
-  for (const auto& [name, value] : store.records(kAlarmPrefix)) {
+  for (const auto& [name, value] : store.records({kAlarmPrefix})) {
     int type = 0;
     uint64_t member = 0;
     KV_CHECK(std::sscanf(name.c_str(), "alarm/%d/%" SCNx64, &type, &member) == 2, "the record " + name + " is damaged");
@@ -50,7 +50,7 @@ void Alarms::load(const store::Store& store, uint64_t self) {
   set_ = std::move(found);
   self_ = self;
   publish_locked();
-  following_.store(!store.records(kFollowingRecord).empty(), std::memory_order_relaxed);
+  following_.store(!store.records({kFollowingRecord}).empty(), std::memory_order_relaxed);
   if (following()) log_info("this cluster follows another one: only `kvctl migrate` changes it until it takes over");
 }
 

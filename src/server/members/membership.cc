@@ -32,13 +32,15 @@ std::string removed_record(uint64_t id) { return std::string(kRemovedPrefix) + h
 
 std::vector<etcdserverpb::Member> members(const store::Store& store) {
   raft::Configuration configuration;
-  if (const auto bytes = store.record(kConfigurationRecord)) {
-    auto decoded = decode_configuration(*bytes);
-    KV_CHECK(decoded, "the record of the cluster's configuration is damaged");
-    configuration = std::move(*decoded);
-  }
   std::vector<etcdserverpb::Member> list;
-  for (const auto& [name, value] : store.records(kMemberPrefix)) {
+  // With two reads, a learner that is added between them would count as a voter.
+  for (const auto& [name, value] : store.records({kConfigurationRecord, kMemberPrefix})) {
+    if (name == kConfigurationRecord) {
+      auto decoded = decode_configuration(value);
+      KV_CHECK(decoded, "the record of the cluster's configuration is damaged");
+      configuration = std::move(*decoded);
+    }
+    if (!name.starts_with(kMemberPrefix)) continue;
     etcdserverpb::Member member;
     KV_CHECK(member.ParseFromString(value), "the record " + name + " is damaged");
     // kvd 0.1 kept the slash at the end of a URL. URLs are compared as texts.
@@ -63,7 +65,7 @@ std::string listed(const std::vector<etcdserverpb::Member>& members) {
 
 std::set<uint64_t> removed_members(const store::Store& store) {
   std::set<uint64_t> ids;
-  for (const auto& [name, value] : store.records(kRemovedPrefix)) {
+  for (const auto& [name, value] : store.records({kRemovedPrefix})) {
     uint64_t id = 0;
     const char* const digits = name.data() + kRemovedPrefix.size();
     const auto [end, error] = std::from_chars(digits, name.data() + name.size(), id, 16);

@@ -544,8 +544,8 @@ bool Engine::propose(std::string command, uint64_t call, int64_t give_up_ms, Ord
 }
 Status Engine::read(ReadReady& ready, const std::optional<Caller>& caller) { return loop_->read(ready, caller); }
 Status Engine::probe(ReadReady& ready) { return loop_->read(ready, std::nullopt, /*is_probe=*/true); }
-void Engine::read_for(CallContext& call, ReadReady next) {
-  if (leads_alone() && call.may_go_on()) return next(Status());
+void Engine::read_for(CallContext& call, ReadReady next, bool must_wait) {
+  if (leads_alone() && !must_wait && call.may_go_on()) return next(Status());
   auto shared = std::make_shared<ReadReady>(std::move(next));
   ReadReady ready = [&call, shared](Status status) {
     call.post([&call, shared, status = std::move(status)]() mutable {

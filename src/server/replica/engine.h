@@ -97,7 +97,9 @@ class Engine {
   Status read(ReadReady& ready, const std::optional<Caller>& caller = std::nullopt);
   // The same for a client's call. `next` keeps the call alive, gets errors too, and runs on the call's own thread: at
   // once, if this is that thread and no other member need be asked. A call that is cancelled meanwhile gets Canceled.
-  void read_for(CallContext& call, ReadReady next);
+  // `must_wait`: a member that leads alone waits for its committed entries too, since clients may have seen parts of
+  // them.
+  void read_for(CallContext& call, ReadReady next, bool must_wait);
   // Like read(), for a health check. It is no barrier: see ReadQueue::serve_probes().
   Status probe(ReadReady& ready);
   // Whether this member leads and is the only one. Then no other can have committed anything, or have shown it to a
