@@ -44,31 +44,32 @@ std::string_view level_name(LogLevel level) {
 
 void append_json_string(std::string& out, std::string_view text) {
   out += '"';
-  for (const char c : valid_utf8(text)) {
-    switch (c) {
+  for (CodePoint next; !text.empty(); text.remove_prefix(next.length)) {
+    next = decode_utf8(text);
+    switch (const char32_t c = next.value) {
       case '"': out += "\\\""; break;
       case '\\': out += "\\\\"; break;
       case '\n': out += "\\n"; break;
       case '\r': out += "\\r"; break;
       case '\t': out += "\\t"; break;
       default:
-        if (static_cast<unsigned char>(c) < 0x20) {
+        if (c < 0x20 || (c >= 0x7f && c < 0xa0)) {  // terminals obey the second kind of controls too
           char buffer[8];
-          std::snprintf(buffer, sizeof buffer, "\\u%04x", c);
+          std::snprintf(buffer, sizeof buffer, "\\u%04x", static_cast<unsigned char>(c));
           out += buffer;
         } else {
-          out += c;
+          append_utf8(c, out);
         }
     }
   }
   out += '"';
 }
 
-// A value of a text line: quoted when it contains a space, a quote or a control character, so that one event stays one
-// line whatever a client sent.
+// A value of a text line: quoted when it contains a space, a quote or anything but printable ASCII, so that one event
+// stays one line whatever a client sent.
 void append_text_value(std::string& out, std::string_view value) {
   bool plain = !value.empty();
-  for (const char c : value) plain = plain && c != ' ' && c != '"' && static_cast<unsigned char>(c) >= 0x20;
+  for (const char c : value) plain = plain && c > ' ' && c <= '~' && c != '"';
   if (plain) {
     out += value;
   } else {

@@ -68,6 +68,13 @@ TEST_F(Log, A_hostile_value_stays_one_line_of_text_without_control_characters) {
   EXPECT_THAT(line, EndsWith("after=1\n"));
 }
 
+TEST_F(Log, A_terminal_gets_no_controls_of_eight_bits_and_no_broken_characters) {
+  EXPECT_THAT(captured([] {
+                log_error("refused", {{"user", "\x9b[0mé\u009b\x7f"}});
+              }),
+              EndsWith("user=\"\ufffd[0mé\\u009b\\u007f\"\n"));
+}
+
 TEST_F(Log, A_hostile_value_comes_back_whole_out_of_json) {
   set_log_format(LogFormat::kJson);
   const std::string line = captured([] { log_error("refused", {{"key", kHostile}}); });
