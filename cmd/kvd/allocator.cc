@@ -128,28 +128,28 @@ size_t margin(size_t limit_bytes) { return std::max(limit_bytes / 16, kLeastMarg
 size_t brake_mark(size_t limit_bytes) { return limit_bytes - margin(limit_bytes) / 4 * 3; }
 size_t last_mark(size_t limit_bytes) { return limit_bytes - margin(limit_bytes) / 5 * 2; }
 
-// Sets the limits of a member by what the process takes.
+// Sets the limits of a server by what the process takes.
 class MemoryKeeper {
  public:
   // The process grows between two looks. Handshakes count as a fixed amount, or strangers could take the memory of
   // users.
-  MemoryKeeper(size_t limit_bytes, size_t budget_bytes, kv::embed::ServingMember& serving)
-      : serving_(serving),
+  MemoryKeeper(size_t limit_bytes, size_t budget_bytes, kv::api::Server& server, OtherMemory other)
+      : server_(server),
+        other_(std::move(other)),
         limit_(limit_bytes),
-        reserve_(std::min(serving.doors().handshake_reserve_bytes(), limit_bytes / 2)),
+        reserve_(std::min(server.handshake_reserve_bytes(), limit_bytes / 2)),
         usable_(limit_bytes - margin(limit_bytes) - reserve_),
         holes_(std::min(limit_bytes, 4 * budget_bytes)) {}  // they must not take a whole machine
 
   void operator()(MemoryUse use) {
     constexpr int64_t kTightMs = 2000, kSparingMs = 10'000;
-    kv::api::Server& server = serving_.doors();
     const int64_t now_ms = kv::Clock::system().monotonic_ms();
     if (squeeze(use, now_ms)) return;
-    const size_t handshakes = server.handshake_bytes();
-    const size_t seen = use.bytes - std::min(use.bytes, server.memory_bytes() + handshakes);
+    const size_t handshakes = server_.handshake_bytes();
+    const size_t seen = use.bytes - std::min(use.bytes, server_.memory_bytes() + handshakes);
     // It must be seen twice: an account forgets its memory a moment before that is freed.
     const size_t rest = highest_lately(std::min(seen, std::exchange(seen_before_, seen)), now_ms);
-    const size_t lent = serving_.lent_bytes();
+    const size_t lent = other_.lent_bytes();
     if (use.bytes > brake_mark(limit_)) {
       pressed_until_ms_ = now_ms + kTightMs;
     } else {
@@ -158,12 +158,12 @@ class MemoryKeeper {
     // The rest leaves the clients less than they keep anyway (MemoryBudget::fit_into()). So it must shrink itself.
     if (rest + limit_ / 4 > usable_ + reserve_ + std::min(lent / 2, limit_ / 8))
       sparing_until_ms_ = now_ms + kSparingMs;
-    serving_.member().spare_memory(now_ms < std::max(sparing_until_ms_, pressed_until_ms_));
+    other_.spare(now_ms < std::max(sparing_until_ms_, pressed_until_ms_));
     // A lower limit refuses and closes honest clients too. So it applies only while the process needs it.
     if (use.bytes > usable_ + std::min(handshakes, reserve_)) tight_until_ms_ = now_ms + kTightMs;
     if (now_ms < pressed_until_ms_) return press(use, rest, now_ms);
-    if (now_ms >= tight_until_ms_) return server.fit_memory_into(SIZE_MAX, 0);
-    server.fit_memory_into(usable_ - std::min(usable_, rest), lent);
+    if (now_ms >= tight_until_ms_) return server_.fit_memory_into(SIZE_MAX, 0);
+    server_.fit_memory_into(usable_ - std::min(usable_, rest), lent);
   }
 
  private:
@@ -173,9 +173,9 @@ class MemoryKeeper {
     const bool is_urgent = use.bytes > last_mark(limit_);
     const int64_t patience_ms = is_urgent ? 50 : 500;
     const size_t left = std::max(usable_ - std::min(usable_, rest), limit_ / 16);
-    serving_.doors().squeeze_memory({.bytes = left - left / 8,
-                                     .stretch_bytes = margin(limit_),
-                                     .closes_small = now_ms - below_mark_ms_ > patience_ms});
+    server_.squeeze_memory({.bytes = left - left / 8,
+                            .stretch_bytes = margin(limit_),
+                            .closes_small = now_ms - below_mark_ms_ > patience_ms});
   }
 
   // A long answer draws the memory for its encoding before it takes it. The rest then seems smaller than it is.
@@ -191,19 +191,19 @@ class MemoryKeeper {
 
   // False: the holes are no reason to.
   bool squeeze(MemoryUse use, int64_t now_ms) {
-    kv::api::Server& server = serving_.doors();
     const auto limit =
-        holes_.limit({.process = use.bytes, .holes = use.hole_bytes, .clients = server.memory_bytes()}, now_ms);
+        holes_.limit({.process = use.bytes, .holes = use.hole_bytes, .clients = server_.memory_bytes()}, now_ms);
     if (!limit) return false;
     static kv::LogLimit log_limit;
     if (log_limit.next())
       kv::log_warning("fragmented memory fills the budget: the clients that hold the most must give way",
                       {{"process_bytes", use.bytes}, {"fragmented_bytes", use.hole_bytes}});
-    server.squeeze_memory({.bytes = *limit, .closes_small = *limit < limit_ / 4});
+    server_.squeeze_memory({.bytes = *limit, .closes_small = *limit < limit_ / 4});
     return true;
   }
 
-  kv::embed::ServingMember& serving_;
+  kv::api::Server& server_;
+  const OtherMemory other_;
   const size_t limit_;
   const size_t reserve_;
   const size_t usable_;
@@ -219,9 +219,9 @@ class MemoryKeeper {
 
 }  // namespace
 
-std::jthread keep_memory_below(size_t limit_bytes, size_t budget_bytes, kv::embed::ServingMember& serving) {
-  std::jthread keeper =
-      trim_heap_near(std::min(limit_bytes, budget_bytes), MemoryKeeper(limit_bytes, budget_bytes, serving));
+std::jthread keep_memory_below(size_t limit_bytes, size_t budget_bytes, kv::api::Server& server, OtherMemory other) {
+  std::jthread keeper = trim_heap_near(std::min(limit_bytes, budget_bytes),
+                                       MemoryKeeper(limit_bytes, budget_bytes, server, std::move(other)));
   if (keeper.joinable()) kv::MemoryBrake::global().set_marks(brake_mark(limit_bytes), last_mark(limit_bytes));
   return keeper;
 }

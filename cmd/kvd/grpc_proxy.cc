@@ -21,6 +21,7 @@
 #include "kvd/settings/durations.h"
 #include "kvd/settings/flags.h"
 #include "kvd/settings/lists.h"
+#include "kvd/settings/memory_plan.h"
 #include "kvd/settings/tls_setup.h"
 #include "kvd/subcommand.h"
 #include "proxy/proxy_table.h"
@@ -248,7 +249,6 @@ Status serve(const ProxyFlags& flags) {
   std::signal(SIGPIPE, SIG_IGN);
   if (flags.debug) kv::set_log_level(kv::LogLevel::kDebug);
 
-  const std::jthread trimmer = trim_heap_near(flags.budget_bytes());
   const auto options = server_options(flags);
   if (!options.ok()) return options.status();
   const std::jthread socket_guard = guard_sockets(flags.memory_budget);
@@ -271,6 +271,8 @@ Status serve(const ProxyFlags& flags) {
     routes.push_back(std::move(route));
   auto server = kv::api::Server::listen(*options, (*proxy)->table(), std::move(routes));
   if (!server.ok()) return server.status();
+  std::jthread keeper =
+      keep_memory_below(memory_limit(flags.memory_budget, kv::machine_memory()), flags.budget_bytes(), **server);
   (*server)->start();
   const kv::api::CallTable no_calls(nullptr);
   std::unique_ptr<kv::api::Server> metrics;
@@ -286,6 +288,7 @@ Status serve(const ProxyFlags& flags) {
   (*server)->drain(kDrainMs);
   metrics.reset();
   (*proxy)->stop();
+  keeper = {};
   server->reset();
   return {};
 }

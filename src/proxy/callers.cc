@@ -66,18 +66,7 @@ void Callers::introduce(Upstream& upstream, const CallContext& call, std::stop_t
   auto metadata = metadata_of(call);
   if (!metadata.ok()) return then(metadata.status());
   if (!call.token.empty() || call.basic.empty()) return then(with_token(*std::move(metadata), call.token));
-  const std::string host = server::host_of(call.peer);
-  std::optional<std::string> known;
-  {
-    const std::lock_guard lock(mutex_);
-    const auto found = logins_.find(call.connection);
-    if (found != logins_.end() && found->second.host == host) {
-      // After another password the right one is checked again: the first may have been a guess.
-      if (found->second.basic != call.basic) found->second.basic.clear();
-      if (!found->second.basic.empty()) known = found->second.token;
-    }
-  }
-  if (known) return then(with_token(*std::move(metadata), *known));
+  if (const auto known = token_for(call)) return then(with_token(*std::move(metadata), *known));
 
   if (!is_utf8(call.basic)) return then(Status(Code::kUnauthenticated, "grpc-proxy: user and password must be UTF-8"));
   etcdserverpb::AuthenticateRequest request;
@@ -91,8 +80,8 @@ void Callers::introduce(Upstream& upstream, const CallContext& call, std::stop_t
        .caller = origin_of(call),
        .timeout = std::chrono::seconds(30),
        .stop = std::move(stop)},
-      [this, &upstream, connection = call.connection, host, basic = call.basic, metadata = *std::move(metadata),
-       then = std::move(then)](const Status& status, const std::string& bytes) {
+      [this, &upstream, connection = call.connection, host = server::host_of(call.peer), basic = call.basic,
+       metadata = *std::move(metadata), then = std::move(then)](const Status& status, const std::string& bytes) {
         if (status.code() == Code::kInvalidArgument)  // a wrong password
           return then(Status(Code::kUnauthenticated, status.text()));
         const bool auth_is_off = status.text() == "etcdserver: authentication is not enabled";
@@ -102,6 +91,17 @@ void Callers::introduce(Upstream& upstream, const CallContext& call, std::stop_t
         remember(upstream, connection, {host, basic, response.token()});
         then(with_token(metadata, response.token()));
       });
+}
+
+std::optional<std::string> Callers::token_for(const CallContext& call) {
+  const std::string host = server::host_of(call.peer);
+  const std::lock_guard lock(mutex_);
+  const auto found = logins_.find(call.connection);
+  if (found == logins_.end() || found->second.host != host) return std::nullopt;
+  // After another password the right one is checked again: the first may have been a guess.
+  if (found->second.basic != call.basic) found->second.basic.clear();
+  if (found->second.basic.empty()) return std::nullopt;
+  return found->second.token;
 }
 
 void Callers::answered(uint64_t connection, const Status& status) {

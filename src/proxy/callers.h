@@ -8,6 +8,7 @@
 #include <cstdint>
 #include <functional>
 #include <mutex>
+#include <optional>
 #include <stop_token>
 #include <string>
 #include <unordered_map>
@@ -26,6 +27,8 @@ class Callers {
   using Then = std::function<void(Result<client::Metadata>)>;
   // Calls `then` once, on any thread, with the metadata for the member. This object must outlive the upstream.
   void introduce(Upstream& upstream, const CallContext& call, std::stop_token stop, Then then);
+  // Whether a member has accepted the caller's password lately, and its connection has sent no other one since.
+  bool knows_password(const CallContext& call) { return token_for(call).has_value(); }
   // Forgets the caller's login if this answer may mean that its token has ended.
   void answered(uint64_t connection, const Status& status);
 
@@ -36,6 +39,7 @@ class Callers {
     std::string token;  // empty: the cluster has authentication off
   };
 
+  std::optional<std::string> token_for(const CallContext& call);
   void remember(Upstream& upstream, uint64_t connection, Login login);
   void forget(uint64_t connection);
 

@@ -360,13 +360,14 @@ class ClusterProxy final : public Proxy {
     static Counter& hits = Metrics::global().counter("etcd_grpc_proxy_cache_hits_total", "Total number of cache hits");
     static Counter& misses =
         Metrics::global().counter("etcd_grpc_proxy_cache_misses_total", "Total number of cache misses");
-    // A hit must not tell another connection or address that it has guessed a password.
+    // A hit must not tell a caller that it has guessed a password, also on a connection that it shares with the user.
+    const bool may_guess = call->token.empty() && !call->basic.empty() && !callers_.knows_password(*call);
     const std::string token =
         call->token + '\0' +
         (call->basic.empty() ? "" : std::to_string(call->connection) + ' ' + call->peer + ' ' + call->basic);
     const auto asked = std::chrono::steady_clock::now();
     if (request.serializable()) {
-      const auto known = cache_.find(request, token, asked);
+      const auto known = may_guess ? nullptr : cache_.find(request, token, asked);
       (known ? hits : misses).add();
       if (known) return then({}, known.get());
     }

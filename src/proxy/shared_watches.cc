@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "base/metrics.h"
+#include "base/system/memory_brake.h"
 #include "base/system/network.h"
 #include "proxy/callers.h"
 #include "proxy/key_prefix.h"
@@ -260,7 +261,7 @@ void SharedWatches::tell_progress(const std::shared_ptr<Caller>& caller) {
 // than what one of them has got, or than an earlier answer. False: it is, for now.
 bool SharedWatches::answer_progress(Caller& caller) {
   if (std::chrono::steady_clock::now() < caller.progress_pause_ends) return caller.watches.empty();
-  int64_t told = INT64_MAX, furthest = caller.told;
+  int64_t told = INT64_MAX, furthest = std::max(caller.told, caller.notified);
   bool reads_slowly = false;
   for (const auto& [id, watch] : caller.watches) {
     if (caller.is_heavy) move_at_bookmark(watch);
@@ -411,6 +412,7 @@ void SharedWatches::deliver(uint64_t group_id, const client::WatchResponse& resp
       group.watches, [told](const auto& watch) { return watch->wanted.start_revision() > told + 1; });
   const std::vector due(group.watches.begin(), of_future);  // one that is too slow leaves
   for (const std::shared_ptr<Watch>& watch : due) {
+    MemoryBrake::global().wait();  // streams that convert the events each take a copy
     send(watch, response, events);
     if (may_move && watch->group == group_id) move_if_heavy(watch);
   }
@@ -425,7 +427,9 @@ void SharedWatches::send(const std::shared_ptr<Watch>& watch, const client::Watc
   const auto caller = watch->caller.lock();
   if (!caller || caller->over || caller->stop.stop_requested()) return;
   const bool progress = response.events.empty();
-  if (progress && (!watch->wanted.progress_notify() || response.header.revision < watch->next - 1)) return;
+  if (progress &&
+      (!watch->wanted.progress_notify() || response.header.revision < std::max(watch->next - 1, caller->told)))
+    return;
   if (!progress && response.events.back().kv.mod_revision < watch->next) return;
   api::ServerStream& out = unprefixed(*caller->stream);
   if (out.queued_bytes() > kAllQueuedBytesMax) {
@@ -443,6 +447,7 @@ void SharedWatches::send(const std::shared_ptr<Watch>& watch, const client::Watc
     if (!room.ok()) return refuse(caller, room);
   }
   const EncodedEvents::Bytes events = all_events.from(watch->next);
+  if (progress) caller->notified = std::max(caller->notified, response.header.revision);
   if (!progress) watch->next = response.events.back().kv.mod_revision + 1;
   out.write_encoded(WatchResponse::default_instance(), own.SerializeAsString(), events, *events);
   if (!progress && out.queued_bytes() > kQueuedBytesMax) park(caller, watch, events->size());

@@ -25,7 +25,8 @@ struct SharedWatches::Caller {
   int64_t last_unparked = 0;
   bool awaits_drain = false;
   int64_t next_id = 0;
-  int64_t told = 0;  // by the last answer about its progress
+  int64_t told = 0;      // by the last answer about its progress
+  int64_t notified = 0;  // the most that a notification has told one of its watches
   std::chrono::steady_clock::time_point progress_pause_ends{};
   bool is_heavy = false;  // it has made the main route late
   bool over = false;

@@ -357,6 +357,36 @@ class ProxyLoad(ProxyCase):
         self.assertIn(b"exceeds --memory-budget", lines.readline()[:500])
         self.assertLess(peak_mib(proxy), 64)
 
+    def keeps_budget_beside_unread_json(self, connections, watches, puts, value_bytes, pause_s=0, header=""):
+        member = self.member()
+        proxy = self.proxy(member, "--memory-budget=128MiB")
+        body = json.dumps({"create_request": {"key": b64("k")}}) * watches
+        for number in range(connections):
+            connection = self.enterContext(socket.socket())
+            connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+            connection.bind((f"127.{20 + number // 250}.{number % 250}.9", 0))
+            connection.connect(("127.0.0.1", self.port))
+            connection.sendall(f"POST /v3/watch HTTP/1.1\r\nHost: x\r\n{header}Content-Length: {len(body)}\r\n\r\n{body}".encode())
+        until(lambda: self.metric("etcd_grpc_proxy_watchers_coalescing_total") > connections * watches * 0.9, what="the watches")
+        for _ in range(puts):
+            member.put("k", "v" * value_bytes, timeout=60)
+            time.sleep(pause_s)  # without one, several events share a line
+        revision = member.put("last", "v", timeout=60)["header"]["revision"]
+
+        def is_delivered():
+            with contextlib.suppress(OSError, StopIteration, KeyError), JsonStream(self.port) as stream:
+                stream.send({"create_request": {"key": b64("last"), "start_revision": revision}})
+                return "canceled" not in stream.result() and "events" in stream.result()
+
+        until(is_delivered, what="the last event")
+        self.assertLessEqual(peak_mib(proxy), 128)
+
+    def test_short_lines_of_json_take_no_more_than_is_counted(self):
+        self.keeps_budget_beside_unread_json(15, 50, puts=170, value_bytes=600, pause_s=0.02, header="Accept: text/event-stream\r\n")
+
+    def test_events_for_a_crowd_of_json_watches_wait_for_memory(self):
+        self.keeps_budget_beside_unread_json(500, 40, puts=10, value_bytes=5500)
+
     def test_cancelled_watches_count_until_the_member_has_seen_them(self):
         ended = threading.Event()
         server = grpc.server(futures.ThreadPoolExecutor(8), handlers=[

@@ -401,6 +401,15 @@ class Proxy(ProxyCase):
         self.assertEqual(self.web()(*read, basic("password"))[0], 200)
         until(lambda: self.count(member, "grpc_server_started_total", "Authenticate") >= 6, what="a sixth login")
 
+        # Nor does the cache confirm a guess on a connection that the guesser shares with the user.
+        def hits_after(*passwords):
+            for password in passwords:
+                call(*read, basic(password))
+            return self.metric("etcd_grpc_proxy_cache_hits_total")
+
+        hits = until(lambda: hits_after() < (after := hits_after("password", "password")) and after, what="a hit")
+        self.assertEqual(hits_after("wrong", "password"), hits)
+
     def test_a_compacted_watch_takes_no_other_with_it(self):
         member = self.member()
         self.proxy(member)

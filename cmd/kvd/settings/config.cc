@@ -541,10 +541,8 @@ class Settings {
     config_.memory_bytes = budget + MemoryPlan::kMemtables * beyond(member_.write_buffer_bytes, plan.write_buffer) +
                            beyond(member_.block_cache_bytes, plan.block_cache) +
                            beyond(member_.log_cache_bytes, plan.log_cache);
-    // The kernel charges a container for its sockets and files too.
-    const size_t safe_bytes = std::max(machine - machine / 8, kLeastMemoryBudget);
     config_.has_memory_budget = flags_.memory_budget != 0;
-    config_.memory_limit_bytes = flags_.memory_budget != 0 ? config_.memory_bytes : safe_bytes;
+    config_.memory_limit_bytes = memory_limit(config_.has_memory_budget ? config_.memory_bytes : 0, machine);
     if (config_.memory_bytes > machine) {
       warnings_.push_back("the memory budget is " + std::to_string(config_.memory_bytes >> 20) +
                           " MiB, but this machine or container has only " + std::to_string(machine >> 20) +

@@ -10,6 +10,12 @@ namespace kvd {
 inline constexpr size_t kDefaultMemoryBudget = 512 << 20;
 inline constexpr size_t kLeastMemoryBudget = 128 << 20;
 
+// What the process must stay below. `budget` is that of the flag, or 0.
+constexpr size_t memory_limit(size_t budget, size_t machine_bytes) {
+  // The kernel charges a container for its sockets and files too.
+  return std::max(budget != 0 ? budget : machine_bytes - machine_bytes / 8, kLeastMemoryBudget);
+}
+
 // All in bytes.
 struct MemoryPlan {
   static constexpr size_t kProgram = 40 << 20;  // code, stacks, and what the allocator keeps

@@ -19,6 +19,7 @@ namespace {
 // Encoded responses come from the thread that serves all watchers. Longer ones than this are converted elsewhere.
 constexpr size_t kConvertAtOnceBytes = 256 << 10;
 constexpr size_t kLongLineBytes = 4 << 20;
+constexpr size_t kFramingBytes = 32;  // the most that a line gets around its JSON
 
 // Requests of streams are parsed on the I/O thread, which takes its time for each value. Keys are base64: no commas.
 constexpr size_t kMaxStreamValues = 4096;
@@ -234,10 +235,7 @@ void StreamCall::defer(size_t bytes, absl::AnyInvocable<void()> step) {
 std::string StreamCall::line_of(const google::protobuf::Message& response) const {
   std::string line = "{\"result\":";
   append_json(response, line);
-  line = framed(std::move(line) + "}\n");
-  // The budget counts its size, and it may have grown to twice that.
-  if (line.size() > MemoryBudget::kSmallRequestBytes) line.shrink_to_fit();
-  return line;
+  return framed(std::move(line) + "}\n");
 }
 
 std::optional<std::string> StreamCall::line_of(const google::protobuf::Message& prototype, std::string_view own,
@@ -249,12 +247,9 @@ std::optional<std::string> StreamCall::line_of(const google::protobuf::Message& 
   line.pop_back();
   if (line.back() != '{') line += ',';
   // Growing would hold it twice. The pages of a long string take no memory until they are written.
-  constexpr size_t kFramingBytes = 32;
   line.reserve(line.size() + list.expected_json_bytes() + kFramingBytes);
   if (!list.append_json(line)) return std::nullopt;
-  line = framed(std::move(line) + "}}\n");
-  if (line.size() <= kLongLineBytes) line.shrink_to_fit();
-  return line;
+  return framed(std::move(line) + "}}\n");
 }
 
 bool StreamCall::write(const google::protobuf::Message& response) { return write_line(line_of(response)); }
@@ -262,6 +257,7 @@ bool StreamCall::write(const google::protobuf::Message& response) { return write
 bool StreamCall::write_line(std::string line) {
   if (!defers()) return write_now(std::move(line));
   if (is_cut_off_) return false;
+  if (line.size() <= kLongLineBytes) line.shrink_to_fit();  // it may have grown to twice the size that is counted
   const size_t bytes = line.size();
   auto memory = std::make_unique<DrawnMemory>(context_->memory, context_->client, DrawnMemory::Use::kPassing);
   if (!memory->resize(bytes)) {
@@ -286,7 +282,7 @@ bool StreamCall::write_short(const google::protobuf::Message& prototype, std::st
   std::string line = "{\"result\":";
   append_json(*first, line);
   line.pop_back();
-  line.reserve(line.size() + rest.size() + 2);
+  line.reserve(line.size() + rest.size() + kFramingBytes);
   if (line.back() != '{' && rest != "{}") line += ',';
   line.append(rest, 1).append("}\n");
   return write_line(framed(std::move(line)));

@@ -11,6 +11,13 @@
 namespace kv::api {
 namespace {
 
+// The budget counts the size of a piece, which may have grown to twice that. The spare pages of a long one take no
+// memory.
+void trim(std::string& piece) {
+  constexpr size_t kLongBytes = 4 << 20;
+  if (piece.size() <= kLongBytes && piece.capacity() - piece.size() > piece.size() / 8) piece.shrink_to_fit();
+}
+
 // Collects the body for a handler that wants it whole.
 class Collector : public std::enable_shared_from_this<Collector> {
  public:
@@ -134,6 +141,7 @@ void OpenExchange::respond(HttpResponse response) {
 }
 
 bool OpenExchange::start(HttpResponse head) {
+  trim(head.body);
   bool wake_it = false;
   {
     const std::lock_guard lock(mutex_);
@@ -154,6 +162,7 @@ bool OpenExchange::start(HttpResponse head) {
 
 bool OpenExchange::write(std::string piece) {
   if (over_.load(std::memory_order_acquire)) return false;
+  trim(piece);
   bool wake_it = false;
   {
     const std::lock_guard lock(mutex_);
@@ -183,10 +192,11 @@ void OpenExchange::end(bool broken_off) {
 }
 
 void OpenExchange::add_in_transit(size_t bytes) {
+  written_.bytes += bytes;
   if (in_transit_) {
     in_transit_->force(in_transit_->held() + bytes);
   } else if (!thread_->is_current()) {
-    in_transit_ = count_in_transit(&core_->memory, bytes);
+    in_transit_ = count_in_transit(&core_->memory, written_.bytes);  // short pieces add up
   }
 }
 

@@ -44,6 +44,7 @@ class OpenExchange : public HttpExchange, public std::enable_shared_from_this<Op
     std::optional<HttpResponse> head;
     bool whole = false;  // the head has all of the body
     std::vector<std::string> pieces;
+    size_t bytes = 0;  // of the body and the pieces
     bool ended = false;
     bool broken_off = false;
   };
