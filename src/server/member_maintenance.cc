@@ -106,9 +106,6 @@ Status LocalMember::start_scheduled_backups() {
   const auto has_room_for_log = [this](size_t bytes) {
     return options_.spare_room->take(options_.backups.to, bytes, log_headroom_bytes_);
   };
-  const auto has_room_for_backup = [this](size_t bytes) {
-    return options_.spare_room->take(options_.backups.to, bytes);
-  };
   return scheduled_backups_.start(
       options_.backups,
       {.leads_in = leads_in,
@@ -117,7 +114,6 @@ Status LocalMember::start_scheduled_backups() {
        .check_state = [this] { return alarms_.refuses_reads(); },
        .checkpoint = [this](const std::string& path) { return checkpoint_for_backup(*store_, path, cluster_id_, id_); },
        .has_room_for_log = has_room_for_log,
-       .has_room_for_backup = has_room_for_backup,
        .directory = backup_directory(options_.data_dir),
        .cluster_id = cluster_id_,
        .leaves_timeline = options_.force_new_cluster,

@@ -226,22 +226,6 @@ class DiskFull(DiskCase):
         flags = ["--backup-schedule=every 1h keep 2", "--backup-log-interval=1s", f"--backup-to={disk}/backups"]
         self.stops_growing_in_time(disk, flags, {"key": b64(value_of(0, 1_000_000))}, "failed to archive the log")
 
-    def test_so_does_a_scheduled_backup(self):
-        disk = self.small_disk(400)
-        member = self.run_member(Member(KVD, "m0", disk + "/data", self.directory + "/log"))
-        until(member.serves)
-        for number in range(60):
-            member.call("/v3/kv/put", {"key": b64(f"k{number}"), "value": base64.b64encode(os.urandom(1 << 20)).decode()}, timeout=60)
-        member.end(signal.SIGTERM)
-        Path(disk, "backups").mkdir()
-        Path(disk, "filler").write_bytes(bytes(shutil.disk_usage(disk).free - (170 << 20)))
-        member.flags += ["--backup-schedule=every 1h keep 2", f"--backup-to={disk}/backups"]
-        member.start()
-        until(lambda: "scheduled backup" in member.log())
-        self.assertIn("the member needs the rest of this disk", member.log())
-        self.put(member, 0)
-        self.assertNotIn("nearly full", member.log())
-
     def test_it_leaves_room_for_the_next_backups(self):
         disk = self.small_disk(100)
         flags = ["--backup-schedule=every 1h keep 2", "--backup-log-interval=1s", f"--backup-to={disk}/backups"]

@@ -291,8 +291,6 @@ Status ScheduledBackups::write_and_check(const std::string& checkpoint, archive:
     Status status = go_on();
     return status.ok() ? (*backup)->read(kPieceBytes, bytes) : status;
   };
-  if (!ports_.has_room_for_backup((*backup)->size_bytes()))
-    return {Code::kResourceExhausted, "the member needs the rest of this disk"};
   // A write that has failed may have left a file all the same.
   Status checked = place_->write(name, (*backup)->size_bytes(), read);
   if (checked.ok()) checked = read_back(name, (*backup)->size_bytes());

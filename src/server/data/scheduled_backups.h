@@ -37,8 +37,7 @@ class ScheduledBackups {
     std::function<Status()> check_state = [] { return Status(); };
     // Makes a checkpoint of the state at a path that does not exist, and says what is in it.
     std::function<Result<store::BackupInfo>(const std::string&)> checkpoint;
-    // Whether the member can spare that many bytes, if the place is on one of its disks.
-    LogArchiver::HasRoom has_room_for_log, has_room_for_backup;
+    LogArchiver::HasRoom has_room_for_log;
     std::string directory;  // for the checkpoint; created if needed
     uint64_t cluster_id = 0;
     bool leaves_timeline = false;  // the cluster that this member was part of may have come further
