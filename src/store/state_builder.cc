@@ -116,11 +116,12 @@ class Builder final : public StateBuilder {
   // The key's last change.
   Result<std::optional<Before>> newest_of(const std::string& key) {
     if (const auto found = unwritten_.find(key); found != unwritten_.end()) return std::optional(found->second);
-    const rocksdb::Status s = database_->get(database_->head(), key, &value_);
+    rocksdb::PinnableSlice value;  // it holds a block of the cache, and so must not outlive the database
+    const rocksdb::Status s = database_->get(database_->head(), key, &value);
     if (s.IsNotFound()) return std::optional<Before>();
     if (!s.ok()) return from_rocksdb(s, "state: reading head");
     Record record;
-    KV_CHECK(decode_record(view(value_), &record), "written by this builder");
+    KV_CHECK(decode_record(view(value), &record), "written by this builder");
     return std::optional(Before{record.mod, record.tombstone});
   }
 
@@ -172,7 +173,6 @@ class Builder final : public StateBuilder {
 
   std::unique_ptr<Database> database_;
   rocksdb::WriteBatch batch_;
-  rocksdb::PinnableSlice value_;
   const int64_t compact_revision_;
   absl::flat_hash_map<std::string, Before, KeyedHash> unwritten_;  // of keys in batch_
   std::optional<HistoryBuilder> history_;

@@ -30,6 +30,14 @@ class DiskFull(DiskCase):
         self.assertEqual(member.process.wait(timeout=60), 1)
         self.assertIn("converting etcd's data needs up to", member.log())
 
+        # What an interrupted takeover has left does not count.
+        self.resize(os.path.dirname(data), 400)
+        os.mkdir(data + "/converting")
+        Path(data, "converting", "table").write_bytes(bytes(shutil.disk_usage(data).free - (30 << 20)))
+        self.assertEqual(member.start().process.wait(timeout=60), 1)  # these files are not etcd's
+        self.assertFalse(os.path.exists(data + "/converting"), member.log())
+        self.assertEqual(member.log().count("needs up to"), 1)
+
     def test_one_member_refuses_before_the_disk_is_full_and_goes_on_when_there_is_room(self):
         disk = self.small_disk(96)
         member = self.run_member(Member(KVD, "m0", os.path.join(disk, "data"), self.directory + "/log"))

@@ -176,6 +176,28 @@ TEST(Compaction, Changes_between_the_gaps_that_etcd_left_are_still_found) {
   EXPECT_EQ(contents(s).history.size(), 1u);
 }
 
+TEST(StateBuilder, Its_last_change_may_be_of_a_key_that_is_in_a_table_already) {
+  TempStore s;
+  s.close();
+  std::filesystem::remove_all(s.path());
+  auto builder = StateBuilder::create(s.path(), -1).value();
+  constexpr int64_t kLast = 2600;  // more than all memtables hold
+  mvccpb::KeyValue kv;
+  kv.set_value(std::string(100'000, 'v'));
+  for (int64_t revision = 2; revision <= kLast; ++revision) {
+    const int64_t created = revision == kLast ? 2 : revision;
+    kv.set_key("k" + std::to_string(created));
+    kv.set_create_revision(created);
+    kv.set_mod_revision(revision);
+    kv.set_version(revision == kLast ? 2 : 1);
+    ASSERT_TRUE(builder->add({revision, 0}, kv, false).ok());
+  }
+  ASSERT_TRUE(builder->finish({1, 1, kLast}).ok());
+  builder.reset();
+  s.open();
+  EXPECT_EQ(s->stats().keys, uint64_t{kLast - 2});
+}
+
 TEST(Compaction, Keeps_the_newest_of_each_key_below_and_everything_from_the_revision_on) {
   TempStore s;
   s.put("a", "2");

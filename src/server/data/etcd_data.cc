@@ -278,19 +278,9 @@ Status take_over_etcd_data(const std::string& data_dir, const std::string& wal_d
     return {Code::kFailedPrecondition,
             "etcd is running on " + data_dir + ": stop it first. kvd then continues with its data"};
   }
-  std::error_code error;
-  const uint64_t bytes = fs::file_size(database, error);
-  const fs::space_info space = fs::space(data_dir, error);
-  if (!error && space.available < 2 * bytes + kBesideBytes) {
-    // Not ResourceExhausted: the daemon would begin anew at once, and again, because it has enough space to start.
-    return {Code::kFailedPrecondition, "the disk of " + data_dir + " has " + std::to_string(space.available >> 20) +
-                                           " MiB free, and converting etcd's data needs up to " +
-                                           std::to_string((2 * bytes + kBesideBytes) >> 20) + " MiB"};
-  }
   if (is_within_own_files(data_dir, wal_dir))
     return {Code::kInvalidArgument, "kvd needs the place of --wal-dir " + wal_dir +
                                         " for its own files: move etcd's log elsewhere, and change the flag"};
-  log_info("converting etcd's data", {{"data_dir", data_dir}, {"bytes", bytes}});
   const std::string log_home = uses_log_dir(data_dir, wal_dir) ? wal_dir : data_dir;
   if (!wal_dir.empty() && is_there(wal_dir + "/log/CURRENT"))
     return {Code::kInvalidArgument,
@@ -307,6 +297,16 @@ Status take_over_etcd_data(const std::string& data_dir, const std::string& wal_d
   // Left from an interrupted takeover. The temporary directories prove that, so they go last: see is_etcd_data().
   KV_RETURN_IF_ERROR(remove_durably(data_dir + "/state"));
   KV_RETURN_IF_ERROR(clear());
+  std::error_code error;
+  const uint64_t bytes = fs::file_size(database, error);
+  const fs::space_info space = fs::space(data_dir, error);
+  if (!error && space.available < 2 * bytes + kBesideBytes) {
+    // Not ResourceExhausted: the daemon would begin anew at once, and again, because it has enough space to start.
+    return {Code::kFailedPrecondition, "the disk of " + data_dir + " has " + std::to_string(space.available >> 20) +
+                                           " MiB free, and converting etcd's data needs up to " +
+                                           std::to_string((2 * bytes + kBesideBytes) >> 20) + " MiB"};
+  }
+  log_info("converting etcd's data", {{"data_dir", data_dir}, {"bytes", bytes}});
   for (const std::string& path : temporary) KV_RETURN_IF_ERROR(make_private_directory(path));
   const Places places = {
       .state = temporary[0] + "/state", .trial = temporary[0] + "/trial", .log = temporary[1] + "/log"};
