@@ -128,66 +128,13 @@ size_t margin(size_t limit_bytes) { return std::max(limit_bytes / 16, kLeastMarg
 size_t brake_mark(size_t limit_bytes) { return limit_bytes - margin(limit_bytes) / 4 * 3; }
 size_t last_mark(size_t limit_bytes) { return limit_bytes - margin(limit_bytes) / 5 * 2; }
 
-// Sets the limits of a server by what the process takes.
-class MemoryKeeper {
+// Lowers the limit of a server's clients while holes fill the process.
+class HoleSqueezer {
  public:
-  // The process grows between two looks. Handshakes count as a fixed amount, or strangers could take the memory of
-  // users.
-  MemoryKeeper(size_t limit_bytes, size_t budget_bytes, kv::api::Server& server, OtherMemory other)
+  HoleSqueezer(size_t limit_bytes, size_t budget_bytes, kv::api::Server& server)
       : server_(server),
-        other_(std::move(other)),
         limit_(limit_bytes),
-        reserve_(std::min(server.handshake_reserve_bytes(), limit_bytes / 2)),
-        usable_(limit_bytes - margin(limit_bytes) - reserve_),
         holes_(std::min(limit_bytes, 4 * budget_bytes)) {}  // they must not take a whole machine
-
-  void operator()(MemoryUse use) {
-    constexpr int64_t kTightMs = 2000, kSparingMs = 10'000;
-    const int64_t now_ms = kv::Clock::system().monotonic_ms();
-    if (squeeze(use, now_ms)) return;
-    const size_t handshakes = server_.handshake_bytes();
-    const size_t seen = use.bytes - std::min(use.bytes, server_.memory_bytes() + handshakes);
-    // It must be seen twice: an account forgets its memory a moment before that is freed.
-    const size_t rest = highest_lately(std::min(seen, std::exchange(seen_before_, seen)), now_ms);
-    const size_t lent = other_.lent_bytes();
-    if (use.bytes > brake_mark(limit_)) {
-      pressed_until_ms_ = now_ms + kTightMs;
-    } else {
-      below_mark_ms_ = now_ms;
-    }
-    // The rest leaves the clients less than they keep anyway (MemoryBudget::fit_into()). So it must shrink itself.
-    if (rest + limit_ / 4 > usable_ + reserve_ + std::min(lent / 2, limit_ / 8))
-      sparing_until_ms_ = now_ms + kSparingMs;
-    other_.spare(now_ms < std::max(sparing_until_ms_, pressed_until_ms_));
-    // A lower limit refuses and closes honest clients too. So it applies only while the process needs it.
-    if (use.bytes > usable_ + std::min(handshakes, reserve_)) tight_until_ms_ = now_ms + kTightMs;
-    if (now_ms < pressed_until_ms_) return press(use, rest, now_ms);
-    if (now_ms >= tight_until_ms_) return server_.fit_memory_into(SIZE_MAX, 0);
-    server_.fit_memory_into(usable_ - std::min(usable_, rest), lent);
-  }
-
- private:
-  // The clients get only what the rest leaves, even if that is less than half of their part.
-  // Small connections go only if the large ones have not made room in time.
-  void press(MemoryUse use, size_t rest, int64_t now_ms) {
-    const bool is_urgent = use.bytes > last_mark(limit_);
-    const int64_t patience_ms = is_urgent ? 50 : 500;
-    const size_t left = std::max(usable_ - std::min(usable_, rest), limit_ / 16);
-    server_.squeeze_memory({.bytes = left - left / 8,
-                            .stretch_bytes = margin(limit_),
-                            .closes_small = now_ms - below_mark_ms_ > patience_ms});
-  }
-
-  // A long answer draws the memory for its encoding before it takes it. The rest then seems smaller than it is.
-  size_t highest_lately(size_t rest, int64_t now_ms) {
-    constexpr int64_t kPeriodMs = 500;
-    if (now_ms >= period_ends_ms_) {
-      last_period_ = std::exchange(this_period_, 0);
-      period_ends_ms_ = now_ms + kPeriodMs;
-    }
-    this_period_ = std::max(this_period_, rest);
-    return std::max(this_period_, last_period_);
-  }
 
   // False: the holes are no reason to.
   bool squeeze(MemoryUse use, int64_t now_ms) {
@@ -202,12 +149,78 @@ class MemoryKeeper {
     return true;
   }
 
+ private:
   kv::api::Server& server_;
-  const OtherMemory other_;
+  const size_t limit_;
+  HoleGuard holes_;
+};
+
+// Sets the limits of a member by what the process takes.
+class MemoryKeeper {
+ public:
+  // The process grows between two looks. Handshakes count as a fixed amount, or strangers could take the memory of
+  // users.
+  MemoryKeeper(size_t limit_bytes, size_t budget_bytes, kv::embed::ServingMember& serving)
+      : serving_(serving),
+        limit_(limit_bytes),
+        reserve_(std::min(serving.doors().handshake_reserve_bytes(), limit_bytes / 2)),
+        usable_(limit_bytes - margin(limit_bytes) - reserve_),
+        holes_(limit_bytes, budget_bytes, serving.doors()) {}
+
+  void operator()(MemoryUse use) {
+    constexpr int64_t kTightMs = 2000, kSparingMs = 10'000;
+    kv::api::Server& server = serving_.doors();
+    const int64_t now_ms = kv::Clock::system().monotonic_ms();
+    if (holes_.squeeze(use, now_ms)) return;
+    const size_t handshakes = server.handshake_bytes();
+    const size_t seen = use.bytes - std::min(use.bytes, server.memory_bytes() + handshakes);
+    // It must be seen twice: an account forgets its memory a moment before that is freed.
+    const size_t rest = highest_lately(std::min(seen, std::exchange(seen_before_, seen)), now_ms);
+    const size_t lent = serving_.lent_bytes();
+    if (use.bytes > brake_mark(limit_)) {
+      pressed_until_ms_ = now_ms + kTightMs;
+    } else {
+      below_mark_ms_ = now_ms;
+    }
+    // The rest leaves the clients less than they keep anyway (MemoryBudget::fit_into()). So it must shrink itself.
+    if (rest + limit_ / 4 > usable_ + reserve_ + std::min(lent / 2, limit_ / 8))
+      sparing_until_ms_ = now_ms + kSparingMs;
+    serving_.member().spare_memory(now_ms < std::max(sparing_until_ms_, pressed_until_ms_));
+    // A lower limit refuses and closes honest clients too. So it applies only while the process needs it.
+    if (use.bytes > usable_ + std::min(handshakes, reserve_)) tight_until_ms_ = now_ms + kTightMs;
+    if (now_ms < pressed_until_ms_) return press(use, rest, now_ms);
+    if (now_ms >= tight_until_ms_) return server.fit_memory_into(SIZE_MAX, 0);
+    server.fit_memory_into(usable_ - std::min(usable_, rest), lent);
+  }
+
+ private:
+  // The clients get only what the rest leaves, even if that is less than half of their part.
+  // Small connections go only if the large ones have not made room in time.
+  void press(MemoryUse use, size_t rest, int64_t now_ms) {
+    const bool is_urgent = use.bytes > last_mark(limit_);
+    const int64_t patience_ms = is_urgent ? 50 : 500;
+    const size_t left = std::max(usable_ - std::min(usable_, rest), limit_ / 16);
+    serving_.doors().squeeze_memory({.bytes = left - left / 8,
+                                     .stretch_bytes = margin(limit_),
+                                     .closes_small = now_ms - below_mark_ms_ > patience_ms});
+  }
+
+  // A long answer draws the memory for its encoding before it takes it. The rest then seems smaller than it is.
+  size_t highest_lately(size_t rest, int64_t now_ms) {
+    constexpr int64_t kPeriodMs = 500;
+    if (now_ms >= period_ends_ms_) {
+      last_period_ = std::exchange(this_period_, 0);
+      period_ends_ms_ = now_ms + kPeriodMs;
+    }
+    this_period_ = std::max(this_period_, rest);
+    return std::max(this_period_, last_period_);
+  }
+
+  kv::embed::ServingMember& serving_;
   const size_t limit_;
   const size_t reserve_;
   const size_t usable_;
-  HoleGuard holes_;
+  HoleSqueezer holes_;
   size_t seen_before_ = 0;
   size_t this_period_ = 0, last_period_ = 0;  // see highest_lately()
   int64_t period_ends_ms_ = 0;
@@ -217,13 +230,23 @@ class MemoryKeeper {
   int64_t sparing_until_ms_ = 0;
 };
 
-}  // namespace
-
-std::jthread keep_memory_below(size_t limit_bytes, size_t budget_bytes, kv::api::Server& server, OtherMemory other) {
-  std::jthread keeper = trim_heap_near(std::min(limit_bytes, budget_bytes),
-                                       MemoryKeeper(limit_bytes, budget_bytes, server, std::move(other)));
+std::jthread trim_and_brake(size_t limit_bytes, size_t budget_bytes, std::function<void(MemoryUse)> measured) {
+  std::jthread keeper = trim_heap_near(std::min(limit_bytes, budget_bytes), std::move(measured));
   if (keeper.joinable()) kv::MemoryBrake::global().set_marks(brake_mark(limit_bytes), last_mark(limit_bytes));
   return keeper;
+}
+
+}  // namespace
+
+std::jthread keep_memory_below(size_t limit_bytes, size_t budget_bytes, kv::embed::ServingMember& serving) {
+  return trim_and_brake(limit_bytes, budget_bytes, MemoryKeeper(limit_bytes, budget_bytes, serving));
+}
+
+std::jthread keep_memory_below(size_t limit_bytes, size_t budget_bytes, kv::api::Server& proxy) {
+  auto measured = [&proxy, holes = HoleSqueezer(limit_bytes, budget_bytes, proxy)](MemoryUse use) mutable {
+    if (!holes.squeeze(use, kv::Clock::system().monotonic_ms())) proxy.fit_memory_into(SIZE_MAX, 0);
+  };
+  return trim_and_brake(limit_bytes, budget_bytes, std::move(measured));
 }
 
 }  // namespace kvd

@@ -5,7 +5,7 @@
 #include <functional>
 #include <thread>
 
-#include "api/net/server.h"
+#include "embed/serving_member.h"
 
 namespace kvd {
 
@@ -21,17 +21,15 @@ struct MemoryUse {
 // `measured` may be empty. It is called every 10 ms near the limit, and at least every second.
 [[nodiscard]] std::jthread trim_heap_near(size_t limit_bytes, std::function<void(MemoryUse)> measured = {});
 
-// What a process has besides its clients' connections. A proxy needs neither.
-struct OtherMemory {
-  std::function<size_t()> lent_bytes = [] { return size_t{0}; };  // see MemoryBudget::fit_into()
-  std::function<void(bool is_needed)> spare = [](bool) {};        // the rest must shrink itself
-};
+// The same. And for two seconds after the process was nearly at the limit, the clients of `serving` get only what the
+// rest of the process leaves of it. The rest includes all that no account has counted. Holes can lower their limit
+// further (hole_guard.h). `serving` must outlive the thread. Freed pages are already returned near `budget_bytes`, if
+// that is lower.
+[[nodiscard]] std::jthread keep_memory_below(size_t limit_bytes, size_t budget_bytes,
+                                             kv::embed::ServingMember& serving);
 
-// The same as trim_heap_near(). And for two seconds after the process was nearly at the limit, the clients of `server`
-// get only what the rest of the process leaves of it. The rest includes all that no account has counted. Holes can
-// lower their limit further (hole_guard.h). `server` must outlive the thread. Freed pages are already returned near
-// `budget_bytes`, if that is lower. `limit_bytes` must be at least kLeastMemoryBudget.
-[[nodiscard]] std::jthread keep_memory_below(size_t limit_bytes, size_t budget_bytes, kv::api::Server& server,
-                                             OtherMemory other = {});
+// For a proxy. Its work pauses near the limit too (base/system/memory_brake.h), but only holes lower its clients'
+// limit. What no account counts there is a large revision on its way, and closing other clients would not shorten that.
+[[nodiscard]] std::jthread keep_memory_below(size_t limit_bytes, size_t budget_bytes, kv::api::Server& proxy);
 
 }  // namespace kvd

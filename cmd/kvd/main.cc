@@ -312,10 +312,7 @@ int run(kvd::Config config, char* const* argv) {
   ports->clear();
   kv::server::Member& member = (*serving)->member();
   trimmer = {};
-  const std::jthread keeper =
-      kvd::keep_memory_below(config.memory_limit_bytes, config.memory_bytes, (*serving)->doors(),
-                             {.lent_bytes = [&serving] { return (*serving)->lent_bytes(); },
-                              .spare = [&member](bool is_needed) { member.spare_memory(is_needed); }});
+  const std::jthread keeper = kvd::keep_memory_below(config.memory_limit_bytes, config.memory_bytes, **serving);
 
   for (const kvd::FeatureGate& feature : config.features) {
     kv::Metrics::global()

@@ -387,6 +387,24 @@ class ProxyLoad(ProxyCase):
     def test_events_for_a_crowd_of_json_watches_wait_for_memory(self):
         self.keeps_budget_beside_unread_json(500, 40, puts=10, value_bytes=5500)
 
+    def test_a_revision_that_exceeds_the_budget_closes_no_idle_client(self):
+        member = self.member()
+        for number in range(130):
+            member.put(f"big{number}", "v" * 1_000_000, timeout=60)
+        keys = {"key": b64("big"), "range_end": b64("bih")}
+        revision = member.call("/v3/kv/deleterange", keys, timeout=120)["header"]["revision"]
+        self.proxy(member, "--memory-budget=128MiB")
+        idle = [self.enterContext(JsonStream(self.port, source=f"127.{20 + number // 250}.{number % 250}.9")) for number in range(500)]
+        for stream in idle:
+            stream.send({"create_request": {"key": b64("k")}})
+            stream.result()
+        large = self.stream()
+        large.send({"create_request": {**keys, "start_revision": revision, "prev_kv": True}})
+        self.assertTrue(any(b"exceeds --memory-budget" in line for line in large.lines))
+        member.put("k", "v", timeout=60)
+        for stream in idle:
+            self.assertIn("events", stream.result())
+
     def test_cancelled_watches_count_until_the_member_has_seen_them(self):
         ended = threading.Event()
         server = grpc.server(futures.ThreadPoolExecutor(8), handlers=[
