@@ -675,6 +675,7 @@ class LocalMember final : public Member, public MembershipObserver {
   Inbox<absl::AnyInvocable<void()>> heavy_work_{1024};
   std::unique_ptr<raft::LogStore> log_;
   std::unique_ptr<store::Store> store_;
+  std::jthread warmer_;
   std::unique_ptr<Authorizer> authorizer_;
   std::unique_ptr<Applier> applier_;
   std::unique_ptr<raft::Transport> transport_;

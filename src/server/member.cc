@@ -9,6 +9,8 @@
 #include "base/metrics.h"
 #include "base/system/file_limit.h"
 #include "base/system/files.h"
+#include "base/system/machine_memory.h"
+#include "base/system/page_cache.h"
 #include "base/utf8.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/first_members.h"
@@ -152,6 +154,7 @@ Status LocalMember::open() {
   auto store = store::Store::open(store_options);
   if (!store.ok()) return store.status();
   store_ = std::move(*store);
+  warmer_ = warm_page_cache(store_->table_paths(), machine_memory() / 4);
   auto configuration = prepare_state(*store_, *log_, *bootstrap);
   if (!configuration.ok()) return configuration.status();
   claim_log(options_.data_dir);
@@ -336,6 +339,7 @@ void LocalMember::stop(int64_t grace_ms) {
   metrics_.reset();
   if (first_start_) first_start_->stop();
   watchdog_ = {};
+  warmer_ = {};
   heavy_work_.close();
   defragmenter_.stop();
   scheduled_backups_.stop();

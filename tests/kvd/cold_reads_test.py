@@ -4,8 +4,10 @@
 usage: cold_reads_test.py KVD SHIM
 """
 import contextlib
+import ctypes
 import http.client
 import json
+import mmap
 import os
 import re
 import signal
@@ -26,6 +28,14 @@ VALUE = "cold" * 1500
 
 def key(number):
     return f"/k{number}" + "x" * 500
+
+
+def is_cached(path):
+    """Each page of it. Unlike a read, mincore(2) brings none into the cache."""
+    with open(path, "rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_COPY) as mapped:
+        pages = (ctypes.c_ubyte * -(-len(mapped) // mmap.PAGESIZE))()
+        start = ctypes.c_void_p(ctypes.addressof(ctypes.c_char.from_buffer(mapped)))
+        return ctypes.CDLL(None).mincore(start, ctypes.c_size_t(len(mapped)), pages) == 0 and all(page & 1 for page in pages)
 
 
 class ColdReads(unittest.TestCase):
@@ -77,6 +87,21 @@ class ColdReads(unittest.TestCase):
         answer = waiting.result()
         self.assertNotIn("can't read the state", self.member.log())
         return answer
+
+    def test_a_start_brings_the_tables_into_the_kernels_cache(self):
+        for number in range(20):
+            put = self.ask("/v3/kv/put", {"key": b64(key(number)), "value": b64(os.urandom(500_000).hex())})
+        # Otherwise the start would read this history for its counts.
+        self.ask("/v3/kv/compaction", {"revision": json.loads(put)["header"]["revision"], "physical": True})
+        self.ask("/v3/maintenance/defragment", {})
+        self.member.end(signal.SIGTERM)
+        table = max(self.member.data_dir.glob("state/*.sst"), key=os.path.getsize)
+        with open(table, "rb") as file:
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        if is_cached(table):
+            self.skipTest("this file system keeps all files in memory")
+        self.member.start()
+        until(lambda: is_cached(table), what="a cached table")
 
     def test_reads_of_each_kind(self):
         get = {"key": b64(key(500))}
