@@ -374,7 +374,8 @@ class Gateway {
     }
     // Each address gets its own time, since one may drop packets.
     std::vector<tcp::endpoint> addresses(member.addresses.begin(), member.addresses.end());
-    std::ranges::stable_partition(addresses, [&](const tcp::endpoint& one) { return one == member.last_reached; });
+    std::stable_partition(addresses.begin(), addresses.end(),
+                          [&](const tcp::endpoint& one) { return one == member.last_reached; });
     error_code error = asio::error::host_not_found;
     for (const tcp::endpoint& address : addresses) {
       if (!connection.place) co_return asio::error::operation_aborted;
