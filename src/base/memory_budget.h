@@ -70,8 +70,9 @@ class MemoryBudget {
   }
   // How far the limit is raised now.
   size_t extra() const { return extra_.load(std::memory_order_relaxed); }
-  // Whether an answer of this size can't be made even when nothing else is held.
-  bool never_fits(size_t answer_bytes) const { return answer_bytes > max_bytes_ + max_extra_bytes_; }
+  // The largest answer that can be made when nothing else is held.
+  size_t max_answer() const { return max_bytes_ + max_extra_bytes_; }
+  bool never_fits(size_t answer_bytes) const { return answer_bytes > max_answer(); }
 
   size_t used() const { return used_.load(std::memory_order_relaxed); }
   // What counts as used when `client` asks for more. For one that does not hoard, this leaves out what the hoarders

@@ -59,10 +59,14 @@ struct WatchOptions {
   // How much may wait for the consumer: the bytes of keys and values, plus 64 per event. A response is never split, so
   // one that is larger than the limit is accepted too, alone.
   size_t buffer_bytes_max = 16 * 1024 * 1024;
-  // How much of one revision may be collected from fragments, counted in the same way. Beyond it the watch ends with
-  // ResourceExhausted.
+  // How much of one revision may be collected from fragments: the bytes of keys and values, plus sizeof(Event) per
+  // event. Beyond it the watch ends with revision_too_large_error().
   size_t revision_bytes_max = 1024 * 1024 * 1024;
 };
+
+inline Status revision_too_large_error() {
+  return {Code::kResourceExhausted, "a revision is too large for this watch"};
+}
 
 // Events of one or more whole revisions: all events of a revision come in one response.
 struct WatchResponse {

@@ -34,11 +34,10 @@ std::vector<int64_t> listed_watches(pb::WatchResponse response) {
   return ids;
 }
 
-size_t bytes_of(const WatchResponse& response) {
-  constexpr size_t kEventBytes = 64;
-  size_t bytes = kEventBytes;
+size_t bytes_of(const WatchResponse& response, size_t event_bytes = 64) {
+  size_t bytes = event_bytes;
   for (const auto& event : response.events) {
-    bytes += kEventBytes + event.kv.key.size() + event.kv.value.size();
+    bytes += event_bytes + event.kv.key.size() + event.kv.value.size();
     if (event.prev_kv) bytes += event.prev_kv->key.size() + event.prev_kv->value.size();
   }
   return bytes;
@@ -296,7 +295,7 @@ void WatchStream::deliver(const Watch& watch, pb::WatchResponse&& response, bool
     event.kv.key.erase(0, watch->strip_bytes);
     if (event.prev_kv) event.prev_kv->key.erase(0, watch->strip_bytes);
   }
-  if (more) watch->fragment_bytes = (watch->fragments ? watch->fragment_bytes : 0) + bytes_of(got);
+  if (more) watch->fragment_bytes = (watch->fragments ? watch->fragment_bytes : 0) + bytes_of(got, sizeof(Event));
   if (watch->fragments) {
     auto& events = watch->fragments->events;
     events.insert(events.end(), std::make_move_iterator(got.events.begin()), std::make_move_iterator(got.events.end()));
@@ -311,11 +310,11 @@ void WatchStream::deliver(const Watch& watch, pb::WatchResponse&& response, bool
     if (got.events.empty() || got.events.front().kv.mod_revision == got.events.back().kv.mod_revision) {
       active_.erase(watch->id);
       cancel(watch->id);
-      return end(watch, {.status = Status(Code::kResourceExhausted, "a revision is too large for this watch")});
+      return end(watch, {.status = revision_too_large_error()});
     }
     // etcd sends up to 1,000 revisions in one response. Those that are complete need not wait.
     watch->fragments = take_last_revision(got);
-    watch->fragment_bytes = bytes_of(*watch->fragments);
+    watch->fragment_bytes = bytes_of(*watch->fragments, sizeof(Event));
   }
   if (!got.events.empty()) {
     watch->last_event = got.events.back().kv.mod_revision;

@@ -20,10 +20,14 @@ inline Status no_room_for_message() {
   return {Code::kUnavailable, "grpc-proxy: too much memory is held for clients to send a large message now"};
 }
 
+inline Status message_exceeds_budget() {
+  return {Code::kResourceExhausted, "grpc-proxy: a message exceeds --memory-budget"};
+}
+
 // Lets `memory`, which is of `budget`, hold `bytes`. The error is the one that must end the stream.
 inline Status draw_for_message(MemoryBudget* budget, DrawnMemory& memory, size_t bytes) {
   if (budget == nullptr) return {};
-  if (budget->never_fits(bytes)) return {Code::kResourceExhausted, "grpc-proxy: a message exceeds --memory-budget"};
+  if (budget->never_fits(bytes)) return message_exceeds_budget();
   return memory.resize(bytes) ? Status() : no_room_for_message();
 }
 

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/metrics.h"
+#include "proxy/large_message.h"
 #include "proxy/shared_watches_state.h"
 #include "server/call/errors.h"
 
@@ -89,6 +90,8 @@ void SharedWatches::open(Group& group) {
   options.progress_responses = false;
   client::WatchCallbacks callbacks;
   MemoryBudget* const budget = watch.caller.lock()->stream->call()->memory;
+  // The budget sees a revision only when it is complete.
+  if (budget != nullptr) options.revision_bytes_max = budget->max_answer();
   callbacks.on_response = [this, id, budget,
                            last = std::weak_ptr<Arrived>()](client::WatchResponse&& response) mutable {
     receive(id, budget, last, std::move(response));
@@ -191,6 +194,7 @@ void SharedWatches::end(uint64_t group_id, const client::WatchEnd& why) {
   const auto found = groups_.find(group_id);
   if (found == groups_.end()) return;
   Group& group = *found->second;
+  if (why.status == client::revision_too_large_error()) return refuse_group(group_id, message_exceeds_budget());
   if (why.status.text().ends_with(server::errors::too_many_requests().text())) {
     update_told(group);
     if (!group.refusals || was_accepted(*group.watcher)) group.refusals = Group::Refusals();

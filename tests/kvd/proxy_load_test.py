@@ -393,7 +393,7 @@ class ProxyLoad(ProxyCase):
             member.put(f"big{number}", "v" * 1_000_000, timeout=60)
         keys = {"key": b64("big"), "range_end": b64("bih")}
         revision = member.call("/v3/kv/deleterange", keys, timeout=120)["header"]["revision"]
-        self.proxy(member, "--memory-budget=128MiB")
+        proxy = self.proxy(member, "--memory-budget=128MiB")
         idle = [self.enterContext(JsonStream(self.port, source=f"127.{20 + number // 250}.{number % 250}.9")) for number in range(500)]
         for stream in idle:
             stream.send({"create_request": {"key": b64("k")}})
@@ -401,6 +401,7 @@ class ProxyLoad(ProxyCase):
         large = self.stream()
         large.send({"create_request": {**keys, "start_revision": revision, "prev_kv": True}})
         self.assertTrue(any(b"exceeds --memory-budget" in line for line in large.lines))
+        self.assertLess(peak_mib(proxy), 128)
         member.put("k", "v", timeout=60)
         for stream in idle:
             self.assertIn("events", stream.result())
