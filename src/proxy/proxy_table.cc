@@ -279,15 +279,15 @@ class ClusterProxy final : public Proxy {
                if (!status.ok()) return then(status, nullptr);
                if (!pending->answer_memory) return pass_on(response, std::move(bytes), prefixed, then);
                pending->answer = std::move(bytes);
-               pass_on_long(*call, response, prefixed, pending, std::move(turn), then);
+               pass_on_long(call, response, prefixed, pending, std::move(turn), then);
              });
   }
 
   // The call keeps its `turn` at the members until then, so answers can't pile up faster than they are converted.
-  void pass_on_long(const CallContext& call, const Message& prototype, bool prefixed,
+  void pass_on_long(const CallPtr& call, const Message& prototype, bool prefixed,
                     const std::shared_ptr<Pending>& pending, Turn turn, const Then& then) {
-    // The cleanup runs before `then` lets go of the call, also when the task is dropped.
-    const auto done = std::shared_ptr<void>(nullptr, [pending, then, turn](void*) { pending->release(); });
+    // It runs also when the task is dropped. The call keeps the budget alive, although the server may be gone.
+    const auto done = std::shared_ptr<void>(nullptr, [pending, call, turn](void*) { pending->release(); });
     const auto convert = [this, &prototype, prefixed, pending, then, done] {
       std::string answer = std::move(pending->answer);
       if (pending->stop.stop_requested()) return then(server::errors::canceled(), nullptr);
@@ -298,7 +298,7 @@ class ClusterProxy final : public Proxy {
       pass_on(prototype, std::move(answer), prefixed, then);
     };
     Converter& converter = pending->answer.size() > kHugeAnswerBytes ? huge_answers_ : long_answers_;
-    converter.run(call, pending->stop.get_token(), convert);
+    converter.run(*call, pending->stop.get_token(), convert);
   }
 
   void pass_on(const Message& prototype, std::string bytes, bool prefixed, const Then& then) const {
