@@ -68,7 +68,7 @@ std::string LocalMember::why_no_leader() const {
 }
 
 void LocalMember::look_after_quorum() {
-  if (leader() != 0 || stopped_) return quorum_report_.clear();
+  if (leader() != 0 || stopped_ || corruption_.checks_at_start()) return quorum_report_.clear();
   quorum_report_.heard(id_, engine_->commit_index());
   for (const raft::PeerStats& peer : transport_->stats()) {
     if (!peer.connected) continue;

@@ -1,6 +1,9 @@
 #include "server/guards/corruption_check.h"
 
+#include <absl/cleanup/cleanup.h>
+
 #include <algorithm>
+#include <future>
 #include <map>
 #include <memory>
 #include <string>
@@ -9,6 +12,7 @@
 #include "base/log.h"
 #include "base/metrics.h"
 #include "base/stopwatch.h"
+#include "server/apply/applier.h"
 #include "server/call/errors.h"
 #include "server/guards/maintenance_metrics.h"
 
@@ -262,10 +266,22 @@ std::vector<MemberHash> CorruptionCheck::ask(const std::vector<raft::NodeId>& ot
 Status CorruptionCheck::check_at_start(int64_t patience_ms) {
   const std::vector<raft::NodeId> others = ports_.others();
   if (others.empty()) return {};
-  const auto own = hash_now(
-      0, [this](size_t) { return sleep(0); }, maintenance_metrics().hash_revision_seconds);
+  checks_at_start_ = true;
+  const absl::Cleanup over = [this] { checks_at_start_ = false; };
+  // Nothing is applied yet. So the question is known before the hash, and all members hash at the same time.
+  store::HashResult state;
+  state.hash_revision = ports_.store->revision().value();
+  state.compact_revision = ports_.store->stats().compact_revision;
+  state.applied_index = ports_.store->applied_index() + (ports_.store->record(kPartRecord) ? 1 : 0);
+  log_info("comparing this member's state with the other members'", {{"revision", state.hash_revision}});
+  auto hashing = std::async(std::launch::async, [&] {
+    name_this_thread("kvd-own-hash");
+    return hash_now(
+        state.hash_revision, [this](size_t) { return sleep(0); }, maintenance_metrics().hash_revision_seconds);
+  });
+  const auto answers = ask(others, state, ports_.clock->monotonic_ms() + patience_ms, /*urgent=*/true);
+  const auto own = hashing.get();
   if (!own.ok()) return own.status();
-  const auto answers = ask(others, *own, ports_.clock->monotonic_ms() + patience_ms, /*urgent=*/true);
   size_t agree = 1;
   std::string differ;
   for (const MemberHash& answer : answers) {

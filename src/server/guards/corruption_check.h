@@ -13,6 +13,7 @@
 
 #include <absl/functional/any_invocable.h>
 
+#include <atomic>
 #include <condition_variable>
 #include <cstdint>
 #include <functional>
@@ -82,8 +83,10 @@ class CorruptionCheck {
   void serve(const kvdpb::StateHashRequest& request, PeerCalls::Reply reply);
 
   // Compares with all other members that answer within `patience_ms`; blocks. DataLoss, with a human-readable text,
-  // when some differ and no majority has this member's state.
+  // when some differ and no majority has this member's state. The store must not change meanwhile.
   Status check_at_start(int64_t patience_ms);
+  // Whether that call is under way. Any thread.
+  bool checks_at_start() const { return checks_at_start_; }
 
   // Runs one of the leader's checks now; blocks. Reports to Ports::corrupt. True if it was conclusive: it has
   // found a difference, or compared all members.
@@ -122,6 +125,7 @@ class CorruptionCheck {
   Inbox<Job> jobs_;
   std::map<int64_t, store::HashResult> answered_;  // by revision; the worker's own
   std::map<int64_t, Served> served_;               // likewise
+  std::atomic<bool> checks_at_start_{false};
   std::thread worker_;
   std::thread watcher_;
   std::thread first_checker_;
