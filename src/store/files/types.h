@@ -25,8 +25,9 @@ inline constexpr size_t kMaxCopiedBytes = 128 << 20;
 // and scans, deletions and backups take time by the raw size.
 inline constexpr uint64_t kMostCountedCompression = 32;
 
-// For StoreOptions::changes_per_checkpoint, this many bytes of keys and values count as one more change.
-inline constexpr size_t kBytesPerCountedChange = 4 << 10;
+// For StoreOptions::changes_per_checkpoint, this many bytes of keys and values count as one more change. By default
+// a start then reads at most 64 MiB of history, which a slow disk does in seconds.
+inline constexpr size_t kBytesPerCountedChange = 256;
 
 struct Lease {
   int64_t id = 0;           // never 0
