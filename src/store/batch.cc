@@ -14,7 +14,8 @@ double cpu_seconds_of_this_thread() { return std::chrono::duration<double>(threa
 
 void tell_deleted(std::string_view key, const Record& record, AnswerRoom& room,
                   etcdserverpb::DeleteRangeResponse* response) {
-  if (room.take(key.size() + record.value.size())) fill_key_value(key, record, true, response->add_prev_kvs());
+  if (room.look(0) && room.take(key.size() + record.value.size()))
+    fill_key_value(key, record, true, response->add_prev_kvs());
 }
 
 }  // namespace
@@ -496,17 +497,17 @@ Status Batch::put(const etcdserverpb::PutRequest& request, etcdserverpb::PutResp
 Status Batch::delete_range(const etcdserverpb::DeleteRangeRequest& request,
                            etcdserverpb::DeleteRangeResponse* response) {
   response->Clear();
-  room_ = AnswerRoom(max_answer_bytes_);
+  room_ = AnswerRoom(max_answer_bytes_, wants_answer_);
   return finish(txn_delete_range(request, response));
 }
 
 Status Batch::txn(const etcdserverpb::TxnRequest& request, etcdserverpb::TxnResponse* response) {
   // All later commands wait while its ranges are read. Answers don't decide the state, so a clock may limit them.
-  room_ = AnswerRoom(max_answer_bytes_, [began = std::optional<double>()]() mutable {
+  room_ = AnswerRoom(max_answer_bytes_, [this, began = std::optional<double>()]() mutable {
     constexpr double kLongestSeconds = 3;
     const double now = cpu_seconds_of_this_thread();
     if (!began) began = now;
-    return now - *began < kLongestSeconds;
+    return now - *began < kLongestSeconds && (!wants_answer_ || wants_answer_());
   });
   room_.limit_looks();
   return finish(run_txn(*this, request, response));

@@ -179,7 +179,10 @@ class Batch final : public ApplyBatch, private View, private TxnState {
   // Rolls back the pieces of a batch that was not committed.
   ~Batch() override;
 
-  void limit_answer(size_t max_bytes) override { max_answer_bytes_ = max_bytes; }
+  void limit_answer(size_t max_bytes, std::function<bool()> wanted) override {
+    max_answer_bytes_ = max_bytes;
+    wants_answer_ = std::move(wanted);
+  }
   const AnswerRoom& answer_room() const override { return room_; }
   void sign(std::string_view author, int64_t time_ms) override { author_ = {author, time_ms}; }
   void prefetch(std::span<const std::string_view> keys) override { context_.cache->prefetch(keys); }
@@ -343,6 +346,7 @@ class Batch final : public ApplyBatch, private View, private TxnState {
   bool has_node_calls_ = false;
   std::optional<Applied> sealed_;
   size_t max_answer_bytes_ = SIZE_MAX;
+  std::function<bool()> wants_answer_;
   AnswerRoom room_;  // of the current command, or the last one
   AnswerView answer_view_{*this};
   OperationCounts counts_;                      // of the current command

@@ -120,12 +120,12 @@ class BatchNodes final : public NodeWriter {
 
 Status Batch::node(const kvdpb::NodeRequest& request, kvdpb::NodeResponse* response) {
   response->Clear();
+  room_ = AnswerRoom(max_answer_bytes_);
   if (request.lease() != 0 && lease_exists(request.lease())) return lease_exists_error();
   has_node_calls_ = true;
   BatchNodes nodes(*this);
   KV_RETURN_IF_ERROR(finish(write_node(nodes, request, response)));
   // The rules always need the node's previous state, and that is a single file.
-  room_ = AnswerRoom(max_answer_bytes_);
   if (!room_.take(response->ByteSizeLong())) free_values(*response);
   response->mutable_header()->set_revision(revision_);
   context_.node_counts->add(operation_of(request), response->error_code() == 0);

@@ -46,8 +46,9 @@ class ApplyBatch : public LeaseHoldings {
  public:
   // Limits the bytes of keys and values, with the messages around them, in the answer of each later command; without
   // this call there is no limit. 0: no caller waits for the answers, so nothing is read for them. The effect of
-  // commands does not depend on it.
-  virtual void limit_answer(size_t max_bytes) = 0;
+  // commands does not depend on it. `wanted`, if set, is asked now and then during a long answer: once it says no,
+  // nothing more is read for that answer.
+  virtual void limit_answer(size_t max_bytes, std::function<bool()> wanted = nullptr) = 0;
   // Of the last command. When it is full, the command has taken effect, but its answer is incomplete.
   virtual const AnswerRoom& answer_room() const = 0;
 

@@ -431,6 +431,36 @@ TEST_F(LargeAnswers, Are_read_only_where_somebody_waits_for_them) {
   EXPECT_GE(bytes, 20 * kKeys * kValueBytes);
 }
 
+TEST_F(LargeAnswers, Are_read_no_further_when_their_caller_leaves) {
+  constexpr size_t kLargerBytes = 100'000;
+  for (int i = 0; i < kKeys; ++i) {
+    kvdpb::Command put = put_command(kOther, 1, key(i));
+    put.mutable_put()->set_value(std::string(kLargerBytes, 'x'));
+    apply({put});
+  }
+  kvdpb::Command remove, txn;
+  remove.mutable_delete_range()->set_key(key(0));
+  remove.mutable_delete_range()->set_range_end(key(kKeys / 2));
+  remove.mutable_delete_range()->set_prev_kv(true);
+  auto* const rest = txn.mutable_txn()->add_success()->mutable_request_delete_range();
+  *rest = remove.delete_range();
+  rest->set_range_end(key(kKeys));
+  for (const kvdpb::Command& command : {remove, txn}) {
+    const std::unique_ptr<store::ApplyBatch> batch = store_->begin();
+    batch->limit_answer(SIZE_MAX, [] { return false; });
+    etcdserverpb::TxnResponse response;
+    auto* const deleted = response.add_responses()->mutable_response_delete_range();
+    const uint64_t bytes = bytes_read([&] {
+      EXPECT_TRUE(command.has_txn() ? batch->txn(command.txn(), &response).ok()
+                                    : batch->delete_range(command.delete_range(), deleted).ok());
+    });
+    EXPECT_LT(bytes, kKeys / 4 * kLargerBytes);
+    EXPECT_TRUE(batch->answer_room().full());
+    EXPECT_EQ(response.responses(0).response_delete_range().deleted(), kKeys / 2);
+    ASSERT_TRUE(batch->commit(++index_, 3).ok());
+  }
+}
+
 TEST_F(LargeAnswers, That_are_too_large_are_left_out_and_the_commands_take_effect) {
   applier_->limit_answers(5 * kValueBytes);
   kvdpb::Command remove, node;

@@ -66,16 +66,21 @@ kvdpb::MemberChange apply_configuration(const CommittedEntry& e, MemberRecords& 
 // most, and they share one limit. Each has its own arena, so an answer that is not sent frees its memory.
 class ValueAnswers {
  public:
-  ValueAnswers(store::ApplyBatch& batch, size_t max_bytes)
-      : batch_(batch), most_each_(max_bytes / 4), left_(max_bytes) {}
+  ValueAnswers(store::ApplyBatch& batch, const PendingCalls& calls, size_t max_bytes)
+      : batch_(batch), calls_(calls), most_each_(max_bytes / 4), left_(max_bytes) {}
 
-  // Call before a command is applied. Returns where to make its answer. `room_bytes`: what its caller may be sent; 0 if
-  // no caller waits.
-  Arena& begin(size_t room_bytes) {
+  // Call before a command is applied. Returns where to make its answer. `call`: its number, if it is this member's.
+  Arena& begin(std::optional<uint64_t> call) {
+    const size_t room_bytes = call ? calls_.answer_room_bytes(*call) : 0;
     has_caller_ = room_bytes > 0;
     if (has_caller_) least_room_ = std::min(least_room_, room_bytes);
     // 0 would mean that no caller waits. An answer without values needs no space.
-    batch_.limit_answer(std::min(room_bytes, std::max<size_t>(std::min(left_, most_each_), 1)));
+    const size_t max_bytes = std::min(room_bytes, std::max<size_t>(std::min(left_, most_each_), 1));
+    // All writes wait while values are read from a slow disk. That must not outlast the call.
+    batch_.limit_answer(max_bytes, [this, number = call.value_or(0)] {
+      has_caller_ = has_caller_ && calls_.wanted(number);
+      return has_caller_;
+    });
     return arenas_.emplace_back();
   }
   // The batch should end here: the next answer might find too little space, or the budget for clients has to see these
@@ -101,6 +106,7 @@ class ValueAnswers {
 
  private:
   store::ApplyBatch& batch_;
+  const PendingCalls& calls_;
   const size_t most_each_;
   size_t left_;
   size_t used_ = 0;
@@ -156,8 +162,8 @@ struct Applier::Batch {
     Message* response;
   };
 
-  Batch(store::ApplyBatch& changes, size_t max_answer_bytes, size_t max_written)
-      : max_written_bytes(max_written), values(changes, max_answer_bytes) {}
+  Batch(store::ApplyBatch& changes, const PendingCalls& pending, size_t max_answer_bytes, size_t max_written)
+      : max_written_bytes(max_written), values(changes, pending, max_answer_bytes) {}
 
   void add_answer(uint64_t call, Status status, Message* response) {
     calls.push_back(call);
@@ -248,7 +254,7 @@ Status Applier::apply_batch(const CommittedEntry** next, const CommittedEntry* e
       first->entry.index.value() == applied_index() + 1,
       "entry " + to_string(first->entry.index) + " does not follow applied index " + std::to_string(applied_index()));
   std::unique_ptr<store::ApplyBatch> changes = store_.begin();
-  BatchPtr batch(new Batch(*changes, max_answer_bytes_, max_written_bytes_));
+  BatchPtr batch(new Batch(*changes, calls_, max_answer_bytes_, max_written_bytes_));
   batch->began_ms = timer_ != nullptr ? timer_->now_ms() : 0;
   Round round{*changes,   MemberRecords(store_, *changes),      alarms_, cluster_id_,
               member_id_, term_.load(std::memory_order_relaxed)};
@@ -347,7 +353,7 @@ Status Applier::apply_commands(const raft::Entry& entry, Round& round, Batch& ba
     }
     const bool with_values = row->returns_values != nullptr && row->returns_values(command);
     const bool own = command.origin() == member_id_;
-    round.arena = with_values ? &batch.values.begin(own ? calls_.answer_room_bytes(command.call()) : 0) : &batch.arena;
+    round.arena = with_values ? &batch.values.begin(own ? std::optional(command.call()) : std::nullopt) : &batch.arena;
     round.batch.sign(command.author().empty() ? command.user() : command.author(), command.time_ms());
     const bool is_timed = !command.user().empty() && charge_ && !is_plain_put(command);
     if (is_timed) batch.command_timer.begin();
