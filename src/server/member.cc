@@ -360,10 +360,10 @@ void LocalMember::stop(int64_t grace_ms) {
   clean_up_turns_.applied(UINT64_MAX);  // those that wait use the member, and learn now that it has stopped
   transfers_.close();
   transport_.reset();
-  if (store_) {
-    if (const Status flushed = store_->flush(); !flushed.ok())
-      log_warning("failed to flush the state; the next start will replay more of the log", {{"error", flushed.text()}});
-  }
+  if (!store_) return;
+  store_->stop_housekeeping();  // physical compactions are answered while their front ends still exist
+  if (const Status flushed = store_->flush(); !flushed.ok())
+    log_warning("failed to flush the state; the next start will replay more of the log", {{"error", flushed.text()}});
 }
 
 void LocalMember::fail(Status status) {

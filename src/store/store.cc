@@ -323,7 +323,12 @@ class RocksStore final : public Store, public Batch::Listener {
   void wait_compacted(int64_t revision, std::function<void(Status)> done) override {
     // A generation that is being replaced refuses this: then there is a new one.
     while (!current_.get()->housekeeper.wait_compacted(revision, done)) {
+      if (has_stopped_housekeeping_) return done(stopped_error());
     }
+  }
+  void stop_housekeeping() override {
+    has_stopped_housekeeping_ = true;
+    current_.get()->housekeeper.finish();
   }
 
   Status flush() override { return current_.get()->database->flush(); }
@@ -421,6 +426,7 @@ class RocksStore final : public Store, public Batch::Listener {
   std::atomic<uint64_t> applied_index_{0};
   std::atomic<uint64_t> applied_term_{0};
   std::atomic<bool> shows_part_of_commit_{false};
+  std::atomic<bool> has_stopped_housekeeping_{false};
 };
 
 }  // namespace

@@ -266,6 +266,8 @@ class Store : public LeaseHoldings {
 
   // Calls `done` once the background compaction has passed `revision` (or the store closes: Unavailable).
   virtual void wait_compacted(int64_t revision, std::function<void(Status)> done) = 0;
+  // Ends that compaction and its waits, as closing does. Reads and flush() still work, but nothing may be applied.
+  virtual void stop_housekeeping() = 0;
 
   // Writes everything that is in memory to disk, atomically over all column families; durable_index() reaches
   // applied_index() as it was at the call. Any thread; applying continues.
@@ -278,7 +280,8 @@ class Store : public LeaseHoldings {
   // It first waits for the reads that are under way, because their snapshots would keep the old rows.
   virtual Status defragment(std::atomic<bool>& cancel) = 0;
 
-  // The table files that the state uses now. A merge may replace and delete any of them at any time.
+  // The table files that the state uses now. A merge may replace and delete any of them at any time. Those of
+  // history, which reads need least, are last.
   virtual std::vector<std::string> table_paths() const = 0;
 
   // ---- copies of the state ----

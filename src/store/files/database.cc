@@ -611,6 +611,8 @@ Status Database::checkpoint(const std::string& path) const {
 std::vector<std::string> Database::table_paths() const {
   std::vector<rocksdb::LiveFileMetaData> tables;
   db_->GetLiveFilesMetaData(&tables);
+  std::stable_partition(tables.begin(), tables.end(),
+                        [](auto& table) { return table.column_family_name != "history"; });
   std::vector<std::string> paths;
   paths.reserve(tables.size());
   for (const rocksdb::LiveFileMetaData& table : tables) paths.push_back(table.db_path + table.name);

@@ -20,6 +20,7 @@ inline Status key_not_found_error() { return {Code::kInvalidArgument, "etcdserve
 inline Status writes_too_much_error() {
   return {Code::kInvalidArgument, "etcdserver: request is too large: it would write more than 128 MiB"};
 }
+inline Status stopped_error() { return {Code::kUnavailable, "etcdserver: server stopped"}; }
 inline Status lease_not_found_error() { return {Code::kNotFound, "etcdserver: requested lease not found"}; }
 inline Status lease_exists_error() { return {Code::kFailedPrecondition, "etcdserver: lease already exists"}; }
 inline Status lease_ttl_too_large_error() { return {Code::kOutOfRange, "etcdserver: too large lease TTL"}; }

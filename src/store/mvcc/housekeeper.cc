@@ -68,14 +68,14 @@ std::vector<Housekeeper::Waiter> Housekeeper::stop() {
   return std::exchange(waiters_, {});
 }
 
-Housekeeper::~Housekeeper() {
+void Housekeeper::finish() {
   if (!thread_.joinable()) return;
   const std::vector<Waiter> waiters = stop();
   if (!counts_failed_ && changes_since_checkpoint_ >= parts_.changes_per_checkpoint / 16) {
     const Status s = write_checkpoint();
     if (!s.ok()) log_error("state: failed to save the key counts", {{"error", s.to_string()}});
   }
-  for (auto& [revision, done] : waiters) done({Code::kUnavailable, "etcdserver: server stopped"});
+  for (auto& [revision, done] : waiters) done(stopped_error());
 }
 
 void Housekeeper::committed(size_t changes, bool counts_have_work) {

@@ -37,8 +37,7 @@ class Housekeeper {
   };
 
   explicit Housekeeper(Parts parts);
-  // Stops; callers that wait get Unavailable.
-  ~Housekeeper();
+  ~Housekeeper() { finish(); }
 
   // Restores the counts of the state at `revision` and starts the thread, which resumes an interrupted compaction.
   Status start(int64_t revision, int64_t compact_revision);
@@ -51,8 +50,10 @@ class Housekeeper {
   // called on any thread. After stop() it returns false and does nothing.
   using Waiter = std::pair<int64_t, std::function<void(Status)>>;
   [[nodiscard]] bool wait_compacted(int64_t revision, const std::function<void(Status)>& done);
-  // Ends the work in the background and answers the callers that wait for it.
+  // Ends the work in the background, and returns the callers that wait for it.
   std::vector<Waiter> stop();
+  // Stops, and saves the counts. Callers that wait get Unavailable.
+  void finish();
 
  private:
   void run();
