@@ -268,7 +268,9 @@ Status LocalMember::open() {
   transport_options.on_greeted = [this](const raft::Greeting& greeting) { was_greeted(greeting); };
   transport_options.on_receiving = [this](raft::NodeId from) { engine_->receiving(from); };
   transport_options.receiving_interval_ms = options_.heartbeat_interval_ms;
+  transport_options.on_window = [this](raft::NodeId peer, size_t bytes) { engine_->set_window(peer, bytes); };
   make_engine(*configuration, !must_ask);
+  transport_options.window_bytes = engine_->window_bytes();
   start_leases();
   start_snapshots();
   start_member_changes();
@@ -416,7 +418,7 @@ void LocalMember::make_engine(const raft::Configuration& configuration, bool tak
     // The disk may be large, and nearly full of other files.
     const uint64_t spare = std::max(disk->free_bytes / 4, engine.truncation.max_bytes);
     engine.truncation.held_bytes = std::min({engine.truncation.held_bytes, disk->total_bytes / 10, spare});
-    // A follower that was late writes all of this at once. Its disk is probably like this one.
+    // A follower that was late writes all of this at once.
     engine.core.max_inflight_bytes = std::min<uint64_t>(engine.core.max_inflight_bytes, disk->total_bytes / 40);
     // All that waits is written before any of it can be cut.
     calls_.limit_bytes(std::max<size_t>(disk->total_bytes / 40, 4 * options_.max_request_bytes));

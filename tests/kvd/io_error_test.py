@@ -23,7 +23,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from json_stream import JsonStream
-from kvd_process import Member, Refused, Unreachable, cluster, until
+from kvd_process import Member, Refused, Unreachable, cluster, succeeds, until
 
 SHIM = os.path.abspath(sys.argv.pop(3))
 KVCTL = os.path.abspath(sys.argv.pop(2))
@@ -170,6 +170,23 @@ class IoError(unittest.TestCase):
         self.assertTrue(members[leader].running())
         os.remove(self.trigger)
         until(lambda: all(m.serves() for m in members))
+
+    def test_a_leader_sends_a_late_follower_only_what_fits_the_followers_budget(self):
+        *others, small = cluster(KVD, self.directory, 3, flags=["--pipeline-threads=3"])
+        for member in others:
+            self.addCleanup(member.start().end)
+        small.flags.append("--memory-budget=128MiB")
+        self.addCleanup(small.start(self.shim).end)
+        until(lambda: all(m.serves() for m in [*others, small]))
+        self.fail_disk("hang")
+        status = Path(f"/proc/{small.process.pid}/status")
+        peak_mib = lambda: int(re.search(r"VmHWM:\s*(\d+)", status.read_text())[1]) >> 10
+        before = peak_mib()
+        for number in range(70):
+            succeeds(lambda: others[0].put(f"k{number}", "v" * 1_000_000))
+        self.assertLess(peak_mib() - before, 45)  # its window is 16 MiB, and that of the others 48
+        os.remove(self.trigger)
+        self.assertEqual(len(succeeds(lambda: small.get("k69"))), 1_000_000)
 
     def test_a_leader_waits_twice_as_long_for_its_disk_after_each_hand_over(self):
         members = cluster(KVD, self.directory, 3, flags=["--pipeline-threads=3"])

@@ -138,6 +138,7 @@ class Trouble {
         if (random_.one_in(4)) core.unreachable(other);
         if (random_.one_in(8)) core.stream_lost(other);
         if (random_.one_in(2)) core.receiving(other);
+        if (random_.one_in(4)) core.set_window(other, random_.one_in(2) ? 1 : 0);
         break;
       case 13:
         if (random_.one_in(30)) core.step_down();

@@ -267,6 +267,8 @@ void Scenario::run(const Words& words) {
     core.transfer_leadership(node_id(word_at(words, 2)));
   } else if (verb == "receiving") {
     core.receiving(node_id(word_at(words, 2)));
+  } else if (verb == "window") {
+    core.set_window(node_id(word_at(words, 2)), number(word_at(words, 3)));
   } else if (verb == "stream-lost") {
     core.stream_lost(node_id(word_at(words, 2)));
   } else if (verb == "unreachable") {

@@ -15,6 +15,7 @@
 // Inputs
 //   tick N [COUNT], timeout N                 timeout: as many ticks as it takes until it stands for election
 //   campaign N, step-down N, transfer N TO, unreachable N PEER, stream-lost N PEER, receiving N PEER
+//   window N PEER BYTES
 //   propose N WORD..., propose-bytes N SIZE [COUNT], read N ID...
 //   change N [joint] add-voter=4 add-learner=5 remove=1, change N leave-joint
 //   compact N INDEX

@@ -15,6 +15,7 @@ Hello sample_hello() {
   hello.receiver = NodeId(0xb1);
   hello.instance = 0x1234;
   hello.is_new = true;
+  hello.window_bytes = 16 << 20;
   hello.dialled = address_checksum("b:2380");
   hello.urls = "http://127.0.0.1:2380,http://10.0.0.1:2380";
   return hello;
@@ -32,6 +33,7 @@ TEST(TransportWire, A_hello_comes_back_as_it_was) {
   EXPECT_EQ(read.hello.receiver, hello.receiver);
   EXPECT_EQ(read.hello.instance, hello.instance);
   EXPECT_TRUE(read.hello.is_new);
+  EXPECT_EQ(read.hello.window_bytes, hello.window_bytes);
   EXPECT_TRUE(has_dialled_one_of(read.hello, {"http://a:2380", "https://b:2380"}));
   EXPECT_FALSE(has_dialled_one_of(read.hello, {"http://a:2380", "http://b:2381"}));
   EXPECT_EQ(read.hello.urls, hello.urls);

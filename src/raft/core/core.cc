@@ -255,6 +255,7 @@ void Core::log_compacted(const SnapshotMeta& meta) { state_->log_compacted(meta)
 void Core::unreachable(NodeId peer) { state_->unreachable(peer); }
 void Core::stream_lost(NodeId peer) { state_->stream_lost(peer); }
 void Core::receiving(NodeId peer) { state_->receiving(peer); }
+void Core::set_window(NodeId peer, size_t bytes) { state_->set_window(peer, bytes); }
 bool Core::has_ready() const { return state_->has_ready(); }
 Ready Core::take_ready() { return state_->take_ready(); }
 CoreStatus Core::status() const { return state_->status(); }

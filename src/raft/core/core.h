@@ -216,6 +216,9 @@ class Core {
   // More bytes of a long message from `peer` have arrived. Heartbeats, or their answers, wait behind that message. So
   // this counts as a sign of life between a leader and its follower. It only delays elections, and confirms no read.
   void receiving(NodeId peer);
+  // `peer` has room for only this many bytes of unanswered AppendRequests. It holds for later terms too. 0, or more
+  // than max_inflight_bytes, means max_inflight_bytes.
+  void set_window(NodeId peer, size_t bytes);
 
   // ---- outputs ----
   bool has_ready() const;

@@ -30,6 +30,7 @@ class Inflight {
   // All requests up to `index` are answered.
   void acknowledge(Index index);
   void clear();
+  void set_max_bytes(size_t max_bytes) { max_bytes_ = max_bytes; }
 
   bool full() const { return requests_.size() >= max_requests_ || bytes_ >= max_bytes_; }
   bool empty() const { return requests_.empty(); }
@@ -88,6 +89,8 @@ class Progress {
   void snapshot_failed();
   // A message could not be delivered.
   void unreachable();
+  // The follower has room for this many bytes in flight.
+  void set_window(size_t bytes) { inflight_.set_max_bytes(bytes); }
 
   // ---- time ----
   // A tick in kSnapshot; after `limit` of them the state is kProbe again.

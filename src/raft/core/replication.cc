@@ -2,6 +2,7 @@
 #include <algorithm>
 
 #include "base/check.h"
+#include "raft/core/configuration.h"
 #include "raft/core/state.h"
 
 namespace kv::raft {
@@ -19,7 +20,7 @@ constexpr size_t kAppendsPerReady = 8;
 Peer Core::State::make_peer(NodeId id) const {
   // It counts as active for one round of check-quorum, until it has had a chance to answer.
   return {.id = id,
-          .progress = Progress(log_.last() + 1, options_.max_inflight_appends, options_.max_inflight_bytes),
+          .progress = Progress(log_.last() + 1, options_.max_inflight_appends, window_of(id)),
           .commit_told = Index(0),
           .confirmed_round = 0,
           .recently_active = true,
@@ -28,6 +29,25 @@ Peer Core::State::make_peer(NodeId id) const {
           .refused_at_match = 0,
           .losses = 0,
           .silent_ticks = 0};
+}
+
+size_t Core::State::window_of(NodeId peer) const {
+  const auto told = windows_.find(peer);
+  if (told == windows_.end() || told->second == 0) return options_.max_inflight_bytes;
+  return std::min(told->second, options_.max_inflight_bytes);
+}
+
+void Core::State::set_window(NodeId id, size_t bytes) {
+  // A new member may connect before it is in the configuration here. So may any host.
+  constexpr size_t kMaxWindows = 256;
+  if (windows_.size() >= kMaxWindows) {
+    std::erase_if(windows_, [this](const auto& told) {
+      return !is_voter(configuration_, told.first) && !is_learner(configuration_, told.first);
+    });
+  }
+  windows_[id] = bytes;
+  Leader* leader = as_leader();
+  if (Peer* peer = leader ? leader->peer(id) : nullptr) peer->progress.set_window(window_of(id));
 }
 
 Index Core::State::append_own(Leader& leader, EntryType type, Payload data) {

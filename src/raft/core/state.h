@@ -9,6 +9,7 @@
 #pragma once
 
 #include <deque>
+#include <map>
 #include <optional>
 #include <variant>
 #include <vector>
@@ -51,6 +52,7 @@ class Core::State {
   void unreachable(NodeId peer);
   void stream_lost(NodeId peer);
   void receiving(NodeId peer);
+  void set_window(NodeId peer, size_t bytes);
   bool has_ready() const;
   Ready take_ready();
   CoreStatus status() const;
@@ -148,6 +150,7 @@ class Core::State {
   // Advances the commit index if a quorum has more than is committed.
   void advance_commit();
   Peer make_peer(NodeId id) const;
+  size_t window_of(NodeId peer) const;
 
   // ---- membership.cc ----
   // No change is unapplied and an entry of this leader's term is committed (raft-dev, 2015).
@@ -180,6 +183,7 @@ class Core::State {
   Configuration configuration_;
   SnapshotMeta snapshot_;  // offered to followers that need entries that are gone
   std::optional<Installation> installing_;
+  std::map<NodeId, size_t> windows_;  // see Core::set_window()
 
   uint32_t election_elapsed_ = 0;  // on a leader: since the last check of the quorum
   uint32_t election_timeout_ = 0;

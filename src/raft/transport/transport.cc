@@ -388,6 +388,7 @@ class AsioTransport final : public Transport, public Inbound::Host {
     if (!is_learned(hello.sender)) set_origin(hello.sender, connection.origin());
     const auto link = find_or_make(hello.sender);
     link->set_told({}, {});
+    if (options_.on_window) options_.on_window(hello.sender, hello.window_bytes);
     link->dial_now();
     return Welcome::kAccepted;
   }

@@ -135,6 +135,10 @@ class Transport {
     // each interval. The calls end when the frame is older than `idle_timeout_ms`: such a link is as good as broken.
     std::function<void(NodeId from)> on_receiving;
     int64_t receiving_interval_ms = 100;
+    // Told to each peer: how many bytes of entries a leader may send this member ahead of its answers. 0: no wish.
+    size_t window_bytes = 0;
+    // A peer has told its own, before the first message of a stream. On the transport's thread.
+    std::function<void(NodeId peer, size_t bytes)> on_window;
   };
 
   // Called on the transport's thread, in batches: everything that one read returned. Must not block for long.

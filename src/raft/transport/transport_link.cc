@@ -258,6 +258,7 @@ void PeerLink::say_hello() {
   hello.receiver = id_;
   hello.instance = context_.instance;
   hello.is_new = context_.options.is_new && !context_.is_settled;
+  hello.window_bytes = context_.options.window_bytes;
   hello.dialled = address_checksum(address_);
   hello.urls = context_.hello_urls;
   hello_ = encode(hello);

@@ -70,7 +70,8 @@ std::string encode(const Hello& hello) {
   put_int(out, hello.sender.value(), 8);
   put_int(out, hello.receiver.value(), 8);
   put_int(out, hello.instance, 8);
-  put_int(out, hello.is_new ? 1 : 0, 4);
+  put_int(out, hello.is_new ? 1 : 0, 1);
+  put_int(out, std::min<size_t>((hello.window_bytes + 1023) >> 10, 0xff'ffff), 3);
   put_int(out, hello.dialled, 4);
   put_int(out, checksum(hello.urls, checksum(out, kHelloSeed)), 8);
   out += hello.urls;
@@ -98,7 +99,8 @@ HelloRead read_hello(std::string_view bytes) {
   read.hello.sender = NodeId(get_int(bytes, 24, 8));
   read.hello.receiver = NodeId(get_int(bytes, 32, 8));
   read.hello.instance = get_int(bytes, 40, 8);
-  read.hello.is_new = (get_int(bytes, 48, 4) & 1) != 0;
+  read.hello.is_new = (get_int(bytes, 48, 1) & 1) != 0;
+  read.hello.window_bytes = get_int(bytes, 49, 3) << 10;
   read.hello.dialled = static_cast<uint32_t>(get_int(bytes, 52, 4));
   read.state = HelloRead::State::kWhole;
   return read;

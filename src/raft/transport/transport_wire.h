@@ -40,6 +40,7 @@ struct Hello {
   NodeId receiver;        // the member that it means to dial
   uint64_t instance = 0;  // random for each start of a process: tells a reconnect from a second process
   bool is_new = false;    // the sender knows its cluster only from its flags
+  size_t window_bytes = 0;  // see Transport::Options; sent in whole KiB, at most 16 GiB
   uint32_t dialled = 0;   // address_checksum() of the receiver's URL in the sender's list; 0: unknown
   std::string urls;       // where the sender listens, joined by commas; may be empty
 };

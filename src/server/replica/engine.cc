@@ -531,7 +531,7 @@ void Engine::Loop::on_fetched(Result<FetchedState>&& state) {
 }
 
 Engine::Engine(const EngineOptions& options, Ports ports, std::atomic<uint64_t>& term)
-    : term_(term), applied_(options.initial.applied.value()) {
+    : term_(term), window_bytes_(options.core.max_inflight_bytes), applied_(options.initial.applied.value()) {
   loop_ = std::make_unique<Loop>(*this, options, std::move(ports));
 }
 
@@ -569,6 +569,9 @@ void Engine::stream_lost(raft::NodeId peer) {
 
 void Engine::receiving(raft::NodeId peer) {
   loop_->run([peer](raft::Core& core) { core.receiving(peer); });
+}
+void Engine::set_window(raft::NodeId peer, size_t bytes) {
+  loop_->run([peer, bytes](raft::Core& core) { core.set_window(peer, bytes); });
 }
 void Engine::snapshot_fetched(Result<FetchedState> state) {
   loop_->run(

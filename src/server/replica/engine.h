@@ -112,6 +112,9 @@ class Engine {
   void unreachable(raft::NodeId peer);
   void stream_lost(raft::NodeId peer);
   void receiving(raft::NodeId peer);
+  void set_window(raft::NodeId peer, size_t bytes);
+  // What this member sends ahead as a leader, and so has room for as a follower.
+  size_t window_bytes() const { return window_bytes_; }
   // The answer to fetch_snapshot. Unavailable: the leader may offer again; any other error: this member can't go on.
   void snapshot_fetched(Result<FetchedState> state);
   // Runs `work` on the engine's thread. Not called when the engine stops first.
@@ -132,6 +135,7 @@ class Engine {
   class Loop;
   std::unique_ptr<Loop> loop_;
   std::atomic<uint64_t>& term_;
+  const size_t window_bytes_;
   std::atomic<uint64_t> commit_{0};
   std::atomic<uint64_t> applied_{0};
   std::atomic<int64_t> writes_since_ms_{0};
