@@ -358,12 +358,17 @@ std::vector<WatchHub::Watcher*> WatchHub::riders_of(Watcher& leader) {
   std::vector<Watcher*> riders{&leader};
   if (leader.place.sub != 0) return riders;
   const bool resumes = paused_.contains(&leader);
+  // Each step copies and sorts its riders' keys, so long ones take more seats.
+  constexpr size_t kKeyBytesPerSeat = 1 << 10;
+  size_t seats = 1;
   const auto take_from = [&](const std::map<Place, Watcher*>& places, bool of_own_queue) {
-    for (auto it = places.lower_bound({leader.place, 0}); it != places.end() && riders.size() < options_.riders_max;
-         ++it) {
+    for (auto it = places.lower_bound({leader.place, 0}); it != places.end() && seats < options_.riders_max; ++it) {
       Watcher* const other = it->second;
       if (other == &leader || (other->queue() == leader.queue()) != of_own_queue) continue;
-      if (resumes ? other->group == leader.group : other->place.sub == 0) riders.push_back(other);
+      if (resumes ? other->group != leader.group : other->place.sub != 0) continue;
+      riders.push_back(other);
+      const KeyRange range = other->group->spec.range();
+      seats += 1 + (range.begin.size() + range.end.size()) / kKeyBytesPerSeat;
     }
   };
   // Its own first, or those of another caller could hold all seats and never move on.

@@ -145,7 +145,7 @@ struct WatchHubOptions {
   size_t converted_events_max = 8 << 10;  // in one response, unless a revision has more; twice that needs room
   size_t chunk_changes = 64 << 10;        // read from history in one step
   size_t responses_max = 64 << 10;        // of new events in one step; beyond it a caller gets at most a quarter more
-  size_t riders_max = 4096;               // watchers that share one step
+  size_t riders_max = 4096;               // watchers that share one step; each KiB of their keys counts as one more
   size_t large_bytes_max = 32 << 20;      // under way in responses of history that pass their sink's queue_limit() ...
   size_t large_bytes_min = 32 << 10;      // ... and this size
   // For finding the predecessors of changes (prev_kv) in one step. Each may be beside megabytes that must be
