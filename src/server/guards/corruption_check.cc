@@ -193,7 +193,7 @@ struct CorruptionCheck::Asked {
 };
 
 std::vector<MemberHash> CorruptionCheck::ask(const std::vector<raft::NodeId>& others, const store::HashResult& own,
-                                             int64_t deadline_ms, bool urgent) {
+                                             Deadline deadline_ms, bool urgent) {
   auto asked = std::make_shared<Asked>();
   for (const raft::NodeId id : others) asked->members.push_back({.id = id});
   kvdpb::PeerRequest question;
@@ -225,6 +225,8 @@ std::vector<MemberHash> CorruptionCheck::ask(const std::vector<raft::NodeId>& ot
   };
   bool going_on = true;
   while (going_on) {
+    const std::optional<int64_t> until_ms = deadline_ms();
+    if (!until_ms) return {};
     std::vector<std::pair<size_t, int64_t>> again;  // which members, until when
     bool waiting = false;
     {
@@ -232,7 +234,7 @@ std::vector<MemberHash> CorruptionCheck::ask(const std::vector<raft::NodeId>& ot
       const int64_t now_ms = ports_.clock->monotonic_ms();
       for (size_t i = 0; i < asked->members.size(); ++i) {
         Asked::Member& member = asked->members[i];
-        const int64_t ask_until_ms = member.slow ? give_up_ms : deadline_ms;
+        const int64_t ask_until_ms = member.slow ? give_up_ms : *until_ms;
         if (!member.waiting && !member.over && (now_ms < ask_until_ms || member.trouble.empty())) {
           member.waiting = true;
           again.emplace_back(i, std::min(give_up_ms, now_ms + member.timeout_ms));
@@ -274,13 +276,19 @@ Status CorruptionCheck::check_at_start(int64_t patience_ms) {
   state.compact_revision = ports_.store->stats().compact_revision;
   state.applied_index = ports_.store->applied_index() + (ports_.store->record(kPartRecord) ? 1 : 0);
   log_info("comparing this member's state with the other members'", {{"revision", state.hash_revision}});
-  auto hashing = std::async(std::launch::async, [&] {
+  const std::shared_future<Result<store::HashResult>> hashing = std::async(std::launch::async, [&] {
     name_this_thread("kvd-own-hash");
     return hash_now(
         state.hash_revision, [this](size_t) { return sleep(0); }, maintenance_metrics().hash_revision_seconds);
   });
-  const auto answers = ask(others, state, ports_.clock->monotonic_ms() + patience_ms, /*urgent=*/true);
-  const auto own = hashing.get();
+  int64_t until_ms = INT64_MAX;  // the others may start while this member hashes
+  const auto deadline = [&]() -> std::optional<int64_t> {
+    if (hashing.wait_for(std::chrono::seconds(0)) != std::future_status::ready) return until_ms;
+    until_ms = std::min(until_ms, ports_.clock->monotonic_ms() + patience_ms);
+    return hashing.get().ok() ? std::optional(until_ms) : std::nullopt;
+  };
+  const auto answers = ask(others, state, deadline, /*urgent=*/true);
+  const auto& own = hashing.get();
   if (!own.ok()) return own.status();
   size_t agree = 1;
   std::string differ;
@@ -348,7 +356,8 @@ bool CorruptionCheck::check() {
     log_warning("can't hash this member's state", {{"error", own.status().text()}});
     return false;
   }
-  auto answers = ask(others, *own, ports_.clock->monotonic_ms() + options_.behind_ms, /*urgent=*/false);
+  const auto deadline = [until_ms = ports_.clock->monotonic_ms() + options_.behind_ms] { return until_ms; };
+  auto answers = ask(others, *own, deadline, /*urgent=*/false);
   const size_t compared = answers.size();
   answers.push_back({ports_.self.value(), own->hash});
   checks.add();

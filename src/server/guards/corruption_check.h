@@ -12,6 +12,7 @@
 #pragma once
 
 #include <absl/functional/any_invocable.h>
+#include <absl/functional/function_ref.h>
 
 #include <atomic>
 #include <condition_variable>
@@ -82,8 +83,9 @@ class CorruptionCheck {
   // Answers a peer's request. Any thread.
   void serve(const kvdpb::StateHashRequest& request, PeerCalls::Reply reply);
 
-  // Compares with all other members that answer within `patience_ms`; blocks. DataLoss, with a human-readable text,
-  // when some differ and no majority has this member's state. The store must not change meanwhile.
+  // Compares with all other members that answer until `patience_ms` after its own hash is done; blocks. DataLoss, with
+  // a human-readable text, when some differ and no majority has this member's state. The store must not change
+  // meanwhile.
   Status check_at_start(int64_t patience_ms);
   // Whether that call is under way. Any thread.
   bool checks_at_start() const { return checks_at_start_; }
@@ -112,9 +114,11 @@ class CorruptionCheck {
   void check_first();
   // Lets a hash continue at the bounded rate; false once it must stop.
   store::HashPace pace();
-  // Asks the others for the hash comparable to `own`; those unreachable or behind, until `deadline_ms`.
+  // Asks the others for the hash comparable to `own`; those unreachable or behind, until `deadline_ms()`. When that
+  // returns nullopt, no answer is needed any more.
+  using Deadline = absl::FunctionRef<std::optional<int64_t>()>;
   std::vector<MemberHash> ask(const std::vector<raft::NodeId>& others, const store::HashResult& own,
-                              int64_t deadline_ms, bool urgent);
+                              Deadline deadline_ms, bool urgent);
   // False once it must stop.
   bool sleep(int64_t ms);
 
