@@ -14,8 +14,7 @@ double cpu_seconds_of_this_thread() { return std::chrono::duration<double>(threa
 
 void tell_deleted(std::string_view key, const Record& record, AnswerRoom& room,
                   etcdserverpb::DeleteRangeResponse* response) {
-  if (room.look(0) && room.take(key.size() + record.value.size()))
-    fill_key_value(key, record, true, response->add_prev_kvs());
+  if (room.take(key.size() + record.value.size())) fill_key_value(key, record, true, response->add_prev_kvs());
 }
 
 }  // namespace
@@ -366,9 +365,16 @@ Status Batch::finish(Status status) {
   return status;
 }
 
+// Each previous value may cost a read of the disk.
+bool Batch::may_tell_previous() {
+  constexpr size_t kValuesPerQuestion = 16;
+  if (!room_.full() && ++previous_told_ % kValuesPerQuestion == 0 && wants_answer_ && !wants_answer_()) room_.close();
+  return !room_.full();
+}
+
 Status Batch::txn_put(const etcdserverpb::PutRequest& request, etcdserverpb::PutResponse* response) {
   Record before;
-  const bool tell = request.prev_kv() && !room_.full();
+  const bool tell = request.prev_kv() && may_tell_previous();
   const Result<bool> found = newest(request.key(), values_if(tell || request.ignore_value()), &before);
   if (!found.ok()) return found.status();
   const bool exists = *found && !before.tombstone;
@@ -437,7 +443,7 @@ Result<int64_t> Batch::delete_keys(KeyRange range, etcdserverpb::DeleteRangeResp
     more = false;
     const Values values = values_if(prev_kvs != nullptr && !room_.full());
     KV_RETURN_IF_ERROR(scan_undeleted(range, values, [&](std::string_view key, const Record& record) {
-      if (prev_kvs != nullptr) tell_deleted(key, record, room_, prev_kvs);
+      if (prev_kvs != nullptr && may_tell_previous()) tell_deleted(key, record, room_, prev_kvs);
       keys.append(key);
       found.push_back({keys.size(), record.mod, record.lease});
       const bool reads_unused_values = values == Values::kNeeded && room_.full();
@@ -469,7 +475,7 @@ Status Batch::txn_delete_range(const etcdserverpb::DeleteRangeRequest& request,
   int64_t deleted = 0;
   if (range.single) {
     Record before;
-    const Result<bool> found = newest(request.key(), values_if(request.prev_kv() && !room_.full()), &before);
+    const Result<bool> found = newest(request.key(), values_if(request.prev_kv() && may_tell_previous()), &before);
     if (!found.ok()) return found.status();
     if (*found && !before.tombstone) {
       if (request.prev_kv()) tell_deleted(request.key(), before, room_, response);
@@ -497,7 +503,7 @@ Status Batch::put(const etcdserverpb::PutRequest& request, etcdserverpb::PutResp
 Status Batch::delete_range(const etcdserverpb::DeleteRangeRequest& request,
                            etcdserverpb::DeleteRangeResponse* response) {
   response->Clear();
-  room_ = AnswerRoom(max_answer_bytes_, wants_answer_);
+  room_ = AnswerRoom(max_answer_bytes_);
   return finish(txn_delete_range(request, response));
 }
 

@@ -292,6 +292,8 @@ class Batch final : public ApplyBatch, private View, private TxnState {
   void change(std::string_view key, Record record, const Record* before);
   // Visits the keys of a range, without reading again what the current command has deleted.
   Status scan_undeleted(const KeyRange& range, Values values, Visitor visit);
+  // Whether the answer takes one more previous value. It stops when its caller has left.
+  bool may_tell_previous();
   // Deletes a range that is not single, and returns how many keys it had. They are added to `prev_kvs`, which may be
   // null.
   Result<int64_t> delete_keys(KeyRange range, etcdserverpb::DeleteRangeResponse* prev_kvs);
@@ -347,6 +349,7 @@ class Batch final : public ApplyBatch, private View, private TxnState {
   std::optional<Applied> sealed_;
   size_t max_answer_bytes_ = SIZE_MAX;
   std::function<bool()> wants_answer_;
+  size_t previous_told_ = 0;
   AnswerRoom room_;  // of the current command, or the last one
   AnswerView answer_view_{*this};
   OperationCounts counts_;                      // of the current command

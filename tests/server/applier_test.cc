@@ -461,6 +461,19 @@ TEST_F(LargeAnswers, Are_read_no_further_when_their_caller_leaves) {
   }
 }
 
+TEST_F(LargeAnswers, Nor_are_the_previous_values_of_puts) {
+  etcdserverpb::TxnRequest request;
+  for (int i = 0; i < kKeys; ++i) {
+    auto* const put = request.add_success()->mutable_request_put();
+    put->set_key(key(i));
+    put->set_prev_kv(true);
+  }
+  const std::unique_ptr<store::ApplyBatch> batch = store_->begin();
+  batch->limit_answer(SIZE_MAX, [] { return false; });
+  etcdserverpb::TxnResponse response;
+  EXPECT_LT(bytes_read([&] { EXPECT_TRUE(batch->txn(request, &response).ok()); }), kKeys / 4 * kValueBytes);
+}
+
 TEST_F(LargeAnswers, That_are_too_large_are_left_out_and_the_commands_take_effect) {
   applier_->limit_answers(5 * kValueBytes);
   kvdpb::Command remove, node;
