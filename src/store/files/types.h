@@ -26,7 +26,7 @@ inline constexpr size_t kMaxCopiedBytes = 128 << 20;
 inline constexpr uint64_t kMostCountedCompression = 32;
 
 // For StoreOptions::changes_per_checkpoint, this many bytes of keys and values count as one more change. By default
-// a start then reads at most 64 MiB of history, which a slow disk does in seconds.
+// a start then reads about 64 MiB of history, which a slow disk does in seconds. It is more beyond 16 million keys.
 inline constexpr size_t kBytesPerCountedChange = 256;
 
 struct Lease {

@@ -224,6 +224,12 @@ void Housekeeper::wait_for_room() {
 
 bool Housekeeper::pause_compaction() {
   look_after_counts();
+  // A compaction can take minutes, and a start reads all that was written since the last checkpoint.
+  if (!counts_failed_ && checkpoint_is_due() && !parts_.database.is_nearly_full()) {
+    const Status s = write_checkpoint();
+    counts_failed_ = !s.ok();
+    if (!s.ok()) give_up("counts", s);
+  }
   wait_for_room();
   // Unless told otherwise, it works at most half of the time: answers to clients go first.
   const auto worked = std::chrono::steady_clock::now() - last_write_;
