@@ -175,9 +175,10 @@ class IoError(unittest.TestCase):
         *others, small = cluster(KVD, self.directory, 3, flags=["--pipeline-threads=3"])
         for member in others:
             self.addCleanup(member.start().end)
+        until(lambda: all(m.serves() for m in others))  # one of them leads
         small.flags.append("--memory-budget=128MiB")
         self.addCleanup(small.start(self.shim).end)
-        until(lambda: all(m.serves() for m in [*others, small]))
+        until(small.serves)
         self.fail_disk("hang")
         status = Path(f"/proc/{small.process.pid}/status")
         peak_mib = lambda: int(re.search(r"VmHWM:\s*(\d+)", status.read_text())[1]) >> 10
