@@ -303,11 +303,13 @@ void WatchStream::deliver(const Watch& watch, pb::WatchResponse&& response, bool
     watch->fragments.reset();
   }
   if (more) {
-    if (watch->fragment_bytes <= watch->options.revision_bytes_max) {
+    constexpr size_t kPartForSeveral = 4;  // their consumer needs memory for them too, while the next ones arrive
+    const bool is_one = got.events.empty() || got.events.front().kv.mod_revision == got.events.back().kv.mod_revision;
+    if (watch->fragment_bytes <= watch->options.revision_bytes_max / (is_one ? 1 : kPartForSeveral)) {
       watch->fragments = std::move(got);
       return;
     }
-    if (got.events.empty() || got.events.front().kv.mod_revision == got.events.back().kv.mod_revision) {
+    if (is_one) {
       active_.erase(watch->id);
       cancel(watch->id);
       return end(watch, {.status = revision_too_large_error()});
