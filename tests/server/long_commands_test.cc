@@ -82,6 +82,18 @@ TEST(LongCommands, A_short_put_can_write_a_long_value_again) {
   EXPECT_TRUE(may_take_long(batch_of(command)));
 }
 
+TEST(LongCommands, Many_previous_values_are_many_reads) {
+  kvdpb::Command command;
+  for (int i = 0; i < 8; ++i) {
+    command.mutable_txn()->add_success()->mutable_request_put()->set_prev_kv(true);
+    command.mutable_txn()->add_success()->mutable_request_delete_range()->set_prev_kv(true);
+  }
+  auto* const last = command.mutable_txn()->add_success()->mutable_request_put();
+  EXPECT_FALSE(may_take_long(batch_of(command)));
+  last->set_prev_kv(true);
+  EXPECT_TRUE(may_take_long(batch_of(command)));
+}
+
 TEST(LongCommands, A_read_of_the_past_can_take_many_steps) {
   kvdpb::Command command;
   command.mutable_txn()->add_success()->mutable_request_range()->set_revision(2);

@@ -81,8 +81,13 @@ bool txn_takes_long(std::string_view txn, int depth, TxnParts& parts) {
     if (field != TxnRequest::kSuccessFieldNumber && field != TxnRequest::kFailureFieldNumber) return false;
     if (++parts.ops > kFewOps) return true;
     return any_field(op, [depth, &parts](int kind, std::string_view request) {
-      if (kind == RequestOp::kRequestDeleteRangeFieldNumber) return deletes_range(request);
-      if (kind == RequestOp::kRequestPutFieldNumber) return copies_value(request);
+      const auto reads_one_too_many = [&](int prev_kv) {
+        return has_field(request, prev_kv) && ++parts.reads > kFewReads;
+      };
+      if (kind == RequestOp::kRequestDeleteRangeFieldNumber)
+        return deletes_range(request) || reads_one_too_many(etcdserverpb::DeleteRangeRequest::kPrevKvFieldNumber);
+      if (kind == RequestOp::kRequestPutFieldNumber)
+        return copies_value(request) || reads_one_too_many(etcdserverpb::PutRequest::kPrevKvFieldNumber);
       if (kind == RequestOp::kRequestRangeFieldNumber) return ++parts.reads > kFewReads || reads_much(request);
       return kind == RequestOp::kRequestTxnFieldNumber && txn_takes_long(request, depth + 1, parts);
     });
