@@ -115,6 +115,16 @@ TEST_F(WatchHubTest, Riders_with_long_keys_take_more_seats) {
   EXPECT_EQ(told(crowd).size(), 30U * 2);
 }
 
+TEST_F(WatchHubTest, Equal_riders_share_the_seats_of_their_keys) {
+  options_.riders_max = 100;
+  Open crowd = open();
+  store_.put("a", "v");
+  for (int i = 0; i < 30; ++i)
+    hub().create(crowd.stream, {.key = "a", .range_end = std::string(50'000, 'z'), .start_revision = 2});
+  (void)hub().step(now_ms_);
+  EXPECT_EQ(hub().counts().unsynced, 0U);
+}
+
 TEST_F(WatchHubTest, A_caller_with_very_many_responses_in_one_step_falls_behind_alone) {
   options_.responses_max = 200;
   options_.chunk_bytes = 1;  // a response for each revision

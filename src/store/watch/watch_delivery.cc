@@ -1,5 +1,6 @@
 // How the hub delivers events: new ones to the synced watchers, and history to the others.
 #include <algorithm>
+#include <set>
 #include <utility>
 
 #include "base/system/waker.h"
@@ -358,9 +359,10 @@ std::vector<WatchHub::Watcher*> WatchHub::riders_of(Watcher& leader) {
   std::vector<Watcher*> riders{&leader};
   if (leader.place.sub != 0) return riders;
   const bool resumes = paused_.contains(&leader);
-  // Each step copies and sorts its riders' keys, so long ones take more seats.
+  // Each step copies and sorts the keys of its riders' groups, so long ones take more seats.
   constexpr size_t kKeyBytesPerSeat = 1 << 10;
   size_t seats = 1;
+  std::set<const Group*> with_long_keys{leader.group};
   const auto take_from = [&](const std::map<Place, Watcher*>& places, bool of_own_queue) {
     for (auto it = places.lower_bound({leader.place, 0}); it != places.end() && seats < options_.riders_max; ++it) {
       Watcher* const other = it->second;
@@ -368,7 +370,8 @@ std::vector<WatchHub::Watcher*> WatchHub::riders_of(Watcher& leader) {
       if (resumes ? other->group != leader.group : other->place.sub != 0) continue;
       riders.push_back(other);
       const KeyRange range = other->group->spec.range();
-      seats += 1 + (range.begin.size() + range.end.size()) / kKeyBytesPerSeat;
+      const size_t key_seats = (range.begin.size() + range.end.size()) / kKeyBytesPerSeat;
+      seats += key_seats > 0 && with_long_keys.insert(other->group).second ? 1 + key_seats : 1;
     }
   };
   // Its own first, or those of another caller could hold all seats and never move on.
