@@ -185,7 +185,7 @@ struct CorruptionCheck::Asked {
     bool waiting = false;                  // for its answer
     bool over = false;                     // no further answer is expected
     bool slow = false;                     // it got the question but did not answer in time
-    int64_t timeout_ms = kFirstTimeoutMs;  // of the next question; doubles
+    int64_t timeout_ms = kFirstTimeoutMs;  // of a question; doubles when it is slow
     std::optional<MemberHash> answer{};
     std::string trouble{};  // why there is none
   };
@@ -200,7 +200,7 @@ std::vector<MemberHash> CorruptionCheck::ask(const std::vector<raft::NodeId>& ot
   question.mutable_state_hash()->set_revision(own.hash_revision);
   question.mutable_state_hash()->set_applied_index(own.applied_index);
   question.mutable_state_hash()->set_urgent(urgent);
-  const int64_t give_up_ms = ports_.clock->monotonic_ms() + options_.answer_timeout_ms;
+  int64_t give_up_ms = ports_.clock->monotonic_ms() + options_.answer_timeout_ms;
   const auto answered = [asked, own](size_t i, const Status& status, const kvdpb::PeerResponse& response) {
     const std::lock_guard lock(asked->mutex);
     Asked::Member& member = asked->members[i];
@@ -211,8 +211,10 @@ std::vector<MemberHash> CorruptionCheck::ask(const std::vector<raft::NodeId>& ot
       member.trouble = status.text();
     } else if (response.code() != 0) {
       member.trouble = response.text();
-      // A member that is behind may reach the revision soon. A compacted revision does not come back.
-      member.over = response.text() == "etcdserver: mvcc: required revision has been compacted";
+      // A member that is behind may reach the revision soon. A compacted revision or a damaged table does not come
+      // back.
+      member.over = response.text() == "etcdserver: mvcc: required revision has been compacted" ||
+                    response.code() == static_cast<int>(Code::kDataLoss);
     } else if (hash.falls_short()) {
       member.answer = MemberHash{member.id.value(), std::nullopt};
     } else if (hash.compact_revision() != own.compact_revision) {
@@ -232,13 +234,14 @@ std::vector<MemberHash> CorruptionCheck::ask(const std::vector<raft::NodeId>& ot
     {
       const std::lock_guard lock(asked->mutex);
       const int64_t now_ms = ports_.clock->monotonic_ms();
+      if (*until_ms == INT64_MAX) give_up_ms = now_ms + options_.answer_timeout_ms;  // the wait has not begun
       for (size_t i = 0; i < asked->members.size(); ++i) {
         Asked::Member& member = asked->members[i];
         const int64_t ask_until_ms = member.slow ? give_up_ms : *until_ms;
         if (!member.waiting && !member.over && (now_ms < ask_until_ms || member.trouble.empty())) {
           member.waiting = true;
+          if (member.slow) member.timeout_ms = std::min(2 * member.timeout_ms, options_.answer_timeout_ms);
           again.emplace_back(i, std::min(give_up_ms, now_ms + member.timeout_ms));
-          member.timeout_ms = std::min(2 * member.timeout_ms, options_.answer_timeout_ms);
         }
         waiting |= member.waiting;
       }

@@ -115,7 +115,7 @@ class CorruptionCheck {
   // Lets a hash continue at the bounded rate; false once it must stop.
   store::HashPace pace();
   // Asks the others for the hash comparable to `own`; those unreachable or behind, until `deadline_ms()`. When that
-  // returns nullopt, no answer is needed any more.
+  // returns nullopt, no answer is needed any more. INT64_MAX: the deadline is not known yet.
   using Deadline = absl::FunctionRef<std::optional<int64_t>()>;
   std::vector<MemberHash> ask(const std::vector<raft::NodeId>& others, const store::HashResult& own,
                               Deadline deadline_ms, bool urgent);
