@@ -13,7 +13,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from kvd_process import Member, b64, cpu_seconds, succeeds, until
+from kvd_process import Member, b64, succeeds, until
 
 KVD = os.path.abspath(sys.argv.pop(1))
 KEYS = {"key": b64("k"), "range_end": b64("l")}
@@ -21,10 +21,14 @@ RANGES = [("/v3/kv/range", KEYS)] * 4
 STREAMS = [("/v3/watch", {"create_request": {**KEYS, "start_revision": 2}}), ("/v3/kv/rangestream", KEYS), ("/v3/maintenance/snapshot", {})]
 
 
-def works(process, thread_name):
-    with contextlib.suppress(OSError):  # a thread has ended
-        return any((task / "comm").read_text().strip() == thread_name and cpu_seconds(task) > 0
-                   for task in Path(f"/proc/{process.pid}/task").iterdir())
+def work_ns(process, thread_name):
+    """The time that the threads with this name have run."""
+    total = 0
+    for task in Path(f"/proc/{process.pid}/task").iterdir():
+        with contextlib.suppress(OSError):  # the thread has ended
+            if (task / "comm").read_text().strip() == thread_name:
+                total += int((task / "schedstat").read_text().split()[0])
+    return total
 
 
 class BusyStop(unittest.TestCase):
@@ -38,10 +42,11 @@ class BusyStop(unittest.TestCase):
             succeeds(lambda: self.member.call("/v3/kv/txn", {"success": puts}, timeout=60))
 
     def stop_when_busy(self, server, calls, thread_name):
+        before_ns = work_ns(server.process, thread_name)
         for path, body in calls:
             connection = self.enterContext(contextlib.closing(http.client.HTTPConnection("127.0.0.1", server.client, 60)))
             connection.request("POST", path, json.dumps(body))
-        until(lambda: works(server.process, thread_name), 300, thread_name)
+        until(lambda: work_ns(server.process, thread_name) > before_ns + 2_000_000, 300, thread_name)
         server.process.terminate()
         self.assertEqual(server.process.wait(300), 0, server.log()[-5000:])
 
