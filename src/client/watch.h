@@ -59,14 +59,21 @@ struct WatchOptions {
   // How much may wait for the consumer: the bytes of keys and values, plus 64 per event. A response is never split, so
   // one that is larger than the limit is accepted too, alone.
   size_t buffer_bytes_max = 16 * 1024 * 1024;
-  // How much of one revision may be collected from fragments: the bytes of keys and values, plus sizeof(Event) per
-  // event. Beyond it the watch ends with revision_too_large_error().
+  // How much of one revision may be collected from fragments: the bytes of keys and values, plus twice sizeof(Event)
+  // per event, since their list grows by copying. Beyond it the watch ends with revision_too_large_error().
   size_t revision_bytes_max = 1024 * 1024 * 1024;
+  // Lets several watches share a limit for those bytes. It is asked for each fragment that must be kept, and its result
+  // is kept as long. After a null, the watch drops its fragments, and ends with no_room_for_revision_error() or the
+  // error above when their size is known. It runs on a thread of the client: it must not block, nor use the client.
+  // It may still be called just after the watcher is destroyed.
+  std::function<std::shared_ptr<void>(size_t bytes)> hold_fragment{};
 };
 
 inline Status revision_too_large_error() {
   return {Code::kResourceExhausted, "a revision is too large for this watch"};
 }
+
+inline Status no_room_for_revision_error() { return {Code::kUnavailable, "there is no room for a large revision now"}; }
 
 // Events of one or more whole revisions: all events of a revision come in one response.
 struct WatchResponse {
@@ -87,7 +94,7 @@ struct WatchProgress {
 // Why a watch is over.
 struct WatchEnd {
   // OutOfRange: compacted. PermissionDenied, Unauthenticated: we may not watch it. Canceled: its client was destroyed.
-  // ResourceExhausted: a revision is too large.
+  // ResourceExhausted: a revision is too large. Unavailable: WatchOptions::hold_fragment has refused one.
   Status status{};
   // The first revision that a new watch may start from; 0 unless compacted. What happened before it must be read as
   // state: get() the range, and watch from its header's revision + 1.

@@ -43,6 +43,13 @@ size_t bytes_of(const WatchResponse& response, size_t event_bytes = 64) {
   return bytes;
 }
 
+constexpr size_t kKeptEventBytes = 2 * sizeof(Event);
+
+// Whether further bytes of fragments may be kept.
+bool keep(const WatchOptions& options, Fragments& kept, size_t bytes) {
+  return !options.hold_fragment || kept.holds.emplace_back(options.hold_fragment(bytes)) != nullptr;
+}
+
 // Takes the events of the last revision out of `response`, which has events.
 WatchResponse take_last_revision(WatchResponse& response) {
   auto& events = response.events;
@@ -98,6 +105,7 @@ void WatchStream::remove(const Watch& watch) {
       active_.erase(watch->id);
       cancel(watch->id);
     }
+    watch->fragments.reset();
     watch->phase = Phase::kEnded;  // created() cancels one that is being created
     watches_.erase(watch);
     if (watches_.empty()) {
@@ -286,6 +294,48 @@ void WatchStream::progressed(const pb::WatchResponse& response) {
   if (progress_answered_) callbacks_->post(std::exchange(progress_answered_, nullptr));
 }
 
+bool WatchStream::join_fragments(const Watch& watch, WatchResponse& got, bool more) {
+  const WatchOptions& options = watch->options;
+  Fragments& kept = watch->fragments ? *watch->fragments : watch->fragments.emplace();
+  const size_t bytes = bytes_of(got, kKeptEventBytes);
+  kept.bytes += bytes;
+  if (!kept.dropped_revision) {
+    kept.events.insert(kept.events.end(), std::make_move_iterator(got.events.begin()),
+                       std::make_move_iterator(got.events.end()));
+    if (!more) {
+      got.events = std::move(kept.events);
+      watch->fragments.reset();
+      return true;
+    }
+    if (kept.events.empty()) return false;
+    const int64_t first = kept.events.front().kv.mod_revision;
+    const bool has_room = keep(options, kept, bytes);
+    // etcd sends up to 1,000 revisions in one response. Those that are complete need not wait. Their consumer needs
+    // memory for them while the next ones arrive, and a full buffer would make the server send the rest again.
+    if (first != kept.events.back().kv.mod_revision) {
+      if (has_room && kept.bytes <= std::min(options.revision_bytes_max, options.buffer_bytes_max) / 4) return false;
+      got.events = std::move(kept.events);
+      WatchResponse last = take_last_revision(got);
+      kept = {.bytes = bytes_of(last, kKeptEventBytes)};
+      kept.events = std::move(last.events);
+      (void)keep(options, kept, kept.bytes);  // it is at most one fragment, and the next one asks again
+      return true;
+    }
+    if (!has_room) kept = {.bytes = kept.bytes, .dropped_revision = first};
+  } else if (!more || (!got.events.empty() && got.events.back().kv.mod_revision != *kept.dropped_revision)) {
+    give_up(watch, no_room_for_revision_error());
+    return false;
+  }
+  if (kept.bytes > options.revision_bytes_max) give_up(watch, revision_too_large_error());
+  return false;
+}
+
+void WatchStream::give_up(const Watch& watch, Status why) {
+  active_.erase(watch->id);
+  cancel(watch->id);
+  end(watch, {.status = std::move(why)});
+}
+
 void WatchStream::deliver(const Watch& watch, pb::WatchResponse&& response, bool bookmark) {
   const bool more = response.fragment();
   WatchResponse got = from_proto(std::move(response));
@@ -295,29 +345,7 @@ void WatchStream::deliver(const Watch& watch, pb::WatchResponse&& response, bool
     event.kv.key.erase(0, watch->strip_bytes);
     if (event.prev_kv) event.prev_kv->key.erase(0, watch->strip_bytes);
   }
-  if (more) watch->fragment_bytes = (watch->fragments ? watch->fragment_bytes : 0) + bytes_of(got, sizeof(Event));
-  if (watch->fragments) {
-    auto& events = watch->fragments->events;
-    events.insert(events.end(), std::make_move_iterator(got.events.begin()), std::make_move_iterator(got.events.end()));
-    got.events = std::move(events);
-    watch->fragments.reset();
-  }
-  if (more) {
-    constexpr size_t kPartForSeveral = 4;  // their consumer needs memory for them too, while the next ones arrive
-    const bool is_one = got.events.empty() || got.events.front().kv.mod_revision == got.events.back().kv.mod_revision;
-    if (watch->fragment_bytes <= watch->options.revision_bytes_max / (is_one ? 1 : kPartForSeveral)) {
-      watch->fragments = std::move(got);
-      return;
-    }
-    if (is_one) {
-      active_.erase(watch->id);
-      cancel(watch->id);
-      return end(watch, {.status = revision_too_large_error()});
-    }
-    // etcd sends up to 1,000 revisions in one response. Those that are complete need not wait.
-    watch->fragments = take_last_revision(got);
-    watch->fragment_bytes = bytes_of(*watch->fragments, sizeof(Event));
-  }
+  if ((more || watch->fragments) && !join_fragments(watch, got, more)) return;
   if (!got.events.empty()) {
     watch->last_event = got.events.back().kv.mod_revision;
     watch->next_revision = watch->last_event + 1;
@@ -345,6 +373,7 @@ void WatchStream::deliver(const Watch& watch, pb::WatchResponse&& response, bool
 }
 
 void WatchStream::end(const Watch& watch, WatchEnd why) {
+  watch->fragments.reset();
   watch->phase = Phase::kEnded;
   watches_.erase(watch);
   {

@@ -9,11 +9,20 @@
 #include <string>
 #include <unordered_map>
 #include <unordered_set>
+#include <vector>
 
 #include "client/connection/resuming_stream.h"
 #include "client/watch.h"
 
 namespace kv::client {
+
+// What has arrived of a response that is not complete.
+struct Fragments {
+  std::vector<Event> events{};
+  size_t bytes = 0;                            // as WatchOptions::revision_bytes_max counts them
+  std::vector<std::shared_ptr<void>> holds{};  // of WatchOptions::hold_fragment
+  std::optional<int64_t> dropped_revision{};   // there was no room for it, so only its bytes are counted
+};
 
 // One watch: the stream fills it, and its Watcher takes from it.
 struct WatchState {
@@ -45,10 +54,9 @@ struct WatchState {
   bool denied = false;    // permission was refused since it was last active
   int64_t next_revision;  // all events before it are in the buffer or have passed through it; 0: not known yet
   int64_t last_event = 0;
-  uint64_t progress_requests = 0;            // that the stream had sent before it was last created
-  int64_t created_at = 0;                    // the server's revision then
-  std::optional<WatchResponse> fragments{};  // of a response that is not complete
-  size_t fragment_bytes = 0;                 // of `fragments`, while there are any
+  uint64_t progress_requests = 0;  // that the stream had sent before it was last created
+  int64_t created_at = 0;          // the server's revision then
+  std::optional<Fragments> fragments{};
 
   std::mutex mutex{};  // guards all below
   std::condition_variable_any changed{};
@@ -95,6 +103,9 @@ class WatchStream final : public ResumingStream<etcdserverpb::WatchRequest, etcd
   bool may_be_older(int64_t revision, const WatchState& watch);
   void progressed(const etcdserverpb::WatchResponse& response);
   void deliver(const Watch& watch, etcdserverpb::WatchResponse&& response, bool bookmark);
+  // Joins `got` with the fragments before it. False if nothing can be handed on yet, or the watch has ended.
+  bool join_fragments(const Watch& watch, WatchResponse& got, bool more);
+  void give_up(const Watch& watch, Status why);
   void end_all(const Status& status);
   void end(const Watch& watch, WatchEnd end);
   void call_back(const Watch& watch);

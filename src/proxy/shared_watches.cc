@@ -101,6 +101,7 @@ void SharedWatches::stop() {
   awaiting_progress_.clear();
   needing_leader_.clear();
   memory_.reset();
+  revision_room_->set_budget(nullptr);
 }
 
 void SharedWatches::serve(std::shared_ptr<api::ServerStream> stream) {

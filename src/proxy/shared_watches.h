@@ -39,6 +39,7 @@
 #include "etcdserverpb/rpc.pb.h"
 #include "proxy/encoded_events.h"
 #include "proxy/opening_line.h"
+#include "proxy/revision_room.h"
 #include "proxy/stream_lag.h"
 #include "proxy/watch_shares.h"
 
@@ -162,6 +163,7 @@ class SharedWatches {
   bool probes_ = false;                               // one is under way or due
   int leaderless_probes_ = 0;                         // in a row
   std::atomic<size_t> waiting_responses_{0};          // for the loop; any thread
+  const std::shared_ptr<RevisionRoom> revision_room_ = std::make_shared<RevisionRoom>();
   // Of the watches that the client library keeps. It keeps a cancelled one until the member has answered its creation.
   const std::shared_ptr<std::atomic<size_t>> client_bytes_ = std::make_shared<std::atomic<size_t>>(0);
   client::Loop loop_{"kvd-proxy-watch"};

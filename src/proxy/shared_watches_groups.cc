@@ -90,8 +90,9 @@ void SharedWatches::open(Group& group) {
   options.progress_responses = false;
   client::WatchCallbacks callbacks;
   MemoryBudget* const budget = watch.caller.lock()->stream->call()->memory;
-  // The budget sees a revision only when it is complete.
   if (budget != nullptr) options.revision_bytes_max = budget->max_answer();
+  revision_room_->set_budget(budget);
+  options.hold_fragment = [room = revision_room_](size_t bytes) { return room->hold(bytes); };
   callbacks.on_response = [this, id, budget,
                            last = std::weak_ptr<Arrived>()](client::WatchResponse&& response) mutable {
     receive(id, budget, last, std::move(response));
@@ -195,6 +196,7 @@ void SharedWatches::end(uint64_t group_id, const client::WatchEnd& why) {
   if (found == groups_.end()) return;
   Group& group = *found->second;
   if (why.status == client::revision_too_large_error()) return refuse_group(group_id, message_exceeds_budget());
+  if (why.status == client::no_room_for_revision_error()) return refuse_group(group_id, no_room_for_message());
   if (why.status.text().ends_with(server::errors::too_many_requests().text())) {
     update_told(group);
     if (!group.refusals || was_accepted(*group.watcher)) group.refusals = Group::Refusals();

@@ -289,12 +289,46 @@ TEST(WatchFailure, Only_so_much_of_one_revision_is_collected_from_fragments) {
     return grpc::Status::OK;
   });
   const auto client = client_for({member.endpoint});
-  Watcher watcher = client->watch("k", {.revision_bytes_max = 1000});
+  Watcher watcher = client->watch("k", {.revision_bytes_max = 10 * sizeof(Event)});
   size_t events = 0;
   auto next = watcher.next(at_most(kPatience));
   for (; next.ok(); next = watcher.next(at_most(kPatience))) events += next->events.size();
   EXPECT_EQ(events, 59u) << "all revisions before 41 arrive whole";
   EXPECT_EQ(next.status().code(), Code::kResourceExhausted);
+}
+
+TEST(WatchFailure, Whole_revisions_of_a_long_response_are_handed_on_before_they_would_fill_the_buffer) {
+  FakeMember member([](FakeMember& self, FakeMember::Stream& stream) {
+    self.create(stream, 0, 10);
+    for (int64_t revision = 11; revision < 41; ++revision) FakeMember::send(stream, 0, {revision}, true);
+    FakeMember::wait_for_the_end(stream);
+    return grpc::Status::OK;
+  });
+  const auto client = client_for({member.endpoint});
+  Watcher watcher = client->watch("k", {.buffer_bytes_max = 100 * sizeof(Event)});
+  const auto first = watcher.next(at_most(kPatience));
+  ASSERT_TRUE(first.ok()) << first.status().to_string();
+  EXPECT_EQ(first->events.front().kv.mod_revision, 11);
+}
+
+TEST(WatchFailure, A_revision_without_room_is_dropped_and_its_size_decides_the_error) {
+  FakeMember member([](FakeMember& self, FakeMember::Stream& stream) {
+    for (int id = 0; id < 2; ++id) self.create(stream, id, 10);
+    for (int id = 0; id < 2; ++id)
+      for (int i = 0; i < 30; ++i) FakeMember::send(stream, id, {11}, i < 29);
+    FakeMember::wait_for_the_end(stream);
+    return grpc::Status::OK;
+  });
+  const auto client = client_for({member.endpoint});
+  const auto held = std::make_shared<int>();
+  const auto two_fragments = [weak = std::weak_ptr(held)](size_t) -> std::shared_ptr<void> {
+    return weak.use_count() <= 2 ? weak.lock() : nullptr;
+  };
+  Watcher fits = client->watch("k", {.hold_fragment = two_fragments});
+  Watcher too_large = client->watch("l", {.revision_bytes_max = 50 * sizeof(Event), .hold_fragment = two_fragments});
+  EXPECT_EQ(fits.next(at_most(kPatience)).status(), no_room_for_revision_error());
+  EXPECT_EQ(too_large.next(at_most(kPatience)).status(), revision_too_large_error());
+  EXPECT_EQ(held.use_count(), 1);
 }
 
 TEST(WatchFailure, What_a_member_sends_twice_is_seen_once) {

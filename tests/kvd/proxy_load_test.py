@@ -406,6 +406,24 @@ class ProxyLoad(ProxyCase):
         for stream in idle:
             self.assertIn("events", stream.result())
 
+    def test_a_revision_of_short_events_is_collected_only_within_the_budget(self):
+        member = self.member("--max-txn-ops=10000")
+        for batch in range(40):
+            puts = [{"request_put": {"key": b64(f"k{batch:02}/{number:030}")}} for number in range(10000)]
+            member.call("/v3/kv/txn", {"success": puts}, timeout=120)
+        keys = {"key": b64("k"), "range_end": b64("l")}
+        revision = member.call("/v3/kv/deleterange", keys, timeout=120)["header"]["revision"]
+        proxy = self.proxy(member, "--memory-budget=128MiB")
+        idle = [self.enterContext(JsonStream(self.port, source=f"127.{20 + number // 250}.{number % 250}.9")) for number in range(900)]
+        for stream in idle:
+            stream.send({"create_request": {"key": b64("other")}})
+            stream.result()
+        large = self.stream()
+        large.send({"create_request": {**keys, "start_revision": revision}})
+        self.assertTrue(any(b"exceeds --memory-budget" in line for line in large.lines))
+        print("peak", peak_mib(proxy), "MiB")
+        self.assertLess(peak_mib(proxy), 128)
+
     def test_cancelled_watches_count_until_the_member_has_seen_them(self):
         ended = threading.Event()
         server = grpc.server(futures.ThreadPoolExecutor(8), handlers=[
