@@ -7,7 +7,6 @@
 #include <memory>
 #include <string>
 #include <thread>
-#include <tuple>
 #include <vector>
 
 #include "allocator.h"
@@ -18,7 +17,7 @@
 #include "base/system/dns_service.h"
 #include "base/system/file_limit.h"
 #include "base/system/machine_memory.h"
-#include "kvd/settings/durations.h"
+#include "kvd/settings/client_times.h"
 #include "kvd/settings/flags.h"
 #include "kvd/settings/lists.h"
 #include "kvd/settings/memory_plan.h"
@@ -51,9 +50,7 @@ struct ProxyFlags {
   std::string data_dir = "default.proxy";
   uint64_t max_send_bytes = 1536 * 1024;
   uint32_t max_concurrent_streams = 4096;
-  std::string keepalive_min_time = "5s";
-  std::string keepalive_interval = "2h";
-  std::string keepalive_timeout = "20s";
+  ClientTimes client_times = default_client_times();
   size_t memory_budget = 0;
   std::string cors = "*";
   std::string host_whitelist = "*";
@@ -79,7 +76,7 @@ struct ProxyFlags {
 };
 
 void declare_proxy(CLI::App& start, ProxyFlags& f) {
-  const auto add = [&start](const char* name, auto& value, const char* help) {
+  const auto add = [&start](const std::string& name, auto& value, const char* help) {
     start.add_option(name, value, help)->capture_default_str()->take_last();
   };
   add("--endpoints", f.endpoints, "members of the cluster as host:port, separated by commas");
@@ -110,9 +107,7 @@ void declare_proxy(CLI::App& start, ProxyFlags& f) {
   add("--tls-max-version", f.shared_tls.max_version, "maximum version: TLS1.2 or TLS1.3; if not given, TLS1.3");
   add("--max-send-bytes", f.max_send_bytes, "maximum size of a request in bytes");
   add("--max-concurrent-streams", f.max_concurrent_streams, "maximum number of simultaneous calls on a connection");
-  add("--grpc-keepalive-min-time", f.keepalive_min_time, "disconnect clients that ping more often than this");
-  add("--grpc-keepalive-interval", f.keepalive_interval, "ping connections that have been idle for this long");
-  add("--grpc-keepalive-timeout", f.keepalive_timeout, "close a connection if a ping is not answered for this long");
+  for (ClientTime& time : f.client_times) add(std::string("--") + time.flag, time.text, time.help);
   add("--memory-budget", f.memory_budget,
       "bytes of memory for the process; half is for clients and their watches. 0: half of the machine or container");
   start.get_option("--memory-budget")->transform(in_bytes);
@@ -191,7 +186,7 @@ Result<kv::api::ServerOptions> server_options(const ProxyFlags& f) {
   options.tls = *std::move(tls);
   options.max_request_bytes = f.max_send_bytes + 512 * 1024;
   options.memory_budget_bytes = (f.budget_bytes() + 1) / 2;  // the rest: the program, the links and the cache
-  options.handler_bytes = 18 << 10;                         // a stream to the member, with its window
+  options.handler_bytes = 18 << 10;                          // a stream to the member, with its window
   options.cors = comma_list(f.cors);
   options.host_whitelist = comma_list(f.host_whitelist);
   auto proxies = kv::TrustedProxies::parse(comma_list(f.trusted_proxies));
@@ -204,14 +199,9 @@ Result<kv::api::ServerOptions> server_options(const ProxyFlags& f) {
   const size_t files = kv::raise_file_limit();
   options.max_connections =
       std::min({options.max_connections, std::max<size_t>(1, files / 2), connections_within_memory()});
-  for (const auto& [flag, text, out] :
-       {std::tuple{"grpc-keepalive-min-time", &f.keepalive_min_time, &options.keepalive_min_time_ms},
-        std::tuple{"grpc-keepalive-interval", &f.keepalive_interval, &options.keepalive_interval_ms},
-        std::tuple{"grpc-keepalive-timeout", &f.keepalive_timeout, &options.keepalive_timeout_ms}}) {
-    const auto ms = parse_duration_ms(flag, *text);
-    if (!ms.ok()) return ms.status();
-    *out = *ms;
-  }
+  Problems problems;
+  take_client_times(f.client_times, options, problems);
+  KV_RETURN_IF_ERROR(problems.status());
   return options;
 }
 
@@ -267,8 +257,9 @@ Status serve(const ProxyFlags& flags) {
   auto proxy = Proxy::create(*cluster);
   if (!proxy.ok()) return proxy.status();
   auto routes = ops_routes(**proxy);
-  for (auto& route : kv::api::gateway_routes((*proxy)->table(), {.max_request_bytes = options->max_request_bytes}))
-    routes.push_back(std::move(route));
+  const kv::api::GatewayOptions gateway{.max_request_bytes = options->max_request_bytes,
+                                        .websocket_request_timeout_ms = options->body_timeout_ms};
+  for (auto& route : kv::api::gateway_routes((*proxy)->table(), gateway)) routes.push_back(std::move(route));
   auto server = kv::api::Server::listen(*options, (*proxy)->table(), std::move(routes));
   if (!server.ok()) return server.status();
   std::jthread keeper =

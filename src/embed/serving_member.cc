@@ -12,6 +12,19 @@
 
 namespace kv::embed {
 
+std::vector<api::Route> client_routes(server::Member& member, const api::CallTable& table,
+                                      const api::ServerOptions& doors, api::ConsoleMode console) {
+  const api::GatewayOptions gateway{.max_request_bytes = doors.max_request_bytes,
+                                    .slow_unary_ms = doors.slow_unary_ms,
+                                    .websocket_request_timeout_ms = doors.body_timeout_ms};
+  std::vector<api::Route> routes;
+  for (const auto& more :
+       {api::ops_routes(member), api::gateway_routes(table, gateway), api::rest_routes(member, &table.activity()),
+        api::rest_cluster_routes(table, member), api::console_routes(console)})
+    routes.insert(routes.end(), more.begin(), more.end());
+  return routes;
+}
+
 ServingMember::ServingMember(std::unique_ptr<server::Member> member)
     : member_(std::move(member)), locks_(*member_), elections_(*member_), table_(&member_->gate()) {}
 
@@ -33,18 +46,10 @@ Result<std::unique_ptr<ServingMember>> ServingMember::start(const server::Member
   serving->table_.activity().slow_ms = doors.slow_unary_ms;
   if (extras.audit) serving->table_.activity().add(extras.audit);
   serving->request_counts_ = api::serve_request_counts(serving->table_);
-  auto routes = api::ops_routes(*serving->member_);
-  for (auto& route : api::gateway_routes(
-           serving->table_, {.max_request_bytes = doors.max_request_bytes, .slow_unary_ms = doors.slow_unary_ms})) {
-    routes.push_back(std::move(route));
-  }
-  for (auto& route : api::rest_routes(*serving->member_, &serving->table_.activity()))
-    routes.push_back(std::move(route));
-  for (auto& route : api::rest_cluster_routes(serving->table_, *serving->member_)) routes.push_back(std::move(route));
-  for (auto& route : api::console_routes(extras.console)) routes.push_back(std::move(route));
   api::ServerOptions for_clients = doors;
   for_clients.is_ready = [own = serving->member_.get()] { return own->is_ready(); };
-  auto listening = api::Server::listen(for_clients, serving->table_, std::move(routes));
+  auto listening = api::Server::listen(for_clients, serving->table_,
+                                       client_routes(*serving->member_, serving->table_, doors, extras.console));
   if (!listening.ok()) return listening.status();
   serving->doors_ = *std::move(listening);
   serving->doors_->start();

@@ -21,6 +21,10 @@
 
 namespace kv::embed {
 
+// All that a member's client port serves over plain HTTP. The member and the table must outlive the routes.
+std::vector<api::Route> client_routes(server::Member& member, const api::CallTable& table,
+                                      const api::ServerOptions& doors, api::ConsoleMode console);
+
 class ServingMember {
  public:
   // What kvd serves beside its clients' port, or with it.

@@ -126,7 +126,8 @@ add_test(NAME kvd_proxy_load COMMAND ${own_network} /usr/bin/python3 ${CMAKE_CUR
          $<TARGET_FILE:kvctl>)
 add_test(NAME kvd_proxy_watch COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/proxy_watch_test.py $<TARGET_FILE:kvd>
          $<TARGET_FILE:kvctl>)
-set_tests_properties(kvd_proxy kvd_proxy_load kvd_proxy_watch PROPERTIES TIMEOUT 900)
+add_test(NAME kvd_timeouts COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/timeouts_test.py $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl>)
+set_tests_properties(kvd_proxy kvd_proxy_load kvd_proxy_watch kvd_timeouts PROPERTIES TIMEOUT 900)
 add_test(NAME kvd_etcd_snapshot COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/etcd_snapshot_test.py
          $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl> ${etcd_today})
 set_tests_properties(kvd_etcd_snapshot PROPERTIES TIMEOUT 300 FIXTURES_REQUIRED etcd_today)

@@ -347,9 +347,7 @@ class Settings {
     member_.pre_vote = flags_.pre_vote;
     member_.initial_election_tick_advance = flags_.initial_election_tick_advance;
     member_.lease_checkpoints = flags_.lease_checkpoint;
-    server_.keepalive_min_time_ms = duration("grpc-keepalive-min-time", flags_.grpc_keepalive_min_time);
-    server_.keepalive_interval_ms = duration("grpc-keepalive-interval", flags_.grpc_keepalive_interval);
-    server_.keepalive_timeout_ms = duration("grpc-keepalive-timeout", flags_.grpc_keepalive_timeout);
+    take_client_times(flags_.client_times, server_, problems_);
     const int64_t progress_ms = duration("watch-progress-notify-interval", flags_.watch_progress_interval);
     // 0 means the default, as in etcd; shorter intervals than this are of no use.
     member_.watch_progress_interval_ms = progress_ms == 0 ? 600'000 : std::max<int64_t>(progress_ms, 100);

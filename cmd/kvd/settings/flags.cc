@@ -142,12 +142,7 @@ void declare(CLI::App& app, Flags& f) {
       "maximum number of simultaneous calls on a connection");
   add_two("Limits", "watch-progress-notify-interval", "experimental-watch-progress-notify-interval",
           f.watch_progress_interval, "how often idle watchers that ask for it are sent the current revision");
-  add("Limits", "grpc-keepalive-min-time", f.grpc_keepalive_min_time,
-      "disconnect clients that ping more often than this");
-  add("Limits", "grpc-keepalive-interval", f.grpc_keepalive_interval,
-      "ping connections that have been idle for this long");
-  add("Limits", "grpc-keepalive-timeout", f.grpc_keepalive_timeout,
-      "close a connection if a ping is not answered for this long");
+  for (ClientTime& time : f.client_times) add("Limits", time.flag, time.text, time.help);
 
   add("Guards", "quota-backend-bytes", f.quota_backend_bytes,
       "size of the state in bytes at which writes are refused (NOSPACE alarm); 0: no limit");

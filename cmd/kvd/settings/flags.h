@@ -5,6 +5,7 @@
 #include <string>
 
 #include "api/audit/audit_rules.h"
+#include "kvd/settings/client_times.h"
 #include "kvd/settings/discovery_setup.h"
 #include "kvd/settings/tls_setup.h"
 
@@ -59,9 +60,7 @@ struct Flags {
   std::string listen_dns;
   std::string dns_zones = "kvd.local=/services/,skydns.local=/skydns/local/skydns/";
   std::string watch_progress_interval = "10m";
-  std::string grpc_keepalive_min_time = "5s";
-  std::string grpc_keepalive_interval = "2h";
-  std::string grpc_keepalive_timeout = "20s";
+  ClientTimes client_times = default_client_times();
   std::string auto_compaction_mode = "periodic";
   std::string auto_compaction_retention = "0";
   uint64_t compaction_batch_limit = 64;
