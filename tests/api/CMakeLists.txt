@@ -9,8 +9,8 @@ kvd_test(api_tls_test
   DEPS kv_test_service kv_api_json kv_test_authority kv_tls PkgConfig::nghttp2 OpenSSL::SSL)
 # Every call through every front end, as every kind of caller.
 kvd_test(api_auth_test
-  SOURCES auth_doors.cc auth_walk_test.cc auth_advisories_test.cc
-  DEPS kv_api_services kv_api_json kv_api_net kv_server kv_proto gRPC::grpc++
+  SOURCES auth_doors.cc auth_walk_test.cc auth_matrix_test.cc auth_advisories_test.cc raw_peer.cc
+  DEPS kv_embed kv_api_audit kv_api_services kv_api_json kv_api_net kv_server kv_proto gRPC::grpc++ PkgConfig::nghttp2
   TIMEOUT 300)
 # With a member behind the front ends.
 kvd_test(api_member_test

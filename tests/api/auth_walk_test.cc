@@ -1,11 +1,10 @@
-// Every call of the call table through every front end, as every kind of caller. Only the calls listed here are served,
-// and only for the callers listed with them. The list belongs to this test: it is compared with what the front ends do,
-// not with what the call table says.
+// Every call of the call table through every front end, and every other route of HTTP, as every kind of caller. Only
+// the calls listed here are served, and only for the callers listed with them. The lists belong to this test: they are
+// compared with what the front ends do, not with what the call table says.
 #include <functional>
 #include <map>
 #include <set>
 
-#include "api/json/paths.h"
 #include "auth_doors.h"
 #include "grpc/health/v1/health.pb.h"
 #include "kvdpb/rpc.pb.h"
@@ -37,6 +36,45 @@ struct Listed {
   std::function<std::unique_ptr<Message>(const std::string& caller)> request;
 };
 
+const std::string kDisable = "/etcdserverpb.Auth/AuthDisable";
+
+// The same for plain HTTP. A route that ends with "..." stands for all that begin with it.
+struct ListedRoute {
+  std::string_view route;
+  Open open;
+  Needs needs = Needs::kAll;
+  std::string_view target = {};  // the route's own path if empty
+  std::string_view body = {};
+};
+
+constexpr std::string_view kNoMember = R"({"peerURLs":["http://127.0.0.1:1"]})";
+constexpr ListedRoute kRoutes[] = {
+    {"GET /health", Open::kToAll},
+    {"GET /livez...", Open::kToAll},
+    {"GET /readyz...", Open::kToAll},
+    {"GET /version", Open::kToAll},
+    {"GET /metrics", Open::kToAll},
+    {"GET /debug/vars", Open::kToAll},
+    {"GET /", Open::kToAll},
+    {"GET /ui...", Open::kToAll},
+    {"ANY /v2/auth/*", Open::kToAll},   // always 404
+    {"ANY /v2/keys...", Open::kToAll},  // always 405
+    {"GET /v2/keys/*", Open::kToAlice, Needs::kRead, "/v2/keys/a/key"},
+    {"PUT /v2/keys/*", Open::kToAlice, Needs::kAll, "/v2/keys/a/key?value=v"},
+    {"POST /v2/keys/*", Open::kToAlice, Needs::kWrite, "/v2/keys/a/queue?value=v"},
+    {"DELETE /v2/keys/*", Open::kToAlice, Needs::kAll, "/v2/keys/a/gone"},
+    {"GET /v2/keys", Open::kToRoot},
+    {"PUT /v2/keys", Open::kToRoot},
+    {"POST /v2/keys", Open::kToRoot},
+    {"DELETE /v2/keys", Open::kToRoot},
+    {"GET /v2/stats/...", Open::kToUsers},
+    {"GET /v2/machines", Open::kToUsers},
+    {"GET /v2/members...", Open::kToUsers},
+    {"POST /v2/members", Open::kToRoot, Needs::kAll, {}, kNoMember},
+    {"PUT /v2/members/*", Open::kToRoot, Needs::kAll, "/v2/members/1", kNoMember},
+    {"DELETE /v2/members/*", Open::kToRoot, Needs::kAll, "/v2/members/1"},
+};
+
 template <typename Request>
 std::function<std::unique_ptr<Message>(const std::string&)> make(
     std::function<void(Request&, const std::string& caller)> fill = {}) {
@@ -49,12 +87,13 @@ std::function<std::unique_ptr<Message>(const std::string&)> make(
 
 class AuthWalk : public AuthDoors {
  protected:
-  AuthWalk() {
+  explicit AuthWalk(const std::function<void(server::MemberOptions&)>& adjust = {}) : AuthDoors(adjust) {
     put("a", "1");
     put("a-elect/1", "leads");
     lease_ = lease_with("a-leased");
 
-    add_users();
+    callers_ = add_callers();
+    callers_.push_back({.name = "a token from the future", .token = "abcdefghijklmnop.999999999"});
     const auto add = [this](const std::string& path, Open open, auto request, Needs needs = Needs::kAll) {
       list_[path] = {open, needs, request};
     };
@@ -187,126 +226,101 @@ class AuthWalk : public AuthDoors {
     }
   }
 
-  // Users with some or none of alice's permissions, and one that was deleted and created again.
-  void add_users() {
-    using authpb::Permission;
-    const auto add = [this](const std::string& name, Permission::Type type, const std::string& key,
-                            const std::string& end) {
-      add_user(name, "secret of " + name);
-      add_role(name);
-      grant(name, type, key, end);
-      give_role(name, name);
-      return token_of(name, "secret of " + name);
-    };
-    reader_ = add("reader", Permission::READ, "a", "b");
-    writer_ = add("writer only", Permission::WRITE, "a", "b");
-    neighbour_ = add("neighbour", Permission::READWRITE, "b", "c");
-    reborn_ = add("reborn", Permission::READWRITE, "a", "b");
-    AuthUserDeleteRequest gone;
-    gone.set_name("reborn");
-    must(&server::Member::user_delete, gone);
-    add_user("reborn", "secret of reborn");
-    give_role("reborn", "root");
+  static bool is_open_to(const Caller& caller, Open open, Needs needs) {
+    if (open != Open::kToAlice) return open == Open::kToAll || (open == Open::kToUsers && caller.is_user);
+    return (caller.reads || needs == Needs::kWrite) && (caller.writes || needs == Needs::kRead);
   }
 
-  using Ask = std::function<Heard(const std::string& caller, const std::optional<std::string>& token)>;
+  static void expect_refusal(const Caller& caller, const Heard& heard) {
+    const bool is_right = caller.is_user ? heard.is_denied()
+                          : caller.token ? heard.has_invalid_token()
+                                         : heard.names_nobody();
+    EXPECT_TRUE(is_right) << caller.name << ": " << heard.text;
+  }
 
-  void expect(const std::string& what, const Listed& listed, const Ask& ask, bool root_too) {
-    const Open open = listed.open;
-    SCOPED_TRACE(what);
-    if (open == Open::kToAlice) {
-      const Heard reader = ask("reader", reader_), writer = ask("writer", writer_),
-                  neighbour = ask("neighbour", neighbour_);
-      EXPECT_EQ(reader.is_admitted(), listed.needs == Needs::kRead) << reader.text;
-      EXPECT_EQ(writer.is_admitted(), listed.needs == Needs::kWrite) << writer.text;
-      EXPECT_TRUE(neighbour.is_denied()) << neighbour.text;
+  void walk(FrontEnd front_end, const std::vector<Caller>& callers, bool root_too) {
+    size_t walked = 0;
+    for (const auto& row : table_->rows()) {
+      if (!serves(front_end, row->path)) continue;
+      ++walked;
+      SCOPED_TRACE(row->path + " by " + name_of(front_end));
+      ASSERT_TRUE(list_.contains(row->path));
+      const Listed& listed = list_[row->path];
+      const auto ask = [&](const Caller& caller) {
+        return by(front_end, row->path, *listed.request(caller.name), caller.token);
+      };
+      for (const Caller& caller : callers) {
+        const Heard heard = ask(caller);
+        if (is_open_to(caller, listed.open, listed.needs)) {
+          EXPECT_TRUE(heard.is_admitted()) << caller.name << ": " << heard.text;
+        } else {
+          expect_refusal(caller, heard);
+        }
+      }
+      if (!root_too || row->path == kDisable) continue;
+      const Heard root = ask({.name = "root", .token = root_});
+      EXPECT_TRUE(root.is_admitted()) << root.text;
     }
-    if (open != Open::kToAll) {
-      const Heard reborn = ask("reborn", reborn_);
-      EXPECT_TRUE(reborn.has_invalid_token()) << "a token of an earlier user of that name: " << reborn.text;
+    EXPECT_GT(walked, 40u);
+  }
+
+  // Root ends the walk by turning authentication off.
+  void walk_as_all(FrontEnd front_end) {
+    walk(front_end, callers_, true);
+    const Heard off = by(front_end, kDisable, AuthDisableRequest(), root_);
+    EXPECT_TRUE(off.answered) << off.text;
+    const std::string put = "/etcdserverpb.KV/Put";
+    EXPECT_TRUE(by(front_end, put, *list_[put].request(""), std::nullopt).answered);
+  }
+
+  void walk_routes(const std::vector<Caller>& callers) {
+    for (const api::Route& route : routes_) {
+      const std::string name = (route.method.empty() ? "ANY" : route.method) + " " + route.path;
+      if (route.path == "/v3/*" || route.path == "/v3beta/*") continue;  // the rows of the call table
+      const auto listed = std::ranges::find_if(kRoutes, [&name](const ListedRoute& one) {
+        return one.route.ends_with("...") ? name.starts_with(one.route.substr(0, one.route.size() - 3))
+                                          : name == one.route;
+      });
+      ASSERT_NE(listed, std::end(kRoutes)) << name << " is served, and this test does not say to whom";
+      const std::string target = listed->target.empty() ? route.path : std::string(listed->target);
+      for (const Caller& caller : callers) {
+        const Heard heard = by_http(route.method.empty() ? "PATCH" : route.method, target, caller.token,
+                                    std::string(listed->body), "Content-Type: application/json\r\n");
+        EXPECT_EQ(heard.code != 401 && heard.code != 403, is_open_to(caller, listed->open, listed->needs))
+            << name << " by " << caller.name << ": " << heard.code << " " << heard.text.substr(0, 200);
+      }
     }
-    const Heard nobody = ask("nobody", std::nullopt);
-    const Heard stranger = ask("stranger", "abcdefghijklmnop.3");
-    const Heard from_the_future = ask("stranger", "abcdefghijklmnop.999999999");
-    const Heard bob = ask("bob", bob_);
-    const Heard alice = ask("alice", alice_);
-    if (open == Open::kToAll) {
-      EXPECT_TRUE(nobody.is_admitted()) << nobody.text;
-      EXPECT_TRUE(stranger.is_admitted()) << stranger.text;
-    } else {
-      EXPECT_TRUE(nobody.names_nobody()) << nobody.text;
-      EXPECT_TRUE(stranger.has_invalid_token()) << stranger.text;
-      EXPECT_TRUE(from_the_future.has_invalid_token()) << from_the_future.text;
-    }
-    if (open == Open::kToAll || open == Open::kToUsers) {
-      EXPECT_TRUE(bob.is_admitted()) << bob.text;
-    } else {
-      EXPECT_TRUE(bob.is_denied()) << bob.text;
-    }
-    if (open == Open::kToRoot) {
-      EXPECT_TRUE(alice.is_denied()) << alice.text;
-    } else {
-      EXPECT_TRUE(alice.is_admitted()) << alice.text;
-    }
-    if (!root_too) return;
-    const Heard root = ask("root", root_);
-    EXPECT_TRUE(root.is_admitted()) << root.text;
   }
 
   int64_t lease_ = 0;
-  std::string reader_, writer_, neighbour_, reborn_;  // tokens
+  std::vector<Caller> callers_;
   std::map<std::string, Listed> list_;
 };
-
-const std::string kDisable = "/etcdserverpb.Auth/AuthDisable";
 
 TEST_F(AuthWalk, Every_call_is_listed_and_every_listed_call_is_served) {
   std::set<std::string> served, listed;
   for (const auto& row : table_->rows()) served.insert(row->path);
   for (const auto& [path, entry] : list_) listed.insert(path);
-  for (const std::string& path : served) {
-    EXPECT_TRUE(listed.contains(path)) << path << " is served, and this test does not say to whom";
-  }
-  for (const std::string& path : listed) {
-    // Calls of modules that don't exist yet may be listed; all others are served.
-    if (!served.contains(path)) GTEST_LOG_(INFO) << path << " is listed, and not served";
-  }
+  EXPECT_EQ(served, listed);
 }
 
-TEST_F(AuthWalk, Every_call_by_gRPC) {
-  for (const auto& row : table_->rows()) {
-    ASSERT_TRUE(list_.contains(row->path)) << row->path;
-    const Listed& listed = list_[row->path];
-    expect(
-        row->path, listed,
-        [&](const std::string& caller, const std::optional<std::string>& token) {
-          return by_grpc(row->path, *listed.request(caller), token);
-        },
-        row->path != kDisable);
-  }
-  const Heard off = by_grpc(kDisable, AuthDisableRequest(), root_);
-  EXPECT_TRUE(off.answered) << off.text;
-  EXPECT_TRUE(by_grpc("/etcdserverpb.KV/Put", *list_["/etcdserverpb.KV/Put"].request("nobody"), std::nullopt).answered);
-}
+TEST_F(AuthWalk, Every_call_by_gRPC) { walk_as_all(FrontEnd::kGrpc); }
 
-TEST_F(AuthWalk, Every_call_by_the_JSON_gateway) {
-  size_t walked = 0;
-  for (const api::GatewayPath& path : api::gateway_paths()) {
-    if (table_->find(path.call) == nullptr) continue;
-    ++walked;
-    const std::string call(path.call);
-    ASSERT_TRUE(list_.contains(call)) << call;
-    const Listed& listed = list_[call];
-    expect(
-        std::string(path.http), listed,
-        [&](const std::string& caller, const std::optional<std::string>& token) {
-          return by_json(std::string(path.http), json_of(*listed.request(caller + " by json")), token);
-        },
-        call != kDisable);
-  }
-  EXPECT_GT(walked, 40u);
-  const Heard off = by_json("/v3/auth/disable", "{}", root_);
-  EXPECT_TRUE(off.answered) << off.text;
+TEST_F(AuthWalk, Every_call_by_the_JSON_gateway) { walk_as_all(FrontEnd::kJson); }
+
+TEST_F(AuthWalk, Every_call_by_a_WebSocket) { walk_as_all(FrontEnd::kWebSocket); }
+
+TEST_F(AuthWalk, Every_other_route_of_HTTP) { walk_routes(callers_); }
+
+class AuthWalkWithShortTokens : public AuthWalk {
+ protected:
+  AuthWalkWithShortTokens() : AuthWalk(shorten_tokens) {}
+};
+
+TEST_F(AuthWalkWithShortTokens, An_expired_token_is_refused_everywhere) {
+  const std::vector<Caller> expired = {{.name = "root with an expired token", .token = expire(root_)}};
+  for (const FrontEnd front_end : kFrontEnds) walk(front_end, expired, false);
+  walk_routes(expired);
 }
 
 TEST_F(AuthWalk, Alarms_may_be_listed_by_every_user) {

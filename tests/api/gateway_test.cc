@@ -398,44 +398,6 @@ TEST_F(GatewayTest, A_stream_whose_client_is_gone_or_talks_nonsense_is_cancelled
   EXPECT_TRUE(endless.receive_until("\r\n\r\n").starts_with("HTTP/1.1 429"));
 }
 
-// A connection after its handshake, and what it has received since.
-class WebSocketPeer {
- public:
-  WebSocketPeer(uint16_t port, const std::string& path, const std::string& headers = "") : peer_(port) {
-    peer_.send("GET " + path + " HTTP/1.1\r\n" + kWebSocketHeaders + headers + "\r\n");
-    head_ = peer_.receive_until("\r\n\r\n");
-    const size_t end = std::min(head_.find("\r\n\r\n"), head_.size() - 4) + 4;
-    received_ = head_.substr(end);
-    head_.resize(end);
-  }
-  const std::string& head() const { return head_; }
-  bool send(const std::string& frames) { return peer_.send(frames); }
-  // The next frame, of less than 64 KiB; without its head if it is a text.
-  std::string next() {
-    const auto byte = [this](size_t at) { return static_cast<size_t>(static_cast<unsigned char>(received_[at])); };
-    while (true) {
-      const bool is_long = received_.size() >= 2 && byte(1) == 126;
-      const size_t head = is_long ? 4 : 2;
-      if (received_.size() >= head) {
-        const size_t size = head + (is_long ? byte(2) * 256 + byte(3) : byte(1));
-        if (received_.size() >= size) {
-          const std::string frame = received_.substr(0, size);
-          received_.erase(0, size);
-          return frame[0] == '\x81' ? frame.substr(head) : frame;
-        }
-      }
-      const std::string more = peer_.receive();
-      if (more.empty()) return "(none)";
-      received_ += more;
-    }
-  }
-  bool closes() { return peer_.closes(); }
-
- private:
-  RawPeer peer_;
-  std::string head_;
-  std::string received_;
-};
 const std::string kNormalEnd = "\x88\x02\x03\xe8";
 const std::string kProtocolErrorEnd = "\x88\x02\x03\xea";
 

@@ -1,9 +1,12 @@
-// What a WebSocket client sends.
+// A WebSocket client, and what it sends.
 #pragma once
 
+#include <algorithm>
 #include <cstddef>
 #include <string>
 #include <string_view>
+
+#include "api/raw_peer.h"
 
 namespace kv::test {
 
@@ -27,5 +30,45 @@ inline std::string client_frame(int first, std::string_view payload) {
   for (size_t i = 0; i < payload.size(); ++i) frame += static_cast<char>(payload[i] ^ kMask[i % kMask.size()]);
   return frame;
 }
+
+// A connection after its handshake, and what it has received since.
+class WebSocketPeer {
+ public:
+  WebSocketPeer(uint16_t port, const std::string& path, const std::string& headers = "") : peer_(port) {
+    peer_.send("GET " + path + " HTTP/1.1\r\n" + kWebSocketHeaders + headers + "\r\n");
+    head_ = peer_.receive_until("\r\n\r\n");
+    const size_t end = std::min(head_.find("\r\n\r\n"), head_.size() - 4) + 4;
+    received_ = head_.substr(end);
+    head_.resize(end);
+  }
+  const std::string& head() const { return head_; }
+  bool send(const std::string& frames) { return peer_.send(frames); }
+  // The next frame; without its head if it is a text.
+  std::string next() {
+    const auto byte = [this](size_t at) { return static_cast<size_t>(static_cast<unsigned char>(received_[at])); };
+    while (true) {
+      const size_t head = received_.size() < 2 || byte(1) < 126 ? 2 : byte(1) == 126 ? 4 : 10;
+      if (received_.size() >= head) {
+        size_t size = head == 2 ? byte(1) : 0;
+        for (size_t at = 2; at < head; ++at) size = size * 256 + byte(at);
+        size += head;
+        if (received_.size() >= size) {
+          const std::string frame = received_.substr(0, size);
+          received_.erase(0, size);
+          return frame[0] == '\x81' ? frame.substr(head) : frame;
+        }
+      }
+      const std::string more = peer_.receive();
+      if (more.empty()) return "(none)";
+      received_ += more;
+    }
+  }
+  bool closes() { return peer_.closes(); }
+
+ private:
+  RawPeer peer_;
+  std::string head_;
+  std::string received_;
+};
 
 }  // namespace kv::test
