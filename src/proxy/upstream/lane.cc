@@ -73,10 +73,16 @@ void Lane::start(const std::shared_ptr<Exchange>& exchange, std::function<void(s
                  std::function<void()> too_many) {
   if (const auto& link = ways_[current_].link; link && link->take_no_leader()) move_on_from(current_);
   if (waiting_.empty() && is_in(current_, Link::State::kReady)) return begin({exchange, std::move(started)}, current_);
-  std::erase_if(waiting_, [](const Waiting& one) { return one.exchange.expired(); });
+  // Tens of thousands can wait while no member is up.
+  if (constexpr size_t kLeastSweep = 64; waiting_.size() >= std::max(kLeastSweep, 2 * left_by_sweep_)) {
+    std::erase_if(waiting_, [](const Waiting& one) { return one.exchange.expired(); });
+    left_by_sweep_ = waiting_.size();
+  }
   const bool is_first = waiting_.empty();
   waiting_.push_back({exchange, std::move(started), std::move(too_many), steady_clock::now() + dial_timeout_});
-  if (is_first) search();
+  if (!is_first) return;
+  left_by_sweep_ = 0;
+  search();
 }
 
 void Lane::begin(const Waiting& waiting, size_t member) {

@@ -78,7 +78,8 @@ class Lane {
 
   std::vector<Way> ways_;  // by member
   size_t current_;
-  std::deque<Waiting> waiting_;
+  std::deque<Waiting> waiting_;  // some may have ended
+  size_t left_by_sweep_ = 0;     // when those were last removed
   boost::asio::steady_timer timer_{io_};
 
   size_t places_taken_ = 0;
