@@ -4,6 +4,7 @@
 
 #include <atomic>
 #include <chrono>
+#include <ctime>
 #include <map>
 #include <string>
 #include <vector>
@@ -118,6 +119,26 @@ TEST_F(AnswerRoomTest, A_read_that_waits_is_forgotten_with_its_client) {
   }
   EXPECT_TRUE(eventually([&] { return server_->connections() == 0; }));
   EXPECT_EQ(calls_held(), 2U);
+}
+
+TEST_F(AnswerRoomTest, A_stream_that_ends_does_not_search_the_waiting_work_of_all_others) {
+  constexpr uint32_t kFirst = 5, kLast = 305;
+  start();
+  RawHttp2 client(port(), setting(4, 0));
+  fill(client);
+  const auto kept = std::make_shared<int>();
+  const std::clock_t began = std::clock();
+  std::vector<HeldCall> calls;
+  for (uint32_t id = kFirst; id <= kLast; id += 2) {
+    ask(client, id, kHold);
+    calls.push_back(take_held());
+    for (int i = 0; i < 1000; ++i) calls.back().call->post([kept] {});
+  }
+  settle(client);
+  const std::clock_t lined_up = std::clock();
+  for (uint32_t id = kFirst; id <= kLast; id += 2) client.reset(id);
+  EXPECT_TRUE(eventually([&] { return kept.use_count() == 1; }));
+  EXPECT_LT(std::clock() - lined_up, 3 * (lined_up - began)) << "CPU time to drop the work, and to line it up";
 }
 
 TEST_F(AnswerRoomTest, A_short_answer_does_not_wait_for_the_end_of_a_long_one) {

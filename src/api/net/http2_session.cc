@@ -21,8 +21,8 @@ namespace {
 
 constexpr uint64_t kUnlimited = 1 << 30;
 constexpr size_t kLeastConnectionWindowBytes = 4 << 20, kMostConnectionWindowBytes = 16 << 20;
-constexpr size_t kMaxFields = 64;                // of a response's head or trailers
-constexpr int kWorkAtOnce = 16;                  // reads that have waited for room
+constexpr size_t kMaxFields = 64;         // of a response's head or trailers
+constexpr int kWorkAtOnce = 16;           // reads that have waited for room
 constexpr int64_t kDrainNoticeMs = 1000;  // the first GOAWAY is followed by the second after a round trip, or this
 constexpr std::string_view kDrainPing = "draining";  // 8 bytes, which the answer has too
 
@@ -182,7 +182,6 @@ void NgHttp2Session::disconnected() {
   upload_probe_timer_.cancel();
   inflation_timer_.cancel();
   dying_ = true;
-  const auto dropped = std::exchange(waiting_, {});
   while (streams_ != nullptr) end_stream(*streams_);
   memory_.add(-memory_.held());  // now, because Relief goes on closing connections until it sees this
 }
@@ -221,19 +220,17 @@ void NgHttp2Session::end_stream(Http2Stream& stream) {
   if (stream.inflated_bytes_ != 0) end_inflation(stream);
   stream.session_ = nullptr;
   const std::shared_ptr<void> owner = stream.on_closed();
-  if (stream.works_waiting_ > 0) drop_waiting(&stream);
+  drop_waiting(stream);
   if (owner.use_count() > 1 || stream.is_call_kept())
     stream.keep_count(core_->left_behind->add(stream.origin_, static_cast<size_t>(stream.held_request_)));
 }
 
 // The work keeps its call with all its metadata, and a client may reset one call after another.
-void NgHttp2Session::drop_waiting(const Http2Stream* stream) {
-  std::vector<Waiting> dropped;  // destroyed last: that may add work
-  for (auto& waiting : waiting_) {
-    const auto others = std::stable_partition(waiting.begin(), waiting.end(),
-                                              [stream](const Waiting& one) { return one.stream != stream; });
-    std::move(others, waiting.end(), std::back_inserter(dropped));
-    waiting.erase(others, waiting.end());
+void NgHttp2Session::drop_waiting(Http2Stream& stream) {
+  PooledList<WaitingWork> dropped;  // destroyed last: that may add work
+  for (size_t kind = 0; kind < waiting_.size(); ++kind) {
+    for (const auto place : stream.places_[kind]) dropped.splice(dropped.end(), waiting_[kind], place);
+    stream.places_[kind].clear();
   }
 }
 
@@ -340,8 +337,8 @@ bool NgHttp2Session::has_room(Work kind) const {
 
 void NgHttp2Session::when_room(Http2Stream& stream, Work kind, absl::AnyInvocable<void()> work) {
   if (may_answer(kind)) return work();
-  ++stream.works_waiting_;
-  waiting_[static_cast<size_t>(kind)].push_back({&stream, std::move(work)});
+  auto& waiting = waiting_[static_cast<size_t>(kind)];
+  stream.places_[static_cast<size_t>(kind)].push_back(waiting.insert(waiting.end(), {&stream, std::move(work)}));
   if (has_room(kind)) host_.line_up();
 }
 
@@ -359,7 +356,7 @@ bool NgHttp2Session::use_room() {
     auto& waiting = waiting_[static_cast<size_t>(kind)];
     for (int done = 0; done < kWorkAtOnce && !waiting.empty() && may_answer(kind); ++done) {
       auto work = std::move(waiting.front().work);
-      --waiting.front().stream->works_waiting_;
+      waiting.front().stream->places_[static_cast<size_t>(kind)].pop_front();
       waiting.pop_front();
       work();
       used = true;

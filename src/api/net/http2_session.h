@@ -4,7 +4,9 @@
 
 #include <absl/functional/any_invocable.h>
 
+#include <array>
 #include <cstdint>
+#include <list>
 #include <memory>
 #include <optional>
 #include <span>
@@ -14,6 +16,7 @@
 #include <vector>
 
 #include "api/net/core.h"
+#include "api/net/io/block_pool.h"
 #include "api/net/wire/read_pace.h"
 #include "api/net/wire/send_rounds.h"
 #include "api/net/wire/session.h"
@@ -66,6 +69,16 @@ class Progress {
   int64_t since_ms_ = 0;
   size_t bytes_ = 0;  // taken since then
 };
+
+class Http2Stream;
+
+// Work of a stream that its session has put off.
+struct WaitingWork {
+  Http2Stream* stream;
+  absl::AnyInvocable<void()> work;
+};
+template <typename T>
+using PooledList = std::list<T, PoolAllocator<T>>;
 
 // One stream, from its request's head on. All on the I/O thread.
 class Http2Stream {
@@ -139,11 +152,13 @@ class Http2Stream {
   ptrdiff_t head_bytes_ = 0;           // a part of it
   int64_t promised_ = -1;              // bytes of the body, by content-length; -1: not given
   int64_t received_ = 0;
-  bool ending_ = false;       // the last bytes of the client's half have arrived
-  bool answered_ = false;     // a response was submitted
-  bool deferred_ = false;     // produce() said kWait
-  bool cut_off_ = false;      // its end is being sent
-  size_t works_waiting_ = 0;  // that when_room() has kept
+  bool ending_ = false;    // the last bytes of the client's half have arrived
+  bool answered_ = false;  // a response was submitted
+  bool deferred_ = false;  // produce() said kWait
+  bool cut_off_ = false;   // its end is being sent
+  // Its places in the lines of when_room(), by kind and oldest first. A line can have 250,000 entries, so a stream that
+  // ends must not search it.
+  std::array<PooledList<PooledList<WaitingWork>::iterator>, 3> places_;
 
   // See http2_uploads.cc.
   size_t upload_bytes_ = 0;    // 0: not a long request

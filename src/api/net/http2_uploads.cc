@@ -129,7 +129,7 @@ void NgHttp2Session::end_upload(Http2Stream& stream) {
 
 void NgHttp2Session::when_inflatable(Http2Stream& stream, size_t bytes, absl::AnyInvocable<void()> work) {
   stream.inflated_bytes_ = bytes;
-  inflations_.emplace(stream.id_, Waiting{&stream, std::move(work)});
+  inflations_.emplace(stream.id_, WaitingWork{&stream, std::move(work)});
   admit_inflations();
 }
 
@@ -137,7 +137,7 @@ bool NgHttp2Session::admit_inflations() {
   if (dying_ || inflations_.empty()) return false;
   bool admitted = false;
   while (!dying_ && !inflations_.empty() && inflated_bytes_ <= static_cast<size_t>(max_held()) / 4) {
-    Waiting next = std::move(inflations_.extract(inflations_.begin()).mapped());
+    WaitingWork next = std::move(inflations_.extract(inflations_.begin()).mapped());
     inflated_bytes_ += next.stream->inflated_bytes_;
     next.work();
     admitted = true;

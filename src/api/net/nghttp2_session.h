@@ -172,7 +172,7 @@ class NgHttp2Session final : public Http2Session {
   Http2Stream* find_overdue() const;
   // Ends the stream because its client does not send or read what it should.
   void cut_off(Http2Stream& stream);
-  void drop_waiting(const Http2Stream* stream);
+  void drop_waiting(Http2Stream& stream);
   // Resumes work that waited for room; false when there was none that has room now.
   bool use_room();
   ssize_t make_frame();  // as nghttp2_session_mem_send(), into frame_
@@ -201,22 +201,18 @@ class NgHttp2Session final : public Http2Session {
   Http2Stream* streams_ = nullptr;  // all that are open
   size_t open_streams_ = 0;
   size_t streams_before_pile_ = 0;  // see LeftBehind::is_piling_up()
-  MemoryAccount memory_;        // of all below, and of the fixed cost of a connection and its streams
-  ptrdiff_t held_shared_ = 0;   // not in memory_, see hold_pieces()
-  ptrdiff_t held_answers_ = 0;  // whole ones, except `largest_`
-  ptrdiff_t held_long_reads_ = 0;  // their part of it
+  MemoryAccount memory_;            // of all below, and of the fixed cost of a connection and its streams
+  ptrdiff_t held_shared_ = 0;       // not in memory_, see hold_pieces()
+  ptrdiff_t held_answers_ = 0;      // whole ones, except `largest_`
+  ptrdiff_t held_long_reads_ = 0;   // their part of it
   // A whole answer that is longer than the limit by itself: it is being sent, and others need not wait for its end.
   const Http2Stream* largest_ = nullptr;
   const std::shared_ptr<StreamRoom> stream_room_;
   std::shared_ptr<WorkLine> work_line_;  // made for the first stream
   bool streams_may_go_on_ = false;
   bool was_crowded_ = false;
-  struct Waiting {
-    Http2Stream* stream;
-    absl::AnyInvocable<void()> work;
-  };
-  std::array<std::deque<Waiting>, 3> waiting_;  // by Work; of streams that are open
-  Progress progress_;                           // of all streams together
+  std::array<PooledList<WaitingWork>, 3> waiting_;  // by Work; of streams that are open
+  Progress progress_;                               // of all streams together
   ptrdiff_t held_requests_ = 0;
   ptrdiff_t held_heads_ = 0;         // a part of it
   size_t queued_refusal_bytes_ = 0;  // since nghttp2's queue was last empty
@@ -230,8 +226,8 @@ class NgHttp2Session final : public Http2Session {
   UploadProbe upload_probe_;
   SessionTimer upload_probe_timer_{*this, &NgHttp2Session::probe_uploads};
   SessionTimer upload_timer_{*this, &NgHttp2Session::admit_uploads};
-  std::map<int32_t, Waiting> inflations_;  // that wait, by id
-  size_t inflated_bytes_ = 0;              // of the others, until their streams end
+  std::map<int32_t, WaitingWork> inflations_;  // that wait, by id
+  size_t inflated_bytes_ = 0;                  // of the others, until their streams end
   SessionTimer inflation_timer_{*this, &NgHttp2Session::forget_stalled_inflations};
 
   FrameScanner scanner_;
@@ -267,8 +263,8 @@ class NgHttp2Session final : public Http2Session {
   SessionTimer stall_timer_{*this, &NgHttp2Session::check_stalls};
   SessionTimer starving_timer_{*this, &NgHttp2Session::check_starving};
   SessionTimer readiness_timer_{*this, &NgHttp2Session::check_readiness};  // see keeps_silent()
-  uint64_t seen_openings_ = 0;  // of stream_room_
-  int starving_checks_ = 0;     // in a row
+  uint64_t seen_openings_ = 0;                                             // of stream_room_
+  int starving_checks_ = 0;                                                // in a row
   bool draining_ = false;
   bool drained_ = false;             // the second GOAWAY is submitted
   int32_t last_served_ = INT32_MAX;  // the last stream that it names; later streams are not carried out
