@@ -316,6 +316,11 @@ void IoThread::run() {
       run_inbox();
       if (handlers == kHandlersPerTurn) look_at_priority_clients();
       timers_.fire(now_ms_);
+    }
+    // Short calls need not wait for the lines: neither their answers, nor the threads that they wake.
+    if (has_line()) end_turn();
+    {
+      const Waker::Burst burst;
       serve_lines();
       serve_leftovers();
       if (in_each_turn_) in_each_turn_();

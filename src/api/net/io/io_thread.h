@@ -1,7 +1,7 @@
 // One I/O thread: an io_context, its timers, the connections that live on it, and the inbox through which other threads
 // reach them. It works in turns: run what is ready, take the whole inbox, then let every connection that has something
 // to send write once. So a burst of a thousand finished calls costs one wake-up, and all answers of a turn leave a
-// connection in one write. Connections that have much to do go on after all others.
+// connection in one write. Connections that have much to do go on after all others have written.
 #pragma once
 
 #include <absl/functional/any_invocable.h>
