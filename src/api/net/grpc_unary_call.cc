@@ -6,6 +6,7 @@
 
 #include "api/outcome.h"
 #include "base/system/prefetch.h"
+#include "base/system/spent_pages.h"
 #include "server/call/errors.h"
 
 namespace kv::api {
@@ -262,6 +263,7 @@ void GrpcUnaryCall::deliver() {
 std::pair<size_t, Http2Stream::Next> GrpcUnaryCall::produce(char* into, size_t room) {
   const size_t n = std::min(room, frame_.size() - sent_bytes_);
   std::memcpy(into, frame_.data() + sent_bytes_, n);
+  release_spent_pages({frame_.data(), frame_.size()}, sent_bytes_, sent_bytes_ + n);
   sent_bytes_ += n;
   if (sent_bytes_ < frame_.size()) return {n, Next::kMore};
   submit_end(*this, status_);

@@ -22,6 +22,7 @@
 #include "api/net/wire/read_pace.h"
 #include "base/log.h"
 #include "base/log_limit.h"
+#include "base/system/spent_pages.h"
 
 namespace kv::api {
 namespace {
@@ -588,6 +589,7 @@ size_t Http1Session::produce(char* into, size_t room) {
   while (made < room) {
     const size_t n = std::min(room - made, output_.size() - sent_);
     std::memcpy(into + made, output_.data() + sent_, n);
+    release_spent_pages(output_, sent_, sent_ + n);
     made += n;
     sent_ += n;
     if (n > 0) pace_.add(n, output_.size(), host_.thread().now_ms());

@@ -11,6 +11,7 @@
 #include "api/net/io/timer_wheel.h"
 #include "api/net/router.h"
 #include "base/free_memory.h"
+#include "base/system/spent_pages.h"
 
 namespace kv::api {
 namespace {
@@ -77,9 +78,10 @@ class Http2Exchange final : public Http2Stream, public OpenExchange, private Tim
     size_t made = 0;
     size_t freed = 0;
     while (made < room && !sending_.empty()) {
-      const std::string& first = sending_.front();
+      std::string& first = sending_.front();
       const size_t n = std::min(room - made, first.size() - sent_of_first_);
       std::memcpy(into + made, first.data() + sent_of_first_, n);
+      release_spent_pages(first, sent_of_first_, sent_of_first_ + n);
       made += n;
       sent_of_first_ += n;
       if (sent_of_first_ < first.size()) break;
