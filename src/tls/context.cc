@@ -382,6 +382,13 @@ class FileContext final : public Context {
     return {};
   }
 
+  // Whether the list would have this CA's signature if it named this CA. A list with a damaged name revokes nothing.
+  static bool is_signed_under_its_name(X509_CRL* list, X509* ca) {
+    const CrlPtr copy(X509_CRL_dup(list));
+    return copy && X509_CRL_set_issuer_name(copy.get(), X509_get_subject_name(ca)) == 1 &&
+           i2d_re_X509_CRL_tbs(copy.get(), nullptr) > 0 && X509_CRL_verify(copy.get(), X509_get0_pubkey(ca)) == 1;
+  }
+
   // Checks that each list issued by a trusted CA is signed by that CA. Lists of other issuers can't be checked.
   Status check_lists(const std::vector<CrlPtr>& lists, const std::vector<X509Ptr>& trusted) const {
     for (const CrlPtr& list : lists) {
@@ -392,8 +399,14 @@ class FileContext final : public Context {
         named = true;
         signed_by_it = signed_by_it || X509_CRL_verify(list.get(), X509_get0_pubkey(ca.get())) == 1;
       }
+      const auto has_signed = [&list](const X509Ptr& ca) { return is_signed_under_its_name(list.get(), ca.get()); };
+      const bool is_misnamed = !named && std::ranges::any_of(trusted, has_signed);
       ERR_clear_error();
-      if (named && !signed_by_it) {
+      if (!named && !is_misnamed && !repeating_) {
+        log_warning("a revocation list can't be checked, because its issuer is not among the trusted CAs",
+                    {{"listener", name_}, {"file", options_.crl_file}});
+      }
+      if (is_misnamed || (named && !signed_by_it)) {
         return invalid_argument("TLS file \"" + options_.crl_file + "\": a list is not signed by the CA that it names");
       }
       const ASN1_TIME* const next = X509_CRL_get0_nextUpdate(list.get());

@@ -3,12 +3,14 @@
 
 #include <gtest/gtest.h>
 #include <malloc.h>
+#include <openssl/pem.h>
 #include <openssl/ssl.h>
 
 #include <fstream>
 #include <numeric>
 
 #include "tls/authority.h"
+#include "tls/handle.h"
 #include "tls/pair.h"
 
 namespace kv::tls {
@@ -488,6 +490,22 @@ TEST_F(TlsContext, Options_that_protect_nobody_are_refused_with_the_reason) {
   suites.min_version = Version::kTls13;
   suites.cipher_suites = {"TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"};
   EXPECT_EQ(why_not(suites), "cipher suites cannot be configured when only TLS1.3 is enabled");
+}
+
+TEST_F(TlsContext, A_revocation_list_with_a_damaged_issuer_is_refused) {
+  Options options = with(server_);
+  options.crl_file = ca_.revoke("crl.pem", {1});
+  FILE* file = std::fopen(options.crl_file.c_str(), "r");
+  const CrlPtr list(PEM_read_X509_CRL(file, nullptr, nullptr, nullptr));
+  std::fclose(file);
+  ASSERT_NE(list, nullptr);
+  unsigned char* bytes = nullptr;
+  const int size = i2d_X509_CRL(list.get(), &bytes);
+  std::string der(reinterpret_cast<char*>(bytes), static_cast<size_t>(size));
+  OPENSSL_free(bytes);
+  der.at(der.find("\2ca") + 1) ^= 1;
+  std::ofstream(options.crl_file, std::ios::binary) << der;
+  EXPECT_NE(why_not(options).find("not signed by the CA"), std::string::npos) << why_not(options);
 }
 
 }  // namespace
