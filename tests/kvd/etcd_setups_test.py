@@ -455,6 +455,22 @@ auto-compaction-retention: "1"
         self.start(f"--config-file={path}")
         self.assertTrue(os.path.exists(os.path.join(wal, "log", "kvd.lock")), "the log is in --wal-dir")
 
+    def test_file_with_the_numbers_of_helm_and_a_merged_map(self):
+        path = os.path.join(self.directory, "etcd.yml")
+        with open(path, "w") as file:
+            file.write(f"""
+<<: {{name: merged, data-dir: {self.data}, listen-peer-urls: {self.peer}}}
+name: 1e3
+listen-client-urls: {self.client}
+quota-backend-bytes: 8.589934592e+09
+max-request-bytes: 1_000_000
+grpc-keepalive-min-time: 5e+09
+""")
+        self.assertIn("name=1e3", self.start(f"--config-file={path}"))
+        self.assertTrue(os.path.isdir(self.data))
+        with urllib.request.urlopen(self.client + "/metrics", timeout=60) as metrics:
+            self.assertRegex(metrics.read(), rb"\netcd_server_quota_backend_bytes 8589934592\n")
+
     def test_repeated_flags_and_log_files(self):
         file = os.path.join(self.directory, "kvd.log")
         self.start("--name=first", "--name", "last", f"--data-dir={self.data}", f"--listen-client-urls={self.client}/",

@@ -7,6 +7,8 @@
 
 #include <CLI/CLI.hpp>
 #include <algorithm>
+#include <charconv>
+#include <cmath>
 #include <cstdlib>
 #include <fstream>
 #include <functional>
@@ -134,6 +136,25 @@ bool is_nanoseconds(const std::string& name, const std::string& value) {
           name.ends_with("-duration"));
 }
 
+// Helm writes large numbers as 8.589934592e+09, and YAML 1.1 allows 8_589_934_592. Returns other text as it is.
+std::string as_whole_number(const std::string& text) {
+  const std::string digits = absl::StrReplaceAll(text, {{"_", ""}});
+  const bool is_plain = digits.find_first_not_of("0123456789") == std::string::npos;
+  if (text.find_first_of("0123456789") != 0) return text;
+  if (is_plain) return digits;
+  constexpr double kMostExact = 1LL << 53;
+  double number = 0;
+  const auto [end, error] = std::from_chars(digits.data(), digits.data() + digits.size(), number);
+  const bool is_whole = error == std::errc() && end == digits.data() + digits.size() && number <= kMostExact &&
+                        number == std::floor(number);
+  return is_whole ? std::to_string(static_cast<int64_t>(number)) : text;
+}
+
+// A name such as 1e3 must stay as it is.
+bool takes_number(const std::string& name, const CLI::Option& option) {
+  return is_nanoseconds(name, "1") || option.get_type_name().find("INT") != std::string::npos;
+}
+
 Status set_flag(CLI::App& app, const std::string& name, const YAML::Node& node, std::vector<std::string>* warnings) {
   CLI::Option* option = app.get_option_no_throw("--" + name);
   if (const auto unused = unused_flag(name)) {
@@ -153,6 +174,7 @@ Status set_flag(CLI::App& app, const std::string& name, const YAML::Node& node, 
     }
   } else if (node.IsScalar()) {
     value = node.as<std::string>();
+    if (takes_number(name, *option)) value = as_whole_number(value);
   } else {
     return kv::invalid_argument(name + " must be a value or a list of values");
   }
@@ -172,14 +194,22 @@ Status set_flag(CLI::App& app, const std::string& name, const YAML::Node& node, 
   return {};
 }
 
-// Of a repeated key only the last counts, as in etcd: people change a setting by appending a line.
+// Of a repeated key only the last counts, as in etcd: people change a setting by appending a line. `<<: *anchor` adds
+// the entries of that map, unless the map has its own.
 void for_each_entry(const YAML::Node& map, const std::function<void(const std::string&, const YAML::Node&)>& visit) {
+  const auto name_of = [](const auto& entry) { return entry.first.template as<std::string>(""); };
+  std::vector<YAML::Node> maps;
+  if (const YAML::Node merged = map.IsMap() ? map["<<"] : YAML::Node(); merged && merged.IsMap())
+    maps.push_back(merged);
+  maps.push_back(map);
   std::map<std::string, int> left;
-  for (const auto& entry : map) ++left[entry.first.as<std::string>("")];
-  for (const auto& entry : map) {
-    const auto name = entry.first.as<std::string>("");
-    if (--left[name] == 0) visit(name, entry.second);
-  }
+  for (const YAML::Node& one : maps)
+    for (const auto& entry : one) ++left[name_of(entry)];
+  // Any other use of `<<` is left to the caller, as an unknown name.
+  if (maps.size() > 1 && left["<<"] == 1) ++left["<<"];
+  for (const YAML::Node& one : maps)
+    for (const auto& entry : one)
+      if (const std::string name = name_of(entry); --left[name] == 0) visit(name, entry.second);
 }
 
 }  // namespace
