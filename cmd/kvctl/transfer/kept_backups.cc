@@ -98,6 +98,10 @@ Result<archive::Timeline> choose_timeline(archive::Place& place, const BackupCho
   for (archive::Timeline& timeline : all)
     std::erase_if(timeline.backups,
                   [&](const archive::Stored& one) { return named && one.name.text() != named->text(); });
+  // Names have only whole seconds.
+  const auto is_later = [](const archive::Name& a, const archive::Name& b) {
+    return std::pair(a.time_ms, a.revision) > std::pair(b.time_ms, b.revision);
+  };
   const archive::Name* orphan = nullptr;  // the newest file of a log that has no backup
   for (const archive::Stored& file : *stored) {
     if (!id_matches(choice.cluster, file.name.cluster_id)) continue;
@@ -105,8 +109,7 @@ Result<archive::Timeline> choose_timeline(archive::Place& place, const BackupCho
       return timeline.id == file.name.timeline && timeline.cluster_id == file.name.cluster_id &&
              !timeline.backups.empty();
     };
-    if (std::ranges::none_of(all, has_it) && (orphan == nullptr || orphan->time_ms < file.name.time_ms))
-      orphan = &file.name;
+    if (std::ranges::none_of(all, has_it) && (orphan == nullptr || is_later(file.name, *orphan))) orphan = &file.name;
   }
   std::erase_if(all, [](const archive::Timeline& timeline) { return timeline.backups.empty(); });
   if (all.empty()) return no_backup(choice.place);
@@ -124,7 +127,7 @@ Result<archive::Timeline> choose_timeline(archive::Place& place, const BackupCho
                       ". Choose one of these:" + offer);
   }
   const bool has_chosen = named || !choice.timeline.empty();
-  if (!has_chosen && orphan != nullptr && orphan->time_ms > all[0].spans().back().to.time_ms) {
+  if (!has_chosen && orphan != nullptr && is_later(*orphan, all[0].spans().back().to)) {
     return Status(Code::kFailedPrecondition, choice.place + " has a newer log whose backups are missing: " +
                                                  orphan->text() + ". To restore the older cluster, give:" + offer);
   }
