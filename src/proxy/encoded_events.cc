@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/free_memory.h"
+#include "base/system/memory_brake.h"
 #include "etcdserverpb/rpc.pb.h"
 
 namespace kv::proxy {
@@ -29,12 +31,14 @@ size_t EncodedEvents::bytes_of(const std::vector<client::Event>& events) {
   return bytes;
 }
 
-// One event at a time, which saves a copy of them all.
-EncodedEvents::EncodedEvents(const std::vector<client::Event>& events, std::string_view prefix) {
+// One event at a time, so that they never take twice their memory.
+EncodedEvents::EncodedEvents(std::vector<client::Event>& events, std::string_view prefix) {
   std::string bytes;
   bytes.reserve(bytes_of(events));
+  constexpr size_t kBytesBetweenLooks = 1 << 20;
+  size_t next_look_at = kBytesBetweenLooks;
   etcdserverpb::WatchResponse one;
-  for (const client::Event& event : events) {
+  for (client::Event& event : events) {
     if (revisions_.empty() || revisions_.back().revision != event.kv.mod_revision)
       revisions_.push_back({event.kv.mod_revision, bytes.size()});
     one.Clear();
@@ -43,6 +47,12 @@ EncodedEvents::EncodedEvents(const std::vector<client::Event>& events, std::stri
     fill(event.kv, prefix, to->mutable_kv());
     if (event.prev_kv) fill(*event.prev_kv, prefix, to->mutable_prev_kv());
     one.AppendToString(&bytes);
+    free_memory(event.kv.key);
+    free_memory(event.kv.value);
+    event.prev_kv.reset();
+    if (bytes.size() < next_look_at) continue;
+    MemoryBrake::global().wait();  // until the freed pages are returned
+    next_look_at = bytes.size() + kBytesBetweenLooks;
   }
   all_ = std::make_shared<const std::string>(std::move(bytes));
 }

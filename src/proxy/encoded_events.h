@@ -20,8 +20,9 @@ class EncodedEvents {
   // A little more than the events take when they are encoded.
   static size_t bytes_of(const std::vector<client::Event>& events);
 
-  // Their keys lose `prefix`.
-  EncodedEvents(const std::vector<client::Event>& events, std::string_view prefix);
+  // Their keys lose `prefix`. It frees the keys and values of `events`, and leaves their numbers. It may pause for
+  // memory.
+  EncodedEvents(std::vector<client::Event>& events, std::string_view prefix);
 
   size_t size() const { return all_->size(); }
 

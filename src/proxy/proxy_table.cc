@@ -462,9 +462,14 @@ Result<std::unique_ptr<Proxy>> Proxy::create(const Options& options) {
   if (!upstream.ok()) return upstream.status();
   auto relay = TlsRelay::create(options.cluster);
   if (!relay.ok()) return relay.status();
-  auto client = Client::create((*relay)->options());
+  client::ClientOptions for_watches = (*relay)->options();
+  // No account has what gRPC's library reads ahead, and that can be tens of megabytes.
+  constexpr size_t kAmpleBudgetBytes = 1 << 30;
+  for_watches.read_ahead = options.budget_bytes > kAmpleBudgetBytes;
+  for_watches.window_bytes = std::max(for_watches.window_bytes, options.budget_bytes / 128);
+  auto client = Client::create(for_watches);
   if (!client.ok()) return client.status();
-  auto heavy_client = Client::create((*relay)->options());
+  auto heavy_client = Client::create(for_watches);
   if (!heavy_client.ok()) return heavy_client.status();
   std::unique_ptr<client::Registration> registration;
   if (!options.resolver_prefix.empty()) {

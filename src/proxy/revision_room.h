@@ -8,6 +8,7 @@
 #include <mutex>
 
 #include "base/memory_budget.h"
+#include "base/system/memory_brake.h"
 
 namespace kv::proxy {
 
@@ -22,6 +23,7 @@ class RevisionRoom : public std::enable_shared_from_this<RevisionRoom> {
 
   // As client::WatchOptions::hold_fragment.
   std::shared_ptr<void> hold(size_t bytes) {
+    if (MemoryBrake::global().is_past_last_mark()) return nullptr;  // no account has what gRPC's library holds
     const std::lock_guard lock(mutex_);
     if (budget_ != nullptr && budget_->used() + held_bytes_ + bytes > budget_->max()) return nullptr;
     held_bytes_ += bytes;

@@ -395,13 +395,12 @@ void SharedWatches::receive(uint64_t group_id, MemoryBudget* budget, std::weak_p
   });
 }
 
-void SharedWatches::deliver(uint64_t group_id, const client::WatchResponse& response, DrawnMemory& memory) {
+void SharedWatches::deliver(uint64_t group_id, client::WatchResponse& response, DrawnMemory& memory) {
   const auto found = groups_.find(group_id);
   if (found == groups_.end()) return;
   Group& group = *found->second;
   const int64_t told = response.events.empty() ? response.header.revision : response.events.back().kv.mod_revision;
   EncodedEvents events(response.events, key_prefix_);
-  (void)memory.resize(0);  // the streams' queues count it from here on
   static Counter& joined =
       Metrics::global().counter("etcd_grpc_proxy_events_coalescing_total", "Total number of events coalescing");
   joined.add(response.events.size() * (group.watches.size() - 1));
@@ -414,6 +413,7 @@ void SharedWatches::deliver(uint64_t group_id, const client::WatchResponse& resp
   const std::vector due(group.watches.begin(), of_future);  // one that is too slow leaves
   for (const std::shared_ptr<Watch>& watch : due) {
     MemoryBrake::global().wait();  // streams that convert the events each take a copy
+    (void)memory.resize(0);        // their queues count it from here on
     send(watch, response, events);
     if (may_move && watch->group == group_id) move_if_heavy(watch);
   }

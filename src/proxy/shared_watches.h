@@ -133,7 +133,7 @@ class SharedWatches {
   // The same if others hold the memory. False: it has waited long enough.
   bool wait_for_room(Group& group);
   void leave_group(const std::shared_ptr<Watch>& watch);
-  void deliver(uint64_t group_id, const client::WatchResponse& response, DrawnMemory& memory);
+  void deliver(uint64_t group_id, client::WatchResponse& response, DrawnMemory& memory);
   void send(const std::shared_ptr<Watch>& watch, const client::WatchResponse& response, EncodedEvents& all_events);
   void park(const std::shared_ptr<Caller>& caller, const std::shared_ptr<Watch>& watch, size_t bytes);
   void await_drain(const std::shared_ptr<Caller>& caller);

@@ -424,6 +424,25 @@ class ProxyLoad(ProxyCase):
         print("peak", peak_mib(proxy), "MiB")
         self.assertLess(peak_mib(proxy), 128)
 
+    def test_several_groups_that_need_one_large_revision_keep_the_budget(self):
+        member = self.member()
+        for number in range(50):
+            member.put(f"k{number}", "v" * 1_000_000, timeout=60)
+        revision = int(member.call("/v3/kv/deleterange", {"key": b64("k"), "range_end": b64("l")}, timeout=120)["header"]["revision"])
+        proxy = self.proxy(member, "--memory-budget=128MiB")
+
+        def gets_it(number):
+            """As a client that resumes after Unavailable."""
+            create = field(1, field(1, b"k") + field(2, b"l%d" % number) + b"\x18" + varint(revision) + b"\x30\1")
+            with grpc.insecure_channel(self.at, [("grpc.max_receive_message_length", -1)]) as channel, contextlib.suppress(grpc.RpcError):
+                watch = channel.stream_stream("/etcdserverpb.Watch/Watch")
+                return any(len(response) > 50_000_000 for response in watch(iter([create]), timeout=120))
+
+        with futures.ThreadPoolExecutor(4) as pool:
+            list(pool.map(lambda number: until(lambda: gets_it(number), 300), range(4)))
+        print("peak", peak_mib(proxy), "MiB")
+        self.assertLessEqual(peak_mib(proxy), 128)
+
     def test_cancelled_watches_count_until_the_member_has_seen_them(self):
         ended = threading.Event()
         server = grpc.server(futures.ThreadPoolExecutor(8), handlers=[
