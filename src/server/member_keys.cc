@@ -475,8 +475,10 @@ void LocalMember::read_txn(CallPtr call, std::unique_ptr<TxnRequest> request, Do
     };
     make_long_answer(long_reads_, std::move(call), std::move(attempt), std::move(done));
   };
-  if (local && may_read_at_once(context)) return serve(Status());
-  read_for(context, std::move(serve));
+  if (!local || !may_read_at_once(context)) return read_for(context, std::move(serve));
+  // Front ends take a transaction for a write, which waits neither for time nor for room to answer.
+  if (context.may_go_on()) return serve(Status());
+  context.post([serve = std::move(serve)]() mutable { serve(Status()); });
 }
 
 void LocalMember::compact_when_due() {

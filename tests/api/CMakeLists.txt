@@ -1,5 +1,5 @@
 kvd_test(api_unit_test
-  SOURCES activity_test.cc block_pool_test.cc console_test.cc dns_test.cc grpc_wire_test.cc head_rules_test.cc io_thread_test.cc json_codec_test.cc memory_budget_test.cc regulars_test.cc router_test.cc timer_wheel_test.cc tracing_test.cc websocket_frames_test.cc
+  SOURCES activity_test.cc block_pool_test.cc console_test.cc dns_test.cc grpc_wire_test.cc head_rules_test.cc io_thread_test.cc json_codec_test.cc memory_budget_test.cc regulars_test.cc router_test.cc timer_wheel_test.cc tracing_test.cc upload_reserve_test.cc websocket_frames_test.cc
   DEPS kv_api_net kv_api_json kv_api_audit kv_api_dns kv_api_ui kv_dns kv_test_proto ZLIB::ZLIB resolv nlohmann_json::nlohmann_json)
 kvd_test(api_net_test
   SOURCES answer_room_test.cc gateway_test.cc grpc_call_test.cc http1_test.cc http2_abuse_test.cc http_stream_test.cc net_fixture.cc raw_peer.cc request_cost_test.cc server_test.cc stream_test.cc

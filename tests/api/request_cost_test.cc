@@ -141,6 +141,43 @@ TEST_F(RequestCostTest, A_request_that_does_not_end_is_cut_off) {
   EXPECT_EQ(client.read_reply(3).grpc_status(), 0);
 }
 
+TEST_F(RequestCostTest, So_is_a_server_stream_without_its_request) {
+  options_.body_timeout_ms = 50;
+  start();
+  RawHttp2 client(port());
+  client.send_headers(1, grpc_fields("/grpc.testing.TestService/StreamingOutputCall"), kEndHeaders);
+  EXPECT_EQ(client.read_reply(1).grpc_message(), "grpc: the request did not end in time");
+}
+
+TEST_F(RequestCostTest, Writers_that_get_room_together_take_turns_with_other_clients) {
+  constexpr uint32_t kWriters = 40, kHoarder = 2 * kWriters + 1;
+  options_.max_queued_bytes = 1 << 20;
+  start();
+  RawHttp2 greedy(port(), setting(4, 0)), modest(port());
+  modest.send_headers(1, grpc_fields(kHoldRead), kEndHeaders);
+  modest.send_data(1, simple_request(0), kEndStream);
+  const HeldCall other = take_held();
+  for (uint32_t id = 1; id <= kHoarder; id += 2) greedy.send_headers(id, grpc_fields(kStream), kEndHeaders);
+  stream(kWriters)->stream->write(stream_response(3 << 20));
+  ASSERT_TRUE(eventually([&] { return server_->memory_bytes() > (3 << 20); }));
+  const auto first = stream(0)->stream;
+  ASSERT_TRUE(eventually([&] { return first->queued_bytes() > 0; })) << "the connection has no room";
+
+  std::atomic<uint32_t> done{0};
+  std::promise<uint32_t> done_before;
+  for (uint32_t i = 0; i < kWriters; ++i) {
+    stream(i)->stream->on_drained(1, [&] {
+      const auto end = std::chrono::steady_clock::now() + std::chrono::milliseconds(2);
+      while (std::chrono::steady_clock::now() < end) {
+      }
+      if (++done == 1) other.call->post([&] { done_before.set_value(done.load()); });
+    });
+  }
+  greedy.reset(kHoarder);
+  EXPECT_LT(done_before.get_future().get(), kWriters / 2);
+  EXPECT_TRUE(eventually([&] { return done == kWriters; }));
+}
+
 TEST_F(RequestCostTest, A_method_that_nobody_knows_is_not_repeated_at_length) {
   start();
   RawHttp2 client(port());

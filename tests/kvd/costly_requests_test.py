@@ -7,6 +7,7 @@ import base64
 import concurrent.futures
 import contextlib
 import gzip
+import http.client
 import json
 import os
 import re
@@ -257,18 +258,43 @@ class CostlyRequests(OneMember):
             return self.member.serves() and index("raftAppliedIndex") == before
         self.assertTrue(any(passes() for _ in range(10)))
 
-    def test_the_upload_of_a_proxys_client_does_not_wait_for_those_of_another(self):
+    def expect_the_last_upload_to_pass(self, fields_of):
         proxy = self.enterContext(contextlib.closing(Connection(self.member.client)))
         proxy.socket.settimeout(120)
         for stream in range(1, 403, 2):
-            block = head("/etcdserverpb.KV/Put", **GRPC, x_forwarded_for="192.0.2.1" if stream < 401 else "192.0.2.2")
-            proxy.request(stream, block, message(bytes(60_000))[:100], end=False)
+            proxy.request(stream, head("/etcdserverpb.KV/Put", **GRPC, **fields_of(stream)), message(bytes(60_000))[:100], end=False)
         with proxy.socket.makefile("rb") as frames:
             kind = stream = None
             while kind != WINDOW_UPDATE or stream < 399:
                 size, kind, stream = struct.unpack(">3sBxI", frames.read(9))
                 frames.read(int.from_bytes(size, "big"))
         self.assertEqual(stream, 401, "it gets its window before the other client's last upload")
+
+    def test_the_upload_of_a_proxys_client_does_not_wait_for_those_of_another(self):
+        self.expect_the_last_upload_to_pass(lambda stream: {"x_forwarded_for": "192.0.2.1" if stream < 401 else "192.0.2.2"})
+
+    def test_nor_for_those_of_a_host_with_many_tokens(self):
+        self.expect_the_last_upload_to_pass(
+            lambda stream: {"x_forwarded_for": "192.0.2.1" if stream < 401 else "192.0.2.2", "token": f"t{stream}"})
+
+    def test_reading_transactions_that_end_together_take_turns_with_other_clients(self):
+        """Each takes about a millisecond to compress. Only a new turn lets the metrics through."""
+        self.member.put("k", os.urandom(30_000).hex())
+        greedy = self.enterContext(contextlib.closing(Connection(self.member.client, window=0)))
+        greedy.socket.settimeout(120)
+        streams, txn = range(1, 400, 2), field(2, field(1, field(1, b"k") + b"\x38\1"))
+        for stream in streams:
+            greedy.request(stream, head("/etcdserverpb.KV/Txn", **GRPC, grpc_encoding="gzip"), message(txn), end=False)
+        until(lambda: self.metric('grpc_server_started_total{grpc_method="Txn"') == len(streams))
+        other = self.enterContext(contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.member.client, 120)))
+        other.request("GET", "/version")
+        other.getresponse().read()
+        self.member.process.send_signal(signal.SIGSTOP)  # so that both arrive in one turn
+        greedy.send(b"".join(frame(DATA, END_STREAM, stream) for stream in streams))
+        other.request("GET", "/metrics")
+        self.member.process.send_signal(signal.SIGCONT)
+        done = re.search(rb'grpc_server_handled_total{grpc_code="OK",grpc_method="Txn".* (\d+)\n', other.getresponse().read())
+        self.assertLess(int(done[1]) if done else 0, len(streams) // 2)
 
     def test_a_stream_takes_thousands_of_compressed_messages(self):
         watch = message(gzip.compress(field(1, field(1, b"k"))), compressed=True)

@@ -36,6 +36,7 @@ GrpcStreamCall::GrpcStreamCall(const Origin& origin, std::shared_ptr<const Strea
                                std::shared_ptr<WorkLine> line)
     : GrpcCall(origin),
       context_(std::make_shared<StreamContext>(std::move(line))),
+      request_timeout_ms_(origin.request_timeout_ms),
       waiters_(queued_bytes_, over_, std::move(room)) {
   answer_in_pieces();
 }
@@ -45,6 +46,8 @@ GrpcStreamCall::GrpcStreamCall(const Origin& origin, std::shared_ptr<const Strea
 void GrpcStreamCall::on_start() {
   method_.started->add();
   arm_deadline(*context_);
+  if (method_.row->kind == Kind::kServerStream)
+    thread().timers().set(*this, std::min(context_->deadline_ms, thread().now_ms() + request_timeout_ms_));
   method_.row->stream(shared_from_this());
 }
 
@@ -101,6 +104,8 @@ size_t GrpcStreamCall::read_messages(std::string_view bytes) {
     }
     ++requests_;
     if (method_.row->kind == Kind::kServerStream) {
+      Timer::cancel();
+      arm_deadline(*context_);
       kept_bytes_ = kCopiesOfOnlyRequest * (*message)->ByteSizeLong();
       account_for_input();  // before the handler makes its copies
       if (over_.load(std::memory_order_relaxed)) break;
@@ -346,7 +351,16 @@ void GrpcStreamCall::on_drained(size_t below_bytes, absl::AnyInvocable<void()> r
 
 // ---- The end
 
-void GrpcStreamCall::on_timer() { fail({Code::kDeadlineExceeded, "context deadline exceeded"}); }
+void GrpcStreamCall::on_room() {
+  if (thread().has_time()) return waiters_.run();
+  if (waiters_.put_off()) context_->post([self = shared_from_this()] { self->waiters_.run(); });
+}
+
+void GrpcStreamCall::on_timer() {
+  if (thread().now_ms() < context_->deadline_ms)
+    return fail({Code::kUnavailable, "grpc: the request did not end in time"});
+  fail({Code::kDeadlineExceeded, "context deadline exceeded"});
+}
 
 void GrpcStreamCall::fail(Status status) {
   bool ours = false;

@@ -42,7 +42,7 @@ class GrpcStreamCall final : public GrpcCall, public ServerStream, public std::e
   std::shared_ptr<void> on_closed() override;
   std::pair<size_t, Next> produce(char* into, size_t room) override;
   size_t bytes_kept_by_others() const override;
-  void on_room() override { waiters_.run(); }
+  void on_room() override;
   bool is_call_kept() const override { return context_.use_count() > 1; }
   void keep_count(std::shared_ptr<void> count) override;
 
@@ -85,6 +85,7 @@ class GrpcStreamCall final : public GrpcCall, public ServerStream, public std::e
   void let_go(bool tell_handler);
 
   const std::shared_ptr<CallContext> context_;
+  const int64_t request_timeout_ms_;  // for the only request of a server stream
   std::shared_ptr<GrpcStreamCall> self_;
 
   // Owned by the I/O thread: the input,

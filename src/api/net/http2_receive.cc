@@ -19,13 +19,15 @@ constexpr size_t kForgivenStreams = 128;
 constexpr size_t kHeaderBombFactor = 8;  // this many times max_header_bytes in one block ends the connection
 
 // The proxy need not be trusted: this only decides between the streams of its own connection.
-size_t proxied_client_of(const RequestHead& head) {
+// Returns the hashes of the host, and of the host with its token.
+std::pair<size_t, size_t> proxied_client_of(const RequestHead& head) {
   std::string_view host, token;
   for (const auto& [name, value] : head.headers) {
     if (name == TrustedProxies::kHeader) host = value;
     if (name == "token" || name == "authorization") token = value;
   }
-  return host.empty() ? 0 : keyed_hash(host, token) | 1;
+  if (host.empty()) return {0, 0};
+  return {keyed_hash(host, std::string_view()) | 1, keyed_hash(host, token) | 1};
 }
 
 // kvctl uses gRPC's library for C. It must reach a member without a quorum, for a diagnosis or a backup.
@@ -318,7 +320,7 @@ void NgHttp2Session::open_stream(int32_t id, bool ended) {
                 : refuse(id, std::array{HeaderField{":status", "429", true}});
   }
 
-  const size_t proxied_client = proxied_client_of(head_);
+  const auto [proxied_host, proxied_client] = proxied_client_of(head_);
   Http2Stream* stream = nullptr;
   if (grpc) {
     Result<Http2Stream*> made = open_grpc_call(core_, *this, head_);
@@ -331,6 +333,7 @@ void NgHttp2Session::open_stream(int32_t id, bool ended) {
   }
   attach(*stream, id);
   stream->origin_ = from;
+  stream->proxied_host_ = proxied_host;
   stream->proxied_client_ = proxied_client;
   held_heads_ += stream->head_bytes_ = head_bytes;
   (void)hold_request(*stream, head_bytes);  // as long as it is open: its call has the head's fields

@@ -111,7 +111,8 @@ class Http2Stream {
   virtual std::pair<size_t, Next> produce(char* into, size_t room) = 0;
   // Of what it holds: the part of its shared pieces that falls to the other streams which have them.
   virtual size_t bytes_kept_by_others() const { return 0; }
-  // Called when StreamRoom::add() returned true: waiting writers may continue.
+  // Called when StreamRoom::add() returned true: waiting writers may continue. Thousands of streams are told in one
+  // loop, so they must mind the thread's time.
   virtual void on_room() {}
   // After on_closed(), for a stream whose call is an object of its own: whether others still have that call.
   virtual bool is_call_kept() const { return false; }
@@ -147,7 +148,8 @@ class Http2Stream {
   SendRounds::Share share_;
   ptrdiff_t held_request_ = 0;
   Origin origin_;                      // of its client, which a trusted proxy may name
-  size_t proxied_client_ = 0;          // a hash of the client that a proxy names, and of its token; 0: no proxy
+  size_t proxied_host_ = 0;            // a hash of the client that a proxy names; 0: no proxy
+  size_t proxied_client_ = 0;          // the same with its token
   std::shared_ptr<void> left_behind_;  // see LeftBehind
   ptrdiff_t head_bytes_ = 0;           // a part of it
   int64_t promised_ = -1;              // bytes of the body, by content-length; -1: not given
@@ -165,7 +167,7 @@ class Http2Stream {
   size_t withheld_bytes_ = 0;  // of its window, while it waits
   size_t inflated_bytes_ = 0;  // 0: it takes no turn to be inflated
   bool upload_waits_ = false;
-  bool upload_stalled_ = false;  // it no longer counts as admitted
+  bool upload_stalled_ = false;  // it does not count in its line, though it was admitted
   bool is_widened_ = false;
 };
 

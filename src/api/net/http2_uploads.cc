@@ -48,6 +48,7 @@ void NgHttp2Session::expect_upload(Http2Stream& stream, size_t bytes) {
   }
   stream.upload_waits_ = true;
   line.waiting.emplace(stream.id_, &stream);
+  if (stream.proxied_host_ != 0) line.reserve.add(stream.proxied_host_, stream.id_, bytes);
   admit_uploads();
   if (std::exchange(is_narrow_, true)) return;
   // One that has sent only its head may turn out to be long.
@@ -63,6 +64,11 @@ void NgHttp2Session::admit_uploads() {
     if (line.waiting.empty()) continue;
     if (thread().now_ms() >= line.progress.since_ms() + kUploadStallMs) forget_stalled(line);
     while (!line.waiting.empty() && line.admitted_bytes < allowance(line)) admit_upload(*line.waiting.begin()->second);
+    while (const std::optional<int32_t> id = line.reserve.admit(allowance(line) / 4)) {
+      Http2Stream& stream = *line.waiting.at(*id);
+      stream.upload_stalled_ = true;
+      let_upload_go_on(stream);
+    }
     if (!line.waiting.empty()) next_ms = std::min(next_ms, line.progress.since_ms() + kUploadStallMs);
   }
   if (next_ms != TimerWheel::kNever) thread().timers().set(upload_timer_, next_ms);
@@ -106,8 +112,13 @@ void NgHttp2Session::forget_stalled(UploadLine& line) {
 
 void NgHttp2Session::admit_upload(Http2Stream& stream) {
   UploadLine& line = line_of(stream);
-  line.waiting.erase(stream.id_);
   line.admitted_bytes += stream.upload_bytes_;
+  line.reserve.remove(stream.proxied_host_, stream.id_);
+  let_upload_go_on(stream);
+}
+
+void NgHttp2Session::let_upload_go_on(Http2Stream& stream) {
+  line_of(stream).waiting.erase(stream.id_);
   stream.upload_waits_ = false;
   stream.began_ms_ = thread().now_ms();
   consumed(stream, std::exchange(stream.withheld_bytes_, 0));
@@ -117,6 +128,7 @@ void NgHttp2Session::end_upload(Http2Stream& stream) {
   UploadLine& line = line_of(stream);
   if (stream.proxied_client_ != 0 && --line.by_proxied_client[stream.proxied_client_] == 0)
     line.by_proxied_client.erase(stream.proxied_client_);
+  line.reserve.remove(stream.proxied_host_, stream.id_);
   if (stream.upload_waits_) {
     line.waiting.erase(stream.id_);
   } else if (!stream.upload_stalled_) {

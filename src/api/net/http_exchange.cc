@@ -263,6 +263,11 @@ void OpenExchange::read_apart(absl::AnyInvocable<void()> work) {
       core_->parser.push({request_->connection, request_->origin, request_->client->has_user()}, std::move(work));
 }
 
+void OpenExchange::room_again() {
+  if (has_time()) return waiters_.run();
+  if (waiters_.put_off()) line_.post([self = shared_from_this()] { self->waiters_.run(); });
+}
+
 void OpenExchange::close() {
   bool ended_before = false;
   {

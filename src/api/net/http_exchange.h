@@ -72,7 +72,7 @@ class OpenExchange : public HttpExchange, public std::enable_shared_from_this<Op
   // `bytes` of the output that was taken use no more memory.
   void release(size_t bytes);
   // The connection has room again.
-  void room_again() { waiters_.run(); }
+  void room_again();
   bool ended() const;                            // by the handler, or by the front end
   bool streaming() const { return streaming_; }  // it has a stream handler
   // The last call: the answer has been sent, or the client is gone.

@@ -20,6 +20,7 @@
 #include "api/net/io/work_line.h"
 #include "api/net/wire/frame_scanner.h"
 #include "api/net/wire/head_rules.h"
+#include "api/net/wire/upload_reserve.h"
 
 namespace kv::api {
 
@@ -140,6 +141,7 @@ class NgHttp2Session final : public Http2Session {
     size_t admitted_bytes = 0;                     // of the others, until their streams end
     Progress progress{};                           // of those
     std::map<size_t, size_t> by_proxied_client{};  // how many wait or are admitted
+    UploadReserve reserve{};
   };
   struct UploadProbe {
     bool has_moved = false;  // an admitted request, since the last look
@@ -154,6 +156,7 @@ class NgHttp2Session final : public Http2Session {
   void forget_stalled(UploadLine& line);
   void admit_uploads();
   void admit_upload(Http2Stream& stream);
+  void let_upload_go_on(Http2Stream& stream);
   void end_upload(Http2Stream& stream);
   bool admit_inflations();  // false: none was admitted
   void forget_stalled_inflations();

@@ -52,8 +52,12 @@ class DrainWaiters {
   // sees the other.
   bool is_due() const { return queued() < waited_for_.load(); }
 
+  // For a thread that has no time to call run(). True: it must post that call, since it is needed and not yet posted.
+  bool put_off() { return is_due() && !is_put_off_.exchange(true); }
+
   // Calls all that are due.
   void run() {
+    is_put_off_ = false;
     std::vector<Waiter> due;
     {
       const std::lock_guard lock(mutex_);
@@ -78,9 +82,10 @@ class DrainWaiters {
 
   const std::atomic<size_t>& queued_bytes_;
   const std::atomic<bool>& over_;
-  std::shared_ptr<const StreamRoom> room_;        // null: the stream has its connection for itself
-  std::atomic<size_t> waited_for_{0};             // the largest below_bytes of waiters_; 0: none waits
-  std::mutex mutex_;                              // guards waiters_
+  std::shared_ptr<const StreamRoom> room_;  // null: the stream has its connection for itself
+  std::atomic<size_t> waited_for_{0};       // the largest below_bytes of waiters_; 0: none waits
+  std::atomic<bool> is_put_off_{false};
+  std::mutex mutex_;  // guards waiters_
   std::vector<Waiter> waiters_;
 };
 

@@ -1,0 +1,35 @@
+#include "api/net/wire/upload_reserve.h"
+
+#include <gtest/gtest.h>
+
+namespace kv::api {
+namespace {
+
+TEST(UploadReserve, A_host_has_one_place_and_then_waits_behind_the_others) {
+  UploadReserve reserve;
+  for (const int32_t id : {1, 3, 5}) reserve.add(7, id, 100);
+  reserve.add(8, 7, 100);
+  reserve.add(9, 9, 100);
+  EXPECT_EQ(reserve.admit(50), 1);
+  EXPECT_EQ(reserve.admit(50), 7) << "one request does not fill it";
+  EXPECT_EQ(reserve.admit(50), std::nullopt);
+  reserve.remove(7, 1);
+  EXPECT_EQ(reserve.admit(50), 9);
+  EXPECT_EQ(reserve.admit(1000), 3);
+  EXPECT_EQ(reserve.admit(1000), std::nullopt);
+}
+
+TEST(UploadReserve, A_request_that_has_left_the_line_is_not_admitted) {
+  UploadReserve reserve;
+  reserve.add(7, 1, 100);
+  reserve.add(7, 3, 100);
+  reserve.add(8, 5, 100);
+  reserve.remove(7, 1);
+  reserve.remove(8, 5);
+  reserve.remove(9, 99);
+  EXPECT_EQ(reserve.admit(1000), 3);
+  EXPECT_EQ(reserve.admit(1000), std::nullopt);
+}
+
+}  // namespace
+}  // namespace kv::api
