@@ -459,6 +459,7 @@ auto-compaction-retention: "1"
         path = os.path.join(self.directory, "etcd.yml")
         with open(path, "w") as file:
             file.write(f"""
+data-dir: /dev/null/replaced
 <<: {{name: merged, data-dir: {self.data}, listen-peer-urls: {self.peer}}}
 name: 1e3
 listen-client-urls: {self.client}

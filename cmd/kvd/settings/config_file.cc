@@ -15,6 +15,7 @@
 #include <map>
 #include <optional>
 #include <sstream>
+#include <utility>
 
 #include "kvd/settings/etcd_flags.h"
 #include "kvd/settings/unknown_flag.h"
@@ -194,22 +195,23 @@ Status set_flag(CLI::App& app, const std::string& name, const YAML::Node& node, 
   return {};
 }
 
-// Of a repeated key only the last counts, as in etcd: people change a setting by appending a line. `<<: *anchor` adds
-// the entries of that map, unless the map has its own.
+// Of a repeated key only the last counts, as in etcd: people change a setting by appending a line. `<<: *anchor` stands
+// for the entries of that map. Unlike in YAML's standard, but as in etcd, those replace the ones above it too.
 void for_each_entry(const YAML::Node& map, const std::function<void(const std::string&, const YAML::Node&)>& visit) {
-  const auto name_of = [](const auto& entry) { return entry.first.template as<std::string>(""); };
-  std::vector<YAML::Node> maps;
-  if (const YAML::Node merged = map.IsMap() ? map["<<"] : YAML::Node(); merged && merged.IsMap())
-    maps.push_back(merged);
-  maps.push_back(map);
+  std::vector<std::pair<std::string, YAML::Node>> entries;
+  bool has_merged = false;  // aliases could multiply the entries
+  for (const auto& entry : map) {
+    const auto name = entry.first.as<std::string>("");
+    if (name != "<<" || !entry.second.IsMap() || std::exchange(has_merged, true)) {
+      entries.emplace_back(name, entry.second);
+      continue;
+    }
+    for (const auto& merged : entry.second) entries.emplace_back(merged.first.as<std::string>(""), merged.second);
+  }
   std::map<std::string, int> left;
-  for (const YAML::Node& one : maps)
-    for (const auto& entry : one) ++left[name_of(entry)];
-  // Any other use of `<<` is left to the caller, as an unknown name.
-  if (maps.size() > 1 && left["<<"] == 1) ++left["<<"];
-  for (const YAML::Node& one : maps)
-    for (const auto& entry : one)
-      if (const std::string name = name_of(entry); --left[name] == 0) visit(name, entry.second);
+  for (const auto& [name, value] : entries) ++left[name];
+  for (const auto& [name, value] : entries)
+    if (--left[name] == 0) visit(name, value);
 }
 
 }  // namespace
