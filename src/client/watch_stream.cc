@@ -45,9 +45,14 @@ size_t bytes_of(const WatchResponse& response, size_t event_bytes = 64) {
 
 constexpr size_t kKeptEventBytes = 2 * sizeof(Event);
 
-// Whether further bytes of fragments may be kept.
-bool keep(const WatchOptions& options, Fragments& kept, size_t bytes) {
-  return !options.hold_fragment || kept.holds.emplace_back(options.hold_fragment(bytes)) != nullptr;
+// Whether all that is counted may be kept.
+bool keep(const WatchOptions& options, Fragments& kept) {
+  if (!options.hold_fragment) return true;
+  auto hold = options.hold_fragment(kept.bytes - kept.held_bytes);
+  if (hold == nullptr) return false;
+  kept.holds.push_back(std::move(hold));
+  kept.held_bytes = kept.bytes;
+  return true;
 }
 
 // Takes the events of the last revision out of `response`, which has events.
@@ -297,8 +302,9 @@ void WatchStream::progressed(const pb::WatchResponse& response) {
 bool WatchStream::join_fragments(const Watch& watch, WatchResponse& got, bool more) {
   const WatchOptions& options = watch->options;
   Fragments& kept = watch->fragments ? *watch->fragments : watch->fragments.emplace();
-  const size_t bytes = bytes_of(got, kKeptEventBytes);
-  kept.bytes += bytes;
+  const bool passes_dropped =
+      kept.dropped_revision && !got.events.empty() && got.events.back().kv.mod_revision != *kept.dropped_revision;
+  if (!passes_dropped) kept.bytes += bytes_of(got, kKeptEventBytes);
   if (!kept.dropped_revision) {
     kept.events.insert(kept.events.end(), std::make_move_iterator(got.events.begin()),
                        std::make_move_iterator(got.events.end()));
@@ -309,7 +315,7 @@ bool WatchStream::join_fragments(const Watch& watch, WatchResponse& got, bool mo
     }
     if (kept.events.empty()) return false;
     const int64_t first = kept.events.front().kv.mod_revision;
-    const bool has_room = keep(options, kept, bytes);
+    const bool has_room = keep(options, kept);
     // etcd sends up to 1,000 revisions in one response. Those that are complete need not wait. Their consumer needs
     // memory for them while the next ones arrive, and a full buffer would make the server send the rest again.
     if (first != kept.events.back().kv.mod_revision) {
@@ -318,15 +324,16 @@ bool WatchStream::join_fragments(const Watch& watch, WatchResponse& got, bool mo
       WatchResponse last = take_last_revision(got);
       kept = {.bytes = bytes_of(last, kKeptEventBytes)};
       kept.events = std::move(last.events);
-      (void)keep(options, kept, kept.bytes);  // it is at most one fragment, and the next one asks again
+      (void)keep(options, kept);  // the next fragment asks again
       return true;
     }
     if (!has_room) kept = {.bytes = kept.bytes, .dropped_revision = first};
-  } else if (!more || (!got.events.empty() && got.events.back().kv.mod_revision != *kept.dropped_revision)) {
-    give_up(watch, no_room_for_revision_error());
-    return false;
   }
-  if (kept.bytes > options.revision_bytes_max) give_up(watch, revision_too_large_error());
+  if (kept.bytes > options.revision_bytes_max) {
+    give_up(watch, revision_too_large_error());
+  } else if (!more || passes_dropped) {
+    give_up(watch, no_room_for_revision_error());
+  }
   return false;
 }
 

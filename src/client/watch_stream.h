@@ -21,6 +21,7 @@ struct Fragments {
   std::vector<Event> events{};
   size_t bytes = 0;                            // as WatchOptions::revision_bytes_max counts them
   std::vector<std::shared_ptr<void>> holds{};  // of WatchOptions::hold_fragment
+  size_t held_bytes = 0;                       // by those
   std::optional<int64_t> dropped_revision{};   // there was no room for it, so only its bytes are counted
 };
 

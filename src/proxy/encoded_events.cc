@@ -37,6 +37,8 @@ EncodedEvents::EncodedEvents(std::vector<client::Event>& events, std::string_vie
   bytes.reserve(bytes_of(events));
   constexpr size_t kBytesBetweenLooks = 1 << 20;
   size_t next_look_at = kBytesBetweenLooks;
+  // All joined watches wait meanwhile.
+  const auto pauses_end = std::chrono::steady_clock::now() + std::chrono::milliseconds(500);
   etcdserverpb::WatchResponse one;
   for (client::Event& event : events) {
     if (revisions_.empty() || revisions_.back().revision != event.kv.mod_revision)
@@ -50,7 +52,7 @@ EncodedEvents::EncodedEvents(std::vector<client::Event>& events, std::string_vie
     free_memory(event.kv.key);
     free_memory(event.kv.value);
     event.prev_kv.reset();
-    if (bytes.size() < next_look_at) continue;
+    if (bytes.size() < next_look_at || std::chrono::steady_clock::now() > pauses_end) continue;
     MemoryBrake::global().wait();  // until the freed pages are returned
     next_look_at = bytes.size() + kBytesBetweenLooks;
   }

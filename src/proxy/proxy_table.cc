@@ -464,9 +464,8 @@ Result<std::unique_ptr<Proxy>> Proxy::create(const Options& options) {
   if (!relay.ok()) return relay.status();
   client::ClientOptions for_watches = (*relay)->options();
   // No account has what gRPC's library reads ahead, and that can be tens of megabytes.
-  constexpr size_t kAmpleBudgetBytes = 1 << 30;
-  for_watches.read_ahead = options.budget_bytes > kAmpleBudgetBytes;
-  for_watches.window_bytes = std::max(for_watches.window_bytes, options.budget_bytes / 128);
+  constexpr size_t kAmpleBudgetBytes = 512 << 20;
+  for_watches.read_ahead = options.budget_bytes >= kAmpleBudgetBytes;
   auto client = Client::create(for_watches);
   if (!client.ok()) return client.status();
   auto heavy_client = Client::create(for_watches);

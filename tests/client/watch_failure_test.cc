@@ -325,7 +325,8 @@ TEST(WatchFailure, A_revision_without_room_is_dropped_and_its_size_decides_the_e
     return weak.use_count() <= 2 ? weak.lock() : nullptr;
   };
   Watcher fits = client->watch("k", {.hold_fragment = two_fragments});
-  Watcher too_large = client->watch("l", {.revision_bytes_max = 50 * sizeof(Event), .hold_fragment = two_fragments});
+  // Each fragment counts as four events. Only the last one passes this limit.
+  Watcher too_large = client->watch("l", {.revision_bytes_max = 119 * sizeof(Event), .hold_fragment = two_fragments});
   EXPECT_EQ(fits.next(at_most(kPatience)).status(), no_room_for_revision_error());
   EXPECT_EQ(too_large.next(at_most(kPatience)).status(), revision_too_large_error());
   EXPECT_EQ(held.use_count(), 1);

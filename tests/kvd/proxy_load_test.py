@@ -421,7 +421,6 @@ class ProxyLoad(ProxyCase):
         large = self.stream()
         large.send({"create_request": {**keys, "start_revision": revision}})
         self.assertTrue(any(b"exceeds --memory-budget" in line for line in large.lines))
-        print("peak", peak_mib(proxy), "MiB")
         self.assertLess(peak_mib(proxy), 128)
 
     def test_several_groups_that_need_one_large_revision_keep_the_budget(self):
@@ -440,7 +439,6 @@ class ProxyLoad(ProxyCase):
 
         with futures.ThreadPoolExecutor(4) as pool:
             list(pool.map(lambda number: until(lambda: gets_it(number), 300), range(4)))
-        print("peak", peak_mib(proxy), "MiB")
         self.assertLessEqual(peak_mib(proxy), 128)
 
     def test_cancelled_watches_count_until_the_member_has_seen_them(self):

@@ -21,6 +21,7 @@ constexpr std::chrono::seconds kAvoid{20};
 constexpr std::chrono::microseconds kIdle{200};
 // Go's gRPC accepts no shorter keep-alive time, and servers are set up for that.
 constexpr milliseconds kKeepaliveTimeMin{10'000};
+constexpr int kWindowWithoutReadAhead = 64 << 10;
 
 grpc::ChannelArguments channel_arguments(const ClientOptions& options) {
   const auto ms = [](milliseconds d) { return static_cast<int>(std::clamp<int64_t>(d.count(), 1, INT32_MAX)); };
@@ -33,8 +34,7 @@ grpc::ChannelArguments channel_arguments(const ClientOptions& options) {
   args.SetInt(GRPC_ARG_ENABLE_PER_MESSAGE_DECOMPRESSION, 0);
   if (!options.read_ahead) {
     args.SetInt(GRPC_ARG_HTTP2_BDP_PROBE, 0);
-    args.SetInt(GRPC_ARG_HTTP2_STREAM_LOOKAHEAD_BYTES,
-                static_cast<int>(std::min<size_t>(options.window_bytes, INT32_MAX)));
+    args.SetInt(GRPC_ARG_HTTP2_STREAM_LOOKAHEAD_BYTES, kWindowWithoutReadAhead);
   }
   if (options.connection_bytes_max != 0)
     args.SetResourceQuota(grpc::ResourceQuota().Resize(options.connection_bytes_max));

@@ -86,9 +86,8 @@ struct ClientOptions {
 
   // Lets a server send more on a stream than its reader has asked for. The window grows as long as that speeds up the
   // transfer: this is fast over any distance, but takes much memory while the reader is busy. Without it, at most one
-  // message and `window_bytes` wait in a stream, and no more than that is sent per round trip.
+  // message and 64 KiB wait in a stream, and no more than that is sent per round trip.
   bool read_ahead = true;
-  size_t window_bytes = 64 << 10;
   // For a server that is not trusted: gRPC receives a whole answer before it checks receive_bytes_max. When a
   // connection holds more than this, gRPC fails its calls ("Buffers full"). 0: no limit.
   size_t connection_bytes_max = 0;
