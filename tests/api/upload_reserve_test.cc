@@ -10,11 +10,12 @@ TEST(UploadReserve, A_host_has_one_place_and_then_waits_behind_the_others) {
   for (const int32_t id : {1, 3, 5}) reserve.add(7, id, 100);
   reserve.add(8, 7, 100);
   reserve.add(9, 9, 100);
-  EXPECT_EQ(reserve.admit(50), 1);
-  EXPECT_EQ(reserve.admit(50), 7) << "one request does not fill it";
-  EXPECT_EQ(reserve.admit(50), std::nullopt);
+  EXPECT_EQ(reserve.admit(100), 1);
+  EXPECT_EQ(reserve.admit(99), std::nullopt);
+  EXPECT_EQ(reserve.admit(100), 7);
   reserve.remove(7, 1);
-  EXPECT_EQ(reserve.admit(50), 9);
+  EXPECT_EQ(reserve.bytes(), 100U);
+  EXPECT_EQ(reserve.admit(100), 9);
   EXPECT_EQ(reserve.admit(1000), 3);
   EXPECT_EQ(reserve.admit(1000), std::nullopt);
 }

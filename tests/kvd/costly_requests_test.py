@@ -277,6 +277,10 @@ class CostlyRequests(OneMember):
         self.expect_the_last_upload_to_pass(
             lambda stream: {"x_forwarded_for": "192.0.2.1" if stream < 401 else "192.0.2.2", "token": f"t{stream}"})
 
+    def test_nor_for_those_of_a_user_with_dozens_of_addresses(self):
+        self.expect_the_last_upload_to_pass(
+            lambda stream: {"x_forwarded_for": f"192.0.2.{stream % 128}" if stream < 401 else "198.51.100.1", "token": f"t{stream}"})
+
     def test_reading_transactions_that_end_together_take_turns_with_other_clients(self):
         """Each takes about a millisecond to compress. Only a new turn lets the metrics through."""
         self.member.put("k", os.urandom(30_000).hex())

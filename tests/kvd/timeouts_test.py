@@ -87,6 +87,14 @@ class Timeouts(ProxyCase):
             self.own.put("k", "v")
             self.expect(watch, b'"events"')
 
+    def test_the_idle_timeout_does_not_shorten_the_wait_for_a_ping(self):
+        member = self.member("--client-idle-timeout=1s", "--grpc-keepalive-interval=1s", "--grpc-keepalive-timeout=3s")
+        began = time.monotonic()
+        connection = self.http2(member.client)
+        connection.request(1, head("/etcdserverpb.Watch/Watch", **GRPC), end=False)
+        connection.discard_answers()
+        self.assertGreater(time.monotonic() - began, 3.5)
+
     def test_wrong_times_are_refused(self):
         flags = ["--client-header-timeout=0", "--client-body-timeout=soon", "--client-stall-timeout=25h", "--client-idle-timeout=1ms"]
         for command in [f"--data-dir={os.path.join(self.directory, 'unused')}"], ["grpc-proxy", "start"]:

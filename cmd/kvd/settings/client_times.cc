@@ -10,7 +10,8 @@ ClientTimes default_client_times() {
   return {{
       {"client-header-timeout", "10s", "time for a client's TLS handshake, and for the headers of each request",
        &Options::header_timeout_ms, kLimit},
-      {"client-body-timeout", "60s", "time from a request's headers to its end; streams have no such limit",
+      {"client-body-timeout", "60s",
+       "time from a request's headers to its end; watches and keep-alives have no such limit",
        &Options::body_timeout_ms, kLimit},
       {"client-stall-timeout", "60s", "end an answer if its client reads hardly anything of it for this long",
        &Options::stall_timeout_ms, kLimit},

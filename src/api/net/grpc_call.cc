@@ -201,6 +201,7 @@ GrpcCall::GrpcCall(const Origin& origin)
 // A megabyte takes some 30 ms, and the other clients of this thread wait meanwhile.
 size_t GrpcCall::most_gzip_bytes() const {
   if (UrgentWork::on_this_thread()) return 0;
+  if (thread_->is_current() && thread_->is_overdue()) return 4 << 10;
   return thread_->is_current() || ParseThread::is_current() ? 64 << 10 : 4 << 20;
 }
 

@@ -61,8 +61,15 @@ void GrpcStreamCall::on_data(std::string_view bytes) {
   account_for_input();
 }
 
+void GrpcStreamCall::end_wait_for_request() {
+  if (method_.row->kind != Kind::kServerStream || !Timer::is_set()) return;
+  Timer::cancel();
+  arm_deadline(*context_);
+}
+
 void GrpcStreamCall::on_end() {
   input_ended_ = true;
+  end_wait_for_request();  // it may still wait here, for the gate or for its turn
   if (backlog_.empty()) read_end();
 }
 
@@ -104,8 +111,7 @@ size_t GrpcStreamCall::read_messages(std::string_view bytes) {
     }
     ++requests_;
     if (method_.row->kind == Kind::kServerStream) {
-      Timer::cancel();
-      arm_deadline(*context_);
+      end_wait_for_request();
       kept_bytes_ = kCopiesOfOnlyRequest * (*message)->ByteSizeLong();
       account_for_input();  // before the handler makes its copies
       if (over_.load(std::memory_order_relaxed)) break;
@@ -324,10 +330,7 @@ std::pair<size_t, Http2Stream::Next> GrpcStreamCall::produce(char* into, size_t 
   if (freed > 0) {
     session()->hold_pieces(*this, -static_cast<ptrdiff_t>(freed), -static_cast<ptrdiff_t>(freed_shared));
     queued_bytes_.fetch_sub(freed);
-    // Post it: nghttp2 is on the stack here, and a handler will write.
-    if (waiters_.is_due()) {
-      thread().post([self = shared_from_this()] { self->waiters_.run(); });
-    }
+    post_waiters();  // nghttp2 is on the stack here, and a handler will write
   }
   if (!sending_.empty()) return {made, Next::kMore};
   if (!end_taken_) return {made, Next::kWait};
@@ -351,8 +354,9 @@ void GrpcStreamCall::on_drained(size_t below_bytes, absl::AnyInvocable<void()> r
 
 // ---- The end
 
-void GrpcStreamCall::on_room() {
-  if (thread().has_time()) return waiters_.run();
+void GrpcStreamCall::on_room() { thread().has_time() ? waiters_.run() : post_waiters(); }
+
+void GrpcStreamCall::post_waiters() {
   if (waiters_.put_off()) context_->post([self = shared_from_this()] { self->waiters_.run(); });
 }
 

@@ -76,6 +76,9 @@ class GrpcStreamCall final : public GrpcCall, public ServerStream, public std::e
   void read_backlog_in_turn();  // any thread
   void read_end();
   void account_for_input();
+  void end_wait_for_request();
+  // Lets the writers that have room go on, in their connection's turn.
+  void post_waiters();
   // Takes what write() and finish() left, on the I/O thread.
   void take_output();
   void wake_io_thread(bool needed);

@@ -682,7 +682,8 @@ void NgHttp2Session::check_liveness() {
     next_ms = std::min(next_ms, std::max(due_ms, now_ms + options.idle_timeout_ms / 2));
   }
   if (options.keepalive_interval_ms > 0) {
-    if (ping_sent_ms_ > last_receive_ms_) {
+    const bool awaits_pong = ping_sent_ms_ > last_receive_ms_;
+    if (awaits_pong && now_ms >= ping_sent_ms_ + options.keepalive_timeout_ms) {
       static LogLimit limit;
       if (const auto suppressed = limit.next())
         log_info("closing a client's connection: no answer to pings",
@@ -690,7 +691,9 @@ void NgHttp2Session::check_liveness() {
       dying_ = true;
       return host_.give_up();
     }
-    if (now_ms - last_receive_ms_ >= options.keepalive_interval_ms) {
+    if (awaits_pong) {
+      next_ms = std::min(next_ms, ping_sent_ms_ + options.keepalive_timeout_ms);
+    } else if (now_ms - last_receive_ms_ >= options.keepalive_interval_ms) {
       ping_sent_ms_ = now_ms;
       nghttp2_submit_ping(session_, NGHTTP2_FLAG_NONE, nullptr);
       host_.want_write();

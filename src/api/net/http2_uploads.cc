@@ -57,6 +57,15 @@ void NgHttp2Session::expect_upload(Http2Stream& stream, size_t bytes) {
   set_initial_window(kNarrowWindowBytes);
 }
 
+// The lines take less than the other half of the connection's share, unless single requests are large for it.
+size_t NgHttp2Session::room_for_reserves() const {
+  const auto share = static_cast<size_t>(max_held());
+  const size_t in_lines = uploads_[0].admitted_bytes + uploads_[1].admitted_bytes;
+  const size_t taken =
+      std::max(in_lines + share / 8, share / 2) + uploads_[0].reserve.bytes() + uploads_[1].reserve.bytes();
+  return share - std::min(share, taken);
+}
+
 void NgHttp2Session::admit_uploads() {
   if (dying_) return;
   int64_t next_ms = TimerWheel::kNever;
@@ -64,7 +73,7 @@ void NgHttp2Session::admit_uploads() {
     if (line.waiting.empty()) continue;
     if (thread().now_ms() >= line.progress.since_ms() + kUploadStallMs) forget_stalled(line);
     while (!line.waiting.empty() && line.admitted_bytes < allowance(line)) admit_upload(*line.waiting.begin()->second);
-    while (const std::optional<int32_t> id = line.reserve.admit(allowance(line) / 4)) {
+    while (const std::optional<int32_t> id = line.reserve.admit(room_for_reserves())) {
       Http2Stream& stream = *line.waiting.at(*id);
       stream.upload_stalled_ = true;
       let_upload_go_on(stream);

@@ -215,7 +215,7 @@ OpenExchange::Output OpenExchange::take() {
 
 void OpenExchange::release(size_t bytes) {
   queued_bytes_.fetch_sub(bytes);
-  if (waiters_.is_due()) waiters_.run();
+  if (waiters_.is_due()) room_again();
 }
 
 void OpenExchange::on_drained(size_t below_bytes, absl::AnyInvocable<void()> ready) {

@@ -71,7 +71,7 @@ class OpenExchange : public HttpExchange, public std::enable_shared_from_this<Op
   Output take();
   // `bytes` of the output that was taken use no more memory.
   void release(size_t bytes);
-  // The connection has room again.
+  // The connection, or this exchange, has room again. Its writers go on as soon as the thread has time.
   void room_again();
   bool ended() const;                            // by the handler, or by the front end
   bool streaming() const { return streaming_; }  // it has a stream handler

@@ -154,6 +154,7 @@ class NgHttp2Session final : public Http2Session {
   UploadLine& line_of(const Http2Stream& stream);
   size_t allowance(const UploadLine& line) const { return static_cast<size_t>(max_held()) / line.part; }
   void forget_stalled(UploadLine& line);
+  size_t room_for_reserves() const;
   void admit_uploads();
   void admit_upload(Http2Stream& stream);
   void let_upload_go_on(Http2Stream& stream);

@@ -83,6 +83,8 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   // begins when a member reads or writes, and for the whole inbox.
   void begin_slice(std::chrono::nanoseconds length) { slice_end_ = std::chrono::steady_clock::now() + length; }
   bool has_time() const { return std::chrono::steady_clock::now() < slice_end_; }
+  // Whether the slice has ended long ago. Work that is optional, such as compressing, must then be left out.
+  bool is_overdue() const { return std::chrono::steady_clock::now() > slice_end_ + std::chrono::milliseconds(20); }
   // Whether the others have waited long enough for this turn to end, as of the last refresh_now(). Further work belongs
   // in the line.
   bool turn_is_spent() const;

@@ -29,25 +29,26 @@ class UploadReserve {
     of.waiting.erase(id);
     if (of.admitted && of.admitted->first == id) {
       bytes_ -= of.admitted->second;
-      --requests_;
       of.admitted.reset();
     }
     update(host, of);
   }
 
-  // Admits the oldest request of the host whose turn it is, while less than `max_bytes` are admitted here. One large
-  // request does not fill the reserve.
-  std::optional<int32_t> admit(size_t max_bytes) {
-    if (turns_.empty() || (bytes_ >= max_bytes && requests_ > 1)) return std::nullopt;
+  // Admits the oldest request of the host whose turn it is, if it has at most `room_bytes`.
+  std::optional<int32_t> admit(size_t room_bytes) {
+    if (turns_.empty()) return std::nullopt;
     const size_t host = turns_.begin()->second;
     Host& of = hosts_.at(host);
+    if (of.waiting.begin()->second > room_bytes) return std::nullopt;
     const auto [id, bytes] = of.admitted.emplace(*of.waiting.begin());
     of.waiting.erase(id);
     bytes_ += bytes;
-    ++requests_;
     update(host, of);
     return id;
   }
+
+  // Of the requests that it has admitted.
+  size_t bytes() const { return bytes_; }
 
  private:
   struct Host {
@@ -67,8 +68,7 @@ class UploadReserve {
   std::map<size_t, Host> hosts_;
   std::map<uint64_t, size_t> turns_;  // the hosts that wait for a place
   uint64_t last_turn_ = 0;
-  size_t bytes_ = 0;  // of the admitted requests
-  size_t requests_ = 0;
+  size_t bytes_ = 0;
 };
 
 }  // namespace kv::api
