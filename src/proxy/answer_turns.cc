@@ -78,13 +78,31 @@ using Tick = std::chrono::duration<int64_t, std::ratio<1, 50>>;  // so that the 
 }  // namespace
 
 void wait_for_turn(server::CallTurns& line, const CallContext& call, const std::stop_token& stop,
-                   std::function<void(Turn)> then, size_t weight) {
+                   std::function<void(Turn)> then, size_t weight, std::shared_ptr<void> owner) {
   const server::CallTurns::TurnPtr turn = line.make(weight);
-  const auto waiter = std::make_shared<Waiter>(turn, std::move(then));
+  // The second of a pair is destroyed first.
+  Turn kept = owner ? std::make_shared<std::pair<std::shared_ptr<void>, Turn>>(std::move(owner), turn) : Turn(turn);
+  const auto waiter = std::make_shared<Waiter>(std::move(kept), std::move(then));
   waiter->on_stop.emplace(stop, [weak = std::weak_ptr(waiter)] {
     if (const auto stopped = weak.lock()) stopped->end(false);
   });
   line.line_up(call, turn, [waiter] { waiter->end(true); });
+}
+
+void CallerLines::wait(const CallContext& call, const std::stop_token& stop, std::function<void(Turn)> then) {
+  const std::shared_ptr<server::CallTurns> line = line_of(server::Caller(call).number());
+  wait_for_turn(*line, call, stop, std::move(then), 1, line);
+}
+
+std::shared_ptr<server::CallTurns> CallerLines::line_of(uint64_t caller) {
+  const std::lock_guard lock(mutex_);
+  if (constexpr size_t kLeastSweep = 256; lines_.size() >= std::max(kLeastSweep, 2 * left_by_sweep_)) {
+    std::erase_if(lines_, [](const auto& one) { return one.second.use_count() == 1; });
+    left_by_sweep_ = lines_.size();
+  }
+  auto& line = lines_[caller];
+  if (!line) line = std::make_shared<server::CallTurns>(calls_);
+  return line;
 }
 
 void Converter::run(const CallContext& call, const std::stop_token& stop, std::function<void()> work) {
@@ -161,11 +179,6 @@ void Intake::take_turn(std::shared_ptr<Wish> wish, Turn turn) {
   timer_.post_at(std::chrono::ceil<Tick>(now + kBetweenTries), [this, wish] { line_up(wish); });
 }
 
-AnswerTurns::Line::Line(size_t calls) : of_all(calls) {
-  constexpr size_t kNetworks = 251;
-  while (of_networks.size() < kNetworks) of_networks.emplace_back(calls);
-}
-
 AnswerTurns::Line* AnswerTurns::line_of(std::string_view path, const google::protobuf::Message& request) {
   if (path == "/etcdserverpb.KV/Range") {
     const auto& range = static_cast<const etcdserverpb::RangeRequest&>(request);
@@ -184,8 +197,7 @@ AnswerTurns::Line* AnswerTurns::line_of(std::string_view path, const google::pro
 }
 
 void AnswerTurns::wait(Line& line, const CallPtr& call, const std::stop_token& stop, std::function<void(Turn)> then) {
-  server::CallTurns& own = line.of_networks[server::Caller(*call).number() % line.of_networks.size()];
-  wait_for_turn(own, *call, stop, [this, &line, call, stop, then = std::move(then)](Turn of_network) mutable {
+  line.of_networks.wait(*call, stop, [this, &line, call, stop, then = std::move(then)](Turn of_network) mutable {
     if (!of_network) return then(nullptr);
     wait_for_turn(line.of_all, *call, stop, [this, of_network, then = std::move(then)](Turn of_all) mutable {
       if (!of_all) return then(nullptr);

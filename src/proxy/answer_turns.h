@@ -9,8 +9,8 @@
 
 #include <chrono>
 #include <cstddef>
-#include <deque>
 #include <functional>
+#include <map>
 #include <memory>
 #include <mutex>
 #include <stop_token>
@@ -28,8 +28,28 @@ namespace kv::proxy {
 using Turn = std::shared_ptr<void>;
 
 // Calls `then` once, now or on another thread: with the turn, or with null when `stop` is requested first.
+// `owner` is kept until the turn has ended.
 void wait_for_turn(server::CallTurns& line, const CallContext& call, const std::stop_token& stop,
-                   std::function<void(Turn)> then, size_t weight = 1);
+                   std::function<void(Turn)> then, size_t weight = 1, std::shared_ptr<void> owner = nullptr);
+
+// A line for each caller that has calls. With a fixed number of lines, a caller could stop those that share its own.
+// Any thread.
+class CallerLines {
+ public:
+  // `calls`: how many each caller may have under way.
+  explicit CallerLines(size_t calls) : calls_(calls) {}
+
+  // As wait_for_turn().
+  void wait(const CallContext& call, const std::stop_token& stop, std::function<void(Turn)> then);
+
+ private:
+  std::shared_ptr<server::CallTurns> line_of(uint64_t caller);
+
+  const size_t calls_;
+  std::mutex mutex_;                                              // guards all below
+  std::map<uint64_t, std::shared_ptr<server::CallTurns>> lines_;  // each turn shares its line
+  size_t left_by_sweep_ = 0;                                      // when the unused lines were last removed
+};
 
 // A thread that converts long answers, at which callers take turns.
 class Converter {
@@ -80,9 +100,9 @@ class AnswerTurns {
  public:
   // For calls of one kind.
   struct Line {
-    explicit Line(size_t calls);
+    explicit Line(size_t calls) : of_networks(calls), of_all(calls) {}
 
-    std::deque<server::CallTurns> of_networks;  // by a salted hash
+    CallerLines of_networks;
     server::CallTurns of_all;
   };
 
