@@ -441,6 +441,29 @@ class ProxyLoad(ProxyCase):
             list(pool.map(lambda number: until(lambda: gets_it(number), 300), range(4)))
         self.assertLessEqual(peak_mib(proxy), 128)
 
+    def test_a_networks_many_large_requests_leave_the_connection_of_the_others_empty(self):
+        connections, ended = collections.defaultdict(list), threading.Event()
+
+        def put(request, context):
+            connections[context.peer()].append(len(request))
+            ended.wait()
+            return b""
+
+        server = grpc.server(futures.ThreadPoolExecutor(50), handlers=[grpc.method_handlers_generic_handler("etcdserverpb.KV", {
+            "Range": grpc.unary_unary_rpc_method_handler(lambda *_: field(1, b"\x18\1")), "Put": grpc.unary_unary_rpc_method_handler(put)})])
+        member = types.SimpleNamespace(client=server.add_insecure_port(f"127.0.0.1:{free_port()}"))
+        server.start()
+        self.addCleanup(server.stop, 0)
+        self.addCleanup(ended.set)
+        self.proxy(member)
+        heavy, light = (self.enterContext(contextlib.closing(Connection(self.port, source=source))) for source in ("127.3.0.1", "127.4.0.1"))
+        for stream in range(1, 80, 2):
+            heavy.request(stream, head("/etcdserverpb.KV/Put", **GRPC), message(field(1, b"k" * 60_000)))
+        until(lambda: sum(map(len, list(connections.values()))) == 40)
+        light.request(1, head("/etcdserverpb.KV/Put", **GRPC), message(field(1, b"k" * 8000)))
+        [shared] = until(lambda: [sizes for sizes in list(connections.values()) if sizes and min(sizes) < 9000])
+        self.assertLess(sum(shared), 400_000)
+
     def test_cancelled_watches_count_until_the_member_has_seen_them(self):
         ended = threading.Event()
         server = grpc.server(futures.ThreadPoolExecutor(8), handlers=[

@@ -30,18 +30,21 @@ using std::chrono::steady_clock;
 
 // Each kind has lanes of its own, so that short answers wait neither for places nor behind long ones, and a backup
 // does not wait for watchers that fill their connection at the member. kCrowd is for the streams of a network beyond
-// its first few: a member that is short of memory closes whole connections, the fullest first.
-enum class Kind : uint8_t { kShort, kWaiting, kLong, kStream, kCrowd, kBackup };
-constexpr size_t kKinds = 6;
+// its first few: a member that is short of memory closes whole connections, the fullest first. kBulk is for the
+// large requests of a network that has many under way: a member refuses all calls on a connection that they fill.
+enum class Kind : uint8_t { kShort, kWaiting, kLong, kBulk, kStream, kCrowd, kBackup };
+constexpr size_t kKinds = 7;
+constexpr size_t kSmallRequestBytes = 4 << 10;
+constexpr size_t kFewRequestBytes = 256 << 10;  // of one network's larger requests
 constexpr size_t kFewStreams = 64;
-constexpr size_t kUnaskedBytesMax = 1 << 20;       // of an answer to a call without room_for_answer
-constexpr size_t kCallLanesMax = 128;              // of each kind. The front end limits the streams.
-constexpr size_t kAvoidedLanesMax = 16;            // of each kind
+constexpr size_t kUnaskedBytesMax = 1 << 20;  // of an answer to a call without room_for_answer
+constexpr size_t kCallLanesMax = 128;         // of each kind. The front end limits the streams.
+constexpr size_t kAvoidedLanesMax = 16;       // of each kind
 constexpr std::chrono::seconds kLongestOutage{60};
 constexpr std::chrono::seconds kSpareLaneTime{5};  // up to twice as long; the first lane of each kind stays
 
 // Whether a call may wait until its member serves a further one on that connection. The others may never end.
-bool may_queue(Kind kind) { return kind == Kind::kShort || kind == Kind::kLong; }
+bool may_queue(Kind kind) { return kind == Kind::kShort || kind == Kind::kLong || kind == Kind::kBulk; }
 
 // A unary call is refused or admitted as soon as its size is known, so its window holds no memory.
 constexpr Link::Options kForCalls{.window_bytes = 2 << 20, .quiet = milliseconds(500)};
@@ -123,6 +126,7 @@ struct Cluster {
   WideWindows for_backups;
   Random random{static_cast<uint64_t>(steady_clock::now().time_since_epoch().count())};
   std::unordered_map<uint64_t, size_t, KeyedHash> streams_by_network{};  // of Kind::kStream
+  std::unordered_map<uint64_t, size_t, KeyedHash> bytes_by_network{};    // see UnaryCall::counted_bytes()
   asio::io_context io{1};                                                // its handlers refer to all above
   std::array<std::deque<Lane>, kKinds> lanes{};
   std::set<std::shared_ptr<Work>> under_way{};
@@ -142,8 +146,11 @@ class UnaryCall final : public Cluster::Work,
 
   void begin(Upstream& upstream) {
     if (request_.stop.stop_requested()) return answered_(server::errors::canceled(), {});
+    const auto others = cluster_.bytes_by_network.find(request_.caller.network);
+    is_bulk_ = is_large() && others != cluster_.bytes_by_network.end() && others->second >= kFewRequestBytes;
     lane_ = cluster_.lane_for(kind());
     if (lane_ == nullptr) return answered_(server::errors::too_many_requests(), {});
+    if (counted_bytes() > 0) cluster_.bytes_by_network[request_.caller.network] += counted_bytes();
     lane_->take_place(bytes_->size());
     cluster_.under_way.insert(shared_from_this());
     const auto weak = weak_from_this();
@@ -170,7 +177,14 @@ class UnaryCall final : public Cluster::Work,
   }
 
  private:
-  Kind kind() const { return request_.waits ? Kind::kWaiting : request_.may_be_long ? Kind::kLong : Kind::kShort; }
+  bool is_large() const { return !request_.waits && bytes_->size() > kSmallRequestBytes; }
+  // What it takes of its network's share of the ordinary lanes.
+  size_t counted_bytes() const { return is_large() && !is_bulk_ ? bytes_->size() : 0; }
+
+  Kind kind() const {
+    if (is_bulk_) return Kind::kBulk;
+    return request_.waits ? Kind::kWaiting : request_.may_be_long ? Kind::kLong : Kind::kShort;
+  }
 
   milliseconds time_left() const {
     return request_.timeout - std::chrono::duration_cast<milliseconds>(steady_clock::now() - began_);
@@ -278,6 +292,8 @@ class UnaryCall final : public Cluster::Work,
     const auto self = shared_from_this();
     cluster_.under_way.erase(self);
     lane_->leave_place(bytes_->size(), was_reset);
+    if (counted_bytes() > 0 && (cluster_.bytes_by_network.at(request_.caller.network) -= counted_bytes()) == 0)
+      cluster_.bytes_by_network.erase(request_.caller.network);
     std::exchange(answered_, nullptr)(status, status.ok() ? *std::move(answer_) : std::string());
   }
 
@@ -290,9 +306,10 @@ class UnaryCall final : public Cluster::Work,
   std::optional<std::stop_callback<std::function<void()>>> on_stop_;
   std::optional<asio::steady_timer> deadline_;
   std::optional<asio::steady_timer> pause_;
+  bool is_bulk_ = false;
   bool is_aborted_ = false;
   size_t attempts_ = 0;  // that have failed at a member
-  Status last_;  // the error of the last attempt that reached a member
+  Status last_;          // the error of the last attempt that reached a member
 
   std::shared_ptr<Exchange> exchange_;  // of this attempt, as the next two
   std::optional<size_t> member_;
