@@ -55,7 +55,7 @@ struct ServerOptions {
   size_t write_buffer_bytes = 16 << 20;
   size_t block_cache_bytes = 32 << 20;
   std::chrono::milliseconds auth_token_ttl{300'000};  // of an unused token
-  int bcrypt_cost = 10;                 // 4 to 31
+  int bcrypt_cost = 10;                               // 4 to 31
   // Don't wait for the disk: faster, for tests. A crash of the machine LOSES writes, and Raft guarantees nothing for a
   // cluster with such a member.
   bool unsafe_no_fsync = false;
@@ -65,7 +65,8 @@ struct ServerOptions {
 
   // Called once, on one of the member's threads, when the member can't continue: its disk failed, its state is
   // damaged, or it was removed from its cluster. The member takes no writes from then on, and its reads may be
-  // stale. Must not stop or destroy the server.
+  // stale. Must not stop or destroy the server. If entries of the raft log can't be read, the process aborts
+  // afterwards.
   std::function<void(const Status&)> on_failed{};
 };
 

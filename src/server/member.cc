@@ -118,6 +118,7 @@ Status LocalMember::open() {
   };
   log_options.file_system = store::watch_files(rocksdb::FileSystem::Default(), log_options.path,
                                                "the raft log in " + log_options.path, disk_failed);
+  log_options.on_unreadable = failed_;
   auto log = raft::LogStore::open(log_options);
   if (!log.ok()) return log.status();
   log_ = std::move(*log);

@@ -251,7 +251,7 @@ class Manifest(WithMember):
 @unittest.skipUnless(os.geteuid() == 0, "needs root, to work for another user")
 class Table(unittest.TestCase):
     def setUp(self):
-        self.members = cluster(KVD, self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-damaged-")), 3)
+        self.members = cluster(KVD, self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-damaged-")), 3, flags=["--log-cache-bytes=1MiB"])
         for member in self.members:
             self.addCleanup(member.start().end)
         until(lambda: all(member.serves() for member in self.members), what="the cluster serves")
@@ -291,6 +291,19 @@ class Table(unittest.TestCase):
         doctor = kvctl("--endpoints=" + ",".join(f"127.0.0.1:{one.client}" for one in self.members), "doctor")
         self.assertIn(f"the files of {damaged.name} are damaged", doctor.stdout)
         until(lambda: self.leader() is not damaged, what="another member leads")
+
+    def test_a_leader_that_meets_damage_in_its_log_ends_in_words(self):
+        damaged = self.leader()
+        behind = next(one for one in self.members if one is not damaged)
+        behind.end()
+        for _ in range(50):
+            damaged.put("large", os.urandom(500_000).hex(), timeout=60)
+        [table] = until(lambda: sorted(Path(damaged.data_dir).glob("log/*.sst"))[:-1][:1], what="a finished table")
+        flip(table, table.stat().st_size // 2, 1)
+        behind.start()
+        self.assertEqual(damaged.process.wait(timeout=120), 1)
+        self.assertRegex(damaged.log().splitlines()[-1], "^kvd: stopped: the raft log in .* is damaged")
+        until(behind.has_applied_all, seconds=120, what="the others go on")
 
     def test_damage_that_a_backup_meets_counts_and_no_damaged_member_is_chosen(self):
         first = self.leader()

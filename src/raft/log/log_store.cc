@@ -117,6 +117,7 @@ struct LogStore::Rep {
   Status commit(rocksdb::WriteBatch& batch, LogHead& next, bool sync);
   std::vector<Entry> read(Index from, Index to, size_t max_bytes, size_t& bytes) const;
   std::vector<Entry> scan(Index from, Index to, size_t max_bytes, size_t& bytes) const;
+  [[noreturn]] void end_process(const Status& why) const;
 
   const Options options;
   LogFiles files;
@@ -529,8 +530,13 @@ std::vector<Entry> LogStore::remaining_entries(Index from, Index to, size_t max_
   return found;
 }
 
-// From disk. Stops where the log no longer holds an entry; aborts on a damaged one, because nothing that this member
-// says about its log can be trusted then.
+// Nothing that this member says about its log can be trusted any more.
+void LogStore::Rep::end_process(const Status& why) const {
+  if (options.on_unreadable) options.on_unreadable(why);
+  check_failed(__FILE__, __LINE__, "the log can be read", why.text());
+}
+
+// From disk. Stops where the log no longer holds an entry.
 std::vector<Entry> LogStore::Rep::read(Index from, Index to, size_t max_bytes, size_t& bytes) const {
   std::vector<Entry> found = scan(from, to, max_bytes, bytes);
   if (!found.empty()) return found;
@@ -540,7 +546,7 @@ std::vector<Entry> LogStore::Rep::read(Index from, Index to, size_t max_bytes, s
     if (removal_has_failed || from <= head.snapshot_index || from > head.last_index) return found;
   }
   found = scan(from, to, max_bytes, bytes);  // it may have been removed and written again
-  KV_CHECK(!found.empty(), damage(options.path, "entry " + to_string(from) + " is missing").text());
+  if (found.empty()) end_process(damage(options.path, "entry " + to_string(from) + " is missing"));
   return found;
 }
 
@@ -557,13 +563,12 @@ std::vector<Entry> LogStore::Rep::scan(Index from, Index to, size_t max_bytes, s
     const auto index = index_of_entry_key(it->key().ToStringView());
     if (index != expected) break;
     auto entry = decode_entry(expected, it->value().ToStringView());
-    KV_CHECK(entry.has_value(),
-             damage(options.path, "entry " + to_string(expected) + " does not match its checksum").text());
+    if (!entry) end_process(damage(options.path, "entry " + to_string(expected) + " does not match its checksum"));
     bytes += entry->bytes();
     if (bytes > max_bytes && !found.empty()) break;
     found.push_back(std::move(*entry));
   }
-  KV_CHECK(it->status().ok(), log_status(options.path, it->status()).text());
+  if (!it->status().ok()) end_process(log_status(options.path, it->status()));
   return found;
 }
 

@@ -7,6 +7,7 @@
 // (docs/design.md; Alagappan et al., "Protocol-aware recovery", FAST 2018).
 #pragma once
 
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -39,6 +40,8 @@ class LogStore final : public LogReader {
     // Create the next write-ahead log file in the background before it is needed, once the log is in regular use.
     bool prepare_files = true;
     std::shared_ptr<rocksdb::FileSystem> file_system;  // null: the machine's; tests insert their own
+    // Called on the reader's thread when entries can't be read from an open log. The process aborts if it returns.
+    std::function<void(Status)> on_unreadable;
   };
 
   // DataLoss: damaged, see above. Unavailable: another process holds it. Otherwise the disk's error.
