@@ -82,6 +82,11 @@ Status why_cancelled(const pb::WatchResponse& response) {
   return Status(Code::kUnknown, reason);
 }
 
+// gRPC's words when a connection has passed ClientOptions::connection_bytes_max.
+bool is_overflow(const Status& status) {
+  return status.code() == Code::kResourceExhausted && status.text().find("Buffers full") != std::string::npos;
+}
+
 }  // namespace
 
 WatchStream::WatchStream(std::shared_ptr<Calls> calls, std::shared_ptr<Poller> poller, std::shared_ptr<Loop> callbacks)
@@ -166,6 +171,7 @@ std::unique_ptr<WatchStream::Call> WatchStream::prepare(Endpoint& endpoint, grpc
 
 // The oldest first: a member that is short of memory may refuse the last ones.
 void WatchStream::connected() {
+  has_cancelled_ = false;
   std::vector<Watch> all(watches_.begin(), watches_.end());
   std::ranges::sort(all, {}, &WatchState::number);
   for (const auto& watch : all) {
@@ -183,8 +189,16 @@ void WatchStream::disconnected() {
   creating_.clear();
 }
 
+// etcd sends what it has queued for a cancelled watch without fragments, and the next stream does not get that again.
+// Otherwise a single event is too large, and its watch is not known.
+bool WatchStream::is_lasting(const Status& failure) {
+  overflows_ = is_overflow(failure) && !has_cancelled_ ? overflows_ + 1 : 0;
+  return overflows_ > 1 || refused_for_good(failure);
+}
+
 bool WatchStream::refused(const Status& status) {
-  end_all(status);
+  overflows_ = 0;
+  end_all(is_overflow(status) ? revision_too_large_error() : status);
   return false;
 }
 
@@ -213,6 +227,7 @@ void WatchStream::create(const Watch& watch) {
 }
 
 void WatchStream::cancel(int64_t id) {
+  has_cancelled_ = true;
   pb::WatchRequest request;
   request.mutable_cancel_request()->set_watch_id(id);
   send(std::move(request));

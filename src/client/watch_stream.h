@@ -93,6 +93,7 @@ class WatchStream final : public ResumingStream<etcdserverpb::WatchRequest, etcd
   void connected() override;
   void received(etcdserverpb::WatchResponse&& response) override;
   void disconnected() override;
+  bool is_lasting(const Status& failure) override;
   bool refused(const Status& status) override;
   void stopped() override;
 
@@ -118,6 +119,8 @@ class WatchStream final : public ResumingStream<etcdserverpb::WatchRequest, etcd
   uint64_t added_ = 0;
   // On this connection. etcd drops some requests, so more than that may be done with.
   uint64_t progress_requests_ = 0, progress_requests_done_ = 0;
+  bool has_cancelled_ = false;  // a watch, on the newest stream
+  int overflows_ = 0;           // streams in a row that had not, and yet passed ClientOptions::connection_bytes_max
   std::function<void()> progress_answered_{};
   std::unordered_set<Watch> watches_{};          // all that haven't ended
   std::unordered_map<int64_t, Watch> active_{};  // by the server's id

@@ -466,6 +466,8 @@ Result<std::unique_ptr<Proxy>> Proxy::create(const Options& options) {
   // No account has what gRPC's library reads ahead, and that can be tens of megabytes.
   constexpr size_t kAmpleBudgetBytes = 512 << 20;
   for_watches.read_ahead = options.budget_bytes >= kAmpleBudgetBytes;
+  // etcd may send a cancelled watch's history in one message of any size. The stream is begun anew instead.
+  for_watches.connection_bytes_max = options.budget_bytes / 4;
   auto client = Client::create(for_watches);
   if (!client.ok()) return client.status();
   auto heavy_client = Client::create(for_watches);

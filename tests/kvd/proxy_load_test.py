@@ -26,8 +26,26 @@ from json_stream import JsonStream
 from kvd_process import b64, cluster, free_port, until
 from proxy_case import KVD, ProxyCase, peak_mib
 
+HEADER = field(1, b"\x18\1")  # of a response at revision 1
+
+
+def event(key, revision, value):
+    """As a field of a WatchResponse."""
+    return field(11, field(2, field(1, key) + b"\x18" + varint(revision) + field(5, value)))
+
 
 class ProxyLoad(ProxyCase):
+    def scripted_member(self, put=None, watch=None):
+        """It answers with these handlers of gRPC, which take and return bytes."""
+        unary = grpc.unary_unary_rpc_method_handler
+        server = grpc.server(futures.ThreadPoolExecutor(50), [
+            grpc.method_handlers_generic_handler("etcdserverpb.KV", {"Range": unary(lambda *_: HEADER), "Put": unary(put)}),
+            grpc.method_handlers_generic_handler("etcdserverpb.Watch", {"Watch": grpc.stream_stream_rpc_method_handler(watch)})])
+        member = types.SimpleNamespace(client=server.add_insecure_port(f"127.0.0.1:{free_port()}"))
+        server.start()
+        self.addCleanup(server.stop, 0)
+        return member
+
     def test_calls_that_are_dropped_close_no_connection_of_others(self):
         member = self.member()
         self.proxy(member)
@@ -441,6 +459,61 @@ class ProxyLoad(ProxyCase):
             list(pool.map(lambda number: until(lambda: gets_it(number), 300), range(4)))
         self.assertLessEqual(peak_mib(proxy), 128)
 
+    def test_a_write_that_a_full_connection_has_refused_is_sent_on_another(self):
+        connections = []
+
+        def put(request, context):
+            connections.append(context.peer())
+            if context.peer() == connections[0] or b"never" in request:
+                context.abort(grpc.StatusCode.RESOURCE_EXHAUSTED, "grpc: too many unfinished requests on this connection")
+            return b""
+
+        self.proxy(self.scripted_member(put=put))
+        self.assertEqual(self.web()("/v3/kv/put", {"key": b64("k")})[0], 200)
+        self.assertEqual(len(connections), 2)
+        self.assertIn("too many unfinished requests", self.web()("/v3/kv/put", {"key": b64("never")})[1])
+        self.assertEqual(len(connections), 5)
+
+    def test_the_rest_of_a_cancelled_watch_is_not_received_whole(self):
+        starts = []
+
+        def watch(requests, _):
+            """As etcd, which sends no fragments for a watch that it has cancelled."""
+            for request in requests:
+                if request.startswith(b"\x12"):
+                    yield b"\x10" + varint(99) + event(b"history", 2, b"v" * 200_000_000)
+                elif request.startswith(b"\x0a") and b"history" in request:
+                    yield HEADER + b"\x10" + varint(99) + b"\x18\1"
+                elif request.startswith(b"\x0a"):
+                    starts.append(request)
+                    yield HEADER + b"\x18\1"
+                    yield event(b"live", 1 + len(starts), b"v")
+
+        proxy = self.proxy(self.scripted_member(watch=watch), "--memory-budget=128MiB")
+        live, leaving = self.stream(), self.stream()
+        for stream, key in (live, "live"), (leaving, "history"):
+            stream.send({"create_request": {"key": b64(key), "start_revision": 2}})
+            stream.result()
+        self.assertEqual(live.result()["events"][0]["kv"]["mod_revision"], "2")
+        leaving.send({"cancel_request": {}})
+        until(lambda: len(starts) == 2 or peak_mib(proxy) > 128, seconds=120, what="a new stream")
+        self.assertLess(peak_mib(proxy), 128)
+        self.assertEqual(live.result()["events"][0]["kv"]["mod_revision"], "3")
+        self.assertIn(b"\x18\3", starts[1])
+
+    def test_an_event_that_can_never_be_received_ends_the_watches_in_words(self):
+        def watch(requests, _):
+            next(requests)
+            yield HEADER + b"\x18\1"
+            yield event(b"k", 2, b"v" * 200_000_000)
+            list(requests)
+
+        proxy = self.proxy(self.scripted_member(watch=watch), "--memory-budget=128MiB")
+        stream = self.stream()
+        stream.send({"create_request": {"key": b64("k")}})
+        self.assertTrue(any(b"exceeds --memory-budget" in line for line in stream.lines))
+        self.assertLess(peak_mib(proxy), 128)
+
     def test_a_networks_many_large_requests_leave_the_connection_of_the_others_empty(self):
         connections, ended = collections.defaultdict(list), threading.Event()
 
@@ -449,11 +522,7 @@ class ProxyLoad(ProxyCase):
             ended.wait()
             return b""
 
-        server = grpc.server(futures.ThreadPoolExecutor(50), handlers=[grpc.method_handlers_generic_handler("etcdserverpb.KV", {
-            "Range": grpc.unary_unary_rpc_method_handler(lambda *_: field(1, b"\x18\1")), "Put": grpc.unary_unary_rpc_method_handler(put)})])
-        member = types.SimpleNamespace(client=server.add_insecure_port(f"127.0.0.1:{free_port()}"))
-        server.start()
-        self.addCleanup(server.stop, 0)
+        member = self.scripted_member(put=put)
         self.addCleanup(ended.set)
         self.proxy(member)
         heavy, light = (self.enterContext(contextlib.closing(Connection(self.port, source=source))) for source in ("127.3.0.1", "127.4.0.1"))

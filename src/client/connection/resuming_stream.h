@@ -72,6 +72,8 @@ class ResumingStream : public std::enable_shared_from_this<ResumingStream<Reques
   virtual bool refused(const Status& status) = 0;  // no endpoint accepts the stream now; returns whether to try again
   virtual void stopped() = 0;
   virtual SteadyTime give_up_connecting() { return SteadyTime::max(); }
+  // Asked once for each failure. True: the next stream would fail in the same way, so refused() is called.
+  virtual bool is_lasting(const Status& failure) { return refused_for_good(failure); }
 
   // Connects when the stream becomes wanted; disconnects when it no longer is.
   void want(bool wanted) {
@@ -169,7 +171,7 @@ class ResumingStream : public std::enable_shared_from_this<ResumingStream<Reques
       return retry();
     }
     if (!token_refused(why)) logged_in_again_ = false;  // the new token may expire before this trouble ends
-    if (refused_for_good(why) && !refused(why)) return;
+    if (is_lasting(why) && !refused(why)) return;
     calls_->move_on_from(endpoint);
     retry();
   }

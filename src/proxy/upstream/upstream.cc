@@ -216,9 +216,23 @@ class UnaryCall final : public Cluster::Work,
   void change_lane() {
     Lane* const other = cluster_.lane_for(kind());
     if (other == nullptr) return abort(server::errors::too_many_requests());
-    std::exchange(lane_, other)->leave_place(bytes_->size(), false);
-    lane_->take_place(bytes_->size());
+    move_to(*other, /*was_reset=*/false);
     start();
+  }
+
+  // The member has refused the call before it has looked at it, so a write may be repeated too. The calls that fill
+  // lanes are not: they would fill the next one.
+  bool leave_full_lane() {
+    constexpr size_t kLanesTried = 3;
+    if (is_bulk_ || bytes_->size() > kFewRequestBytes || attempts_ >= kLanesTried) return false;
+    Lane* const other = cluster_.lane_for(kind());
+    if (other != nullptr) move_to(*other, /*was_reset=*/true);
+    return other != nullptr;
+  }
+
+  void move_to(Lane& other, bool was_reset) {
+    std::exchange(lane_, &other)->leave_place(bytes_->size(), was_reset);
+    lane_->take_place(bytes_->size());
   }
 
   void on_long_message(size_t bytes) override {
@@ -246,6 +260,7 @@ class UnaryCall final : public Cluster::Work,
     learn_from(status, *lane_, member_);
     if (status.code() == Code::kDeadlineExceeded) return run_out_of_time();
     last_ = explained(status, was_ignored);
+    if (status == server::errors::connection_full() && leave_full_lane()) return attempt_after({});
     const auto repeat = request_.reads_only ? client::Repeat::kSafe : client::Repeat::kUnsafe;
     const bool may_repeat = was_ignored || client::may_retry(status, repeat, cluster_.members.size());
     if (may_repeat) lane_->move_on_from(*member_);
