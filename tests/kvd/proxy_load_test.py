@@ -786,15 +786,16 @@ class ProxyLoad(ProxyCase):
         self.assertLess(peak_mib(proxy), 200)
 
     def test_so_do_the_copies_of_unary_ones(self):
-        member = self.member()
+        ended = threading.Event()
+        member = self.scripted_member(put=lambda *_: ended.wait() and b"")
+        self.addCleanup(ended.set)
         self.proxy(member, f"--memory-budget={64 << 20}")
-        member.process.send_signal(signal.SIGSTOP)
         body = message(gzip.compress(field(1, b"k" * 1_500_000)), compressed=True)
-        for _ in range(2):  # 12 MB in all, and the proxy keeps them four times
+        for _ in range(3):  # 18 MB in all, and the proxy keeps them four times
             connection = self.enterContext(contextlib.closing(Connection(self.port)))
             for stream in 1, 3, 5, 7:
-                connection.request(stream, head("/etcdserverpb.KV/Range", grpc_encoding="gzip", **GRPC), body)
-        refused = r'"ResourceExhausted",grpc_method="Range".* [1-9]'
+                connection.request(stream, head("/etcdserverpb.KV/Put", grpc_encoding="gzip", **GRPC), body)
+        refused = r'"ResourceExhausted",grpc_method="Put".* [1-9]'
         until(lambda: re.search(refused, self.page("/metrics")), seconds=60, what="a refusal")
 
     def test_watches_count_against_the_memory_for_clients(self):
