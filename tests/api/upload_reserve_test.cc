@@ -20,6 +20,15 @@ TEST(UploadReserve, A_host_has_one_place_and_then_waits_behind_the_others) {
   EXPECT_EQ(reserve.admit(1000), std::nullopt);
 }
 
+TEST(UploadReserve, A_request_that_does_not_fit_keeps_its_turn_and_holds_up_no_other_host) {
+  UploadReserve reserve;
+  reserve.add(7, 1, 9000);
+  reserve.add(8, 3, 100);
+  reserve.add(9, 5, 100);
+  EXPECT_EQ(reserve.admit(1000), 3);
+  EXPECT_EQ(reserve.admit(9000), 1);
+}
+
 TEST(UploadReserve, A_request_that_has_left_the_line_is_not_admitted) {
   UploadReserve reserve;
   reserve.add(7, 1, 100);

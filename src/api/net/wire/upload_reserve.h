@@ -34,17 +34,22 @@ class UploadReserve {
     update(host, of);
   }
 
-  // Admits the oldest request of the host whose turn it is, if it has at most `room_bytes`.
+  // Admits the oldest request of the first host in turn for which that has at most `room_bytes`. A host that is passed
+  // over keeps its turn, and its request still advances in the line.
   std::optional<int32_t> admit(size_t room_bytes) {
-    if (turns_.empty()) return std::nullopt;
-    const size_t host = turns_.begin()->second;
-    Host& of = hosts_.at(host);
-    if (of.waiting.begin()->second > room_bytes) return std::nullopt;
-    const auto [id, bytes] = of.admitted.emplace(*of.waiting.begin());
-    of.waiting.erase(id);
-    bytes_ += bytes;
-    update(host, of);
-    return id;
+    constexpr int kHostsAsked = 16;
+    auto turn = turns_.begin();
+    for (int asked = 0; asked < kHostsAsked && turn != turns_.end(); ++asked, ++turn) {
+      const size_t host = turn->second;
+      Host& of = hosts_.at(host);
+      if (of.waiting.begin()->second > room_bytes) continue;
+      const auto [id, bytes] = of.admitted.emplace(*of.waiting.begin());
+      of.waiting.erase(id);
+      bytes_ += bytes;
+      update(host, of);
+      return id;
+    }
+    return std::nullopt;
   }
 
   // Of the requests that it has admitted.
