@@ -190,10 +190,14 @@ void WatchStream::disconnected() {
 }
 
 // etcd sends what it has queued for a cancelled watch without fragments, and the next stream does not get that again.
-// Otherwise a single event is too large, and its watch is not known.
+// If one stream after the other overflows without that, a single event is too large. Its watch is not known.
 bool WatchStream::is_lasting(const Status& failure) {
+  constexpr int kLastingOverflows = 5;
+  constexpr std::chrono::minutes kForgottenAfter{1};
+  const SteadyTime now = std::chrono::steady_clock::now();
+  if (now - std::exchange(failed_at_, now) > kForgottenAfter) overflows_ = 0;
   overflows_ = is_overflow(failure) && !has_cancelled_ ? overflows_ + 1 : 0;
-  return overflows_ > 1 || refused_for_good(failure);
+  return overflows_ == kLastingOverflows || refused_for_good(failure);
 }
 
 bool WatchStream::refused(const Status& status) {
@@ -319,7 +323,9 @@ bool WatchStream::join_fragments(const Watch& watch, WatchResponse& got, bool mo
   Fragments& kept = watch->fragments ? *watch->fragments : watch->fragments.emplace();
   const bool passes_dropped =
       kept.dropped_revision && !got.events.empty() && got.events.back().kv.mod_revision != *kept.dropped_revision;
-  if (!passes_dropped) kept.bytes += bytes_of(got, kKeptEventBytes);
+  if (passes_dropped)
+    std::erase_if(got.events, [&](const Event& event) { return event.kv.mod_revision != *kept.dropped_revision; });
+  kept.bytes += bytes_of(got, kKeptEventBytes);
   if (!kept.dropped_revision) {
     kept.events.insert(kept.events.end(), std::make_move_iterator(got.events.begin()),
                        std::make_move_iterator(got.events.end()));

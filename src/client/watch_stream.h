@@ -121,6 +121,7 @@ class WatchStream final : public ResumingStream<etcdserverpb::WatchRequest, etcd
   uint64_t progress_requests_ = 0, progress_requests_done_ = 0;
   bool has_cancelled_ = false;  // a watch, on the newest stream
   int overflows_ = 0;           // streams in a row that had not, and yet passed ClientOptions::connection_bytes_max
+  SteadyTime failed_at_{};      // the last stream
   std::function<void()> progress_answered_{};
   std::unordered_set<Watch> watches_{};          // all that haven't ended
   std::unordered_map<int64_t, Watch> active_{};  // by the server's id

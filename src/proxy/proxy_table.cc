@@ -467,7 +467,8 @@ Result<std::unique_ptr<Proxy>> Proxy::create(const Options& options) {
   constexpr size_t kAmpleBudgetBytes = 512 << 20;
   for_watches.read_ahead = options.budget_bytes >= kAmpleBudgetBytes;
   // etcd may send a cancelled watch's history in one message of any size. The stream is begun anew instead.
-  for_watches.connection_bytes_max = options.budget_bytes / 4;
+  constexpr size_t kLeastConnectionBytes = 8 << 20;  // an event with two values of the usual largest size must fit
+  for_watches.connection_bytes_max = std::max(kLeastConnectionBytes, options.budget_bytes / 4);
   auto client = Client::create(for_watches);
   if (!client.ok()) return client.status();
   auto heavy_client = Client::create(for_watches);

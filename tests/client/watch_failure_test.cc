@@ -313,9 +313,11 @@ TEST(WatchFailure, Whole_revisions_of_a_long_response_are_handed_on_before_they_
 
 TEST(WatchFailure, A_revision_without_room_is_dropped_and_its_size_decides_the_error) {
   FakeMember member([](FakeMember& self, FakeMember::Stream& stream) {
-    for (int id = 0; id < 2; ++id) self.create(stream, id, 10);
-    for (int id = 0; id < 2; ++id)
-      for (int i = 0; i < 30; ++i) FakeMember::send(stream, id, {11}, i < 29);
+    for (int id = 0; id < 3; ++id) self.create(stream, id, 10);
+    for (int id = 0; id < 3; ++id)
+      for (int i = 0; i < 29; ++i) FakeMember::send(stream, id, {11}, true);
+    for (int id = 0; id < 2; ++id) FakeMember::send(stream, id, {11});
+    FakeMember::send(stream, 2, {11, 12});
     FakeMember::wait_for_the_end(stream);
     return grpc::Status::OK;
   });
@@ -326,9 +328,12 @@ TEST(WatchFailure, A_revision_without_room_is_dropped_and_its_size_decides_the_e
   };
   Watcher fits = client->watch("k", {.hold_fragment = two_fragments});
   // Each fragment counts as four events. Only the last one passes this limit.
-  Watcher too_large = client->watch("l", {.revision_bytes_max = 119 * sizeof(Event), .hold_fragment = two_fragments});
+  const WatchOptions limited{.revision_bytes_max = 119 * sizeof(Event), .hold_fragment = two_fragments};
+  Watcher too_large = client->watch("l", limited);
+  Watcher before_another = client->watch("m", limited);
   EXPECT_EQ(fits.next(at_most(kPatience)).status(), no_room_for_revision_error());
   EXPECT_EQ(too_large.next(at_most(kPatience)).status(), revision_too_large_error());
+  EXPECT_EQ(before_another.next(at_most(kPatience)).status(), revision_too_large_error());
   EXPECT_EQ(held.use_count(), 1);
 }
 

@@ -501,6 +501,21 @@ class ProxyLoad(ProxyCase):
         self.assertEqual(live.result()["events"][0]["kv"]["mod_revision"], "3")
         self.assertIn(b"\x18\3", starts[1])
 
+    def test_a_few_overflows_without_a_cancellation_end_no_watch(self):
+        streams = itertools.count(1)
+
+        def watch(requests, _):
+            next(requests)
+            yield HEADER + b"\x18\1"
+            yield event(b"k", 2, b"v" * (60_000_000 if next(streams) <= 3 else 1))
+            list(requests)
+
+        self.proxy(self.scripted_member(watch=watch), "--memory-budget=128MiB")
+        stream = self.stream()
+        stream.send({"create_request": {"key": b64("k")}})
+        stream.result()
+        self.assertIn("events", stream.result())
+
     def test_an_event_that_can_never_be_received_ends_the_watches_in_words(self):
         def watch(requests, _):
             next(requests)
