@@ -181,7 +181,7 @@ TEST_F(GrpcCallTest, Broken_requests_are_internal_errors) {
 TEST_F(GrpcCallTest, Gzip_comes_in_and_goes_out_to_those_who_sent_it) {
   start();
   RawHttp2 client(port());
-  const std::string message = simple_request(5000, 5000).substr(5);
+  const std::string message = simple_request(4000, 4000).substr(5);  // a thread that is late compresses no more
   const Reply reply = client.call(1, kUnaryCall, grpc_frame(api::gzip(message), true), {{"grpc-encoding", "gzip"}});
   EXPECT_EQ(reply.grpc_status(), 0);
   EXPECT_EQ(reply.header("grpc-encoding"), "gzip");

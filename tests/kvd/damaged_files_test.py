@@ -248,7 +248,6 @@ class Manifest(WithMember):
             self.assertEqual(sorted(self.data.glob("state/*.sst")), tables)
 
 
-@unittest.skipUnless(os.geteuid() == 0, "needs root, to work for another user")
 class Table(unittest.TestCase):
     def setUp(self):
         self.members = cluster(KVD, self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-damaged-")), 3, flags=["--log-cache-bytes=1MiB"])
@@ -293,11 +292,11 @@ class Table(unittest.TestCase):
         until(lambda: self.leader() is not damaged, what="another member leads")
 
     def test_a_leader_that_meets_damage_in_its_log_ends_in_words(self):
-        damaged = self.leader()
-        behind = next(one for one in self.members if one is not damaged)
+        behind = self.members.pop()
         behind.end()
         for _ in range(50):
-            damaged.put("large", os.urandom(500_000).hex(), timeout=60)
+            succeeds(lambda: self.members[0].put("large", os.urandom(500_000).hex(), timeout=60))
+        damaged = self.leader()
         [table] = until(lambda: sorted(Path(damaged.data_dir).glob("log/*.sst"))[:-1][:1], what="a finished table")
         flip(table, table.stat().st_size // 2, 1)
         behind.start()
@@ -317,6 +316,7 @@ class Table(unittest.TestCase):
         self.assertEqual([line for line in first.log().splitlines() if "transferring" in line and chosen in line], [])
 
 
+@unittest.skipUnless(os.geteuid() == 0, "needs root, to work for another user")
 class LinksOfTheOwner(WithMember):
     def setUp(self):
         super().setUp()

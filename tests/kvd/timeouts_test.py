@@ -12,6 +12,7 @@ import time
 import unittest
 
 from http2 import GOAWAY, GRPC, HEADERS, RST_STREAM, Connection, field, head, message
+from kvd_process import until
 from proxy_case import KVD, ProxyCase
 
 PATIENCE_S = 45  # below the defaults of a minute
@@ -94,6 +95,7 @@ class Timeouts(ProxyCase):
         connection.request(1, head("/etcdserverpb.Watch/Watch", **GRPC), end=False)
         connection.discard_answers()
         self.assertGreater(time.monotonic() - began, 3.5)
+        until(lambda: "no answer to pings" in member.log(), what="the connection is closed")
 
     def test_wrong_times_are_refused(self):
         flags = ["--client-header-timeout=0", "--client-body-timeout=soon", "--client-stall-timeout=25h", "--client-idle-timeout=1ms"]
