@@ -43,12 +43,24 @@ void HeaderReader::read(Accepted accepted) {
   if (outcome == Outcome::kReady) return done_(std::move(accepted));
   if (outcome == Outcome::kFailed) return;
   const Origin origin = accepted.origin();
-  if (waiting_.size() >= max_waiting_) waiting_.remove(All::Place(waiting_.first_to_go(origin)->place));
+  if (waiting_.size() >= max_waiting_) make_room(origin);
   const auto waiting = std::make_shared<Waiting>(context_, std::move(accepted), steady_clock::now() + timeout_);
   error_code error;
   if (waiting->readable.assign(waiting->accepted.socket(), error)) return;
   waiting->place = waiting_.add(origin, waiting);
   wait(waiting, outcome);
+}
+
+// During a burst the event loop is late, so the header may have come by now.
+void HeaderReader::make_room(const Origin& newcomer) {
+  const std::shared_ptr<Waiting> oldest = waiting_.take_first_to_go(newcomer);
+  (void)oldest->readable.release();
+  const Outcome outcome = take_header(oldest->accepted);
+  if (outcome == Outcome::kReady) return done_(std::move(oldest->accepted));
+  if (outcome == Outcome::kFailed) return;
+  if (const auto suppressed = full_log_.next())
+    log_warning("closing a proxy's connection: too many wait for their PROXY header",
+                {{"proxy", oldest->accepted.client()->name()}, {"suppressed", *suppressed}});
 }
 
 void HeaderReader::wait(const std::shared_ptr<Waiting>& waiting, Outcome so_far) {

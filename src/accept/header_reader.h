@@ -21,7 +21,7 @@ class HeaderReader {
  public:
   using Done = absl::AnyInvocable<void(Accepted)>;
 
-  // Beyond `max_waiting` connections, the oldest of the busiest proxy is closed.
+  // Beyond `max_waiting` connections, the oldest of the busiest proxy is closed, unless its header has come.
   HeaderReader(boost::asio::io_context& context, size_t max_waiting, std::chrono::milliseconds timeout, Done done);
   ~HeaderReader();
 
@@ -36,6 +36,7 @@ class HeaderReader {
   enum class Outcome { kSilent, kPartial, kReady, kFailed };
 
   Outcome take_header(Accepted& accepted);
+  void make_room(const Origin& newcomer);
   void wait(const std::shared_ptr<Waiting>& waiting, Outcome so_far);
   void go_on(const std::shared_ptr<Waiting>& waiting);
 
@@ -45,6 +46,7 @@ class HeaderReader {
   Done done_;
   All waiting_;
   LogLimit invalid_log_;
+  LogLimit full_log_;
 };
 
 }  // namespace kv
