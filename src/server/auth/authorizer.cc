@@ -70,10 +70,13 @@ void Authorizer::admit(CallPtr call, Right right, absl::AnyInvocable<void(Status
   note_wait(*call);
   auto shared = std::make_shared<absl::AnyInvocable<void(Status)>>(std::move(admitted));
   confirm_(*call, [this, call, right, shared, judged](const Status& confirmed) {
-    if (confirmed.ok() && !judged.ok()) call->identity = {};  // a certificate's is as old as the state that gave it
-    if (confirmed.ok()) return (*shared)(judge(*call, right));
-    // A client that asks for a leader goes on to another member, whose rights may be newer.
-    (*shared)(judged.ok() || call->has_leader ? confirmed : judged);
+    // This is the engine's thread, and what follows may take long for each of thousands of calls.
+    call->post([this, call, right, shared, judged, confirmed] {
+      if (confirmed.ok() && !judged.ok()) call->identity = {};  // a certificate's is as old as the state that gave it
+      if (confirmed.ok()) return (*shared)(judge(*call, right));
+      // A client that asks for a leader goes on to another member, whose rights may be newer.
+      (*shared)(judged.ok() || call->has_leader ? confirmed : judged);
+    });
   });
 }
 

@@ -28,7 +28,7 @@ class Gate {
   // False while every caller may do everything. One atomic load, because it is checked for every call.
   virtual bool closed() const = 0;
   // Identifies the caller, records it in call->identity, and checks whether it has `right`. `admitted` is called
-  // exactly once: before this returns, or later from any thread.
+  // at most once: before this returns, or later through call->post(), which may drop it if the call has ended.
   virtual void admit(CallPtr call, Right right, absl::AnyInvocable<void(Status)> admitted) = 0;
 };
 
