@@ -264,7 +264,13 @@ Status LocalMember::open() {
     });
   };
   transport_options.answer_http = [this](std::string_view path) { return answer_http(path); };
-  transport_options.on_removed = [this](raft::NodeId by) { was_removed(reported_by(by.value()), /*proven=*/false); };
+  transport_options.on_removed = [this](raft::NodeId by) {
+    is_disowned_ = true;  // before the wait for the disk
+    // On an empty disk this can come before the inquiry of the first start, which must know of it at the next one.
+    if (const Status stored = record_seen_cluster(*log_, cluster_id_); !stored.ok())
+      log_warning("can't record that this member has met its cluster", {{"error", stored.text()}});
+    was_removed(reported_by(by.value()), /*proven=*/false);
+  };
   transport_options.is_new = bootstrap->unproven();
   transport_options.on_greeted = [this](const raft::Greeting& greeting) { was_greeted(greeting); };
   transport_options.on_receiving = [this](raft::NodeId from) { engine_->receiving(from); };

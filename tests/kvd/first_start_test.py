@@ -173,13 +173,28 @@ class FirstStart(unittest.TestCase):
         for member in first:
             succeeds(lambda: member.put("k", "v"))
 
+    def start_removed(self, member):
+        """On an empty disk. Returns the exit code: 1 within a second of its removal, and 3 once its hello is refused."""
+        self.empty(member)
+        code = member.start().process.wait(timeout=60)
+        self.assertIn("was removed", member.log().splitlines()[-1])
+        return code
+
+    def test_the_refusal_of_a_hello_is_remembered_too(self):
+        a, b, c, *_ = self.grown_cluster()
+        for member in b, c:
+            self.remove(member, a)
+        for member in b, c:
+            until(lambda: self.start_removed(member) == 3, 60, "a refused hello")
+        a.end()
+        self.expect_waiting([b.start(), c.start()], "has met a cluster before")
+
     def test_a_refusal_is_remembered_until_all_first_members_are_empty(self):
         a, b, c, *added = self.grown_cluster()
         for member in b, c:
             self.remove(member, a)
-            self.empty(member)
         for member in b, c:
-            self.assertIn("was removed", self.refusal(member.start()))
+            self.assertIn(self.start_removed(member), (1, 3))
         a.end()
         self.expect_waiting([b.start(), c.start()], "has met a cluster before")
         for member in a, *added:
