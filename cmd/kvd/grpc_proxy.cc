@@ -208,7 +208,7 @@ Result<kv::api::ServerOptions> server_options(const ProxyFlags& f) {
 std::vector<kv::api::Route> ops_routes(Proxy& proxy) {
   using Reply = absl::AnyInvocable<void(kv::api::HttpResponse)>;
   const auto metrics = [](const std::shared_ptr<kv::api::HttpRequest>&, Reply reply) {
-    reply({.content_type = "text/plain; version=0.0.4; charset=utf-8", .body = kv::Metrics::global().render()});
+    reply({.content_type = "text/plain; version=0.0.4; charset=utf-8", .body = kv::MetricsPage::global().text()});
   };
   const auto health = [&proxy](const std::shared_ptr<kv::api::HttpRequest>& request, Reply reply) {
     auto shared = std::make_shared<Reply>(std::move(reply));

@@ -6,6 +6,7 @@
 #include <string_view>
 
 #include "base/check.h"
+#include "base/stopwatch.h"
 
 namespace kv {
 namespace {
@@ -20,6 +21,14 @@ struct Series {
   std::map<MetricLabels, std::unique_ptr<Histogram>> histograms;
   std::vector<std::shared_ptr<const std::function<std::vector<Sample>()>>> callbacks;  // oldest first
 };
+
+template <typename Map>
+std::vector<const typename Map::value_type*> entries_of(const Map& map) {
+  std::vector<const typename Map::value_type*> entries;
+  entries.reserve(map.size());
+  for (const auto& entry : map) entries.push_back(&entry);
+  return entries;
+}
 
 // ---- Prometheus's text format, version 0.0.4 ----
 
@@ -181,6 +190,7 @@ std::shared_ptr<void> Metrics::collect(const std::string& name, const std::strin
   series.callbacks.push_back(callback);
   // Only the destruction of the handle matters, not what it points to.
   return {nullptr, [this, &series, callback](void*) {
+            const std::lock_guard no_reading(reading_mutex_);
             const std::lock_guard end(mutex_);
             std::erase(series.callbacks, callback);
           }};
@@ -192,18 +202,28 @@ std::shared_ptr<void> Metrics::gauge_callback(const std::string& name, const std
                  [read = std::move(read)] { return std::vector<Sample>{{.labels = {}, .value = read()}}; });
 }
 
+// An entry of these maps never changes or moves. So only the lists of entries are made under the lock.
 std::string Metrics::render() const {
   std::string text;
-  const std::lock_guard lock(mutex_);
-  for (const auto& [name, series] : families_->by_name) {
+  const std::lock_guard reading(reading_mutex_);
+  std::unique_lock lock(mutex_);
+  const auto families = entries_of(families_->by_name);
+  lock.unlock();
+  for (const auto* const family : families) {
+    const auto& [name, series] = *family;
+    lock.lock();
+    const auto counters = entries_of(series.counters);
+    const auto gauges = entries_of(series.gauges);
+    const auto histograms = entries_of(series.histograms);
+    const auto callback = series.callbacks.empty() ? nullptr : series.callbacks.back();
+    lock.unlock();
     std::string samples;
-    for (const auto& [labels, counter] : series.counters)
-      append_sample(name, "", labels, static_cast<double>(counter->value()), samples);
-    for (const auto& [labels, gauge] : series.gauges) append_sample(name, "", labels, gauge->value(), samples);
-    for (const auto& [labels, histogram] : series.histograms) append_histogram(name, labels, *histogram, samples);
-    if (!series.callbacks.empty()) {
-      for (const Sample& sample : (*series.callbacks.back())())
-        append_sample(name, "", sample.labels, sample.value, samples);
+    for (const auto* const one : counters)
+      append_sample(name, "", one->first, static_cast<double>(one->second->value()), samples);
+    for (const auto* const one : gauges) append_sample(name, "", one->first, one->second->value(), samples);
+    for (const auto* const one : histograms) append_histogram(name, one->first, *one->second, samples);
+    if (callback) {
+      for (const Sample& sample : (*callback)()) append_sample(name, "", sample.labels, sample.value, samples);
     }
     if (samples.empty()) continue;
     text.append("# HELP ").append(name).append(" ");
@@ -211,6 +231,21 @@ std::string Metrics::render() const {
     text.append("\n# TYPE ").append(name).append(" ").append(name_of(series.type)).append("\n").append(samples);
   }
   return text;
+}
+
+MetricsPage& MetricsPage::global() {
+  static MetricsPage page(Metrics::global());
+  return page;
+}
+
+std::string MetricsPage::text(Pace::Time now) {
+  const std::lock_guard lock(mutex_);
+  if (text_.empty() || now >= reused_until_) {
+    const auto before = thread_cpu_time();
+    text_ = metrics_.render();
+    reused_until_ = now + pace_.done(now, (thread_cpu_time() - before) / std::chrono::microseconds(1));
+  }
+  return text_;
 }
 
 }  // namespace kv

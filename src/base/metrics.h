@@ -13,6 +13,8 @@
 #include <mutex>
 #include <string>
 #include <vector>
+
+#include "base/pace.h"
 #include "base/stripes.h"
 
 namespace kv {
@@ -84,21 +86,40 @@ class Metrics {
                        MetricLabels labels = {});
 
   // A metric whose values are collected when the metrics are read. `read` is called on any thread, and never again once
-  // the returned handle is destroyed; destroying it waits for a call in progress. `read` must not create a metric or
-  // destroy a handle. Of several under one name the newest is used.
+  // the returned handle is destroyed; destroying it waits for a call in progress. `read` must not destroy a
+  // handle. Of several under one name the newest is used.
   [[nodiscard]] std::shared_ptr<void> collect(const std::string& name, const std::string& help, SampleType type,
                                               std::function<std::vector<Sample>()> read);
   // The same for a single gauge without labels.
   [[nodiscard]] std::shared_ptr<void> gauge_callback(const std::string& name, const std::string& help,
                                                      std::function<double()> read);
 
-  // Everything in Prometheus's text format.
+  // Everything in Prometheus's text format. That takes milliseconds, during which metrics can be found and created.
   std::string render() const;
 
  private:
   struct Families;
-  mutable std::mutex mutex_;  // guards families_
+  mutable std::mutex reading_mutex_;  // held while callbacks may run; taken before mutex_
+  mutable std::mutex mutex_;          // guards families_. Raft's thread takes it too, so it is held only briefly.
   std::unique_ptr<Families> families_;
+};
+
+// The answer to /metrics, for which any client may ask a thousand times at once. All readers together get a fifth of a
+// core to render it, and 0.1 s at once. Beyond that they get the last text again. Any thread.
+class MetricsPage {
+ public:
+  explicit MetricsPage(const Metrics& metrics) : metrics_(metrics) {}
+
+  static MetricsPage& global();  // of Metrics::global()
+
+  std::string text(Pace::Time now = std::chrono::steady_clock::now());
+
+ private:
+  const Metrics& metrics_;
+  std::mutex mutex_;                                  // guards all below
+  Pace pace_{std::chrono::microseconds(5), 100'000};  // a unit is a microsecond of CPU time
+  Pace::Time reused_until_{};
+  std::string text_;
 };
 
 }  // namespace kv

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <chrono>
+#include <cstdint>
 
 namespace kv {
 
@@ -15,9 +16,9 @@ class Pace {
   // One unit per `interval` in the long run, and `burst` units at once after a quiet time.
   Pace(std::chrono::nanoseconds interval, int burst) : interval_(interval), ahead_(interval * burst) {}
 
-  // One unit is done now. Returns how long the next one has to wait; 0: not at all.
-  std::chrono::nanoseconds done(Time now = std::chrono::steady_clock::now()) {
-    paid_until_ = std::max(paid_until_, now) + interval_;
+  // These units are done now. Returns how long the next one has to wait; 0: not at all.
+  std::chrono::nanoseconds done(Time now = std::chrono::steady_clock::now(), int64_t units = 1) {
+    paid_until_ = std::max(paid_until_, now) + interval_ * units;
     return std::max(paid_until_ - now - ahead_, std::chrono::nanoseconds(0));
   }
 

@@ -5,9 +5,12 @@
 
 #include <atomic>
 #include <cmath>
+#include <future>
 #include <map>
 #include <string>
 #include <thread>
+
+#include "base/stopwatch.h"
 
 namespace kv {
 namespace {
@@ -126,6 +129,34 @@ TEST(Metrics, The_end_of_a_callback_waits_for_a_reading_that_is_under_way) {
   handle_gone = true;
   reader.join();
   EXPECT_FALSE(asked_after_the_end);
+}
+
+TEST(Metrics, A_slow_reading_holds_up_no_thread_that_looks_for_a_metric) {
+  Metrics metrics;
+  std::future<void> lookup;
+  const auto handle = metrics.gauge_callback("slow", "Slow", [&] {
+    lookup = std::async(std::launch::async, [&] { metrics.counter("n_total", "N").add(); });
+    EXPECT_EQ(lookup.wait_for(std::chrono::seconds(30)), std::future_status::ready);
+    return 0.0;
+  });
+  metrics.render();
+}
+
+TEST(Metrics, A_page_is_fresh_until_its_readers_have_used_up_their_time) {
+  Metrics metrics;
+  MetricsPage page(metrics);
+  int readings = 0;
+  auto cost = std::chrono::milliseconds(0);
+  const auto handle = metrics.gauge_callback("readings", "Readings", [&] {
+    for (const auto end = thread_cpu_time() + cost; thread_cpu_time() < end;) continue;
+    return ++readings;
+  });
+  const Pace::Time start(std::chrono::hours(1));
+  EXPECT_THAT(page.text(start), HasSubstr("\nreadings 1\n"));
+  cost = std::chrono::milliseconds(150);
+  EXPECT_THAT(page.text(start), HasSubstr("\nreadings 2\n"));
+  EXPECT_THAT(page.text(start + std::chrono::milliseconds(200)), HasSubstr("\nreadings 2\n"));
+  EXPECT_THAT(page.text(start + std::chrono::seconds(10)), HasSubstr("\nreadings 3\n"));
 }
 
 TEST(Metrics, Counts_exactly_from_many_threads_while_it_is_read) {

@@ -117,18 +117,21 @@ class CheckRun : public std::enable_shared_from_this<CheckRun> {
     if (at_ == checks_.size()) return answer();
     checks_[at_].run(member_, stop_, [self = shared_from_this()](const Status& status) {
       if (status == server::errors::canceled()) return reply_cancelled(self->reply_);
-      const std::string& name = self->checks_[self->at_++].name;
-      count(self->type_, name, status.ok());
-      self->failed_ = self->failed_ || !status.ok();
-      self->lines_ +=
-          status.ok() ? "[+]" + name + " ok\n" : "[-]" + name + " failed: " + std::string(status.text()) + "\n";
-      // That one ends on raft's thread, which must not do the next.
-      if (name != kLinearizableRead || !self->exchange_) return self->next();
-      self->exchange_->post([self] { self->next(); });
+      // That one ends on raft's thread, which must do no work for clients.
+      if (self->checks_[self->at_].name != kLinearizableRead || !self->exchange_) return self->ended(status);
+      self->exchange_->post([self, status] { self->ended(status); });
     });
   }
 
  private:
+  void ended(const Status& status) {
+    const std::string& name = checks_[at_++].name;
+    count(type_, name, status.ok());
+    failed_ = failed_ || !status.ok();
+    lines_ += status.ok() ? "[+]" + name + " ok\n" : "[-]" + name + " failed: " + std::string(status.text()) + "\n";
+    next();
+  }
+
   void answer() {
     HttpResponse response;
     response.headers.emplace_back("X-Content-Type-Options", "nosniff");

@@ -9,7 +9,6 @@
 #include <nlohmann/json.hpp>
 
 #include "api/services/health_checks.h"
-#include "base/clock.h"
 #include "base/metrics.h"
 
 namespace kv::api {
@@ -23,18 +22,6 @@ HttpResponse json(int status, const nlohmann::ordered_json& body) {
   response.content_type = "application/json";
   response.body = body.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace) + "\n";
   return response;
-}
-
-// Making it takes the I/O thread some milliseconds, and any client may ask a thousand times at once.
-std::string metrics_text() {
-  constexpr int64_t kFreshMs = 10;
-  thread_local std::string text;
-  thread_local int64_t made_ms = -kFreshMs;
-  if (Clock::system().monotonic_ms() - made_ms >= kFreshMs) {
-    text = Metrics::global().render();
-    made_ms = Clock::system().monotonic_ms();
-  }
-  return text;
 }
 
 // Only the program's name. Any caller may read this, and flags hold passwords, tokens and the paths of keys.
@@ -88,7 +75,7 @@ std::vector<Route> ops_routes(server::Member& member) {
   routes.push_back({"GET", "/metrics", [](std::shared_ptr<HttpRequest>, Reply reply) {
                       HttpResponse response;
                       response.content_type = "text/plain; version=0.0.4; charset=utf-8";
-                      response.body = metrics_text();
+                      response.body = MetricsPage::global().text();
                       reply(std::move(response));
                     }});
   routes.push_back({"GET", "/debug/vars", [&member](std::shared_ptr<HttpRequest>, Reply reply) {

@@ -1,6 +1,7 @@
 #include "base/system/process_metrics.h"
 
 #include <sys/resource.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <filesystem>
@@ -47,6 +48,9 @@ double cpu_seconds() {
 }
 
 double open_files() {
+  // Since Linux 6.2 the directory's size is their number. To list it takes a microsecond for each.
+  if (struct stat directory{}; ::stat("/proc/self/fd", &directory) == 0 && directory.st_size > 0)
+    return static_cast<double>(directory.st_size);
   std::error_code error;
   size_t n = 0;
   for (std::filesystem::directory_iterator it("/proc/self/fd", error), end; !error && it != end; it.increment(error))
