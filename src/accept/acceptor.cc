@@ -15,6 +15,7 @@
 #include <sys/un.h>
 #include "accept/steering.h"
 #include "base/log.h"
+#include "base/system/unix_socket.h"
 
 namespace kv {
 namespace {
@@ -79,6 +80,7 @@ error_code open_and_bind(boost::asio::basic_socket_acceptor<StreamProtocol>& soc
   if (socket.non_blocking(true, error)) return error;
   if (socket.set_option(boost::asio::socket_base::reuse_address(true), error)) return error;
   if (reuse_port && !share_port(socket.native_handle())) return last_error();
+  if (address_of(endpoint).sa_family == AF_UNIX) refuse_descriptors(socket.native_handle());
   const bool is_ipv6 = address_of(endpoint).sa_family == AF_INET6;
   if (is_ipv6 && socket.set_option(boost::asio::ip::v6_only(is_certain_ipv6(endpoint)), error)) return error;
   return socket.bind(endpoint, error);

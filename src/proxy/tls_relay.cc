@@ -15,6 +15,7 @@
 #include "api/net/io/socket.h"
 #include "base/log.h"
 #include "base/system/thread.h"
+#include "base/system/unix_socket.h"
 #include "client/connection/address.h"
 #include "proxy/upstream/dialler.h"
 
@@ -150,6 +151,7 @@ class ThreadRelay final : public TlsRelay {
     Entrance& entrance = entrances_.emplace_back(Entrance{std::move(member), Local::acceptor(io_)});
     error_code error;
     entrance.acceptor.open(Local(), error);
+    if (!error) refuse_descriptors(entrance.acceptor.native_handle());
     if (!error) entrance.acceptor.bind(Local::endpoint(), error);  // Linux chooses a free abstract name
     if (!error) entrance.acceptor.listen(asio::socket_base::max_listen_connections, error);
     const std::string name = error ? "" : entrance.acceptor.local_endpoint(error).path();

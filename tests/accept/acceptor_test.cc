@@ -5,10 +5,13 @@
 #include <sys/resource.h>
 
 #include <algorithm>
+#include <boost/asio/local/stream_protocol.hpp>
 #include <fstream>
 #include <string>
 #include <thread>
 #include <vector>
+
+#include "base/system/unix_socket.h"
 
 namespace kv {
 namespace {
@@ -248,6 +251,24 @@ TEST_F(AcceptorTest, A_header_that_does_not_end_is_closed_in_time) {
   name("10.0.3.1", 0, 10);
   for (tcp::socket& client : clients_) EXPECT_TRUE(runs_until_closed(client));
   EXPECT_TRUE(admitted_.empty());
+}
+
+TEST_F(AcceptorTest, A_client_of_a_Unix_socket_can_pass_no_descriptor) {
+  asio::local::stream_protocol::socket client(context_, asio::local::stream_protocol());
+  if (!refuse_descriptors(client.native_handle())) GTEST_SKIP() << "this needs Linux 6.16";
+  const asio::local::stream_protocol::endpoint name('\0' + ("kvd-acceptor-test-" + std::to_string(::getpid())));
+  Acceptor acceptor(context_, {.pace = Pace(milliseconds(1), 1)}, [](Accepted) { return false; });
+  ASSERT_FALSE(acceptor.listen(name));
+  client.connect(name);
+
+  char byte = 0;
+  iovec data{&byte, 1};
+  alignas(cmsghdr) char control[CMSG_SPACE(sizeof(int))] = {};  // with descriptor 0
+  *reinterpret_cast<cmsghdr*>(control) = {CMSG_LEN(sizeof(int)), SOL_SOCKET, SCM_RIGHTS};
+  const msghdr message{.msg_iov = &data, .msg_iovlen = 1, .msg_control = control, .msg_controllen = sizeof control};
+  EXPECT_EQ(::sendmsg(client.native_handle(), &message, 0), -1);
+  EXPECT_EQ(errno, EPERM);
+  EXPECT_EQ(client.send(asio::buffer(&byte, 1)), 1U);
 }
 
 TEST_F(AcceptorTest, What_waits_is_closed_with_the_acceptor) {
