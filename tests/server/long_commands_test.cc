@@ -34,6 +34,17 @@ TEST(LongCommands, Ranges_directories_and_leases_are_and_single_keys_are_not) {
   EXPECT_TRUE(may_take_long(batch_of(command)));
 }
 
+TEST(LongCommands, A_put_with_a_lease_is_if_its_rights_must_be_checked) {
+  kvdpb::Command put, txn;
+  put.mutable_put()->set_lease(1);
+  *txn.mutable_txn()->add_failure()->mutable_request_txn()->add_success()->mutable_request_put() = put.put();
+  for (kvdpb::Command command : {put, txn}) {
+    EXPECT_FALSE(may_take_long(batch_of(command)));
+    command.set_user("u");
+    EXPECT_TRUE(may_take_long(batch_of(command)));
+  }
+}
+
 TEST(LongCommands, So_is_a_transaction_that_reads_many_single_keys) {
   kvdpb::Command command;
   auto* nested = command.mutable_txn()->add_failure()->mutable_request_txn();

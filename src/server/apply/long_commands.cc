@@ -58,6 +58,9 @@ bool has_field(std::string_view message, int field) {
 // Whether the put writes the stored value again, however large it is.
 bool copies_value(std::string_view put) { return has_field(put, etcdserverpb::PutRequest::kIgnoreValueFieldNumber); }
 
+// The check of a user's rights looks for the keys of the lease, past all that are deleted.
+bool attaches_lease(std::string_view put) { return has_field(put, etcdserverpb::PutRequest::kLeaseFieldNumber); }
+
 // A read of the past may take many steps, also of a single key.
 bool reads_much(std::string_view range) {
   using etcdserverpb::RangeRequest;
@@ -68,6 +71,7 @@ bool reads_much(std::string_view range) {
 struct TxnParts {
   int reads = 0;  // single keys that are compared or read. Each may have a value of megabytes
   int ops = 0;    // of any kind. Each may have to read a block of the state
+  bool attaches_lease = false;
 };
 
 bool txn_takes_long(std::string_view txn, int depth, TxnParts& parts) {
@@ -86,8 +90,10 @@ bool txn_takes_long(std::string_view txn, int depth, TxnParts& parts) {
       };
       if (kind == RequestOp::kRequestDeleteRangeFieldNumber)
         return deletes_range(request) || reads_one_too_many(etcdserverpb::DeleteRangeRequest::kPrevKvFieldNumber);
-      if (kind == RequestOp::kRequestPutFieldNumber)
+      if (kind == RequestOp::kRequestPutFieldNumber) {
+        parts.attaches_lease |= attaches_lease(request);
         return copies_value(request) || reads_one_too_many(etcdserverpb::PutRequest::kPrevKvFieldNumber);
+      }
       if (kind == RequestOp::kRequestRangeFieldNumber) return ++parts.reads > kFewReads || reads_much(request);
       return kind == RequestOp::kRequestTxnFieldNumber && txn_takes_long(request, depth + 1, parts);
     });
@@ -97,14 +103,15 @@ bool txn_takes_long(std::string_view txn, int depth, TxnParts& parts) {
 }  // namespace
 
 bool command_may_take_long(std::string_view command) {
-  return any_field(command, [](int field, std::string_view request) {
+  const auto has_user = [command] { return has_field(command, Command::kUserFieldNumber); };
+  return any_field(command, [&](int field, std::string_view request) {
     switch (field) {
       case Command::kDeleteRangeFieldNumber: return deletes_range(request);
       case Command::kTxnFieldNumber: {
         TxnParts parts;
-        return txn_takes_long(request, 0, parts);
+        return txn_takes_long(request, 0, parts) || (parts.attaches_lease && has_user());
       }
-      case Command::kPutFieldNumber: return copies_value(request);
+      case Command::kPutFieldNumber: return copies_value(request) || (attaches_lease(request) && has_user());
       case Command::kLeaseRevokeFieldNumber:
       case Command::kLeaseExpiryFieldNumber:
       // Any write of /v2/keys may look for keys below its path, past millions that are deleted.

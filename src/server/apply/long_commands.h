@@ -1,6 +1,7 @@
 // Which log entries may take long to apply, whatever their size: deleting a range or a lease with its keys; a write
-// of /v2/keys; a transaction that compares or reads ranges. Where the engine applies on its own thread (docs/design.md,
-// "The engine and its stages"), these entries go to another thread, so that heartbeats and elections go on.
+// of /v2/keys; a transaction that compares or reads ranges; a user's put with a lease. Where the engine applies on its
+// own thread (docs/design.md, "The engine and its stages"), these entries go to another thread, so that heartbeats and
+// elections go on.
 #pragma once
 
 #include <string_view>
