@@ -127,6 +127,12 @@ class Proxy(Case):
         self.assertEqual(os.listdir(proxy.data_dir), ["proxy"])
         self.assertEqual(proxy.end(signal.SIGTERM), 0)
 
+    def test_it_needs_no_url_to_advertise(self):
+        _, proxy = self.pair("--proxy=on")
+        proxy.end()
+        proxy.flags = [*proxy.flags[1:], f"--listen-client-urls=http://0.0.0.0:{proxy.client}"]
+        self.serving(proxy.start())
+
     def test_readonly_lets_no_write_through(self):
         member, proxy = self.pair("--proxy=readonly")
         self.assertEqual(ask(proxy, "PUT", "/v2/keys/a", "value=1")[0], 501)

@@ -228,9 +228,15 @@ class Settings {
     if (!flags_.listen_metrics_urls.empty())
       problems_.add(listen_urls("listen-metrics-urls", flags_.listen_metrics_urls, &config_.listen_metrics_urls));
     problems_.add(listen_urls("listen-peer-urls", flags_.listen_peer_urls, &member_.listen_peer_urls));
-    problems_.add(advertised_urls("advertise-client-urls", given("--advertise-client-urls"),
-                                  flags_.advertise_client_urls, "listen-client-urls", given("--listen-client-urls"),
-                                  flags_.listen_client_urls, &member_.advertise_client_urls));
+    const auto advertise_client_urls = [this](bool may_derive) {
+      return advertised_urls("advertise-client-urls", given("--advertise-client-urls"), flags_.advertise_client_urls,
+                             "listen-client-urls", may_derive, flags_.listen_client_urls,
+                             &member_.advertise_client_urls);
+    };
+    Status advertised = advertise_client_urls(given("--listen-client-urls"));
+    // A proxy advertises nothing, so it may listen on all addresses. As in etcd, the flag keeps its default then.
+    if (!advertised.ok() && flags_.v2_proxy != "off") advertised = advertise_client_urls(false);
+    problems_.add(advertised);
     problems_.add(advertised_urls("initial-advertise-peer-urls", given("--initial-advertise-peer-urls"),
                                   flags_.initial_advertise_peer_urls, "listen-peer-urls", given("--listen-peer-urls"),
                                   flags_.listen_peer_urls, &member_.initial_advertise_peer_urls));
