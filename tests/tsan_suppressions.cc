@@ -43,6 +43,8 @@ extern "C" const char* __tsan_default_suppressions() {
          "race:kv::store::HistoryReader::\n"
          "race:kv::store::fill_key_value\n"
          "race:kv::store::Database::records\n"
+         // RocksDB's threads that open tables share a static set of names. kvd's own sets of strings have another hash.
+         "race:std::_Hashtable<*_Identity*std::hash<std::__cxx11::basic_string*>::find\n"
 #endif
          "race:libgrpc.so\n"
          "race:grpc::internal::CallOpClientRecvStatus::FinishOp\n"

@@ -18,9 +18,11 @@ add_test(NAME kvd_damaged_files COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SO
          $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl>)
 set_tests_properties(kvd_data_dir kvd_damaged_files PROPERTIES TIMEOUT 300)
 
-# With this label, scripts/test runs it under the sanitizers.
-add_test(NAME kvd_busy_stop COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/busy_stop_test.py $<TARGET_FILE:kvd>)
-set_tests_properties(kvd_busy_stop PROPERTIES LABELS server TIMEOUT 900)
+# With this label, scripts/test runs them under the sanitizers.
+foreach(name busy_stop mixed_load)
+  add_test(NAME kvd_${name} COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/${name}_test.py $<TARGET_FILE:kvd>)
+  set_tests_properties(kvd_${name} PROPERTIES LABELS server TIMEOUT 1200)
+endforeach()
 
 add_test(NAME kvd_file_limit COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/file_limit_test.py $<TARGET_FILE:kvd>)
 set_tests_properties(kvd_file_limit PROPERTIES TIMEOUT 600)
