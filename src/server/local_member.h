@@ -203,7 +203,8 @@ class LocalMember final : public Member, public MembershipObserver {
   void make_engine(const raft::Configuration& configuration, bool takes_part);
 
   // The first start without data: asks the other members before this one takes part (first_start.h).
-  Status begin_when_proven(kvdpb::Bootstrap bootstrap);
+  void begin_when_proven(kvdpb::Bootstrap bootstrap);
+  Status saw_cluster();  // tells the other first members, and later starts
 
   PeerCalls::Ports peer_call_ports();
 
@@ -254,7 +255,8 @@ class LocalMember final : public Member, public MembershipObserver {
   Status refuse_older_copy(const raft::Configuration& configuration) const;
   raft::NodeId peer_with_history() const;
   void doubt_founding(const kvdpb::Bootstrap& bootstrap);
-  void was_greeted(const raft::Greeting& greeting);  // this and the next: on the transport's thread
+  void was_disowned(raft::NodeId by);  // this and the next two: on the transport's thread
+  void was_greeted(const raft::Greeting& greeting);
   void stop_if_founded_again(const raft::Greeting& greeting);
   void stop_if_gone_back();  // called by the worker
 
@@ -621,6 +623,7 @@ class LocalMember final : public Member, public MembershipObserver {
   std::atomic<int64_t> doubts_founding_until_ms_{0};  // see stop_if_founded_again()
   std::atomic<size_t> founders_{0};                   // the number of first members, while it doubts
   std::atomic<bool> is_disowned_{false};              // another member says that this one was removed
+  std::atomic<bool> has_seen_cluster_{false};         // see saw_cluster()
   bool was_just_restored_ = false;                    // constant once started
   // The end of the log, when listed_index() last had it searched.
   struct Tail {

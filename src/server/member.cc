@@ -127,6 +127,9 @@ Status LocalMember::open() {
   if (!bootstrap.ok()) return bootstrap.status();
   id_ = bootstrap->member_id();
   cluster_id_ = bootstrap->cluster_id();
+  const auto has_seen = has_seen_cluster(*log_, cluster_id_);
+  if (!has_seen.ok()) return has_seen.status();
+  has_seen_cluster_ = *has_seen;
   const auto is_restored = is_just_restored(*log_);
   if (!is_restored.ok()) return is_restored.status();
   if (const std::string state = current_state(options_.data_dir); *is_restored && state != snapshot_paths_.state())
@@ -264,13 +267,7 @@ Status LocalMember::open() {
     });
   };
   transport_options.answer_http = [this](std::string_view path) { return answer_http(path); };
-  transport_options.on_removed = [this](raft::NodeId by) {
-    is_disowned_ = true;  // before the wait for the disk
-    // On an empty disk this can come before the inquiry of the first start, which must know of it at the next one.
-    if (const Status stored = record_seen_cluster(*log_, cluster_id_); !stored.ok())
-      log_warning("can't record that this member has met its cluster", {{"error", stored.text()}});
-    was_removed(reported_by(by.value()), /*proven=*/false);
-  };
+  transport_options.on_removed = [this](raft::NodeId by) { was_disowned(by); };
   transport_options.is_new = bootstrap->unproven();
   transport_options.on_greeted = [this](const raft::Greeting& greeting) { was_greeted(greeting); };
   transport_options.on_receiving = [this](raft::NodeId from) { engine_->receiving(from); };
@@ -319,7 +316,7 @@ Status LocalMember::open() {
   const bool replays = log_->last_index() > raft::Index(store_->applied_index());
   const std::string known = listed(members(*store_));
   engine_->start();
-  if (must_ask) KV_RETURN_IF_ERROR(begin_when_proven(*std::move(bootstrap)));
+  if (must_ask) begin_when_proven(*std::move(bootstrap));
   // A lone member has no others to wait for.
   if (configuration->voters.size() == 1 && configuration->voters[0] == raft::NodeId(id_))
     engine_->run([](raft::Core& core) { core.campaign(); });

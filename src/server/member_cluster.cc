@@ -281,7 +281,9 @@ std::string LocalMember::answer_http(std::string_view path) {
   const raft::Index last = log_->last_index();
   const raft::Index applied(store_->applied_index());
   const raft::Index listed = listed_index(applied, last);
-  return answer_peer_http(path, {cluster_id_, members(*store_), last, applied, commit, listed}, cluster_version());
+  ClusterInfo cluster{cluster_id_, members(*store_), last, applied, commit, listed};
+  cluster.has_seen_cluster = has_seen_cluster_;
+  return answer_peer_http(path, cluster, cluster_version());
 }
 
 }  // namespace kv::server

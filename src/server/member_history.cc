@@ -112,17 +112,28 @@ Status LocalMember::refuse_older_copy(const raft::Configuration& configuration) 
   });
 }
 
-Status LocalMember::begin_when_proven(kvdpb::Bootstrap bootstrap) {
-  const auto has_seen = has_seen_cluster(*log_, cluster_id_);
-  if (!has_seen.ok()) return has_seen.status();
+Status LocalMember::saw_cluster() {
+  has_seen_cluster_ = true;
+  return record_seen_cluster(*log_, cluster_id_);
+}
+
+void LocalMember::was_disowned(raft::NodeId by) {
+  is_disowned_ = true;  // before the wait for the disk
+  // On an empty disk this can come before the inquiry of the first start, which must know of it at the next one.
+  if (const Status stored = saw_cluster(); !stored.ok())
+    log_warning("can't record that this member has met its cluster", {{"error", stored.text()}});
+  was_removed(reported_by(by.value()), /*proven=*/false);
+}
+
+void LocalMember::begin_when_proven(kvdpb::Bootstrap bootstrap) {
   FirstStartInquiry::Options options;
   options.data_dir = options_.data_dir;
   options.restored_at = log_->last_index();
   options.tls = options_.peer_tls;
   options.answer_ms = answer_time_ms(options_.election_timeout_ms);
   options.patience_ms = 3 * options_.election_timeout_ms;
-  options.has_seen_cluster = *has_seen;
-  options.record_seen_cluster = [this] { return record_seen_cluster(*log_, cluster_id_); };
+  options.has_seen_cluster = has_seen_cluster_;
+  options.record_seen_cluster = [this] { return saw_cluster(); };
   options.peer_with_history = [this] { return peer_with_history(); };
   const kvdpb::Bootstrap self = bootstrap;
   first_start_ = std::make_unique<FirstStartInquiry>(
@@ -141,7 +152,6 @@ Status LocalMember::begin_when_proven(kvdpb::Bootstrap bootstrap) {
         log_info("first start: this member may vote now", {{"member", hex_id(id_)}, {"cluster", hex_id(cluster_id_)}});
         engine_->take_part();
       });
-  return {};
 }
 
 raft::NodeId LocalMember::peer_with_history() const {

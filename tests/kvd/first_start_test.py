@@ -201,6 +201,31 @@ class FirstStart(unittest.TestCase):
             self.empty(member)
         self.expect_one_cluster(a.start(), b)
 
+    def lose_one_disk_beside_a_late_member(self):
+        """Only the first member has the data, and it is down. The third has met it, but was never let in."""
+        a, b, c = members = [self.member(name) for name in "abc"]
+        self.expect_one_cluster(self.start(a, listed(*members)), self.start(b, listed(*members)))
+        self.empty(b)
+        self.expect_waiting([self.start(c, listed(*members))], "this cluster exists already")
+        a.end()
+        return members
+
+    def expect_the_first_history(self, a, b, c):
+        self.expect_waiting([b.start()], "another member has met a cluster")
+        a.start()
+        self.assertIn("has already been bootstrapped", self.refusal(b))
+        self.assertEqual(self.serving(c).get("k"), "v")
+
+    def test_an_emptied_member_founds_no_cluster_with_one_that_came_late(self):
+        self.expect_the_first_history(*self.lose_one_disk_beside_a_late_member())
+
+    def test_nor_does_it_after_a_restart_of_that_one(self):
+        a, b, c = self.lose_one_disk_beside_a_late_member()
+        c.end()
+        c.start()
+        until(lambda: c.log().count("member started") == 2, 60, "the restart")
+        self.expect_waiting([b.start()], "another member has met a cluster")
+
     def test_a_discovered_member_without_its_disk_is_refused_at_each_start(self):
         discovery = self.registry(2)
         a, b = (self.start(self.member(name), *discovery) for name in "ab")

@@ -78,6 +78,28 @@ TEST(FirstStart, One_that_has_seen_a_cluster_founds_another_only_with_all_first_
   EXPECT_EQ(start.verdict(kLater), Verdict::kBegin);
 }
 
+TEST(FirstStart, Another_members_data_show_that_there_is_a_cluster) {
+  FirstStart start(nodes(2, 3), 0, kPatienceMs);
+  start.answered(NodeId(2), kNoData);
+  EXPECT_FALSE(start.has_seen_cluster());
+  start.answered(NodeId(3), {.last_index = Index(20), .applied_index = Index(0)});
+  EXPECT_TRUE(start.has_seen_cluster());
+}
+
+// Member 1 has lost its disk, member 2 came late, and member 3 has the data and is down.
+TEST(FirstStart, It_is_enough_that_another_member_without_data_has_seen_a_cluster) {
+  FirstStart start(nodes(2, 3), 0, kPatienceMs);
+  start.answered(NodeId(2), {.has_seen_cluster = true});
+  EXPECT_EQ(start.verdict(kLater), Verdict::kWait);
+  EXPECT_EQ(start.witness(), NodeId(2));
+  EXPECT_FALSE(start.has_seen_cluster()) << "hearsay is not passed on";
+  FirstStart all = start;
+  all.answered(NodeId(3), kNoData);
+  EXPECT_EQ(all.verdict(kLater), Verdict::kBegin) << "no member has data";
+  start.answered(NodeId(2), kNoData);
+  EXPECT_EQ(start.verdict(kLater), Verdict::kBegin) << "its directory was made anew";
+}
+
 TEST(FirstStart, Time_alone_does_not_let_it_into_a_cluster_that_has_begun) {
   FirstStart start(nodes(2, 3), 0, kPatienceMs);
   start.answered(NodeId(2), kNotSeen);

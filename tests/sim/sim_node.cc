@@ -51,6 +51,7 @@ void SimNode::start() {
     if (NodeId(i) != id_) others.emplace_back(i);
   const int64_t tick_ms = static_cast<int64_t>(std::max<uint64_t>(1, world_->options->tick_us / 1000));
   first_start_.emplace(std::move(others), now_ms(), 3 * tick_ms * world_->options->core.election_ticks);
+  if (has_seen_cluster_) first_start_->saw_cluster();
   ask_others();
 }
 
@@ -61,6 +62,7 @@ void SimNode::ask_others() {
     if (other == id_) continue;
     if (const auto testimony = world_->ask_about(*this, other)) first_start_->answered(other, *testimony);
   }
+  has_seen_cluster_ = first_start_->has_seen_cluster();
   const auto verdict = first_start_->verdict(now_ms());
   if (verdict == raft::FirstStart::Verdict::kWait) {
     world_->events->after(1 + random_.below(tick_us_), [this, run = run_] {
@@ -79,11 +81,12 @@ void SimNode::ask_others() {
 }
 
 raft::FirstStart::Testimony SimNode::testimony_about(NodeId id) const {
-  if (!running()) return {};  // it asks itself
+  if (!running()) return {.has_seen_cluster = has_seen_cluster_};  // it asks itself
   return {.listed = true,
           .took_part = state_->read(kIntroduction + static_cast<uint32_t>(id.value())) != 0,
           .last_index = disk_.written().last_index(),
-          .applied_index = state_->applied().index};
+          .applied_index = state_->applied().index,
+          .has_seen_cluster = has_seen_cluster_};
 }
 
 void SimNode::introduce_itself() {
@@ -95,6 +98,7 @@ void SimNode::introduce_itself() {
 void SimNode::lose_disk() {
   KV_CHECK(!running(), "the process holds its disk");
   without_data_ = true;
+  has_seen_cluster_ = false;
   ++world_->counters->disks_emptied;
   note(16, [] { return "has lost its disk"; });
   if (broken_ != Break::kVoteWithoutDisk) return;

@@ -274,6 +274,8 @@ class SimNode final : private server::Replica::Driver {
   // ---- before it runs ----
   std::optional<raft::FirstStart> first_start_;
   bool without_data_;  // the next start is the first, or finds an empty disk
+  // As its disk has it.
+  bool has_seen_cluster_ = false;
   bool refused_ = false;
   std::vector<std::unique_ptr<StateMachine>> lost_states_;  // the checker may still look at them
 

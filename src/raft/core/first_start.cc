@@ -13,7 +13,8 @@ void FirstStart::answered(NodeId member, const Testimony& testimony) {
   const auto found = others_.find(member);
   if (found == others_.end()) return;
   Other& other = found->second;
-  if (!testimony.listed || testimony.took_part) saw_cluster();
+  if (!testimony.listed || testimony.took_part || testimony.last_index) saw_cluster();
+  other.has_seen_cluster = testimony.has_seen_cluster;
   if (!testimony.listed) {
     other.answer = Other::Answer::kWasRemoved;
   } else if (testimony.took_part) {
@@ -32,6 +33,12 @@ void FirstStart::set_sees_cluster(bool sees) {
   if (sees) saw_cluster();
 }
 
+NodeId FirstStart::witness() const {
+  for (const auto& [id, other] : others_)
+    if (other.has_seen_cluster) return id;
+  return {};
+}
+
 FirstStart::Verdict FirstStart::verdict(int64_t now_ms) const {
   bool all_without_data = true;
   for (const auto& [id, other] : others_) {
@@ -41,8 +48,8 @@ FirstStart::Verdict FirstStart::verdict(int64_t now_ms) const {
     all_without_data = all_without_data && !has_data;
   }
   // The patience gives the members of that cluster time to connect.
-  const bool may_begin_anew =
-      !has_seen_cluster_ || (!sees_cluster_ && answers() == others_.size() && now_ms >= patient_until_ms_);
+  const bool may_begin_anew = (!has_seen_cluster_ && !witness()) ||
+                              (!sees_cluster_ && answers() == others_.size() && now_ms >= patient_until_ms_);
   if (all_without_data && !may_begin_anew) return Verdict::kWait;
   if (answers() >= needed()) return Verdict::kBegin;
   const size_t quorum = (others_.size() + 1) / 2 + 1;

@@ -15,7 +15,9 @@
 //   - With fewer answers it waits, unless all members that answered have no data either and form a quorum with this
 //     one. Then the cluster is new as far as can be known, and it begins after `patience_ms`.
 //   - A quorum of the first members may be a minority of a cluster that has grown. So members without data begin no
-//     cluster while a member of one is connected. Once they have seen any cluster, they need the answers of all others.
+//     cluster while a member of one is connected.
+//   - Once one of them has seen any cluster, they need the answers of all others. So a member that came late, and has
+//     no data yet, is still a witness against one that was emptied.
 //
 // A member that was restored from a backup asks in the same way. The backup counts as no data.
 //
@@ -41,6 +43,8 @@ class FirstStart {
     bool took_part = false;  // and it has written itself into the list
     Index last_index;        // of the other's log; 0: it has no data itself
     Index applied_index;     // what it knows is as of this entry
+    // See saw_cluster().
+    bool has_seen_cluster = false;
   };
   enum class Verdict : uint8_t { kWait, kBegin, kTookPart, kWasRemoved };
 
@@ -55,6 +59,8 @@ class FirstStart {
   // may have found it.
   void saw_cluster() { has_seen_cluster_ = true; }
   bool has_seen_cluster() const { return has_seen_cluster_; }
+  // Another member that has said so of itself in its newest answer, or 0.
+  NodeId witness() const;
   Verdict verdict(int64_t now_ms) const;
 
   // The others whose answer does not count yet.
@@ -67,6 +73,7 @@ class FirstStart {
     enum class Answer : uint8_t { kNone, kNoData, kNotSeen, kTookPart, kWasRemoved };
     Answer answer = Answer::kNone;
     Index must_apply;  // the end of its log when it was first asked; 0: not asked yet, or its log was empty
+    bool has_seen_cluster = false;
   };
   size_t answers() const;
 

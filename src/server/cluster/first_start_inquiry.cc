@@ -35,7 +35,8 @@ raft::FirstStart::Testimony testimony_about(uint64_t id, const ClusterInfo& clus
   return {.listed = self != cluster.members.end(),
           .took_part = self != cluster.members.end() && took_part(*self),
           .last_index = cluster.last_index,
-          .applied_index = cluster.applied_index};
+          .applied_index = cluster.applied_index,
+          .has_seen_cluster = cluster.has_seen_cluster};
 }
 
 FirstStartInquiry::FirstStartInquiry(const kvdpb::Bootstrap& self, Options options, Done done)
@@ -158,6 +159,11 @@ void FirstStartInquiry::tell_why_it_waits() const {
         "this member has met a cluster before, so it begins a new one only together with all first members. To begin "
         "without some, stop that cluster and make this data directory anew",
         {{"data_dir", options_.data_dir}});
+  } else if (const raft::NodeId witness = first_start_.witness()) {
+    log_warning(
+        "another member has met a cluster before, so this one begins a new one only together with all first members. "
+        "Is its disk mounted? To begin without some, stop that cluster and make the other member's data directory anew",
+        {{"data_dir", options_.data_dir}, {"other_member", hex_id(witness.value())}});
   }
 }
 

@@ -29,6 +29,8 @@ struct ClusterInfo {
   raft::Index commit_index;    // as its log has it
   raft::Index listed_index{};  // the entries after `applied_index`, up to this one, would not change `members`
   uint64_t forced_start = 0;   // a random number, while the member decides whether it may be forced
+  // Before it had data (raft/core/first_start.h).
+  bool has_seen_cluster = false;
 };
 
 // Every member announces its client URLs through the log as soon as it knows a leader. A first member has its name
