@@ -263,6 +263,22 @@ class DataDirectory(unittest.TestCase):
         started = subprocess.run([KVD, "--name=m1"], cwd=self.directory, capture_output=True, text=True, timeout=60)
         self.assertIn("both m1.etcd and m1.kvd exist: give --data-dir", started.stderr)
 
+    def start_without_data_dir(self, *flags):
+        """Returns the reason why it is refused."""
+        ports = [f"--listen-{kind}-urls=http://127.0.0.1:{free_port()}" for kind in ("client", "peer")]
+        started = subprocess.run([KVD, "--name=m1", *ports, *flags], cwd=self.directory, capture_output=True, text=True, timeout=60)
+        return started.stderr.splitlines()[-1]
+
+    def test_nor_does_the_one_that_a_refused_start_has_left(self):
+        self.assertIn("needs --initial-cluster", self.start_without_data_dir("--initial-cluster-state=existing"))
+        os.mkdir(f"{self.directory}/m1.etcd")
+        self.assertIn("both m1.etcd and m1.kvd exist", self.start_without_data_dir())
+
+    def test_none_is_made_beside_a_link_to_etcds_volume_that_is_not_mounted(self):
+        os.symlink("volume/m1.etcd", f"{self.directory}/m1.etcd")
+        self.assertIn("m1.etcd", self.start_without_data_dir())
+        self.assertEqual(os.listdir(self.directory), ["m1.etcd"])
+
     def test_a_copy_of_a_data_directory_does_not_write_to_the_log_of_the_original(self):
         data_dir, wal, copy, moved = (os.path.join(self.directory, name) for name in ("data", "wal", "copy", "moved"))
 

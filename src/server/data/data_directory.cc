@@ -364,6 +364,11 @@ void claim_log(const std::string& data_dir) {
     log_warning("can't record which data directory the raft log belongs to", {{"error", written.text()}});
 }
 
+bool is_left_by_refused_start(const std::string& data_dir) {
+  return has_log(data_dir) && !exists(current_state(data_dir)) &&
+         recorded_identity(data_dir) == RecordedIdentity::kNone;
+}
+
 Result<bool> remove_leftovers(const std::string& data_dir) { return remove_unless_in_use(data_dir, unfinished_copies); }
 
 Result<bool> remove_unused_tables(const std::string& data_dir) { return remove_unless_in_use(data_dir, unused_tables); }
@@ -381,11 +386,11 @@ std::string locate_data_directory(const std::string& given, const std::string& m
   if (preset == nullptr || *preset == '\0' || given.starts_with('/')) return given;
   const std::string own = given.empty() ? preset : given;
   // A member that has lost its log, or an unfinished restore, must be refused where it is.
-  if (exists(own + "/log") || exists(current_state(own)) || exists(own + "/restoring") || has_data_of_etcd(own))
-    return own;
+  const bool has_own_log = exists(own + "/log") && !is_left_by_refused_start(own);
+  if (has_own_log || exists(current_state(own)) || exists(own + "/restoring") || has_data_of_etcd(own)) return own;
   const std::string of_etcd = given.empty() ? member_name + ".etcd" : given;
   std::error_code ignored;
-  if (given.empty() && fs::exists(of_etcd, ignored)) return of_etcd;
+  if (given.empty() && fs::exists(fs::symlink_status(of_etcd, ignored))) return of_etcd;
   // Our images work in their data directory. On other machines, /var/lib/etcd may belong to an unrelated etcd.
   const std::string volume = "/var/lib/etcd/", in_root = "/" + of_etcd;
   if (!fs::equivalent(".", preset, ignored) && !fs::equivalent(".", volume, ignored))

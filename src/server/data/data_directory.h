@@ -61,6 +61,8 @@ bool has_log(const std::string& data_dir);
 // Changes nothing, and takes about as long as opening the log.
 enum class RecordedIdentity : uint8_t { kNone, kUnproven, kProven };
 RecordedIdentity recorded_identity(const std::string& data_dir);
+// Whether it has only the empty log of a start that did not learn its identity.
+bool is_left_by_refused_start(const std::string& data_dir);
 
 // Removes what an ended member has left and does not need to start: copies for backups and for other members, and a
 // snapshot that it was fetching. Returns whether it found any. Does nothing while another process uses the directory.
