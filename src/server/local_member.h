@@ -254,7 +254,8 @@ class LocalMember final : public Member, public MembershipObserver {
   Status refuse_to_remove_the_living(uint64_t forced_start) const;
   Status refuse_older_copy(const raft::Configuration& configuration) const;
   raft::NodeId peer_with_history() const;
-  void doubt_founding(const kvdpb::Bootstrap& bootstrap);
+  Status doubt_founding(const kvdpb::Bootstrap& bootstrap, std::optional<int64_t> left_ms = {});
+  Status resume_doubt(const kvdpb::Bootstrap& bootstrap);
   void was_disowned(raft::NodeId by);  // this and the next two: on the transport's thread
   void was_greeted(const raft::Greeting& greeting);
   void stop_if_founded_again(const raft::Greeting& greeting);
@@ -624,7 +625,8 @@ class LocalMember final : public Member, public MembershipObserver {
   std::atomic<size_t> founders_{0};                   // the number of first members, while it doubts
   std::atomic<bool> is_disowned_{false};              // another member says that this one was removed
   std::atomic<bool> has_seen_cluster_{false};         // see saw_cluster()
-  bool was_just_restored_ = false;                    // constant once started
+  bool was_just_restored_ = false;                    // constant once started, as the next
+  bool has_resumed_doubt_ = false;
   // The end of the log, when listed_index() last had it searched.
   struct Tail {
     raft::Index last;

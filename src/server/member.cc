@@ -171,7 +171,8 @@ Status LocalMember::open() {
   was_just_restored_ = *is_restored && !options_.force_new_cluster;
   const bool is_new = !log_->last_index() || was_just_restored_;
   const bool must_ask = bootstrap->unproven() || (was_just_restored_ && bootstrap->members_size() > 1);
-  if (is_new && bootstrap->members_size() == 1) doubt_founding(*bootstrap);
+  const bool founds_alone = is_new && bootstrap->members_size() == 1;
+  if (!must_ask) KV_RETURN_IF_ERROR(founds_alone ? doubt_founding(*bootstrap) : resume_doubt(*bootstrap));
   if (log_->last_index()) {
     log_info("data directory read", {{"data_dir", options_.data_dir},
                                      {"revision", store_->revision().value()},

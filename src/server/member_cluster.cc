@@ -283,6 +283,7 @@ std::string LocalMember::answer_http(std::string_view path) {
   const raft::Index listed = listed_index(applied, last);
   ClusterInfo cluster{cluster_id_, members(*store_), last, applied, commit, listed};
   cluster.has_seen_cluster = has_seen_cluster_;
+  cluster.member_id = id_;
   return answer_peer_http(path, cluster, cluster_version());
 }
 

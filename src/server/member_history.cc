@@ -15,6 +15,8 @@
 namespace kv::server {
 namespace {
 
+constexpr int64_t kDoubtMs = 10 * 60'000;  // see stop_if_founded_again()
+
 Status older_copy(uint64_t witness, const std::string& data_dir) {
   return {Code::kFailedPrecondition,
           data_dir + " is an older copy: member " + hex_id(witness) +
@@ -145,10 +147,10 @@ void LocalMember::begin_when_proven(kvdpb::Bootstrap bootstrap) {
         // On disk before the first vote: from then on this member has promises to keep.
         const bool was_restored = !bootstrap.unproven();
         bootstrap.set_unproven(false);
-        Status written = was_restored ? clear_restored(*log_) : write_identity(*log_, bootstrap);
+        Status written = doubt_founding(bootstrap);
+        if (written.ok()) written = was_restored ? clear_restored(*log_) : write_identity(*log_, bootstrap);
         if (!written.ok()) return failed_(std::move(written));
         begins_without_state_ = false;
-        doubt_founding(bootstrap);
         log_info("first start: this member may vote now", {{"member", hex_id(id_)}, {"cluster", hex_id(cluster_id_)}});
         engine_->take_part();
       });
@@ -164,10 +166,26 @@ raft::NodeId LocalMember::peer_with_history() const {
 
 // ---- while it runs ----
 
-void LocalMember::doubt_founding(const kvdpb::Bootstrap& bootstrap) {
-  constexpr int64_t kDoubtMs = 10 * 60'000;
+Status LocalMember::doubt_founding(const kvdpb::Bootstrap& bootstrap, std::optional<int64_t> left_ms) {
+  const int64_t for_ms = std::min(left_ms.value_or(kDoubtMs), kDoubtMs);
   founders_ = static_cast<size_t>(bootstrap.members_size());
-  doubts_founding_until_ms_ = now_ms() + kDoubtMs;
+  doubts_founding_until_ms_ = now_ms() + for_ms;
+  // A later start would not know that it was restored, and would stop for the cluster that it was meant to leave.
+  return was_just_restored_ ? Status() : record_end_of_doubt(*log_, Clock::system().wall_ms() + for_ms);
+}
+
+// A first start may end at once, for a port that is taken or a disk that is full.
+Status LocalMember::resume_doubt(const kvdpb::Bootstrap& bootstrap) {
+  const auto end_ms = end_of_doubt_ms(*log_);
+  if (!end_ms.ok()) return end_ms.status();
+  const int64_t wall_ms = Clock::system().wall_ms();
+  if (*end_ms <= wall_ms) return {};
+  // After a crash, only the log may know of a member that was added.
+  const auto named = named_members(*store_, *log_);
+  if (!named.ok()) return named.status();
+  const auto is_first = [&](const auto& member) { return is_first_member(bootstrap, member.id()); };
+  has_resumed_doubt_ = std::ranges::all_of(*named, is_first);
+  return has_resumed_doubt_ ? doubt_founding(bootstrap, *end_ms - wall_ms) : Status();
 }
 
 // A cluster that was restored has other ids than the flags give, and so has a member that was moved or replaced. But a
@@ -189,6 +207,8 @@ void LocalMember::stop_if_founded_again(const raft::Greeting& greeting) {
   // One of several may lag behind the addition of the caller. Other clusters had their say before it began, and must
   // not stop a whole cluster that has only taken over their addresses.
   if (founders_ > 1 && !(greeting.is_for_earlier_member && greeting.is_of_this_cluster)) return;
+  // After a restart this may be an older copy of the caller's own cluster, which stop_if_gone_back() explains.
+  if (has_resumed_doubt_ && !greeting.is_for_earlier_member) return;
   if (store_->record(member_record(greeting.by.value()))) return;
   doubts_founding_until_ms_ = 0;
   if (members(*store_).size() > founders_ || !removed_members(*store_).empty()) return;
@@ -199,6 +219,8 @@ void LocalMember::stop_if_founded_again(const raft::Greeting& greeting) {
                           "cluster, stop that member, and delete " +
                           options_.data_dir +
                           "/REMOVED. Otherwise see \"A member stops beside its cluster\" in docs/runbook.md");
+  // The note may get lost while the log stays. The next start then doubts anew, however late it comes.
+  if (!was_just_restored_) (void)record_end_of_doubt(*log_, INT64_MAX);
   leave_removal_note(options_.data_dir, status);
   fail(status);
 }

@@ -272,6 +272,7 @@ class SslStream final : public Stream {
   }
 
   std::string failure() const override { return failure_; }
+  bool was_revoked() const override { return was_revoked_; }
 
   bool was_plain_http() const override {
     const std::string_view said(wire_.first.data(), wire_.first_size);
@@ -350,6 +351,7 @@ class SslStream final : public Stream {
       fail(how_closed());
       return {ended_ ? Outcome::State::kClosed : Outcome::State::kFailed};
     }
+    was_revoked_ = ERR_GET_REASON(ERR_peek_error()) == SSL_R_SSLV3_ALERT_CERTIFICATE_REVOKED;
     const long verified = SSL_get_verify_result(ssl_.get());
     const bool refused_it = verified != X509_V_OK && (SSL_get_verify_mode(ssl_.get()) & SSL_VERIFY_PEER) != 0;
     std::string why = openssl_error();
@@ -370,6 +372,7 @@ class SslStream final : public Stream {
   bool writing_ = false;  // a record waits for the socket
   bool failed_ = false;   // nothing more is read or written
   bool ended_ = false;    // ... because the other side ended without close_notify
+  bool was_revoked_ = false;
   std::string failure_;
   mutable bool user_known_ = false;
   mutable std::optional<std::string> user_;

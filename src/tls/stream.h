@@ -62,6 +62,8 @@ class Stream {
   // ---- when it failed ----
   // Why, for a log.
   virtual std::string failure() const = 0;
+  // Whether the other side has said that this side's certificate is revoked.
+  virtual bool was_revoked() const = 0;
   // Whether the first bytes were those of a plain HTTP/1.x request.
   virtual bool was_plain_http() const = 0;
 };

@@ -12,6 +12,7 @@ import sys
 import tempfile
 import unittest
 
+from certificates import Authority
 from kvd_process import Member, Refused, free_port, succeeds, until
 
 KVD, KVCTL = (os.path.abspath(sys.argv.pop(1)) for _ in range(2))
@@ -225,6 +226,90 @@ class FirstStart(unittest.TestCase):
         c.start()
         until(lambda: c.log().count("member started") == 2, 60, "the restart")
         self.expect_waiting([b.start()], "another member has met a cluster")
+
+    def lose_two_disks(self):
+        a, b, c = members = [self.member(name) for name in "abc"]
+        for member in [self.start(member, listed(*members)) for member in members]:
+            self.serving(member)
+        self.empty(b)
+        self.empty(c)
+        return members
+
+    def refuse(self, members, *flags):
+        for member in [self.start(member, *flags) for member in members]:
+            self.refusal(member)
+
+    def test_a_refused_join_is_remembered(self):
+        a, *empty = members = self.lose_two_disks()
+        self.refuse(empty, listed(*members), "--initial-cluster-state=existing")
+        a.end()
+        self.expect_waiting([self.start(member, listed(*members)) for member in empty], "has met a cluster before")
+
+    def test_a_start_with_another_token_makes_no_refusal_forgotten(self):
+        a, *empty = members = self.lose_two_disks()
+        self.refuse(empty, listed(*members))
+        self.refuse(empty, listed(*members), "--initial-cluster-token=other")
+        a.end()
+        self.expect_waiting([self.start(member, listed(*members)) for member in empty], "has met a cluster before")
+
+    def test_a_refused_member_gives_no_empty_backup(self):
+        _, b, _ = members = self.lose_two_disks()
+        self.refuse([b], listed(*members))
+        saved = subprocess.run([KVCTL, "snapshot", "save", "--data-dir", b.data_dir, self.path("backup")],
+                               capture_output=True, text=True, timeout=60)
+        self.assertNotEqual(saved.returncode, 0)
+        self.assertFalse(os.path.exists(self.path("backup")))
+
+    def test_a_member_does_not_take_its_own_answer_for_that_of_another(self):
+        a, b = self.member("a"), self.member("b")
+        self.start(a, listed(a, b), f"--listen-peer-urls={url(a)},{url(b)}")
+        until(lambda: "leads to member" in a.log() or "may vote now" in a.log(), 60, "the end of its patience")
+        self.assertNotIn("may vote now", a.log())
+
+    def test_members_with_revoked_certificates_found_no_second_cluster(self):
+        a, b, c = members = [self.member(name) for name in "abc"]
+        authority = Authority(self.directory, "ca")
+        for member in members:
+            certificate, key = authority.issue(member.name, member.name)
+            own = url(member).replace("http", "https")
+            member.flags = [listed(*members).replace("http", "https"), f"--listen-peer-urls={own}", f"--peer-cert-file={certificate}",
+                            f"--peer-key-file={key}", f"--peer-trusted-ca-file={authority.ca}"]
+        a.flags.append("--peer-crl-file=" + authority.revoke("b", "c"))
+        a.start()
+        until(lambda: "member started" in a.log(), 60, "the start")
+        self.expect_waiting([b.start(), c.start()], "has met a cluster before")
+
+    def founder_without_its_disk(self):
+        """Returns it, and the member that it has added."""
+        a, b = self.serving(self.start(self.member("a"))), self.member("b")
+        a.call("/v3/cluster/member/add", {"peerURLs": [url(b)]}, timeout=60)
+        self.serving(self.start(b, listed(a, b), "--initial-cluster-state=existing"))
+        self.empty(a)
+        return a, b
+
+    def expect_stop_beside_its_cluster(self, member):
+        self.assertEqual(member.process.wait(timeout=60), 1)
+        self.assertIn("knows it from a cluster that exists", member.log().splitlines()[-1])
+
+    def test_a_founder_without_its_disk_stops_although_it_was_restarted_first(self):
+        a, b = self.founder_without_its_disk()
+        b.process.send_signal(signal.SIGSTOP)
+        self.serving(a.start()).end()
+        self.serving(a.start())
+        b.process.send_signal(signal.SIGCONT)
+        self.expect_stop_beside_its_cluster(a)
+
+    def test_and_although_its_unit_still_forces_a_new_cluster(self):
+        a, _ = self.founder_without_its_disk()
+        for _ in range(3):
+            self.expect_stop_beside_its_cluster(self.start(a, "--force-new-cluster"))
+
+    def test_a_founder_that_crashes_does_not_stop_for_a_member_that_it_has_added(self):
+        a, b = self.serving(self.start(self.member("a"))), self.member("b")
+        a.call("/v3/cluster/member/add", {"peerURLs": [url(b)]}, timeout=60)
+        self.serving(self.start(b, listed(a, b), "--initial-cluster-state=existing"))
+        a.end()
+        self.expect_one_cluster(a.start(), b)
 
     def test_a_discovered_member_without_its_disk_is_refused_at_each_start(self):
         discovery = self.registry(2)

@@ -3,6 +3,8 @@
 
 #include <gtest/gtest.h>
 
+#include <filesystem>
+
 #include "fixture.h"
 #include "server/members/removal.h"
 
@@ -117,6 +119,16 @@ TEST_F(JoinByAnswers, Two_urls_of_one_voter_count_once_and_one_without_data_not_
   EXPECT_EQ(verdict(), Code::kUnavailable);
 }
 
+TEST_F(JoinByAnswers, A_voter_that_answers_at_the_url_of_another_counts_once) {
+  ClusterInfo answer = at(10, 10);
+  answer.member_id = 1;
+  for (const char* url : {"http://a:1", "http://b:1"}) answers_.add(url, answer);
+  EXPECT_EQ(verdict(), Code::kUnavailable);
+  answer.member_id = 2;
+  answers_.add("http://b:1", answer);
+  EXPECT_EQ(verdict(), Code::kOk);
+}
+
 TEST_F(JoinByAnswers, The_only_other_voter_need_not_apply_what_it_cannot_commit_alone) {
   cluster_.members.erase(cluster_.members.begin() + 1);
   options_.initial_cluster.erase("m2");
@@ -225,6 +237,8 @@ TEST(Removal, A_note_is_read_back_until_it_is_deleted) {
   EXPECT_EQ(removal_note(directory.path()), status);
   delete_removal_note(directory.path());
   EXPECT_FALSE(removal_note(directory.path()));
+  std::filesystem::create_symlink("REMOVED", directory.path() + "/REMOVED");
+  EXPECT_TRUE(removal_note(directory.path())) << "one that can't be opened is not missing";
 }
 
 }  // namespace

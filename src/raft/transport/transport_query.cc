@@ -47,7 +47,7 @@ class Query {
   void ask() {
     socket_.write_all(asio::buffer(request_), [this](const error_code& error, size_t) {
       if (over_) return;
-      if (error) return end(Status(Code::kUnavailable, socket_.why(error)));
+      if (error) return fail(error);
       read();
     });
   }
@@ -61,10 +61,13 @@ class Query {
                         // The server closes the connection when its response is complete.
                         if (error == asio::error::eof || (error && !response_.empty()))
                           return end(std::move(response_));
-                        if (error) return end(Status(Code::kUnavailable, socket_.why(error)));
+                        if (error) return fail(error);
                         if (response_.size() >= kMaxResponseBytes) return end(std::move(response_));
                         read();
                       });
+  }
+  void fail(const error_code& error) {
+    end(Status(socket_.was_revoked() ? Code::kPermissionDenied : Code::kUnavailable, socket_.why(error)));
   }
   void end(Result<std::string> result) {
     if (over_) return;

@@ -62,6 +62,7 @@ class PeerSocket {
 
   // The error as text; TLS has details that `error` lacks.
   std::string why(const Error& error) const;
+  bool was_revoked() const { return stream_ && stream_->was_revoked(); }  // see tls::Stream
   // Waiting handlers get operation_aborted. The socket may be connected again.
   void close();
 

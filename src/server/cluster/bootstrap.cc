@@ -1,6 +1,7 @@
 #include "server/cluster/bootstrap.h"
 
 #include <algorithm>
+#include <charconv>
 #include <filesystem>
 #include <system_error>
 
@@ -16,6 +17,7 @@ namespace {
 constexpr int64_t kJoinPatienceMs = 5000;
 constexpr std::string_view kIncarnationsName = "incarnations";
 constexpr std::string_view kSeenClusterName = "seen_cluster";
+constexpr std::string_view kDoubtName = "doubts_until";
 
 // Larger than the list of the first members can make one.
 bool has_large_table(const std::string& state) {
@@ -43,6 +45,20 @@ Status remove_unused_state(const std::string& data_dir) {
   // Without this file it is no state, however far the rest gets.
   KV_RETURN_IF_ERROR(remove_durably(state + "/CURRENT"));
   return remove_durably(state);
+}
+
+// Scripts that find no live member try again with --initial-cluster-state=new. That start must know of a refusal.
+Result<kvdpb::Bootstrap> join(raft::LogStore& log, const MemberOptions& options) {
+  bool has_met_cluster = false;
+  auto place = join_cluster(options, options.peer_tls, kJoinPatienceMs, &has_met_cluster);
+  if (place.ok() || !has_met_cluster) return place;
+  if (const auto as_new = first_members(options); as_new.ok())
+    KV_RETURN_IF_ERROR(record_seen_cluster(log, as_new->cluster_id()));
+  return place;
+}
+
+bool has_word(const std::string& words, const std::string& word) {
+  return (" " + words + " ").find(" " + word + " ") != std::string::npos;
 }
 
 }  // namespace
@@ -74,8 +90,7 @@ Result<kvdpb::Bootstrap> identify(raft::LogStore& log, const MemberOptions& opti
     return Status(Code::kInvalidArgument,
                   "--force-new-cluster needs a member's data, and " + options.data_dir + " has none");
   }
-  auto bootstrap =
-      options.must_exist ? join_cluster(options, options.peer_tls, kJoinPatienceMs) : first_members(options);
+  auto bootstrap = options.must_exist ? join(log, options) : first_members(options);
   if (!bootstrap.ok()) return bootstrap.status();
   // A joining member got its place from the cluster, and a lone one has no others to ask.
   bootstrap->set_unproven(bootstrap->members_size() > 1);
@@ -86,11 +101,27 @@ Result<kvdpb::Bootstrap> identify(raft::LogStore& log, const MemberOptions& opti
 Result<bool> has_seen_cluster(const raft::LogStore& log, uint64_t own_cluster_id) {
   const auto stored = log.get_meta(kSeenClusterName);
   if (!stored.ok()) return stored.status();
-  return *stored == std::to_string(own_cluster_id);
+  return has_word(stored->value_or(""), std::to_string(own_cluster_id));
 }
 
 Status record_seen_cluster(raft::LogStore& log, uint64_t own_cluster_id) {
-  return log.put_meta(kSeenClusterName, std::to_string(own_cluster_id));
+  const auto stored = log.get_meta(kSeenClusterName);
+  if (!stored.ok()) return stored.status();
+  const std::string id = std::to_string(own_cluster_id);
+  if (has_word(stored->value_or(""), id)) return {};
+  return log.put_meta(kSeenClusterName, *stored ? **stored + " " + id : id);
+}
+
+Result<int64_t> end_of_doubt_ms(const raft::LogStore& log) {
+  const auto stored = log.get_meta(kDoubtName);
+  if (!stored.ok()) return stored.status();
+  int64_t wall_ms = 0;
+  if (*stored) std::from_chars((*stored)->data(), (*stored)->data() + (*stored)->size(), wall_ms);
+  return wall_ms;
+}
+
+Status record_end_of_doubt(raft::LogStore& log, int64_t wall_ms) {
+  return log.put_meta(kDoubtName, std::to_string(wall_ms));
 }
 
 Result<raft::Incarnations> load_incarnations(raft::LogStore& log, raft::NodeId self, uint64_t own) {

@@ -24,6 +24,11 @@ Result<kvdpb::Bootstrap> identify(raft::LogStore& log, const MemberOptions& opti
 Result<bool> has_seen_cluster(const raft::LogStore& log, uint64_t own_cluster_id);
 Status record_seen_cluster(raft::LogStore& log, uint64_t own_cluster_id);
 
+// Until when a member that has begun a cluster stops if an older one calls it, in milliseconds since 1970; 0: it has no
+// such doubt (server/member_history.cc).
+Result<int64_t> end_of_doubt_ms(const raft::LogStore& log);
+Status record_end_of_doubt(raft::LogStore& log, int64_t wall_ms);
+
 // Gives a new state its member list and configuration, and leaves any other state as it is. Checks that the state is
 // not ahead of the log. Returns the configuration that raft starts with.
 Result<raft::Configuration> prepare_state(store::Store& store, const raft::LogStore& log,

@@ -65,6 +65,10 @@ Status write_identity(raft::LogStore& log, const kvdpb::Bootstrap& bootstrap) {
   return log.put_meta(kBootstrapName, bootstrap.SerializeAsString());
 }
 
+bool is_first_member(const kvdpb::Bootstrap& bootstrap, uint64_t id) {
+  return std::ranges::count(bootstrap.members(), id, &etcdserverpb::Member::id) > 0;
+}
+
 Status mark_restored(raft::LogStore& log) { return log.put_meta(kRestoredName, to_string(log.last_index())); }
 
 Status clear_restored(raft::LogStore& log) { return log.put_meta(kRestoredName, ""); }

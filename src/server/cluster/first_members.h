@@ -22,6 +22,7 @@ inline constexpr std::string_view kRestoredName = "restored";
 
 // The first members from the options, including this one; InvalidArgument when the options contradict each other.
 Result<kvdpb::Bootstrap> first_members(const MemberOptions& options);
+bool is_first_member(const kvdpb::Bootstrap& bootstrap, uint64_t id);
 
 // Writes this member's identity into its log. Synced.
 Status write_identity(raft::LogStore& log, const kvdpb::Bootstrap& bootstrap);

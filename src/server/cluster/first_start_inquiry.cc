@@ -7,6 +7,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/system/thread.h"
+#include "server/cluster/first_members.h"
 
 namespace kv::server {
 namespace {
@@ -117,6 +118,8 @@ Status FirstStartInquiry::ask(const etcdserverpb::Member& other) {
   for (const std::string& url : other.peerurls()) {
     const auto cluster = fetch_members(url, options_.tls, options_.answer_ms);
     if (!cluster.ok()) {
+      // The certificates of removed members are revoked. That must not let them begin a cluster of their own.
+      if (cluster.status().code() == Code::kPermissionDenied) first_start_.saw_cluster();
       why = url + ": " + cluster.status().text();
     } else if (cluster->cluster_id != self_.cluster_id()) {
       if (!options_.restored_at && std::ranges::any_of(cluster->members, took_part)) first_start_.saw_cluster();
@@ -125,6 +128,8 @@ Status FirstStartInquiry::ask(const etcdserverpb::Member& other) {
             hex_id(self_.cluster_id()) +
             "; --initial-cluster and --initial-cluster-token must be the same on all members. To join that cluster, "
             "run `kvctl member add` and start with --initial-cluster-state=existing";
+    } else if (cluster->member_id != other.id() && is_first_member(self_, cluster->member_id)) {
+      why = url + " leads to member " + hex_id(cluster->member_id);  // which must not count twice
     } else {
       raft::FirstStart::Testimony testimony = testimony_about(self_.member_id(), *cluster);
       // A member that has nothing but the backup is as new as one without data.

@@ -143,10 +143,11 @@ void JoinAnswers::add(const std::string& url, ClusterInfo answer) {
 Status JoinAnswers::check_enough(const ClusterInfo& newest, uint64_t self) const {
   const auto other_voters = std::ranges::count_if(
       newest.members, [self](const auto& member) { return !member.islearner() && member.id() != self; });
-  const auto counts = [&](const std::string& url) {
+  const auto counts = [&](uint64_t member, const std::string& url) {
     const auto found = by_url_.find(url);
     if (found == by_url_.end()) return false;
     const auto& [cluster, last, commit] = found->second;
+    if (cluster.member_id != 0 && cluster.member_id != member) return false;
     const raft::Index must_apply = other_voters == 1 ? commit : last;
     return cluster.cluster_id == newest.cluster_id && cluster.last_index &&
            std::max(cluster.applied_index, cluster.listed_index) >= must_apply;
@@ -156,7 +157,9 @@ Status JoinAnswers::check_enough(const ClusterInfo& newest, uint64_t self) const
   for (const etcdserverpb::Member& member : newest.members) {
     if (member.islearner()) continue;
     ++voters;
-    if (member.id() == self || std::ranges::none_of(member.peerurls(), counts)) silent.push_back(hex_id(member.id()));
+    const auto has_answered_at = [&](const std::string& url) { return counts(member.id(), url); };
+    if (member.id() == self || std::ranges::none_of(member.peerurls(), has_answered_at))
+      silent.push_back(hex_id(member.id()));
   }
   if (silent.size() <= voters / 2) return {};
   return {Code::kUnavailable, "member " + hex_id(self) +
@@ -187,7 +190,7 @@ Result<kvdpb::Bootstrap> JoinAnswers::place(const MemberOptions& options) const 
 }
 
 Result<kvdpb::Bootstrap> join_cluster(const MemberOptions& options, const std::shared_ptr<tls::Context>& tls,
-                                      int64_t patience_ms) {
+                                      int64_t patience_ms, bool* has_met_cluster) {
   if (options.initial_cluster.empty())
     return invalid_argument(
         "--initial-cluster-state=existing needs --initial-cluster, with the peer URLs of every member");
@@ -208,6 +211,7 @@ Result<kvdpb::Bootstrap> join_cluster(const MemberOptions& options, const std::s
         silent += (silent.empty() ? "" : "; ") + url + ": " + cluster.status().text();
         continue;
       }
+      if (has_met_cluster != nullptr && std::ranges::any_of(cluster->members, took_part)) *has_met_cluster = true;
       spellings.learn(*cluster);
       answers.add(spellings.of(url), *std::move(cluster));
       auto place = answers.place(spellings.of(options));

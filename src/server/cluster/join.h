@@ -45,8 +45,8 @@ class JoinAnswers {
 
 // Asks one member after the other, repeatedly for `patience_ms`, since one that lags does not know the new member yet.
 // A URL of the flags may have another name or address of the same host. `tls` is for https, and may be null.
-// Unavailable when too few members answer.
+// Unavailable when too few members answer. `*has_met_cluster` is set if one answers whose cluster has begun.
 Result<kvdpb::Bootstrap> join_cluster(const MemberOptions& options, const std::shared_ptr<tls::Context>& tls,
-                                      int64_t patience_ms);
+                                      int64_t patience_ms, bool* has_met_cluster = nullptr);
 
 }  // namespace kv::server

@@ -26,6 +26,7 @@ constexpr std::string_view kAppliedIndexHeader = "X-Kvd-Applied-Index";
 constexpr std::string_view kCommitIndexHeader = "X-Kvd-Commit-Index";
 constexpr std::string_view kListedIndexHeader = "X-Kvd-Listed-Index";
 constexpr std::string_view kForcedStartHeader = "X-Kvd-Forced-Start";
+constexpr std::string_view kMemberIdHeader = "X-Kvd-Member-ID";
 constexpr std::string_view kSeenClusterHeader = "X-Kvd-Seen-Cluster";
 // Limit for a response. A member list takes some kilobytes.
 constexpr size_t kMaxResponseBytes = 1 << 20;
@@ -41,6 +42,8 @@ std::string response(std::string_view status, std::string_view type, const Clust
   out.append("\r\n").append(kListedIndexHeader).append(": ").append(to_string(cluster.listed_index));
   if (cluster.forced_start != 0)
     out.append("\r\n").append(kForcedStartHeader).append(": ").append(std::to_string(cluster.forced_start));
+  if (cluster.member_id != 0)
+    out.append("\r\n").append(kMemberIdHeader).append(": ").append(std::to_string(cluster.member_id));
   if (cluster.has_seen_cluster) out.append("\r\n").append(kSeenClusterHeader).append(": 1");
   out += "\r\nContent-Length: " + std::to_string(body.size()) + "\r\nConnection: close\r\n\r\n" + body;
   return out;
@@ -108,6 +111,8 @@ std::optional<raft::Index> read_index(const http::response<http::string_body>& r
 }
 
 Result<ClusterInfo> read(const http::response<http::string_body>& response) {
+  if (response.result() == http::status::forbidden)
+    return Status(Code::kPermissionDenied, "GET /members is forbidden: the certificate is not a member's");
   if (response.result() != http::status::ok) return nonsense("HTTP status " + std::to_string(response.result_int()));
   ClusterInfo info;
   const std::string id(response[kClusterIdHeader]);
@@ -131,6 +136,7 @@ Result<ClusterInfo> read(const http::response<http::string_body>& response) {
   info.commit_index = *commit;
   info.listed_index = *listed;
   info.forced_start = read_index(response, kForcedStartHeader).value_or(raft::Index(0)).value();
+  info.member_id = read_index(response, kMemberIdHeader).value_or(raft::Index(0)).value();
   info.has_seen_cluster = response[kSeenClusterHeader] == "1";
   if (info.members.empty()) return nonsense("the list is empty");
   return info;

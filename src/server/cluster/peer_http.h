@@ -31,6 +31,8 @@ struct ClusterInfo {
   uint64_t forced_start = 0;   // a random number, while the member decides whether it may be forced
   // Before it had data (raft/core/first_start.h).
   bool has_seen_cluster = false;
+  // Of the answering member, since a stale name can lead to another one. 0: it does not say.
+  uint64_t member_id = 0;
 };
 
 // Every member announces its client URLs through the log as soon as it knows a leader. A first member has its name
@@ -49,7 +51,8 @@ constexpr int64_t answer_time_ms(int64_t election_timeout_ms) {
 }
 
 // Asks the member at `url` ("http://host:port"; https needs `tls`) for /members. Blocks for at most `timeout_ms`.
-// Unavailable when no member answers there.
+// Unavailable when no member answers there. PermissionDenied when one refuses the certificate as revoked, or as not a
+// member's.
 Result<ClusterInfo> fetch_members(const std::string& url, const std::shared_ptr<tls::Context>& tls, int64_t timeout_ms);
 
 }  // namespace kv::server

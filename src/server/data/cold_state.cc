@@ -118,6 +118,8 @@ Result<std::unique_ptr<ColdState>> ColdState::open(const std::string& data_dir, 
   if (needs_log) KV_RETURN_IF_ERROR(cold->replay(*bootstrap));
   if (!needs_log && cold->state_->applied_index() == 0)
     return Status(Code::kDataLoss, "the state in " + data_dir + " is empty: only the raft log had the data");
+  if (cold->state_->applied_index() == 0)
+    return Status(Code::kFailedPrecondition, "the member in " + data_dir + " has never had data. Is its disk mounted?");
   return cold;
 }
 

@@ -6,10 +6,9 @@
 #include <cerrno>
 #include <cstring>
 #include <filesystem>
-#include <fstream>
-#include <sstream>
 
 #include "base/log.h"
+#include "base/system/files.h"
 
 namespace kv::server {
 namespace {
@@ -61,10 +60,10 @@ void leave_removal_note(const std::string& data_dir, const Status& status) {
 }
 
 std::optional<Status> removal_note(const std::string& data_dir) {
-  std::ifstream file(note_path(data_dir));
-  if (!file) return std::nullopt;
   std::string text;
-  std::getline(file, text);
+  if (const Status read = read_file(note_path(data_dir), &text); !read.ok())
+    return read.code() == Code::kNotFound ? std::nullopt : std::optional(read);
+  text = text.substr(0, text.find('\n'));
   if (text.empty()) text = "this member was removed from its cluster";
   return Status(Code::kFailedPrecondition, text);
 }

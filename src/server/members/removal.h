@@ -16,7 +16,7 @@ std::string reported_by(uint64_t member);
 
 // Durably writes a note with `status`'s text. Errors are only logged, because the member stops anyway.
 void leave_removal_note(const std::string& data_dir, const Status& status);
-// The status from such a note, if there is one.
+// The status from such a note, if there is one, or the error that keeps it from being read.
 std::optional<Status> removal_note(const std::string& data_dir);
 // For --force-new-cluster, which makes a cluster out of whatever data there is.
 void delete_removal_note(const std::string& data_dir);
