@@ -127,6 +127,8 @@ Status LocalMember::open() {
   if (!bootstrap.ok()) return bootstrap.status();
   id_ = bootstrap->member_id();
   cluster_id_ = bootstrap->cluster_id();
+  // At once: if this start is refused, the next one would take the log for one of an older version.
+  if (takes_over) KV_RETURN_IF_ERROR(load_incarnations(*log_, raft::NodeId(id_), random_number()).status());
   const auto has_seen = has_seen_cluster(*log_, cluster_id_);
   if (!has_seen.ok()) return has_seen.status();
   has_seen_cluster_ = *has_seen;
@@ -257,7 +259,7 @@ Status LocalMember::open() {
   for (const uint64_t id : forced_out_) transport_options.removed.emplace_back(id);
   transport_options.origins = peer_hosts_.load();
   auto incarnations =
-      load_incarnations(*log_, raft::NodeId(id_), is_new || takes_over ? random_number() : kOldIncarnation);
+      load_incarnations(*log_, raft::NodeId(id_), is_new ? random_number() : kOldIncarnation);
   if (!incarnations.ok()) return incarnations.status();
   has_secret_incarnation_ = incarnations->members.at(raft::NodeId(id_)) != kOldIncarnation;
   transport_options.incarnations = *std::move(incarnations);

@@ -134,7 +134,7 @@ void LocalMember::begin_when_proven(kvdpb::Bootstrap bootstrap) {
   options.tls = options_.peer_tls;
   options.answer_ms = answer_time_ms(options_.election_timeout_ms);
   options.patience_ms = 3 * options_.election_timeout_ms;
-  options.has_seen_cluster = has_seen_cluster_;
+  options.has_seen_cluster = has_seen_cluster_ || (options_.must_exist && bootstrap.unproven());
   options.record_seen_cluster = [this] { return saw_cluster(); };
   options.peer_with_history = [this] { return peer_with_history(); };
   const kvdpb::Bootstrap self = bootstrap;

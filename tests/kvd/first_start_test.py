@@ -245,6 +245,12 @@ class FirstStart(unittest.TestCase):
         a.end()
         self.expect_waiting([self.start(member, listed(*members)) for member in empty], "has met a cluster before")
 
+    def test_members_that_are_told_of_an_existing_cluster_begin_none_without_the_rest(self):
+        a, b, _ = members = [self.member(name) for name in "abc"]
+        for member in a, b:
+            self.stop_while_it_waits(self.start(member, listed(*members)))
+        self.expect_waiting([self.start(member, "--initial-cluster-state=existing") for member in (a, b)], "together with all")
+
     def test_a_start_with_another_token_makes_no_refusal_forgotten(self):
         a, *empty = members = self.lose_two_disks()
         self.refuse(empty, listed(*members))

@@ -227,6 +227,22 @@ class SecondHistory(unittest.TestCase):
     def test_a_founder_stops_on_a_copy_from_before_it_added_members(self):
         self.expect_that_the_founder_stops_once_it_has_grown(self.founder())
 
+    @unittest.skipUnless(shutil.which("etcd"), "needs etcd")
+    def test_so_does_one_whose_first_start_on_etcds_data_was_refused(self):
+        founder = self.member("founder")
+        peer = f"http://127.0.0.1:{founder.peer}"
+        founder.program, founder.flags = "etcd", [f"--advertise-client-urls=http://127.0.0.1:{founder.client}",
+                                                  f"--initial-advertise-peer-urls={peer}", f"--initial-cluster=founder={peer}"]
+        self.start(founder)
+        self.put(founder, "k", "old")
+        self.stop(founder)
+        founder.program, founder.flags = KVD, ["--auth-token=jwt,sign-method=RS256,priv-key=missing"]
+        self.assertNotEqual(founder.start().process.wait(timeout=60), 0)
+        founder.flags = []
+        self.start(founder)
+        self.wait_for_names(founder)
+        self.expect_that_the_founder_stops_once_it_has_grown(founder)
+
     def test_so_it_does_if_it_had_removed_one_before(self):
         founder = self.founder()
         self.change("remove", self.learner_of(founder), at=founder)
