@@ -179,7 +179,8 @@ Status LocalMember::resume_doubt(const kvdpb::Bootstrap& bootstrap) {
   const auto end_ms = end_of_doubt_ms(*log_);
   if (!end_ms.ok()) return end_ms.status();
   const int64_t wall_ms = Clock::system().wall_ms();
-  if (*end_ms <= wall_ms) return {};
+  if (*end_ms == 0) return {};
+  if (*end_ms <= wall_ms) return record_end_of_doubt(*log_, 0);  // the clock may be set back later
   // After a crash, only the log may know of a member that was added.
   const auto named = named_members(*store_, *log_);
   if (!named.ok()) return named.status();
@@ -216,7 +217,7 @@ void LocalMember::stop_if_founded_again(const raft::Greeting& greeting) {
                       "member " + hex_id(id_) + " began a new cluster, since " + options_.data_dir +
                           " held no data, or only a backup. But member " + hex_id(greeting.by.value()) +
                           " knows it from a cluster that exists. Is its disk mounted? If it is meant to be a separate "
-                          "cluster, stop that member, and delete " +
+                          "cluster, stop that member or remove this address from its cluster, and delete " +
                           options_.data_dir +
                           "/REMOVED. Otherwise see \"A member stops beside its cluster\" in docs/runbook.md");
   // The note may get lost while the log stays. The next start then doubts anew, however late it comes.

@@ -119,7 +119,7 @@ Status FirstStartInquiry::ask(const etcdserverpb::Member& other) {
     const auto cluster = fetch_members(url, options_.tls, options_.answer_ms);
     if (!cluster.ok()) {
       // The certificates of removed members are revoked. That must not let them begin a cluster of their own.
-      if (cluster.status().code() == Code::kPermissionDenied) first_start_.saw_cluster();
+      if (cluster.status().code() == Code::kPermissionDenied && !options_.restored_at) first_start_.saw_cluster();
       why = url + ": " + cluster.status().text();
     } else if (cluster->cluster_id != self_.cluster_id()) {
       if (!options_.restored_at && std::ranges::any_of(cluster->members, took_part)) first_start_.saw_cluster();
@@ -167,7 +167,7 @@ void FirstStartInquiry::tell_why_it_waits() const {
   } else if (const raft::NodeId witness = first_start_.witness()) {
     log_warning(
         "another member has met a cluster before, so this one begins a new one only together with all first members. "
-        "Is its disk mounted? To begin without some, stop that cluster and make the other member's data directory anew",
+        "Is its disk mounted? See \"A new member waits\" in docs/runbook.md",
         {{"data_dir", options_.data_dir}, {"other_member", hex_id(witness.value())}});
   }
 }

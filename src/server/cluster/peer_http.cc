@@ -111,8 +111,6 @@ std::optional<raft::Index> read_index(const http::response<http::string_body>& r
 }
 
 Result<ClusterInfo> read(const http::response<http::string_body>& response) {
-  if (response.result() == http::status::forbidden)
-    return Status(Code::kPermissionDenied, "GET /members is forbidden: the certificate is not a member's");
   if (response.result() != http::status::ok) return nonsense("HTTP status " + std::to_string(response.result_int()));
   ClusterInfo info;
   const std::string id(response[kClusterIdHeader]);

@@ -51,8 +51,7 @@ constexpr int64_t answer_time_ms(int64_t election_timeout_ms) {
 }
 
 // Asks the member at `url` ("http://host:port"; https needs `tls`) for /members. Blocks for at most `timeout_ms`.
-// Unavailable when no member answers there. PermissionDenied when one refuses the certificate as revoked, or as not a
-// member's.
+// Unavailable when no member answers there. PermissionDenied when one refuses the certificate as revoked.
 Result<ClusterInfo> fetch_members(const std::string& url, const std::shared_ptr<tls::Context>& tls, int64_t timeout_ms);
 
 }  // namespace kv::server
