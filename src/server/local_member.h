@@ -383,6 +383,7 @@ class LocalMember final : public Member, public MembershipObserver {
                              Done<LeaseTimeToLiveResponse> done);
   // The response must not be used if `room` is full afterwards.
   Status add_lease_keys(const CallContext& call, store::AnswerRoom* room, LeaseTimeToLiveResponse* response);
+  // `done` runs on the call's own thread, unless the question is a keep-alive.
   void ask_leader(CallPtr call, kvdpb::PeerRequest question, int64_t timeout_ms, LeaseThread::Done done);
 
   // A command that will be denied must not reach the log, where it costs every member time, nor raise an alarm. This

@@ -351,6 +351,14 @@ int64_t LocalMember::min_lease_ttl_s() const {
 void LocalMember::ask_leader(CallPtr call, kvdpb::PeerRequest question, int64_t timeout_ms, LeaseThread::Done done) {
   // A follower whose disk hangs can still ask.
   if (call->has_leader && (!expects_leader() || is_cut_off_)) return done(errors::no_leader(), {});
+  // Raft's thread ends thousands of questions at once. Only the answer to a keep-alive is cheap enough for it.
+  if (!question.has_lease_keep_alive()) {
+    done = [call, then = std::move(done)](Status status, kvdpb::PeerResponse&& answer) mutable {
+      call->post([then = std::move(then), status = std::move(status), answer = std::move(answer)]() mutable {
+        then(std::move(status), std::move(answer));
+      });
+    };
+  }
   leases_.ask(std::move(question), std::move(call), now_ms() + timeout_ms, std::move(done));
 }
 

@@ -237,14 +237,7 @@ TEST_P(LoneAuth, A_call_that_came_by_no_door_is_nobodys) {
 
 // What follows can be costly, and thousands of calls may have waited. The engine's thread must not do that.
 TEST_P(LoneAuth, A_call_whose_token_had_to_be_confirmed_goes_on_on_its_own_thread) {
-  struct Posting final : CallContext {
-    void post(absl::AnyInvocable<void()> work) override {
-      was_posted = true;
-      work();
-    }
-    std::atomic<bool> was_posted{false};
-  };
-  const auto call = std::make_shared<Posting>();
+  const auto call = std::make_shared<InlineCall>();
   EXPECT_EQ(admit(*member_, call, alice_ + "000"), store::invalid_auth_token_error());  // its index is far ahead
   EXPECT_TRUE(call->was_posted);
 }

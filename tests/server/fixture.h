@@ -45,7 +45,11 @@ inline MemberOptions lone_options(const std::string& directory) {
 // A call whose work runs on whatever thread posts it.
 class InlineCall final : public CallContext {
  public:
-  void post(absl::AnyInvocable<void()> work) override { work(); }
+  void post(absl::AnyInvocable<void()> work) override {
+    was_posted = true;
+    work();
+  }
+  std::atomic<bool> was_posted{false};
 };
 
 template <typename Response>

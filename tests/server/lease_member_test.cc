@@ -55,6 +55,19 @@ std::vector<int64_t> leases(Member& member) {
 
 class LoneLeases : public LoneMember {};
 
+// The front end makes its JSON where it is answered, and raft's thread ends thousands of such calls at once.
+TEST_P(LoneLeases, A_read_of_v2_that_asks_for_a_ttl_is_answered_on_its_own_thread) {
+  const auto member = start_and_wait();
+  ASSERT_TRUE(grant(*member, 600, 7).status.ok());
+  ASSERT_TRUE(put_leased(*member, "/k", 7).status.ok());
+  kvdpb::NodeRequest request;
+  request.set_method(kvdpb::NodeRequest::GET);
+  request.set_path("/k");
+  const auto context = std::make_shared<InlineCall>();
+  EXPECT_GT(call(*member, &Member::node, request, context).response.node().ttl_s(), 0);
+  EXPECT_TRUE(context->was_posted);
+}
+
 TEST_P(LoneLeases, Are_granted_in_etcds_words) {
   const auto member = start_and_wait();
   const auto granted = grant(*member, 60, 7);
