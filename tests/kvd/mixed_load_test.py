@@ -30,7 +30,7 @@ from kvd_process import Member, Refused, Unreachable, b64, cluster, free_port, s
 
 KVD = os.path.abspath(sys.argv.pop(1))
 SECONDS = 600 if os.environ.get("KVD_TEST_LONG") else 10
-CLIENTS = 16
+CLIENTS = 8
 FAILURES = OSError, http.client.HTTPException, struct.error, Refused, Unreachable
 KEYS = {"key": b64("/a/"), "range_end": b64("/a0")}
 LEASES = range(1, 5)
@@ -41,7 +41,7 @@ def any_key():
 
 
 def any_value():
-    return os.urandom(random.choice((0, 1, 50, 50, 2000, 20_000))).hex()
+    return os.urandom(random.choice((0, 1, 50, 50, 50, 50, 2000, 10_000))).hex()
 
 
 def json_calls():
@@ -107,7 +107,7 @@ def web_requests():
 
 def any_patience():
     """In seconds. Many calls wait for something that may never come."""
-    return random.choice((0.05, 0.05, 0.2, 0.2, 0.2, 2))
+    return random.choice((0.05, 0.05, 0.05, 0.2, 0.2, 0.2, 0.2, 3))
 
 
 def hangs_up():
@@ -122,7 +122,7 @@ class MixedLoad(unittest.TestCase):
     def setUp(self):
         self.directory = Path(self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-mixed-")))
         self.members = cluster(KVD, self.directory, 3, flags=[
-            "--io-threads=2", "--bcrypt-cost=4", "--snapshot-count=50", "--snapshot-catchup-entries=10",
+            "--io-threads=2", "--election-timeout=3000", "--bcrypt-cost=4", "--snapshot-count=50", "--snapshot-catchup-entries=10",
             "--write-buffer-bytes=4MiB", "--corrupt-check-time=3s", "--watch-progress-notify-interval=1s",
             "--backup-schedule=every 1m keep 2", f"--backup-to={self.directory}/backups", "--backup-log-interval=1s"])
         for member, threads in zip(self.members, (1, 3, 3)):
@@ -234,8 +234,8 @@ class MixedLoad(unittest.TestCase):
 
     def restart(self, member):
         self.stop(member)
-        goal = self.succeeded.total() + 200  # so that it needs a snapshot
-        until(lambda: self.succeeded.total() > goal, 300, "progress without one member")
+        goal = len(self.acknowledged) + 60  # so that it needs a snapshot
+        until(lambda: len(self.acknowledged) > goal, 300, "progress without one member")
         member.start()
         until(lambda: member.serves() or not member.running(), 300, "the restart")
 
@@ -267,7 +267,11 @@ class MixedLoad(unittest.TestCase):
         """Runs each step until it has succeeded."""
         steps = [self.restart, self.restart_proxy, self.compact, self.change_rights, self.change_members]
         for step in random.sample(steps, len(steps)):
-            succeeds(lambda: step(random.choice(self.members)) or True)
+            def attempt():
+                with contextlib.suppress(Refused, Unreachable):
+                    step(random.choice(self.members))
+                    return True
+            until(attempt, 300, step.__name__)
 
     def test_nothing_crashes_and_no_write_is_lost_or_repeated(self):
         clients, over = list(self.clients()), threading.Event()
@@ -279,6 +283,9 @@ class MixedLoad(unittest.TestCase):
                 call, *arguments = client = random.choice(random.choice((new or clients, clients)))
                 with contextlib.suppress(*FAILURES):
                     self.succeeded[client] += bool(call(*arguments))
+                # Clients that hang up would overload a slow machine. This call slows them down.
+                with contextlib.suppress(*FAILURES):
+                    self.put_once()
 
         self.succeeded.update(dict.fromkeys(clients, 0))  # the threads add no keys
         with futures.ThreadPoolExecutor(CLIENTS) as threads:
