@@ -253,10 +253,13 @@ class Settings {
   std::string default_data_dir() {
     const std::string own = given("--name") ? flags_.name + ".kvd" : "kvd.data";
     const std::string etcds = (given("--name") ? flags_.name : "default") + ".etcd";
-    std::error_code ignored;
-    if (!std::filesystem::exists(std::filesystem::symlink_status(etcds, ignored))) return own;
-    const std::filesystem::file_status found = std::filesystem::symlink_status(own, ignored);
-    if (!std::filesystem::exists(found)) return etcds;
+    const auto is_there = [](const std::string& path) {
+      std::error_code ignored;
+      const std::filesystem::file_status found = std::filesystem::symlink_status(path, ignored);
+      return std::filesystem::exists(found);
+    };
+    if (!is_there(etcds)) return own;
+    if (!is_there(own)) return etcds;
     // An empty one, or a link that leads nowhere, may be a volume that is not mounted.
     problems_.check(
         kv::server::has_log(own) && !kv::server::is_left_by_refused_start(own) && !kv::server::has_log(etcds),

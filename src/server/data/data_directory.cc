@@ -390,7 +390,8 @@ std::string locate_data_directory(const std::string& given, const std::string& m
   if (has_own_log || exists(current_state(own)) || exists(own + "/restoring") || has_data_of_etcd(own)) return own;
   const std::string of_etcd = given.empty() ? member_name + ".etcd" : given;
   std::error_code ignored;
-  if (given.empty() && fs::exists(fs::symlink_status(of_etcd, ignored))) return of_etcd;
+  const fs::file_status found = fs::symlink_status(of_etcd, ignored);  // a link may lead to a volume that is missing
+  if (given.empty() && fs::exists(found)) return of_etcd;
   // Our images work in their data directory. On other machines, /var/lib/etcd may belong to an unrelated etcd.
   const std::string volume = "/var/lib/etcd/", in_root = "/" + of_etcd;
   if (!fs::equivalent(".", preset, ignored) && !fs::equivalent(".", volume, ignored))
