@@ -258,8 +258,7 @@ Status LocalMember::open() {
   for (const uint64_t id : removed_members(*store_)) transport_options.removed.emplace_back(id);
   for (const uint64_t id : forced_out_) transport_options.removed.emplace_back(id);
   transport_options.origins = peer_hosts_.load();
-  auto incarnations =
-      load_incarnations(*log_, raft::NodeId(id_), is_new ? random_number() : kOldIncarnation);
+  auto incarnations = load_incarnations(*log_, raft::NodeId(id_), is_new ? random_number() : kOldIncarnation);
   if (!incarnations.ok()) return incarnations.status();
   has_secret_incarnation_ = incarnations->members.at(raft::NodeId(id_)) != kOldIncarnation;
   transport_options.incarnations = *std::move(incarnations);

@@ -11,8 +11,6 @@
 #include <thread>
 #include <vector>
 
-#include "base/system/unix_socket.h"
-
 namespace kv {
 namespace {
 
@@ -255,7 +253,10 @@ TEST_F(AcceptorTest, A_header_that_does_not_end_is_closed_in_time) {
 
 TEST_F(AcceptorTest, A_client_of_a_Unix_socket_can_pass_no_descriptor) {
   asio::local::stream_protocol::socket client(context_, asio::local::stream_protocol());
-  if (!refuse_descriptors(client.native_handle())) GTEST_SKIP() << "this needs Linux 6.16";
+  // The kernel is asked directly, so that a mistake in refuse_descriptors() fails the test.
+  constexpr int kPassRights = 83, kOn = 1;
+  if (::setsockopt(client.native_handle(), SOL_SOCKET, kPassRights, &kOn, sizeof kOn) != 0)
+    GTEST_SKIP() << "this kernel has no SO_PASSRIGHTS";
   const asio::local::stream_protocol::endpoint name('\0' + ("kvd-acceptor-test-" + std::to_string(::getpid())));
   Acceptor acceptor(context_, {.pace = Pace(milliseconds(1), 1)}, [](Accepted) { return false; });
   ASSERT_FALSE(acceptor.listen(name));

@@ -48,7 +48,7 @@ double cpu_seconds() {
 }
 
 double open_files() {
-  // Since Linux 6.2 the directory's size is their number. To list it takes a microsecond for each.
+  // Since Linux 6.2 the directory's size is their number. Listing it is slow with thousands of connections.
   if (struct stat directory{}; ::stat("/proc/self/fd", &directory) == 0 && directory.st_size > 0)
     return static_cast<double>(directory.st_size);
   std::error_code error;
