@@ -8,6 +8,7 @@ import gzip
 import itertools
 import json
 import re
+import signal
 import socket
 import struct
 import time
@@ -18,7 +19,7 @@ from pathlib import Path
 
 from http2 import DATA, GRPC, HEADERS, WINDOW_UPDATE, Connection, field, frame, head, message, varint
 from json_stream import JsonStream
-from kvd_process import Refused, b64, until
+from kvd_process import Refused, b64, cpu_seconds, until
 from one_member import BUDGET_MIB, LARGE, OneMember
 
 
@@ -171,6 +172,17 @@ class CostlyServices(OneMember):
                     connection.request(2 * number + 1, head("/v2/keys/q?ttl=3600"))
                 until(lambda: self.metric("\nkvd_leases") >= min(leases + 500, 131_070), what="the keys")
         self.expect_little_memory()
+
+    def test_a_new_leader_takes_over_many_leases_beside_raft(self):
+        for sent in range(2000, 100_001, 2000):
+            with contextlib.closing(self.send_unread("/etcdserverpb.Lease/LeaseGrant", [b"\x08\xff\x7f"] * 2000)):
+                until(lambda: self.metric('grpc_server_handled_total.*grpc_method="LeaseGrant"') >= sent, what="answers")
+        self.assertEqual(self.member.end(signal.SIGTERM), 0)
+        self.member.start()
+        until(lambda: self.member.log().count("this leader now expires leases") == 2, what="a leader")
+        threads = {(thread / "comm").read_text().strip(): thread for thread in Path(f"/proc/{self.member.process.pid}").glob("task/*")}
+        self.assertIn("kvd-apply", threads)
+        self.assertGreater(cpu_seconds(threads["kvd-apply"]), 0)
 
     def test_a_stream_with_many_watches_leaves_memory_for_others(self):
         hoarder, other = self.stream(), self.stream()

@@ -221,6 +221,27 @@ TEST_F(ApplierTest, What_is_left_when_the_time_is_over_is_applied_later_and_once
   EXPECT_TRUE(applier_->apply_briefly({entry_of(3, commands)}, std::chrono::hours(1)).value());
 }
 
+TEST_F(ApplierTest, Answers_that_are_left_when_the_time_is_over_are_given_later_and_once) {
+  const std::vector entries = {
+      entry_of(1, {put_command(kSelf, waiting_call(), "a"), put_command(kSelf, waiting_call(), "b")})};
+  EXPECT_FALSE(applier_->apply_briefly(entries, std::chrono::seconds(0)).value());
+  EXPECT_EQ(store_->applied_index(), 1u);
+  EXPECT_TRUE(answers_.empty());
+  ASSERT_TRUE(applier_->apply(entries).ok());
+  EXPECT_EQ(answers_, (std::vector<int64_t>{2, 3}));
+}
+
+TEST_F(ApplierTest, A_thread_with_other_duties_gives_no_large_answer) {
+  kvdpb::Command large = put_command(kOther, 1, "k"), replace = put_command(kSelf, waiting_call(), "k");
+  large.mutable_put()->set_value(std::string(2 << 20, 'v'));
+  replace.mutable_put()->set_prev_kv(true);
+  const std::vector entries = {entry_of(1, {large}), entry_of(2, {replace})};
+  EXPECT_FALSE(applier_->apply_briefly(entries, std::chrono::hours(1)).value());
+  EXPECT_TRUE(answers_.empty());
+  ASSERT_TRUE(applier_->apply(entries).ok());
+  EXPECT_EQ(answers_, std::vector<int64_t>{3});
+}
+
 TEST_F(ApplierTest, A_command_may_copy_so_much_and_no_more) {
   kvdpb::Command large = put_command(kOther, 1, "k");
   large.mutable_put()->set_value(std::string(2 << 20, 'v'));

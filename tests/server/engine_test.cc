@@ -311,6 +311,77 @@ TEST_P(EngineTest, The_thread_that_delivers_a_read_index_releases_the_read) {
   }));
 }
 
+// Completions that take 5 ms each, until the engine has taken a turn since the first began.
+class SlowCompletions {
+ public:
+  static constexpr size_t kCount = 100;
+
+  explicit SlowCompletions(Engine& engine) : engine_(engine) {}
+
+  void run(size_t number) {
+    EXPECT_EQ(number, ended_);
+    if (number == 0) engine_.run([this](raft::Core&) { had_turn_ = true; });
+    if (!had_turn_) std::this_thread::sleep_for(std::chrono::milliseconds(5));
+    if (number == kCount / 2) {
+      EXPECT_TRUE(eventually([&] { return had_turn_.load(); }));
+    }
+    ++ended_;
+  }
+  bool all_end() const {
+    return eventually([&] { return ended_ == kCount; });
+  }
+
+ private:
+  Engine& engine_;
+  std::atomic<size_t> ended_{0};
+  std::atomic<bool> had_turn_{false};
+};
+
+TEST_P(EngineTest, Raft_goes_on_while_slow_reads_are_released) {
+  SlowCompletions slow(*engine_);
+  commit(2, 1, 1, 0);
+  for (size_t i = 0; i < slow.kCount; ++i) {
+    Engine::ReadReady ready = [&slow, i](const Status&) { slow.run(i); };
+    question_ = 0;
+    ASSERT_TRUE(engine_->read(ready).ok());
+    ASSERT_TRUE(eventually([&] { return question_ != 0; }));
+    hear(2, 1, raft::ReadIndexReply{question_, Index(2)});
+  }
+  commit(2, 1, 2, 1);
+  EXPECT_TRUE(slow.all_end());
+  engine_->stop();
+}
+
+TEST_P(EngineTest, Raft_goes_on_while_slow_writes_time_out) {
+  SlowCompletions slow(*engine_);
+  engine_->run([&](raft::Core&) {
+    for (size_t i = 0; i < slow.kCount; ++i) {
+      Completion done = [&slow, i](const Status&, google::protobuf::Message*) { slow.run(i); };
+      EXPECT_TRUE(calls_.add(1, /*expires_ms=*/0, done).ok());
+    }
+  });
+  EXPECT_TRUE(slow.all_end());
+  engine_->stop();
+}
+
+TEST_P(EngineTest, Raft_goes_on_while_slow_writes_are_answered) {
+  SlowCompletions slow(*engine_);
+  kvdpb::Batch batch;
+  for (size_t i = 0; i < slow.kCount; ++i) {
+    Completion done = [&slow, i](const Status&, google::protobuf::Message*) { slow.run(i); };
+    kvdpb::Command& command = *batch.add_commands();
+    command.set_origin(kOwnId);
+    command.set_call(*calls_.add(1, INT64_MAX, done));
+    command.mutable_put()->set_key("k");
+  }
+  raft::AppendRequest append = append_of(1, 1, 0, "");
+  append.entries[0].type = raft::EntryType::kCommand;
+  append.entries[0].data = std::make_shared<const std::string>(batch.SerializeAsString());
+  hear(2, 1, std::move(append));
+  EXPECT_TRUE(slow.all_end());
+  engine_->stop();
+}
+
 TEST_P(EngineTest, One_caller_cannot_fill_the_queue_of_reads) {
   const auto read_from = [this](const std::string& peer) {
     const auto call = std::make_shared<OwnCall>();

@@ -75,19 +75,40 @@ TEST(LeaseCalls, Without_a_leader_only_the_keep_alives_of_clients_that_stay_wait
   EXPECT_EQ(work.answer[0].question->call, leaves);
 }
 
+void elect(LeaseCalls& calls, Term term) {
+  LeaseCalls::Work work;
+  calls.soft_state_changed({.role = raft::Role::kLeader, .leader = raft::NodeId(1)}, term, &work);
+  LeaseNews news;
+  news.term = term;
+  EXPECT_TRUE(calls.applied(news, 0));
+}
+
+TEST(LeaseCalls, The_time_that_a_new_leader_takes_to_prepare_does_not_count) {
+  LeaseCalls calls{LeaseCalls::Options()};
+  LeaseCalls::Work work;
+  elect(calls, Term(1));
+  calls.take_over(calls.prepare(Term(1), {{7, 2, 0}}), 5000, &work);
+  EXPECT_EQ(calls.remaining_ms(7, 5000), 2001);
+}
+
+TEST(LeaseCalls, Leases_that_were_prepared_for_a_term_that_has_ended_are_discarded) {
+  LeaseCalls calls{LeaseCalls::Options()};
+  LeaseCalls::Work work;
+  elect(calls, Term(1));
+  auto prepared = calls.prepare(Term(1), {{7, 2, 0}});
+  calls.soft_state_changed({.role = raft::Role::kLeader, .leader = raft::NodeId(1)}, Term(3), &work);
+  calls.take_over(std::move(prepared), 0, &work);
+  EXPECT_FALSE(calls.counts_in());
+  EXPECT_TRUE(work.discard);
+}
+
 // A leader whose rounds end only when the test says so. Lease 7 has a TTL of 2 s from time 0.
 class SlowRounds : public testing::Test {
  protected:
   SlowRounds() {
-    calls_.soft_state_changed({.role = raft::Role::kLeader, .leader = raft::NodeId(1)}, Term(1));
-    LeaseNews news;
-    news.term = Term(1);
-    calls_.applied(
-        news,
-        [] {
-          return std::vector<store::Lease>{{7, 2, 0}};
-        },
-        0);
+    LeaseCalls::Work work;
+    elect(calls_, Term(1));
+    calls_.take_over(calls_.prepare(Term(1), {{7, 2, 0}}), 0, &work);
   }
 
   // Returns it while it waits for its round.
@@ -274,6 +295,24 @@ TEST(Lessor, Checkpoints_that_wait_for_their_round_hold_back_no_expiry) {
   }
   noted.erase(100);
   EXPECT_EQ(noted.size(), 50u);
+}
+
+TEST(Lessor, Many_leases_that_come_up_at_once_are_checked_in_slices) {
+  Lessor::Options options = quick();
+  options.checks_per_slice = 100;
+  Lessor lessor(options);
+  lessor.lead(Term(1), {{1001, 3, 0}}, 0);
+  for (int64_t id = 1; id <= 1000; ++id) {
+    lessor.granted({id, 2, 0}, 0);
+    ASSERT_EQ(lessor.renew(id, 1500), Renewal::kRenewed);
+  }
+  int64_t now_ms = 3001;
+  while (!lessor.is_due(now_ms)) {
+    ASSERT_EQ(lessor.next_ms(), now_ms + options.slice_ms);
+    now_ms = lessor.next_ms();
+  }
+  EXPECT_EQ(now_ms, 3001 + 10 * options.slice_ms);
+  EXPECT_EQ(expired(lessor.due(now_ms)), std::vector<int64_t>{1001});
 }
 
 TEST(Lessor, The_heap_agrees_with_a_list_that_is_searched) {

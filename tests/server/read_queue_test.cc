@@ -15,7 +15,9 @@ class ReadQueueTest : public testing::Test {
     return made;
   }
 
-  ReadQueue queue_;
+  ReadQueue queue_{[](std::vector<ReadQueue::Read>&& ended, const Status& status) {
+    for (ReadQueue::Read& read : ended) read.ready(status);
+  }};
   std::vector<Status> ends_;
 };
 

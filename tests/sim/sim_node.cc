@@ -188,6 +188,7 @@ void SimNode::crash() {
   inbox_.clear();
   outstanding_.clear();
   to_apply_.clear();
+  to_complete_.clear();
   writes_.clear();
   ++world_->counters->crashes;
   world_->counters->writes_lost += lost;
@@ -366,6 +367,24 @@ void SimNode::confirm(std::function<void(const Status&)> done) {
   std::vector<server::ReadQueue::Read> reads;
   reads.emplace_back([done = std::move(done)](const Status& status) { done(status); });
   replica_->read(std::move(reads));
+}
+
+// A busy daemon leaves them to another thread, which may be late.
+void SimNode::complete(size_t count, absl::AnyInvocable<void(size_t)> each) {
+  auto all = [count, each = std::move(each)]() mutable {
+    for (size_t i = 0; i < count; ++i) each(i);
+  };
+  if (to_complete_.empty()) {
+    if (!random_.one_in(50)) return all();
+    later(random_.below(3 * tick_us_), [this] { complete_what_waits(); });
+  }
+  to_complete_.emplace_back(std::move(all));
+}
+
+void SimNode::complete_what_waits() {
+  replica_->set_time(now_ms());
+  for (auto& all : std::exchange(to_complete_, {})) all();
+  after_input();
 }
 
 void SimNode::hand_over(NodeId to) { replica_->core().transfer_leadership(to); }

@@ -205,11 +205,13 @@ class SimNode final : private server::Replica::Driver {
   raft::Index durable_index() const override;
   std::optional<raft::Index> needed_after() const override { return std::nullopt; }
   void flush_state() override;
+  void complete(size_t count, absl::AnyInvocable<void(size_t)> each) override;
   void show(const server::ReplicaView& view) override;
   void soft_state_changed(const raft::SoftState& soft, raft::Term term) override;
   void state_replaced(const raft::SnapshotMeta& meta) override;
   void failed(const Status& status) override;
 
+  void complete_what_waits();
   void begin_log_after(const raft::SnapshotMeta& meta);
   void sync_if_needed();
   bool on_disk(const Outstanding& write) const;
@@ -261,6 +263,7 @@ class SimNode final : private server::Replica::Driver {
   std::deque<server::CommittedEntry> to_apply_;
   bool apply_scheduled_ = false;
   bool install_due_ = false;  // after what is to be applied
+  std::deque<absl::AnyInvocable<void()>> to_complete_;
   raft::Index last_commit_;
   raft::Index handed_out_;  // the last index that was to be applied
   // Of the writes that clients wait for, by id.

@@ -32,6 +32,8 @@ constexpr size_t kMaxBatchBytes = 4 << 20;
 constexpr size_t kMaxPipelinedBytes = 256 << 10;
 // The changes and stored values of a batch that is handed over to it.
 constexpr size_t kMaxHandedOverBytes = 2 << 20;
+// The stored data in the answers of apply_briefly(). One megabyte can take 10 ms to encode as JSON.
+constexpr size_t kMaxBriefAnswerBytes = 1 << 20;
 // About what short puts take when they are parsed.
 constexpr size_t kParsedBytesPerByte = 8;
 // Answers, a flush and a stop wait for the end of a batch.
@@ -186,6 +188,8 @@ struct Applier::Batch {
   size_t commands = 0;
   std::vector<uint64_t> calls;                         // of this member
   std::vector<Answer> answers;                         // one for each
+  std::vector<Completion> completions;                 // likewise, once the first is answered
+  size_t answered = 0;
   std::vector<kvdpb::MembershipResponse*> membership;  // answers that still need the member list
   LeaseNews news;
   bool members_changed = false;
@@ -230,12 +234,13 @@ void Applier::install(std::unique_ptr<store::NextState> next) {
 }
 
 Status Applier::apply(const std::vector<CommittedEntry>& entries, Pipeline* pipeline) {
+  answer_what_is_left();
   const CommittedEntry* next = entries.data();
   const CommittedEntry* const end = next + entries.size();
   while (next != end && next->entry.index.value() <= applied_index()) ++next;
   while (next != end && !stopped_) {
     KV_RETURN_IF_ERROR(apply_batch(&next, end, pipeline));
-    if (next != end && is_late()) break;
+    if (unanswered_ || (next != end && is_late())) break;
   }
   return {};
 }
@@ -244,8 +249,9 @@ Result<bool> Applier::apply_briefly(const std::vector<CommittedEntry>& entries, 
   time_ends_ = std::chrono::steady_clock::now() + time;
   const Status status = apply(entries);
   time_ends_.reset();
-  if (!status.ok()) return status;
-  return applied_index() >= entries.back().entry.index.value();
+  if (status.ok()) return !unanswered_ && applied_index() >= entries.back().entry.index.value();
+  answer_what_is_left();
+  return status;
 }
 
 Status Applier::apply_batch(const CommittedEntry** next, const CommittedEntry* end, Pipeline* pipeline) {
@@ -307,7 +313,8 @@ Status Applier::apply_batch(const CommittedEntry** next, const CommittedEntry* e
     KV_RETURN_IF_ERROR(e == first ? changes->commit(store_.applied_index(), store_.applied_term())
                                   : changes->commit((e - 1)->entry.index.value(), (e - 1)->entry.term.value()));
     announce(*batch);
-    answer(*batch);
+    const bool is_large = time_ends_ && batch->values.used() > kMaxBriefAnswerBytes;
+    if (is_large || !answer_until(*batch, time_ends_)) unanswered_ = std::move(batch);
   }
   part_ = part;
   *next = e;
@@ -387,16 +394,22 @@ void Applier::announce(const Batch& batch) {
   if (timer_ != nullptr) timer_->applied(batch.began_ms, batch.first, batch.last);
 }
 
-void Applier::answer(Batch& batch) {
+bool Applier::answer_until(Batch& batch, Deadline deadline) {
   const UrgentWork urgent;
   const Waker::Burst burst;
-  std::vector<Completion> completions = calls_.take(batch.calls);
-  for (size_t i = 0; i < completions.size(); ++i) {
-    if (!completions[i]) continue;
-    Batch::Answer& a = batch.answers[i];
+  if (batch.completions.empty()) batch.completions = calls_.take(batch.calls);
+  for (; batch.answered < batch.calls.size(); ++batch.answered) {
+    if (!batch.completions[batch.answered]) continue;
+    if (deadline && std::chrono::steady_clock::now() >= *deadline) return false;
+    Batch::Answer& a = batch.answers[batch.answered];
     Message* const response = a.status.ok() || a.status == errors::canceled() ? a.response : nullptr;
-    completions[i](std::move(a.status), response);
+    std::exchange(batch.completions[batch.answered], nullptr)(std::move(a.status), response);
   }
+  return true;
+}
+
+void Applier::answer_what_is_left() {
+  if (const BatchPtr batch = std::move(unanswered_)) answer(*batch);
 }
 
 }  // namespace kv::server

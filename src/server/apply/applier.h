@@ -153,15 +153,16 @@ class Applier {
   // is harmless. An error means that the store failed, and the member must stop.
   // Batches that were handed over must be committed before a call without `pipeline`, and before install().
   Status apply(const std::vector<CommittedEntry>& entries, Pipeline* pipeline = nullptr);
-  // The same without a pipeline, for a thread that has other duties. It stops between two commands when `time` is over,
-  // and returns false. apply() with the same entries then does the rest. `entries` must not be empty.
+  // The same without a pipeline, for a thread that has other duties. It stops between two commands or two answers
+  // when `time` is over, and before answers with many stored bytes. It returns false then, and apply() with the same
+  // entries must do the rest. `entries` must not be empty.
   Result<bool> apply_briefly(const std::vector<CommittedEntry>& entries, std::chrono::nanoseconds time);
   // The member stops. A second from now on, apply() fails with Unavailable after a batch, and leaves the rest to the
   // next start. It needs a timer. Any thread.
   void give_up_long_work();
   // For a Pipeline. Any thread.
   Status commit(const Batch& batch);
-  void answer(Batch& batch);
+  void answer(Batch& batch) { (void)answer_until(batch, std::nullopt); }
 
   // Replaces the state with a later one from another member, in order with the entries. Calls that wait for entries in
   // the new state are not answered. They time out, as when an answer is lost.
@@ -169,8 +170,12 @@ class Applier {
 
   // The last index that the state has on disk (Store::durable_index). Any thread.
   raft::Index durable_index() const { return raft::Index(store_.durable_index()); }
+  // Any thread.
+  size_t lease_count() const { return store_.lease_count(); }
 
  private:
+  using Deadline = std::optional<std::chrono::steady_clock::time_point>;
+
   // An entry of which only the first commands are applied. Index 0: none.
   struct Part {
     uint64_t index = 0;
@@ -183,6 +188,9 @@ class Applier {
   Status apply_commands(const raft::Entry& entry, Round& round, Batch& batch, Part* part);
   // Tells the observers that the store shows the batch.
   void announce(const Batch& batch);
+  // False: some answers are left.
+  bool answer_until(Batch& batch, Deadline deadline);
+  void answer_what_is_left();
   uint64_t applied_index() const { return std::max(store_.applied_index(), handed_over_index_); }
   bool is_late() const { return time_ends_ && std::chrono::steady_clock::now() >= *time_ends_; }
   void load_part();
@@ -209,7 +217,8 @@ class Applier {
   uint64_t handed_over_index_ = 0;
   std::function<bool(const kvdpb::Command&, int64_t)> stop_before_;
   bool stopped_ = false;
-  std::optional<std::chrono::steady_clock::time_point> time_ends_;  // during apply_briefly()
+  Deadline time_ends_;   // during apply_briefly()
+  BatchPtr unanswered_;  // by apply_briefly()
 };
 
 }  // namespace kv::server

@@ -42,8 +42,9 @@ bool LoginLimit::has_failed(const std::string& name, uint64_t mark) {
 }
 
 bool LoginLimit::has_failed(std::string_view user, std::string_view peer, uint64_t mark) {
+  const std::string address = name_at_address(user, peer), network = name_in_network(user, peer);
   const std::lock_guard lock(mutex_);
-  return has_failed(name_at_address(user, peer), mark) || has_failed(name_in_network(user, peer), mark);
+  return has_failed(address, mark) || has_failed(network, mark);
 }
 
 uint64_t LoginLimit::mark_of(std::string_view password, std::string_view hash) const {
@@ -53,13 +54,15 @@ uint64_t LoginLimit::mark_of(std::string_view password, std::string_view hash) c
 }
 
 Status LoginLimit::may_try(std::string_view user, std::string_view peer, int64_t now_ms, bool is_known) {
+  // Names may be long, so they are hashed without the lock.
+  const std::string address = name_at_address(user, peer), network = name_in_network(user, peer);
   const std::lock_guard lock(mutex_);
   while (!pairs_.empty() && pairs_.front().last_ms + kForgetMs <= now_ms) drop_first();
   const auto waits = [&](const std::string& name) {
     const Pair* const pair = find(name);
     return pair != nullptr && pair->not_before_ms > now_ms;
   };
-  const bool must_wait = waits(name_at_address(user, peer)) || (!is_known && waits(name_in_network(user, peer)));
+  const bool must_wait = waits(address) || (!is_known && waits(network));
   return must_wait ? errors::too_many_requests() : Status();
 }
 
@@ -97,12 +100,13 @@ LoginLimit::Pair& LoginLimit::count_failure(std::string name, uint64_t mark, int
 
 // The network forgets only what this address has added: the guesser may be a neighbour.
 void LoginLimit::succeeded(std::string_view user, std::string_view peer) {
+  const std::string address = name_at_address(user, peer), in_network = name_in_network(user, peer);
   const std::lock_guard lock(mutex_);
-  const auto found = by_name_.find(name_at_address(user, peer));
+  const auto found = by_name_.find(address);
   if (found == by_name_.end()) return;
   const auto pair = found->second;
   const bool has_counted = pair->counts_for_network_until_ms != INT64_MIN;
-  if (Pair* const network = has_counted ? find(name_in_network(user, peer)) : nullptr)
+  if (Pair* const network = has_counted ? find(in_network) : nullptr)
     network->failures = std::max(network->failures - 1, 0);
   by_name_.erase(found);
   pairs_.erase(pair);

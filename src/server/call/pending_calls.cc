@@ -126,7 +126,11 @@ Status PendingCalls::timed_out(const Expiry& expiry) const {
 }
 
 void PendingCalls::expire(int64_t now_ms) {
-  std::vector<std::pair<Completion, Status>> expired;
+  for (auto& [completion, status] : take_expired(now_ms)) completion(std::move(status), nullptr);
+}
+
+PendingCalls::Ended PendingCalls::take_expired(int64_t now_ms) {
+  Ended expired;
   {
     const std::lock_guard lock(mutex_);
     for (; !expiries_.empty() && expiries_.front().expires_ms <= now_ms; expiries_.pop_front()) {
@@ -138,7 +142,7 @@ void PendingCalls::expire(int64_t now_ms) {
     }
   }
   count_failed(expired.size());
-  for (auto& [completion, status] : expired) completion(std::move(status), nullptr);
+  return expired;
 }
 
 void PendingCalls::close(Status status) {

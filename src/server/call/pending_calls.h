@@ -13,6 +13,7 @@
 #include <memory>
 #include <mutex>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "base/status.h"
@@ -64,6 +65,9 @@ class PendingCalls {
   // Ends calls that have expired by `now_ms` with Unavailable "etcdserver: request timed out", or with etcd's text for
   // a change of leaders or a lost connection where there was one.
   void expire(int64_t now_ms);
+  // The same, but the caller runs the completions.
+  using Ended = std::vector<std::pair<Completion, Status>>;
+  Ended take_expired(int64_t now_ms);
 
   // Ends all waiting calls with `status`, and every later add().
   void close(Status status);

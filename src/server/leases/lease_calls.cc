@@ -48,26 +48,21 @@ void count(const LeaseNews& news) {
 
 // ---- who leads, and what the log did ----
 
-void LeaseCalls::soft_state_changed(const raft::SoftState& soft, raft::Term term) {
+void LeaseCalls::soft_state_changed(const raft::SoftState& soft, raft::Term term, Work* work) {
   leader_ = soft.leader;
   leading_ = soft.role == raft::Role::kLeader ? term : raft::Term();
-  if (lessor_.term() != leading_) lessor_.resign();
+  if (lessor_.term() && lessor_.term() != leading_)
+    work->discard = std::make_unique<Lessor>(std::exchange(lessor_, Lessor(options_.lessor)));
   to_clear_.clear();
   retry_all_ = true;
 }
 
-void LeaseCalls::applied(const LeaseNews& news, absl::FunctionRef<std::vector<store::Lease>()> leases, int64_t now_ms) {
+bool LeaseCalls::applied(const LeaseNews& news, int64_t now_ms) {
   count(news);
-  if (!leading_ || stopped_) return;
+  if (!leading_ || stopped_) return false;
   notice_pause(now_ms);
-  if (lessor_.term() != leading_) {
-    // All that earlier leaders committed is applied; from here on this leader's clock counts.
-    if (news.term != leading_) return;
-    lessor_.lead(leading_, leases(), now_ms);
-    log_info("this leader now expires leases", {{"term", leading_.value()}, {"leases", lessor_.size()}});
-    retry_all_ = true;
-    return;
-  }
+  // With an entry of its own term, all that earlier leaders committed is applied.
+  if (lessor_.term() != leading_) return news.term == leading_;
   std::set<int64_t> touched;
   for (const LeaseEvent& event : news.events) {
     switch (event.kind) {
@@ -79,10 +74,29 @@ void LeaseCalls::applied(const LeaseNews& news, absl::FunctionRef<std::vector<st
     if (!waiting_.empty()) touched.insert(event.lease.id);
   }
   if (news.term == lessor_.term()) lessor_.resolved(news.resolved);
-  if (touched.empty()) return;
+  if (touched.empty()) return false;
   for (const QuestionPtr& question : waiting_) {
     if (touched.contains(question->lease())) question->retry_ms = next_retry_ms_ = 0;
   }
+  return false;
+}
+
+std::unique_ptr<Lessor> LeaseCalls::prepare(raft::Term term, const std::vector<store::Lease>& leases) const {
+  auto prepared = std::make_unique<Lessor>(options_.lessor);
+  prepared->lead(term, leases, /*now_ms=*/0);
+  return prepared;
+}
+
+void LeaseCalls::take_over(std::unique_ptr<Lessor> prepared, int64_t now_ms, Work* work) {
+  if (prepared->term() != leading_ || stopped_) {
+    work->discard = std::move(prepared);
+    return;
+  }
+  notice_pause(now_ms);
+  lessor_ = std::move(*prepared);
+  lessor_.begin_later(now_ms);
+  log_info("this leader now expires leases", {{"term", leading_.value()}, {"leases", lessor_.size()}});
+  retry_all_ = true;
 }
 
 int64_t LeaseCalls::remaining_ms(int64_t id, int64_t now_ms) const {

@@ -9,7 +9,6 @@
 #pragma once
 
 #include <absl/functional/any_invocable.h>
-#include <absl/functional/function_ref.h>
 
 #include <cstdint>
 #include <list>
@@ -83,6 +82,8 @@ class LeaseCalls {
     std::vector<Answer> answer;
     // Answered once the keys on the lease have been added, which may take long.
     std::vector<Answer> add_keys;
+    // The clocks of a term that has ended. Freeing them may take long.
+    std::unique_ptr<Lessor> discard;
   };
 
   explicit LeaseCalls(const Options& options) : options_(options), lessor_(options.lessor) {}
@@ -94,9 +95,13 @@ class LeaseCalls {
   void leader_answered(QuestionPtr question, Status way, kvdpb::PeerResponse&& response, int64_t now_ms, Work* work);
 
   // ---- who leads, and what the log did ----
-  void soft_state_changed(const raft::SoftState& soft, raft::Term term);
-  // `leases`: returns those of the state; called only if needed.
-  void applied(const LeaseNews& news, absl::FunctionRef<std::vector<store::Lease>()> leases, int64_t now_ms);
+  void soft_state_changed(const raft::SoftState& soft, raft::Term term, Work* work);
+  // True: this member now counts the time of leases. Before more is applied, give those of the state to prepare(), and
+  // its result to take_over().
+  [[nodiscard]] bool applied(const LeaseNews& news, int64_t now_ms);
+  // Takes a second for two million leases. It is no input, so another thread may give inputs meanwhile.
+  std::unique_ptr<Lessor> prepare(raft::Term term, const std::vector<store::Lease>& leases) const;
+  void take_over(std::unique_ptr<Lessor> prepared, int64_t now_ms, Work* work);
   void round_over(const Status& status, int64_t now_ms, Work* work);
 
   // When tick() has something to do.

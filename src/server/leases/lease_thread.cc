@@ -28,16 +28,18 @@ void LeaseThread::stop() {
 
 void LeaseThread::soft_state_changed(raft::SoftState soft, raft::Term term) {
   if (!running_) return;
-  thread_.input([&](int64_t, Work*) { calls_.soft_state_changed(soft, term); });
+  thread_.input([&](int64_t, Work* work) { calls_.soft_state_changed(soft, term, work); });
 }
 
 void LeaseThread::applied(const LeaseNews& news) {
   if (!running_) return;
   if (!news.events.empty()) grants_->applied(news, ports_.store->lease_count());
-  thread_.input([&](int64_t now_ms, Work*) {
-    calls_.applied(
-        news, [this] { return ports_.store->leases(); }, now_ms);
-  });
+  bool takes_over = false;
+  thread_.input([&](int64_t now_ms, Work*) { takes_over = calls_.applied(news, now_ms); });
+  if (!takes_over) return;
+  // Without the lock, which raft's thread and the I/O threads take too.
+  std::unique_ptr<Lessor> prepared = calls_.prepare(news.term, ports_.store->leases());
+  thread_.input([&](int64_t now_ms, Work* work) { calls_.take_over(std::move(prepared), now_ms, work); });
 }
 
 std::vector<int64_t> LeaseThread::lease_ids() const {
@@ -83,6 +85,7 @@ void LeaseThread::serve(kvdpb::PeerRequest request, int64_t expires_ms, PeerCall
 }
 
 void LeaseThread::carry_out(Work&& work) {
+  if (work.discard) (void)ports_.run_slowly([discarded = std::move(work.discard)] {});
   if (work.confirm_round) confirm_round();
   for (QuestionPtr& question : work.confirm) confirm(std::move(question));
   for (auto& [leader, question] : work.ask) ask_leader(leader, std::move(question));

@@ -14,12 +14,20 @@ void Lessor::lead(raft::Term term, const std::vector<store::Lease>& leases, int6
   for (const store::Lease& lease : leases) granted(lease, now_ms);
 }
 
+void Lessor::begin_later(int64_t by_ms) {
+  for (Lease* const lease : heap_) {
+    lease->expiry_ms += by_ms;
+    lease->key_ms += by_ms;
+    if (lease->checkpoint_ms != kNever) lease->checkpoint_ms += by_ms;
+  }
+}
+
 void Lessor::resign() {
   term_ = raft::Term();
   number_ = resolved_ = 0;
   heap_.clear();
   leases_.clear();
-  round_end_ms_ = 0;
+  round_end_ms_ = slice_end_ms_ = 0;
 }
 
 void Lessor::stood_still(int64_t from_ms, int64_t for_ms) {
@@ -98,7 +106,11 @@ std::optional<Lessor::Remaining> Lessor::remaining(int64_t id, int64_t now_ms) c
 // That happens once per key, however many keep-alives there were.
 bool Lessor::is_due(int64_t now_ms) {
   begin_round(now_ms);
-  while (!heap_.empty() && heap_[0]->key_ms <= now_ms) {
+  if (now_ms >= slice_end_ms_) {
+    slice_end_ms_ = now_ms + options_.slice_ms;
+    checks_left_ = options_.checks_per_slice;
+  }
+  for (; checks_left_ > 0 && !heap_.empty() && heap_[0]->key_ms <= now_ms; --checks_left_) {
     Lease& first = *heap_[0];
     if (const int64_t due = due_ms(first); due > now_ms) {
       set_key(first, due);
@@ -121,7 +133,8 @@ bool Lessor::is_due(int64_t now_ms) {
 int64_t Lessor::next_ms() const {
   if (heap_.empty()) return kNever;
   const bool held_back = round_end_ms_ > 0 && expiries_left_ == 0;
-  return held_back ? std::max(round_end_ms_, heap_[0]->key_ms) : heap_[0]->key_ms;
+  const int64_t next = checks_left_ == 0 ? std::max(slice_end_ms_, heap_[0]->key_ms) : heap_[0]->key_ms;
+  return held_back ? std::max(round_end_ms_, next) : next;
 }
 
 std::vector<kvdpb::Command> Lessor::due(int64_t now_ms) {

@@ -44,15 +44,23 @@ class Lessor {
     size_t expiries_per_round = 500;
     size_t checkpoints_per_round = 10'000;
     size_t leases_per_command = 1000;
+    // After an election, millions of leases can come up for a check at once. Each takes a microsecond, and other inputs
+    // wait meanwhile. So only this many that are not due are put off in one slice of time.
+    size_t checks_per_slice = 4096;
+    int64_t slice_ms = 10;
   };
   static constexpr int64_t kNever = INT64_MAX;
 
   explicit Lessor(const Options& options) : options_(options) {}
+  Lessor(Lessor&&) = default;
+  Lessor& operator=(Lessor&&) = default;
 
   // ---- who leads ----
 
   // From now on, every lease has its TTL left, or the remaining time that the state has for it.
   void lead(raft::Term term, const std::vector<store::Lease>& leases, int64_t now_ms);
+  // Directly after lead(): as if that had been called this much later. Linear too, but far quicker.
+  void begin_later(int64_t by_ms);
   void resign();
   // The term that it leads; 0: none. Without a term, none of the following has any effect.
   raft::Term term() const { return term_; }
@@ -94,7 +102,8 @@ class Lessor {
 
   // ---- what to propose ----
 
-  // True when due() has something. The time of next_ms() may turn out to be too early; then this is false.
+  // True when due() has something. The time of next_ms() may turn out to be too early; then this is false. So it is
+  // when finding out would take long: see Options::checks_per_slice.
   bool is_due(int64_t now_ms);
   // When to ask is_due() again.
   int64_t next_ms() const;
@@ -141,7 +150,7 @@ class Lessor {
   void push(Lease& lease);
   void erase(Lease& lease);
 
-  const Options options_;
+  Options options_;
   raft::Term term_;
   uint64_t number_ = 0;              // of the last command handed out in this term
   uint64_t resolved_ = 0;            // of the last one whose outcome is known
@@ -151,6 +160,8 @@ class Lessor {
   size_t expiries_left_ = 0;
   size_t checkpoints_left_ = 0;
   size_t postponed_ = 0;  // checkpoints, in this round
+  int64_t slice_end_ms_ = 0;
+  size_t checks_left_ = 0;
 };
 
 }  // namespace kv::server

@@ -14,6 +14,7 @@
 #include "server/apply/long_commands.h"
 #include "server/call/errors.h"
 #include "server/replica/apply_pipeline.h"
+#include "server/replica/completer.h"
 #include "server/replica/stages.h"
 
 namespace kv::server {
@@ -31,13 +32,20 @@ constexpr size_t kBacklogBytes = 2 << 20;
 // Commands that look short may add up, or meet large values. After this time, the apply thread does the rest.
 constexpr auto kLongestOwnApply = std::chrono::milliseconds(100);
 
+// The same for reads that are released and calls that time out, in one turn.
+constexpr auto kLongestOwnCompletions = std::chrono::milliseconds(10);
+
+// A new leader takes about 4 ms to start the clocks of this many leases.
+constexpr size_t kManyLeases = 10'000;
+
 // A disk counts as slow for this long after a slow write.
 constexpr int64_t kSlowDiskMs = 60'000;
 
-bool takes_long(const std::vector<CommittedEntry>& entries) {
+bool takes_long(const std::vector<CommittedEntry>& entries, const Applier& applier) {
   size_t bytes = 0;
   for (const CommittedEntry& c : entries) bytes += c.entry.bytes();
-  return bytes >= kBacklogBytes || std::any_of(entries.begin(), entries.end(), [](const CommittedEntry& c) {
+  return bytes >= kBacklogBytes || std::any_of(entries.begin(), entries.end(), [&](const CommittedEntry& c) {
+           if (c.entry.type == raft::EntryType::kNoop) return applier.lease_count() >= kManyLeases;
            return c.entry.type == raft::EntryType::kCommand && c.entry.data && may_take_long(*c.entry.data);
          });
 }
@@ -115,7 +123,7 @@ class Engine::Loop final : private Replica::Driver {
     {
       const std::lock_guard lock(mutex_);
       if (closed_) return errors::stopped();
-      const size_t waiting = arrivals_.reads.size() + replica_.reads_waiting();
+      const size_t waiting = arrivals_.reads.size() + replica_.reads_waiting() + completer_.waiting();
       const size_t reserve = caller ? 0 : options_.max_waiting_reads / 8;
       const size_t places = options_.max_waiting_reads + reserve;
       if (waiting >= places) return errors::too_many_requests();
@@ -137,7 +145,7 @@ class Engine::Loop final : private Replica::Driver {
 
   void deliver(std::vector<Message>&& messages) {
     if (std::all_of(messages.begin(), messages.end(), confirms_reads) && borrow_replica()) {
-      set_time();
+      begin_turn();
       for (Message& message : messages) replica_.step(std::move(message));
       replica_.advance();
       return return_replica();
@@ -167,6 +175,7 @@ class Engine::Loop final : private Replica::Driver {
     wake_.notify_one();
     if (thread_.joinable()) thread_.join();
     ports_.applier->give_up_long_work();
+    completer_.finish();
     // Applying calls the member's observers, which use what the member destroys next.
     apply_stage_.finish();
     pipeline_.drain();
@@ -255,7 +264,7 @@ class Engine::Loop final : private Replica::Driver {
         if (closed_) break;
         std::swap(arrived, arrivals_);
       }
-      set_time();
+      begin_turn();
       take_in(arrived);
       // One tick at most, after the waiting messages: a member that was held up must not mistake its own delay for
       // the leader's silence.
@@ -268,6 +277,11 @@ class Engine::Loop final : private Replica::Driver {
       replica_.advance();
     }
     end_reads(errors::stopped());
+  }
+
+  void begin_turn() {
+    set_time();
+    completer_.begin_turn();
   }
 
   void set_time() { replica_.set_time(ports_.clock->monotonic_ms()); }
@@ -391,7 +405,8 @@ class Engine::Loop final : private Replica::Driver {
 
   // On the engine's own thread, unless it would take too long there, or must wait for something that does.
   void start_applying(ApplyWork&& work, Index last) {
-    if (options_.pipeline_threads == 1 && applied_elsewhere_ <= replica_.applied_index() && !takes_long(work.entries))
+    if (options_.pipeline_threads == 1 && applied_elsewhere_ <= replica_.applied_index() &&
+        !takes_long(work.entries, *ports_.applier))
       return apply_stage_.do_now(std::move(work));
     applied_elsewhere_ = last;
     apply_stage_.push(std::move(work));
@@ -448,6 +463,8 @@ class Engine::Loop final : private Replica::Driver {
 
   void send(std::vector<Message>&& messages) override { ports_.send(std::move(messages)); }
   raft::Forwards forwards_to(raft::NodeId leader) override { return ports_.forwards_to(leader); }
+
+  void complete(size_t count, Completer::Each each) override { completer_.run(count, std::move(each)); }
 
   void fetch(const raft::SnapshotMeta& offered, raft::NodeId from) override {
     if (!ports_.fetch_snapshot)
@@ -518,6 +535,7 @@ class Engine::Loop final : private Replica::Driver {
   std::unique_ptr<store::NextState> next_;  // fetched, and not served yet
 
   // Declared last, so that their threads end before what they use is destroyed.
+  Completer completer_{kLongestOwnCompletions};
   Stage<LogWrite> log_stage_;
   ApplyPipeline pipeline_;
   Stage<ApplyWork> apply_stage_;

@@ -88,11 +88,12 @@ class Engine {
   [[nodiscard]] bool propose(std::string command, uint64_t call = 0, int64_t give_up_ms = INT64_MAX,
                              Order order = Order::kAny);
   // Calls `ready` when the state has reached what was committed when read() was called, as confirmed by a quorum
-  // (thesis 6.4): ok, or Unavailable. The call may come on the engine's thread or within deliver(), so it must not
-  // block. An error ("too many requests", "server stopped") is returned at once, and `ready` is then untouched.
-  // `caller`: the client, if there is one. In a crowded queue it gets no more places than are left for others.
-  // `ready` must keep the caller's call alive, and gets Canceled soon after that call is cancelled.
-  // The queue has a reserve for reads without a caller: the member's own, and those for health checks.
+  // (thesis 6.4): ok, or Unavailable. The call may come on the engine's thread, within deliver(), or on the thread
+  // of the Completer. Other reads wait for it, so it must not block. An error ("too many requests", "server stopped")
+  // is returned at once, and `ready` is then untouched. `caller`: the client, if there is one. In a crowded queue it
+  // gets no more places than are left for others. `ready` must keep the caller's call alive, and gets Canceled soon
+  // after that call is cancelled. The queue has a reserve for reads without a caller: the member's own, and those for
+  // health checks.
   using ReadReady = ReadQueue::Ready;
   Status read(ReadReady& ready, const std::optional<Caller>& caller = std::nullopt);
   // The same for a client's call. `next` keeps the call alive, gets errors too, and runs on the call's own thread: at

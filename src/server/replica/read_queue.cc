@@ -127,8 +127,9 @@ void ReadQueue::end(const Status& status) {
 }
 
 void ReadQueue::finish(Group&& group, const Status& status) {
+  if (group.reads.empty()) return;
   size_.fetch_sub(group.reads.size(), std::memory_order_relaxed);
-  for (Read& read : group.reads) read.ready(status);
+  complete_(std::move(group.reads), status);
 }
 
 }  // namespace kv::server

@@ -9,6 +9,7 @@
 
 #include <atomic>
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <optional>
 #include <unordered_map>
@@ -32,6 +33,10 @@ class ReadQueue {
     const CallContext* call;
     bool is_probe = false;  // of a health check, which reads no data: see serve_probes()
   };
+
+  // All reads end through `complete`, which may call their Ready later.
+  using Complete = std::function<void(std::vector<Read>&&, const Status&)>;
+  explicit ReadQueue(Complete complete) : complete_(std::move(complete)) {}
 
   // Adds reads that arrived together. Returns the id to ask the core about.
   uint64_t add(std::vector<Read>&& reads, int64_t expires_ms);
@@ -66,6 +71,7 @@ class ReadQueue {
   };
   void finish(Group&& group, const Status& status);
 
+  const Complete complete_;
   uint64_t last_id_ = 0;
   std::unordered_map<uint64_t, std::vector<Group>> asked_;
   std::multimap<raft::Index, Group> confirmed_;

@@ -43,6 +43,7 @@ Replica::Replica(const ReplicaOptions& options, const raft::LogReader& log, Pend
       applied_(options.initial.applied),
       takes_part_(options.takes_part),
       proposals_(pace_of(options), calls),
+      reads_([this](auto&& reads, const Status& status) { complete(std::move(reads), status); }),
       truncation_(options.truncation, log.first_index(), log.last_index(), options.log_bytes),
       configurations_{{options.initial.applied, options.initial.configuration}} {
   note_voters(core_.status().configuration);
@@ -61,10 +62,9 @@ void Replica::tick() {
   reads_.serve_probes(applied_, core_.commit(), now_ms_, options_.request_timeout_ms);
   if (!view_.expects_leader) reads_.end_unconfirmed_probes(errors::no_leader());
   reads_.expire(now_ms_);
-  calls_.expire(now_ms_);
+  complete(calls_.take_expired(now_ms_));
   proposals_.expire(now_ms_);
-  for (Completion& call : calls_.take(proposals_.take_abandoned()))
-    if (call) call(errors::canceled(), nullptr);
+  end_calls(proposals_.take_abandoned(), errors::canceled());
   for (; !forwarded_.empty() && forwarded_.front().second <= now_ms_; forwarded_.pop_front())
     forwarded_bytes_ -= forwarded_.front().first->size();
   sync_commit_when_idle();
@@ -118,6 +118,31 @@ void Replica::advance() {
     work_off_readys();
   } while (propose_again_);
   show();
+}
+
+// ---- ends of calls ----
+//
+// A completion is destroyed as soon as it has run. It may own its request, and freeing that takes time too.
+
+void Replica::complete(std::vector<ReadQueue::Read>&& reads, const Status& status) {
+  const size_t count = reads.size();
+  driver_.complete(
+      count, [reads = std::move(reads), status](size_t i) mutable { std::exchange(reads[i].ready, nullptr)(status); });
+}
+
+void Replica::complete(PendingCalls::Ended&& ended) {
+  const size_t count = ended.size();
+  if (count == 0) return;
+  driver_.complete(count, [ended = std::move(ended)](size_t i) mutable {
+    std::exchange(ended[i].first, nullptr)(std::move(ended[i].second), nullptr);
+  });
+}
+
+void Replica::end_calls(const std::vector<uint64_t>& numbers, const Status& status) {
+  PendingCalls::Ended ended;
+  for (Completion& call : calls_.take(numbers))
+    if (call) ended.emplace_back(std::move(call), status);
+  complete(std::move(ended));
 }
 
 // ---- proposals ----
@@ -432,8 +457,7 @@ void Replica::installed(Index index) {
   applied_ = index;
   const raft::SnapshotMeta meta = *std::exchange(fetched_, std::nullopt);
   core_.snapshot_installed(meta);
-  for (Completion& call : calls_.take(proposals_.state_replaced(meta.term)))
-    if (call) call(errors::state_replaced(), nullptr);
+  end_calls(proposals_.state_replaced(meta.term), errors::state_replaced());
   configurations_.assign(1, {meta.index, meta.configuration});
   note_voters(meta.configuration);
   show();

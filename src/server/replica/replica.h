@@ -13,6 +13,8 @@
 // its own functions.
 #pragma once
 
+#include <absl/functional/any_invocable.h>
+
 #include <cstdint>
 #include <deque>
 #include <memory>
@@ -95,6 +97,9 @@ class Replica {
     virtual std::optional<raft::Index> needed_after() const = 0;
     // The log waits for a flush of the state. Called repeatedly until it is done.
     virtual void flush_state() = 0;
+    // Ends calls: runs `each` with 0 to `count` - 1, after those of earlier calls of this function. That is clients'
+    // work, and may take long. So it may be done later, and on another thread.
+    virtual void complete(size_t count, absl::AnyInvocable<void(size_t)> each) = 0;
     // The view has changed. Called before any message leaves that goes with the change.
     virtual void show(const ReplicaView& view) = 0;
     virtual void soft_state_changed(const raft::SoftState& soft, raft::Term term) = 0;
@@ -146,6 +151,11 @@ class Replica {
   size_t reads_waiting() const { return reads_.size(); }  // any thread
 
  private:
+  // ---- ends of calls ----
+  void complete(std::vector<ReadQueue::Read>&& reads, const Status& status);
+  void complete(PendingCalls::Ended&& ended);
+  void end_calls(const std::vector<uint64_t>& numbers, const Status& status);
+
   // ---- proposals ----
   void propose_what_waits();
   void forget_forwarded_of_another_term();

@@ -1,4 +1,4 @@
-// The two stages that the engine feeds. For each item, a stage works on the caller's thread, or on a thread of its own
+// A stage that the engine feeds. For each item, a stage works on the caller's thread, or on a thread of its own
 // that reports back.
 #pragma once
 

@@ -7,7 +7,6 @@
 namespace kv::sim {
 
 using raft::NodeId;
-using raft::Term;
 using server::LeaseCalls;
 
 namespace {
@@ -42,7 +41,8 @@ void LeaseService::started() {
 void LeaseService::crashed() { calls_.reset(); }
 
 void LeaseService::soft_state_changed(const raft::SoftState& soft, raft::Term term) {
-  calls_->soft_state_changed(soft, term);
+  Work work;
+  calls_->soft_state_changed(soft, term, &work);
 }
 
 // ---- the log ------------------------------------------------------------------------------------------------
@@ -61,10 +61,9 @@ std::vector<store::Lease> LeaseService::leases() const {
 void LeaseService::leases_changed(const server::LeaseNews& news) {
   server::LeaseNews told = news;
   if (broken() == Break::kResolveEarly) told.resolved = UINT64_MAX >> 1;
-  const Term before = calls_->counts_in();
-  calls_->applied(
-      told, [this] { return leases(); }, now_ms());
-  if (calls_->counts_in() == before) return;
+  if (!calls_->applied(told, now_ms())) return;
+  Work work;
+  calls_->take_over(calls_->prepare(news.term, leases()), now_ms(), &work);
   world_->leases.leads(calls_->counts_in(), node_->id(), raft::Index(state_->store().applied_index()),
                        world_->cluster->events().now_us());
   world_->note(node_->id(), mix(101, calls_->counts_in().value()),
