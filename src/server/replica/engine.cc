@@ -123,7 +123,9 @@ class Engine::Loop final : private Replica::Driver {
     {
       const std::lock_guard lock(mutex_);
       if (closed_) return errors::stopped();
-      const size_t waiting = arrivals_.reads.size() + replica_.reads_waiting() + completer_.waiting();
+      // The completer may hold more writes that have timed out than there are places. They must not take the reserve.
+      const size_t ending = caller ? completer_.waiting() : 0;
+      const size_t waiting = arrivals_.reads.size() + replica_.reads_waiting() + ending;
       const size_t reserve = caller ? 0 : options_.max_waiting_reads / 8;
       const size_t places = options_.max_waiting_reads + reserve;
       if (waiting >= places) return errors::too_many_requests();
