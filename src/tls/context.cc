@@ -392,21 +392,19 @@ class FileContext final : public Context {
   // Checks that each list issued by a trusted CA is signed by that CA. Lists of other issuers can't be checked.
   Status check_lists(const std::vector<CrlPtr>& lists, const std::vector<X509Ptr>& trusted) const {
     for (const CrlPtr& list : lists) {
-      bool named = false;
-      bool signed_by_it = false;
-      for (const X509Ptr& ca : trusted) {
-        if (X509_NAME_cmp(X509_get_subject_name(ca.get()), X509_CRL_get_issuer(list.get())) != 0) continue;
-        named = true;
-        signed_by_it = signed_by_it || X509_CRL_verify(list.get(), X509_get0_pubkey(ca.get())) == 1;
-      }
+      const bool named = std::ranges::any_of(trusted, [&list](const X509Ptr& ca) {
+        return X509_NAME_cmp(X509_get_subject_name(ca.get()), X509_CRL_get_issuer(list.get())) == 0;
+      });
+      const bool is_signed =
+          std::ranges::any_of(trusted, [&list](const X509Ptr& ca) { return is_signed_by(list.get(), ca.get()); });
       const auto has_signed = [&list](const X509Ptr& ca) { return is_signed_under_its_name(list.get(), ca.get()); };
-      const bool is_misnamed = !named && std::ranges::any_of(trusted, has_signed);
+      const bool is_misnamed = !named && !is_signed && std::ranges::any_of(trusted, has_signed);
       ERR_clear_error();
-      if (!named && !is_misnamed && !repeating_) {
+      if (!named && !is_signed && !is_misnamed && !repeating_) {
         log_warning("a revocation list can't be checked, because its issuer is not among the trusted CAs",
                     {{"listener", name_}, {"file", options_.crl_file}});
       }
-      if (is_misnamed || (named && !signed_by_it)) {
+      if (is_misnamed || (named && !is_signed)) {
         return invalid_argument("TLS file \"" + options_.crl_file + "\": a list is not signed by the CA that it names");
       }
       const ASN1_TIME* const next = X509_CRL_get0_nextUpdate(list.get());

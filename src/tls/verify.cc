@@ -1,5 +1,6 @@
 #include "tls/verify.h"
 
+#include <openssl/err.h>
 #include <openssl/x509v3.h>
 
 #include <algorithm>
@@ -8,12 +9,17 @@
 namespace kv::tls {
 namespace {
 
-bool is_revoked(const std::vector<CrlPtr>& lists, X509* certificate) {
-  return std::any_of(lists.begin(), lists.end(), [certificate](const CrlPtr& list) {
-    // Searches for the serial number among those of the certificate's own issuer. 2: "remove from CRL", a
-    // hold that ended.
+// Of the chain's current certificate. A list counts if it has the name of that one's issuer, or its signature: Go's
+// CreateCRL, and so cfssl, reorders the parts of a name, and drops some.
+bool is_revoked(const std::vector<CrlPtr>& lists, X509_STORE_CTX* chain) {
+  X509* const certificate = X509_STORE_CTX_get_current_cert(chain);
+  const X509* const issuer = sk_X509_value(X509_STORE_CTX_get0_chain(chain), X509_STORE_CTX_get_error_depth(chain) + 1);
+  return std::any_of(lists.begin(), lists.end(), [&](const CrlPtr& list) {
+    // These return 2 for "remove from CRL", a hold that ended.
     X509_REVOKED* entry = nullptr;
-    return X509_CRL_get0_by_cert(list.get(), &entry, certificate) == 1;
+    if (X509_CRL_get0_by_cert(list.get(), &entry, certificate) == 1) return true;
+    return issuer != nullptr && X509_CRL_get0_by_serial(list.get(), &entry, X509_get0_serialNumber(certificate)) == 1 &&
+           is_signed_by(list.get(), issuer);
   });
 }
 
@@ -92,6 +98,13 @@ bool names_hosts(const X509* certificate) {
 // A certificate without this extension may be used for anything: OpenSSL then sets all bits.
 bool may_serve(X509* certificate) { return (X509_get_extended_key_usage(certificate) & XKU_SSL_SERVER) != 0; }
 
+bool is_signed_by(X509_CRL* list, const X509* ca) {
+  ERR_set_mark();
+  const bool is_signed = X509_CRL_verify(list, X509_get0_pubkey(ca)) == 1;
+  ERR_pop_to_mark();
+  return is_signed;
+}
+
 int rules_index() {
   static const int index = SSL_CTX_get_ex_new_index(0, nullptr, nullptr, nullptr, nullptr);
   return index;
@@ -109,7 +122,7 @@ int verify_certificate(int ok, X509_STORE_CTX* chain) {
   X509* const certificate = X509_STORE_CTX_get_current_cert(chain);
   if (rules == nullptr) return 0;  // they are gone after the handshake, and no other may follow
   if (certificate == nullptr) return ok;
-  if (is_revoked(rules->revoked, certificate)) {
+  if (is_revoked(rules->revoked, chain)) {
     X509_STORE_CTX_set_error(chain, X509_V_ERR_CERT_REVOKED);
     return 0;
   }

@@ -27,6 +27,8 @@ bool is_for_host(X509* certificate, const std::string& host);
 bool names_hosts(const X509* certificate);
 // Whether it may be a server's: false when its extended key usage excludes that, as in a user's certificate.
 bool may_serve(X509* certificate);
+// Whatever issuer the list names.
+bool is_signed_by(X509_CRL* list, const X509* ca);
 
 // The verify callback of an SSL whose context has the rules at rules_index().
 int verify_certificate(int ok, X509_STORE_CTX* chain);

@@ -107,10 +107,16 @@ IssuedFiles Authority::issue(const std::string& name, const CertificateSpec& spe
   return files;
 }
 
-std::string Authority::revoke(const std::string& name, const std::vector<uint64_t>& serials, bool der) {
+std::string Authority::revoke(const std::string& name, const std::vector<uint64_t>& serials, bool der,
+                              const std::string& issuer_cn) {
   X509_CRL* const list = X509_CRL_new();
   X509_CRL_set_version(list, X509_CRL_VERSION_2);
-  X509_CRL_set_issuer_name(list, X509_get_subject_name(keys_->certificate));
+  if (issuer_cn.empty()) {
+    X509_CRL_set_issuer_name(list, X509_get_subject_name(keys_->certificate));
+  } else {
+    X509_NAME_add_entry_by_txt(X509_CRL_get_issuer(list), "CN", MBSTRING_UTF8,
+                               reinterpret_cast<const unsigned char*>(issuer_cn.c_str()), -1, -1, 0);
+  }
   ASN1_TIME* const time = ASN1_TIME_new();
   X509_time_adj_ex(time, 0, -60, nullptr);
   X509_CRL_set1_lastUpdate(list, time);

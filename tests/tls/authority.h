@@ -31,8 +31,9 @@ class Authority {
   const std::string& ca_file() const { return ca_file_; }
   // Writes NAME.pem and NAME-key.pem.
   IssuedFiles issue(const std::string& name, const CertificateSpec& spec = {});
-  // Writes a list of these serial numbers; in DER when asked.
-  std::string revoke(const std::string& name, const std::vector<uint64_t>& serials, bool der = false);
+  // Writes a list of these serial numbers; in DER when asked. `issuer_cn`: a name other than this CA's.
+  std::string revoke(const std::string& name, const std::vector<uint64_t>& serials, bool der = false,
+                     const std::string& issuer_cn = "");
 
  private:
   struct Keys;

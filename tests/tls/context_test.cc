@@ -172,6 +172,18 @@ TEST_F(TlsContext, Revoked_certificates_are_refused_on_both_sides) {
   }
 }
 
+// As those of Go's CreateCRL, if the CA's name has an e-mail address or a domain.
+TEST_F(TlsContext, A_revocation_list_counts_if_it_spells_the_name_of_its_CA_differently) {
+  const auto gone = ca_.issue("gone", {.cn = "bob"});
+  Options strict = with(server_);
+  strict.crl_file = ca_.revoke("crl", {gone.serial}, /*der=*/false, /*issuer_cn=*/"another spelling");
+  auto judge = make(strict);
+  auto revoked = make(with(gone));
+  auto good = make(with(client_));
+  EXPECT_FALSE(StreamPair(*judge, *revoked).shake_hands());
+  EXPECT_TRUE(StreamPair(*judge, *good).shake_hands());
+}
+
 TEST_F(TlsContext, An_open_stream_does_not_keep_the_revocation_list) {
   std::vector<uint64_t> serials(20'000);
   std::iota(serials.begin(), serials.end(), 1'000'000);
