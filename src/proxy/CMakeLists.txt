@@ -4,4 +4,5 @@ kvd_library(kv_proxy
           watch_shares.cc
           upstream/dialler.cc upstream/exchange.cc upstream/lane.cc upstream/link.cc upstream/upstream.cc
   DEPS kv_base kv_call_table kv_client
-  PRIVATE_DEPS kv_api_net kv_call_turns kv_client_proto kv_tls kvd_nghttp2 Boost::headers gRPC::grpc++)
+  PRIVATE_DEPS kv_api_net kv_call_turns kv_client_proto kv_tls kvd_nghttp2 Boost::headers gRPC::grpc++
+               nlohmann_json::nlohmann_json)

@@ -11,14 +11,25 @@
 #include <utility>
 #include <vector>
 
+#include "client/registry.h"
 #include "proxy/upstream/upstream.h"
 
 namespace kv::proxy {
 
+struct ListedProxy {
+  std::string name;  // never empty: Go's client takes a member without a name for one that has not started
+  std::string address;
+};
+
+// This process, under the name of its host.
+ListedProxy this_proxy(std::string address);
+// In the form that etcd's proxies write. They can't list any proxy while one has another form.
+client::ServiceEndpoint registration_of(const ListedProxy& proxy);
+
 // Any thread. It must outlive the upstream's stop().
 class ProxyList {
  public:
-  using Then = std::function<void(const std::vector<std::string>& addresses)>;
+  using Then = std::function<void(const std::vector<ListedProxy>&)>;
 
   explicit ProxyList(std::string service) : prefix_(std::move(service) + '/') {}
 
@@ -31,7 +42,7 @@ class ProxyList {
 
   const std::string prefix_;
   std::mutex mutex_;  // guards all below
-  std::vector<std::string> addresses_;
+  std::vector<ListedProxy> proxies_;
   std::chrono::steady_clock::time_point fresh_until_{};
   std::chrono::steady_clock::time_point valid_until_{};
   std::vector<Then> waiting_;  // for the read that is under way

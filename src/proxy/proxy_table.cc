@@ -7,6 +7,7 @@
 #include <chrono>
 #include <functional>
 #include <optional>
+#include <span>
 #include <stop_token>
 #include <string_view>
 #include <utility>
@@ -121,10 +122,10 @@ class ClusterProxy final : public Proxy {
       : relay_(std::move(relay)),
         client_(std::move(client)),
         heavy_client_(std::move(heavy_client)),
-        advertise_client_url_(options.advertise_client_url),
+        self_(this_proxy(options.advertise_client_url)),
         key_prefix_(options.key_prefix),
         registration_(std::move(registration)),
-        proxies_(options.resolver_prefix),
+        proxies_(options.key_prefix + options.resolver_prefix),
         cache_({.bytes = options.cache_bytes}),
         turns_(std::max(kLeastLongAnswers, options.budget_bytes / kBudgetPerLongAnswer)),
         intake_(options.budget_bytes / 16),
@@ -215,7 +216,7 @@ class ClusterProxy final : public Proxy {
         range(plain, call, as<etcdserverpb::RangeRequest>(*request), once(std::move(done)));
       };
     }
-    if (path == "/etcdserverpb.Cluster/MemberList" && !advertise_client_url_.empty()) {
+    if (path == "/etcdserverpb.Cluster/MemberList" && !self_.address.empty()) {
       return [this, once](const CallPtr&, const MessagePtr&, UnaryDone done) { list_proxies(once(std::move(done))); };
     }
     return [this, plain, once, path](const CallPtr& call, const MessagePtr& request, UnaryDone done) {
@@ -229,10 +230,13 @@ class ClusterProxy final : public Proxy {
   }
 
   void list_proxies(Then then) {
-    const auto answer = [this, then = std::move(then)](const std::vector<std::string>& addresses) {
+    const auto answer = [this, then = std::move(then)](const std::vector<ListedProxy>& proxies) {
       etcdserverpb::MemberListResponse list;
-      for (const std::string& address : addresses) list.add_members()->add_clienturls(address);
-      if (addresses.empty()) list.add_members()->add_clienturls(advertise_client_url_);
+      for (const ListedProxy& proxy : proxies.empty() ? std::span(&self_, 1) : std::span(proxies)) {
+        etcdserverpb::Member& member = *list.add_members();
+        member.set_name(proxy.name);
+        member.add_clienturls(proxy.address);
+      }
       then({}, &list);
     };
     registration_ ? proxies_.get(*upstream_, answer) : answer({});
@@ -437,7 +441,7 @@ class ClusterProxy final : public Proxy {
   const std::unique_ptr<TlsRelay> relay_;
   const std::unique_ptr<Client> client_;
   const std::unique_ptr<Client> heavy_client_;  // for the joined watches of heavy clients
-  const std::string advertise_client_url_;
+  const ListedProxy self_;
   const std::string key_prefix_;
   const std::unique_ptr<client::Registration> registration_;  // null: this proxy is not registered
   ProxyList proxies_;
@@ -476,7 +480,8 @@ Result<std::unique_ptr<Proxy>> Proxy::create(const Options& options) {
   std::unique_ptr<client::Registration> registration;
   if (!options.resolver_prefix.empty()) {
     auto registered =
-        client::Registration::create(**client, options.resolver_prefix, {.address = options.advertise_client_url},
+        client::Registration::create(**client, options.key_prefix + options.resolver_prefix,
+                                     registration_of(this_proxy(options.advertise_client_url)),
                                      {.ttl = std::chrono::seconds(std::max<int64_t>(options.resolver_ttl_s, 1))});
     if (!registered.ok()) return registered.status();
     registration = *std::move(registered);

@@ -496,6 +496,33 @@ class Proxy(ProxyCase):
             until(lambda process=process: process.poll() is not None or "true" in self.page("/health"), what=command)
             self.assertIsNone(process.poll())
 
+    def test_an_empty_value_does_not_take_the_next_flag(self):
+        member = self.member()
+        self.proxy(member, "--namespace=wrong/", "--resolver-prefix=", "--namespace=team/")
+        self.ctl("put", "a", "1")
+        self.assertEqual(member.get("team/a"), "1")
+        for command, flag in (("grpc-proxy", "--insecure-skip-tls-verify"), ("grpc-proxy", "--memory-budget"),
+                              ("gateway", "--proxy-protocol"), ("gateway", "--max-connections")):
+            done = subprocess.run([KVD, command, "start", f"{flag}=", "--listen-addr=wrong"], capture_output=True, text=True, timeout=60)
+            self.assertIn(f"{flag}: the value is empty", done.stderr)
+
+    def test_proxies_are_listed_and_registered_as_etcds_are(self):
+        """Go's client drops members without a name when it syncs its endpoints."""
+        def listed():
+            members = json.loads(self.ctl("member", "list", "-w", "json"))["members"]
+            return {one["clientURLs"][0]: one.get("name") for one in members}
+
+        member = self.member()
+        self.proxy(member)
+        self.assertEqual(listed(), {self.at: socket.gethostname()})
+        member.put("team/proxies/a", json.dumps({"Op": 0, "Addr": "a:1", "Metadata": '{"name":"of-etcd"}'}))
+        member.put("team/proxies/b", json.dumps({"Op": 0, "Addr": "b:1", "Metadata": '{"name":7}'}))
+        member.put("proxies/c", json.dumps({"Op": 0, "Addr": "of-another-namespace:1"}))
+        self.proxy(member, "--namespace=team/", "--resolver-prefix=proxies", "--resolver-ttl=600")
+        until(lambda: listed() == {self.at: socket.gethostname(), "a:1": "of-etcd", "b:1": "b:1"}, what="three proxies")
+        registered = json.loads(member.get(f"team/proxies/{self.at}"))
+        self.assertEqual(json.loads(registered["Metadata"]), {"name": socket.gethostname()})
+
     def test_a_namespace_shows_only_its_own_keys(self):
         member = self.member()
         self.proxy(member, "--namespace=ns/")
