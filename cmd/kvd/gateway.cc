@@ -71,6 +71,7 @@ constexpr size_t kPieceBytes = 16 << 10;
 struct Member {
   std::string host;
   std::string port;
+  uint16_t priority = 0;
   steady_clock::time_point down_until{};    // not dialled before, unless all are down
   bool is_gateway = false;                  // this process: never dialled again
   tcp::resolver::results_type addresses{};  // as last resolved
@@ -330,13 +331,26 @@ class Gateway {
     }
   }
 
+  // By priority. Members with the same one take turns.
+  static std::vector<Member*> in_order(std::vector<Member>& members, size_t turn) {
+    std::vector<Member*> order;
+    for (Member& member : members) order.push_back(&member);
+    std::ranges::stable_sort(order, {}, &Member::priority);
+    for (auto first = order.begin(); first != order.end();) {
+      const auto end = std::ranges::upper_bound(order, (*first)->priority, {}, &Member::priority);
+      std::rotate(first, first + static_cast<ptrdiff_t>(turn % static_cast<size_t>(end - first)), end);
+      first = end;
+    }
+    return order;
+  }
+
   awaitable<bool> dial_any(Connection& connection) {
     tcp::socket& socket = connection.member;
     const auto members = members_;  // the list may be replaced while this waits
-    const size_t first = next_++;
+    const std::vector<Member*> order = in_order(*members, next_++);
     for (const bool also_down : {false, true}) {
-      for (size_t i = 0; i < members->size(); ++i) {
-        Member& member = (*members)[(first + i) % members->size()];
+      for (Member* const next : order) {
+        Member& member = *next;
         const bool down = steady_clock::now() < member.down_until;
         if (down != also_down || member.is_gateway) continue;
         const error_code error = co_await dial(member, connection);
@@ -455,7 +469,7 @@ Result<std::vector<Member>> members_of(const GatewayFlags& flags) {
     const std::string service = flags.discovery_srv_name.empty() ? "" : "-" + flags.discovery_srv_name;
     for (const std::string kind : {"_etcd-client-ssl", "_etcd-client"}) {
       for (const kv::SrvRecord& record : kv::look_up_srv(kind + service + "._tcp." + flags.discovery_srv))
-        members.push_back({.host = record.host, .port = std::to_string(record.port)});
+        members.push_back({.host = record.host, .port = std::to_string(record.port), .priority = record.priority});
     }
     if (members.empty())
       return Status(kv::Code::kUnavailable, "--discovery-srv: DNS has no SRV records for clients there");
@@ -479,7 +493,8 @@ Status serve(const GatewayFlags& flags) {
   if (!own.ok()) return kv::invalid_argument("--listen-addr must be an address and a port, as in 127.0.0.1:23790");
 
   std::vector<std::string> endpoints;
-  for (const Member& member : *members) endpoints.push_back(name_of(member));
+  std::map<std::string, uint16_t> priorities;
+  for (const Member& member : *members) priorities.emplace(endpoints.emplace_back(name_of(member)), member.priority);
   // Blocked before any thread is made, so that only this one receives them.
   sigset_t stops;
   sigemptyset(&stops);
@@ -489,7 +504,8 @@ Status serve(const GatewayFlags& flags) {
   const GatewaySetup setup{.listen = {flags.listen_addr},
                            .retry_delay_ms = *delay_ms,
                            .names_clients = flags.proxy_protocol,
-                           .max_connections = flags.max_connections};
+                           .max_connections = flags.max_connections,
+                           .priorities = std::move(priorities)};
   return run_gateway_during(setup, [&](const SetEndpoints& set_endpoints) {
     set_endpoints(endpoints);
     be_ready_until(stops);
@@ -521,6 +537,7 @@ Status run_gateway_during(const GatewaySetup& setup, const std::function<void(co
       const auto member = parse_member(endpoint);
       if (!member.ok()) continue;
       members.push_back(*member);
+      if (setup.priorities.contains(endpoint)) members.back().priority = setup.priorities.at(endpoint);
       names += (names.empty() ? "" : ",") + name_of(*member);
     }
     asio::post(io, [&gateway, members] {

@@ -5,6 +5,7 @@
 
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <string>
 #include <vector>
 
@@ -24,6 +25,8 @@ struct GatewaySetup {
   // Otherwise a member sees one host, so only the gateway can share connections fairly. It must be full before a member
   // is.
   size_t max_connections = default_gateway_connections();
+  // By endpoint, as in SRV records; 0 if not named. One is dialled only if all with a lower number are down.
+  std::map<std::string, uint16_t> priorities{};
 };
 
 // Names the members that new connections go to. Clients wait until the first call.

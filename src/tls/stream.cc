@@ -308,10 +308,11 @@ class SslStream final : public Stream {
     // Certificates don't name the root. But OpenSSL would not check an empty name at all.
     if (host.size() > 1 && host.ends_with('.')) host.pop_back();
     SSL_set_connect_state(ssl_.get());
+    // For an address too: a CN with a dot must not count as a host for the name constraints of a CA.
+    SSL_set_hostflags(ssl_.get(), X509_CHECK_FLAG_NEVER_CHECK_SUBJECT | X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS);
     X509_VERIFY_PARAM* const wanted = SSL_get0_param(ssl_.get());
     if (X509_VERIFY_PARAM_set1_ip_asc(wanted, host.c_str()) == 1) return;
     ERR_clear_error();
-    SSL_set_hostflags(ssl_.get(), X509_CHECK_FLAG_NEVER_CHECK_SUBJECT | X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS);
     // Without a name to compare, any certificate would be accepted; so none is.
     if (host.empty() || SSL_set1_host(ssl_.get(), host.c_str()) != 1 ||
         SSL_set_tlsext_host_name(ssl_.get(), host.c_str()) != 1) {

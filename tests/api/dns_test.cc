@@ -121,6 +121,21 @@ TEST(Dns, A_name_stands_for_the_keys_below_it) {
   EXPECT_THAT(asked("example.com", ns_t_a, kKeys), ElementsAre("no zone"));
 }
 
+TEST(Dns, Labels_with_an_underscore_stand_for_keys_too) {
+  const Keys keys = {{"/services/corp/_tcp/_ldap/1", "10.0.0.1:389"},
+                     {"/services/corp/_tcp/_kerberos/1", "10.0.0.2:88"},
+                     {"/services/corp/_dmarc", R"({"text":"v=DMARC1"})"},
+                     {"/services/corp/spf", R"({"text":"v=spf1"})"}};
+  EXPECT_THAT(asked("_ldap._tcp.corp.kvd.local", ns_t_a, keys), ElementsAre("A 10.0.0.1"));
+  EXPECT_THAT(asked("_dmarc.corp.kvd.local", ns_t_txt, keys), ElementsAre("TXT \"v=DMARC1\""));
+  EXPECT_THAT(asked("_acme-challenge.corp.kvd.local", ns_t_txt, keys), ElementsAre("no such name"));
+}
+
+TEST(Dns, Fields_are_read_in_any_case) {
+  EXPECT_THAT(asked("up.kvd.local", ns_t_srv, {{"/services/up", R"({"Host":"10.0.0.3","PORT":80})"}}),
+              ElementsAre("SRV 10 100 80 up.kvd.local."));
+}
+
 TEST(Dns, SRV_records_lead_to_names_that_have_an_address) {
   EXPECT_THAT(asked("_http._tcp.web.kvd.local", ns_t_srv, kKeys),
               UnorderedElementsAre("SRV 10 100 8080 a.web.kvd.local.", "SRV 10 100 8080 b.web.kvd.local.",

@@ -62,6 +62,14 @@ TEST(DnsDiscovery, A_target_that_would_name_another_host_in_a_url_is_left_out) {
   EXPECT_EQ(*srv_records(answer.bytes), (std::vector<SrvRecord>{{1, 1, 2379, "Good_host-1.x"}}));
 }
 
+TEST(DnsDiscovery, Records_that_offer_no_service_are_left_out) {
+  Answer answer(3);
+  answer.srv(1, 1, 2379, {});
+  answer.srv(1, 1, 0, {"a", "x"});
+  answer.srv(1, 1, 2379, {"b", "x"});
+  EXPECT_EQ(*srv_records(answer.bytes), (std::vector<SrvRecord>{{1, 1, 2379, "b.x"}}));
+}
+
 TEST(DnsDiscovery, Bytes_cut_anywhere_are_refused_and_never_read_past) {
   Answer answer(2);
   answer.srv(1, 1, 2379, {"host", "example"});

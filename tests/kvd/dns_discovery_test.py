@@ -6,6 +6,7 @@ usage: dns_discovery_test.py KVD KVCTL
 """
 import collections
 import os
+import select
 import socket
 import struct
 import subprocess
@@ -19,6 +20,7 @@ from kvd_process import Member, until
 PORTS = (12380, 22380, 32380)
 RECORDS = "_etcd-server-blue._tcp.cluster.test"
 HOST = "member.cluster.test"
+RANKED = {4001: 100, 4002: 5, 4003: 5}  # ports and their priorities
 QUESTIONS = collections.Counter()
 
 
@@ -36,6 +38,9 @@ def serve_dns(server):
                                       name("_etcd-client-ssl._tcp.cluster.test")) else [
             b"\xc0\x0c" + struct.pack("!HHIHHHH", 33, 1, 60, 6 + len(name("localhost")), 0, 0, port) + name("localhost")
             for port in PORTS]
+        if asked == name("_etcd-client._tcp.ranked.test"):
+            answers = [b"\xc0\x0c" + struct.pack("!HHIHHHH", 33, 1, 60, 6 + len(name(HOST)), priority, 0, port) + name(HOST)
+                       for port, priority in RANKED.items()]
         if asked == name(HOST) and kind[:2] == b"\0\1":
             QUESTIONS[HOST] += 1
             answers = [b"\xc0\x0c" + struct.pack("!HHIH4B", 1, 1, 60, 4, 127, 0, 0, 1)]
@@ -54,6 +59,27 @@ def gateway_keeps_addresses_for_a_second(program, member):
                     client.sendall(b"GET /version HTTP/1.0\r\n\r\n")
                     assert b" 200 " in client.recv(100)
             assert 0 < QUESTIONS[HOST] < 10 + time.monotonic() - began, QUESTIONS
+        finally:
+            gateway.kill()
+
+
+def gateway_follows_priorities(program):
+    listeners = [socket.create_server(("127.0.0.1", port)) for port in RANKED]
+
+    def next_port():
+        with socket.create_connection(("127.0.0.1", 23791), 60):
+            with select.select(listeners, [], [], 60)[0][0].accept()[0] as passed:
+                return passed.getsockname()[1]
+
+    words = [program, "gateway", "start", "--discovery-srv=ranked.test", "--listen-addr=127.0.0.1:23791"]
+    with subprocess.Popen(words, stderr=subprocess.PIPE) as gateway:
+        try:
+            assert b"ready to proxy" in gateway.stderr.readline()
+            ports = collections.Counter(next_port() for _ in range(12))
+            assert ports == {4002: 6, 4003: 6}, ports
+            while len(listeners) > 1:
+                listeners.pop().close()
+            assert next_port() == 4001
         finally:
             gateway.kill()
 
@@ -99,6 +125,7 @@ def main():
             kvctl = subprocess.run([sys.argv[2], *words], capture_output=True, text=True, timeout=60)
             assert "that name a host in that domain" in kvctl.stderr, kvctl.stderr
             gateway_keeps_addresses_for_a_second(program, members[0])
+            gateway_follows_priorities(program)
             # Later starts need no name server.
             server.close()
             members[0].end()

@@ -356,6 +356,12 @@ class Tls(TlsCase):
         self.assertFalse(self.has(ports[2], "YmFy"))
         self.assertNotIn("connected to a peer", self.said(logs[2]))
 
+    def test_name_constraints_do_not_apply_to_the_common_name_of_a_member(self):
+        ca = Authority(self.directory, "of-peers", "-addext", "nameConstraints=critical,permitted;DNS:corp.example")
+        files = ca.issue("node", cn="etcd.peer", hosts=("127.0.0.1",))
+        ports, logs = self.cluster(lambda _: self.peer_flags(files, f"--peer-trusted-ca-file={ca.ca}"))
+        self.assertTrue(eventually(lambda: '"revision"' in self.put(ports[0], "YmFy").stdout), self.said(logs[0]))
+
     def test_a_revoked_member_is_kept_out(self):
         nodes = [self.ca.issue(f"node{i}", cn="node") for i in range(3)]
         crl = self.ca.revoke("node2")

@@ -1,6 +1,7 @@
 #include "api/dns/search.h"
 
 #include <algorithm>
+#include <tuple>
 
 namespace kv::api::dns {
 namespace {
@@ -18,8 +19,9 @@ Search::Search(const Zone& zone, const Name& name, Allowance allowance, int64_t 
     : folder_(zone.prefix), allowance_(allowance), revision_(revision) {
   auto first = name.begin();
   const auto last = name.end() - static_cast<ptrdiff_t>(zone.domain.size());
-  // "_http._tcp" in front of a name says only what is asked for.
-  while (first != last && first->starts_with('_')) ++first;
+  const bool names_service =
+      last - first >= 2 && first[0].starts_with('_') && (first[1] == "_tcp" || first[1] == "_udp");
+  if (names_service) first += 2;
   for (auto label = last; label != first;) {
     --label;
     if (pattern_.empty() && !is_wildcard(*label)) {
@@ -32,13 +34,17 @@ Search::Search(const Zone& zone, const Name& name, Allowance allowance, int64_t 
   // The key of the zone itself lies outside its prefix.
   has_own_key_ = pattern_.empty() && first != last;
   wide_ = !pattern_.empty() || first == last;
+  if (!names_service || !pattern_.empty()) return;
+  without_service_ = {folder_, has_own_key_};
+  from_ = folder_ += name[1] + '/' + name[0] + '/';
+  has_own_key_ = true;
 }
 
 std::optional<etcdserverpb::TxnRequest> Search::next() const {
   if (!from_ || left().is_used_up()) return std::nullopt;
   etcdserverpb::TxnRequest request;
   // The key itself has a range of its own. One over both would have keys in between, such as "web-2" after "web".
-  if (reads_ == 0 && has_own_key_) {
+  if (from_ == folder_ && has_own_key_) {
     auto* const exact = request.add_success()->mutable_request_range();
     exact->set_key(folder_.substr(0, folder_.size() - 1));
     exact->set_revision(revision_);
@@ -65,6 +71,9 @@ void Search::take(const etcdserverpb::TxnResponse& response) {
     const std::string& last = range.kvs().rbegin()->key();
     from_ = skip_from(last).value_or(last + '\0');
   }
+  if (!without_service_ || !found_.kvs().empty()) return;
+  std::tie(folder_, has_own_key_) = *std::exchange(without_service_, std::nullopt);
+  from_ = folder_;
 }
 
 Search::Allowance Search::left() const {

@@ -2,12 +2,14 @@
 // what next() asks for, and gives the answer to take().
 //
 // As in SkyDNS, the labels `*` and `any` stand for any one part of a key. Keys that can't match are skipped, not read.
+// "_http._tcp" in front of a name stands for keys too. If there are none, it says only what is asked for.
 #pragma once
 
 #include <cstdint>
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "api/dns/zone.h"
@@ -59,6 +61,7 @@ class Search {
   int64_t seen_revision_ = 0;
   bool wide_ = false;
   bool has_own_key_ = false;
+  std::optional<std::pair<std::string, bool>> without_service_;  // folder_ and has_own_key_ for a second attempt
   int reads_ = 0;
   etcdserverpb::RangeResponse found_;
 };

@@ -1,6 +1,7 @@
 #include "api/dns/zone.h"
 
 #include <arpa/inet.h>
+#include <strings.h>
 
 #include <algorithm>
 #include <array>
@@ -46,9 +47,16 @@ bool is_host_name(const Name& name) {
   });
 }
 
+// SkyDNS reads its fields in any case, as Go does.
+Json::const_iterator find_field(const Json& object, const char* field) {
+  auto at = object.begin();
+  while (at != object.end() && ::strcasecmp(at.key().c_str(), field) != 0) ++at;
+  return at;
+}
+
 // A number in JSON may be a text, too.
 int64_t number_in(const Json& object, const char* field, int64_t otherwise, int64_t most) {
-  const auto found = object.find(field);
+  const auto found = find_field(object, field);
   if (found == object.end()) return otherwise;
   int64_t number = otherwise;
   if (found->is_number_integer()) number = found->get<int64_t>();
@@ -61,7 +69,7 @@ int64_t number_in(const Json& object, const char* field, int64_t otherwise, int6
 
 std::string text_in(const Json& object, std::initializer_list<const char*> fields) {
   for (const char* field : fields) {
-    const auto found = object.find(field);
+    const auto found = find_field(object, field);
     if (found != object.end() && found->is_string()) return found->get<std::string>();
   }
   return "";
@@ -157,12 +165,13 @@ Service read_service(const Zone& zone, std::string_view key, const std::string& 
   if (!may_be_address(value)) return service;
   const Json object = Json::parse(value, nullptr, /*allow_exceptions=*/false);
   if (object.is_object()) {
-    set_address(text_in(object, {"host", "Addr", "addr", "address", "Address"}), &service);
+    set_address(text_in(object, {"host", "addr", "address"}), &service);
     service.port = static_cast<uint16_t>(number_in(object, "port", service.port, UINT16_MAX));
     service.priority = static_cast<uint16_t>(number_in(object, "priority", service.priority, UINT16_MAX));
     service.weight = static_cast<uint16_t>(number_in(object, "weight", service.weight, UINT16_MAX));
     service.ttl_s = static_cast<uint32_t>(number_in(object, "ttl", service.ttl_s, INT32_MAX));
-    if (object.contains("host") || object.contains("text")) service.text = text_in(object, {"text"});
+    if (find_field(object, "host") != object.end() || find_field(object, "text") != object.end())
+      service.text = text_in(object, {"text"});
   } else {
     set_address(value, &service);
   }

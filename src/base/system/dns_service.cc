@@ -81,6 +81,7 @@ Result<std::vector<SrvRecord>> srv_records(std::span<const unsigned char> answer
     }
     if (!std::ranges::all_of(std::string_view(host), is_of_host_name)) continue;
     const auto number = [&](size_t at) { return static_cast<uint16_t>(data[at] << 8 | data[at + 1]); };
+    if (host[0] == '\0' || std::string_view(host) == "." || number(4) == 0) continue;  // "no such service"
     records.push_back({.priority = number(0), .weight = number(2), .port = number(4), .host = host});
   }
   std::stable_sort(records.begin(), records.end(), [](const SrvRecord& a, const SrvRecord& b) {

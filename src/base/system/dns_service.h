@@ -21,7 +21,7 @@ struct SrvRecord {
 };
 
 // The SRV records of an answer, by priority and then by weight, the heaviest first. InvalidArgument for bytes that are
-// not a valid answer. Records whose target is not a host name are left out.
+// not a valid answer. Records whose target is not a host name, or whose port is 0, are left out.
 Result<std::vector<SrvRecord>> srv_records(std::span<const unsigned char> answer);
 
 // Whether `host` is `domain` or below it. DNS is not authenticated, so TLS proves nothing about any other host that a
