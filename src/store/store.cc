@@ -170,6 +170,7 @@ class RocksStore final : public Store, public Batch::Listener {
   uint64_t applied_term() const override { return applied_term_.load(std::memory_order_acquire); }
 
   bool shows_part_of_commit() const override { return shows_part_of_commit_.load(); }
+  bool throttles_writes() const override { return current_.get()->database->throttles_writes(); }
 
   uint64_t durable_index() const override {
     // All column families flush atomically, so what the files of one say holds for all.

@@ -202,6 +202,8 @@ class Store : public LeaseHoldings {
   // A commit shows its rights, leases and records one after the other, and before its revision. This is true meanwhile.
   // A reader that must not see less than an earlier one then has to wait until that commit is applied.
   virtual bool shows_part_of_commit() const = 0;
+  // Flushes or merges are behind. Even the shortest commit may sleep for a second then, to pay for the one before it.
+  virtual bool throttles_writes() const = 0;
   virtual uint64_t durable_index() const = 0;  // the applied index that is on disk for certain: the log may be
                                                // truncated up to it, never beyond
   virtual Revision revision() const = 0;       // 1 for a new store, as in etcd

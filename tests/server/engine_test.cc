@@ -352,6 +352,28 @@ TEST_P(EngineTest, Raft_goes_on_while_slow_reads_are_released) {
   engine_->stop();
 }
 
+TEST_P(EngineTest, Other_reads_pass_a_call_that_has_no_thread_of_its_own) {
+  std::atomic<bool> has_begun{false}, has_passed{false};
+  const auto login = std::make_shared<OwnCall>();
+  const auto confirm = [this] {
+    ASSERT_TRUE(eventually([&] { return question_ != 0; }));
+    hear(2, 1, raft::ReadIndexReply{question_.exchange(0), Index(1)});
+  };
+  commit(2, 1, 1, 0);
+  const auto costly = [&](const Status&) {
+    has_begun = true;
+    EXPECT_TRUE(eventually([&] { return has_passed.load(); }));
+  };
+  engine_->read_for(*login, costly, /*must_wait=*/false);
+  confirm();
+  EXPECT_TRUE(eventually([&] { return has_begun.load(); }));
+  Engine::ReadReady plain = [&](const Status&) { has_passed = true; };
+  EXPECT_TRUE(engine_->read(plain).ok());
+  confirm();
+  EXPECT_TRUE(eventually([&] { return has_passed.load(); }));
+  engine_->stop();
+}
+
 TEST_P(EngineTest, Raft_goes_on_while_slow_writes_time_out) {
   SlowCompletions slow(*engine_);
   engine_->run([&](raft::Core&) {

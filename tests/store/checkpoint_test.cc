@@ -271,6 +271,31 @@ TEST_F(BusyDatabase, So_has_what_a_crash_leaves_of_a_defragmentation) {
   }
 }
 
+TEST(Flushes, The_database_tells_while_it_holds_writes_back) {
+  TempDir directory;
+  const auto database = Database::open({.path = directory.path() + "/state", .write_buffer_bytes = 64 << 10}).value();
+  const auto becomes = [&](bool wanted) {
+    const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(120);
+    while (database->throttles_writes() != wanted) {
+      if (std::chrono::steady_clock::now() > deadline) return false;
+      std::this_thread::sleep_for(std::chrono::microseconds(100));
+    }
+    return true;
+  };
+  EXPECT_FALSE(database->throttles_writes());
+  {
+    const std::jthread writer([&](const std::stop_token& stop) {
+      const std::string value(64 << 10, 'v');  // each write begins a flush
+      for (rocksdb::WriteBatch batch; !stop.stop_requested(); batch.Clear()) {
+        batch.Put(database->head(), "k", value);
+        ASSERT_TRUE(database->write(&batch).ok());
+      }
+    });
+    EXPECT_TRUE(becomes(true));
+  }
+  EXPECT_TRUE(becomes(false));
+}
+
 TEST(Flushes, A_write_does_not_fail_because_the_flush_of_another_thread_has_stopped_writes) {
   TempDir directory;
   const auto database = Database::open({.path = directory.path() + "/state", .write_buffer_bytes = 64 << 10}).value();

@@ -172,6 +172,7 @@ class Applier {
   raft::Index durable_index() const { return raft::Index(store_.durable_index()); }
   // Any thread.
   size_t lease_count() const { return store_.lease_count(); }
+  bool may_be_throttled() const { return store_.throttles_writes(); }
 
  private:
   using Deadline = std::optional<std::chrono::steady_clock::time_point>;

@@ -65,6 +65,8 @@ class CallContext {
   // Runs `work` soon on the front end's thread that owns this call. Reads are best served there, since it also sends
   // their answers. Calls that arrive in a burst cost one wake-up. Any thread.
   virtual void post(absl::AnyInvocable<void()> work) = 0;
+  // False: post() runs the work at once, on any thread.
+  virtual bool has_own_thread() const { return true; }
   // Whether this is that thread, and posted work would run at once. Then it need not be posted.
   virtual bool may_go_on() const { return false; }
   // The read has turned out to be long. Runs `work` when the client has room for such an answer, or drops it if the
@@ -174,6 +176,7 @@ class OwnCall final : public CallContext {
     return call;
   }
   void post(absl::AnyInvocable<void()> work) override { work(); }
+  bool has_own_thread() const override { return false; }
 };
 
 // Called exactly once, from any thread. The front end serialises the response and sends it.

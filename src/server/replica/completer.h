@@ -7,6 +7,7 @@
 #include <atomic>
 #include <chrono>
 #include <cstddef>
+#include <string>
 #include <utility>
 #include <vector>
 
@@ -19,7 +20,10 @@ class Completer {
  public:
   using Each = absl::AnyInvocable<void(size_t)>;
 
-  explicit Completer(std::chrono::nanoseconds time_per_turn) : time_per_turn_(time_per_turn), left_(time_per_turn) {}
+  Completer(std::string thread_name, std::chrono::nanoseconds time_per_turn)
+      : time_per_turn_(time_per_turn),
+        left_(time_per_turn),
+        stage_(std::move(thread_name), [this](std::vector<Rest>&& rests) { run_rests(std::move(rests)); }) {}
 
   void begin_turn() { left_ = time_per_turn_; }
 
@@ -59,7 +63,7 @@ class Completer {
   const std::chrono::nanoseconds time_per_turn_;
   std::chrono::nanoseconds left_;
   std::atomic<size_t> waiting_{0};
-  Stage<Rest> stage_{"kvd-completer", [this](std::vector<Rest>&& rests) { run_rests(std::move(rests)); }};
+  Stage<Rest> stage_;
 };
 
 }  // namespace kv::server

@@ -85,6 +85,12 @@ struct ApplyWork {
   std::unique_ptr<store::NextState> next;
 };
 
+enum class ReadKind {
+  kPlain,
+  kProbe,
+  kCostly,  // its call has no thread to go on in, like a login by HTTP Basic
+};
+
 struct Applied {
   Index index;
   Status status;
@@ -119,12 +125,12 @@ class Engine::Loop final : private Replica::Driver {
     return report([&](Arrivals& a) { a.proposals.push_back({std::move(command), call, give_up_ms, order}); });
   }
 
-  Status read(ReadReady& ready, const std::optional<Caller>& caller, bool is_probe = false) {
+  Status read(ReadReady& ready, const std::optional<Caller>& caller, ReadKind kind) {
     {
       const std::lock_guard lock(mutex_);
       if (closed_) return errors::stopped();
       // The completer may hold more writes that have timed out than there are places. They must not take the reserve.
-      const size_t ending = caller ? completer_.waiting() : 0;
+      const size_t ending = caller ? completer_.waiting() + costly_.waiting() : 0;
       const size_t waiting = arrivals_.reads.size() + replica_.reads_waiting() + ending;
       const size_t reserve = caller ? 0 : options_.max_waiting_reads / 8;
       const size_t places = options_.max_waiting_reads + reserve;
@@ -138,7 +144,9 @@ class Engine::Loop final : private Replica::Driver {
           next(std::move(status));
         };
       }
-      arrivals_.reads.emplace_back(std::move(ready), caller ? caller->call() : nullptr).is_probe = is_probe;
+      if (kind == ReadKind::kCostly) ready = apart_from_other_reads(std::move(ready));
+      arrivals_.reads.emplace_back(std::move(ready), caller ? caller->call() : nullptr).is_probe =
+          kind == ReadKind::kProbe;
       if (!sleeping_) return {};
     }
     waker_.wake();
@@ -178,6 +186,7 @@ class Engine::Loop final : private Replica::Driver {
     if (thread_.joinable()) thread_.join();
     ports_.applier->give_up_long_work();
     completer_.finish();
+    costly_.finish();
     // Applying calls the member's observers, which use what the member destroys next.
     apply_stage_.finish();
     pipeline_.drain();
@@ -205,6 +214,13 @@ class Engine::Loop final : private Replica::Driver {
              applied.empty();
     }
   };
+
+  ReadReady apart_from_other_reads(ReadReady&& ready) {
+    return [this, ready = std::move(ready)](Status status) mutable {
+      costly_.run(1,
+                  [ready = std::move(ready), status = std::move(status)](size_t) mutable { ready(std::move(status)); });
+    };
+  }
 
   // Puts something into the inbox. False: the engine is stopped.
   template <typename Put>
@@ -314,7 +330,8 @@ class Engine::Loop final : private Replica::Driver {
       const std::lock_guard lock(mutex_);
       std::swap(left, arrivals_);
     }
-    for (ReadQueue::Read& read : left.reads) read.ready(status);
+    const size_t count = left.reads.size();
+    completer_.run(count, [reads = std::move(left.reads), status](size_t i) mutable { reads[i].ready(status); });
   }
 
   bool on_engine_thread() const { return loop_of_this_thread_ == this; }
@@ -408,7 +425,7 @@ class Engine::Loop final : private Replica::Driver {
   // On the engine's own thread, unless it would take too long there, or must wait for something that does.
   void start_applying(ApplyWork&& work, Index last) {
     if (options_.pipeline_threads == 1 && applied_elsewhere_ <= replica_.applied_index() &&
-        !takes_long(work.entries, *ports_.applier))
+        !ports_.applier->may_be_throttled() && !takes_long(work.entries, *ports_.applier))
       return apply_stage_.do_now(std::move(work));
     applied_elsewhere_ = last;
     apply_stage_.push(std::move(work));
@@ -537,7 +554,8 @@ class Engine::Loop final : private Replica::Driver {
   std::unique_ptr<store::NextState> next_;  // fetched, and not served yet
 
   // Declared last, so that their threads end before what they use is destroyed.
-  Completer completer_{kLongestOwnCompletions};
+  Completer costly_{"kvd-costly", std::chrono::nanoseconds(0)};  // used only by the completions of the next
+  Completer completer_{"kvd-completer", kLongestOwnCompletions};
   Stage<LogWrite> log_stage_;
   ApplyPipeline pipeline_;
   Stage<ApplyWork> apply_stage_;
@@ -562,8 +580,10 @@ void Engine::stop() { loop_->stop(); }
 bool Engine::propose(std::string command, uint64_t call, int64_t give_up_ms, Order order) {
   return loop_->propose(std::move(command), call, give_up_ms, order);
 }
-Status Engine::read(ReadReady& ready, const std::optional<Caller>& caller) { return loop_->read(ready, caller); }
-Status Engine::probe(ReadReady& ready) { return loop_->read(ready, std::nullopt, /*is_probe=*/true); }
+Status Engine::read(ReadReady& ready, const std::optional<Caller>& caller) {
+  return loop_->read(ready, caller, ReadKind::kPlain);
+}
+Status Engine::probe(ReadReady& ready) { return loop_->read(ready, std::nullopt, ReadKind::kProbe); }
 void Engine::read_for(CallContext& call, ReadReady next, bool must_wait) {
   if (leads_alone() && !must_wait && call.may_go_on()) return next(Status());
   auto shared = std::make_shared<ReadReady>(std::move(next));
@@ -573,7 +593,8 @@ void Engine::read_for(CallContext& call, ReadReady next, bool must_wait) {
       (*shared)(status.ok() && call.cancelled() ? errors::canceled() : std::move(status));
     });
   };
-  if (Status refused = read(ready, Caller(call)); !refused.ok()) (*shared)(std::move(refused));
+  const ReadKind kind = call.has_own_thread() ? ReadKind::kPlain : ReadKind::kCostly;
+  if (Status refused = loop_->read(ready, Caller(call), kind); !refused.ok()) (*shared)(std::move(refused));
 }
 void Engine::deliver(std::vector<raft::Message>&& messages) { loop_->deliver(std::move(messages)); }
 void Engine::run(absl::AnyInvocable<void(raft::Core&)> work) { loop_->run(std::move(work)); }

@@ -98,6 +98,7 @@ class Engine {
   Status read(ReadReady& ready, const std::optional<Caller>& caller = std::nullopt);
   // The same for a client's call. `next` keeps the call alive, gets errors too, and runs on the call's own thread: at
   // once, if this is that thread and no other member need be asked. A call that is cancelled meanwhile gets Canceled.
+  // Calls without a thread of their own share one, so that other reads don't wait for them.
   // `must_wait`: a member that leads alone waits for its committed entries too, since clients may have seen parts of
   // them.
   void read_for(CallContext& call, ReadReady next, bool must_wait);

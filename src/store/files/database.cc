@@ -210,6 +210,22 @@ class Database::GrowingTables final : public rocksdb::EventListener {
 
 uint64_t Database::flushing_bytes() const { return growing_tables_->flushing_bytes(); }
 
+// RocksDB tells of changes late and in any order. Asking it takes its mutex, so that is done only after one.
+struct Database::Throttle final : rocksdb::EventListener {
+  void OnStallConditionsChanged(const rocksdb::WriteStallInfo&) override { may_have_changed = true; }
+
+  std::atomic<bool> may_have_changed{true};
+  std::atomic<bool> is_on{false};
+};
+
+bool Database::throttles_writes() const {
+  if (throttle_->may_have_changed.exchange(false)) {
+    throttle_->is_on =
+        property(head(), "rocksdb.actual-delayed-write-rate") > 0 || property(head(), "rocksdb.is-write-stopped") > 0;
+  }
+  return throttle_->is_on;
+}
+
 Database::Sizes Database::sizes() const {
   Sizes sum, largest_copy;
   for (int family = 0; family < kFamilies; ++family) {
@@ -330,11 +346,12 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
   if (db_opts.max_open_files < 512) db_opts.table_cache_numshardbits = 1;
   database->growing_tables_ = std::make_shared<GrowingTables>();
   database->table_sizes_ = std::make_shared<TableSizes>();
+  database->throttle_ = std::make_shared<Throttle>();
   database->flush_gate_ = std::make_shared<FlushGate>();
   database->merge_pauses_ = std::make_shared<MergePauses>();
   const auto merge_guard = std::make_shared<MergeGuard>(options.path);
   db_opts.listeners = {database->growing_tables_, database->table_sizes_, database->flush_gate_,
-                       database->merge_pauses_, merge_guard};
+                       database->merge_pauses_,   database->throttle_,    merge_guard};
   const auto files = merge_guard->wrap(std::make_shared<TableFiles>());
   const auto failed = [tell = options.disk_failed](Status status) {
     if (tell) tell(std::move(status));

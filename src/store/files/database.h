@@ -113,6 +113,8 @@ class Database {
   uint64_t unflushed_bytes() const;
   // How much of that a running flush has already written to its tables.
   uint64_t flushing_bytes() const;
+  // Whether RocksDB delays or stops writes now. Cheap.
+  bool throttles_writes() const;
   struct Sizes {
     uint64_t in_tables = 0;  // includes replaced tables that a reader still holds
     uint64_t in_memory = 0;  // as unflushed_bytes()
@@ -161,6 +163,7 @@ class Database {
   enum Family { kWaypoints, kHead, kHistory, kMeta, kLease, kFamilies };
 
   class GrowingTables;
+  struct Throttle;
 
   Database() = default;
   static Result<std::unique_ptr<Database>> open(const StoreOptions& options, bool for_reading);
@@ -171,6 +174,7 @@ class Database {
   const std::unique_ptr<WaypointFilter> waypoint_filter_ = std::make_unique<WaypointFilter>();  // outlives db_
   std::unique_ptr<rocksdb::Env> env_;                                                           // outlives db_
   std::shared_ptr<GrowingTables> growing_tables_;
+  std::shared_ptr<Throttle> throttle_;
   std::shared_ptr<TableSizes> table_sizes_;
   std::shared_ptr<FlushGate> flush_gate_;
   std::shared_ptr<MergePauses> merge_pauses_;
