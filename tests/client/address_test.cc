@@ -52,5 +52,16 @@ INSTANTIATE_TEST_SUITE_P(All, BadAddress,
                          testing::Values("", "localhost", ":2379", "h:", "h:x", "h:0", "h:65536", "h:1x", "ftp://h:1",
                                          "http://", "http://h", "unix:", "unix://", "a b:1"));
 
+TEST(Address, Endpoints_without_a_scheme_use_tls_if_the_first_asks_for_it) {
+  const auto last_uses_tls = [](std::vector<std::string> endpoints) {
+    ClientOptions options;
+    options.endpoints = std::move(endpoints);
+    return uses_tls(*parse_address(options.endpoints.back()), tls_for_endpoints(options));
+  };
+  EXPECT_TRUE(last_uses_tls({"https://a:1", "b:1"}));
+  EXPECT_FALSE(last_uses_tls({"https://a:1", "http://b:1"}));
+  EXPECT_FALSE(last_uses_tls({"a:1", "b:1"}));
+}
+
 }  // namespace
 }  // namespace kv::client

@@ -133,6 +133,11 @@ def changes_prefixes_and_splits(bench, source, destination):
     bench.wait_for("the late key", lambda: bench.ok(destination, "get", "late", "--print-value-only") == "2\n")
     assert bench.ok(destination, "get", "one") == "", "what was before --rev was copied"
     bench.end(mirror)
+    # An unset variable must not move keys to the root. Nor do the source's TLS flags count for the destination.
+    mirror = bench.start([bench.kvctl, "--endpoints", f"http://{source}", "--insecure-skip-tls-verify", "make-mirror", "--prefix", "/q/",
+                          "--dest-prefix", "", destination], "mirror-empty")
+    bench.wait_for("the key with its prefix", lambda: bench.ok(destination, "get", "/q/other", "--print-value-only") == "x\n")
+    bench.end(mirror)
 
 
 def keeps_to_the_limits(bench, source, destination):
@@ -226,6 +231,8 @@ def refuses(bench, source):
     done = bench.run(source, "make-mirror", "--dest-prefix=a", "--no-dest-prefix", "127.0.0.1:1")
     assert (done.returncode, done.stderr.splitlines()[0]) == (
         128, "Error: `--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one"), done
+    done = bench.run(source, "--cacert=", "make-mirror", "127.0.0.1:1")
+    assert (done.returncode, done.stderr.splitlines()[0]) == (128, "Error: empty string is passed to --cacert option"), done
     bench.ok(source, "compaction", str(bench.revision(source)))
     done = bench.run(source, "make-mirror", "--rev=2", source)
     assert done.returncode == 1 and "required revision has been compacted" in done.stderr, done

@@ -8,6 +8,7 @@
 #include <thread>
 #include <utility>
 
+#include "client/connection/address.h"
 #include "kvctl/session/client_options.h"
 
 namespace kv::kvctl {
@@ -46,6 +47,7 @@ Result<Client*> Sampler::client_for(const std::string& endpoint) {
   auto& client = clients_[endpoint];
   if (client == nullptr) {
     ClientOptions options = connection_;
+    options.tls = client::tls_for_endpoints(connection_);
     if (!endpoint.empty()) options.endpoints = {endpoint};
     auto created = Client::create(std::move(options));
     if (!created.ok()) return created.status();
@@ -73,11 +75,21 @@ ClusterSample Sampler::take() {
 std::vector<Sampler::Place> Sampler::places() const {
   std::vector<Place> places;
   bool all_reached = !known_.empty();
+  // A user who has asked for TLS must not have the password sent in clear to a URL that a member advertises.
+  const auto uses_tls = [tls = client::tls_for_endpoints(connection_)](const std::string& endpoint) {
+    const auto address = client::parse_address(endpoint);
+    return address.ok() && client::uses_tls(*address, tls);
+  };
+  const bool needs_tls =
+      !(connection_.user.empty() && connection_.token.empty()) && uses_tls(connection_.endpoints.front());
+  const auto may_ask = [&](const std::string& url) { return !needs_tls || uses_tls(url); };
   for (const client::Member& member : known_) {
     if (!options_.cluster || member.client_urls.empty()) continue;
     const auto reached = reached_at_.find(member.id);
-    places.push_back({reached == reached_at_.end() ? member.client_urls[0] : reached->second, member.id});
     all_reached = all_reached && reached != reached_at_.end();
+    const auto url = std::ranges::find_if(member.client_urls, may_ask);
+    if (reached == reached_at_.end() && url == member.client_urls.end()) continue;
+    places.push_back({reached == reached_at_.end() ? *url : reached->second, member.id});
   }
   if (options_.cluster && all_reached) return places;
   for (const std::string& endpoint : connection_.endpoints) {

@@ -101,8 +101,7 @@ std::string how_to_go_on(const MirrorProgress& progress) {
   return "To go on where this ended, give --rev " + std::to_string(progress.next) + ".";
 }
 
-Exit run_mirror(const Context& context, const MirrorFlags& flags, bool dest_prefix_given,
-                const std::vector<std::string>& arguments) {
+Exit run_mirror(const Context& context, const MirrorFlags& flags, const std::vector<std::string>& arguments) {
   if (arguments.size() != 1) return bad_args("make-mirror takes one destination argument");
   if (flags.no_dest_prefix && !flags.options.dest_prefix.empty()) {
     return bad_args("`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one");
@@ -112,17 +111,19 @@ Exit run_mirror(const Context& context, const MirrorFlags& flags, bool dest_pref
   MirrorOptions options = flags.options;
   options.call = context.call_options();
   options.stop = signals.token();
-  if (!flags.no_dest_prefix && !dest_prefix_given) options.dest_prefix = options.prefix;
+  if (!flags.no_dest_prefix && options.dest_prefix.empty()) options.dest_prefix = options.prefix;
 
-  // The destination has its own credentials; everything else is as for the source.
+  // The destination has its own credentials, and is always verified; everything else is as for the source.
   Context there{.globals = context.globals, .in = context.in, .out = context.out, .err = context.err};
   there.globals.cert = flags.cert;
   there.globals.key = flags.key;
   there.globals.cacert = flags.cacert;
   there.globals.insecure_transport = flags.insecure_transport;
+  there.globals.insecure_skip_tls_verify = false;
   there.globals.user = flags.user;
   there.globals.password = flags.password;
   there.globals.token.clear();
+  there.globals.typed.clear();
   there.globals.password_source = nullptr;
   auto destination = there.client_for({arguments[0]});
   if (auto* exit = std::get_if<Exit>(&destination)) return std::move(*exit);
@@ -162,9 +163,7 @@ void add_mirror_command(Command& root, Context& context) {
   command->group = kToolsGroup;
   auto flags = std::make_shared<MirrorFlags>();
   flags->declare(command->flags);
-  command->run = [&context, flags, self = command.get()](const auto& arguments) {
-    return run_mirror(context, *flags, self->flags.changed("dest-prefix"), arguments);
-  };
+  command->run = [&context, flags](const auto& arguments) { return run_mirror(context, *flags, arguments); };
   root.children.push_back(std::move(command));
 }
 

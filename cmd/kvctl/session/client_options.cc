@@ -50,6 +50,12 @@ std::variant<ClientOptions, Exit> client_options(const Context& context, std::ve
   if (options.endpoints.empty()) {
     return bad_args("no available endpoints", "Give at least one with --endpoints.");
   }
+  // An unset variable must not turn TLS off.
+  for (const auto& [flag, file] :
+       {std::pair("cert", &globals.cert), {"key", &globals.key}, {"cacert", &globals.cacert}}) {
+    if (file->empty() && std::ranges::count(globals.typed, flag) > 0)
+      return bad_args("empty string is passed to --" + std::string(flag) + " option");
+  }
   options.order = client::EndpointOrder::kAsGiven;
   options.dial_timeout = to_ms(globals.dial_timeout);
   options.call_timeout = to_ms(globals.command_timeout);

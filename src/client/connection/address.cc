@@ -66,6 +66,14 @@ Result<Address> parse_address(std::string_view endpoint) {
   return Address{std::string(rest), {}, security};
 }
 
+TlsOptions tls_for_endpoints(const ClientOptions& options) {
+  TlsOptions tls = options.tls;
+  if (options.endpoints.empty()) return tls;
+  const auto first = parse_address(options.endpoints.front());
+  tls.always |= first.ok() && first->security == Security::kTls;
+  return tls;
+}
+
 bool uses_tls(const Address& address, const TlsOptions& tls) {
   if (address.security != Security::kAsOptioned) return address.security == Security::kTls;
   return tls.always || !tls.ca_file.empty() || !tls.cert_file.empty() || !tls.key_file.empty() ||

@@ -29,5 +29,7 @@ inline constexpr std::string_view kRelayScheme = "kvd-relay://";
 Result<Address> parse_address(std::string_view endpoint);
 
 bool uses_tls(const Address& address, const TlsOptions& tls);
+// The TLS options for all endpoints. As in etcd, "https://a:2379,b:2379" asks for TLS with both.
+TlsOptions tls_for_endpoints(const ClientOptions& options);
 
 }  // namespace kv::client

@@ -97,6 +97,7 @@ void Endpoint::avoid() { avoided_until = std::chrono::steady_clock::now() + kAvo
 
 Result<Dialer> Dialer::create(const ClientOptions& options) {
   Dialer dialer(options);
+  dialer.options_.tls = tls_for_endpoints(options);
   auto certificates = read_certificates(options.tls);
   if (!certificates.ok()) return certificates.status();
   dialer.certificates_ = *std::move(certificates);

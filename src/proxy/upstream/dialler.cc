@@ -157,7 +157,7 @@ Result<std::vector<MemberAddress>> addresses_of(const client::ClientOptions& opt
     member.host = member.authority.substr(0, colon);
     if (member.host.starts_with('[')) member.host = member.host.substr(1, member.host.size() - 2);
     if (!is_unix) member.port = member.authority.substr(colon + 1);
-    if (!client::uses_tls(*address, options.tls)) continue;
+    if (!client::uses_tls(*address, client::tls_for_endpoints(options))) continue;
     if (!context) {
       auto made = tls_context_of(options.tls);
       if (!made.ok()) return made.status();

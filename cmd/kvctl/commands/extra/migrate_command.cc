@@ -147,7 +147,11 @@ Exit follow(const Context& context, Migration& migration, const MigrateFlags& fl
 
 // The old cluster is lost.
 Exit take_over(const Context& context, const MigrateFlags& flags) {
-  auto client = context.client_for(flags.to);
+  Context there{.globals = context.globals, .in = context.in, .out = context.out, .err = context.err};
+  take_if_given(flags.cacert, there.globals.cacert);
+  take_if_given(flags.cert, there.globals.cert);
+  take_if_given(flags.key, there.globals.key);
+  auto client = there.client_for(flags.to);
   if (auto* exit = std::get_if<Exit>(&client)) return std::move(*exit);
   const auto opened = std::get<0>(client)->alarm_disarm(kFollowingAlarm, context.call_options());
   if (!opened.ok()) return failed(opened.status());
