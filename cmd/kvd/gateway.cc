@@ -468,11 +468,15 @@ Result<std::vector<Member>> members_of(const GatewayFlags& flags) {
   if (!flags.discovery_srv.empty()) {
     const std::string service = flags.discovery_srv_name.empty() ? "" : "-" + flags.discovery_srv_name;
     for (const std::string kind : {"_etcd-client-ssl", "_etcd-client"}) {
+      // DNS is not authenticated. Only with TLS can clients tell a false member.
+      if (!kind.ends_with("-ssl") && !flags.insecure_discovery) continue;
       for (const kv::SrvRecord& record : kv::look_up_srv(kind + service + "._tcp." + flags.discovery_srv))
         members.push_back({.host = record.host, .port = std::to_string(record.port), .priority = record.priority});
     }
     if (members.empty())
-      return Status(kv::Code::kUnavailable, "--discovery-srv: DNS has no SRV records for clients there");
+      return Status(kv::Code::kUnavailable,
+                    std::string("--discovery-srv: DNS has no SRV records for clients there") +
+                        (flags.insecure_discovery ? "" : " that use TLS; see --insecure-discovery"));
     return members;
   }
   for (const std::string& endpoint : comma_list(flags.endpoints)) {
@@ -485,6 +489,8 @@ Result<std::vector<Member>> members_of(const GatewayFlags& flags) {
 }
 
 Status serve(const GatewayFlags& flags) {
+  if (!flags.trusted_ca_file.empty())
+    kv::log_warning("--trusted-ca-file has no effect in kvd: the clients check the members' certificates");
   auto members = members_of(flags);
   if (!members.ok()) return members.status();
   const auto delay_ms = parse_duration_ms("retry-delay", flags.retry_delay);
@@ -572,9 +578,9 @@ int run_gateway(int argc, const char* const* argv) {
                  "tell the members each client's address; they must list this host in --trusted-proxies");
   start.add_option("--discovery-srv", flags.discovery_srv, "domain whose SRV records name the members, instead");
   start.add_option("--discovery-srv-name", flags.discovery_srv_name, "the service name in these records");
+  start.add_flag("--insecure-discovery", flags.insecure_discovery, "also use SRV records of members without TLS");
   // For etcd's command lines. Clients check the members' certificates themselves.
   start.add_option("--trusted-ca-file", flags.trusted_ca_file)->group("");
-  start.add_flag("--insecure-discovery", flags.insecure_discovery)->group("");
   return run_start(app, start, argc, argv, [&flags] { return serve(flags); });
 }
 

@@ -5,6 +5,7 @@
 #include <CLI/CLI.hpp>
 #include <limits>
 #include <memory>
+#include <optional>
 #include <string>
 #include <thread>
 #include <vector>
@@ -52,7 +53,7 @@ struct ProxyFlags {
   uint32_t max_concurrent_streams = 4096;
   ClientTimes client_times = default_client_times();
   size_t memory_budget = 0;
-  std::string cors = "*";
+  std::optional<std::string> cors;
   std::string host_whitelist = "*";
   std::string trusted_proxies;
   std::string priority_clients;
@@ -111,14 +112,19 @@ void declare_proxy(CLI::App& start, ProxyFlags& f) {
   add("--memory-budget", f.memory_budget,
       "bytes of memory for the process; half is for clients and their watches. 0: half of the machine or container");
   start.get_option("--memory-budget")->transform(in_bytes);
-  add("--cors", f.cors, "origins whose web pages may read answers and write, separated by commas; *: all");
+  start
+      .add_option_function<std::string>(
+          "--cors", [&f](const std::string& origins) { f.cors = origins; },
+          "origins whose web pages may read answers and write, separated by commas; *: all. By default all, but none "
+          "with --cert")
+      ->take_last();
   add("--host-whitelist", f.host_whitelist, "host names to accept in plain HTTP requests, separated by commas; *: all");
   add("--trusted-proxies", f.trusted_proxies,
       "addresses or networks of proxies that may name their clients, by the PROXY protocol or X-Forwarded-For");
   add("--priority-clients", f.priority_clients,
       "addresses or networks of health checks and other clients that must get through a flood of connections");
   start.add_flag("--insecure-discovery", f.insecure_discovery,
-                 "with TLS, also use SRV records that are plain or name another domain");
+                 "also use SRV records that are plain or name another domain");
   start.add_flag("--debug", f.debug, "log more");
   start.add_option("--experimental-leasing-prefix", f.leasing_prefix)->group("")->take_last();
 }
@@ -142,8 +148,7 @@ Result<Proxy::Options> proxy_options(const ProxyFlags& f) {
     cluster.endpoints.clear();
     const std::string service = f.discovery_srv_name.empty() ? "" : "-" + f.discovery_srv_name;
     // DNS is not authenticated. A false record, plain or for another domain, would get the clients' passwords.
-    const bool needs_tls =
-        (!f.cacert.empty() || !f.cert.empty() || f.insecure_skip_tls_verify) && !f.insecure_discovery;
+    const bool needs_tls = !f.insecure_discovery;
     for (const auto& [kind, scheme] :
          {std::pair("_etcd-client-ssl", "https://"), std::pair("_etcd-client", "http://")}) {
       if (needs_tls && scheme == std::string_view("http://")) continue;
@@ -153,8 +158,9 @@ Result<Proxy::Options> proxy_options(const ProxyFlags& f) {
       }
     }
     if (cluster.endpoints.empty())
-      return Status(kv::Code::kUnavailable, std::string("--discovery-srv: DNS has no SRV records for clients there") +
-                                                (needs_tls ? " that use TLS and name a host in that domain" : ""));
+      return Status(kv::Code::kUnavailable,
+                    std::string("--discovery-srv: DNS has no SRV records for clients there") +
+                        (needs_tls ? " that use TLS and name a host in that domain; see --insecure-discovery" : ""));
   }
   if (!f.cacert.empty()) {
     const auto authorities = kv::tls::read_certificates(f.cacert);
@@ -187,7 +193,8 @@ Result<kv::api::ServerOptions> server_options(const ProxyFlags& f) {
   options.max_request_bytes = f.max_send_bytes + 512 * 1024;
   options.memory_budget_bytes = (f.budget_bytes() + 1) / 2;  // the rest: the program, the links and the cache
   options.handler_bytes = 18 << 10;                          // a stream to the member, with its window
-  options.cors = comma_list(f.cors);
+  // The proxy's certificate must not let in every page that a browser on this machine shows.
+  options.cors = comma_list(f.cors.value_or(f.cert.empty() ? "*" : ""));
   options.host_whitelist = comma_list(f.host_whitelist);
   auto proxies = kv::TrustedProxies::parse(comma_list(f.trusted_proxies));
   if (!proxies.ok()) return kv::invalid_argument("--trusted-proxies: " + proxies.status().text());

@@ -299,7 +299,9 @@ int run(kvd::Config config, char* const* argv) {
   std::jthread trimmer = kvd::trim_heap_near(config.memory_bytes);
   const std::unique_ptr<kv::api::Tracer> tracer = kvd::start_tracing(config.tracing);
   kv::embed::ServingMember::Extras extras{
-      .metrics_urls = config.listen_metrics_urls, .console = config.console, .dns = config.dns};
+      .metrics_urls = config.listen_metrics_urls,
+      .web = {.console = config.console, .v2 = config.serves_v2, .json = config.serves_json},
+      .dns = config.dns};
   if (!config.audit.target.empty()) {
     auto audit = kv::api::AuditLog::open(config.audit);
     if (!audit.ok()) return complain(audit.status());

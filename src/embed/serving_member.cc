@@ -13,15 +13,18 @@
 namespace kv::embed {
 
 std::vector<api::Route> client_routes(server::Member& member, const api::CallTable& table,
-                                      const api::ServerOptions& doors, api::ConsoleMode console) {
+                                      const api::ServerOptions& doors, const WebFrontEnds& web) {
   const api::GatewayOptions gateway{.max_request_bytes = doors.max_request_bytes,
                                     .slow_unary_ms = doors.slow_unary_ms,
                                     .websocket_request_timeout_ms = doors.body_timeout_ms};
-  std::vector<api::Route> routes;
-  for (const auto& more :
-       {api::ops_routes(member), api::gateway_routes(table, gateway), api::rest_routes(member, &table.activity()),
-        api::rest_cluster_routes(table, member), api::console_routes(console)})
-    routes.insert(routes.end(), more.begin(), more.end());
+  std::vector<api::Route> routes = api::ops_routes(member);
+  const auto add = [&routes](const auto& more) { routes.insert(routes.end(), more.begin(), more.end()); };
+  if (web.json) add(api::gateway_routes(table, gateway));
+  if (web.v2) {
+    add(api::rest_routes(member, &table.activity()));
+    add(api::rest_cluster_routes(table, member));
+  }
+  add(api::console_routes(web.console));
   return routes;
 }
 
@@ -49,7 +52,7 @@ Result<std::unique_ptr<ServingMember>> ServingMember::start(const server::Member
   api::ServerOptions for_clients = doors;
   for_clients.is_ready = [own = serving->member_.get()] { return own->is_ready(); };
   auto listening = api::Server::listen(for_clients, serving->table_,
-                                       client_routes(*serving->member_, serving->table_, doors, extras.console));
+                                       client_routes(*serving->member_, serving->table_, doors, extras.web));
   if (!listening.ok()) return listening.status();
   serving->doors_ = *std::move(listening);
   serving->doors_->start();

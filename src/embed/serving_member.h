@@ -21,16 +21,23 @@
 
 namespace kv::embed {
 
+// Which front ends it has beside gRPC, health checks and metrics.
+struct WebFrontEnds {
+  api::ConsoleMode console = api::ConsoleMode::kOff;
+  bool v2 = true;
+  bool json = true;  // the calls of v3
+};
+
 // All that a member's client port serves over plain HTTP. The member and the table must outlive the routes.
 std::vector<api::Route> client_routes(server::Member& member, const api::CallTable& table,
-                                      const api::ServerOptions& doors, api::ConsoleMode console);
+                                      const api::ServerOptions& doors, const WebFrontEnds& web);
 
 class ServingMember {
  public:
   // What kvd serves beside its clients' port, or with it.
   struct Extras {
     std::vector<std::string> metrics_urls{};  // serve only metrics and health, and with http to any caller
-    api::ConsoleMode console = api::ConsoleMode::kOff;
+    WebFrontEnds web{};
     std::shared_ptr<api::Activity::Watcher> audit{};  // is told of every call; may be null
     api::dns::DnsServer::Options dns{};               // without an address there is no DNS
   };

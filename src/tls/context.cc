@@ -271,6 +271,7 @@ class FileContext final : public Context {
       if (!read.ok()) return read.status();
       made->rules.revoked = std::move(*read);
       KV_RETURN_IF_ERROR(check_lists(made->rules.revoked, trusted));
+      KV_RETURN_IF_ERROR(add_under_signers_names(made->rules.revoked, trusted));
     }
     made->rules.allowed_cns = options_.allowed_cns;
     made->rules.allowed_hostnames = options_.allowed_hostnames;
@@ -387,6 +388,23 @@ class FileContext final : public Context {
     const CrlPtr copy(X509_CRL_dup(list));
     return copy && X509_CRL_set_issuer_name(copy.get(), X509_get_subject_name(ca)) == 1 &&
            i2d_re_X509_CRL_tbs(copy.get(), nullptr) > 0 && X509_CRL_verify(copy.get(), X509_get0_pubkey(ca)) == 1;
+  }
+
+  // A list may spell the name of its CA differently (verify.cc). A chain that ends at a trusted intermediate CA does
+  // not have the key that would show this.
+  static Status add_under_signers_names(std::vector<CrlPtr>& lists, const std::vector<X509Ptr>& trusted) {
+    for (size_t i = 0, count = lists.size(); i < count; ++i) {
+      for (const X509Ptr& ca : trusted) {
+        const X509_NAME* const name = X509_get_subject_name(ca.get());
+        if (X509_NAME_cmp(name, X509_CRL_get_issuer(lists[i].get())) == 0 || !is_signed_by(lists[i].get(), ca.get()))
+          continue;
+        CrlPtr copy(X509_CRL_dup(lists[i].get()));
+        if (!copy || X509_CRL_set_issuer_name(copy.get(), name) != 1)
+          return {Code::kInternal, "OpenSSL: " + openssl_error()};
+        lists.push_back(std::move(copy));
+      }
+    }
+    return {};
   }
 
   // Checks that each list issued by a trusted CA is signed by that CA. Lists of other issuers can't be checked.

@@ -77,6 +77,7 @@ std::string common_name(const X509* certificate) {
 
 bool is_for_host(X509* certificate, const std::string& name) {
   const std::string host = name.size() > 1 && name.ends_with('.') ? name.substr(0, name.size() - 1) : name;
+  if (host.starts_with('.')) return false;  // OpenSSL would accept all hosts below it
   constexpr int kNoAddress = -2;
   if (const int as_address = X509_check_ip_asc(certificate, host.c_str(), 0); as_address != kNoAddress)
     return as_address == 1;

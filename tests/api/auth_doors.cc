@@ -50,7 +50,7 @@ AuthDoors::AuthDoors(const std::function<void(server::MemberOptions&)>& adjust) 
   api::add_all_services(*table_, *member_, *locks_, *elections_, [] { return true; });
   request_counts_ = api::serve_request_counts(*table_);
   const api::ServerOptions doors{.listen_urls = {"http://127.0.0.1:0"}};
-  routes_ = embed::client_routes(*member_, *table_, doors, api::ConsoleMode::kOn);
+  routes_ = embed::client_routes(*member_, *table_, doors, {.console = api::ConsoleMode::kOn});
   auto listened = api::Server::listen(doors, *table_, routes_);
   EXPECT_TRUE(listened.ok()) << listened.status().to_string();
   door_ = *std::move(listened);

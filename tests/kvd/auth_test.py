@@ -232,6 +232,15 @@ class Users(unittest.TestCase):
         member.must("/v3/kv/put", {"key": b64("a")}, member.log_in("new"))
         self.assertIn("canceled", stream.result())
 
+    def test_no_password_counts_at_a_member_that_only_verifies_tokens(self):
+        key = self.key("ec.pem", "ecparam", "-name", "prime256v1", "-genkey", "-noout")
+        public = self.key("public.pem", "ec", "-in", key, "-pubout")
+        for keys, passes in (f"priv-key={key}", True), (f"pub-key={public}", False):
+            member = self.member(f"--auth-token=jwt,sign-method=ES256,{keys}")
+            member.enable()
+            status = member.post("/v3/kv/range", {"key": b64("a")}, "Basic " + b64(f"root:{PASSWORD}"))[0]
+            self.assertEqual(status == 200, passes)
+
     def test_flags_that_make_no_sense_are_refused(self):
         key = self.key("rsa.pem", "genrsa", "2048")
         directory = tempfile.mkdtemp(prefix="kvd-auth-")

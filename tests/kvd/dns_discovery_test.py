@@ -72,7 +72,10 @@ def gateway_follows_priorities(program):
                 return passed.getsockname()[1]
 
     words = [program, "gateway", "start", "--discovery-srv=ranked.test", "--listen-addr=127.0.0.1:23791"]
-    with subprocess.Popen(words, stderr=subprocess.PIPE) as gateway:
+    for command in "gateway", "grpc-proxy":  # the records are plain
+        refused = subprocess.run([program, command, *words[2:]], capture_output=True, text=True, timeout=60)
+        assert "see --insecure-discovery" in refused.stderr, refused.stderr
+    with subprocess.Popen([*words, "--insecure-discovery"], stderr=subprocess.PIPE) as gateway:
         try:
             assert b"ready to proxy" in gateway.stderr.readline()
             ports = collections.Counter(next_port() for _ in range(12))

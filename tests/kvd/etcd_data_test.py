@@ -307,16 +307,19 @@ class EtcdData(unittest.TestCase):
         cluster.stop()
 
     @unittest.skipUnless("debian" in ETCDS, "newer versions have no v2 API")
-    def test_keys_of_v2_are_warned_of(self):
+    def test_keys_and_users_of_v2_are_warned_of(self):
         cluster = self.cluster(1)
         cluster.start(ETCDS["debian"], flags=["--enable-v2"])
         cluster.serves()
         urllib.request.urlopen(urllib.request.Request(cluster.clients["m0"] + "/v2/keys/a", b"value=1", method="PUT")).close()
+        for path, body in ("users/root", b'{"user":"root","password":"p"}'), ("enable", None):
+            urllib.request.urlopen(urllib.request.Request(f"{cluster.clients['m0']}/v2/auth/{path}", body, method="PUT")).close()
         ctl(cluster.endpoints, "put", "b", "1", user=None)
         cluster.stop(number=signal.SIGTERM)
         cluster.start(KVD)
         cluster.serves()
         self.assertIn("keys of its v2 API, which are not converted", cluster.log("m0"))
+        self.assertIn("users of its v2 API, which are not converted", cluster.log("m0"))
 
     def test_a_crash_at_any_moment_loses_nothing(self):
         program = list(ETCDS.values())[-1]

@@ -3,6 +3,7 @@
 
     flag_effects_test.py KVD
 """
+import contextlib
 import os
 import pathlib
 import re
@@ -11,9 +12,11 @@ import sys
 import tempfile
 import time
 import unittest
+import urllib.error
 import urllib.request
 
-from kvd_process import Member, cluster, until
+from http2 import GRPC, HEADERS, Connection, field, head, message
+from kvd_process import Member, cluster, free_port, until
 
 KVD = os.path.abspath(sys.argv.pop(1))
 
@@ -51,6 +54,42 @@ class FlagEffects(unittest.TestCase):
         until(member.serves)
         member.call("/v3/auth/user/add", {"name": "a", "password": "takes long to hash"})
         until(lambda: "request took too long method=/etcdserverpb.Auth/UserAdd" in member.log(), 30)
+
+    def test_front_ends_that_are_turned_off_serve_nothing(self):
+        def answers(member, path, body):
+            try:
+                return urllib.request.urlopen(f"http://127.0.0.1:{member.client}{path}", body, timeout=60).close() is None
+            except urllib.error.HTTPError as error:
+                with error:
+                    return self.assertEqual(error.code, 404)
+
+        calls = {"/v2/keys/": None, "/v2/members": None, "/v2/stats/self": None, "/v3/cluster/member/list": b"{}", "/ui/": None}
+        for number, (flags, left) in enumerate((
+                (["--enable-v2=false"], {"/v3/cluster/member/list", "/ui/"}),
+                (["--enable-grpc-gateway=false", "--enable-v2"], {"/v2/keys/", "/v2/members", "/v2/stats/self"}),
+                (["--enable-grpc-gateway=false"], set()))):
+            member = self.member(f"m{number}", *flags)
+            until(member.serves)
+            self.assertEqual({path for path, body in calls.items() if answers(member, path, body)}, left)
+
+    def test_a_url_for_probes_takes_any_host_name_and_no_grpc(self):
+        port = free_port()
+        member = self.member("m", "--enable-grpc-gateway=false", f"--listen-client-http-urls=http://127.0.0.1:{port}", "--host-whitelist=127.0.0.1")
+        until(lambda: "ready to serve" in member.log())
+        probe = urllib.request.Request(f"http://127.0.0.1:{port}/livez", headers={"Host": "10.0.0.7"})
+        urllib.request.urlopen(probe, timeout=60).close()
+        for at, puts in (port, 0), (member.client, 1):
+            with contextlib.closing(Connection(at)) as connection:
+                connection.socket.settimeout(60)
+                connection.request(1, head("/etcdserverpb.KV/Put", **GRPC), message(field(1, b"k")))
+                next(kind for kind, _ in connection.frames() if kind == HEADERS)
+            until(lambda puts=puts: metric(member, "etcd_mvcc_put_total") == puts)
+
+    def test_repeated_feature_gates_add_up(self):
+        member = self.member("m", "--feature-gates=InitialCorruptCheck=true", "--feature-gates=CompactHashCheck=true")
+        until(member.serves)
+        for gate in "InitialCorruptCheck", "CompactHashCheck":
+            until(lambda gate=gate: metric(member, f'etcd_server_feature_enabled{{name="{gate}"\\S*') == 1, 60, gate)
 
     def test_a_socket_is_shared_only_when_asked_for(self):
         def can_share(port):

@@ -90,6 +90,15 @@ class CertificateUsers(TlsCase):
         self.assertIn(DENIED, self.refused(port, "put", "b/1", "x", who=self.alice, tool=KVCTL))
         self.assertIn("bob", self.must(port, "user", "list", who=self.root_user, tool=KVCTL))
 
+    def test_kvctl_sends_no_password_to_a_plain_url_that_a_member_advertises(self):
+        plain = self.enterContext(socket.create_server(("127.0.0.1", 0)))
+        plain.setblocking(False)
+        port = self.serve(advertise_client_urls=f"http://127.0.0.1:{plain.getsockname()[1]}")
+        self.must(port, "user", "add", "root:secret", tool=KVCTL)
+        self.must(port, "auth", "enable", tool=KVCTL)
+        self.assertIn("the certificate of default", self.etcdctl(port, "--user=root:secret", "doctor", tool=KVCTL).stdout)
+        self.assertRaises(BlockingIOError, plain.accept)
+
     def test_the_proxy_refuses_a_renewed_certificate_that_has_a_name(self):
         port = self.with_users(KVD)
         peer, front = free_ports(2)
@@ -195,6 +204,13 @@ class CertificateUsers(TlsCase):
             with contextlib.suppress(ConnectionError):
                 stranger.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0")
                 self.assertEqual(b"", stranger.recv(100))
+
+    def test_nor_to_a_foreign_web_page(self):
+        cert, key = self.ca.issue("proxy", hosts=())
+        _, front = self.proxy(self.serve_known(), f"--cacert={self.ca.ca}", f"--cert={cert}", f"--key={key}")
+        put = [f"http://127.0.0.1:{front}/v3/kv/put", "-d", '{"key":"aw=="}']
+        self.assertIn('"revision"', self.curl(*put).stdout)
+        self.assertNotIn('"revision"', self.curl(*put, "-H", "Origin: https://evil.example").stdout)
 
     def python(self, port, **more):
         try:

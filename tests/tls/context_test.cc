@@ -182,6 +182,13 @@ TEST_F(TlsContext, A_revocation_list_counts_if_it_spells_the_name_of_its_CA_diff
   auto good = make(with(client_));
   EXPECT_FALSE(StreamPair(*judge, *revoked).shake_hands());
   EXPECT_TRUE(StreamPair(*judge, *good).shake_hands());
+
+  // A chain ends at its first trusted certificate, and so lacks the CA then.
+  const std::string bundle = gone.cert_file + ".bundle";
+  std::ofstream(bundle) << std::ifstream(gone.cert_file).rdbuf() << std::ifstream(ca_.ca_file()).rdbuf();
+  strict.trusted_ca_file = bundle;
+  judge = make(strict);
+  EXPECT_FALSE(StreamPair(*judge, *revoked).shake_hands());
 }
 
 TEST_F(TlsContext, An_open_stream_does_not_keep_the_revocation_list) {

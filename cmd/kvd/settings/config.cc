@@ -216,17 +216,22 @@ class Settings {
     config_.features = std::move(gates.all);
   }
 
+  // It is off by default in etcd. So without the gateway, etcd serves no keys over HTTP.
+  bool serves_v2() const { return given("--enable-v2") ? flags_.enable_v2 : flags_.enable_grpc_gateway; }
+
   void take_urls() {
     problems_.add(listen_urls("listen-client-urls", flags_.listen_client_urls, &server_.listen_urls));
+    if (!flags_.listen_metrics_urls.empty())
+      problems_.add(listen_urls("listen-metrics-urls", flags_.listen_metrics_urls, &config_.listen_metrics_urls));
     if (!flags_.listen_client_http_urls.empty()) {
       std::vector<std::string> more;
       problems_.add(listen_urls("listen-client-http-urls", flags_.listen_client_http_urls, &more));
+      // etcd serves no gRPC there. So without the other front ends, such a URL may be plain and meant only for probes.
+      auto& urls = flags_.enable_grpc_gateway || serves_v2() ? server_.listen_urls : config_.listen_metrics_urls;
       for (std::string& url : more)
-        if (std::ranges::find(server_.listen_urls, url) == server_.listen_urls.end())
-          server_.listen_urls.push_back(std::move(url));
+        if (std::ranges::count(server_.listen_urls, url) + std::ranges::count(urls, url) == 0)
+          urls.push_back(std::move(url));
     }
-    if (!flags_.listen_metrics_urls.empty())
-      problems_.add(listen_urls("listen-metrics-urls", flags_.listen_metrics_urls, &config_.listen_metrics_urls));
     problems_.add(listen_urls("listen-peer-urls", flags_.listen_peer_urls, &member_.listen_peer_urls));
     const auto advertise_client_urls = [this](bool may_derive) {
       return advertised_urls("advertise-client-urls", given("--advertise-client-urls"), flags_.advertise_client_urls,
@@ -408,6 +413,9 @@ class Settings {
     using Mode = kv::api::ConsoleMode;
     choose("ui", flags_.ui, "on, off or read-only",
            {{"on", Mode::kOn}, {"read-only", Mode::kReadOnly}, {"off", Mode::kOff}}, &config_.console);
+    config_.serves_v2 = serves_v2();
+    config_.serves_json = flags_.enable_grpc_gateway;
+    if (!config_.serves_json) config_.console = Mode::kOff;
   }
 
   void take_dns() {

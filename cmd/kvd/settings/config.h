@@ -66,6 +66,8 @@ struct Config {
   GivenSettings given;
   std::string file_text;  // of --config-file
   kv::api::ConsoleMode console = kv::api::ConsoleMode::kOn;
+  bool serves_v2 = true;
+  bool serves_json = true;
   kv::api::AuditLog::Options audit;  // without a target, nothing is audited
   kv::api::dns::DnsServer::Options dns;
 };

@@ -47,6 +47,7 @@ void declare(CLI::App& app, Flags& f) {
                                     ->take_last();
     using Value = std::remove_reference_t<decltype(value)>;
     if constexpr (std::is_integral_v<Value>) option->check(must_be_number<Value>(help));
+    if (flag == "feature-gates") option->join(',');
     if (flag.ends_with("-bytes") || flag == "memory-budget") option->transform(in_bytes);
   };
   const auto add = [&add_two](const std::string& group, const std::string& flag, auto& value, const std::string& help) {
@@ -190,6 +191,9 @@ void declare(CLI::App& app, Flags& f) {
   add("Web", "host-whitelist", f.host_whitelist,
       "host names to accept in plain HTTP requests, separated by commas; *: all");
   add("Web", "ui", f.ui, "web console at /ui/: on, off or read-only");
+  add_bool("Web", "enable-v2", f.enable_v2, "serve /v2, which has the same keys as v3; if not given, as the next flag");
+  add_bool("Web", "enable-grpc-gateway", f.enable_grpc_gateway,
+           "serve the calls of v3 as JSON; the console needs that");
 
   add("DNS", "listen-dns", f.listen_dns, "addresses on which to answer DNS, separated by commas: 127.0.0.1:5353");
   add("DNS", "dns-zones", f.dns_zones, "DOMAIN=PREFIX,...: which keys the names of a domain stand for");

@@ -57,6 +57,8 @@ struct Flags {
   std::string cors = "*";
   std::string host_whitelist = "*";
   std::string ui = "on";
+  bool enable_v2 = true;
+  bool enable_grpc_gateway = true;
   std::string listen_dns;
   std::string dns_zones = "kvd.local=/services/,skydns.local=/skydns/local/skydns/";
   std::string watch_progress_interval = "10m";

@@ -269,6 +269,7 @@ ServerOptions options_for_metrics(ServerOptions of_clients, std::vector<std::str
   options.io_threads = 1;
   options.max_connections = std::min(options.max_connections, kConnections);
   options.short_calls_only = true;
+  options.host_whitelist.clear();  // as in etcd: a kubelet names the pod's address
   options.memory_budget_bytes = std::clamp(options.memory_budget_bytes / 8, kLeastMemoryBytes, kMostMemoryBytes);
   return options;
 }

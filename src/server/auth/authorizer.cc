@@ -54,7 +54,8 @@ Authorizer::Authorizer(const TokenOptions& options, std::unique_ptr<Jwt> jwt, co
 
 void Authorizer::admit(CallPtr call, Right right, absl::AnyInvocable<void(Status)> admitted) {
   if (right == Right::kOpen) return admitted(Status());
-  if (call->token.empty() && !call->basic.empty())
+  // As in etcd, no password counts at a member whose tokens all come from elsewhere.
+  if (call->token.empty() && !call->basic.empty() && (!jwt_ || jwt_->can_sign()))
     return admit_by_password(std::move(call), right, std::move(admitted));
   Status judged;
   if (!is_ahead(*call, right)) {

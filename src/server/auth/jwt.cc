@@ -308,9 +308,10 @@ Result<std::unique_ptr<Jwt>> Jwt::make(std::string_view options, uint64_t cluste
   return std::unique_ptr<Jwt>(new Jwt(std::move(key), cluster_id != 0 ? hex_id(cluster_id) : ""));
 }
 
+bool Jwt::can_sign() const { return key_->algorithm->family == Family::kHmac || key_->private_key; }
+
 Result<std::string> Jwt::sign(const store::Identity& identity, int64_t now_s, std::string_view salt) const {
-  if (key_->algorithm->family != Family::kHmac && !key_->private_key)
-    return Status(Code::kUnknown, "auth: token signing attempted with verify-only key");
+  if (!can_sign()) return Status(Code::kUnknown, "auth: token signing attempted with verify-only key");
   nlohmann::ordered_json claims{
       {"exp", now_s + key_->ttl_s}, {"revision", identity.revision}, {"username", identity.user}};
   if (!cluster_.empty()) claims["cluster"] = cluster_;

@@ -32,6 +32,7 @@ class Jwt {
   static Result<std::unique_ptr<Jwt>> make(std::string_view options, uint64_t cluster_id = 0);
   ~Jwt();
 
+  bool can_sign() const;
   // Internal "auth: token signing attempted with verify-only key" without the private key.
   Result<std::string> sign(const store::Identity& identity, int64_t now_s, std::string_view salt = {}) const;
   // Null: not signed by our key with our algorithm, for another cluster, or without the claims. Nothing is parsed

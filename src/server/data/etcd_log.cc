@@ -110,17 +110,21 @@ std::optional<EtcdMemberEvent> member_event_of(const kvdpb::EtcdEntry& entry) {
   return EtcdMemberEvent{Index(entry.index()), kind, change.node_id()};
 }
 
-// In the v2 store, the keys of clients are below /1. The rest is etcd's own.
-bool writes_v2_key(const kvdpb::EtcdEntry& entry) {
+// In the v2 store, the keys of clients are below /1, and its users below /2. The rest is etcd's own.
+void note_v2_write(const kvdpb::EtcdEntry& entry, EtcdLog* log) {
   kvdpb::EtcdV2Request request;
-  return entry.type() == 0 && request.ParseFromString(entry.data()) && request.path().starts_with("/1/") &&
-         (request.method() == "PUT" || request.method() == "POST");
+  if (entry.type() != 0 || !request.ParseFromString(entry.data())) return;
+  if (request.method() != "PUT" && request.method() != "POST") return;
+  log->has_v2_keys |= request.path().starts_with("/1/");
+  log->has_v2_auth |= request.path() == "/2/enabled";
 }
 
-bool has_v2_keys(const std::string& v2_store) {
+void note_v2_store(const std::string& v2_store, EtcdLog* log) {
   const auto store = nlohmann::json::parse(v2_store, nullptr, /*allow_exceptions=*/false);
   const nlohmann::json::json_pointer keys("/Root/Children/1/Children");
-  return store.contains(keys) && !store[keys].empty();
+  const nlohmann::json::json_pointer auth("/Root/Children/2/Children/enabled/Value");
+  log->has_v2_keys |= store.contains(keys) && !store[keys].empty();
+  log->has_v2_auth |= store.contains(auth) && store[auth] == "true";
 }
 
 // All files of a log, one after the other.
@@ -182,7 +186,7 @@ class Reader {
         !snapshot.ParseFromString(file.snapshot()))
       return damaged(directory + name, 0, "the snapshot can't be read");
     if (!log_.snapshot_members) log_.snapshot_members = configuration_of(snapshot.metadata().configuration());
-    log_.has_v2_keys |= has_v2_keys(snapshot.v2_store());
+    note_v2_store(snapshot.v2_store(), &log_);
     return {};
   }
 
@@ -275,7 +279,7 @@ class Reader {
         if (term_starts_.empty() || term_starts_.rbegin()->second != Term(entry.term()))
           term_starts_[index] = Term(entry.term());
         if (const auto event = member_event_of(entry)) log_.member_events.push_back(*event);
-        log_.has_v2_keys = log_.has_v2_keys || writes_v2_key(entry);
+        note_v2_write(entry, &log_);
         of_record.index = index;
         of_record.term = Term(entry.term());
         if (index > applied_) log_.entries.push_back(std::move(of_record));

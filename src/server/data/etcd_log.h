@@ -43,6 +43,7 @@ struct EtcdLog {
   std::optional<raft::Configuration> snapshot_members;  // at the newest snapshot; nullopt: not known
   std::vector<EtcdMemberEvent> member_events;           // after that snapshot
   bool has_v2_keys = false;                             // keys were written by /v2/keys; they may be gone again
+  bool has_v2_auth = false;                             // it may have been turned off again
 };
 
 // Reads the files in `directory`, whose database has applied everything up to `applied`. A torn end, as a crash leaves
