@@ -473,11 +473,11 @@ Result<std::vector<Member>> members_of(const GatewayFlags& flags) {
       for (const kv::SrvRecord& record : kv::look_up_srv(kind + service + "._tcp." + flags.discovery_srv))
         members.push_back({.host = record.host, .port = std::to_string(record.port), .priority = record.priority});
     }
-    if (members.empty())
+    if (!members.empty()) return members;
+    if (flags.endpoints == GatewayFlags().endpoints)
       return Status(kv::Code::kUnavailable,
                     std::string("--discovery-srv: DNS has no SRV records for clients there") +
                         (flags.insecure_discovery ? "" : " that use TLS; see --insecure-discovery"));
-    return members;
   }
   for (const std::string& endpoint : comma_list(flags.endpoints)) {
     auto member = parse_member(endpoint);

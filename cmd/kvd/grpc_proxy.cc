@@ -157,6 +157,7 @@ Result<Proxy::Options> proxy_options(const ProxyFlags& f) {
         cluster.endpoints.push_back(scheme + record.host + ":" + std::to_string(record.port));
       }
     }
+    if (cluster.endpoints.empty() && f.endpoints != ProxyFlags().endpoints) cluster.endpoints = comma_list(f.endpoints);
     if (cluster.endpoints.empty())
       return Status(kv::Code::kUnavailable,
                     std::string("--discovery-srv: DNS has no SRV records for clients there") +

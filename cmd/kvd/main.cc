@@ -196,6 +196,8 @@ kv::Status find_by_v2_discovery(kvd::Config& config, const sigset_t& stops) {
 // These flags mean nothing to a member that has data, as in etcd. A new member must not ignore them: it would start a
 // cluster of its own, and take the writes of clients.
 kv::Status find_first_members(kvd::Config& config, const sigset_t& stops) {
+  if (!config.empty_cluster_flag.empty() && !knows_its_cluster(config.member))
+    return kv::invalid_argument(config.empty_cluster_flag + " is empty: a new member could start a cluster of its own");
   const bool has_service = !config.discovery_service.endpoints.empty();
   if (!has_service && config.v2_discovery.empty() && config.discovery_srv.empty() &&
       config.v2_proxy.mode == ProxyMode::kOff)

@@ -125,6 +125,8 @@ kv::Status run_v2_proxy(const Config& config, const ProxyPause& pause) {
   const bool read_only = config.v2_proxy.mode == V2Proxy::Mode::kReadOnly;
   kv::log_info("running as a proxy, not as a member", {{"proxy", read_only ? "readonly" : "on"}});
   if (!config.listen_metrics_urls.empty()) kv::log_warning("--listen-metrics-urls has no effect in a proxy");
+  if (!config.serves_v2 || !config.serves_json)
+    kv::log_warning("--enable-v2 and --enable-grpc-gateway have no effect in a proxy: give them to the members");
   const auto peers = first_peers(config, pause);
   if (!peers.ok()) return peers.status();
   const auto tls = make_tls(config.peer_tls, "peer", config.member.data_dir);

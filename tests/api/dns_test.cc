@@ -128,12 +128,15 @@ TEST(Dns, Labels_with_an_underscore_stand_for_keys_too) {
                      {"/services/corp/spf", R"({"text":"v=spf1"})"}};
   EXPECT_THAT(asked("_ldap._tcp.corp.kvd.local", ns_t_a, keys), ElementsAre("A 10.0.0.1"));
   EXPECT_THAT(asked("_dmarc.corp.kvd.local", ns_t_txt, keys), ElementsAre("TXT \"v=DMARC1\""));
-  EXPECT_THAT(asked("_acme-challenge.corp.kvd.local", ns_t_txt, keys), ElementsAre("no such name"));
+  // A resolver may deny all names below one that does not exist (RFC 8020).
+  EXPECT_THAT(asked("_tcp.web.kvd.local", ns_t_mx, kKeys), ElementsAre());
 }
 
 TEST(Dns, Fields_are_read_in_any_case) {
   EXPECT_THAT(asked("up.kvd.local", ns_t_srv, {{"/services/up", R"({"Host":"10.0.0.3","PORT":80})"}}),
               ElementsAre("SRV 10 100 80 up.kvd.local."));
+  EXPECT_THAT(asked("up.kvd.local", ns_t_a, {{"/services/up", R"({"Host":"node7","Addr":"10.0.0.9:80"})"}}),
+              ElementsAre("A 10.0.0.9"));
 }
 
 TEST(Dns, SRV_records_lead_to_names_that_have_an_address) {

@@ -183,6 +183,10 @@ class BackupTest(unittest.TestCase):
         return json.loads(self.ok(kvctl("endpoint", "hashkv", "--rev", str(revision), "-w", "json",
                                         endpoint=member.endpoint)))[0]["HashKV"]["hash"]
 
+    def test_an_empty_list_of_members_is_refused(self):
+        refused = kvctl("snapshot", "restore", self.path("backup.db"), "--initial-cluster", "")
+        self.assertIn("--initial-cluster is empty", refused.stderr)
+
     def test_saved_under_load_and_restored_into_three_members(self):
         old = self.member()
         lease = old.call("lease/grant", {"TTL": "3600"})["ID"]

@@ -75,6 +75,10 @@ def gateway_follows_priorities(program):
     for command in "gateway", "grpc-proxy":  # the records are plain
         refused = subprocess.run([program, command, *words[2:]], capture_output=True, text=True, timeout=60)
         assert "see --insecure-discovery" in refused.stderr, refused.stderr
+        with subprocess.Popen([program, command, *words[2:], "--endpoints=127.0.0.1:1"], stderr=subprocess.PIPE) as other:
+            is_ready = any(b"ready to proxy" in line for line in other.stderr)
+            other.kill()
+        assert is_ready, command
     with subprocess.Popen([*words, "--insecure-discovery"], stderr=subprocess.PIPE) as gateway:
         try:
             assert b"ready to proxy" in gateway.stderr.readline()

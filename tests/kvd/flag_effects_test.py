@@ -85,6 +85,18 @@ class FlagEffects(unittest.TestCase):
                 next(kind for kind, _ in connection.frames() if kind == HEADERS)
             until(lambda puts=puts: metric(member, "etcd_mvcc_put_total") == puts)
 
+    def test_an_unset_variable_starts_no_cluster_and_turns_no_switch(self):
+        for flag in "--initial-cluster", "--initial-cluster-state", "--discovery-endpoints", "--client-cert-auth", "--enable-v2":
+            member = self.member("m", f"{flag}=")
+            self.assertEqual(member.process.wait(timeout=60), 1)
+            self.assertRegex(member.log().splitlines()[-1], f"{flag}(: the value)? is empty")
+        member = self.member("m", "--host-whitelist=")
+        until(member.serves)
+        self.assertIn("--host-whitelist is empty", member.log())
+        member.end()
+        member.flags = ["--initial-cluster=", "--initial-cluster-state="]  # it has data now
+        until(member.start().serves)
+
     def test_repeated_feature_gates_add_up(self):
         member = self.member("m", "--feature-gates=InitialCorruptCheck=true", "--feature-gates=CompactHashCheck=true")
         until(member.serves)

@@ -90,10 +90,10 @@ class CertificateUsers(TlsCase):
         self.assertIn(DENIED, self.refused(port, "put", "b/1", "x", who=self.alice, tool=KVCTL))
         self.assertIn("bob", self.must(port, "user", "list", who=self.root_user, tool=KVCTL))
 
-    def test_kvctl_sends_no_password_to_a_plain_url_that_a_member_advertises(self):
+    def test_kvctl_prefers_the_url_with_tls_that_a_member_advertises(self):
         plain = self.enterContext(socket.create_server(("127.0.0.1", 0)))
         plain.setblocking(False)
-        port = self.serve(advertise_client_urls=f"http://127.0.0.1:{plain.getsockname()[1]}")
+        port = self.serve(advertise_client_urls=f"http://127.0.0.1:{plain.getsockname()[1]},https://127.0.0.1:{free_ports(1)[0]}")
         self.must(port, "user", "add", "root:secret", tool=KVCTL)
         self.must(port, "auth", "enable", tool=KVCTL)
         self.assertIn("the certificate of default", self.etcdctl(port, "--user=root:secret", "doctor", tool=KVCTL).stdout)

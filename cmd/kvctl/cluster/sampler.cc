@@ -75,20 +75,18 @@ ClusterSample Sampler::take() {
 std::vector<Sampler::Place> Sampler::places() const {
   std::vector<Place> places;
   bool all_reached = !known_.empty();
-  // A user who has asked for TLS must not have the password sent in clear to a URL that a member advertises.
   const auto uses_tls = [tls = client::tls_for_endpoints(connection_)](const std::string& endpoint) {
     const auto address = client::parse_address(endpoint);
     return address.ok() && client::uses_tls(*address, tls);
   };
-  const bool needs_tls =
-      !(connection_.user.empty() && connection_.token.empty()) && uses_tls(connection_.endpoints.front());
-  const auto may_ask = [&](const std::string& url) { return !needs_tls || uses_tls(url); };
+  const bool wants_tls = uses_tls(connection_.endpoints.front());
   for (const client::Member& member : known_) {
     if (!options_.cluster || member.client_urls.empty()) continue;
     const auto reached = reached_at_.find(member.id);
     all_reached = all_reached && reached != reached_at_.end();
-    const auto url = std::ranges::find_if(member.client_urls, may_ask);
-    if (reached == reached_at_.end() && url == member.client_urls.end()) continue;
+    // Many members advertise a plain URL first. A password should not go there if it need not.
+    auto url = std::ranges::find_if(member.client_urls, uses_tls);
+    if (!wants_tls || url == member.client_urls.end()) url = member.client_urls.begin();
     places.push_back({reached == reached_at_.end() ? *url : reached->second, member.id});
   }
   if (options_.cluster && all_reached) return places;

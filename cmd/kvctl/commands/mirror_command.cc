@@ -114,7 +114,7 @@ Exit run_mirror(const Context& context, const MirrorFlags& flags, const std::vec
   if (!flags.no_dest_prefix && options.dest_prefix.empty()) options.dest_prefix = options.prefix;
 
   // The destination has its own credentials, and is always verified; everything else is as for the source.
-  Context there{.globals = context.globals, .in = context.in, .out = context.out, .err = context.err};
+  Context there = context.for_other_cluster();
   there.globals.cert = flags.cert;
   there.globals.key = flags.key;
   there.globals.cacert = flags.cacert;
@@ -122,9 +122,6 @@ Exit run_mirror(const Context& context, const MirrorFlags& flags, const std::vec
   there.globals.insecure_skip_tls_verify = false;
   there.globals.user = flags.user;
   there.globals.password = flags.password;
-  there.globals.token.clear();
-  there.globals.typed.clear();
-  there.globals.password_source = nullptr;
   auto destination = there.client_for({arguments[0]});
   if (auto* exit = std::get_if<Exit>(&destination)) return std::move(*exit);
   auto source = context.client();

@@ -344,6 +344,8 @@ Exit run_restore(const Context& context, const Arguments& arguments, const Resto
   const auto all_flags = completed(typed, given, &named);
   if (!all_flags.ok()) return bad_args(all_flags.status().text());
   const RestoreFlags& flags = *all_flags;
+  if (given.changed("initial-cluster") && typed.initial_cluster.empty())
+    return bad_args("--initial-cluster is empty", "Name all members, or leave the flag out for a cluster of one.");
   server::RestoreOptions options;
   options.backup = arguments[0];
   const auto point = point_of(flags, given);

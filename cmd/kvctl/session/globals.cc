@@ -120,6 +120,15 @@ std::variant<std::unique_ptr<Client>, Exit> Context::client_for(std::vector<std:
   return std::move(made).value();
 }
 
+Context Context::for_other_cluster() const {
+  Context there{.globals = globals, .in = in, .out = out, .err = err};
+  Globals& other = there.globals;
+  other.cert = other.key = other.cacert = other.user = other.password = other.token = "";
+  other.password_source = nullptr;
+  other.typed.clear();
+  return there;
+}
+
 client::CallOptions Context::call_options() const { return {.timeout = to_ms(globals.command_timeout)}; }
 
 std::variant<Tools, Exit> tools_for(const Context& context, Printed kind) {

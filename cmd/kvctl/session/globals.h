@@ -95,6 +95,9 @@ struct Context {
   std::variant<std::unique_ptr<Client>, Exit> client_for(std::vector<std::string> endpoints) const;
 
   client::CallOptions call_options() const;
+
+  // The same flags for a second cluster, but none of the credentials.
+  Context for_other_cluster() const;
 };
 
 // What most commands need: a client for the endpoints of the flags, and the printer of --write-out.

@@ -70,13 +70,13 @@ Arguments without_mistakes(CLI::App& app, const Arguments& arguments, Problems* 
 
 }  // namespace
 
-std::optional<std::string> read_command_line(CLI::App& app, Arguments arguments, std::vector<std::string>* warnings,
-                                             Problems* problems) {
+std::optional<std::string> read_command_line(CLI::App& app, Arguments arguments, std::set<std::string>* emptied,
+                                             std::vector<std::string>* warnings, Problems* problems) {
   app.allow_extras();
   // Go's flags, which etcd's users know, may begin with one dash or two.
   for (std::string& argument : arguments)
     if (argument.size() > 2 && argument[0] == '-' && argument[1] != '-') argument.insert(0, "-");
-  take_unused_flags(&arguments, warnings);
+  take_unused_flags(&arguments, warnings, emptied);
   try {
     try {
       parse_into(app, arguments);

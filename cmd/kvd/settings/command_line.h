@@ -2,6 +2,7 @@
 #pragma once
 
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -14,8 +15,9 @@ class App;
 namespace kvd {
 
 // Sets the flags of `app`. Adds a sentence to `warnings` for each flag of etcd that has no effect here. Returns what to
-// print instead of starting, for --help and --version.
+// print instead of starting, for --help and --version. `emptied` gets the flags that had an empty value.
 std::optional<std::string> read_command_line(CLI::App& app, std::vector<std::string> arguments,
-                                             std::vector<std::string>* warnings, Problems* problems);
+                                             std::set<std::string>* emptied, std::vector<std::string>* warnings,
+                                             Problems* problems);
 
 }  // namespace kvd

@@ -575,6 +575,26 @@ class Settings {
   Problems& problems_;
 };
 
+// Units and scripts write "--flag=$VARIABLE", and that may be unset. The default is not always harmless then.
+void judge_empty_flags(const CLI::App& app, const std::set<std::string>& emptied, Parsed* parsed, Problems* problems) {
+  const auto is_set = [&app](const std::string& flag) { return app.get_option(flag)->count() > 0; };
+  const bool names_members = is_set("--initial-cluster") || is_set("--discovery") || is_set("--discovery-srv") ||
+                             is_set("--discovery-endpoints");
+  for (const std::string& flag : emptied) {
+    const CLI::Option* const option = app.get_option_no_throw(flag);
+    if (option == nullptr) continue;
+    problems->check(option->get_items_expected_max() > 0, flag + ": the value is empty; give true or false");
+    if (option->count() > 0) continue;
+    const bool should_name_members = flag == "--initial-cluster" || flag == "--discovery-endpoints" ||
+                                     (flag == "--discovery-srv" && is_set("--discovery-srv-name"));
+    if (flag == "--initial-cluster-state" || (should_name_members && !names_members))
+      parsed->config.empty_cluster_flag = flag;
+    if (flag == "--cors" || flag == "--host-whitelist" || flag == "--cipher-suites" || flag == "--auth-token" ||
+        flag.find("-cert-allowed-") != flag.npos)
+      parsed->warnings.push_back(flag + " is empty, so it restricts nothing");
+  }
+}
+
 }  // namespace
 
 Result<Parsed> parse(int argc, const char* const* argv) {
@@ -595,7 +615,8 @@ Result<Parsed> parse(int argc, const char* const* argv) {
 
   Parsed parsed;
   Problems problems;
-  if (auto text = read_command_line(app, {argv + 1, argv + argc}, &parsed.warnings, &problems))
+  std::set<std::string> emptied;
+  if (auto text = read_command_line(app, {argv + 1, argv + argc}, &emptied, &parsed.warnings, &problems))
     return Parsed{.what = Parsed::What::kPrintAndExit, .text = *std::move(text)};
   // What is set by now, but not on the command line, comes from a KVD_* variable.
   std::set<const CLI::Option*> known;
@@ -615,6 +636,7 @@ Result<Parsed> parse(int argc, const char* const* argv) {
   read_defaults(app, except, &problems);
   problems.check(has_file || flags.config_file.empty(),
                  "KVD_DEFAULT_CONFIG_FILE is not supported: use KVD_CONFIG_FILE");
+  judge_empty_flags(app, emptied, &parsed, &problems);
   Settings(app, flags, &parsed.config, &parsed.warnings, &problems).take_all();
   KV_RETURN_IF_ERROR(problems.status());
   return parsed;

@@ -59,6 +59,7 @@ struct Config {
   std::string discovery_srv_name;
   DiscoveryService discovery_service;
   std::string v2_discovery;  // the URL; empty: there is none
+  std::string empty_cluster_flag;  // was given without a value, so a member without data must not start
   V2Proxy v2_proxy;
   // Addresses that serve only metrics and health.
   std::vector<std::string> listen_metrics_urls;

@@ -78,7 +78,8 @@ std::optional<std::string> unused_flag(std::string_view flag) {
   return "--" + std::string(flag) + " has no effect in kvd: " + std::string(unused->why);
 }
 
-void take_unused_flags(std::vector<std::string>* arguments, std::vector<std::string>* warnings) {
+void take_unused_flags(std::vector<std::string>* arguments, std::vector<std::string>* warnings,
+                       std::set<std::string>* emptied) {
   std::vector<std::string> kept;
   for (size_t i = 0; i < arguments->size(); ++i) {
     std::string& argument = (*arguments)[i];
@@ -99,8 +100,8 @@ void take_unused_flags(std::vector<std::string>* arguments, std::vector<std::str
       continue;
     }
     if (next_is_value) ++i;
-    // etcd refuses an empty switch. It must not turn off the check of certificates.
-    if (empty && !flag.ends_with("client-cert-auth")) remove_flag("--" + flag, &kept);
+    if (empty) remove_flag("--" + flag, &kept);
+    if (empty) emptied->insert("--" + flag);
     if (unused != nullptr && !empty) warnings->push_back(*unused_flag(flag));
   }
   *arguments = std::move(kept);

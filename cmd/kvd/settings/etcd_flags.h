@@ -3,6 +3,7 @@
 #pragma once
 
 #include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -13,8 +14,9 @@ namespace kvd {
 std::optional<std::string> unused_flag(std::string_view flag);
 
 // Removes these flags and their values from a command line, and every flag with an empty value: like etcd, kvd treats
-// it as not given, even if it had a value before. Adds the sentences to `warnings`. Each argument begins with two
-// dashes if it is a flag.
-void take_unused_flags(std::vector<std::string>* arguments, std::vector<std::string>* warnings);
+// it as not given, even if it had a value before. Adds the sentences to `warnings`, and the empty flags to `emptied`.
+// Each argument begins with two dashes if it is a flag.
+void take_unused_flags(std::vector<std::string>* arguments, std::vector<std::string>* warnings,
+                       std::set<std::string>* emptied);
 
 }  // namespace kvd

@@ -70,7 +70,8 @@ void declare(CLI::App& app, Flags& f) {
   add("Member", "listen-client-urls", f.listen_client_urls, "URLs on which to serve clients, separated by commas");
   add("Member", "advertise-client-urls", f.advertise_client_urls,
       "client URLs to show in the member list; if not given, --listen-client-urls");
-  add("Member", "listen-client-http-urls", f.listen_client_http_urls, "more URLs on which to serve clients");
+  add("Member", "listen-client-http-urls", f.listen_client_http_urls,
+      "more URLs on which to serve clients; only metrics and health if JSON and /v2 are off");
   add("Member", "listen-metrics-urls", f.listen_metrics_urls,
       "URLs that serve only /metrics, /health, /livez and /readyz; with http, clients need no certificate there");
   add("Member", "wal-dir", f.wal_dir,

@@ -19,9 +19,7 @@ Search::Search(const Zone& zone, const Name& name, Allowance allowance, int64_t 
     : folder_(zone.prefix), allowance_(allowance), revision_(revision) {
   auto first = name.begin();
   const auto last = name.end() - static_cast<ptrdiff_t>(zone.domain.size());
-  const bool names_service =
-      last - first >= 2 && first[0].starts_with('_') && (first[1] == "_tcp" || first[1] == "_udp");
-  if (names_service) first += 2;
+  while (first != last && first->starts_with('_')) ++first;
   for (auto label = last; label != first;) {
     --label;
     if (pattern_.empty() && !is_wildcard(*label)) {
@@ -34,9 +32,10 @@ Search::Search(const Zone& zone, const Name& name, Allowance allowance, int64_t 
   // The key of the zone itself lies outside its prefix.
   has_own_key_ = pattern_.empty() && first != last;
   wide_ = !pattern_.empty() || first == last;
-  if (!names_service || !pattern_.empty()) return;
+  if (first == name.begin() || !pattern_.empty()) return;
   without_service_ = {folder_, has_own_key_};
-  from_ = folder_ += name[1] + '/' + name[0] + '/';
+  while (first != name.begin()) folder_ += *--first + '/';
+  from_ = folder_;
   has_own_key_ = true;
 }
 

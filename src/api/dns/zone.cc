@@ -68,9 +68,11 @@ int64_t number_in(const Json& object, const char* field, int64_t otherwise, int6
 }
 
 std::string text_in(const Json& object, std::initializer_list<const char*> fields) {
-  for (const char* field : fields) {
-    const auto found = find_field(object, field);
-    if (found != object.end() && found->is_string()) return found->get<std::string>();
+  for (const bool is_exact : {true, false}) {
+    for (const char* field : fields) {
+      const auto found = is_exact ? object.find(field) : find_field(object, field);
+      if (found != object.end() && found->is_string()) return found->get<std::string>();
+    }
   }
   return "";
 }
@@ -165,7 +167,7 @@ Service read_service(const Zone& zone, std::string_view key, const std::string& 
   if (!may_be_address(value)) return service;
   const Json object = Json::parse(value, nullptr, /*allow_exceptions=*/false);
   if (object.is_object()) {
-    set_address(text_in(object, {"host", "addr", "address"}), &service);
+    set_address(text_in(object, {"host", "Addr", "addr", "address", "Address"}), &service);
     service.port = static_cast<uint16_t>(number_in(object, "port", service.port, UINT16_MAX));
     service.priority = static_cast<uint16_t>(number_in(object, "priority", service.priority, UINT16_MAX));
     service.weight = static_cast<uint16_t>(number_in(object, "weight", service.weight, UINT16_MAX));

@@ -233,7 +233,7 @@ Status convert(const std::string& database, const std::string& wal, const Places
   if (log->has_v2_keys)
     log_warning("etcd has keys of its v2 API, which are not converted: docs/from-etcd.md says how to copy them");
   if (log->has_v2_auth)
-    log_warning("etcd has users of its v2 API, which are not converted: /v2 is open to all until `kvctl auth enable`");
+    log_warning("etcd has users of its v2 API, which are not converted: only those of v3 protect /v2");
   const auto converted = convert_etcd_snapshot(database, places.state,
                                                {.skip_hash_check = true,
                                                 .continues_log = true,

@@ -151,6 +151,7 @@ Exit take_over(const Context& context, const MigrateFlags& flags) {
   take_if_given(flags.cacert, there.globals.cacert);
   take_if_given(flags.cert, there.globals.cert);
   take_if_given(flags.key, there.globals.key);
+  if (!flags.cacert.empty()) there.globals.insecure_skip_tls_verify = false;
   auto client = there.client_for(flags.to);
   if (auto* exit = std::get_if<Exit>(&client)) return std::move(*exit);
   const auto opened = std::get<0>(client)->alarm_disarm(kFollowingAlarm, context.call_options());
@@ -182,6 +183,7 @@ Exit run_migrate(const Context& context, const MigrateFlags& flags, const Argume
   take_if_given(rereadable(flags.cacert), options.tls.ca_file);
   take_if_given(rereadable(flags.cert), options.tls.cert_file);
   take_if_given(rereadable(flags.key), options.tls.key_file);
+  if (!flags.cacert.empty()) options.tls.insecure_skip_verify = false;
   auto to = side_of(options);
   if (!to.ok()) return bad_args(to.status().text());
 

@@ -344,15 +344,14 @@ Exit verify(const Context& context, Client& source, Client& destination, const I
 
 Exit import_cluster(const Context& context, const ImportFlags& flags, const ImportOptions& options, Client& client,
                     const Signals& signals) {
-  Context there{.globals = context.globals, .in = context.in, .out = context.out, .err = context.err};
+  Context there = context.for_other_cluster();
   there.globals.cert = flags.cert;
   there.globals.key = flags.key;
   there.globals.cacert = flags.cacert;
   there.globals.insecure_transport = flags.insecure_transport;
   there.globals.user = flags.user;
   there.globals.password = flags.password;
-  there.globals.token.clear();
-  there.globals.password_source = nullptr;
+  if (!flags.cacert.empty()) there.globals.insecure_skip_tls_verify = false;
   auto made = there.client_for(flags.from_etcd);
   if (auto* exit = std::get_if<Exit>(&made)) return std::move(*exit);
   Client& source = *std::get<0>(made);
