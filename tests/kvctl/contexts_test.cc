@@ -66,6 +66,13 @@ TEST_F(ConfigTest, The_current_context_names_the_endpoints) {
   EXPECT_EQ(kvctl({"config", "show"}).code, kExitError);
 }
 
+TEST_F(ConfigTest, An_empty_context_does_not_set_the_endpoints_of_a_variable_aside) {
+  kvctl({"config", "set", "prod", "--endpoints", "127.0.0.1:1"});
+  kvctl({"config", "use", "prod"});
+  variables["ETCDCTL_ENDPOINTS"] = "127.0.0.1:3";
+  EXPECT_NE(kvctl({"get", "k", "--context", ""}).err.find("127.0.0.1:3 "), std::string::npos);
+}
+
 TEST_F(ConfigTest, Flag_and_variable_choose_a_context) {
   kvctl({"config", "set", "prod", "--endpoints", "127.0.0.1:1"});
   kvctl({"config", "set", "test", "--endpoints", "127.0.0.1:3"});

@@ -90,6 +90,16 @@ class CertificateUsers(TlsCase):
         self.assertIn(DENIED, self.refused(port, "put", "b/1", "x", who=self.alice, tool=KVCTL))
         self.assertIn("bob", self.must(port, "user", "list", who=self.root_user, tool=KVCTL))
 
+    def test_a_separate_grpc_gateway_lends_its_certificate_to_no_client(self):
+        port = self.with_users(KVD)
+        empty = os.path.join(self.directory, "empty-message")
+        with open(empty, "wb") as file:
+            file.write(bytes(5))
+        call = [f"https://localhost:{port}/etcdserverpb.Auth/UserList", "--http2", "-D-", "-o/dev/null", "--data-binary", f"@{empty}",
+                "-H", "content-type: application/grpc", "-H", "te: trailers"]
+        self.assertIn("grpc-status: 0", self.curl(*call, who=self.root_user).stdout)
+        self.assertIn("user name is empty", self.curl(*call, "-H", "grpcgateway-accept: */*", who=self.root_user).stdout)
+
     def test_kvctl_prefers_the_url_with_tls_that_a_member_advertises(self):
         plain = self.enterContext(socket.create_server(("127.0.0.1", 0)))
         plain.setblocking(False)

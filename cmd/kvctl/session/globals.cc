@@ -40,7 +40,7 @@ void Globals::declare(Flags& flags) {
 
 std::variant<std::monostate, Exit> Globals::read_environment(Flags& flags, const VariableReader& variable) {
   // A context that was typed says which cluster is meant; variables may be set for the whole shell.
-  const bool context_typed = flags.changed("context");
+  const bool context_typed = flags.changed("context") && !context.empty();
   for (const Flag& flag : flags.all()) {
     if (flags.changed(flag.name)) {
       typed.push_back(flag.name);

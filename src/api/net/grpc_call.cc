@@ -94,6 +94,9 @@ Status fill_context(CallContext& context, RequestHead& head, Http2Session& sessi
     } else if (key == "authorization") {
       // As in etcd: used when there is no `token`.
       authorization = value;
+    } else if (key == "grpcgateway-accept") {
+      // A separate grpc-gateway calls for its own clients. As in etcd, they don't get the rights of its certificate.
+      context.certificate_user.reset();
     } else if (key == "hasleader") {
       context.has_leader = value == "true";
     } else if (key == "if-ready") {
