@@ -287,8 +287,8 @@ TEST(Config, Certificates_are_only_waived_without_any_tls_and_with_a_warning) {
        {"--listen-client-urls=http://127.0.0.1:1,https://127.0.0.1:2", "--listen-metrics-urls=https://127.0.0.1:2"})
     EXPECT_EQ(error_of({"--client-cert-auth", "--auto-tls", flag}), "--client-cert-auth needs --trusted-ca-file");
   EXPECT_NE(error_of({"--peer-client-cert-auth", "--peer-auto-tls", "--listen-peer-urls=https://127.0.0.1:2"}), "");
-  EXPECT_TRUE(parse_args({"--auto-tls", "--trusted-ca-file=ca", "--client-cert-auth=true", "--client-cert-auth="})
-                  ->config.client_tls.options.client_cert_auth);
+  EXPECT_EQ(error_of({"--auto-tls", "--trusted-ca-file=ca", "--client-cert-auth=true", "--client-cert-auth="}),
+            "--client-cert-auth: the value is empty; give true or false");
 }
 
 TEST(Config, Suites_that_are_left_out_allow_no_others) {
