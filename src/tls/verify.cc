@@ -10,7 +10,7 @@ namespace kv::tls {
 namespace {
 
 // Of the chain's current certificate. A list counts if it has the name of that one's issuer, or its signature: Go's
-// CreateCRL, and so cfssl, reorders the parts of a name, and drops some.
+// CreateCRL reorders the parts of a name, and drops some.
 bool is_revoked(const std::vector<CrlPtr>& lists, X509_STORE_CTX* chain) {
   X509* const certificate = X509_STORE_CTX_get_current_cert(chain);
   const X509* const issuer = sk_X509_value(X509_STORE_CTX_get0_chain(chain), X509_STORE_CTX_get_error_depth(chain) + 1);

@@ -591,7 +591,7 @@ void judge_empty_flags(const CLI::App& app, const std::set<std::string>& emptied
       parsed->config.empty_cluster_flag = flag;
     if (flag == "--cors" || flag == "--host-whitelist" || flag == "--cipher-suites" || flag == "--auth-token" ||
         flag.find("-cert-allowed-") != flag.npos)
-      parsed->warnings.push_back(flag + " is empty, so it restricts nothing");
+      parsed->warnings.push_back(flag + " is empty: using the default");
   }
 }
 
