@@ -123,10 +123,24 @@ TEST_F(LoneWatch, Splits_large_responses_when_asked) {
   }
 }
 
+// Fills the stream, and uses up the requests that may pass then. All further ones wait, however quick the hub is.
+void stop_reading(Watching& w) {
+  w.inbox->queued = 1U << 30;
+  WatchRequest progress;  // has no answer while there is no watch
+  progress.mutable_progress_request();
+  for (size_t i = 0; i < store::WatchHubOptions().extra_answers_max(); ++i) w.stream->request(progress);
+  EXPECT_TRUE(eventually([&] { return w.stream->waiting() == 0; }));
+}
+
 TEST_F(LoneWatch, Requests_of_a_client_that_does_not_read_wait) {
   Watching w(member());
-  w.inbox->queued = 1U << 30;
+  stop_reading(w);
   for (int i = 0; i < 100; ++i) w.stream->request(create("k" + std::to_string(i)));
+  // The hub takes a connection's work in order, so it has seen them all when it has answered a later stream.
+  Watching later(member());
+  later.stream->request(create("k"));
+  EXPECT_TRUE(later.inbox->next()->created());
+  EXPECT_EQ(w.inbox->size(), 0U);
   EXPECT_GE(w.stream->waiting(), WatchStream::kWaitingMax);
   std::atomic<bool> ready{false};
   w.stream->when_waiting(WatchStream::kWaitingMax / 2, [&] { ready = true; });
@@ -144,7 +158,7 @@ TEST_F(LoneWatch, Short_requests_that_wait_are_counted_and_fill_the_stream_when_
   const auto call = std::make_shared<InlineCall>();
   call->memory = &budget;
   Watching w(member(), call);
-  w.inbox->queued = 1U << 30;
+  stop_reading(w);
   size_t requests = 0;
   for (; !w.stream->is_full(); ++requests) w.stream->request(create(std::string(500, 'k')));
   EXPECT_LT(requests, WatchStream::kWaitingMax);

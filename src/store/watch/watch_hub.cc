@@ -131,10 +131,9 @@ void WatchHub::take_up(Stream& stream) {
 // None passes one that waits.
 template <typename Request>
 void WatchHub::ask(Stream& stream, Request request, bool ends_watcher) {
-  constexpr size_t kBytesPerExtraAnswer = 1 << 10;  // of the limit; each takes far less
   if (stream.held.empty() && !stream.is_held_for(nullptr) && !stream.sink->is_closing()) {
     if (ends_watcher || !blocked(stream, nullptr)) return request();
-    if (stream.extra_answers++ < options_.stream_bytes_max / kBytesPerExtraAnswer) return request();
+    if (stream.extra_answers++ < options_.extra_answers_max()) return request();
   }
   stream.held.push_back(std::move(request));
 }

@@ -153,6 +153,9 @@ struct WatchHubOptions {
   std::chrono::nanoseconds lookup_time_max{0};
   int64_t progress_interval_ms = 600'000;
   uint64_t seed = 1;  // spreads the progress notifications of many streams
+
+  // Requests that are still answered while a stream is full: one for each KiB of its limit. Each takes far less.
+  size_t extra_answers_max() const { return stream_bytes_max >> 10; }
 };
 
 class WatchHub {
