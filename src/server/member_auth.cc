@@ -121,6 +121,7 @@ void LocalMember::compare(std::shared_ptr<Login> login) {
 }
 
 void LocalMember::issue_token(const CallPtr& call, const store::Identity& identity, Done<AuthenticateResponse> done) {
+  if (!authorizer_->has_tokens()) return done(store::auth_failed_error(), {});
   if (const Jwt* jwt = authorizer_->jwt()) {
     const auto state = store_->auth();
     // A later password's salt would keep the token alive in a cluster with other revisions.

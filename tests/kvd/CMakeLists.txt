@@ -96,6 +96,9 @@ set(etcd_today ${CMAKE_CURRENT_BINARY_DIR}/etcd)
 add_test(NAME kvd_etcd_setups COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/etcd_setups_test.py $<TARGET_FILE:kvd>
          ${etcd_today})
 set_tests_properties(kvd_etcd_setups PROPERTIES TIMEOUT 300 FIXTURES_REQUIRED etcd_today)
+add_test(NAME kvd_protective_settings COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/protective_settings_test.py
+         $<TARGET_FILE:kvd> ${etcd_today})
+set_tests_properties(kvd_protective_settings PROPERTIES TIMEOUT 900 FIXTURES_REQUIRED etcd_today)
 add_test(NAME kvd_flag_effects COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/flag_effects_test.py $<TARGET_FILE:kvd>)
 set_tests_properties(kvd_flag_effects PROPERTIES TIMEOUT 300)
 add_test(NAME kvd_from_etcd_page COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/from_etcd_page_test.py

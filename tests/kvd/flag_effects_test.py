@@ -90,9 +90,10 @@ class FlagEffects(unittest.TestCase):
             member = self.member("m", f"{flag}=")
             self.assertEqual(member.process.wait(timeout=60), 1)
             self.assertRegex(member.log().splitlines()[-1], f"{flag}(: the value)? is empty")
-        member = self.member("m", "--host-whitelist=")
+        # Without TLS, its lists restrict nothing.
+        member = self.member("m", "--auth-token=", "--cipher-suites=", "--peer-cert-allowed-cn=")
         until(member.serves)
-        self.assertIn("--host-whitelist is empty", member.log())
+        self.assertIn("--auth-token is empty", member.log())
         member.end()
         member.flags = ["--initial-cluster=", "--initial-cluster-state="]  # it has data now
         until(member.start().serves)

@@ -243,7 +243,30 @@ TEST(Config, What_member_add_prints_is_read_where_there_is_nothing_of_kvd) {
   EXPECT_EQ(parsed->config.member.initial_cluster_token, "of kvd");
   EXPECT_EQ(parsed->warnings,
             std::vector<std::string>{"ETCD_INITIAL_CLUSTER_TOKEN is not used: KVD_INITIAL_CLUSTER_TOKEN overrides it"});
-  EXPECT_EQ(parse_args({"--name=m6"})->config.member.name, "m6");
+  const auto renamed = parse_args({"--name=m6"});
+  EXPECT_EQ(renamed->config.member.name, "m6");
+  EXPECT_EQ(std::ranges::count(renamed->warnings, "ETCD_NAME is not used: --name overrides it"), 1);
+}
+
+TEST(Config, The_variable_of_an_older_name_works_too) {
+  const Variables variables({{"ETCD_CORRUPT_CHECK_TIME", "1m"}, {"KVD_EXPERIMENTAL_CORRUPT_CHECK_TIME", "5s"}});
+  const auto parsed = parse_args({});
+  ASSERT_TRUE(parsed.ok()) << parsed.status().text();
+  EXPECT_EQ(parsed->config.member.corrupt_check_interval_ms, 5000);
+  EXPECT_EQ(parsed->warnings, std::vector<std::string>{"ETCD_CORRUPT_CHECK_TIME is not used: "
+                                                       "KVD_EXPERIMENTAL_CORRUPT_CHECK_TIME overrides it"});
+}
+
+TEST(Config, A_name_in_a_list_of_the_file_keeps_its_comma) {
+  const std::string tls = "peer-transport-security:\n  auto-tls: true\n  trusted-ca-file: ca.pem\n";
+  const TempFile file(tls + "  allowed-cn: ['Acme, Inc.', peer]\n");
+  const auto parsed = parse_args({"--config-file", file.path(), "--listen-peer-urls=https://127.0.0.1:1"});
+  ASSERT_TRUE(parsed.ok()) << parsed.status().text();
+  EXPECT_EQ(parsed->config.peer_tls.options.allowed_cns, (std::vector<std::string>{"Acme, Inc.", "peer"}));
+
+  const TempFile twice("peer-cert-allowed-cn: any\n" + tls + "  allowed-cn: [peer]\n");
+  EXPECT_TRUE(
+      parse_args({"--config-file", twice.path()}).status().text().ends_with("different values in two places"));
 }
 
 TEST(Config, A_file_replaces_the_variables_of_etcd) {

@@ -17,6 +17,7 @@
 #include "kvd/settings/command_line.h"
 #include "kvd/settings/config_file.h"
 #include "kvd/settings/durations.h"
+#include "kvd/settings/empty_values.h"
 #include "kvd/settings/environment.h"
 #include "kvd/settings/feature_gates.h"
 #include "kvd/settings/flags.h"
@@ -409,7 +410,7 @@ class Settings {
 
   void take_web() {
     server_.cors = comma_list(flags_.cors);
-    server_.host_whitelist = comma_list(flags_.host_whitelist);
+    server_.host_whitelist = allow_list(flags_.host_whitelist);
     using Mode = kv::api::ConsoleMode;
     choose("ui", flags_.ui, "on, off or read-only",
            {{"on", Mode::kOn}, {"read-only", Mode::kReadOnly}, {"off", Mode::kOff}}, &config_.console);
@@ -575,26 +576,6 @@ class Settings {
   Problems& problems_;
 };
 
-// Units and scripts write "--flag=$VARIABLE", and that may be unset. The default is not always harmless then.
-void judge_empty_flags(const CLI::App& app, const std::set<std::string>& emptied, Parsed* parsed, Problems* problems) {
-  const auto is_set = [&app](const std::string& flag) { return app.get_option(flag)->count() > 0; };
-  const bool names_members = is_set("--initial-cluster") || is_set("--discovery") || is_set("--discovery-srv") ||
-                             is_set("--discovery-endpoints");
-  for (const std::string& flag : emptied) {
-    const CLI::Option* const option = app.get_option_no_throw(flag);
-    if (option == nullptr) continue;
-    problems->check(option->get_items_expected_max() > 0, flag + ": the value is empty; give true or false");
-    if (option->count() > 0) continue;
-    const bool should_name_members = flag == "--initial-cluster" || flag == "--discovery-endpoints" ||
-                                     (flag == "--discovery-srv" && is_set("--discovery-srv-name"));
-    if (flag == "--initial-cluster-state" || (should_name_members && !names_members))
-      parsed->config.empty_cluster_flag = flag;
-    if (flag == "--cors" || flag == "--host-whitelist" || flag == "--cipher-suites" || flag == "--auth-token" ||
-        flag.find("-cert-allowed-") != flag.npos)
-      parsed->warnings.push_back(flag + " is empty: using the default");
-  }
-}
-
 }  // namespace
 
 Result<Parsed> parse(int argc, const char* const* argv) {
@@ -625,7 +606,7 @@ Result<Parsed> parse(int argc, const char* const* argv) {
   read_environment(app, environ, &parsed.warnings, &problems);
   given.variables = newly_set(app.get_options(), &known);
   if (!flags.config_file.empty())
-    read_file(app, flags.config_file, &parsed.config.file_text, &parsed.warnings, &problems);
+    read_file(app, flags.config_file, &parsed.config.file_text, &emptied, &parsed.warnings, &problems);
   given.file = newly_set(app.get_options(), &known);
   // An image's default must not open a port without TLS when the user demands certificates.
   std::vector<std::string> except;
@@ -636,7 +617,7 @@ Result<Parsed> parse(int argc, const char* const* argv) {
   read_defaults(app, except, &problems);
   problems.check(has_file || flags.config_file.empty(),
                  "KVD_DEFAULT_CONFIG_FILE is not supported: use KVD_CONFIG_FILE");
-  judge_empty_flags(app, emptied, &parsed, &problems);
+  judge_empty_values(app, emptied, &flags, &parsed, &problems);
   Settings(app, flags, &parsed.config, &parsed.warnings, &problems).take_all();
   KV_RETURN_IF_ERROR(problems.status());
   return parsed;

@@ -156,36 +156,59 @@ bool takes_number(const std::string& name, const CLI::Option& option) {
   return is_nanoseconds(name, "1") || option.get_type_name().find("INT") != std::string::npos;
 }
 
-Status set_flag(CLI::App& app, const std::string& name, const YAML::Node& node, std::vector<std::string>* warnings) {
+// A value, or a list of them, as it is written in a flag.
+kv::Result<std::string> as_flag_value(const std::string& name, const CLI::Option& option, const YAML::Node& node) {
+  if (node.IsScalar()) {
+    const auto value = node.as<std::string>();
+    return takes_number(name, option) ? as_whole_number(value) : value;
+  }
+  const Status wrong_kind = kv::invalid_argument(name + " must be a value or a list of values");
+  if (!node.IsSequence()) return wrong_kind;
+  std::string value;
+  for (const auto& item : node) {
+    if (item.IsMap() || item.IsSequence()) return wrong_kind;
+    auto text = item.as<std::string>("");
+    if (name.find("cert-allowed-") != name.npos) absl::StrReplaceAll({{",", "\\,"}}, &text);  // as in "Acme, Inc."
+    value += (value.empty() ? "" : ",") + text;
+    if (value.size() > kMaxFileBytes) return kv::invalid_argument(name + " is too long");
+  }
+  return value;
+}
+
+// What the reading of a file has found so far.
+struct Reading {
+  std::set<const CLI::Option*> set_here;
+  std::set<std::string>* emptied;
+  std::vector<std::string>* warnings;
+};
+
+Status set_flag(CLI::App& app, const std::string& name, const YAML::Node& node, Reading& reading) {
   CLI::Option* option = app.get_option_no_throw("--" + name);
   if (const auto unused = unused_flag(name)) {
-    if (!node.IsNull()) warnings->push_back("--config-file: " + *unused);
+    if (!node.IsNull()) reading.warnings->push_back("--config-file: " + *unused);
     return {};
   }
   if (!option || name == "config-file" || name == "help" || name == "version")
     return kv::invalid_argument(unknown_flag(app, name));
-  // A key without a value, as in many templates, counts as not given.
-  if (node.IsNull()) return {};
-  std::string value;
-  if (node.IsSequence()) {
-    for (const auto& item : node) {
-      if (item.IsMap() || item.IsSequence()) return kv::invalid_argument(name + " must be a value or a list of values");
-      value += (value.empty() ? "" : ",") + item.as<std::string>("");
-      if (value.size() > kMaxFileBytes) return kv::invalid_argument(name + " is too long");
-    }
-  } else if (node.IsScalar()) {
-    value = node.as<std::string>();
-    if (takes_number(name, *option)) value = as_whole_number(value);
-  } else {
-    return kv::invalid_argument(name + " must be a value or a list of values");
-  }
-  if (value.empty()) return {};
-  if (is_nanoseconds(name, value)) value += "ns";
-  if (option->count() > 0) {
-    if (option->results().back() != value)
-      warnings->push_back("--config-file: " + name + " is not used: a flag or a KVD_ variable overrides it");
+  // A key without a value, as in many templates, counts as not given. So does a list without items.
+  if (node.IsNull() || (node.IsSequence() && node.size() == 0)) return {};
+  auto written = as_flag_value(name, *option, node);
+  if (!written.ok()) return written.status();
+  std::string value = *std::move(written);
+  if (value.empty()) {
+    // In etcd's file, an empty string is the default of these two.
+    if (name != "cors" && name != "host-whitelist") reading.emptied->insert("--" + name);
     return {};
   }
+  if (is_nanoseconds(name, value)) value += "ns";
+  if (option->count() > 0) {
+    if (option->results().back() == value) return {};
+    // etcd reads only one of the two places, and it may be the stricter one.
+    if (reading.set_here.contains(option)) return kv::invalid_argument(name + " has different values in two places");
+    reading.warnings->push_back("--config-file: " + name + " is not used: a flag or a KVD_ variable overrides it");
+    return {};
+  }
+  reading.set_here.insert(option);
   try {
     option->add_result(value);
     option->run_callback();
@@ -216,8 +239,9 @@ void for_each_entry(const YAML::Node& map, const std::function<void(const std::s
 
 }  // namespace
 
-void read_file(CLI::App& app, const std::string& path, std::string* text, std::vector<std::string>* warnings,
-               Problems* problems) {
+void read_file(CLI::App& app, const std::string& path, std::string* text, std::set<std::string>* emptied,
+               std::vector<std::string>* warnings, Problems* problems) {
+  Reading reading{.emptied = emptied, .warnings = warnings};
   const auto wrong = [&](const std::string& why) { problems->add("--config-file: " + path + ": " + why); };
   // An alias can make a map contain itself, so the depth has a limit, and so has the number of settings.
   constexpr size_t kMaxSettings = 2000;
@@ -230,7 +254,7 @@ void read_file(CLI::App& app, const std::string& path, std::string* text, std::v
       for_each_entry(node, [&](const std::string& inner, const YAML::Node& value) {
         set(flag_in_map(*prefix, inner), value, depth + 1);
       });
-    } else if (const Status status = set_flag(app, name, node, warnings); !status.ok()) {
+    } else if (const Status status = set_flag(app, name, node, reading); !status.ok()) {
       wrong(status.text());
     }
   };

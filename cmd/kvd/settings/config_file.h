@@ -1,6 +1,7 @@
 // --config-file: kvd's settings, or etcd's, in YAML.
 #pragma once
 
+#include <set>
 #include <string>
 #include <vector>
 
@@ -17,8 +18,9 @@ namespace kvd {
 inline constexpr const char* kConfigCopyVariable = "_KVD_CONFIG_COPY";
 
 // Sets each flag that the file has, and that neither the command line nor a KVD_* variable has set. Adds a sentence
-// to `warnings` for each setting that is overridden, or has no effect here. `text` gets the file's bytes.
-void read_file(CLI::App& app, const std::string& path, std::string* text, std::vector<std::string>* warnings,
-               Problems* problems);
+// to `warnings` for each setting that is overridden, or has no effect here. `text` gets the file's bytes, and
+// `emptied` the flags whose value is an empty string (empty_values.h).
+void read_file(CLI::App& app, const std::string& path, std::string* text, std::set<std::string>* emptied,
+               std::vector<std::string>* warnings, Problems* problems);
 
 }  // namespace kvd

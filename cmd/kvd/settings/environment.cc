@@ -42,6 +42,26 @@ std::string flag_of(std::string_view variable, std::string_view prefix) {
   return flag;
 }
 
+// The entries for kvd, then those for etcd.
+std::vector<std::string_view> entries_of(const char* const* environment) {
+  std::vector<std::string_view> entries;
+  for (const std::string_view prefix : {"KVD_", "ETCD_"}) {
+    for (const char* const* entry = environment; *entry != nullptr; ++entry)
+      if (std::string_view(*entry).starts_with(prefix)) entries.emplace_back(*entry);
+  }
+  return entries;
+}
+
+// What has set a flag: the command line, or one of its variables.
+std::string setter_of(const CLI::App& app, const CLI::Option& option) {
+  if (std::ranges::count(app.parse_order(), &option) > 0) return "--" + option.get_lnames().front();
+  for (const char* const prefix : {"KVD_", "ETCD_"}) {
+    for (const std::string& flag : option.get_lnames())
+      if (value_of(variable_of(flag, prefix)) == option.results().back()) return variable_of(flag, prefix);
+  }
+  return option.get_envname();
+}
+
 std::string unused(const CLI::App& app, const std::string& variable, const std::string& flag,
                    const std::string& prefix) {
   const std::string meant = flag_meant(app, flag);
@@ -60,12 +80,10 @@ std::string variable_of(const std::string& flag, const std::string& prefix) {
 void read_environment(CLI::App& app, const char* const* environment, std::vector<std::string>* warnings,
                       Problems* problems) {
   const bool has_file = app.count("--config-file") > 0 || !value_of("ETCD_CONFIG_FILE").empty();
-  for (; *environment != nullptr; ++environment) {
-    const std::string_view entry = *environment;
+  for (const std::string_view entry : entries_of(environment)) {
     const std::string variable(entry.substr(0, entry.find('=')));
     const std::string value(entry.substr(std::min(entry.size(), variable.size() + 1)));
     const bool of_etcd = variable.starts_with("ETCD_");
-    if (!of_etcd && !variable.starts_with("KVD_")) continue;
     const std::string prefix = of_etcd ? "ETCD_" : variable.starts_with(kDefaultPrefix) ? kDefaultPrefix : "KVD_";
     const std::string flag = flag_of(variable, prefix);
     CLI::Option* option = app.get_option_no_throw("--" + flag);
@@ -77,14 +95,14 @@ void read_environment(CLI::App& app, const char* const* environment, std::vector
       if (!tells_of_service(variable)) warnings->push_back(unused(app, variable, flag, prefix));
       continue;
     }
-    if (!of_etcd || value.empty()) continue;
-    const std::string own = value_of(option->get_envname());
-    if (has_file && flag != "config-file")
+    // CLI11 has read the variable of a flag's present name.
+    if (value.empty() || prefix == kDefaultPrefix || variable == option->get_envname()) continue;
+    if (of_etcd && has_file && flag != "config-file")
       warnings->push_back(variable + " is not used: as in etcd, the configuration file replaces these variables");
     else if (option->count() == 0)
       set_by_variable(*option, variable, value, problems);
-    else if (!own.empty() && own != value)
-      warnings->push_back(variable + " is not used: " + option->get_envname() + " overrides it");
+    else if (option->results().back() != value)
+      warnings->push_back(variable + " is not used: " + setter_of(app, *option) + " overrides it");
   }
 }
 

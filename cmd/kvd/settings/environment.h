@@ -17,9 +17,10 @@ namespace kvd {
 // "KVD_DATA_DIR" for "data-dir" and "KVD_".
 std::string variable_of(const std::string& flag, const std::string& prefix);
 
-// Sets the flag of each ETCD_... in `environment` ("NAME=value", a null pointer at the end), unless the command line or
-// a KVD_... has already set it: `app` has parsed both. Adds a sentence to `warnings` for every KVD_... and ETCD_...
-// that belongs to no flag, and for every ETCD_... that is not used. As in etcd, none is used beside a --config-file.
+// `app` has parsed the command line, and the KVD_... of each flag's present name. This sets the other flags by their
+// older KVD_... names, then by ETCD_... `environment` has "NAME=value", and a null pointer at the end. Adds a sentence
+// to `warnings` for every variable that belongs to no flag, and for each of those two kinds that is not used. As in
+// etcd, no ETCD_... is used beside a --config-file.
 void read_environment(CLI::App& app, const char* const* environment, std::vector<std::string>* warnings,
                       Problems* problems);
 

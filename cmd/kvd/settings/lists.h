@@ -23,4 +23,18 @@ inline std::vector<std::string> comma_list(const std::string& text) {
   return out;
 }
 
+// A list that is given, but has no item. An empty text stands for one that is not given.
+inline constexpr const char* kListOfNothing = ",";
+inline bool lists_nothing(const std::string& text) { return !text.empty() && comma_list(text).empty(); }
+
+// For a list that restricts, and that allows all while it has no item. One that lists nothing gets an empty item.
+// "\," is a comma within an item.
+inline std::vector<std::string> allow_list(std::string text) {
+  if (lists_nothing(text)) return {""};
+  for (size_t at = 0; (at = text.find("\\,", at)) != text.npos;) text.replace(at, 2, 1, '\0');
+  std::vector<std::string> items = comma_list(text);
+  for (std::string& item : items) std::ranges::replace(item, '\0', ',');
+  return items;
+}
+
 }  // namespace kvd

@@ -52,6 +52,24 @@ Status share(const SharedTlsFlags& flags, kv::tls::Options* options) {
   return known.ok() ? Status() : invalid_argument("--cipher-suites: " + known.status().text());
 }
 
+// In etcd such a list allows nothing, which makes the port useless. To take it for no list would allow all.
+Status refuse_lists_of_nothing(const std::string& prefix, const TlsFlags& flags, const SharedTlsFlags& shared) {
+  const std::string allowed = "--" + (prefix.empty() ? "client-" : prefix) + "cert-allowed-";
+  const auto refuse = [](const std::string& flag) {
+    return invalid_argument(flag + " is empty: leave it out to allow all");
+  };
+  if (lists_nothing(shared.cipher_suites)) return refuse("--cipher-suites");
+  if (flags.trusted_ca_file.empty()) return {};
+  if (lists_nothing(flags.allowed_cn) && comma_list(flags.allowed_hostname).empty()) return refuse(allowed + "cn");
+  if (lists_nothing(flags.allowed_hostname) && comma_list(flags.allowed_cn).empty())
+    return refuse(allowed + "hostname");
+  return {};
+}
+
+std::vector<std::string> names_in(const std::string& text) {
+  return lists_nothing(text) ? std::vector<std::string>() : allow_list(text);
+}
+
 // The hosts of URLs, each once, without wildcards, which can't be dialled.
 std::vector<std::string> hosts_of(const std::vector<std::string>& urls) {
   std::vector<std::string> hosts = {"localhost", "127.0.0.1"};
@@ -108,7 +126,10 @@ Result<TlsSetup> tls_setup(const std::string& prefix, const TlsFlags& flags, con
     return invalid_argument("--" + std::string(prefix.empty() ? "client-" : prefix) + "crl-file needs " + flag +
                             "trusted-ca-file: without it, no client is asked for a certificate");
   }
-  if (!flags.allowed_cn.empty() && !flags.allowed_hostname.empty()) {
+  if (setup.on) KV_RETURN_IF_ERROR(refuse_lists_of_nothing(prefix, flags, shared));
+  o.allowed_cns = names_in(flags.allowed_cn);
+  o.allowed_hostnames = names_in(flags.allowed_hostname);
+  if (!o.allowed_cns.empty() && !o.allowed_hostnames.empty()) {
     const std::string allowed = (prefix.empty() ? "--client-" : flag) + "cert-allowed-";
     return invalid_argument(allowed + "cn and " + allowed + "hostname are mutually exclusive");
   }
@@ -122,8 +143,6 @@ Result<TlsSetup> tls_setup(const std::string& prefix, const TlsFlags& flags, con
   o.trusted_ca_file = flags.trusted_ca_file;
   o.client_cert_auth = flags.client_cert_auth;
   o.crl_file = flags.crl_file;
-  o.allowed_cns = comma_list(flags.allowed_cn);
-  o.allowed_hostnames = comma_list(flags.allowed_hostname);
   if ((!o.allowed_cns.empty() || !o.allowed_hostnames.empty()) && o.trusted_ca_file.empty()) {
     return invalid_argument("allowed names of certificates need " + flag + "trusted-ca-file");
   }

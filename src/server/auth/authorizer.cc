@@ -32,7 +32,7 @@ Result<std::unique_ptr<Authorizer>> Authorizer::make(const TokenOptions& options
     auto made = Jwt::make(kind.substr(4), options.cluster_id);
     if (!made.ok()) return made.status();
     jwt = *std::move(made);
-  } else if (kind != "simple") {
+  } else if (kind != "simple" && !kind.empty()) {
     return Status(Code::kInvalidArgument,
                   "--auth-token must be simple, or jwt,sign-method=...,priv-key=...[,pub-key=...]"
                   "[,ttl=5m], not \"" +
@@ -47,6 +47,7 @@ Authorizer::Authorizer(const TokenOptions& options, std::unique_ptr<Jwt> jwt, co
     : store_(store),
       clock_(clock),
       confirm_(std::move(confirm)),
+      has_tokens_(!options.kind.empty()),
       jwt_(std::move(jwt)),
       signed_([this](std::string_view token) { return jwt_->verify(token); }, clock),
       simple_(options.simple_ttl_ms),
@@ -54,8 +55,8 @@ Authorizer::Authorizer(const TokenOptions& options, std::unique_ptr<Jwt> jwt, co
 
 void Authorizer::admit(CallPtr call, Right right, absl::AnyInvocable<void(Status)> admitted) {
   if (right == Right::kOpen) return admitted(Status());
-  // As in etcd, no password counts at a member whose tokens all come from elsewhere.
-  if (call->token.empty() && !call->basic.empty() && (!jwt_ || jwt_->can_sign()))
+  // As in etcd, no password counts at a member that issues no tokens.
+  if (call->token.empty() && !call->basic.empty() && has_tokens_ && (!jwt_ || jwt_->can_sign()))
     return admit_by_password(std::move(call), right, std::move(admitted));
   Status judged;
   if (!is_ahead(*call, right)) {
@@ -156,6 +157,7 @@ Result<store::Identity> Authorizer::identify(const CallContext& call) const {
   if (!call.identity.nobody()) return call.identity;
   if (!store_.auth_enabled()) return store::Identity();
   if (!call.token.empty()) {
+    if (!has_tokens_) return store::invalid_auth_token_error();
     if (jwt_) {
       const SignedClaims* const claims = claims_of(call);
       const auto state = store_.auth();

@@ -19,7 +19,7 @@ namespace kv::server {
 
 // How tokens are made and checked.
 struct TokenOptions {
-  std::string kind = "simple";  // --auth-token: "simple", or "jwt," and its options
+  std::string kind = "simple";  // --auth-token: "simple", or "jwt," and its options. Empty: no tokens, as in etcd
   int64_t simple_ttl_ms = 300'000;
   uint64_t cluster_id = 0;  // signed tokens name it
 };
@@ -43,7 +43,9 @@ class Authorizer final : public Gate {
   // "etcdserver: invalid auth token" for an invalid token.
   Result<store::Identity> who(const CallContext& call) const;
 
-  // Null with "simple".
+  // False: only a certificate proves a user.
+  bool has_tokens() const { return has_tokens_; }
+  // Null unless tokens are signed.
   const Jwt* jwt() const { return jwt_.get(); }
   // Receives the tokens that this member signs.
   SignedTokens& signed_tokens() { return signed_; }
@@ -66,6 +68,7 @@ class Authorizer final : public Gate {
   const store::Store& store_;
   const Clock& clock_;
   const Confirm confirm_;
+  const bool has_tokens_;
   const std::unique_ptr<Jwt> jwt_;
   mutable SignedTokens signed_;
   mutable SimpleTokens simple_;
