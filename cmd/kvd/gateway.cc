@@ -522,7 +522,7 @@ Status serve(const GatewayFlags& flags) {
 
 size_t default_gateway_connections() {
   constexpr size_t kMost = 15'000;                          // a member takes 16,384
-  return std::min(kMost, connections_within_memory() / 2);  // each has two sockets, and takes up to 60 KiB
+  return std::min(kMost, kv::connections_within_memory() / 2);  // each has two sockets, and takes up to 60 KiB
 }
 
 Status run_gateway_during(const GatewaySetup& setup, const std::function<void(const SetEndpoints&)>& work) {

@@ -18,6 +18,7 @@
 #include "base/system/dns_service.h"
 #include "base/system/file_limit.h"
 #include "base/system/machine_memory.h"
+#include "base/system/socket_buffers.h"
 #include "kvd/settings/client_times.h"
 #include "kvd/settings/flags.h"
 #include "kvd/settings/lists.h"
@@ -196,6 +197,7 @@ Result<kv::api::ServerOptions> server_options(const ProxyFlags& f) {
   options.handler_bytes = 18 << 10;                          // a stream to the member, with its window
   // The proxy's certificate must not let in every page that a browser on this machine shows.
   options.cors = comma_list(f.cors.value_or(f.cert.empty() ? "*" : ""));
+  options.has_own_pages = f.cors || f.cert.empty();
   options.host_whitelist = allow_list(f.host_whitelist.empty() ? kListOfNothing : f.host_whitelist);
   auto proxies = kv::TrustedProxies::parse(comma_list(f.trusted_proxies));
   if (!proxies.ok()) return kv::invalid_argument("--trusted-proxies: " + proxies.status().text());
@@ -206,7 +208,7 @@ Result<kv::api::ServerOptions> server_options(const ProxyFlags& f) {
   options.max_concurrent_streams = f.max_concurrent_streams;
   const size_t files = kv::raise_file_limit();
   options.max_connections =
-      std::min({options.max_connections, std::max<size_t>(1, files / 2), connections_within_memory()});
+      std::min({options.max_connections, std::max<size_t>(1, files / 2), kv::connections_within_memory()});
   Problems problems;
   take_client_times(f.client_times, options, problems);
   KV_RETURN_IF_ERROR(problems.status());

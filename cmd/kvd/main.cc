@@ -21,6 +21,7 @@
 #include "base/log_limit.h"
 #include "base/metrics.h"
 #include "base/system/file_limit.h"
+#include "base/system/socket_buffers.h"
 #include "base/url.h"
 #include "client/client.h"
 #include "discovery.h"
@@ -227,7 +228,7 @@ void leave_room_to_the_member(kvd::Config& config) {
                        kMetricsPortFiles * config.listen_metrics_urls.size() + kDnsPortFiles * config.dns.listen.size();
   config.server.max_connections =
       std::min({config.server.max_connections, std::max(files, taken + kLeastConnections) - taken,
-                kvd::connections_within_memory()});
+                kv::connections_within_memory()});
 }
 
 int run(kvd::Config config, char* const* argv) {

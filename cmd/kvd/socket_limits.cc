@@ -26,6 +26,4 @@ std::jthread guard_sockets(size_t budget_bytes) {
   return kv::SocketGuard::global().run({.allowance = allowance, .max_closed = kv::files_for_closed()});
 }
 
-size_t connections_within_memory() { return kv::machine_memory() / 16 / kv::kEmptySocketBytes; }
-
 }  // namespace kvd

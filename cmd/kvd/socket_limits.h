@@ -10,7 +10,4 @@ namespace kvd {
 // given. It takes up to files_for_closed() descriptors, so raise their limit first.
 [[nodiscard]] std::jthread guard_sockets(size_t budget_bytes);
 
-// Even idle sockets take the kernel's memory. This many take a sixteenth of the machine or container.
-size_t connections_within_memory();
-
 }  // namespace kvd

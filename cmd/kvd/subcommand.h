@@ -3,6 +3,7 @@
 
 #include <CLI/CLI.hpp>
 #include <algorithm>
+#include <csignal>
 #include <cstdio>
 #include <string>
 #include <vector>
@@ -47,6 +48,8 @@ int run_start(CLI::App& app, const CLI::App& start, int argc, const char* const*
   } catch (const CLI::Error& e) {
     return failed(e.what());
   }
+  // They set the log level of a member, and may be sent to all processes named kvd.
+  for (const int signal : {SIGUSR1, SIGUSR2}) std::signal(signal, SIG_IGN);
   const kv::Status ended = serve();
   return ended.ok() ? 0 : failed(ended.text().c_str());
 }

@@ -1,5 +1,8 @@
 #include "embed/server.h"
 
+#include <google/protobuf/stubs/logging.h>
+
+#include <atomic>
 #include <cstdlib>
 #include <filesystem>
 #include <mutex>
@@ -7,7 +10,9 @@
 #include <thread>
 #include <utility>
 
+#include "base/log_limit.h"
 #include "base/system/machine_memory.h"
+#include "embed/connection_share.h"
 #include "embed/port_reservation.h"
 #include "embed/serving_member.h"
 #include "server/members/identity.h"
@@ -60,7 +65,13 @@ Status choose_port(std::string& url, std::vector<PortReservation>& held) {
 }
 
 Result<std::shared_ptr<tls::Context>> tls_of(const ServerTls& tls, const std::string& url, const std::string& what) {
-  if (!url.starts_with("https://")) return std::shared_ptr<tls::Context>();
+  if (!url.starts_with("https://")) {
+    const bool is_set = tls.client_cert_auth || !tls.allowed_cns.empty() ||
+                        !(tls.cert_file + tls.key_file + tls.trusted_ca_file + tls.crl_file).empty();
+    if (!is_set) return std::shared_ptr<tls::Context>();
+    return invalid_argument("ServerOptions::" + what + "_tls would not protect \"" + url +
+                            "\": begin it with https://");
+  }
   if (tls.cert_file.empty() || tls.key_file.empty()) {
     return invalid_argument("\"" + url + "\" needs a certificate and its key (ServerOptions::" + what + "_tls)");
   }
@@ -69,8 +80,26 @@ Result<std::shared_ptr<tls::Context>> tls_of(const ServerTls& tls, const std::st
   options.key_file = tls.key_file;
   options.trusted_ca_file = tls.trusted_ca_file;
   options.client_cert_auth = tls.client_cert_auth;
+  options.crl_file = tls.crl_file;
+  options.allowed_cns = tls.allowed_cns;
+  if (!tls.crl_file.empty() && tls.trusted_ca_file.empty())
+    return invalid_argument("ServerOptions::" + what + "_tls has a crl_file, but no trusted_ca_file");
   if (what == "client") options.protocols = api::kTlsProtocols;
   return tls::Context::create(options, what);
+}
+
+// Protobuf logs a line for each request with a text that is not UTF-8. The program's handler gets only a few of them.
+void limit_protobuf_log() {
+  namespace pb = google::protobuf;
+  static std::atomic<pb::LogHandler*> earlier{nullptr};
+  static std::once_flag once;
+  std::call_once(once, [] {
+    earlier = pb::SetLogHandler([](pb::LogLevel level, const char* file, int line, const std::string& text) {
+      static LogLimit limit;
+      pb::LogHandler* const handler = earlier;
+      if (handler != nullptr && (level == pb::LOGLEVEL_FATAL || limit.next())) handler(level, file, line, text);
+    });
+  });
 }
 
 server::MemberOptions member_options(const ServerOptions& from) {
@@ -96,6 +125,7 @@ server::MemberOptions member_options(const ServerOptions& from) {
 
 struct Server::Parts {
   TemporaryDirectory directory{};
+  std::optional<ConnectionShare> connections{};
 
   mutable std::mutex mutex{};  // guards the two below
   std::optional<Status> failure{};
@@ -111,6 +141,7 @@ Server::Server(ServerOptions options, std::unique_ptr<Parts> parts)
 Server::~Server() { stop(); }
 
 Result<std::unique_ptr<Server>> Server::start(ServerOptions options) {
+  limit_protobuf_log();
   auto parts = std::make_unique<Parts>();
   if (options.data_dir.empty()) {
     KV_RETURN_IF_ERROR(parts->directory.make());
@@ -129,6 +160,8 @@ Result<std::unique_ptr<Server>> Server::start(ServerOptions options) {
   auto client_tls = tls_of(options.client_tls, options.client_url, "client");
   if (!client_tls.ok()) return client_tls.status();
   doors.tls = *std::move(client_tls);
+  tls::warn_of_shared_ca(doors.tls.get(), member.peer_tls.get());
+  doors.max_connections = parts->connections.emplace(doors.max_connections).connections();
 
   // The member's threads run before the Server object exists, so they report to the parts.
   auto failed = [parts = parts.get(), tell = options.on_failed](const Status& status) {

@@ -9,6 +9,10 @@
 //
 // A member costs about ten threads, a few megabytes of memory, and whatever its buffers and caches grow to. The process
 // should ignore SIGPIPE, like every process that uses sockets. It logs to standard error; base/log.h sets the level.
+// If that output can block, call start_log_thread() first. Protobuf's log is limited to ten lines in ten seconds.
+//
+// A start raises the process's soft limit of open files to the hard one. A member then takes client connections up to a
+// quarter of the descriptors that earlier members have left, and at most 16,384.
 #pragma once
 
 #include <chrono>
@@ -31,6 +35,9 @@ struct ServerTls {
   std::string key_file{};
   std::string trusted_ca_file{};  // clients and peers must show a certificate signed by one of these
   bool client_cert_auth = false;  // client port: the certificate's CN is also the user's name
+  std::string crl_file{};         // certificates that are revoked
+  // CNs of which a certificate must have one; empty: any. Peers need it if clients have the same CA.
+  std::vector<std::string> allowed_cns{};
 };
 
 struct ServerOptions {
@@ -39,7 +46,8 @@ struct ServerOptions {
   std::string data_dir{};
 
   // The addresses for clients and for other members. With port 0 a free port is chosen: see client_url(), peer_url(). A
-  // member whose peer URL changes at every start can only run as a single member. https needs the TLS below.
+  // member whose peer URL changes at every start can only run as a single member. https and the TLS below need each
+  // other.
   std::string client_url = "http://127.0.0.1:0";
   std::string peer_url = "http://127.0.0.1:0";
   ServerTls client_tls{};

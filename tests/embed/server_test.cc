@@ -3,11 +3,13 @@
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
+#include <sys/resource.h>
 
 #include <algorithm>
 #include <filesystem>
 #include <future>
 #include <set>
+#include <thread>
 
 #include "base/log.h"
 #include "client/client.h"
@@ -123,14 +125,17 @@ TEST_F(EmbeddedServer, Serves_clients_and_other_members_by_tls) {
   test::Authority authority(files.path(), "ca");
   const auto server = authority.issue("server", {.hosts = {"localhost", "127.0.0.1", "*.Lan"}});
   const auto alice = authority.issue("alice", {.cn = "alice"});
+  const auto mallory = authority.issue("mallory", {.cn = "mallory"});
   const embed::ServerTls tls{.cert_file = server.cert_file,
                              .key_file = server.key_file,
                              .trusted_ca_file = authority.ca_file(),
                              .client_cert_auth = true};
+  embed::ServerTls for_alice = tls;
+  for_alice.allowed_cns = {"alice"};
   auto servers = Server::start_cluster(2, {.name = "m",
                                            .client_url = "https://127.0.0.1:0",
                                            .peer_url = "https://127.0.0.1:0",
-                                           .client_tls = tls,
+                                           .client_tls = for_alice,
                                            .peer_tls = tls,
                                            .unsafe_no_fsync = true});
   ASSERT_TRUE(servers.ok()) << servers.status().to_string();
@@ -145,12 +150,48 @@ TEST_F(EmbeddedServer, Serves_clients_and_other_members_by_tls) {
   client::TlsOptions known{.ca_file = authority.ca_file(), .cert_file = alice.cert_file, .key_file = alice.key_file};
   EXPECT_EQ(put_as(known, 60s), Status());
   EXPECT_EQ(put_as({.ca_file = authority.ca_file()}).code(), Code::kUnavailable) << "a certificate is asked for";
+  EXPECT_EQ(
+      put_as({.ca_file = authority.ca_file(), .cert_file = mallory.cert_file, .key_file = mallory.key_file}).code(),
+      Code::kUnavailable);
   for (const char* name : {"localhost", "m1.lan"}) {
     known.server_name = name;
     EXPECT_EQ(put_as(known, 60s), Status()) << name;
   }
   known.server_name = "elsewhere.example";
   EXPECT_EQ(put_as(known).code(), Code::kUnavailable) << "the certificate is for another name";
+}
+
+// Runs in a process of its own, since a hard limit can't be raised again. Returns the exit code.
+int write_beside_idle_connections() {
+  constexpr rlimit kLimit{1024, 1024};
+  if (setrlimit(RLIMIT_NOFILE, &kLimit) != 0) return 2;
+  auto server = Server::start({.unsafe_no_fsync = true});
+  if (!server.ok()) return 3;
+  const auto client = client_of(**server);
+  if (!client->put("first", "").ok()) return 4;
+  // The crowd's processes have that limit too, so there are two.
+  const std::string& url = (*server)->client_url();
+  const std::string crowd =
+      "import socket, sys\n"
+      "crowd = [socket.socket() for _ in range(700)]\n"
+      "for one in crowd: one.bind(('127.0.0.9', 0)), one.connect_ex(('127.0.0.1', " +
+      url.substr(url.rfind(':') + 1) +
+      "))\n"
+      "open(sys.argv[1], 'w'), sys.stdin.read()";
+  std::vector<std::unique_ptr<FILE, int (*)(FILE*)>> halves;
+  for (const std::string& done : {(*server)->data_dir() + "/a", (*server)->data_dir() + "/b"}) {
+    halves.emplace_back(popen(("python3 -c \"" + crowd + "\" " + done).c_str(), "we"), pclose);
+    while (!std::filesystem::exists(done)) std::this_thread::sleep_for(10ms);
+  }
+  // The log and the state need new files for so much.
+  for (int i = 0; i < 40; ++i)
+    if (!client->put("k" + std::to_string(i), std::string(1 << 20, 'v'), {.timeout = 60s}).ok()) return 5;
+  return (*server)->failure() ? 6 : 0;
+}
+
+TEST_F(EmbeddedServer, Idle_connections_leave_it_the_files_that_it_needs) {
+  GTEST_FLAG_SET(death_test_style, "threadsafe");
+  EXPECT_EXIT(std::_Exit(write_beside_idle_connections()), testing::ExitedWithCode(0), "");
 }
 
 TEST_F(EmbeddedServer, Member_that_is_removed_from_its_cluster_says_so) {
@@ -191,6 +232,9 @@ TEST_F(EmbeddedServer, Says_what_is_wrong_with_its_options) {
   const auto without = Server::start({.client_url = "https://127.0.0.1:0"});
   EXPECT_EQ(without.status().code(), Code::kInvalidArgument);
   EXPECT_THAT(without.status().text(), HasSubstr("certificate"));
+  EXPECT_THAT(Server::start({.client_tls = {.client_cert_auth = true}}).status().text(),
+              HasSubstr("would not protect"));
+  EXPECT_THAT(Server::start({.peer_tls = {.cert_file = "a.pem"}}).status().text(), HasSubstr("would not protect"));
   EXPECT_EQ(Server::start_cluster(0).status().code(), Code::kInvalidArgument);
 
   // Two of three never start: there is no leader, and start() reports that instead of waiting forever.

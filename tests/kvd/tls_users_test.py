@@ -221,6 +221,8 @@ class CertificateUsers(TlsCase):
         put = [f"http://127.0.0.1:{front}/v3/kv/put", "-d", '{"key":"aw=="}']
         self.assertIn('"revision"', self.curl(*put).stdout)
         self.assertNotIn('"revision"', self.curl(*put, "-H", "Origin: https://evil.example").stdout)
+        rebound = ["-H", f"Origin: http://evil.example:{front}", "-H", f"Host: evil.example:{front}"]
+        self.assertNotIn('"revision"', self.curl(*put, *rebound).stdout)
 
     def python(self, port, **more):
         try:

@@ -40,7 +40,7 @@ size_t unheard_per_thread(const ServerOptions& options, size_t budget_bytes) {
 ServerCore::ServerCore(ServerOptions o, const CallTable& table, std::vector<Route> r)
     : options(std::move(o)),
       routes(std::move(r)),
-      access(options.cors, options.host_whitelist),
+      access(options.cors, options.host_whitelist, options.has_own_pages),
       gate(table.gate()),
       memory(options.memory_budget_bytes > 0 ? options.memory_budget_bytes : machine_memory() / 4,
              options.long_answers_exceed_budget ? machine_memory() / 4 : 0),

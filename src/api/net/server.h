@@ -63,6 +63,9 @@ struct ServerOptions {
   // Plain HTTP (access.h): origins whose web pages may read answers, names that the Host header may have; "*": any.
   std::vector<std::string> cors = {"*"};
   std::vector<std::string> host_whitelist = {"*"};
+  // A page whose origin is the request's Host may write, whatever `cors` says. DNS rebinding gives any page that
+  // origin.
+  bool has_own_pages = true;
 
   // Limits against abuse, per connection; beyond them GOAWAY ENHANCE_YOUR_CALM.
   uint32_t max_resets_per_second = 1000;          // streams reset by the client before they were answered

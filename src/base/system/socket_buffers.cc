@@ -14,6 +14,8 @@
 #include <cstdio>
 #include <cstring>
 
+#include "base/system/machine_memory.h"
+
 namespace kv {
 namespace {
 
@@ -91,5 +93,7 @@ std::optional<MachineTcp> machine_tcp() {
   return MachineTcp{pages * static_cast<size_t>(::sysconf(_SC_PAGESIZE)) + unreported_bytes,
                     orphans * kOrphanBytes + time_waits * kTimeWaitBytes};
 }
+
+size_t connections_within_memory() { return machine_memory() / 16 / kEmptySocketBytes; }
 
 }  // namespace kv

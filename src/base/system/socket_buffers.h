@@ -12,6 +12,9 @@ inline constexpr size_t kEmptySocketBytes = 4 << 10;
 // The same for a closed one whose end is not acknowledged yet.
 inline constexpr size_t kOrphanBytes = 8 << 10;
 
+// Even idle sockets take the kernel's memory. This many take a sixteenth of the machine or container.
+size_t connections_within_memory();
+
 // The memory of its queues in both directions; 0 if that can't be read.
 size_t buffered_bytes(int socket);
 

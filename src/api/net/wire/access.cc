@@ -24,8 +24,9 @@ std::string_view without_port(std::string_view host) {
 
 }  // namespace
 
-AccessRules::AccessRules(const std::vector<std::string>& cors, const std::vector<std::string>& hosts)
-    : origins_(cors.begin(), cors.end()), hosts_(hosts.begin(), hosts.end()) {}
+AccessRules::AccessRules(const std::vector<std::string>& cors, const std::vector<std::string>& hosts,
+                         bool has_own_pages)
+    : origins_(cors.begin(), cors.end()), hosts_(hosts.begin(), hosts.end()), has_own_pages_(has_own_pages) {}
 
 bool AccessRules::serves_name(const HttpRequest& request) const {
   return request.secure || hosts_.empty() || hosts_.contains("*") ||
@@ -42,7 +43,7 @@ bool AccessRules::serves_page(const HttpRequest& request) const {
   if (reads && request.header("upgrade").empty()) return true;
   // A page that came from this server, or through the same proxy.
   const size_t name = origin.find("://");
-  return name != std::string_view::npos && origin.substr(name + 3) == request.header("host");
+  return has_own_pages_ && name != std::string_view::npos && origin.substr(name + 3) == request.header("host");
 }
 
 std::optional<HttpResponse> AccessRules::refuse(const HttpRequest& request) const {

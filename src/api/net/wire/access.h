@@ -15,8 +15,8 @@ namespace kv::api {
 
 class AccessRules {
  public:
-  // "*" in a list, or an empty list of hosts, allows all.
-  AccessRules(const std::vector<std::string>& cors, const std::vector<std::string>& hosts);
+  // "*" in a list, or an empty list of hosts, allows all. `has_own_pages`: see ServerOptions.
+  AccessRules(const std::vector<std::string>& cors, const std::vector<std::string>& hosts, bool has_own_pages);
 
   // The answer to a request that is refused, for one of two reasons.
   // - Its Host header is not an allowed name. A web page could otherwise have its own name resolve to this server's
@@ -35,6 +35,7 @@ class AccessRules {
 
   std::set<std::string, std::less<>> origins_;
   std::set<std::string, std::less<>> hosts_;
+  bool has_own_pages_;
 };
 
 }  // namespace kv::api
