@@ -25,9 +25,10 @@ inline kv::ClientOptions from_environment() {
 
   options.tls = {.ca_file = setting("KV_CA"), .cert_file = setting("KV_CERT"), .key_file = setting("KV_KEY")};
   if (const std::string user = setting("KV_USER"); !user.empty()) {
-    options.credentials = [user] {
+    options.credentials = [user]() -> kv::Result<kv::client::Credentials> {
+      std::ifstream file(setting("KV_PASSWORD_FILE"));
       std::string password;
-      std::ifstream(setting("KV_PASSWORD_FILE")) >> password;
+      if (!std::getline(file, password)) return kv::Status(kv::Code::kInvalidArgument, "can't read KV_PASSWORD_FILE");
       return kv::client::Credentials{user, password};
     };
   }

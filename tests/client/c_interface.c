@@ -339,6 +339,10 @@ const char* c_options(const char* endpoint) {
   later.known.size = sizeof later;
   later.known.endpoints = endpoint;
   CHECK(open_and_put(&later) == KV_OK);
+  later.known.endpoints = strchr(endpoint, '/') != NULL ? strrchr(endpoint, '/') + 1 : endpoint;
+  later.known.dial_timeout_ms = 200;
+  later.known.ca_file = ""; /* asks for TLS, which this server lacks */
+  CHECK(open_and_put(&later) == KV_UNAVAILABLE);
   later.unknown = "what a newer library would do";
   CHECK(open_and_put(&later) == KV_INVALID_ARGUMENT);
   later.known.size = (size_t)-8;

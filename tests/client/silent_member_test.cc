@@ -228,6 +228,20 @@ TEST(ClientEndpoints, Replaced_ones_are_used_by_all_that_share_the_client) {
   EXPECT_EQ(after.writes, 1);
 }
 
+TEST(ClientEndpoints, A_client_that_began_with_tls_sends_nothing_in_clear) {
+  using Names = std::vector<std::string>;
+  const auto client = client_for({"https://a:1", "http://b:1"});
+  EXPECT_EQ(client->endpoints(), Names{"https://a:1"});
+  EXPECT_EQ(client->set_endpoints({"http://b:1"}).text(), "this client uses TLS, but endpoint \"http://b:1\" does not");
+  ASSERT_TRUE(client->set_endpoints({"http://b:1", "c:1"}).ok());
+  EXPECT_EQ(client->endpoints(), Names{"c:1"});
+  EXPECT_EQ(client_for({"http://b:1", "https://a:1"})->endpoints().size(), 2U);
+}
+
+TEST(ClientEndpoints, A_token_that_would_abort_grpc_is_refused) {
+  EXPECT_EQ(Client::create({.token = "from a file\n"}).status().code(), Code::kInvalidArgument);
+}
+
 TEST(ClientEndpoints, Program_may_start_before_its_cluster) {
   FakeMember member("m");
   member.stop();

@@ -129,6 +129,8 @@ class Client:
     """Options are those of kv_options, such as ca_file="ca.pem" or call_timeout_ms=1000."""
 
     def __init__(self, endpoints, **options):
+        if unknown := options.keys() - dict(_Options._fields_):  # ctypes would ignore them, even one for TLS
+            raise TypeError(f"unknown options: {', '.join(sorted(unknown))}")
         encoded = {name: value.encode() if isinstance(value, str) else value for name, value in options.items()}
         self._handle = c_void_p()
         _open(byref(_Options(size=ctypes.sizeof(_Options), endpoints=endpoints.encode(), **encoded)),

@@ -122,6 +122,8 @@ kv_code kv_open(const kv_options* options, kv_client** client, kv_error* error) 
     wanted.tls.cert_file = text_or_empty(known->cert_file);
     wanted.tls.key_file = text_or_empty(known->key_file);
     wanted.tls.server_name = text_or_empty(known->server_name);
+    // An empty one may come from a variable that is not set. That must not turn TLS off.
+    wanted.tls.always = known->ca_file != nullptr || known->cert_file != nullptr || known->key_file != nullptr;
     wanted.user = text_or_empty(known->user);
     wanted.password = text_or_empty(known->password);
     wanted.token = text_or_empty(known->token);

@@ -81,7 +81,7 @@ typedef struct kv_options {
   const char* endpoints;   /* host:port, http:// or https:// URLs, unix:path; commas between them */
   int64_t dial_timeout_ms; /* 0: the default of ClientOptions; so for all below */
   int64_t call_timeout_ms;
-  const char* ca_file; /* PEM; with any of these three or server_name, endpoints without a scheme use TLS */
+  const char* ca_file; /* PEM; with any of these three, even "", or server_name, endpoints without a scheme use TLS */
   const char* cert_file;
   const char* key_file;
   const char* user; /* name and password, or a token */

@@ -80,4 +80,17 @@ bool uses_tls(const Address& address, const TlsOptions& tls) {
          !tls.server_name.empty() || tls.insecure_skip_verify;
 }
 
+Result<std::vector<std::string>> usable_endpoints(const ClientOptions& options, std::vector<std::string> names) {
+  if (names.empty()) return Status(Code::kInvalidArgument, "a client needs at least one endpoint");
+  const auto is_plain = [tls = tls_for_endpoints(options)](const std::string& name) {
+    const auto address = parse_address(name);
+    return address.ok() && !uses_tls(*address, tls);
+  };
+  if (is_plain(options.endpoints.front())) return names;
+  const std::string first = names.front();
+  std::erase_if(names, is_plain);
+  if (!names.empty()) return names;
+  return Status(Code::kInvalidArgument, "this client uses TLS, but endpoint \"" + first + "\" does not");
+}
+
 }  // namespace kv::client

@@ -3,6 +3,7 @@
 
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "base/status.h"
 #include "client/connection/options.h"
@@ -31,5 +32,8 @@ Result<Address> parse_address(std::string_view endpoint);
 bool uses_tls(const Address& address, const TlsOptions& tls);
 // The TLS options for all endpoints. As in etcd, "https://a:2379,b:2379" asks for TLS with both.
 TlsOptions tls_for_endpoints(const ClientOptions& options);
+// Those of `names` that a client with these options may use. As in etcd, one whose first endpoint has TLS sends nothing
+// in clear, whatever a member advertises later. InvalidArgument if none is left.
+Result<std::vector<std::string>> usable_endpoints(const ClientOptions& options, std::vector<std::string> names);
 
 }  // namespace kv::client

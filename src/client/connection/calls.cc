@@ -82,11 +82,14 @@ Result<std::shared_ptr<Calls>> Calls::create(ClientOptions options) {
   if (forked()) return forked_error();
   watch_for_fork();
   keep_openssl_at_exit();
-  if (options.endpoints.empty()) return Status(Code::kInvalidArgument, "a client needs at least one endpoint");
+  if (!can_be_sent("token", options.token))
+    return Status(Code::kInvalidArgument, "the token has a line end, or another character that is not printable");
   auto dialer = Dialer::create(options);
   if (!dialer.ok()) return dialer.status();
+  const auto names = dialer->usable(options.endpoints);
+  if (!names.ok()) return names.status();
   std::vector<std::unique_ptr<Endpoint>> endpoints;
-  for (const auto& name : options.endpoints) {
+  for (const auto& name : *names) {
     auto endpoint = dialer->dial(name);
     if (!endpoint.ok()) return endpoint.status();
     endpoints.push_back(*std::move(endpoint));

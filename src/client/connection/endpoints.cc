@@ -104,6 +104,10 @@ Result<Dialer> Dialer::create(const ClientOptions& options) {
   return dialer;
 }
 
+Result<std::vector<std::string>> Dialer::usable(std::vector<std::string> names) const {
+  return usable_endpoints(options_, std::move(names));
+}
+
 Result<std::unique_ptr<Endpoint>> Dialer::dial(std::string_view name) const {
   auto address = parse_address(name);
   if (!address.ok()) return address.status();
@@ -165,10 +169,11 @@ void EndpointSet::prefer(const Endpoint* endpoint) {
 }
 
 Status EndpointSet::use(const std::vector<std::string>& names, const Dialer& dialer) {
-  if (names.empty()) return Status(Code::kInvalidArgument, "a client needs at least one endpoint");
+  const auto usable = dialer.usable(names);
+  if (!usable.ok()) return usable.status();
   std::vector<Endpoint*> order;
   std::vector<std::unique_ptr<Endpoint>> fresh;
-  for (const std::string& name : names) {
+  for (const std::string& name : *usable) {
     Endpoint* known = find(name);
     if (known == nullptr) {
       auto dialled = dialer.dial(name);

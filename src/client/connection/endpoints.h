@@ -54,6 +54,8 @@ class Dialer {
 
   // Connects to nothing yet.
   Result<std::unique_ptr<Endpoint>> dial(std::string_view name) const;
+  // See usable_endpoints().
+  Result<std::vector<std::string>> usable(std::vector<std::string> names) const;
 
  private:
   explicit Dialer(const ClientOptions& options) : options_(options) {}

@@ -62,7 +62,8 @@ struct RequestReport {
 };
 
 struct ClientOptions {
-  // host:port, http://host:port, https://host:port, unix:path or unix:///path.
+  // host:port, http://host:port, https://host:port, unix:path or unix:///path. If the first uses TLS, all that don't
+  // are left out, also later.
   std::vector<std::string> endpoints = {"127.0.0.1:2379"};
   EndpointOrder order = EndpointOrder::kRandom;
 

@@ -143,7 +143,9 @@ Result<std::vector<MemberAddress>> addresses_of(const client::ClientOptions& opt
   if (options.endpoints.empty()) return invalid_argument("a proxy needs at least one endpoint");
   std::vector<MemberAddress> members;
   std::shared_ptr<tls::Context> context;
-  for (const std::string& name : options.endpoints) {
+  const auto names = client::usable_endpoints(options, options.endpoints);
+  if (!names.ok()) return names.status();
+  for (const std::string& name : *names) {
     const auto address = client::parse_address(name);
     if (!address.ok()) return address.status();
     MemberAddress& member = members.emplace_back();
