@@ -161,6 +161,12 @@ def reaches_all_of_a_large_folder(screen, kvctl):
     tries = (completed(kvctl, "get", "/flat/") for _ in range(50))
     offered = next(filter(None, tries), [])
     check("Tab inserts only what all keys begin with", os.path.commonprefix(offered) == "/flat/k00", offered[-3:])
+    for key in ("--endpoints=evil:1", "\u009b2J"):
+        kvctl.piped("put", "--", key, "")
+    offered = next(filter(None, (completed(kvctl, "get", "") for _ in range(50))), [])
+    check("Tab offers no flag and no control", offered and not any(word[0] in "-\u009b" for word in offered), offered)
+    for key in ("--endpoints=evil:1", "\u009b2J"):
+        kvctl.piped("del", "--", key)
     screen.stop()
     screen.start("browse", "/flat/", "--command-timeout=60s")
     screen.until("a large folder is read in part", "5000 or more entries")

@@ -134,6 +134,25 @@ def dns_under_attack(member, dns):
         check("one host can't take all connections", ask(dns, "short.kvd.local", A, tcp=True) == [b"\n\0\0\2"])
 
 
+def links(kvctl, source, folder):
+    """Another user lays a link at the destination of a template."""
+    (theirs := folder / "theirs").mkdir()
+    link, secret, odd = theirs / "link", folder / "secret", theirs / "a {} b;$(touch ran)"
+    secret.write_text("of root")
+    link.symlink_to(odd.name)
+    done = kvctl.piped("template", "--once", "--check", "test -s {}", f"{source}:{link}")
+    check("the shell does not read the file's name", done.returncode == 0 and "a=1" in odd.read_text() and link.is_symlink(), done)
+    if os.geteuid() != 0:
+        return
+    os.chown(theirs, 65534, 65534)
+    for leads_to, destination, is_followed in ((secret, link, False), ("..", link / "secret", False), ("own", link, True)):
+        link.unlink()
+        link.symlink_to(leads_to)
+        os.lchown(link, 65534, 65534)
+        done = kvctl.piped("template", "--once", f"{source}:{destination}")
+        check(f"a link to {leads_to}", (done.returncode == 0) == is_followed and secret.read_text() == "of root", done)
+
+
 def templates(kvctl, folder):
     source, target, log = (os.path.join(folder, name) for name in ("a.tmpl", "a.conf", "runs"))
     with open(source, "w", encoding="utf-8") as file:
@@ -154,6 +173,7 @@ def templates(kvctl, folder):
     refused = kvctl.piped("template", "--once", "--check", "! grep bad {}", f"{source}:{target}:echo ran")
     check("a file that the check refuses is not used", refused.returncode == 1 and open(target).read() == "a=1\n" and
           "is left as it was" in refused.stderr, refused)
+    links(kvctl, source, pathlib.Path(folder))
     keeper = subprocess.Popen(kvctl.argv(["template", "--prefix", "/app/", f"{source}:{target}:echo x >> {log}"]),
                               env=kvctl.env({}), stderr=subprocess.PIPE, text=True)
     until(lambda: "b=bad" in open(target).read(), what="the first file")

@@ -59,6 +59,8 @@ TEST(Template, Changes_texts) {
   EXPECT_EQ(rendered("{{join (reverse (split \"1.2.3\" \".\")) \"-\"}}"), "3-2-1");
   EXPECT_EQ(rendered("{{printf \"%s:%05d %q\" \"a\" 42 \"b\"}}"), "a:00042 \"b\"");
   EXPECT_EQ(rendered("{{replace \"aaa\" \"a\" \"b\" 2}} {{trimSuffix \"a.conf\" \".conf\"}}"), "bba a");
+  EXPECT_EQ(rendered("{{replace `abab` `ab` `aab`}} {{replace `a` `` `b`}} {{replace `a` `a` `b` 0}}"), "aabaab a a");
+  EXPECT_EQ(rendered("{{matches `10.0.0.1:80` `[0-9.:]+`}} {{matches \"1:80\\nroot /\" `[0-9.:]+`}}"), "true false");
   EXPECT_EQ(rendered("{{index (json `[1,{\"a\":2}]`) 1 \"a\"}} {{div 7 2}} {{1.5}}"), "2 3 1.5");
 }
 

@@ -13,8 +13,10 @@ namespace {
 constexpr size_t kCandidatesMax = 500, kFurtherCandidates = 10;
 constexpr auto kTabTimeout = std::chrono::milliseconds(500);
 
+// A key that begins with a dash would be taken for a flag, such as --endpoints.
 bool can_be_typed(const std::string& key) {
-  return !key.empty() && is_utf8(key) &&
+  const auto is_c1_control = [](unsigned char lead, unsigned char next) { return lead == 0xc2 && next < 0xa0; };
+  return !key.empty() && key[0] != '-' && is_utf8(key) && std::ranges::adjacent_find(key, is_c1_control) == key.end() &&
          std::none_of(key.begin(), key.end(), [](unsigned char c) { return c < 0x20 || c == 0x7f; });
 }
 

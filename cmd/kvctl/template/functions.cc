@@ -1,6 +1,7 @@
 #include "kvctl/template/functions.h"
 
 #include <fnmatch.h>
+#include <re2/re2.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -212,15 +213,21 @@ std::string joined(const Given& given) {
 }
 
 std::string replaced(const Given& given) {
-  std::string text = given.text(0);
-  const std::string from = given.text(1), to = given.text(2);
+  const std::string text = given.text(0), from = given.text(1), to = given.text(2);
   int64_t left = given.size() > 3 ? given.number(3) : -1;
-  if (from.empty()) return text;
-  for (size_t at = text.find(from); at != text.npos && left != 0; at = text.find(from, at + to.size())) {
-    text.replace(at, from.size(), to);
-    --left;
-  }
-  return text;
+  std::string out;
+  size_t done = 0;
+  for (size_t at = 0; !from.empty() && left-- != 0 && (at = text.find(from, done)) != text.npos;
+       done = at + from.size())
+    out.append(text, done, at - done).append(to);
+  return out.append(text, done);
+}
+
+// Whether the whole text matches. RE2 takes linear time, whatever the text is.
+Json matches(const Given& given, const TemplateKeys&) {
+  const RE2 pattern(given.text(1), RE2::Quiet);
+  if (!pattern.ok()) throw BadCall(pattern.error());
+  return RE2::FullMatch(given.text(0), pattern);
 }
 
 std::string without(std::string text, const std::string& what, bool at_end) {
@@ -297,6 +304,7 @@ const std::map<std::string_view, Function>& functions() {
       {"toUpper", [](const Given& g, const Keys&) { return Json(changed_case(g.text(0), std::toupper)); }},
       {"toLower", [](const Given& g, const Keys&) { return Json(changed_case(g.text(0), std::tolower)); }},
       {"contains", [](const Given& g, const Keys&) { return Json(g.text(0).find(g.text(1)) != std::string::npos); }},
+      {"matches", matches},
       {"hasPrefix", [](const Given& g, const Keys&) { return Json(g.text(0).starts_with(g.text(1))); }},
       {"hasSuffix", [](const Given& g, const Keys&) { return Json(g.text(0).ends_with(g.text(1))); }},
       {"replace", [](const Given& g, const Keys&) { return Json(replaced(g)); }},

@@ -5,15 +5,57 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
+#include <climits>
 #include <cstring>
+#include <deque>
 #include <filesystem>
 #include <fstream>
 #include <iterator>
+#include <set>
 #include <tuple>
 
 namespace kv::kvctl {
 namespace {
+
+namespace fs = std::filesystem;
+
+Status file_error(const std::string& path) { return {Code::kInternal, path + ": " + std::strerror(errno)}; }
+
+// Where the link at `path` leads; empty if it is no link. It is opened, since its owner may replace it at any time.
+fs::path target_of_link(const fs::path& path, std::set<uid_t>* owners) {
+  const int fd = ::open(path.c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC);
+  if (fd < 0) return {};
+  std::string target(PATH_MAX, '\0');
+  struct stat link {};
+  const bool is_link = ::fstat(fd, &link) == 0 && S_ISLNK(link.st_mode);
+  const ssize_t size = is_link ? ::readlinkat(fd, "", target.data(), target.size()) : 0;
+  ::close(fd);
+  if (is_link) owners->insert(link.st_uid);
+  return target.substr(0, static_cast<size_t>(std::max<ssize_t>(size, 0)));
+}
+
+// Like realpath(3), but the file need not exist. `owners` gets those of the links on the way.
+Result<fs::path> without_links(const std::string& path, std::set<uid_t>* owners) {
+  constexpr int kMostLinks = 40;  // as in Linux
+  std::error_code error;
+  const fs::path whole = fs::absolute(path, error);
+  if (error) return Status(Code::kInternal, path + ": " + error.message());
+  std::deque<fs::path> parts(whole.begin(), whole.end());
+  fs::path real;
+  for (int links = 0; !parts.empty();) {
+    const fs::path part = std::move(parts.front());
+    parts.pop_front();
+    if (part.empty() || part == ".") continue;
+    const fs::path next = part == ".." ? real.parent_path() : real / part;
+    const fs::path target = target_of_link(next, owners);
+    if (target.empty()) real = next;
+    parts.insert(parts.begin(), target.begin(), target.end());
+    if (!target.empty() && ++links > kMostLinks) return Status(Code::kInternal, path + ": " + std::strerror(ELOOP));
+  }
+  return real;
+}
 
 // umask() can't be read without changing it, which other threads would see.
 mode_t mode_of_new_file() {
@@ -36,47 +78,62 @@ Result<std::optional<std::string>> read_rendered(const std::string& path) {
   return std::optional<std::string>(std::move(text));
 }
 
-WrittenFile::WrittenFile(std::string path) {
-  std::error_code error;
-  const std::filesystem::path real = std::filesystem::canonical(path, error);
-  path_ = error ? std::move(path) : real.string();
-}
-
 WrittenFile::~WrittenFile() {
-  if (!temporary_.empty()) ::unlink(temporary_.c_str());
+  if (!suffix_.empty()) ::unlink((pinned_path_ + suffix_).c_str());
 }
 
-Status WrittenFile::error(const std::string& path) const {
-  return {Code::kInternal, path + ": " + std::strerror(errno)};
+Status WrittenFile::pin() {
+  std::set<uid_t> link_owners;
+  const auto real = without_links(path_, &link_owners);
+  if (!real.ok()) return real.status();
+  auto directory = PinnedDirectory::open(real->parent_path());
+  if (!directory.ok()) return directory.status();
+  if (::geteuid() == 0) {
+    struct stat found {};
+    std::error_code ignored;
+    // A link may have been laid on the way meanwhile.
+    if (::stat((*directory)->path().c_str(), &found) != 0 ||
+        fs::canonical((*directory)->path(), ignored) != real->parent_path())
+      return {Code::kInternal, path_ + ": its directory has changed"};
+    if (std::ranges::any_of(link_owners, [&](uid_t owner) { return owner != 0 && owner != found.st_uid; }))
+      return {Code::kFailedPrecondition, path_ + ": root follows another user's link only into that user's directory"};
+  }
+  directory_ = *std::move(directory);
+  path_ = *real;
+  pinned_path_ = fs::path(directory_->path()) / real->filename();
+  return {};
 }
 
 Status WrittenFile::write(std::string_view text) {
-  std::string name = path_ + ".XXXXXX";
+  KV_RETURN_IF_ERROR(pin());
+  std::string name = pinned_path_ + ".XXXXXX";
   const int fd = ::mkostemp(name.data(), O_CLOEXEC);
-  if (fd < 0) return error(path_);
-  temporary_ = name;
+  if (fd < 0) return file_error(path_);
+  suffix_ = name.substr(pinned_path_.size());
   struct stat old {};
-  const bool replaces = ::stat(path_.c_str(), &old) == 0;
+  const bool replaces = ::lstat(pinned_path_.c_str(), &old) == 0 && S_ISREG(old.st_mode);
   Status status;
   while (status.ok() && !text.empty()) {
     const ssize_t n = ::write(fd, text.data(), text.size());
-    if (n < 0 && errno != EINTR) status = error(temporary_);
+    if (n < 0 && errno != EINTR) status = file_error(temporary());
     if (n > 0) text.remove_prefix(static_cast<size_t>(n));
   }
   if (status.ok() && replaces && ::geteuid() == 0 && ::fchown(fd, old.st_uid, old.st_gid) != 0) {
-    status = error(temporary_);
+    status = file_error(temporary());
   }
   // Any other user can keep only a group that it belongs to.
   if (replaces && ::geteuid() != 0) std::ignore = ::fchown(fd, ::geteuid(), old.st_gid);
-  if (status.ok() && ::fchmod(fd, replaces ? old.st_mode & 07777 : mode_of_new_file()) != 0) status = error(temporary_);
-  if (status.ok() && ::fsync(fd) != 0) status = error(temporary_);
+  // Without the set-user-ID bit: the old file may be a hard link to a program of root.
+  if (status.ok() && ::fchmod(fd, replaces ? old.st_mode & 0777 : mode_of_new_file()) != 0)
+    status = file_error(temporary());
+  if (status.ok() && ::fsync(fd) != 0) status = file_error(temporary());
   ::close(fd);
   return status;
 }
 
 Status WrittenFile::put_in_place() {
-  if (::rename(temporary_.c_str(), path_.c_str()) != 0) return error(path_);
-  temporary_.clear();
+  if (::rename((pinned_path_ + suffix_).c_str(), pinned_path_.c_str()) != 0) return file_error(path_);
+  suffix_.clear();
   return {};
 }
 

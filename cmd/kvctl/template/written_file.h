@@ -1,11 +1,13 @@
 // A file that a template is rendered to.
 #pragma once
 
+#include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
 
 #include "base/status.h"
+#include "base/system/pinned_directory.h"
 
 namespace kv::kvctl {
 
@@ -16,22 +18,25 @@ Result<std::optional<std::string>> read_rendered(const std::string& path);
 // and group as far as this user may.
 class WrittenFile {
  public:
-  // Where a symbolic link leads is replaced, not the link.
-  explicit WrittenFile(std::string path);
+  // Where a symbolic link leads is replaced, not the link. Root follows another user's link only into a directory of
+  // that user.
+  explicit WrittenFile(std::string path) : path_(std::move(path)) {}
   ~WrittenFile();  // removes what was not put in place
   WrittenFile(const WrittenFile&) = delete;
   WrittenFile& operator=(const WrittenFile&) = delete;
 
   Status write(std::string_view text);
   // Where the new text is until put_in_place().
-  const std::string& temporary() const { return temporary_; }
+  std::string temporary() const { return path_ + suffix_; }
   Status put_in_place();
 
  private:
-  Status error(const std::string& path) const;
+  Status pin();
 
-  std::string path_{};
-  std::string temporary_{};
+  std::string path_{};  // without links, once it is pinned
+  std::unique_ptr<PinnedDirectory> directory_{};
+  std::string pinned_path_{};  // the same through `directory_`
+  std::string suffix_{};       // of the temporary file; empty: there is none
 };
 
 }  // namespace kv::kvctl

@@ -1,7 +1,9 @@
 // template: renders files from keys, and runs a command when they change.
 #include <algorithm>
+#include <cctype>
 #include <chrono>
 #include <condition_variable>
+#include <cstring>
 #include <filesystem>
 #include <memory>
 #include <mutex>
@@ -107,9 +109,9 @@ class TemplateRun {
     return exit;
   }
 
-  Exit run(const std::string& command) const {
+  Exit run(const std::string& command, const std::string& argument = {}) const {
     context_.out.flush();
-    const ChildExit ended = run_child({"sh", "-c", command}, {});
+    const ChildExit ended = run_child({"sh", "-c", command, "sh", argument}, {});
     return ended.error.empty() ? Exit{} : Exit{ended.code, go_quote(command) + ": " + ended.error};
   }
 
@@ -128,11 +130,17 @@ class TemplateRun {
     WrittenFile file(target.destination);
     Status written = file.write(text);
     if (written.ok() && !flags_.check.empty()) {
+      // A link of another user may choose the name. The shell gets only a harmless one as text, which works in any
+      // quotes.
+      const std::string name = file.temporary();
+      const auto is_harmless = [](unsigned char c) {
+        return std::isalnum(c) != 0 || std::strchr("/._-", c) != nullptr;
+      };
+      const std::string word = std::ranges::all_of(name, is_harmless) ? name : R"("$1")";
       std::string check = flags_.check;
-      for (size_t at = check.find("{}"); at != check.npos; at = check.find("{}", at)) {
-        check.replace(at, 2, file.temporary());
-      }
-      if (Exit refused = run(check); refused.code != kExitOk) {
+      for (size_t at = check.find("{}"); at != check.npos; at = check.find("{}", at + word.size()))
+        check.replace(at, 2, word);
+      if (Exit refused = run(check, name); refused.code != kExitOk) {
         refused.error = target.destination + " is left as it was: " + refused.error;
         return refused;
       }
