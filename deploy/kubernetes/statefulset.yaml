@@ -88,12 +88,14 @@ spec:
         - --listen-peer-urls=http://0.0.0.0:2380
         - --initial-advertise-peer-urls=http://$(POD_NAME).kvd-members:2380
         - --initial-cluster=kvd-0=http://kvd-0.kvd-members:2380,kvd-1=http://kvd-1.kvd-members:2380,kvd-2=http://kvd-2.kvd-members:2380
-        - --initial-cluster-token=kvd
+        - --initial-cluster-token=kvd.$(POD_NAMESPACE)
         - --listen-metrics-urls=http://0.0.0.0:2381
         - --auto-compaction-retention=1h
         env:
         - name: POD_NAME
           valueFrom: {fieldRef: {fieldPath: metadata.name}}
+        - name: POD_NAMESPACE
+          valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
         ports:
         - {name: client, containerPort: 2379}
         - {name: peer, containerPort: 2380}

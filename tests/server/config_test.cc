@@ -292,12 +292,23 @@ TEST(Config, Defaults_of_an_image_hide_no_setting) {
   EXPECT_EQ(plain->config.server.listen_urls, Urls{"http://0.0.0.0:2379"});
   const TempFile file("data-dir: from-file\n");
   EXPECT_EQ(parse_args({"--config-file", file.path()})->config.member.data_dir, "from-file");
+  EXPECT_EQ(parse_args({"--auto-tls"})->config.server.listen_urls, Urls{"http://127.0.0.1:2379"});
+  const char* const as_etcd = "/usr/local/bin/etcd";
+  EXPECT_EQ(parse(1, &as_etcd)->config.server.listen_urls, Urls{"http://127.0.0.1:2379"});
 
   const Variables user({{"ETCD_DATA_DIR", "of-user"}, {"ETCD_AUTO_TLS", "true"}, {"ETCD_TRUSTED_CA_FILE", "ca"}});
   EXPECT_EQ(parse_args({})->config.member.data_dir, "of-user");
   EXPECT_EQ(parse_args({})->config.server.listen_urls, Urls{"http://127.0.0.1:2379"});
   const Variables listen(std::map<std::string, std::string>{{"ETCD_LISTEN_CLIENT_URLS", "https://127.0.0.1:1"}});
   EXPECT_EQ(parse_args({})->config.server.listen_urls, Urls{"https://127.0.0.1:1"});
+}
+
+TEST(Config, An_open_peer_port_beside_client_certificates_is_warned_of) {
+  for (const auto& [peers, warnings] : {std::pair{"http://10.0.0.1:2380", 1U}, {"http://localhost:2380", 0U}}) {
+    const auto parsed = parse_args({"--listen-client-urls=https://10.0.0.1:2379", "--auto-tls", "--trusted-ca-file=ca",
+                                    "--listen-peer-urls", peers});
+    EXPECT_EQ(parsed->warnings.size(), warnings) << peers;
+  }
 }
 
 TEST(Config, Certificates_are_only_waived_without_any_tls_and_with_a_warning) {

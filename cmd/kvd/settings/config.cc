@@ -347,6 +347,15 @@ class Settings {
     config_.client_tls.options.protocols = kv::api::kTlsProtocols;
     config_.peer_tls = problems_.take(
         tls_setup("peer-", flags_.peer_tls, flags_.tls, member_.listen_peer_urls, member_.initial_advertise_peer_urls));
+    const auto is_reachable = [](const std::string& url) {
+      return !kv::socket_path(url) && url.find("://127.") == url.npos && url.find("://[::1]") == url.npos;
+    };
+    if (!flags_.client_tls.trusted_ca_file.empty() && flags_.peer_tls.trusted_ca_file.empty() &&
+        std::ranges::any_of(member_.listen_peer_urls, is_reachable)) {
+      warnings_.emplace_back(
+          "clients need a certificate, but any host that reaches the peer port controls the cluster: give "
+          "--peer-trusted-ca-file, or use a firewall");
+    }
     member_.check_peer_names = !flags_.peer_skip_client_san_verification;
   }
 
@@ -612,6 +621,10 @@ Result<Parsed> parse(int argc, const char* const* argv) {
   std::vector<std::string> except;
   if (flags.client_tls.client_cert_auth || !flags.client_tls.trusted_ca_file.empty())
     except = {"listen-client-urls", "advertise-client-urls"};
+  // Nor when the user has asked for TLS, or has a command for etcd, which stays on localhost.
+  if (!flags.client_tls.cert_file.empty() || flags.client_tls.automatic ||
+      std::filesystem::path(argv[0]).filename() == "etcd")
+    except.emplace_back("listen-client-urls");
   except.emplace_back("data-dir");  // see locate_data_directory()
   const bool has_file = !flags.config_file.empty();
   read_defaults(app, except, &problems);

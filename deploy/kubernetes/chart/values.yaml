@@ -16,7 +16,7 @@ extraVolumes: []
 extraVolumeMounts: []
 
 # Secrets of type kubernetes.io/tls that also have ca.crt. The client's must be valid for RELEASE.NAMESPACE.svc, and both for
-# *.RELEASE-members. Empty: without TLS.
+# *.RELEASE-members. Empty: without TLS. Without peerTlsSecret, any pod that reaches the peer port controls the cluster.
 clientTlsSecret: ""
 peerTlsSecret: ""
 

@@ -95,7 +95,7 @@ spec:
         - --listen-peer-urls={{ $peer }}://0.0.0.0:2380
         - --initial-advertise-peer-urls={{ $peer }}://$(POD_NAME).{{ $members }}:2380
         - --initial-cluster={{ join "," $cluster }}
-        - --initial-cluster-token={{ $name }}
+        - --initial-cluster-token={{ $name }}.$(POD_NAMESPACE)
         - --listen-metrics-urls=http://0.0.0.0:2381
         - --auto-compaction-retention={{ .Values.autoCompactionRetention }}
         {{- if .Values.clientTlsSecret }}
@@ -114,6 +114,8 @@ spec:
         env:
         - name: POD_NAME
           valueFrom: {fieldRef: {fieldPath: metadata.name}}
+        - name: POD_NAMESPACE
+          valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
         {{- with .Values.extraEnv }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
