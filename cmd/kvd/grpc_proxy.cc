@@ -197,7 +197,7 @@ Result<kv::api::ServerOptions> server_options(const ProxyFlags& f) {
   options.handler_bytes = 18 << 10;                          // a stream to the member, with its window
   // The proxy's certificate must not let in every page that a browser on this machine shows.
   options.cors = comma_list(f.cors.value_or(f.cert.empty() ? "*" : ""));
-  options.has_own_pages = f.cors || f.cert.empty();
+  options.has_own_pages = !options.cors.empty();
   options.host_whitelist = allow_list(f.host_whitelist.empty() ? kListOfNothing : f.host_whitelist);
   auto proxies = kv::TrustedProxies::parse(comma_list(f.trusted_proxies));
   if (!proxies.ok()) return kv::invalid_argument("--trusted-proxies: " + proxies.status().text());

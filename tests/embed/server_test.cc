@@ -181,7 +181,10 @@ int write_beside_idle_connections() {
   std::vector<std::unique_ptr<FILE, int (*)(FILE*)>> halves;
   for (const std::string& done : {(*server)->data_dir() + "/a", (*server)->data_dir() + "/b"}) {
     halves.emplace_back(popen(("python3 -c \"" + crowd + "\" " + done).c_str(), "we"), pclose);
-    while (!std::filesystem::exists(done)) std::this_thread::sleep_for(10ms);
+    for (const auto deadline = std::chrono::steady_clock::now() + 120s; !std::filesystem::exists(done);) {
+      if (std::chrono::steady_clock::now() > deadline) return 7;
+      std::this_thread::sleep_for(10ms);
+    }
   }
   // The log and the state need new files for so much.
   for (int i = 0; i < 40; ++i)

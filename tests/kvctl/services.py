@@ -142,9 +142,14 @@ def links(kvctl, source, folder):
     link.symlink_to(odd.name)
     done = kvctl.piped("template", "--once", "--check", "test -s {}", f"{source}:{link}")
     check("the shell does not read the file's name", done.returncode == 0 and "a=1" in odd.read_text() and link.is_symlink(), done)
+    quoted = kvctl.piped("template", "--once", "--check", "! grep bad '{}'", f"{source}:{theirs}/a b")
+    check("the name works in quotes too", "is left as it was" in quoted.stderr, quoted)
     if os.geteuid() != 0:
         return
     os.chown(theirs, 65534, 65534)
+    odd.unlink()
+    done = kvctl.piped("template", "--once", "--check", 'test -s "{}"', f"{source}:{link}")
+    check("but not one that another user may have chosen", "another user's link" in done.stderr, done)
     for leads_to, destination, is_followed in ((secret, link, False), ("..", link / "secret", False), ("own", link, True)):
         link.unlink()
         link.symlink_to(leads_to)

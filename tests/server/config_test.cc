@@ -269,6 +269,13 @@ TEST(Config, A_name_in_a_list_of_the_file_keeps_its_comma) {
       parse_args({"--config-file", twice.path()}).status().text().ends_with("different values in two places"));
 }
 
+TEST(Config, Empty_strings_that_etcd_takes_for_its_defaults_change_nothing) {
+  const TempFile file("initial-cluster-state: ''\ndiscovery-endpoints: ''\nhost-whitelist: ''\n");
+  const auto parsed = parse_args({"--config-file", file.path()});
+  EXPECT_EQ(parsed->config.empty_cluster_flag, "");
+  EXPECT_EQ(parsed->config.server.host_whitelist, std::vector<std::string>{"*"});
+}
+
 TEST(Config, A_file_replaces_the_variables_of_etcd) {
   const TempFile file("data-dir: from-file\nelection-timeout: 3000\n");
   const Variables variables({{"ETCD_DATA_DIR", "from-unit"}, {"ETCD_NAME", "host"}, {"ETCD_CONFIG_FILE", file.path()}});

@@ -33,6 +33,8 @@ fs::path target_of_link(const fs::path& path, std::set<uid_t>* owners) {
   const ssize_t size = is_link ? ::readlinkat(fd, "", target.data(), target.size()) : 0;
   ::close(fd);
   if (is_link) owners->insert(link.st_uid);
+  // The owner of its directory may have moved it there.
+  if (struct stat above{}; is_link && ::stat(path.parent_path().c_str(), &above) == 0) owners->insert(above.st_uid);
   return target.substr(0, static_cast<size_t>(std::max<ssize_t>(size, 0)));
 }
 
@@ -86,6 +88,9 @@ Status WrittenFile::pin() {
   std::set<uid_t> link_owners;
   const auto real = without_links(path_, &link_owners);
   if (!real.ok()) return real.status();
+  link_owners.erase(0);
+  link_owners.erase(::geteuid());
+  has_foreign_link_ = !link_owners.empty();
   auto directory = PinnedDirectory::open(real->parent_path());
   if (!directory.ok()) return directory.status();
   if (::geteuid() == 0) {
@@ -95,7 +100,7 @@ Status WrittenFile::pin() {
     if (::stat((*directory)->path().c_str(), &found) != 0 ||
         fs::canonical((*directory)->path(), ignored) != real->parent_path())
       return {Code::kInternal, path_ + ": its directory has changed"};
-    if (std::ranges::any_of(link_owners, [&](uid_t owner) { return owner != 0 && owner != found.st_uid; }))
+    if (std::ranges::any_of(link_owners, [&](uid_t owner) { return owner != found.st_uid; }))
       return {Code::kFailedPrecondition, path_ + ": root follows another user's link only into that user's directory"};
   }
   directory_ = *std::move(directory);

@@ -28,6 +28,8 @@ class WrittenFile {
   Status write(std::string_view text);
   // Where the new text is until put_in_place().
   std::string temporary() const { return path_ + suffix_; }
+  // Whether a user other than this one and root has chosen a part of that name.
+  bool has_foreign_link() const { return has_foreign_link_; }
   Status put_in_place();
 
  private:
@@ -37,6 +39,7 @@ class WrittenFile {
   std::unique_ptr<PinnedDirectory> directory_{};
   std::string pinned_path_{};  // the same through `directory_`
   std::string suffix_{};       // of the temporary file; empty: there is none
+  bool has_foreign_link_ = false;
 };
 
 }  // namespace kv::kvctl

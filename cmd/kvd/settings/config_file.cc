@@ -196,16 +196,20 @@ Status set_flag(CLI::App& app, const std::string& name, const YAML::Node& node, 
   if (!written.ok()) return written.status();
   std::string value = *std::move(written);
   if (value.empty()) {
-    // In etcd's file, an empty string is the default of these two.
-    if (name != "cors" && name != "host-whitelist") reading.emptied->insert("--" + name);
+    const bool is_default_in_etcd =
+        name == "cors" || name == "host-whitelist" || name == "initial-cluster-state" || name.starts_with("discovery");
+    if (!is_default_in_etcd) reading.emptied->insert("--" + name);
     return {};
   }
   if (is_nanoseconds(name, value)) value += "ns";
   if (option->count() > 0) {
     if (option->results().back() == value) return {};
+    const bool is_twice = reading.set_here.contains(option);
     // etcd reads only one of the two places, and it may be the stricter one.
-    if (reading.set_here.contains(option)) return kv::invalid_argument(name + " has different values in two places");
-    reading.warnings->push_back("--config-file: " + name + " is not used: a flag or a KVD_ variable overrides it");
+    if (is_twice && (name.find("cert-allowed-") != name.npos || name.ends_with("trusted-ca-file")))
+      return kv::invalid_argument(name + " has different values in two places");
+    reading.warnings->push_back("--config-file: " + name + " is not used: " +
+                                (is_twice ? "an earlier line" : "a flag or a KVD_ variable") + " overrides it");
     return {};
   }
   reading.set_here.insert(option);

@@ -21,6 +21,7 @@
 #include "kvctl/template/written_file.h"
 #include "kvctl/text/go_format.h"
 #include "kvctl/text/line_diff.h"
+#include "kvctl/text/text.h"
 
 namespace kv::kvctl {
 namespace {
@@ -58,6 +59,20 @@ std::variant<std::vector<Target>, Exit> read_targets(const Arguments& arguments)
     targets.push_back(std::move(target));
   }
   return targets;
+}
+
+// The command of --check, with the file's name in the place of each "{}". No quoting is safe within quotes that the
+// command has itself, so a name that another user has chosen must not need any.
+Result<std::string> check_of(std::string command, const WrittenFile& file) {
+  std::string name = file.temporary();
+  const auto is_plain = [](unsigned char c) { return c >= 0x80 || std::isalnum(c) != 0 || std::strchr("/._-+@,:", c); };
+  if (!std::ranges::all_of(name, is_plain)) {
+    if (file.has_foreign_link()) return invalid_argument("another user's link leads to " + go_quote(name));
+    if (command.find_first_of("'\"") == command.npos) name = for_shell(name);
+  }
+  for (size_t at = command.find("{}"); at != command.npos; at = command.find("{}", at + name.size()))
+    command.replace(at, 2, name);
+  return command;
 }
 
 class TemplateRun {
@@ -109,9 +124,9 @@ class TemplateRun {
     return exit;
   }
 
-  Exit run(const std::string& command, const std::string& argument = {}) const {
+  Exit run(const std::string& command) const {
     context_.out.flush();
-    const ChildExit ended = run_child({"sh", "-c", command, "sh", argument}, {});
+    const ChildExit ended = run_child({"sh", "-c", command}, {});
     return ended.error.empty() ? Exit{} : Exit{ended.code, go_quote(command) + ": " + ended.error};
   }
 
@@ -130,17 +145,9 @@ class TemplateRun {
     WrittenFile file(target.destination);
     Status written = file.write(text);
     if (written.ok() && !flags_.check.empty()) {
-      // A link of another user may choose the name. The shell gets only a harmless one as text, which works in any
-      // quotes.
-      const std::string name = file.temporary();
-      const auto is_harmless = [](unsigned char c) {
-        return std::isalnum(c) != 0 || std::strchr("/._-", c) != nullptr;
-      };
-      const std::string word = std::ranges::all_of(name, is_harmless) ? name : R"("$1")";
-      std::string check = flags_.check;
-      for (size_t at = check.find("{}"); at != check.npos; at = check.find("{}", at + word.size()))
-        check.replace(at, 2, word);
-      if (Exit refused = run(check, name); refused.code != kExitOk) {
+      const auto check = check_of(flags_.check, file);
+      if (!check.ok()) return {kExitIo, target.destination + " is left as it was: " + check.status().text()};
+      if (Exit refused = run(*check); refused.code != kExitOk) {
         refused.error = target.destination + " is left as it was: " + refused.error;
         return refused;
       }
