@@ -6,9 +6,11 @@ kvd_library(kv_harness SOURCES cluster.cc files.cc process.cc DEPS kv_base kv_pr
 target_include_directories(kv_harness PUBLIC ${CMAKE_SOURCE_DIR}/tests)
 
 if(NOT KVD_SANITIZE)
-  add_library(kvd_jitter MODULE jitter.cc)
-  target_link_libraries(kvd_jitter PRIVATE kvd_options ${CMAKE_DL_LIBS})
-  set_target_properties(kvd_jitter PROPERTIES LIBRARY_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/lib)
+  foreach(preloaded eager jitter)
+    add_library(kvd_${preloaded} MODULE ${preloaded}.cc)
+    target_link_libraries(kvd_${preloaded} PRIVATE kvd_options ${CMAKE_DL_LIBS})
+    set_target_properties(kvd_${preloaded} PROPERTIES LIBRARY_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/lib)
+  endforeach()
 endif()
 
 # The oracle. The tests that need it say so when it is missing; scripts/setup installs it.

@@ -332,8 +332,16 @@ TEST(Passwords, The_first_unknown_user_is_answered_if_it_comes_while_others_are_
 }
 
 TEST(Passwords, Too_many_at_a_time_are_refused_and_all_are_answered) {
-  Passwords passwords(10);
+  Passwords passwords(4);
   std::atomic<int> answered{0}, refused{0};
+  // Holds the thread that hashes, so that no place becomes free.
+  std::promise<void> holds, may_go_on;
+  std::string first = "p";
+  passwords.hash(Secret(&first), [&, until = may_go_on.get_future().share()](const Result<std::string>&) {
+    holds.set_value();
+    until.wait();
+  });
+  holds.get_future().wait();
   const int asked = static_cast<int>(Passwords::kMaxHashes) + 40;
   for (int i = 0; i < asked; ++i) {
     std::string password = "p";
@@ -342,9 +350,10 @@ TEST(Passwords, Too_many_at_a_time_are_refused_and_all_are_answered) {
       ++answered;
     });
   }
+  may_go_on.set_value();
   passwords.stop();
   EXPECT_EQ(answered.load(), asked);
-  EXPECT_GE(refused.load(), 30);  // one or a few may have finished meanwhile
+  EXPECT_EQ(refused.load(), 40);
   std::string late = "p";
   passwords.hash(Secret(&late), [&](const Result<std::string>& hash) {
     EXPECT_EQ(hash.status().text(), "etcdserver: server stopped");

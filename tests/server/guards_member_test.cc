@@ -76,15 +76,22 @@ TEST_P(GuardedMember, A_full_quota_raises_the_alarm_and_compaction_makes_room) {
   EXPECT_TRUE(alarm(*member, AlarmRequest::GET).response.alarms().empty());
 }
 
+std::string incompressible(size_t bytes, uint64_t& seed) {
+  std::string value(bytes, 0);
+  for (char& c : value) c = static_cast<char>((seed = seed * 6364136223846793005 + 1442695040888963407) >> 56);
+  return value;
+}
+
 TEST_P(GuardedMember, A_burst_does_not_run_through_the_quota_between_two_measurements) {
   options_.quota_bytes = 4 << 20;
   auto member = start_and_wait();
   std::atomic<int> over{0}, taken{0}, refused{0};
   constexpr int kCalls = 400;
+  uint64_t seed = 1;
   for (int i = 0; i < kCalls; ++i) {
     auto request = std::make_unique<etcdserverpb::PutRequest>();
     request->set_key("k" + std::to_string(i));
-    request->set_value(std::string(64 << 10, 'v'));
+    request->set_value(incompressible(64 << 10, seed));  // a flush during the burst must free no room
     member->put(std::make_shared<InlineCall>(), std::move(request), [&](const Status& s, auto&&) {
       if (s.ok()) ++taken;
       if (s == kNoSpace) ++refused;
@@ -118,9 +125,7 @@ TEST_P(GuardedMember, Its_size_is_that_of_its_files) {
   auto member = start_and_wait();
   uint64_t seed = 1;
   for (int i = 0; i < 300; ++i) {
-    std::string value(16 << 10, 0);
-    for (char& c : value) c = static_cast<char>((seed = seed * 6364136223846793005 + 1442695040888963407) >> 56);
-    ASSERT_TRUE(put(*member, "k" + std::to_string(i), value).status.ok());
+    ASSERT_TRUE(put(*member, "k" + std::to_string(i), incompressible(16 << 10, seed)).status.ok());
   }
   const auto said = status(*member);
   member.reset();  // flushes
