@@ -126,6 +126,7 @@ const char* c_watch(const char* endpoint) {
   CHECK(kv_watch_open(client, SIZED("c/watch/"), NULL, 0, 0, &watch, &error) == KV_OK);
   kv_close(client);
   CHECK(kv_watch_next(watch, kLong, &events, &error) == KV_CANCELED);
+  CHECK(kv_watch_compact_revision(watch) == 0);
   kv_watch_close(watch);
   return NULL;
 }
@@ -137,7 +138,6 @@ const char* c_watch_compacted(const char* endpoint) {
   kv_events* events = NULL;
   CHECK(client != NULL);
   CHECK(kv_watch_open(client, SIZED("c/old"), NULL, 0, 1, &watch, &error) == KV_OK);
-  CHECK(kv_watch_compact_revision(watch) == 0);
   CHECK(kv_watch_next(watch, kLong, &events, &error) == KV_OUT_OF_RANGE);
   CHECK(strcmp(error.text, "etcdserver: mvcc: required revision has been compacted") == 0);
   CHECK(kv_watch_compact_revision(watch) == 3);

@@ -145,13 +145,20 @@ TEST_P(ClientRecipes, Wait_that_ends_leaves_no_place_behind) {
   Mutex held(*first, "lock");
   ASSERT_TRUE(held.lock({}).ok());
   Mutex mutex(*second, "lock");
+  // A put that was given up may arrive after the clean-up. The session then deletes its key at the next keep-alive.
+  const auto places = [&] {
+    for (int tries = 900;; std::this_thread::sleep_for(100ms)) {
+      const int64_t count = client->get("lock/", {.range_end = prefix_end("lock/")})->count;
+      if (count == 1 || --tries == 0) return count;
+    }
+  };
   EXPECT_EQ(mutex.lock(at_most(300ms)).code(), Code::kDeadlineExceeded);
-  EXPECT_EQ(client->get("lock/", {.range_end = prefix_end("lock/")})->count, 1);
+  EXPECT_EQ(places(), 1);
   std::stop_source stop;
   auto waiting = std::async(std::launch::async, [&] { return mutex.lock({.stop = stop.get_token()}); });
   stop.request_stop();
   EXPECT_EQ(waiting.get().code(), Code::kCanceled);
-  EXPECT_EQ(client->get("lock/", {.range_end = prefix_end("lock/")})->count, 1);
+  EXPECT_EQ(places(), 1);
   EXPECT_EQ(mutex.unlock().text(), "mutex: lock has already been released");
 }
 
