@@ -353,6 +353,16 @@ class LinksOfTheOwner(WithMember):
         (self.data / "state/LOCK").symlink_to(self.elsewhere / "made")
         self.expect_no_harm(kvctl("defrag", f"--data-dir={self.data}"))
 
+    def test_a_backup_of_the_directory_takes_in_no_file_of_root(self):
+        self.restore()
+        secret, identity = self.directory / "secret", self.data / "state/IDENTITY"
+        secret.write_text("of root")
+        for lay_link in identity.symlink_to, identity.hardlink_to:
+            identity.unlink(missing_ok=True)
+            lay_link(secret)
+            done = kvctl("snapshot", "save", f"--data-dir={self.data}", "--without-log", self.directory / "cold.db")
+            self.assertIn("IDENTITY is a link", done.stderr)
+
     def test_without_links_all_belongs_to_the_owner_who_need_not_reach_it(self):
         for done in self.restore(f"--wal-dir={self.wal}"), kvctl("defrag", f"--data-dir={self.data}"):
             self.assertEqual(done.returncode, 0, done.stderr)

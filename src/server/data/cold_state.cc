@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <array>
 #include <atomic>
 #include <cerrno>
 #include <cstdlib>
@@ -14,6 +15,7 @@
 
 #include "base/log.h"
 #include "base/system/access.h"
+#include "base/system/files.h"
 #include "raft/log/log_store.h"
 #include "server/apply/alarms.h"
 #include "server/apply/applier.h"
@@ -53,6 +55,28 @@ Share how_to_share(const fs::path& file) {
   if (file.extension() == ".sst") return Share::kLink;
   if (name == "LOCK" || name.starts_with("LOG") || file.extension() == ".log") return Share::kLeave;
   return Share::kCopy;
+}
+
+// Root may work in the directory of a service's user, who must not get another file into a backup by a link.
+Status copy_own_file(const fs::path& from, const fs::path& to) {
+  const auto last_error = [&from] { return failed(from, {errno, std::generic_category()}); };
+  const Status not_own(Code::kFailedPrecondition, from.string() + " is a link, or no regular file");
+  const int source = ::open(from.c_str(), O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+  if (source < 0) return errno == ELOOP ? not_own : last_error();
+  const absl::Cleanup close_source = [source] { ::close(source); };
+  struct stat file {
+  }, directory{};
+  if (::fstat(source, &file) != 0 || ::stat(from.parent_path().c_str(), &directory) != 0) return last_error();
+  if (!S_ISREG(file.st_mode) || (file.st_nlink > 1 && file.st_uid != directory.st_uid)) return not_own;
+  const int copy = ::open(to.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+  if (copy < 0) return last_error();
+  const absl::Cleanup close_copy = [copy] { ::close(copy); };
+  for (std::array<char, 64 << 10> buffer{};;) {
+    const ssize_t size = ::read(source, buffer.data(), buffer.size());
+    if (size <= 0) return size == 0 ? Status() : last_error();
+    if (!write_paced(copy, {buffer.data(), static_cast<size_t>(size)}))
+      return failed(to, {errno, std::generic_category()});
+  }
 }
 
 // Keeps a member from running until the descriptors in `locks` are closed. Ok when there is no such file.
@@ -169,7 +193,7 @@ Status ColdState::copy_state(const std::string& from, const std::string& to) {
     const fs::path target = fs::path(to) / it->path().filename();
     const Share share = how_to_share(it->path());
     if (share == Share::kLink) fs::create_symlink(it->path(), target, error);
-    if (share == Share::kCopy) fs::copy_file(it->path(), target, error);
+    if (share == Share::kCopy) KV_RETURN_IF_ERROR(copy_own_file(it->path(), target));
     if (error) return failed(it->path(), error);
   }
   if (error) return failed(from, error);
