@@ -12,8 +12,6 @@
 #include <cstdlib>
 #include <cstring>
 #include <filesystem>
-#include <fstream>
-#include <iterator>
 #include <memory>
 #include <utility>
 
@@ -135,20 +133,18 @@ std::string contexts_path(const VariableReader& variable) {
 }
 
 Result<Contexts> read_contexts(const std::string& path) {
-  const int fd = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
-  if (fd < 0 && (errno == ENOENT || errno == ENOTDIR)) return Contexts();
-  if (fd < 0) return system_error(path);
+  // It is opened only once: the owner of its directory could exchange it after the check.
+  const std::unique_ptr<FILE, int (*)(FILE*)> file(std::fopen(path.c_str(), "rbe"), std::fclose);
+  if (!file && (errno == ENOENT || errno == ENOTDIR)) return Contexts();
   struct stat about {};
-  const bool known = ::fstat(fd, &about) == 0;
-  ::close(fd);
-  if (!known) return system_error(path);
+  if (!file || ::fstat(::fileno(file.get()), &about) != 0) return system_error(path);
   if (S_ISDIR(about.st_mode)) return in_file(path, "it is a directory");
   if ((about.st_mode & (S_IWGRP | S_IWOTH)) != 0 || (about.st_uid != 0 && about.st_uid != ::geteuid())) {
     return in_file(path, "other users may write it: chown " + std::to_string(::geteuid()) + " and chmod 600");
   }
-  std::ifstream file(path, std::ios::binary);
-  const std::string text{std::istreambuf_iterator<char>(file), {}};
-  if (!file.is_open() || file.bad()) return in_file(path, "it can't be read");
+  std::string text;
+  for (int c = 0; (c = std::getc(file.get())) != EOF;) text += static_cast<char>(c);
+  if (std::ferror(file.get()) != 0) return in_file(path, "it can't be read");
   try {
     return parse_contexts(path, text);
   } catch (const YAML::Exception& error) {
