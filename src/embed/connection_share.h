@@ -10,7 +10,7 @@ namespace kv::embed {
 // soft limit of open files first, as Go does for an embedded etcd. Any thread.
 class ConnectionShare {
  public:
-  // `wanted`: no more are taken than so many connections need.
+  // `wanted` is the highest number of connections that the member would use.
   explicit ConnectionShare(size_t wanted);
   ~ConnectionShare();
   ConnectionShare(const ConnectionShare&) = delete;

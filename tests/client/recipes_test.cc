@@ -145,20 +145,23 @@ TEST_P(ClientRecipes, Wait_that_ends_leaves_no_place_behind) {
   Mutex held(*first, "lock");
   ASSERT_TRUE(held.lock({}).ok());
   Mutex mutex(*second, "lock");
-  // A put that was given up may arrive after the clean-up. The session then deletes its key at the next keep-alive.
-  const auto places = [&] {
-    for (int tries = 900;; std::this_thread::sleep_for(100ms)) {
-      const int64_t count = client->get("lock/", {.range_end = prefix_end("lock/")})->count;
-      if (count == 1 || --tries == 0) return count;
-    }
+  const auto places = [&] { return client->get("lock/", {.range_end = prefix_end("lock/")})->count; };
+  const auto places_become = [&](int64_t count) {
+    for (int tries = 9000; places() != count; std::this_thread::sleep_for(10ms))
+      if (--tries == 0) return false;
+    return true;
   };
   EXPECT_EQ(mutex.lock(at_most(300ms)).code(), Code::kDeadlineExceeded);
   EXPECT_EQ(places(), 1);
-  std::stop_source stop;
-  auto waiting = std::async(std::launch::async, [&] { return mutex.lock({.stop = stop.get_token()}); });
-  stop.request_stop();
-  EXPECT_EQ(waiting.get().code(), Code::kCanceled);
-  EXPECT_EQ(places(), 1);
+  for (const bool has_place : {true, false}) {
+    std::stop_source stop;
+    auto waiting = std::async(std::launch::async, [&] { return mutex.lock({.stop = stop.get_token()}); });
+    EXPECT_TRUE(!has_place || places_become(2));
+    stop.request_stop();
+    EXPECT_EQ(waiting.get().code(), Code::kCanceled);
+    // A put that is under way may arrive after the clean-up. The session then deletes its key at the next keep-alive.
+    EXPECT_TRUE(has_place ? places() == 1 : places_become(1)) << has_place;
+  }
   EXPECT_EQ(mutex.unlock().text(), "mutex: lock has already been released");
 }
 

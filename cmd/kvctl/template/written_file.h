@@ -38,7 +38,7 @@ class WrittenFile {
   std::string path_{};  // without links, once it is pinned
   std::unique_ptr<PinnedDirectory> directory_{};
   std::string pinned_path_{};  // the same through `directory_`
-  std::string suffix_{};       // of the temporary file; empty: there is none
+  std::string suffix_{};       // of the temporary file, while that exists
   bool has_foreign_link_ = false;
 };
 

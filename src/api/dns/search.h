@@ -2,7 +2,7 @@
 // what next() asks for, and gives the answer to take().
 //
 // As in SkyDNS, the labels `*` and `any` stand for any one part of a key. Keys that can't match are skipped, not read.
-// "_http._tcp" in front of a name stands for keys too. If there are none, those labels are ignored.
+// "_http._tcp" in front of a name stands for keys too. Without such keys, those labels are ignored.
 #pragma once
 
 #include <cstdint>

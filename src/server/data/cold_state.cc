@@ -64,8 +64,8 @@ Status copy_own_file(const fs::path& from, const fs::path& to) {
   const int source = ::open(from.c_str(), O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
   if (source < 0) return errno == ELOOP ? not_own : last_error();
   const absl::Cleanup close_source = [source] { ::close(source); };
-  struct stat file {
-  }, directory{};
+  struct stat file {};
+  struct stat directory {};
   if (::fstat(source, &file) != 0 || ::stat(from.parent_path().c_str(), &directory) != 0) return last_error();
   if (!S_ISREG(file.st_mode) || (file.st_nlink > 1 && file.st_uid != directory.st_uid)) return not_own;
   const int copy = ::open(to.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
