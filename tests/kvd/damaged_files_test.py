@@ -363,6 +363,37 @@ class LinksOfTheOwner(WithMember):
             done = kvctl("snapshot", "save", f"--data-dir={self.data}", "--without-log", self.directory / "cold.db")
             self.assertIn("IDENTITY is a link", done.stderr)
 
+    def test_nor_the_data_of_another_member(self):
+        self.restore()
+        theirs, own, cold = self.elsewhere / "data", self.directory / "own", self.directory / "cold.db"
+        shutil.copytree(self.data, theirs)
+        self.data.rename(own)
+        for pattern in "state", "state/*.sst", "log":
+            with self.subTest(pattern):
+                shutil.rmtree(self.data, ignore_errors=True)
+                subprocess.run(["cp", "-a", own, self.data], check=True)
+                for path in list(self.data.glob(pattern)):
+                    subprocess.run(["rm", "-r", path], check=True)
+                    path.symlink_to(theirs / path.relative_to(self.data))
+                for command in ("save", f"--data-dir={self.data}", cold), ("status", self.data), ("hashkv", self.data):
+                    done = kvctl("snapshot", *command)
+                    self.assertGreater(done.returncode, 0, done.stdout)
+                    self.assertNotIn("/proc", done.stderr)
+                self.assertFalse(cold.exists())
+
+    def test_root_saves_the_owners_data_where_the_owner_can_not_write(self):
+        self.restore()
+        cold = self.directory / "cold.db"
+        for done in kvctl("snapshot", "save", f"--data-dir={self.data}", cold), kvctl("snapshot", "status", cold):
+            self.assertEqual(done.returncode, 0, done.stderr)
+        self.assertEqual((cold.stat().st_uid, list(self.directory.glob("kvd-*"))), (0, []))
+
+    def test_and_with_a_wal_dir_if_the_owner_can_reach_that(self):
+        self.restore(f"--wal-dir={self.wal}")
+        self.assertIn("only what the owner of the state may read", kvctl("snapshot", "status", self.data).stderr)
+        self.directory.chmod(0o755)
+        self.assertEqual(kvctl("snapshot", "status", self.data).returncode, 0)
+
     def test_without_links_all_belongs_to_the_owner_who_need_not_reach_it(self):
         for done in self.restore(f"--wal-dir={self.wal}"), kvctl("defrag", f"--data-dir={self.data}"):
             self.assertEqual(done.returncode, 0, done.stderr)

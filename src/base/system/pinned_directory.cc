@@ -8,7 +8,6 @@
 #include <cctype>
 #include <cerrno>
 #include <cstring>
-#include <vector>
 
 #include "base/check.h"
 
@@ -60,24 +59,33 @@ void PinnedDirectory::lock_others_out() const {
   if (fd_ >= 0 && ::fchown(fd_, 0, 0) == 0) (void)::fchmod(fd_, 0700);
 }
 
-Status PinnedDirectory::as_owner(absl::FunctionRef<Status()> work) const {
-  if (fd_ < 0) return work();
+Result<std::unique_ptr<OwnerRights>> OwnerRights::take(const PinnedDirectory& of, const PinnedDirectory* workplace) {
+  std::unique_ptr<OwnerRights> rights(new OwnerRights());
+  if (of.fd_ < 0) return rights;
   struct stat owner {};
-  KV_CHECK(::fstat(fd_, &owner) == 0, "the directory is open");
-  if (owner.st_uid == 0) return work();
+  KV_CHECK(::fstat(of.fd_, &owner) == 0, "the directory is open");
+  if (owner.st_uid == 0) return rights;
+  // That fails on a file system without owners, whose modes then decide.
+  if (workplace != nullptr) (void)!::fchown(workplace->fd_, owner.st_uid, owner.st_gid);
 
-  const gid_t group = ::getegid();
-  std::vector<gid_t> groups(static_cast<size_t>(::getgroups(0, nullptr)));
+  const gid_t group = rights->group_ = ::getegid();
+  std::vector<gid_t>& groups = rights->groups_;
+  groups.resize(static_cast<size_t>(::getgroups(0, nullptr)));
   KV_CHECK(::getgroups(static_cast<int>(groups.size()), groups.data()) >= 0, "the groups have not changed");
   if (::setgroups(0, nullptr) != 0 || ::setegid(owner.st_gid) != 0 || ::seteuid(owner.st_uid) != 0) {
-    const Status refused(Code::kPermissionDenied, "can't act as the owner of " + name_ + ": " + std::strerror(errno));
+    const Status refused(Code::kPermissionDenied,
+                         "can't act as the owner of " + of.name_ + ": " + std::strerror(errno));
     if (::setegid(group) == 0) (void)::setgroups(groups.size(), groups.data());
     return refused;
   }
-  Status done = work();
-  KV_CHECK(::seteuid(0) == 0 && ::setegid(group) == 0 && ::setgroups(groups.size(), groups.data()) == 0,
+  rights->is_taken_ = true;
+  return rights;
+}
+
+OwnerRights::~OwnerRights() {
+  if (!is_taken_) return;
+  KV_CHECK(::seteuid(0) == 0 && ::setegid(group_) == 0 && ::setgroups(groups_.size(), groups_.data()) == 0,
            "root can take its rights back");
-  return done;
 }
 
 }  // namespace kv

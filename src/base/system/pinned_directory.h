@@ -4,11 +4,12 @@
 // give away files that are not the user's. So the directory is opened once, and is then reached by its descriptor.
 #pragma once
 
-#include <absl/functional/function_ref.h>
+#include <sys/types.h>
 
 #include <memory>
 #include <string>
 #include <utility>
+#include <vector>
 
 #include "base/status.h"
 
@@ -32,16 +33,36 @@ class PinnedDirectory {
 
   // Gives the directory to root, with mode 0700. Other users may have put files there before.
   void lock_others_out() const;
-  // Runs `work` with the rights of the directory's owner. That holds for all threads of the process meanwhile.
-  Status as_owner(absl::FunctionRef<Status()> work) const;
 
  private:
+  friend class OwnerRights;
   explicit PinnedDirectory(std::string name) : name_(std::move(name)), path_(name_) {}
   Status pin(int flags);
 
   const std::string name_;
   std::string path_;
   int fd_ = -1;  // only when it is pinned
+};
+
+// While this lives, root has only the rights of a directory's owner, in all threads of the process. So no link in that
+// directory reaches more than its owner could. It does nothing for a directory that is not pinned, or is root's.
+class OwnerRights {
+ public:
+  // The owner also gets the directory `workplace`, unless that is null. PermissionDenied if the system refuses.
+  static Result<std::unique_ptr<OwnerRights>> take(const PinnedDirectory& of,
+                                                   const PinnedDirectory* workplace = nullptr);
+  ~OwnerRights();
+  OwnerRights(const OwnerRights&) = delete;
+  OwnerRights& operator=(const OwnerRights&) = delete;
+
+  bool is_taken() const { return is_taken_; }
+
+ private:
+  OwnerRights() = default;
+
+  bool is_taken_ = false;
+  gid_t group_ = 0;  // those of root
+  std::vector<gid_t> groups_;
 };
 
 }  // namespace kv

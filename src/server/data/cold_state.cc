@@ -1,6 +1,8 @@
 #include "server/data/cold_state.h"
 
 #include <absl/cleanup/cleanup.h>
+#include <absl/strings/match.h>
+#include <absl/strings/str_replace.h>
 #include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -57,7 +59,7 @@ Share how_to_share(const fs::path& file) {
   return Share::kCopy;
 }
 
-// Root may work in the directory of a service's user, who must not get another file into a backup by a link.
+// Root keeps its rights in a state of its own. A group that may write there must not get another file copied by a link.
 Status copy_own_file(const fs::path& from, const fs::path& to) {
   const auto last_error = [&from] { return failed(from, {errno, std::generic_category()}); };
   const Status not_own(Code::kFailedPrecondition, from.string() + " is a link, or no regular file");
@@ -113,38 +115,69 @@ Result<std::unique_ptr<ColdState>> ColdState::open(const std::string& data_dir, 
     if (readable.code() == Code::kPermissionDenied) return readable;
   }
   std::error_code error;
-  const std::string state = fs::absolute(current_state(data_dir), error);
-  const std::string log_path = data_dir + "/log";
-  if (error || !fs::is_directory(state, error))
+  if (!fs::is_directory(current_state(data_dir), error))
     return Status(Code::kNotFound, data_dir + " is not the data directory of a member of kvd");
-  if (needs_log && !fs::is_directory(log_path, error))
+  if (needs_log && !fs::is_directory(data_dir + "/log", error))
     return Status(Code::kDataLoss, data_dir + " has a state but no raft log. Is the disk of --wal-dir mounted?");
   if (needs_log) KV_RETURN_IF_ERROR(check_log_is_not_shared(data_dir));
 
   std::unique_ptr<ColdState> cold(new ColdState());
-  const Status log_held = hold(log_path + "/kvd.lock", &cold->locks_);
+  Status opened = cold->enter(data_dir, temporary);
+  if (opened.ok()) opened = cold->load(source);
+  if (opened.ok()) return cold;
+  return cold->with_names(opened);
+}
+
+Status ColdState::with_names(Status status) const {
+  if (workplace_) {
+    const std::string text = absl::StrReplaceAll(
+        status.text(), {{workplace() + "/state", source_->path()}, {workplace() + "/", temporary_directory_ + "/"}});
+    const bool lacked_rights = rights_ && rights_->is_taken() && absl::StrContains(text, std::strerror(EACCES));
+    status = {status.code(), text + (lacked_rights ? ". Root reads only what the owner of the state may read" : "")};
+  }
+  for (const auto* directory : {&source_, &home_})
+    if (*directory) status = (*directory)->with_name(status);
+  return status;
+}
+
+Status ColdState::enter(const std::string& data_dir, const std::string& temporary) {
+  auto home = PinnedDirectory::open(data_dir);
+  if (!home.ok()) return home.status();
+  home_ = *std::move(home);
+  const std::string name = fs::path(current_state(home_->path())).filename();
+  is_received_ = name != "state";
+  auto source = PinnedDirectory::open(home_->path(), name);
+  if (!source.ok()) return source.status();
+  source_ = *std::move(source);
+  KV_RETURN_IF_ERROR(make_workplace(temporary));
+  auto rights = OwnerRights::take(*source_, workplace_.get());
+  if (!rights.ok()) return rights.status();
+  rights_ = *std::move(rights);
+  return {};
+}
+
+Status ColdState::load(Source source) {
+  const bool needs_log = source == Source::kStateAndLog;
+  const std::string& home = home_->path();
+  const Status log_held = hold(home + "/log/kvd.lock", &locks_);
   if (needs_log || log_held.code() == Code::kUnavailable) KV_RETURN_IF_ERROR(log_held);
-  KV_RETURN_IF_ERROR(hold(state + "/LOCK", &cold->locks_));
-  const auto bootstrap = needs_log ? cold->open_log(log_path) : kvdpb::Bootstrap();
+  KV_RETURN_IF_ERROR(hold(source_->path() + "/LOCK", &locks_));
+  const auto bootstrap = needs_log ? open_log(home + "/log") : kvdpb::Bootstrap();
   if (!bootstrap.ok()) return bootstrap.status();
 
-  KV_RETURN_IF_ERROR(cold->make_workplace(temporary));
-  const std::string copy = cold->workplace_ + "/state";
-  KV_RETURN_IF_ERROR(cold->copy_state(state, copy));
+  const std::string copy = workplace() + "/state";
+  KV_RETURN_IF_ERROR(copy_state(source_->path(), copy));
   store::StoreOptions options = store_options(copy);
   options.flush_on_close = false;
   auto opened = store::Store::open(options);
   if (!opened.ok()) return opened.status();
-  cold->state_ = *std::move(opened);
+  state_ = *std::move(opened);
   // A state that was just received may stand beside entries that were never committed.
-  if (needs_log && fs::path(state).filename() == "state")
-    KV_RETURN_IF_ERROR(check_same_history(*cold->state_, *cold->log_));
-  if (needs_log) KV_RETURN_IF_ERROR(cold->replay(*bootstrap));
-  if (!needs_log && cold->state_->applied_index() == 0)
-    return Status(Code::kDataLoss, "the state in " + data_dir + " is empty: only the raft log had the data");
-  if (cold->state_->applied_index() == 0)
-    return Status(Code::kFailedPrecondition, "the member in " + data_dir + " has never had data. Is its disk mounted?");
-  return cold;
+  if (needs_log && !is_received_) KV_RETURN_IF_ERROR(check_same_history(*state_, *log_));
+  if (needs_log) KV_RETURN_IF_ERROR(replay(*bootstrap));
+  if (state_->applied_index() > 0) return {};
+  if (!needs_log) return {Code::kDataLoss, "the state in " + home + " is empty: only the raft log had the data"};
+  return {Code::kFailedPrecondition, "the member in " + home + " has never had data. Is its disk mounted?"};
 }
 
 Result<kvdpb::Bootstrap> ColdState::open_log(const std::string& path) {
@@ -166,6 +199,8 @@ Result<kvdpb::Bootstrap> ColdState::open_log(const std::string& path) {
 
 ColdState::~ColdState() {
   state_.reset();
+  log_.reset();
+  rights_.reset();
   std::error_code ignored;
   if (!temporary_directory_.empty()) fs::remove_all(temporary_directory_, ignored);
   for (const int lock : locks_) ::close(lock);
@@ -174,22 +209,27 @@ ColdState::~ColdState() {
 Status ColdState::make_workplace(const std::string& temporary) {
   const auto made = make_temporary_directory(temporary);
   if (!made.ok()) return made.status();
-  workplace_ = temporary_directory_ = *made;
-  if (temporary.empty()) return {};
-  // That may be a folder of another user, who can exchange the directory.
-  auto pinned = PinnedDirectory::open(temporary, fs::path(*made).filename());
-  if (!pinned.ok()) return pinned.status();
-  pinned_ = *std::move(pinned);
-  pinned_->lock_others_out();
-  workplace_ = pinned_->path();
+  temporary_directory_ = *made;
+  // That may be in a folder of another user, who can exchange the directory.
+  const auto outer = PinnedDirectory::open(fs::path(*made).parent_path(), fs::path(*made).filename());
+  if (!outer.ok()) return outer.status();
+  (*outer)->lock_others_out();
   std::error_code error;
-  return fs::is_empty(workplace_, error) ? Status() : Status(Code::kFailedPrecondition, *made + " was exchanged");
+  if (!fs::is_empty((*outer)->path(), error)) return {Code::kFailedPrecondition, *made + " was exchanged"};
+  const std::string inner = (*outer)->path() + "/work";
+  if (::mkdir(inner.c_str(), 0700) != 0) return failed(*made, {errno, std::generic_category()});
+  auto pinned = PinnedDirectory::open(inner);
+  if (!pinned.ok()) return pinned.status();
+  workplace_ = *std::move(pinned);
+  return {};
 }
 
 Status ColdState::copy_state(const std::string& from, const std::string& to) {
   if (::mkdir(to.c_str(), 0700) != 0) return failed(to, {errno, std::generic_category()});
   std::error_code error;
-  for (fs::directory_iterator it(from, error), end; !error && it != end; it.increment(error)) {
+  const fs::path absolute = fs::absolute(from, error);
+  if (error) return failed(from, error);
+  for (fs::directory_iterator it(absolute, error), end; !error && it != end; it.increment(error)) {
     const fs::path target = fs::path(to) / it->path().filename();
     const Share share = how_to_share(it->path());
     if (share == Share::kLink) fs::create_symlink(it->path(), target, error);
@@ -280,12 +320,11 @@ Status defragment_offline(const std::string& data_dir) {
   if (!home.ok()) return home.status();
   const auto pinned = PinnedDirectory::open((*home)->path(), fs::path(state).filename());
   if (!pinned.ok()) return (*home)->with_name(pinned.status());
-  const Status done = (*pinned)->as_owner([&] {
-    auto opened = store::Store::open(store_options((*pinned)->path()));
-    if (!opened.ok()) return opened.status();
-    std::atomic<bool> never{false};
-    return (*opened)->defragment(never);
-  });
+  const auto rights = OwnerRights::take(**pinned);
+  if (!rights.ok()) return (*home)->with_name(rights.status());
+  const auto opened = store::Store::open(store_options((*pinned)->path()));
+  std::atomic<bool> never{false};
+  const Status done = opened.ok() ? (*opened)->defragment(never) : opened.status();
   return (*home)->with_name((*pinned)->with_name(done));
 }
 

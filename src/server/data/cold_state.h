@@ -5,7 +5,8 @@
 // copy of the state in a temporary directory. The copy refers to the state's tables, so it takes little space. The
 // member can't be started meanwhile.
 //
-// Not for the process of a running member: closing a lock file ends that process's POSIX lock on it.
+// Not for the process of a running member: closing a lock file ends that process's POSIX lock on it. And while this
+// object lives, root has only the rights of the state's owner (OwnerRights). So open other files before.
 #pragma once
 
 #include <memory>
@@ -42,19 +43,24 @@ class ColdState {
   uint64_t cluster_id() const { return cluster_id_; }
   uint64_t member_id() const { return member_id_; }
   // A directory that is removed with this object, for files that are made from the state.
-  const std::string& workplace() const { return workplace_; }
+  const std::string& workplace() const { return workplace_->path(); }
 
  private:
   ColdState() = default;
   Result<kvdpb::Bootstrap> open_log(const std::string& path);
+  Status enter(const std::string& data_dir, const std::string& temporary);
   Status make_workplace(const std::string& temporary);
+  Status load(Source source);
+  Status with_names(Status status) const;  // with the paths that the operator knows
   Status copy_state(const std::string& from, const std::string& to);
   Status replay(const kvdpb::Bootstrap& bootstrap);
 
   std::vector<int> locks_;  // descriptors
   std::string temporary_directory_;
-  std::unique_ptr<PinnedDirectory> pinned_;  // the same; may be null
-  std::string workplace_;
+  std::unique_ptr<PinnedDirectory> workplace_;      // within that one, where no other user can reach it
+  std::unique_ptr<PinnedDirectory> home_, source_;  // the data directory, and its state
+  std::unique_ptr<OwnerRights> rights_;
+  bool is_received_ = false;  // the state came from the leader, and is not installed yet
   std::unique_ptr<raft::LogStore> log_;
   std::unique_ptr<store::Store> state_;
   uint64_t cluster_id_ = 0;
