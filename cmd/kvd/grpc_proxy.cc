@@ -19,10 +19,10 @@
 #include "base/system/file_limit.h"
 #include "base/system/machine_memory.h"
 #include "base/system/socket_buffers.h"
+#include "embed/memory_plan.h"
 #include "kvd/settings/client_times.h"
 #include "kvd/settings/flags.h"
 #include "kvd/settings/lists.h"
-#include "kvd/settings/memory_plan.h"
 #include "kvd/settings/tls_setup.h"
 #include "kvd/subcommand.h"
 #include "proxy/proxy_table.h"
@@ -272,8 +272,8 @@ Status serve(const ProxyFlags& flags) {
   for (auto& route : kv::api::gateway_routes((*proxy)->table(), gateway)) routes.push_back(std::move(route));
   auto server = kv::api::Server::listen(*options, (*proxy)->table(), std::move(routes));
   if (!server.ok()) return server.status();
-  std::jthread keeper =
-      keep_memory_below(memory_limit(flags.memory_budget, kv::machine_memory()), flags.budget_bytes(), **server);
+  std::jthread keeper = keep_memory_below(kv::embed::memory_limit(flags.memory_budget, kv::machine_memory()),
+                                          flags.budget_bytes(), **server);
   (*server)->start();
   const kv::api::CallTable no_calls(nullptr);
   std::unique_ptr<kv::api::Server> metrics;

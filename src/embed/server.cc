@@ -13,6 +13,7 @@
 #include "base/log_limit.h"
 #include "base/system/machine_memory.h"
 #include "embed/connection_share.h"
+#include "embed/memory_plan.h"
 #include "embed/port_reservation.h"
 #include "embed/serving_member.h"
 #include "server/members/identity.h"
@@ -104,7 +105,6 @@ void limit_protobuf_log() {
 
 server::MemberOptions member_options(const ServerOptions& from) {
   server::MemberOptions to;
-  to.max_leases = server::leases_within(machine_memory() / 4);  // the front ends' default budget
   to.name = from.name;
   to.data_dir = from.data_dir;
   to.listen_peer_urls = to.initial_advertise_peer_urls = {from.peer_url};
@@ -113,8 +113,6 @@ server::MemberOptions member_options(const ServerOptions& from) {
   to.must_exist = from.join_existing;
   to.heartbeat_interval_ms = from.heartbeat_interval.count();
   to.election_timeout_ms = from.election_timeout.count();
-  to.write_buffer_bytes = from.write_buffer_bytes;
-  to.block_cache_bytes = from.block_cache_bytes;
   to.auth_token_ttl_ms = from.auth_token_ttl.count();
   to.bcrypt_cost = from.bcrypt_cost;
   to.unsafe_no_fsync = from.unsafe_no_fsync;
@@ -141,6 +139,9 @@ Server::Server(ServerOptions options, std::unique_ptr<Parts> parts)
 Server::~Server() { stop(); }
 
 Result<std::unique_ptr<Server>> Server::start(ServerOptions options) {
+  const size_t budget = options.memory_budget_bytes;
+  if (budget != 0 && (budget < kLeastMemoryBudget || budget > kLargestMemoryBudget))
+    return invalid_argument("ServerOptions::memory_budget_bytes must be 0, or between 128 MiB and 1 TiB");
   limit_protobuf_log();
   auto parts = std::make_unique<Parts>();
   if (options.data_dir.empty()) {
@@ -157,6 +158,12 @@ Result<std::unique_ptr<Server>> Server::start(ServerOptions options) {
   member.peer_tls = *std::move(peer_tls);
   api::ServerOptions doors;
   doors.listen_urls = {options.client_url};
+  doors.cors = options.web.cors;
+  doors.host_whitelist = options.web.host_whitelist;
+  if (doors.host_whitelist.empty()) doors.host_whitelist = {""};  // to the front ends, an empty list means any
+  divide_memory(
+      {.budget = budget, .write_buffer = options.write_buffer_bytes, .block_cache = options.block_cache_bytes},
+      machine_memory(), member, doors);
   auto client_tls = tls_of(options.client_tls, options.client_url, "client");
   if (!client_tls.ok()) return client_tls.status();
   doors.tls = *std::move(client_tls);
@@ -172,7 +179,8 @@ Result<std::unique_ptr<Server>> Server::start(ServerOptions options) {
     }
     if (tell) tell(status);
   };
-  auto serving = ServingMember::start(member, doors, std::move(failed), {});
+  auto serving =
+      ServingMember::start(member, doors, std::move(failed), {.web = {.v2 = options.web.v2, .json = options.web.json}});
   if (!serving.ok()) return serving.status();
   parts->serving = *std::move(serving);
 

@@ -40,6 +40,16 @@ struct ServerTls {
   std::vector<std::string> allowed_cns{};
 };
 
+// What the client port serves beside gRPC, health checks and metrics. The defaults are kvd's.
+struct ServerWeb {
+  bool json = true;  // the calls of v3
+  bool v2 = true;    // /v2/keys, which has all keys of v3
+  // Origins whose web pages may use the port, and names that a request without TLS may have as its Host. "*": any.
+  // Empty: none. Without users, any page in a browser that reaches the port can read and write, until both are set.
+  std::vector<std::string> cors{"*"};
+  std::vector<std::string> host_whitelist{"*"};
+};
+
 struct ServerOptions {
   std::string name = "default";  // unique in its cluster
   // Created if it does not exist, and kept. Empty: a temporary directory, which is removed with the object.
@@ -52,6 +62,7 @@ struct ServerOptions {
   std::string peer_url = "http://127.0.0.1:0";
   ServerTls client_tls{};
   ServerTls peer_tls{};
+  ServerWeb web{};
 
   // Name -> peer URLs of all first members, including this one. Empty: only this one. Read only when the data
   // directory is new.
@@ -60,8 +71,12 @@ struct ServerOptions {
 
   std::chrono::milliseconds heartbeat_interval{100};
   std::chrono::milliseconds election_timeout{1000};
-  size_t write_buffer_bytes = 16 << 20;
-  size_t block_cache_bytes = 32 << 20;
+  // Divided among the member's clients, caches and buffers, as by kvd's --memory-budget: 128 MiB to 1 TiB. 0: 512 MiB,
+  // or less on a small machine, and the longest answer may come on top. Each part keeps its share. But unlike kvd, the
+  // member does not measure the process, so memory that no part counts comes on top too.
+  size_t memory_budget_bytes = 0;
+  size_t write_buffer_bytes = 0;                      // 0: its share of the budget
+  size_t block_cache_bytes = 0;                       // likewise
   std::chrono::milliseconds auth_token_ttl{300'000};  // of an unused token
   int bcrypt_cost = 10;                               // 4 to 31
   // Don't wait for the disk: faster, for tests. A crash of the machine LOSES writes, and Raft guarantees nothing for a

@@ -197,6 +197,47 @@ TEST_F(EmbeddedServer, Idle_connections_leave_it_the_files_that_it_needs) {
   EXPECT_EXIT(std::_Exit(write_beside_idle_connections()), testing::ExitedWithCode(0), "");
 }
 
+TEST_F(EmbeddedServer, A_memory_budget_limits_keys_and_answers) {
+  const std::string long_key(200 << 10, 'k');
+  for (const size_t budget : {size_t{128} << 20, size_t{1} << 30}) {
+    const bool fits = budget > 128 << 20;
+    auto server = Server::start({.memory_budget_bytes = budget, .unsafe_no_fsync = true});
+    ASSERT_TRUE(server.ok()) << server.status().to_string();
+    const auto client = client_of(**server);
+    EXPECT_EQ(client->put(long_key, "", {.timeout = 60s}).ok(), fits);
+    for (int i = 0; i < 80; ++i)
+      ASSERT_TRUE(client->put("v" + std::to_string(i), std::string(1 << 20, 'v'), {.timeout = 60s}).ok());
+    EXPECT_EQ(client->get("v", {.range_end = "w"}, {.timeout = 120s}).status().code(),
+              fits ? Code::kOk : Code::kResourceExhausted);
+  }
+  EXPECT_EQ(Server::start({.memory_budget_bytes = 1 << 20}).status().code(), Code::kInvalidArgument);
+}
+
+// The HTTP status that curl gets.
+std::string status_of(const Server& server, const std::string& path, const std::string& flags = "") {
+  const std::string command =
+      "curl -s -m 60 -o /dev/null -w '%{http_code}' " + flags + " " + server.client_url() + path;
+  const std::unique_ptr<FILE, int (*)(FILE*)> curl(popen(command.c_str(), "re"), pclose);
+  char code[4] = {};
+  return fgets(code, sizeof code, curl.get()) != nullptr ? code : "";
+}
+
+TEST_F(EmbeddedServer, Its_web_front_ends_can_be_closed) {
+  const auto answers = [](embed::ServerWeb web) {
+    const auto server = Server::start({.web = std::move(web), .unsafe_no_fsync = true});
+    if (!server.ok()) return server.status().to_string();
+    return status_of(**server, "/v2/keys/") + " " + status_of(**server, "/v3/cluster/member/list", "-d {}") + " " +
+           status_of(**server, "/v2/keys/k", "-X PUT -H 'Origin: http://page.example'") + " " +
+           status_of(**server, "/version", "-H 'Host: rebound.example'");
+  };
+  EXPECT_EQ(answers({}), "200 200 201 200");
+  EXPECT_EQ(answers({.v2 = false}), "404 200 404 200");
+  EXPECT_EQ(answers({.json = false}), "200 404 201 200");
+  EXPECT_EQ(answers({.cors = {}}), "200 200 403 200");
+  EXPECT_EQ(answers({.host_whitelist = {"127.0.0.1"}}), "200 200 201 421");
+  EXPECT_THAT(answers({.host_whitelist = {}}), testing::EndsWith("421"));
+}
+
 TEST_F(EmbeddedServer, Member_that_is_removed_from_its_cluster_says_so) {
   std::promise<Status> told;
   auto servers = Server::start_cluster(

@@ -14,6 +14,7 @@
 
 #include "archive/place.h"
 #include "base/system/machine_memory.h"
+#include "embed/memory_plan.h"
 #include "kvd/settings/command_line.h"
 #include "kvd/settings/config_file.h"
 #include "kvd/settings/durations.h"
@@ -24,7 +25,6 @@
 #include "kvd/settings/help.h"
 #include "kvd/settings/lists.h"
 #include "kvd/settings/manual.h"
-#include "kvd/settings/memory_plan.h"
 #include "kvd/settings/problems.h"
 #include "server/data/data_directory.h"
 #include "server/member.h"
@@ -529,46 +529,23 @@ class Settings {
   }
 
   void take_memory() {
-    const auto given_or = [](uint64_t given, size_t otherwise) { return given != 0 ? given : otherwise; };
-    const size_t machine = kv::machine_memory();
-    const size_t budget =
-        given_or(flags_.memory_budget, std::clamp(machine / 4 * 3, kLeastMemoryBudget, kDefaultMemoryBudget));
-    problems_.check(budget >= kLeastMemoryBudget, "--memory-budget must be 0 or at least 128MiB");
-    constexpr size_t kLargestBudget = size_t{1} << 40;
-    problems_.check(budget <= kLargestBudget, "--memory-budget must be at most 1TiB");
+    using kv::embed::kLargestMemoryBudget;
+    problems_.check(flags_.memory_budget == 0 || flags_.memory_budget >= kv::embed::kLeastMemoryBudget,
+                    "--memory-budget must be 0 or at least 128MiB");
+    problems_.check(flags_.memory_budget <= kLargestMemoryBudget, "--memory-budget must be at most 1TiB");
     problems_.check(
-        std::max({flags_.write_buffer_bytes, flags_.block_cache_bytes, flags_.log_cache_bytes}) <= kLargestBudget,
+        std::max({flags_.write_buffer_bytes, flags_.block_cache_bytes, flags_.log_cache_bytes}) <= kLargestMemoryBudget,
         "--write-buffer-bytes, --block-cache-bytes and --log-cache-bytes must be at most 1TiB");
-    const MemoryPlan plan(std::clamp(budget, kLeastMemoryBudget, kLargestBudget));
-    server_.memory_budget_bytes = plan.clients;
-    member_.max_leases = kv::server::leases_within(plan.clients);
-    // A client that etcd would answer must not be refused because of a limit that no operator has chosen.
-    server_.long_answers_exceed_budget = flags_.memory_budget == 0;
-    if (flags_.memory_budget != 0) member_.max_key_bytes = plan.key;
-    // But in a small container, the longest keys would get the member killed at each start.
-    if (flags_.memory_budget == 0 && machine < 4 * kDefaultMemoryBudget)
-      member_.max_key_bytes = MemoryPlan(std::max(machine, kLeastMemoryBudget)).key;
-    constexpr size_t kBudgetPerSpareThread = 32 << 20;  // a parsed transaction takes up to 10 MB there
-    member_.spare_read_threads = std::min(member_.spare_read_threads, budget / kBudgetPerSpareThread);
-    member_.watch_copies_bytes = std::min(member_.watch_copies_bytes, budget / 16);
-    member_.watch_large_bytes = plan.clients / 8;
-    constexpr size_t kBudgetPerBackup = 64 << 20;
-    member_.max_backups = std::min(member_.max_backups, budget / kBudgetPerBackup);
-    member_.write_buffer_bytes = given_or(flags_.write_buffer_bytes, plan.write_buffer);
-    member_.block_cache_bytes = given_or(flags_.block_cache_bytes, plan.block_cache);
-    member_.log_cache_bytes = given_or(flags_.log_cache_bytes, plan.log_cache);
-    member_.log_memtable_bytes = plan.log_memtable;
-    member_.max_bytes_under_way = plan.under_way;
-    config_.audit.waiting_bytes_max = plan.audit;
-    member_.recent_bytes = plan.recent;
-    member_.head_cache_bytes = plan.head_cache;
-    member_.read_cache_bytes = plan.read_cache;
-    const auto beyond = [](size_t given, size_t share) { return given - std::min(given, share); };
-    config_.memory_bytes = budget + MemoryPlan::kMemtables * beyond(member_.write_buffer_bytes, plan.write_buffer) +
-                           beyond(member_.block_cache_bytes, plan.block_cache) +
-                           beyond(member_.log_cache_bytes, plan.log_cache);
+    const size_t machine = kv::machine_memory();
+    const auto divided = kv::embed::divide_memory({.budget = flags_.memory_budget,
+                                                   .write_buffer = flags_.write_buffer_bytes,
+                                                   .block_cache = flags_.block_cache_bytes,
+                                                   .log_cache = flags_.log_cache_bytes},
+                                                  machine, member_, server_);
+    config_.audit.waiting_bytes_max = divided.plan.audit;
+    config_.memory_bytes = divided.total_bytes;
     config_.has_memory_budget = flags_.memory_budget != 0;
-    config_.memory_limit_bytes = memory_limit(config_.has_memory_budget ? config_.memory_bytes : 0, machine);
+    config_.memory_limit_bytes = kv::embed::memory_limit(config_.has_memory_budget ? config_.memory_bytes : 0, machine);
     if (config_.memory_bytes > machine) {
       warnings_.push_back("the memory budget is " + std::to_string(config_.memory_bytes >> 20) +
                           " MiB, but this machine or container has only " + std::to_string(machine >> 20) +

@@ -5,10 +5,14 @@
 #include <algorithm>
 #include <cstddef>
 
-namespace kvd {
+#include "api/net/server.h"
+#include "server/cluster/options.h"
+
+namespace kv::embed {
 
 inline constexpr size_t kDefaultMemoryBudget = 512 << 20;
 inline constexpr size_t kLeastMemoryBudget = 128 << 20;
+inline constexpr size_t kLargestMemoryBudget = size_t{1} << 40;
 
 // What the process must stay below. `budget` is that of the flag, or 0.
 constexpr size_t memory_limit(size_t budget, size_t machine_bytes) {
@@ -49,4 +53,21 @@ struct MemoryPlan {
   size_t read_cache = 0;
 };
 
-}  // namespace kvd
+// What an operator has chosen, in bytes. 0: the default budget, or that part's share of the budget.
+struct MemoryChoice {
+  size_t budget = 0;  // taken as the least or the largest if it is beyond them
+  size_t write_buffer = 0;
+  size_t block_cache = 0;
+  size_t log_cache = 0;
+};
+
+struct DividedMemory {
+  MemoryPlan plan;
+  size_t total_bytes;  // the budget, and what the chosen parts take beyond their shares
+};
+
+// Sets every limit of a member and of its front ends that follows from the budget.
+DividedMemory divide_memory(const MemoryChoice& choice, size_t machine_bytes, server::MemberOptions& member,
+                            api::ServerOptions& doors);
+
+}  // namespace kv::embed
