@@ -62,7 +62,7 @@ int exit_code(const kv::Status& status) {
 // The error, and for damaged data where to read on.
 std::string last_words(const kv::Status& status) {
   const bool needs_page = status.code() == kv::Code::kDataLoss && !status.text().ends_with("docs/runbook.md");
-  return status.text() + (needs_page ? " (see \"Damaged member\" in docs/runbook.md)" : "");
+  return kv::without_passwords(status.text()) + (needs_page ? " (see \"Damaged member\" in docs/runbook.md)" : "");
 }
 
 int complain(const kv::Status& status) {

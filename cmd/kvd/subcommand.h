@@ -11,6 +11,7 @@
 #include "base/check.h"
 #include "base/log.h"
 #include "base/status.h"
+#include "base/url.h"
 
 namespace kvd {
 
@@ -37,7 +38,8 @@ template <typename Serve>
 int run_start(CLI::App& app, const CLI::App& start, int argc, const char* const* argv, const Serve& serve) {
   const auto failed = [&app](const char* why) {
     kv::flush_log();
-    if (kv::stderr_has_room()) std::fprintf(stderr, "%s: %s\n", app.get_name().c_str(), why);
+    if (kv::stderr_has_room())
+      std::fprintf(stderr, "%s: %s\n", app.get_name().c_str(), kv::without_passwords(why).c_str());
     return 1;
   };
   try {

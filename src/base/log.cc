@@ -11,6 +11,7 @@
 
 #include "base/log_writer.h"
 #include "base/metrics.h"
+#include "base/url.h"
 #include "base/utf8.h"
 
 namespace kv {
@@ -102,7 +103,7 @@ std::string format_line(LogLevel level, std::string_view message, LogFields fiel
       if (field.is_number) {
         line += field.value;
       } else {
-        append_json_string(line, field.value);
+        append_json_string(line, without_passwords(field.value));
       }
     }
     line += '}';
@@ -116,7 +117,7 @@ std::string format_line(LogLevel level, std::string_view message, LogFields fiel
       line += ' ';
       line += field.key;
       line += '=';
-      append_text_value(line, field.value);
+      append_text_value(line, without_passwords(field.value));
     }
   }
   return line;

@@ -93,4 +93,18 @@ Status check_url(std::string_view text) {
                           std::to_string(kMaxPathBytes) + " bytes, and no control character");
 }
 
+std::string without_passwords(std::string_view text) {
+  std::string shown;
+  for (size_t scheme; (scheme = text.find("://")) != text.npos;) {
+    shown += text.substr(0, scheme + 3);
+    text.remove_prefix(scheme + 3);
+    const std::string_view authority = text.substr(0, text.find_first_of("/ \n"));
+    const size_t colon = authority.find(':'), at = authority.rfind('@');
+    if (at == text.npos || colon > at) continue;
+    shown.append(text.substr(0, colon + 1)).append("xxxxx");
+    text.remove_prefix(at);
+  }
+  return shown.append(text);
+}
+
 }  // namespace kv

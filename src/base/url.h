@@ -33,4 +33,7 @@ std::optional<std::string> socket_path(std::string_view url);
 // Ok for a URL that parse_url() accepts, and for that of a Unix socket whose path the system can take.
 Status check_url(std::string_view text);
 
+// `text` with "xxxxx" in the place of each password that a URL in it has, as in "http://user:password@host".
+std::string without_passwords(std::string_view text);
+
 }  // namespace kv

@@ -98,6 +98,16 @@ class FlagEffects(unittest.TestCase):
         member.flags = ["--initial-cluster=", "--initial-cluster-state="]  # it has data now
         until(member.start().serves)
 
+    def test_no_password_of_a_url_is_logged(self):
+        url = "http://alice:se:cr@et@127.0.0.1:1"
+        for number, flags in enumerate(([f"--discovery-endpoints={url}", "--discovery-token=t"],
+                                        [f"--discovery-endpoints={url}", "--discovery-token=t", "--log-format=json"],
+                                        [f"--advertise-client-urls=http://127.0.0.1:2,{url}"])):
+            member = self.member(f"m{number}", *flags)
+            until(lambda member=member: "alice" in member.log(), 60, "the URL is logged")
+            self.assertIn("http://alice:xxxxx@127.0.0.1:1", member.log())
+            self.assertNotIn("se:cr", member.log())
+
     def test_repeated_feature_gates_add_up(self):
         member = self.member("m", "--feature-gates=InitialCorruptCheck=true", "--feature-gates=CompactHashCheck=true")
         until(member.serves)

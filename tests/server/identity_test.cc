@@ -36,6 +36,13 @@ TEST(Url, Parts_are_read) {
   EXPECT_EQ(parse_url("http://[::1]:2379")->authority(), "[::1]:2379");
 }
 
+TEST(Url, Only_passwords_are_hidden) {
+  EXPECT_EQ(without_passwords("http://a:b@h:1,https://c:d:@e@[::1]:2/x@y"),
+            "http://a:xxxxx@h:1,https://c:xxxxx@[::1]:2/x@y");
+  for (const char* same : {"", "://", "http://a@h:1", "http://h:1/a:b@c", "http://h:1 of a@b", "a:b@c"})
+    EXPECT_EQ(without_passwords(same), same);
+}
+
 TEST(Url, Wrong_ones_are_refused_with_their_text) {
   for (const char* wrong : {"", "localhost:2379", "ftp://a:1", "http://a", "http://:1", "http://a:x", "http://a:65536",
                             "http://a:1/path", "http://a:1?x", "http://u@a:1", "http://::1:2379", "http://fe80::1",
