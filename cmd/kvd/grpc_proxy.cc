@@ -58,6 +58,7 @@ struct ProxyFlags {
   std::string host_whitelist = "*";
   std::string trusted_proxies;
   std::string priority_clients;
+  bool serves_json = true;
   bool insecure_discovery = false;
   bool debug = false;
 
@@ -120,6 +121,7 @@ void declare_proxy(CLI::App& start, ProxyFlags& f) {
           "with --cert")
       ->take_last();
   add("--host-whitelist", f.host_whitelist, "host names to accept in plain HTTP requests, separated by commas; *: all");
+  start.add_flag("--enable-grpc-gateway", f.serves_json, "serve the calls as JSON too; =false turns that off");
   add("--trusted-proxies", f.trusted_proxies,
       "addresses or networks of proxies that may name their clients, by the PROXY protocol or X-Forwarded-For");
   add("--priority-clients", f.priority_clients,
@@ -269,7 +271,8 @@ Status serve(const ProxyFlags& flags) {
   auto routes = ops_routes(**proxy);
   const kv::api::GatewayOptions gateway{.max_request_bytes = options->max_request_bytes,
                                         .websocket_request_timeout_ms = options->body_timeout_ms};
-  for (auto& route : kv::api::gateway_routes((*proxy)->table(), gateway)) routes.push_back(std::move(route));
+  if (flags.serves_json)
+    for (auto& route : kv::api::gateway_routes((*proxy)->table(), gateway)) routes.push_back(std::move(route));
   auto server = kv::api::Server::listen(*options, (*proxy)->table(), std::move(routes));
   if (!server.ok()) return server.status();
   std::jthread keeper = keep_memory_below(kv::embed::memory_limit(flags.memory_budget, kv::machine_memory()),

@@ -42,9 +42,10 @@ class ProxyCase(unittest.TestCase):
     def proxy(self, member, *flags, check_health=True):
         port = free_port()
         self.port, self.at = port, f"127.0.0.1:{port}"
+        endpoints = [f"--endpoints=127.0.0.1:{member.client}"] if member else []
         with open(os.path.join(self.directory, "proxy.log"), "wb") as log:
             process = subprocess.Popen(
-                [KVD, "grpc-proxy", "start", f"--endpoints=127.0.0.1:{member.client}", f"--listen-addr={self.at}",
+                [KVD, "grpc-proxy", "start", *endpoints, f"--listen-addr={self.at}",
                  f"--advertise-client-url={self.at}", *flags], stdout=log, stderr=log, cwd=self.directory)
         self.addCleanup(process.wait)
         self.addCleanup(process.kill)

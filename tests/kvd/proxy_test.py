@@ -506,6 +506,23 @@ class Proxy(ProxyCase):
             done = subprocess.run([KVD, command, "start", f"{flag}=", "--listen-addr=wrong"], capture_output=True, text=True, timeout=60)
             self.assertIn(f"{flag}: the value is empty", done.stderr)
 
+    def test_json_can_be_turned_off(self):
+        self.proxy(self.member(), "--enable-grpc-gateway=false")
+        self.assertEqual(self.web()("/v3/kv/range", {"key": "YQ=="})[0], 404)
+        self.ctl("put", "a", "1")
+
+    def test_the_signals_for_a_members_log_level_do_not_end_it(self):
+        proxy = self.proxy(self.member())
+        for number in signal.SIGUSR1, signal.SIGUSR2, signal.SIGTERM:
+            proxy.send_signal(number)
+        self.assertEqual(proxy.wait(timeout=60), 0)
+
+    def test_no_plain_endpoint_follows_one_with_tls(self):
+        member = self.member()
+        for scheme, is_used in ("http", True), ("https", False):
+            self.proxy(None, f"--endpoints={scheme}://127.0.0.1:{free_port()},http://127.0.0.1:{member.client}", check_health=is_used)
+            self.assertEqual(self.web()("/v3/kv/range", {"key": "YQ=="})[0] == 200, is_used)
+
     def test_proxies_are_listed_and_registered_as_etcds_are(self):
         """Go's client drops members without a name when it syncs its endpoints."""
         def listed():

@@ -7,6 +7,7 @@ import contextlib
 import glob
 import json
 import os
+import re
 import shutil
 import signal
 import socket
@@ -108,6 +109,29 @@ class CertificateUsers(TlsCase):
         self.must(port, "auth", "enable", tool=KVCTL)
         self.assertIn("the certificate of default", self.etcdctl(port, "--user=root:secret", "doctor", tool=KVCTL).stdout)
         self.assertRaises(BlockingIOError, plain.accept)
+
+    def test_and_sends_no_login_to_a_member_that_has_none(self):
+        def logins():
+            page = self.curl(f"{plain[1]}/metrics").stdout
+            return sum(map(float, re.findall(r'(?m)^grpc_server_started_total{.*"Authenticate".*} (.+)$', page)))
+
+        front, *ports = free_ports(5)
+        plain, peers = ([f"http://127.0.0.1:{port}" for port in pair] for pair in (ports[:2], ports[2:]))
+        for i, listen in enumerate((f"https://127.0.0.1:{front},{plain[0]}", plain[1])):
+            self.serve(wait=i == 1, name=f"m{i}", listen_client_urls=listen, advertise_client_urls=plain[i],
+                       listen_peer_urls=peers[i], initial_advertise_peer_urls=peers[i], initial_cluster=f"m0={peers[0]},m1={peers[1]}")
+        self.assertTrue(eventually(lambda: self.etcdctl(front, "get", "k", tool=KVCTL).returncode == 0))
+        self.must(front, "user", "add", "root:secret", tool=KVCTL)
+        self.must(front, "auth", "enable", tool=KVCTL)
+        self.assertTrue(eventually(lambda: "user name is empty" in self.curl(f"{plain[1]}/v3/maintenance/status", "-d", "{}").stdout))
+        found = self.etcdctl(front, "--user=root:secret", "doctor", tool=KVCTL).stdout
+        self.assertRegex(found, "without TLS:\\s+m1")
+        self.assertNotIn("missing", found)
+        self.assertRegex(self.must(front, "--user=root:secret", "--color=always", "member", "list", tool=KVCTL), r"m1 +\S*up")
+        self.assertEqual(logins(), 0)
+        found = self.etcdctl(front, "--user=root:secret", f"--endpoints={plain[1]}", "doctor", tool=KVCTL).stdout
+        self.assertNotIn("without TLS", found)
+        self.assertGreater(logins(), 0)
 
     def test_the_proxy_refuses_a_renewed_certificate_that_has_a_name(self):
         port = self.with_users(KVD)

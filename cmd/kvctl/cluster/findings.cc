@@ -107,6 +107,8 @@ class Examination {
     for (const client::Member& member : sample_.known) voters_ += member.is_learner ? 0 : 1;
     for (const MemberSample& member : sample_.members) {
       if (member.status && !member.status->is_learner) ++voters_up_;
+      if (const client::Member* const about = known(member.id); member.wants_login && about && !about->is_learner)
+        ++voters_up_;
     }
   }
 
@@ -119,6 +121,7 @@ class Examination {
       two_histories();
       deleted_log();
       quorum();
+      plain_urls();
       alarms();
       damage();
       clusters();
@@ -202,7 +205,7 @@ class Examination {
     Names missing;
     for (const MemberSample& member : sample_.members) {
       const client::Member* const about = known(member.id);
-      if (member.status || about == nullptr || about->is_learner) continue;
+      if (member.status || member.wants_login || about == nullptr || about->is_learner) continue;
       // members() speaks of those that have never started.
       if (voters_up_ < needed || !about->name.empty()) missing.push_back(name_and_error(member));
     }
@@ -247,6 +250,13 @@ class Examination {
           std::to_string(voters_) + " voting members survive no more failures than " + std::to_string(voters_ - 1),
           "Add or remove one.");
     }
+  }
+
+  void plain_urls() {
+    const Names unasked = names_of([](const MemberSample& m) { return m.wants_login; });
+    if (unasked.empty()) return;
+    add(Urgency::kNote, "no-tls", "not examined, since the login would go there without TLS: " + listed(unasked),
+        "Add a URL with https to --advertise-client-urls. If the network is safe, add the plain URLs to --endpoints.");
   }
 
   void alarms() {

@@ -49,6 +49,7 @@ Result<Client*> Sampler::client_for(const std::string& endpoint) {
     ClientOptions options = connection_;
     options.tls = client::tls_for_endpoints(connection_);
     if (!endpoint.empty()) options.endpoints = {endpoint};
+    if (!endpoint.empty() && withholds_login(endpoint)) options.user = options.password = options.token = "";
     auto created = Client::create(std::move(options));
     if (!created.ok()) return created.status();
     client = std::move(*created);
@@ -72,20 +73,27 @@ ClusterSample Sampler::take() {
   return sample;
 }
 
+bool Sampler::uses_tls(const std::string& endpoint) const {
+  const auto address = client::parse_address(endpoint);
+  return address.ok() && client::uses_tls(*address, client::tls_for_endpoints(connection_));
+}
+
+bool Sampler::withholds_login(const std::string& endpoint) const {
+  const bool has_login = !connection_.user.empty() || !connection_.token.empty();
+  return has_login && !options_.logs_in_without_tls && uses_tls(connection_.endpoints.front()) && !uses_tls(endpoint) &&
+         std::ranges::count(connection_.endpoints, endpoint) == 0;
+}
+
 std::vector<Sampler::Place> Sampler::places() const {
   std::vector<Place> places;
   bool all_reached = !known_.empty();
-  const auto uses_tls = [tls = client::tls_for_endpoints(connection_)](const std::string& endpoint) {
-    const auto address = client::parse_address(endpoint);
-    return address.ok() && client::uses_tls(*address, tls);
-  };
   const bool wants_tls = uses_tls(connection_.endpoints.front());
   for (const client::Member& member : known_) {
     if (!options_.cluster || member.client_urls.empty()) continue;
     const auto reached = reached_at_.find(member.id);
     all_reached = all_reached && reached != reached_at_.end();
-    // Many members advertise a plain URL first. A password should not go there if it need not.
-    auto url = std::ranges::find_if(member.client_urls, uses_tls);
+    // Many members advertise a plain URL first.
+    auto url = std::ranges::find_if(member.client_urls, [this](const std::string& one) { return uses_tls(one); });
     if (!wants_tls || url == member.client_urls.end()) url = member.client_urls.begin();
     places.push_back({reached == reached_at_.end() ? *url : reached->second, member.id});
   }
@@ -145,8 +153,10 @@ void Sampler::ask_one(const Result<Client*>& client, MemberSample& member) const
   }
   const auto status = status_of(**client, member.endpoint);
   member.taken = std::chrono::steady_clock::now();
+  member.is_login_withheld = withholds_login(member.endpoint);
   if (!status.ok()) {
-    member.error = error_text(status.status());
+    member.wants_login = member.is_login_withheld && status.status().text() == "etcdserver: user name is empty";
+    member.error = member.wants_login ? "it has no URL with TLS, so it got no login" : error_text(status.status());
     return;
   }
   member.status = *status;

@@ -21,6 +21,8 @@ class Sampler {
     bool certificates = false;  // one more connection to each TLS endpoint
     bool reads = false;         // one linearizable read at each voter that knows a leader
     bool patient = true;        // false: a member that refuses connections is not waited for
+    // False: if the first endpoint has TLS, no password or token goes to a plain URL that only a member has named.
+    bool logs_in_without_tls = false;
   };
 
   // With the endpoints, credentials and timeouts of the flags. The context must outlive it.
@@ -41,6 +43,8 @@ class Sampler {
 
   // The client for one endpoint, or with "" for all that were given.
   Result<Client*> client_for(const std::string& endpoint);
+  bool uses_tls(const std::string& endpoint) const;
+  bool withholds_login(const std::string& endpoint) const;
   std::vector<Place> places() const;
   std::vector<MemberSample> ask(const std::vector<Place>& places, ClusterSample& sample);
   Result<client::MemberStatus> status_of(Client& client, const std::string& endpoint) const;

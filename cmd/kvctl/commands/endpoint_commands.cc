@@ -124,7 +124,8 @@ std::variant<std::vector<Entry>, Exit> ask_each(const Context& context, bool clu
 
 // On a terminal: with names, and with a row for each endpoint that is down.
 Exit show_status(const Context& context, bool cluster) {
-  const auto sampler = Sampler::create(context, {.cluster = cluster});
+  // As in etcdctl, and without a terminal: --cluster asks for all URLs.
+  const auto sampler = Sampler::create(context, {.cluster = cluster, .logs_in_without_tls = true});
   if (const auto* exit = std::get_if<Exit>(&sampler)) return *exit;
   const ClusterSample sample = std::get<0>(sampler)->take();
   context.out << endpoint_table(sample, context.out_terminal);

@@ -57,8 +57,9 @@ std::string member_table(const ClusterSample& sample, const Terminal& terminal) 
     const auto answer = std::find_if(sample.members.begin(), sample.members.end(),
                                      [&](const MemberSample& m) { return m.id == member.id; });
     const bool up = answer != sample.members.end() && answer->status;
+    const bool runs = up || (answer != sample.members.end() && answer->wants_login);
     table.rows.push_back({member.name,
-                          up                    ? "up"
+                          runs                  ? "up"
                           : member.name.empty() ? "not started"
                                                 : "down",
                           up                  ? role(*answer)

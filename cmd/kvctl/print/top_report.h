@@ -26,6 +26,8 @@ struct MemberSample {
   std::optional<double> clock_ahead_s{};         // of ours
   std::optional<std::time_t> certificate_end{};  // of its TLS certificate
   std::string read_error{};                      // why a linearizable read got no answer, although it knows a leader
+  bool is_login_withheld = false;                // it was asked without the user's login, since it has no TLS
+  bool wants_login = false;                      // it runs, but has refused to tell its status for that reason
 };
 
 // A folder of the key space that is written to.

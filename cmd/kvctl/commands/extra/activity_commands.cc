@@ -149,13 +149,14 @@ std::variant<std::vector<std::string>, Exit> answering_members(const Context& co
   }
   std::vector<std::string> endpoints;
   for (const MemberSample& member : sample.members) {
-    if (member.status) {
+    if (member.status && !member.is_login_withheld) {
       endpoints.push_back(member.endpoint);
     } else {
-      context.err << printable(member_name(sample, member.id)) << ": " << member.error << '\n';
+      context.err << printable(member_name(sample, member.id)) << ": "
+                  << (member.status ? "it has no URL with TLS" : member.error) << '\n';
     }
   }
-  return endpoints;
+  return endpoints.empty() ? context.globals.endpoints : endpoints;
 }
 
 Exit run_slowlog(const Context& context, const SlowlogFlags& flags, const Arguments& arguments) {
