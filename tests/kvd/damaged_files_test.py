@@ -21,8 +21,8 @@ KVD, KVCTL = (os.path.abspath(sys.argv.pop(1)) for _ in range(2))
 NOBODY = 65534
 
 
-def kvctl(*arguments):
-    return subprocess.run([KVCTL, *arguments], capture_output=True, text=True, timeout=120)
+def kvctl(*arguments, **settings):
+    return subprocess.run([KVCTL, *arguments], capture_output=True, text=True, timeout=120, **settings)
 
 
 def flip(path, at, bits):
@@ -368,10 +368,11 @@ class LinksOfTheOwner(WithMember):
         theirs, own, cold = self.elsewhere / "data", self.directory / "own", self.directory / "cold.db"
         shutil.copytree(self.data, theirs)
         self.data.rename(own)
-        for pattern in "state", "state/*.sst", "log":
-            with self.subTest(pattern):
+        for pattern, owner in ("state", NOBODY), ("state/*.sst", NOBODY), ("state/*.sst", 0), ("log", NOBODY):
+            with self.subTest(pattern, owner=owner):
                 shutil.rmtree(self.data, ignore_errors=True)
                 subprocess.run(["cp", "-a", own, self.data], check=True)
+                os.chown(self.data, owner, owner)
                 for path in list(self.data.glob(pattern)):
                     subprocess.run(["rm", "-r", path], check=True)
                     path.symlink_to(theirs / path.relative_to(self.data))
@@ -381,16 +382,32 @@ class LinksOfTheOwner(WithMember):
                     self.assertNotIn("/proc", done.stderr)
                 self.assertFalse(cold.exists())
 
+    def test_the_data_directory_may_be_a_link_only_to_one_of_that_user(self):
+        link = self.wal / "member"
+        link.symlink_to("../data/")
+        for owner, code in (NOBODY - 1, 1), (NOBODY, 0):
+            os.chown(self.wal, owner, owner)
+            for command in (("snapshot", "restore", self.backup, f"--data-dir={link}"), ("defrag", f"--data-dir={link}"),
+                            ("snapshot", "status", link)):
+                done = kvctl(*command)
+                self.assertEqual((done.returncode, "another user's link" in done.stderr), (code, code == 1), done.stderr)
+                if "restore" in command and code == 1:
+                    self.restore()
+            for part in "state", "log":
+                shutil.rmtree(self.data / part)
+
     def test_root_saves_the_owners_data_where_the_owner_can_not_write(self):
         self.restore()
         cold = self.directory / "cold.db"
-        for done in kvctl("snapshot", "save", f"--data-dir={self.data}", cold), kvctl("snapshot", "status", cold):
+        os.chown(self.data, 0, NOBODY - 1)  # the member would pass it by a further group
+        self.data.chmod(0o770)
+        for done in kvctl("snapshot", "save", f"--data-dir={self.data}", cold, umask=0o277), kvctl("snapshot", "status", cold):
             self.assertEqual(done.returncode, 0, done.stderr)
         self.assertEqual((cold.stat().st_uid, list(self.directory.glob("kvd-*"))), (0, []))
 
     def test_and_with_a_wal_dir_if_the_owner_can_reach_that(self):
         self.restore(f"--wal-dir={self.wal}")
-        self.assertIn("only what the owner of the state may read", kvctl("snapshot", "status", self.data).stderr)
+        self.assertIn("only the rights of the state's owner", kvctl("snapshot", "status", self.data).stderr)
         self.directory.chmod(0o755)
         self.assertEqual(kvctl("snapshot", "status", self.data).returncode, 0)
 

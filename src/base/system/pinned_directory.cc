@@ -1,36 +1,93 @@
 #include "base/system/pinned_directory.h"
 
+#include <absl/cleanup/cleanup.h>
 #include <fcntl.h>
 #include <grp.h>
+#include <linux/magic.h>
 #include <sys/stat.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 
 #include <cctype>
 #include <cerrno>
+#include <climits>
 #include <cstring>
+#include <deque>
+#include <filesystem>
+#include <set>
 
 #include "base/check.h"
 
 namespace kv {
+namespace {
+
+namespace fs = std::filesystem;
+
+constexpr int kMostLinks = 40;  // as in Linux
+
+// The links of /proc lead to open files, whatever their text says.
+bool is_in_proc(int fd) {
+  struct statfs system {};
+  return ::fstatfs(fd, &system) == 0 && system.f_type == PROC_SUPER_MAGIC;
+}
+
+// Opens `path` with O_PATH, part by part. `owners` gets those of its links, and of their directories: these can move
+// a link. -1 sets errno.
+int walk(const fs::path& path, std::set<uid_t>* owners) {
+  std::deque<fs::path> parts(path.begin(), path.end());
+  int at = ::open(path.is_absolute() ? "/" : ".", O_PATH | O_CLOEXEC);
+  for (int links = 0; at >= 0 && !parts.empty();) {
+    const fs::path part = std::move(parts.front());
+    parts.pop_front();
+    if (part.empty()) continue;
+    int next = ::openat(at, part.c_str(), O_PATH | O_CLOEXEC | (is_in_proc(at) ? 0 : O_NOFOLLOW));
+    if (struct stat link{}, above{};
+        ::fstat(at, &above) == 0 && next >= 0 && ::fstat(next, &link) == 0 && S_ISLNK(link.st_mode)) {
+      owners->insert({link.st_uid, above.st_uid});
+      std::string text(PATH_MAX, '\0');
+      const ssize_t size = ::readlinkat(next, "", text.data(), text.size());
+      ::close(std::exchange(next, -1));
+      if (size > 0 && ++links <= kMostLinks) {
+        const fs::path target = text.substr(0, static_cast<size_t>(size));
+        parts.insert(parts.begin(), target.begin(), target.end());
+        continue;
+      }
+      errno = ELOOP;
+    }
+    ::close(std::exchange(at, next));
+  }
+  return at;
+}
+
+}  // namespace
 
 Result<std::unique_ptr<PinnedDirectory>> PinnedDirectory::open(const std::string& path) {
   std::unique_ptr<PinnedDirectory> directory(new PinnedDirectory(path));
-  KV_RETURN_IF_ERROR(directory->pin(0));
-  return directory;
+  if (::geteuid() != 0) return directory;
+  std::set<uid_t> link_owners;
+  const int found = walk(path, &link_owners);
+  if (found < 0) return Status(Code::kInternal, path + ": " + std::strerror(errno));
+  const absl::Cleanup close_found = [found] { ::close(found); };
+  KV_RETURN_IF_ERROR(directory->pin(found, ".", 0));
+  link_owners.erase(0);
+  if (struct stat own{}; ::fstat(found, &own) == 0) link_owners.erase(own.st_uid);
+  if (link_owners.empty()) return directory;
+  return Status(Code::kFailedPrecondition,
+                path + ": root follows another user's link only into that user's directory. Give the real path");
 }
 
 Result<std::unique_ptr<PinnedDirectory>> PinnedDirectory::open(const std::string& parent, const std::string& name) {
   std::unique_ptr<PinnedDirectory> directory(new PinnedDirectory(parent + "/" + name));
+  if (::geteuid() != 0) return directory;
   struct stat above {};
   const bool roots_alone =
       ::stat(parent.c_str(), &above) == 0 && above.st_uid == 0 && (above.st_mode & (S_IWGRP | S_IWOTH)) == 0;
-  if (!roots_alone) KV_RETURN_IF_ERROR(directory->pin(O_NOFOLLOW));
+  KV_RETURN_IF_ERROR(directory->pin(AT_FDCWD, directory->name_, roots_alone ? 0 : O_NOFOLLOW));
   return directory;
 }
 
-Status PinnedDirectory::pin(int flags) {
-  if (::geteuid() != 0) return {};
-  fd_ = ::open(name_.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC | flags);
+Status PinnedDirectory::pin(int at, const std::string& path, int flags) {
+  fd_ = ::openat(at, path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC | flags);
   if (fd_ < 0 && (flags & O_NOFOLLOW) != 0 && (errno == ENOTDIR || errno == ELOOP))
     return {Code::kFailedPrecondition, name_ + " is no directory. Root follows no link in a directory of another user"};
   if (fd_ < 0) return {Code::kInternal, name_ + ": " + std::strerror(errno)};
@@ -54,9 +111,9 @@ Status PinnedDirectory::with_name(const Status& status) const {
   return {status.code(), std::move(text)};
 }
 
-void PinnedDirectory::lock_others_out() const {
+void PinnedDirectory::lock_others_out(mode_t mode) const {
   // These fail only on a file system that has no owners, or where root has no special rights.
-  if (fd_ >= 0 && ::fchown(fd_, 0, 0) == 0) (void)::fchmod(fd_, 0700);
+  if (fd_ >= 0 && ::fchown(fd_, 0, 0) == 0) (void)::fchmod(fd_, mode);
 }
 
 Result<std::unique_ptr<OwnerRights>> OwnerRights::take(const PinnedDirectory& of, const PinnedDirectory* workplace) {
@@ -66,24 +123,27 @@ Result<std::unique_ptr<OwnerRights>> OwnerRights::take(const PinnedDirectory& of
   KV_CHECK(::fstat(of.fd_, &owner) == 0, "the directory is open");
   if (owner.st_uid == 0) return rights;
   // That fails on a file system without owners, whose modes then decide.
-  if (workplace != nullptr) (void)!::fchown(workplace->fd_, owner.st_uid, owner.st_gid);
+  if (workplace != nullptr && ::fchmod(workplace->fd_, 0700) == 0)
+    (void)!::fchown(workplace->fd_, owner.st_uid, owner.st_gid);
 
   const gid_t group = rights->group_ = ::getegid();
   std::vector<gid_t>& groups = rights->groups_;
   groups.resize(static_cast<size_t>(::getgroups(0, nullptr)));
   KV_CHECK(::getgroups(static_cast<int>(groups.size()), groups.data()) >= 0, "the groups have not changed");
   if (::setgroups(0, nullptr) != 0 || ::setegid(owner.st_gid) != 0 || ::seteuid(owner.st_uid) != 0) {
-    const Status refused(Code::kPermissionDenied,
-                         "can't act as the owner of " + of.name_ + ": " + std::strerror(errno));
+    const Status refused(Code::kPermissionDenied, "can't act as the owner of " + of.name_ + ": " +
+                                                      std::strerror(errno) + ". Run this as that user");
     if (::setegid(group) == 0) (void)::setgroups(groups.size(), groups.data());
     return refused;
   }
+  rights->umask_ = ::umask(077);  // unlike root, the owner needs its bits
   rights->is_taken_ = true;
   return rights;
 }
 
 OwnerRights::~OwnerRights() {
   if (!is_taken_) return;
+  ::umask(umask_);
   KV_CHECK(::seteuid(0) == 0 && ::setegid(group_) == 0 && ::setgroups(groups_.size(), groups_.data()) == 0,
            "root can take its rights back");
 }

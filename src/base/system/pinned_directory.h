@@ -18,9 +18,10 @@ namespace kv {
 // For any user but root this is the plain path and nothing more. Without /proc, a link that is laid later is followed.
 class PinnedDirectory {
  public:
-  // A directory that the operator has named. Links on the way to it are followed, but only now.
+  // A directory that the operator has named. Links on the way to it are followed, but only now. FailedPrecondition if
+  // another user could have laid one of them, and does not own the directory.
   static Result<std::unique_ptr<PinnedDirectory>> open(const std::string& path);
-  // One in `parent`. It needs no pin if root alone can write there. FailedPrecondition: it is a link or no directory.
+  // One in `parent`. FailedPrecondition: it is no directory, or a link although not only root can write there.
   static Result<std::unique_ptr<PinnedDirectory>> open(const std::string& parent, const std::string& name);
   ~PinnedDirectory();
   PinnedDirectory(const PinnedDirectory&) = delete;
@@ -31,13 +32,13 @@ class PinnedDirectory {
   // `status`, with the directory's own name in the place of path().
   Status with_name(const Status& status) const;
 
-  // Gives the directory to root, with mode 0700. Other users may have put files there before.
-  void lock_others_out() const;
+  // Gives the directory to root, with that mode. Other users may have put files there before.
+  void lock_others_out(mode_t mode = 0700) const;
 
  private:
   friend class OwnerRights;
   explicit PinnedDirectory(std::string name) : name_(std::move(name)), path_(name_) {}
-  Status pin(int flags);
+  Status pin(int at, const std::string& path, int flags);
 
   const std::string name_;
   std::string path_;
@@ -63,6 +64,7 @@ class OwnerRights {
   bool is_taken_ = false;
   gid_t group_ = 0;  // those of root
   std::vector<gid_t> groups_;
+  mode_t umask_ = 0;
 };
 
 }  // namespace kv

@@ -83,7 +83,7 @@ Status copy_own_file(const fs::path& from, const fs::path& to) {
 
 // Keeps a member from running until the descriptors in `locks` are closed. Ok when there is no such file.
 Status hold(const std::string& lock_file, std::vector<int>* locks) {
-  const int file = ::open(lock_file.c_str(), O_RDONLY | O_CLOEXEC);
+  const int file = ::open(lock_file.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC);
   if (file < 0) return errno == ENOENT ? Status() : failed(lock_file, {errno, std::generic_category()});
   locks->push_back(file);
   // A read lock needs no write access. A member takes write locks on the same files.
@@ -129,13 +129,13 @@ Result<std::unique_ptr<ColdState>> ColdState::open(const std::string& data_dir, 
 }
 
 Status ColdState::with_names(Status status) const {
-  if (workplace_) {
-    const std::string text = absl::StrReplaceAll(
-        status.text(), {{workplace() + "/state", source_->path()}, {workplace() + "/", temporary_directory_ + "/"}});
-    const bool lacked_rights = rights_ && rights_->is_taken() && absl::StrContains(text, std::strerror(EACCES));
-    status = {status.code(), text + (lacked_rights ? ". Root reads only what the owner of the state may read" : "")};
-  }
-  for (const auto* directory : {&source_, &home_})
+  if (rights_ && rights_->is_taken() && absl::StrContains(status.text(), std::strerror(EACCES)))
+    status = {status.code(), status.text() + ". Root has only the rights of the state's owner here"};
+  // The tables of the copy are those of the member. Errors of other files may be about the disk of the copy.
+  if (workplace_ && absl::StrContains(status.text(), ".sst") &&
+      !absl::StrContains(status.text(), std::strerror(ENOSPC)))
+    status = {status.code(), absl::StrReplaceAll(status.text(), {{workplace() + "/state", source_->path()}})};
+  for (const auto* directory : {&workplace_, &temporary_, &log_directory_, &source_, &home_})
     if (*directory) status = (*directory)->with_name(status);
   return status;
 }
@@ -149,20 +149,26 @@ Status ColdState::enter(const std::string& data_dir, const std::string& temporar
   auto source = PinnedDirectory::open(home_->path(), name);
   if (!source.ok()) return source.status();
   source_ = *std::move(source);
-  KV_RETURN_IF_ERROR(make_workplace(temporary));
-  auto rights = OwnerRights::take(*source_, workplace_.get());
-  if (!rights.ok()) return rights.status();
-  rights_ = *std::move(rights);
-  return {};
+  // Only a link needs the right to pass the data directory, which the member may have by a further group.
+  if (std::error_code ignored; fs::is_directory(fs::symlink_status(home_->path() + "/log", ignored))) {
+    auto log = PinnedDirectory::open(home_->path(), "log");
+    if (!log.ok()) return log.status();
+    log_directory_ = *std::move(log);
+  }
+  const Status made = make_workplace(temporary);
+  if (made.ok() || temporary.empty() || !rights_) return made;
+  remove_workplace();
+  return make_workplace("");
 }
 
 Status ColdState::load(Source source) {
   const bool needs_log = source == Source::kStateAndLog;
   const std::string& home = home_->path();
-  const Status log_held = hold(home + "/log/kvd.lock", &locks_);
+  const std::string log = log_directory_ ? log_directory_->path() : home + "/log";
+  const Status log_held = hold(log + "/kvd.lock", &locks_);
   if (needs_log || log_held.code() == Code::kUnavailable) KV_RETURN_IF_ERROR(log_held);
   KV_RETURN_IF_ERROR(hold(source_->path() + "/LOCK", &locks_));
-  const auto bootstrap = needs_log ? open_log(home + "/log") : kvdpb::Bootstrap();
+  const auto bootstrap = needs_log ? open_log(log) : kvdpb::Bootstrap();
   if (!bootstrap.ok()) return bootstrap.status();
 
   const std::string copy = workplace() + "/state";
@@ -200,9 +206,7 @@ Result<kvdpb::Bootstrap> ColdState::open_log(const std::string& path) {
 ColdState::~ColdState() {
   state_.reset();
   log_.reset();
-  rights_.reset();
-  std::error_code ignored;
-  if (!temporary_directory_.empty()) fs::remove_all(temporary_directory_, ignored);
+  remove_workplace();
   for (const int lock : locks_) ::close(lock);
 }
 
@@ -211,21 +215,38 @@ Status ColdState::make_workplace(const std::string& temporary) {
   if (!made.ok()) return made.status();
   temporary_directory_ = *made;
   // That may be in a folder of another user, who can exchange the directory.
-  const auto outer = PinnedDirectory::open(fs::path(*made).parent_path(), fs::path(*made).filename());
+  auto outer = PinnedDirectory::open(fs::path(*made).parent_path(), fs::path(*made).filename());
   if (!outer.ok()) return outer.status();
-  (*outer)->lock_others_out();
   std::error_code error;
   if (!fs::is_empty((*outer)->path(), error)) return {Code::kFailedPrecondition, *made + " was exchanged"};
-  const std::string inner = (*outer)->path() + "/work";
-  if (::mkdir(inner.c_str(), 0700) != 0) return failed(*made, {errno, std::generic_category()});
-  auto pinned = PinnedDirectory::open(inner);
-  if (!pinned.ok()) return pinned.status();
-  workplace_ = *std::move(pinned);
-  return {};
+  temporary_ = *std::move(outer);
+  temporary_->lock_others_out(temporary_->path() == *made ? 0711 : 0700);  // without /proc, the owner must pass it
+  if (::mkdir((temporary_->path() + "/work").c_str(), 0700) != 0)
+    return failed(*made, {errno, std::generic_category()});
+  auto inner = PinnedDirectory::open(temporary_->path(), "work");
+  if (!inner.ok()) return inner.status();
+  workplace_ = *std::move(inner);
+  auto rights = OwnerRights::take(*source_, workplace_.get());
+  if (!rights.ok()) return rights.status();
+  rights_ = *std::move(rights);
+  if (::mkdir((workplace() + "/state").c_str(), 0700) == 0) return {};
+  return {Code::kInternal,
+          "can't write in " + *made + ": " + std::strerror(errno) + ". Set TMPDIR to use another place"};
+}
+
+// Root removes no tree by its name, since that may lead elsewhere by now.
+void ColdState::remove_workplace() {
+  std::error_code ignored;
+  if (std::vector<std::string> names; workplace_ && list_directory(workplace(), &names).ok())
+    for (const std::string& name : names) fs::remove_all(workplace() + "/" + name, ignored);
+  rights_.reset();
+  workplace_.reset();
+  if (temporary_) ::rmdir((temporary_->path() + "/work").c_str());
+  temporary_.reset();
+  if (!temporary_directory_.empty()) ::rmdir(std::exchange(temporary_directory_, "").c_str());
 }
 
 Status ColdState::copy_state(const std::string& from, const std::string& to) {
-  if (::mkdir(to.c_str(), 0700) != 0) return failed(to, {errno, std::generic_category()});
   std::error_code error;
   const fs::path absolute = fs::absolute(from, error);
   if (error) return failed(from, error);

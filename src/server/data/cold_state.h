@@ -31,7 +31,8 @@ class ColdState {
   // are missing. A clean stop flushes all writes.
   enum class Source : uint8_t { kStateAndLog, kStateAlone };
 
-  // The copy is made in `temporary`, or in the default directory for temporary files (TMPDIR) when that is empty.
+  // The copy is made in `temporary`, or in the default directory for temporary files (TMPDIR) when that is empty,
+  // or when its file system does not let the state's owner write.
   // Unavailable while a process holds the directory; NotFound when it is not a member's; DataLoss when it is damaged.
   static Result<std::unique_ptr<ColdState>> open(const std::string& data_dir, const std::string& temporary = "",
                                                  Source source = Source::kStateAndLog);
@@ -49,7 +50,8 @@ class ColdState {
   ColdState() = default;
   Result<kvdpb::Bootstrap> open_log(const std::string& path);
   Status enter(const std::string& data_dir, const std::string& temporary);
-  Status make_workplace(const std::string& temporary);
+  Status make_workplace(const std::string& temporary);  // and takes the owner's rights
+  void remove_workplace();                              // and gives them back
   Status load(Source source);
   Status with_names(Status status) const;  // with the paths that the operator knows
   Status copy_state(const std::string& from, const std::string& to);
@@ -57,8 +59,10 @@ class ColdState {
 
   std::vector<int> locks_;  // descriptors
   std::string temporary_directory_;
-  std::unique_ptr<PinnedDirectory> workplace_;      // within that one, where no other user can reach it
+  std::unique_ptr<PinnedDirectory> temporary_;      // the same
+  std::unique_ptr<PinnedDirectory> workplace_;      // within it, for the state's owner
   std::unique_ptr<PinnedDirectory> home_, source_;  // the data directory, and its state
+  std::unique_ptr<PinnedDirectory> log_directory_;  // null if it is a link or missing
   std::unique_ptr<OwnerRights> rights_;
   bool is_received_ = false;  // the state came from the leader, and is not installed yet
   std::unique_ptr<raft::LogStore> log_;
