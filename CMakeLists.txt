@@ -24,7 +24,7 @@ include(KvdDependencies)
 include(KvdManual)
 
 enable_testing()
-foreach(room proto src/base src/archive src/accept src/tls src/raft src/store src/server src/api src/client src/embed src/proxy cmd/man cmd/kvd cmd/kvctl)
+foreach(room proto src/base src/archive src/accept src/tls src/raft src/store src/server src/api src/client src/embed src/proxy cmd/man cmd/yaml cmd/kvd cmd/kvctl)
   add_subdirectory(${room})
 endforeach()
 if(KVD_BUILD_TESTS)

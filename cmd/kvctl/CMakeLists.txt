@@ -15,7 +15,7 @@ kvd_library(kvctl_commands
     transfer/following_kvd.cc transfer/restored_etcd.cc transfer/etcd_revision.cc transfer/lease_keeper.cc
     text/screen_fit.cc session/readable_ranges.cc
   DEPS kv_client
-  PRIVATE_DEPS kv_client_proto kv_server_offline kv_archive kv_tls kv_man CLI11::CLI11 nlohmann_json::nlohmann_json yaml-cpp re2 OpenSSL::SSL OpenSSL::Crypto kv_dns ${ncursesw_LIBRARIES})
+  PRIVATE_DEPS kv_client_proto kv_server_offline kv_archive kv_tls kv_man kv_yaml CLI11::CLI11 nlohmann_json::nlohmann_json yaml-cpp re2 OpenSSL::SSL OpenSSL::Crypto kv_dns ${ncursesw_LIBRARIES})
 # The macros of ncurses would change the sources that follow it in a group.
 set_source_files_properties(browse/full_screen.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 target_include_directories(kvctl_commands PUBLIC ${CMAKE_SOURCE_DIR}/cmd)

@@ -156,6 +156,13 @@ def links(kvctl, source, folder):
         os.lchown(link, 65534, 65534)
         done = kvctl.piped("template", "--once", f"{source}:{destination}")
         check(f"a link to {leads_to}", (done.returncode == 0) == is_followed and secret.read_text() == "of root", done)
+    os.chown(theirs, 0, 0)
+    theirs.chmod(0o1777)
+    laid = theirs / "laid"
+    laid.touch()
+    os.chown(laid, 65534, 65534)
+    done = kvctl.piped("template", "--once", f"{source}:{laid}")
+    check("no user gets the text by laying a file in /tmp", "another user" in done.stderr and laid.read_text() == "", done)
 
 
 def templates(kvctl, folder):

@@ -42,6 +42,10 @@ def main():
         entries = json.dumps(keys + [{"key_base64": "/w==", "value_base64": "gP8="}])
         done = run(etcd, "import", "-", stdin=entries.encode())
         check("standard input is imported", done.stdout.startswith(b"imported 3001 keys: 3001 created"), done)
+        done = run(etcd, "import", "/dev/stdin", stdin=entries.encode())
+        check("so is a pipe with a name", b"3001 unchanged" in done.stdout, done)
+        done = run(kvd, "import", "-", stdin=json.dumps([{"key": "long" * 250_000, "value": ""}]).encode())
+        check("a key that is too large is named", done.returncode != 0 and b'key "longlong' in done.stderr, done)
         run(etcd, "put", "--lease", "1234abcd", "/leased", "v")
 
         exported = {}

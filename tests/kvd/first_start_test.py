@@ -403,9 +403,11 @@ class FirstStart(unittest.TestCase):
         old = self.serving(self.start(self.member("old")))
         subprocess.run([KVCTL, f"--endpoints=127.0.0.1:{old.client}", "snapshot", "save", self.path("backup")], check=True, capture_output=True)
         a, b = self.member("a"), self.member("b")
-        for member, variable in (a, "KVD_CONFIG_FILE"), (b, "ETCD_CONFIG_FILE"):
+        members = f"initial-cluster: 'a={url(a)},b={url(b)}'"
+        # yaml-cpp alone would miss both lines.
+        for member, variable, line in (a, "KVD_CONFIG_FILE", f"<<: {{{members}}}"), (b, "ETCD_CONFIG_FILE", f"# all\r{members}"):
             with open(self.path("settings.yml"), "w", encoding="utf-8") as file:
-                file.write(f"name: {member.name}\ninitial-advertise-peer-urls: {url(member)}\ninitial-cluster: a={url(a)},b={url(b)}\n")
+                file.write(f"name: {member.name}\ninitial-advertise-peer-urls: {url(member)}\n{line}\n")
             subprocess.run([KVCTL, "snapshot", "restore", self.path("backup")], check=True, capture_output=True,
                            env={variable: self.path("settings.yml"), "KVD_DEFAULT_DATA_DIR": member.data_dir})
         self.expect_one_cluster(self.start(a), self.start(b))
@@ -415,6 +417,13 @@ class FirstStart(unittest.TestCase):
             file.write("discovery-config: {token: t, client: {endpoints: ['127.0.0.1:1']}}\n")
         done = subprocess.run([KVCTL, "snapshot", "restore", "backup", "--config-file", self.path("settings.yml")], capture_output=True, text=True)
         self.assertIn("give --initial-cluster", done.stderr)
+
+    def test_and_a_file_that_kvd_would_refuse(self):
+        for text, words in ("initial-cluster: ''\n", "is empty"), ("name: 'a\ninitial-cluster: a=http://a:1\n", "a quote is not closed"):
+            with open(self.path("settings.yml"), "w", encoding="utf-8") as file:
+                file.write(text)
+            done = subprocess.run([KVCTL, "snapshot", "restore", "backup", "--config-file", self.path("settings.yml")], capture_output=True, text=True)
+            self.assertIn(words, done.stderr)
 
 
 if __name__ == "__main__":

@@ -1,6 +1,5 @@
 // snapshot save, status and restore, and hashkv of files on disk: the commands of etcdctl and etcdutl.
 #include <unistd.h>
-#include <yaml-cpp/yaml.h>
 
 #include <algorithm>
 #include <cctype>
@@ -28,6 +27,7 @@
 #include "server/member.h"
 #include "server/members/identity.h"
 #include "store/backup/backup_file.h"
+#include "yaml/settings_file.h"
 
 namespace kv::kvctl {
 namespace {
@@ -271,11 +271,17 @@ bool take_from_environment(const char* prefix, const std::string& flag, std::str
   return true;
 }
 
-// The same for kvd's configuration file. Throws YAML::Exception.
-bool take_from_file(const YAML::Node& file, const std::string& flag, std::string* value) {
+YAML::Node setting_in(const YAML::Node& file, const std::string& flag) {
   YAML::Node found;
-  for (const auto& setting : file)  // of a repeated key kvd takes the last, and yaml-cpp the first
-    if (setting.first.Scalar() == flag) found.reset(setting.second);
+  yaml::for_each_entry(file, [&](const std::string& name, const YAML::Node& value) {
+    if (name == flag) found.reset(value);
+  });
+  return found;
+}
+
+// True when kvd's configuration file has a value for it. Throws YAML::Exception.
+bool take_from_file(const YAML::Node& file, const std::string& flag, std::string* value) {
+  const YAML::Node found = setting_in(file, flag);
   if (found.IsNull()) return false;
   const std::string text =
       found.IsSequence() ? join(found.as<std::vector<std::string>>(), ",") : found.as<std::string>();
@@ -286,21 +292,25 @@ bool take_from_file(const YAML::Node& file, const std::string& flag, std::string
 // etcd's file may have the endpoints of a discovery service in maps within maps.
 bool names_endpoints(const YAML::Node& map, int depth = 0) {
   constexpr int kMaxDepth = 4;  // an alias can make a circle
-  return map.IsMap() && depth < kMaxDepth && std::any_of(map.begin(), map.end(), [depth](const auto& setting) {
-           const YAML::Node& value = setting.second;
-           if (depth == 0 && !setting.first.Scalar().starts_with("discovery-")) return false;
-           return setting.first.Scalar() == "endpoints" ? value.size() > 0 || !value.Scalar().empty()
-                                                        : names_endpoints(value, depth + 1);
-         });
+  bool found = false;
+  if (!map.IsMap() || depth == kMaxDepth) return false;
+  yaml::for_each_entry(map, [&](const std::string& name, const YAML::Node& value) {
+    if (found || (depth == 0 && !name.starts_with("discovery-"))) return;
+    found = name == "endpoints" ? value.size() > 0 || !value.Scalar().empty() : names_endpoints(value, depth + 1);
+  });
+  return found;
 }
 
 // The order is kvd's: flags, KVD_*, the file or else ETCD_*, KVD_DEFAULT_*.
 Result<RestoreFlags> completed(RestoreFlags flags, const Flags& given, bool* named) {
   for (const char* const prefix : {"KVD_", "ETCD_"})
     if (flags.config_file.empty()) take_from_environment(prefix, "config-file", &flags.config_file);
+  std::string text;
+  const auto read =
+      flags.config_file.empty() ? YAML::Node(YAML::NodeType::Map) : yaml::read_settings(flags.config_file, &text);
+  if (!read.ok()) return invalid_argument("--config-file " + flags.config_file + ": " + read.status().text());
   try {
-    const YAML::Node file =
-        flags.config_file.empty() ? YAML::Node(YAML::NodeType::Map) : YAML::LoadFile(flags.config_file);
+    const YAML::Node& file = *read;
     if (!file.IsMap() && !file.IsNull())
       return invalid_argument("--config-file " + flags.config_file + " has no settings");
     const auto take_setting = [&](const std::string& flag, std::string* value) {
@@ -326,6 +336,8 @@ Result<RestoreFlags> completed(RestoreFlags flags, const Flags& given, bool* nam
     }
     if (flags.initial_cluster.empty() && names_endpoints(file))
       return invalid_argument("the settings have discovery-config, which a restore can't use: give --initial-cluster");
+    if (flags.initial_cluster.empty() && setting_in(file, "initial-cluster").IsScalar())
+      return invalid_argument("--config-file " + flags.config_file + ": initial-cluster is empty");
     take("initial-cluster-token", &flags.initial_cluster_token);
     if (!take("initial-advertise-peer-urls", &flags.initial_advertise_peer_urls))
       take_from_file(file, "listen-peer-urls", &flags.initial_advertise_peer_urls);

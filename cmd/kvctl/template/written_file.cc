@@ -111,12 +111,16 @@ Status WrittenFile::pin() {
 
 Status WrittenFile::write(std::string_view text) {
   KV_RETURN_IF_ERROR(pin());
+  struct stat old {};
+  const bool replaces = ::lstat(pinned_path_.c_str(), &old) == 0 && S_ISREG(old.st_mode);
+  // Any user may have laid it there, to get the new text. Linux has the same rule: fs.protected_regular.
+  if (struct stat above{}; replaces && ::stat(directory_->path().c_str(), &above) == 0 &&
+                           (above.st_mode & S_ISVTX) != 0 && old.st_uid != above.st_uid && old.st_uid != ::geteuid())
+    return {Code::kFailedPrecondition, path_ + " belongs to another user, in a directory that users share"};
   std::string name = pinned_path_ + ".XXXXXX";
   const int fd = ::mkostemp(name.data(), O_CLOEXEC);
   if (fd < 0) return file_error(path_);
   suffix_ = name.substr(pinned_path_.size());
-  struct stat old {};
-  const bool replaces = ::lstat(pinned_path_.c_str(), &old) == 0 && S_ISREG(old.st_mode);
   Status status;
   while (status.ok() && !text.empty()) {
     const ssize_t n = ::write(fd, text.data(), text.size());

@@ -89,6 +89,8 @@ Status Importer::write(bool& changed_meanwhile) {
   }
   if (!puts.empty()) {
     const auto done = client_.commit(client::Txn().when(std::move(compares)).then(std::move(puts)), options_.call);
+    if (done.status().code() == Code::kInvalidArgument && batch_.size() == 1)
+      return invalid_argument("key " + go_quote(batch_.begin()->first.substr(0, 100)) + ": " + done.status().text());
     if (!done.ok()) return done.status();
     changed_meanwhile = !done->succeeded;
   }

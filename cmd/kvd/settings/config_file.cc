@@ -1,8 +1,6 @@
 #include "kvd/settings/config_file.h"
 
 #include <absl/strings/str_replace.h>
-#include <absl/strings/str_split.h>
-#include <yaml-cpp/eventhandler.h>
 #include <yaml-cpp/yaml.h>
 
 #include <CLI/CLI.hpp>
@@ -10,107 +8,19 @@
 #include <charconv>
 #include <cmath>
 #include <cstdlib>
-#include <fstream>
 #include <functional>
-#include <map>
 #include <optional>
-#include <sstream>
 #include <utility>
 
 #include "kvd/settings/etcd_flags.h"
 #include "kvd/settings/unknown_flag.h"
+#include "yaml/settings_file.h"
 
 namespace kvd {
 namespace {
 
 using kv::Status;
-
-constexpr size_t kMaxFileBytes = 1 << 20;  // also the limit of a value, which aliases can make longer than the file
-
-// Notes where a document begins, and where `!` or `&` has turned a setting into a tag or an anchor.
-struct Outline final : YAML::EventHandler {
-  void OnDocumentStart(const YAML::Mark& mark) override { line = mark.line; }
-  void OnDocumentEnd() override {}
-  void OnNull(const YAML::Mark&, YAML::anchor_t) override {}
-  void OnAlias(const YAML::Mark&, YAML::anchor_t) override {}
-  void OnAnchor(const YAML::Mark& mark, const std::string& name) override { look_at(mark, name); }
-  void OnScalar(const YAML::Mark& mark, const std::string& tag, YAML::anchor_t, const std::string&) override {
-    look_at(mark, tag);
-  }
-  void OnSequenceStart(const YAML::Mark& mark, const std::string& tag, YAML::anchor_t,
-                       YAML::EmitterStyle::value) override {
-    look_at(mark, tag);
-  }
-  void OnSequenceEnd() override {}
-  void OnMapStart(const YAML::Mark& mark, const std::string& tag, YAML::anchor_t, YAML::EmitterStyle::value) override {
-    look_at(mark, tag);
-  }
-  void OnMapEnd() override {}
-
-  void look_at(const YAML::Mark& mark, const std::string& tag_or_anchor) {
-    if (tag_or_anchor.ends_with(':') && swallowed_line < 0) swallowed_line = mark.line;
-  }
-
-  int line = -1;  // from 0
-  int swallowed_line = -1;
-};
-
-// yaml-cpp begins a second document at a line that does not fit into the first, and so drops the rest of the file.
-// Only `---` and `...` may end a document.
-Status check_first_document_is_whole(const std::string& text) {
-  std::istringstream in(text);
-  YAML::Parser parser(in);
-  Outline first, second;
-  parser.HandleNextDocument(first);
-  if (first.swallowed_line >= 0)
-    return kv::invalid_argument("line " + std::to_string(first.swallowed_line + 1) + " has ! or & before a name");
-  try {
-    parser.HandleNextDocument(second);
-  } catch (const YAML::Exception&) {  // NOLINT(bugprone-empty-catch): as in etcd, later documents don't matter
-  }
-  const auto misfit = [](int line) {
-    return kv::invalid_argument("line " + std::to_string(line + 1) + " does not fit the lines before it");
-  };
-  int number = 0;
-  for (const absl::string_view line : absl::StrSplit(text, '\n')) {
-    const absl::string_view word = line.substr(0, line.find_first_of(" \t"));
-    if (number > first.line && (word == "---" || word == "...")) return {};
-    // yaml-cpp skips any line that begins like a directive.
-    const bool is_directive = number < first.line && (word == "%YAML" || word == "%TAG");
-    if (number == second.line || (word.substr(0, 1) == "%" && !is_directive)) return misfit(number);
-    ++number;
-  }
-  return {};
-}
-
-// YAML 1.1, which etcd reads, has more line ends than yaml-cpp knows. A comment would take in the line after it.
-std::string with_plain_line_ends(const std::string& text) {
-  return absl::StrReplaceAll(text,
-                             {{"\r\n", "\n"}, {"\r", "\n"}, {"\u0085", "\n"}, {"\u2028", "\n"}, {"\u2029", "\n"}});
-}
-
-// yaml-cpp accepts damage that etcd refuses, and then drops settings: those of TLS, for example. Throws
-// YAML::Exception.
-kv::Result<YAML::Node> load_yaml(std::string text) {
-  if (text.size() > kMaxFileBytes) return kv::invalid_argument("it is longer than 1 MiB");
-  if (text.starts_with("\xff\xfe") || text.starts_with("\xfe\xff")) return YAML::Load(text);  // UTF-16
-  if (text.starts_with("\xef\xbb\xbf")) text.erase(0, 3);  // the byte order mark of UTF-8
-  text = with_plain_line_ends(text);
-  const auto control = std::ranges::find_if(text, [](unsigned char c) { return c < ' ' && c != '\t' && c != '\n'; });
-  if (control != text.end()) {
-    return kv::invalid_argument("line " + std::to_string(std::count(text.begin(), control, '\n') + 1) +
-                                " has a control character");
-  }
-  // A quote that is never closed is an error only before another document, and not at the end of the file.
-  try {
-    text += "\n---\n";
-    KV_RETURN_IF_ERROR(check_first_document_is_whole(text));
-    return YAML::Load(text);
-  } catch (const YAML::ParserException& error) {
-    if (error.msg != YAML::ErrorMsg::DOC_IN_SCALAR) throw;
-    return kv::invalid_argument("a quote is not closed");
-  }
-}
+using kv::yaml::for_each_entry;
 
 // etcd's file has some settings in maps. Returns what their flags begin with; nullopt if `name` is not such a map.
 std::optional<std::string> prefix_of_map(const std::string& name) {
@@ -170,7 +80,8 @@ kv::Result<std::string> as_flag_value(const std::string& name, const CLI::Option
     auto text = item.as<std::string>("");
     if (name.find("cert-allowed-") != name.npos) absl::StrReplaceAll({{",", "\\,"}}, &text);  // as in "Acme, Inc."
     value += (value.empty() ? "" : ",") + text;
-    if (value.size() > kMaxFileBytes) return kv::invalid_argument(name + " is too long");
+    // Aliases can make a value longer than the file.
+    if (value.size() > kv::yaml::kMaxFileBytes) return kv::invalid_argument(name + " is too long");
   }
   return value;
 }
@@ -222,25 +133,6 @@ Status set_flag(CLI::App& app, const std::string& name, const YAML::Node& node, 
   return {};
 }
 
-// Of a repeated key only the last counts, as in etcd: people change a setting by appending a line. `<<: *anchor` stands
-// for the entries of that map. Unlike in YAML's standard, but as in etcd, those replace the ones above it too.
-void for_each_entry(const YAML::Node& map, const std::function<void(const std::string&, const YAML::Node&)>& visit) {
-  std::vector<std::pair<std::string, YAML::Node>> entries;
-  bool has_merged = false;  // aliases could multiply the entries
-  for (const auto& entry : map) {
-    const auto name = entry.first.as<std::string>("");
-    if (name != "<<" || !entry.second.IsMap() || std::exchange(has_merged, true)) {
-      entries.emplace_back(name, entry.second);
-      continue;
-    }
-    for (const auto& merged : entry.second) entries.emplace_back(merged.first.as<std::string>(""), merged.second);
-  }
-  std::map<std::string, int> left;
-  for (const auto& [name, value] : entries) ++left[name];
-  for (const auto& [name, value] : entries)
-    if (--left[name] == 0) visit(name, value);
-}
-
 }  // namespace
 
 void read_file(CLI::App& app, const std::string& path, std::string* text, std::set<std::string>* emptied,
@@ -263,23 +155,12 @@ void read_file(CLI::App& app, const std::string& path, std::string* text, std::s
     }
   };
   const char* const copy = std::getenv(kConfigCopyVariable);
-  std::ifstream file(copy != nullptr ? copy : path, std::ios::binary);
-  if (!file.is_open()) return problems->add("--config-file: can't read " + path);
-  std::string bytes(kMaxFileBytes + 1, '\0');
-  file.read(bytes.data(), static_cast<std::streamsize>(bytes.size()));
-  if (file.bad()) return wrong("it can't be read");
-  text->assign(bytes, 0, static_cast<size_t>(file.gcount()));
-  YAML::Node root;
-  try {
-    const auto loaded = load_yaml(*text);
-    if (!loaded.ok()) return wrong(loaded.status().text());
-    root = *loaded;
-  } catch (const YAML::Exception& e) {
-    return wrong(e.what());
-  }
-  if (root.IsNull()) return;
-  if (!root.IsMap()) return problems->add("--config-file: " + path + " must contain `flag: value` lines");
-  for_each_entry(root, [&](const std::string& name, const YAML::Node& node) { set(name, node, 0); });
+  const auto root = kv::yaml::read_settings(copy != nullptr ? copy : path, text);
+  if (root.status().code() == kv::Code::kNotFound) return problems->add("--config-file: can't read " + path);
+  if (!root.ok()) return wrong(root.status().text());
+  if (root->IsNull()) return;
+  if (!root->IsMap()) return problems->add("--config-file: " + path + " must contain `flag: value` lines");
+  for_each_entry(*root, [&](const std::string& name, const YAML::Node& node) { set(name, node, 0); });
 }
 
 }  // namespace kvd

@@ -150,7 +150,8 @@ Status ColdState::enter(const std::string& data_dir, const std::string& temporar
   if (!source.ok()) return source.status();
   source_ = *std::move(source);
   // Only a link needs the right to pass the data directory, which the member may have by a further group.
-  if (std::error_code ignored; fs::is_directory(fs::symlink_status(home_->path() + "/log", ignored))) {
+  std::error_code ignored;
+  if (fs::symlink_status(home_->path() + "/log", ignored).type() == fs::file_type::directory) {
     auto log = PinnedDirectory::open(home_->path(), "log");
     if (!log.ok()) return log.status();
     log_directory_ = *std::move(log);

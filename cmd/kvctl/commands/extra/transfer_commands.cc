@@ -253,6 +253,8 @@ Exit refused_before(const ImportCounts& counts) {
 Exit import_file(const Context& context, const ImportFlags& flags, ImportOptions options, Client& client,
                  const Signals& signals, const std::string& path) {
   const bool from_input = path == "-";
+  std::error_code ignored;
+  const bool is_read_once = from_input || std::filesystem::is_other(path, ignored);  // such as <(zcat FILE)
   std::optional<DumpFormat> format = format_named(flags.format);
   if (!format) format = format_of_file(path);
   const auto read = [&](const std::function<Status(DumpEntry &&)>& take) -> Status {
@@ -270,7 +272,7 @@ Exit import_file(const Context& context, const ImportFlags& flags, ImportOptions
   };
 
   uint64_t total = 0;
-  if (!from_input) {
+  if (!is_read_once) {
     ImportOptions looking = options;
     looking.dry_run = true;
     Importer looker(client, looking);
@@ -291,7 +293,7 @@ Exit import_file(const Context& context, const ImportFlags& flags, ImportOptions
   Progress progress(context.err, context.err_terminal.is_terminal, "Importing", Progress::Unit::kKeys);
   uint64_t done = 0;
   Status imported = read([&](DumpEntry&& entry) {
-    if (!from_input) progress.show(++done, total);
+    if (!is_read_once) progress.show(++done, total);
     return importer.add(std::move(entry));
   });
   if (imported.ok()) imported = importer.flush();
