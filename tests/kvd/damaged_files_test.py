@@ -341,6 +341,13 @@ class LinksOfTheOwner(WithMember):
                 self.expect_no_harm(self.restore(f"--wal-dir={self.wal}"))
                 link.unlink()
 
+    def test_nor_one_to_a_backup_that_the_user_does_not_own(self):
+        real, self.backup = self.backup, self.wal / "nightly.db"
+        self.backup.symlink_to(real)
+        self.assertIn("another user's link", self.restore().stderr)
+        os.chown(real, NOBODY, NOBODY)
+        self.assertEqual(self.restore().returncode, 0)
+
     def test_nor_in_a_directory_of_root_that_a_group_may_write(self):
         os.chown(self.data, 0, NOBODY)
         self.data.chmod(0o770)

@@ -35,7 +35,7 @@ bool is_in_proc(int fd) {
 // a link. -1 sets errno.
 int walk(const fs::path& path, std::set<uid_t>* owners) {
   std::deque<fs::path> parts(path.begin(), path.end());
-  int at = ::open(path.is_absolute() ? "/" : ".", O_PATH | O_CLOEXEC);
+  int at = ::open(path.empty() ? "" : path.is_absolute() ? "/" : ".", O_PATH | O_CLOEXEC);
   for (int links = 0; at >= 0 && !parts.empty();) {
     const fs::path part = std::move(parts.front());
     parts.pop_front();
@@ -59,21 +59,44 @@ int walk(const fs::path& path, std::set<uid_t>* owners) {
   return at;
 }
 
+// A descriptor with O_PATH.
+Result<int> open_named(const std::string& path) {
+  std::set<uid_t> link_owners;
+  const int found = walk(path, &link_owners);
+  if (found < 0) return Status(errno == ENOENT ? Code::kNotFound : Code::kInternal, path + ": " + std::strerror(errno));
+  link_owners.erase(0);
+  if (struct stat own{}; ::fstat(found, &own) == 0) link_owners.erase(own.st_uid);
+  if (link_owners.empty()) return found;
+  ::close(found);
+  return Status(Code::kFailedPrecondition,
+                path + ": root follows another user's link only to what that user owns. Give the real path");
+}
+
 }  // namespace
+
+Result<std::unique_ptr<PinnedPath>> PinnedPath::open(const std::string& path) {
+  std::unique_ptr<PinnedPath> file(new PinnedPath(path));
+  if (::geteuid() != 0) return file;
+  const auto found = open_named(path);
+  if (!found.ok()) return found.status();
+  file->pin(*found);
+  return file;
+}
+
+void PinnedPath::pin(int fd) {
+  fd_ = fd;
+  const std::string by_descriptor = "/proc/self/fd/" + std::to_string(fd_);
+  if (::access(by_descriptor.c_str(), F_OK) == 0) path_ = by_descriptor;
+}
 
 Result<std::unique_ptr<PinnedDirectory>> PinnedDirectory::open(const std::string& path) {
   std::unique_ptr<PinnedDirectory> directory(new PinnedDirectory(path));
   if (::geteuid() != 0) return directory;
-  std::set<uid_t> link_owners;
-  const int found = walk(path, &link_owners);
-  if (found < 0) return Status(Code::kInternal, path + ": " + std::strerror(errno));
-  const absl::Cleanup close_found = [found] { ::close(found); };
-  KV_RETURN_IF_ERROR(directory->pin(found, ".", 0));
-  link_owners.erase(0);
-  if (struct stat own{}; ::fstat(found, &own) == 0) link_owners.erase(own.st_uid);
-  if (link_owners.empty()) return directory;
-  return Status(Code::kFailedPrecondition,
-                path + ": root follows another user's link only into that user's directory. Give the real path");
+  const auto found = open_named(path);
+  if (!found.ok()) return found.status();
+  const absl::Cleanup close_found = [&found] { ::close(*found); };
+  KV_RETURN_IF_ERROR(directory->open_at(*found, ".", 0));
+  return directory;
 }
 
 Result<std::unique_ptr<PinnedDirectory>> PinnedDirectory::open(const std::string& parent, const std::string& name) {
@@ -82,25 +105,24 @@ Result<std::unique_ptr<PinnedDirectory>> PinnedDirectory::open(const std::string
   struct stat above {};
   const bool roots_alone =
       ::stat(parent.c_str(), &above) == 0 && above.st_uid == 0 && (above.st_mode & (S_IWGRP | S_IWOTH)) == 0;
-  KV_RETURN_IF_ERROR(directory->pin(AT_FDCWD, directory->name_, roots_alone ? 0 : O_NOFOLLOW));
+  KV_RETURN_IF_ERROR(directory->open_at(AT_FDCWD, directory->name_, roots_alone ? 0 : O_NOFOLLOW));
   return directory;
 }
 
-Status PinnedDirectory::pin(int at, const std::string& path, int flags) {
-  fd_ = ::openat(at, path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC | flags);
-  if (fd_ < 0 && (flags & O_NOFOLLOW) != 0 && (errno == ENOTDIR || errno == ELOOP))
+Status PinnedDirectory::open_at(int at, const std::string& path, int flags) {
+  const int fd = ::openat(at, path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC | flags);
+  if (fd < 0 && (flags & O_NOFOLLOW) != 0 && (errno == ENOTDIR || errno == ELOOP))
     return {Code::kFailedPrecondition, name_ + " is no directory. Root follows no link in a directory of another user"};
-  if (fd_ < 0) return {Code::kInternal, name_ + ": " + std::strerror(errno)};
-  const std::string by_descriptor = "/proc/self/fd/" + std::to_string(fd_);
-  if (::access(by_descriptor.c_str(), F_OK) == 0) path_ = by_descriptor;
+  if (fd < 0) return {Code::kInternal, name_ + ": " + std::strerror(errno)};
+  pin(fd);
   return {};
 }
 
-PinnedDirectory::~PinnedDirectory() {
+PinnedPath::~PinnedPath() {
   if (fd_ >= 0) ::close(fd_);
 }
 
-Status PinnedDirectory::with_name(const Status& status) const {
+Status PinnedPath::with_name(const Status& status) const {
   if (status.ok()) return status;
   std::string text = status.text();
   for (size_t at = 0; (at = text.find(path_, at)) != std::string::npos;) {

@@ -16,33 +16,43 @@
 namespace kv {
 
 // For any user but root this is the plain path and nothing more. Without /proc, a link that is laid later is followed.
-class PinnedDirectory {
+class PinnedPath {
  public:
-  // A directory that the operator has named. Links on the way to it are followed, but only now. FailedPrecondition if
-  // another user could have laid one of them, and does not own the directory.
+  // A file that the operator has named. Links on the way to it are followed, but only now. FailedPrecondition if
+  // another user could have laid one of them, and does not own the file. NotFound if there is none.
+  static Result<std::unique_ptr<PinnedPath>> open(const std::string& path);
+  virtual ~PinnedPath();
+  PinnedPath(const PinnedPath&) = delete;
+  PinnedPath& operator=(const PinnedPath&) = delete;
+
+  // Leads to this file, whatever happens to its name. Valid as long as this object.
+  const std::string& path() const { return path_; }
+  // `status`, with the file's own name in the place of path().
+  Status with_name(const Status& status) const;
+
+ protected:
+  explicit PinnedPath(std::string name) : name_(std::move(name)), path_(name_) {}
+  void pin(int fd);
+
+  const std::string name_;
+  std::string path_;
+  int fd_ = -1;  // only when it is pinned
+};
+
+class PinnedDirectory : public PinnedPath {
+ public:
+  // As for a file.
   static Result<std::unique_ptr<PinnedDirectory>> open(const std::string& path);
   // One in `parent`. FailedPrecondition: it is no directory, or a link although not only root can write there.
   static Result<std::unique_ptr<PinnedDirectory>> open(const std::string& parent, const std::string& name);
-  ~PinnedDirectory();
-  PinnedDirectory(const PinnedDirectory&) = delete;
-  PinnedDirectory& operator=(const PinnedDirectory&) = delete;
-
-  // Leads to this directory, whatever happens to its name. Valid as long as this object.
-  const std::string& path() const { return path_; }
-  // `status`, with the directory's own name in the place of path().
-  Status with_name(const Status& status) const;
 
   // Gives the directory to root, with that mode. Other users may have put files there before.
   void lock_others_out(mode_t mode = 0700) const;
 
  private:
   friend class OwnerRights;
-  explicit PinnedDirectory(std::string name) : name_(std::move(name)), path_(name_) {}
-  Status pin(int at, const std::string& path, int flags);
-
-  const std::string name_;
-  std::string path_;
-  int fd_ = -1;  // only when it is pinned
+  explicit PinnedDirectory(std::string name) : PinnedPath(std::move(name)) {}
+  Status open_at(int at, const std::string& path, int flags);
 };
 
 // While this lives, root has only the rights of a directory's owner, in all threads of the process. So no link in that

@@ -105,7 +105,48 @@ Result<std::string> make_temporary_directory(const std::string& parent) {
                                      ". Set TMPDIR to use another place");
 }
 
+Status defragment(const PinnedMember& member) {
+  const auto rights = OwnerRights::take(*member.state);
+  if (!rights.ok()) return rights.status();
+  std::vector<int> locks;
+  const absl::Cleanup unlock = [&] { std::ranges::for_each(locks, ::close); };
+  // The log may be on a disk that is not mounted here, or out of the owner's reach. The state has a lock of its own.
+  if (Status held = hold(member.log_path() + "/kvd.lock", &locks); held.code() == Code::kUnavailable) return held;
+  raft::LogStore::Options options;
+  options.path = member.log_path();
+  options.read_only = true;
+  if (const auto log = raft::LogStore::open(options); log.ok())
+    KV_RETURN_IF_ERROR(check_log_continues_state(**log, member.state->path()));
+  const auto opened = store::Store::open(store_options(member.state->path()));
+  std::atomic<bool> never{false};
+  return opened.ok() ? (*opened)->defragment(never) : opened.status();
+}
+
 }  // namespace
+
+Status PinnedMember::open(const std::string& data_dir) {
+  auto pinned = PinnedDirectory::open(data_dir);
+  if (!pinned.ok()) return pinned.status();
+  home = *std::move(pinned);
+  const std::string name = fs::path(current_state(home->path())).filename();
+  is_received = name != "state";
+  pinned = PinnedDirectory::open(home->path(), name);
+  if (!pinned.ok()) return pinned.status();
+  state = *std::move(pinned);
+  // Then only a link needs the right to pass the data directory, which the member may have by a further group.
+  std::error_code ignored;
+  if (fs::symlink_status(home->path() + "/log", ignored).type() != fs::file_type::directory) return {};
+  pinned = PinnedDirectory::open(home->path(), "log");
+  if (!pinned.ok()) return pinned.status();
+  log = *std::move(pinned);
+  return {};
+}
+
+Status PinnedMember::with_names(Status status) const {
+  for (const auto* directory : {&log, &state, &home})
+    if (*directory) status = (*directory)->with_name(status);
+  return status;
+}
 
 Result<std::unique_ptr<ColdState>> ColdState::open(const std::string& data_dir, const std::string& temporary,
                                                    Source source) {
@@ -134,28 +175,14 @@ Status ColdState::with_names(Status status) const {
   // The tables of the copy are those of the member. Errors of other files may be about the disk of the copy.
   if (workplace_ && absl::StrContains(status.text(), ".sst") &&
       !absl::StrContains(status.text(), std::strerror(ENOSPC)))
-    status = {status.code(), absl::StrReplaceAll(status.text(), {{workplace() + "/state", source_->path()}})};
-  for (const auto* directory : {&workplace_, &temporary_, &log_directory_, &source_, &home_})
+    status = {status.code(), absl::StrReplaceAll(status.text(), {{workplace() + "/state", member_.state->path()}})};
+  for (const auto* directory : {&workplace_, &temporary_})
     if (*directory) status = (*directory)->with_name(status);
-  return status;
+  return member_.with_names(status);
 }
 
 Status ColdState::enter(const std::string& data_dir, const std::string& temporary) {
-  auto home = PinnedDirectory::open(data_dir);
-  if (!home.ok()) return home.status();
-  home_ = *std::move(home);
-  const std::string name = fs::path(current_state(home_->path())).filename();
-  is_received_ = name != "state";
-  auto source = PinnedDirectory::open(home_->path(), name);
-  if (!source.ok()) return source.status();
-  source_ = *std::move(source);
-  // Only a link needs the right to pass the data directory, which the member may have by a further group.
-  std::error_code ignored;
-  if (fs::symlink_status(home_->path() + "/log", ignored).type() == fs::file_type::directory) {
-    auto log = PinnedDirectory::open(home_->path(), "log");
-    if (!log.ok()) return log.status();
-    log_directory_ = *std::move(log);
-  }
+  KV_RETURN_IF_ERROR(member_.open(data_dir));
   const Status made = make_workplace(temporary);
   if (made.ok() || temporary.empty() || !rights_) return made;
   remove_workplace();
@@ -164,23 +191,23 @@ Status ColdState::enter(const std::string& data_dir, const std::string& temporar
 
 Status ColdState::load(Source source) {
   const bool needs_log = source == Source::kStateAndLog;
-  const std::string& home = home_->path();
-  const std::string log = log_directory_ ? log_directory_->path() : home + "/log";
+  const std::string& home = member_.home->path();
+  const std::string log = member_.log_path();
   const Status log_held = hold(log + "/kvd.lock", &locks_);
   if (needs_log || log_held.code() == Code::kUnavailable) KV_RETURN_IF_ERROR(log_held);
-  KV_RETURN_IF_ERROR(hold(source_->path() + "/LOCK", &locks_));
+  KV_RETURN_IF_ERROR(hold(member_.state->path() + "/LOCK", &locks_));
   const auto bootstrap = needs_log ? open_log(log) : kvdpb::Bootstrap();
   if (!bootstrap.ok()) return bootstrap.status();
 
   const std::string copy = workplace() + "/state";
-  KV_RETURN_IF_ERROR(copy_state(source_->path(), copy));
+  KV_RETURN_IF_ERROR(copy_state(member_.state->path(), copy));
   store::StoreOptions options = store_options(copy);
   options.flush_on_close = false;
   auto opened = store::Store::open(options);
   if (!opened.ok()) return opened.status();
   state_ = *std::move(opened);
   // A state that was just received may stand beside entries that were never committed.
-  if (needs_log && !is_received_) KV_RETURN_IF_ERROR(check_same_history(*state_, *log_));
+  if (needs_log && !member_.is_received) KV_RETURN_IF_ERROR(check_same_history(*state_, *log_));
   if (needs_log) KV_RETURN_IF_ERROR(replay(*bootstrap));
   if (state_->applied_index() > 0) return {};
   if (!needs_log) return {Code::kDataLoss, "the state in " + home + " is empty: only the raft log had the data"};
@@ -227,7 +254,7 @@ Status ColdState::make_workplace(const std::string& temporary) {
   auto inner = PinnedDirectory::open(temporary_->path(), "work");
   if (!inner.ok()) return inner.status();
   workplace_ = *std::move(inner);
-  auto rights = OwnerRights::take(*source_, workplace_.get());
+  auto rights = OwnerRights::take(*member_.state, workplace_.get());
   if (!rights.ok()) return rights.status();
   rights_ = *std::move(rights);
   if (::mkdir((workplace() + "/state").c_str(), 0700) == 0) return {};
@@ -326,28 +353,11 @@ Result<store::HashResult> hash_offline(const std::string& path, int64_t revision
 
 Status defragment_offline(const std::string& data_dir) {
   std::error_code error;
-  const std::string state = current_state(data_dir);
-  if (!fs::is_directory(state, error))
+  if (!fs::is_directory(current_state(data_dir), error))
     return {Code::kNotFound, data_dir + " is not the data directory of a member of kvd"};
-  std::vector<int> locks;
-  const absl::Cleanup unlock = [&] { std::ranges::for_each(locks, ::close); };
-  KV_RETURN_IF_ERROR(hold(data_dir + "/log/kvd.lock", &locks));
-  raft::LogStore::Options options;
-  options.path = data_dir + "/log";
-  options.read_only = true;
-  // The log may be on a disk that is not mounted here. A defragmentation does not need it.
-  if (const auto log = raft::LogStore::open(options); log.ok())
-    KV_RETURN_IF_ERROR(check_log_continues_state(**log, state));
-  const auto home = PinnedDirectory::open(data_dir);
-  if (!home.ok()) return home.status();
-  const auto pinned = PinnedDirectory::open((*home)->path(), fs::path(state).filename());
-  if (!pinned.ok()) return (*home)->with_name(pinned.status());
-  const auto rights = OwnerRights::take(**pinned);
-  if (!rights.ok()) return (*home)->with_name(rights.status());
-  const auto opened = store::Store::open(store_options((*pinned)->path()));
-  std::atomic<bool> never{false};
-  const Status done = opened.ok() ? (*opened)->defragment(never) : opened.status();
-  return (*home)->with_name((*pinned)->with_name(done));
+  PinnedMember member;
+  const Status opened = member.open(data_dir);
+  return member.with_names(opened.ok() ? defragment(member) : opened);
 }
 
 }  // namespace kv::server

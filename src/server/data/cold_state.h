@@ -25,6 +25,17 @@ class LogStore;
 
 namespace kv::server {
 
+// The directories of a stopped member.
+struct PinnedMember {
+  Status open(const std::string& data_dir);
+  std::string log_path() const { return log ? log->path() : home->path() + "/log"; }
+  Status with_names(Status status) const;
+
+  std::unique_ptr<PinnedDirectory> home, state;
+  std::unique_ptr<PinnedDirectory> log;  // null if it is a link or missing
+  bool is_received = false;              // the state came from the leader, and is not installed yet
+};
+
 class ColdState {
  public:
   // kStateAlone is for a member whose log is damaged or lost. The ids are 0 then, and the writes since the last flush
@@ -61,10 +72,8 @@ class ColdState {
   std::string temporary_directory_;
   std::unique_ptr<PinnedDirectory> temporary_;      // the same
   std::unique_ptr<PinnedDirectory> workplace_;      // within it, for the state's owner
-  std::unique_ptr<PinnedDirectory> home_, source_;  // the data directory, and its state
-  std::unique_ptr<PinnedDirectory> log_directory_;  // null if it is a link or missing
+  PinnedMember member_;
   std::unique_ptr<OwnerRights> rights_;
-  bool is_received_ = false;  // the state came from the leader, and is not installed yet
   std::unique_ptr<raft::LogStore> log_;
   std::unique_ptr<store::Store> state_;
   uint64_t cluster_id_ = 0;

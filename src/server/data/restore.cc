@@ -166,6 +166,7 @@ class Workplace {
     KV_RETURN_IF_ERROR(hand_over(*place_, target_, "state"));
     if (log_place_) {
       KV_RETURN_IF_ERROR(hand_over(*log_place_, log_home_->path(), "log"));
+      has_moved_log_ = true;
       KV_RETURN_IF_ERROR(place_log(target_, log_dir_));
       KV_RETURN_IF_ERROR(remove_durably(log_home_->path() + "/restoring"));
     } else {
@@ -196,6 +197,7 @@ class Workplace {
   // Removes the sign of a restore last, so that a crash leaves nothing that a member would take for its own.
   Status remove_all() const {
     for (const char* name : {"/state", "/log"}) KV_RETURN_IF_ERROR(remove_durably(target_ + name));
+    if (has_moved_log_) KV_RETURN_IF_ERROR(remove_durably(log_home_->path() + "/log"));
     if (log_place_) KV_RETURN_IF_ERROR(remove_durably(log_home_->path() + "/restoring"));
     KV_RETURN_IF_ERROR(remove_durably(target_ + "/restoring"));
     remove_made();
@@ -209,6 +211,7 @@ class Workplace {
   std::string target_;                                     // the path of `home_`
   std::string made_;                                       // see make_directories()
   int lock_ = -1;
+  bool has_moved_log_ = false;  // into `log_dir_`
   bool finished_ = false;
 };
 
@@ -387,8 +390,12 @@ Result<Restored> restore_in(Workplace& place, const RestoreOptions& options) {
 Result<Restored> restore(const RestoreOptions& options) {
   KV_RETURN_IF_ERROR(check(options));
   Workplace place(options.data_dir, uses_log_dir(options.data_dir, options.log_dir) ? options.log_dir : "");
-  auto restored = restore_in(place, options);
-  if (!restored.ok()) return place.with_names(restored.status());
+  const auto backup = PinnedPath::open(options.backup);
+  if (!backup.ok()) return backup.status();
+  RestoreOptions pinned = options;
+  pinned.backup = (*backup)->path();
+  auto restored = restore_in(place, pinned);
+  if (!restored.ok()) return (*backup)->with_name(place.with_names(restored.status()));
   return restored;
 }
 
