@@ -5,6 +5,7 @@
 """
 
 import argparse
+import fcntl
 import json
 import os
 import subprocess
@@ -55,6 +56,13 @@ def main():
             check(f"{name} is exported", done.returncode == 0 and b"exported 3002 keys" in done.stdout, done)
             check(f"only its owner reads {name}", os.stat(path).st_mode & 0o777 == 0o600)
             exported[name] = path
+        with open(exported["x.json"] + ".part", "wb") as part:
+            fcntl.flock(part, fcntl.LOCK_EX)
+            done = run(etcd, "export", "-o", exported["x.json"])
+            check("two exports don't share a file", b"another process" in done.stderr and os.path.exists(part.name), done)
+        run(etcd, "export", "-o", exported["x.json"])
+        done = run(etcd, "snapshot", "save", "/dev/fd/99")
+        check("a backup replaces no name of a descriptor", b"would be replaced" in done.stderr, done)
         check("no part is left", not [f for f in os.listdir(scratch) if f.endswith(".part")])
 
         done = run(kvd, "import", exported["x.yaml"], "--dry-run")

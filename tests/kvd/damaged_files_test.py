@@ -403,6 +403,48 @@ class LinksOfTheOwner(WithMember):
             for part in "state", "log":
                 shutil.rmtree(self.data / part)
 
+    def test_turning_the_folder_of_a_backup_gets_the_owner_no_directory_of_root(self):
+        def turn_during(save):
+            while save.poll() is None:
+                for made in public.glob("kvd-*"):
+                    (trap / made.name).mkdir()
+                    (trap / made.name / "work").symlink_to(self.elsewhere)
+                    while save.poll() is None and not (made / "work").exists():
+                        pass
+                    (self.wal / "turned").symlink_to(trap)
+                    return (self.wal / "turned").rename(self.wal / "30")
+            return None
+
+        self.restore()
+        trap = self.wal / "trap"
+        trap.mkdir()
+        for number in range(30):  # long links make each lookup slow
+            (self.wal / str(number)).symlink_to("trap/../" * 400 + str(number + 1))
+        for attempt in range(15):
+            public = self.directory / f"public{attempt}"
+            public.mkdir(0o755)
+            (self.wal / "30").unlink(missing_ok=True)
+            (self.wal / "30").symlink_to(public)
+            with subprocess.Popen([KVCTL, "snapshot", "save", f"--data-dir={self.data}", self.wal / "0/cold.db"],
+                                  stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as save:
+                turn_during(save)
+            self.assertEqual((self.elsewhere.stat().st_uid, os.listdir(self.elsewhere)), (0, ["log"]))
+
+    def test_without_proc_root_works_only_in_its_own_directories(self):
+        def without_proc(*arguments):
+            return subprocess.run(["unshare", "--mount", "sh", "-c", 'mount -t tmpfs none /proc && exec "$@"', "-", KVCTL, "snapshot", *arguments],
+                                  capture_output=True, text=True, timeout=120)
+
+        if not without_proc("--help").stdout:
+            self.skipTest("kvctl can't be run without /proc here")
+        self.assertIn("mount /proc", without_proc("restore", self.backup, f"--data-dir={self.data}").stderr)
+        self.restore()
+        self.assertIn("mount /proc", without_proc("status", self.data).stderr)
+        own = self.directory / "own"
+        for command in ("restore", self.backup, f"--data-dir={own}"), ("save", f"--data-dir={own}", self.directory / "cold.db"):
+            done = without_proc(*command)
+            self.assertEqual(done.returncode, 0, done.stderr)
+
     def test_root_saves_the_owners_data_where_the_owner_can_not_write(self):
         self.restore()
         cold = self.directory / "cold.db"

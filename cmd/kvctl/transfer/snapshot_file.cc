@@ -25,6 +25,29 @@ std::string temporary_folder() {
   return error ? "." : folder.string();
 }
 
+bool is_special_file(const std::string& path) {
+  std::error_code ignored;
+  return std::filesystem::is_other(path, ignored) || path.starts_with("/dev/std") || path.starts_with("/dev/fd/");
+}
+
+Result<int> create_part(const std::string& part) {
+  const Status taken(Code::kFailedPrecondition, "another process is writing " + part);
+  // A file that is there already is never written to: another user may own it, or have it open.
+  const int old = ::open(part.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC | O_NOFOLLOW);
+  const bool is_unused = old >= 0 ? ::flock(old, LOCK_EX | LOCK_NB) == 0 : errno != ENOENT;
+  if (is_unused) ::unlink(part.c_str());
+  if (old >= 0) ::close(old);
+  if (old >= 0 && !is_unused) return taken;
+  const int fd = ::open(part.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+  if (fd < 0) return Status(Code::kInternal, "could not open " + part + " (" + std::strerror(errno) + ")");
+  // Another process may have taken the new file for an old one.
+  if (struct stat file; ::flock(fd, LOCK_EX | LOCK_NB) != 0 || ::fstat(fd, &file) != 0 || file.st_nlink == 0) {
+    ::close(fd);
+    return taken;
+  }
+  return fd;
+}
+
 SnapshotFile::~SnapshotFile() {
   if (fd_ < 0) return;
   if (!finished_) ::unlink(part().c_str());
@@ -36,24 +59,11 @@ Status SnapshotFile::error(const char* doing) const {
 }
 
 Status SnapshotFile::open() {
-  if (std::error_code ignored; std::filesystem::is_other(path_, ignored))
+  if (is_special_file(path_))
     return {Code::kFailedPrecondition, path_ + " is a device, a pipe or a socket, and would be replaced by a file"};
-  const Status taken(Code::kFailedPrecondition, "another process is writing " + part());
-  // A file that is there already is never written to: another user may own it, or have it open.
-  if (const int old = ::open(part().c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC | O_NOFOLLOW); old >= 0) {
-    const bool unused = ::flock(old, LOCK_EX | LOCK_NB) == 0;
-    if (unused) ::unlink(part().c_str());
-    ::close(old);
-    if (!unused) return taken;
-  }
-  const int fd = ::open(part().c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-  if (fd < 0) return error("open");
-  // Another process may have taken the new file for an old one.
-  if (struct stat file; ::flock(fd, LOCK_EX | LOCK_NB) != 0 || ::fstat(fd, &file) != 0 || file.st_nlink == 0) {
-    ::close(fd);
-    return taken;
-  }
-  fd_ = fd;
+  const auto fd = create_part(part());
+  if (!fd.ok()) return fd.status();
+  fd_ = *fd;
   return {};
 }
 

@@ -37,6 +37,13 @@ class SnapshotFile {
   std::string last_;  // the last bytes, as many as a checksum has: if nothing follows, they are the checksum
 };
 
+// Whether `path` is a device, a pipe or a socket, or a name such as /dev/stdout. No file may be renamed to it.
+bool is_special_file(const std::string& path);
+
+// Creates the unfinished file of a backup or an export, and returns its descriptor. That holds a lock, so rename or
+// remove the file before closing it. FailedPrecondition if another process is writing it.
+Result<int> create_part(const std::string& part);
+
 // Where a backup may lie for a moment: $TMPDIR, or if there is no such folder, the current one.
 std::string temporary_folder();
 

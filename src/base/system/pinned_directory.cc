@@ -31,19 +31,32 @@ bool is_in_proc(int fd) {
   return ::fstatfs(fd, &system) == 0 && system.f_type == PROC_SUPER_MAGIC;
 }
 
-// Opens `path` with O_PATH, part by part. `owners` gets those of its links, and of their directories: these can move
-// a link. -1 sets errno.
-int walk(const fs::path& path, std::set<uid_t>* owners) {
+// Whether root alone can change a file, or the names in a directory. Those of a sticky one belong to their owners.
+bool is_roots_alone(int fd, bool may_be_sticky) {
+  struct stat found {};
+  if (::fstat(fd, &found) != 0 || found.st_uid != 0) return false;
+  return (found.st_mode & (S_IWGRP | S_IWOTH)) == 0 || (may_be_sticky && (found.st_mode & S_ISVTX) != 0);
+}
+
+// Who can change where a path leads.
+struct Way {
+  std::set<uid_t> link_owners;  // and those of their directories, who can move a link
+  bool is_shared = false;       // another user can write in a directory on the way, or in the file itself
+};
+
+// Opens `path` with O_PATH, part by part. -1 sets errno.
+int walk(const fs::path& path, Way* way) {
   std::deque<fs::path> parts(path.begin(), path.end());
   int at = ::open(path.empty() ? "" : path.is_absolute() ? "/" : ".", O_PATH | O_CLOEXEC);
   for (int links = 0; at >= 0 && !parts.empty();) {
     const fs::path part = std::move(parts.front());
     parts.pop_front();
     if (part.empty()) continue;
+    way->is_shared |= !is_roots_alone(at, true);
     int next = ::openat(at, part.c_str(), O_PATH | O_CLOEXEC | (is_in_proc(at) ? 0 : O_NOFOLLOW));
     if (struct stat link{}, above{};
         ::fstat(at, &above) == 0 && next >= 0 && ::fstat(next, &link) == 0 && S_ISLNK(link.st_mode)) {
-      owners->insert({link.st_uid, above.st_uid});
+      way->link_owners.insert({link.st_uid, above.st_uid});
       std::string text(PATH_MAX, '\0');
       const ssize_t size = ::readlinkat(next, "", text.data(), text.size());
       ::close(std::exchange(next, -1));
@@ -56,13 +69,15 @@ int walk(const fs::path& path, std::set<uid_t>* owners) {
     }
     ::close(std::exchange(at, next));
   }
+  if (at >= 0) way->is_shared |= !is_roots_alone(at, true);
   return at;
 }
 
 // A descriptor with O_PATH.
 Result<int> open_named(const std::string& path) {
-  std::set<uid_t> link_owners;
-  const int found = walk(path, &link_owners);
+  Way way;
+  const int found = walk(path, &way);
+  std::set<uid_t>& link_owners = way.link_owners;
   if (found < 0) return Status(errno == ENOENT ? Code::kNotFound : Code::kInternal, path + ": " + std::strerror(errno));
   link_owners.erase(0);
   if (struct stat own{}; ::fstat(found, &own) == 0) link_owners.erase(own.st_uid);
@@ -79,14 +94,23 @@ Result<std::unique_ptr<PinnedPath>> PinnedPath::open(const std::string& path) {
   if (::geteuid() != 0) return file;
   const auto found = open_named(path);
   if (!found.ok()) return found.status();
-  file->pin(*found);
+  KV_RETURN_IF_ERROR(file->pin(*found));
   return file;
 }
 
-void PinnedPath::pin(int fd) {
+Status PinnedPath::pin(int fd) {
   fd_ = fd;
   const std::string by_descriptor = "/proc/self/fd/" + std::to_string(fd_);
-  if (::access(by_descriptor.c_str(), F_OK) == 0) path_ = by_descriptor;
+  if (::access(by_descriptor.c_str(), F_OK) == 0) {
+    path_ = by_descriptor;
+    return {};
+  }
+  Way way;
+  const int found = walk(name_, &way);
+  if (found >= 0) ::close(found);
+  way.link_owners.erase(0);
+  if (found >= 0 && !way.is_shared && way.link_owners.empty()) return {};
+  return {Code::kFailedPrecondition, "another user can change " + name_ + ": mount /proc, or run this as that user"};
 }
 
 Result<std::unique_ptr<PinnedDirectory>> PinnedDirectory::open(const std::string& path) {
@@ -102,10 +126,11 @@ Result<std::unique_ptr<PinnedDirectory>> PinnedDirectory::open(const std::string
 Result<std::unique_ptr<PinnedDirectory>> PinnedDirectory::open(const std::string& parent, const std::string& name) {
   std::unique_ptr<PinnedDirectory> directory(new PinnedDirectory(parent + "/" + name));
   if (::geteuid() != 0) return directory;
-  struct stat above {};
-  const bool roots_alone =
-      ::stat(parent.c_str(), &above) == 0 && above.st_uid == 0 && (above.st_mode & (S_IWGRP | S_IWOTH)) == 0;
-  KV_RETURN_IF_ERROR(directory->open_at(AT_FDCWD, directory->name_, roots_alone ? 0 : O_NOFOLLOW));
+  // The name of the parent may lead elsewhere the next time.
+  const int above = ::open(parent.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC);
+  if (above < 0) return Status(Code::kInternal, parent + ": " + std::strerror(errno));
+  const absl::Cleanup close_above = [above] { ::close(above); };
+  KV_RETURN_IF_ERROR(directory->open_at(above, name, is_roots_alone(above, false) ? 0 : O_NOFOLLOW));
   return directory;
 }
 
@@ -114,8 +139,7 @@ Status PinnedDirectory::open_at(int at, const std::string& path, int flags) {
   if (fd < 0 && (flags & O_NOFOLLOW) != 0 && (errno == ENOTDIR || errno == ELOOP))
     return {Code::kFailedPrecondition, name_ + " is no directory. Root follows no link in a directory of another user"};
   if (fd < 0) return {Code::kInternal, name_ + ": " + std::strerror(errno)};
-  pin(fd);
-  return {};
+  return pin(fd);
 }
 
 PinnedPath::~PinnedPath() {
@@ -133,9 +157,9 @@ Status PinnedPath::with_name(const Status& status) const {
   return {status.code(), std::move(text)};
 }
 
-void PinnedDirectory::lock_others_out(mode_t mode) const {
+void PinnedDirectory::lock_others_out() const {
   // These fail only on a file system that has no owners, or where root has no special rights.
-  if (fd_ >= 0 && ::fchown(fd_, 0, 0) == 0) (void)::fchmod(fd_, mode);
+  if (fd_ >= 0 && ::fchown(fd_, 0, 0) == 0) (void)::fchmod(fd_, 0700);
 }
 
 Result<std::unique_ptr<OwnerRights>> OwnerRights::take(const PinnedDirectory& of, const PinnedDirectory* workplace) {

@@ -15,7 +15,8 @@
 
 namespace kv {
 
-// For any user but root this is the plain path and nothing more. Without /proc, a link that is laid later is followed.
+// For any user but root this is the plain path and nothing more. Without /proc, root gets only a path that
+// no other user can change, and FailedPrecondition for any other.
 class PinnedPath {
  public:
   // A file that the operator has named. Links on the way to it are followed, but only now. FailedPrecondition if
@@ -32,7 +33,7 @@ class PinnedPath {
 
  protected:
   explicit PinnedPath(std::string name) : name_(std::move(name)), path_(name_) {}
-  void pin(int fd);
+  Status pin(int fd);
 
   const std::string name_;
   std::string path_;
@@ -46,8 +47,8 @@ class PinnedDirectory : public PinnedPath {
   // One in `parent`. FailedPrecondition: it is no directory, or a link although not only root can write there.
   static Result<std::unique_ptr<PinnedDirectory>> open(const std::string& parent, const std::string& name);
 
-  // Gives the directory to root, with that mode. Other users may have put files there before.
-  void lock_others_out(mode_t mode = 0700) const;
+  // Gives the directory to root, with mode 0700. Other users may have put files there before.
+  void lock_others_out() const;
 
  private:
   friend class OwnerRights;

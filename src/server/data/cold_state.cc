@@ -242,13 +242,13 @@ Status ColdState::make_workplace(const std::string& temporary) {
   const auto made = make_temporary_directory(temporary);
   if (!made.ok()) return made.status();
   temporary_directory_ = *made;
-  // That may be in a folder of another user, who can exchange the directory.
+  // That may be in a folder of another user, who can exchange the directory, or the folder.
   auto outer = PinnedDirectory::open(fs::path(*made).parent_path(), fs::path(*made).filename());
   if (!outer.ok()) return outer.status();
   std::error_code error;
   if (!fs::is_empty((*outer)->path(), error)) return {Code::kFailedPrecondition, *made + " was exchanged"};
   temporary_ = *std::move(outer);
-  temporary_->lock_others_out(temporary_->path() == *made ? 0711 : 0700);  // without /proc, the owner must pass it
+  temporary_->lock_others_out();
   if (::mkdir((temporary_->path() + "/work").c_str(), 0700) != 0)
     return failed(*made, {errno, std::generic_category()});
   auto inner = PinnedDirectory::open(temporary_->path(), "work");

@@ -22,6 +22,7 @@
 #include "kvctl/text/text.h"
 #include "kvctl/transfer/dump.h"
 #include "kvctl/transfer/importer.h"
+#include "kvctl/transfer/snapshot_file.h"
 
 namespace kv::kvctl {
 namespace {
@@ -75,19 +76,19 @@ struct ExportFlags {
 class OutputFile final : std::streambuf {
  public:
   ~OutputFile() override {
-    if (fd_ >= 0) ::close(fd_);
     if (!part_.empty()) ::unlink(part_.c_str());
+    if (fd_ >= 0) ::close(fd_);
   }
-  bool open(const std::string& path) {
+  Status open(const std::string& path) {
+    const auto fd = create_part(path + ".part");
+    if (!fd.ok()) return fd.status();
+    fd_ = *fd;
     part_ = path + ".part";
     path_ = path;
-    // A file that is there already is never written to: it may be another user's, or a link.
-    ::unlink(part_.c_str());
-    fd_ = ::open(part_.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-    return fd_ >= 0;
+    return {};
   }
   bool finish() {
-    if (!stream.flush() || ::fsync(fd_) != 0 || ::close(std::exchange(fd_, -1)) != 0) return false;
+    if (!stream.flush() || ::fsync(fd_) != 0) return false;
     if (std::rename(part_.c_str(), path_.c_str()) != 0) return false;
     // Its directory may not be readable. A crash then leaves the older file.
     (void)sync_path(std::filesystem::path(path_).replace_filename("."));
@@ -132,12 +133,11 @@ Exit run_export(const Context& context, const ExportFlags& flags, const Argument
   if (!next.ok()) return read_failed(client, range, next.status(), call);
 
   // It would be replaced, and not written to.
-  if (std::error_code ignored;
-      to_file && (std::filesystem::is_other(flags.output, ignored) || flags.output.starts_with("/dev/std") ||
-                  flags.output.starts_with("/dev/fd/")))
+  if (to_file && is_special_file(flags.output))
     return {kExitIo, flags.output + " is not a regular file", "Leave -o out to print the keys."};
   OutputFile file;
-  if (to_file && !file.open(flags.output)) {
+  if (const Status opened = to_file ? file.open(flags.output) : Status(); !opened.ok()) {
+    if (opened.code() == Code::kFailedPrecondition) return {kExitIo, opened.text()};
     return {kExitIo, flags.output + ".part can't be written",
             "Choose another file with -o, or leave -o out to print the keys."};
   }
