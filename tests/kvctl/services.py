@@ -163,6 +163,13 @@ def links(kvctl, source, folder):
     os.chown(laid, 65534, 65534)
     done = kvctl.piped("template", "--once", f"{source}:{laid}")
     check("no user gets the text by laying a file in /tmp", "another user" in done.stderr and laid.read_text() == "", done)
+    (folder / "home").mkdir()
+    os.chown(folder / "home", 65534, 65534)
+    laid.unlink()
+    laid.symlink_to(folder / "home/file")
+    os.lchown(laid, 65534, 65534)
+    done = kvctl.piped("template", "--once", f"{source}:{laid}")
+    check("nor by laying a link there", "another user" in done.stderr and not laid.exists(), done)
 
 
 def templates(kvctl, folder):

@@ -364,6 +364,7 @@ class LinksOfTheOwner(WithMember):
         self.restore()
         secret, identity = self.directory / "secret", self.data / "state/IDENTITY"
         secret.write_text("of root")
+        secret.chmod(0o644)
         for lay_link in identity.symlink_to, identity.hardlink_to:
             identity.unlink(missing_ok=True)
             lay_link(secret)
@@ -454,11 +455,25 @@ class LinksOfTheOwner(WithMember):
             self.assertEqual(done.returncode, 0, done.stderr)
         self.assertEqual((cold.stat().st_uid, list(self.directory.glob("kvd-*"))), (0, []))
 
-    def test_and_with_a_wal_dir_if_the_owner_can_reach_that(self):
+    def test_a_log_is_read_if_it_is_the_owners_and_never_skipped(self):
         self.restore(f"--wal-dir={self.wal}")
-        self.assertIn("only the rights of the state's owner", kvctl("snapshot", "status", self.data).stderr)
-        self.directory.chmod(0o755)
         self.assertEqual(kvctl("snapshot", "status", self.data).returncode, 0)
+        os.chown(self.wal / "log", 0, 0)
+        self.assertIn("only the rights of the state's owner", kvctl("snapshot", "status", self.data).stderr)
+        self.assertIn("Permission denied", kvctl("defrag", f"--data-dir={self.data}").stderr)
+
+    def test_no_link_leads_root_to_the_mounts_of_a_process_or_out_of_tmp(self):
+        shared = self.directory / "shared"
+        shared.mkdir()
+        shared.chmod(0o1777)
+        for link, target in (self.wal / "link", f"/proc/{os.getpid()}/root{self.data}"), (shared / "link", self.data):
+            link.symlink_to(target)
+            os.lchown(link, NOBODY, NOBODY)
+            self.assertIn("another user's link", kvctl("snapshot", "restore", self.backup, f"--data-dir={link}").stderr)
+
+    def test_a_restore_makes_no_directory_behind_a_link_that_it_refuses(self):
+        (self.wal / "link").symlink_to(self.elsewhere)
+        self.expect_no_harm(self.restore(f"--wal-dir={self.wal}/link/new/wal"))
 
     def test_without_links_all_belongs_to_the_owner_who_need_not_reach_it(self):
         for done in self.restore(f"--wal-dir={self.wal}"), kvctl("defrag", f"--data-dir={self.data}"):

@@ -127,6 +127,7 @@ class CertificateUsers(TlsCase):
         found = self.etcdctl(front, "--user=root:secret", "doctor", tool=KVCTL).stdout
         self.assertRegex(found, "without TLS:\\s+m1")
         self.assertNotIn("missing", found)
+        self.assertIn("2 of 2 members answer", found)
         self.assertRegex(self.must(front, "--user=root:secret", "--color=always", "member", "list", tool=KVCTL), r"m1 +\S*up")
         self.assertEqual(logins(), 0)
         found = self.etcdctl(front, "--user=root:secret", f"--endpoints={plain[1]}", "doctor", tool=KVCTL).stdout

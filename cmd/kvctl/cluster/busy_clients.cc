@@ -33,7 +33,7 @@ Result<std::vector<BusyClient>> BusyClients::look(const std::vector<MemberSample
   const double seconds = std::chrono::duration<double>(now - std::exchange(when_, now)).count();
   for (const auto& [endpoint, why] : ended) listeners_.erase(endpoint);
   for (const MemberSample& member : members) {
-    if (!member.status || listeners_.contains(member.endpoint)) continue;
+    if (!member.status || member.is_login_withheld || listeners_.contains(member.endpoint)) continue;
     listeners_.emplace(member.endpoint,
                        [this, endpoint = member.endpoint](const std::stop_token& stop) { listen(endpoint, stop); });
   }
@@ -77,7 +77,7 @@ void add_watchers(Client& client, size_t limit, const client::CallOptions& call,
   std::vector<ListedWatcher> watchers;
   int64_t count = 0;
   for (const MemberSample& member : sample.members) {
-    if (!member.status) continue;
+    if (!member.status || member.is_login_withheld) continue;
     const std::string name = member_name(sample, member.status->header.member_id);
     auto served = client.watchers(member.endpoint, static_cast<int64_t>(limit), call);
     if (!served.ok()) {

@@ -328,8 +328,11 @@ std::string top_text(const ClusterSample* before, const ClusterSample& now, cons
     const MemberSample& sample = *member;
     if (!sample.status) {
       const std::string name = sample.id == 0 ? sample.endpoint : member_name(now, sample.id);
-      table.rows.push_back(
-          {name, sample.endpoint.empty() ? "not started" : "unreachable", "", "", "", "", "", "", "", "", "", "", ""});
+      table.rows.push_back({name,
+                            sample.endpoint.empty() ? "not started"
+                            : sample.wants_login    ? "no login"
+                                                    : "unreachable",
+                            "", "", "", "", "", "", "", "", "", "", ""});
       notes.emplace_back(sample.endpoint.empty() ? name : sample.endpoint, sample.error);
       continue;
     }

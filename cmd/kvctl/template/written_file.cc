@@ -21,6 +21,9 @@ namespace {
 
 namespace fs = std::filesystem;
 
+// Stands for the owner of a link in a directory such as /tmp.
+constexpr auto kAnyUser = static_cast<uid_t>(-1);
+
 Status file_error(const std::string& path) { return {Code::kInternal, path + ": " + std::strerror(errno)}; }
 
 // Where the link at `path` leads; empty if it is no link. It is opened, since its owner may replace it at any time.
@@ -34,7 +37,11 @@ fs::path target_of_link(const fs::path& path, std::set<uid_t>* owners) {
   ::close(fd);
   if (is_link) owners->insert(link.st_uid);
   // The owner of its directory may have moved it there.
-  if (struct stat above{}; is_link && ::stat(path.parent_path().c_str(), &above) == 0) owners->insert(above.st_uid);
+  if (struct stat above{}; is_link && ::stat(path.parent_path().c_str(), &above) == 0) {
+    owners->insert(above.st_uid);
+    if ((above.st_mode & S_ISVTX) != 0 && link.st_uid != above.st_uid && link.st_uid != 0 && link.st_uid != ::geteuid())
+      owners->insert(kAnyUser);
+  }
   return target.substr(0, static_cast<size_t>(std::max<ssize_t>(size, 0)));
 }
 
@@ -90,6 +97,8 @@ Status WrittenFile::pin() {
   if (!real.ok()) return real.status();
   link_owners.erase(0);
   link_owners.erase(::geteuid());
+  if (link_owners.contains(kAnyUser))
+    return {Code::kFailedPrecondition, path_ + " has another user's link, in a directory that users share"};
   has_foreign_link_ = !link_owners.empty();
   auto directory = PinnedDirectory::open(real->parent_path());
   if (!directory.ok()) return directory.status();

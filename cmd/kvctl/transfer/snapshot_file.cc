@@ -34,14 +34,17 @@ Result<int> create_part(const std::string& part) {
   const Status taken(Code::kFailedPrecondition, "another process is writing " + part);
   // A file that is there already is never written to: another user may own it, or have it open.
   const int old = ::open(part.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC | O_NOFOLLOW);
-  const bool is_unused = old >= 0 ? ::flock(old, LOCK_EX | LOCK_NB) == 0 : errno != ENOENT;
+  const auto lock = [](int fd) {
+    return ::flock(fd, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK;
+  };  // or has no locks
+  const bool is_unused = old >= 0 ? lock(old) : errno != ENOENT;
   if (is_unused) ::unlink(part.c_str());
   if (old >= 0) ::close(old);
   if (old >= 0 && !is_unused) return taken;
   const int fd = ::open(part.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
   if (fd < 0) return Status(Code::kInternal, "could not open " + part + " (" + std::strerror(errno) + ")");
   // Another process may have taken the new file for an old one.
-  if (struct stat file; ::flock(fd, LOCK_EX | LOCK_NB) != 0 || ::fstat(fd, &file) != 0 || file.st_nlink == 0) {
+  if (struct stat file; !lock(fd) || ::fstat(fd, &file) != 0 || file.st_nlink == 0) {
     ::close(fd);
     return taken;
   }

@@ -40,11 +40,13 @@ bool is_roots_alone(int fd, bool may_be_sticky) {
 
 // Who can change where a path leads.
 struct Way {
-  std::set<uid_t> link_owners;  // and those of their directories, who can move a link
+  std::set<uid_t> link_owners;      // and those of their directories, who can move a link; without root
+  bool has_strangers_link = false;  // in a directory such as /tmp, as for fs.protected_symlinks
   bool is_shared = false;       // another user can write in a directory on the way, or in the file itself
 };
 
-// Opens `path` with O_PATH, part by part. -1 sets errno.
+// Opens `path` with O_PATH, part by part. -1 sets errno. That is EXDEV if another user's link leads into /proc: behind
+// it, that user can have mounts of its own.
 int walk(const fs::path& path, Way* way) {
   std::deque<fs::path> parts(path.begin(), path.end());
   int at = ::open(path.empty() ? "" : path.is_absolute() ? "/" : ".", O_PATH | O_CLOEXEC);
@@ -53,10 +55,18 @@ int walk(const fs::path& path, Way* way) {
     parts.pop_front();
     if (part.empty()) continue;
     way->is_shared |= !is_roots_alone(at, true);
-    int next = ::openat(at, part.c_str(), O_PATH | O_CLOEXEC | (is_in_proc(at) ? 0 : O_NOFOLLOW));
+    const bool in_proc = is_in_proc(at);
+    if (in_proc && !way->link_owners.empty()) {
+      ::close(at);
+      errno = EXDEV;
+      return -1;
+    }
+    int next = ::openat(at, part.c_str(), O_PATH | O_CLOEXEC | (in_proc ? 0 : O_NOFOLLOW));
     if (struct stat link{}, above{};
         ::fstat(at, &above) == 0 && next >= 0 && ::fstat(next, &link) == 0 && S_ISLNK(link.st_mode)) {
       way->link_owners.insert({link.st_uid, above.st_uid});
+      way->link_owners.erase(0);
+      way->has_strangers_link |= (above.st_mode & S_ISVTX) != 0 && link.st_uid != 0 && link.st_uid != above.st_uid;
       std::string text(PATH_MAX, '\0');
       const ssize_t size = ::readlinkat(next, "", text.data(), text.size());
       ::close(std::exchange(next, -1));
@@ -77,14 +87,15 @@ int walk(const fs::path& path, Way* way) {
 Result<int> open_named(const std::string& path) {
   Way way;
   const int found = walk(path, &way);
-  std::set<uid_t>& link_owners = way.link_owners;
-  if (found < 0) return Status(errno == ENOENT ? Code::kNotFound : Code::kInternal, path + ": " + std::strerror(errno));
-  link_owners.erase(0);
-  if (struct stat own{}; ::fstat(found, &own) == 0) link_owners.erase(own.st_uid);
-  if (link_owners.empty()) return found;
-  ::close(found);
+  if (found < 0 && errno != EXDEV)
+    return Status(errno == ENOENT ? Code::kNotFound : Code::kInternal, path + ": " + std::strerror(errno));
+  if (found >= 0) {
+    if (struct stat own{}; ::fstat(found, &own) == 0) way.link_owners.erase(own.st_uid);
+    if (way.link_owners.empty() && !way.has_strangers_link) return found;
+    ::close(found);
+  }
   return Status(Code::kFailedPrecondition,
-                path + ": root follows another user's link only to what that user owns. Give the real path");
+                path + ": root does not follow another user's link there. Give the real path");
 }
 
 }  // namespace
@@ -108,7 +119,6 @@ Status PinnedPath::pin(int fd) {
   Way way;
   const int found = walk(name_, &way);
   if (found >= 0) ::close(found);
-  way.link_owners.erase(0);
   if (found >= 0 && !way.is_shared && way.link_owners.empty()) return {};
   return {Code::kFailedPrecondition, "another user can change " + name_ + ": mount /proc, or run this as that user"};
 }

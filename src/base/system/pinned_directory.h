@@ -20,7 +20,8 @@ namespace kv {
 class PinnedPath {
  public:
   // A file that the operator has named. Links on the way to it are followed, but only now. FailedPrecondition if
-  // another user could have laid one of them, and does not own the file. NotFound if there is none.
+  // another user could have laid one of them, unless that user owns the file, and the link is neither in a directory
+  // such as /tmp nor leads through /proc. NotFound if there is no file.
   static Result<std::unique_ptr<PinnedPath>> open(const std::string& path);
   virtual ~PinnedPath();
   PinnedPath(const PinnedPath&) = delete;

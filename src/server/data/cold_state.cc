@@ -95,11 +95,14 @@ Status hold(const std::string& lock_file, std::vector<int>* locks) {
   return {Code::kUnavailable, fs::path(lock_file).parent_path().string() + " is in use by another process"};
 }
 
-// In `parent`, or else in $TMPDIR.
-Result<std::string> make_temporary_directory(const std::string& parent) {
+std::string usual_temporary_folder() {
   std::error_code error;
   const fs::path usual = fs::temp_directory_path(error);
-  std::string path = (!parent.empty() ? fs::path(parent) : error ? fs::path("/tmp") : usual) / "kvd-XXXXXX";
+  return error ? "/tmp" : usual.string();
+}
+
+Result<std::string> make_temporary_directory(const std::string& parent) {
+  std::string path = fs::path(parent) / "kvd-XXXXXX";
   if (::mkdtemp(path.data()) != nullptr) return path;
   return Status(Code::kInternal, "can't create a temporary directory like " + path + ": " + std::strerror(errno) +
                                      ". Set TMPDIR to use another place");
@@ -110,13 +113,14 @@ Status defragment(const PinnedMember& member) {
   if (!rights.ok()) return rights.status();
   std::vector<int> locks;
   const absl::Cleanup unlock = [&] { std::ranges::for_each(locks, ::close); };
-  // The log may be on a disk that is not mounted here, or out of the owner's reach. The state has a lock of its own.
-  if (Status held = hold(member.log_path() + "/kvd.lock", &locks); held.code() == Code::kUnavailable) return held;
+  KV_RETURN_IF_ERROR(hold(member.log_path() + "/kvd.lock", &locks));
   raft::LogStore::Options options;
   options.path = member.log_path();
   options.read_only = true;
-  if (const auto log = raft::LogStore::open(options); log.ok())
-    KV_RETURN_IF_ERROR(check_log_continues_state(**log, member.state->path()));
+  // The log may be on a disk that is not mounted here. If it is there, it shows whether the state is damaged.
+  const auto log = raft::LogStore::open(options);
+  if (log.ok()) KV_RETURN_IF_ERROR(check_log_continues_state(**log, member.state->path()));
+  if (!log.ok() && absl::StrContains(log.status().text(), std::strerror(EACCES))) return log.status();
   const auto opened = store::Store::open(store_options(member.state->path()));
   std::atomic<bool> never{false};
   return opened.ok() ? (*opened)->defragment(never) : opened.status();
@@ -133,12 +137,9 @@ Status PinnedMember::open(const std::string& data_dir) {
   pinned = PinnedDirectory::open(home->path(), name);
   if (!pinned.ok()) return pinned.status();
   state = *std::move(pinned);
-  // Then only a link needs the right to pass the data directory, which the member may have by a further group.
-  std::error_code ignored;
-  if (fs::symlink_status(home->path() + "/log", ignored).type() != fs::file_type::directory) return {};
-  pinned = PinnedDirectory::open(home->path(), "log");
-  if (!pinned.ok()) return pinned.status();
-  log = *std::move(pinned);
+  // The owner may not be able to walk there: the member may do so by a further group, or by a mount of its own.
+  pinned = PinnedDirectory::open(home->path() + "/log");
+  if (pinned.ok()) log = *std::move(pinned);
   return {};
 }
 
@@ -176,7 +177,7 @@ Status ColdState::with_names(Status status) const {
   if (workplace_ && absl::StrContains(status.text(), ".sst") &&
       !absl::StrContains(status.text(), std::strerror(ENOSPC)))
     status = {status.code(), absl::StrReplaceAll(status.text(), {{workplace() + "/state", member_.state->path()}})};
-  for (const auto* directory : {&workplace_, &temporary_})
+  for (const auto* directory : {&workplace_, &temporary_, &folder_})
     if (*directory) status = (*directory)->with_name(status);
   return member_.with_names(status);
 }
@@ -184,7 +185,7 @@ Status ColdState::with_names(Status status) const {
 Status ColdState::enter(const std::string& data_dir, const std::string& temporary) {
   KV_RETURN_IF_ERROR(member_.open(data_dir));
   const Status made = make_workplace(temporary);
-  if (made.ok() || temporary.empty() || !rights_) return made;
+  if (made.ok() || temporary.empty()) return made;
   remove_workplace();
   return make_workplace("");
 }
@@ -239,11 +240,14 @@ ColdState::~ColdState() {
 }
 
 Status ColdState::make_workplace(const std::string& temporary) {
-  const auto made = make_temporary_directory(temporary);
+  auto folder = PinnedDirectory::open(temporary.empty() ? usual_temporary_folder() : temporary);
+  if (!folder.ok()) return {folder.status().code(), folder.status().text() + ". Set TMPDIR to use another place"};
+  folder_ = *std::move(folder);
+  const auto made = make_temporary_directory(folder_->path());
   if (!made.ok()) return made.status();
   temporary_directory_ = *made;
-  // That may be in a folder of another user, who can exchange the directory, or the folder.
-  auto outer = PinnedDirectory::open(fs::path(*made).parent_path(), fs::path(*made).filename());
+  // That may be in a folder of another user, who can exchange the directory.
+  auto outer = PinnedDirectory::open(folder_->path(), fs::path(*made).filename());
   if (!outer.ok()) return outer.status();
   std::error_code error;
   if (!fs::is_empty((*outer)->path(), error)) return {Code::kFailedPrecondition, *made + " was exchanged"};
@@ -332,7 +336,7 @@ Result<store::HashResult> hash_offline(const std::string& path, int64_t revision
     return (*cold)->state().hash_kv(revision);
   }
   // Not beside the file: that may be a folder of another user, who can put a link in the directory's place.
-  const auto directory = make_temporary_directory("");
+  const auto directory = make_temporary_directory(usual_temporary_folder());
   if (!directory.ok()) return directory.status();
   const absl::Cleanup remove = [&] { fs::remove_all(*directory, error); };
   const std::string state_path = *directory + "/state";

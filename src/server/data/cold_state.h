@@ -32,7 +32,7 @@ struct PinnedMember {
   Status with_names(Status status) const;
 
   std::unique_ptr<PinnedDirectory> home, state;
-  std::unique_ptr<PinnedDirectory> log;  // null if it is a link or missing
+  std::unique_ptr<PinnedDirectory> log;  // null if it is missing, or root must not follow its link
   bool is_received = false;              // the state came from the leader, and is not installed yet
 };
 
@@ -43,7 +43,7 @@ class ColdState {
   enum class Source : uint8_t { kStateAndLog, kStateAlone };
 
   // The copy is made in `temporary`, or in the default directory for temporary files (TMPDIR) when that is empty,
-  // or when its file system does not let the state's owner write.
+  // or can't be used.
   // Unavailable while a process holds the directory; NotFound when it is not a member's; DataLoss when it is damaged.
   static Result<std::unique_ptr<ColdState>> open(const std::string& data_dir, const std::string& temporary = "",
                                                  Source source = Source::kStateAndLog);
@@ -69,7 +69,8 @@ class ColdState {
   Status replay(const kvdpb::Bootstrap& bootstrap);
 
   std::vector<int> locks_;  // descriptors
-  std::string temporary_directory_;
+  std::unique_ptr<PinnedDirectory> folder_;
+  std::string temporary_directory_;                 // within it
   std::unique_ptr<PinnedDirectory> temporary_;      // the same
   std::unique_ptr<PinnedDirectory> workplace_;      // within it, for the state's owner
   PinnedMember member_;

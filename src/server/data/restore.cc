@@ -48,19 +48,46 @@ Status system_error(const std::string& path) {
           path + ": " + std::strerror(errno) + (errno == EACCES ? owner_in_the_way(path) : "")};
 }
 
-// Creates the directory and its parents. `made`: the topmost one that was missing; empty when none was.
-Status make_directories(const std::string& path, std::string* made) {
-  if (::mkdir(path.c_str(), 0700) == 0) {
-    if (made->empty()) *made = path;
+// A directory that is created if it is missing, with its parents. Each is made in the pinned one above it.
+class Home {
+ public:
+  Status open(const std::string& path) {
+    std::vector<std::string> missing;
+    fs::path top = path;
+    for (struct stat found{}; ::lstat(top.c_str(), &found) != 0 && errno == ENOENT && top != ".";) {
+      missing.insert(missing.begin(), top.filename());
+      top = top.has_parent_path() ? top.parent_path() : ".";
+    }
+    KV_RETURN_IF_ERROR(add(PinnedDirectory::open(top)));
+    for (const std::string& name : missing) {
+      const std::string below = this->path() + "/" + name;
+      const bool is_new = ::mkdir(below.c_str(), 0700) == 0;
+      if (!is_new && errno != EEXIST) return system_error(below);
+      if (is_new) made_.insert(made_.begin(), below);
+      KV_RETURN_IF_ERROR(add(PinnedDirectory::open(this->path(), name)));
+    }
     return {};
   }
-  if (errno == EEXIST) return {};
-  if (errno != ENOENT) return system_error(path);
-  const std::string parent = fs::path(path).parent_path();
-  if (parent.empty() || parent == path) return system_error(path);
-  KV_RETURN_IF_ERROR(make_directories(parent, made));
-  return ::mkdir(path.c_str(), 0700) == 0 || errno == EEXIST ? Status() : system_error(path);
-}
+  const std::string& path() const { return levels_.back()->path(); }
+  Status with_names(Status status) const {
+    for (auto level = levels_.rbegin(); level != levels_.rend(); ++level) status = (*level)->with_name(status);
+    return status;
+  }
+  // Removes the directories that did not exist before, if they are empty.
+  void remove_made() const {
+    for (const std::string& made : made_) ::rmdir(made.c_str());
+  }
+
+ private:
+  Status add(Result<std::unique_ptr<PinnedDirectory>> level) {
+    if (!level.ok()) return level.status();
+    levels_.push_back(*std::move(level));
+    return {};
+  }
+
+  std::vector<std::unique_ptr<PinnedDirectory>> levels_;
+  std::vector<std::string> made_;  // the deepest first
+};
 
 std::string without_slashes(std::string path) {
   while (path.size() > 1 && path.back() == '/') path.pop_back();
@@ -103,18 +130,15 @@ class Workplace {
   std::string state() const { return place_->path() + "/state"; }
   std::string log() const { return (log_place_ ? log_place_ : place_)->path() + "/log"; }
   Status with_names(Status status) const {
-    for (const auto* directory : {&log_place_, &log_home_, &place_, &home_})
+    for (const auto* directory : {&log_place_, &place_})
       if (*directory) status = (*directory)->with_name(status);
-    return status;
+    return home_.with_names(log_home_.with_names(status));
   }
 
   // Takes the directory, and removes what an earlier restore left there.
   Status open() {
-    KV_RETURN_IF_ERROR(make_directories(name_, &made_));
-    auto home = PinnedDirectory::open(name_);
-    if (!home.ok()) return give_up(home.status());
-    home_ = *std::move(home);
-    target_ = home_->path();
+    if (const Status opened = home_.open(name_); !opened.ok()) return give_up(opened);
+    target_ = home_.path();
     std::vector<std::string> names;
     if (const Status listed = list_directory(target_, &names); !listed.ok()) return give_up(listed);
     const bool again = std::find(names.begin(), names.end(), "restoring") != names.end();
@@ -138,11 +162,8 @@ class Workplace {
     }
     lock_ = lock;
     if (!log_dir_.empty()) {
-      KV_RETURN_IF_ERROR(make_private_directory(log_dir_));
-      auto log_home = PinnedDirectory::open(log_dir_);
-      if (!log_home.ok()) return log_home.status();
-      log_home_ = *std::move(log_home);
-      auto log_place = open_restoring(log_home_->path());
+      KV_RETURN_IF_ERROR(log_home_.open(without_slashes(log_dir_)));
+      auto log_place = open_restoring(log_home_.path());
       if (!log_place.ok()) return log_place.status();
       log_place_ = *std::move(log_place);
     }
@@ -165,10 +186,10 @@ class Workplace {
     KV_RETURN_IF_ERROR(write_file_durably(place_->path() + kHandingOver, ""));
     KV_RETURN_IF_ERROR(hand_over(*place_, target_, "state"));
     if (log_place_) {
-      KV_RETURN_IF_ERROR(hand_over(*log_place_, log_home_->path(), "log"));
+      KV_RETURN_IF_ERROR(hand_over(*log_place_, log_home_.path(), "log"));
       has_moved_log_ = true;
       KV_RETURN_IF_ERROR(place_log(target_, log_dir_));
-      KV_RETURN_IF_ERROR(remove_durably(log_home_->path() + "/restoring"));
+      KV_RETURN_IF_ERROR(remove_durably(log_home_.path() + "/restoring"));
     } else {
       KV_RETURN_IF_ERROR(hand_over(*place_, target_, "log"));
     }
@@ -186,30 +207,24 @@ class Workplace {
     return was_interrupted ? lies_within(log_dir_, path) : is_prepared_for(path, log_dir_);
   }
   Status give_up(Status why) const {
-    remove_made();
+    home_.remove_made();
     return why;
-  }
-  // Removes the directories that did not exist before, if they are empty.
-  void remove_made() const {
-    std::error_code ignored;
-    for (fs::path at = name_; !made_.empty() && fs::remove(at, ignored) && at != made_;) at = at.parent_path();
   }
   // Removes the sign of a restore last, so that a crash leaves nothing that a member would take for its own.
   Status remove_all() const {
     for (const char* name : {"/state", "/log"}) KV_RETURN_IF_ERROR(remove_durably(target_ + name));
-    if (has_moved_log_) KV_RETURN_IF_ERROR(remove_durably(log_home_->path() + "/log"));
-    if (log_place_) KV_RETURN_IF_ERROR(remove_durably(log_home_->path() + "/restoring"));
+    if (has_moved_log_) KV_RETURN_IF_ERROR(remove_durably(log_home_.path() + "/log"));
+    if (log_place_) KV_RETURN_IF_ERROR(remove_durably(log_home_.path() + "/restoring"));
     KV_RETURN_IF_ERROR(remove_durably(target_ + "/restoring"));
-    remove_made();
+    home_.remove_made();
     return {};
   }
 
   const std::string name_;
   const std::string log_dir_;
-  std::unique_ptr<PinnedDirectory> home_, place_;          // the data directory, and `restoring` in it
-  std::unique_ptr<PinnedDirectory> log_home_, log_place_;  // the same for `log_dir_`, if there is one
-  std::string target_;                                     // the path of `home_`
-  std::string made_;                                       // see make_directories()
+  Home home_, log_home_;                                // the data directory, and `log_dir_` if there is one
+  std::unique_ptr<PinnedDirectory> place_, log_place_;  // `restoring` in each
+  std::string target_;                                  // the path of `home_`
   int lock_ = -1;
   bool has_moved_log_ = false;  // into `log_dir_`
   bool finished_ = false;

@@ -22,7 +22,7 @@ Style style_of_urgency(Urgency urgency) {
 
 size_t answering(const ClusterSample& sample) {
   size_t count = 0;
-  for (const MemberSample& member : sample.members) count += member.status ? 1 : 0;
+  for (const MemberSample& member : sample.members) count += member.status || member.wants_login ? 1 : 0;
   return count;
 }
 
