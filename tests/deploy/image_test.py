@@ -72,6 +72,7 @@ def check_volumes_of_etcd(into, env, root):
             assert os.path.isdir(root + "/work/default.etcd/log") and not os.listdir(root + "/var/lib/kvd")
     os.makedirs(root + "/var/lib/etcd/certificates")  # its parent is not a volume
     mounts.write_text("/dev/sdb /var/lib/etcd/certificates ext4 rw 0 0\n")
+    os.chown(root + "/var/lib/kvd", os.geteuid(), os.getegid())  # to restore for another user, root needs a real /proc
     run([*into, "etcdutl", "snapshot", "restore", "/tmp/backup.db"], env=env)
     assert os.path.isdir(root + "/var/lib/kvd/log")
     os.makedirs(root + "/var/lib/etcd/default.etcd")

@@ -341,6 +341,27 @@ class LinksOfTheOwner(WithMember):
                 self.expect_no_harm(self.restore(f"--wal-dir={self.wal}"))
                 link.unlink()
 
+    def test_root_takes_over_no_directory_that_the_user_has_filled(self):
+        for home in self.data, self.wal:
+            laid = home / "restoring"
+            laid.mkdir()
+            (laid / "link").symlink_to(self.elsewhere)
+            os.chown(laid, NOBODY, NOBODY)
+            done = self.restore(f"--wal-dir={self.wal}")
+            self.expect_no_harm(done)
+            self.assertIn("another user can write in", done.stderr)
+            self.assertEqual((laid.stat().st_uid, os.listdir(laid)), (NOBODY, ["link"]))
+            shutil.rmtree(laid)
+
+    def test_a_plain_user_is_told_what_is_wrong(self):
+        self.directory.chmod(0o755)
+        self.backup.chmod(0o644)
+        program = shutil.copy(KVCTL, self.directory)
+        for backup, wal, words in ("", self.wal, "No such file"), (self.backup, self.directory / "new", "Permission denied"):
+            done = subprocess.run([program, "snapshot", "restore", backup, f"--data-dir={self.data}", f"--wal-dir={wal}"],
+                                  user=NOBODY, group=NOBODY, extra_groups=[], capture_output=True, text=True, timeout=60)
+            self.assertIn(words, done.stderr)
+
     def test_nor_one_to_a_backup_that_the_user_does_not_own(self):
         real, self.backup = self.backup, self.wal / "nightly.db"
         self.backup.symlink_to(real)

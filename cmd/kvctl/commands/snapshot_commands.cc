@@ -133,15 +133,15 @@ Status save_cold(const Context& context, const ColdFlags& flags, const std::stri
   const std::string checkpoint = (*cold)->workplace() + "/checkpoint";
   const auto info =
       server::checkpoint_for_backup((*cold)->state(), checkpoint, (*cold)->cluster_id(), (*cold)->member_id());
-  if (!info.ok()) return info.status();
+  if (!info.ok()) return (*cold)->with_names(info.status());
   *version = info->storage_version;
   auto encoder = server::encode_backup(checkpoint, *info);
-  if (!encoder.ok()) return encoder.status();
+  if (!encoder.ok()) return (*cold)->with_names(encoder.status());
   Progress progress(context.err, is_terminal(context.err), "Copying");
   std::string bytes;
   do {
     if (signals.received()) return {Code::kCanceled, "interrupted"};
-    KV_RETURN_IF_ERROR((*encoder)->read(kStepBytes, &bytes));
+    KV_RETURN_IF_ERROR((*cold)->with_names((*encoder)->read(kStepBytes, &bytes)));
     KV_RETURN_IF_ERROR(file.add(bytes));
     progress.show(file.bytes(), (*encoder)->size_bytes());
   } while (!bytes.empty());
@@ -191,7 +191,7 @@ Result<SnapshotStatus> status_of_directory(const std::string& path) {
   auto cold = server::ColdState::open(path);
   if (!cold.ok()) return cold.status();
   const auto hash = (*cold)->state().hash_kv(0);
-  if (!hash.ok()) return hash.status();
+  if (!hash.ok()) return (*cold)->with_names(hash.status());
   const store::StoreStats stats = (*cold)->state().stats();
   return SnapshotStatus{.hash = hash->hash,
                         .revision = stats.revision,

@@ -157,7 +157,7 @@ PinnedPath::~PinnedPath() {
 }
 
 Status PinnedPath::with_name(const Status& status) const {
-  if (status.ok()) return status;
+  if (status.ok() || path_ == name_) return status;
   std::string text = status.text();
   for (size_t at = 0; (at = text.find(path_, at)) != std::string::npos;) {
     const bool other_descriptor = std::isdigit(static_cast<unsigned char>(text[at + path_.size()])) != 0;
@@ -167,9 +167,13 @@ Status PinnedPath::with_name(const Status& status) const {
   return {status.code(), std::move(text)};
 }
 
-void PinnedDirectory::lock_others_out() const {
-  // These fail only on a file system that has no owners, or where root has no special rights.
-  if (fd_ >= 0 && ::fchown(fd_, 0, 0) == 0) (void)::fchmod(fd_, 0700);
+Status PinnedDirectory::lock_others_out() const {
+  if (fd_ < 0) return {};
+  if (!is_roots_alone(fd_, false))
+    return {Code::kFailedPrecondition,
+            "another user can write in " + name_ + ", so root can't work there. Run this as that user"};
+  (void)::fchmod(fd_, 0700);  // fails only on a file system without modes
+  return {};
 }
 
 Result<std::unique_ptr<OwnerRights>> OwnerRights::take(const PinnedDirectory& of, const PinnedDirectory* workplace) {

@@ -48,8 +48,9 @@ class PinnedDirectory : public PinnedPath {
   // One in `parent`. FailedPrecondition: it is no directory, or a link although not only root can write there.
   static Result<std::unique_ptr<PinnedDirectory>> open(const std::string& parent, const std::string& name);
 
-  // Gives the directory to root, with mode 0700. Other users may have put files there before.
-  void lock_others_out() const;
+  // For a directory that root has made to work in: sets mode 0700. FailedPrecondition if another user can write there.
+  // Root never takes such a one over: its links would pass for root's own from then on.
+  Status lock_others_out() const;
 
  private:
   friend class OwnerRights;

@@ -108,9 +108,12 @@ Result<std::string> make_temporary_directory(const std::string& parent) {
                                      ". Set TMPDIR to use another place");
 }
 
+Status with_hint(const Status& status, const OwnerRights& rights) {
+  if (!rights.is_taken() || !absl::StrContains(status.text(), std::strerror(EACCES))) return status;
+  return {status.code(), status.text() + ". Root has only the rights of the state's owner here"};
+}
+
 Status defragment(const PinnedMember& member) {
-  const auto rights = OwnerRights::take(*member.state);
-  if (!rights.ok()) return rights.status();
   std::vector<int> locks;
   const absl::Cleanup unlock = [&] { std::ranges::for_each(locks, ::close); };
   KV_RETURN_IF_ERROR(hold(member.log_path() + "/kvd.lock", &locks));
@@ -171,8 +174,8 @@ Result<std::unique_ptr<ColdState>> ColdState::open(const std::string& data_dir, 
 }
 
 Status ColdState::with_names(Status status) const {
-  if (rights_ && rights_->is_taken() && absl::StrContains(status.text(), std::strerror(EACCES)))
-    status = {status.code(), status.text() + ". Root has only the rights of the state's owner here"};
+  if (status.ok()) return status;
+  if (rights_) status = with_hint(status, *rights_);
   // The tables of the copy are those of the member. Errors of other files may be about the disk of the copy.
   if (workplace_ && absl::StrContains(status.text(), ".sst") &&
       !absl::StrContains(status.text(), std::strerror(ENOSPC)))
@@ -249,10 +252,10 @@ Status ColdState::make_workplace(const std::string& temporary) {
   // That may be in a folder of another user, who can exchange the directory.
   auto outer = PinnedDirectory::open(folder_->path(), fs::path(*made).filename());
   if (!outer.ok()) return outer.status();
+  KV_RETURN_IF_ERROR((*outer)->lock_others_out());
   std::error_code error;
   if (!fs::is_empty((*outer)->path(), error)) return {Code::kFailedPrecondition, *made + " was exchanged"};
   temporary_ = *std::move(outer);
-  temporary_->lock_others_out();
   if (::mkdir((temporary_->path() + "/work").c_str(), 0700) != 0)
     return failed(*made, {errno, std::generic_category()});
   auto inner = PinnedDirectory::open(temporary_->path(), "work");
@@ -333,7 +336,9 @@ Result<store::HashResult> hash_offline(const std::string& path, int64_t revision
   if (fs::is_directory(path, error)) {
     auto cold = ColdState::open(path);
     if (!cold.ok()) return cold.status();
-    return (*cold)->state().hash_kv(revision);
+    auto hash = (*cold)->state().hash_kv(revision);
+    if (!hash.ok()) return (*cold)->with_names(hash.status());
+    return hash;
   }
   // Not beside the file: that may be a folder of another user, who can put a link in the directory's place.
   const auto directory = make_temporary_directory(usual_temporary_folder());
@@ -360,8 +365,9 @@ Status defragment_offline(const std::string& data_dir) {
   if (!fs::is_directory(current_state(data_dir), error))
     return {Code::kNotFound, data_dir + " is not the data directory of a member of kvd"};
   PinnedMember member;
-  const Status opened = member.open(data_dir);
-  return member.with_names(opened.ok() ? defragment(member) : opened);
+  KV_RETURN_IF_ERROR(member.with_names(member.open(data_dir)));
+  const auto rights = OwnerRights::take(*member.state);
+  return member.with_names(rights.ok() ? with_hint(defragment(member), **rights) : rights.status());
 }
 
 }  // namespace kv::server

@@ -56,6 +56,8 @@ class ColdState {
   uint64_t member_id() const { return member_id_; }
   // A directory that is removed with this object, for files that are made from the state.
   const std::string& workplace() const { return workplace_->path(); }
+  // An error of the state or the workplace, with the paths that the operator knows.
+  Status with_names(Status status) const;
 
  private:
   ColdState() = default;
@@ -64,7 +66,6 @@ class ColdState {
   Status make_workplace(const std::string& temporary);  // and takes the owner's rights
   void remove_workplace();                              // and gives them back
   Status load(Source source);
-  Status with_names(Status status) const;  // with the paths that the operator knows
   Status copy_state(const std::string& from, const std::string& to);
   Status replay(const kvdpb::Bootstrap& bootstrap);
 

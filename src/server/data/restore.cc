@@ -7,8 +7,11 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <chrono>
 #include <cstring>
 #include <filesystem>
+#include <thread>
+#include <utility>
 
 #include "base/log.h"
 #include "base/system/access.h"
@@ -44,8 +47,9 @@ constexpr std::string_view kLock = "RESTORING";
 constexpr const char* kHandingOver = "/HANDING_OVER";
 
 Status system_error(const std::string& path) {
-  return {errno == ENOSPC || errno == EDQUOT ? Code::kResourceExhausted : Code::kInternal,
-          path + ": " + std::strerror(errno) + (errno == EACCES ? owner_in_the_way(path) : "")};
+  const int error = errno;
+  return {error == ENOSPC || error == EDQUOT ? Code::kResourceExhausted : Code::kInternal,
+          path + ": " + std::strerror(error) + (error == EACCES ? owner_in_the_way(path) : "")};
 }
 
 // A directory that is created if it is missing, with its parents. Each is made in the pinned one above it.
@@ -94,13 +98,23 @@ std::string without_slashes(std::string path) {
   return path;
 }
 
+// Also true if that file has gone meanwhile.
+bool is_kept_by_hidden_file(const std::string& directory) {
+  std::vector<std::string> names;
+  return list_directory(directory, &names).ok() &&
+         std::ranges::all_of(names, [](const std::string& name) { return name.starts_with('.'); });
+}
+
 // Creates `parent`/restoring if it is missing. Root's is closed to the owner of `parent`.
 Result<std::unique_ptr<PinnedDirectory>> open_restoring(const std::string& parent) {
   const std::string path = parent + "/restoring";
-  if (::mkdir(path.c_str(), 0700) != 0 && errno != EEXIST) return system_error(path);
+  const bool is_new = ::mkdir(path.c_str(), 0700) == 0;
+  if (!is_new && errno != EEXIST) return system_error(path);
   auto directory = PinnedDirectory::open(parent, "restoring");
-  if (directory.ok()) (*directory)->lock_others_out();
-  return directory;
+  const Status closed = directory.ok() ? (*directory)->lock_others_out() : directory.status();
+  if (closed.ok()) return directory;
+  if (is_new) ::rmdir(path.c_str());  // no member would start beside it
+  return closed;
 }
 
 // Moves `name` from the directory `restoring` into its parent, and gives it to the parent's owner.
@@ -119,9 +133,8 @@ class Workplace {
   Workplace(const std::string& data_dir, std::string log_dir)
       : name_(without_slashes(data_dir)), log_dir_(std::move(log_dir)) {}
   ~Workplace() {
-    if (lock_ < 0) return;
-    if (!finished_) (void)remove_all();
-    ::close(lock_);
+    if (is_taken_ && !finished_) (void)remove_all();
+    if (lock_ >= 0) ::close(lock_);
   }
   Workplace(const Workplace&) = delete;
   Workplace& operator=(const Workplace&) = delete;
@@ -161,6 +174,7 @@ class Workplace {
       return {Code::kFailedPrecondition, "another restore into " + target_ + " is running"};
     }
     lock_ = lock;
+    is_taken_ = true;
     if (!log_dir_.empty()) {
       KV_RETURN_IF_ERROR(log_home_.open(without_slashes(log_dir_)));
       auto log_place = open_restoring(log_home_.path());
@@ -193,7 +207,7 @@ class Workplace {
     } else {
       KV_RETURN_IF_ERROR(hand_over(*place_, target_, "log"));
     }
-    KV_RETURN_IF_ERROR(remove_durably(target_ + "/restoring"));
+    KV_RETURN_IF_ERROR(remove_restoring());
     finished_ = true;
     return {};
   }
@@ -210,12 +224,23 @@ class Workplace {
     home_.remove_made();
     return why;
   }
+  // FUSE and NFS keep a deleted file under a hidden name until a moment after it is closed. The lock is such a file.
+  Status remove_restoring() {
+    const std::string path = target_ + "/restoring";
+    Status removed = remove_durably(path);
+    for (int tries = 0; tries < 100 && !removed.ok() && is_kept_by_hidden_file(path); ++tries) {
+      if (lock_ >= 0) ::close(std::exchange(lock_, -1));
+      std::this_thread::sleep_for(std::chrono::milliseconds(10));
+      removed = remove_durably(path);
+    }
+    return removed;
+  }
   // Removes the sign of a restore last, so that a crash leaves nothing that a member would take for its own.
-  Status remove_all() const {
+  Status remove_all() {
     for (const char* name : {"/state", "/log"}) KV_RETURN_IF_ERROR(remove_durably(target_ + name));
     if (has_moved_log_) KV_RETURN_IF_ERROR(remove_durably(log_home_.path() + "/log"));
     if (log_place_) KV_RETURN_IF_ERROR(remove_durably(log_home_.path() + "/restoring"));
-    KV_RETURN_IF_ERROR(remove_durably(target_ + "/restoring"));
+    KV_RETURN_IF_ERROR(remove_restoring());
     home_.remove_made();
     return {};
   }
@@ -226,6 +251,7 @@ class Workplace {
   std::unique_ptr<PinnedDirectory> place_, log_place_;  // `restoring` in each
   std::string target_;                                  // the path of `home_`
   int lock_ = -1;
+  bool is_taken_ = false;
   bool has_moved_log_ = false;  // into `log_dir_`
   bool finished_ = false;
 };
