@@ -366,15 +366,16 @@ Status check_can_follow(const std::string& state) {
               " of /v2 has a TTL, which --follow can't follow: remove the TTL, and make a new backup"};
 }
 
-Result<Restored> restore_in(Workplace& place, const RestoreOptions& options) {
+Result<kvdpb::Bootstrap> new_members(const RestoreOptions& options) {
   MemberOptions member;
   member.name = options.name;
   member.initial_advertise_peer_urls = options.initial_advertise_peer_urls;
   member.initial_cluster = options.initial_cluster;
   member.initial_cluster_token = options.initial_cluster_token;
-  auto bootstrap = first_members(member);
-  if (!bootstrap.ok()) return bootstrap.status();
+  return first_members(member);
+}
 
+Result<Restored> restore_in(Workplace& place, const RestoreOptions& options, kvdpb::Bootstrap* bootstrap) {
   const bool is_etcds = is_etcd_snapshot(options.backup);
   uint64_t made_by = 0;
   const auto unpacked = is_etcds ? unpack_etcds(options, place) : unpack_ours(options, place, &made_by);
@@ -430,12 +431,14 @@ Result<Restored> restore_in(Workplace& place, const RestoreOptions& options) {
 
 Result<Restored> restore(const RestoreOptions& options) {
   KV_RETURN_IF_ERROR(check(options));
+  auto bootstrap = new_members(options);
+  if (!bootstrap.ok()) return bootstrap.status();
   Workplace place(options.data_dir, uses_log_dir(options.data_dir, options.log_dir) ? options.log_dir : "");
   const auto backup = PinnedPath::open(options.backup);
   if (!backup.ok()) return backup.status();
   RestoreOptions pinned = options;
   pinned.backup = (*backup)->path();
-  auto restored = restore_in(place, pinned);
+  auto restored = restore_in(place, pinned, &*bootstrap);
   if (!restored.ok()) return (*backup)->with_name(place.with_names(restored.status()));
   return restored;
 }
