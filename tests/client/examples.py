@@ -113,10 +113,17 @@ def in_python(directory, build, endpoint):
                env={**os.environ, "KV_LIBRARY": os.path.join(build, "lib", "libkv.so"), "PYTHONDONTWRITEBYTECODE": "1"})
 
 
-def in_go(directory, build, endpoint):
+def path_with_go():
+    """Returns a PATH whose Go is new enough for the example, or None if there is no such Go."""
+    script = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "scripts", "setup-go")
+    found = subprocess.run([script, "--path"], stdout=subprocess.PIPE, text=True, timeout=TIMEOUT_S)
+    return os.pathsep.join([*found.stdout.splitlines(), os.environ["PATH"]]) if found.returncode == 0 else None
+
+
+def in_go(directory, build, endpoint, path):
     lib = os.path.join(build, "lib")
     environment = {**os.environ, "CGO_ENABLED": "1", "CGO_CFLAGS": f"-I{build}/include", "CGO_LDFLAGS": f"-L{lib}",
-                   "LD_LIBRARY_PATH": lib, "GOTOOLCHAIN": "local", "GOWORK": "off"}
+                   "LD_LIBRARY_PATH": lib, "GOTOOLCHAIN": "local", "GOWORK": "off", "PATH": path}
     with tempfile.TemporaryDirectory(prefix="client_examples.") as place:
         program = os.path.join(place, "example")
         subprocess.run(["go", "build", "-o", program, "./example"], cwd=os.path.join(directory, "go"), env=environment,
@@ -145,8 +152,8 @@ def main():
         if options.build is not None:
             directory = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "docs", "examples")
             expect("python", in_python(directory, options.build, endpoint), PYTHON)
-            if shutil.which("go"):
-                expect("go", in_go(directory, options.build, endpoint), GO)
+            if path := path_with_go():
+                expect("go", in_go(directory, options.build, endpoint, path), GO)
 
 
 if __name__ == "__main__":

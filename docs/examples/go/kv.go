@@ -42,10 +42,7 @@ func failed(code C.kv_code, e *C.kv_error) error {
 
 // Bytes as C wants them. They are only used during the call, so Go's memory may be lent.
 func lend(data []byte) (*C.char, C.size_t) {
-	if len(data) == 0 {
-		return nil, 0
-	}
-	return (*C.char)(unsafe.Pointer(&data[0])), C.size_t(len(data))
+	return (*C.char)(unsafe.Pointer(unsafe.SliceData(data))), C.size_t(len(data))
 }
 
 // KeyValue is a key as of one revision.

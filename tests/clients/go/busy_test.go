@@ -22,13 +22,11 @@ func TestLarge_puts_at_once_all_succeed(t *testing.T) {
 		var writers sync.WaitGroup
 		var first sync.Once
 		for range c.puts {
-			writers.Add(1)
-			go func() {
-				defer writers.Done()
+			writers.Go(func() {
 				if _, err := client.Put(ctx, "large", value); err != nil {
 					first.Do(func() { t.Errorf("%d puts of %d bytes: %v", c.puts, c.bytes, err) })
 				}
-			}()
+			})
 		}
 		// The stream of watches must keep its window meanwhile.
 		for i := range 20 {

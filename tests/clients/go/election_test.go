@@ -11,7 +11,7 @@ import (
 )
 
 // The next value that an election's observer sees.
-func observed(t *testing.T, observer <-chan clientv3.GetResponse) string {
+func observed(t *testing.T, observer <-chan *clientv3.GetResponse) string {
 	t.Helper()
 	select {
 	case response, open := <-observer:

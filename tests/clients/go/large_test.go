@@ -36,16 +36,14 @@ func TestLarge_answers_arrive(t *testing.T) {
 	var readers sync.WaitGroup
 	for _, c := range []struct{ readers, bytes int }{{4, 20_000_000}, {64, 2_000_000}, {3, 70_000_000}} {
 		for range c.readers {
-			readers.Add(1)
-			go func() {
-				defer readers.Done()
+			readers.Go(func() {
 				response, err := client.Get(ctx, long, clientv3.WithPrefix(), clientv3.WithLimit(int64(c.bytes/1_000_000)))
 				if err != nil {
 					t.Errorf("%d readers of %d bytes: %v", c.readers, c.bytes, err)
 				} else {
 					equal(t, "bytes", total(response), c.bytes)
 				}
-			}()
+			})
 		}
 		for i := range 10 {
 			put(t, ctx, client, prefix+"meanwhile", fmt.Sprint(i))

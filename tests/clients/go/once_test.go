@@ -19,6 +19,7 @@ import (
 var putters = map[string][]string{
 	"3.4":    {"-modfile=client-3.4.mod", "-tags=client34"},
 	"3.5":    {"-modfile=client-3.5.mod"},
+	"3.6":    {"-modfile=client-3.6.mod"},
 	"newest": nil,
 }
 

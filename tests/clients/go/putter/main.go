@@ -4,6 +4,7 @@
 //
 // One source for several versions of the client: `go build` uses the newest, `go build -modfile=client-3.5.mod` another
 // one, and `go build -modfile=client-3.4.mod -tags=client34` the last version whose packages had other names.
+// `go get` and `go mod tidy` ignore build tags, so move client_34.go away while you update the other versions.
 package main
 
 import (
@@ -38,9 +39,7 @@ func main() {
 	lines := make(chan string, 1024)
 	var group sync.WaitGroup
 	for writer := range *writers {
-		group.Add(1)
-		go func() {
-			defer group.Done()
+		group.Go(func() {
 			for n := 0; ctx.Err() == nil; n++ {
 				key := fmt.Sprintf("%s%d-%d", *prefix, writer, n)
 				call, cancel := context.WithTimeout(context.Background(), *timeout)
@@ -52,7 +51,7 @@ func main() {
 					lines <- fmt.Sprintf("failed %s: %v", key, err)
 				}
 			}
-		}()
+		})
 	}
 	go func() {
 		group.Wait()
