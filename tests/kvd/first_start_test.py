@@ -5,6 +5,7 @@ usage: first_start_test.py KVD KVCTL
 """
 import contextlib
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -419,11 +420,29 @@ class FirstStart(unittest.TestCase):
         self.assertIn("give --initial-cluster", done.stderr)
 
     def test_and_a_file_that_kvd_would_refuse(self):
-        for text, words in ("initial-cluster: ''\n", "is empty"), ("name: 'a\ninitial-cluster: a=http://a:1\n", "a quote is not closed"):
+        for text, words in (("initial-cluster: ''\n", "is empty"), ("name: 'a\ninitial-cluster: a=http://a:1\n", "a quote is not closed"),
+                            ("intial-cluster: a=http://a:1\n", "did you mean initial-cluster?"),
+                            ("INITIAL_CLUSTER_TOKEN: a\n", "did you mean initial-cluster-token?"),
+                            ("<<: {datadir: a}\n", "did you mean data-dir?")):
             with open(self.path("settings.yml"), "w", encoding="utf-8") as file:
                 file.write(text)
             done = subprocess.run([KVCTL, "snapshot", "restore", "backup", "--config-file", self.path("settings.yml")], capture_output=True, text=True)
             self.assertIn(words, done.stderr)
+
+    def test_but_it_takes_no_setting_of_kvd_for_a_misspelt_one(self):
+        flags = set(re.findall(r"^ +--([a-z0-9-]+)", subprocess.check_output([KVD, "--help"], text=True), re.MULTILINE))
+        self.assertLessEqual({"initial-cluster-state", "wal-dir"}, flags)
+        with open(self.path("settings.yml"), "w", encoding="utf-8") as file:
+            file.writelines(f"{flag}:\n" for flag in flags)
+        done = subprocess.run([KVCTL, "snapshot", "restore", self.path("no-backup"), "--config-file", self.path("settings.yml")],
+                              capture_output=True, text=True)
+        self.assertIn("no-backup", done.stderr)
+
+    def test_kvctl_shows_no_password_of_an_endpoint_that_is_not_up(self):
+        done = subprocess.run([KVCTL, "--endpoints=http://alice:secret@127.0.0.1:1", "--dial-timeout=100ms", "get", "a"],
+                              capture_output=True, text=True)
+        self.assertIn("http://alice:xxxxx@127.0.0.1:1", done.stderr)
+        self.assertNotIn("secret", done.stderr)
 
 
 if __name__ == "__main__":

@@ -5,6 +5,7 @@
 #include <set>
 #include <utility>
 
+#include "base/url.h"
 #include "kvctl/cluster/cause.h"
 #include "kvctl/line/completion.h"
 #include "kvctl/line/manual.h"
@@ -17,8 +18,8 @@ namespace {
 
 void report(const Exit& exit, const Context& context) {
   const Paint paint(context.err_terminal);
-  if (!exit.error.empty()) context.err << paint(Style::kBad, "Error:") << ' ' << exit.error << '\n';
-  if (!exit.hint.empty()) context.err << "  " << exit.hint << '\n';
+  if (!exit.error.empty()) context.err << paint(Style::kBad, "Error:") << ' ' << without_passwords(exit.error) << '\n';
+  if (!exit.hint.empty()) context.err << "  " << without_passwords(exit.hint) << '\n';
 }
 
 Command* command_called(const Command& parent, std::string_view name) {

@@ -10,6 +10,7 @@
 #include <tuple>
 #include <utility>
 
+#include "base/edit_distance.h"
 #include "kvctl/cluster/sampler.h"
 #include "kvctl/commands/commands.h"
 #include "kvctl/session/client_options.h"
@@ -301,6 +302,22 @@ bool names_endpoints(const YAML::Node& map, int depth = 0) {
   return found;
 }
 
+// kvd refuses a file with a misspelt setting, but only after the restore has made the wrong cluster, or has filled the
+// wrong directory. kvctl does not know all of kvd's settings, so it looks for near misses of those that decide this.
+Status check_spelling(const YAML::Node& file) {
+  constexpr size_t kMaxEdits = 2;  // no other setting is that close
+  Status status;
+  yaml::for_each_entry(file, [&status](const std::string& name, const YAML::Node&) {
+    std::string plain = name;
+    for (char& c : plain) c = c == '_' ? '-' : static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
+    for (const char* meant : {"data-dir", "initial-cluster", "initial-cluster-token", "initial-advertise-peer-urls"}) {
+      if (name != meant && edit_distance(plain, meant) <= kMaxEdits)
+        status = invalid_argument("unknown setting " + name + "; did you mean " + meant + "?");
+    }
+  });
+  return status;
+}
+
 // The order is kvd's: flags, KVD_*, the file or else ETCD_*, KVD_DEFAULT_*.
 Result<RestoreFlags> completed(RestoreFlags flags, const Flags& given, bool* named) {
   for (const char* const prefix : {"KVD_", "ETCD_"})
@@ -313,6 +330,8 @@ Result<RestoreFlags> completed(RestoreFlags flags, const Flags& given, bool* nam
     const YAML::Node& file = *read;
     if (!file.IsMap() && !file.IsNull())
       return invalid_argument("--config-file " + flags.config_file + " has no settings");
+    if (const Status spelling = check_spelling(file); !spelling.ok())
+      return invalid_argument("--config-file " + flags.config_file + ": " + spelling.text());
     const auto take_setting = [&](const std::string& flag, std::string* value) {
       return take_from_environment("KVD_", flag, value) ||
              (flags.config_file.empty() ? take_from_environment("ETCD_", flag, value)

@@ -4,33 +4,18 @@
 #include <ostream>
 #include <span>
 
+#include "base/edit_distance.h"
 #include "kvctl/text/go_format.h"
 
 namespace kv::kvctl {
 namespace {
-
-// The number of single-character edits between two words.
-size_t distance(std::string_view a, std::string_view b) {
-  std::vector<size_t> row(b.size() + 1);
-  for (size_t j = 0; j <= b.size(); ++j) row[j] = j;
-  for (size_t i = 1; i <= a.size(); ++i) {
-    size_t diagonal = row[0];
-    row[0] = i;
-    for (size_t j = 1; j <= b.size(); ++j) {
-      const size_t change = diagonal + (a[i - 1] != b[j - 1]);
-      diagonal = row[j];
-      row[j] = std::min({row[j] + 1, row[j - 1] + 1, change});
-    }
-  }
-  return row[b.size()];
-}
 
 // The candidate that `word` may be a misspelling of; empty when none is close.
 std::string nearest(std::string_view word, const std::vector<std::string>& candidates) {
   std::string best;
   size_t best_distance = std::max<size_t>(2, word.size() / 3) + 1;
   for (const auto& candidate : candidates) {
-    const size_t d = candidate.starts_with(word) ? 1 : distance(word, candidate);
+    const size_t d = candidate.starts_with(word) ? 1 : edit_distance(word, candidate);
     if (d < best_distance) {
       best = candidate;
       best_distance = d;

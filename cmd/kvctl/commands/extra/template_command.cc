@@ -12,6 +12,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/url.h"
 #include "client/cache.h"
 #include "kvctl/commands/commands.h"
 #include "kvctl/session/child_process.h"
@@ -119,7 +120,7 @@ class TemplateRun {
  private:
   // The command goes on, so the error is printed now.
   Exit tell(Exit exit) const {
-    context_.err << Paint(context_.err_terminal)(Style::kBad, "Error:") << ' ' << exit.error << '\n';
+    context_.err << Paint(context_.err_terminal)(Style::kBad, "Error:") << ' ' << without_passwords(exit.error) << '\n';
     exit.error.clear();
     return exit;
   }
