@@ -13,13 +13,16 @@
 #include <random>
 
 #include "base/system/files.h"
+#include "base/system/pinned_directory.h"
 
 namespace kv::archive {
 namespace {
 
 class File {
  public:
-  File(std::string path, int flags) : path_(std::move(path)), fd_(::open(path_.c_str(), flags | O_CLOEXEC, 0600)) {}
+  // With `pinned`, `path` is only the name in errors.
+  File(std::string path, int flags, const PinnedPath* pinned = nullptr)
+      : path_(std::move(path)), fd_(::open((pinned ? pinned->path() : path_).c_str(), flags | O_CLOEXEC, 0600)) {}
   ~File() {
     if (fd_ >= 0) ::close(fd_);
   }
@@ -61,7 +64,7 @@ bool is_removed(const std::string& path) {
 
 class DirectoryPlace final : public Place {
  public:
-  explicit DirectoryPlace(std::string path) : path_(std::move(path)) {}
+  DirectoryPlace(std::string path, Links links) : path_(std::move(path)), links_(links) {}
 
   Result<std::vector<Stored>> list() override {
     std::vector<std::string> names;
@@ -97,11 +100,17 @@ class DirectoryPlace final : public Place {
 
   Status read(const Name& name, Take take) override {
     const std::string path = path_ + "/" + name.text();
-    File file(path, O_RDONLY | O_NONBLOCK);  // a pipe must not block
-    if (!file.ok()) {
-      const Status why = file.error();
+    const auto opened = [&path](const Status& why) {
       return why.code() == Code::kNotFound && !is_removed(path) ? Status(Code::kDataLoss, why.text()) : why;
+    };
+    std::unique_ptr<PinnedPath> pinned;
+    if (links_ == Links::kFollowSafe) {
+      auto found = PinnedPath::open(path);
+      if (!found.ok()) return opened(found.status());
+      pinned = *std::move(found);
     }
+    File file(path, O_RDONLY | O_NONBLOCK, pinned.get());  // a pipe must not block
+    if (!file.ok()) return opened(file.error());
     if (file.is_device()) return {Code::kDataLoss, path + " is a device"};  // it may never end
     for (std::string bytes;;) {
       KV_RETURN_IF_ERROR(file.read(&bytes));
@@ -159,13 +168,14 @@ class DirectoryPlace final : public Place {
   }
 
   const std::string path_;
+  const Links links_;
   uint64_t backup_bytes_ = 0;
 };
 
 }  // namespace
 
-std::unique_ptr<Place> make_directory_place(std::string path) {
-  return std::make_unique<DirectoryPlace>(std::move(path));
+std::unique_ptr<Place> make_directory_place(std::string path, Links links) {
+  return std::make_unique<DirectoryPlace>(std::move(path), links);
 }
 
 }  // namespace kv::archive

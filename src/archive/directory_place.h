@@ -8,6 +8,6 @@
 namespace kv::archive {
 
 // Creates the directory when the first backup is written.
-std::unique_ptr<Place> make_directory_place(std::string path);
+std::unique_ptr<Place> make_directory_place(std::string path, Links links);
 
 }  // namespace kv::archive

@@ -21,11 +21,17 @@ struct Stored {
   uint64_t bytes = 0;
 };
 
+// Which links root follows when it reads a file in a directory. Any other user follows all.
+enum class Links {
+  kFollowAll,
+  kFollowSafe,  // those that PinnedPath::open() follows; for data that is then given to another user
+};
+
 class Place {
  public:
   // `where` is a directory, or s3://BUCKET/PREFIX (s3_place.h). Connects to nothing yet. InvalidArgument says what is
   // wrong with it.
-  static Result<std::unique_ptr<Place>> at(const std::string& where);
+  static Result<std::unique_ptr<Place>> at(const std::string& where, Links links = Links::kFollowAll);
   virtual ~Place() = default;
 
   // The backups and the archived log of all clusters, the oldest first. Other files and unfinished ones are left out.

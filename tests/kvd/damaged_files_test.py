@@ -353,6 +353,43 @@ class LinksOfTheOwner(WithMember):
             self.assertEqual((laid.stat().st_uid, os.listdir(laid)), (NOBODY, ["link"]))
             shutil.rmtree(laid)
 
+    def test_root_gives_no_data_to_a_user_who_has_taken_the_name_in_a_public_directory(self):
+        public = self.directory / "tmp"
+        taken = public / "taken"
+        (taken / "inner").mkdir(parents=True)
+        public.chmod(0o1777)
+        for directory in taken, taken / "inner":
+            os.chown(directory, NOBODY, NOBODY)
+        for data, wal in (taken, self.wal), (taken / "inner", self.wal), (self.data, taken):
+            done = kvctl("snapshot", "restore", self.backup, f"--data-dir={data}", f"--wal-dir={wal}")
+            self.assertIn("any user could have made", done.stderr)
+            self.assertEqual([*taken.rglob("*"), *self.data.iterdir(), *self.wal.iterdir()], [taken / "inner"])
+        for new in public / "new", taken / "new":  # these stay root's
+            kvctl("snapshot", "restore", self.backup, f"--data-dir={new}").check_returncode()
+            self.assertEqual((new / "state").stat().st_uid, 0)
+
+    def test_a_restore_follows_no_link_to_an_archived_log_that_the_user_does_not_own(self):
+        place, data = self.directory / "backups", self.directory / "archiving"
+        member = Member(KVD, "m", str(data), str(self.directory / "archiving.log"))
+        self.addCleanup(member.end)
+        member.flags = ["--backup-schedule=every 1h keep 2", f"--backup-to={place}", "--backup-log-interval=1s"]
+        until(member.start().serves)
+        until(lambda: list(place.glob("*.backup")), what="the first backup is made")
+        member.put("secret", "v")
+
+        def restore():
+            shutil.rmtree(self.data, ignore_errors=True)
+            return kvctl("snapshot", "restore", "--latest", place, f"--data-dir={self.data}")
+
+        until(lambda: "Restored revision 2" in restore().stderr, what="the put is archived")
+        member.end()
+        for log in list(place.glob("*.log")):
+            log.symlink_to(log.rename(self.elsewhere / log.name))
+        self.assertIn("Restored revision 2", restore().stderr)  # the links are root's own
+        os.chown(place, NOBODY, NOBODY)
+        self.assertIn("another user's link", restore().stderr)
+        self.assertFalse(self.data.exists())
+
     def test_a_plain_user_is_told_what_is_wrong(self):
         self.directory.chmod(0o755)
         self.backup.chmod(0o644)

@@ -191,7 +191,7 @@ Result<server::Restored> restore_once(const Context& context, const BackupChoice
   const size_t slash = choice.place.rfind('/');
   const auto named = archive::Name::parse(choice.place.substr(slash + 1));
   const std::string folder = !named ? choice.place : slash == std::string::npos ? "." : choice.place.substr(0, slash);
-  const auto place = archive::Place::at(folder);
+  const auto place = archive::Place::at(folder, archive::Links::kFollowSafe);
   if (!place.ok()) return place.status();
   const auto timeline = choose_timeline(**place, choice, named);
   if (!timeline.ok()) return timeline.status();

@@ -38,10 +38,20 @@ bool is_roots_alone(int fd, bool may_be_sticky) {
   return (found.st_mode & (S_IWGRP | S_IWOTH)) == 0 || (may_be_sticky && (found.st_mode & S_ISVTX) != 0);
 }
 
+// Whether any user could have taken that name first: it is in a directory such as /tmp, and belongs neither to root nor
+// to that directory's owner. Linux has this rule in fs.protected_symlinks and fs.protected_regular.
+bool is_strangers(int fd, int above) {
+  struct stat own {
+  }, parent{};
+  if (::fstat(fd, &own) != 0 || ::fstat(above, &parent) != 0) return false;
+  return (parent.st_mode & S_ISVTX) != 0 && own.st_uid != 0 && own.st_uid != parent.st_uid;
+}
+
 // Who can change where a path leads.
 struct Way {
   std::set<uid_t> link_owners;      // and those of their directories, who can move a link; without root
-  bool has_strangers_link = false;  // in a directory such as /tmp, as for fs.protected_symlinks
+  bool has_strangers_link = false;  // see is_strangers()
+  bool has_strangers_part = false;  // a link or not
   bool is_shared = false;       // another user can write in a directory on the way, or in the file itself
 };
 
@@ -62,11 +72,13 @@ int walk(const fs::path& path, Way* way) {
       return -1;
     }
     int next = ::openat(at, part.c_str(), O_PATH | O_CLOEXEC | (in_proc ? 0 : O_NOFOLLOW));
+    const bool is_strangers_part = next >= 0 && is_strangers(next, at);
+    way->has_strangers_part |= is_strangers_part;
     if (struct stat link{}, above{};
         ::fstat(at, &above) == 0 && next >= 0 && ::fstat(next, &link) == 0 && S_ISLNK(link.st_mode)) {
       way->link_owners.insert({link.st_uid, above.st_uid});
       way->link_owners.erase(0);
-      way->has_strangers_link |= (above.st_mode & S_ISVTX) != 0 && link.st_uid != 0 && link.st_uid != above.st_uid;
+      way->has_strangers_link |= is_strangers_part;
       std::string text(PATH_MAX, '\0');
       const ssize_t size = ::readlinkat(next, "", text.data(), text.size());
       ::close(std::exchange(next, -1));
@@ -84,9 +96,10 @@ int walk(const fs::path& path, Way* way) {
 }
 
 // A descriptor with O_PATH.
-Result<int> open_named(const std::string& path) {
+Result<int> open_named(const std::string& path, bool* passes_stranger = nullptr) {
   Way way;
   const int found = walk(path, &way);
+  if (passes_stranger != nullptr) *passes_stranger = way.has_strangers_part;
   if (found < 0 && errno != EXDEV)
     return Status(errno == ENOENT ? Code::kNotFound : Code::kInternal, path + ": " + std::strerror(errno));
   if (found >= 0) {
@@ -126,7 +139,7 @@ Status PinnedPath::pin(int fd) {
 Result<std::unique_ptr<PinnedDirectory>> PinnedDirectory::open(const std::string& path) {
   std::unique_ptr<PinnedDirectory> directory(new PinnedDirectory(path));
   if (::geteuid() != 0) return directory;
-  const auto found = open_named(path);
+  const auto found = open_named(path, &directory->passes_stranger_);
   if (!found.ok()) return found.status();
   const absl::Cleanup close_found = [&found] { ::close(*found); };
   KV_RETURN_IF_ERROR(directory->open_at(*found, ".", 0));
@@ -141,7 +154,13 @@ Result<std::unique_ptr<PinnedDirectory>> PinnedDirectory::open(const std::string
   if (above < 0) return Status(Code::kInternal, parent + ": " + std::strerror(errno));
   const absl::Cleanup close_above = [above] { ::close(above); };
   KV_RETURN_IF_ERROR(directory->open_at(above, name, is_roots_alone(above, false) ? 0 : O_NOFOLLOW));
+  directory->passes_stranger_ = is_strangers(directory->fd_, above);
   return directory;
+}
+
+bool PinnedDirectory::belongs_to_root() const {
+  struct stat own {};
+  return ::fstat(fd_, &own) == 0 && own.st_uid == 0;
 }
 
 Status PinnedDirectory::open_at(int at, const std::string& path, int flags) {

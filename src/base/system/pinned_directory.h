@@ -52,10 +52,17 @@ class PinnedDirectory : public PinnedPath {
   // Root never takes such a one over: its links would pass for root's own from then on.
   Status lock_others_out() const;
 
+  // Whether open() went through a name that another user has taken in a directory such as /tmp. Any user could have
+  // done that before root came. Both are false for a directory that is not pinned.
+  bool passes_stranger() const { return passes_stranger_; }
+  bool belongs_to_root() const;
+
  private:
   friend class OwnerRights;
   explicit PinnedDirectory(std::string name) : PinnedPath(std::move(name)) {}
   Status open_at(int at, const std::string& path, int flags);
+
+  bool passes_stranger_ = false;
 };
 
 // While this lives, root has only the rights of a directory's owner, in all threads of the process. So no link in that

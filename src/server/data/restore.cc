@@ -70,6 +70,12 @@ class Home {
       if (is_new) made_.insert(made_.begin(), below);
       KV_RETURN_IF_ERROR(add(PinnedDirectory::open(this->path(), name)));
     }
+    // The directory's owner gets all keys.
+    if (std::ranges::any_of(levels_, &PinnedDirectory::passes_stranger) && !levels_.back()->belongs_to_root()) {
+      return {Code::kFailedPrecondition, "any user could have made " + path +
+                                             ", so root gives its owner no data. Choose another directory, or run "
+                                             "this as that user"};
+    }
     return {};
   }
   const std::string& path() const { return levels_.back()->path(); }
