@@ -59,6 +59,12 @@ TEST(TrustedProxiesTest, Entries_are_addresses_or_networks) {
     EXPECT_FALSE(TrustedProxies::parse({wrong}).ok()) << wrong;
 }
 
+TEST(TrustedProxiesTest, No_entry_names_all_of_IPv4_by_accident) {
+  for (const char* wrong : {"::1/64", "::ffff:10.1.0.0/24", "::ffff:0:0/95"})
+    EXPECT_FALSE(TrustedProxies::parse({wrong}).ok()) << wrong;
+  EXPECT_TRUE(TrustedProxies::parse({"::/0", "0.0.0.0/0", "::1/128", "::ffff:10.1.0.0/120", "fc00::/7"}).ok());
+}
+
 TEST(TrustedProxiesTest, Only_the_last_address_from_a_listed_host_counts) {
   const TrustedProxies proxies = *TrustedProxies::parse({"192.0.2.1"});
   const auto client = [&proxies](const std::string& peer, const std::string& value) {

@@ -390,6 +390,21 @@ class LinksOfTheOwner(WithMember):
         self.assertIn("another user's link", restore().stderr)
         self.assertFalse(self.data.exists())
 
+    def test_root_believes_no_owner_on_a_file_system_that_a_user_has_mounted(self):
+        def restore(mounter, data):
+            return subprocess.run(["unshare", "--mount", sys.executable, Path(__file__).with_name("lying_fuse.py"), str(mounter), self.wal,
+                                   self.elsewhere, KVCTL, "snapshot", "restore", self.backup, f"--data-dir={data}"],
+                                  capture_output=True, text=True, timeout=120)
+
+        done = restore(NOBODY, self.wal)
+        if done.returncode == 77 or done.stderr.startswith("unshare:"):
+            self.skipTest("FUSE can't be mounted here")
+        self.assertIn("another user can write in", done.stderr)
+        done = restore(NOBODY, self.wal / "link/new")
+        self.expect_no_harm(done)
+        self.assertIn("another user's link", done.stderr)
+        self.assertIn("Restored revision", restore(0, self.wal / "link/new").stderr)
+
     def test_a_plain_user_is_told_what_is_wrong(self):
         self.directory.chmod(0o755)
         self.backup.chmod(0o644)

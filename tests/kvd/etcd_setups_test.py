@@ -244,6 +244,7 @@ class EtcdSetups(unittest.TestCase):
         secure = self.client.replace("http://", "https://")
         self.start(f"--listen-client-urls={self.client},{secure},unix://{path}", f"--advertise-client-urls={secure}",
                    f"--listen-peer-urls={self.peer}", f"--data-dir={self.data}", f"--cert-file={cert}", f"--key-file={key}")
+        self.assertIn("http and https share a port", self.logged())
         self.put_and_get(self.client)
         self.put_and_get(secure, context=ssl.create_default_context(cafile=authority.ca))
         connection = http.client.HTTPConnection("localhost")

@@ -32,7 +32,7 @@ fs::path target_of_link(const fs::path& path, std::set<uid_t>* owners) {
   if (fd < 0) return {};
   std::string target(PATH_MAX, '\0');
   struct stat link {};
-  const bool is_link = ::fstat(fd, &link) == 0 && S_ISLNK(link.st_mode);
+  const bool is_link = stat_with_real_owner(fd, &link) && S_ISLNK(link.st_mode);
   const ssize_t size = is_link ? ::readlinkat(fd, "", target.data(), target.size()) : 0;
   ::close(fd);
   if (is_link) owners->insert(link.st_uid);

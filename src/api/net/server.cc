@@ -146,6 +146,8 @@ Status NetServer::bind() {
     if (address.secure && !core_->options.tls) {
       return {Code::kInvalidArgument, "listen URL \"" + address.url + "\": https needs a certificate and its key"};
     }
+    if (address.plain && address.secure)
+      log_warning("serving clients without TLS too: http and https share a port", {{"url", address.url}});
     if (!address.secure && core_->options.tls) {
       log_warning("serving clients without TLS: the URL is http although a certificate is configured",
                   {{"url", address.url}});

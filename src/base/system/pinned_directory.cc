@@ -5,16 +5,20 @@
 #include <grp.h>
 #include <linux/magic.h>
 #include <sys/stat.h>
+#include <sys/sysmacros.h>
 #include <sys/vfs.h>
 #include <unistd.h>
 
 #include <cctype>
 #include <cerrno>
 #include <climits>
+#include <cstdio>
 #include <cstring>
 #include <deque>
 #include <filesystem>
+#include <fstream>
 #include <set>
+#include <sstream>
 
 #include "base/check.h"
 
@@ -24,6 +28,7 @@ namespace {
 namespace fs = std::filesystem;
 
 constexpr int kMostLinks = 40;  // as in Linux
+constexpr uid_t kNobody = 65534;
 
 // The links of /proc lead to open files, whatever their text says.
 bool is_in_proc(int fd) {
@@ -31,10 +36,32 @@ bool is_in_proc(int fd) {
   return ::fstatfs(fd, &system) == 0 && system.f_type == PROC_SUPER_MAGIC;
 }
 
+struct Mounter {
+  uid_t user = 0;
+  gid_t group = 0;
+};
+
+// Who has mounted the file system of `fd` by FUSE. Root for any other kind.
+Mounter mounter_of(int fd, dev_t device) {
+  if (struct statfs system{}; ::fstatfs(fd, &system) == 0 && system.f_type != FUSE_SUPER_MAGIC) return {};
+  const std::string wanted = std::to_string(major(device)) + ":" + std::to_string(minor(device));
+  std::ifstream mounts("/proc/self/mountinfo");
+  for (std::string line; std::getline(mounts, line);) {
+    std::string id, parent, found;
+    if (!(std::istringstream(line) >> id >> parent >> found) || found != wanted) continue;
+    // The last field has the file system's options. Those before it have names that the user has chosen.
+    const size_t at = line.find(",user_id=", line.rfind(' '));
+    Mounter mounter;
+    if (at == line.npos) return {};
+    if (std::sscanf(line.c_str() + at, ",user_id=%u,group_id=%u", &mounter.user, &mounter.group) == 2) return mounter;
+  }
+  return {kNobody, kNobody};  // its user may have unmounted it meanwhile
+}
+
 // Whether root alone can change a file, or the names in a directory. Those of a sticky one belong to their owners.
 bool is_roots_alone(int fd, bool may_be_sticky) {
   struct stat found {};
-  if (::fstat(fd, &found) != 0 || found.st_uid != 0) return false;
+  if (!stat_with_real_owner(fd, &found) || found.st_uid != 0) return false;
   return (found.st_mode & (S_IWGRP | S_IWOTH)) == 0 || (may_be_sticky && (found.st_mode & S_ISVTX) != 0);
 }
 
@@ -43,7 +70,7 @@ bool is_roots_alone(int fd, bool may_be_sticky) {
 bool is_strangers(int fd, int above) {
   struct stat own {
   }, parent{};
-  if (::fstat(fd, &own) != 0 || ::fstat(above, &parent) != 0) return false;
+  if (!stat_with_real_owner(fd, &own) || !stat_with_real_owner(above, &parent)) return true;
   return (parent.st_mode & S_ISVTX) != 0 && own.st_uid != 0 && own.st_uid != parent.st_uid;
 }
 
@@ -75,7 +102,7 @@ int walk(const fs::path& path, Way* way) {
     const bool is_strangers_part = next >= 0 && is_strangers(next, at);
     way->has_strangers_part |= is_strangers_part;
     if (struct stat link{}, above{};
-        ::fstat(at, &above) == 0 && next >= 0 && ::fstat(next, &link) == 0 && S_ISLNK(link.st_mode)) {
+        next >= 0 && stat_with_real_owner(at, &above) && stat_with_real_owner(next, &link) && S_ISLNK(link.st_mode)) {
       way->link_owners.insert({link.st_uid, above.st_uid});
       way->link_owners.erase(0);
       way->has_strangers_link |= is_strangers_part;
@@ -103,7 +130,7 @@ Result<int> open_named(const std::string& path, bool* passes_stranger = nullptr)
   if (found < 0 && errno != EXDEV)
     return Status(errno == ENOENT ? Code::kNotFound : Code::kInternal, path + ": " + std::strerror(errno));
   if (found >= 0) {
-    if (struct stat own{}; ::fstat(found, &own) == 0) way.link_owners.erase(own.st_uid);
+    if (struct stat own{}; stat_with_real_owner(found, &own)) way.link_owners.erase(own.st_uid);
     if (way.link_owners.empty() && !way.has_strangers_link) return found;
     ::close(found);
   }
@@ -112,6 +139,15 @@ Result<int> open_named(const std::string& path, bool* passes_stranger = nullptr)
 }
 
 }  // namespace
+
+bool stat_with_real_owner(int fd, struct stat* found) {
+  if (::fstat(fd, found) != 0) return false;
+  if (const Mounter mounter = mounter_of(fd, found->st_dev); mounter.user != 0) {
+    found->st_uid = mounter.user;
+    found->st_gid = mounter.group;
+  }
+  return true;
+}
 
 Result<std::unique_ptr<PinnedPath>> PinnedPath::open(const std::string& path) {
   std::unique_ptr<PinnedPath> file(new PinnedPath(path));
@@ -160,7 +196,7 @@ Result<std::unique_ptr<PinnedDirectory>> PinnedDirectory::open(const std::string
 
 bool PinnedDirectory::belongs_to_root() const {
   struct stat own {};
-  return ::fstat(fd_, &own) == 0 && own.st_uid == 0;
+  return stat_with_real_owner(fd_, &own) && own.st_uid == 0;
 }
 
 Status PinnedDirectory::open_at(int at, const std::string& path, int flags) {
@@ -199,7 +235,7 @@ Result<std::unique_ptr<OwnerRights>> OwnerRights::take(const PinnedDirectory& of
   std::unique_ptr<OwnerRights> rights(new OwnerRights());
   if (of.fd_ < 0) return rights;
   struct stat owner {};
-  KV_CHECK(::fstat(of.fd_, &owner) == 0, "the directory is open");
+  if (!stat_with_real_owner(of.fd_, &owner)) return Status(Code::kInternal, of.name_ + ": " + std::strerror(errno));
   if (owner.st_uid == 0) return rights;
   // That fails on a file system without owners, whose modes then decide.
   if (workplace != nullptr && ::fchmod(workplace->fd_, 0700) == 0)

@@ -4,6 +4,7 @@
 // give away files that are not the user's. So the directory is opened once, and is then reached by its descriptor.
 #pragma once
 
+#include <sys/stat.h>
 #include <sys/types.h>
 
 #include <memory>
@@ -14,6 +15,10 @@
 #include "base/status.h"
 
 namespace kv {
+
+// Like fstat(2); false sets errno. But a FUSE file system can claim any owner, so all files of one that a user has
+// mounted count as that user's. They count as nobody's if /proc does not list the mount.
+bool stat_with_real_owner(int fd, struct stat* found);
 
 // For any user but root this is the plain path and nothing more. Without /proc, root gets only a path that
 // no other user can change, and FailedPrecondition for any other.
