@@ -364,9 +364,13 @@ class LinksOfTheOwner(WithMember):
             done = kvctl("snapshot", "restore", self.backup, f"--data-dir={data}", f"--wal-dir={wal}")
             self.assertIn("any user could have made", done.stderr)
             self.assertEqual([*taken.rglob("*"), *self.data.iterdir(), *self.wal.iterdir()], [taken / "inner"])
+        for here, data in (taken, "inner"), (taken / "inner", "."):
+            self.assertIn("any user could have made", kvctl("snapshot", "restore", self.backup, f"--data-dir={data}", cwd=here).stderr)
         for new in public / "new", taken / "new":  # these stay root's
             kvctl("snapshot", "restore", self.backup, f"--data-dir={new}").check_returncode()
             self.assertEqual((new / "state").stat().st_uid, 0)
+        public.chmod(0o1755)  # now only root can make a name there
+        kvctl("snapshot", "restore", self.backup, "--data-dir=inner", cwd=taken).check_returncode()
 
     def test_a_restore_follows_no_link_to_an_archived_log_that_the_user_does_not_own(self):
         place, data = self.directory / "backups", self.directory / "archiving"

@@ -423,6 +423,7 @@ class FirstStart(unittest.TestCase):
         for text, words in (("initial-cluster: ''\n", "is empty"), ("name: 'a\ninitial-cluster: a=http://a:1\n", "a quote is not closed"),
                             ("intial-cluster: a=http://a:1\n", "did you mean initial-cluster?"),
                             ("INITIAL_CLUSTER_TOKEN: a\n", "did you mean initial-cluster-token?"),
+                            ("wal_dir: a\n", "did you mean wal-dir?"),
                             ("<<: {datadir: a}\n", "did you mean data-dir?")):
             with open(self.path("settings.yml"), "w", encoding="utf-8") as file:
                 file.write(text)

@@ -310,7 +310,8 @@ Status check_spelling(const YAML::Node& file) {
   yaml::for_each_entry(file, [&status](const std::string& name, const YAML::Node&) {
     std::string plain = name;
     for (char& c : plain) c = c == '_' ? '-' : static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
-    for (const char* meant : {"data-dir", "initial-cluster", "initial-cluster-token", "initial-advertise-peer-urls"}) {
+    for (const char* meant :
+         {"data-dir", "wal-dir", "initial-cluster", "initial-cluster-token", "initial-advertise-peer-urls"}) {
       if (name != meant && edit_distance(plain, meant) <= kMaxEdits)
         status = invalid_argument("unknown setting " + name + "; did you mean " + meant + "?");
     }

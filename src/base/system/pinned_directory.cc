@@ -28,7 +28,7 @@ namespace {
 namespace fs = std::filesystem;
 
 constexpr int kMostLinks = 40;  // as in Linux
-constexpr uid_t kNobody = 65534;
+constexpr auto kUnknownUser = static_cast<uid_t>(-2);  // owns no file
 
 // The links of /proc lead to open files, whatever their text says.
 bool is_in_proc(int fd) {
@@ -55,7 +55,7 @@ Mounter mounter_of(int fd, dev_t device) {
     if (at == line.npos) return {};
     if (std::sscanf(line.c_str() + at, ",user_id=%u,group_id=%u", &mounter.user, &mounter.group) == 2) return mounter;
   }
-  return {kNobody, kNobody};  // its user may have unmounted it meanwhile
+  return {kUnknownUser, kUnknownUser};  // its user may have unmounted it meanwhile
 }
 
 // Whether root alone can change a file, or the names in a directory. Those of a sticky one belong to their owners.
@@ -71,7 +71,22 @@ bool is_strangers(int fd, int above) {
   struct stat own {
   }, parent{};
   if (!stat_with_real_owner(fd, &own) || !stat_with_real_owner(above, &parent)) return true;
-  return (parent.st_mode & S_ISVTX) != 0 && own.st_uid != 0 && own.st_uid != parent.st_uid;
+  const bool is_public = (parent.st_mode & S_ISVTX) != 0 && (parent.st_mode & (S_IWGRP | S_IWOTH)) != 0;
+  return is_public && own.st_uid != 0 && own.st_uid != parent.st_uid;
+}
+
+// Whether is_strangers() holds for the working directory, or for one above it.
+bool works_in_strangers_directory() {
+  std::error_code ignored;
+  bool found = false;
+  for (fs::path path = fs::current_path(ignored); !found && path.has_relative_path(); path = path.parent_path()) {
+    const int own = ::open(path.c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC);
+    const int above = ::open(path.parent_path().c_str(), O_PATH | O_CLOEXEC);
+    found = is_strangers(own, above);
+    for (const int fd : {own, above})
+      if (fd >= 0) ::close(fd);
+  }
+  return found;
 }
 
 // Who can change where a path leads.
@@ -177,6 +192,7 @@ Result<std::unique_ptr<PinnedDirectory>> PinnedDirectory::open(const std::string
   if (::geteuid() != 0) return directory;
   const auto found = open_named(path, &directory->passes_stranger_);
   if (!found.ok()) return found.status();
+  directory->passes_stranger_ |= fs::path(path).is_relative() && works_in_strangers_directory();
   const absl::Cleanup close_found = [&found] { ::close(*found); };
   KV_RETURN_IF_ERROR(directory->open_at(*found, ".", 0));
   return directory;

@@ -17,7 +17,7 @@
 namespace kv {
 
 // Like fstat(2); false sets errno. But a FUSE file system can claim any owner, so all files of one that a user has
-// mounted count as that user's. They count as nobody's if /proc does not list the mount.
+// mounted count as that user's. They count as an unknown user's if /proc does not list the mount.
 bool stat_with_real_owner(int fd, struct stat* found);
 
 // For any user but root this is the plain path and nothing more. Without /proc, root gets only a path that
