@@ -10,7 +10,6 @@
 #include <tuple>
 #include <utility>
 
-#include "base/edit_distance.h"
 #include "kvctl/cluster/sampler.h"
 #include "kvctl/commands/commands.h"
 #include "kvctl/session/client_options.h"
@@ -27,6 +26,7 @@
 #include "server/data/restore.h"
 #include "server/member.h"
 #include "server/members/identity.h"
+#include "spelling/edit_distance.h"
 #include "store/backup/backup_file.h"
 #include "yaml/settings_file.h"
 

@@ -4,8 +4,8 @@
 #include <ostream>
 #include <span>
 
-#include "base/edit_distance.h"
 #include "kvctl/text/go_format.h"
+#include "spelling/edit_distance.h"
 
 namespace kv::kvctl {
 namespace {

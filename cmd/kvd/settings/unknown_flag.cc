@@ -3,7 +3,7 @@
 #include <CLI/CLI.hpp>
 #include <algorithm>
 
-#include "base/edit_distance.h"
+#include "spelling/edit_distance.h"
 
 namespace kvd {
 
