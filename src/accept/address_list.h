@@ -19,7 +19,8 @@ class AddressList {
     size_t bits;  // of the prefix; IPv4 counts as mapped to IPv6
   };
 
-  // Each entry is an address or a network: "192.0.2.1", "10.1.0.0/24", "2001:db8::/64".
+  // Each entry is an address or a network: "192.0.2.1", "10.1.0.0/24", "2001:db8::/64". InvalidArgument for
+  // anything else, and for a network of IPv6 that is wider than all of IPv4 and includes it, except "::/0".
   static Result<AddressList> parse(const std::vector<std::string>& entries);
 
   const std::vector<Network>& networks() const { return networks_; }

@@ -100,17 +100,17 @@ class DirectoryPlace final : public Place {
 
   Status read(const Name& name, Take take) override {
     const std::string path = path_ + "/" + name.text();
-    const auto opened = [&path](const Status& why) {
+    const auto open_error = [&path](const Status& why) {
       return why.code() == Code::kNotFound && !is_removed(path) ? Status(Code::kDataLoss, why.text()) : why;
     };
     std::unique_ptr<PinnedPath> pinned;
     if (links_ == Links::kFollowSafe) {
       auto found = PinnedPath::open(path);
-      if (!found.ok()) return opened(found.status());
+      if (!found.ok()) return open_error(found.status());
       pinned = *std::move(found);
     }
     File file(path, O_RDONLY | O_NONBLOCK, pinned.get());  // a pipe must not block
-    if (!file.ok()) return opened(file.error());
+    if (!file.ok()) return open_error(file.error());
     if (file.is_device()) return {Code::kDataLoss, path + " is a device"};  // it may never end
     for (std::string bytes;;) {
       KV_RETURN_IF_ERROR(file.read(&bytes));

@@ -68,8 +68,8 @@ bool is_roots_alone(int fd, bool may_be_sticky) {
 // Whether any user could have taken that name first: it is in a directory such as /tmp, and belongs neither to root nor
 // to that directory's owner. Linux has this rule in fs.protected_symlinks and fs.protected_regular.
 bool is_strangers(int fd, int above) {
-  struct stat own {
-  }, parent{};
+  struct stat own {};
+  struct stat parent {};
   if (!stat_with_real_owner(fd, &own) || !stat_with_real_owner(above, &parent)) return true;
   const bool is_public = (parent.st_mode & S_ISVTX) != 0 && (parent.st_mode & (S_IWGRP | S_IWOTH)) != 0;
   return is_public && own.st_uid != 0 && own.st_uid != parent.st_uid;
