@@ -12,8 +12,8 @@
 #include <filesystem>
 #include <random>
 
+#include "base/privilege/pinned_directory.h"
 #include "base/system/files.h"
-#include "base/system/pinned_directory.h"
 
 namespace kv::archive {
 namespace {

@@ -94,7 +94,7 @@ std::string absolute(int directory, const char* path) {
     const std::string base = directory == AT_FDCWD ? std::string(getcwd(here, sizeof here)) : path_of(directory);
     whole = base + "/" + path;
   }
-  // Root reaches directories by their descriptors (base/system/pinned_directory.h).
+  // Root reaches directories by their descriptors (base/privilege/pinned_directory.h).
   if (int fd = 0, end = 0; std::sscanf(path, "/proc/self/fd/%d%n", &fd, &end) == 1) whole = path_of(fd) + (path + end);
   std::string out;
   for (size_t i = 0; i < whole.size();) {

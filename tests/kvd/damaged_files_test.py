@@ -4,6 +4,7 @@
 usage: damaged_files_test.py KVD KVCTL
 """
 import base64
+import contextlib
 import ctypes
 import os
 import shutil
@@ -341,7 +342,98 @@ class LinksOfTheOwner(WithMember):
                 self.expect_no_harm(self.restore(f"--wal-dir={self.wal}"))
                 link.unlink()
 
+    def test_a_restore_deletes_no_directory_of_root_that_the_user_has_renamed(self):
+        for home in self.data, self.wal:
+            moved = self.elsewhere.rename(home / "restoring")
+            done = self.restore(f"--wal-dir={self.wal}")
+            moved.rename(self.elsewhere)
+            self.expect_no_harm(done)
+
+    def test_the_owner_makes_a_missing_wal_dir(self):
+        done = self.restore(f"--wal-dir={self.elsewhere}/wal")
+        self.expect_no_harm(done)
+        self.assertIn("belongs to root", done.stderr)
+        self.assertEqual(os.listdir(self.data), [])
+        self.restore(f"--wal-dir={self.wal}/new/wal").check_returncode()
+        self.assertEqual({path.stat().st_uid for path in self.wal.rglob("*")}, {NOBODY})
+
+    def test_the_owner_restores_a_backup_in_etcds_format_that_only_root_may_read(self):
+        self.member.data_dir = str(self.directory / "source")
+        self.start()
+        subprocess.run(["etcdctl", f"--endpoints=127.0.0.1:{self.member.client}", "snapshot", "save", self.backup],
+                       check=True, capture_output=True, timeout=120)
+        self.backup.chmod(0o600)
+        self.assertIn("Restored revision 1", self.restore().stderr)
+
+    def hanging_reader(self, *command):
+        """kvctl, and the id of the process that has opened the log's CURRENT. That is a pipe, so it waits there."""
+        def readers():
+            for pid in process.pid, *map(int, Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()):
+                with contextlib.suppress(OSError):
+                    if any(fd.readlink() == pipe for fd in Path(f"/proc/{pid}/fd").iterdir()):
+                        yield pid
+
+        pipe = self.data / "log/CURRENT"
+        pipe.unlink()
+        os.mkfifo(pipe)
+        os.chown(pipe, NOBODY, NOBODY)
+        self.addCleanup(os.close, os.open(pipe, os.O_RDWR))
+        process = self.enterContext(subprocess.Popen([KVCTL, *command], env={**os.environ, "TMPDIR": str(self.directory)},
+                                                     stderr=subprocess.PIPE, text=True))
+        self.addCleanup(process.kill)
+        return process, until(lambda: list(readers()), what="the log is opened")[0]
+
+    def test_the_users_files_are_parsed_by_a_process_that_can_not_become_root(self):
+        self.restore()
+        for command in (("snapshot", "status", self.data), ("hashkv", self.data), ("defrag", f"--data-dir={self.data}"),
+                        ("snapshot", "save", f"--data-dir={self.data}", self.directory / "cold.db")):
+            with self.subTest(command):
+                process, reader = self.hanging_reader(*command)
+                self.assertIn("Uid:" + f"\t{NOBODY}" * 4, Path(f"/proc/{reader}/status").read_text())
+                os.kill(reader, signal.SIGKILL)
+                self.assertIn("has ended: Killed", process.communicate(timeout=120)[1])
+                self.assertEqual([*self.directory.glob("kvd-*"), *self.directory.glob("cold.*")], [])
+
+    def test_that_process_ends_with_kvctl(self):
+        def has_ended():
+            with contextlib.suppress(OSError):
+                return "State:\tZ" in Path(f"/proc/{reader}/status").read_text()
+            return True
+
+        self.restore()
+        process, reader = self.hanging_reader("defrag", f"--data-dir={self.data}")
+        process.kill()
+        until(has_ended)
+
+    def test_a_users_backup_is_read_with_that_users_rights_if_root_can_take_them(self):
+        os.chown(self.backup, NOBODY, NOBODY)
+        for command in ("snapshot", "status", self.backup), ("hashkv", self.backup):
+            self.backup.chmod(0o600)
+            kvctl(*command).check_returncode()
+            self.backup.chmod(0)
+            self.assertIn(f"{self.backup}: Permission denied", kvctl(*command).stderr)
+            subprocess.run(["setpriv", "--bounding-set=-setuid", KVCTL, *command], check=True, capture_output=True, timeout=120)
+
+    def test_no_command_follows_the_users_link_to_a_file_or_a_folder_of_root(self):
+        self.restore()
+        member = Member(KVD, "m", str(self.directory / "running"), str(self.directory / "running.log"))
+        self.addCleanup(member.end)
+        until(member.start().serves)
+        member.put("k", "v")
+        (self.wal / "link").symlink_to(self.elsewhere / "log")
+        secret, template = self.wal / "link/secret", self.directory / "template"
+        template.write_text("new")
+        for command in (("snapshot", "save", secret), ("snapshot", "save", f"--data-dir={self.data}", secret), ("export", "-o", secret),
+                        ("import", secret), ("template", secret), ("template", "--dry-run", f"{template}:{secret}")):
+            with self.subTest(command):
+                done = kvctl(f"--endpoints=127.0.0.1:{member.client}", *command)
+                self.assertIn("another user's link", done.stderr)
+                self.assertEqual((done.stdout, secret.read_bytes()), ("", b"root's"))
+            secret.write_text("root's")
+
     def test_root_takes_over_no_directory_that_the_user_has_filled(self):
+        os.chown(self.data, 0, NOBODY)
+        self.data.chmod(0o770)
         for home in self.data, self.wal:
             laid = home / "restoring"
             laid.mkdir()
@@ -387,6 +479,10 @@ class LinksOfTheOwner(WithMember):
 
         until(lambda: "Restored revision 2" in restore().stderr, what="the put is archived")
         member.end()
+        own = self.wal / "data"
+        own.mkdir()
+        os.chown(own, NOBODY, NOBODY)  # who can't open the log
+        self.assertIn("Restored revision 2", kvctl("snapshot", "restore", "--latest", place, f"--data-dir={own}").stderr)
         for log in list(place.glob("*.log")):
             log.symlink_to(log.rename(self.elsewhere / log.name))
         self.assertIn("Restored revision 2", restore().stderr)  # the links are root's own
@@ -403,7 +499,7 @@ class LinksOfTheOwner(WithMember):
         done = restore(NOBODY, self.wal)
         if done.returncode == 77 or done.stderr.startswith("unshare:"):
             self.skipTest("FUSE can't be mounted here")
-        self.assertIn("another user can write in", done.stderr)
+        self.assertEqual((done.returncode, set(done.stdout.splitlines())), (1, {f"locked by {NOBODY}"}))
         done = restore(NOBODY, self.wal / "link/new")
         self.expect_no_harm(done)
         self.assertIn("another user's link", done.stderr)

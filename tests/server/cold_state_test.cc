@@ -142,12 +142,17 @@ TEST_F(ColdStateTest, Looking_changes_nothing) {
 }
 
 TEST_F(ColdStateTest, Two_may_look_at_the_same_time_and_the_member_waits) {
-  const auto one = ColdState::open(options_.data_dir);
-  ASSERT_TRUE(one.ok()) << one.status().to_string();
-  const auto other = ColdState::open(options_.data_dir);
-  EXPECT_TRUE(other.ok()) << other.status().to_string();
-  const auto member = Member::start(options_, must_not_fail);
-  EXPECT_EQ(member.status().code(), Code::kUnavailable) << member.status().to_string();
+  const auto look = [this](const std::function<Status()>& meanwhile) {
+    const auto reader = [&](ColdState&, const AskParent&) { return to_result(meanwhile()); };
+    return ColdState::read(options_.data_dir, {}, reader).status();
+  };
+  Status started;
+  const auto start_member = [&] {
+    started = Member::start(options_, must_not_fail).status();
+    return Status();
+  };
+  EXPECT_EQ(look([&] { return look(start_member); }), Status());
+  EXPECT_EQ(started.code(), Code::kUnavailable) << started.to_string();
 }
 
 TEST_F(ColdStateTest, What_an_alarm_refused_is_not_in_it) {

@@ -347,7 +347,7 @@ TEST_F(RestoreTest, An_interrupted_restore_is_seen_and_can_be_repeated) {
 TEST_F(RestoreTest, The_directory_of_a_stopped_member_has_the_same_state) {
   // In the process of the member, each refusal ends one of its two POSIX locks. So the order matters.
   EXPECT_EQ(defragment_offline(options_.data_dir).code(), Code::kUnavailable);
-  EXPECT_EQ(ColdState::open(options_.data_dir).status().code(), Code::kUnavailable) << "the member runs";
+  EXPECT_EQ(hash_offline(options_.data_dir, 0).status().code(), Code::kUnavailable) << "the member runs";
   const HashKVResponse before = hash(*member_);
   ASSERT_TRUE(save(*member_, backup()).ok());
   member_.reset();

@@ -1,4 +1,5 @@
 // snapshot save, status and restore, and hashkv of files on disk: the commands of etcdctl and etcdutl.
+#include <absl/strings/str_cat.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -7,9 +8,11 @@
 #include <filesystem>
 #include <iostream>
 #include <memory>
+#include <sstream>
 #include <tuple>
 #include <utility>
 
+#include "base/privilege/pinned_directory.h"
 #include "kvctl/cluster/sampler.h"
 #include "kvctl/commands/commands.h"
 #include "kvctl/session/client_options.h"
@@ -119,47 +122,53 @@ struct ColdFlags {
   bool without_log = false;
 };
 
-Status save_cold(const Context& context, const ColdFlags& flags, const std::string& temporary, const Signals& signals,
-                 SnapshotFile& file, std::string* version) {
-  using Source = server::ColdState::Source;
-  auto cold = server::ColdState::open(flags.data_dir, temporary,
-                                      flags.without_log ? Source::kStateAlone : Source::kStateAndLog);
-  if (!cold.ok() && cold.status().code() == Code::kDataLoss && !flags.without_log)
-    return {Code::kDataLoss,
-            cold.status().text() + "\nIf only the raft log is damaged or lost, --without-log saves the state alone"};
-  if (!cold.ok()) return cold.status();
-  if (flags.without_log)
-    context.err << "Warning: the state ends at revision " << (*cold)->state().revision().value()
-                << ". Unless the member was stopped cleanly, later writes are missing.\n";
-  const std::string checkpoint = (*cold)->workplace() + "/checkpoint";
-  const auto info =
-      server::checkpoint_for_backup((*cold)->state(), checkpoint, (*cold)->cluster_id(), (*cold)->member_id());
-  if (!info.ok()) return (*cold)->with_names(info.status());
-  *version = info->storage_version;
+// Passes the pieces of a backup to `write`, each with the size of the whole.
+Status encode_cold(server::ColdState& cold, const AskParent& write) {
+  const std::string checkpoint = cold.workplace() + "/checkpoint";
+  const auto info = server::checkpoint_for_backup(cold.state(), checkpoint, cold.cluster_id(), cold.member_id());
+  if (!info.ok()) return info.status();
   auto encoder = server::encode_backup(checkpoint, *info);
-  if (!encoder.ok()) return (*cold)->with_names(encoder.status());
+  if (!encoder.ok()) return encoder.status();
+  for (std::string bytes;;) {
+    KV_RETURN_IF_ERROR((*encoder)->read(kStepBytes, &bytes));
+    if (bytes.empty()) return {};
+    KV_RETURN_IF_ERROR(write((*encoder)->size_bytes(), bytes).status());
+  }
+}
+
+Status save_cold(const Context& context, const ColdFlags& flags, const std::string& temporary, const Signals& signals,
+                 SnapshotFile& file) {
+  using server::ColdState;
   Progress progress(context.err, is_terminal(context.err), "Copying");
-  std::string bytes;
-  do {
-    if (signals.received()) return {Code::kCanceled, "interrupted"};
-    KV_RETURN_IF_ERROR((*cold)->with_names((*encoder)->read(kStepBytes, &bytes)));
-    KV_RETURN_IF_ERROR(file.add(bytes));
-    progress.show(file.bytes(), (*encoder)->size_bytes());
-  } while (!bytes.empty());
-  return {};
+  const auto write = [&](uint64_t size_bytes, std::string_view piece) -> Result<std::string> {
+    if (signals.received()) return Status(Code::kCanceled, "interrupted");
+    KV_RETURN_IF_ERROR(file.add(piece));
+    progress.show(file.bytes(), size_bytes);
+    return std::string();
+  };
+  const auto source = flags.without_log ? ColdState::Source::kStateAlone : ColdState::Source::kStateAndLog;
+  const auto revision = from_bytes<int64_t>(ColdState::read(
+      flags.data_dir, {temporary, source, write}, [](ColdState& cold, const AskParent& ask) -> Result<std::string> {
+        KV_RETURN_IF_ERROR(encode_cold(cold, ask));
+        return to_bytes<int64_t>(cold.state().revision().value());
+      }));
+  progress.end();
+  if (revision.ok() && flags.without_log)
+    context.err << "Warning: the state ends at revision " << *revision
+                << ". Unless the member was stopped cleanly, later writes are missing.\n";
+  return revision.status();
 }
 
 Exit save_from_directory(const Context& context, const ColdFlags& flags, const std::string& path) {
   const Signals signals;
   SnapshotFile file(path);
   if (const Status opened = file.open(); !opened.ok()) return file_error(opened, kExitInterrupted);
-  std::string version;
   // The folder must have space for the backup, so it also has space for the temporary files.
   const std::string folder = std::filesystem::path(path).parent_path();
-  Status saved = save_cold(context, flags, folder.empty() ? "." : folder, signals, file, &version);
+  Status saved = save_cold(context, flags, folder.empty() ? "." : folder, signals, file);
   if (saved.ok()) saved = file.finish();
   if (!saved.ok()) return file_error(saved, kExitInterrupted);
-  context.out << "Snapshot saved at " << path << "\nServer version " << version << '\n';
+  context.out << "Snapshot saved at " << path << "\nServer version " << server::kClusterVersion << '\n';
   return {};
 }
 
@@ -188,12 +197,10 @@ Result<SnapshotStatus> status_of_file(const std::string& path) {
                         .version = info.storage_version};
 }
 
-Result<SnapshotStatus> status_of_directory(const std::string& path) {
-  auto cold = server::ColdState::open(path);
-  if (!cold.ok()) return cold.status();
-  const auto hash = (*cold)->state().hash_kv(0);
-  if (!hash.ok()) return (*cold)->with_names(hash.status());
-  const store::StoreStats stats = (*cold)->state().stats();
+Result<SnapshotStatus> status_of_state(store::Store& state) {
+  const auto hash = state.hash_kv(0);
+  if (!hash.ok()) return hash.status();
+  const store::StoreStats stats = state.stats();
   return SnapshotStatus{.hash = hash->hash,
                         .revision = stats.revision,
                         .keys = stats.keys,
@@ -201,13 +208,36 @@ Result<SnapshotStatus> status_of_directory(const std::string& path) {
                         .version = std::string(server::kClusterVersion)};
 }
 
+// A status on its way from the process that has read the files.
+Result<std::string> status_as_text(const Result<SnapshotStatus>& status) {
+  if (!status.ok()) return status.status();
+  return absl::StrCat(status->hash, " ", status->revision, " ", status->keys, " ", status->bytes, " ", status->version);
+}
+
+Result<SnapshotStatus> status_from_text(const Result<std::string>& text) {
+  if (!text.ok()) return text.status();
+  SnapshotStatus status;
+  std::istringstream in(*text);
+  in >> status.hash >> status.revision >> status.keys >> status.bytes;
+  std::getline(in.ignore(), status.version);
+  return status;
+}
+
+Result<SnapshotStatus> status_of(const std::string& path) {
+  if (std::error_code ignored; std::filesystem::is_directory(path, ignored)) {
+    return status_from_text(server::ColdState::read(path, {}, [](server::ColdState& cold, const AskParent&) {
+      return status_as_text(status_of_state(cold.state()));
+    }));
+  }
+  return status_from_text(
+      read_as_owner(path, [](const std::string& pinned) { return status_as_text(status_of_file(pinned)); }));
+}
+
 Exit run_snapshot_status(const Context& context, const Arguments& arguments) {
   if (arguments.size() != 1) return bad_args("snapshot status requires exactly one argument");
   auto printer = context.printer_for(Printed::kSnapshots);
   if (auto* exit = std::get_if<Exit>(&printer)) return std::move(*exit);
-  std::error_code ignored;
-  const auto status = std::filesystem::is_directory(arguments[0], ignored) ? status_of_directory(arguments[0])
-                                                                           : status_of_file(arguments[0]);
+  const auto status = status_of(arguments[0]);
   if (!status.ok()) return file_error(status.status());
   std::get<0>(printer)->snapshot_status(*status);
   return {};

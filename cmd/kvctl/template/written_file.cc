@@ -1,18 +1,19 @@
 #include "kvctl/template/written_file.h"
 
+#include <absl/cleanup/cleanup.h>
 #include <fcntl.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
+#include <array>
 #include <cerrno>
 #include <climits>
 #include <cstring>
 #include <deque>
 #include <filesystem>
 #include <fstream>
-#include <iterator>
 #include <set>
 #include <tuple>
 
@@ -75,16 +76,28 @@ mode_t mode_of_new_file() {
   return 0644 & ~mask;
 }
 
+// `name` is for errors.
+Result<std::optional<std::string>> read_text(const std::string& path, int flags, const std::string& name) {
+  const int fd = ::open(path.c_str(), O_RDONLY | O_CLOEXEC | flags);
+  if (fd < 0 && errno == ENOENT) return std::optional<std::string>();
+  if (fd < 0) return file_error(name);
+  const absl::Cleanup close_file = [fd] { ::close(fd); };
+  std::string text;
+  for (std::array<char, 16 << 10> buffer;;) {
+    const ssize_t size = TEMP_FAILURE_RETRY(::read(fd, buffer.data(), buffer.size()));
+    if (size < 0) return errno == EISDIR ? Status(Code::kInternal, name + " is a directory") : file_error(name);
+    if (size == 0) return std::optional(std::move(text));
+    text.append(buffer.data(), static_cast<size_t>(size));
+  }
+}
+
 }  // namespace
 
-Result<std::optional<std::string>> read_rendered(const std::string& path) {
-  std::error_code error;
-  if (std::filesystem::is_directory(path, error)) return Status(Code::kInternal, path + " is a directory");
-  std::ifstream file(path, std::ios::binary);
-  if (!file && errno == ENOENT) return std::optional<std::string>();
-  std::string text((std::istreambuf_iterator<char>(file)), std::istreambuf_iterator<char>());
-  if (!file && !file.eof()) return Status(Code::kInternal, path + ": " + std::strerror(errno));
-  return std::optional<std::string>(std::move(text));
+Result<std::optional<std::string>> read_template(const std::string& path) {
+  const auto file = PinnedPath::open(path);
+  if (file.status().code() == Code::kNotFound) return std::optional<std::string>();
+  if (!file.ok()) return file.status();
+  return read_text((*file)->path(), 0, path);
 }
 
 WrittenFile::~WrittenFile() {
@@ -118,8 +131,15 @@ Status WrittenFile::pin() {
   return {};
 }
 
+Result<std::optional<std::string>> WrittenFile::read_old() {
+  const Status pinned = pin();
+  if (pinned.code() == Code::kNotFound) return std::optional<std::string>();
+  KV_RETURN_IF_ERROR(pinned);
+  return read_text(pinned_path_, O_NOFOLLOW | O_NONBLOCK, path_);
+}
+
 Status WrittenFile::write(std::string_view text) {
-  KV_RETURN_IF_ERROR(pin());
+  if (!directory_) KV_RETURN_IF_ERROR(pin());
   struct stat old {};
   const bool replaces = ::lstat(pinned_path_.c_str(), &old) == 0 && S_ISREG(old.st_mode);
   // Any user may have laid it there, to get the new text. Linux has the same rule: fs.protected_regular.

@@ -6,13 +6,13 @@
 #include <string>
 #include <string_view>
 
+#include "base/privilege/pinned_directory.h"
 #include "base/status.h"
-#include "base/system/pinned_directory.h"
 
 namespace kv::kvctl {
 
-// nullopt when there is no such file.
-Result<std::optional<std::string>> read_rendered(const std::string& path);
+// nullopt when there is no such file. Root follows links as PinnedPath does.
+Result<std::optional<std::string>> read_template(const std::string& path);
 
 // Replaces a file as a whole, so that no reader sees a part of it. It keeps the mode of the old one, and its owner
 // and group as far as this user may.
@@ -25,6 +25,8 @@ class WrittenFile {
   WrittenFile(const WrittenFile&) = delete;
   WrittenFile& operator=(const WrittenFile&) = delete;
 
+  // What write() will replace. nullopt when there is no such file.
+  Result<std::optional<std::string>> read_old();
   Status write(std::string_view text);
   // Where the new text is until put_in_place().
   std::string temporary() const { return path_ + suffix_; }

@@ -6,6 +6,7 @@
 #include <iostream>
 #include <vector>
 
+#include "base/privilege/scratch_directory.h"
 #include "kvctl/print/terminal_table.h"
 #include "kvctl/text/go_format.h"
 #include "kvctl/text/json_text.h"
@@ -29,12 +30,20 @@ Status no_backup(const std::string& place) {
 
 // A backup that was fetched. It is removed with this object.
 struct FetchedBackup {
-  ~FetchedBackup() {
-    if (!path.empty()) ::unlink(path.c_str());
-  }
-
   Status fetch(const Context& context, archive::Place& place, const archive::Stored& backup) {
-    path = temporary_folder() + "/" + std::to_string(::getpid()) + "-" + backup.name.text();
+    auto made = ScratchDirectory::make(temporary_folder(), std::nullopt);
+    if (!made.ok()) return made.status();
+    scratch = *std::move(made);
+    path = scratch->path() + "/" + backup.name.text();
+    return with_name(write(context, place, backup));
+  }
+  Status with_name(const Status& status) const { return scratch ? scratch->with_name(status) : status; }
+
+  std::unique_ptr<ScratchDirectory> scratch;
+  std::string path;
+
+ private:
+  Status write(const Context& context, archive::Place& place, const archive::Stored& backup) const {
     SnapshotFile file(path);
     KV_RETURN_IF_ERROR(file.open());
     Progress progress(context.err, &context.err == &std::cerr && ::isatty(STDERR_FILENO) == 1, "Fetching");
@@ -48,8 +57,6 @@ struct FetchedBackup {
     const Status finished = file.finish();
     return finished.ok() ? finished : Status(finished.code(), backup.name.text() + ": " + finished.text());
   }
-
-  std::string path;
 };
 
 // The name chooses the log that is applied to the backup, so the backup must be the one that got this name.
@@ -77,8 +84,12 @@ Status verify_kept(const Context& context, archive::Place& place, const std::str
   } else if (fetched.path.empty()) {
     KV_RETURN_IF_ERROR(fetched.fetch(context, place, backup));
   }
-  const auto file = open_as_named(fetched.path.empty() ? folder + "/" + backup.name.text() : fetched.path, backup);
-  return file.ok() ? server::verify_tables(**file, backup.name.text()) : file.status();
+  const auto verify = [&backup](const std::string& path) {
+    const auto file = open_as_named(path, backup);
+    return to_result(file.ok() ? server::verify_tables(**file, backup.name.text()) : file.status());
+  };
+  const std::string path = fetched.path.empty() ? folder + "/" + backup.name.text() : fetched.path;
+  return fetched.with_name(read_as_owner(path, verify).status());
 }
 
 std::string moment(int64_t time_ms, int64_t revision) {
@@ -209,7 +220,7 @@ Result<server::Restored> restore_once(const Context& context, const BackupChoice
   FetchedBackup fetched;
   if (folder.starts_with("s3://")) KV_RETURN_IF_ERROR(with_way_out(fetched.fetch(context, **place, *backup)));
   options.backup = fetched.path.empty() ? folder + "/" + backup->name.text() : fetched.path;
-  KV_RETURN_IF_ERROR(with_way_out(open_as_named(options.backup, *backup).status()));
+  KV_RETURN_IF_ERROR(with_way_out(fetched.with_name(open_as_named(options.backup, *backup).status())));
   const server::LogReplay replay{.place = place->get(), .timeline = &*timeline, .point = choice.point};
   if (!named || choice.point.time_ms || choice.point.revision) options.replay = &replay;
   if (options.replay == nullptr && !timeline->log.empty() &&
@@ -218,6 +229,7 @@ Result<server::Restored> restore_once(const Context& context, const BackupChoice
                 << timeline->spans().back().to.revision << " in place of --latest.\n";
   }
   auto restored = server::restore(options);
+  if (!restored.ok()) restored = fetched.with_name(restored.status());
   // The damage may be in the log. An older backup does not help then.
   if (restored.status().code() == Code::kDataLoss &&
       !verify_kept(context, **place, folder, *backup, std::move(fetched)).ok())

@@ -4,6 +4,7 @@
 
 #include <filesystem>
 
+#include "base/privilege/scratch_directory.h"
 #include "kvctl/transfer/snapshot_file.h"
 
 namespace kv::kvctl {
@@ -15,8 +16,7 @@ constexpr std::chrono::seconds kLookAtUsersEvery{1};
 constexpr int kPasses = 4;
 
 // Only a backup has the hashes of passwords.
-Result<server::EtcdUsers> users_of(Client& cluster, const std::string& folder, const std::stop_token& stop) {
-  const std::string path = folder + "/kvctl-migrate-" + std::to_string(::getpid()) + ".db";
+Result<server::EtcdUsers> fetch_users(Client& cluster, const std::string& path, const std::stop_token& stop) {
   SnapshotFile file(path);
   KV_RETURN_IF_ERROR(file.open());
   client::CallOptions call;
@@ -24,9 +24,14 @@ Result<server::EtcdUsers> users_of(Client& cluster, const std::string& folder, c
   KV_RETURN_IF_ERROR(
       cluster.snapshot([&](const client::SnapshotPart& part) { return file.add(part.bytes); }, call, stop));
   KV_RETURN_IF_ERROR(file.finish());
-  auto users = server::read_etcd_users(path);
-  std::error_code ignored;
-  std::filesystem::remove(path, ignored);
+  return server::read_etcd_users(path);
+}
+
+Result<server::EtcdUsers> users_of(Client& cluster, const std::string& folder, const std::stop_token& stop) {
+  const auto scratch = ScratchDirectory::make(folder, std::nullopt);
+  if (!scratch.ok()) return scratch.status();
+  auto users = fetch_users(cluster, (*scratch)->path() + "/backup.db", stop);
+  if (!users.ok()) return (*scratch)->with_name(users.status());
   return users;
 }
 

@@ -16,6 +16,7 @@
 #include <filesystem>
 
 #include "base/log.h"
+#include "base/privilege/scratch_directory.h"
 #include "base/system/access.h"
 #include "base/system/files.h"
 #include "raft/log/log_store.h"
@@ -30,6 +31,21 @@
 #include "server/snapshots/snapshot_files.h"
 
 namespace kv::server {
+
+// The directories of a stopped member.
+struct PinnedMember {
+  Status open(const std::string& data_dir);
+  // Empty if root must not follow its link.
+  std::string log_path() const { return log ? log->path() : owner || ::geteuid() != 0 ? home->path() + "/log" : ""; }
+  Status explain(Status status) const;
+
+  std::unique_ptr<PinnedDirectory> home, state;
+  std::unique_ptr<PinnedDirectory> log;  // null if it is missing, or root must not follow its link
+  Status why_no_log;
+  std::optional<Owner> owner;
+  bool is_received = false;  // the state came from the leader, and is not installed yet
+};
+
 namespace {
 
 namespace fs = std::filesystem;
@@ -95,38 +111,64 @@ Status hold(const std::string& lock_file, std::vector<int>* locks) {
   return {Code::kUnavailable, fs::path(lock_file).parent_path().string() + " is in use by another process"};
 }
 
-std::string usual_temporary_folder() {
-  std::error_code error;
-  const fs::path usual = fs::temp_directory_path(error);
-  return error ? "/tmp" : usual.string();
-}
-
-Result<std::string> make_temporary_directory(const std::string& parent) {
-  std::string path = fs::path(parent) / "kvd-XXXXXX";
-  if (::mkdtemp(path.data()) != nullptr) return path;
-  return Status(Code::kInternal, "can't create a temporary directory like " + path + ": " + std::strerror(errno) +
-                                     ". Set TMPDIR to use another place");
-}
-
-Status with_hint(const Status& status, const OwnerRights& rights) {
-  if (!rights.is_taken() || !absl::StrContains(status.text(), std::strerror(EACCES))) return status;
-  return {status.code(), status.text() + ". Root has only the rights of the state's owner here"};
+// The log may be on a disk that is not mounted here. If it is there, it shows whether the state is damaged.
+Status check_against_log(const std::string& log_path, const std::string& state, std::vector<int>* locks) {
+  KV_RETURN_IF_ERROR(hold(log_path + "/kvd.lock", locks));
+  raft::LogStore::Options options;
+  options.path = log_path;
+  options.read_only = true;
+  const auto log = raft::LogStore::open(options);
+  if (log.ok()) return check_log_continues_state(**log, state);
+  return absl::StrContains(log.status().text(), std::strerror(EACCES)) ? log.status() : Status();
 }
 
 Status defragment(const PinnedMember& member) {
   std::vector<int> locks;
   const absl::Cleanup unlock = [&] { std::ranges::for_each(locks, ::close); };
-  KV_RETURN_IF_ERROR(hold(member.log_path() + "/kvd.lock", &locks));
-  raft::LogStore::Options options;
-  options.path = member.log_path();
-  options.read_only = true;
-  // The log may be on a disk that is not mounted here. If it is there, it shows whether the state is damaged.
-  const auto log = raft::LogStore::open(options);
-  if (log.ok()) KV_RETURN_IF_ERROR(check_log_continues_state(**log, member.state->path()));
-  if (!log.ok() && absl::StrContains(log.status().text(), std::strerror(EACCES))) return log.status();
+  if (const std::string log = member.log_path(); !log.empty()) {
+    KV_RETURN_IF_ERROR(check_against_log(log, member.state->path(), &locks));
+  } else if (member.why_no_log.code() != Code::kNotFound) {
+    return member.why_no_log;
+  }
   const auto opened = store::Store::open(store_options(member.state->path()));
   std::atomic<bool> never{false};
   return opened.ok() ? (*opened)->defragment(never) : opened.status();
+}
+
+Result<store::HashResult> hash_backup(const std::string& path, const std::string& state_path, int64_t revision) {
+  if (is_etcd_snapshot(path)) {
+    const auto converted =
+        convert_etcd_snapshot(path, state_path, {.skip_hash_check = !has_etcd_hash(path), .records = {}});
+    if (!converted.ok()) return converted.status();
+  } else {
+    auto file = store::BackupFile::open(path);
+    if (!file.ok()) return file.status();
+    if (std::error_code error; !fs::create_directory(state_path, error)) return failed(state_path, error);
+    KV_RETURN_IF_ERROR((*file)->extract(state_path));
+  }
+  auto state = store::Store::open(store_options(state_path));
+  if (!state.ok()) return state.status();
+  return (*state)->hash_kv(revision);
+}
+
+Status check_is_members(const std::string& data_dir, bool needs_log) {
+  for (const std::string& directory : {data_dir, data_dir + "/log", current_state(data_dir)}) {
+    const Status readable = check_access(directory, R_OK | X_OK);
+    if (readable.code() == Code::kPermissionDenied) return readable;
+  }
+  std::error_code error;
+  if (!fs::is_directory(current_state(data_dir), error))
+    return {Code::kNotFound, data_dir + " is not the data directory of a member of kvd"};
+  if (needs_log && !fs::is_directory(data_dir + "/log", error))
+    return {Code::kDataLoss, data_dir + " has a state but no raft log. Is the disk of --wal-dir mounted?"};
+  return needs_log ? check_log_is_not_shared(data_dir) : Status();
+}
+
+Status with_way_out(const Status& status, ColdState::Source source) {
+  if (status.code() != Code::kDataLoss || source == ColdState::Source::kStateAlone) return status;
+  return {
+      status.code(),
+      status.text() + "\nIf only the raft log is damaged or lost, snapshot save --without-log saves the state alone"};
 }
 
 }  // namespace
@@ -142,62 +184,52 @@ Status PinnedMember::open(const std::string& data_dir) {
   state = *std::move(pinned);
   // The owner may not be able to walk there: the member may do so by a further group, or by a mount of its own.
   pinned = PinnedDirectory::open(home->path() + "/log");
+  why_no_log = pinned.status();
   if (pinned.ok()) log = *std::move(pinned);
+  owner = state->other_owner();
+  // A user can rename a directory of root, such as lost+found, to `state`.
+  if (!owner && log) owner = log->other_owner();
   return {};
 }
 
-Status PinnedMember::with_names(Status status) const {
+// Gives the paths that the operator knows.
+Status PinnedMember::explain(Status status) const {
   for (const auto* directory : {&log, &state, &home})
     if (*directory) status = (*directory)->with_name(status);
-  return status;
+  if (!owner || !absl::StrContains(status.text(), std::strerror(EACCES))) return status;
+  return {status.code(), status.text() + ". Root has only the rights of the state's owner here"};
 }
 
-Result<std::unique_ptr<ColdState>> ColdState::open(const std::string& data_dir, const std::string& temporary,
-                                                   Source source) {
-  const bool needs_log = source == Source::kStateAndLog;
-  for (const std::string& directory : {data_dir, data_dir + "/log", current_state(data_dir)}) {
-    const Status readable = check_access(directory, R_OK | X_OK);
-    if (readable.code() == Code::kPermissionDenied) return readable;
-  }
-  std::error_code error;
-  if (!fs::is_directory(current_state(data_dir), error))
-    return Status(Code::kNotFound, data_dir + " is not the data directory of a member of kvd");
-  if (needs_log && !fs::is_directory(data_dir + "/log", error))
-    return Status(Code::kDataLoss, data_dir + " has a state but no raft log. Is the disk of --wal-dir mounted?");
-  if (needs_log) KV_RETURN_IF_ERROR(check_log_is_not_shared(data_dir));
-
-  std::unique_ptr<ColdState> cold(new ColdState());
-  Status opened = cold->enter(data_dir, temporary);
-  if (opened.ok()) opened = cold->load(source);
-  if (opened.ok()) return cold;
-  return cold->with_names(opened);
-}
-
-Status ColdState::with_names(Status status) const {
-  if (status.ok()) return status;
-  if (rights_) status = with_hint(status, *rights_);
+Result<std::string> ColdState::read(const std::string& data_dir, const Options& options, const Reader& reader) {
+  KV_RETURN_IF_ERROR(with_way_out(check_is_members(data_dir, options.source == Source::kStateAndLog), options.source));
+  PinnedMember member;
+  KV_RETURN_IF_ERROR(member.explain(member.open(data_dir)));
+  auto made = ScratchDirectory::make(options.temporary, member.owner);
+  if (!made.ok() && !options.temporary.empty()) made = ScratchDirectory::make("", member.owner);
+  if (!made.ok()) return member.explain(made.status());
+  const ScratchDirectory& scratch = **made;
+  const auto load_and_read = [&](const AskParent& ask) -> Result<std::string> {
+    ColdState cold(member, scratch.path());
+    KV_RETURN_IF_ERROR(with_way_out(cold.load(options.source), options.source));
+    return reader(cold, ask);
+  };
+  auto result = run_as(member.owner, load_and_read, options.answer);
+  if (result.ok()) return result;
+  std::string text = result.status().text();
   // The tables of the copy are those of the member. Errors of other files may be about the disk of the copy.
-  if (workplace_ && absl::StrContains(status.text(), ".sst") &&
-      !absl::StrContains(status.text(), std::strerror(ENOSPC)))
-    status = {status.code(), absl::StrReplaceAll(status.text(), {{workplace() + "/state", member_.state->path()}})};
-  for (const auto* directory : {&workplace_, &temporary_, &folder_})
-    if (*directory) status = (*directory)->with_name(status);
-  return member_.with_names(status);
+  if (absl::StrContains(text, ".sst") && !absl::StrContains(text, std::strerror(ENOSPC)))
+    absl::StrReplaceAll({{scratch.path() + "/state", member.state->path()}}, &text);
+  return member.explain(scratch.with_name({result.status().code(), std::move(text)}));
 }
 
-Status ColdState::enter(const std::string& data_dir, const std::string& temporary) {
-  KV_RETURN_IF_ERROR(member_.open(data_dir));
-  const Status made = make_workplace(temporary);
-  if (made.ok() || temporary.empty()) return made;
-  remove_workplace();
-  return make_workplace("");
-}
+ColdState::ColdState(const PinnedMember& member, std::string workplace)
+    : member_(member), workplace_(std::move(workplace)) {}
 
 Status ColdState::load(Source source) {
   const bool needs_log = source == Source::kStateAndLog;
   const std::string& home = member_.home->path();
   const std::string log = member_.log_path();
-  const Status log_held = hold(log + "/kvd.lock", &locks_);
+  const Status log_held = log.empty() ? member_.why_no_log : hold(log + "/kvd.lock", &locks_);
   if (needs_log || log_held.code() == Code::kUnavailable) KV_RETURN_IF_ERROR(log_held);
   KV_RETURN_IF_ERROR(hold(member_.state->path() + "/LOCK", &locks_));
   const auto bootstrap = needs_log ? open_log(log) : kvdpb::Bootstrap();
@@ -238,50 +270,11 @@ Result<kvdpb::Bootstrap> ColdState::open_log(const std::string& path) {
 ColdState::~ColdState() {
   state_.reset();
   log_.reset();
-  remove_workplace();
   for (const int lock : locks_) ::close(lock);
 }
 
-Status ColdState::make_workplace(const std::string& temporary) {
-  auto folder = PinnedDirectory::open(temporary.empty() ? usual_temporary_folder() : temporary);
-  if (!folder.ok()) return {folder.status().code(), folder.status().text() + ". Set TMPDIR to use another place"};
-  folder_ = *std::move(folder);
-  const auto made = make_temporary_directory(folder_->path());
-  if (!made.ok()) return made.status();
-  temporary_directory_ = *made;
-  // That may be in a folder of another user, who can exchange the directory.
-  auto outer = PinnedDirectory::open(folder_->path(), fs::path(*made).filename());
-  if (!outer.ok()) return outer.status();
-  KV_RETURN_IF_ERROR((*outer)->lock_others_out());
-  std::error_code error;
-  if (!fs::is_empty((*outer)->path(), error)) return {Code::kFailedPrecondition, *made + " was exchanged"};
-  temporary_ = *std::move(outer);
-  if (::mkdir((temporary_->path() + "/work").c_str(), 0700) != 0)
-    return failed(*made, {errno, std::generic_category()});
-  auto inner = PinnedDirectory::open(temporary_->path(), "work");
-  if (!inner.ok()) return inner.status();
-  workplace_ = *std::move(inner);
-  auto rights = OwnerRights::take(*member_.state, workplace_.get());
-  if (!rights.ok()) return rights.status();
-  rights_ = *std::move(rights);
-  if (::mkdir((workplace() + "/state").c_str(), 0700) == 0) return {};
-  return {Code::kInternal,
-          "can't write in " + *made + ": " + std::strerror(errno) + ". Set TMPDIR to use another place"};
-}
-
-// Root removes no tree by its name, since that may lead elsewhere by now.
-void ColdState::remove_workplace() {
-  std::error_code ignored;
-  if (std::vector<std::string> names; workplace_ && list_directory(workplace(), &names).ok())
-    for (const std::string& name : names) fs::remove_all(workplace() + "/" + name, ignored);
-  rights_.reset();
-  workplace_.reset();
-  if (temporary_) ::rmdir((temporary_->path() + "/work").c_str());
-  temporary_.reset();
-  if (!temporary_directory_.empty()) ::rmdir(std::exchange(temporary_directory_, "").c_str());
-}
-
 Status ColdState::copy_state(const std::string& from, const std::string& to) {
+  KV_RETURN_IF_ERROR(make_private_directory(to));
   std::error_code error;
   const fs::path absolute = fs::absolute(from, error);
   if (error) return failed(from, error);
@@ -332,32 +325,20 @@ Status ColdState::replay(const kvdpb::Bootstrap& bootstrap) {
 }
 
 Result<store::HashResult> hash_offline(const std::string& path, int64_t revision) {
-  std::error_code error;
-  if (fs::is_directory(path, error)) {
-    auto cold = ColdState::open(path);
-    if (!cold.ok()) return cold.status();
-    auto hash = (*cold)->state().hash_kv(revision);
-    if (!hash.ok()) return (*cold)->with_names(hash.status());
-    return hash;
+  if (std::error_code error; fs::is_directory(path, error)) {
+    return from_bytes<store::HashResult>(ColdState::read(
+        path, {}, [revision](ColdState& cold, const AskParent&) { return to_bytes(cold.state().hash_kv(revision)); }));
   }
-  // Not beside the file: that may be a folder of another user, who can put a link in the directory's place.
-  const auto directory = make_temporary_directory(usual_temporary_folder());
-  if (!directory.ok()) return directory.status();
-  const absl::Cleanup remove = [&] { fs::remove_all(*directory, error); };
-  const std::string state_path = *directory + "/state";
-  if (is_etcd_snapshot(path)) {
-    const auto converted =
-        convert_etcd_snapshot(path, state_path, {.skip_hash_check = !has_etcd_hash(path), .records = {}});
-    if (!converted.ok()) return converted.status();
-  } else {
-    auto file = store::BackupFile::open(path);
-    if (!file.ok()) return file.status();
-    if (!fs::create_directory(state_path, error)) return failed(state_path, error);
-    KV_RETURN_IF_ERROR((*file)->extract(state_path));
-  }
-  auto state = store::Store::open(store_options(state_path));
-  if (!state.ok()) return state.status();
-  return (*state)->hash_kv(revision);
+  const auto backup = PinnedPath::open(path);
+  if (!backup.ok()) return backup.status();
+  const auto reader = (*backup)->reader();
+  const auto scratch = ScratchDirectory::make("", reader);
+  if (!scratch.ok()) return scratch.status();
+  auto hash = from_bytes<store::HashResult>(run_as(reader, [&](const AskParent&) {
+    return to_bytes(hash_backup((*backup)->path(), (*scratch)->path() + "/state", revision));
+  }));
+  if (!hash.ok()) return (*backup)->with_name((*scratch)->with_name(hash.status()));
+  return hash;
 }
 
 Status defragment_offline(const std::string& data_dir) {
@@ -365,9 +346,9 @@ Status defragment_offline(const std::string& data_dir) {
   if (!fs::is_directory(current_state(data_dir), error))
     return {Code::kNotFound, data_dir + " is not the data directory of a member of kvd"};
   PinnedMember member;
-  KV_RETURN_IF_ERROR(member.with_names(member.open(data_dir)));
-  const auto rights = OwnerRights::take(*member.state);
-  return member.with_names(rights.ok() ? with_hint(defragment(member), **rights) : rights.status());
+  KV_RETURN_IF_ERROR(member.explain(member.open(data_dir)));
+  const auto work = [&member](const AskParent&) { return to_result(defragment(member)); };
+  return member.explain(run_as(member.owner, work).status());
 }
 
 }  // namespace kv::server

@@ -5,16 +5,18 @@
 // copy of the state in a temporary directory. The copy refers to the state's tables, so it takes little space. The
 // member can't be started meanwhile.
 //
-// Not for the process of a running member: closing a lock file ends that process's POSIX lock on it. And while this
-// object lives, root has only the rights of the state's owner (OwnerRights). So open other files before.
+// Not for the process of a running member: closing a lock file ends that process's POSIX lock on it.
+//
+// Root does all of this as the owner of the files, and the rules of run_as() apply.
 #pragma once
 
+#include <functional>
 #include <memory>
 #include <string>
 #include <vector>
 
+#include "base/privilege/run_as.h"
 #include "base/status.h"
-#include "base/system/pinned_directory.h"
 #include "kvdpb/command.pb.h"
 #include "store/backup/backup_file.h"
 #include "store/store.h"
@@ -25,16 +27,7 @@ class LogStore;
 
 namespace kv::server {
 
-// The directories of a stopped member.
-struct PinnedMember {
-  Status open(const std::string& data_dir);
-  std::string log_path() const { return log ? log->path() : home->path() + "/log"; }
-  Status with_names(Status status) const;
-
-  std::unique_ptr<PinnedDirectory> home, state;
-  std::unique_ptr<PinnedDirectory> log;  // null if it is missing, or root must not follow its link
-  bool is_received = false;              // the state came from the leader, and is not installed yet
-};
+struct PinnedMember;
 
 class ColdState {
  public:
@@ -42,40 +35,38 @@ class ColdState {
   // are missing. A clean stop flushes all writes.
   enum class Source : uint8_t { kStateAndLog, kStateAlone };
 
-  // The copy is made in `temporary`, or in the default directory for temporary files (TMPDIR) when that is empty,
-  // or can't be used.
+  struct Options {
+    // The copy is made here, or in the default directory for temporary files (TMPDIR) when this is empty, or can't be
+    // used.
+    std::string temporary{};
+    Source source{};
+    AskParent answer{};
+  };
+  using Reader = std::function<Result<std::string>(ColdState& cold, const AskParent& ask)>;
+
+  // Returns what `reader` returns, and removes the copy.
   // Unavailable while a process holds the directory; NotFound when it is not a member's; DataLoss when it is damaged.
-  static Result<std::unique_ptr<ColdState>> open(const std::string& data_dir, const std::string& temporary = "",
-                                                 Source source = Source::kStateAndLog);
-  ~ColdState();  // removes the copy
+  static Result<std::string> read(const std::string& data_dir, const Options& options, const Reader& reader);
+  ~ColdState();
   ColdState(const ColdState&) = delete;
   ColdState& operator=(const ColdState&) = delete;
 
   store::Store& state() { return *state_; }
   uint64_t cluster_id() const { return cluster_id_; }
   uint64_t member_id() const { return member_id_; }
-  // A directory that is removed with this object, for files that are made from the state.
-  const std::string& workplace() const { return workplace_->path(); }
-  // An error of the state or the workplace, with the paths that the operator knows.
-  Status with_names(Status status) const;
+  // A directory that is removed with the copy, for files that are made from the state.
+  const std::string& workplace() const { return workplace_; }
 
  private:
-  ColdState() = default;
+  ColdState(const PinnedMember& member, std::string workplace);
   Result<kvdpb::Bootstrap> open_log(const std::string& path);
-  Status enter(const std::string& data_dir, const std::string& temporary);
-  Status make_workplace(const std::string& temporary);  // and takes the owner's rights
-  void remove_workplace();                              // and gives them back
   Status load(Source source);
   Status copy_state(const std::string& from, const std::string& to);
   Status replay(const kvdpb::Bootstrap& bootstrap);
 
+  const PinnedMember& member_;
+  const std::string workplace_;
   std::vector<int> locks_;  // descriptors
-  std::unique_ptr<PinnedDirectory> folder_;
-  std::string temporary_directory_;                 // within it
-  std::unique_ptr<PinnedDirectory> temporary_;      // the same
-  std::unique_ptr<PinnedDirectory> workplace_;      // within it, for the state's owner
-  PinnedMember member_;
-  std::unique_ptr<OwnerRights> rights_;
   std::unique_ptr<raft::LogStore> log_;
   std::unique_ptr<store::Store> state_;
   uint64_t cluster_id_ = 0;

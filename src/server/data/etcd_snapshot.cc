@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <filesystem>
-#include <fstream>
 #include <limits>
 #include <memory>
 #include <optional>
@@ -52,17 +51,15 @@ Status check_hash(const std::string& path, const BoltFile& file) {
   if (!ends_with_hash(size))
     return damaged(path,
                    "snapshot missing hash but --skip-hash-check=false: it is a copy of etcd's database, or incomplete");
-  std::ifstream in(path, std::ios::binary);
+  constexpr uint64_t kPieceBytes = 1 << 20;
+  const uint64_t end = size - kHashBytes;
   store::Sha256 sha;
-  std::string piece(1 << 20, '\0');
-  for (uint64_t left = size - kHashBytes; left > 0;) {
-    in.read(piece.data(), static_cast<std::streamsize>(std::min<uint64_t>(left, piece.size())));
-    if (in.gcount() == 0) return damaged(path, "it can't be read completely");
-    sha.add(std::string_view(piece).substr(0, static_cast<size_t>(in.gcount())));
-    left -= static_cast<uint64_t>(in.gcount());
+  std::string piece, sum;
+  for (uint64_t at = 0; at < end; at += piece.size()) {
+    KV_RETURN_IF_ERROR(file.read(at, static_cast<size_t>(std::min(end - at, kPieceBytes)), &piece));
+    sha.add(piece);
   }
-  std::string sum(kHashBytes, '\0');
-  in.read(sum.data(), kHashBytes);
+  KV_RETURN_IF_ERROR(file.read(end, kHashBytes, &sum));
   return sum == sha.sum() ? Status() : damaged(path, "the SHA-256 does not match: the file is damaged");
 }
 
@@ -294,18 +291,24 @@ Result<EtcdSnapshot> convert_etcd_snapshot(const std::string& path, const std::s
                                            const EtcdConversion& options) {
   const auto file = BoltFile::open(path);
   if (!file.ok()) return file.status();
-  if (!options.skip_hash_check) KV_RETURN_IF_ERROR(check_hash(path, **file));
-  auto found = look(path, **file);
+  return convert_etcd_snapshot(**file, directory, options);
+}
+
+Result<EtcdSnapshot> convert_etcd_snapshot(const BoltFile& file, const std::string& directory,
+                                           const EtcdConversion& options) {
+  const std::string& path = file.path();
+  if (!options.skip_hash_check) KV_RETURN_IF_ERROR(check_hash(path, file));
+  auto found = look(path, file);
   if (!found.ok()) return found.status();
   // Raft's first index and term are 1.
   found->applied_index = std::max<uint64_t>(found->applied_index, 1);
   found->applied_term = std::max<uint64_t>(options.applied_term != 0 ? options.applied_term : found->applied_term, 1);
   auto state = StateBuilder::create(directory, found->compact_revision);
   if (!state.ok()) return state.status();
-  KV_RETURN_IF_ERROR(copy_keys(path, **file, **state));
-  KV_RETURN_IF_ERROR(copy_leases(path, **file, options.continues_log, **state));
-  KV_RETURN_IF_ERROR(copy_users(path, **file, **state));
-  KV_RETURN_IF_ERROR(copy_own(**file, options.continues_log, **state));
+  KV_RETURN_IF_ERROR(copy_keys(path, file, **state));
+  KV_RETURN_IF_ERROR(copy_leases(path, file, options.continues_log, **state));
+  KV_RETURN_IF_ERROR(copy_users(path, file, **state));
+  KV_RETURN_IF_ERROR(copy_own(file, options.continues_log, **state));
   for (const auto& [name, value] : options.records) KV_RETURN_IF_ERROR((*state)->add_record(name, value));
   KV_RETURN_IF_ERROR((*state)->finish({found->applied_index, found->applied_term, found->revision}));
   return found;

@@ -9,6 +9,10 @@
 
 #include "base/status.h"
 
+namespace kv::store {
+class BoltFile;
+}
+
 namespace kv::server {
 
 struct EtcdSnapshot {
@@ -65,6 +69,8 @@ struct EtcdConversion {
 // Creates the directory `state`, which must not exist, as a state of kvd with the same content. Errors as above, and
 // ResourceExhausted for a full disk.
 Result<EtcdSnapshot> convert_etcd_snapshot(const std::string& path, const std::string& state,
+                                           const EtcdConversion& options);
+Result<EtcdSnapshot> convert_etcd_snapshot(const store::BoltFile& file, const std::string& state,
                                            const EtcdConversion& options);
 
 }  // namespace kv::server

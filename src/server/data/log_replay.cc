@@ -12,10 +12,26 @@ namespace {
 // More than the largest entry.
 constexpr uint64_t kMostLogFileBytes = 256 << 20;
 
+Result<std::string> read_log_bytes(archive::Place& place, const archive::Stored& file) {
+  std::string bytes;
+  KV_RETURN_IF_ERROR(place.read(file.name, [&](std::string_view more) {
+    if (bytes.size() + more.size() > kMostLogFileBytes)
+      return Status(Code::kDataLoss, file.name.text() + " is damaged: it is too large");
+    bytes += more;
+    return Status();
+  }));
+  return bytes;
+}
+
+Result<LogFile> decode_log_file(const archive::Stored& file, const Result<std::string>& bytes) {
+  if (!bytes.ok()) return bytes.status();
+  return LogFile::decode(file.name, *bytes);
+}
+
 class Replayer {
  public:
-  Replayer(const LogReplay& replay, store::Store& state)
-      : replay_(replay), state_(state), applier_(state, no_calls_, 0, 0, term_, nullptr, nullptr, &alarms_) {
+  Replayer(const LogReplay& replay, const AskParent& ask, store::Store& state)
+      : replay_(replay), ask_(ask), state_(state), applier_(state, no_calls_, 0, 0, term_, nullptr, nullptr, &alarms_) {
     // What the cluster refused because of an alarm is refused here too.
     alarms_.load(state, 0);
     applier_.stop_before([this](const kvdpb::Command& command, int64_t revision) { return ends(command, revision); });
@@ -25,12 +41,12 @@ class Replayer {
 
   Status run() {
     Status unreadable;  // counts unless another file has the same entries
-    for (const archive::Stored& file : replay_.timeline->log) {
-      if (arrived()) break;
+    for (size_t number = 0; number < replay_.timeline->log.size() && !arrived(); ++number) {
+      const archive::Stored& file = replay_.timeline->log[number];
       if (file.name.index <= state_.applied_index()) continue;
       if (file.name.first_index > state_.applied_index() + 1)
         return unreadable.ok() ? gap_up_to(file.name.first_index - 1) : unreadable;
-      auto read = read_log_file(*replay_.place, file);
+      auto read = decode_log_file(file, ask_(number, {}));
       unreadable = read.status();
       if (read.ok()) KV_RETURN_IF_ERROR(apply(file, &*read));
     }
@@ -110,6 +126,7 @@ class Replayer {
   }
 
   const LogReplay& replay_;
+  const AskParent& ask_;
   store::Store& state_;
   PendingCalls no_calls_{1, 1, 0};
   std::atomic<uint64_t> term_{0};
@@ -137,17 +154,15 @@ const archive::Stored* backup_before(const archive::Timeline& timeline, const Re
 }
 
 Result<LogFile> read_log_file(archive::Place& place, const archive::Stored& file) {
-  std::string bytes;
-  KV_RETURN_IF_ERROR(place.read(file.name, [&](std::string_view more) {
-    if (bytes.size() + more.size() > kMostLogFileBytes)
-      return Status(Code::kDataLoss, file.name.text() + " is damaged: it is too large");
-    bytes += more;
-    return Status();
-  }));
-  return LogFile::decode(file.name, bytes);
+  return decode_log_file(file, read_log_bytes(place, file));
 }
 
-Result<LogPosition> LogReplay::apply_to(const std::string& state) const {
+Result<std::string> LogReplay::read(uint64_t number) const {
+  if (number >= timeline->log.size()) return invalid_argument("the archived log has no such file");
+  return read_log_bytes(*place, timeline->log[number]);
+}
+
+Result<LogPosition> LogReplay::apply_to(const std::string& state, const AskParent& ask) const {
   store::StoreOptions options;
   options.path = state;
   options.create_if_missing = false;
@@ -155,7 +170,7 @@ Result<LogPosition> LogReplay::apply_to(const std::string& state) const {
   options.may_raise_format = [] { return false; };  // only a member knows the versions of its peers
   auto opened = store::Store::open(options);
   if (!opened.ok()) return opened.status();
-  Replayer replayer(*this, **opened);
+  Replayer replayer(*this, ask, **opened);
   if (const Status status = replayer.run(); !status.ok()) {
     if (status.code() == Code::kResourceExhausted) return status;  // the later revisions are sound, so don't drop them
     return Status(status.code(), status.text() + ". Everything up to there is restored by --to-revision " +

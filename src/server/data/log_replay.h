@@ -7,6 +7,7 @@
 #include <string>
 
 #include "archive/timeline.h"
+#include "base/privilege/run_as.h"
 #include "base/status.h"
 #include "server/data/log_file.h"
 
@@ -39,7 +40,10 @@ struct LogReplay {
   // Changes the state in this directory, which must not be open. Holds one file of the log in memory. Never ends short
   // of the point without an error, which names the revision that was reached. DataLoss: entries are missing, damaged
   // or of another cluster. OutOfRange: the log ends before the point.
-  Result<LogPosition> apply_to(const std::string& state) const;
+  // `ask` must lead to read(), which may need rights that the caller lacks.
+  Result<LogPosition> apply_to(const std::string& state, const AskParent& ask) const;
+  // The bytes of the timeline's log file with this number. InvalidArgument if it has no such file.
+  Result<std::string> read(uint64_t number) const;
 };
 
 }  // namespace kv::server

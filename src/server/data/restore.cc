@@ -14,9 +14,10 @@
 #include <utility>
 
 #include "base/log.h"
+#include "base/privilege/pinned_directory.h"
+#include "base/privilege/run_as.h"
 #include "base/system/access.h"
 #include "base/system/files.h"
-#include "base/system/pinned_directory.h"
 #include "raft/log/log_store.h"
 #include "server/apply/alarms.h"
 #include "server/apply/applier.h"
@@ -28,6 +29,7 @@
 #include "server/members/identity.h"
 #include "server/members/membership.h"
 #include "store/backup/backup_file.h"
+#include "store/backup/bolt_file.h"
 #include "store/family_check.h"
 #include "store/files/rewrite.h"
 #include "store/nodes/node_records.h"
@@ -55,30 +57,36 @@ Status system_error(const std::string& path) {
 // A directory that is created if it is missing, with its parents. Each is made in the pinned one above it.
 class Home {
  public:
+  // Pins the part of the path that exists.
   Status open(const std::string& path) {
-    std::vector<std::string> missing;
+    name_ = path;
     fs::path top = path;
     for (struct stat found{}; ::lstat(top.c_str(), &found) != 0 && errno == ENOENT && top != ".";) {
-      missing.insert(missing.begin(), top.filename());
+      missing_.insert(missing_.begin(), top.filename());
       top = top.has_parent_path() ? top.parent_path() : ".";
     }
-    KV_RETURN_IF_ERROR(add(PinnedDirectory::open(top)));
-    for (const std::string& name : missing) {
-      const std::string below = this->path() + "/" + name;
+    return add(PinnedDirectory::open(top));
+  }
+  Status make_missing() {
+    for (const std::string& name : std::exchange(missing_, {})) {
+      const std::string below = path() + "/" + name;
       const bool is_new = ::mkdir(below.c_str(), 0700) == 0;
       if (!is_new && errno != EEXIST) return system_error(below);
       if (is_new) made_.insert(made_.begin(), below);
-      KV_RETURN_IF_ERROR(add(PinnedDirectory::open(this->path(), name)));
-    }
-    // The directory's owner gets all keys.
-    if (std::ranges::any_of(levels_, &PinnedDirectory::passes_stranger) && !levels_.back()->belongs_to_root()) {
-      return {Code::kFailedPrecondition, "any user could have made " + path +
-                                             ", so root gives its owner no data. Choose another directory, or run "
-                                             "this as that user"};
+      KV_RETURN_IF_ERROR(add(PinnedDirectory::open(path(), name)));
     }
     return {};
   }
+  // The directory's owner gets all keys.
+  Status check_is_no_strangers() const {
+    if (std::ranges::none_of(levels_, &PinnedDirectory::passes_stranger) || !other_owner()) return {};
+    return {Code::kFailedPrecondition,
+            "any user could have made " + name_ +
+                ", so root gives its owner no data. Choose another directory, or run this as that user"};
+  }
+  // These two are of the deepest part that exists.
   const std::string& path() const { return levels_.back()->path(); }
+  std::optional<Owner> other_owner() const { return levels_.back()->other_owner(); }
   Status with_names(Status status) const {
     for (auto level = levels_.rbegin(); level != levels_.rend(); ++level) status = (*level)->with_name(status);
     return status;
@@ -95,7 +103,9 @@ class Home {
     return {};
   }
 
+  std::string name_;
   std::vector<std::unique_ptr<PinnedDirectory>> levels_;
+  std::vector<std::string> missing_;
   std::vector<std::string> made_;  // the deepest first
 };
 
@@ -111,11 +121,13 @@ bool is_kept_by_hidden_file(const std::string& directory) {
          std::ranges::all_of(names, [](const std::string& name) { return name.starts_with('.'); });
 }
 
-// Creates `parent`/restoring if it is missing. Root's is closed to the owner of `parent`.
+// Creates `parent`/restoring if it is missing. Root's is closed to other users who may write in `parent`.
 Result<std::unique_ptr<PinnedDirectory>> open_restoring(const std::string& parent) {
   const std::string path = parent + "/restoring";
   const bool is_new = ::mkdir(path.c_str(), 0700) == 0;
   if (!is_new && errno != EEXIST) return system_error(path);
+  if (std::error_code ignored; fs::is_symlink(path, ignored))
+    return Status(Code::kFailedPrecondition, path + " is a link: remove it");
   auto directory = PinnedDirectory::open(parent, "restoring");
   const Status closed = directory.ok() ? (*directory)->lock_others_out() : directory.status();
   if (closed.ok()) return directory;
@@ -131,13 +143,71 @@ Status hand_over(const PinnedDirectory& restoring, const std::string& parent, co
   return rename_durably(from, parent + "/" + name);
 }
 
+// The data directory and --wal-dir. They are found and checked with the caller's rights, since their owner may not be
+// able to walk there.
+class Destination {
+ public:
+  explicit Destination(const RestoreOptions& options)
+      : name_(without_slashes(options.data_dir)),
+        log_dir_(uses_log_dir(options.data_dir, options.log_dir) ? without_slashes(options.log_dir) : "") {}
+
+  Status open() {
+    KV_RETURN_IF_ERROR(home.open(name_));
+    KV_RETURN_IF_ERROR(home.make_missing());
+    KV_RETURN_IF_ERROR(home.check_is_no_strangers());
+    owner_ = home.other_owner();
+    KV_RETURN_IF_ERROR(check_is_empty());
+    if (log_dir_.empty()) return {};
+    KV_RETURN_IF_ERROR(log_home.open(log_dir_));
+    // Root makes nothing for another user. The settings may be that user's, and could name any place.
+    if (!owner_) KV_RETURN_IF_ERROR(log_home.make_missing());
+    return log_home.check_is_no_strangers();
+  }
+  const std::optional<Owner>& owner() const { return owner_; }
+  const std::string& log_dir() const { return log_dir_; }  // empty: the log is in the data directory
+  Status with_names(const Status& status) const { return home.with_names(log_home.with_names(status)); }
+  void remove_made() const {
+    log_home.remove_made();
+    home.remove_made();
+  }
+
+  Home home, log_home;
+
+ private:
+  Status check_is_empty() const {
+    std::vector<std::string> names;
+    KV_RETURN_IF_ERROR(list_directory(home.path(), &names));
+    const bool again = std::find(names.begin(), names.end(), "restoring") != names.end();
+    const bool was_handing_over = ::access((home.path() + "/restoring" + kHandingOver).c_str(), F_OK) == 0;
+    for (const std::string& name : names) {
+      if (is_of_volume(name) || name == "restoring" || (was_handing_over && (name == "state" || name == "log")))
+        continue;
+      if (is_for_log(name, again)) continue;
+      return {Code::kFailedPrecondition,
+              "data-dir \"" + home.path() + "\" not empty or could not be read: it has " + name};
+    }
+    return {};
+  }
+  // Whether --wal-dir is in that directory, such as a disk that is mounted there. `log` and `state` would be replaced.
+  bool is_for_log(const std::string& name, bool was_interrupted) const {
+    const std::string path = name_ + "/" + name;
+    std::error_code ignored;
+    if (name == "log" || name == "state" || fs::is_symlink(path, ignored)) return false;
+    return was_interrupted ? lies_within(log_dir_, path) : is_prepared_for(path, log_dir_);
+  }
+
+  const std::string name_;
+  const std::string log_dir_;
+  std::optional<Owner> owner_;
+};
+
 // The data directory while it is being filled. It may exist already, as a mount point does, so it can't be put in place
 // by a rename. Instead everything is put together in <data-dir>/restoring, which is the first thing to appear and the
 // last to go. No member starts beside it (server/data/data_directory.h).
 class Workplace {
  public:
-  Workplace(const std::string& data_dir, std::string log_dir)
-      : name_(without_slashes(data_dir)), log_dir_(std::move(log_dir)) {}
+  explicit Workplace(Destination& destination)
+      : destination_(destination), log_home_(destination.log_home), target_(destination.home.path()) {}
   ~Workplace() {
     if (is_taken_ && !finished_) (void)remove_all();
     if (lock_ >= 0) ::close(lock_);
@@ -151,38 +221,25 @@ class Workplace {
   Status with_names(Status status) const {
     for (const auto* directory : {&log_place_, &place_})
       if (*directory) status = (*directory)->with_name(status);
-    return home_.with_names(log_home_.with_names(status));
+    return status;
   }
 
   // Takes the directory, and removes what an earlier restore left there.
   Status open() {
-    if (const Status opened = home_.open(name_); !opened.ok()) return give_up(opened);
-    target_ = home_.path();
-    std::vector<std::string> names;
-    if (const Status listed = list_directory(target_, &names); !listed.ok()) return give_up(listed);
-    const bool again = std::find(names.begin(), names.end(), "restoring") != names.end();
-    const bool was_handing_over = ::access((target_ + "/restoring" + kHandingOver).c_str(), F_OK) == 0;
-    for (const std::string& name : names) {
-      if (is_of_volume(name) || name == "restoring" || (was_handing_over && (name == "state" || name == "log")))
-        continue;
-      if (is_for_log(name, again)) continue;
-      return give_up(
-          {Code::kFailedPrecondition, "data-dir \"" + target_ + "\" not empty or could not be read: it has " + name});
-    }
     auto place = open_restoring(target_);
-    if (!place.ok()) return give_up(place.status());
+    if (!place.ok()) return place.status();
     place_ = *std::move(place);
     const std::string lock_path = place_->path() + "/" + std::string(kLock);
     const int lock = ::open(lock_path.c_str(), O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
-    if (lock < 0) return give_up(system_error(lock_path));
+    if (lock < 0) return system_error(lock_path);
     if (::flock(lock, LOCK_EX | LOCK_NB) != 0) {
       ::close(lock);
       return {Code::kFailedPrecondition, "another restore into " + target_ + " is running"};
     }
     lock_ = lock;
     is_taken_ = true;
-    if (!log_dir_.empty()) {
-      KV_RETURN_IF_ERROR(log_home_.open(without_slashes(log_dir_)));
+    if (!destination_.log_dir().empty()) {
+      KV_RETURN_IF_ERROR(log_home_.make_missing());
       auto log_place = open_restoring(log_home_.path());
       if (!log_place.ok()) return log_place.status();
       log_place_ = *std::move(log_place);
@@ -208,7 +265,7 @@ class Workplace {
     if (log_place_) {
       KV_RETURN_IF_ERROR(hand_over(*log_place_, log_home_.path(), "log"));
       has_moved_log_ = true;
-      KV_RETURN_IF_ERROR(place_log(target_, log_dir_));
+      KV_RETURN_IF_ERROR(link_log());
       KV_RETURN_IF_ERROR(remove_durably(log_home_.path() + "/restoring"));
     } else {
       KV_RETURN_IF_ERROR(hand_over(*place_, target_, "log"));
@@ -219,16 +276,12 @@ class Workplace {
   }
 
  private:
-  // Whether --wal-dir is in that directory, such as a disk that is mounted there. `log` and `state` would be replaced.
-  bool is_for_log(const std::string& name, bool was_interrupted) const {
-    const std::string path = name_ + "/" + name;
-    std::error_code ignored;
-    if (name == "log" || name == "state" || fs::is_symlink(path, ignored)) return false;
-    return was_interrupted ? lies_within(log_dir_, path) : is_prepared_for(path, log_dir_);
-  }
-  Status give_up(Status why) const {
-    home_.remove_made();
-    return why;
+  // Unlike place_log(), this does not walk the name of --wal-dir, which may lead elsewhere by now.
+  Status link_log() const {
+    std::error_code error;
+    const fs::path log = fs::absolute(destination_.log_dir(), error) / "log";
+    if (!error) fs::create_symlink(log, target_ + "/log", error);
+    return error ? Status(Code::kInternal, target_ + "/log: " + error.message()) : sync_path(target_);
   }
   // FUSE and NFS keep a deleted file under a hidden name until a moment after it is closed. The lock is such a file.
   Status remove_restoring() {
@@ -246,19 +299,17 @@ class Workplace {
     for (const char* name : {"/state", "/log"}) KV_RETURN_IF_ERROR(remove_durably(target_ + name));
     if (has_moved_log_) KV_RETURN_IF_ERROR(remove_durably(log_home_.path() + "/log"));
     if (log_place_) KV_RETURN_IF_ERROR(remove_durably(log_home_.path() + "/restoring"));
-    KV_RETURN_IF_ERROR(remove_restoring());
-    home_.remove_made();
-    return {};
+    log_home_.remove_made();
+    return remove_restoring();
   }
 
-  const std::string name_;
-  const std::string log_dir_;
-  Home home_, log_home_;                                // the data directory, and `log_dir_` if there is one
-  std::unique_ptr<PinnedDirectory> place_, log_place_;  // `restoring` in each
-  std::string target_;                                  // the path of `home_`
+  const Destination& destination_;
+  Home& log_home_;
+  const std::string target_;                            // the path of the data directory
+  std::unique_ptr<PinnedDirectory> place_, log_place_;  // `restoring` in it, and in `log_home_`
   int lock_ = -1;
   bool is_taken_ = false;
-  bool has_moved_log_ = false;  // into `log_dir_`
+  bool has_moved_log_ = false;  // into `log_home_`
   bool finished_ = false;
 };
 
@@ -303,21 +354,37 @@ Result<bool> is_known_as_corrupt(const std::string& state, uint64_t made_by) {
   return std::ranges::any_of(*alarms, is_about_it);
 }
 
-// `made_by` gets the id of the member that made the backup.
-Result<LogPosition> unpack_ours(const RestoreOptions& options, Workplace& place, uint64_t* made_by) {
-  auto backup = store::BackupFile::open(options.backup);
-  if (!backup.ok()) return backup.status();
-  KV_RETURN_IF_ERROR(place.open());
-  KV_RETURN_IF_ERROR(place.check_room((*backup)->size_bytes() + kSpareBytes));
+// An open backup, so that a process without the right to open it can read it. It has one of the two formats.
+struct OpenBackup {
+  Status open(const std::string& path) {
+    if (is_etcd_snapshot(path)) {
+      auto file = store::BoltFile::open(path);
+      if (!file.ok()) return file.status();
+      etcds = *std::move(file);
+    } else {
+      auto file = store::BackupFile::open(path);
+      if (!file.ok()) return file.status();
+      ours = *std::move(file);
+    }
+    return {};
+  }
+
+  std::unique_ptr<store::BackupFile> ours;
+  std::unique_ptr<store::BoltFile> etcds;
+};
+
+Result<LogPosition> unpack_ours(store::BackupFile& backup, const RestoreOptions& options, const Workplace& place,
+                                const AskParent& ask) {
+  KV_RETURN_IF_ERROR(place.check_room(backup.size_bytes() + kSpareBytes));
   // The whole backup is verified before any of it is written.
-  KV_RETURN_IF_ERROR((*backup)->verify(!options.skip_hash_check));
-  KV_RETURN_IF_ERROR(verify_tables(**backup, options.backup));
+  KV_RETURN_IF_ERROR(backup.verify(!options.skip_hash_check));
+  KV_RETURN_IF_ERROR(verify_tables(backup, options.backup));
   const std::string state = place.state();
   if (::mkdir(state.c_str(), 0700) != 0) return system_error(state);
-  KV_RETURN_IF_ERROR((*backup)->extract(state));
+  KV_RETURN_IF_ERROR(backup.extract(state));
 
   // The checksums prove that the file is as it was written, not that its writer was correct.
-  const store::BackupInfo& info = (*backup)->info();
+  const store::BackupInfo& info = backup.info();
   const auto found = store::Store::inspect(state);
   if (!found.ok()) return found.status();
   if (found->applied_index != info.applied_index || found->applied_term != info.applied_term ||
@@ -331,19 +398,14 @@ Result<LogPosition> unpack_ours(const RestoreOptions& options, Workplace& place,
     return Status(whole.code(), options.backup + ": " + whole.text() +
                                     "; use another backup, or --skip-hash-check if there is no other");
   }
-  *made_by = info.member_id;
-  if (options.replay != nullptr) return options.replay->apply_to(state);
+  if (options.replay != nullptr) return options.replay->apply_to(state, ask);
   return LogPosition{info.applied_index, info.applied_term};
 }
 
-Result<LogPosition> unpack_etcds(const RestoreOptions& options, Workplace& place) {
-  std::error_code error;
-  const uint64_t bytes = fs::file_size(options.backup, error);
-  if (error) return Status(Code::kInternal, options.backup + ": " + error.message());
-  KV_RETURN_IF_ERROR(place.open());
-  KV_RETURN_IF_ERROR(place.check_room(2 * bytes + kSpareBytes));
+Result<LogPosition> unpack_etcds(const store::BoltFile& backup, const RestoreOptions& options, const Workplace& place) {
+  KV_RETURN_IF_ERROR(place.check_room(2 * backup.size_bytes() + kSpareBytes));
   const auto converted =
-      convert_etcd_snapshot(options.backup, place.state(), {.skip_hash_check = options.skip_hash_check, .records = {}});
+      convert_etcd_snapshot(backup, place.state(), {.skip_hash_check = options.skip_hash_check, .records = {}});
   if (!converted.ok()) return converted.status();
   return LogPosition{converted->applied_index, converted->applied_term};
 }
@@ -381,10 +443,13 @@ Result<kvdpb::Bootstrap> new_members(const RestoreOptions& options) {
   return first_members(member);
 }
 
-Result<Restored> restore_in(Workplace& place, const RestoreOptions& options, kvdpb::Bootstrap* bootstrap) {
-  const bool is_etcds = is_etcd_snapshot(options.backup);
-  uint64_t made_by = 0;
-  const auto unpacked = is_etcds ? unpack_etcds(options, place) : unpack_ours(options, place, &made_by);
+Result<Restored> restore_in(Workplace& place, const OpenBackup& backup, const RestoreOptions& options,
+                            const AskParent& ask, kvdpb::Bootstrap* bootstrap) {
+  KV_RETURN_IF_ERROR(place.open());
+  const bool is_etcds = backup.etcds != nullptr;
+  const uint64_t made_by = is_etcds ? 0 : backup.ours->info().member_id;
+  const auto unpacked =
+      is_etcds ? unpack_etcds(*backup.etcds, options, place) : unpack_ours(*backup.ours, options, place, ask);
   if (!unpacked.ok()) return unpacked.status();
   if (options.follow) KV_RETURN_IF_ERROR(check_can_follow(place.state()));
 
@@ -439,14 +504,24 @@ Result<Restored> restore(const RestoreOptions& options) {
   KV_RETURN_IF_ERROR(check(options));
   auto bootstrap = new_members(options);
   if (!bootstrap.ok()) return bootstrap.status();
-  Workplace place(options.data_dir, uses_log_dir(options.data_dir, options.log_dir) ? options.log_dir : "");
-  const auto backup = PinnedPath::open(options.backup);
-  if (!backup.ok()) return backup.status();
-  RestoreOptions pinned = options;
-  pinned.backup = (*backup)->path();
-  auto restored = restore_in(place, pinned, &*bootstrap);
-  if (!restored.ok()) return (*backup)->with_name(place.with_names(restored.status()));
-  return restored;
+  const auto pinned = PinnedPath::open(options.backup);
+  if (!pinned.ok()) return pinned.status();
+  OpenBackup backup;
+  KV_RETURN_IF_ERROR((*pinned)->with_name(backup.open((*pinned)->path())));
+  Destination destination(options);
+  const auto fill = [&](const AskParent& ask) -> Result<std::string> {
+    Workplace place(destination);
+    const auto restored = restore_in(place, backup, options, ask, &*bootstrap);
+    if (!restored.ok()) return place.with_names(restored.status());
+    return to_bytes(restored);
+  };
+  AskParent read_log;
+  if (options.replay != nullptr) read_log = [&](uint64_t file, std::string_view) { return options.replay->read(file); };
+  const Status opened = destination.open();
+  auto restored = from_bytes<Restored>(opened.ok() ? run_as(destination.owner(), fill, read_log) : opened);
+  if (restored.ok()) return restored;
+  destination.remove_made();
+  return (*pinned)->with_name(destination.with_names(restored.status()));
 }
 
 }  // namespace kv::server

@@ -48,7 +48,7 @@ struct Restored {
   uint64_t applied_index = 0;
 };
 
-// What root restores into another user's directory belongs to that user, whose links are not followed. After an error
+// In another user's directory, root restores as that user, and the rules of run_as() apply. After an error
 // the directory is as it was. InvalidArgument: the options contradict each other. FailedPrecondition: a directory is
 // not empty, or another restore is running on it. ResourceExhausted: the disk is too small. DataLoss: the backup is
 // damaged, and where.

@@ -34,6 +34,10 @@ class BoltFile {
   // All buckets, by name.
   Status each_bucket(absl::FunctionRef<Status(std::string_view name)> visit) const;
 
+  // Any bytes of the file. DataLoss if it ends before them.
+  Status read(uint64_t offset, size_t bytes, std::string* out) const;
+
+  const std::string& path() const { return path_; }
   uint64_t size_bytes() const { return size_bytes_; }
   // The size of the database in the file; any bytes after it are not bbolt's.
   uint64_t database_bytes() const { return pages_ * page_size_; }
@@ -49,7 +53,6 @@ class BoltFile {
 
   BoltFile() = default;
   bool read_meta(uint64_t offset, Status* disk_error);
-  Status read(uint64_t offset, size_t bytes, std::string* out) const;
   // The page with its overflow pages.
   Status read_page(uint64_t page, std::string* out) const;
   Status walk(uint64_t page, int depth, uint64_t* visited, ElementVisitor visit) const;

@@ -51,7 +51,7 @@ std::variant<std::vector<Target>, Exit> read_targets(const Arguments& arguments)
     target.source = argument.substr(0, first);
     if (first != argument.npos) target.destination = argument.substr(first + 1, second - first - 1);
     if (second != argument.npos) target.command = argument.substr(second + 1);
-    auto text = read_rendered(target.source);
+    auto text = read_template(target.source);
     if (!text.ok()) return Exit{kExitError, text.status().text()};
     if (!*text) return Exit{kExitError, "there is no template " + target.source};
     auto nodes = parse_template(**text);
@@ -138,12 +138,12 @@ class TemplateRun {
     }
     if (std::error_code ignored; std::filesystem::is_other(target.destination, ignored))
       return {kExitIo, target.destination + " is a device, a pipe or a socket, and would be replaced by a file"};
-    const auto old = read_rendered(target.destination);
+    WrittenFile file(target.destination);
+    const auto old = file.read_old();
     if (!old.ok()) return {kExitIo, old.status().text()};
     *changed = !*old || **old != text;
     if (!*changed) return {};
     if (flags_.dry_run) return show(target, old->value_or(""), text);
-    WrittenFile file(target.destination);
     Status written = file.write(text);
     if (written.ok() && !flags_.check.empty()) {
       const auto check = check_of(flags_.check, file);

@@ -1,9 +1,5 @@
 // export and import: keys to a file, and from a file or a running cluster.
-#include <fcntl.h>
-#include <unistd.h>
-
 #include <array>
-#include <cstdio>
 #include <filesystem>
 #include <fstream>
 #include <functional>
@@ -13,7 +9,7 @@
 #include <ostream>
 #include <utility>
 
-#include "base/system/files.h"
+#include "base/privilege/pinned_directory.h"
 #include "kvctl/commands/commands.h"
 #include "kvctl/session/key_pages.h"
 #include "kvctl/session/signals.h"
@@ -75,31 +71,18 @@ struct ExportFlags {
 // be secrets.
 class OutputFile final : std::streambuf {
  public:
-  ~OutputFile() override {
-    if (!part_.empty()) ::unlink(part_.c_str());
-    if (fd_ >= 0) ::close(fd_);
-  }
-  Status open(const std::string& path) {
-    const auto fd = create_part(path + ".part");
-    if (!fd.ok()) return fd.status();
-    fd_ = *fd;
-    part_ = path + ".part";
-    path_ = path;
-    return {};
-  }
+  explicit OutputFile(std::string path) : file_(std::move(path)) {}
+  Status open() { return file_.open(); }
   bool finish() {
-    if (!stream.flush() || ::fsync(fd_) != 0) return false;
-    if (std::rename(part_.c_str(), path_.c_str()) != 0) return false;
-    // Its directory may not be readable. A crash then leaves the older file.
-    (void)sync_path(std::filesystem::path(path_).replace_filename("."));
-    part_.clear();
+    if (!stream.flush() || !file_.put_in_place().ok()) return false;
+    (void)file_.sync_folder();  // it may not be readable
     return true;
   }
   std::ostream stream{this};
 
  private:
   int sync() override {
-    const bool written = write_paced(fd_, {pbase(), pptr()});
+    const bool written = file_.write({pbase(), pptr()}).ok();
     setp(buffer_.data(), buffer_.data() + buffer_.size());
     return written ? 0 : -1;
   }
@@ -108,9 +91,8 @@ class OutputFile final : std::streambuf {
     return next == traits_type::eof() ? 0 : sputc(traits_type::to_char_type(next));
   }
 
-  int fd_ = -1;
+  PartFile file_;
   std::array<char, 64 << 10> buffer_;
-  std::string part_, path_;
 };
 
 Exit run_export(const Context& context, const ExportFlags& flags, const Arguments& arguments) {
@@ -135,8 +117,8 @@ Exit run_export(const Context& context, const ExportFlags& flags, const Argument
   // It would be replaced, and not written to.
   if (to_file && is_special_file(flags.output))
     return {kExitIo, flags.output + " is not a regular file", "Leave -o out to print the keys."};
-  OutputFile file;
-  if (const Status opened = to_file ? file.open(flags.output) : Status(); !opened.ok()) {
+  OutputFile file(flags.output);
+  if (const Status opened = to_file ? file.open() : Status(); !opened.ok()) {
     if (opened.code() == Code::kFailedPrecondition) return {kExitIo, opened.text()};
     return {kExitIo, flags.output + ".part can't be written",
             "Choose another file with -o, or leave -o out to print the keys."};
@@ -260,7 +242,9 @@ Exit import_file(const Context& context, const ImportFlags& flags, ImportOptions
   const auto read = [&](const std::function<Status(DumpEntry &&)>& take) -> Status {
     std::ifstream file;
     if (!from_input) {
-      file.open(path, std::ios::binary);
+      const auto pinned = PinnedPath::open(path);
+      if (pinned.status().code() == Code::kFailedPrecondition) return invalid_argument(pinned.status().text());
+      if (pinned.ok()) file.open((*pinned)->path(), std::ios::binary);
       if (!file.is_open()) return {Code::kInvalidArgument, path + " can't be opened"};
     }
     std::istream& in = from_input ? context.in : file;

@@ -1,8 +1,7 @@
-#include "base/system/pinned_directory.h"
+#include "base/privilege/pinned_directory.h"
 
 #include <absl/cleanup/cleanup.h>
 #include <fcntl.h>
-#include <grp.h>
 #include <linux/magic.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
@@ -20,14 +19,12 @@
 #include <set>
 #include <sstream>
 
-#include "base/check.h"
-
 namespace kv {
 namespace {
 
 namespace fs = std::filesystem;
 
-constexpr int kMostLinks = 40;  // as in Linux
+constexpr int kMostLinks = 40;                         // as in Linux
 constexpr auto kUnknownUser = static_cast<uid_t>(-2);  // owns no file
 
 // The links of /proc lead to open files, whatever their text says.
@@ -94,7 +91,7 @@ struct Way {
   std::set<uid_t> link_owners;      // and those of their directories, who can move a link; without root
   bool has_strangers_link = false;  // see is_strangers()
   bool has_strangers_part = false;  // a link or not
-  bool is_shared = false;       // another user can write in a directory on the way, or in the file itself
+  bool is_shared = false;           // another user can write in a directory on the way, or in the file itself
 };
 
 // Opens `path` with O_PATH, part by part. -1 sets errno. That is EXDEV if another user's link leads into /proc: behind
@@ -210,11 +207,6 @@ Result<std::unique_ptr<PinnedDirectory>> PinnedDirectory::open(const std::string
   return directory;
 }
 
-bool PinnedDirectory::belongs_to_root() const {
-  struct stat own {};
-  return stat_with_real_owner(fd_, &own) && own.st_uid == 0;
-}
-
 Status PinnedDirectory::open_at(int at, const std::string& path, int flags) {
   const int fd = ::openat(at, path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC | flags);
   if (fd < 0 && (flags & O_NOFOLLOW) != 0 && (errno == ENOTDIR || errno == ELOOP))
@@ -238,6 +230,27 @@ Status PinnedPath::with_name(const Status& status) const {
   return {status.code(), std::move(text)};
 }
 
+std::optional<Owner> PinnedPath::other_owner() const {
+  if (fd_ < 0) return std::nullopt;
+  struct stat found {};
+  if (!stat_with_real_owner(fd_, &found)) return Owner{kUnknownUser, kUnknownUser};
+  return found.st_uid == 0 ? std::nullopt : std::optional(Owner{found.st_uid, found.st_gid});
+}
+
+std::optional<Owner> PinnedPath::reader() const {
+  const auto owner = other_owner();
+  return owner && can_run_as(*owner) ? owner : std::nullopt;
+}
+
+Result<std::string> read_as_owner(const std::string& path,
+                                  const std::function<Result<std::string>(const std::string& pinned)>& read) {
+  const auto file = PinnedPath::open(path);
+  if (!file.ok()) return file.status();
+  auto result = run_as((*file)->reader(), [&](const AskParent&) { return read((*file)->path()); });
+  if (!result.ok()) return (*file)->with_name(result.status());
+  return result;
+}
+
 Status PinnedDirectory::lock_others_out() const {
   if (fd_ < 0) return {};
   if (!is_roots_alone(fd_, false))
@@ -245,38 +258,6 @@ Status PinnedDirectory::lock_others_out() const {
             "another user can write in " + name_ + ", so root can't work there. Run this as that user"};
   (void)::fchmod(fd_, 0700);  // fails only on a file system without modes
   return {};
-}
-
-Result<std::unique_ptr<OwnerRights>> OwnerRights::take(const PinnedDirectory& of, const PinnedDirectory* workplace) {
-  std::unique_ptr<OwnerRights> rights(new OwnerRights());
-  if (of.fd_ < 0) return rights;
-  struct stat owner {};
-  if (!stat_with_real_owner(of.fd_, &owner)) return Status(Code::kInternal, of.name_ + ": " + std::strerror(errno));
-  if (owner.st_uid == 0) return rights;
-  // That fails on a file system without owners, whose modes then decide.
-  if (workplace != nullptr && ::fchmod(workplace->fd_, 0700) == 0)
-    (void)!::fchown(workplace->fd_, owner.st_uid, owner.st_gid);
-
-  const gid_t group = rights->group_ = ::getegid();
-  std::vector<gid_t>& groups = rights->groups_;
-  groups.resize(static_cast<size_t>(::getgroups(0, nullptr)));
-  KV_CHECK(::getgroups(static_cast<int>(groups.size()), groups.data()) >= 0, "the groups have not changed");
-  if (::setgroups(0, nullptr) != 0 || ::setegid(owner.st_gid) != 0 || ::seteuid(owner.st_uid) != 0) {
-    const Status refused(Code::kPermissionDenied, "can't act as the owner of " + of.name_ + ": " +
-                                                      std::strerror(errno) + ". Run this as that user");
-    if (::setegid(group) == 0) (void)::setgroups(groups.size(), groups.data());
-    return refused;
-  }
-  rights->umask_ = ::umask(077);  // unlike root, the owner needs its bits
-  rights->is_taken_ = true;
-  return rights;
-}
-
-OwnerRights::~OwnerRights() {
-  if (!is_taken_) return;
-  ::umask(umask_);
-  KV_CHECK(::seteuid(0) == 0 && ::setegid(group_) == 0 && ::setgroups(groups_.size(), groups_.data()) == 0,
-           "root can take its rights back");
 }
 
 }  // namespace kv

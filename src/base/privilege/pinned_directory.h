@@ -7,11 +7,13 @@
 #include <sys/stat.h>
 #include <sys/types.h>
 
+#include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <utility>
-#include <vector>
 
+#include "base/privilege/run_as.h"
 #include "base/status.h"
 
 namespace kv {
@@ -36,6 +38,10 @@ class PinnedPath {
   const std::string& path() const { return path_; }
   // `status`, with the file's own name in the place of path().
   Status with_name(const Status& status) const;
+  // The user as whom root should work on this file. nullopt if it is root's own, or this process is not root.
+  std::optional<Owner> other_owner() const;
+  // The same for a file that is only read. nullopt also if root can't change its user, as in a restricted container.
+  std::optional<Owner> reader() const;
 
  protected:
   explicit PinnedPath(std::string name) : name_(std::move(name)), path_(name_) {}
@@ -45,6 +51,10 @@ class PinnedPath {
   std::string path_;
   int fd_ = -1;  // only when it is pinned
 };
+
+// Pins a file, and calls `read` with its path() as its reader(). Errors have the file's own name.
+Result<std::string> read_as_owner(const std::string& path,
+                                  const std::function<Result<std::string>(const std::string& pinned)>& read);
 
 class PinnedDirectory : public PinnedPath {
  public:
@@ -58,38 +68,14 @@ class PinnedDirectory : public PinnedPath {
   Status lock_others_out() const;
 
   // Whether open() went through a name that another user has taken in a directory such as /tmp. Any user could have
-  // done that before root came. Both are false for a directory that is not pinned.
+  // done that before root came. False for a directory that is not pinned.
   bool passes_stranger() const { return passes_stranger_; }
-  bool belongs_to_root() const;
 
  private:
-  friend class OwnerRights;
   explicit PinnedDirectory(std::string name) : PinnedPath(std::move(name)) {}
   Status open_at(int at, const std::string& path, int flags);
 
   bool passes_stranger_ = false;
-};
-
-// While this lives, root has only the rights of a directory's owner, in all threads of the process. So no link in that
-// directory reaches more than its owner could. It does nothing for a directory that is not pinned, or is root's.
-class OwnerRights {
- public:
-  // The owner also gets the directory `workplace`, unless that is null. PermissionDenied if the system refuses.
-  static Result<std::unique_ptr<OwnerRights>> take(const PinnedDirectory& of,
-                                                   const PinnedDirectory* workplace = nullptr);
-  ~OwnerRights();
-  OwnerRights(const OwnerRights&) = delete;
-  OwnerRights& operator=(const OwnerRights&) = delete;
-
-  bool is_taken() const { return is_taken_; }
-
- private:
-  OwnerRights() = default;
-
-  bool is_taken_ = false;
-  gid_t group_ = 0;  // those of root
-  std::vector<gid_t> groups_;
-  mode_t umask_ = 0;
 };
 
 }  // namespace kv
