@@ -13,8 +13,10 @@ set(CMAKE_CXX_FLAGS_FUZZ "-O1 -g1")  # but not if it runs for hours (scripts/fuz
 
 find_program(CCACHE ccache)
 if(CCACHE)
-  # The depend mode spares a run of the preprocessor for each source that is not in the cache.
-  set(CMAKE_C_COMPILER_LAUNCHER env CCACHE_DEPEND=1 ${CCACHE})
+  # All checkouts share the cache, so ccache must see no path of this one. CMake writes such paths into the file of each
+  # group of sources. ccache can ignore them only in the preprocessor's output, so its depend mode must stay off.
+  add_compile_options(-ffile-prefix-map=${CMAKE_SOURCE_DIR}/=)
+  set(CMAKE_C_COMPILER_LAUNCHER env CCACHE_BASEDIR=${CMAKE_SOURCE_DIR} CCACHE_NODEPEND=1 ${CCACHE})
   set(CMAKE_CXX_COMPILER_LAUNCHER ${CMAKE_C_COMPILER_LAUNCHER})
 endif()
 
