@@ -20,6 +20,7 @@ from kvd_process import Member, Refused, b64, cluster, succeeds, until
 
 KVD, KVCTL = (os.path.abspath(sys.argv.pop(1)) for _ in range(2))
 NOBODY = 65534
+HAS_LANDLOCK = ctypes.CDLL(None).syscall(444, None, 0, 1) >= 2  # landlock_create_ruleset(), asked for its version
 
 
 def kvctl(*arguments, **settings):
@@ -394,6 +395,42 @@ class LinksOfTheOwner(WithMember):
                 self.assertIn("has ended: Killed", process.communicate(timeout=120)[1])
                 self.assertEqual([*self.directory.glob("kvd-*"), *self.directory.glob("cold.*")], [])
 
+    def leaks_through(self, link, **settings):
+        """Whether a defragmentation copies the file behind that link into the new tables, as RocksDB does with IDENTITY."""
+        (self.data / "state/IDENTITY").unlink()
+        (self.data / "state/IDENTITY").symlink_to(link)
+        kvctl("defrag", f"--data-dir={self.data}", **settings)
+        return any(b"root's" in table.read_bytes() for table in self.data.glob("state/*.sst"))
+
+    def test_that_process_does_not_keep_roots_working_directory(self):
+        self.restore()
+        self.assertFalse(self.leaks_through("/proc/self/cwd/log/secret", cwd=self.elsewhere))
+
+    @unittest.skipUnless(HAS_LANDLOCK, "needs Landlock")
+    def test_nor_does_it_reach_the_volume_of_another_container_with_its_user_id(self):
+        self.restore()
+        self.directory.chmod(0o701)  # as Docker's directory of volumes
+        volume = self.directory / "docker/volumes"
+        volume.mkdir(parents=True)
+        volume.parent.chmod(0o710)
+        self.data, other = self.data.rename(volume / "own"), self.elsewhere.rename(volume / "other")
+        for path in other, *other.rglob("*"):
+            os.chown(path, NOBODY, NOBODY)
+        self.assertFalse(self.leaks_through("../../other/log/secret"))
+        shutil.rmtree(self.data / "log")
+        (self.data / "log").symlink_to("../other/log")
+        self.assertFalse(self.leaks_through("../log/secret"))
+
+    def test_root_follows_no_link_out_of_its_own_state_if_a_group_may_write_that(self):
+        self.restore()
+        for path in self.data.rglob("*"):  # as with fsGroup in Kubernetes
+            os.chown(path, 0, NOBODY)
+            path.chmod(0o770)
+        for command in ("defrag", f"--data-dir={self.data}"), ("snapshot", "status", self.data):
+            done = kvctl(*command)
+            self.assertEqual(done.returncode, 0 if HAS_LANDLOCK else 1, done.stderr)
+        self.assertFalse(self.leaks_through(self.elsewhere / "log/secret"))
+
     def test_that_process_ends_with_kvctl(self):
         def has_ended():
             with contextlib.suppress(OSError):
@@ -630,6 +667,8 @@ class LinksOfTheOwner(WithMember):
 
     def test_a_log_is_read_if_it_is_the_owners_and_never_skipped(self):
         self.restore(f"--wal-dir={self.wal}")
+        self.assertIn("Permission denied", kvctl("snapshot", "status", self.data).stderr)  # nor could the member reach it
+        self.directory.chmod(0o755)
         self.assertEqual(kvctl("snapshot", "status", self.data).returncode, 0)
         os.chown(self.wal / "log", 0, 0)
         self.assertIn("only the rights of the state's owner", kvctl("snapshot", "status", self.data).stderr)
@@ -649,10 +688,10 @@ class LinksOfTheOwner(WithMember):
         self.expect_no_harm(self.restore(f"--wal-dir={self.wal}/link/new/wal"))
 
     def test_without_links_all_belongs_to_the_owner_who_need_not_reach_it(self):
-        for done in self.restore(f"--wal-dir={self.wal}"), kvctl("defrag", f"--data-dir={self.data}"):
-            self.assertEqual(done.returncode, 0, done.stderr)
-        self.assertEqual({p.stat().st_uid for top in (self.data, self.wal) for p in top.rglob("*")}, {NOBODY})
+        self.restore(f"--wal-dir={self.wal}").check_returncode()
         self.directory.chmod(0o755)
+        kvctl("defrag", f"--data-dir={self.data}").check_returncode()
+        self.assertEqual({p.stat().st_uid for top in (self.data, self.wal) for p in top.rglob("*")}, {NOBODY})
         self.member.user = NOBODY
         self.assertTrue(self.start(), self.member.log())
         self.assertEqual(self.member.get("k"), "v")

@@ -246,14 +246,17 @@ Result<std::string> read_as_owner(const std::string& path,
                                   const std::function<Result<std::string>(const std::string& pinned)>& read) {
   const auto file = PinnedPath::open(path);
   if (!file.ok()) return file.status();
-  auto result = run_as((*file)->reader(), [&](const AskParent&) { return read((*file)->path()); });
+  auto result =
+      run_as((*file)->reader(), {.reads = {(*file)->path()}}, [&](const AskParent&) { return read((*file)->path()); });
   if (!result.ok()) return (*file)->with_name(result.status());
   return result;
 }
 
+bool PinnedDirectory::is_shared() const { return fd_ >= 0 && !is_roots_alone(fd_, false); }
+
 Status PinnedDirectory::lock_others_out() const {
   if (fd_ < 0) return {};
-  if (!is_roots_alone(fd_, false))
+  if (is_shared())
     return {Code::kFailedPrecondition,
             "another user can write in " + name_ + ", so root can't work there. Run this as that user"};
   (void)::fchmod(fd_, 0700);  // fails only on a file system without modes

@@ -67,6 +67,9 @@ class PinnedDirectory : public PinnedPath {
   // Root never takes such a one over: its links would pass for root's own from then on.
   Status lock_others_out() const;
 
+  // Whether another user can lay links in it. False if it is not pinned.
+  bool is_shared() const;
+
   // Whether open() went through a name that another user has taken in a directory such as /tmp. Any user could have
   // done that before root came. False for a directory that is not pinned.
   bool passes_stranger() const { return passes_stranger_; }

@@ -120,49 +120,67 @@ class Channel {
 
 Status call_failed(const std::string& what) { return {Code::kInternal, what + ": " + std::strerror(errno)}; }
 
-// Root's terminal, its sockets, the files that it writes, and all that its shell has passed on.
-Status close_roots_descriptors(int socket, int printed) {
-  for (const int standard : {STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO})
-    if (::dup2(printed, standard) < 0) return call_failed("dup2");
+bool is_input_file(int fd) {
+  struct stat found {};
+  return ::fstat(fd, &found) == 0 && S_ISREG(found.st_mode) &&
+         (::fcntl(fd, F_GETFL) & (O_ACCMODE | O_PATH)) == O_RDONLY && ::fcntl(fd, F_GETFD) == FD_CLOEXEC;
+}
+
+// Root's terminal, sockets and directories, the files that it writes, and all that its shell has passed on. The owner's
+// links could lead to them by /proc/self. Their numbers stay taken, so that no pinned path leads elsewhere.
+Status drop_roots_files(const Reach& reach, int socket, int printed) {
+  if (::chdir("/") != 0) return call_failed("chdir");
   std::vector<std::string> names;
   KV_RETURN_IF_ERROR(list_directory("/proc/self/fd", &names));
   for (const std::string& name : names) {
     const int fd = std::atoi(name.c_str());
-    const bool is_input = (::fcntl(fd, F_GETFL) & O_ACCMODE) == O_RDONLY && ::fcntl(fd, F_GETFD) == FD_CLOEXEC;
-    if (fd > STDERR_FILENO && fd != socket && !is_input) ::close(fd);
+    const bool stays = fd == socket || reach.has_descriptor(fd) || (fd > STDERR_FILENO && is_input_file(fd));
+    if (!stays && ::dup2(printed, fd) < 0) return call_failed("dup2");
   }
   return {};
 }
 
 Status become(const Credentials& who, pid_t parent) {
   if (::setsid() < 0) return call_failed("setsid");
-  if (::setgroups(who.groups.size(), who.groups.data()) != 0 || ::setresgid(who.group, who.group, who.group) != 0 ||
-      ::setresuid(who.user, who.user, who.user) != 0) {
+  if (who.user != 0 &&
+      (::setgroups(who.groups.size(), who.groups.data()) != 0 || ::setresgid(who.group, who.group, who.group) != 0 ||
+       ::setresuid(who.user, who.user, who.user) != 0)) {
     return {Code::kPermissionDenied,
             "root can't act as the owner " + who.name + ": " + std::strerror(errno) + ". Run this as that user"};
   }
-  // A change of user resets the first two. The user must not read this memory, which is a copy of root's.
+  // A change of user leaves the capabilities in place under SECBIT_NO_SETUID_FIXUP or SECBIT_KEEP_CAPS.
+  const __user_cap_header_struct header{_LINUX_CAPABILITY_VERSION_3, 0};
+  const std::array<__user_cap_data_struct, _LINUX_CAPABILITY_U32S_3> none{};
+  if (::syscall(SYS_capset, &header, none.data()) != 0) return call_failed("capset");
+  // It resets the first two of these. The user must not read this memory, which is a copy of root's.
   if (::prctl(PR_SET_DUMPABLE, 0, 0, 0, 0) != 0 || ::prctl(PR_SET_PDEATHSIG, SIGKILL, 0, 0, 0) != 0 ||
       ::prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) != 0)
     return call_failed("prctl");
   if (::getppid() != parent) ::_exit(1);
   ::umask(077);  // unlike root, the owner needs its bits
-  // The kernel leaves the capabilities in place under SECBIT_NO_SETUID_FIXUP or SECBIT_KEEP_CAPS.
-  const __user_cap_header_struct header{_LINUX_CAPABILITY_VERSION_3, 0};
-  const std::array<__user_cap_data_struct, _LINUX_CAPABILITY_U32S_3> none{};
-  return ::syscall(SYS_capset, &header, none.data()) == 0 ? Status() : call_failed("capset");
+  return {};
+}
+
+Status confine(const Credentials& who, Reach reach) {
+  reach.reads.emplace_back("/etc/passwd");  // errors name users
+  const Status limited = limit_to(reach);
+  if (limited.code() != Code::kUnimplemented) return limited;
+  if (who.user != 0) return {};
+  return {Code::kFailedPrecondition, "other users may write these files of root, and " + limited.text() +
+                                         ". Give them to the service's user, or run this as that user"};
 }
 
 // No exception may unwind into the parent's code.
 [[noreturn]] void be_child(const Credentials& who, pid_t parent, const Channel& channel, int printed,
-                           const OwnersWork& work) noexcept {
+                           const Reach& reach, const OwnersWork& work) noexcept {
   const AskParent ask = [&channel](uint64_t number, std::string_view bytes) {
     auto answer = channel.send(Channel::Kind::kQuestion, number, bytes) ? channel.receive(SIZE_MAX) : std::nullopt;
     if (!answer) ::_exit(1);
     return std::move(*answer).result();
   };
-  Status ready = close_roots_descriptors(channel.socket(), printed);
+  Status ready = drop_roots_files(reach, channel.socket(), printed);
   if (ready.ok()) ready = become(who, parent);
+  if (ready.ok()) ready = confine(who, reach);
   ::_exit(channel.send(ready.ok() ? work(ask) : ready) ? 0 : 1);
 }
 
@@ -182,7 +200,8 @@ void show_printed(int printed) {
   std::cerr << text;
 }
 
-Result<std::string> run_in_child(const Credentials& who, const OwnersWork& work, const AskParent& answer) {
+Result<std::string> run_in_child(const Credentials& who, const Reach& reach, const OwnersWork& work,
+                                 const AskParent& answer) {
   const int printed = ::memfd_create("printed", MFD_CLOEXEC);
   if (printed < 0) return call_failed("memfd_create");
   const absl::Cleanup close_printed = [printed] { ::close(printed); };
@@ -190,7 +209,7 @@ Result<std::string> run_in_child(const Credentials& who, const OwnersWork& work,
   if (::socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends.data()) != 0) return call_failed("socketpair");
   const pid_t parent = ::getpid();
   const pid_t child = ::fork();
-  if (child == 0) be_child(who, parent, Channel(ends[1]), printed, work);
+  if (child == 0) be_child(who, parent, Channel(ends[1]), printed, reach, work);
   const Status forked = child > 0 ? Status() : call_failed("fork");
   ::close(ends[1]);
   auto result = serve_child(ends[0], answer);
@@ -205,15 +224,16 @@ Result<std::string> run_in_child(const Credentials& who, const OwnersWork& work,
 
 }  // namespace
 
-Result<std::string> run_as(const std::optional<Owner>& owner, const OwnersWork& work, const AskParent& answer) {
+Result<std::string> run_as(const std::optional<Owner>& owner, const Reach& reach, const OwnersWork& work,
+                           const AskParent& answer) {
   const AskParent refuse = [](uint64_t, std::string_view) { return invalid_argument("no question was expected"); };
   const AskParent& chosen = answer ? answer : refuse;
-  return owner ? run_in_child(credentials_of(*owner), work, chosen) : work(chosen);
+  return owner ? run_in_child(credentials_of(*owner), reach, work, chosen) : work(chosen);
 }
 
 bool can_run_as(const Owner& owner) {
   // The owner can kill that child, but can't cause this code.
-  return run_as(owner, [](const AskParent&) { return std::string(); }).status().code() != Code::kPermissionDenied;
+  return run_as(owner, {}, [](const AskParent&) { return std::string(); }).status().code() != Code::kPermissionDenied;
 }
 
 }  // namespace kv

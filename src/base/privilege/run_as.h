@@ -15,12 +15,13 @@
 #include <string_view>
 #include <type_traits>
 
+#include "base/privilege/reach.h"
 #include "base/status.h"
 
 namespace kv {
 
 struct Owner {
-  uid_t user = 0;
+  uid_t user = 0;   // 0: root without its capabilities, for a directory of root that others may write
   gid_t group = 0;  // counts only if the system does not know the user, and never if it is root's
 };
 
@@ -36,11 +37,14 @@ using OwnersWork = std::function<Result<std::string>(const AskParent& ask)>;
 // Without an owner, this is a plain call. With one, `work` runs in a copy of this process:
 // - Its changes to memory are lost, and it has no other thread. So don't use RocksDB or gRPC before.
 // - It can't become root again, has no terminal, and is killed when the calling thread ends.
-// - It keeps only the descriptors that were opened with O_CLOEXEC and not for writing.
+// - It can open only what is within `reach`, if the system has Landlock. Its working directory is "/".
+// - It keeps the descriptors in `reach`, and those of regular files that were opened for reading with O_CLOEXEC.
 // - What it prints appears on std::cerr when it has ended.
 //
 // Needs /proc. PermissionDenied if the system refuses the change of user. Aborted if the child crashes or is killed.
-Result<std::string> run_as(const std::optional<Owner>& owner, const OwnersWork& work, const AskParent& answer = {});
+// FailedPrecondition for the user 0 without Landlock.
+Result<std::string> run_as(const std::optional<Owner>& owner, const Reach& reach, const OwnersWork& work,
+                           const AskParent& answer = {});
 
 // False if this process lacks CAP_SETUID or CAP_SETGID, or its user namespace lacks that user.
 bool can_run_as(const Owner& owner);

@@ -59,7 +59,7 @@ Status ScratchDirectory::create(const std::string& folder) {
   const auto check = [&](const AskParent&) {
     return to_result(::access(path().c_str(), W_OK | X_OK) == 0 ? Status() : unwritable());
   };
-  return run_as(owner_, check).status();
+  return run_as(owner_, {.writes = {path()}}, check).status();
 }
 
 // Root removes no tree, since its names may lead elsewhere by now.
@@ -70,7 +70,7 @@ ScratchDirectory::~ScratchDirectory() {
       for (const std::string& name : names) std::filesystem::remove_all(path() + "/" + name, ignored);
     return std::string();
   };
-  if (inner_) (void)run_as(owner_, empty);
+  if (inner_) (void)run_as(owner_, {.writes = {path()}}, empty);
   inner_.reset();
   if (outer_) ::rmdir((outer_->path() + "/work").c_str());
   outer_.reset();

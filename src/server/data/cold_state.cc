@@ -35,13 +35,13 @@ namespace kv::server {
 // The directories of a stopped member.
 struct PinnedMember {
   Status open(const std::string& data_dir);
-  // Empty if root must not follow its link.
-  std::string log_path() const { return log ? log->path() : owner || ::geteuid() != 0 ? home->path() + "/log" : ""; }
   Status explain(Status status) const;
 
+  Result<std::string> find_log();
+
   std::unique_ptr<PinnedDirectory> home, state;
-  std::unique_ptr<PinnedDirectory> log;  // null if it is missing, or root must not follow its link
-  Status why_no_log;
+  std::unique_ptr<PinnedDirectory> log;  // may be null
+  Result<std::string> log_path = std::string();
   std::optional<Owner> owner;
   bool is_received = false;  // the state came from the leader, and is not installed yet
 };
@@ -125,10 +125,10 @@ Status check_against_log(const std::string& log_path, const std::string& state, 
 Status defragment(const PinnedMember& member) {
   std::vector<int> locks;
   const absl::Cleanup unlock = [&] { std::ranges::for_each(locks, ::close); };
-  if (const std::string log = member.log_path(); !log.empty()) {
-    KV_RETURN_IF_ERROR(check_against_log(log, member.state->path(), &locks));
-  } else if (member.why_no_log.code() != Code::kNotFound) {
-    return member.why_no_log;
+  if (member.log_path.ok()) {
+    KV_RETURN_IF_ERROR(check_against_log(*member.log_path, member.state->path(), &locks));
+  } else if (member.log_path.status().code() != Code::kNotFound) {
+    return member.log_path.status();
   }
   const auto opened = store::Store::open(store_options(member.state->path()));
   std::atomic<bool> never{false};
@@ -182,14 +182,27 @@ Status PinnedMember::open(const std::string& data_dir) {
   pinned = PinnedDirectory::open(home->path(), name);
   if (!pinned.ok()) return pinned.status();
   state = *std::move(pinned);
-  // The owner may not be able to walk there: the member may do so by a further group, or by a mount of its own.
-  pinned = PinnedDirectory::open(home->path() + "/log");
-  why_no_log = pinned.status();
-  if (pinned.ok()) log = *std::move(pinned);
   owner = state->other_owner();
+  log_path = find_log();
   // A user can rename a directory of root, such as lost+found, to `state`.
   if (!owner && log) owner = log->other_owner();
+  if (!owner && (state->is_shared() || (log && log->is_shared()))) owner = Owner{};
   return {};
+}
+
+// The state's owner must walk the path behind a link by itself. Root could reach the log of another container there.
+Result<std::string> PinnedMember::find_log() {
+  const std::string name = home->path() + "/log";
+  auto pinned = owner ? PinnedDirectory::open(home->path(), "log") : PinnedDirectory::open(name);
+  if (pinned.ok()) {
+    log = *std::move(pinned);
+    return log->path();
+  }
+  if (!owner) return pinned.status();
+  std::error_code error;
+  const fs::path real = fs::canonical(name, error);
+  if (!error) return real.string();
+  return Status(error.value() == ENOENT ? Code::kNotFound : Code::kInternal, name + ": " + error.message());
 }
 
 // Gives the paths that the operator knows.
@@ -197,7 +210,8 @@ Status PinnedMember::explain(Status status) const {
   for (const auto* directory : {&log, &state, &home})
     if (*directory) status = (*directory)->with_name(status);
   if (!owner || !absl::StrContains(status.text(), std::strerror(EACCES))) return status;
-  return {status.code(), status.text() + ". Root has only the rights of the state's owner here"};
+  return {status.code(),
+          status.text() + ". Root has only the rights of the state's owner here, and only to this member's files"};
 }
 
 Result<std::string> ColdState::read(const std::string& data_dir, const Options& options, const Reader& reader) {
@@ -213,7 +227,8 @@ Result<std::string> ColdState::read(const std::string& data_dir, const Options& 
     KV_RETURN_IF_ERROR(with_way_out(cold.load(options.source), options.source));
     return reader(cold, ask);
   };
-  auto result = run_as(member.owner, load_and_read, options.answer);
+  const Reach reach{.writes = {scratch.path()}, .reads = {member.state->path(), member.log_path.value_or("")}};
+  auto result = run_as(member.owner, reach, load_and_read, options.answer);
   if (result.ok()) return result;
   std::string text = result.status().text();
   // The tables of the copy are those of the member. Errors of other files may be about the disk of the copy.
@@ -228,11 +243,11 @@ ColdState::ColdState(const PinnedMember& member, std::string workplace)
 Status ColdState::load(Source source) {
   const bool needs_log = source == Source::kStateAndLog;
   const std::string& home = member_.home->path();
-  const std::string log = member_.log_path();
-  const Status log_held = log.empty() ? member_.why_no_log : hold(log + "/kvd.lock", &locks_);
+  const Result<std::string>& log = member_.log_path;
+  const Status log_held = log.ok() ? hold(*log + "/kvd.lock", &locks_) : log.status();
   if (needs_log || log_held.code() == Code::kUnavailable) KV_RETURN_IF_ERROR(log_held);
   KV_RETURN_IF_ERROR(hold(member_.state->path() + "/LOCK", &locks_));
-  const auto bootstrap = needs_log ? open_log(log) : kvdpb::Bootstrap();
+  const auto bootstrap = needs_log ? open_log(*log) : kvdpb::Bootstrap();
   if (!bootstrap.ok()) return bootstrap.status();
 
   const std::string copy = workplace() + "/state";
@@ -334,7 +349,8 @@ Result<store::HashResult> hash_offline(const std::string& path, int64_t revision
   const auto reader = (*backup)->reader();
   const auto scratch = ScratchDirectory::make("", reader);
   if (!scratch.ok()) return scratch.status();
-  auto hash = from_bytes<store::HashResult>(run_as(reader, [&](const AskParent&) {
+  const Reach reach{.writes = {(*scratch)->path()}, .reads = {(*backup)->path()}};
+  auto hash = from_bytes<store::HashResult>(run_as(reader, reach, [&](const AskParent&) {
     return to_bytes(hash_backup((*backup)->path(), (*scratch)->path() + "/state", revision));
   }));
   if (!hash.ok()) return (*backup)->with_name((*scratch)->with_name(hash.status()));
@@ -348,7 +364,8 @@ Status defragment_offline(const std::string& data_dir) {
   PinnedMember member;
   KV_RETURN_IF_ERROR(member.explain(member.open(data_dir)));
   const auto work = [&member](const AskParent&) { return to_result(defragment(member)); };
-  return member.explain(run_as(member.owner, work).status());
+  const Reach reach{.writes = {member.state->path()}, .reads = {member.log_path.value_or("")}};
+  return member.explain(run_as(member.owner, reach, work).status());
 }
 
 }  // namespace kv::server

@@ -158,13 +158,18 @@ class Destination {
     owner_ = home.other_owner();
     KV_RETURN_IF_ERROR(check_is_empty());
     if (log_dir_.empty()) return {};
+    std::error_code error;
+    log_link_ = fs::absolute(log_dir_, error) / "log";
+    if (error) return {Code::kInternal, log_dir_ + ": " + error.message()};
     KV_RETURN_IF_ERROR(log_home.open(log_dir_));
     // Root makes nothing for another user. The settings may be that user's, and could name any place.
     if (!owner_) KV_RETURN_IF_ERROR(log_home.make_missing());
     return log_home.check_is_no_strangers();
   }
   const std::optional<Owner>& owner() const { return owner_; }
-  const std::string& log_dir() const { return log_dir_; }  // empty: the log is in the data directory
+  Reach reach() const { return log_dir_.empty() ? Reach{{home.path()}} : Reach{{home.path(), log_home.path()}}; }
+  // Where the data directory's `log` must lead. Empty: the log is in the data directory.
+  const std::string& log_link() const { return log_link_; }
   Status with_names(const Status& status) const { return home.with_names(log_home.with_names(status)); }
   void remove_made() const {
     log_home.remove_made();
@@ -198,6 +203,7 @@ class Destination {
 
   const std::string name_;
   const std::string log_dir_;
+  std::string log_link_;
   std::optional<Owner> owner_;
 };
 
@@ -238,7 +244,7 @@ class Workplace {
     }
     lock_ = lock;
     is_taken_ = true;
-    if (!destination_.log_dir().empty()) {
+    if (!destination_.log_link().empty()) {
       KV_RETURN_IF_ERROR(log_home_.make_missing());
       auto log_place = open_restoring(log_home_.path());
       if (!log_place.ok()) return log_place.status();
@@ -279,8 +285,7 @@ class Workplace {
   // Unlike place_log(), this does not walk the name of --wal-dir, which may lead elsewhere by now.
   Status link_log() const {
     std::error_code error;
-    const fs::path log = fs::absolute(destination_.log_dir(), error) / "log";
-    if (!error) fs::create_symlink(log, target_ + "/log", error);
+    fs::create_symlink(destination_.log_link(), target_ + "/log", error);
     return error ? Status(Code::kInternal, target_ + "/log: " + error.message()) : sync_path(target_);
   }
   // FUSE and NFS keep a deleted file under a hidden name until a moment after it is closed. The lock is such a file.
@@ -518,7 +523,8 @@ Result<Restored> restore(const RestoreOptions& options) {
   AskParent read_log;
   if (options.replay != nullptr) read_log = [&](uint64_t file, std::string_view) { return options.replay->read(file); };
   const Status opened = destination.open();
-  auto restored = from_bytes<Restored>(opened.ok() ? run_as(destination.owner(), fill, read_log) : opened);
+  auto restored =
+      from_bytes<Restored>(opened.ok() ? run_as(destination.owner(), destination.reach(), fill, read_log) : opened);
   if (restored.ok()) return restored;
   destination.remove_made();
   return (*pinned)->with_name(destination.with_names(restored.status()));
