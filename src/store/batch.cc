@@ -580,19 +580,29 @@ Result<std::optional<std::string>> Batch::directory_on(int64_t lease) const {
   return path;
 }
 
+Result<bool> Batch::has_node_on(int64_t lease, const std::string& path) const {
+  auto found = directory_on(lease);
+  if (found.ok() && !*found) found = next_key_on(lease, path);
+  if (!found.ok()) return found.status();
+  return *found == path;
+}
+
 Status Batch::lease_revoke(const etcdserverpb::LeaseRevokeRequest& request,
                            etcdserverpb::LeaseRevokeResponse* response) {
   response->Clear();
   if (!lease_exists(request.id())) return lease_not_found_error();
   const auto node = nodes_.node_of(request.id());
   if (!node.ok()) return finish(node.status());
+  // The lease outlives a node that gRPC deletes. Another key may then end with it, which says nothing about that path.
+  const auto ends_node = *node ? has_node_on(request.id(), (*node)->path()) : false;
+  if (!ends_node.ok()) return finish(ends_node.status());
   Status deleted = delete_keys_of(request.id());
   if (deleted.ok() && *node) deleted = delete_node_of(request.id());
   const int64_t before = revision_;
   KV_RETURN_IF_ERROR(finish(std::move(deleted)));
   if (revision_ != before) {
     NodeAction expire{.action = "expire"};
-    if (*node) {
+    if (*ends_node) {
       expire.path = (*node)->path();
       expire.prev_expires_at_ms = (*node)->expires_at_ms();
     }

@@ -300,6 +300,7 @@ class Batch final : public ApplyBatch, private View, private TxnState {
   Status delete_keys_of(int64_t lease);
   // Deletes the record of the node that the lease was granted for, and the directory that is removed with the lease.
   Status delete_node_of(int64_t lease);
+  Result<bool> has_node_on(int64_t lease, const std::string& path) const;
   // Undoes the changes of the current command.
   void undo();
   // Ends a command: its changes become one revision or, after an error, are undone.

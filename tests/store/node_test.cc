@@ -161,6 +161,21 @@ TEST_F(NodeTest, A_refresh_is_told_to_nobody_and_what_it_makes_is) {
   EXPECT_EQ(refreshed.prev_expires_at_ms, 5'000);
 }
 
+TEST_F(NodeTest, A_lease_that_has_lost_its_node_does_not_name_it_when_it_ends) {
+  NodeRequest r = request(NodeRequest::PUT, "/d", "1");
+  r.set_lease(7);
+  r.set_ttl_s(100);
+  ASSERT_EQ(write(r).error_code(), 0);
+  store_.put("/d", "without a lease");
+  auto below = put_request("/d/mine", "2");
+  below.set_lease(7);
+  ASSERT_TRUE(store_.put(below).ok());
+  ASSERT_TRUE(revoke(7).ok());
+  const NodeAction told = store_->node_action(store_->revision().value());
+  EXPECT_EQ(told.action, "expire");
+  EXPECT_EQ(told.path, "");
+}
+
 TEST_F(NodeTest, A_deletion_is_told_though_it_calls_itself_a_refresh) {
   put("/a", "1");
   NodeRequest deletion = request(NodeRequest::DELETE, "/a");
