@@ -132,13 +132,16 @@ void add_keys(const etcdserverpb::TxnRequest& txn, bool whole, CallSubject* subj
   }
 }
 
-bool only_ranges(const Ops& ops) {
-  return std::ranges::all_of(ops, [](const etcdserverpb::RequestOp& op) { return op.has_request_range(); });
+bool only_ranges(const etcdserverpb::TxnRequest& txn) {
+  const auto reads = [](const etcdserverpb::RequestOp& op) {
+    return op.has_request_range() || (op.has_request_txn() && only_ranges(op.request_txn()));
+  };
+  return std::ranges::all_of(txn.success(), reads) && std::ranges::all_of(txn.failure(), reads);
 }
 
 void describe_txn(const Message& message, bool whole, CallSubject* subject) {
   const auto& request = static_cast<const etcdserverpb::TxnRequest&>(message);
-  subject->only_reads = only_ranges(request.success()) && only_ranges(request.failure());
+  subject->only_reads = only_ranges(request);
   add_keys(request, whole, subject);
 }
 

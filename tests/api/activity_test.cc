@@ -73,6 +73,18 @@ TEST(Activity, A_transaction_names_all_its_keys_when_somebody_watches) {
   EXPECT_FALSE(whole.only_reads);
 }
 
+TEST(Activity, A_read_does_not_pass_for_a_write_by_being_nested) {
+  etcdserverpb::TxnRequest request;
+  etcdserverpb::TxnRequest* nested = request.add_success()->mutable_request_txn();
+  nested->add_success()->mutable_request_range()->set_key("a");
+  CallSubject reading, writing;
+  describe_for(request)(request, true, &reading);
+  EXPECT_TRUE(reading.only_reads);
+  nested->add_failure()->mutable_request_put()->set_key("a");
+  describe_for(request)(request, true, &writing);
+  EXPECT_FALSE(writing.only_reads);
+}
+
 TEST(Activity, A_call_that_is_dropped_is_reported_once_as_cancelled) {
   struct Codes final : Activity::Watcher {
     void ended(const EndedCall& call) override { seen.push_back(call.code); }
