@@ -33,10 +33,6 @@ class File {
     return {errno == ENOENT ? Code::kNotFound : Code::kInternal, path_ + ": " + std::strerror(errno)};
   }
   bool ok() const { return fd_ >= 0; }
-  bool is_device() const {
-    struct stat about {};
-    return ::fstat(fd_, &about) == 0 && (S_ISCHR(about.st_mode) || S_ISBLK(about.st_mode));
-  }
   Status write(std::string_view bytes) { return write_paced(fd_, bytes) ? Status() : error(); }
   Status read(std::string* bytes) {
     constexpr size_t kPieceBytes = 1 << 20;
@@ -55,6 +51,11 @@ class File {
   const std::string path_;
   const int fd_;
 };
+
+bool is_device(const std::string& path) {
+  struct stat about {};
+  return ::stat(path.c_str(), &about) == 0 && (S_ISCHR(about.st_mode) || S_ISBLK(about.st_mode));
+}
 
 // False for a link that leads nowhere.
 bool is_removed(const std::string& path) {
@@ -109,9 +110,10 @@ class DirectoryPlace final : public Place {
       if (!found.ok()) return open_error(found.status());
       pinned = *std::move(found);
     }
+    // It may never end, and opening it may start something.
+    if (is_device(pinned ? pinned->path() : path)) return {Code::kDataLoss, path + " is a device"};
     File file(path, O_RDONLY | O_NONBLOCK, pinned.get());  // a pipe must not block
     if (!file.ok()) return open_error(file.error());
-    if (file.is_device()) return {Code::kDataLoss, path + " is a device"};  // it may never end
     for (std::string bytes;;) {
       KV_RETURN_IF_ERROR(file.read(&bytes));
       if (bytes.empty()) return {};

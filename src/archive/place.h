@@ -24,7 +24,7 @@ struct Stored {
 // Which links root follows when it reads a file in a directory. Any other user follows all.
 enum class Links {
   kFollowAll,
-  kFollowSafe,  // those that PinnedPath::open() follows; for data that is then given to another user
+  kFollowSafe,  // those that PinnedPath::open() follows; for a place that another user may own
 };
 
 class Place {

@@ -6,7 +6,7 @@ kvd_library(kv_server_core
 
 # Work on a data directory without a running member: offline backups and restores. kvctl uses it too.
 kvd_library(kv_server_offline
-  SOURCES data/backup_checkpoint.cc data/cold_state.cc data/data_directory.cc data/etcd_backup.cc data/etcd_data.cc data/etcd_log.cc data/etcd_members.cc data/etcd_snapshot.cc data/etcd_trial.cc cluster/first_members.cc data/known_commit.cc data/restore.cc snapshots/snapshot_files.cc data/log_file.cc data/log_replay.cc
+  SOURCES data/backup_checkpoint.cc data/cold_state.cc data/data_directory.cc data/etcd_backup.cc data/etcd_data.cc data/etcd_log.cc data/etcd_members.cc data/etcd_snapshot.cc data/etcd_trial.cc cluster/first_members.cc data/known_commit.cc data/restore.cc snapshots/snapshot_files.cc data/log_file.cc data/log_replay.cc data/open_backup.cc
   DEPS kv_server_core kv_base kv_proto kv_raft_core kv_raft_log kv_store kv_backup_file kv_archive
   PRIVATE_DEPS kv_dns OpenSSL::Crypto nlohmann_json::nlohmann_json absl::strings)
 

@@ -156,7 +156,8 @@ void run_snapshot(std::string_view input) {
   const fs::path path = scratch("snapshot"), state = scratch("state");
   write(path, database_of(input));
   (void)server::read_etcd_users(path);
-  if (!server::look_at_etcd_snapshot(path, /*skip_hash_check=*/false).ok()) return;
+  const auto opened = store::BoltFile::open(path);
+  if (!opened.ok() || !server::look_at_etcd_snapshot(**opened, /*skip_hash_check=*/false).ok()) return;
   fs::remove_all(state);
   if (!server::convert_etcd_snapshot(path, state, {.records = {}}).ok()) return;
   const auto saved = server::open_etcd_backup(state);

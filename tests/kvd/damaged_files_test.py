@@ -366,7 +366,7 @@ class LinksOfTheOwner(WithMember):
         self.backup.chmod(0o600)
         self.assertIn("Restored revision 1", self.restore().stderr)
 
-    def hanging_reader(self, *command):
+    def hanging_reader(self, *command, before=()):
         """kvctl, and the id of the process that has opened the log's CURRENT. That is a pipe, so it waits there."""
         def readers():
             for pid in process.pid, *map(int, Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()):
@@ -379,7 +379,7 @@ class LinksOfTheOwner(WithMember):
         os.mkfifo(pipe)
         os.chown(pipe, NOBODY, NOBODY)
         self.addCleanup(os.close, os.open(pipe, os.O_RDWR))
-        process = self.enterContext(subprocess.Popen([KVCTL, *command], env={**os.environ, "TMPDIR": str(self.directory)},
+        process = self.enterContext(subprocess.Popen([*before, KVCTL, *command], env={**os.environ, "TMPDIR": str(self.directory)},
                                                      stderr=subprocess.PIPE, text=True))
         self.addCleanup(process.kill)
         return process, until(lambda: list(readers()), what="the log is opened")[0]
@@ -438,18 +438,30 @@ class LinksOfTheOwner(WithMember):
             return True
 
         self.restore()
-        process, reader = self.hanging_reader("defrag", f"--data-dir={self.data}")
+        process, reader = self.hanging_reader("defrag", f"--data-dir={self.data}", before=["setpriv", "--bounding-set=-kill"])
         process.kill()
         until(has_ended)
 
-    def test_a_users_backup_is_read_with_that_users_rights_if_root_can_take_them(self):
+    def test_a_users_backup_is_read_as_that_user_who_need_not_be_able_to_open_it(self):
         os.chown(self.backup, NOBODY, NOBODY)
+        self.backup.chmod(0)  # as on a FUSE mount that only root may use
+        trace = self.directory / "trace"
         for command in ("snapshot", "status", self.backup), ("hashkv", self.backup):
-            self.backup.chmod(0o600)
-            kvctl(*command).check_returncode()
-            self.backup.chmod(0)
-            self.assertIn(f"{self.backup}: Permission denied", kvctl(*command).stderr)
+            subprocess.run(["strace", "-ff", "-o", trace, "-e", "setresuid,pread64", KVCTL, *command],
+                           check=True, capture_output=True, timeout=120)
+            calls = {path: path.read_text() for path in self.directory.glob("trace.*")}
+            self.assertTrue(any(f"setresuid({NOBODY}" in text and "pread64(" in text for text in calls.values()))
+            for path in calls:
+                path.unlink()
             subprocess.run(["setpriv", "--bounding-set=-setuid", KVCTL, *command], check=True, capture_output=True, timeout=120)
+
+    def test_roots_own_link_is_followed_in_the_users_folder_if_it_leads_downwards(self):
+        self.backup.rename(self.wal / "17.db")
+        for name, target, code in ("latest.db", "17.db", 0), ("up.db", "../wal/17.db", 1), ("users.db", "17.db", 1):
+            (self.wal / name).symlink_to(target)
+            if name == "users.db":
+                os.lchown(self.wal / name, NOBODY, NOBODY)
+            self.assertEqual(kvctl("snapshot", "status", self.wal / name).returncode, code, name)
 
     def test_no_command_follows_the_users_link_to_a_file_or_a_folder_of_root(self):
         self.restore()
@@ -526,6 +538,7 @@ class LinksOfTheOwner(WithMember):
         os.chown(place, NOBODY, NOBODY)
         self.assertIn("another user's link", restore().stderr)
         self.assertFalse(self.data.exists())
+        self.assertIn("another user's link", kvctl("snapshot", "list", "--verify", place).stderr)
 
     def test_root_believes_no_owner_on_a_file_system_that_a_user_has_mounted(self):
         def restore(mounter, data):
@@ -698,6 +711,17 @@ class LinksOfTheOwner(WithMember):
 
 
 class OtherFiles(WithMember):
+    def test_no_restore_goes_where_its_wal_dir_would_delete_it(self):
+        self.make_backup()
+        for name in "restoring", "log":
+            done = kvctl("snapshot", "restore", self.backup, f"--data-dir={self.data}/{name}", f"--wal-dir={self.data}")
+            self.assertIn("which a restore replaces", done.stderr)
+
+    def test_a_pipe_is_no_backup(self):
+        os.mkfifo(self.backup)
+        for done in self.restore(), kvctl("snapshot", "status", self.backup), kvctl("hashkv", self.backup):
+            self.assertIn("is not a file", done.stderr)
+
     def test_the_status_of_a_backup_in_etcds_format_checks_its_sum(self):
         self.start()
         self.member.put("k", "a long value")

@@ -12,7 +12,6 @@
 #include <tuple>
 #include <utility>
 
-#include "base/privilege/pinned_directory.h"
 #include "kvctl/cluster/sampler.h"
 #include "kvctl/commands/commands.h"
 #include "kvctl/session/client_options.h"
@@ -26,6 +25,7 @@
 #include "server/data/cold_state.h"
 #include "server/data/data_directory.h"
 #include "server/data/etcd_snapshot.h"
+#include "server/data/open_backup.h"
 #include "server/data/restore.h"
 #include "server/member.h"
 #include "server/members/identity.h"
@@ -174,10 +174,10 @@ Exit save_from_directory(const Context& context, const ColdFlags& flags, const s
 
 // ---- status and hashkv ----
 
-Result<SnapshotStatus> status_of_file(const std::string& path) {
-  if (server::is_etcd_snapshot(path)) {
+Result<SnapshotStatus> status_of_file(const server::OpenBackup& backup, const std::string& path) {
+  if (const auto& file = backup.etcds) {
     // Like etcdutl, which also accepts files without a hash.
-    const auto found = server::look_at_etcd_snapshot(path, /*skip_hash_check=*/!server::has_etcd_hash(path));
+    const auto found = server::look_at_etcd_snapshot(*file, /*skip_hash_check=*/!server::has_etcd_hash(*file));
     if (!found.ok()) return found.status();
     return SnapshotStatus{.hash = found->hash,
                           .revision = found->revision,
@@ -185,15 +185,14 @@ Result<SnapshotStatus> status_of_file(const std::string& path) {
                           .bytes = found->size_bytes,
                           .version = found->version};
   }
-  auto file = store::BackupFile::open(path);
-  if (!file.ok()) return file.status();
-  KV_RETURN_IF_ERROR((*file)->verify(true));
-  KV_RETURN_IF_ERROR(server::verify_tables(**file, path));
-  const store::BackupInfo& info = (*file)->info();
-  return SnapshotStatus{.hash = (*file)->hash(),
+  store::BackupFile& file = *backup.ours;
+  KV_RETURN_IF_ERROR(file.verify(true));
+  KV_RETURN_IF_ERROR(server::verify_tables(file, path));
+  const store::BackupInfo& info = file.info();
+  return SnapshotStatus{.hash = file.hash(),
                         .revision = info.revision,
                         .keys = info.keys,
-                        .bytes = (*file)->size_bytes(),
+                        .bytes = file.size_bytes(),
                         .version = info.storage_version};
 }
 
@@ -229,8 +228,12 @@ Result<SnapshotStatus> status_of(const std::string& path) {
       return status_as_text(status_of_state(cold.state()));
     }));
   }
-  return status_from_text(
-      read_as_owner(path, [](const std::string& pinned) { return status_as_text(status_of_file(pinned)); }));
+  const auto backup = server::OpenBackup::open(path);
+  if (!backup.ok()) return backup.status();
+  const auto read = [&](const AskParent&) { return status_as_text(status_of_file(*backup, path)); };
+  auto status = status_from_text(run_as(backup->reader(), {}, read));
+  if (!status.ok()) return backup->with_name(status.status());
+  return status;
 }
 
 Exit run_snapshot_status(const Context& context, const Arguments& arguments) {

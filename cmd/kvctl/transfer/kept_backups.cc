@@ -15,6 +15,7 @@
 #include "kvctl/text/time_text.h"
 #include "kvctl/transfer/snapshot_file.h"
 #include "server/data/backup_checkpoint.h"
+#include "server/data/open_backup.h"
 
 namespace kv::kvctl {
 namespace {
@@ -60,13 +61,14 @@ struct FetchedBackup {
 };
 
 // The name chooses the log that is applied to the backup, so the backup must be the one that got this name.
-Result<std::unique_ptr<store::BackupFile>> open_as_named(const std::string& path, const archive::Stored& backup) {
+Result<server::OpenBackup> open_as_named(const std::string& path, const archive::Stored& backup) {
   const archive::Name& name = backup.name;
   if (backup.bytes == 0) return Status(Code::kDataLoss, name.text() + " is empty, or can't be read");
-  auto file = store::BackupFile::open(path);
+  auto file = server::OpenBackup::open(path);
   if (file.status().code() == Code::kInvalidArgument) return Status(Code::kDataLoss, file.status().text());
   if (!file.ok()) return file;
-  const store::BackupInfo& info = (*file)->info();
+  if (!file->ours) return Status(Code::kDataLoss, path + " is not a backup of kvd");
+  const store::BackupInfo& info = file->ours->info();
   // Two clusters may have the same id, so the time counts too.
   if (info.cluster_id == name.cluster_id && info.revision == name.revision &&
       (name.timeline == 0 || (info.applied_index == name.index && info.created_ms / 1000 * 1000 == name.time_ms)))
@@ -84,12 +86,12 @@ Status verify_kept(const Context& context, archive::Place& place, const std::str
   } else if (fetched.path.empty()) {
     KV_RETURN_IF_ERROR(fetched.fetch(context, place, backup));
   }
-  const auto verify = [&backup](const std::string& path) {
-    const auto file = open_as_named(path, backup);
-    return to_result(file.ok() ? server::verify_tables(**file, backup.name.text()) : file.status());
+  const auto file = open_as_named(fetched.path.empty() ? folder + "/" + backup.name.text() : fetched.path, backup);
+  if (!file.ok()) return fetched.with_name(file.status());
+  const auto verify = [&](const AskParent&) {
+    return to_result(server::verify_tables(*file->ours, backup.name.text()));
   };
-  const std::string path = fetched.path.empty() ? folder + "/" + backup.name.text() : fetched.path;
-  return fetched.with_name(read_as_owner(path, verify).status());
+  return fetched.with_name(file->with_name(run_as(file->reader(), {}, verify).status()));
 }
 
 std::string moment(int64_t time_ms, int64_t revision) {
@@ -294,7 +296,7 @@ Result<server::Restored> restore_kept(const Context& context, const BackupChoice
 }
 
 Exit list_backups(const Context& context, const std::string& where, bool verify) {
-  auto place = archive::Place::at(where);
+  auto place = archive::Place::at(where, archive::Links::kFollowSafe);
   if (!place.ok()) return place_error(place.status());
   auto stored = (*place)->list();
   if (!stored.ok()) return place_error(stored.status());

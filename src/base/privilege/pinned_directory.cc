@@ -8,6 +8,7 @@
 #include <sys/vfs.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cctype>
 #include <cerrno>
 #include <climits>
@@ -86,6 +87,11 @@ bool works_in_strangers_directory() {
   return found;
 }
 
+// Such as `latest.db -> 17.db`. A user who moves that link reaches no more than by renaming what is beside it.
+bool leads_downwards(const fs::path& target) {
+  return target.is_relative() && std::find(target.begin(), target.end(), "..") == target.end();
+}
+
 // Who can change where a path leads.
 struct Way {
   std::set<uid_t> link_owners;      // and those of their directories, who can move a link; without root
@@ -115,14 +121,14 @@ int walk(const fs::path& path, Way* way) {
     way->has_strangers_part |= is_strangers_part;
     if (struct stat link{}, above{};
         next >= 0 && stat_with_real_owner(at, &above) && stat_with_real_owner(next, &link) && S_ISLNK(link.st_mode)) {
-      way->link_owners.insert({link.st_uid, above.st_uid});
-      way->link_owners.erase(0);
-      way->has_strangers_link |= is_strangers_part;
       std::string text(PATH_MAX, '\0');
       const ssize_t size = ::readlinkat(next, "", text.data(), text.size());
       ::close(std::exchange(next, -1));
       if (size > 0 && ++links <= kMostLinks) {
         const fs::path target = text.substr(0, static_cast<size_t>(size));
+        if (link.st_uid != 0 || !leads_downwards(target)) way->link_owners.insert({link.st_uid, above.st_uid});
+        way->link_owners.erase(0);
+        way->has_strangers_link |= is_strangers_part;
         parts.insert(parts.begin(), target.begin(), target.end());
         continue;
       }
@@ -235,21 +241,6 @@ std::optional<Owner> PinnedPath::other_owner() const {
   struct stat found {};
   if (!stat_with_real_owner(fd_, &found)) return Owner{kUnknownUser, kUnknownUser};
   return found.st_uid == 0 ? std::nullopt : std::optional(Owner{found.st_uid, found.st_gid});
-}
-
-std::optional<Owner> PinnedPath::reader() const {
-  const auto owner = other_owner();
-  return owner && can_run_as(*owner) ? owner : std::nullopt;
-}
-
-Result<std::string> read_as_owner(const std::string& path,
-                                  const std::function<Result<std::string>(const std::string& pinned)>& read) {
-  const auto file = PinnedPath::open(path);
-  if (!file.ok()) return file.status();
-  auto result =
-      run_as((*file)->reader(), {.reads = {(*file)->path()}}, [&](const AskParent&) { return read((*file)->path()); });
-  if (!result.ok()) return (*file)->with_name(result.status());
-  return result;
 }
 
 bool PinnedDirectory::is_shared() const { return fd_ >= 0 && !is_roots_alone(fd_, false); }

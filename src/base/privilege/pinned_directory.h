@@ -7,7 +7,6 @@
 #include <sys/stat.h>
 #include <sys/types.h>
 
-#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -28,7 +27,8 @@ class PinnedPath {
  public:
   // A file that the operator has named. Links on the way to it are followed, but only now. FailedPrecondition if
   // another user could have laid one of them, unless that user owns the file, and the link is neither in a directory
-  // such as /tmp nor leads through /proc. NotFound if there is no file.
+  // such as /tmp nor leads through /proc. Root's own link is always followed if it only leads downwards.
+  // NotFound if there is no file.
   static Result<std::unique_ptr<PinnedPath>> open(const std::string& path);
   virtual ~PinnedPath();
   PinnedPath(const PinnedPath&) = delete;
@@ -40,8 +40,6 @@ class PinnedPath {
   Status with_name(const Status& status) const;
   // The user as whom root should work on this file. nullopt if it is root's own, or this process is not root.
   std::optional<Owner> other_owner() const;
-  // The same for a file that is only read. nullopt also if root can't change its user, as in a restricted container.
-  std::optional<Owner> reader() const;
 
  protected:
   explicit PinnedPath(std::string name) : name_(std::move(name)), path_(name_) {}
@@ -51,10 +49,6 @@ class PinnedPath {
   std::string path_;
   int fd_ = -1;  // only when it is pinned
 };
-
-// Pins a file, and calls `read` with its path() as its reader(). Errors have the file's own name.
-Result<std::string> read_as_owner(const std::string& path,
-                                  const std::function<Result<std::string>(const std::string& pinned)>& read);
 
 class PinnedDirectory : public PinnedPath {
  public:

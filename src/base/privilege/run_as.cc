@@ -4,8 +4,8 @@
 #include <fcntl.h>
 #include <grp.h>
 #include <linux/capability.h>
+#include <poll.h>
 #include <pwd.h>
-#include <signal.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
@@ -20,6 +20,7 @@
 #include <climits>
 #include <cstdlib>
 #include <iostream>
+#include <thread>
 #include <vector>
 
 #include "base/system/files.h"
@@ -140,7 +141,7 @@ Status drop_roots_files(const Reach& reach, int socket, int printed) {
   return {};
 }
 
-Status become(const Credentials& who, pid_t parent) {
+Status become(const Credentials& who) {
   if (::setsid() < 0) return call_failed("setsid");
   if (who.user != 0 &&
       (::setgroups(who.groups.size(), who.groups.data()) != 0 || ::setresgid(who.group, who.group, who.group) != 0 ||
@@ -152,11 +153,9 @@ Status become(const Credentials& who, pid_t parent) {
   const __user_cap_header_struct header{_LINUX_CAPABILITY_VERSION_3, 0};
   const std::array<__user_cap_data_struct, _LINUX_CAPABILITY_U32S_3> none{};
   if (::syscall(SYS_capset, &header, none.data()) != 0) return call_failed("capset");
-  // It resets the first two of these. The user must not read this memory, which is a copy of root's.
-  if (::prctl(PR_SET_DUMPABLE, 0, 0, 0, 0) != 0 || ::prctl(PR_SET_PDEATHSIG, SIGKILL, 0, 0, 0) != 0 ||
-      ::prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) != 0)
+  // The user must not read this memory, which is a copy of root's.
+  if (::prctl(PR_SET_DUMPABLE, 0, 0, 0, 0) != 0 || ::prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) != 0)
     return call_failed("prctl");
-  if (::getppid() != parent) ::_exit(1);
   ::umask(077);  // unlike root, the owner needs its bits
   return {};
 }
@@ -170,17 +169,27 @@ Status confine(const Credentials& who, Reach reach) {
                                          ". Give them to the service's user, or run this as that user"};
 }
 
+// PR_SET_PDEATHSIG does nothing if the parent lacks CAP_KILL. The thread inherits the limits of its caller.
+void end_with_parent(int socket) {
+  std::thread([socket] {
+    for (pollfd closed{.fd = socket, .events = POLLRDHUP}; ::poll(&closed, 1, -1) <= 0;) {
+    }
+    ::_exit(1);
+  }).detach();
+}
+
 // No exception may unwind into the parent's code.
-[[noreturn]] void be_child(const Credentials& who, pid_t parent, const Channel& channel, int printed,
-                           const Reach& reach, const OwnersWork& work) noexcept {
+[[noreturn]] void be_child(const Credentials& who, const Channel& channel, int printed, const Reach& reach,
+                           const OwnersWork& work) noexcept {
   const AskParent ask = [&channel](uint64_t number, std::string_view bytes) {
     auto answer = channel.send(Channel::Kind::kQuestion, number, bytes) ? channel.receive(SIZE_MAX) : std::nullopt;
     if (!answer) ::_exit(1);
     return std::move(*answer).result();
   };
   Status ready = drop_roots_files(reach, channel.socket(), printed);
-  if (ready.ok()) ready = become(who, parent);
+  if (ready.ok()) ready = become(who);
   if (ready.ok()) ready = confine(who, reach);
+  if (ready.ok()) end_with_parent(channel.socket());
   ::_exit(channel.send(ready.ok() ? work(ask) : ready) ? 0 : 1);
 }
 
@@ -207,9 +216,8 @@ Result<std::string> run_in_child(const Credentials& who, const Reach& reach, con
   const absl::Cleanup close_printed = [printed] { ::close(printed); };
   std::array<int, 2> ends{};
   if (::socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends.data()) != 0) return call_failed("socketpair");
-  const pid_t parent = ::getpid();
   const pid_t child = ::fork();
-  if (child == 0) be_child(who, parent, Channel(ends[1]), printed, reach, work);
+  if (child == 0) be_child(who, Channel(ends[1]), printed, reach, work);
   const Status forked = child > 0 ? Status() : call_failed("fork");
   ::close(ends[1]);
   auto result = serve_child(ends[0], answer);

@@ -27,6 +27,7 @@
 #include "server/data/data_directory.h"
 #include "server/data/etcd_snapshot.h"
 #include "server/data/known_commit.h"
+#include "server/data/open_backup.h"
 #include "server/members/membership.h"
 #include "server/snapshots/snapshot_files.h"
 
@@ -135,16 +136,13 @@ Status defragment(const PinnedMember& member) {
   return opened.ok() ? (*opened)->defragment(never) : opened.status();
 }
 
-Result<store::HashResult> hash_backup(const std::string& path, const std::string& state_path, int64_t revision) {
-  if (is_etcd_snapshot(path)) {
-    const auto converted =
-        convert_etcd_snapshot(path, state_path, {.skip_hash_check = !has_etcd_hash(path), .records = {}});
-    if (!converted.ok()) return converted.status();
+Result<store::HashResult> hash_backup(const OpenBackup& backup, const std::string& state_path, int64_t revision) {
+  if (backup.etcds) {
+    const EtcdConversion options{.skip_hash_check = !has_etcd_hash(*backup.etcds), .records = {}};
+    KV_RETURN_IF_ERROR(convert_etcd_snapshot(*backup.etcds, state_path, options).status());
   } else {
-    auto file = store::BackupFile::open(path);
-    if (!file.ok()) return file.status();
     if (std::error_code error; !fs::create_directory(state_path, error)) return failed(state_path, error);
-    KV_RETURN_IF_ERROR((*file)->extract(state_path));
+    KV_RETURN_IF_ERROR(backup.ours->extract(state_path));
   }
   auto state = store::Store::open(store_options(state_path));
   if (!state.ok()) return state.status();
@@ -185,7 +183,9 @@ Status PinnedMember::open(const std::string& data_dir) {
   owner = state->other_owner();
   log_path = find_log();
   // A user can rename a directory of root, such as lost+found, to `state`.
-  if (!owner && log) owner = log->other_owner();
+  if (!owner && log && log->other_owner())
+    return {Code::kFailedPrecondition,
+            state->path() + " belongs to root, but the log to another user: give both to one"};
   if (!owner && (state->is_shared() || (log && log->is_shared()))) owner = Owner{};
   return {};
 }
@@ -207,6 +207,9 @@ Result<std::string> PinnedMember::find_log() {
 
 // Gives the paths that the operator knows.
 Status PinnedMember::explain(Status status) const {
+  // An error of the log takes the parent of its path for the data directory.
+  if (home)
+    status = {status.code(), absl::StrReplaceAll(status.text(), {{"(/proc/self/fd)", "(" + home->path() + ")"}})};
   for (const auto* directory : {&log, &state, &home})
     if (*directory) status = (*directory)->with_name(status);
   if (!owner || !absl::StrContains(status.text(), std::strerror(EACCES))) return status;
@@ -344,16 +347,15 @@ Result<store::HashResult> hash_offline(const std::string& path, int64_t revision
     return from_bytes<store::HashResult>(ColdState::read(
         path, {}, [revision](ColdState& cold, const AskParent&) { return to_bytes(cold.state().hash_kv(revision)); }));
   }
-  const auto backup = PinnedPath::open(path);
+  const auto backup = OpenBackup::open(path);
   if (!backup.ok()) return backup.status();
-  const auto reader = (*backup)->reader();
+  const auto reader = backup->reader();
   const auto scratch = ScratchDirectory::make("", reader);
   if (!scratch.ok()) return scratch.status();
-  const Reach reach{.writes = {(*scratch)->path()}, .reads = {(*backup)->path()}};
-  auto hash = from_bytes<store::HashResult>(run_as(reader, reach, [&](const AskParent&) {
-    return to_bytes(hash_backup((*backup)->path(), (*scratch)->path() + "/state", revision));
+  auto hash = from_bytes<store::HashResult>(run_as(reader, {.writes = {(*scratch)->path()}}, [&](const AskParent&) {
+    return to_bytes(hash_backup(*backup, (*scratch)->path() + "/state", revision));
   }));
-  if (!hash.ok()) return (*backup)->with_name((*scratch)->with_name(hash.status()));
+  if (!hash.ok()) return backup->with_name((*scratch)->with_name(hash.status()));
   return hash;
 }
 

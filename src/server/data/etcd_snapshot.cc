@@ -1,7 +1,6 @@
 #include "server/data/etcd_snapshot.h"
 
 #include <algorithm>
-#include <filesystem>
 #include <limits>
 #include <memory>
 #include <optional>
@@ -242,23 +241,16 @@ Status copy_own(const BoltFile& file, bool continues_log, StateBuilder& state) {
 
 }  // namespace
 
-bool is_etcd_snapshot(const std::string& path) { return BoltFile::is_one(path); }
+bool has_etcd_hash(const BoltFile& file) { return ends_with_hash(file.size_bytes()); }
 
-bool has_etcd_hash(const std::string& path) {
-  std::error_code error;
-  const uint64_t bytes = std::filesystem::file_size(path, error);
-  return !error && ends_with_hash(bytes);
-}
-
-Result<EtcdSnapshot> look_at_etcd_snapshot(const std::string& path, bool skip_hash_check) {
-  const auto file = BoltFile::open(path);
-  if (!file.ok()) return file.status();
-  if (!skip_hash_check) KV_RETURN_IF_ERROR(check_hash(path, **file));
-  auto found = look(path, **file);
+Result<EtcdSnapshot> look_at_etcd_snapshot(const BoltFile& file, bool skip_hash_check) {
+  const std::string& path = file.path();
+  if (!skip_hash_check) KV_RETURN_IF_ERROR(check_hash(path, file));
+  auto found = look(path, file);
   if (!found.ok()) return found;
-  const auto keys = count_keys(path, **file);
+  const auto keys = count_keys(path, file);
   if (!keys.ok()) return keys.status();
-  const auto hash = hash_of(**file);
+  const auto hash = hash_of(file);
   if (!hash.ok()) return hash.status();
   found->keys = *keys;
   found->hash = *hash;

@@ -26,14 +26,12 @@ struct EtcdSnapshot {
   std::string version;  // of the storage; empty before 3.6
 };
 
-// Whether a file begins like one of etcd's. Never true for a backup of kvd, whatever values it holds.
-bool is_etcd_snapshot(const std::string& path);
-// Whether it ends with a SHA-256, right or wrong.
-bool has_etcd_hash(const std::string& path);
+// Whether a file ends with a SHA-256, right or wrong.
+bool has_etcd_hash(const store::BoltFile& file);
 
 // Reads all of it, and takes memory for the names of all keys. DataLoss when it is damaged. Unless `skip_hash_check`,
 // the SHA-256 at its end must be there and match; a file that was copied from a data directory has none.
-Result<EtcdSnapshot> look_at_etcd_snapshot(const std::string& path, bool skip_hash_check);
+Result<EtcdSnapshot> look_at_etcd_snapshot(const store::BoltFile& file, bool skip_hash_check);
 
 // Its users and roles.
 struct EtcdUsers {

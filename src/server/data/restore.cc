@@ -26,10 +26,10 @@
 #include "server/data/data_directory.h"
 #include "server/data/etcd_snapshot.h"
 #include "server/data/log_replay.h"
+#include "server/data/open_backup.h"
 #include "server/members/identity.h"
 #include "server/members/membership.h"
 #include "store/backup/backup_file.h"
-#include "store/backup/bolt_file.h"
 #include "store/family_check.h"
 #include "store/files/rewrite.h"
 #include "store/nodes/node_records.h"
@@ -121,6 +121,15 @@ bool is_kept_by_hidden_file(const std::string& directory) {
          std::ranges::all_of(names, [](const std::string& name) { return name.starts_with('.'); });
 }
 
+// The child of a restore that was just killed may hold it for a moment.
+bool take_lock(int file) {
+  for (int tries = 0; tries < 100; ++tries) {
+    if (::flock(file, LOCK_EX | LOCK_NB) == 0) return true;
+    std::this_thread::sleep_for(std::chrono::milliseconds(10));
+  }
+  return false;
+}
+
 // Creates `parent`/restoring if it is missing. Root's is closed to other users who may write in `parent`.
 Result<std::unique_ptr<PinnedDirectory>> open_restoring(const std::string& parent) {
   const std::string path = parent + "/restoring";
@@ -170,7 +179,11 @@ class Destination {
   Reach reach() const { return log_dir_.empty() ? Reach{{home.path()}} : Reach{{home.path(), log_home.path()}}; }
   // Where the data directory's `log` must lead. Empty: the log is in the data directory.
   const std::string& log_link() const { return log_link_; }
-  Status with_names(const Status& status) const { return home.with_names(log_home.with_names(status)); }
+  Status explain(const Status& status) const {
+    const bool is_denied = owner_ && status.text().find(std::strerror(EACCES)) != std::string::npos;
+    const char* const hint = is_denied ? ". Root has only the rights of the data directory's owner here" : "";
+    return home.with_names(log_home.with_names({status.code(), status.text() + hint}));
+  }
   void remove_made() const {
     log_home.remove_made();
     home.remove_made();
@@ -237,8 +250,11 @@ class Workplace {
     place_ = *std::move(place);
     const std::string lock_path = place_->path() + "/" + std::string(kLock);
     const int lock = ::open(lock_path.c_str(), O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
-    if (lock < 0) return system_error(lock_path);
-    if (::flock(lock, LOCK_EX | LOCK_NB) != 0) {
+    if (lock < 0) {
+      const Status failed = system_error(lock_path);
+      return {failed.code(), failed.text() + ". If no restore is running, remove " + target_ + "/restoring"};
+    }
+    if (!take_lock(lock)) {
       ::close(lock);
       return {Code::kFailedPrecondition, "another restore into " + target_ + " is running"};
     }
@@ -359,25 +375,6 @@ Result<bool> is_known_as_corrupt(const std::string& state, uint64_t made_by) {
   return std::ranges::any_of(*alarms, is_about_it);
 }
 
-// An open backup, so that a process without the right to open it can read it. It has one of the two formats.
-struct OpenBackup {
-  Status open(const std::string& path) {
-    if (is_etcd_snapshot(path)) {
-      auto file = store::BoltFile::open(path);
-      if (!file.ok()) return file.status();
-      etcds = *std::move(file);
-    } else {
-      auto file = store::BackupFile::open(path);
-      if (!file.ok()) return file.status();
-      ours = *std::move(file);
-    }
-    return {};
-  }
-
-  std::unique_ptr<store::BackupFile> ours;
-  std::unique_ptr<store::BoltFile> etcds;
-};
-
 Result<LogPosition> unpack_ours(store::BackupFile& backup, const RestoreOptions& options, const Workplace& place,
                                 const AskParent& ask) {
   KV_RETURN_IF_ERROR(place.check_room(backup.size_bytes() + kSpareBytes));
@@ -422,7 +419,11 @@ Status check(const RestoreOptions& options) {
   if (options.follow && options.bump_revision > 0)
     return {Code::kInvalidArgument, "--follow keeps the revisions, so it can't be combined with --bump-revision"};
   if (options.data_dir.empty()) return {Code::kInvalidArgument, "--data-dir is empty"};
-  if (!uses_log_dir(options.data_dir, options.log_dir) || !has_log(options.log_dir)) return {};
+  if (!uses_log_dir(options.data_dir, options.log_dir)) return {};
+  for (const char* const name : {"/restoring", "/log"})
+    if (lies_within(options.data_dir, options.log_dir + name))
+      return invalid_argument("--data-dir is within " + options.log_dir + name + ", which a restore replaces");
+  if (!has_log(options.log_dir)) return {};
   std::error_code ignored;
   const bool was_interrupted = fs::exists(options.data_dir + "/restoring", ignored);
   return {Code::kFailedPrecondition,
@@ -509,14 +510,12 @@ Result<Restored> restore(const RestoreOptions& options) {
   KV_RETURN_IF_ERROR(check(options));
   auto bootstrap = new_members(options);
   if (!bootstrap.ok()) return bootstrap.status();
-  const auto pinned = PinnedPath::open(options.backup);
-  if (!pinned.ok()) return pinned.status();
-  OpenBackup backup;
-  KV_RETURN_IF_ERROR((*pinned)->with_name(backup.open((*pinned)->path())));
+  const auto backup = OpenBackup::open(options.backup);
+  if (!backup.ok()) return backup.status();
   Destination destination(options);
   const auto fill = [&](const AskParent& ask) -> Result<std::string> {
     Workplace place(destination);
-    const auto restored = restore_in(place, backup, options, ask, &*bootstrap);
+    const auto restored = restore_in(place, *backup, options, ask, &*bootstrap);
     if (!restored.ok()) return place.with_names(restored.status());
     return to_bytes(restored);
   };
@@ -527,7 +526,7 @@ Result<Restored> restore(const RestoreOptions& options) {
       from_bytes<Restored>(opened.ok() ? run_as(destination.owner(), destination.reach(), fill, read_log) : opened);
   if (restored.ok()) return restored;
   destination.remove_made();
-  return (*pinned)->with_name(destination.with_names(restored.status()));
+  return backup->with_name(destination.explain(restored.status()));
 }
 
 }  // namespace kv::server
