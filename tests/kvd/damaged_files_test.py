@@ -420,15 +420,36 @@ class LinksOfTheOwner(WithMember):
         shutil.rmtree(self.data / "log")
         (self.data / "log").symlink_to("../other/log")
         self.assertFalse(self.leaks_through("../log/secret"))
+        for wide in "/", self.directory:  # the user may read all of the log
+            os.chown(self.directory, NOBODY, NOBODY)
+            (self.data / "log").unlink()
+            (self.data / "log").symlink_to(wide)
+            self.assertFalse(self.leaks_through("../../other/log/secret"))
 
-    def test_root_follows_no_link_out_of_its_own_state_if_a_group_may_write_that(self):
+    def test_root_follows_no_link_of_the_user_to_where_that_user_has_no_path(self):
+        self.restore()
+        member = Member(KVD, "m", str(self.directory / "running"), str(self.directory / "running.log"))
+        self.addCleanup(member.end)
+        until(member.start().serves)
+        link, template = self.wal / "link", self.directory / "template"
+        link.symlink_to(self.data)
+        template.write_text("new")
+        for mode, is_refused in (0o700, True), (0o755, False):
+            self.directory.chmod(mode)
+            for command in ("snapshot", "status", link), ("template", "--once", f"{template}:{link}/rendered"):
+                done = kvctl(f"--endpoints=127.0.0.1:{member.client}", *command)
+                self.assertEqual((done.returncode != 0, "another user's link" in done.stderr), (is_refused,) * 2, done.stderr)
+
+    def test_root_follows_no_link_out_of_its_own_state(self):
         self.restore()
         for path in self.data.rglob("*"):  # as with fsGroup in Kubernetes
             os.chown(path, 0, NOBODY)
             path.chmod(0o770)
         for command in ("defrag", f"--data-dir={self.data}"), ("snapshot", "status", self.data):
-            done = kvctl(*command)
-            self.assertEqual(done.returncode, 0 if HAS_LANDLOCK else 1, done.stderr)
+            self.assertIn("others can write in", kvctl(*command).stderr)
+        for part in "state", "log":  # as after `cp -r`
+            (self.data / part).chmod(0o700)
+        kvctl("defrag", f"--data-dir={self.data}").check_returncode()
         self.assertFalse(self.leaks_through(self.elsewhere / "log/secret"))
 
     def test_that_process_ends_with_kvctl(self):
@@ -565,6 +586,7 @@ class LinksOfTheOwner(WithMember):
             self.assertIn(words, done.stderr)
 
     def test_nor_one_to_a_backup_that_the_user_does_not_own(self):
+        self.directory.chmod(0o755)
         real, self.backup = self.backup, self.wal / "nightly.db"
         self.backup.symlink_to(real)
         self.assertIn("another user's link", self.restore().stderr)
@@ -614,6 +636,7 @@ class LinksOfTheOwner(WithMember):
                 self.assertFalse(cold.exists())
 
     def test_the_data_directory_may_be_a_link_only_to_one_of_that_user(self):
+        self.directory.chmod(0o755)
         link = self.wal / "member"
         link.symlink_to("../data/")
         for owner, code in (NOBODY - 1, 1), (NOBODY, 0):
@@ -680,12 +703,19 @@ class LinksOfTheOwner(WithMember):
 
     def test_a_log_is_read_if_it_is_the_owners_and_never_skipped(self):
         self.restore(f"--wal-dir={self.wal}")
-        self.assertIn("Permission denied", kvctl("snapshot", "status", self.data).stderr)  # nor could the member reach it
+        self.assertIn("does not follow", kvctl("snapshot", "status", self.data).stderr)  # nor could the member reach it
         self.directory.chmod(0o755)
         self.assertEqual(kvctl("snapshot", "status", self.data).returncode, 0)
         os.chown(self.wal / "log", 0, 0)
-        self.assertIn("only the rights of the state's owner", kvctl("snapshot", "status", self.data).stderr)
-        self.assertIn("Permission denied", kvctl("defrag", f"--data-dir={self.data}").stderr)
+        for command in ("snapshot", "status", self.data), ("defrag", f"--data-dir={self.data}"):
+            self.assertIn("does not follow", kvctl(*command).stderr)
+
+    def test_so_is_that_of_a_member_that_runs_as_root_in_the_users_folder(self):
+        self.member.flags = [f"--wal-dir={self.directory}/roots-wal"]
+        self.assertTrue(self.start())
+        self.member.end(signal.SIGTERM)
+        for command in ("snapshot", "status", self.data), ("defrag", f"--data-dir={self.data}"):
+            kvctl(*command).check_returncode()
 
     def test_no_link_leads_root_to_the_mounts_of_a_process_or_out_of_tmp(self):
         shared = self.directory / "shared"
@@ -716,6 +746,26 @@ class OtherFiles(WithMember):
         for name in "restoring", "log":
             done = kvctl("snapshot", "restore", self.backup, f"--data-dir={self.data}/{name}", f"--wal-dir={self.data}")
             self.assertIn("which a restore replaces", done.stderr)
+
+    def test_a_restore_that_is_overtaken_leaves_the_finished_one_alone(self):
+        self.make_backup()
+        trace = self.directory / "trace"
+        # The late one is stopped after it has found the directory empty: before it makes `restoring`, or takes the lock.
+        for call, last_words in ("getdents64", "not empty"), ("flock", "another restore"):
+            with self.subTest(call):
+                shutil.rmtree(self.data, ignore_errors=True)
+                self.data.mkdir()
+                trace.write_text("")
+                stop = "signal=STOP:when=2" if call == "getdents64" else "retval=0:signal=STOP"
+                with subprocess.Popen(["strace", "-D", "-o", trace, "-e", call, "-e", f"inject={call}:{stop}", KVCTL, "snapshot", "restore",
+                                       self.backup, f"--data-dir={self.data}"], stderr=subprocess.PIPE, text=True) as late:
+                    try:
+                        until(lambda: "stopped by SIGSTOP" in trace.read_text())
+                        self.restore().check_returncode()
+                    finally:
+                        late.send_signal(signal.SIGCONT)
+                    self.assertIn(last_words, late.communicate(timeout=120)[1])
+                self.assertEqual(sorted(os.listdir(self.data)), ["log", "state"])
 
     def test_a_pipe_is_no_backup(self):
         os.mkfifo(self.backup)

@@ -46,8 +46,9 @@ fs::path target_of_link(const fs::path& path, std::set<uid_t>* owners) {
   return target.substr(0, static_cast<size_t>(std::max<ssize_t>(size, 0)));
 }
 
-// Like realpath(3), but the file need not exist. `owners` gets those of the links on the way.
-Result<fs::path> without_links(const std::string& path, std::set<uid_t>* owners) {
+// Like realpath(3), but the file need not exist. `owners` gets those of the links on the way, and `far_owners` those
+// of the ones that don't lead downwards.
+Result<fs::path> without_links(const std::string& path, std::set<uid_t>* owners, std::set<uid_t>* far_owners) {
   constexpr int kMostLinks = 40;  // as in Linux
   std::error_code error;
   const fs::path whole = fs::absolute(path, error);
@@ -59,7 +60,10 @@ Result<fs::path> without_links(const std::string& path, std::set<uid_t>* owners)
     parts.pop_front();
     if (part.empty() || part == ".") continue;
     const fs::path next = part == ".." ? real.parent_path() : real / part;
-    const fs::path target = target_of_link(next, owners);
+    std::set<uid_t> found;
+    const fs::path target = target_of_link(next, &found);
+    owners->insert(found.begin(), found.end());
+    if (!leads_downwards(target)) far_owners->insert(found.begin(), found.end());
     if (target.empty()) real = next;
     parts.insert(parts.begin(), target.begin(), target.end());
     if (!target.empty() && ++links > kMostLinks) return Status(Code::kInternal, path + ": " + std::strerror(ELOOP));
@@ -105,8 +109,8 @@ WrittenFile::~WrittenFile() {
 }
 
 Status WrittenFile::pin() {
-  std::set<uid_t> link_owners;
-  const auto real = without_links(path_, &link_owners);
+  std::set<uid_t> link_owners, far_owners;
+  const auto real = without_links(path_, &link_owners, &far_owners);
   if (!real.ok()) return real.status();
   link_owners.erase(0);
   link_owners.erase(::geteuid());
@@ -122,7 +126,8 @@ Status WrittenFile::pin() {
     if (::stat((*directory)->path().c_str(), &found) != 0 ||
         fs::canonical((*directory)->path(), ignored) != real->parent_path())
       return {Code::kInternal, path_ + ": its directory has changed"};
-    if (std::ranges::any_of(link_owners, [&](uid_t owner) { return owner != found.st_uid; }))
+    if (std::ranges::any_of(link_owners, [&](uid_t owner) { return owner != found.st_uid; }) ||
+        (found.st_uid != 0 && far_owners.contains(found.st_uid) && !owner_has_path_to((*directory)->path())))
       return {Code::kFailedPrecondition, path_ + ": root follows another user's link only into that user's directory"};
   }
   directory_ = *std::move(directory);

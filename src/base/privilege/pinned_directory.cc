@@ -28,6 +28,8 @@ namespace fs = std::filesystem;
 constexpr int kMostLinks = 40;                         // as in Linux
 constexpr auto kUnknownUser = static_cast<uid_t>(-2);  // owns no file
 
+std::string descriptor_path(int fd) { return "/proc/self/fd/" + std::to_string(fd); }
+
 // The links of /proc lead to open files, whatever their text says.
 bool is_in_proc(int fd) {
   struct statfs system {};
@@ -87,14 +89,10 @@ bool works_in_strangers_directory() {
   return found;
 }
 
-// Such as `latest.db -> 17.db`. A user who moves that link reaches no more than by renaming what is beside it.
-bool leads_downwards(const fs::path& target) {
-  return target.is_relative() && std::find(target.begin(), target.end(), "..") == target.end();
-}
-
 // Who can change where a path leads.
 struct Way {
   std::set<uid_t> link_owners;      // and those of their directories, who can move a link; without root
+  bool has_far_link = false;        // one of theirs does not lead downwards
   bool has_strangers_link = false;  // see is_strangers()
   bool has_strangers_part = false;  // a link or not
   bool is_shared = false;           // another user can write in a directory on the way, or in the file itself
@@ -128,6 +126,7 @@ int walk(const fs::path& path, Way* way) {
         const fs::path target = text.substr(0, static_cast<size_t>(size));
         if (link.st_uid != 0 || !leads_downwards(target)) way->link_owners.insert({link.st_uid, above.st_uid});
         way->link_owners.erase(0);
+        way->has_far_link |= (link.st_uid != 0 || above.st_uid != 0) && !leads_downwards(target);
         way->has_strangers_link |= is_strangers_part;
         parts.insert(parts.begin(), target.begin(), target.end());
         continue;
@@ -149,7 +148,9 @@ Result<int> open_named(const std::string& path, bool* passes_stranger = nullptr)
     return Status(errno == ENOENT ? Code::kNotFound : Code::kInternal, path + ": " + std::strerror(errno));
   if (found >= 0) {
     if (struct stat own{}; stat_with_real_owner(found, &own)) way.link_owners.erase(own.st_uid);
-    if (way.link_owners.empty() && !way.has_strangers_link) return found;
+    if (way.link_owners.empty() && !way.has_strangers_link &&
+        (!way.has_far_link || owner_has_path_to(descriptor_path(found))))
+      return found;
     ::close(found);
   }
   return Status(Code::kFailedPrecondition,
@@ -167,6 +168,27 @@ bool stat_with_real_owner(int fd, struct stat* found) {
   return true;
 }
 
+bool leads_downwards(const fs::path& target) {
+  return target.is_relative() && std::find(target.begin(), target.end(), "..") == target.end();
+}
+
+bool owner_has_path_to(const std::string& pinned) {
+  const int fd = ::open(pinned.c_str(), O_PATH | O_CLOEXEC);
+  if (fd < 0) return false;
+  const absl::Cleanup close_fd = [fd] { ::close(fd); };
+  struct stat file {};
+  std::error_code error;
+  const fs::path real = fs::read_symlink(descriptor_path(fd), error);
+  if (error || !stat_with_real_owner(fd, &file)) return false;
+  const auto look = [&](const AskParent&) {
+    struct stat found {};
+    const bool is_there =
+        ::stat(real.c_str(), &found) == 0 && found.st_dev == file.st_dev && found.st_ino == file.st_ino;
+    return to_result(is_there ? Status() : Status(Code::kNotFound, real));
+  };
+  return run_as(Owner{file.st_uid, file.st_gid}, {}, look).ok();
+}
+
 Result<std::unique_ptr<PinnedPath>> PinnedPath::open(const std::string& path) {
   std::unique_ptr<PinnedPath> file(new PinnedPath(path));
   if (::geteuid() != 0) return file;
@@ -178,7 +200,7 @@ Result<std::unique_ptr<PinnedPath>> PinnedPath::open(const std::string& path) {
 
 Status PinnedPath::pin(int fd) {
   fd_ = fd;
-  const std::string by_descriptor = "/proc/self/fd/" + std::to_string(fd_);
+  const std::string by_descriptor = descriptor_path(fd_);
   if (::access(by_descriptor.c_str(), F_OK) == 0) {
     path_ = by_descriptor;
     return {};

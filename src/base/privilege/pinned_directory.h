@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 #include <sys/types.h>
 
+#include <filesystem>
 #include <memory>
 #include <optional>
 #include <string>
@@ -21,14 +22,23 @@ namespace kv {
 // mounted count as that user's. They count as an unknown user's if /proc does not list the mount.
 bool stat_with_real_owner(int fd, struct stat* found);
 
+// Whether a link with this target stays below its directory, such as `latest.db -> 17.db`.
+bool leads_downwards(const std::filesystem::path& target);
+
+// Whether the owner of the file at this pinned path can walk to it from "/". That it owns the file proves little: the
+// users of different containers may have one id, and are kept apart by directories of root.
+bool owner_has_path_to(const std::string& pinned);
+
 // For any user but root this is the plain path and nothing more. Without /proc, root gets only a path that
 // no other user can change, and FailedPrecondition for any other.
 class PinnedPath {
  public:
-  // A file that the operator has named. Links on the way to it are followed, but only now. FailedPrecondition if
-  // another user could have laid one of them, unless that user owns the file, and the link is neither in a directory
-  // such as /tmp nor leads through /proc. Root's own link is always followed if it only leads downwards.
-  // NotFound if there is no file.
+  // A file that the operator has named. Links on the way to it are followed, but only now. NotFound if there is no
+  // file.
+  //
+  // FailedPrecondition for a link that another user could have laid, unless all of these hold: that user owns the file,
+  // the link is neither in a directory such as /tmp nor leads through /proc, and either it leads downwards or that user
+  // has a path to the file. Root's own link is always followed if it leads downwards.
   static Result<std::unique_ptr<PinnedPath>> open(const std::string& path);
   virtual ~PinnedPath();
   PinnedPath(const PinnedPath&) = delete;

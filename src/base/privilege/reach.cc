@@ -3,7 +3,6 @@
 #include <absl/cleanup/cleanup.h>
 #include <fcntl.h>
 #include <linux/landlock.h>
-#include <linux/openat2.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -16,8 +15,6 @@
 namespace kv {
 namespace {
 
-constexpr std::string_view kDescriptors = "/proc/self/fd/";
-
 // Version 1 of Landlock allows no rename from one directory to another.
 constexpr long kOldestLandlock = 2;
 constexpr uint64_t kRightsOfVersion2 = (LANDLOCK_ACCESS_FS_REFER << 1) - 1;
@@ -28,31 +25,25 @@ constexpr uint64_t kFileRights = LANDLOCK_ACCESS_FS_READ_FILE | LANDLOCK_ACCESS_
 Status landlock_failed() { return {Code::kInternal, std::string("Landlock: ") + std::strerror(errno)}; }
 
 Status allow(int rules, const std::string& path, uint64_t rights) {
-  open_how how{};
-  how.flags = O_PATH | O_CLOEXEC;
-  how.resolve = RESOLVE_NO_SYMLINKS;
-  const int fd = path.starts_with(kDescriptors)
-                     ? ::open(path.c_str(), O_PATH | O_CLOEXEC)
-                     : static_cast<int>(::syscall(SYS_openat2, AT_FDCWD, path.c_str(), &how, sizeof how));
+  const int fd = ::open(path.c_str(), O_PATH | O_CLOEXEC);
   if (fd < 0) return {};
   const absl::Cleanup close_fd = [fd] { ::close(fd); };
   if (struct stat found{}; ::fstat(fd, &found) != 0 || !S_ISDIR(found.st_mode)) rights &= kFileRights;
   const landlock_path_beneath_attr rule{.allowed_access = rights, .parent_fd = fd};
-  // EBADFD is for a pipe and the like, which Landlock never limits.
-  if (::syscall(SYS_landlock_add_rule, rules, LANDLOCK_RULE_PATH_BENEATH, &rule, 0) == 0 || errno == EBADFD) return {};
-  return landlock_failed();
+  return ::syscall(SYS_landlock_add_rule, rules, LANDLOCK_RULE_PATH_BENEATH, &rule, 0) == 0 ? Status()
+                                                                                            : landlock_failed();
 }
 
 }  // namespace
 
 bool Reach::has_descriptor(int fd) const {
-  const std::string path = std::string(kDescriptors) + std::to_string(fd);
+  const std::string path = "/proc/self/fd/" + std::to_string(fd);
   return std::ranges::count(writes, path) + std::ranges::count(reads, path) > 0;
 }
 
 Status limit_to(const Reach& reach) {
   const long version = ::syscall(SYS_landlock_create_ruleset, nullptr, 0, LANDLOCK_CREATE_RULESET_VERSION);
-  if (version < kOldestLandlock) return {Code::kUnimplemented, "this system lacks the Landlock of Linux 5.19"};
+  if (version < kOldestLandlock) return {};
   landlock_ruleset_attr limited{};
   limited.handled_access_fs = kRightsOfVersion2 | (version > kOldestLandlock ? kTruncateRight : 0);
   const int rules = static_cast<int>(::syscall(SYS_landlock_create_ruleset, &limited, sizeof limited, 0));

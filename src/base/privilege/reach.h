@@ -11,8 +11,8 @@
 
 namespace kv {
 
-// Files, and directories with all that is below them. Each is /proc/self/fd/N, or an absolute path without links that
-// the process can walk. Any other is left out.
+// Files, and directories with all that is below them. No other user may be able to change where their paths lead, so
+// most are those of a PinnedPath. One that can't be opened is left out.
 struct Reach {
   bool has_descriptor(int fd) const;
 
@@ -21,7 +21,7 @@ struct Reach {
 };
 
 // Lasts for good, in the calling thread and those that it starts. Needs PR_SET_NO_NEW_PRIVS. The process can still
-// look at the names and attributes of other files. Unimplemented if the system lacks Landlock or forbids it.
+// look at the names and attributes of other files. Does nothing if the system lacks Landlock or forbids it.
 Status limit_to(const Reach& reach);
 
 }  // namespace kv

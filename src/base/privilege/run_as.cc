@@ -143,9 +143,8 @@ Status drop_roots_files(const Reach& reach, int socket, int printed) {
 
 Status become(const Credentials& who) {
   if (::setsid() < 0) return call_failed("setsid");
-  if (who.user != 0 &&
-      (::setgroups(who.groups.size(), who.groups.data()) != 0 || ::setresgid(who.group, who.group, who.group) != 0 ||
-       ::setresuid(who.user, who.user, who.user) != 0)) {
+  if (::setgroups(who.groups.size(), who.groups.data()) != 0 || ::setresgid(who.group, who.group, who.group) != 0 ||
+      ::setresuid(who.user, who.user, who.user) != 0) {
     return {Code::kPermissionDenied,
             "root can't act as the owner " + who.name + ": " + std::strerror(errno) + ". Run this as that user"};
   }
@@ -160,15 +159,6 @@ Status become(const Credentials& who) {
   return {};
 }
 
-Status confine(const Credentials& who, Reach reach) {
-  reach.reads.emplace_back("/etc/passwd");  // errors name users
-  const Status limited = limit_to(reach);
-  if (limited.code() != Code::kUnimplemented) return limited;
-  if (who.user != 0) return {};
-  return {Code::kFailedPrecondition, "other users may write these files of root, and " + limited.text() +
-                                         ". Give them to the service's user, or run this as that user"};
-}
-
 // PR_SET_PDEATHSIG does nothing if the parent lacks CAP_KILL. The thread inherits the limits of its caller.
 void end_with_parent(int socket) {
   std::thread([socket] {
@@ -179,7 +169,7 @@ void end_with_parent(int socket) {
 }
 
 // No exception may unwind into the parent's code.
-[[noreturn]] void be_child(const Credentials& who, const Channel& channel, int printed, const Reach& reach,
+[[noreturn]] void be_child(const Credentials& who, const Channel& channel, int printed, Reach reach,
                            const OwnersWork& work) noexcept {
   const AskParent ask = [&channel](uint64_t number, std::string_view bytes) {
     auto answer = channel.send(Channel::Kind::kQuestion, number, bytes) ? channel.receive(SIZE_MAX) : std::nullopt;
@@ -188,7 +178,8 @@ void end_with_parent(int socket) {
   };
   Status ready = drop_roots_files(reach, channel.socket(), printed);
   if (ready.ok()) ready = become(who);
-  if (ready.ok()) ready = confine(who, reach);
+  reach.reads.emplace_back("/etc/passwd");  // errors name users
+  if (ready.ok()) ready = limit_to(reach);
   if (ready.ok()) end_with_parent(channel.socket());
   ::_exit(channel.send(ready.ok() ? work(ask) : ready) ? 0 : 1);
 }

@@ -21,7 +21,7 @@
 namespace kv {
 
 struct Owner {
-  uid_t user = 0;   // 0: root without its capabilities, for a directory of root that others may write
+  uid_t user = 0;
   gid_t group = 0;  // counts only if the system does not know the user, and never if it is root's
 };
 
@@ -35,14 +35,13 @@ using OwnersWork = std::function<Result<std::string>(const AskParent& ask)>;
 // Returns what `work` returns. `answer` runs in the calling thread, once for each question.
 //
 // Without an owner, this is a plain call. With one, `work` runs in a copy of this process:
-// - Its changes to memory are lost, and it has no other thread. So don't use RocksDB or gRPC before.
+// - Its changes to memory are lost, and it has no other thread. So it can't use RocksDB or gRPC if this process has.
 // - It can't become root again, has no terminal, and ends with its parent.
 // - It can open only what is within `reach`, if the system has Landlock. Its working directory is "/".
 // - It keeps the descriptors in `reach`, and those of regular files that were opened for reading with O_CLOEXEC.
 // - What it prints appears on std::cerr when it has ended.
 //
 // Needs /proc. PermissionDenied if the system refuses the change of user. Aborted if the child crashes or is killed.
-// FailedPrecondition for the user 0 without Landlock.
 Result<std::string> run_as(const std::optional<Owner>& owner, const Reach& reach, const OwnersWork& work,
                            const AskParent& answer = {});
 

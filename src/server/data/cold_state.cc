@@ -38,11 +38,11 @@ struct PinnedMember {
   Status open(const std::string& data_dir);
   Status explain(Status status) const;
 
-  Result<std::string> find_log();
+  Result<std::unique_ptr<PinnedDirectory>> find_log() const;
+  Reach reach(const std::string& writes) const { return {{writes}, {state->path(), log.ok() ? (*log)->path() : ""}}; }
 
   std::unique_ptr<PinnedDirectory> home, state;
-  std::unique_ptr<PinnedDirectory> log;  // may be null
-  Result<std::string> log_path = std::string();
+  Result<std::unique_ptr<PinnedDirectory>> log = Status(Code::kNotFound, "the log was not looked for");
   std::optional<Owner> owner;
   bool is_received = false;  // the state came from the leader, and is not installed yet
 };
@@ -76,7 +76,7 @@ Share how_to_share(const fs::path& file) {
   return Share::kCopy;
 }
 
-// Root keeps its rights in a state of its own. A group that may write there must not get another file copied by a link.
+// A link must not get another file into the copy, and so into a backup.
 Status copy_own_file(const fs::path& from, const fs::path& to) {
   const auto last_error = [&from] { return failed(from, {errno, std::generic_category()}); };
   const Status not_own(Code::kFailedPrecondition, from.string() + " is a link, or no regular file");
@@ -126,10 +126,10 @@ Status check_against_log(const std::string& log_path, const std::string& state, 
 Status defragment(const PinnedMember& member) {
   std::vector<int> locks;
   const absl::Cleanup unlock = [&] { std::ranges::for_each(locks, ::close); };
-  if (member.log_path.ok()) {
-    KV_RETURN_IF_ERROR(check_against_log(*member.log_path, member.state->path(), &locks));
-  } else if (member.log_path.status().code() != Code::kNotFound) {
-    return member.log_path.status();
+  if (member.log.ok()) {
+    KV_RETURN_IF_ERROR(check_against_log((*member.log)->path(), member.state->path(), &locks));
+  } else if (member.log.status().code() != Code::kNotFound) {
+    return member.log.status();
   }
   const auto opened = store::Store::open(store_options(member.state->path()));
   std::atomic<bool> never{false};
@@ -147,6 +147,21 @@ Result<store::HashResult> hash_backup(const OpenBackup& backup, const std::strin
   auto state = store::Store::open(store_options(state_path));
   if (!state.ok()) return state.status();
   return (*state)->hash_kv(revision);
+}
+
+// Root keeps its rights in its own directories, and RocksDB follows links. But a user can rename a directory of root,
+// such as lost+found, to `state`. And `cp -r` makes a user's links root's.
+Status check_is_roots(const PinnedDirectory& directory) {
+  const auto refuse = [](const std::string& why) {
+    return Status(Code::kFailedPrecondition, why + ". Give the member's files to a user other than root: chown -R");
+  };
+  if (directory.is_shared()) return refuse("the state belongs to root, but others can write in " + directory.path());
+  std::vector<std::string> names;
+  KV_RETURN_IF_ERROR(list_directory(directory.path(), &names));
+  for (const std::string& name : names)
+    if (std::error_code ignored; fs::is_symlink(directory.path() + "/" + name, ignored))
+      return refuse(directory.path() + "/" + name + " is a link");
+  return {};
 }
 
 Status check_is_members(const std::string& data_dir, bool needs_log) {
@@ -181,28 +196,28 @@ Status PinnedMember::open(const std::string& data_dir) {
   if (!pinned.ok()) return pinned.status();
   state = *std::move(pinned);
   owner = state->other_owner();
-  log_path = find_log();
-  // A user can rename a directory of root, such as lost+found, to `state`.
-  if (!owner && log && log->other_owner())
-    return {Code::kFailedPrecondition,
-            state->path() + " belongs to root, but the log to another user: give both to one"};
-  if (!owner && (state->is_shared() || (log && log->is_shared()))) owner = Owner{};
-  return {};
+  log = find_log();
+  if (owner || ::geteuid() != 0) return {};
+  KV_RETURN_IF_ERROR(check_is_roots(*state));
+  return log.ok() ? check_is_roots(**log) : Status();
 }
 
-// The state's owner must walk the path behind a link by itself. Root could reach the log of another container there.
-Result<std::string> PinnedMember::find_log() {
+Result<std::unique_ptr<PinnedDirectory>> PinnedMember::find_log() const {
   const std::string name = home->path() + "/log";
-  auto pinned = owner ? PinnedDirectory::open(home->path(), "log") : PinnedDirectory::open(name);
-  if (pinned.ok()) {
-    log = *std::move(pinned);
-    return log->path();
-  }
-  if (!owner) return pinned.status();
+  auto found = PinnedDirectory::open(name);
   std::error_code error;
-  const fs::path real = fs::canonical(name, error);
-  if (!error) return real.string();
-  return Status(error.value() == ENOENT ? Code::kNotFound : Code::kInternal, name + ": " + error.message());
+  if (!owner && found.status().code() == Code::kFailedPrecondition) {
+    // A member may run as root in a user's folder. Its log then names that folder, which the user can't forge.
+    auto real = PinnedDirectory::open(fs::canonical(name, error));
+    if (real.ok() && is_log_of((*real)->path(), home->path())) return real;
+  }
+  if (found.status().code() == Code::kFailedPrecondition)
+    return Status(Code::kFailedPrecondition, name + ": root does not follow this link. Run this as the member's user");
+  // The child may read all that is in it, so a link must not lead to just any directory of that user.
+  if (found.ok() && owner && !fs::equivalent((*found)->path() + "/..", home->path(), error) &&
+      !fs::exists((*found)->path() + "/kvd.lock", error))
+    return Status(Code::kNotFound, name + " leads to no raft log. Is the disk of --wal-dir mounted?");
+  return found;
 }
 
 // Gives the paths that the operator knows.
@@ -210,7 +225,8 @@ Status PinnedMember::explain(Status status) const {
   // An error of the log takes the parent of its path for the data directory.
   if (home)
     status = {status.code(), absl::StrReplaceAll(status.text(), {{"(/proc/self/fd)", "(" + home->path() + ")"}})};
-  for (const auto* directory : {&log, &state, &home})
+  if (log.ok()) status = (*log)->with_name(status);
+  for (const auto* directory : {&state, &home})
     if (*directory) status = (*directory)->with_name(status);
   if (!owner || !absl::StrContains(status.text(), std::strerror(EACCES))) return status;
   return {status.code(),
@@ -230,8 +246,7 @@ Result<std::string> ColdState::read(const std::string& data_dir, const Options& 
     KV_RETURN_IF_ERROR(with_way_out(cold.load(options.source), options.source));
     return reader(cold, ask);
   };
-  const Reach reach{.writes = {scratch.path()}, .reads = {member.state->path(), member.log_path.value_or("")}};
-  auto result = run_as(member.owner, reach, load_and_read, options.answer);
+  auto result = run_as(member.owner, member.reach(scratch.path()), load_and_read, options.answer);
   if (result.ok()) return result;
   std::string text = result.status().text();
   // The tables of the copy are those of the member. Errors of other files may be about the disk of the copy.
@@ -246,11 +261,11 @@ ColdState::ColdState(const PinnedMember& member, std::string workplace)
 Status ColdState::load(Source source) {
   const bool needs_log = source == Source::kStateAndLog;
   const std::string& home = member_.home->path();
-  const Result<std::string>& log = member_.log_path;
-  const Status log_held = log.ok() ? hold(*log + "/kvd.lock", &locks_) : log.status();
+  const auto& log = member_.log;
+  const Status log_held = log.ok() ? hold((*log)->path() + "/kvd.lock", &locks_) : log.status();
   if (needs_log || log_held.code() == Code::kUnavailable) KV_RETURN_IF_ERROR(log_held);
   KV_RETURN_IF_ERROR(hold(member_.state->path() + "/LOCK", &locks_));
-  const auto bootstrap = needs_log ? open_log(*log) : kvdpb::Bootstrap();
+  const auto bootstrap = needs_log ? open_log((*log)->path()) : kvdpb::Bootstrap();
   if (!bootstrap.ok()) return bootstrap.status();
 
   const std::string copy = workplace() + "/state";
@@ -366,8 +381,7 @@ Status defragment_offline(const std::string& data_dir) {
   PinnedMember member;
   KV_RETURN_IF_ERROR(member.explain(member.open(data_dir)));
   const auto work = [&member](const AskParent&) { return to_result(defragment(member)); };
-  const Reach reach{.writes = {member.state->path()}, .reads = {member.log_path.value_or("")}};
-  return member.explain(run_as(member.owner, reach, work).status());
+  return member.explain(run_as(member.owner, member.reach(member.state->path()), work).status());
 }
 
 }  // namespace kv::server

@@ -29,7 +29,7 @@ namespace {
 namespace fs = std::filesystem;
 
 constexpr size_t kNamesTold = 3;
-constexpr const char* kOwnerFile = "/log/DATA_DIR";
+constexpr const char* kOwnerFile = "/DATA_DIR";  // in the log
 
 // A path that can't be checked counts as existing: opening it will say why.
 bool exists(const std::string& path) {
@@ -164,15 +164,15 @@ Status check_rights_of_member(const std::string& data_dir) {
   return {};
 }
 
-// The data directory that has last used the log in `home`/log. Empty: that is not known.
-std::string owner_of_log(const std::string& home) {
+// The data directory that has last used that log. Empty: that is not known.
+std::string owner_of_log(const std::string& log) {
   std::string owner;
-  return read_file_part(home + kOwnerFile, 0, PATH_MAX, &owner).ok() ? owner : "";
+  return read_file_part(log + kOwnerFile, 0, PATH_MAX, &owner).ok() ? owner : "";
 }
 
 // Empty if that is `data_dir`. An owner that was moved, or whose link was changed, has no claim.
 std::string other_owner_of_log(const std::string& home, const std::string& data_dir) {
-  const std::string owner = owner_of_log(home);
+  const std::string owner = owner_of_log(home + "/log");
   std::error_code error;
   if (owner.empty() || !fs::equivalent(owner + "/log", home + "/log", error)) return {};
   return fs::equivalent(owner, data_dir, error) || error ? "" : owner;
@@ -296,6 +296,11 @@ Status check_no_log_of_etcd(const std::string& data_dir, const std::string& log_
               "To begin a new member, move the files *.wal away"};
 }
 
+bool is_log_of(const std::string& log, const std::string& data_dir) {
+  std::error_code ignored;
+  return fs::equivalent(owner_of_log(log), data_dir, ignored);
+}
+
 Status place_log(const std::string& data_dir, const std::string& log_dir) {
   if (!uses_log_dir(data_dir, log_dir)) return {};
   std::error_code error;
@@ -359,8 +364,8 @@ void claim_log(const std::string& data_dir) {
   std::error_code error;
   if (!fs::is_symlink(data_dir + "/log", error)) return;
   const std::string own = fs::canonical(data_dir, error);
-  if (error || owner_of_log(data_dir) == own) return;
-  if (const Status written = write_file_durably(data_dir + kOwnerFile, own); !written.ok())
+  if (error || owner_of_log(data_dir + "/log") == own) return;
+  if (const Status written = write_file_durably(data_dir + "/log" + kOwnerFile, own); !written.ok())
     log_warning("can't record which data directory the raft log belongs to", {{"error", written.text()}});
 }
 

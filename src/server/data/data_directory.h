@@ -42,6 +42,9 @@ bool uses_log_dir(const std::string& data_dir, const std::string& log_dir);
 // InvalidArgument if a new member would begin beside a log of etcd in `log_dir`.
 Status check_no_log_of_etcd(const std::string& data_dir, const std::string& log_dir);
 
+// Whether the raft log in the directory `log` was last used through a link of this data directory.
+bool is_log_of(const std::string& log, const std::string& data_dir);
+
 // Keeps the raft log below `log_dir`, for example on a disk of its own: DATA_DIR/log becomes a link to LOG_DIR/log. A
 // log that is already in the data directory stays there, with a warning. Creates both directories if necessary.
 // Does nothing unless uses_log_dir().

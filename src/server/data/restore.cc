@@ -54,6 +54,10 @@ Status system_error(const std::string& path) {
           path + ": " + std::strerror(error) + (error == EACCES ? owner_in_the_way(path) : "")};
 }
 
+Status not_empty(const std::string& data_dir, const std::string& name) {
+  return {Code::kFailedPrecondition, "data-dir \"" + data_dir + "\" not empty or could not be read: it has " + name};
+}
+
 // A directory that is created if it is missing, with its parents. Each is made in the pinned one above it.
 class Home {
  public:
@@ -119,15 +123,6 @@ bool is_kept_by_hidden_file(const std::string& directory) {
   std::vector<std::string> names;
   return list_directory(directory, &names).ok() &&
          std::ranges::all_of(names, [](const std::string& name) { return name.starts_with('.'); });
-}
-
-// The child of a restore that was just killed may hold it for a moment.
-bool take_lock(int file) {
-  for (int tries = 0; tries < 100; ++tries) {
-    if (::flock(file, LOCK_EX | LOCK_NB) == 0) return true;
-    std::this_thread::sleep_for(std::chrono::milliseconds(10));
-  }
-  return false;
 }
 
 // Creates `parent`/restoring if it is missing. Root's is closed to other users who may write in `parent`.
@@ -201,8 +196,7 @@ class Destination {
       if (is_of_volume(name) || name == "restoring" || (was_handing_over && (name == "state" || name == "log")))
         continue;
       if (is_for_log(name, again)) continue;
-      return {Code::kFailedPrecondition,
-              "data-dir \"" + home.path() + "\" not empty or could not be read: it has " + name};
+      return not_empty(home.path(), name);
     }
     return {};
   }
@@ -254,11 +248,16 @@ class Workplace {
       const Status failed = system_error(lock_path);
       return {failed.code(), failed.text() + ". If no restore is running, remove " + target_ + "/restoring"};
     }
-    if (!take_lock(lock)) {
+    // A restore that ends deletes the file.
+    if (struct stat file{}; ::flock(lock, LOCK_EX | LOCK_NB) != 0 || ::fstat(lock, &file) != 0 || file.st_nlink == 0) {
       ::close(lock);
       return {Code::kFailedPrecondition, "another restore into " + target_ + " is running"};
     }
     lock_ = lock;
+    if (const Status empty = check_has_no_member(); !empty.ok()) {
+      (void)remove_restoring();
+      return empty;
+    }
     is_taken_ = true;
     if (!destination_.log_link().empty()) {
       KV_RETURN_IF_ERROR(log_home_.make_missing());
@@ -298,6 +297,13 @@ class Workplace {
   }
 
  private:
+  // Another restore may have finished since Destination has looked. From here on, `state` and `log` may be deleted.
+  Status check_has_no_member() const {
+    if (::access((place_->path() + kHandingOver).c_str(), F_OK) == 0) return {};
+    for (const char* const name : {"state", "log"})
+      if (struct stat found{}; ::lstat((target_ + "/" + name).c_str(), &found) == 0) return not_empty(target_, name);
+    return {};
+  }
   // Unlike place_log(), this does not walk the name of --wal-dir, which may lead elsewhere by now.
   Status link_log() const {
     std::error_code error;
