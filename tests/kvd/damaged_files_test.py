@@ -476,9 +476,12 @@ class LinksOfTheOwner(WithMember):
                 path.unlink()
             subprocess.run(["setpriv", "--bounding-set=-setuid", KVCTL, *command], check=True, capture_output=True, timeout=120)
 
-    def test_roots_own_link_is_followed_in_the_users_folder_if_it_leads_downwards(self):
+    def test_roots_own_link_is_followed_in_the_users_folder_if_it_leads_to_a_name_beside_it(self):
         self.backup.rename(self.wal / "17.db")
-        for name, target, code in ("latest.db", "17.db", 0), ("up.db", "../wal/17.db", 1), ("users.db", "17.db", 1):
+        (self.wal / "closed").mkdir(0o700)
+        shutil.copy(self.wal / "17.db", self.wal / "closed")
+        for name, target, code in (("latest.db", "17.db", 0), ("up.db", "../wal/17.db", 1), ("down.db", "closed/17.db", 1),
+                                   ("users.db", "17.db", 1)):
             (self.wal / name).symlink_to(target)
             if name == "users.db":
                 os.lchown(self.wal / name, NOBODY, NOBODY)
@@ -522,7 +525,8 @@ class LinksOfTheOwner(WithMember):
         public.chmod(0o1777)
         for directory in taken, taken / "inner":
             os.chown(directory, NOBODY, NOBODY)
-        for data, wal in (taken, self.wal), (taken / "inner", self.wal), (self.data, taken):
+        (public / "moved").symlink_to(self.data)  # root has once made that link in a folder of the user
+        for data, wal in (taken, self.wal), (taken / "inner", self.wal), (self.data, taken), (public / "moved", self.wal):
             done = kvctl("snapshot", "restore", self.backup, f"--data-dir={data}", f"--wal-dir={wal}")
             self.assertIn("any user could have made", done.stderr)
             self.assertEqual([*taken.rglob("*"), *self.data.iterdir(), *self.wal.iterdir()], [taken / "inner"])

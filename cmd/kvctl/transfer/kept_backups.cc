@@ -91,7 +91,8 @@ Status verify_kept(const Context& context, archive::Place& place, const std::str
   const auto verify = [&](const AskParent&) {
     return to_result(server::verify_tables(*file->ours, backup.name.text()));
   };
-  return fetched.with_name(file->with_name(run_as(file->reader(), {}, verify).status()));
+  return fetched.with_name(
+      file->with_name(run_as(file->reader(/*is_copy=*/!fetched.path.empty()), {}, verify).status()));
 }
 
 std::string moment(int64_t time_ms, int64_t revision) {

@@ -65,14 +65,17 @@ bool is_roots_alone(int fd, bool may_be_sticky) {
   return (found.st_mode & (S_IWGRP | S_IWOTH)) == 0 || (may_be_sticky && (found.st_mode & S_ISVTX) != 0);
 }
 
+bool is_public(const struct stat& directory) {
+  return (directory.st_mode & S_ISVTX) != 0 && (directory.st_mode & (S_IWGRP | S_IWOTH)) != 0;
+}
+
 // Whether any user could have taken that name first: it is in a directory such as /tmp, and belongs neither to root nor
 // to that directory's owner. Linux has this rule in fs.protected_symlinks and fs.protected_regular.
 bool is_strangers(int fd, int above) {
   struct stat own {};
   struct stat parent {};
   if (!stat_with_real_owner(fd, &own) || !stat_with_real_owner(above, &parent)) return true;
-  const bool is_public = (parent.st_mode & S_ISVTX) != 0 && (parent.st_mode & (S_IWGRP | S_IWOTH)) != 0;
-  return is_public && own.st_uid != 0 && own.st_uid != parent.st_uid;
+  return is_public(parent) && own.st_uid != 0 && own.st_uid != parent.st_uid;
 }
 
 // Whether is_strangers() holds for the working directory, or for one above it.
@@ -87,6 +90,11 @@ bool works_in_strangers_directory() {
       if (fd >= 0) ::close(fd);
   }
   return found;
+}
+
+// Such as `latest.db -> 17.db`. A user who moves that link reaches no more than by renaming what is beside it.
+bool names_neighbour(const fs::path& target) {
+  return leads_downwards(target) && !(target / "").parent_path().has_parent_path();
 }
 
 // Who can change where a path leads.
@@ -124,10 +132,11 @@ int walk(const fs::path& path, Way* way) {
       ::close(std::exchange(next, -1));
       if (size > 0 && ++links <= kMostLinks) {
         const fs::path target = text.substr(0, static_cast<size_t>(size));
-        if (link.st_uid != 0 || !leads_downwards(target)) way->link_owners.insert({link.st_uid, above.st_uid});
+        if (link.st_uid != 0 || !names_neighbour(target)) way->link_owners.insert({link.st_uid, above.st_uid});
         way->link_owners.erase(0);
         way->has_far_link |= (link.st_uid != 0 || above.st_uid != 0) && !leads_downwards(target);
         way->has_strangers_link |= is_strangers_part;
+        way->has_strangers_part |= is_public(above);  // a user may have moved a link of root there
         parts.insert(parts.begin(), target.begin(), target.end());
         continue;
       }

@@ -22,7 +22,7 @@ namespace kv {
 // mounted count as that user's. They count as an unknown user's if /proc does not list the mount.
 bool stat_with_real_owner(int fd, struct stat* found);
 
-// Whether a link with this target stays below its directory, such as `latest.db -> 17.db`.
+// Whether a link with this target stays below its directory: it is relative, and has no "..".
 bool leads_downwards(const std::filesystem::path& target);
 
 // Whether the owner of the file at this pinned path can walk to it from "/". That it owns the file proves little: the
@@ -38,7 +38,7 @@ class PinnedPath {
   //
   // FailedPrecondition for a link that another user could have laid, unless all of these hold: that user owns the file,
   // the link is neither in a directory such as /tmp nor leads through /proc, and either it leads downwards or that user
-  // has a path to the file. Root's own link is always followed if it leads downwards.
+  // has a path to the file. Root's own link to a name beside it is always followed.
   static Result<std::unique_ptr<PinnedPath>> open(const std::string& path);
   virtual ~PinnedPath();
   PinnedPath(const PinnedPath&) = delete;

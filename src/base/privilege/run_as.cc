@@ -231,6 +231,7 @@ Result<std::string> run_as(const std::optional<Owner>& owner, const Reach& reach
 }
 
 bool can_run_as(const Owner& owner) {
+  if (::access("/proc/self/fd", F_OK) != 0) return false;
   // The owner can kill that child, but can't cause this code.
   return run_as(owner, {}, [](const AskParent&) { return std::string(); }).status().code() != Code::kPermissionDenied;
 }

@@ -45,7 +45,7 @@ using OwnersWork = std::function<Result<std::string>(const AskParent& ask)>;
 Result<std::string> run_as(const std::optional<Owner>& owner, const Reach& reach, const OwnersWork& work,
                            const AskParent& answer = {});
 
-// False if this process lacks CAP_SETUID or CAP_SETGID, or its user namespace lacks that user.
+// False if this process lacks /proc, CAP_SETUID or CAP_SETGID, or its user namespace lacks that user.
 bool can_run_as(const Owner& owner);
 
 // For work that has only a status.

@@ -1,5 +1,7 @@
 #include "server/data/open_backup.h"
 
+#include <unistd.h>
+
 #include <filesystem>
 
 namespace kv::server {
@@ -24,8 +26,9 @@ Result<OpenBackup> OpenBackup::open(const std::string& path) {
   return backup;
 }
 
-std::optional<Owner> OpenBackup::reader() const {
-  const auto owner = pinned->other_owner();
+std::optional<Owner> OpenBackup::reader(bool is_copy) const {
+  constexpr Owner kNobody{.user = 65534, .group = 65534};
+  const auto owner = is_copy && ::geteuid() == 0 ? kNobody : pinned->other_owner();
   return owner && can_run_as(*owner) ? owner : std::nullopt;
 }
 

@@ -19,7 +19,8 @@ struct OpenBackup {
   static Result<OpenBackup> open(const std::string& path);
 
   // The user as whom root should read it. nullopt also if root can't change its user, as in a restricted container.
-  std::optional<Owner> reader() const;
+  // Root's own copy of another user's bytes is read as the user nobody.
+  std::optional<Owner> reader(bool is_copy = false) const;
   // Puts the file's own name into an error of reading it.
   Status with_name(const Status& status) const { return pinned->with_name(status); }
 
