@@ -7,8 +7,10 @@ import base64
 import contextlib
 import ctypes
 import os
+import re
 import shutil
 import signal
+import stat
 import struct
 import subprocess
 import sys
@@ -357,6 +359,24 @@ class LinksOfTheOwner(WithMember):
         self.assertEqual(os.listdir(self.data), [])
         self.restore(f"--wal-dir={self.wal}/new/wal").check_returncode()
         self.assertEqual({path.stat().st_uid for path in self.wal.rglob("*")}, {NOBODY})
+
+    @unittest.skipUnless(HAS_LANDLOCK, "needs Landlock")
+    def test_the_restore_then_reaches_nothing_beside_it(self):
+        self.directory.chmod(0o755)
+        other = self.wal / "other/state"
+        other.mkdir(parents=True)
+        for directory in other, other.parent:
+            os.chown(directory, NOBODY, NOBODY)
+        trace = self.directory / "trace"
+        trace.touch()
+        with subprocess.Popen(["strace", "-Df", "-o", trace, "-e", "flock", "-e", "inject=flock:signal=STOP:when=1", KVCTL, "snapshot", "restore",
+                               self.backup, f"--data-dir={self.data}", f"--wal-dir={self.wal}/new"], stderr=subprocess.DEVNULL) as restore:
+            self.addCleanup(restore.kill)
+            stopped = until(lambda: re.search(r"(\d+) +--- stopped by SIGSTOP", trace.read_text()))
+            (self.data / "restoring").rename(self.data / ".aside")
+            (self.data / "restoring").symlink_to("../wal/other")
+            os.kill(int(stopped[1]), signal.SIGCONT)
+        self.assertEqual((restore.returncode, other.is_dir()), (1, True))
 
     def test_the_owner_restores_a_backup_in_etcds_format_that_only_root_may_read(self):
         self.member.data_dir = str(self.directory / "source")
@@ -714,12 +734,28 @@ class LinksOfTheOwner(WithMember):
         for command in ("snapshot", "status", self.data), ("defrag", f"--data-dir={self.data}"):
             self.assertIn("does not follow", kvctl(*command).stderr)
 
+    def test_so_is_that_of_a_member_that_reaches_it_by_a_mount_of_its_own(self):
+        self.restore(f"--wal-dir={self.wal}")
+        self.member.flags, self.member.user = [f"--wal-dir={self.wal}"], NOBODY
+        self.directory.chmod(0o755)
+        self.assertTrue(self.start())
+        self.member.end(signal.SIGTERM)
+        self.directory.chmod(0o700)  # as /var/lib/private, for DynamicUser
+        for command in ("snapshot", "status", self.data), ("defrag", f"--data-dir={self.data}"):
+            kvctl(*command).check_returncode()
+
     def test_so_is_that_of_a_member_that_runs_as_root_in_the_users_folder(self):
         self.member.flags = [f"--wal-dir={self.directory}/roots-wal"]
         self.assertTrue(self.start())
         self.member.end(signal.SIGTERM)
         for command in ("snapshot", "status", self.data), ("defrag", f"--data-dir={self.data}"):
             kvctl(*command).check_returncode()
+
+    def test_no_device_is_opened(self):
+        self.restore()
+        device = self.data / "state/000000.dbtmp"
+        os.mknod(device, stat.S_IFCHR | 0o666, os.stat("/dev/null").st_rdev)
+        self.assertIn(f"{device} is a device", kvctl("defrag", f"--data-dir={self.data}").stderr)
 
     def test_no_link_leads_root_to_the_mounts_of_a_process_or_out_of_tmp(self):
         shared = self.directory / "shared"

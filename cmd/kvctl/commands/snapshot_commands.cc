@@ -377,7 +377,8 @@ Result<RestoreFlags> completed(RestoreFlags flags, const Flags& given, bool* nam
     };
     *named = take("name", &flags.name);
     take("data-dir", &flags.data_dir);
-    flags.data_dir = server::locate_data_directory(flags.data_dir, flags.name);
+    // That log may be another user's, so root must not parse it.
+    flags.data_dir = server::locate_data_directory(flags.data_dir, flags.name, /*may_open_log=*/false);
     // The member's own directory for the log does not belong to another data directory.
     if (!given.changed("data-dir")) take("wal-dir", &flags.wal_dir);
     take("initial-cluster", &flags.initial_cluster);

@@ -136,7 +136,7 @@ Status drop_roots_files(const Reach& reach, int socket, int printed) {
   for (const std::string& name : names) {
     const int fd = std::atoi(name.c_str());
     const bool stays = fd == socket || reach.has_descriptor(fd) || (fd > STDERR_FILENO && is_input_file(fd));
-    if (!stays && ::dup2(printed, fd) < 0) return call_failed("dup2");
+    if (!stays && ::dup2(printed, fd) < 0) ::close(fd);  // an inherited one may be above the limit of open files
   }
   return {};
 }

@@ -149,6 +149,18 @@ Result<store::HashResult> hash_backup(const OpenBackup& backup, const std::strin
   return (*state)->hash_kv(revision);
 }
 
+// Root in a container may make one, but not open it. Here it could be opened.
+Status check_has_no_device(const PinnedDirectory& directory) {
+  std::vector<std::string> names;
+  (void)list_directory(directory.path(), &names);  // opening it will say why
+  for (const std::string& name : names) {
+    const std::string path = directory.path() + "/" + name;
+    if (std::error_code ignored; fs::is_block_file(path, ignored) || fs::is_character_file(path, ignored))
+      return {Code::kFailedPrecondition, path + " is a device"};
+  }
+  return {};
+}
+
 // Root keeps its rights in its own directories, and RocksDB follows links. But a user can rename a directory of root,
 // such as lost+found, to `state`. And `cp -r` makes a user's links root's.
 Status check_is_roots(const PinnedDirectory& directory) {
@@ -197,6 +209,8 @@ Status PinnedMember::open(const std::string& data_dir) {
   state = *std::move(pinned);
   owner = state->other_owner();
   log = find_log();
+  KV_RETURN_IF_ERROR(check_has_no_device(*state));
+  if (log.ok()) KV_RETURN_IF_ERROR(check_has_no_device(**log));
   if (owner || ::geteuid() != 0) return {};
   KV_RETURN_IF_ERROR(check_is_roots(*state));
   return log.ok() ? check_is_roots(**log) : Status();
@@ -206,13 +220,16 @@ Result<std::unique_ptr<PinnedDirectory>> PinnedMember::find_log() const {
   const std::string name = home->path() + "/log";
   auto found = PinnedDirectory::open(name);
   std::error_code error;
-  if (!owner && found.status().code() == Code::kFailedPrecondition) {
-    // A member may run as root in a user's folder. Its log then names that folder, which the user can't forge.
+  if (found.status().code() == Code::kFailedPrecondition) {
+    // A member may run as root in a user's folder, or reach its log by a mount of its own, as with DynamicUser. No user
+    // can make the log of another member name this directory.
     auto real = PinnedDirectory::open(fs::canonical(name, error));
     if (real.ok() && is_log_of((*real)->path(), home->path())) return real;
   }
   if (found.status().code() == Code::kFailedPrecondition)
-    return Status(Code::kFailedPrecondition, name + ": root does not follow this link. Run this as the member's user");
+    return Status(Code::kFailedPrecondition, name +
+                                                 ": root does not follow this link before the member has run with it. "
+                                                 "Run this as the member's user, or start it once");
   // The child may read all that is in it, so a link must not lead to just any directory of that user.
   if (found.ok() && owner && !fs::equivalent((*found)->path() + "/..", home->path(), error) &&
       !fs::exists((*found)->path() + "/kvd.lock", error))

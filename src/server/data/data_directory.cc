@@ -386,12 +386,12 @@ std::vector<std::string> backup_checkpoints(const std::string& directory) {
   return paths;
 }
 
-std::string locate_data_directory(const std::string& given, const std::string& member_name) {
+std::string locate_data_directory(const std::string& given, const std::string& member_name, bool may_open_log) {
   const char* const preset = std::getenv("KVD_DEFAULT_DATA_DIR");
   if (preset == nullptr || *preset == '\0' || given.starts_with('/')) return given;
   const std::string own = given.empty() ? preset : given;
   // A member that has lost its log, or an unfinished restore, must be refused where it is.
-  const bool has_own_log = exists(own + "/log") && !is_left_by_refused_start(own);
+  const bool has_own_log = exists(own + "/log") && !(may_open_log && is_left_by_refused_start(own));
   if (has_own_log || exists(current_state(own)) || exists(own + "/restoring") || has_data_of_etcd(own)) return own;
   const std::string of_etcd = given.empty() ? member_name + ".etcd" : given;
   std::error_code ignored;

@@ -97,6 +97,8 @@ Status check_log_is_not_shared(const std::string& data_dir);
 // etcd's default is NAME.etcd in the working directory, and its images work in /var/lib/etcd or in /. A volume that was
 // meant for those is used, unless kvd has data in its own place. So is an empty one that is the working directory.
 // Otherwise the member would start empty, without users, and lose its writes with the container.
-std::string locate_data_directory(const std::string& given, const std::string& member_name);
+//
+// Without `may_open_log`, any log counts as kvd's data, also the empty one of a refused start.
+std::string locate_data_directory(const std::string& given, const std::string& member_name, bool may_open_log = true);
 
 }  // namespace kv::server

@@ -167,7 +167,10 @@ class Destination {
     if (error) return {Code::kInternal, log_dir_ + ": " + error.message()};
     KV_RETURN_IF_ERROR(log_home.open(log_dir_));
     // Root makes nothing for another user. The settings may be that user's, and could name any place.
-    if (!owner_) KV_RETURN_IF_ERROR(log_home.make_missing());
+    // The owner does that apart from the restore, whose links must not reach all of the directory above.
+    const auto make = [this](const AskParent&) { return to_result(log_home.make_missing()); };
+    KV_RETURN_IF_ERROR(run_as(owner_, {.writes = {log_home.path()}}, make).status());
+    KV_RETURN_IF_ERROR(log_home.make_missing());  // pins them
     return log_home.check_is_no_strangers();
   }
   const std::optional<Owner>& owner() const { return owner_; }
@@ -219,7 +222,7 @@ class Destination {
 // last to go. No member starts beside it (server/data/data_directory.h).
 class Workplace {
  public:
-  explicit Workplace(Destination& destination)
+  explicit Workplace(const Destination& destination)
       : destination_(destination), log_home_(destination.log_home), target_(destination.home.path()) {}
   ~Workplace() {
     if (is_taken_ && !finished_) (void)remove_all();
@@ -260,7 +263,6 @@ class Workplace {
     }
     is_taken_ = true;
     if (!destination_.log_link().empty()) {
-      KV_RETURN_IF_ERROR(log_home_.make_missing());
       auto log_place = open_restoring(log_home_.path());
       if (!log_place.ok()) return log_place.status();
       log_place_ = *std::move(log_place);
@@ -326,12 +328,11 @@ class Workplace {
     for (const char* name : {"/state", "/log"}) KV_RETURN_IF_ERROR(remove_durably(target_ + name));
     if (has_moved_log_) KV_RETURN_IF_ERROR(remove_durably(log_home_.path() + "/log"));
     if (log_place_) KV_RETURN_IF_ERROR(remove_durably(log_home_.path() + "/restoring"));
-    log_home_.remove_made();
     return remove_restoring();
   }
 
   const Destination& destination_;
-  Home& log_home_;
+  const Home& log_home_;
   const std::string target_;                            // the path of the data directory
   std::unique_ptr<PinnedDirectory> place_, log_place_;  // `restoring` in it, and in `log_home_`
   int lock_ = -1;
