@@ -467,8 +467,11 @@ class LinksOfTheOwner(WithMember):
             path.chmod(0o770)
         for command in ("defrag", f"--data-dir={self.data}"), ("snapshot", "status", self.data):
             self.assertIn("others can write in", kvctl(*command).stderr)
-        for part in "state", "log":  # as after `cp -r`
-            (self.data / part).chmod(0o700)
+        (self.data / "state").chmod(0o700)  # as after `cp -r`
+        save = "snapshot", "save", f"--data-dir={self.data}", self.directory / "cold.db"
+        self.assertIn(f"others can write in {self.data}/log", kvctl(*save).stderr)
+        kvctl(*save, "--without-log").check_returncode()
+        (self.data / "log").chmod(0o700)
         kvctl("defrag", f"--data-dir={self.data}").check_returncode()
         self.assertFalse(self.leaks_through(self.elsewhere / "log/secret"))
 

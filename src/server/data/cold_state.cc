@@ -208,12 +208,14 @@ Status PinnedMember::open(const std::string& data_dir) {
   if (!pinned.ok()) return pinned.status();
   state = *std::move(pinned);
   owner = state->other_owner();
+  const auto check = [this](const PinnedDirectory& directory) {
+    KV_RETURN_IF_ERROR(check_has_no_device(directory));
+    return owner || ::geteuid() != 0 ? Status() : check_is_roots(directory);
+  };
   log = find_log();
-  KV_RETURN_IF_ERROR(check_has_no_device(*state));
-  if (log.ok()) KV_RETURN_IF_ERROR(check_has_no_device(**log));
-  if (owner || ::geteuid() != 0) return {};
-  KV_RETURN_IF_ERROR(check_is_roots(*state));
-  return log.ok() ? check_is_roots(**log) : Status();
+  // The state alone can still be read.
+  if (const Status usable = log.ok() ? check(**log) : Status(); !usable.ok()) log = (*log)->with_name(usable);
+  return check(*state);
 }
 
 Result<std::unique_ptr<PinnedDirectory>> PinnedMember::find_log() const {

@@ -293,6 +293,8 @@ class Workplace {
     } else {
       KV_RETURN_IF_ERROR(hand_over(*place_, target_, "log"));
     }
+    // This goes before the lock's file does. Otherwise the next restore could take our result for an unfinished one.
+    ::unlink((place_->path() + kHandingOver).c_str());
     KV_RETURN_IF_ERROR(remove_restoring());
     finished_ = true;
     return {};
