@@ -5,7 +5,6 @@ usage: lying_fuse.py MOUNTER DIRECTORY TARGET COMMAND...
 
 The mount looks like one that the user id MOUNTER has made with allow_other. Its name `link` is a link to TARGET. All
 other names are empty directories. The exit code is the command's, or 77 if there is no FUSE.
-It prints the id of the user who opens the lock of a restore.
 """
 import contextlib
 import ctypes
@@ -39,9 +38,7 @@ def answer(operation, node, body, target):
 
 def serve(device, target):
     while request := os.read(device, 1 << 20):
-        _, operation, unique, node, user = struct.unpack_from("<2I2QI", request)
-        if operation == LOOKUP and request[HEADER_BYTES:] == b"RESTORING\0":
-            print("locked by", user, flush=True)
+        _, operation, unique, node = struct.unpack_from("<2I2Q", request)
         if operation in (FORGET, BATCH_FORGET):
             continue
         result = answer(operation, node, request[HEADER_BYTES:], target)

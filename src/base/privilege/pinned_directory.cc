@@ -234,7 +234,8 @@ Result<std::unique_ptr<PinnedDirectory>> PinnedDirectory::open(const std::string
 
 Result<std::unique_ptr<PinnedDirectory>> PinnedDirectory::open(const std::string& parent, const std::string& name) {
   std::unique_ptr<PinnedDirectory> directory(new PinnedDirectory(parent + "/" + name));
-  if (::geteuid() != 0) return directory;
+  // A child of run_as() pins what is below root's directories. A third user may be able to write there.
+  if (::geteuid() != 0 && !parent.starts_with("/proc/self/fd/")) return directory;
   // The name of the parent may lead elsewhere the next time.
   const int above = ::open(parent.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC);
   if (above < 0) return Status(Code::kInternal, parent + ": " + std::strerror(errno));
@@ -278,9 +279,13 @@ bool PinnedDirectory::is_shared() const { return fd_ >= 0 && !is_roots_alone(fd_
 
 Status PinnedDirectory::lock_others_out() const {
   if (fd_ < 0) return {};
-  if (is_shared())
-    return {Code::kFailedPrecondition,
-            "another user can write in " + name_ + ", so root can't work there. Run this as that user"};
+  struct stat own {};
+  const bool is_childs = ::geteuid() != 0 && ::fstat(fd_, &own) == 0 && own.st_uid == ::geteuid() &&
+                         (own.st_mode & (S_IWGRP | S_IWOTH)) == 0;
+  if (::geteuid() == 0 ? is_shared() : !is_childs)
+    return {Code::kFailedPrecondition, "another user can write in " + name_ +
+                                           ", so root can't work there. Remove it if no restore is running, or run "
+                                           "this as that user"};
   (void)::fchmod(fd_, 0700);  // fails only on a file system without modes
   return {};
 }

@@ -29,8 +29,8 @@ bool leads_downwards(const std::filesystem::path& target);
 // users of different containers may have one id, and are kept apart by directories of root.
 bool owner_has_path_to(const std::string& pinned);
 
-// For any user but root this is the plain path and nothing more. Without /proc, root gets only a path that
-// no other user can change, and FailedPrecondition for any other.
+// For any user but root, and its children below what it has pinned, this is the plain path and nothing more. Without
+// /proc, root gets only a path that no other user can change, and FailedPrecondition for any other.
 class PinnedPath {
  public:
   // A file that the operator has named. Links on the way to it are followed, but only now. NotFound if there is no
