@@ -251,8 +251,7 @@ class CostlyServices(OneMember):
     def test_watches_that_keep_the_budget_full_give_way(self):
         def watch():
             for _ in range(10):
-                # The one that gives way may be the newest. It is closed, or gets an error in the place of a result.
-                with contextlib.suppress(ConnectionError, StopIteration, KeyError):
+                with contextlib.suppress(ConnectionError, StopIteration):  # the one that gives way may be the newest
                     stream = self.stream()
                     stream.send({"create_request": {"key": b64("h" * 100_000)}})
                     return "canceled" not in stream.result()
