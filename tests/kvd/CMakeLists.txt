@@ -16,7 +16,9 @@ add_test(NAME kvd_auth COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}
 set_tests_properties(kvd_auth kvd_cli kvd_gateway PROPERTIES TIMEOUT 120)
 add_test(NAME kvd_damaged_files COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/damaged_files_test.py
          $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl>)
-set_tests_properties(kvd_data_dir kvd_damaged_files PROPERTIES TIMEOUT 300)
+add_test(NAME kvd_roots_work COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/roots_work_test.py
+         $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl>)
+set_tests_properties(kvd_data_dir kvd_damaged_files kvd_roots_work PROPERTIES TIMEOUT 300)
 
 # With this label, scripts/test runs them under the sanitizers.
 foreach(name busy_stop mixed_load)

@@ -240,7 +240,7 @@ Result<std::unique_ptr<PinnedDirectory>> PinnedDirectory::open(const std::string
   const int above = ::open(parent.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC);
   if (above < 0) return Status(Code::kInternal, parent + ": " + std::strerror(errno));
   const absl::Cleanup close_above = [above] { ::close(above); };
-  KV_RETURN_IF_ERROR(directory->open_at(above, name, is_roots_alone(above, false) ? 0 : O_NOFOLLOW));
+  KV_RETURN_IF_ERROR(directory->open_at(above, name, O_NOFOLLOW));
   directory->passes_stranger_ = is_strangers(directory->fd_, above);
   return directory;
 }
@@ -248,7 +248,7 @@ Result<std::unique_ptr<PinnedDirectory>> PinnedDirectory::open(const std::string
 Status PinnedDirectory::open_at(int at, const std::string& path, int flags) {
   const int fd = ::openat(at, path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC | flags);
   if (fd < 0 && (flags & O_NOFOLLOW) != 0 && (errno == ENOTDIR || errno == ELOOP))
-    return {Code::kFailedPrecondition, name_ + " is no directory. Root follows no link in a directory of another user"};
+    return {Code::kFailedPrecondition, name_ + " is no directory. Root follows no link there"};
   if (fd < 0) return {Code::kInternal, name_ + ": " + std::strerror(errno)};
   return pin(fd);
 }
@@ -273,6 +273,13 @@ std::optional<Owner> PinnedPath::other_owner() const {
   struct stat found {};
   if (!stat_with_real_owner(fd_, &found)) return Owner{kUnknownUser, kUnknownUser};
   return found.st_uid == 0 ? std::nullopt : std::optional(Owner{found.st_uid, found.st_gid});
+}
+
+void PinnedDirectory::seal(Links links) const {
+  const int sealed = fd_ < 0 ? -1 : open_sealed(fd_, links);
+  if (sealed < 0) return;
+  ::dup3(sealed, fd_, O_CLOEXEC);
+  ::close(sealed);
 }
 
 bool PinnedDirectory::is_shared() const { return fd_ >= 0 && !is_roots_alone(fd_, false); }

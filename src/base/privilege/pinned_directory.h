@@ -64,8 +64,12 @@ class PinnedDirectory : public PinnedPath {
  public:
   // As for a file.
   static Result<std::unique_ptr<PinnedDirectory>> open(const std::string& path);
-  // One in `parent`. FailedPrecondition: it is no directory, or a link although not only root can write there.
+  // One in `parent`. FailedPrecondition: it is a link, or no directory.
   static Result<std::unique_ptr<PinnedDirectory>> open(const std::string& parent, const std::string& name);
+
+  // Makes path() lead to the result of open_sealed(), if the system allows that. The kernel then judges each name below
+  // it when it is opened. That holds also against a container with root's user id, whose files pass for root's own.
+  void seal(Links links) const;
 
   // For a directory that root has made to work in: sets mode 0700. FailedPrecondition if another user can write there.
   // Root never takes such a one over: its links would pass for root's own from then on.

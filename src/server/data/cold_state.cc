@@ -112,25 +112,34 @@ Status hold(const std::string& lock_file, std::vector<int>* locks) {
   return {Code::kUnavailable, fs::path(lock_file).parent_path().string() + " is in use by another process"};
 }
 
+// Opening the state deletes the tables that its MANIFEST does not name. Only the log shows whether that is cut off.
+Status check_loses_no_table(const std::string& state, const Status& missing_log) {
+  const auto unused = store::Store::unused_tables(state);
+  if (!unused.ok() || unused->empty()) return unused.status();
+  return {Code::kFailedPrecondition,
+          "the state does not use " + unused->front() +
+              ", and only the raft log can show whether that is damage: " + missing_log.text()};
+}
+
 // The log may be on a disk that is not mounted here. If it is there, it shows whether the state is damaged.
-Status check_against_log(const std::string& log_path, const std::string& state, std::vector<int>* locks) {
-  KV_RETURN_IF_ERROR(hold(log_path + "/kvd.lock", locks));
+Status check_against_log(const PinnedMember& member, std::vector<int>* locks) {
+  const std::string& state = member.state->path();
+  if (member.log.status().code() == Code::kNotFound) return check_loses_no_table(state, member.log.status());
+  if (!member.log.ok()) return member.log.status();
   raft::LogStore::Options options;
-  options.path = log_path;
+  options.path = (*member.log)->path();
   options.read_only = true;
+  KV_RETURN_IF_ERROR(hold(options.path + "/kvd.lock", locks));
   const auto log = raft::LogStore::open(options);
   if (log.ok()) return check_log_continues_state(**log, state);
-  return absl::StrContains(log.status().text(), std::strerror(EACCES)) ? log.status() : Status();
+  if (absl::StrContains(log.status().text(), std::strerror(EACCES))) return log.status();
+  return check_loses_no_table(state, log.status());
 }
 
 Status defragment(const PinnedMember& member) {
   std::vector<int> locks;
   const absl::Cleanup unlock = [&] { std::ranges::for_each(locks, ::close); };
-  if (member.log.ok()) {
-    KV_RETURN_IF_ERROR(check_against_log((*member.log)->path(), member.state->path(), &locks));
-  } else if (member.log.status().code() != Code::kNotFound) {
-    return member.log.status();
-  }
+  KV_RETURN_IF_ERROR(check_against_log(member, &locks));
   const auto opened = store::Store::open(store_options(member.state->path()));
   std::atomic<bool> never{false};
   return opened.ok() ? (*opened)->defragment(never) : opened.status();
@@ -149,20 +158,21 @@ Result<store::HashResult> hash_backup(const OpenBackup& backup, const std::strin
   return (*state)->hash_kv(revision);
 }
 
-// Root in a container may make one, but not open it. Here it could be opened.
+// Opening a pipe waits. Root in a container may make a device, but not open it; here it could be opened.
 Status check_has_no_device(const PinnedDirectory& directory) {
   std::vector<std::string> names;
   (void)list_directory(directory.path(), &names);  // opening it will say why
   for (const std::string& name : names) {
     const std::string path = directory.path() + "/" + name;
-    if (std::error_code ignored; fs::is_block_file(path, ignored) || fs::is_character_file(path, ignored))
-      return {Code::kFailedPrecondition, path + " is a device"};
+    if (std::error_code ignored; fs::is_other(path, ignored))
+      return {Code::kFailedPrecondition, path + " is a device, a pipe or a socket"};
   }
   return {};
 }
 
 // Root keeps its rights in its own directories, and RocksDB follows links. But a user can rename a directory of root,
-// such as lost+found, to `state`. And `cp -r` makes a user's links root's.
+// such as lost+found, to `state`. And `cp -r` makes a user's links root's. A sealed directory needs no such check, but
+// not every system can seal one.
 Status check_is_roots(const PinnedDirectory& directory) {
   const auto refuse = [](const std::string& why) {
     return Status(Code::kFailedPrecondition, why + ". Give the member's files to a user other than root: chown -R");
@@ -209,6 +219,7 @@ Status PinnedMember::open(const std::string& data_dir) {
   state = *std::move(pinned);
   owner = state->other_owner();
   const auto check = [this](const PinnedDirectory& directory) {
+    directory.seal(Links::kRefused);
     KV_RETURN_IF_ERROR(check_has_no_device(directory));
     return owner || ::geteuid() != 0 ? Status() : check_is_roots(directory);
   };
@@ -232,9 +243,12 @@ Result<std::unique_ptr<PinnedDirectory>> PinnedMember::find_log() const {
     return Status(Code::kFailedPrecondition, name +
                                                  ": root does not follow this link before the member has run with it. "
                                                  "Run this as the member's user, or start it once");
+  if (!found.ok() || ::geteuid() != 0 || fs::equivalent((*found)->path() + "/..", home->path(), error)) return found;
+  // A link of root may be that of a container, or a copy of a user's.
+  if (has_state((*found)->path() + "/.."))
+    return Status(Code::kFailedPrecondition, name + " leads into the data directory of another member");
   // The child may read all that is in it, so a link must not lead to just any directory of that user.
-  if (found.ok() && owner && !fs::equivalent((*found)->path() + "/..", home->path(), error) &&
-      !fs::exists((*found)->path() + "/kvd.lock", error))
+  if (owner && !fs::exists((*found)->path() + "/kvd.lock", error))
     return Status(Code::kNotFound, name + " leads to no raft log. Is the disk of --wal-dir mounted?");
   return found;
 }
@@ -247,6 +261,8 @@ Status PinnedMember::explain(Status status) const {
   if (log.ok()) status = (*log)->with_name(status);
   for (const auto* directory : {&state, &home})
     if (*directory) status = (*directory)->with_name(status);
+  if (::geteuid() == 0 && absl::StrContains(status.text(), std::strerror(ELOOP)))
+    return {Code::kFailedPrecondition, status.text() + ". Root follows no link among a member's files"};
   if (!owner || !absl::StrContains(status.text(), std::strerror(EACCES))) return status;
   return {status.code(),
           status.text() + ". Root has only the rights of the state's owner here, and only to this member's files"};
@@ -256,8 +272,12 @@ Result<std::string> ColdState::read(const std::string& data_dir, const Options& 
   KV_RETURN_IF_ERROR(with_way_out(check_is_members(data_dir, options.source == Source::kStateAndLog), options.source));
   PinnedMember member;
   KV_RETURN_IF_ERROR(member.explain(member.open(data_dir)));
-  auto made = ScratchDirectory::make(options.temporary, member.owner);
-  if (!made.ok() && !options.temporary.empty()) made = ScratchDirectory::make("", member.owner);
+  // The copy has links, so it can't be sealed against those of a container that has its folder.
+  constexpr Owner kRoot;
+  const bool confines_root = !member.owner && !options.temporary.empty() && ::geteuid() == 0 && can_run_as(kRoot);
+  const auto worker = confines_root ? kRoot : member.owner;
+  auto made = ScratchDirectory::make(options.temporary, worker);
+  if (!made.ok() && !options.temporary.empty()) made = ScratchDirectory::make("", worker);
   if (!made.ok()) return member.explain(made.status());
   const ScratchDirectory& scratch = **made;
   const auto load_and_read = [&](const AskParent& ask) -> Result<std::string> {
@@ -265,7 +285,7 @@ Result<std::string> ColdState::read(const std::string& data_dir, const Options& 
     KV_RETURN_IF_ERROR(with_way_out(cold.load(options.source), options.source));
     return reader(cold, ask);
   };
-  auto result = run_as(member.owner, member.reach(scratch.path()), load_and_read, options.answer);
+  auto result = run_as(worker, member.reach(scratch.path()), load_and_read, options.answer);
   if (result.ok()) return result;
   std::string text = result.status().text();
   // The tables of the copy are those of the member. Errors of other files may be about the disk of the copy.

@@ -2,6 +2,7 @@
 
 #include <absl/cleanup/cleanup.h>
 #include <fcntl.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -166,8 +167,15 @@ Status check_rights_of_member(const std::string& data_dir) {
 
 // The data directory that has last used that log. Empty: that is not known.
 std::string owner_of_log(const std::string& log) {
+  // Root reads this in another user's directory. Opening a pipe would wait, and opening a device may start it.
+  const std::string name = log + kOwnerFile;
+  const int file = ::open(name.c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC);
+  if (file < 0) return {};
+  const absl::Cleanup close_file = [file] { ::close(file); };
+  if (struct stat found{}; ::fstat(file, &found) != 0 || !S_ISREG(found.st_mode)) return {};
+  const std::string pinned = "/proc/self/fd/" + std::to_string(file);
   std::string owner;
-  return read_file_part(log + kOwnerFile, 0, PATH_MAX, &owner).ok() ? owner : "";
+  return read_file_part(exists(pinned) ? pinned : name, 0, PATH_MAX, &owner).ok() ? owner : "";
 }
 
 // Empty if that is `data_dir`. An owner that was moved, or whose link was changed, has no claim.

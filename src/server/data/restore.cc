@@ -88,7 +88,8 @@ class Home {
             "any user could have made " + name_ +
                 ", so root gives its owner no data. Choose another directory, or run this as that user"};
   }
-  // These two are of the deepest part that exists.
+  // These are of the deepest part that exists.
+  void seal() const { levels_.back()->seal(Links::kRefused); }
   const std::string& path() const { return levels_.back()->path(); }
   std::optional<Owner> other_owner() const { return levels_.back()->other_owner(); }
   Status with_names(Status status) const {
@@ -161,6 +162,7 @@ class Destination {
     KV_RETURN_IF_ERROR(home.check_is_no_strangers());
     owner_ = home.other_owner();
     KV_RETURN_IF_ERROR(check_is_empty());
+    home.seal();
     if (log_dir_.empty()) return {};
     std::error_code error;
     log_link_ = fs::absolute(log_dir_, error) / "log";
@@ -171,6 +173,7 @@ class Destination {
     const auto make = [this](const AskParent&) { return to_result(log_home.make_missing()); };
     KV_RETURN_IF_ERROR(run_as(owner_, {.writes = {log_home.path()}}, make).status());
     KV_RETURN_IF_ERROR(log_home.make_missing());  // pins them
+    log_home.seal();
     return log_home.check_is_no_strangers();
   }
   const std::optional<Owner>& owner() const { return owner_; }
