@@ -23,4 +23,8 @@ class JsonStream:
         self.socket.sendall(b"%x\r\n%s\r\n" % (len(data), data))
 
     def result(self):
-        return json.loads(next(line for line in self.lines if line.startswith(b"{")))["result"]
+        """ConnectionAbortedError if the member closes this connection for its memory before it has answered, and says so."""
+        answer = json.loads(next(line for line in self.lines if line.startswith(b"{")))
+        if answer.get("message") == "the server's memory for clients is used up":
+            raise ConnectionAbortedError(answer["message"])
+        return answer["result"]

@@ -236,7 +236,7 @@ class ProxyLoad(ProxyCase):
         self.proxy(member)
 
         def keeps_alive():
-            with JsonStream(self.port, "/v3/lease/keepalive") as stream, contextlib.suppress(KeyError):
+            with JsonStream(self.port, "/v3/lease/keepalive") as stream, contextlib.suppress(KeyError, ConnectionAbortedError):
                 stream.send({"ID": 7})
                 return stream.result()
 
