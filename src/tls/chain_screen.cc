@@ -1,5 +1,6 @@
 #include "tls/chain_screen.h"
 
+#include <algorithm>
 #include <cstddef>
 #include <cstdint>
 
@@ -9,7 +10,8 @@ namespace {
 using namespace std::string_view_literals;
 
 constexpr int kMaxCertificates = 16;
-constexpr int kMaxElements = 100 * kMaxCertificates;  // of DER, without the contents of extensions
+constexpr int kMaxElements = 100 * kMaxCertificates;             // of DER, without the contents of extensions
+constexpr size_t kDecodedFactor = 8, kDecodedElementBytes = 56;  // measured
 
 constexpr uint8_t kBitString = 0x03, kObjectId = 0x06, kSequence = 0x30, kSet = 0x31, kVersion = 0xa0;
 constexpr uint8_t kConstructed = 0x20, kLongTag = 0x1f;
@@ -87,7 +89,7 @@ bool has_usual_key(std::string_view certificate) {
 
 }  // namespace
 
-const char* refusal_of_chain(std::string_view message, bool is_tls_13) {
+ScreenedChain screen_chain(std::string_view message, bool is_tls_13) {
   constexpr const char* kMalformed = "the certificate chain is malformed";
   Cursor body(message);
   if (is_tls_13) body.vector(1);  // the request's context
@@ -96,12 +98,14 @@ const char* refusal_of_chain(std::string_view message, bool is_tls_13) {
   for (int count = 1; !list.empty(); ++count) {
     const std::string_view certificate = list.vector(3);
     if (is_tls_13) list.vector(2);  // its extensions
-    if (list.failed() || !count_elements(certificate, &elements_left)) return kMalformed;
-    if (count > kMaxCertificates || elements_left < 0) return "the certificate chain has too many parts";
+    if (list.failed() || !count_elements(certificate, &elements_left)) return {kMalformed};
+    if (count > kMaxCertificates || elements_left < 0) return {"the certificate chain has too many parts"};
     if (!has_usual_key(certificate))
-      return "a certificate's key is not RSA, EdDSA, or an uncompressed point on a named curve";
+      return {"a certificate's key is not RSA, EdDSA, or an uncompressed point on a named curve"};
   }
-  return body.failed() ? kMalformed : nullptr;
+  if (body.failed()) return {kMalformed};
+  const auto elements = static_cast<size_t>(kMaxElements - elements_left);
+  return {.decoded_bytes = std::max(kDecodedFactor * message.size(), kDecodedElementBytes * elements)};
 }
 
 }  // namespace kv::tls

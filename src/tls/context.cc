@@ -230,7 +230,7 @@ class FileContext final : public Context {
     repeating_ = stamps == tried_;
     // Recorded before the files are read: a change during the read is detected at the next check.
     tried_ = stamps;
-    if (stamps == used_) return material_;
+    if (stamps == used_ || (repeating_ && now_ms < retry_at_ms_)) return material_;
     auto read = load();
     if (read.ok()) {
       material_ = std::move(*read);
@@ -243,6 +243,9 @@ class FileContext final : public Context {
                 {{"listener", name_}, {"error", read.status().text()}});
     }
     reload_trust(stamps);
+    // This thread may carry heartbeats, and a long revocation list takes a second to read.
+    constexpr int64_t kPauseFactor = 100;
+    retry_at_ms_ = now_ms + kPauseFactor * (Clock::system().monotonic_ms() - now_ms);
     return material_;
   }
 
@@ -444,6 +447,7 @@ class FileContext final : public Context {
   Stamps tried_;            // of the files that were read last
   bool repeating_ = false;  // they were read before, and their faults were logged then
   int64_t looked_ms_ = 0;
+  int64_t retry_at_ms_ = 0;  // for files that have failed, and have not changed since
 };
 
 // The metric of all contexts that are alive.

@@ -34,7 +34,6 @@ constexpr size_t kRecordBytes = 17 << 10;
 constexpr size_t kNoPause = SIZE_MAX;
 
 constexpr size_t kStateBytes = 13 << 10;  // of an idle stream; measured
-constexpr size_t kParsedChainFactor = 8;
 // An unfinished handshake message after the handshake: its buffers, and up to 128 KiB that its header claims.
 constexpr size_t kLateMessageBytes = 176 << 10;
 
@@ -110,12 +109,13 @@ long bio_control(BIO* bio, int command, long, void*) {
 
 // `message` is OpenSSL's own buffer, which it decodes next. No callback can fail the handshake before that. So a
 // refused message is overwritten, and OpenSSL stops at its first length.
-void screen_chain(Wire& wire, const SSL* ssl, char* message, size_t size) {
-  wire.kept_bytes += kParsedChainFactor * size;
+void on_chain(Wire& wire, const SSL* ssl, char* message, size_t size) {
   if (size < SSL3_HM_HEADER_LENGTH) return;
   char* const body = message + SSL3_HM_HEADER_LENGTH;
   const size_t body_bytes = size - SSL3_HM_HEADER_LENGTH;
-  wire.refused_chain = refusal_of_chain({body, body_bytes}, SSL_version(ssl) >= TLS1_3_VERSION);
+  const ScreenedChain chain = screen_chain({body, body_bytes}, SSL_version(ssl) >= TLS1_3_VERSION);
+  wire.kept_bytes += chain.decoded_bytes;
+  wire.refused_chain = chain.refusal;
   if (wire.refused_chain != nullptr) std::memset(body, 0xff, body_bytes);
 }
 
@@ -138,7 +138,7 @@ void on_message(int writing, int, int what, const void* bytes, size_t size, SSL*
   if (writing != 0 || size == 0) return;
   const unsigned char type = *static_cast<const unsigned char*>(bytes);
   if (what == SSL3_RT_HANDSHAKE && type == SSL3_MT_CERTIFICATE)
-    screen_chain(wire, ssl, static_cast<char*>(const_cast<void*>(bytes)), size);
+    on_chain(wire, ssl, static_cast<char*>(const_cast<void*>(bytes)), size);
   if ((what == SSL3_RT_HEADER || what == SSL3_RT_INNER_CONTENT_TYPE) && type == SSL3_RT_HANDSHAKE)
     count_late_message(wire, ssl, what);
 }
@@ -248,6 +248,8 @@ class SslStream final : public Stream {
     SSL_get0_alpn_selected(ssl_.get(), &name, &size);
     return {reinterpret_cast<const char*>(name), size};
   }
+
+  bool has_certificate() const override { return verified_certificate() != nullptr; }
 
   const std::optional<std::string>& user() const override {
     if (!user_known_ && names_user_ && ready()) {

@@ -49,6 +49,8 @@ class Stream {
   virtual size_t held_bytes() const = 0;
   // What ALPN chose; empty: nothing was negotiated.
   virtual std::string_view protocol() const = 0;
+  // Whether the other side has shown a certificate that was verified.
+  virtual bool has_certificate() const = 0;
   // The CN of the dialling client's verified certificate, when client_cert_auth is set; empty when it has none. Nothing
   // without such a certificate.
   virtual const std::optional<std::string>& user() const = 0;

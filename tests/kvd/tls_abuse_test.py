@@ -6,6 +6,7 @@ Usage: tls_abuse_test.py KVD KVCTL
 import collections
 import contextlib
 import glob
+import http.client
 import itertools
 import os
 import re
@@ -192,6 +193,52 @@ class TlsAbuse(TlsCase):
             wait_until_closed(self.send(port, flight(made_up_certificate(self.public_key(), long_name(500), points))))
         self.assertIn("unable to get local issuer certificate", self.said())
         self.assertLess(peak_mib() - before, 50)  # OpenSSL would take 95 on each port
+
+    def test_what_a_client_appends_to_its_chain_is_counted(self):
+        def get(context, path):
+            connection = http.client.HTTPSConnection("localhost", port, timeout=60, context=context)
+            self.addCleanup(connection.close)
+            connection.request("GET", path)
+            return connection.getresponse().read().decode()
+
+        def counted_and_taken():
+            return (float(re.search(r"\nkvd_client_memory_bytes (\S+)", get(context, "/metrics"))[1]),
+                    int(re.search(r"RssAnon:\s*(\d+)", Path(f"/proc/{self.pid}/status").read_text())[1]) << 10)
+
+        key = self.public_key()
+        many_hosts = der(48, der(6, b"\x55\x1d\x11") + der(4, der(48, der(0x82) * 4000)))
+        for junk in made_up_certificate(key, issuer=long_name(480)), made_up_certificate(key, extensions=many_hosts):
+            port, chain = self.serve_known(), Path(self.ca.path("chain.pem"))
+            chain.write_text(Path(self.alice[0]).read_text() + ssl.DER_cert_to_PEM_cert(junk))
+            context = ssl.create_default_context(cafile=self.ca.ca)
+            context.load_cert_chain(chain, self.alice[1])
+            _, before = counted_and_taken()
+            for _ in range(400):
+                get(context, "/version")
+
+            def is_counted():
+                counted, taken = counted_and_taken()
+                return taken - before < counted + (8 << 20)
+
+            self.assertTrue(eventually(is_counted))
+            self.doCleanups()
+
+    def test_a_long_revocation_list_that_is_invalid_is_not_read_every_second(self):
+        def bytes_read_once(condition):
+            self.assertTrue(eventually(lambda: self.curl(f"https://localhost:{port}/version", who=self.alice) and condition()))
+            return int(Path(f"/proc/{self.pid}/io").read_text().split()[1])
+
+        crl, new = Path(self.directory, "crl.pem"), Path(self.directory, "new.pem")
+        shutil.copy(self.ca.revoke(), crl)
+        port = self.serve_known(client_crl_file=crl)
+        size = new.write_text(crl.read_text() * (7_000_000 // crl.stat().st_size) + "-----BEGIN X509 CRL-----\n")
+        new.rename(crl)
+        before = bytes_read_once(lambda: "still using the old ones" in self.said())
+        end = time.monotonic() + 3
+        self.assertLess(bytes_read_once(lambda: time.monotonic() > end) - before, size)
+        bob = self.ca.issue("bob", cn="bob", hosts=())
+        os.rename(self.ca.revoke("bob"), crl)
+        self.assertTrue(eventually(lambda: self.curl(f"https://localhost:{port}/version", who=bob).returncode != 0))
 
     def test_a_chain_leads_through_cas_only(self):
         def issue(name, issuer, extension):

@@ -249,6 +249,18 @@ class CertificateUsers(TlsCase):
         rebound = ["-H", f"Origin: http://evil.example:{front}", "-H", f"Host: evil.example:{front}"]
         self.assertNotIn('"revision"', self.curl(*put, *rebound).stdout)
 
+    def test_a_foreign_web_page_does_not_get_the_certificate_of_its_browser(self):
+        port = self.serve("--cors=*,https://good.example", trusted_ca_file=self.ca.ca)
+        url = f"https://127.0.0.1:{port}"
+        for version in "--http1.1", "--http2":
+            for origin, is_allowed in ("https://evil.example", False), ("https://good.example", True), (url, True):
+                def ask(path, *flags):
+                    return self.curl(url + path, version, "-i", "-H", f"Origin: {origin}", *flags, who=self.alice).stdout
+
+                self.assertEqual('"revision"' in ask("/v3/kv/put", "-d", '{"key":"aw=="}'), is_allowed, origin)
+                for head in ask("/etcdserverpb.KV/Put", "-X", "OPTIONS"), ask("/v2/keys/"):
+                    self.assertEqual("access-control-allow-origin" in head.lower(), "good" in origin, head)
+
     def python(self, port, **more):
         try:
             import etcd3

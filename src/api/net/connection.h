@@ -90,6 +90,7 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   uint64_t number() const override { return number_; }
   const std::shared_ptr<ClientRecord>& client() const override { return client_; }
   bool secure() const override { return socket_->secure(); }
+  bool has_certificate() const override { return socket_->has_certificate(); }
   const std::optional<std::string>& certificate_user() const override { return certificate_user_; }
   bool was_blocked_since(int64_t ms) const override { return blocked_ || unblocked_ms_ >= ms; }
   void want_write() override { thread_.mark_dirty(*this); }
@@ -128,9 +129,9 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   const std::unique_ptr<Socket> socket_;
   std::unique_ptr<Session> session_;
   State state_ = State::kSniffing;
-  bool reading_ = false;  // a wait for readable is pending
+  bool reading_ = false;    // a wait for readable is pending
   uint32_t read_wait_ = 0;  // the number of the last such wait; earlier ones are ignored
-  bool blocked_ = false;  // a wait for writable is pending
+  bool blocked_ = false;    // a wait for writable is pending
   int64_t unblocked_ms_ = -1;
   bool is_http2_ = false;
   bool has_waited_ = false;  // in a line of its thread

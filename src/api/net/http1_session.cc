@@ -389,6 +389,7 @@ void Http1Session::on_head() {
   request->client = host_.client();
   request->memory = &core_->memory;
   request->secure = host_.secure();
+  request->has_certificate = host_.has_certificate();
   keep_alive_ = message.keep_alive();
   http10_ = message.version() < 11;
   const bool waits = !parser_->is_done() && !http10_ && lower(request->header("expect")) == "100-continue";

@@ -210,6 +210,7 @@ Http2Stream* open_http2_exchange(const std::shared_ptr<ServerCore>& core, Http2S
   request->client = session.client();
   request->memory = &core->memory;
   request->secure = session.secure();
+  request->has_certificate = session.has_certificate();
   const auto exchange = std::make_shared<Http2Exchange>(core, session, std::move(request));
   exchange->keep(exchange);
   return exchange.get();

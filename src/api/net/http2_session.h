@@ -180,6 +180,7 @@ class Http2Session : public Session {
   virtual uint64_t connection() const = 0;  // see CallContext, also for the next
   virtual const std::shared_ptr<ClientRecord>& client() const = 0;
   virtual bool secure() const = 0;
+  virtual bool has_certificate() const = 0;
   virtual const std::optional<std::string>& certificate_user() const = 0;
   // Response headers, followed by what produce() gives.
   virtual void respond(Http2Stream& stream, std::span<const HeaderField> fields) = 0;

@@ -72,6 +72,7 @@ class NgHttp2Session final : public Http2Session {
   uint64_t connection() const override { return host_.number(); }
   const std::shared_ptr<ClientRecord>& client() const override { return host_.client(); }
   bool secure() const override { return host_.secure(); }
+  bool has_certificate() const override { return host_.has_certificate(); }
   const std::optional<std::string>& certificate_user() const override { return host_.certificate_user(); }
   void respond(Http2Stream& stream, std::span<const HeaderField> fields) override;
   void respond_without_body(Http2Stream& stream, std::span<const HeaderField> fields) override;

@@ -141,7 +141,8 @@ Status drop_roots_files(const Reach& reach, int socket, int printed) {
   return {};
 }
 
-Status give_up_root(const Credentials& who) {
+Status become(const Credentials& who) {
+  if (::setsid() < 0) return call_failed("setsid");
   if (::setgroups(who.groups.size(), who.groups.data()) != 0 || ::setresgid(who.group, who.group, who.group) != 0 ||
       ::setresuid(who.user, who.user, who.user) != 0) {
     return {Code::kPermissionDenied,
@@ -150,12 +151,7 @@ Status give_up_root(const Credentials& who) {
   // A change of user leaves the capabilities in place under SECBIT_NO_SETUID_FIXUP or SECBIT_KEEP_CAPS.
   const __user_cap_header_struct header{_LINUX_CAPABILITY_VERSION_3, 0};
   const std::array<__user_cap_data_struct, _LINUX_CAPABILITY_U32S_3> none{};
-  return ::syscall(SYS_capset, &header, none.data()) == 0 ? Status() : call_failed("capset");
-}
-
-Status become(const Credentials& who) {
-  if (::setsid() < 0) return call_failed("setsid");
-  if (who.user != 0) KV_RETURN_IF_ERROR(give_up_root(who));
+  if (::syscall(SYS_capset, &header, none.data()) != 0) return call_failed("capset");
   // The user must not read this memory, which is a copy of root's.
   if (::prctl(PR_SET_DUMPABLE, 0, 0, 0, 0) != 0 || ::prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) != 0)
     return call_failed("prctl");
@@ -206,7 +202,6 @@ void show_printed(int printed) {
 
 Result<std::string> run_in_child(const Credentials& who, const Reach& reach, const OwnersWork& work,
                                  const AskParent& answer) {
-  (void)landlock_version();  // the owner could kill the process that asks, and so turn Landlock off
   const int printed = ::memfd_create("printed", MFD_CLOEXEC);
   if (printed < 0) return call_failed("memfd_create");
   const absl::Cleanup close_printed = [printed] { ::close(printed); };

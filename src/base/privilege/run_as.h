@@ -36,7 +36,7 @@ using OwnersWork = std::function<Result<std::string>(const AskParent& ask)>;
 //
 // Without an owner, this is a plain call. With one, `work` runs in a copy of this process:
 // - Its changes to memory are lost, and it has no other thread. So it can't use RocksDB or gRPC if this process has.
-// - It can't become root again, has no terminal, and ends with its parent. If the owner is root, it stays root.
+// - It can't become root again, has no terminal, and ends with its parent.
 // - It can open only what is within `reach`, if the system has Landlock. Its working directory is "/".
 // - It keeps the descriptors in `reach`, and those of regular files that were opened for reading with O_CLOEXEC.
 // - What it prints appears on std::cerr when it has ended.

@@ -37,7 +37,7 @@ class ColdState {
 
   struct Options {
     // The copy is made here, or in the default directory for temporary files (TMPDIR) when this is empty, or can't be
-    // used. With a folder, root works in a child of run_as() also on its own files.
+    // used.
     std::string temporary{};
     Source source{};
     AskParent answer{};

@@ -187,6 +187,7 @@ class TlsSocket final : public PlainSocket {
   bool secure() const override { return true; }
   size_t held_bytes() const override { return stream_ ? stream_->held_bytes() : 0; }
   std::string_view protocol() const override { return stream_ ? stream_->protocol() : std::string_view(); }
+  bool has_certificate() const override { return stream_ && stream_->has_certificate(); }
   std::optional<std::string> certificate_user() const override { return stream_ ? stream_->user() : std::nullopt; }
   std::string failure() const override { return stream_ ? stream_->failure() : std::string(); }
 
@@ -241,6 +242,7 @@ class EitherSocket final : public Socket {
   bool secure() const override { return !decided_ || socket_->secure(); }
   size_t held_bytes() const override { return socket_->held_bytes(); }
   std::string_view protocol() const override { return socket_->protocol(); }
+  bool has_certificate() const override { return socket_->has_certificate(); }
   std::optional<std::string> certificate_user() const override { return socket_->certificate_user(); }
 
  private:

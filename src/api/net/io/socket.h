@@ -66,6 +66,8 @@ class Socket {
   virtual size_t held_bytes() const { return 0; }
   // What ALPN chose; empty: nothing was negotiated.
   virtual std::string_view protocol() const { return {}; }
+  // Whether the client has shown a trusted certificate. That names a user only with --client-cert-auth.
+  virtual bool has_certificate() const { return false; }
   // The user that the client's verified certificate names, which may be ""; nullopt without a certificate.
   virtual std::optional<std::string> certificate_user() const { return {}; }
   // Why TLS has failed; empty if it has not.

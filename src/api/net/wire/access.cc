@@ -12,6 +12,11 @@ bool has_basic_password(const HttpRequest& request) {
          strncasecmp(authorization.data(), kScheme.data(), kScheme.size()) == 0;
 }
 
+// A browser adds these to the requests of any page: a password that it remembers, and a client certificate.
+bool has_ambient_credentials(const HttpRequest& request) {
+  return request.has_certificate || has_basic_password(request);
+}
+
 // "example.com:2379" -> "example.com", "[::1]:2379" -> "::1"; without a port it stays as it is.
 std::string_view without_port(std::string_view host) {
   if (host.starts_with('[') && host.ends_with(']')) return host.substr(1, host.size() - 2);
@@ -36,8 +41,7 @@ bool AccessRules::serves_name(const HttpRequest& request) const {
 bool AccessRules::serves_page(const HttpRequest& request) const {
   const std::string_view origin = request.header("origin");
   if (origin.empty() || origins_.contains(origin)) return true;
-  // A browser remembers a Basic password, and adds it to the forms and WebSockets of any page. So "*" is not enough.
-  if (origins_.contains("*") && !has_basic_password(request)) return true;
+  if (origins_.contains("*") && !has_ambient_credentials(request)) return true;
   // Browsers let any page open a WebSocket and read from it, so the answer can't be hidden from the page.
   const bool reads = request.method == "GET" || request.method == "HEAD" || request.method == "OPTIONS";
   if (reads && request.header("upgrade").empty()) return true;
@@ -60,22 +64,25 @@ std::optional<HttpResponse> AccessRules::refuse(const HttpRequest& request) cons
   }
   if (!serves_page(request)) {
     response.status = 403;
-    response.body = "Web pages from this origin may not write here: \"" + std::string(request.header("origin")) +
-                    "\".\n"
-                    "To allow them, add the origin to --cors. With HTTP Basic, * is not enough.\n";
+    response.body =
+        "Web pages from this origin may not write here: \"" + std::string(request.header("origin")) +
+        "\".\n"
+        "To allow them, add the origin to --cors. With HTTP Basic or a client certificate, * is not enough.\n";
     return response;
   }
   return std::nullopt;
 }
 
 void AccessRules::add_headers(const HttpRequest& request, HttpFields& fields) const {
-  // Any page can embed a URL, and see whether it loads with the password that the browser remembers.
-  if (has_basic_password(request)) {
+  // Any page can embed a URL, and see whether it loads with the browser's credentials.
+  if (has_ambient_credentials(request)) {
     fields.emplace_back("x-frame-options", "DENY");
     fields.emplace_back("cross-origin-resource-policy", "same-origin");
   }
   std::string_view origin = "*";
-  if (!origins_.contains(origin)) {
+  // Browsers send no password where "*" is the answer, but Chromium does show its certificate. A page that passes the
+  // preflight can make gRPC calls, as the user of that certificate.
+  if (!origins_.contains(origin) || request.has_certificate) {
     origin = request.header("origin");
     if (origin.empty() || !origins_.contains(origin)) return;
   }

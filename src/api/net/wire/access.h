@@ -1,6 +1,6 @@
 // Access rules for plain HTTP: the names under which clients may address this server (--host-whitelist), and the web
 // pages that a browser may allow to read the answers (--cors). The rules are those of etcd's server/embed, except that
-// pages that may not read may not write either.
+// pages that may not read may not write either, and that "*" lends no page the credentials of its browser.
 #pragma once
 
 #include <optional>

@@ -34,7 +34,8 @@ struct HttpRequest {
   uint64_t connection = 0;  // see CallContext, also for the next two
   std::shared_ptr<ClientRecord> client;
   MemoryBudget* memory = nullptr;
-  bool secure = false;  // it arrived over TLS
+  bool secure = false;           // it arrived over TLS
+  bool has_certificate = false;  // its connection has shown a trusted one
   // The request's exchange, for an HttpHandler that wants to know when its client is gone: it must set on_cancel before
   // it returns. Null for requests that did not arrive over the network.
   std::shared_ptr<HttpExchange> exchange;

@@ -29,6 +29,7 @@ class SessionHost {
   virtual const std::shared_ptr<ClientRecord>& client() const = 0;
   // See Socket.
   virtual bool secure() const = 0;
+  virtual bool has_certificate() const = 0;
   virtual const std::optional<std::string>& certificate_user() const = 0;
   // Whether the socket has taken nothing at some moment since then, because the client did not read.
   virtual bool was_blocked_since(int64_t ms) const = 0;
